@@ -9,6 +9,7 @@
 
 #include "common/loop.h"
 #include "common/sockets.h"
+#include "common/transport.h"
 
 #define DNS_CACHE_S 60L /* only new connections look up names */
 

@@ -12,6 +12,9 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
+#include "common/buf.h"
+#include "common/clock.h"
+#include "common/list.h"
 #include "common/timer_heap.h"
 
 /* A function to run on the loop's thread. The memory is the poster's until fn begins. */

@@ -5,7 +5,14 @@
 #ifndef KVFS_COMMON_TIMER_HEAP_H
 #define KVFS_COMMON_TIMER_HEAP_H
 
-#include "common/transport.h"
+#include <stddef.h>
+#include <stdint.h>
+
+struct timer {
+    void (*fire)(struct timer *t);
+    uint64_t due_us; /* while armed */
+    size_t slot;     /* the transport's; 0: not armed */
+};
 
 /* {0} is empty. slots[1] is due first. slots[0] is unused, because slot 0 means "not armed". */
 struct timer_heap {

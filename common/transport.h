@@ -14,6 +14,7 @@
 #include "common/buf.h"
 #include "common/clock.h"
 #include "common/list.h"
+#include "common/timer_heap.h"
 
 struct transport;
 
@@ -64,12 +65,6 @@ struct stream {
     /* The last callback. 0: the node ended the stream; else as of a call, or its status. */
     void (*ended)(struct stream *s, int err);
     void *priv; /* the transport's */
-};
-
-struct timer {
-    void (*fire)(struct timer *t);
-    uint64_t due_us; /* while armed */
-    size_t slot;     /* the transport's; 0: not armed */
 };
 
 struct transport_ops {
