@@ -340,7 +340,7 @@ static int add_pending(struct fs *fs, struct dir_handle *d)
         bool is_dir;
 
         if (err == 0 && file_pending(files[i]) &&
-            inode_key(fs->inodes, files[i]->inode, &key) == 0 &&
+            inode_key(fs->inodes, files[i]->entry.inode, &key) == 0 &&
             key_name_in(&d->names, buf_span(&d->prefix), buf_span(&key), &is_dir) == 0) {
             file_meta(files[i], &found.meta);
             if (is_dir)

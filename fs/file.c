@@ -46,7 +46,7 @@ static struct file *file_new(struct fs *fs)
 
     if (f == NULL)
         return NULL;
-    list_init(&f->link);
+    list_init(&f->entry.link);
     f->base.pool = f->tail.pool = &fs->pool;
     pthread_mutex_init(&f->lock, NULL);
     pthread_cond_init(&f->changed, NULL);
@@ -224,7 +224,7 @@ static void renumber_locked(struct fs *fs, struct file *f, struct ballot from, s
         f->value_of = to;
     f->version = to;
     f->unlike = BALLOT_NONE;
-    follow_renumber_pages(fs->follow, f->inode, from, to);
+    follow_renumber_pages(fs->follow, f->entry.inode, from, to);
 }
 
 void file_set_meta(struct fs *fs, struct file *f, const struct attr_change *ch,
@@ -407,7 +407,7 @@ static int file_refresh(struct fs *fs, struct caller *who, struct file *f, bool 
 
     pthread_mutex_lock(&f->lock);
     gen = f->gen; /* not after recall(): what that finds may be out of date by then */
-    was_seen = recall(fs, who, f->inode, one, looked, &seen);
+    was_seen = recall(fs, who, f->entry.inode, one, looked, &seen);
     have = f->known && f->loaded;
     if (have && was_seen && ballot_cmp(f->version, seen.version) == 0)
         want = false;
@@ -416,11 +416,11 @@ static int file_refresh(struct fs *fs, struct caller *who, struct file *f, bool 
         file_install(fs, f, gen, &seen, &res.value, seen.meta.size == 0);
         return 0;
     }
-    err = inode_last_key(fs->inodes, f->inode, &key);
+    err = inode_last_key(fs->inodes, f->entry.inode, &key);
     if (err == 0) {
         mark = follow_mark(fs->follow, buf_span(&key), buf_span(&key));
-        err =
-            read_base(fs, who, f->inode, buf_span(&key), want, one, was_seen ? &seen : NULL, &res);
+        err = read_base(fs, who, f->entry.inode, buf_span(&key), want, one, was_seen ? &seen : NULL,
+                        &res);
     }
     if (err == 0 && !record_is_live(&res.rec.rec))
         err = -ENOENT;
@@ -432,7 +432,7 @@ static int file_refresh(struct fs *fs, struct caller *who, struct file *f, bool 
                               .lone = res.lone || (was_seen && seen.lone)};
 
         if (S_ISREG(found.meta.mode)) {
-            keep_read(fs, f->inode, buf_span(&key), &found, was_seen ? NULL : &mark);
+            keep_read(fs, f->entry.inode, buf_span(&key), &found, was_seen ? NULL : &mark);
             file_install(fs, f, gen, &found, &res.value, want);
         } else
             err = -ESTALE; /* replaced by something else: the kernel walks the path again */
@@ -446,7 +446,7 @@ static int file_refresh(struct fs *fs, struct caller *who, struct file *f, bool 
 
 static bool must_refresh(struct fs *fs, struct file *f, bool truncate)
 {
-    bool gone = inode_is_gone(fs->inodes, f->inode);
+    bool gone = inode_is_gone(fs->inodes, f->entry.inode);
     bool must;
 
     pthread_mutex_lock(&f->lock);
@@ -458,7 +458,7 @@ static bool must_refresh(struct fs *fs, struct file *f, bool truncate)
 /* True if all pages that the kernel has of the file are of the version that is open now. */
 static bool pages_serve(struct fs *fs, struct file *f)
 {
-    struct ballot pages = follow_pages(fs->follow, f->inode).version;
+    struct ballot pages = follow_pages(fs->follow, f->entry.inode).version;
     bool serve;
 
     pthread_mutex_lock(&f->lock);
@@ -473,8 +473,8 @@ static bool may_serve(struct fs *fs, struct file *f)
 {
     struct found found;
 
-    return !ballot_is_none(follow_pages(fs->follow, f->inode).version) &&
-           follow_recall(fs->follow, f->inode, &found) && found.meta.size > CHUNK_SIZE;
+    return !ballot_is_none(follow_pages(fs->follow, f->entry.inode).version) &&
+           follow_recall(fs->follow, f->entry.inode, &found) && found.meta.size > CHUNK_SIZE;
 }
 
 static bool is_loaded(struct file *f)
@@ -504,7 +504,8 @@ static void tell_opener_locked(struct fs *fs, struct caller *who, struct file *f
     struct found found = {.kind = INODE_FILE, .version = f->version, .lone = f->lone};
 
     meta_locked(f, &found.meta);
-    inode_set_seen(fs->inodes, f->inode, who->pid, core_now_us() + SEEN_US, SEEN_TOLD, &found);
+    inode_set_seen(fs->inodes, f->entry.inode, who->pid, core_now_us() + SEEN_US, SEEN_TOLD,
+                   &found);
 }
 
 /* Brings the view up to date for an open. A reader whose file lost its name between lookup and open
@@ -522,7 +523,7 @@ static int renew(struct fs *fs, struct caller *who, struct file *f, const struct
 
     if (!must_refresh(fs, f, truncate))
         return 0;
-    if (mode->write && inode_is_gone(fs->inodes, f->inode))
+    if (mode->write && inode_is_gone(fs->inodes, f->entry.inode))
         return -ESTALE; /* what is written to it would be lost */
     err = file_refresh(fs, who, f, fetch, one, was_there);
     /* The loaded view, or the kernel's pages, may turn out to be old. */
@@ -539,7 +540,8 @@ static bool is_good_locked(struct fs *fs, struct file *f, bool to_change)
 {
     if (f->leaving || !f->known)
         return false;
-    return !f->lone || !to_change || file_is_dirty_locked(f) || inode_is_gone(fs->inodes, f->inode);
+    return !f->lone || !to_change || file_is_dirty_locked(f) ||
+           inode_is_gone(fs->inodes, f->entry.inode);
 }
 
 /*
@@ -588,7 +590,7 @@ int file_open(struct fs *fs, struct caller *who, struct file *f, const struct op
     }
     /* Or copies of what others have just appended would end where the kernel thinks it ends. */
     if (mode->read && !truncate && !mode->again && who->pid != 0 &&
-        follow_is_short(fs->follow, f->inode, file_size_locked(f))) {
+        follow_is_short(fs->follow, f->entry.inode, file_size_locked(f))) {
         pthread_mutex_unlock(&f->lock);
         return -ESTALE;
     }
@@ -620,7 +622,7 @@ void file_open_new(struct fs *fs, const struct caller *who, struct file *f,
         f->edits = f->unprivileged = false;
         unsure_fini(&f->unsure);
         f->gen++;
-        follow_mix_pages(fs->follow, f->inode);
+        follow_mix_pages(fs->follow, f->entry.inode);
     } else if (mode->truncate) {
         file_empty_locked(fs, who, f);
     }
@@ -636,7 +638,7 @@ static void discard(struct fs *fs, struct file *f, int why)
 
     pthread_mutex_lock(&f->lock);
     lost = f->n_writers == 0 && file_is_dirty_locked(f) &&
-           (f->n_open == 0 || !inode_is_gone(fs->inodes, f->inode));
+           (f->n_open == 0 || !inode_is_gone(fs->inodes, f->entry.inode));
     if (lost) {
         f->known = f->n_open > 0;
         if (f->whole) { /* else the base is still what is stored */
@@ -651,10 +653,10 @@ static void discard(struct fs *fs, struct file *f, int why)
         unsure_fini(&f->unsure);
         f->gen++;
         f->n_voided++;
-        follow_mix_pages(fs->follow, f->inode);
+        follow_mix_pages(fs->follow, f->entry.inode);
     }
     pthread_mutex_unlock(&f->lock);
-    if (lost && inode_key(fs->inodes, f->inode, &key) == 0)
+    if (lost && inode_key(fs->inodes, f->entry.inode, &key) == 0)
         log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s", log_quote(key.data, key.len),
                   strerrorname_np(-why));
     buf_fini(&key);

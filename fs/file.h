@@ -40,10 +40,9 @@
 #include "fs/attr.h"
 #include "fs/caller.h"
 #include "fs/content.h"
+#include "fs/inode.h"
 
 struct fs;
-struct inode;
-struct found;
 
 #define WINDOW_CHUNKS 4u
 #define UNSURE_MAX 8u
@@ -78,9 +77,7 @@ struct unsure {
 };
 
 struct file {
-    struct inode *inode; /* constant; referenced */
-    unsigned refs;       /* under the inode table's lock, as is link */
-    struct list link;
+    struct file_entry entry; /* must come first */
 
     pthread_mutex_t lock;   /* guards all below */
     pthread_cond_t changed; /* busy was cleared, or a chunk has arrived */
@@ -118,6 +115,8 @@ struct file {
     unsigned n_voided; /* dirty views discarded; a store under way may belong to one of them */
     struct unsure unsure;
 };
+
+_Static_assert(offsetof(struct file, entry) == 0, "the inode table converts between the two");
 
 /* The open(2) flags that matter to the core. */
 struct open_mode {

@@ -70,8 +70,8 @@ void file_grow(struct fs *fs, struct caller *who, struct file *f, uint64_t wante
     compared = ballot_max(f->version, f->unlike);
     may_grow = wanted > size && !file_is_dirty_locked(f) && !ballot_is_none(f->version);
     pthread_mutex_unlock(&f->lock);
-    if (!may_grow || inode_key(fs->inodes, f->inode, &key) < 0 ||
-        !follow_is_behind(fs->follow, f->inode, buf_span(&key), compared)) {
+    if (!may_grow || inode_key(fs->inodes, f->entry.inode, &key) < 0 ||
+        !follow_is_behind(fs->follow, f->entry.inode, buf_span(&key), compared)) {
         buf_fini(&key);
         return;
     }
@@ -80,7 +80,7 @@ void file_grow(struct fs *fs, struct caller *who, struct file *f, uint64_t wante
     if (n > 0)
         err = file_read(fs, who, f, size - n, n, &end);
     if (err == -ESTALE) /* this version is gone, so that nothing can be compared with it */
-        to.version = follow_told(fs->follow, f->inode, buf_span(&key));
+        to.version = follow_told(fs->follow, f->entry.inode, buf_span(&key));
     if (err == 0 && end.len == n && goes_on(fs, who, buf_span(&key), size, end, &to)) {
         move_on(fs, who, f, buf_span(&key), gen, loaded, &to);
     } else {

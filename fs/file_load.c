@@ -15,8 +15,8 @@
 void file_set_base_locked(struct fs *fs, struct file *f, struct ballot version, uint64_t size,
                           struct value *v)
 {
-    if (ballot_cmp(version, follow_pages(fs->follow, f->inode).version) != 0)
-        follow_mix_pages(fs->follow, f->inode);
+    if (ballot_cmp(version, follow_pages(fs->follow, f->entry.inode).version) != 0)
+        follow_mix_pages(fs->follow, f->entry.inode);
     file_drop_window_locked(f);
     f->version = version;
     f->base_size = size;
@@ -166,7 +166,7 @@ static int fetch_base_locked(struct fs *fs, struct caller *who, struct file *f)
     int err;
 
     pthread_mutex_unlock(&f->lock);
-    err = inode_last_key(fs->inodes, f->inode, &key);
+    err = inode_last_key(fs->inodes, f->entry.inode, &key);
     if (err == 0)
         err = (large ? fetch_large : fetch_small)(fs, who, buf_span(&key), &l);
     buf_fini(&key);

@@ -64,7 +64,7 @@ static int fetch_chunk_locked(struct fs *fs, struct caller *who, struct file *f,
     c->used = 0;
     c->coming = true;
     pthread_mutex_unlock(&f->lock);
-    err = inode_last_key(fs->inodes, f->inode, &key);
+    err = inode_last_key(fs->inodes, f->entry.inode, &key);
     args.key = buf_span(&key);
     if (err == 0)
         err = core_read(fs, who, &args, &res);

@@ -268,7 +268,7 @@ static void appended_locked(struct fs *fs, struct file *f, struct snapshot *s, s
     unsure_fini(&f->unsure);
     file_drop_window_locked(f);
     f->clock = 0;
-    follow_mix_pages(fs->follow, f->inode);
+    follow_mix_pages(fs->follow, f->entry.inode);
     f->base_size = rec->size;
     if (f->loaded &&
         (res->rec_is != WRITE_AS_DRAFTED || !extend_base_locked(fs, f, s, prev, rec))) {
@@ -287,7 +287,7 @@ static void base_is_locked(struct file *f, const struct record *rec)
 /* Another client has replaced the value already. The view follows unless it is dirty. */
 static void superseded_locked(struct fs *fs, struct file *f, const struct record *rec)
 {
-    follow_mix_pages(fs->follow, f->inode);
+    follow_mix_pages(fs->follow, f->entry.inode);
     if (f->whole || !record_is_live(rec))
         return;
     file_set_base_locked(fs, f, rec->version, rec->size, &(struct value){0});
@@ -302,7 +302,7 @@ static void stored_locked(struct fs *fs, struct file *f, struct snapshot *s,
     struct meta stored = record_is_live(rec) ? meta_of_record(&fs->defaults, rec, false) : f->meta;
     struct ballot prev = f->version;
 
-    inode_drop_seen(fs->inodes, f->inode);
+    inode_drop_seen(fs->inodes, f->entry.inode);
     base_is_locked(f, rec);
     f->lone = false;
     f->failed_gen = 0;
@@ -393,7 +393,7 @@ static void keep_stored(struct store_job *j, const struct write_result *res)
         return;
     found.meta = meta_of_record(&j->fs->defaults, &res->rec.rec, false);
     found.version = res->rec.rec.version;
-    follow_keep_own(j->fs->follow, j->file->inode, buf_span(&j->key), &found, &j->mark);
+    follow_keep_own(j->fs->follow, j->file->entry.inode, buf_span(&j->key), &found, &j->mark);
     if (!res->existed)
         dirtime_appeared(j->fs, buf_span(&j->key));
 }
@@ -430,8 +430,8 @@ static int job_new_locked(struct fs *fs, struct file *f, struct store_job **out)
     if (j == NULL)
         return -ENOMEM;
     j->fs = fs;
-    j->file = inode_file(fs->inodes, f->inode); /* f, with another reference */
-    err = inode_key(fs->inodes, f->inode, &j->key);
+    j->file = inode_file(fs->inodes, f->entry.inode); /* f, with another reference */
+    err = inode_key(fs->inodes, f->entry.inode, &j->key);
     if (err == 0)
         err = snapshot_locked(fs, f, &j->snap);
     if (err < 0) {
@@ -503,7 +503,7 @@ static int wait_turn_locked(struct fs *fs, struct caller *who, struct file *f)
     while (err == 0) {
         err = file_wait_idle_locked(who, f);
         n_ended = dir_moves_ended(&fs->moves);
-        if (err < 0 || !fs_is_moving(fs, who, f->inode))
+        if (err < 0 || !fs_is_moving(fs, who, f->entry.inode))
             break;
         pthread_mutex_unlock(&f->lock);
         dir_moves_wait_step(&fs->moves, n_ended);
@@ -532,7 +532,7 @@ int file_store(struct fs *fs, struct caller *who, struct file *f)
     if (err == 0 && file_is_dirty_locked(f)) {
         gen = f->gen;
         err = job_new_locked(fs, f, &j);
-        if (err == -ENOENT && f->inode->ousted)
+        if (err == -ENOENT && f->entry.inode->ousted)
             err = -ESTALE; /* the program must not take it for stored */
         if (err == -ENOENT) {
             keep_to_ourselves_locked(f);

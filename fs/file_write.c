@@ -10,8 +10,8 @@
 
 static void changed_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
-    inode_drop_seen(fs->inodes, f->inode);
-    follow_mix_pages(fs->follow, f->inode);
+    inode_drop_seen(fs->inodes, f->entry.inode);
+    follow_mix_pages(fs->follow, f->entry.inode);
     f->gen++;
     f->meta.mtime_ns = f->meta.ctime_ns = attr_now_ns();
     if (!caller_keeps_privileges(who)) {
@@ -34,7 +34,7 @@ void file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
     f->edits = f->lone = false;
     changed_locked(fs, who, f);
     f->emptied_gen = f->gen;
-    follow_set_size(fs->follow, f->inode, 0); /* it was the kernel that asked for it */
+    follow_set_size(fs->follow, f->entry.inode, 0); /* it was the kernel that asked for it */
 }
 
 /* --- the base, to be changed ------------------------------------------------------------------ */
@@ -71,7 +71,7 @@ static int unfold_locked(struct file *f, struct taken *out)
  * as the stored version, go back to that. */
 static void drop_spoiled_locked(struct fs *fs, struct file *f)
 {
-    if (f->whole || f->base.spill == NULL || inode_is_gone(fs->inodes, f->inode))
+    if (f->whole || f->base.spill == NULL || inode_is_gone(fs->inodes, f->entry.inode))
         return;
     file_set_base_locked(fs, f, f->version, content_size(&f->base), &(struct value){0});
     f->clock = 1; /* some of it may have been read */

@@ -35,7 +35,7 @@ static void look_at_pages(struct fs *fs, struct handle *h, bool reads)
     struct file *f = h->file;
 
     pthread_mutex_lock(&f->lock);
-    h->pages = follow_pages(fs->follow, f->inode);
+    h->pages = follow_pages(fs->follow, f->entry.inode);
     if (!h->append && !file_is_dirty_locked(f) && f->known && !ballot_is_none(f->version)) {
         h->keeps_pages = ballot_cmp(h->pages.version, f->version) == 0;
         h->dropping = !h->keeps_pages;
@@ -53,7 +53,7 @@ static void pages_dropped(struct fs *fs, struct handle *h)
 
     pthread_mutex_lock(&f->lock);
     if (h->dropping && !file_is_dirty_locked(f))
-        follow_set_pages(fs->follow, f->inode, &h->pages);
+        follow_set_pages(fs->follow, f->entry.inode, &h->pages);
     h->dropping = false;
     pthread_mutex_unlock(&f->lock);
 }
@@ -245,9 +245,9 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
     int err = file_write(fs, who, h->file, off, data, h->append && !writeback);
 
     if (err == 0)
-        follow_extend(fs->follow, h->file->inode, off + data.len);
+        follow_extend(fs->follow, h->file->entry.inode, off + data.len);
     else if (writeback) /* the kernel keeps the page as if it had been written */
-        follow_mix_pages(fs->follow, h->file->inode);
+        follow_mix_pages(fs->follow, h->file->entry.inode);
     return err;
 }
 
@@ -277,7 +277,7 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
     if (err == 0 && !keep_size)
         err = file_extend(fs, who, h->file, off + len);
     if (err == 0 && !keep_size)
-        follow_extend(fs->follow, h->file->inode, off + len);
+        follow_extend(fs->follow, h->file->entry.inode, off + len);
     return err;
 }
 
@@ -309,7 +309,7 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
     if (err < 0 && n == 0)
         return err;
     if (n > 0)
-        follow_extend(fs->follow, to->file->inode, to_off + n);
+        follow_extend(fs->follow, to->file->entry.inode, to_off + n);
     *done = n;
     return 0;
 }
@@ -319,7 +319,7 @@ static uint64_t handle_st_ino(struct fs *fs, struct handle *h)
     struct meta m;
 
     file_meta(h->file, &m);
-    return m.ino != 0 ? m.ino : inode_hash(fs->inodes, h->file->inode, attr_st_ino);
+    return m.ino != 0 ? m.ino : inode_hash(fs->inodes, h->file->entry.inode, attr_st_ino);
 }
 
 int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
@@ -373,7 +373,7 @@ void fs_flush_all(struct fs *fs, struct caller *who)
         int err = file_store(fs, who, files[i]);
         const char *why = caller_stopped(who) ? "there was no time left" : who->why.msg;
 
-        if (err < 0 && inode_key(fs->inodes, files[i]->inode, &key) == 0)
+        if (err < 0 && inode_key(fs->inodes, files[i]->entry.inode, &key) == 0)
             log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
                       log_quote(key.data, key.len), strerrorname_np(-err),
                       log_quote(why, strlen(why)));
@@ -402,7 +402,7 @@ void fs_get_usage(struct fs *fs,
         if (file_dirty_meta(files[i], &m)) {
             out->n_dirty++;
             out->dirty_bytes += m.size;
-            if (dirty != NULL && inode_key(fs->inodes, files[i]->inode, &key) == 0)
+            if (dirty != NULL && inode_key(fs->inodes, files[i]->entry.inode, &key) == 0)
                 dirty(arg, buf_span(&key), m.size, file_last_error(files[i]));
         }
         buf_fini(&key);

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "common/hash.h"
-#include "fs/file.h"
 
 #define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u   /* with fewer inodes it is not worth giving memory back */
@@ -614,6 +613,11 @@ int inode_dir_ids(struct inode_table *t, uint64_t **out, size_t *n)
 
 /* --- open files ------------------------------------------------------------------------------- */
 
+static struct file_entry *entry_of(struct file *f)
+{
+    return (struct file_entry *)f;
+}
+
 struct file *inode_file(struct inode_table *t, struct inode *in)
 {
     struct file *f;
@@ -621,7 +625,7 @@ struct file *inode_file(struct inode_table *t, struct inode *in)
     pthread_mutex_lock(&t->lock);
     f = in->file;
     if (f != NULL)
-        f->refs++;
+        entry_of(f)->refs++;
     pthread_mutex_unlock(&t->lock);
     return f;
 }
@@ -634,25 +638,25 @@ struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *
     if (in->file == NULL) {
         in->file = fresh;
         in->refs++;
-        fresh->inode = in;
-        list_insert(&t->files, &fresh->link);
+        entry_of(fresh)->inode = in;
+        list_insert(&t->files, &entry_of(fresh)->link);
     }
     f = in->file;
-    f->refs++;
+    entry_of(f)->refs++;
     pthread_mutex_unlock(&t->lock);
     return f;
 }
 
 bool inode_detach(struct inode_table *t, struct file *f)
 {
-    struct inode *in = f->inode;
+    struct inode *in = entry_of(f)->inode;
     bool last;
 
     pthread_mutex_lock(&t->lock);
-    assert(f->refs > 0);
-    last = --f->refs == 0;
+    assert(entry_of(f)->refs > 0);
+    last = --entry_of(f)->refs == 0;
     if (last) {
-        list_remove(&f->link);
+        list_remove(&entry_of(f)->link);
         in->file = NULL;
         in->refs--;
         release_locked(t, in);
@@ -663,9 +667,10 @@ bool inode_detach(struct inode_table *t, struct file *f)
 
 static int by_id(const void *a, const void *b)
 {
-    const struct file *const *x = a, *const *y = b;
+    uint64_t x = entry_of(*(struct file *const *)a)->inode->id;
+    uint64_t y = entry_of(*(struct file *const *)b)->inode->id;
 
-    return (*x)->inode->id < (*y)->inode->id ? -1 : (*x)->inode->id > (*y)->inode->id;
+    return x < y ? -1 : x > y;
 }
 
 int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n)
@@ -681,17 +686,17 @@ int inode_files_below(struct inode_table *t, struct span prefix, struct file ***
     if (cap > 0 && files == NULL)
         err = -ENOMEM;
     for (struct list *l = t->files.next; files != NULL && l != &t->files; l = l->next) {
-        struct file *f = container_of(l, struct file, link);
+        struct file *f = (struct file *)container_of(l, struct file_entry, link);
 
-        if (!f->inode->gone && span_has_prefix(key_of(f->inode), prefix)) {
-            f->refs++;
+        if (!entry_of(f)->inode->gone && span_has_prefix(key_of(entry_of(f)->inode), prefix)) {
+            entry_of(f)->refs++;
             files[n_files++] = f;
         }
     }
     pthread_mutex_unlock(&t->lock);
     if (err < 0)
         return err;
-    if (n_files > 1) /* f->inode does not change while f is referenced */
+    if (n_files > 1) /* the inode does not change while its file is referenced */
         qsort(files, n_files, sizeof(struct file *), by_id);
     *out = files;
     *n = n_files;

@@ -188,6 +188,13 @@ int inode_dir_ids(struct inode_table *t, uint64_t **out, size_t *n);
 
 /* --- the open files (file.c) ------------------------------------------------------------------ */
 
+/* The table's part of an open file: the first member of struct file. */
+struct file_entry {
+    struct inode *inode; /* constant; referenced */
+    unsigned refs;       /* under the inode table's lock, as is link */
+    struct list link;
+};
+
 /* Returns the open file of an inode, with a reference; NULL if it is not open. */
 struct file *inode_file(struct inode_table *t, struct inode *in);
 /* The same, but if it is not open, `fresh` becomes its open file; the caller gets the first

@@ -23,7 +23,7 @@
  */
 static int hold_two(struct caller *who, struct file *a, struct file *b)
 {
-    bool swap = a != NULL && b != NULL && a->inode->id > b->inode->id;
+    bool swap = a != NULL && b != NULL && a->entry.inode->id > b->entry.inode->id;
     struct file *first = swap ? b : a, *second = swap ? a : b;
     int err = first != NULL ? file_hold(who, first) : 0;
 
@@ -80,7 +80,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
     /* Whoever looked the name up during the move may have taken this for the work of another mount,
      * which it is only if that had removed the file before. */
     if (err == 0 && replaced != NULL)
-        replaced->inode->ousted = !versions.replaced && !file_pending(replaced);
+        replaced->entry.inode->ousted = !versions.replaced && !file_pending(replaced);
     if (err == 0 && moved != NULL)
         file_moved(fs, moved, versions.from, versions.to);
     fs_unhold(fs, moved);

@@ -116,7 +116,7 @@ static int move_held(struct fs *fs, struct caller *who, const struct move *m, st
     if (old_open)
         err = inode_move(fs->inodes, m->from, m->to, INODE_FILE);
     else if (old != NULL)
-        inode_drop_seen(fs->inodes, old->inode); /* or an open that waits would believe it */
+        inode_drop_seen(fs->inodes, old->entry.inode); /* or an open that waits would believe it */
     if (err == 0 && old_open)
         file_moved(fs, old, versions.from, versions.to);
     return err;
