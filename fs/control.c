@@ -88,11 +88,6 @@ void control_free(struct control *c)
     free(c);
 }
 
-bool control_is_name(uint64_t parent, const char *name)
-{
-    return parent == INODE_ROOT && strcmp(name, KEY_CONTROL) == 0;
-}
-
 /* --- what an id is ---------------------------------------------------------------------------- */
 
 struct item {

@@ -17,6 +17,7 @@
 #define KVFS_FS_CONTROL_H
 
 #include "fs/fs.h"
+#include "fs/inode.h"
 #include "fs/metrics.h"
 
 struct control;
@@ -31,14 +32,6 @@ struct control_opts { /* all borrowed */
 };
 int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);
-
-/* True if the id belongs to .kvfs or to something in it. */
-static inline bool control_has(uint64_t id)
-{
-    return id >> 63 != 0;
-}
-/* True if this name in this directory is .kvfs. */
-bool control_is_name(uint64_t parent, const char *name);
 
 /* These do what the functions of the same names in fs.h do. */
 int control_lookup(struct control *c, struct caller *who, uint64_t parent, const char *name,

@@ -17,7 +17,9 @@
 #define KVFS_FS_INODE_H
 
 #include <stdatomic.h>
+#include <string.h>
 
+#include "common/keypath.h"
 #include "common/list.h"
 #include "fs/attr.h"
 
@@ -25,6 +27,17 @@ struct file;
 struct inode_table;
 
 #define INODE_ROOT 1u
+
+/* True if the id belongs to .kvfs or to something in it. */
+static inline bool control_has(uint64_t id)
+{
+    return id >> 63 != 0;
+}
+/* True if this name in this directory is .kvfs. */
+static inline bool control_is_name(uint64_t parent, const char *name)
+{
+    return parent == INODE_ROOT && strcmp(name, KEY_CONTROL) == 0;
+}
 
 enum inode_kind { INODE_FILE, INODE_DIR };
 

@@ -8,7 +8,6 @@
 
 #include "common/health.h"
 #include "common/keypath.h"
-#include "fs/control.h"
 
 #define HAS_DIR_MS 500u
 #define PROOFS_LISTED 16u /* keys at a time, of which one is to prove that a directory exists */
