@@ -97,6 +97,8 @@ void key_leave(struct fs *fs, struct key_use *k);
 /* Returns true if dir_moves_enter(), which returned *err, should be tried again. After -EBUSY it
  * first waits a moment for a move to end. Sets *err to -EINTR if the caller was told to stop. */
 bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int *err);
+/* True if another call is moving a directory that the inode is in. Never blocks. */
+bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in);
 
 /* Reads the key of a file. -ENOENT: it is not live. from, at_least: as in read_args. */
 int key_find_file(struct fs *fs, struct caller *who, struct span key, enum read_from from,
@@ -154,13 +156,10 @@ void fs_hold_made_dir(struct fs *fs, struct span key, const struct found *found,
                       const struct follow_mark *mark, struct fs_entry *e);
 #define NAME_TIMEOUT_S 60
 #define BUSY_DIR_NAME_TIMEOUT_S 1
-/* True if another call is moving a directory that the inode is in. Never blocks. (known.c, like the
- * next five.) */
-bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in);
 /*
  * For a caller that did not find the inode's key: true if a directory move may be the reason, so
  * that it should look again. n_ended: dir_moves_ended() from before it looked. Waits for a move
- * that is under way.
+ * that is under way. (known.c, like the next four.)
  */
 bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t n_ended);
 /* Asks the cluster for the inode's attributes, and keeps them if follow.h allows. -ENOENT: nothing

@@ -53,16 +53,6 @@ static int find_file(struct fs *fs, struct caller *who, struct inode *in, struct
     return err;
 }
 
-bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in)
-{
-    struct buf key = {0};
-    bool moves = !who->moves && fs->moves.n > 0 && inode_key(fs->inodes, in, &key) == 0 &&
-                 dir_moves_has(&fs->moves, buf_span(&key));
-
-    buf_fini(&key);
-    return moves;
-}
-
 bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t n_ended)
 {
     uint64_t now = dir_moves_ended(&fs->moves);

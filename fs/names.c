@@ -139,6 +139,16 @@ void key_leave(struct fs *fs, struct key_use *k)
     k->entered = false;
 }
 
+bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in)
+{
+    struct buf key = {0};
+    bool moves = !who->moves && fs->moves.n > 0 && inode_key(fs->inodes, in, &key) == 0 &&
+                 dir_moves_has(&fs->moves, buf_span(&key));
+
+    buf_fini(&key);
+    return moves;
+}
+
 /* --- finding ---------------------------------------------------------------------------------- */
 
 /* Describes the directory that a listed key or prefix proves to exist. marker: that key is its
