@@ -3,8 +3,8 @@
 #ifndef KVFS_FS_CHANGE_H
 #define KVFS_FS_CHANGE_H
 
-#include "fs/core.h"
 #include "fs/dirtime.h"
+#include "fs/impl.h"
 
 struct record_change {
     struct fs *fs;

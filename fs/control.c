@@ -20,6 +20,7 @@
 #include "common/config.h"
 #include "common/hash.h"
 #include "common/keypath.h"
+#include "fs/impl.h"
 #include "fs/inode.h"
 #include "fs/report.h"
 

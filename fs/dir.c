@@ -10,7 +10,7 @@
  * most as many files are held as a name has bytes, since each of their keys is the beginning of the
  * next.
  */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <assert.h>
 #include <errno.h>

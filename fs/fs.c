@@ -1,5 +1,5 @@
 /* fs.c - the mounted file system: looking up names, reading and changing attributes. */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <errno.h>
 #include <limits.h>

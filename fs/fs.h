@@ -140,9 +140,6 @@ struct fs_usage {
 void fs_get_usage(struct fs *fs,
                   void (*dirty)(void *arg, struct span key, uint64_t size, int last_err), void *arg,
                   struct fs_usage *out);
-/* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
- * error if that cannot be found out within half a second. */
-int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
 
 /* Reading a directory. A read at offset 0 lists it afresh. Until the next one each entry keeps its
  * offset, even if others come and go, so that seekdir() works. */

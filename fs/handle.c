@@ -8,8 +8,8 @@
 
 #include "common/limits.h"
 #include "common/log.h"
-#include "fs/core.h"
 #include "fs/dirtime.h"
+#include "fs/impl.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */
 

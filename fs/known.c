@@ -1,6 +1,6 @@
 /* known.c - what is known of an inode: asked of the cluster, kept while it holds (follow.h), and
  * how far the kernel may believe it. */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <errno.h>
 #include <limits.h>

@@ -6,7 +6,7 @@
 #ifndef KVFS_FS_MOVE_H
 #define KVFS_FS_MOVE_H
 
-#include "fs/core.h"
+#include "fs/impl.h"
 
 /* What may be replaced under the new name. */
 enum move_over {

@@ -13,7 +13,7 @@
 #ifndef KVFS_FS_MOVE_MARK_H
 #define KVFS_FS_MOVE_MARK_H
 
-#include "fs/core.h"
+#include "fs/impl.h"
 
 /* Hidden: neither user.* nor anything else that programs know. */
 #define MOVE_ATTR "kvfs.moving"

@@ -4,7 +4,7 @@
  * If several callers move one key at the same time, exactly one gets it; the others fail with
  * -ENOENT.
  */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <errno.h>
 #include <string.h>

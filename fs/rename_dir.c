@@ -11,7 +11,7 @@
  * What others have stored below the new name meanwhile is never replaced. If it is in the way of a
  * key, both stay, and the move fails with -ENOTEMPTY, as it would on a disk if they had come first.
  */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* tree.c - makes and removes names: mknod, mkdir, symlink, unlink, rmdir. */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <errno.h>
 #include <stdlib.h>

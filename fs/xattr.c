@@ -5,7 +5,7 @@
  * the nodes that keep the key. They are not listed, so that programs which copy attributes leave
  * them alone, and cannot be set.
  */
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #include <errno.h>
 #include <string.h>

@@ -16,7 +16,7 @@
 #include <cmocka.h>
 
 #include "common/log.h"
-#include "fs/core.h"
+#include "fs/impl.h"
 
 #define ROOT 1u
 #define FIRST_LINE_MAX 256u

@@ -17,8 +17,8 @@
 #include <cmocka.h>
 
 #include "common/limits.h"
-#include "fs/core.h"
 #include "fs/handle.h"
+#include "fs/impl.h"
 
 #define LARGE (5u << 20) /* too large to be fetched whole by an open */
 

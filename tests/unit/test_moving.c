@@ -15,8 +15,8 @@
 #include <cmocka.h>
 
 #include "common/log.h"
-#include "fs/core.h"
 #include "fs/file.h"
+#include "fs/impl.h"
 #include "fs/move_mark.h"
 
 #define ROOT 1u
