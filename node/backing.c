@@ -9,6 +9,7 @@
 #include "common/log.h"
 #include "common/spool.h"
 #include "node/set_aside.h"
+#include "node/store_open.h"
 #include "node/store_redis.h"
 
 static int name_dir(struct backing *b, struct err *err)

@@ -2,7 +2,7 @@
  * store_open.c - opens and closes the store on disk. A damaged one is set aside, and what a crash
  * left is removed.
  */
-#include "node/store_disk.h"
+#include "node/store_open.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,6 +15,7 @@
 #include "node/boot_mark.h"
 #include "node/data_dir.h"
 #include "node/set_aside.h"
+#include "node/store_disk.h"
 #include "node/wal_tail.h"
 
 #define FORMAT 1u

@@ -32,6 +32,7 @@
 #include "common/hash.h"
 #include "common/limits.h"
 #include "node/store.h"
+#include "node/store_open.h"
 #include "tests/lib/power.h"
 
 #define N_THREADS 2u

@@ -34,6 +34,7 @@
 #include "common/record.h"
 #include "node/rocks.h"
 #include "node/store.h"
+#include "node/store_open.h"
 #include "node/store_redis.h"
 #include "tests/lib/redis_server.h"
 

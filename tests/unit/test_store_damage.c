@@ -29,6 +29,7 @@
 #include "common/log.h"
 #include "node/set_aside.h"
 #include "node/store.h"
+#include "node/store_open.h"
 #include "tests/lib/rng.h"
 
 #define N_KEYS 60u

@@ -28,6 +28,7 @@
 
 #include "common/limits.h"
 #include "node/store.h"
+#include "node/store_open.h"
 
 #define LARGE (INLINE_VALUE_MAX + 1000u) /* a value that is a file */
 #define LIMIT_MS 30000                   /* for what should happen soon */
