@@ -5,7 +5,7 @@
 #include <sys/random.h>
 #include <time.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define NS_PER_S 1000000000ll
 #define BLOCK_SIZE 4096u

@@ -6,8 +6,8 @@
 #include <stdbool.h>
 #include <sys/stat.h>
 
-#include "common/message.h"
-#include "common/record.h"
+#include "common/proto/message.h"
+#include "common/proto/record.h"
 
 /*
  * st_ino. What a mount makes gets a random number, which it keeps through renames and shows on

@@ -14,8 +14,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "common/cluster.h"
-#include "common/list.h"
+#include "common/base/list.h"
+#include "common/cluster/cluster.h"
 #include "fs/metrics.h"
 
 struct callers; /* all calls under way, a pool of waiters, and the thread that watches */

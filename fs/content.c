@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 
 #define CONTENT_CAP_MIN 4096u
 #define SMALL_MAX (64u << 10) /* not worth a descriptor, whatever the total is */

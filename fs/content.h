@@ -8,7 +8,7 @@
 
 #include <stdatomic.h>
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 #include "fs/spill.h"
 
 /* How much memory contents may take. {0}: no limits, nothing spills to disk. */

@@ -17,9 +17,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config.h"
-#include "common/hash.h"
-#include "common/keypath.h"
+#include "common/base/hash.h"
+#include "common/proto/keypath.h"
+#include "common/ring/config.h"
 #include "fs/impl.h"
 #include "fs/inode.h"
 #include "fs/report.h"

@@ -17,8 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/keypath.h"
-#include "common/limits.h"
+#include "common/base/limits.h"
+#include "common/proto/keypath.h"
 #include "fs/dirtime.h"
 #include "fs/file.h"
 

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/clock.h"
+#include "common/base/clock.h"
 
 #define WAIT_STEP_US 100000u
 

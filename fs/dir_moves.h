@@ -19,8 +19,8 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "common/list.h"
-#include "common/buf.h"
+#include "common/base/buf.h"
+#include "common/base/list.h"
 #include "fs/caller.h"
 
 struct dir_moves {

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 #define STORING_MAX 16u
 #define RETRY_MS 5000u         /* while some cannot be stored */

@@ -1,7 +1,7 @@
 /* feeding.c - the change feed of a mount, as a guest of the cluster's thread. */
 #include "fs/feeding.h"
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 int feeding_guest_start(void *arg, struct client *client, struct transport *transport)
 {

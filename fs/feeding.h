@@ -3,8 +3,8 @@
 #ifndef KVFS_FS_FEEDING_H
 #define KVFS_FS_FEEDING_H
 
-#include "common/cluster.h"
-#include "common/feed.h"
+#include "common/client/feed.h"
+#include "common/cluster/cluster.h"
 #include "fs/follow.h"
 
 struct feeding {

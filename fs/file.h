@@ -36,7 +36,7 @@
 
 #include <pthread.h>
 
-#include "common/list.h"
+#include "common/base/list.h"
 #include "fs/attr.h"
 #include "fs/caller.h"
 #include "fs/content.h"

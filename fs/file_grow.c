@@ -12,7 +12,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "fs/core.h"
 
 #define COMPARED_MAX (64u << 10)

@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "fs/core.h"
 
 #define PIECE (4u << 20)

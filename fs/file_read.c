@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "fs/core.h"
 
 static struct chunk *find_chunk_locked(struct file *f, uint64_t index)

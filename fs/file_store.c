@@ -24,9 +24,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/limits.h"
-#include "common/roots.h"
-#include "common/spool.h"
+#include "common/base/limits.h"
+#include "common/io/spool.h"
+#include "common/proto/roots.h"
 #include "fs/core.h"
 #include "fs/dirtime.h"
 

@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/clock.h"
-#include "common/hash.h"
-#include "common/limits.h"
+#include "common/base/clock.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 
 #define SLOTS 8192u /* of changes, by hash; keys that share one are only kept less often */
 #define OWN_SLOTS 1024u

@@ -8,8 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/health.h"
-#include "common/limits.h"
+#include "common/base/limits.h"
+#include "common/client/health.h"
 #include "fs/change.h"
 #include "fs/dirtime.h"
 #include "fs/file.h"

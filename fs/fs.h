@@ -2,7 +2,7 @@
  * fs.h - the file system core: the functions that the handlers call. No FUSE types. They return 0
  * or -errno, and write outputs, which come last, only on success.
  *
- * Names become keys (common/keypath.h); keys are read and written through common/cluster.h. Data
+ * Names become keys (common/proto/keypath.h); keys are read and written through common/cluster/cluster.h. Data
  * that was read is kept while the nodes report changes (follow.h), but a lookup or an open asks the
  * cluster all the same. An open file has one view; while that is dirty, programs here see the view,
  * whatever the cluster has.

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u   /* with fewer inodes it is not worth giving memory back */

@@ -19,8 +19,8 @@
 #include <stdatomic.h>
 #include <string.h>
 
-#include "common/keypath.h"
-#include "common/list.h"
+#include "common/base/list.h"
+#include "common/proto/keypath.h"
 #include "fs/attr.h"
 
 struct file;

@@ -6,7 +6,7 @@
 #include <limits.h>
 #include <string.h>
 
-#include "common/keypath.h"
+#include "common/proto/keypath.h"
 #include "fs/file.h"
 
 int fs_dir_ids(struct fs *fs, uint64_t **out, size_t *n)

@@ -5,8 +5,8 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "common/hash.h"
-#include "common/list.h"
+#include "common/base/hash.h"
+#include "common/base/list.h"
 
 #define BUCKETS 1024u
 

@@ -6,7 +6,7 @@
 #ifndef KVFS_FS_LISTINGS_H
 #define KVFS_FS_LISTINGS_H
 
-#include "common/client.h"
+#include "common/client/client.h"
 #include "fs/follow.h"
 
 struct listings;

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 void looked_init(struct looked *l)
 {

@@ -58,14 +58,14 @@
 
 #include "fs/ops.h"
 
-#include "common/clock.h"
-#include "common/log.h"
-#include "common/spool.h"
-#include "common/transport_http.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/io/spool.h"
+#include "common/transport/transport_http.h"
 #include "fs/daemon.h"
 #include "fs/feeding.h"
-#include "fs/revisit.h"
 #include "fs/options.h"
+#include "fs/revisit.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
 #define EXIT_FAIL 32

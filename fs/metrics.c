@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/prometheus.h"
+#include "common/base/prometheus.h"
 
 #define N_ERRNOS 134u /* Linux's; a higher one is counted in slot 0, which is no errno */
 

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 /* The kernel's requests. */
 enum fs_call {

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 
 #define TRIES_MAX 16
 #define ATTR_OVERHEAD 16u /* an attribute takes a few bytes beside its name and value */

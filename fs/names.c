@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/health.h"
-#include "common/keypath.h"
+#include "common/client/health.h"
+#include "common/proto/keypath.h"
 
 #define HAS_DIR_MS 500u
 #define PROOFS_LISTED 16u /* keys at a time, of which one is to prove that a directory exists */

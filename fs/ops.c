@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "fs/handle.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has

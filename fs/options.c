@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/limits.h"
-#include "common/nearest.h"
+#include "common/base/limits.h"
+#include "common/base/nearest.h"
 
 #define ATTR_TIMEOUT_DEFAULT_S 1.0
 #define MAX_THREADS_DEFAULT 1024u

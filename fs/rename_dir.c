@@ -17,7 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "fs/file.h"
 #include "fs/move.h"
 #include "fs/move_mark.h"

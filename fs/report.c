@@ -5,9 +5,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/keypath.h"
-#include "common/peers.h"
-#include "common/prometheus.h"
+#include "common/base/prometheus.h"
+#include "common/cluster/peers.h"
+#include "common/proto/keypath.h"
 
 #define SHOWN_MAX 100u /* calls and dirty files listed at most; all are counted */
 

@@ -12,8 +12,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/keypath.h"
-#include "common/log.h"
+#include "common/base/log.h"
+#include "common/proto/keypath.h"
 
 struct revisit {
     const char *mountpoint;

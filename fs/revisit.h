@@ -14,7 +14,7 @@
 #ifndef KVFS_FS_REVISIT_H
 #define KVFS_FS_REVISIT_H
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 struct revisit;
 

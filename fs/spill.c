@@ -13,11 +13,11 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#include "common/clock.h"
-#include "common/limits.h"
-#include "common/list.h"
-#include "common/log.h"
-#include "common/spool.h"
+#include "common/base/clock.h"
+#include "common/base/limits.h"
+#include "common/base/list.h"
+#include "common/base/log.h"
+#include "common/io/spool.h"
 
 struct loan {
     struct loans *of; /* referenced */

@@ -6,7 +6,7 @@
 #ifndef KVFS_FS_SPILL_H
 #define KVFS_FS_SPILL_H
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 struct spill;
 

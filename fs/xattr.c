@@ -11,7 +11,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "fs/change.h"
 #include "fs/file.h"
 #include "fs/move_mark.h"

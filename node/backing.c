@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/log.h"
-#include "common/spool.h"
+#include "common/base/log.h"
+#include "common/io/spool.h"
 #include "node/set_aside.h"
 #include "node/store_open.h"
 #include "node/store_redis.h"

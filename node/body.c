@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/limits.h"
-#include "common/spool.h"
+#include "common/base/limits.h"
+#include "common/io/spool.h"
 
 #define FIRST_CAP (64u << 10) /* of a body of unknown length; doubles as needed */
 

@@ -5,8 +5,8 @@
 #ifndef KVFS_NODE_BODY_H
 #define KVFS_NODE_BODY_H
 
-#include "common/buf.h"
-#include "common/sums.h"
+#include "common/base/buf.h"
+#include "common/proto/sums.h"
 #include "node/budget.h"
 
 /* The room for all bodies together. Must outlive them and all values made from them. */

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/transport.h"
+#include "common/transport/transport.h"
 
 int census_init(struct census *c, const struct ring *ring, unsigned self)
 {

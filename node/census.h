@@ -2,7 +2,7 @@
 #ifndef KVFS_NODE_CENSUS_H
 #define KVFS_NODE_CENSUS_H
 
-#include "common/client.h"
+#include "common/client/client.h"
 
 /* What is known of another node. */
 struct citizen {

@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/clock.h"
-#include "common/limits.h"
+#include "common/base/clock.h"
+#include "common/base/limits.h"
 
 /* number, version, deleted, length of the key */
 #define CHANGE_HEAD_LEN (8u + 16u + 1u + 2u)

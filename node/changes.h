@@ -10,8 +10,8 @@
 
 #include <stdbool.h>
 
-#include "common/ballot.h"
-#include "common/buf.h"
+#include "common/base/buf.h"
+#include "common/proto/ballot.h"
 
 struct changes;
 

@@ -7,8 +7,8 @@
 
 #include <stdbool.h>
 
-#include "common/err.h"
-#include "common/record.h"
+#include "common/base/err.h"
+#include "common/proto/record.h"
 
 /* Copies of a request's headers; NULL if not given. */
 struct conditions {

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
-#include "common/list.h"
+#include "common/base/list.h"
 
 /*
  * What requests free stays in the heap where it lies between blocks still in use. So long after a

@@ -6,7 +6,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define TELL_AGAIN_US 10000000u /* whoever was told first may have been too busy */
 #define SLOTS_MIN 64u

@@ -9,7 +9,7 @@
 #ifndef KVFS_NODE_DAMAGE_H
 #define KVFS_NODE_DAMAGE_H
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 struct damage;
 

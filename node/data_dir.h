@@ -7,7 +7,7 @@
 
 #include <stdbool.h>
 
-#include "common/err.h"
+#include "common/base/err.h"
 
 /*
  * Creates dir (mode 0700) and its parents where they are missing, and locks it. Closing *lock_fd

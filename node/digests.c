@@ -6,7 +6,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define BUCKETS_PER_GROUP (DIGEST_BUCKETS / DIGEST_GROUPS)
 

@@ -11,9 +11,9 @@
 #ifndef KVFS_NODE_DIGESTS_H
 #define KVFS_NODE_DIGESTS_H
 
-#include "common/ballot.h"
-#include "common/message.h"
-#include "common/ring.h"
+#include "common/proto/ballot.h"
+#include "common/proto/message.h"
+#include "common/ring/ring.h"
 
 struct digests;
 

@@ -29,7 +29,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "node/listener.h"
 
 /* libmicrohttpd's buffer for an answer that is read while it is sent. */

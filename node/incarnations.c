@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 
 #define RANDOM_BITS 12u
 #define BORN_US_MAX (UINT64_MAX >> RANDOM_BITS)

@@ -8,8 +8,8 @@
 #ifndef KVFS_NODE_INCARNATIONS_H
 #define KVFS_NODE_INCARNATIONS_H
 
-#include "common/config.h"
-#include "common/message.h"
+#include "common/proto/message.h"
+#include "common/ring/config.h"
 #include "node/store.h"
 
 struct incarnations;

@@ -7,7 +7,7 @@
 #ifndef KVFS_NODE_KEY_MERGE_H
 #define KVFS_NODE_KEY_MERGE_H
 
-#include "common/client.h"
+#include "common/client/client.h"
 
 struct key_merge;
 

@@ -16,9 +16,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/clock.h"
-#include "common/list.h"
-#include "common/log.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/base/log.h"
 
 #define BACKLOG 1024
 #define BACKOFF_MS 100 /* how long to stop accepting when out of descriptors */

@@ -11,8 +11,8 @@
 
 #include <stdint.h>
 
-#include "common/buf.h"
-#include "common/err.h"
+#include "common/base/buf.h"
+#include "common/base/err.h"
 
 struct listener;
 struct sockaddr;

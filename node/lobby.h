@@ -5,8 +5,8 @@
 #ifndef KVFS_NODE_LOBBY_H
 #define KVFS_NODE_LOBBY_H
 
-#include "common/clock.h"
-#include "common/err.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
 
 struct listener;
 struct lobby;

@@ -83,9 +83,9 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "common/log.h"
-#include "common/spool.h"
-#include "common/transport_http.h"
+#include "common/base/log.h"
+#include "common/io/spool.h"
+#include "common/transport/transport_http.h"
 #include "node/backing.h"
 #include "node/damage.h"
 #include "node/listener.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/prometheus.h"
+#include "common/base/prometheus.h"
 
 static const char *const route_names[N_ROUTES] = {
     [ROUTE_KV] = "kv",           [ROUTE_LIST] = "list",

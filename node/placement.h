@@ -8,7 +8,7 @@
 #ifndef KVFS_NODE_PLACEMENT_H
 #define KVFS_NODE_PLACEMENT_H
 
-#include "common/config.h"
+#include "common/ring/config.h"
 #include "node/store.h"
 
 /*

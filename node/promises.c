@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define N_SLOTS (64u << 10)
 #define N_STRIPES 1024u

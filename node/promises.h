@@ -10,8 +10,8 @@
 #ifndef KVFS_NODE_PROMISES_H
 #define KVFS_NODE_PROMISES_H
 
-#include "common/ballot.h"
-#include "common/err.h"
+#include "common/base/err.h"
+#include "common/proto/ballot.h"
 #include "node/store.h"
 
 struct promises;

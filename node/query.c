@@ -4,9 +4,9 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/base64.h"
-#include "common/keypath.h"
-#include "common/limits.h"
+#include "common/base/base64.h"
+#include "common/base/limits.h"
+#include "common/proto/keypath.h"
 
 static struct span take_until(struct span *rest, char mark)
 {

@@ -24,7 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "node/census.h"
 #include "node/key_merge.h"
 #include "node/rescue.h"

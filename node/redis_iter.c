@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 
 #define PAGE_FIRST 16u /* most walks end soon: they ask whether a directory is empty */
 #define PAGE_MAX 1024u

@@ -5,8 +5,8 @@
 #ifndef KVFS_NODE_REDIS_LINK_H
 #define KVFS_NODE_REDIS_LINK_H
 
-#include "common/buf.h"
-#include "common/err.h"
+#include "common/base/buf.h"
+#include "common/base/err.h"
 #include "node/redis_url.h"
 
 struct redis_link;

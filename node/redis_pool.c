@@ -10,8 +10,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "common/list.h"
-#include "common/log.h"
+#include "common/base/list.h"
+#include "common/base/log.h"
 
 #define RETRY_MS 250u     /* between two tries to begin a session */
 #define PATIENCE_MS 4000u /* how long a call waits for a session to begin, and for a connection */

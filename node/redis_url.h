@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "common/err.h"
+#include "common/base/err.h"
 
 #define REDIS_PORT_DEFAULT 6379u
 #define REDIS_DB_MAX 65535u

@@ -9,7 +9,7 @@
 #ifndef KVFS_NODE_REDIS_VALUES_H
 #define KVFS_NODE_REDIS_VALUES_H
 
-#include "common/list.h"
+#include "common/base/list.h"
 #include "node/redis_pool.h"
 #include "node/store.h"
 

@@ -10,7 +10,7 @@
 #ifndef KVFS_NODE_REPAIR_H
 #define KVFS_NODE_REPAIR_H
 
-#include "common/client.h"
+#include "common/client/client.h"
 #include "node/replica.h"
 
 struct repair;

@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/json.h"
-#include "common/keypath.h"
-#include "common/status.h"
+#include "common/base/json.h"
+#include "common/proto/keypath.h"
+#include "common/proto/status.h"
 #include "node/present.h"
 #include "node/scan.h"
 

@@ -10,9 +10,9 @@
 
 #include <stdatomic.h>
 
-#include "common/clock.h"
-#include "common/config.h"
-#include "common/message.h"
+#include "common/base/clock.h"
+#include "common/proto/message.h"
+#include "common/ring/config.h"
 #include "node/changes.h"
 #include "node/digests.h"
 #include "node/incarnations.h"

@@ -6,7 +6,7 @@
 
 #include <stdatomic.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 #include "node/damage.h"
 #include "node/incarnations.h"
 #include "node/promises.h"

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/json.h"
-#include "common/status.h"
+#include "common/base/json.h"
+#include "common/proto/status.h"
 
 void response_header(struct response *r, const char *name, const char *fmt, ...)
 {

@@ -7,7 +7,7 @@
 
 #include <stdbool.h>
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 /*
  * Reads part of a body while the answer is sent: copies at most cap bytes, from position pos on,

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 /*
  * An idle node should stay below 64 MiB of memory. A busy one adds two buffers per family and the

@@ -12,8 +12,8 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "common/buf.h"
-#include "common/err.h"
+#include "common/base/buf.h"
+#include "common/base/err.h"
 
 enum rocks_family { ROCKS_STATE, ROCKS_META, ROCKS_DATA, ROCKS_N_FAMILIES };
 

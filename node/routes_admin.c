@@ -10,9 +10,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "common/json.h"
-#include "common/peers.h"
-#include "common/prometheus.h"
+#include "common/base/json.h"
+#include "common/base/prometheus.h"
+#include "common/cluster/peers.h"
 
 /* Replies with *text, which is JSON, and takes it. */
 static struct task *reply_json(struct exchange *x, struct buf *text)

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/status.h"
+#include "common/proto/status.h"
 #include "node/query.h"
 #include "node/value_stream.h"
 

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base64.h"
-#include "common/json.h"
+#include "common/base/base64.h"
+#include "common/base/json.h"
 #include "node/query.h"
 
 enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, DELIMITER, LIMIT, N_PARAMS };

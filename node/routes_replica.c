@@ -14,9 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/limits.h"
-#include "common/relay.h"
-#include "common/status.h"
+#include "common/base/limits.h"
+#include "common/io/relay.h"
+#include "common/proto/status.h"
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)

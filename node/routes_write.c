@@ -10,11 +10,11 @@
 #include <string.h>
 #include <strings.h>
 
-#include "common/health.h"
-#include "common/json.h"
-#include "common/limits.h"
-#include "common/peers.h"
-#include "common/relay.h"
+#include "common/base/json.h"
+#include "common/base/limits.h"
+#include "common/client/health.h"
+#include "common/cluster/peers.h"
+#include "common/io/relay.h"
 #include "node/body.h"
 #include "node/query.h"
 

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 #define STEP_BYTES (1u << 20)
 /* Assumed size of the store until the first pass has found it out. */

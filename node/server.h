@@ -17,9 +17,9 @@
 
 #include <stdbool.h>
 
-#include "common/buf.h"
-#include "common/clock.h"
-#include "common/err.h"
+#include "common/base/buf.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
 #include "node/framing.h"
 #include "node/response.h"
 

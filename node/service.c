@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/keypath.h"
+#include "common/proto/keypath.h"
 #include "node/routes.h"
 
 /* If a request should have no body, at most this much of one is read. */

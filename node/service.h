@@ -8,8 +8,8 @@
 #ifndef KVFS_NODE_SERVICE_H
 #define KVFS_NODE_SERVICE_H
 
-#include "common/cluster.h"
-#include "common/workers.h"
+#include "common/cluster/cluster.h"
+#include "common/io/workers.h"
 #include "node/body.h"
 #include "node/metrics.h"
 #include "node/replica.h"

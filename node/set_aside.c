@@ -13,7 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "node/data_dir.h"
 
 #define NOTE_NAME "damaged"

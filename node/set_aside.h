@@ -17,7 +17,7 @@
 
 #include <stdbool.h>
 
-#include "common/err.h"
+#include "common/base/err.h"
 
 #define SET_ASIDE_EVERY_S 600
 #define SET_ASIDE_MAX 3u

@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/list.h"
+#include "common/base/list.h"
 
 const char *const store_fsync_names[] = {[STORE_FSYNC_ALWAYS] = "always",
                                          [STORE_FSYNC_EVERYSEC] = "everysec",

@@ -4,7 +4,7 @@
 
 #include <stdatomic.h>
 
-#include "common/list.h"
+#include "common/base/list.h"
 #include "node/flusher.h"
 #include "node/reserve.h"
 #include "node/rocks.h"

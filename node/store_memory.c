@@ -24,9 +24,9 @@
 #include <string.h>
 #include <sys/sysinfo.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
-#include "common/list.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
+#include "common/base/list.h"
 
 /* A large value. An anonymous file would take a descriptor for as long as it is stored. */
 struct store_file {

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "node/boot_mark.h"
 #include "node/data_dir.h"
 #include "node/set_aside.h"

@@ -16,8 +16,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 #include "node/data_dir.h"
 #include "node/redis_claim.h"
 #include "node/redis_iter.h"

@@ -28,9 +28,9 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-#include "common/limits.h"
-#include "common/log.h"
-#include "common/record.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
+#include "common/proto/record.h"
 
 /* If a value is replaced this often while it is being read, something else is wrong. */
 #define GET_TRIES 100

@@ -17,7 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define CANDIDATES_MAX 65536u
 #define CANDIDATES_LEN_MAX (16u << 20) /* of their keys */

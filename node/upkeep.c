@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
 #define NOTES_MAX 65536u

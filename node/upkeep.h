@@ -5,7 +5,7 @@
 #ifndef KVFS_NODE_UPKEEP_H
 #define KVFS_NODE_UPKEEP_H
 
-#include "common/cluster.h"
+#include "common/cluster/cluster.h"
 #include "node/repair.h"
 #include "node/scrub.h"
 

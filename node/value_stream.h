@@ -8,7 +8,7 @@
 #ifndef KVFS_NODE_VALUE_STREAM_H
 #define KVFS_NODE_VALUE_STREAM_H
 
-#include "common/cluster.h"
+#include "common/cluster/cluster.h"
 
 struct value_stream;
 

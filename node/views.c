@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #define GOLDEN 0x9e3779b97f4a7c15u /* 2^64 by the golden ratio */
 

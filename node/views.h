@@ -13,8 +13,8 @@
 #ifndef KVFS_NODE_VIEWS_H
 #define KVFS_NODE_VIEWS_H
 
-#include "common/buf.h"
-#include "common/list.h"
+#include "common/base/buf.h"
+#include "common/base/list.h"
 
 struct views;
 struct view;

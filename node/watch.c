@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 struct watch {
     struct store *store;

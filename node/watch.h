@@ -5,7 +5,7 @@
 #ifndef KVFS_NODE_WATCH_H
 #define KVFS_NODE_WATCH_H
 
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "node/store.h"
 
 struct watch;

@@ -8,8 +8,8 @@
 
 #include <stdatomic.h>
 
-#include "common/clock.h"
-#include "common/list.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
 #include "node/changes.h"
 #include "node/server.h"
 

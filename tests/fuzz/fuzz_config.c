@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/config.h"
-#include "common/json.h"
+#include "common/base/json.h"
+#include "common/ring/config.h"
 
 static void claim_nodes(const struct config *c)
 {

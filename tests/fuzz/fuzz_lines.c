@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/json.h"
+#include "common/base/json.h"
 
 #define N_MEMBERS 3u
 

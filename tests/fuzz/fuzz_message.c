@@ -10,7 +10,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/message.h"
+#include "common/proto/message.h"
 #include "tests/fuzz/sums.h"
 
 static void claim_error(int err, size_t head_len, size_t len)

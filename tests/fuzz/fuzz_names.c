@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/keypath.h"
-#include "common/limits.h"
+#include "common/base/limits.h"
+#include "common/proto/keypath.h"
 #include "tests/lib/key_url.h"
 
 static bool is_marker(struct span key)

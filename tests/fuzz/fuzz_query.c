@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/base64.h"
-#include "common/keypath.h"
+#include "common/base/base64.h"
+#include "common/proto/keypath.h"
 #include "node/query.h"
 #include "tests/lib/key_url.h"
 

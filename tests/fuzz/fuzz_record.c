@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/record.h"
+#include "common/proto/record.h"
 #include "tests/fuzz/sums.h"
 
 /* Every attribute can be found, and adding them one by one makes the same list. */

@@ -7,9 +7,9 @@
  */
 #include <string.h>
 
-#include "common/config.h"
-#include "common/keypath.h"
-#include "common/list.h"
+#include "common/base/list.h"
+#include "common/proto/keypath.h"
+#include "common/ring/config.h"
 #include "node/promises.h"
 #include "node/replica.h"
 #include "tests/fuzz/grammar.h"

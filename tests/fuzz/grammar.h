@@ -7,7 +7,7 @@
 #ifndef KVFS_TESTS_FUZZ_GRAMMAR_H
 #define KVFS_TESTS_FUZZ_GRAMMAR_H
 
-#include "common/message.h"
+#include "common/proto/message.h"
 #include "tests/fuzz/fuzz.h"
 
 /* The keys in use, in byte order. */

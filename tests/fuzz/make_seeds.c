@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "common/message.h"
+#include "common/proto/message.h"
 #include "tests/fuzz/grammar.h"
 
 static const char *dir;

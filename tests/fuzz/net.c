@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/config.h"
+#include "common/ring/config.h"
 #include "tests/fuzz/sums.h"
 
 #define HOP_US 1000u

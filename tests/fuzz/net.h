@@ -7,7 +7,7 @@
 #ifndef KVFS_TESTS_FUZZ_NET_H
 #define KVFS_TESTS_FUZZ_NET_H
 
-#include "common/client.h"
+#include "common/client/client.h"
 #include "node/replica.h"
 #include "tests/fuzz/grammar.h"
 

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "common/hash.h"
-#include "common/message.h"
+#include "common/base/hash.h"
+#include "common/proto/message.h"
 
 #define SUM_LEN 8u
 #define FIXED_LEN 8u        /* of a head: magic, version, length */

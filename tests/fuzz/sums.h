@@ -8,7 +8,7 @@
 #ifndef KVFS_TESTS_FUZZ_SUMS_H
 #define KVFS_TESTS_FUZZ_SUMS_H
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 void sums_record(uint8_t *data, size_t len, struct span key);
 /*

@@ -8,8 +8,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "common/health.h"
-#include "common/keypath.h"
+#include "common/client/health.h"
+#include "common/proto/keypath.h"
 
 struct item {
     struct buf key;

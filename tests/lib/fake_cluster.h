@@ -6,7 +6,7 @@
 #ifndef KVFS_TESTS_LIB_FAKE_CLUSTER_H
 #define KVFS_TESTS_LIB_FAKE_CLUSTER_H
 
-#include "common/cluster.h"
+#include "common/cluster/cluster.h"
 
 struct cluster *fake_cluster_new(uint64_t max_value_size);
 void fake_cluster_free(struct cluster *c);

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "common/status.h"
+#include "common/proto/status.h"
 
 #define LIFE 5u /* the incarnation of every node, unless a test sets it */
 

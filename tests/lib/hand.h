@@ -5,8 +5,8 @@
 #ifndef KVFS_TESTS_LIB_HAND_H
 #define KVFS_TESTS_LIB_HAND_H
 
-#include "common/client.h"
-#include "common/config.h"
+#include "common/client/client.h"
+#include "common/ring/config.h"
 
 #define HAND_CALLS_MAX 256u
 #define HAND_TIMERS_MAX 64u

@@ -13,7 +13,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "common/ballot.h"
+#include "common/proto/ballot.h"
 
 #define HISTORY_OPS_MAX 64u /* one bit each */
 #define HISTORY_IDS_MAX 64u

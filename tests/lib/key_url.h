@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <string.h>
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 /* True if the part of the key that begins at i is "." or "..". */
 static inline bool key_url_is_dots(struct span key, size_t i)

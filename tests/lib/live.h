@@ -1,5 +1,5 @@
 /*
- * live.h - a running cluster client (common/cluster.h) and three replicas in this process, which
+ * live.h - a running cluster client (common/cluster/cluster.h) and three replicas in this process, which
  * talk over real sockets.
  */
 #ifndef KVFS_TESTS_LIB_LIVE_H
@@ -8,7 +8,7 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 
-#include "common/cluster.h"
+#include "common/cluster/cluster.h"
 #include "node/replica.h"
 #include "tests/lib/tiny_http.h"
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 /* Drops what nodes log, which says nothing new here. The linker puts this in place (--wrap). */
 void __wrap_log_event(enum log_level level, const char *event, const char *fmt, ...);

@@ -24,8 +24,8 @@
 
 #include <limits.h>
 
-#include "common/client.h"
-#include "common/prober.h"
+#include "common/client/client.h"
+#include "common/client/prober.h"
 #include "node/repair.h"
 #include "node/replica.h"
 #include "tests/lib/rng.h"

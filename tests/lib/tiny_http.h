@@ -8,7 +8,7 @@
 #include <pthread.h>
 #include <semaphore.h>
 
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 #define TINY_CONNECTIONS_MAX 512
 

@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "common/op.h"
+#include "common/client/op.h"
 #include "node/incarnations.h"
 #include "tests/lib/schedule.h"
 

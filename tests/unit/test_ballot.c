@@ -1,5 +1,5 @@
 /* test_ballot.c - the order of ballots, and their text form. */
-#include "common/ballot.h"
+#include "common/proto/ballot.h"
 
 #include <errno.h>
 #include <setjmp.h>

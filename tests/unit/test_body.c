@@ -11,9 +11,9 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
-#include "common/record.h"
-#include "common/spool.h"
+#include "common/base/limits.h"
+#include "common/io/spool.h"
+#include "common/proto/record.h"
 
 #define MAX 1000000u
 #define LARGE ((size_t)MEMORY_BLOB_MAX + 54321)

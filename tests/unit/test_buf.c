@@ -1,5 +1,5 @@
 /* test_buf.c - spans, growing buffers, the cursor that reads them back, and shared values. */
-#include "common/buf.h"
+#include "common/base/buf.h"
 
 #include <errno.h>
 #include <pthread.h>

@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 
 #define BYTES (16u << 10)
 

@@ -2,7 +2,7 @@
  * test_cluster.c - the running client with three replicas in this process, behind real sockets:
  * blocking and asynchronous calls, interrupts, nodes that come and go, and closing.
  */
-#include "common/cluster.h"
+#include "common/cluster/cluster.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -17,8 +17,8 @@
 
 #include <cmocka.h>
 
-#include "common/log.h"
-#include "common/transport_http.h"
+#include "common/base/log.h"
+#include "common/transport/transport_http.h"
 #include "tests/lib/live.h"
 
 /* --- helpers ---------------------------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /* test_config.c - reading cluster.json, and the message for each invalid one in golden/config. */
-#include "common/config.h"
+#include "common/ring/config.h"
 
 #include <dirent.h>
 #include <errno.h>

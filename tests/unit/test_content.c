@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "common/spool.h"
+#include "common/io/spool.h"
 #include "tests/lib/rng.h"
 
 /* Larger contents spill to a temporary file. */

@@ -15,7 +15,7 @@
 
 #include <cmocka.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "fs/impl.h"
 
 #define ROOT 1u

@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 
 #define ROOT 1u
 #define KEEP UINT64_MAX /* the size of a file, for fs_setattr() */

@@ -1,5 +1,5 @@
 /* test_err.c - error messages: setting them, putting context in front, and truncation. */
-#include "common/err.h"
+#include "common/base/err.h"
 
 #include <errno.h>
 #include <setjmp.h>

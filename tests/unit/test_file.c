@@ -16,7 +16,7 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "fs/handle.h"
 #include "fs/impl.h"
 

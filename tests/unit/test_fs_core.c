@@ -17,7 +17,7 @@
 
 #include <cmocka.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "tests/lib/fake_cluster.h"
 
 #define SWEEP_MAX 400u

@@ -2,7 +2,7 @@
  * test_gather.c - answers that are too large for memory arrive whole over HTTP, and the event loop
  * that receives them never waits for the workers that write them to a file.
  */
-#include "common/gather.h"
+#include "common/io/gather.h"
 
 #include <errno.h>
 #include <semaphore.h>
@@ -15,8 +15,8 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
-#include "common/transport_http.h"
+#include "common/base/limits.h"
+#include "common/transport/transport_http.h"
 #include "tests/lib/tiny_http.h"
 
 #define LARGE ((size_t)MEMORY_BLOB_MAX + 3 * CHUNK_SIZE + 17)

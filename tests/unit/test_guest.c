@@ -2,7 +2,7 @@
  * test_guest.c - the guest of a cluster (cluster.h), which shares the prober's I/O thread, and jobs
  * that are posted to that thread.
  */
-#include "common/cluster.h"
+#include "common/cluster/cluster.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -13,8 +13,8 @@
 
 #include <cmocka.h>
 
-#include "common/log.h"
-#include "common/transport_http.h"
+#include "common/base/log.h"
+#include "common/transport/transport_http.h"
 #include "tests/lib/live.h"
 
 /* --- fixture ---------------------------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /* test_hash.c - known answers of the hash functions. Placement and checksums depend on them. */
-#include "common/hash.h"
+#include "common/base/hash.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* test_json.c - writing JSON. */
-#include "common/json.h"
+#include "common/base/json.h"
 
 #include <errno.h>
 #include <jansson.h>

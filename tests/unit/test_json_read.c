@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "common/json.h"
+#include "common/base/json.h"
 
 static struct json_member members[] = {{.name = "key", .coded = true}, {.name = "kind"}};
 

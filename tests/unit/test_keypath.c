@@ -2,7 +2,7 @@
  * test_keypath.c - keys as URL paths and as file names, and back: no key may get lost or mixed up
  * with another, however odd it is.
  */
-#include "common/keypath.h"
+#include "common/proto/keypath.h"
 
 #include <errno.h>
 #include <setjmp.h>
@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 #include "tests/lib/key_url.h"
 #include "tests/lib/rng.h"
 

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/status.h"
+#include "common/proto/status.h"
 #include "tests/lib/hand.h"
 
 #define TIMEOUT_MS 1000u

@@ -1,5 +1,5 @@
 /* test_log.c - log lines as they arrive on stderr, one write(2) each, and quoted values. */
-#include "common/log.h"
+#include "common/base/log.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/client.h"
-#include "common/config.h"
+#include "common/client/client.h"
+#include "common/ring/config.h"
 #include "node/replica.h"
 
 #define N_NODES 3u

@@ -2,7 +2,7 @@
  * test_message.c - replica requests and answers are decoded as they were encoded, and damage is
  * always found.
  */
-#include "common/message.h"
+#include "common/proto/message.h"
 
 #include <errno.h>
 #include <setjmp.h>
@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 #include "tests/lib/rng.h"
 
 #define KEY "dir/a b"

@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "common/log.h"
+#include "common/base/log.h"
 #include "fs/file.h"
 #include "fs/impl.h"
 #include "fs/move_mark.h"

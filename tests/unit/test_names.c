@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "common/keypath.h"
+#include "common/proto/keypath.h"
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 

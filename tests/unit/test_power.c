@@ -29,8 +29,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 #include "node/store.h"
 #include "node/store_open.h"
 #include "tests/lib/power.h"

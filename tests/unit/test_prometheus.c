@@ -1,5 +1,5 @@
 /* test_prometheus.c - metrics as text: labels may hold any text, and buckets are cumulative. */
-#include "common/prometheus.h"
+#include "common/base/prometheus.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

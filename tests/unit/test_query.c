@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
-#include "common/base64.h"
+#include "common/base/base64.h"
 
 void *__real_realloc(void *p, size_t size);
 void *__wrap_realloc(void *p, size_t size);

@@ -1,5 +1,5 @@
 /* test_quorum.c - counting the votes of a round, but not those from before a lost disk. */
-#include "common/quorum.h"
+#include "common/proto/quorum.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* test_record.c - the stored record: it decodes to what was encoded, and damage is always found. */
-#include "common/record.h"
+#include "common/proto/record.h"
 
 #include <errno.h>
 #include <setjmp.h>
@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 #include "tests/lib/rng.h"
 
 #define GOLDEN_V1 "tests/golden/record_v1.bin"

@@ -22,8 +22,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/clock.h"
-#include "common/limits.h"
+#include "common/base/clock.h"
+#include "common/base/limits.h"
 #include "node/redis_pool.h"
 #include "node/store_redis.h"
 #include "tests/lib/redis_server.h"

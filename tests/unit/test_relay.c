@@ -1,5 +1,5 @@
 /* test_relay.c - a relay passes on all bytes in order, bounds how many wait, and blocks nobody. */
-#include "common/relay.h"
+#include "common/io/relay.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -16,8 +16,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/hash.h"
-#include "common/list.h"
+#include "common/base/hash.h"
+#include "common/base/list.h"
 #include "node/promises.h"
 #include "tests/lib/replica_rig.h"
 

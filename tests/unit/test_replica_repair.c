@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 #include "node/damage.h"
 #include "node/promises.h"
 #include "tests/lib/replica_rig.h"

@@ -2,7 +2,7 @@
  * test_ring.c - placement of keys: known answers, random rings compared with a naive one, shares,
  * and fingerprints.
  */
-#include "common/ring.h"
+#include "common/ring/ring.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "common/hash.h"
+#include "common/base/hash.h"
 #include "tests/lib/rng.h"
 
 #define NODES_MAX 1000

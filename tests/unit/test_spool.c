@@ -2,7 +2,7 @@
  * test_spool.c - blobs too large for memory: their disk space is reserved before they are used. If
  * any call fails on the way, that is reported, no data is lost, and nothing is left behind.
  */
-#include "common/spool.h"
+#include "common/io/spool.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -18,7 +18,7 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
+#include "common/base/limits.h"
 
 #define LARGE ((size_t)MEMORY_BLOB_MAX + 100000)
 #define SWEEP_MAX 50u

@@ -1,5 +1,5 @@
 /* test_status.c - mapping errno to HTTP status, and back. */
-#include "common/status.h"
+#include "common/proto/status.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -29,9 +29,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
-#include "common/record.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
+#include "common/proto/record.h"
 #include "node/rocks.h"
 #include "node/store.h"
 #include "node/store_open.h"

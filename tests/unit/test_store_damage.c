@@ -24,9 +24,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
-#include "common/log.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
+#include "common/base/log.h"
 #include "node/set_aside.h"
 #include "node/store.h"
 #include "node/store_open.h"

@@ -23,8 +23,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/hash.h"
-#include "common/limits.h"
+#include "common/base/hash.h"
+#include "common/base/limits.h"
 #include "node/redis_scripts.h"
 #include "node/redis_values.h"
 #include "node/store_redis.h"

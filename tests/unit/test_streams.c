@@ -15,7 +15,7 @@
 
 #include <cmocka.h>
 
-#include "common/transport_http.h"
+#include "common/transport/transport_http.h"
 #include "tests/lib/tiny_http.h"
 
 #define LARGE_SIZE (3u << 20)

@@ -1,5 +1,5 @@
 /* test_sums.c - checksums that are computed piece by piece equal those of the whole value. */
-#include "common/sums.h"
+#include "common/proto/sums.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "common/limits.h"
-#include "common/record.h"
+#include "common/base/limits.h"
+#include "common/proto/record.h"
 
 #define LEN_MAX (3 * (size_t)CHUNK_SIZE + 5)
 

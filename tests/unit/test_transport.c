@@ -2,7 +2,7 @@
  * test_transport.c - calls over HTTP to a small server that does what the request says, right or
  * wrong; the loop's timers and jobs.
  */
-#include "common/payload.h"
+#include "common/transport/payload.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -17,7 +17,7 @@
 
 #include <cmocka.h>
 
-#include "common/transport_http.h"
+#include "common/transport/transport_http.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/tiny_http.h"
 

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "common/list.h"
+#include "common/base/list.h"
 
 #define N_PROBES 3u
 

@@ -1,5 +1,5 @@
 /* test_workers.c - all jobs run, in order, and no more at a time than there are threads. */
-#include "common/workers.h"
+#include "common/io/workers.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

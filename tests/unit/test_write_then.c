@@ -11,7 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/status.h"
+#include "common/proto/status.h"
 #include "tests/lib/hand.h"
 
 #define TIMEOUT_MS 1000u

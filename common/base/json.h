@@ -1,0 +1,56 @@
+/* json.h - writes JSON, and reads flat objects, so that only a few files see jansson. */
+#ifndef KVFS_COMMON_BASE_JSON_H
+#define KVFS_COMMON_BASE_JSON_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/buf.h"
+
+/*
+ * Appends compact JSON to a buffer. json_begin() and json_end() nest; inside an object, json_key()
+ * names the next value. The writer adds the commas. Running out of memory shows in out->err.
+ * Strings must be UTF-8: see json_is_utf8(). Initialise with {.out = ...}.
+ */
+struct json {
+    struct buf *out;
+    uint64_t started; /* one bit per depth: a value or name stands there already */
+    unsigned depth;
+    bool after_key;
+};
+
+void json_begin(struct json *j, char bracket); /* '{' or '[' */
+void json_end(struct json *j, char bracket);   /* '}' or ']' */
+void json_key(struct json *j, const char *name);
+void json_str(struct json *j, struct span s); /* asserts UTF-8; the name json_string is jansson's */
+/* For text that was truncated, or came from elsewhere: replaces bytes that are not UTF-8 by '?'. */
+void json_text(struct json *j, const char *text);
+void json_u64(struct json *j, uint64_t v);
+void json_double(struct json *j, double v); /* null for infinities and NaN */
+void json_bool(struct json *j, bool v);
+void json_none(struct json *j); /* null; the name json_null is jansson's */
+/* Writes "name":"key" if the key is UTF-8, else "name_base64":"...". */
+void json_field_key(struct json *j, const char *name, struct span key);
+bool json_is_utf8(struct span s);
+
+/*
+ * A string member to read from an object, into value. With `coded`, the object may have it as
+ * NAME_base64 instead. Set only .name and .coded at first; the next json_read() reuses the memory
+ * of value.
+ */
+struct json_member {
+    const char *name;
+    bool coded;
+    bool given;
+    struct buf value;
+};
+
+/*
+ * Reads an object without nested objects or arrays; text holds nothing else. Fills in the members
+ * that the object has and skips those that were not asked for. -EBADMSG: not such an object, or a
+ * member is not a string, given twice, or bad base64. -ENOMEM.
+ */
+int json_read(struct span text, struct json_member *members, unsigned n);
+void json_members_fini(struct json_member *members, unsigned n);
+
+#endif

@@ -1,0 +1,313 @@
+/*
+ * client.h - READ, WRITE and listing of docs/protocol.md: the asynchronous core, on one event loop.
+ *
+ * Single-threaded: everything runs on the transport's loop. The same code runs over HTTP and over
+ * the tests' in-memory network; all randomness comes from opts.seed. Operations copy their key.
+ * Each operation calls done() exactly once, never from inside the call that started it, and within
+ * its timeout plus the time that large values need. Requests that are still under way then (to
+ * replicas that the quorum did not need) end on their own.
+ */
+#ifndef KVFS_COMMON_CLIENT_CLIENT_H
+#define KVFS_COMMON_CLIENT_CLIENT_H
+
+#include <stdbool.h>
+
+#include "common/base/err.h"
+#include "common/client/health.h"
+#include "common/proto/message.h"
+#include "common/proto/record.h"
+#include "common/ring/ring.h"
+#include "common/transport/transport.h"
+
+struct client;
+
+struct client_opts {
+    const struct ring *ring; /* borrowed, as are transport and health */
+    struct transport *transport;
+    struct health *health;
+    uint64_t seed; /* for all randomness: backoff, operation ids */
+    /* unique among all clients, past and future; neither 0 nor BALLOT_PROPOSER_MAX */
+    uint64_t proposer;
+    uint32_t timeout_ms;                                /* for operations that set none */
+    const char *(*node_name)(void *arg, unsigned node); /* for error texts */
+    void *node_name_arg;
+};
+
+int client_new(const struct client_opts *opts, struct client **out);
+const struct client_opts *client_options(const struct client *c); /* borrowed */
+/*
+ * After READs the client looks for stale replicas and mends them in the background. This stops that
+ * work for good, at once. Must not be called from inside a done().
+ */
+void client_stop_background(struct client *c);
+/*
+ * Call client_stop_background() first. By now every operation must have called done(), and the late
+ * answers must have come: free the transport before the client.
+ */
+void client_free(struct client *c);
+
+/*
+ * An operation under way: a handle for op_cancel(), valid until its done() returns. A function that
+ * starts one returns NULL only when out of memory; done() is not called then.
+ */
+struct op;
+/* Ends it soon with -EINTR. What was sent may still take effect: see write_result.certain. */
+void op_cancel(struct op *op);
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+/*
+ * Whose answer decides. A single replica may be behind, or hold what no majority ever will; its
+ * record is the answer all the same. Only "there is no such key" is not taken from a single
+ * replica: the next one is asked, and in the end a majority.
+ */
+enum read_from {
+    READ_MAJORITY,
+    READ_ONE,         /* the first in ring order that is up and whole */
+    READ_ONE_IN_NEED, /* the same, but only while a majority is out of reach */
+};
+
+struct read_args {
+    struct span key;
+    bool want_value;
+    /*
+     * The wanted part of the value. length 0: no bytes, even with want_value; READ_ALL: up to the
+     * end. The answer is widened to whole chunks.
+     */
+    uint64_t offset, length;
+    bool peek; /* also find out whether a live key exists below key + "/" */
+    /*
+     * If set, only the value of this version will do; any replica may supply it. -ESTALE: it is
+     * gone. pin_value: its record_value_id(), so that it is recognised under a newer version, too;
+     * the record that comes with it may then be newer as well. 0: not known. Replicas cannot tell,
+     * and send whatever value they have: ask for parts.
+     */
+    struct ballot pin;
+    uint64_t pin_value;
+    uint64_t pin_size;      /* of that version, if known: READ_ALL then brings it in one step */
+    enum read_from from;    /* ignored with a pin */
+    struct ballot at_least; /* a single replica with an older version counts as having none */
+    uint32_t timeout_ms;    /* 0: the client's */
+};
+#define READ_ALL UINT64_MAX
+
+struct read_result {
+    /*
+     * 0 also if the key is absent or deleted: see rec. -EHOSTDOWN, -EBADMSG, -EBADE (another ring),
+     * -ESTALE, -EINTR, -ENOMEM
+     */
+    int err;
+    struct err why;
+    struct record_copy rec; /* version none: the key was never written */
+    struct value value;     /* verified; starts at value_offset */
+    uint64_t value_offset;
+    /* peek: there is a live key below; child is the first in key order; child_key owns its bytes */
+    bool has_child;
+    struct entry child;
+    struct buf child_key;
+    /*
+     * The feed has followed each node that answered since before it was asked: the result may be
+     * cached until the feed reports a change (feed.h).
+     */
+    bool followed;
+    bool lone; /* the word of a single replica: nothing may be decided by it */
+};
+/* The client frees what *res holds after done(). To keep a field, copy it and zero it in *res. */
+typedef void read_done_fn(void *arg, struct read_result *res);
+struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
+                       void *arg);
+void read_result_fini(struct read_result *r);
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+/* What an edit wants stored. The client fills in version, seq, recent, size and sums. */
+struct draft {
+    /* flags, mode, uid, gid, rdev, times, attrs; attrs borrowed until done() or the next edit */
+    struct record rec;
+    struct value value, tail; /* owned by the draft; tail follows value */
+    bool same_value;          /* keep the present value; it does not travel */
+    struct span sums;         /* of value, if known already; borrowed like attrs */
+};
+
+/*
+ * Decides on the present record. Returns 0 to have *next stored, or a negative error if the
+ * condition fails: the write then ends with that error, and is certain to have no effect. Called
+ * once per try, each time with the record that this try would replace, so it must not remember
+ * anything from earlier calls. cur->version is none for a key never written. cur_value is the whole
+ * value with want_value, else empty. *next starts out live, with cur's attributes (attrs borrowed
+ * from it) and an empty value.
+ */
+typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
+                    struct draft *next);
+
+struct write_args {
+    struct span key;
+    edit_fn *edit;
+    void *ctx; /* used until done() */
+    bool want_value;
+    /* once a majority has stored it, wait this long for the other replicas, to report on them */
+    uint32_t report_wait_ms;
+    uint32_t timeout_ms; /* 0: the client's */
+    uint64_t size_hint;  /* bytes of the new value; large ones get a later deadline */
+};
+
+enum report_state { REPORT_PENDING, REPORT_OK, REPORT_FAILED };
+struct report {
+    unsigned node;
+    enum report_state state;
+    int err; /* of REPORT_FAILED */
+};
+
+/* How the record in the result of a successful write came about. */
+enum write_record {
+    WRITE_AS_DRAFTED, /* by the last call of edit */
+    WRITE_AS_EARLIER, /* by an earlier call of edit; it is not known which */
+    /*
+     * Another client replaced this write before it was known to be stored, and made this record of
+     * it. Version none: not known.
+     */
+    WRITE_SUPERSEDED,
+};
+
+struct write_result {
+    /* 0, the error from edit, -EHOSTDOWN, -ENOSPC, -EBADMSG, -EBADE, -EINTR, -ENOMEM */
+    int err;
+    /* err < 0: nothing was stored, nor ever will be. Otherwise it may still take effect, once */
+    bool certain;
+    uint64_t id; /* identifies this write in `recent` of the key's record */
+    struct err why;
+    /* success: what was stored; a failed condition: the record on which it failed */
+    struct record_copy rec;
+    enum write_record rec_is;
+    bool existed;       /* success: it replaced a live record */
+    unsigned primary;   /* the first replica that stored it */
+    unsigned n_reports; /* one per replica, in ring order; borrowed until done() returns */
+    const struct report *reports;
+};
+typedef void write_done_fn(void *arg, struct write_result *res);
+struct op *client_write(struct client *c, const struct write_args *args, write_done_fn *done,
+                        void *arg);
+void write_result_fini(struct write_result *r);
+
+/*
+ * Writes args[0], and then args[1] once the first is stored. The second prepares in the meantime,
+ * which saves a round trip over two separate writes. args and their keys are borrowed until done().
+ * If the first fails, res[1] has an error, and is certain. (write_then.c)
+ */
+typedef void write_then_done_fn(void *arg, struct write_result res[2]);
+struct op *client_write_then(struct client *c, const struct write_args args[2],
+                             write_then_done_fn *done, void *arg);
+
+/* --- listing (listing.c) ---------------------------------------------------------------------- */
+
+struct list_args {
+    /* start_after: a position in key order, exclusive; need not be an existing key */
+    struct span prefix, start_after;
+    bool delimiter; /* group what follows the next '/' into one prefix */
+    /* Millions of keys may have been deleted between two live ones. With may_pause, the page ends
+     * with what it has, be that nothing, once half of the time is over; `more` is set then. */
+    bool may_pause;
+    uint32_t limit; /* 1..LIST_LIMIT_MAX */
+    uint32_t timeout_ms;
+};
+
+struct list_result {
+    int err; /* 0: the listing is complete and settled; else -EHOSTDOWN, ... */
+    struct err why;
+    unsigned n;
+    /*
+     * n encoded entries (read them with entry_next()): live keys and prefixes in byte order. No
+     * name is listed both as a key and as a prefix. ENTRY_DAMAGED: a key, live or not, that too
+     * many replicas find damaged for the others to settle it.
+     */
+    struct buf entries;
+    bool more;
+    struct buf next; /* if more: start_after of the next page */
+    bool followed;   /* as in read_result */
+};
+typedef void list_done_fn(void *arg, struct list_result *res);
+struct op *client_list(struct client *c, const struct list_args *args, list_done_fn *done,
+                       void *arg);
+void list_result_fini(struct list_result *r);
+
+/* --- repair (docs/protocol.md) ---------------------------------------------------------------- */
+
+/* One message to one node, for requests that are not an operation on a key by its replicas. */
+struct ask_args {
+    unsigned node;
+    const struct message *m; /* the client fills in ring and deadlines; borrowed during the call */
+    /* of an ACCEPT; borrowed during the call (the client references its blob) */
+    struct value body;
+    uint32_t timeout_ms;
+};
+struct ask_result {
+    /* 0, or what the node's status or the transport says: -EHOSTDOWN, -EBADMSG, -EAGAIN, ... */
+    int err;
+    struct err why;
+    const struct answer *answer; /* NULL if none came; borrowed until done() returns, as are: */
+    struct value value;          /* READ: verified bytes of the record in the answer */
+    struct span entries;         /* LIST, KEYS: for entry_next() */
+};
+typedef void ask_done_fn(void *arg, struct ask_result *res);
+struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn *done, void *arg);
+
+/*
+ * A WRITE that changes nothing: stores the newest record again under a fresh ballot with a counter
+ * above `above`, even if a majority holds it already, and waits for the other replicas until its
+ * timeout ends. res->reports tell which of them stored it. This overtakes promises that no ACCEPT
+ * followed. It also heals a replica whose record is damaged, which accepts only a ballot above all
+ * that the damaged record can have had.
+ */
+struct settle_args {
+    struct span key;
+    uint64_t above;
+    uint32_t timeout_ms;
+};
+struct op *client_settle(struct client *c, const struct settle_args *args, write_done_fn *done,
+                         void *arg);
+
+/*
+ * Asks every replica of the key what it has, and brings stale ones up to the newest record by
+ * ACCEPT under the record's own ballot: the original message, arriving late. If a replica refuses
+ * that (it has promised a higher ballot), or its record is damaged, client_settle() follows. A
+ * tombstone with a counter below old_counter is not sent to a replica that has nothing: it is about
+ * to be dropped.
+ */
+struct mend_args {
+    struct span key;
+    uint64_t old_counter;
+    uint32_t timeout_ms;
+};
+struct mend_result {
+    /* 0: all replicas hold `version` now, or it is an old tombstone; else -EHOSTDOWN, ... */
+    int err;
+    struct err why;
+    struct ballot version;
+    uint32_t flags;
+    uint64_t size;
+    unsigned n_mended;  /* replicas that were brought up to date */
+    bool old_tombstone; /* each replica holds this tombstone or nothing */
+};
+typedef void mend_done_fn(void *arg, struct mend_result *res);
+struct op *client_mend(struct client *c, const struct mend_args *args, mend_done_fn *done,
+                       void *arg);
+
+/* --- health ----------------------------------------------------------------------------------- */
+
+struct hello_args {
+    unsigned node;        /* to be asked */
+    uint32_t self;        /* the sender: index in the ring or MESSAGE_NODE_NONE */
+    uint64_t incarnation; /* of self */
+    uint8_t state;        /* of self: enum node_state */
+    uint32_t timeout_ms;
+};
+struct hello_result {
+    int err;
+    struct answer answer; /* kind ANS_HELLO if err is 0; borrowed until done() returns */
+};
+typedef void hello_done_fn(void *arg, struct hello_result *res);
+/* Sends one HELLO and tells health about the outcome. */
+struct op *client_hello(struct client *c, const struct hello_args *args, hello_done_fn *done,
+                        void *arg);
+
+#endif

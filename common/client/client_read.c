@@ -1,0 +1,680 @@
+/*
+ * client_read.c - READ (docs/protocol.md): before the reader gets an answer, a majority has named
+ * the newest version, or was brought up to it.
+ *
+ *   ask      a majority of the replicas: the first for the value, the others for the record alone.
+ *            One that fails or is slow is replaced by the next. With `peek`, also as many other
+ *            nodes as it takes to have a majority of every replica set.
+ *   rest     if they differ: the other replicas, which may make up a majority with those that hold
+ *            the newest record. This takes one more round trip and no sync. The reader gets its
+ *            answer sooner, and stale replicas are mended afterwards.
+ *   mend     if that did not help: the newest record, unchanged under its own ballot, goes to the
+ *            stale replicas. It is only the original message, arriving late. If one refuses it
+ *            (there is a newer ballot), a WRITE that changes nothing follows.
+ *   fetch    the value, pinned to that version, if it did not come along.
+ *
+ * A read with a pin is only the last of these: any replica that holds the version will do, for a
+ * version never changes (read_pinned.c). A read that takes one replica's word is in read_one.c.
+ */
+#include "common/client/read.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+/*
+ * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
+ * more, a fetch follows, with a deadline that fits the size.
+ */
+#define READ_ALL_FIRST MEMORY_BLOB_MAX
+
+static void read_try(struct read_op *rd);
+static void on_read_answer(struct round *r, struct leg *leg);
+
+static void read_free(struct read_op *rd)
+{
+    free(rd->nodes);
+    free(rd->told);
+    free(rd->left);
+    free(rd->lives);
+    free(rd->answered);
+    free(rd);
+}
+
+/* Takes care of replicas that the READ, now answered, found stale or did not ask. */
+static void read_repair(struct read_op *rd, struct ballot version, uint64_t size)
+{
+    struct span key = buf_span(&rd->op.key);
+
+    if (rd->mend)
+        background_mend(rd->op.c, key, size);
+    else if (rd->n_left > 0)
+        background_check(rd->op.c, key, version, size, rd->left, rd->n_left);
+}
+
+void read_finish(struct read_op *rd, int err)
+{
+    const struct record *rec = &rd->res.rec.rec;
+    struct ballot version = rec->version;
+    uint64_t size = rec->size;
+
+    rd->res.err = err;
+    if (err < 0)
+        value_fini(&rd->res.value);
+    rd->done(rd->arg, &rd->res); /* may take the record out of res */
+    read_result_fini(&rd->res);
+    if (err == 0 && ballot_is_none(rd->pin))
+        read_repair(rd, version, size);
+    op_fini(&rd->op);
+    read_free(rd);
+}
+
+void read_result_fini(struct read_result *r)
+{
+    record_copy_fini(&r->rec);
+    value_fini(&r->value);
+    buf_fini(&r->child_key);
+}
+
+static void read_end(struct op *op, int err)
+{
+    struct read_op *rd = container_of(op, struct read_op, op);
+
+    if (op->round != NULL && rd->res.why.msg[0] == '\0')
+        round_explain(op->round, &rd->res.why);
+    if (err == -ETIMEDOUT)
+        err = -EHOSTDOWN;
+    if (rd->sub == NULL) {
+        read_finish(rd, err);
+        return;
+    }
+    rd->ending = err;
+    op->deadline_us = UINT64_MAX;
+    op->cancelled = false;
+    op_wake_at(op, UINT64_MAX);
+    op_cancel(rd->sub);
+}
+
+/*
+ * Called when the round cannot succeed. Notes why, and retries after a pause unless that is
+ * pointless.
+ *
+ * Damage that is in the way is mended meanwhile, as far as possible. A replica whose value alone is
+ * damaged can still tell its record. So the next try asks for the records first, and then gets the
+ * value, if wanted, from a replica that has it whole. The first such try starts at once.
+ */
+void read_retry(struct read_op *rd)
+{
+    int err = -EHOSTDOWN;
+    bool asking, damaged = false;
+
+    if (rd->op.round != NULL) {
+        round_explain(rd->op.round, &rd->res.why);
+        err = round_verdict(rd->op.round);
+        asking = rd->op.round->on_answer == on_read_answer;
+        damaged = asking && round_found_damage(rd->op.round);
+        if (err == -EHOSTDOWN && asking && rd->peek)
+            err = round_ring_verdict(rd->op.round, rd->answered);
+    }
+    if (damaged)
+        background_mend(rd->op.c, buf_span(&rd->op.key), 0);
+    round_drop(&rd->op);
+    if (damaged && !rd->apart) {
+        rd->apart = true;
+        if (!rd->tried_apart) {
+            rd->tried_apart = true;
+            read_try(rd);
+            return;
+        }
+    }
+    if (err != -EHOSTDOWN) {
+        read_finish(rd, err);
+        return;
+    }
+    if (rd->from == READ_ONE_IN_NEED && !read_majority_is_fit(rd->op.c, buf_span(&rd->op.key))) {
+        read_one(rd);
+        return;
+    }
+    op_needs(&rd->op, OP_OF_KEY); /* only a majority can say that a version is gone */
+    op_wake_at(&rd->op,
+               transport_now_us(rd->op.c->opts.transport) + op_backoff_us(&rd->op, rd->tries++));
+}
+
+/* --- fetch: the value of a known version ------------------------------------------------------ */
+
+static void on_fetched(void *arg, struct read_result *got)
+{
+    struct read_op *rd = arg;
+    int err = got->err;
+
+    rd->sub = NULL;
+    if (err == 0 && !span_eq(got->rec.rec.sums, rd->res.rec.rec.sums))
+        err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
+    if (err < 0)
+        rd->res.why = got->why;
+    if (rd->ending != 0) {
+        read_finish(rd, rd->ending);
+        return;
+    }
+    if (err < 0) {
+        if (err == -ESTALE) /* replaced meanwhile: the newer version is as good an answer */
+            read_retry(rd);
+        else
+            read_finish(rd, err);
+        return;
+    }
+    value_fini(&rd->res.value);
+    rd->res.value = got->value;
+    rd->res.value_offset = got->value_offset;
+    got->value = (struct value){0};
+    rd->after_fetch(rd);
+}
+
+static void read_fetch(struct read_op *rd, uint64_t offset, uint64_t length,
+                       void (*then)(struct read_op *))
+{
+    struct read_args args = {
+        .key = buf_span(&rd->op.key),
+        .want_value = true,
+        .offset = offset,
+        .length = length,
+        .pin = rd->res.rec.rec.version,
+        .timeout_ms = op_left_ms(&rd->op),
+    };
+
+    round_drop(&rd->op);
+    op_wake_at(&rd->op, UINT64_MAX); /* no more hedging: the fetch does that */
+    rd->after_fetch = then;
+    rd->sub = client_read(rd->op.c, &args, on_fetched, rd);
+    if (rd->sub == NULL)
+        read_finish(rd, -ENOMEM);
+}
+
+/* Extends the deadline for bytes that were not planned for. The timeout alone covers a few MiB. */
+static void read_plan(struct read_op *rd, uint64_t size)
+{
+    if (size > MEMORY_BLOB_MAX)
+        op_add_bytes(&rd->op, size);
+}
+
+/* True if res.value has every wanted byte of the value. */
+static bool value_at_hand(const struct read_op *rd)
+{
+    const struct record *rec = &rd->res.rec.rec;
+    uint64_t end = rd->length > rec->size - rd->offset ? rec->size : rd->offset + rd->length;
+
+    return rd->res.value.data != NULL && rd->res.value_offset <= rd->offset &&
+           rd->res.value_offset + rd->res.value.len >= end;
+}
+
+void read_settled(struct read_op *rd)
+{
+    const struct record *rec = &rd->res.rec.rec;
+
+    if (!rd->want_value || !record_is_live(rec) || rd->offset >= rec->size || rd->length == 0) {
+        value_fini(&rd->res.value);
+        read_peek(rd);
+    } else if (value_at_hand(rd)) {
+        read_peek(rd);
+    } else {
+        uint64_t left = rec->size - rd->offset;
+
+        if (rd->length == READ_ALL)
+            read_plan(rd, left);
+        read_fetch(rd, rd->offset, rd->length < left ? rd->length : left, read_peek);
+    }
+}
+
+/* --- mend: bring stale replicas up to the newest version -------------------------------------- */
+
+static int edit_nothing(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value, (void)next;
+    return -ECANCELED;
+}
+
+static void on_nothing_written(void *arg, struct write_result *res)
+{
+    struct read_op *rd = arg;
+
+    rd->sub = NULL;
+    if (res->err != -ECANCELED)
+        rd->res.why = res->why;
+    if (rd->ending != 0) {
+        read_finish(rd, rd->ending);
+        return;
+    }
+    if (res->err != -ECANCELED) {
+        read_finish(rd, res->err);
+        return;
+    }
+    record_copy_fini(&rd->res.rec);
+    rd->res.rec = res->rec;
+    res->rec = (struct record_copy){0};
+    value_fini(&rd->res.value); /* of the superseded version */
+    read_settled(rd);
+}
+
+/* Called when a replica knows a newer ballot: only a WRITE of our own can settle what that left. */
+static void read_settle_by_write(struct read_op *rd)
+{
+    struct write_args args = {
+        .key = buf_span(&rd->op.key), .edit = edit_nothing, .timeout_ms = op_left_ms(&rd->op)};
+
+    round_drop(&rd->op);
+    rd->sub = client_write(rd->op.c, &args, on_nothing_written, rd);
+    if (rd->sub == NULL)
+        read_finish(rd, -ENOMEM);
+}
+
+static void on_mended(struct round *r, struct leg *leg)
+{
+    struct read_op *rd = container_of(r->op, struct read_op, op);
+
+    (void)leg;
+    if (tally_state(&r->tally) != TALLY_WAIT)
+        op_wake_at(&rd->op, UINT64_MAX);
+    switch (tally_state(&r->tally)) {
+    case TALLY_MET:
+        read_settled(rd);
+        break;
+    case TALLY_LOST:
+        if (tally_count(&r->tally, VOTE_NO) > 0)
+            read_settle_by_write(rd);
+        else
+            read_retry(rd);
+        break;
+    case TALLY_WAIT:
+        break;
+    }
+}
+
+/*
+ * A large value that only some replicas have is usually still on its way from its writer, which
+ * brings it to the others before we could. False: that took too long, the writer may have died.
+ */
+static bool read_leave_to_writer(struct read_op *rd)
+{
+    struct op *op = &rd->op;
+    uint64_t now = transport_now_us(op->c->opts.transport), size = rd->res.rec.rec.size;
+    uint64_t most = size / STORED_BYTES_PER_US;
+
+    if (size <= MEMORY_BLOB_MAX)
+        return false;
+    if (rd->leave_until_us == 0)
+        rd->leave_until_us = now + (most < op->timeout_us / 2 ? most : op->timeout_us / 2);
+    if (now >= rd->leave_until_us)
+        return false;
+    round_drop(op);
+    op_wake_at(op, now + op_backoff_us(op, rd->tries++));
+    return true;
+}
+
+static void read_mend(struct read_op *rd)
+{
+    const struct record *rec = &rd->res.rec.rec;
+    struct op *op = &rd->op;
+    struct message m = {.kind = MSG_ACCEPT, .record = *rec};
+    unsigned n = rd->n_behind + rd->n_agree;
+    struct round *r;
+
+    if (rec->size > 0 && (rd->res.value.data == NULL || rd->res.value.len != rec->size)) {
+        if (read_leave_to_writer(rd))
+            return;
+        read_plan(rd, 2 * rec->size); /* here, and to the stale replicas */
+        read_fetch(rd, 0, rec->size, read_mend);
+        return;
+    }
+    r = round_new(op, buf_span(&op->key), rd->told, n, n, ring_majority(op->c->opts.ring),
+                  on_mended);
+    if (r == NULL) {
+        read_finish(rd, -ENOMEM);
+        return;
+    }
+    if (rec->size > 0)
+        r->body = value_ref(rd->res.value);
+    for (unsigned i = 0; i < rd->n_behind; i++)
+        round_send(r, i, &m);
+    /* They count, unless it turns out now that one has lost its disk since. */
+    for (unsigned i = rd->n_behind; i < n; i++)
+        round_agreed(r, i, rd->lives[i]);
+    op_wake_at(&rd->op, round_slow_us(r));
+}
+
+/* --- ask -------------------------------------------------------------------------------------- */
+
+/* Sorts the replicas that answered into told. Returns a leg with the newest value, or NULL. */
+static const struct leg *read_sort_answers(struct read_op *rd, const struct round *r,
+                                           struct ballot newest)
+{
+    const struct leg *with_value = NULL;
+
+    rd->n_behind = rd->n_agree = 0;
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (tally_of(&r->tally, i) == VOTE_YES && ballot_cmp(leg->ans.record.version, newest) != 0)
+            rd->told[rd->n_behind++] = leg->node;
+    }
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+        unsigned at = rd->n_behind + rd->n_agree;
+
+        if (tally_of(&r->tally, i) != VOTE_YES || ballot_cmp(leg->ans.record.version, newest) != 0)
+            continue;
+        rd->told[at] = leg->node;
+        rd->lives[at] = leg->ans.incarnation;
+        rd->n_agree++;
+        if (leg->ans.has_value)
+            with_value = leg;
+    }
+    return with_value;
+}
+
+static void on_late_answer(struct round *r, struct leg *leg)
+{
+    bool votes = leg < r->legs + r->n_votes; /* the other nodes do not hold the key */
+
+    if (votes && background_is_behind(leg, r->late_version))
+        background_mend(r->c, buf_span(&r->key), r->late_size);
+}
+
+/* Notes replicas that lack the newest version, or may, beyond those that this READ mends itself. */
+static void read_note_others(struct read_op *rd, struct round *r, const struct record *newest)
+{
+    rd->n_left = 0;
+    rd->mend = rd->apart || (rd->n_behind > 0 && rd->n_agree >= r->tally.need);
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (!leg->sent)
+            rd->left[rd->n_left++] = leg->node;
+        else if (leg->ended && is_damage(leg->err))
+            rd->mend = true;
+    }
+    r->late_version = newest->version;
+    r->late_size = newest->size;
+    r->on_late = on_late_answer;
+}
+
+/*
+ * For records whose values may be damaged: a newer one that only a minority has can perhaps never
+ * be brought to the others. Returns an answer whose version a majority names. That is as good, for
+ * nobody can have been told of a newer one. If there is none, returns `top`.
+ */
+static const struct leg *read_agreed(const struct round *r, const struct leg *top)
+{
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        struct ballot version = r->legs[i].ans.record.version;
+        unsigned n = 0;
+
+        for (unsigned k = 0; k < r->n_votes; k++)
+            n += tally_of(&r->tally, k) == VOTE_YES &&
+                 ballot_cmp(r->legs[k].ans.record.version, version) == 0;
+        if (tally_of(&r->tally, i) == VOTE_YES && n >= r->tally.need)
+            return &r->legs[i];
+    }
+    return top;
+}
+
+/* Called when enough have answered: finds the newest version, and whether a majority holds it. */
+static void read_decide(struct read_op *rd, struct round *r)
+{
+    const struct leg *top = NULL, *with_value = NULL;
+    int err;
+
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (tally_of(&r->tally, i) != VOTE_YES)
+            continue;
+        client_saw(rd->op.c, leg->ans.record.version);
+        if (top == NULL || ballot_cmp(leg->ans.record.version, top->ans.record.version) > 0)
+            top = leg;
+    }
+    if (rd->apart)
+        top = read_agreed(r, top);
+    op_wake_at(&rd->op, UINT64_MAX); /* no more hedging */
+    with_value = read_sort_answers(rd, r, top->ans.record.version);
+    read_note_others(rd, r, &top->ans.record);
+    rd->res.followed = round_followed(r);
+    record_copy_fini(&rd->res.rec);
+    err = record_copy(&top->ans.record, &rd->res.rec);
+    if (err == 0 && rd->peek)
+        err = read_note_children(rd, r);
+    if (err < 0) {
+        read_finish(rd, err);
+        return;
+    }
+    value_fini(&rd->res.value);
+    if (with_value != NULL && span_eq(with_value->ans.record.sums, rd->res.rec.rec.sums)) {
+        rd->res.value = value_ref(with_value->value);
+        rd->res.value_offset = with_value->ans.value_offset;
+    }
+    if (ballot_is_none(rd->res.rec.rec.version) || rd->n_agree >= r->tally.need) {
+        read_settled(rd);
+    } else if (rd->apart) { /* perhaps nobody has the bytes that it takes to mend the others */
+        rd->apart = false;
+        round_drop(&rd->op);
+        read_retry(rd);
+    } else {
+        read_mend(rd);
+    }
+}
+
+/* True if the leg brought the value of a version that no other answer surpasses. */
+static bool leg_brought_newest(const struct round *r, const struct leg *leg)
+{
+    if (leg->err != 0 || !leg->ans.has_value)
+        return false;
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (tally_of(&r->tally, i) == VOTE_YES &&
+            ballot_cmp(r->legs[i].ans.record.version, leg->ans.record.version) > 0)
+            return false;
+    return true;
+}
+
+/* Asks one replica at a time for the value: the next one only if the last one failed, is stale, has
+ * another value than the pinned one, or is slow (`hurry`). */
+void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
+{
+    struct message m = {.kind = MSG_READ, .pin = rd->pin_value == 0 ? rd->pin : BALLOT_NONE};
+    const struct leg *asked = &r->legs[rd->value_leg];
+    bool came = ballot_is_none(rd->pin) && leg_brought_newest(r, asked);
+    bool coming = asked->sent && (asked->ended ? came : !hurry);
+
+    if (rd->apart && i < r->n_votes) {
+        m.flags |= MSG_RECORD_ONLY;
+    } else if (rd->want_value && i < r->n_votes && !coming) {
+        m.flags |= MSG_WANT_VALUE;
+        m.offset = rd->offset;
+        m.length = rd->first_length;
+        rd->value_leg = i;
+    }
+    if (rd->peek)
+        m.flags |= MSG_PEEK;
+    round_send(r, i, &m);
+}
+
+/* Asks as many more nodes as the round needs to succeed despite failed ones. False: too few. */
+static bool read_top_up(struct read_op *rd, struct round *r)
+{
+    unsigned i;
+
+    while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < r->tally.need) {
+        i = round_next(r);
+        if (i >= r->n_votes)
+            return false;
+        read_send(rd, r, i, false);
+    }
+    while (!read_covered(rd, r, true)) {
+        i = read_next_below(r);
+        if (i >= r->n)
+            return false;
+        read_send(rd, r, i, false);
+    }
+    return true;
+}
+
+/* Returns how many of the answers name the newest version. */
+static unsigned count_newest(const struct round *r)
+{
+    struct ballot newest = {0};
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        int cmp;
+
+        if (tally_of(&r->tally, i) != VOTE_YES)
+            continue;
+        cmp = ballot_cmp(r->legs[i].ans.record.version, newest);
+        if (cmp > 0) {
+            newest = r->legs[i].ans.record.version;
+            n = 1;
+        } else if (cmp == 0) {
+            n++;
+        }
+    }
+    return n;
+}
+
+/*
+ * Called when a majority has answered, but does not agree on the newest version. Asks the other
+ * replicas. True: wait as long as is usual for them; they may complete a majority that holds it.
+ */
+static bool read_ask_rest(struct read_op *rd, struct round *r)
+{
+    struct health *health = rd->op.c->opts.health;
+    unsigned n = count_newest(r), n_may = 0;
+
+    for (unsigned i = 0; i < r->n_votes; i++)
+        n_may += !r->legs[i].ended && health_fit(health, r->legs[i].node);
+    if (n >= r->tally.need || n + n_may < r->tally.need)
+        return false;
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (!r->legs[i].sent && health_fit(health, r->legs[i].node))
+            read_send(rd, r, i, false);
+    op_wake_at(&rd->op, round_hedge_us(r));
+    return true;
+}
+
+/* True if enough have answered to decide. */
+static bool read_is_met(struct read_op *rd, const struct round *r)
+{
+    return tally_state(&r->tally) == TALLY_MET && read_covered(rd, r, false);
+}
+
+static void on_read_answer(struct round *r, struct leg *leg)
+{
+    struct read_op *rd = container_of(r->op, struct read_op, op);
+
+    (void)leg;
+    if (read_is_met(rd, r)) {
+        if (!read_ask_rest(rd, r))
+            read_decide(rd, r);
+    } else if (!read_top_up(rd, r) && !round_damage_awaited(r)) {
+        read_retry(rd);
+    }
+}
+
+static void read_try(struct read_op *rd)
+{
+    struct op *op = &rd->op;
+    const struct ring *ring = op->c->opts.ring;
+    bool pinned = !ballot_is_none(rd->pin);
+    struct round *r;
+
+    client_order(op->c, buf_span(&op->key), rd->nodes);
+    rd->value_leg = 0;
+    rd->res.lone = false;
+    r = round_new(op, buf_span(&op->key), rd->nodes, rd->n_nodes, rd->n_replicas,
+                  pinned ? 1 : ring_majority(ring),
+                  pinned ? read_on_pinned_answer : on_read_answer);
+    if (r == NULL) {
+        op_fail_soon(op, -ENOMEM);
+        return;
+    }
+    (void)read_top_up(rd, r);
+    read_hedge_later(rd, r);
+}
+
+static void read_wake(struct op *op)
+{
+    struct read_op *rd = container_of(op, struct read_op, op);
+    struct round *r = op->round;
+
+    if (read_one_wake(rd))
+        return;
+    if (r == NULL) {
+        read_try(rd);
+    } else if (r->on_answer == on_read_answer && read_is_met(rd, r)) {
+        read_decide(rd, r);
+    } else if (rd->from == READ_ONE_IN_NEED && !read_majority_is_fit(op->c, buf_span(&op->key))) {
+        read_one(rd);
+    } else if (round_next(r) < r->n) {
+        if (!round_is_coming(r))
+            read_send(rd, r, round_next(r), true);
+        read_hedge_later(rd, r);
+    } else if (round_has_time(r)) {
+        op_wake_at(op, round_slow_us(r));
+    } else if (r->on_answer == on_mended) {
+        read_retry(rd);
+    } else if (r->on_answer == read_on_pinned_answer &&
+               tally_count(&r->tally, VOTE_YES) >= ring_majority(op->c->opts.ring)) {
+        read_finish(rd, -ESTALE); /* a majority does not have it, and the others are silent */
+    } else {
+        read_hedge_later(rd, r);
+    }
+}
+
+struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
+                       void *arg)
+{
+    const struct ring *ring = c->opts.ring;
+    struct read_op *rd = calloc(1, sizeof *rd);
+    unsigned n = ring_n_replicas(ring), all = ring_n_nodes(ring);
+    bool pinned = !ballot_is_none(args->pin);
+    uint64_t known = args->length != READ_ALL ? args->length : pinned ? args->pin_size : 0;
+    bool one = args->from != READ_MAJORITY && !pinned &&
+               (args->from == READ_ONE || !read_majority_is_fit(c, args->key)),
+         alone = one || pinned;
+
+    if (rd == NULL)
+        return NULL;
+    rd->nodes = calloc(all, sizeof *rd->nodes);
+    rd->told = calloc(n, sizeof *rd->told);
+    rd->left = calloc(n, sizeof *rd->left);
+    rd->lives = calloc(n, sizeof *rd->lives);
+    rd->answered = calloc(all, sizeof *rd->answered);
+    if (rd->nodes == NULL || rd->told == NULL || rd->left == NULL || rd->lives == NULL ||
+        rd->answered == NULL ||
+        op_init(&rd->op, c, args->key, alone ? OP_OF_REPLICA : OP_OF_KEY, args->timeout_ms,
+                args->want_value ? known : 0) < 0) {
+        read_free(rd);
+        return NULL;
+    }
+    rd->want_value = args->want_value && args->length > 0;
+    rd->offset = args->offset;
+    rd->length = args->length;
+    rd->first_length = args->length == READ_ALL && known == 0 ? READ_ALL_FIRST : known;
+    rd->peek = args->peek;
+    rd->pin = args->pin;
+    rd->pin_value = args->pin_value;
+    rd->from = pinned ? READ_MAJORITY : args->from;
+    rd->at_least = args->at_least;
+    rd->done = done;
+    rd->arg = arg;
+    rd->op.on_end = read_end;
+    rd->op.on_wake = read_wake;
+    rd->n_replicas = rd->n_nodes = n;
+    if (rd->peek) {
+        for (unsigned i = 0; i < all; i++)
+            if (!ring_is_replica(ring, args->key, i))
+                rd->nodes[rd->n_nodes++] = i;
+    }
+    if (one)
+        read_one(rd);
+    else
+        read_try(rd);
+    return &rd->op;
+}

@@ -1,0 +1,107 @@
+/*
+ * cluster.h - a running client of the cluster: I/O threads, each with a transport and a client, one
+ * health table and one prober for all; and calls that block. Any thread may call. No lock is held
+ * while waiting for the network.
+ */
+#ifndef KVFS_COMMON_CLUSTER_CLUSTER_H
+#define KVFS_COMMON_CLUSTER_CLUSTER_H
+
+#include "common/client/client.h"
+#include "common/io/loop.h"
+#include "common/io/workers.h"
+#include "common/ring/config.h"
+
+struct cluster;
+
+struct cluster_opts {
+    const struct config *cfg; /* borrowed */
+    unsigned n_threads;       /* 0: a few, depending on the number of processors */
+    struct workers *workers;  /* borrowed; for large answers (transport_http.h); may be NULL */
+    uint32_t timeout_ms;
+    uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
+    /* For nodes: what HELLO says about self; NULL for others. On an I/O thread; must not block. */
+    void (*self_state)(void *arg, uint64_t *incarnation, uint8_t *state);
+    /* called with every result of the prober, on the guest's thread; may be NULL */
+    void (*on_hello)(void *arg, unsigned node, const struct hello_result *res);
+    /*
+     * The guest: whatever else lives on the prober's I/O thread and uses its client; NULL: none.
+     * guest_start is called before the thread runs. guest_stop is called on the thread; it calls
+     * idle(idle_arg) once, at once or later, when the guest has nothing under way any more.
+     */
+    int (*guest_start)(void *arg, struct client *client, struct transport *transport);
+    void (*guest_stop)(void *arg, void (*idle)(void *idle_arg), void *idle_arg);
+    void *arg; /* of all callbacks above */
+};
+
+/* Starts the threads. transport_http_setup() must have been called. */
+int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct err *err);
+/*
+ * Ends what is under way with -EHOSTDOWN, and joins the threads. Until cluster_close() other
+ * threads may still call; they get -EHOSTDOWN.
+ */
+void cluster_stop(struct cluster *c);
+void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
+struct health *cluster_health(struct cluster *c);
+const struct config *cluster_config(const struct cluster *c);
+/*
+ * True if the node holds another ring, by the last probe that could tell; *why then names the
+ * difference, as config_ring_compare() does. Any thread.
+ */
+bool cluster_ring_differs(struct cluster *c, unsigned node, struct err *why);
+
+/* Runs job->fn on the guest's thread. Any thread. False: the cluster stops, and it will not run. */
+bool cluster_post(struct cluster *c, struct loop_job *job);
+/*
+ * The same, after this many ms. The job's memory must stay valid until fn begins. If the cluster
+ * stops before that, fn is never called, and the memory must stay valid until cluster_close().
+ */
+struct delayed_job {
+    void (*fn)(struct delayed_job *job);
+    struct loop_job arm; /* the cluster's, as are the next three */
+    struct timer timer;
+    uint64_t due_us;
+    struct transport *transport;
+};
+bool cluster_post_after(struct cluster *c, struct delayed_job *job, uint32_t ms);
+
+/*
+ * Asynchronous calls, from any thread. done() is called on an I/O thread and must not block. args
+ * and all it points to must stay valid until then. After an error return, done() is not called.
+ */
+int cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                       void *arg);
+int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
+                        void *arg);
+int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
+                       void *arg);
+
+/*
+ * Blocking calls: like the client's, with the result moved to *out, which the caller finishes (the
+ * reports of a write are not kept). Return out->err. Not for I/O threads. waiter_interrupt(w) ends
+ * a waiting call with -EINTR; w may be NULL.
+ */
+struct waiter;
+int cluster_read(struct cluster *c, const struct read_args *args, struct waiter *w,
+                 struct read_result *out);
+int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
+                  struct write_result *out);
+/* Runs both writes, see client_write_then(). Returns the first error. */
+int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
+                       struct write_result out[2]);
+int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
+                 struct list_result *out);
+
+/* Identifies one caller's wait, so that another thread can interrupt it, even before the call. */
+int waiter_new(struct waiter **out);
+void waiter_free(struct waiter *w);
+/* any thread; permanent: every later call with w ends with -EINTR at once */
+void waiter_interrupt(struct waiter *w);
+
+/*
+ * Waits at most timeout_ms until a majority of every replica set answers. Returns 0; -EHOSTDOWN,
+ * with the missing nodes and the reasons in err; -EBADE at once if that cannot succeed because of
+ * nodes that hold another ring, with the fields that differ in err.
+ */
+int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err);
+
+#endif

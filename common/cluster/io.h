@@ -1,0 +1,94 @@
+/*
+ * io.h - the inside of cluster.c and cluster_call.c: I/O threads and the tasks posted to them.
+ *
+ * A call to the cluster is a task. It is posted to one of the I/O threads, which starts the
+ * client's operation and delivers its result. The operation belongs to that thread alone; other
+ * threads only post to it. Shutdown takes these steps, so that no call is left hanging:
+ *
+ *   1. No I/O thread accepts another task. All tasks posted so far run before step 2.
+ *   2. Each thread ends the background work of its client, and cancels its operations, the prober's
+ *      and the guest's. Its loop stops when the last of them has ended.
+ *   3. The threads are joined.
+ *   4. The transports end requests that outlived their operations; then everything is freed.
+ *
+ * Lock order: waiter, io, the loop's own; ready and log are leaves. None is held while a thread
+ * waits for the network.
+ */
+#ifndef KVFS_COMMON_CLUSTER_IO_H
+#define KVFS_COMMON_CLUSTER_IO_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "common/client/prober.h"
+#include "common/cluster/cluster.h"
+#include "common/io/loop.h"
+
+struct io {
+    struct cluster *c;
+    struct transport *transport;
+    struct client *client;
+    pthread_t thread;
+    bool started;
+    struct loop_job drain;
+
+    /* tasks whose operation is under way; only this thread uses it, and the next two */
+    struct list active;
+    bool draining;
+    bool guest_idle; /* also true without a guest */
+
+    pthread_mutex_t lock;
+    bool accepting; /* under lock, which is held while posting a task */
+};
+
+/* The outcome of the last probe of a node. */
+struct sign {
+    struct err why; /* why it cannot be counted on; empty: it can, or was not heard from yet */
+};
+
+struct cluster {
+    struct cluster_opts opts;
+    struct health *health;
+    struct prober *prober; /* on ios[0], as is the guest */
+    _Atomic unsigned next_io;
+
+    pthread_mutex_t ready_lock;
+    pthread_cond_t ready_changed;
+    bool *answers; /* by node; ready_lock guards these four */
+    bool *akin;    /* by node: not known to hold another ring */
+    struct sign *signs;
+    bool closing;
+
+    pthread_mutex_t log_lock;
+    bool *logged_up;        /* by node; log_lock guards both */
+    uint64_t *went_down_us; /* monotonic time */
+
+    unsigned n_ios;
+    struct io ios[];
+};
+
+enum task_kind { TASK_READ, TASK_WRITE, TASK_WRITE_THEN, TASK_LIST };
+
+struct task {
+    enum task_kind kind;
+    const void *args;
+    union {
+        read_done_fn *read;
+        write_done_fn *write;
+        write_then_done_fn *write_then;
+        list_done_fn *list;
+    } done;
+    void *arg;
+    void (*release)(struct task *task); /* called after done(); may free the task */
+
+    struct io *io;
+    struct loop_job start;
+    struct list link; /* in io->active; only the I/O thread uses it, and the next two */
+    struct op *op;    /* while under way */
+    bool interrupted; /* by its waiter, which expects -EINTR */
+};
+
+/* On its thread: stops the loop if it is draining and nothing is under way any more. */
+void io_stop_if_drained(struct io *io);
+
+#endif

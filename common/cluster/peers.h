@@ -1,0 +1,25 @@
+/* peers.h - what a process knows about the nodes of its cluster, as JSON and as metrics. */
+#ifndef KVFS_COMMON_CLUSTER_PEERS_H
+#define KVFS_COMMON_CLUSTER_PEERS_H
+
+#include "common/base/json.h"
+#include "common/cluster/cluster.h"
+
+/* Adds the members id and addr to an open object. */
+void peers_json_name(struct json *j, const struct config *cfg, unsigned node);
+/* Adds alive, since and so on, as last heard; sends no requests. */
+void peers_json_state(struct json *j, struct cluster *c, unsigned node);
+/* True if something is wrong with the node, as last heard; *out then describes it. */
+bool peers_error(struct cluster *c, unsigned node, struct err *out);
+/* Adds the member "ring". */
+void peers_json_ring(struct json *j, const struct config *cfg);
+/* Add a value, a time in RFC 3339: of the wall clock, or of the monotonic clock, both in us. */
+void peers_json_wall(struct json *j, uint64_t us);
+void peers_json_moment(struct json *j, uint64_t mono_us);
+/* Adds a member of 16 hex digits. */
+void peers_json_hex(struct json *j, const char *name, uint64_t v);
+
+/* Adds kvfs_peer_up of all nodes but self (MESSAGE_NODE_NONE: of all). */
+void peers_metrics(struct buf *out, struct cluster *c, unsigned self);
+
+#endif

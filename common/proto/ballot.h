@@ -1,0 +1,51 @@
+/*
+ * ballot.h - ballots and their order. A ballot names one attempt of one proposer to write and, once
+ * accepted, the version that it wrote.
+ */
+#ifndef KVFS_COMMON_PROTO_BALLOT_H
+#define KVFS_COMMON_PROTO_BALLOT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct ballot {
+    uint64_t counter;
+    uint64_t proposer;
+};
+
+#define BALLOT_NONE ((struct ballot){0, 0}) /* the version of a key never written */
+#define BALLOT_PROPOSER_MAX UINT64_MAX      /* no client uses it: a floor is (counter, this) */
+/*
+ * Nodes refuse higher counters and clients ignore them. No clock produces one (in microseconds,
+ * this is the year 294,000), and believing one would use up the counters that remain.
+ */
+#define BALLOT_COUNTER_MAX (UINT64_C(1) << 63)
+#define BALLOT_TEXT_LEN 34 /* "%016x-%016x" and NUL */
+
+/* Orders by counter, then by proposer: <0, 0, >0. */
+static inline int ballot_cmp(struct ballot a, struct ballot b)
+{
+    if (a.counter != b.counter)
+        return a.counter < b.counter ? -1 : 1;
+    return a.proposer < b.proposer ? -1 : a.proposer > b.proposer;
+}
+
+static inline struct ballot ballot_max(struct ballot a, struct ballot b)
+{
+    return ballot_cmp(a, b) >= 0 ? a : b;
+}
+
+static inline bool ballot_is_none(struct ballot b)
+{
+    return b.counter == 0 && b.proposer == 0;
+}
+
+/*
+ * Writes the text used in ETags, logs and JSON: counter and proposer as 16 hex digits each, joined
+ * by '-'.
+ */
+void ballot_text(struct ballot b, char out[BALLOT_TEXT_LEN]);
+/* Parses exactly that text; 0 or -EINVAL. */
+int ballot_parse(const char *s, struct ballot *out);
+
+#endif

@@ -1,0 +1,198 @@
+/*
+ * message.h - replica requests and their answers as bytes: one codec for the client, the node and
+ * the in-memory network of the tests.
+ *
+ * A message is a head (all fields, then a checksum), followed by value bytes (which record_verify()
+ * checks). Byte tables: docs/protocol.md. All spans here are borrowed.
+ */
+#ifndef KVFS_COMMON_PROTO_MESSAGE_H
+#define KVFS_COMMON_PROTO_MESSAGE_H
+
+#include "common/base/buf.h"
+#include "common/proto/ballot.h"
+#include "common/proto/record.h"
+
+enum message_kind {
+    MSG_PREPARE = 1, /* key, ballot, length */
+    MSG_ACCEPT,      /* key, record (its version is the ballot); the value follows the head */
+    MSG_READ,        /* key, offset, length, pin */
+    MSG_LIST,        /* key = prefix, start_after, limit */
+    MSG_HELLO,       /* sender's identity; also the health probe */
+    MSG_DIGEST,      /* node, group, digest: do we hold the same? (docs/protocol.md, Repair) */
+    MSG_KEYS,        /* node, buckets, start_after, limit: list keys, tombstones too */
+    MSG_DROP,        /* key, ballot: forget this tombstone, which all replicas hold */
+};
+
+enum message_flags {
+    /* PREPARE, READ: answer with the value (READ: with the chunks of offset..offset+length) */
+    MSG_WANT_VALUE = 1,
+    MSG_PEEK = 2,       /* READ: also return the first live key under key + "/" */
+    MSG_SAME_VALUE = 4, /* ACCEPT: no value follows; keep the one stored under version `pin` */
+    MSG_DELIMITER = 8,  /* LIST: roll up keys at the next '/' after the prefix */
+    /*
+     * ACCEPT, from a node to itself: the other replicas have settled this record. A recovering node
+     * stores it whatever it has promised; any other node treats it as a plain ACCEPT.
+     */
+    MSG_RESTORE = 16,
+    /* PREPARE, READ without MSG_WANT_VALUE: the record will do, even if its value is damaged */
+    MSG_RECORD_ONLY = 32,
+};
+
+#define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */
+#define MESSAGE_GROUP_NONE UINT32_MAX /* DIGEST: all groups */
+
+/*
+ * The digests of the keys that two nodes share form a tree: all keys, groups of buckets, buckets
+ * (digests.h).
+ */
+#define DIGEST_GROUPS 64u
+#define DIGEST_BUCKETS (DIGEST_GROUPS * 64u)
+
+/* HELLO: the state of a node, which decides whether its votes count. */
+enum node_state {
+    NODE_WHOLE = 0,
+    NODE_RECOVERING = 1, /* its store is new; it does not vote */
+    /*
+     * Only in answers: whole, and founded in a new cluster in which the node that asks, in the
+     * incarnation that it named, was new and empty as well.
+     */
+    NODE_COFOUNDER = 2,
+    /* Only in requests: recovering, but enough other nodes know of it, and it is about to vote. */
+    NODE_ANNOUNCING = 3,
+};
+
+/*
+ * HELLO, in `known`: this bit is set in a node's index if the incarnation is the newest one that
+ * votes, or has announced that it is about to. The pair without the bit names the newest of all.
+ */
+#define KNOWN_WHOLE (1u << 31)
+
+#define HELLO_TEXT_MAX 255u
+
+struct message {
+    enum message_kind kind;
+    uint32_t flags;
+    uint64_t ring;      /* fingerprint of the sender's ring */
+    uint32_t budget_ms; /* dropped if not begun within this time of its arrival */
+    /* in the receiver's own clock, from its last answer; 0: the sender has none yet */
+    uint64_t deadline_ms;
+    struct span key;
+    struct ballot ballot; /* PREPARE; DROP: the tombstone's version */
+    /* READ: return the value only if it has this version (none: any). ACCEPT: see MSG_SAME_VALUE */
+    struct ballot pin;
+    struct record record; /* ACCEPT */
+    /* READ: the wanted part of the value. PREPARE: only a value that is no longer than length */
+    uint64_t offset, length;
+    /* LIST, KEYS: only keys after this one; empty: from the start */
+    struct span start_after;
+    uint32_t limit; /* LIST, KEYS: entries at most */
+    /*
+     * HELLO: the sender's index in the ring, or MESSAGE_NODE_NONE. DIGEST, KEYS: the node that the
+     * keys are shared with, usually the sender.
+     */
+    uint32_t node;
+    uint64_t incarnation; /* HELLO of a node: its incarnation */
+    uint8_t recovering;   /* HELLO of a node: enum node_state */
+    uint32_t group;       /* DIGEST: which group, or MESSAGE_GROUP_NONE for all of them */
+    uint64_t digest;      /* DIGEST: the sender's own digest of it */
+    struct span buckets;  /* KEYS: a bitmap of DIGEST_BUCKETS bits, lowest first; empty: all */
+};
+
+enum answer_kind {
+    ANS_PROMISE = 1, /* record; the value if asked for and at hand */
+    ANS_REFUSE,      /* ballot: the highest known for the key */
+    ANS_ACCEPTED,
+    ANS_STATE,      /* READ: record, value; peek */
+    ANS_NEED_VALUE, /* SAME_VALUE, but this node does not have that version */
+    ANS_LIST,       /* entries follow the head, see entry_next(); more */
+    ANS_HELLO,      /* floor, state, facts about the store */
+    ANS_ERROR,      /* status, text */
+    ANS_DIGEST,     /* same; else n_digests: of the groups, or of one group's buckets */
+    ANS_KEYS,       /* entries follow the head, as in LIST; more, next */
+};
+
+/*
+ * Flag of an entry: this node's record of the key is damaged. On a rolled-up prefix: the record of
+ * some key below it is damaged, and none that can be read is live. Such an entry has no other flag,
+ * and no version. It says nothing about the key, which the other replicas must settle.
+ */
+#define ENTRY_DAMAGED (1u << 31)
+
+/* One entry of a listing: a key, or all keys below a common prefix. */
+struct entry {
+    /*
+     * Of a rolled-up prefix: the witness, which is the first live key below it on this node. If all
+     * keys there are dead: the first of them, and rdev holds a digest of them all.
+     */
+    struct span key;
+    /* 0: the entry is the key itself; else the length of the prefix that it stands for */
+    uint32_t prefix_len;
+    struct ballot version;
+    uint32_t flags; /* enum record_flags (tombstones are listed), or ENTRY_DAMAGED */
+    uint64_t size;
+    uint32_t mode, uid, gid;
+    uint64_t rdev;
+    int64_t mtime_ns, ctime_ns, atime_ns;
+};
+
+struct answer {
+    enum answer_kind kind;
+    uint64_t clock_ms;    /* the node's own clock, in which deadline_ms of later messages counts */
+    uint64_t incarnation; /* of the node that answers */
+    uint32_t n_known;     /* pairs in known: what it knows of other nodes */
+    struct span known;    /* n_known pairs: u32 node index, u64 incarnation; see answer_known() */
+    struct ballot ballot; /* REFUSE */
+    struct record record; /* PROMISE, STATE */
+    /* the value follows the head, from value_offset (a multiple of CHUNK_SIZE) on */
+    bool has_value;
+    uint64_t value_offset;
+    bool has_peek; /* peek is a live key below key + "/" */
+    struct entry peek;
+    uint32_t n_entries; /* LIST, KEYS */
+    /* LIST: stopped at the limit, complete up to the last entry. KEYS: complete up to next */
+    bool more;
+    struct span next; /* KEYS: start_after of the next page; this page may have no entries at all */
+    uint64_t floor;   /* HELLO: after a restart, counters below this count as promised */
+    uint64_t disk_free, disk_total, n_keys, n_bytes;
+    uint8_t recovering;  /* HELLO: enum node_state */
+    struct span store;   /* HELLO: its kind, "rocksdb"; HELLO_TEXT_MAX bytes at most */
+    struct span ailment; /* HELLO: why the store fails, for people; empty: it works. Same limit */
+    bool same;           /* DIGEST: equal to the request's digest */
+    uint32_t n_digests;  /* DIGEST: 0 if same, else DIGEST_GROUPS */
+    struct span digests; /* n_digests times u64; see answer_digest() */
+    uint32_t status;     /* ERROR: the HTTP status */
+    struct span text;    /* ERROR: for people; with 421 the replicas, with 409 its ring, as JSON */
+};
+
+/* Encodes the head of a request; the caller sends the value bytes after it. */
+void message_encode(struct buf *out, const struct message *m);
+/*
+ * Decodes the head at the start of `bytes`; *head_len is where the value begins. Decodes and
+ * verifies the record against the key. -EAGAIN: more bytes are needed; *head_len is the length of
+ * the head, 0 while unknown. -EBADMSG, -EPROTO: as record_decode(). -EFBIG: the head exceeds
+ * MESSAGE_HEAD_MAX.
+ */
+int message_decode(struct span bytes, struct message *out, size_t *head_len);
+
+/*
+ * key: the key that was asked about, which the checksum of the record in a PROMISE or STATE covers.
+ * Empty for the other kinds.
+ */
+void answer_encode(struct buf *out, struct span key, const struct answer *a);
+/* Decodes an answer as message_decode() does a request; key as in answer_encode(). */
+int answer_decode(struct span bytes, struct span key, struct answer *out, size_t *head_len);
+/* Reads the i-th pair of a->known. */
+void answer_known(const struct answer *a, uint32_t i, uint32_t *node, uint64_t *incarnation);
+/* Returns the i-th of a->digests. */
+uint64_t answer_digest(const struct answer *a, uint32_t i);
+void answer_add_known(struct buf *known, uint32_t node, uint64_t incarnation);
+
+void entry_encode(struct buf *out, const struct entry *e);
+/* Reads the next entry of an ANS_LIST or ANS_KEYS body. 1: entry (borrows), 0: end, -EBADMSG. */
+int entry_next(struct cursor *c, struct entry *out);
+/* Makes the entry of a record. The key is borrowed. */
+void entry_of_record(struct entry *out, struct span key, const struct record *r);
+/* Makes the entry of a key whose record is damaged. */
+void entry_of_damage(struct entry *out, struct span key);
+
+#endif

@@ -1,0 +1,52 @@
+/*
+ * quorum.h - counts the answers of one round. Pure, so that tests can go through every case.
+ *
+ * An answer counts only while no other answer of the round names a newer incarnation of the node
+ * that gave it. If one does, the node has lost its disk since it answered, and nothing backs the
+ * answer any more (docs/protocol.md).
+ */
+#ifndef KVFS_COMMON_PROTO_QUORUM_H
+#define KVFS_COMMON_PROTO_QUORUM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum vote {
+    VOTE_IDLE,   /* not asked */
+    VOTE_ASKED,  /* no answer yet */
+    VOTE_YES,    /* promise, accepted, state */
+    VOTE_NO,     /* refused: it knows a higher ballot */
+    VOTE_FAILED, /* no usable answer: timeout, refused connection, damaged, recovering */
+};
+
+enum tally_state {
+    TALLY_WAIT, /* more answers can still decide it */
+    TALLY_MET,  /* a majority of yes */
+    TALLY_LOST, /* those asked or idle can no longer make up a majority of yes */
+};
+
+struct tally {
+    unsigned n, need;
+    enum vote *votes;       /* n */
+    uint64_t *incarnations; /* n: of the node that answered; 0: no answer yet */
+    uint64_t *newest;       /* n: the newest that any answer named */
+};
+
+/* n replicas, of which `need` are a majority. 0 or -ENOMEM. */
+int tally_init(struct tally *t, unsigned n, unsigned need);
+void tally_fini(struct tally *t);
+void tally_reset(struct tally *t); /* all idle, incarnations forgotten */
+void tally_ask(struct tally *t, unsigned i);
+/*
+ * Records the answer of replica i. Only its first one in a round counts, as messages may be
+ * duplicated.
+ */
+void tally_vote(struct tally *t, unsigned i, enum vote v, uint64_t incarnation);
+/* Notes that some answer names this incarnation of replica i. */
+void tally_known(struct tally *t, unsigned i, uint64_t incarnation);
+/* Returns the vote of i as it counts now: VOTE_FAILED if its incarnation is known to be over. */
+enum vote tally_of(const struct tally *t, unsigned i);
+unsigned tally_count(const struct tally *t, enum vote v);
+enum tally_state tally_state(const struct tally *t);
+
+#endif

@@ -1,0 +1,105 @@
+/*
+ * record.h - what a replica stores of a key besides the value's bytes, and the one encoding of it,
+ * which disk and wire share (byte table in docs/protocol.md; a sample of each version in
+ * tests/golden/).
+ */
+#ifndef KVFS_COMMON_PROTO_RECORD_H
+#define KVFS_COMMON_PROTO_RECORD_H
+
+#include "common/base/buf.h"
+#include "common/base/limits.h"
+#include "common/proto/ballot.h"
+
+enum record_flags {
+    RECORD_TOMBSTONE = 1, /* deleted: no value, no attributes */
+};
+
+/* The kinds of attributes in `attrs`. */
+enum attr_kind {
+    ATTR_CONTENT_TYPE = 1, /* without a name; value: the media type */
+    ATTR_XATTR = 2,        /* name: with its namespace ("user.x"); value: any bytes */
+};
+
+/*
+ * A key that was never written has the version BALLOT_NONE, and no other field is set. attrs and
+ * sums are borrowed: from the bytes that the record was decoded from, or from whoever built it.
+ */
+struct record {
+    struct ballot version;
+    uint32_t flags;
+    uint64_t seq; /* number of writes that led to this record */
+    uint8_t n_recent;
+    uint64_t recent[RECENT_MAX]; /* ids of the last writes, newest first */
+    uint64_t size;               /* bytes of the value */
+    /* st_mode with the file type; 0: nobody set file attributes (stored over HTTP) */
+    uint32_t mode;
+    uint32_t uid, gid;
+    /* device nodes: the device number in the high half; other files: their st_ino, 0: none */
+    uint64_t rdev;
+    int64_t mtime_ns, ctime_ns, atime_ns; /* since the epoch; for people, never for ordering */
+    struct span attrs;                    /* encoded list of attributes, see attr_* below */
+    /* one u64 per CHUNK_SIZE of the value: the XXH3 of that chunk */
+    struct span sums;
+};
+
+static inline bool record_is_live(const struct record *r)
+{
+    return !ballot_is_none(r->version) && !(r->flags & RECORD_TOMBSTONE);
+}
+
+/*
+ * True if one and the same write made both records. Equal versions would be too strict a test: a
+ * client that settles a key stores its record again, unchanged, under a version of its own.
+ */
+bool record_same_write(const struct record *a, const struct record *b);
+
+/* Returns the number of chunks of a value of this size; an empty value has none. */
+uint64_t record_n_chunks(uint64_t size);
+
+/*
+ * Returns a number that two records share if they are of the same value, whatever else differs: a
+ * change of attributes, or settling, gives a value a new version. 0: the value is empty.
+ */
+uint64_t record_value_id(const struct record *r);
+
+/*
+ * Appends the encoding, which ends in a checksum over the key and all bytes before it. Asserts that
+ * the record is well-formed: the sums fit the size, say.
+ */
+void record_encode(struct buf *out, struct span key, const struct record *r);
+/*
+ * Decodes one record that fills `bytes` exactly; its attrs and sums borrow from there. -EBADMSG:
+ * truncated, wrong magic, impossible lengths, wrong checksum (also if the record was stored under
+ * another key). -EPROTO: a newer format version. Sets *out only on success.
+ */
+int record_decode(struct span bytes, struct span key, struct record *out);
+
+/* Appends the checksums of a whole value to `out`, 8 bytes per chunk. */
+void record_sums(struct buf *out, struct span value);
+/*
+ * Checks that `data` is what r's value has from offset (a multiple of CHUNK_SIZE) on. data.len is
+ * whole chunks, or reaches the end of the value. 0, -EBADMSG (damaged), -EINVAL (bad range).
+ */
+int record_verify(const struct record *r, uint64_t offset, struct span data);
+
+/* A record that owns its memory: attrs and sums point into `own`. {0} is none. */
+struct record_copy {
+    struct record rec;
+    struct buf own;
+};
+/* Makes a deep copy; 0 or -ENOMEM. Overwrites *out, which must not own memory. */
+int record_copy(const struct record *r, struct record_copy *out);
+void record_copy_fini(struct record_copy *c);
+
+/* Appends an attribute to an encoded list. Asserts the limits. */
+void attr_add(struct buf *list, enum attr_kind kind, struct span name, struct span value);
+/*
+ * Steps through an encoded list; *pos starts at 0. 1: an attribute, 0: the end, -EBADMSG. The spans
+ * borrow from list.
+ */
+int attr_next(struct span list, size_t *pos, enum attr_kind *kind, struct span *name,
+              struct span *value);
+/* Finds an attribute by kind and name. 0, -ENODATA, -EBADMSG. */
+int attr_find(struct span list, enum attr_kind kind, struct span name, struct span *value);
+
+#endif

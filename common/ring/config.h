@@ -1,0 +1,66 @@
+/* config.h - reads and checks cluster.json, and describes it to others. */
+#ifndef KVFS_COMMON_RING_CONFIG_H
+#define KVFS_COMMON_RING_CONFIG_H
+
+#include <stdint.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/ring/ring.h"
+
+struct config_node {
+    char *id;
+    char *addr; /* as written: HOST:PORT or [V6]:PORT */
+    char *host; /* without brackets */
+    uint16_t port;
+};
+
+/*
+ * Immutable after config_load(). Nodes are sorted by id; their index here is the node index
+ * everywhere (ring.h).
+ */
+struct config {
+    char *path;
+    unsigned n_nodes;
+    struct config_node *nodes;
+    unsigned replication_factor, virtual_nodes;
+    enum ring_hash hash;
+    uint64_t max_value_size;
+    struct ring *ring;
+};
+
+/*
+ * Reads and checks the file. On failure, err names file, field and value ("cluster.json:
+ * nodes[2].addr: port 70000 is above 65535"). 0, -EINVAL, -ENOMEM, or why the file cannot be read.
+ */
+int config_load(const char *path, struct config **out, struct err *err);
+/* The same from memory; path appears only in messages. */
+int config_parse(const char *path, struct span text, struct config **out, struct err *err);
+void config_free(struct config *c);
+/* Returns the index of the node with this id, or -ENOENT. */
+int config_find(const struct config *c, const char *id);
+/* For mounts and gateways: refuses a replication_factor above the number of nodes. 0 or -EINVAL. */
+int config_check_client(const struct config *c, struct err *err);
+/*
+ * Appends the ring as JSON, as a node sends it to those with another ring: hash, virtual_nodes,
+ * replication_factor, n_nodes and, unless they are too long, the ids as `nodes`. out->err: out of
+ * memory.
+ */
+void config_ring_json(const struct config *c, struct buf *out);
+const char *config_hash_name(const struct config *c); /* as in cluster.json */
+/*
+ * config_json() appends the whole configuration as a cluster.json, defaults included.
+ * config_owners_json() appends the replicas of a key: the JSON of GET /replicas/{key}, and of the
+ * text of a 421. Both end in a newline. out->err: out of memory.
+ */
+void config_json(const struct config *c, struct buf *out);
+void config_owners_json(const struct config *c, struct span key, struct buf *out);
+/*
+ * Compares the ring JSON of another node (any bytes) with ours. why names every field that differs:
+ * "another ring: replication_factor: 2 there, 3 in cluster.json".
+ */
+void config_ring_compare(const struct config *c, struct span theirs, struct err *why);
+/* Splits HOST:PORT. *host is malloced. 0, -ENOMEM, or -EINVAL with the reason in err. */
+int config_split_addr(const char *addr, char **host, uint16_t *port, struct err *err);
+
+#endif

@@ -1,0 +1,70 @@
+/*
+ * ring.h - consistent hashing: which nodes hold a key (Karger et al. 1997; virtual nodes as in
+ * Dynamo, 2007).
+ *
+ * A ring is immutable and uses no I/O, locks or clock: build it, share it between threads, free it.
+ * A node is known by its index in the list of ids sorted by bytes. This index is the same on every
+ * machine, whatever the order in the file.
+ */
+#ifndef KVFS_COMMON_RING_RING_H
+#define KVFS_COMMON_RING_RING_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+
+enum ring_hash {
+    RING_FNV1A,     /* FNV-1a 64 of "ID#I" for a point, and of the key */
+    RING_FNV1A_MIX, /* the same, then fmix64: spreads evenly */
+};
+
+struct ring;
+
+/*
+ * Builds a ring. ids: n distinct, non-empty strings, sorted by bytes (asserted); not kept.
+ * replication_factor is at least 1 and may exceed n: every key then has n replicas. 0 or -ENOMEM;
+ * the caller owns *out.
+ */
+int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes, enum ring_hash hash,
+             unsigned replication_factor, struct ring **out);
+void ring_free(struct ring *r);
+
+/* Replicas of each key: min(replication_factor, nodes). */
+unsigned ring_n_replicas(const struct ring *r);
+unsigned ring_majority(const struct ring *r); /* ring_n_replicas / 2 + 1 */
+unsigned ring_n_nodes(const struct ring *r);
+unsigned ring_n_points(const struct ring *r);
+
+/*
+ * Returns the node indexes of the key's replicas in ring order, ring_n_replicas() of them, borrowed
+ * until ring_free(). Any thread; neither blocks nor allocates.
+ */
+const unsigned *ring_replicas(const struct ring *r, struct span key);
+bool ring_is_replica(const struct ring *r, struct span key, unsigned node);
+
+/*
+ * True if the nodes with answered[i] set hold a majority of every replica set. Only then is a
+ * listing complete.
+ */
+bool ring_covered(const struct ring *r, const bool *answered);
+
+/*
+ * The distinct replica sets: the sets of nodes that are the replicas of some key. ring_set()
+ * returns the ring_n_replicas() node indexes of one set in ascending order, borrowed until
+ * ring_free().
+ */
+uint32_t ring_n_sets(const struct ring *r);
+const unsigned *ring_set(const struct ring *r, uint32_t i);
+/* True if some replica set contains both nodes. For a == b: if the node has any keys at all. */
+bool ring_shares(const struct ring *r, unsigned a, unsigned b);
+
+/*
+ * Identifies the placement: a hash of ids, virtual_nodes, hash and replication_factor. Rings with
+ * equal fingerprints place every key alike.
+ */
+uint64_t ring_fingerprint(const struct ring *r);
+
+/* Returns the part of the hash space, 0..1, whose first replica is this node. */
+double ring_share(const struct ring *r, unsigned node);
+
+#endif

@@ -1,0 +1,40 @@
+/*
+ * curl_loop.h - runs libcurl's multi handle on a loop: its sockets, its timer, and the options that
+ * all transfers of the transport share. Only transport_http.c and streams.c use it.
+ */
+#ifndef KVFS_COMMON_TRANSPORT_CURL_LOOP_H
+#define KVFS_COMMON_TRANSPORT_CURL_LOOP_H
+
+#include <curl/curl.h>
+
+#include "common/io/loop.h"
+#include "common/io/sockets.h"
+#include "common/transport/transport.h"
+
+#define DNS_CACHE_S 60L /* only new connections look up names */
+
+struct curl_loop {
+    CURLM *multi;
+    struct loop loop;
+    struct sockets sockets;
+    struct timer timer; /* curl's */
+};
+
+/* The owner of an easy handle. ended() is called on the loop when the transfer has ended. */
+struct transfer {
+    void (*ended)(struct transfer *t, CURLcode code);
+    struct curl_loop *curl; /* set by curl_loop_prepare() */
+    int open_err; /* why there was no socket, -EMFILE, ...; its owner clears it before each start */
+};
+
+/* clock must outlive it. 0 or -errno; after a failure nothing is left to free. */
+int curl_loop_init(struct curl_loop *c, struct clock *clock, unsigned connections_kept);
+/* No easy handle may be left in it. */
+void curl_loop_fini(struct curl_loop *c);
+
+/* Sets the options that all transfers share; url is copied. */
+CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, const char *url);
+/* Maps the result of a transfer to 0 or -errno. own: why its write callback failed, else 0. */
+int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own);
+
+#endif

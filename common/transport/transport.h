@@ -1,0 +1,134 @@
+/*
+ * transport.h - seam: requests to nodes, streams from them, and timers, on one event loop.
+ *
+ * transport_http.c speaks HTTP over libcurl; the tests have an in-memory network. Code that uses a
+ * transport is single-threaded: it calls every function on the loop's thread, and every callback
+ * comes on that thread, never from inside the call that caused it.
+ */
+#ifndef KVFS_COMMON_TRANSPORT_TRANSPORT_H
+#define KVFS_COMMON_TRANSPORT_TRANSPORT_H
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/io/timer_heap.h"
+
+struct transport;
+
+/*
+ * One request to one node. The caller fills in the first part, and keeps the struct and everything
+ * it points to until done().
+ */
+struct call {
+    unsigned node;
+    struct span head;        /* encoded message head */
+    struct value body, tail; /* value bytes behind it; borrowed */
+    bool bulk;               /* much data may travel, either way: no other call waits for it */
+    uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */
+    uint64_t deadline_us;    /* clock->mono_us; the call then ends with -ETIMEDOUT */
+    uint64_t fresh_us;       /* likewise: no older connection may be used; 0: any may */
+    /*
+     * Called exactly once. If err is 0, answer holds the whole body of the node's answer, whatever
+     * the HTTP status, and done() owns that reference. Otherwise answer is NULL, and err is one of
+     * those that transport_err_of_node() names, -ECANCELED (the transport is closing), or a lack of
+     * resources in this process.
+     */
+    void (*done)(struct call *c, int err, struct blob *answer);
+    /*
+     * Optional: the first len bytes of the answer have arrived. The transport still owns the blob.
+     * For callers that have much to do with a long answer. A transport need not call it.
+     */
+    void (*arrived)(struct call *c, struct blob *answer, size_t len);
+
+    /*
+     * Set by a transport that had no connection free for the call: when it got one; UINT64_MAX
+     * until then. The node cannot know of the call before that time.
+     */
+    uint64_t begun_us;
+
+    struct list link; /* the transport's, as is priv */
+    void *priv;
+};
+
+/*
+ * An answer that a node keeps open and continues (GET /watch). The caller fills in the first part,
+ * and keeps the struct until ended() or until it has closed the stream.
+ */
+struct stream {
+    unsigned node;
+    const char *target; /* path and query; borrowed during stream_open() */
+    /* The next bytes of an answer with status 200, split anywhere; borrowed. */
+    void (*data)(struct stream *s, struct span bytes);
+    /* The last callback. 0: the node ended the stream; else as of a call, or its status. */
+    void (*ended)(struct stream *s, int err);
+    void *priv; /* the transport's */
+};
+
+struct transport_ops {
+    void (*send)(struct transport *t, struct call *c);
+    /* 0, or -ENOMEM: not open, and ended() will not come. Only connecting has a time limit. */
+    int (*stream_open)(struct transport *t, struct stream *s);
+    /* No callback comes afterwards. Harmless after ended(). */
+    void (*stream_close)(struct transport *t, struct stream *s);
+    /* Arms or moves a timer; it fires once. */
+    void (*timer_set)(struct transport *t, struct timer *timer, uint64_t due_us);
+    void (*timer_clear)(struct transport *t, struct timer *timer); /* harmless when not armed */
+};
+
+struct transport {
+    const struct transport_ops *ops;
+    struct clock *clock;
+};
+
+/*
+ * True if the error of a call is about the node, or the way to it. All others (no memory, no
+ * descriptor, no room for the answer in a temporary file, an answer too long to take) are this
+ * process's own, and the node may be well.
+ */
+static inline bool transport_err_of_node(int err)
+{
+    switch (err) {
+    case -ETIMEDOUT:
+    case -ECONNREFUSED:
+    case -ECONNRESET:
+    case -ECONNABORTED:
+    case -EPIPE:
+    case -EHOSTUNREACH:
+    case -ENONET:   /* the node's name cannot be resolved */
+    case -ENOTUNIQ: /* another node answers at its address */
+    case -EHOSTDOWN:
+    case -ENETUNREACH:
+    case -ENETDOWN:
+    case -ENETRESET:
+    case -EADDRNOTAVAIL: /* no local address can reach the node */
+    case -EPROTO:        /* the response is not HTTP, or not an answer */
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* The text of an error of a call, for people. */
+static inline const char *transport_strerror(int err)
+{
+    switch (err) {
+    case -ENONET:
+        return "its name cannot be resolved";
+    case -ENOTUNIQ:
+        return "another node answers at this address";
+    case -EPROTO:
+        return "what answers there is not ready, or no node of this version";
+    default:
+        return strerror(-err);
+    }
+}
+
+static inline uint64_t transport_now_us(struct transport *t)
+{
+    return t->clock->mono_us(t->clock);
+}
+
+#endif
