@@ -8,9 +8,9 @@
 
 #include "common/base/log.h"
 #include "common/io/spool.h"
-#include "node/set_aside.h"
-#include "node/store_open.h"
-#include "node/store_redis.h"
+#include "node/store/disk/store_open.h"
+#include "node/store/redis/store_redis.h"
+#include "node/store/set_aside.h"
 
 static int name_dir(struct backing *b, struct err *err)
 {

@@ -1,59 +1,15 @@
 /*
  * main.c - kvnode: one node of the cluster.
  *
- * The folder, in reading order:
- *
- *   main.c            starts and stops the parts below; options.[ch]: the command line;
- *                     notify.[ch]: status messages to the service manager
- *   lobby.[ch]        answers requests while the store is not available yet
- *   server.[ch]       HTTP over libmicrohttpd; exchange.[ch]: one request and its answer;
- *                     exchange_facts.c: what handlers can ask about them; built on
- *     listener.[ch]     listening sockets and the thread that accepts
- *     conns.[ch]        open connections and their deadlines
- *     framing.[ch]      where a request ends, and which requests to refuse
- *     response.[ch]     an answer as a value
- *   service.[ch]      maps a path to its route (routes.h); helpers that all routes share
- *     routes_kv.c       GET and HEAD of a key; conditions.[ch]: If-Match, Range and the like;
- *                       value_stream.[ch]: sends a large value while it is read
- *     routes_write.c    PUT, DELETE, append; body.[ch], budget.h: request bodies within bounds
- *     routes_list.c     listings; query.[ch]: the query string of a URL
- *     routes_replica.c  requests from other nodes and from mounts
- *     routes_watch.c    the stream of changes; changes.[ch]: the last changes; watchers.[ch]:
- *                       wakes the clients that watch them
- *     routes_admin.c    /replicas, /health, /status, /metrics; metrics.[ch]: counters
- *   replica.[ch]      one node's part of the protocol; replica_impl.h: internals, shared with
- *     request.c         parses and checks a request as it arrives
- *     replica_key.c     PREPARE, ACCEPT, READ, DROP: the messages about one key
- *     replica_repair.c  DIGEST, KEYS; the walks that compute digests and look for damage
- *     reply.c           an answer on its way out
- *     present.[ch] (a key as the store has it)  damage.[ch] (keys known to be damaged)
- *     promises.[ch]  incarnations.[ch]  scan.[ch] (listings)  digests.[ch] (to compare nodes)
- *   upkeep.[ch]       the node's background work:
- *     scrub.[ch]        a thread that walks over the store: computes digests, verifies data
- *     repair.[ch]       on the cluster's first I/O thread; repair_impl.h: what its parts share
- *       recovery.[ch]     fills a new store until it may vote; census.[ch]: what is known of
- *                         the other nodes; rescue.[ch]: recovers one key
- *       comparison.[ch]   compares this node with one peer; key_merge.[ch]: merges key lists
- *       mending.[ch]      repairs keys whose replicas differ; tombstones.[ch]: drops old ones
- *   backing.[ch]      opens the store that the command line names:
- *   store.h           the interface of all stores; store.c: helpers they share;
- *                     store_memory.c;
- *                     store_redis.[ch], built on
- *     redis_pool.[ch]   connections and the session they share; redis_link.[ch]: one connection
- *     redis_claim.[ch]  whose data is in the Redis, and is it complete; redis_note.[ch]: what
- *                       the data directory knows about it; redis_info.[ch]: its own INFO
- *     redis_url.[ch]    its address and password
- *     redis_scripts.[ch]  atomic changes in Lua; redis_values.[ch]: large values
- *     redis_iter.[ch]   walks over the keys; views.[ch]: snapshots
- *                     and store_rocksdb.c with store_open.c (store_disk.h), built on
- *     rocks.[ch]        RocksDB; value_file.[ch]: large values; flusher.[ch]: removes them, and
- *                       syncs for --fsync everysec
- *     wal_tail.[ch]     is the log damaged, or only torn by a power loss?
- *     reserve.[ch]      space kept free so that deletes work on a full disk
- *     placement.[ch]    the ring by which the stored keys were placed
- *     data_dir.[ch]     locks the data directory and binds it to one node; set_aside.[ch]: moves
- *                       damaged stores away; boot_mark.[ch]: detects a power loss
- *   watch.[ch]        probes the health of the store
+ * The folders; each uses only those above it:
+ *   store/        the store interface, data directory, health probe, memory store
+ *   store/disk/   RocksDB and value files
+ *   store/redis/  the Redis store
+ *   replica/      the CASPaxos acceptor; no sockets
+ *   repair/       anti-entropy, recovery, scrub, tombstone collection
+ *   http/         the HTTP server; the only user of libmicrohttpd
+ *   routes/       the HTTP API
+ *   ./            start-up, shutdown, choice of store
  *
  * Threads: the main thread waits for a signal. kv-accept accepts connections. The server's eight
  * threads run the handlers and the replica. The kv-disk threads write and sync large values.
@@ -87,14 +43,14 @@
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "node/backing.h"
-#include "node/damage.h"
-#include "node/listener.h"
-#include "node/lobby.h"
+#include "node/http/listener.h"
 #include "node/notify.h"
 #include "node/options.h"
-#include "node/placement.h"
-#include "node/service.h"
-#include "node/set_aside.h"
+#include "node/replica/damage.h"
+#include "node/routes/lobby.h"
+#include "node/routes/service.h"
+#include "node/store/placement.h"
+#include "node/store/set_aside.h"
 
 #define DRAIN_S 5u
 #define NOFILE_MIN 512u

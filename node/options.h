@@ -4,8 +4,8 @@
 
 #include <stdbool.h>
 
-#include "node/redis_url.h"
-#include "node/store.h"
+#include "node/store/redis/redis_url.h"
+#include "node/store/store.h"
 
 enum store_kind { STORE_KIND_ROCKSDB, STORE_KIND_MEMORY, STORE_KIND_REDIS };
 

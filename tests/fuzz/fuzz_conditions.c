@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "node/conditions.h"
+#include "node/http/conditions.h"
 
 #define SECOND_NS 1000000000
 

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "node/framing.h"
+#include "node/http/framing.h"
 
 /*
  * Goes through the block as the server's parser leaves it: lines are cut at LF or CR LF, names at

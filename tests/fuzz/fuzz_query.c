@@ -11,7 +11,7 @@
 
 #include "common/base/base64.h"
 #include "common/proto/keypath.h"
-#include "node/query.h"
+#include "node/http/query.h"
 #include "tests/lib/key_url.h"
 
 enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, DELIMITER, LIMIT, N_PARAMS };

@@ -10,8 +10,8 @@
 #include "common/base/list.h"
 #include "common/proto/keypath.h"
 #include "common/ring/config.h"
-#include "node/promises.h"
-#include "node/replica.h"
+#include "node/replica/promises.h"
+#include "node/replica/replica.h"
 #include "tests/fuzz/grammar.h"
 #include "tests/fuzz/sums.h"
 

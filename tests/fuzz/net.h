@@ -8,7 +8,7 @@
 #define KVFS_TESTS_FUZZ_NET_H
 
 #include "common/client/client.h"
-#include "node/replica.h"
+#include "node/replica/replica.h"
 #include "tests/fuzz/grammar.h"
 
 #define NET_NODES 3u

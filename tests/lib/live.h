@@ -9,7 +9,7 @@
 #include <stdatomic.h>
 
 #include "common/cluster/cluster.h"
-#include "node/replica.h"
+#include "node/replica/replica.h"
 #include "tests/lib/tiny_http.h"
 
 #define LIVE_N_NODES 3

@@ -4,7 +4,7 @@
 
 #include <sys/types.h>
 
-#include "node/redis_link.h"
+#include "node/store/redis/redis_link.h"
 
 struct redis_server {
     char dir[100];

@@ -5,7 +5,7 @@
 #ifndef KVFS_TESTS_LIB_REPLICA_RIG_H
 #define KVFS_TESTS_LIB_REPLICA_RIG_H
 
-#include "node/replica.h"
+#include "node/replica/replica.h"
 
 struct rig {
     struct clock clock; /* stands still unless a test moves it */

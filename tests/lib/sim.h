@@ -26,8 +26,8 @@
 
 #include "common/client/client.h"
 #include "common/client/prober.h"
-#include "node/repair.h"
-#include "node/replica.h"
+#include "node/repair/repair.h"
+#include "node/replica/replica.h"
 #include "tests/lib/rng.h"
 
 struct sim;
@@ -72,7 +72,7 @@ struct sim_opts {
     bool slow_nodes;   /* their clocks nearly stand still: no deadline of a message ever passes */
     unsigned fail_put; /* per mille of puts that fail, stored or not; this is no lie */
     uint64_t sync_us;  /* how often stores sync; 0: before each write is acknowledged */
-    bool repair;       /* nodes run node/repair.h */
+    bool repair;       /* nodes run node/repair/repair.h */
     bool new_cluster;  /* with repair: starts with new nodes that have yet to find each other */
     uint64_t scrub_us; /* how often a node scrubs */
     uint64_t tombstone_age_us;

@@ -15,7 +15,7 @@
 #include <cmocka.h>
 
 #include "common/client/op.h"
-#include "node/incarnations.h"
+#include "node/replica/incarnations.h"
 #include "tests/lib/schedule.h"
 
 /* --- what the linker replaces (--wrap) ------------------------------------------------------- */

@@ -1,6 +1,6 @@
 /* test_body.c - request bodies keep their bytes, and stay within the limits and budgets, whatever
  * length is announced. */
-#include "node/body.h"
+#include "node/http/body.h"
 
 #include <errno.h>
 #include <setjmp.h>

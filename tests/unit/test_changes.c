@@ -1,5 +1,5 @@
 /* test_changes.c - the ring buffer of the last changes: order, bounds, and waking the waiter. */
-#include "node/changes.h"
+#include "node/replica/changes.h"
 
 #include <errno.h>
 #include <pthread.h>

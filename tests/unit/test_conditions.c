@@ -1,5 +1,5 @@
 /* test_conditions.c - entity tags, dates, conditional requests and ranges. */
-#include "node/conditions.h"
+#include "node/http/conditions.h"
 
 #include <errno.h>
 #include <setjmp.h>

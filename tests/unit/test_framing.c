@@ -1,5 +1,5 @@
 /* test_framing.c - accepts only headers that leave no doubt where a request ends. */
-#include "node/framing.h"
+#include "node/http/framing.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

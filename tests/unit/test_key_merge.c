@@ -1,5 +1,5 @@
 /* test_key_merge.c - merging the keys that several nodes list. The test plays the nodes. */
-#include "node/key_merge.h"
+#include "node/repair/key_merge.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -15,7 +15,7 @@
 
 #include "common/client/client.h"
 #include "common/ring/config.h"
-#include "node/replica.h"
+#include "node/replica/replica.h"
 
 #define N_NODES 3u
 #define QUEUE_MAX 256u

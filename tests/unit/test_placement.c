@@ -1,5 +1,5 @@
 /* test_placement.c - a store remembers the ring that its data was placed by, and reports others. */
-#include "node/placement.h"
+#include "node/store/placement.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -31,8 +31,8 @@
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
-#include "node/store.h"
-#include "node/store_open.h"
+#include "node/store/disk/store_open.h"
+#include "node/store/store.h"
 #include "tests/lib/power.h"
 
 #define N_THREADS 2u

@@ -1,5 +1,5 @@
 /* test_query.c - query strings of URLs, and base64. */
-#include "node/query.h"
+#include "node/http/query.h"
 
 #include <errno.h>
 #include <malloc.h>

@@ -24,8 +24,8 @@
 
 #include "common/base/clock.h"
 #include "common/base/limits.h"
-#include "node/redis_pool.h"
-#include "node/store_redis.h"
+#include "node/store/redis/redis_pool.h"
+#include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
 
 #define TRIES 1000       /* of 20 ms */

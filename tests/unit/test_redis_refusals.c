@@ -24,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "node/store_redis.h"
+#include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
 
 #define SOON_MS 20000u

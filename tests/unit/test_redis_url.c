@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/redis_url.h"
+#include "node/store/redis/redis_url.h"
 
 static void an_address_is_taken_apart(void **state)
 {

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "node/repair_impl.h"
+#include "node/repair/repair_impl.h"
 #include "tests/lib/sim.h"
 
 #define SECOND_US 1000000u

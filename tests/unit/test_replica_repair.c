@@ -16,8 +16,8 @@
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "node/damage.h"
-#include "node/promises.h"
+#include "node/replica/damage.h"
+#include "node/replica/promises.h"
 #include "tests/lib/replica_rig.h"
 #include "tests/lib/rng.h"
 

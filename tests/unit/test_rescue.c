@@ -8,7 +8,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "node/rescue.h"
+#include "node/repair/rescue.h"
 #include "tests/lib/hand.h"
 
 #define SECOND_US 1000000u

@@ -32,10 +32,10 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/proto/record.h"
-#include "node/rocks.h"
-#include "node/store.h"
-#include "node/store_open.h"
-#include "node/store_redis.h"
+#include "node/store/disk/rocks.h"
+#include "node/store/disk/store_open.h"
+#include "node/store/redis/store_redis.h"
+#include "node/store/store.h"
 #include "tests/lib/redis_server.h"
 
 /* --- fixture --------------------------------------------------------------------------- */

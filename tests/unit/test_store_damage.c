@@ -27,9 +27,9 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
-#include "node/set_aside.h"
-#include "node/store.h"
-#include "node/store_open.h"
+#include "node/store/disk/store_open.h"
+#include "node/store/set_aside.h"
+#include "node/store/store.h"
 #include "tests/lib/rng.h"
 
 #define N_KEYS 60u

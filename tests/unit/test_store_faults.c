@@ -27,8 +27,8 @@
 #include <unistd.h>
 
 #include "common/base/limits.h"
-#include "node/store.h"
-#include "node/store_open.h"
+#include "node/store/disk/store_open.h"
+#include "node/store/store.h"
 
 #define LARGE (INLINE_VALUE_MAX + 1000u) /* a value that is a file */
 #define LIMIT_MS 30000                   /* for what should happen soon */

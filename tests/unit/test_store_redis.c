@@ -25,9 +25,9 @@
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
-#include "node/redis_scripts.h"
-#include "node/redis_values.h"
-#include "node/store_redis.h"
+#include "node/store/redis/redis_scripts.h"
+#include "node/store/redis/redis_values.h"
+#include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
 
 #define SOON_MS 20000u

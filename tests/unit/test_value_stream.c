@@ -2,7 +2,7 @@
  * test_value_stream.c - a large value is sent whole and in order, in whatever order its parts
  * arrive, and only a bounded number of parts is in memory. The test takes the place of the cluster.
  */
-#include "node/value_stream.h"
+#include "node/routes/value_stream.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "node/views.h"
+#include "node/store/redis/views.h"
 
 #define BYTES_MAX (1u << 20)
 

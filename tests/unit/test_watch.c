@@ -1,5 +1,5 @@
 /* test_watch.c - a store that is damaged or stuck is reported, and only once. */
-#include "node/watch.h"
+#include "node/store/watch.h"
 
 #include <errno.h>
 #include <pthread.h>

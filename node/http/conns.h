@@ -1,0 +1,68 @@
+/*
+ * conns.h - the open connections of the server: enforces a deadline for whatever each is doing, and
+ * keeps room for other nodes and mounts.
+ *
+ * A thread waits for the earliest deadline and shuts down the sockets that have passed theirs; the
+ * owner notices and closes them. When more than `soft_max` connections are open, the thread also
+ * shuts down those that wait for their first or next request, the longest waiting first, as a flood
+ * of idle clients must not keep other nodes out. They are sent the farewell, which answers a
+ * request that may already be on its way.
+ */
+#ifndef KVFS_NODE_HTTP_CONNS_H
+#define KVFS_NODE_HTTP_CONNS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/buf.h"
+#include "common/base/clock.h"
+
+struct conns;
+struct conn;
+
+/* farewell is borrowed. */
+int conns_new(struct clock *clock, unsigned soft_max, struct span farewell, struct conns **out);
+void conns_free(struct conns *cs); /* joins the thread; no connection may be left */
+unsigned conns_count(struct conns *cs);
+/*
+ * True if fewer than max connections are open, after making room if necessary. Connections shut
+ * down for room do not count.
+ */
+bool conns_have_room(struct conns *cs, unsigned max);
+
+/*
+ * Shuts down all waiting connections, now and whenever one begins to wait, so that no new request
+ * begins on them. kept: also those of other nodes and mounts.
+ */
+void conns_close_waiting(struct conns *cs, bool kept);
+
+/*
+ * Adds a connection that waits for its first request. Any thread. The caller keeps fd, and must
+ * call conn_remove() before closing it. Returns NULL if out of memory.
+ */
+struct conn *conn_add(struct conns *cs, int fd, uint64_t deadline_us);
+void conn_remove(struct conn *c); /* frees c */
+
+/*
+ * Say what a connection is doing: waiting for a request, so it may be shut down for room; or
+ * receiving a body that nobody wants, so it goes first; or working, see below. It is shut down at
+ * deadline_us (monotonic); 0: never.
+ */
+void conn_waits(struct conn *c, uint64_t deadline_us);
+void conn_unwanted(struct conn *c, uint64_t deadline_us);
+/* Returns false if the connection was already shut down for room: nothing more may be sent. */
+bool conn_works(struct conn *c, uint64_t deadline_us);
+/*
+ * Marks the connection as one of another node or a mount: it is not shut down for room, unless more
+ * than soft_max / 2 of them are open.
+ */
+void conn_keep(struct conn *c);
+int conn_fd(const struct conn *c);
+/*
+ * Notes that the client may still be sending when the connection is closed, so it must be read to
+ * its end (listener_linger()).
+ */
+void conn_linger(struct conn *c);
+bool conn_lingers(const struct conn *c);
+
+#endif

@@ -1,0 +1,630 @@
+/*
+ * exchange.c - the life of an exchange: a request as libmicrohttpd delivers it, and its answer.
+ *
+ * libmicrohttpd calls exchange_on_uri() for the request line, then exchange_on_request() once for
+ * the header, once per piece of the body, and one last time, after which it accepts an answer. An
+ * answer queued in the first call ends the connection. So if begin() replies and the rest of the
+ * body is short, we read and drop that and queue the answer in the last call. While a body arrives,
+ * nothing can be queued at all; such an answer is written to the socket directly.
+ *
+ * Whoever replies to a suspended connection also resumes it. `state` decides the race between end()
+ * returning and a reply from another thread:
+ *
+ *     server thread: end() returns; suspend; RUNNING -> WAITING, but if it is REPLIED already,
+ *                    resume at once
+ *     replier:       stores the response; -> REPLIED; resumes if it was WAITING
+ *
+ * A body is paused in the same way, and `flow` decides the race with exchange_go_on().
+ *
+ * An answer sleeps in the same way while its reader has nothing, and `stream` decides the race with
+ * exchange_wake(). The deadline of an endless answer moves on each time the socket has taken
+ * everything so far, so only a client that reads nothing is cut.
+ */
+#include "node/http/exchange.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "common/base/log.h"
+#include "node/http/listener.h"
+
+/* libmicrohttpd's buffer for an answer that is read while it is sent. */
+#define BLOCK_SIZE (128u << 10)
+#define NOTE_SIZE 64u /* libmicrohttpd's bookkeeping per header line */
+/* Up to this much of an unwanted body is read to keep the connection; else it is closed. */
+#define SWALLOW_MAX (64u << 10)
+/* How long a connection may be idle between requests. */
+#define IDLE_LIMIT_US 60000000u
+/*
+ * A body or an answer may take GRACE_US, and a second more for every RATE_MIN bytes that have
+ * moved.
+ */
+#define GRACE_US 20000000u
+#define RATE_MIN (256u << 10)
+
+/* --- keeping libmicrohttpd from being stopped ------------------------------------------------- */
+
+/* Returns false if the server is closing: the connection must be cut. */
+static bool hold(struct server *s)
+{
+    bool may;
+
+    pthread_mutex_lock(&s->lock);
+    may = !s->closing;
+    s->n_held += may;
+    pthread_mutex_unlock(&s->lock);
+    return may;
+}
+
+/*
+ * Call it once per hold(): by the thread that took it, or by the one that resumes the connection.
+ */
+static void release(struct server *s)
+{
+    pthread_mutex_lock(&s->lock);
+    if (--s->n_held == 0)
+        pthread_cond_signal(&s->released);
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* --- the framing of a request ----------------------------------------------------------------- */
+
+static enum MHD_Result add_header(void *cls, enum MHD_ValueKind kind, const char *name,
+                                  size_t name_len, const char *value, size_t value_len)
+{
+    (void)kind;
+    return framing_add(cls, name, name_len, value, value_len) ? MHD_YES : MHD_NO;
+}
+
+/*
+ * Reads the header's framing into x. Returns NULL, or why the header cannot be trusted. Request
+ * line and header lie in one buffer, in order. Strings end there at their first NUL, so bytes that
+ * a NUL would hide are those that no string covers.
+ */
+static const char *check_framing(struct exchange *x, const char *url, const char *method,
+                                 const char *version)
+{
+    const union MHD_ConnectionInfo *size =
+        MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+    struct framing f = {.at = version + strlen(version)};
+
+    if (size == NULL || version - url != (ptrdiff_t)x->target_len + 1)
+        return "the request line holds a NUL byte";
+    for (size_t i = 0; i < x->target_len; i++)
+        if ((unsigned char)x->target[i] <= ' ' || x->target[i] == 0x7f)
+            return "the request target holds a space or a control character";
+    MHD_get_connection_values_n(x->connection, MHD_HEADER_KIND, add_header, &f);
+    return framing_finish(&f, method + size->header_size, version, &x->body_length, &x->has_length);
+}
+
+/*
+ * Returns how much of the connection's memory the header takes: its own bytes, a note for each line
+ * and each cookie, and a copy of the cookies.
+ */
+static size_t header_cost(const struct exchange *x)
+{
+    const union MHD_ConnectionInfo *size =
+        MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+    int n = MHD_get_connection_values(x->connection, MHD_HEADER_KIND | MHD_COOKIE_KIND, NULL, NULL);
+    const char *cookies = exchange_header(x, "Cookie");
+
+    return (size == NULL ? 0 : size->header_size) + (size_t)n * NOTE_SIZE +
+           (cookies == NULL ? 0 : strlen(cookies));
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+/* Reads an answer's body for libmicrohttpd. */
+struct source {
+    struct exchange *x; /* invalid after gone() */
+    response_read_fn *read;
+    void (*free)(void *arg);
+    void *arg;
+};
+
+/*
+ * Asks the reader for the next bytes. If it has none, suspends the connection until exchange_wake()
+ * and returns 0. The wake may already have happened.
+ */
+static int64_t source_ask(struct source *src, uint64_t pos, char *out, size_t cap)
+{
+    enum stream_state busy = STREAM_BUSY;
+    struct exchange *x = src->x;
+    struct server *s = x->server;
+    int64_t n;
+
+    if (src->read == NULL)
+        return -EIO;
+    if (!hold(s))
+        return -ESHUTDOWN;
+    atomic_store(&x->stream, STREAM_BUSY); /* before read, so that no later wake is lost */
+    n = src->read(src->arg, pos, out, cap);
+    if (n == 0) {
+        MHD_suspend_connection(x->connection);
+        if (atomic_compare_exchange_strong(&x->stream, &busy, STREAM_ASLEEP))
+            return 0;
+        MHD_resume_connection(x->connection);
+    }
+    release(s);
+    return n;
+}
+
+static ssize_t source_read(void *cls, uint64_t pos, char *out, size_t cap)
+{
+    int64_t n = source_ask(cls, pos, out, cap);
+
+    return n >= 0 ? (ssize_t)n : MHD_CONTENT_READER_END_WITH_ERROR;
+}
+
+static ssize_t source_read_endless(void *cls, uint64_t pos, char *out, size_t cap)
+{
+    struct source *src = cls;
+    struct exchange *x = src->x;
+    int64_t n;
+
+    if (!atomic_load(&x->hurried)) /* the socket has taken everything so far */
+        (void)conn_works(x->conn, server_now_us(x->server) + GRACE_US);
+    n = source_ask(src, pos, out, cap);
+    if (n == RESPONSE_END)
+        return MHD_CONTENT_READER_END_OF_STREAM;
+    if (n < 0)
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    if (n > 0)
+        x->bytes_out += (uint64_t)n;
+    return (ssize_t)n;
+}
+
+static void source_free(void *cls)
+{
+    struct source *src = cls;
+
+    if (src->free != NULL)
+        src->free(src->arg);
+    free(src);
+}
+
+static void unref_blob(void *blob)
+{
+    blob_unref(blob);
+}
+
+/* Returns NULL if out of memory. */
+static struct MHD_Response *make_source(struct exchange *x)
+{
+    struct response *r = &x->resp;
+    bool endless = r->body_len == RESPONSE_ENDLESS;
+    struct source *src = malloc(sizeof(*src));
+    struct MHD_Response *m;
+
+    if (src == NULL)
+        return NULL;
+    *src = (struct source){x, r->read, r->read_free, r->read_arg};
+    m = MHD_create_response_from_callback(endless ? MHD_SIZE_UNKNOWN : r->body_len, BLOCK_SIZE,
+                                          endless ? source_read_endless : source_read, src,
+                                          source_free);
+    if (m == NULL)
+        free(src);
+    else
+        r->read_free = NULL;
+    return m;
+}
+
+/*
+ * Moves the body of x's response into a response of libmicrohttpd. Returns NULL if out of memory.
+ */
+static struct MHD_Response *make_body(struct exchange *x)
+{
+    struct response *r = &x->resp;
+    struct MHD_Response *m;
+
+    if (r->body_len > 0)
+        return make_source(x);
+    if (r->text.len > 0) {
+        m = MHD_create_response_from_buffer(r->text.len, r->text.data, MHD_RESPMEM_MUST_FREE);
+        if (m != NULL)
+            r->text = (struct buf){0};
+        return m;
+    }
+    if (r->value.len > 0) {
+        /* libmicrohttpd only reads it, but its parameter lacks the const. */
+        m = MHD_create_response_from_buffer_with_free_callback_cls(
+            r->value.len, (void *)(uintptr_t)r->value.data, unref_blob, r->value.blob);
+        if (m != NULL)
+            r->value = (struct value){0};
+        return m;
+    }
+    return MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT);
+}
+
+static struct MHD_Response *make_response(struct exchange *x)
+{
+    struct response *r = &x->resp;
+    bool bare = strcmp(x->method, "HEAD") == 0 || r->status == 304; /* only the length is sent */
+    struct MHD_Response *m;
+    const char *name, *value;
+    size_t pos = 0;
+
+    x->bytes_out = bare || r->body_len == RESPONSE_ENDLESS ? 0 : response_len(r);
+    if (r->headers.err != 0 || (m = make_body(x)) == NULL)
+        return NULL;
+    while (response_next_header(r, &pos, &name, &value))
+        (void)MHD_add_response_header(m, name, value);
+    if (r->close || atomic_load(&x->server->draining) > (x->kept ? DRAIN_CLIENTS : DRAIN_NONE))
+        (void)MHD_add_response_header(m, "Connection", "close");
+    return m;
+}
+
+/*
+ * Sends the stored answer through libmicrohttpd, which accepts it only in the first or last call.
+ */
+static enum MHD_Result queue(struct exchange *x)
+{
+    struct MHD_Response *m = make_response(x);
+    enum MHD_Result r;
+
+    if (m == NULL) {
+        log_event(LOG_LEVEL_ERROR, "no-memory", "for=response");
+        return MHD_NO;
+    }
+    if (!conn_works(x->conn,
+                    server_now_us(x->server) + GRACE_US + x->bytes_out * 1000000 / RATE_MIN)) {
+        MHD_destroy_response(m);
+        return MHD_NO;
+    }
+    x->status = x->resp.status;
+    x->queued = true;
+    r = MHD_queue_response(x->connection, x->status, m);
+    MHD_destroy_response(m);
+    return r;
+}
+
+/*
+ * Writes a short answer directly to the socket and closes the connection. libmicrohttpd accepts
+ * none while a body arrives, and has no room for one after a header that is too long.
+ */
+static enum MHD_Result refuse_by_hand(struct exchange *x)
+{
+    struct response *r = &x->resp;
+    struct buf out = {0};
+
+    response_write(r, &out);
+    if (out.err == 0 &&
+        send(conn_fd(x->conn), out.data, out.len, MSG_DONTWAIT | MSG_NOSIGNAL) == (ssize_t)out.len)
+        x->status = r->status;
+    buf_fini(&out);
+    conn_linger(x->conn);
+    return MHD_NO;
+}
+
+void exchange_reply(struct exchange *x, struct response *r)
+{
+    struct server *s = x->server;
+
+    x->resp = *r;
+    *r = (struct response){0};
+    switch (atomic_exchange(&x->state, REPLIED)) {
+    case RUNNING:
+        break;
+    case WAITING:
+        pthread_mutex_lock(&s->lock);
+        s->n_answering++;
+        x->answering = true;
+        pthread_mutex_unlock(&s->lock);
+        MHD_resume_connection(x->connection);
+        release(s);
+        break;
+    case REPLIED:
+        assert(!"one reply per exchange");
+    }
+}
+
+void exchange_wake(struct exchange *x)
+{
+    struct server *s = x->server;
+
+    if (atomic_exchange(&x->stream, STREAM_WOKEN) != STREAM_ASLEEP)
+        return;
+    MHD_resume_connection(x->connection);
+    release(s);
+}
+
+/* Returns when the body must have arrived. Time spent paused does not count. */
+static uint64_t body_deadline_us(const struct exchange *x)
+{
+    return x->started_us + x->paused_us + GRACE_US + x->bytes_in * 1000000 / RATE_MIN;
+}
+
+void exchange_pause(struct exchange *x)
+{
+    x->pausing = true;
+}
+
+/* Suspends the connection after part() paused the body, unless exchange_go_on() has been called. */
+static void pause_body(struct exchange *x)
+{
+    enum flow_state flowing = FLOWING;
+
+    x->pausing = false;
+    x->paused_since = server_now_us(x->server);
+    (void)conn_works(x->conn, 0);
+    MHD_suspend_connection(x->connection);
+    if (atomic_compare_exchange_strong(&x->flow, &flowing, PAUSED))
+        return; /* x may be freed by now */
+    atomic_store(&x->flow, FLOWING);
+    (void)conn_works(x->conn, body_deadline_us(x));
+    MHD_resume_connection(x->connection);
+    release(x->server);
+}
+
+void exchange_go_on(struct exchange *x)
+{
+    struct server *s = x->server;
+
+    if (atomic_exchange(&x->flow, GOES_ON) != PAUSED)
+        return;
+    atomic_store(&x->flow, FLOWING);
+    x->paused_us += server_now_us(s) - x->paused_since;
+    (void)conn_works(x->conn, body_deadline_us(x));
+    MHD_resume_connection(x->connection);
+    release(s);
+}
+
+void exchange_hurry(struct exchange *x, uint64_t within_us)
+{
+    atomic_store(&x->hurried, true);
+    (void)conn_works(x->conn, server_now_us(x->server) + within_us);
+}
+
+bool exchange_replied(const struct exchange *x)
+{
+    return atomic_load(&x->state) == REPLIED;
+}
+
+/* --- the life of an exchange ------------------------------------------------------------------ */
+
+/* True if reading the rest of the body of an answered request is worth keeping the connection. */
+static bool may_swallow(const struct exchange *x)
+{
+    return !x->resp.close && x->body_length != BODY_LENGTH_UNKNOWN &&
+           x->body_length - x->bytes_in <= SWALLOW_MAX && exchange_header(x, "Expect") == NULL;
+}
+
+/* Drops the rest of the body as it comes. When room is short, such connections are closed first. */
+static void swallow(struct exchange *x)
+{
+    x->swallow = true;
+    conn_unwanted(x->conn, x->started_us + GRACE_US);
+}
+
+/*
+ * True if the client has closed its side. libmicrohttpd learns this from an edge of epoll, and
+ * misses it if it comes together with the last bytes; the connection would stay until its deadline.
+ */
+static bool has_ended(const struct exchange *x)
+{
+    char byte;
+
+    return recv(conn_fd(x->conn), &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 0;
+}
+
+/*
+ * True if the client closed its side before the end of the body. A chunked body does not count, as
+ * libmicrohttpd may hold its end in a buffer.
+ */
+static bool is_cut(const struct exchange *x)
+{
+    return x->body_length != BODY_LENGTH_UNKNOWN && x->bytes_in < x->body_length && has_ended(x);
+}
+
+/*
+ * True until libmicrohttpd itself looks at the connection again. exchange_go_on() may still be at
+ * work on x until then, so a further chunk must not be handled, whatever `flow` says.
+ */
+static bool is_suspended(const struct exchange *x)
+{
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CONNECTION_SUSPENDED);
+
+    return info != NULL && info->suspended != MHD_NO;
+}
+
+static enum MHD_Result begin(struct exchange *x, const char *url, const char *method,
+                             const char *version)
+{
+    struct server *s = x->server;
+    const char *why;
+
+    snprintf(x->method, sizeof(x->method), "%s", method);
+    why = check_framing(x, url, method, version);
+    if (!conn_works(x->conn, x->body_length > 0 ? server_now_us(s) + GRACE_US : 0))
+        return MHD_NO;
+    if (header_cost(x) > HEADER_MAX) {
+        struct response r = {0};
+
+        response_problem(&r, 431, "the header is too long");
+        exchange_reply(x, &r);
+        return refuse_by_hand(x);
+    }
+    if (why != NULL) {
+        struct response r = {.close = true};
+
+        response_problem(&r, 400, "%s", why);
+        exchange_reply(x, &r);
+    } else {
+        pthread_mutex_lock(&s->lock);
+        s->n_exchanges++;
+        pthread_mutex_unlock(&s->lock);
+        x->begun = true;
+        s->opts.handler.begin(s->opts.ctx, x);
+    }
+    if (!exchange_replied(x))
+        return MHD_YES;
+    if (x->body_length == 0 && !x->resp.close) {
+        x->ended = true;
+        return MHD_YES; /* the last call follows at once */
+    }
+    if (may_swallow(x)) {
+        swallow(x);
+        return MHD_YES;
+    }
+    if (x->body_length > 0 || why != NULL)
+        conn_linger(x->conn);
+    return queue(x);
+}
+
+static enum MHD_Result part(struct exchange *x, struct span data)
+{
+    struct server *s = x->server;
+
+    x->bytes_in += data.len;
+    if (x->swallow)
+        return MHD_YES;
+    (void)conn_works(x->conn, body_deadline_us(x));
+    if (!hold(s))
+        return MHD_NO;
+    s->opts.handler.part(s->opts.ctx, x, data);
+    if (x->pausing) { /* nothing may end x before exchange_go_on() */
+        pause_body(x);
+        return MHD_YES;
+    }
+    release(s);
+    if (!exchange_replied(x))
+        return is_cut(x) ? MHD_NO : MHD_YES;
+    if (may_swallow(x)) {
+        swallow(x);
+        return MHD_YES;
+    }
+    return refuse_by_hand(x);
+}
+
+/*
+ * Returns true if this last call of a request does not count, because libmicrohttpd will repeat it
+ * at once. Only after the first one does libmicrohttpd (0.9.75) note that there is nothing more to
+ * read. If we suspended the connection in that call, libmicrohttpd would read from it again when it
+ * is resumed, and close it without the answer if the client has closed its side. Suspended in a
+ * later call, the connection is looked at again only after the answer, and closed in time. Nodes
+ * and mounts never close their side early, so their requests skip the detour.
+ */
+static bool comes_again(struct exchange *x)
+{
+    if (x->kept || x->n_last_calls == 2)
+        return false;
+    if (++x->n_last_calls == 1)
+        return true;
+    if (!has_ended(x))
+        return false;
+    MHD_suspend_connection(x->connection);
+    MHD_resume_connection(x->connection);
+    return true;
+}
+
+static enum MHD_Result finish(struct exchange *x)
+{
+    struct server *s = x->server;
+    enum exchange_state running = RUNNING;
+
+    if (comes_again(x))
+        return MHD_YES;
+    if (exchange_replied(x))
+        return queue(x);
+    if (!hold(s))
+        return MHD_NO;
+    assert(!x->ended);
+    x->ended = true;
+    (void)conn_works(x->conn, 0); /* the operation has its own time limit */
+    s->opts.handler.end(s->opts.ctx, x);
+    if (exchange_replied(x)) {
+        release(s);
+        return queue(x);
+    }
+    MHD_suspend_connection(x->connection);
+    if (!atomic_compare_exchange_strong(&x->state, &running, WAITING)) {
+        MHD_resume_connection(x->connection);
+        release(s);
+    }
+    return MHD_YES;
+}
+
+enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *connection, const char *url,
+                                    const char *method, const char *version, const char *data,
+                                    size_t *data_len, void **context)
+{
+    struct exchange *x = *context;
+    struct span piece;
+
+    (void)cls;
+    if (x == NULL || x->conn == NULL)
+        return MHD_NO; /* out of memory */
+    if (x->connection == NULL) {
+        x->connection = connection;
+        return begin(x, url, method, version);
+    }
+    if (*data_len == 0)
+        return finish(x);
+    if (is_suspended(x))
+        return MHD_YES; /* a further chunk after the pause: it is delivered again later */
+    piece = span_of(data, *data_len);
+    *data_len = 0;
+    return part(x, piece);
+}
+
+/*
+ * Copies the URI, and ends libmicrohttpd's own at the '?', since we parse queries ourselves: if it
+ * (0.9.75) runs out of memory for its notes on one, it may never call exchange_on_completed(), or
+ * crash while it is being stopped.
+ */
+void *exchange_on_uri(void *cls, const char *uri, struct MHD_Connection *connection)
+{
+    struct server *s = cls;
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+    size_t len = uri == NULL ? 0 : strlen(uri);
+    struct exchange *x = calloc(1, sizeof(*x) + len + 1);
+    char *query = uri == NULL ? NULL : strchr(uri, '?');
+
+    if (x != NULL && len > 0)
+        memcpy(x->target, uri, len);
+    if (query != NULL)
+        query[1] = '\0';
+    if (x == NULL)
+        return NULL;
+    x->server = s;
+    x->conn = info == NULL ? NULL : info->socket_context;
+    x->started_us = server_now_us(s);
+    x->target_len = len;
+    x->path_len = strcspn(x->target, "?");
+    if (x->conn != NULL)
+        conn_waits(x->conn, x->started_us + HEADER_LIMIT_US);
+    return x;
+}
+
+void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **context,
+                           enum MHD_RequestTerminationCode code)
+{
+    struct server *s = cls;
+    struct exchange *x = *context;
+
+    (void)connection;
+    if (x == NULL)
+        return;
+    *context = NULL;
+    if (x->queued && code != MHD_REQUEST_TERMINATED_COMPLETED_OK)
+        x->status = 0;
+    if (x->conn != NULL)
+        conn_waits(x->conn, server_now_us(s) + IDLE_LIMIT_US);
+    if (x->begun) {
+        s->opts.handler.gone(s->opts.ctx, x);
+        pthread_mutex_lock(&s->lock);
+        s->n_exchanges--;
+        s->n_kept -= x->kept;
+        s->n_answering -= x->answering;
+        pthread_cond_signal(&s->drained);
+        pthread_mutex_unlock(&s->lock);
+    }
+    response_fini(&x->resp);
+    free(x);
+}

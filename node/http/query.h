@@ -1,0 +1,33 @@
+/*
+ * query.h - the query string of a URL: decoded once, '+' is a plus, unknown parameters are errors.
+ */
+#ifndef KVFS_NODE_HTTP_QUERY_H
+#define KVFS_NODE_HTTP_QUERY_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+struct query_param {
+    const char *name;
+    size_t max; /* of the decoded value; 0: KEY_LEN_MAX */
+    bool given;
+    struct buf value; /* decoded; empty for "name" and "name=" */
+};
+
+/*
+ * Fills the n params, whose names are set. Returns 0, -ENOMEM, or an error with the reason in err
+ * if a parameter is unknown, given twice, badly escaped (-EINVAL) or too long (-ENAMETOOLONG).
+ */
+int query_parse(struct span query, struct query_param *params, unsigned n, struct err *err);
+void query_fini(struct query_param *params, unsigned n);
+/*
+ * Sets *out to the bytes of a parameter that may be given as NAME or as NAME_base64, borrowed from
+ * plain. Returns 0, -ENOMEM, or -EINVAL with the reason in why: both were given, or the value is
+ * not base64 or longer than a key.
+ */
+int query_bytes(struct query_param *plain, struct query_param *coded, struct span *out,
+                struct err *why);
+
+#endif

@@ -1,0 +1,73 @@
+/*
+ * repair.h - what a node does of its own accord so that all replicas come to hold the same: it
+ * recovers from a lost disk, compares itself with its peers and copies what is behind, heals what
+ * is damaged, and drops old tombstones (docs/protocol.md, Repair).
+ *
+ * Asynchronous, on one event loop, over a client. It changes stores, even its own, only by sending
+ * messages, so the simulation runs the same code. Call on the loop's thread, unless a comment
+ * allows any.
+ */
+#ifndef KVFS_NODE_REPAIR_REPAIR_H
+#define KVFS_NODE_REPAIR_REPAIR_H
+
+#include "common/client/client.h"
+#include "node/replica/replica.h"
+
+struct repair;
+
+struct repair_opts {
+    const struct ring *ring; /* borrowed, like every pointer below */
+    unsigned self;
+    struct client *client;
+    struct transport *transport; /* the client's */
+    struct clock *clock;
+    struct replica *replica; /* for its in-memory state, and to begin and end a recovery */
+    const char *(*node_name)(void *arg, unsigned node);
+    void *node_name_arg;
+    /*
+     * Called when the digests are no longer exact (a damaged record was healed) and replica_index()
+     * must run again. On the loop; must not block. NULL: nobody does it.
+     */
+    void (*reindex)(void *arg);
+    void *reindex_arg;
+    uint64_t tombstone_age_us; /* 0: a day */
+    /* More than a minority lost their disks: go on without the records that only they had. */
+    bool accept_data_loss;
+};
+
+int repair_new(const struct repair_opts *opts, struct repair **out);
+/*
+ * Starts nothing more and cancels what is under way, which ends soon: then repair_idle() is true,
+ * and on_idle(arg) is called. It is not called if repair is idle already.
+ */
+void repair_stop(struct repair *rp, void (*on_idle)(void *arg), void *arg);
+bool repair_idle(const struct repair *rp);
+void repair_free(struct repair *rp); /* idle after repair_stop(), or its loop never ran */
+
+/* Takes a result of the prober: it shows whether a peer is back, and drives a recovery. */
+void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result *res);
+/* replica_index() has succeeded: compares with all peers at once. */
+void repair_indexed(struct repair *rp);
+/* Has this key healed: its record or value is damaged on this node. Copies the key. */
+void repair_damaged(struct repair *rp, struct span key);
+/* An old tombstone, of whose key this node is the first replica, may be dropped. Copies the key. */
+void repair_tombstone(struct repair *rp, struct span key, struct ballot version);
+/* True if more tombstones would be taken now. Any thread. */
+bool repair_has_room(const struct repair *rp);
+/* Tombstones with a lower counter are old (see mend_args); for replica_scrub(). Any thread. */
+uint64_t repair_old_counter(const struct repair *rp);
+
+/* For /status. Any thread. */
+struct repair_progress {
+    bool recovering;          /* or superseded: it does not vote */
+    uint64_t n_found, n_done; /* keys of the recovery under way, or of the last one */
+    char waits_for[200];      /* recovering: for whom, and why; superseded: what to do; or empty */
+    uint64_t n_compared;      /* completed comparisons with peers */
+    uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
+    uint64_t n_mended, n_healed, n_dropped; /* since the start */
+    uint64_t n_failed;                      /* attempts that failed; they will be repeated */
+    uint64_t last_same_us; /* wall clock: each peer was found the same since; 0: not yet */
+};
+void repair_get_progress(struct repair *rp, struct repair_progress *out);
+
+#endif

@@ -1,0 +1,124 @@
+/*
+ * repair_impl.h - what the parts of repair share (repair.c, recovery.c, rescue.c, comparison.c,
+ * mending.c, tombstones.c only).
+ */
+#ifndef KVFS_NODE_REPAIR_REPAIR_IMPL_H
+#define KVFS_NODE_REPAIR_REPAIR_IMPL_H
+
+#include "node/repair/repair.h"
+
+/*
+ * The pace of all repair, in one place. Measured on a busy cluster of three nodes that share two
+ * processors (docs/operating.md): the 99th percentile of requests stays within three times of what
+ * it is without any repair.
+ */
+#define REPAIR_KEYS_PER_S 500u
+#define REPAIR_BYTES_PER_S (16u << 20)
+#define REPAIR_PARALLEL 4u
+#define REPAIR_LARGE (1u << 20) /* values over this travel alone */
+/* A recovery goes faster: nothing is safe while it lasts. */
+#define RECOVERY_PARALLEL 16u
+#define RECOVERY_BYTES_MAX (32u << 20) /* of values on their way; a single one may be larger */
+
+#define REPAIR_TIMEOUT_MS 5000u
+
+/* Operations under way, and whom to tell when the last has ended. */
+struct work {
+    unsigned n;
+    bool stopped;
+    void (*on_idle)(void *arg);
+    void *arg;
+};
+
+static inline void work_begin(struct work *w)
+{
+    w->n++;
+}
+
+/* Call this last: if the work is over, all may be freed inside. */
+static inline void work_end(struct work *w)
+{
+    if (--w->n == 0 && w->stopped)
+        w->on_idle(w->arg);
+}
+
+/* Mending and dropping share one pace: when the next key may be touched. */
+struct pace {
+    uint64_t next_us;
+};
+
+#define PACE_SLACK_US 10000u /* lateness of timers that may be made up for */
+
+/* Charges for a key that is touched now, and for `size` bytes that travel. */
+static inline void pace_take(struct pace *p, uint64_t now_us, uint64_t size)
+{
+    uint64_t cost = size * 1000000 / REPAIR_BYTES_PER_S;
+
+    if (cost < 1000000 / REPAIR_KEYS_PER_S)
+        cost = 1000000 / REPAIR_KEYS_PER_S;
+    if (p->next_us + PACE_SLACK_US < now_us)
+        p->next_us = now_us - PACE_SLACK_US;
+    p->next_us += cost;
+}
+
+/* What each part is given. All borrowed. */
+struct repair_part {
+    const struct repair_opts *opts;
+    struct work *work;
+    struct pace *pace;
+    void (*changed)(void *arg); /* numbers for /status have changed */
+    void *arg;
+};
+
+static inline uint64_t repair_now_us(const struct repair_part *p)
+{
+    return transport_now_us(p->opts->transport);
+}
+
+static inline void repair_timer_set(const struct repair_part *p, struct timer *t, uint64_t due_us)
+{
+    p->opts->transport->ops->timer_set(p->opts->transport, t, due_us);
+}
+
+static inline void repair_timer_clear(const struct repair_part *p, struct timer *t)
+{
+    p->opts->transport->ops->timer_clear(p->opts->transport, t);
+}
+
+/* Returns the counter below which a tombstone is old. */
+static inline uint64_t repair_old_counter_of(const struct repair_opts *o)
+{
+    uint64_t now = o->clock->wall_us(o->clock);
+
+    return now > o->tombstone_age_us ? now - o->tombstone_age_us : 0;
+}
+
+/*
+ * Returns the pause before try number `tries`, counted from 0: doubles from least_us up to most_us.
+ */
+static inline uint64_t repair_backoff_us(unsigned tries, uint64_t least_us, uint64_t most_us)
+{
+    uint64_t us = tries < 16 ? least_us << tries : most_us;
+
+    return us < most_us ? us : most_us;
+}
+
+/* Returns the timeout of an operation that moves so many bytes. */
+static inline uint32_t repair_timeout_ms(uint64_t size)
+{
+    return REPAIR_TIMEOUT_MS + (uint32_t)(size >> 20) * 1000;
+}
+
+/* Has the digests counted anew if they have become inexact. */
+static inline void repair_reindex(const struct repair_part *p)
+{
+    if (p->opts->reindex != NULL && replica_index_needed(p->opts->replica))
+        p->opts->reindex(p->opts->reindex_arg);
+}
+
+static inline const char *repair_node_name(const struct repair_part *p, unsigned node)
+{
+    return p->opts->node_name(p->opts->node_name_arg, node);
+}
+
+#endif

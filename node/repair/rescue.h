@@ -1,0 +1,61 @@
+/*
+ * rescue.h - brings back one key of a lost store: fetches it from the others and stores it here,
+ * and tries until that succeeds (docs/protocol.md, Repair).
+ */
+#ifndef KVFS_NODE_REPAIR_RESCUE_H
+#define KVFS_NODE_REPAIR_RESCUE_H
+
+#include "node/repair/census.h"
+#include "node/repair/repair_impl.h"
+
+/* Where its record comes from. */
+enum rescue_way {
+    RESCUE_PINNED, /* enough others hold this very version: from one of them */
+    RESCUE_SETTLE, /* the others settle what it is: a READ, in which this node has no part */
+    RESCUE_NEWEST, /* as `source` has it: the only other there is, or that is left */
+    /*
+     * Other ways failed, and data loss is accepted: asks each of the others what it has. Settles
+     * the key if enough of them answer; otherwise takes the newest, or gives the key up if nobody
+     * can read it.
+     */
+    RESCUE_SEARCH,
+    RESCUE_NOBODY, /* nobody can be asked now: plan again after a pause */
+};
+
+struct rescue_plan {
+    enum rescue_way way;
+    unsigned source;       /* PINNED, NEWEST */
+    struct ballot version; /* PINNED */
+    uint64_t size;         /* of the value, as far as is known */
+};
+
+struct rescue;
+
+struct rescue_opts {
+    const struct repair_part *part;
+    struct span key; /* copied */
+    struct rescue_plan plan;
+    const struct census *census; /* borrowed: which of the others count */
+    /* Called after try number `tries` has failed: changes *plan for the next one. */
+    void (*again)(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan);
+    /*
+     * Called when the key is here, there is nothing to bring, it was given up, or all is stopped. r
+     * is freed afterwards.
+     */
+    void (*done)(void *arg, struct rescue *r);
+    void *arg;
+};
+
+/* Counts as work until after its done(), which is called from the loop. 0 or -ENOMEM. */
+int rescue_start(const struct rescue_opts *opts, struct rescue **out);
+void rescue_stop(struct rescue *r); /* cancels; done() is called soon, perhaps from inside */
+
+struct span rescue_key(const struct rescue *r);
+const char *rescue_why(const struct rescue *r); /* the last try failed */
+bool rescue_gave_up(const struct rescue *r);    /* no copy of the key can be had any more */
+uint64_t rescue_size(const struct rescue *r);   /* of its value, by the first plan */
+/* For a list that the caller keeps. */
+struct list *rescue_link(struct rescue *r);
+struct rescue *rescue_of(struct list *link);
+
+#endif

@@ -1,0 +1,38 @@
+/*
+ * upkeep.h - runs repair.h and scrub.h in a node: starts and stops them, and brings what other
+ * threads find out to the engine's loop.
+ */
+#ifndef KVFS_NODE_REPAIR_UPKEEP_H
+#define KVFS_NODE_REPAIR_UPKEEP_H
+
+#include "common/cluster/cluster.h"
+#include "node/repair/repair.h"
+#include "node/repair/scrub.h"
+
+struct upkeep;
+
+struct upkeep_opts {
+    const struct config *cfg; /* borrowed */
+    unsigned self;
+    struct clock *clock; /* borrowed */
+    bool accept_data_loss;
+    uint64_t tombstone_age_us, scrub_period_us;
+};
+
+/*
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with upkeep_damaged() as its
+ * on_damage and the upkeep as the arg; upkeep_guest(); cluster_open(), with the options that it
+ * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
+ * upkeep_free(), after it is closed.
+ */
+int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
+void upkeep_damaged(void *arg, struct span key);
+void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
+int upkeep_start(struct upkeep *up, struct cluster *cluster);
+void upkeep_stop(struct upkeep *up); /* NULL is allowed, as below */
+void upkeep_free(struct upkeep *up);
+
+/* Any thread, while the cluster is open. */
+void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
+
+#endif

@@ -1,0 +1,61 @@
+/*
+ * present.h - a key as this node's store has it now: its record and perhaps its value, whether they
+ * are whole, and what the digests say of it. Private to the replica.
+ */
+#ifndef KVFS_NODE_REPLICA_PRESENT_H
+#define KVFS_NODE_REPLICA_PRESENT_H
+
+#include "node/replica/replica.h"
+
+enum present_state {
+    PRESENT_WHOLE,          /* as far as it was read */
+    PRESENT_DAMAGED_VALUE,  /* rec is as it was stored, the value is not */
+    PRESENT_DAMAGED_RECORD, /* rec has version none, and says nothing */
+};
+
+/*
+ * rec borrows from item: it may be copied, but not used after present_fini(). A key that was never
+ * written has a whole record of version none.
+ */
+struct present {
+    enum present_state state;
+    struct store_item item;
+    struct record rec;
+};
+#define PRESENT_NONE ((struct present){.item = STORE_ITEM_NONE})
+
+/* Loads a key, with or without its lock. 0, also if it is damaged; -EIO, -ENOMEM, -EPROTO, ... */
+int present_load(struct replica *r, struct span key, bool want_value, struct present *out);
+void present_fini(struct present *p);
+
+/*
+ * Marks a key as damaged, and reports it: it is refused until it is stored anew.
+ * present_damaged_locked(): the caller holds the key's slot. present_damaged() locks the slot and
+ * looks again, for the key may have been stored anew since, or even while it was being loaded.
+ * version: the one whose value does not match its record; none: the key was loaded as damaged.
+ */
+void present_damaged_locked(struct replica *r, struct span key);
+void present_damaged(struct replica *r, struct span key, struct ballot version);
+
+/*
+ * Put and drop of the store, counted in the digests. before: the key as it was loaded under its
+ * lock, which the caller still holds. An error leaves the outcome in doubt: see
+ * replica_check_certain().
+ */
+struct present_put {
+    struct ballot version;
+    struct span record, value;
+    struct store_file *file; /* the store's on success */
+    bool keep;
+};
+int present_put_locked(struct replica *r, struct span key, const struct present *before,
+                       const struct present_put *put);
+int present_drop_locked(struct replica *r, struct span key, const struct present *before);
+
+/*
+ * Counts a key that the walk for the digests has come to. record: as the walk's view of the store
+ * has it. Call without a lock.
+ */
+int present_count(struct replica *r, struct span key, struct span record);
+
+#endif

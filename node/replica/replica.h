@@ -1,0 +1,240 @@
+/*
+ * replica.h - one node's part of docs/protocol.md: answers PREPARE, ACCEPT, READ, LIST, HELLO and
+ * the messages of repair, over a store. No sockets.
+ *
+ * Any thread may call. Calls block on the store's disk, never on the network. Striped locks make
+ * check-then-store atomic per key.
+ */
+#ifndef KVFS_NODE_REPLICA_REPLICA_H
+#define KVFS_NODE_REPLICA_REPLICA_H
+
+#include <stdatomic.h>
+
+#include "common/base/clock.h"
+#include "common/proto/message.h"
+#include "common/ring/config.h"
+#include "node/replica/changes.h"
+#include "node/replica/digests.h"
+#include "node/replica/incarnations.h"
+#include "node/store/store.h"
+#include "node/store/watch.h"
+
+struct replica;
+
+struct replica_opts {
+    const struct ring *ring;  /* borrowed, like every pointer below */
+    unsigned self;            /* index of this node */
+    const struct config *cfg; /* for the addresses in the text of a 421; may be NULL (tests) */
+    struct store *store;
+    /*
+     * The JSON of the ring that the store's data was placed by, if it is not this ring
+     * (placement.h): the replica then answers every request like a node of another ring. Empty: it
+     * is this ring.
+     */
+    struct span placed_by;
+    struct watch *watch; /* tells HELLO how the store is doing; NULL: nobody probes it */
+    struct clock *clock;
+    struct changes *changes; /* gets every version that is stored; NULL: nobody watches */
+    uint64_t seed;           /* randomness for the incarnation of a new store */
+    uint64_t floor_ahead_us; /* counters reserved ahead of use; 0: 10 s */
+    /*
+     * The store is there but may have lost acknowledged writes (a power loss without fsync). It
+     * gets a new incarnation, and recovers on the basis of what is left.
+     */
+    bool distrusted;
+    /*
+     * The store took the place of one that was damaged. Even if it is empty, this is not a new
+     * node, and no new cluster may begin with it: its keys would be "not found".
+     */
+    bool replaces;
+    /*
+     * Called when a record or value of this key is found damaged: on any thread, with the key's
+     * lock held; must not call back. Called again if the damage is met again after a while. NULL:
+     * ignored.
+     */
+    void (*on_damage)(void *arg, struct span key);
+    /*
+     * Called when the store itself is damaged, below the records: it cannot be walked, or is full
+     * of damage, and healing single keys will not help. On any thread, without a lock; may be NULL.
+     */
+    void (*on_store_damage)(void *arg);
+    void *on_damage_arg; /* for both callbacks */
+};
+
+/*
+ * Reads incarnation and floor from the store, or creates them. Every key then counts as promised up
+ * to the floor.
+ *
+ * A new store has forgotten whatever this node promised and stored before. The replica is then
+ * *recovering*, durably: until replica_found() or replica_recovered() it answers 503 to everything
+ * except HELLO and the messages by which it recovers (RESTORE, KEYS of its own). See repair.h for
+ * how it gets there.
+ */
+int replica_open(const struct replica_opts *opts, struct replica **out, struct err *err);
+void replica_close(struct replica *r); /* no request may be under way; the store stays open */
+uint64_t replica_incarnation(const struct replica *r);
+
+/* --- recovery: blocks on the disk, but only a few times in the life of a store ------- */
+
+bool replica_recovering(const struct replica *r); /* never blocks, nor do the next two */
+/*
+ * True once this node has heard that others know a newer store of it: this one was whole once, and
+ * is out of date. Until it is closed it answers 503 to everything except HELLO. Opened again, it
+ * votes until it hears the same again, but in vain: every majority has a member that knows the
+ * newer incarnation, and names it.
+ */
+bool replica_superseded(const struct replica *r);
+/* True if it is neither recovering nor superseded: its answers count. */
+bool replica_votes(const struct replica *r);
+enum node_state replica_state(const struct replica *r); /* as HELLO reports it */
+/*
+ * Recovering only: from now on its HELLOs announce that it will vote, until replica_renew(). 0, or
+ * the store's error.
+ */
+int replica_announce(struct replica *r);
+/*
+ * Recovering only: true if its store is from before the life `whole` of this node, which others
+ * know; see incarnations_outdated().
+ */
+bool replica_outdated(const struct replica *r, uint64_t whole);
+/* Stops voting, or recovering: another life of this node, with a newer store, is whole. */
+void replica_supersede(struct replica *r);
+/*
+ * Recovering only: takes a new incarnation, numerically above `than`, which others know from
+ * another life of this node. What they have learned about the present one is void. -EINVAL: not
+ * recovering; -ERANGE: no number is left; else the store's error.
+ */
+int replica_renew(struct replica *r, uint64_t than);
+/* Both end a recovery. -EINVAL: not recovering; else the store's error. */
+/*
+ * This node holds every record of its ranges. floor: the highest that the nodes it recovered from
+ * have reported. Durable before this returns 0; from then on the node votes.
+ */
+int replica_recovered(struct replica *r, uint64_t floor);
+/*
+ * The cluster is new: all replicas of this node's ranges are new and empty, in these incarnations,
+ * which are stored durably (NODE_COFOUNDER). From then on the node votes.
+ */
+int replica_found(struct replica *r, const struct founder *others, unsigned n);
+
+/* --- repair -------------------------------------------------------------------------- */
+
+/*
+ * Builds the digests (digests.h) by a walk over all keys; from then on they are exact. Call it once
+ * after replica_open(); requests may already be coming in, and DIGEST is answered with 503 until it
+ * is done. Blocks for long. stop (may be NULL): another thread sets *stop to end the walk early
+ * with -EINTR. Later calls, by one thread at a time, rebuild the digests. -EBADMSG: the store
+ * itself is damaged.
+ */
+int replica_index(struct replica *r, const _Atomic bool *stop);
+/*
+ * True if the digests have become inexact, and replica_index() must run again: something was stored
+ * over a record that could not be read, so a comparison may report differences that do not exist.
+ * Never blocks.
+ */
+bool replica_index_needed(const struct replica *r);
+/*
+ * Returns the digests, for the repair engine of the same node; NULL until replica_index() has
+ * succeeded once. Valid until replica_close().
+ */
+const struct digests *replica_digests(const struct replica *r);
+
+/*
+ * Reads and verifies records and values in key order, from behind *pos (empty: from the start),
+ * until about `bytes` are read, and advances *pos. A value is read whole, however large. out->done:
+ * the end was reached. Damaged keys are reported to on_damage() and refused until they are stored
+ * anew. Calls on_tombstone(arg, key, version) for every tombstone with a counter below old_counter
+ * of which this node is the first replica. Blocks on the disk; holds no lock for long. stop: as for
+ * replica_index(). -EBADMSG: the store itself is damaged.
+ */
+struct scrub_result {
+    uint64_t n_keys, n_bytes, n_damaged;
+    bool done;
+};
+typedef void scrub_tombstone_fn(void *arg, struct span key, struct ballot version);
+int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t old_counter,
+                  scrub_tombstone_fn *on_tombstone, void *arg, const _Atomic bool *stop,
+                  struct scrub_result *out);
+/*
+ * Calls on_tombstone() as replica_scrub() does, but looks only at records: some 10 ms of them, from
+ * behind *pos. *pos is empty again when the end was reached. 0 or -errno.
+ */
+int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
+                  scrub_tombstone_fn *on_tombstone, void *arg);
+/* Returns how many keys are known to be damaged now. Never blocks. */
+uint64_t replica_n_damaged(const struct replica *r);
+/* Returns roughly how many bytes the store has now; 0: it cannot tell. */
+uint64_t replica_n_bytes(const struct replica *r);
+
+/* An answer: an encoded head, then value bytes from memory or from a file. */
+struct reply {
+    unsigned status; /* HTTP: 200, also for refusals; 4xx and 5xx go with ANS_ERROR */
+    struct buf head;
+    struct value value; /* bytes behind the head, or: */
+    /*
+     * NULL, or where file_len bytes from file_offset come from: reply_read() verifies them chunk by
+     * chunk against the sums in rec.
+     */
+    struct store_reader *large;
+    uint64_t file_offset, file_len;
+    struct record_copy rec;
+    /* Where damage in the file is reported, and for which key; NULL: nowhere. */
+    struct replica *replica;
+    struct buf key;
+    /* The verified chunk of the file that starts at chunk_offset; allocated when first needed. */
+    uint8_t *chunk;
+    uint64_t chunk_offset;
+    size_t chunk_len;
+};
+#define REPLY_NONE ((struct reply){.status = 200})
+void reply_fini(struct reply *r);
+uint64_t reply_len(const struct reply *r); /* head and value */
+/*
+ * Verifies the first chunk of a file that is to be sent, and keeps it for reply_read(): as long as
+ * nothing has been sent, damage can still be reported. 0, or an error as from reply_read().
+ */
+int reply_check(struct reply *r);
+/*
+ * Copies up to cap bytes from position pos of head-then-value into out, and returns how many. After
+ * an error the connection must be cut, for a partial answer must never look complete. -EBADMSG: the
+ * file's bytes cannot be read, or do not match their checksum; -ENOMEM, -EHOSTDOWN, ...
+ */
+int64_t reply_read(struct reply *r, uint64_t pos, void *out, size_t cap);
+/* The same without the disk: returns 0 if the next bytes must first be loaded by reply_load(). */
+int64_t reply_read_loaded(struct reply *r, uint64_t pos, void *out, size_t cap);
+/* Loads the bytes at pos. 0, or an error as from reply_read(). Blocks on the disk. */
+int reply_load(struct reply *r, uint64_t pos);
+
+/*
+ * One request, fed as its bytes arrive: all at once, or piece by piece, and large values go
+ * straight into a file of the store. replica_begin(): total is the length that the sender
+ * announced. replica_feed() returns 0, or the error with which replica_end() will answer; the rest
+ * may then be skipped. replica_end() fills *out, which the caller must finish, and frees rq.
+ * replica_abort(): the sender went away; frees rq, which may be NULL.
+ */
+struct replica_request;
+int replica_begin(struct replica *r, uint64_t total, struct replica_request **out);
+int replica_feed(struct replica_request *rq, struct span part);
+void replica_end(struct replica_request *rq, struct reply *out);
+/*
+ * Like replica_end(), but does not read large values: returns false if the answer needs one. Then
+ * replica_end() is still to be called, perhaps on another thread.
+ */
+bool replica_ask(struct replica_request *rq, struct reply *out);
+void replica_abort(struct replica_request *rq);
+
+/*
+ * Reads this node's own copy, for GET /replica/{key} (people, tests). 0, with rec.version none if
+ * it has none; -EREMCHG (it is no replica of the key), -EBADE (its data is of another ring),
+ * -EBADMSG, -EAGAIN (it does not vote: its copy says nothing), ... value: the bytes alone, without
+ * a head, for reply_read().
+ */
+int replica_peek(struct replica *r, struct span key, struct record_copy *rec, struct reply *value);
+
+/*
+ * Takes a peer's answer to a HELLO of this node's own prober: stores its incarnation, and those
+ * that it knows of third nodes, where they are newer. Durable when this returns 0.
+ */
+int replica_learn(struct replica *r, unsigned node, const struct answer *hello);
+
+#endif

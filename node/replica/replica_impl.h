@@ -1,0 +1,119 @@
+/*
+ * replica_impl.h - the replica's internals, shared by its own files only (see the map in main.c).
+ */
+#ifndef KVFS_NODE_REPLICA_REPLICA_IMPL_H
+#define KVFS_NODE_REPLICA_REPLICA_IMPL_H
+
+#include <stdatomic.h>
+
+#include "common/base/hash.h"
+#include "node/replica/damage.h"
+#include "node/replica/incarnations.h"
+#include "node/replica/promises.h"
+#include "node/replica/replica.h"
+
+struct replica {
+    struct replica_opts opts;
+    struct incarnations *incarnations;
+    struct promises *promises;
+    _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
+    struct damage *damage;
+    /*
+     * digests: kept exact since the first replica_index(). fresh: being counted by a
+     * replica_index() that is running, else NULL. Writes update both under the key's slot;
+     * `indexed` and the pointer `fresh` change under all slots.
+     */
+    struct digests *digests, *fresh;
+    _Atomic bool indexed, index_needed;
+    _Atomic bool overfull; /* too much damage to remember; see replica_note_damage() */
+    _Atomic bool announcing;
+};
+
+/*
+ * A request on its way in. Its head is in memory, and so is the value behind it, unless that is
+ * large: then it goes into a file of the store, verified chunk by chunk as it arrives.
+ */
+struct replica_request {
+    struct replica *r;
+    uint64_t arrived_us;
+    uint64_t total, got; /* bytes announced, bytes fed */
+    int err;             /* the first failure, which end() answers; why.msg: for people */
+    struct err why;
+
+    struct buf head;
+    size_t head_len; /* 0 until known */
+    bool decoded;    /* then m borrows from head */
+    struct message m;
+
+    /* The answer was clear before the value came; its bytes are discarded. */
+    bool settled;
+    struct buf value;
+    struct store_file *file;
+    struct hash_stream *hash; /* with file: of the chunk that is arriving */
+    uint64_t value_got;
+    struct cursor sums; /* of the chunks still to come */
+
+    bool performed; /* reply is the answer, less the first bytes of a file: see replica_ask() */
+    struct reply reply;
+};
+
+/* Records the request's first failure. Returns rq->err. */
+int request_fail(struct replica_request *rq, int err, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+/*
+ * Fails a request whose deadline has passed: it must not begin any more (protocol.md: what arrives
+ * after its deadline is dropped), and nobody waits for its answer. 0 or -ETIMEDOUT, recorded in rq.
+ */
+int request_check_late(struct replica_request *rq);
+
+/* --- answers ------------------------------------------------------------------------- */
+
+/*
+ * Completes the answer and appends its encoding to out->head. key: what it is about; empty: no key
+ * in particular. 0, or an error recorded in rq.
+ */
+int replica_answer(struct replica_request *rq, struct span key, struct answer *a,
+                   struct reply *out);
+/* Records that the key cannot be loaded; -EBADMSG: it is damaged. */
+int replica_fail_load(struct replica_request *rq, int err);
+/*
+ * Fails the request while the outcome of a put is in doubt. A put that failed may be on the disk
+ * all the same, and show only after the next start, so until that is settled this node must not
+ * tell others what it has where they would rely on it. The doubt ends with the process, or with a
+ * write that succeeds, because the store begins a new log (or session) after a failure. 0, or an
+ * error recorded in rq.
+ */
+int replica_check_certain(struct replica_request *rq);
+/* Reports damage below the records: a walk's err is -EBADMSG, or too many keys are damaged. */
+void replica_note_damage(struct replica *r, int err);
+
+/* replica_key.c */
+int replica_prepare(struct replica_request *rq, struct reply *out);
+int replica_accept(struct replica_request *rq, struct reply *out);
+int replica_read(struct replica_request *rq, struct reply *out);
+int replica_drop(struct replica_request *rq, struct reply *out);
+struct present;
+/*
+ * Puts the value's bytes behind the answer: `length` of them from offset on, widened to whole
+ * chunks. p was loaded with its value; an open file moves from p to out. Bytes in memory are
+ * verified here. Those in a file are not: that is left to reply_check() for the first chunk, and to
+ * reply_read() for the others. 0, -EBADMSG, -ENOMEM.
+ */
+int replica_attach(struct replica *r, struct span key, struct present *p, uint64_t offset,
+                   uint64_t length, struct answer *a, struct reply *out);
+
+/* replica_repair.c */
+int replica_digest(struct replica_request *rq, struct reply *out);
+int replica_keys(struct replica_request *rq, struct reply *out);
+
+/*
+ * Tells whether an ACCEPT with a large value will be refused or is already done (*settled): then
+ * its value need not be kept. 0, or an error recorded in rq.
+ */
+int replica_foresee(struct replica_request *rq, bool *settled);
+/* Carries out a complete, checked request. 0 with *out filled, or an error recorded in rq. */
+int replica_perform(struct replica_request *rq, struct reply *out);
+/* Fills *out with the answer to a request that failed. */
+void replica_answer_error(struct replica_request *rq, struct reply *out);
+
+#endif

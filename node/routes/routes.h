@@ -1,0 +1,42 @@
+/* routes.h - the begin functions of all routes, and what the routes for keys share. */
+#ifndef KVFS_NODE_ROUTES_ROUTES_H
+#define KVFS_NODE_ROUTES_ROUTES_H
+
+#include "node/http/conditions.h"
+#include "node/routes/service.h"
+
+/* routes_kv.c: /kv/{key}; passes writes on to routes_write.c */
+route_begin_fn kv_begin, kv_write_begin;
+/* routes_list.c: /kv */
+route_begin_fn list_begin;
+/* routes_replica.c: POST /replica, GET /replica/{key} */
+route_begin_fn replica_begin_raw, replica_begin_peek;
+/* routes_watch.c: /watch */
+route_begin_fn watch_begin;
+/* routes_admin.c */
+route_begin_fn replicas_begin, health_begin, status_begin, metrics_begin;
+
+/*
+ * Decodes the key in a path and checks that this node serves it: with --no-forward it must store
+ * the key. Returns false if it has replied: 400, 414, 421, or 503 if out of memory.
+ */
+bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct buf *key);
+/* Copies the condition headers. Returns false if it has replied 400 or 503. */
+bool kv_take_conditions(struct exchange *x, struct conditions *out);
+/* Adds ETag and Last-Modified, if the record is live. */
+void kv_add_version(struct response *r, const struct record *rec);
+/*
+ * Charges an answer of len bytes to the memory for bodies; *taken: how much of that is charged
+ * already. The task gives it back. Returns false if there is no room and it has replied. Clients
+ * may take an hour to fetch large values, so a quarter of the memory is left for request bodies.
+ */
+bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken);
+/* Replies 421 with the replicas of the key as JSON. */
+void reply_not_here(struct service *s, struct exchange *x, struct span key);
+/*
+ * Replies that an operation failed with err. prefix tells the client what that means ("nothing was
+ * stored: ").
+ */
+void reply_failed(struct exchange *x, int err, const char *prefix, const struct err *why);
+
+#endif

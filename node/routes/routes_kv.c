@@ -1,0 +1,442 @@
+/*
+ * routes_kv.c - GET and HEAD of /kv/{key}, and what they share with writes.
+ *
+ * The first read brings the first chunk of the requested range, which is usually all of it. If not,
+ * a second one brings the rest, pinned to the version that the first one found, once the budget has
+ * room. If the key changes in between, both steps are repeated. Ranges longer than WHOLE_LEN are
+ * read while they are sent (value_stream.h).
+ */
+#include "node/routes/routes.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/proto/status.h"
+#include "node/http/query.h"
+#include "node/routes/value_stream.h"
+
+/* Answers up to this size are not charged to the budget: the number of clients limits them. */
+#define FREE_LEN (64u << 10)
+#define TRIES_MAX 3u /* tries of both steps; then one read of WHOLE_LEN bytes */
+/* Up to this size an answer is complete, and of one version, before its first byte is sent. */
+#define WHOLE_LEN MEMORY_BLOB_MAX
+#define TYPE_LEN_MAX 255
+
+struct kv_get {
+    struct task task;
+    struct buf key;
+    struct conditions cond;
+    struct range range;
+    bool head;
+    unsigned tries;
+    uint64_t taken; /* from the budget */
+    struct read_args args;
+    struct value begin, rest; /* of an answer that took two steps: what each of them brought */
+};
+
+/* --- shared with writes ----------------------------------------------------------------------- */
+
+void reply_not_here(struct service *s, struct exchange *x, struct span key)
+{
+    struct response r = {0};
+    struct buf json = {0};
+
+    config_owners_json(s->cfg, key, &json);
+    if (json.err != 0) {
+        buf_fini(&json);
+        reply_problem(x, 503, "out of memory");
+        return;
+    }
+    response_json(&r, 421, &json);
+    exchange_reply(x, &r);
+}
+
+bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken)
+{
+    struct budget *room = &t->service->room.memory;
+
+    if (len <= *taken || len <= FREE_LEN)
+        return true;
+    if (!budget_take_below(room, len - *taken, room->max / 4 * 3)) {
+        reply_problem(t->x, 503, "too many large answers are under way at the moment");
+        return false;
+    }
+    *taken = len;
+    return true;
+}
+
+void reply_failed(struct exchange *x, int err, const char *prefix, const struct err *why)
+{
+    bool passes = err == -EINTR || err == -ENOMEM || err == -ESTALE;
+    unsigned status = passes ? 503 : status_from_errno(err);
+
+    reply_problem(x, status, "%s%s", prefix, why->msg[0] != '\0' ? why->msg : strerror(-err));
+}
+
+bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct buf *key)
+{
+    if (!take_key(x, path, key))
+        return false;
+    if (s->forward || s->self == MESSAGE_NODE_NONE ||
+        ring_is_replica(s->cfg->ring, buf_span(key), s->self))
+        return true;
+    reply_not_here(s, x, buf_span(key));
+    buf_fini(key);
+    return false;
+}
+
+/*
+ * Copies a header to *out if it is given. tags: it is a list of tags, perhaps in several lines.
+ * Returns false if it has replied.
+ */
+static bool take_condition(struct exchange *x, const char *name, bool tags, char **out)
+{
+    struct buf value = {0};
+
+    if (exchange_header(x, name) == NULL)
+        return true;
+    exchange_header_list(x, name, &value);
+    buf_u8(&value, 0);
+    if (value.err != 0) {
+        reply_problem(x, 503, "nothing was stored: out of memory");
+    } else if (!tags && exchange_header_count(x, name) > 1) {
+        reply_problem(x, 400, "there is more than one %s header", name);
+    } else if (tags && etags_check((const char *)value.data) != 0) {
+        reply_problem(x, 400, "%s is neither * nor a list of quoted ETags", name);
+    } else {
+        *out = (char *)value.data;
+        return true;
+    }
+    buf_fini(&value);
+    return false;
+}
+
+bool kv_take_conditions(struct exchange *x, struct conditions *out)
+{
+    return take_condition(x, "If-Match", true, &out->if_match) &&
+           take_condition(x, "If-None-Match", true, &out->if_none_match) &&
+           take_condition(x, "If-Modified-Since", false, &out->if_modified_since) &&
+           take_condition(x, "If-Unmodified-Since", false, &out->if_unmodified_since) &&
+           take_condition(x, "If-Range", false, &out->if_range);
+}
+
+void kv_add_version(struct response *r, const struct record *rec)
+{
+    char version[BALLOT_TEXT_LEN], date[HTTP_DATE_LEN];
+
+    if (!record_is_live(rec))
+        return;
+    ballot_text(rec->version, version);
+    response_header(r, "ETag", "\"%s\"", version);
+    http_date(rec->mtime_ns, date);
+    if (rec->mtime_ns > 0 && date[0] != '\0')
+        response_header(r, "Last-Modified", "%s", date);
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static void add_type(struct response *r, const struct record *rec)
+{
+    struct span type;
+
+    if (attr_find(rec->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type) == 0 && type.len > 0 &&
+        type.len <= TYPE_LEN_MAX)
+        response_header(r, "Content-Type", "%.*s", (int)type.len, (const char *)type.data);
+    else
+        response_header(r, "Content-Type", "application/octet-stream");
+}
+
+static void add_headers(struct response *r, const struct record *rec, uint64_t offset,
+                        uint64_t length)
+{
+    kv_add_version(r, rec);
+    add_type(r, rec);
+    response_header(r, "Accept-Ranges", "bytes");
+    if (r->status == 206)
+        response_header(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, offset,
+                        offset + length - 1, rec->size);
+}
+
+static int64_t read_both(void *arg, uint64_t pos, void *out, size_t cap)
+{
+    const struct kv_get *g = arg;
+    bool begins = pos < g->begin.len;
+    struct value v = begins ? g->begin : g->rest;
+    size_t at = (size_t)(begins ? pos : pos - g->begin.len);
+    size_t n = v.len - at < cap ? v.len - at : cap;
+
+    memcpy(out, v.data + at, n);
+    return (int64_t)n;
+}
+
+/* Replies with g->begin, if there was a second step, and value. */
+static void reply_value(struct kv_get *g, const struct record *rec, unsigned status,
+                        uint64_t offset, struct value value)
+{
+    struct response r = {.status = status};
+
+    add_headers(&r, rec, offset, g->begin.len + value.len);
+    if (g->head) {
+        r.body_len = rec->size;
+    } else if (g->begin.len > 0) {
+        g->rest = value_ref(value);
+        r.read = read_both;
+        r.read_arg = g;
+        r.body_len = g->begin.len + value.len;
+    } else {
+        r.value = value_ref(value);
+    }
+    exchange_reply(g->task.x, &r);
+}
+
+static int64_t read_stream(void *arg, uint64_t pos, void *out, size_t cap)
+{
+    return value_stream_read(arg, pos, out, cap);
+}
+
+static void free_stream(void *arg)
+{
+    value_stream_free(arg);
+}
+
+static void on_more(void *arg)
+{
+    exchange_wake(arg);
+}
+
+/* Replies with a body that is read while it is sent. res holds its first bytes. */
+static void reply_stream(struct kv_get *g, const struct read_result *res, unsigned status,
+                         uint64_t offset, uint64_t length)
+{
+    const struct record *rec = &res->rec.rec;
+    struct value_stream_opts opts = {
+        .cluster = g->task.service->cluster,
+        .key = buf_span(&g->key),
+        .version = rec->version,
+        .value_id = record_value_id(rec),
+        .offset = offset,
+        .length = length,
+        .first = res->value,
+        .first_offset = res->value_offset,
+        .more = on_more,
+        .arg = g->task.x,
+    };
+    struct value_stream *s;
+    struct response r = {.status = status};
+
+    if (value_stream_new(&opts, &s) < 0) {
+        reply_problem(g->task.x, 503, "out of memory");
+        return;
+    }
+    add_headers(&r, rec, offset, length);
+    r.read = read_stream;
+    r.read_free = free_stream;
+    r.read_arg = s;
+    r.body_len = length;
+    exchange_reply(g->task.x, &r);
+}
+
+static void reply_without_value(struct kv_get *g, const struct record *rec, unsigned status)
+{
+    struct response r = {.status = status};
+
+    kv_add_version(&r, rec);
+    if (status == 304)
+        r.body_len = rec->size; /* announced, not sent: caches take it for the size of their copy */
+    if (status == 416)
+        response_header(&r, "Content-Range", "bytes */%" PRIu64, rec->size);
+    if (status == 412)
+        response_problem(&r, status, "the condition does not hold for the present version");
+    if (status == 416)
+        response_problem(&r, status, "the value has %" PRIu64 " bytes", rec->size);
+    exchange_reply(g->task.x, &r);
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+static void get_done(void *arg, struct read_result *res);
+
+static void start_read(struct kv_get *g)
+{
+    int err = cluster_read_async(g->task.service->cluster, &g->args, get_done, g);
+
+    if (err != 0)
+        reply_problem(g->task.x, 503, "cannot read: %s", strerror(-err));
+}
+
+/* Returns how many bytes there are from offset to the end of their chunk. */
+static uint64_t left_in_chunk(uint64_t offset)
+{
+    return CHUNK_SIZE - offset % CHUNK_SIZE;
+}
+
+/* Starts the first step, also after the key has changed. */
+static void read_first(struct kv_get *g)
+{
+    const struct range *r = &g->range;
+    uint64_t offset = r->kind == RANGE_FROM ? r->first : 0, length = left_in_chunk(offset);
+
+    value_fini(&g->begin);
+    if (r->kind == RANGE_FROM && r->last - r->first < length)
+        length = r->last - r->first + 1;
+    if (r->kind == RANGE_SUFFIX) /* the start depends on the size */
+        length = 0;
+    if (++g->tries > TRIES_MAX) {
+        length = WHOLE_LEN;
+        if (!answer_take_room(&g->task, length, &g->taken))
+            return;
+    }
+    g->args.pin = BALLOT_NONE;
+    g->args.offset = offset;
+    g->args.length = g->head ? 0 : length;
+    g->args.want_value = g->args.length > 0;
+    start_read(g);
+}
+
+/* Starts the second step: reads `length` bytes from offset on, of the version that is known now. */
+static void read_more(struct kv_get *g, struct ballot version, uint64_t offset, uint64_t length)
+{
+    g->args.pin = version;
+    g->args.offset = offset;
+    g->args.length = length;
+    g->args.want_value = true;
+    start_read(g);
+}
+
+/* Returns those of the wanted bytes that res has, from the first one on. */
+static struct value take_part(const struct read_result *res, uint64_t offset, uint64_t length)
+{
+    uint64_t skip = offset - res->value_offset;
+
+    if (offset < res->value_offset || skip >= res->value.len)
+        return (struct value){0};
+    if (length > res->value.len - skip)
+        length = res->value.len - skip;
+    return value_slice(res->value, (size_t)skip, (size_t)length);
+}
+
+/* Handles a live record: replies, or starts the second step. */
+static void answer(struct kv_get *g, struct read_result *res)
+{
+    const struct record *rec = &res->rec.rec;
+    uint64_t offset, length, have;
+    struct value part;
+    unsigned status = conditions_read(&g->cond, rec);
+    const struct range whole = {0}, *range = conditions_range(&g->cond, rec) ? &g->range : &whole;
+
+    if (status != 0) {
+        reply_without_value(g, rec, status);
+        return;
+    }
+    if (g->head) {
+        reply_value(g, rec, 200, 0, (struct value){0});
+        return;
+    }
+    status = range_resolve(range, rec->size, &offset, &length);
+    if (status == 416) {
+        reply_without_value(g, rec, status);
+        return;
+    }
+    if (!answer_take_room(&g->task, length > WHOLE_LEN ? VALUE_STREAM_LEN : length, &g->taken))
+        return;
+    have = g->begin.len;
+    part = take_part(res, offset + have, length - have);
+    have += part.len;
+    if (have == length) {
+        reply_value(g, rec, status, offset, part);
+    } else if (length > WHOLE_LEN && have > 0) {
+        reply_stream(g, res, status, offset, length);
+    } else if (!ballot_is_none(g->args.pin)) {
+        reply_problem(g->task.x, 500, "a replica answered with less than the value");
+    } else {
+        g->begin = value_ref(part);
+        read_more(g, rec->version, offset + have,
+                  length > WHOLE_LEN ? left_in_chunk(offset) : length - have);
+    }
+    value_fini(&part);
+}
+
+static void get_done(void *arg, struct read_result *res)
+{
+    struct kv_get *g = arg;
+
+    if (res->err == -ESTALE && g->tries <= TRIES_MAX) {
+        read_first(g);
+    } else if (res->err != 0) {
+        reply_failed(g->task.x, res->err, "", &res->why);
+    } else if (!record_is_live(&res->rec.rec)) {
+        reply_problem(g->task.x, g->cond.if_match != NULL ? 412 : 404, "there is no such key");
+    } else {
+        answer(g, res);
+    }
+}
+
+static void get_end(struct task *t)
+{
+    read_first(container_of(t, struct kv_get, task));
+}
+
+static void get_free(struct task *t)
+{
+    struct kv_get *g = container_of(t, struct kv_get, task);
+
+    budget_give(&t->service->room.memory, g->taken);
+    value_fini(&g->begin);
+    value_fini(&g->rest);
+    conditions_fini(&g->cond);
+    buf_fini(&g->key);
+    free(g);
+}
+
+static const struct task_ops get_ops = {NULL, get_end, get_free};
+
+/* Parses ?read=one or ?read=quorum. Returns false if it has replied. */
+static bool take_from(struct exchange *x, enum read_from *out)
+{
+    struct query_param read = {.name = "read", .max = sizeof("quorum")};
+    struct err why;
+    int err = query_parse(exchange_query(x), &read, 1, &why);
+    struct span value = buf_span(&read.value);
+    bool one = span_eq(value, span_str("one"));
+
+    if (err == 0 && read.given && !one && !span_eq(value, span_str("quorum")))
+        err = err_set(&why, -EINVAL, "read is one or quorum");
+    query_fini(&read, 1);
+    if (err != 0)
+        reply_bad_query(x, err, &why);
+    *out = one ? READ_ONE : READ_MAJORITY;
+    return err == 0;
+}
+
+struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    const char *method = exchange_method(x);
+    enum read_from from;
+    struct buf key = {0};
+    struct kv_get *g;
+
+    if (strcmp(method, "PUT") == 0 || strcmp(method, "DELETE") == 0 || strcmp(method, "POST") == 0)
+        return kv_write_begin(s, x, rest);
+    if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) {
+        reply_not_allowed(x, "GET, HEAD, PUT, DELETE, POST");
+        return NULL;
+    }
+    if (!take_from(x, &from) || !kv_take_key(s, x, rest, &key))
+        return NULL;
+    g = task_new(sizeof(*g), &get_ops, s, x);
+    if (g == NULL) {
+        buf_fini(&key);
+        return NULL;
+    }
+    g->key = key;
+    g->args.key = buf_span(&g->key);
+    g->args.from = from;
+    g->head = strcmp(method, "HEAD") == 0;
+    if (!g->head && exchange_header_count(x, "Range") == 1)
+        g->range = range_parse(exchange_header(x, "Range"));
+    (void)kv_take_conditions(x, &g->cond);
+    g->args.at_least = conditions_newest(&g->cond); /* read=one must not fall behind these */
+    return &g->task;
+}

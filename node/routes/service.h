@@ -1,0 +1,87 @@
+/*
+ * service.h - what all routes share, and the life of a request in them.
+ *
+ * A route's begin function either replies at once or returns a task. The task's end() replies, or
+ * starts an operation of the cluster whose done() replies on an I/O thread. After the reply the
+ * task belongs to the server again, which frees it.
+ */
+#ifndef KVFS_NODE_ROUTES_SERVICE_H
+#define KVFS_NODE_ROUTES_SERVICE_H
+
+#include "common/cluster/cluster.h"
+#include "common/io/workers.h"
+#include "node/http/body.h"
+#include "node/http/server.h"
+#include "node/repair/upkeep.h"
+#include "node/replica/replica.h"
+#include "node/routes/metrics.h"
+#include "node/routes/watchers.h"
+#include "node/store/watch.h"
+
+struct service {
+    const struct config *cfg;
+    struct clock *clock;
+    struct cluster *cluster;
+    struct workers *workers; /* for long disk accesses */
+    struct metrics *metrics;
+    const char *name; /* the node's id or the gateway's address */
+    uint32_t self;    /* MESSAGE_NODE_NONE: a gateway, which has none of these: */
+    struct replica *replica;
+    struct store *store;
+    struct watch *watch;
+    struct upkeep *upkeep;
+    struct changes *changes;
+    struct watchers *watchers;
+    bool forward; /* also coordinate requests for keys that this node does not store */
+    uint64_t started_us;
+    struct body_room room; /* for request bodies, and (memory) for large answers */
+    unsigned clients_max;
+    _Atomic unsigned n_clients; /* client requests under way */
+};
+
+struct task {
+    const struct task_ops *ops;
+    struct service *service;
+    struct exchange *x;
+};
+
+struct task_ops {
+    void (*part)(struct task *t, struct span part); /* of the body; NULL: expects none */
+    void (*end)(struct task *t);
+    void (*free)(struct task *t);
+};
+
+/* Begins a request; rest: the path after the route's own. Returns NULL if it has replied. */
+typedef struct task *route_begin_fn(struct service *s, struct exchange *x, struct span rest);
+
+/* The server's handler; its ctx is a struct service. */
+extern const struct server_handler service_handler;
+
+/*
+ * Returns a zeroed task of `size` bytes, which starts with a struct task. If out of memory, replies
+ * and returns NULL.
+ */
+void *task_new(size_t size, const struct task_ops *ops, struct service *s, struct exchange *x);
+
+/* Replies with an error. */
+void reply_problem(struct exchange *x, unsigned status, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Replies to a query that cannot be used: 400, or 503 if err is -ENOMEM. */
+void reply_bad_query(struct exchange *x, int err, const struct err *why);
+/* Replies 405; allow lists the allowed methods ("GET, HEAD"). */
+void reply_not_allowed(struct exchange *x, const char *allow);
+/* Returns true if the method is GET or HEAD, else replies 405. */
+bool only_get(struct exchange *x);
+/* Returns true if the URL has no query, else replies 400. */
+bool no_query(struct exchange *x);
+/* Decodes the key in a path. Returns false if it has replied: 400, 414, or 503 if out of memory. */
+bool take_key(struct exchange *x, struct span path, struct buf *key);
+
+/*
+ * The limit of open connections. Half as many client requests may be under way; more get 503.
+ * Health, status and requests from nodes and mounts do not count, so they always find connections
+ * left.
+ */
+#define CONNECTIONS_MAX 2048u
+
+#endif

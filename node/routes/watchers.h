@@ -1,0 +1,49 @@
+/*
+ * watchers.h - the clients that watch this node's changes (GET /watch), and the thread that wakes
+ * them for a change or a heartbeat. The thread sleeps while nobody watches. (Not related to
+ * watch.h, which monitors the store.)
+ */
+#ifndef KVFS_NODE_ROUTES_WATCHERS_H
+#define KVFS_NODE_ROUTES_WATCHERS_H
+
+#include <stdatomic.h>
+
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "node/http/server.h"
+#include "node/replica/changes.h"
+
+struct watchers;
+
+/* Memory of the caller, in use from watchers_add() to watchers_remove(). */
+struct watcher {
+    struct exchange *x; /* woken by exchange_wake() */
+    struct list link;   /* under the lock of watchers */
+    /*
+     * The number of the last change it has seen, and when to wake it if there is no other. Set both
+     * before watchers_add(); due_us only grows.
+     */
+    _Atomic uint64_t seen, due_us;
+};
+
+/* Starts the thread. changes is borrowed. Returns 0 or -errno. */
+int watchers_new(struct changes *changes, struct clock *clock, unsigned max, struct watchers **out);
+void watchers_free(struct watchers *ws); /* accepts NULL; no watcher may be left */
+
+/*
+ * Adds a watcher. Returns 0, -EBUSY if there are already `max`, or -ESHUTDOWN after
+ * watchers_stop(). Any thread.
+ */
+int watchers_add(struct watchers *ws, struct watcher *w);
+/* Removes a watcher. Afterwards it is not woken any more. */
+void watchers_remove(struct watchers *ws, struct watcher *w);
+unsigned watchers_count(struct watchers *ws);
+
+/*
+ * Asks all watchers to end: wakes them, so that they see watchers_stopped(), and soon cuts those
+ * whose clients read nothing.
+ */
+void watchers_stop(struct watchers *ws);
+bool watchers_stopped(const struct watchers *ws);
+
+#endif

@@ -1,0 +1,30 @@
+/*
+ * data_dir.h - a node's data directory: created, locked against a second process, bound to one node
+ * id.
+ */
+#ifndef KVFS_NODE_STORE_DATA_DIR_H
+#define KVFS_NODE_STORE_DATA_DIR_H
+
+#include <stdbool.h>
+
+#include "common/base/err.h"
+
+/*
+ * Creates dir (mode 0700) and its parents where they are missing, and locks it. Closing *lock_fd
+ * releases the lock. A new directory is bound to node_id, durably. -EBUSY: another process has the
+ * lock; -EINVAL: the directory belongs to another node id, or does not say to which; else the error
+ * of the call that failed.
+ */
+int data_dir_open(const char *dir, const char *node_id, int *lock_fd, struct err *err);
+
+/* Returns a descriptor of the directory, which the caller closes, or -errno. */
+int data_dir_fd(const char *dir);
+/*
+ * Writes text into the file `name` of the directory, durably. A crash leaves the old text or the
+ * new one, never a part.
+ */
+int data_dir_write(int dir_fd, const char *name, const char *text);
+/* Makes the names in the directory durable. */
+int data_dir_sync(const char *dir, struct err *err);
+
+#endif

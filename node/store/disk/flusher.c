@@ -1,0 +1,188 @@
+/* flusher.c - the thread that removes the files of values, and syncs the log for everysec. */
+#include "node/store/disk/flusher.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+
+#define FLUSH_US 1000000u
+#define WAIT_US 2000000u
+
+struct flusher {
+    struct rocks *rocks;
+    struct value_dir *values;
+    pthread_t thread;
+    pthread_cond_t wake, rests;
+    pthread_mutex_t lock; /* guards the fields below */
+    bool stopping, dirty;
+    bool working;    /* syncs the log or removes a file: the lock is free meanwhile */
+    bool failed;     /* the last sync */
+    uint64_t due_us; /* while dirty: when the log is to be synced */
+    /* Ids (u64) of files to remove: now, and once the log is synced. */
+    struct buf settled, unsettled;
+};
+
+/* Without memory a file stays until the next start sweeps it. */
+static void add_ids(struct buf *to, struct span ids)
+{
+    buf_add_span(to, ids);
+    to->err = 0;
+}
+
+static void set_dirty_locked(struct flusher *f)
+{
+    if (f->dirty)
+        return;
+    f->dirty = true;
+    f->due_us = clock_awake_us() + FLUSH_US;
+    pthread_cond_signal(&f->wake);
+}
+
+/*
+ * Syncs the log, which settles what is to be removed. On a full disk that may fail for a while, and
+ * is tried again. Releases the lock meanwhile.
+ */
+static void sync_locked(struct flusher *f)
+{
+    struct buf ids = f->unsettled;
+    int err;
+
+    f->unsettled = (struct buf){0};
+    f->dirty = false;
+    pthread_mutex_unlock(&f->lock);
+    err = rocks_sync(f->rocks);
+    pthread_mutex_lock(&f->lock);
+    f->failed = err < 0;
+    if (err < 0)
+        set_dirty_locked(f);
+    add_ids(err < 0 ? &f->unsettled : &f->settled, buf_span(&ids));
+    buf_fini(&ids);
+}
+
+/* Removes one file. Releases the lock meanwhile. */
+static void remove_locked(struct flusher *f)
+{
+    struct cursor last;
+    uint64_t id;
+
+    f->settled.len -= sizeof(id);
+    last = cursor_of(span_of(f->settled.data + f->settled.len, sizeof(id)));
+    id = cursor_u64(&last);
+    pthread_mutex_unlock(&f->lock);
+    value_dir_remove(f->values, id);
+    pthread_mutex_lock(&f->lock);
+}
+
+/* Waits for something to do. */
+static void rest_locked(struct flusher *f, uint64_t now)
+{
+    f->working = false;
+    pthread_cond_broadcast(&f->rests);
+    if (f->dirty) {
+        struct timespec due = clock_after_us(f->due_us - now);
+
+        (void)pthread_cond_clockwait(&f->wake, &f->lock, CLOCK_MONOTONIC, &due);
+    } else {
+        pthread_cond_wait(&f->wake, &f->lock);
+    }
+}
+
+/* The sync comes first: many files to remove must not delay it. */
+static void *flusher_main(void *arg)
+{
+    struct flusher *f = arg;
+
+    pthread_mutex_lock(&f->lock);
+    while (!f->stopping || f->settled.len > 0) {
+        uint64_t now = clock_awake_us();
+
+        f->working = true;
+        if (f->dirty && now >= f->due_us)
+            sync_locked(f);
+        else if (f->settled.len > 0)
+            remove_locked(f);
+        else
+            rest_locked(f, now);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return NULL;
+}
+
+static void flusher_free(struct flusher *f)
+{
+    buf_fini(&f->settled);
+    buf_fini(&f->unsettled);
+    pthread_cond_destroy(&f->rests);
+    pthread_cond_destroy(&f->wake);
+    pthread_mutex_destroy(&f->lock);
+    free(f);
+}
+
+int flusher_start(struct rocks *rocks, struct value_dir *values, struct flusher **out)
+{
+    struct flusher *f = calloc(1, sizeof(*f));
+    int err;
+
+    if (f == NULL)
+        return -ENOMEM;
+    f->rocks = rocks;
+    f->values = values;
+    pthread_mutex_init(&f->lock, NULL);
+    pthread_cond_init(&f->wake, NULL);
+    pthread_cond_init(&f->rests, NULL);
+    err = -pthread_create(&f->thread, NULL, flusher_main, f);
+    if (err < 0) {
+        flusher_free(f);
+        return err;
+    }
+    (void)pthread_setname_np(f->thread, "kv-flush");
+    *out = f;
+    return 0;
+}
+
+void flusher_stop(struct flusher *f)
+{
+    if (f == NULL)
+        return;
+    pthread_mutex_lock(&f->lock);
+    f->stopping = true;
+    pthread_cond_signal(&f->wake);
+    pthread_mutex_unlock(&f->lock);
+    pthread_join(f->thread, NULL);
+    flusher_free(f);
+}
+
+void flusher_wrote(struct flusher *f)
+{
+    pthread_mutex_lock(&f->lock);
+    set_dirty_locked(f);
+    pthread_mutex_unlock(&f->lock);
+}
+
+void flusher_remove(struct flusher *f, uint64_t id, bool settled)
+{
+    struct buf bytes = {0};
+
+    buf_u64(&bytes, id);
+    pthread_mutex_lock(&f->lock);
+    add_ids(settled ? &f->settled : &f->unsettled, buf_span(&bytes));
+    if (settled)
+        pthread_cond_signal(&f->wake);
+    else
+        set_dirty_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    buf_fini(&bytes);
+}
+
+void flusher_wait(struct flusher *f)
+{
+    struct timespec end = clock_after_us(WAIT_US);
+
+    pthread_mutex_lock(&f->lock);
+    while ((f->working || f->settled.len > 0 || (f->unsettled.len > 0 && !f->failed)) &&
+           pthread_cond_clockwait(&f->rests, &f->lock, CLOCK_MONOTONIC, &end) != ETIMEDOUT)
+        ;
+    pthread_mutex_unlock(&f->lock);
+}

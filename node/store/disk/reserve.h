@@ -1,0 +1,57 @@
+/*
+ * reserve.h - disk space that only deletes get, so that a full disk can still be emptied: a delete
+ * writes a record, too, and the space of what it deletes comes back only when the database compacts
+ * its tables.
+ *
+ * What needs more room than before is refused unless the reserve stays free, and beside it what
+ * compaction needs: without compaction no delete would ever give space back. Other programs may
+ * still fill the disk to its last byte, so a file, DIR/reserve, holds as much again. It is emptied
+ * when the rest runs out, and filled again when there is room.
+ */
+#ifndef KVFS_NODE_STORE_DISK_RESERVE_H
+#define KVFS_NODE_STORE_DISK_RESERVE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/err.h"
+
+struct reserve;
+
+/*
+ * Opens DIR/reserve. The file holds nothing if there is no room for it, or if the file system
+ * cannot allocate space. dir is borrowed until reserve_close().
+ */
+int reserve_open(const char *dir, struct reserve **out, struct err *err);
+void reserve_close(struct reserve *r); /* accepts NULL; the file stays */
+
+/*
+ * Returns whether there is room to store len more bytes. in_tables: they go into the database,
+ * where compaction will rewrite them. Any thread.
+ */
+bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables);
+/* Sets how many bytes compaction needs, with the tables as they are now. */
+void reserve_for_rewriting(struct reserve *r, uint64_t len);
+/*
+ * Returns whether compaction has the room that it needs. While it is forbidden (is_rewriting is
+ * false), some room to spare is needed as well. Any thread.
+ */
+bool reserve_lets_rewrite(const struct reserve *r, bool is_rewriting);
+/* Returns whether as much seems to be free as deletes need. Any thread. */
+bool reserve_has_room(const struct reserve *r);
+/*
+ * As reserve_has_room(), for one `part` of that space, but tries to allocate it, because a quota
+ * does not show otherwise. Gives up the space that the file holds.
+ */
+bool reserve_suffices(struct reserve *r, unsigned part);
+/* True if a value was refused, and none has been admitted since. */
+bool reserve_is_full(struct reserve *r);
+/*
+ * Call before a small write that must go on: gives up the space that the file holds if the disk is
+ * nearly full.
+ */
+void reserve_yield(struct reserve *r);
+/* Call from time to time: fills the file again once there is room. */
+void reserve_tend(struct reserve *r);
+
+#endif

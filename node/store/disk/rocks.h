@@ -1,0 +1,117 @@
+/*
+ * rocks.h - the part of RocksDB that is used here: sorted keys in a few families, changed together
+ * in atomic batches.
+ *
+ * rocks.c is the only user of the library. All calls may come from any thread; an iterator or batch
+ * belongs to one thread at a time. Errors: -EBADMSG (damage: a checksum failed, or a file is gone),
+ * -ENOSPC, -EIO. The library's error text is logged, once for a row of errors of one kind.
+ */
+#ifndef KVFS_NODE_STORE_DISK_ROCKS_H
+#define KVFS_NODE_STORE_DISK_ROCKS_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+enum rocks_family { ROCKS_STATE, ROCKS_META, ROCKS_DATA, ROCKS_N_FAMILIES };
+
+struct rocks;
+struct rocks_batch;
+struct rocks_iter;
+
+/* True if there is no database in the directory `path`, or no such directory. */
+bool rocks_is_missing(const char *path);
+/*
+ * Opens or creates the database in the directory `path`. -EBADMSG: it is there and damaged.
+ * forgive: accepts a damaged log up to the damage, instead of refusing it. *broken must outlive the
+ * database; it is set when a write or sync fails, here or elsewhere on the same disk.
+ */
+int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks **out,
+               struct err *err);
+void rocks_close(struct rocks *r);
+/*
+ * Registers fn, which is called once with what rocks_damage() says: right away if damage is known
+ * already, else when it is first found. It runs on the thread that found the damage, which may hold
+ * any lock but those of this module.
+ */
+typedef void rocks_damage_fn(void *arg, const char *why);
+void rocks_on_damage(struct rocks *r, rocks_damage_fn *fn, void *arg);
+
+/*
+ * Bytes in the database's own memory, valid until rocks_slice_fini(). data NULL: the key is absent.
+ */
+struct rocks_slice {
+    struct span bytes;
+    void *pin;
+};
+#define ROCKS_SLICE_NONE ((struct rocks_slice){0})
+int rocks_get(struct rocks *r, enum rocks_family family, struct span key, struct rocks_slice *out);
+void rocks_slice_fini(struct rocks_slice *s);
+
+/* NULL without memory. */
+struct rocks_batch *rocks_batch_new(struct rocks *r);
+void rocks_batch_free(struct rocks_batch *b); /* accepts NULL */
+/* The value is `head` followed by `body`. */
+void rocks_batch_put(struct rocks_batch *b, enum rocks_family family, struct span key,
+                     struct span head, struct span body);
+void rocks_batch_delete(struct rocks_batch *b, enum rocks_family family, struct span key);
+/*
+ * Writes the whole batch or nothing. sync: it is durable when this returns 0; concurrent writes of
+ * other threads share the sync. After any failure but -ENOSPC (*broken is set) every later write
+ * fails with -EIO, because nobody knows what is on the disk. A full disk works again once there is
+ * room, unless rocks_must_reopen().
+ */
+int rocks_write(struct rocks_batch *b, bool sync);
+/*
+ * True if the first write to a new log met the end of the disk: every later one fails with -ENOSPC
+ * until the database is opened anew. Any thread.
+ */
+bool rocks_must_reopen(const struct rocks *r);
+/*
+ * If writes come faster than the library can write tables and compact them, a write has to wait,
+ * and on a full disk perhaps for ever. fn, called by the writing thread, says whether it may;
+ * otherwise the write fails with -ENOSPC. Without fn it may.
+ */
+typedef bool rocks_may_wait_fn(void *arg);
+void rocks_on_stall(struct rocks *r, rocks_may_wait_fn *fn, void *arg);
+/* Makes all earlier writes durable. Fails as rocks_write() does. */
+int rocks_sync(struct rocks *r);
+
+/*
+ * Allows or forbids compaction, the rewriting of tables in the background. It is forbidden after
+ * rocks_open(). A compaction that is running goes on to its end.
+ *
+ * Compaction must never hit the end of the disk: the library then refuses all writes, even deletes,
+ * until as much is free as all that it was rewriting. This call itself writes a little to the disk.
+ */
+void rocks_let_rewrite(struct rocks *r, bool may);
+/*
+ * Sets *out to the most bytes that compaction needs until the tables that it replaces are removed.
+ */
+int rocks_rewrite_room(struct rocks *r, uint64_t *out);
+/*
+ * Starts to reclaim the space of deleted values, which only compaction gives back, and does not
+ * wait for it. False: not now, because an earlier table is still being written.
+ */
+bool rocks_give_back(struct rocks *r, enum rocks_family family);
+/* 0, or -EBADMSG for good once damage was found; `why` describes the first. Any thread. */
+int rocks_damage(struct rocks *r, struct err *why);
+
+/* A consistent view of one family; NULL without memory. Seek before any other call. */
+struct rocks_iter *rocks_iter_new(struct rocks *r, enum rocks_family family);
+void rocks_iter_free(struct rocks_iter *it);
+void rocks_iter_seek(struct rocks_iter *it, struct span key);
+bool rocks_iter_valid(struct rocks_iter *it);
+void rocks_iter_next(struct rocks_iter *it);
+struct span rocks_iter_key(struct rocks_iter *it);
+struct span rocks_iter_value(struct rocks_iter *it);
+int rocks_iter_err(struct rocks_iter *it);
+
+/* Estimates how many keys a family has. 0 or -EIO. */
+int rocks_n_keys(struct rocks *r, enum rocks_family family, uint64_t *out);
+/* Estimates how many bytes all families take, those in memory included. 0 or -EIO. */
+int rocks_size(struct rocks *r, uint64_t *out);
+
+#endif

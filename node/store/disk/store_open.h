@@ -1,0 +1,32 @@
+/* store_open.h - opens the store on disk. */
+#ifndef KVFS_NODE_STORE_DISK_STORE_OPEN_H
+#define KVFS_NODE_STORE_DISK_STORE_OPEN_H
+
+#include "node/store/store.h"
+
+/*
+ * Opens or creates DIR (mode 0700) and locks it against a second process (-EBUSY). A new directory
+ * is bound to node_id; one that is bound to another node is refused (-EINVAL). Removes value files
+ * that no record names, which a crash leaves behind.
+ *
+ * A damaged store is set aside (set_aside.h) and replaced by a new one. -EBADMSG: it is damaged but
+ * stays where it is; err says why. Any other failure (rights, space, the device) changes nothing.
+ *
+ * *fresh: the store is new. *distrusted: it may have lost its last acknowledged writes in a power
+ * loss, under an fsync mode that allows it. Every later start reports that again until
+ * store_rocksdb_trust() is called.
+ */
+int store_rocksdb_open(const char *dir, const char *node_id, enum store_fsync mode,
+                       struct store **out, bool *fresh, bool *distrusted, struct err *err);
+/*
+ * Clears *distrusted for later starts, durably. Call it once the replica has recorded durably that
+ * it must recover.
+ */
+int store_rocksdb_trust(struct store *s);
+/*
+ * Marks DIR, which is closed or about to be, as damaged: the next store_rocksdb_open() sets it
+ * aside. Durable when this returns 0. -EBADMSG: that happened too often already (set_aside.h).
+ */
+int store_rocksdb_condemn(const char *dir, const char *why, struct err *err);
+
+#endif

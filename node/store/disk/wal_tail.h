@@ -1,0 +1,21 @@
+/*
+ * wal_tail.h - tells whether RocksDB's log is damaged, or only torn because the power failed while
+ * its last record was being written.
+ *
+ * The library cannot tell the two apart: it refuses both, or forgives both. But a torn record was
+ * never acknowledged, so it may be dropped. One write is one record and is synced before the next
+ * begins, so only the very last record can be torn. What is missing of it are whole sectors that
+ * never reached the disk, and these read as zeros.
+ */
+#ifndef KVFS_NODE_STORE_DISK_WAL_TAIL_H
+#define KVFS_NODE_STORE_DISK_WAL_TAIL_H
+
+#include <stdbool.h>
+
+/*
+ * Reads the logs in the directory of a database. *torn: all of them are whole, but for the last
+ * record of the last one, which lacks sectors. 0 or -errno.
+ */
+int wal_tail_check(const char *db, bool *torn);
+
+#endif

@@ -1,0 +1,23 @@
+/*
+ * placement.h - the ring that a store's data was placed by, kept with the data.
+ *
+ * Under another ring a key's replicas are other nodes. These would truthfully answer that they have
+ * nothing, and all that was acknowledged would seem to be gone. The fingerprint in each request
+ * cannot reveal that if every node was restarted with the same wrong cluster.json; the data can.
+ */
+#ifndef KVFS_NODE_STORE_PLACEMENT_H
+#define KVFS_NODE_STORE_PLACEMENT_H
+
+#include "common/ring/config.h"
+#include "node/store/store.h"
+
+/*
+ * Compares cfg's ring with that of the store. A store without a ring, or without keys, takes cfg's,
+ * durably. *foreign, which the caller finishes, gets the JSON (config_ring_json()) of the ring that
+ * the data was placed by, and stays empty if that is cfg's. Blocks on the disk. 0; -EBADMSG: the
+ * store makes no sense; else the store's error.
+ */
+int placement_check(struct store *s, const struct config *cfg, struct buf *foreign,
+                    struct err *err);
+
+#endif

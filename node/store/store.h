@@ -1,0 +1,161 @@
+/*
+ * store.h - seam: one node's durable map of key -> (record, value), and a few named values of the
+ * node itself.
+ *
+ * store_rocksdb.c keeps it on disk, store_redis.c in a Redis of the node's own, store_memory.c in
+ * memory. All calls may come from any thread. They block on the disk, or on that Redis for some
+ * seconds at most, but never on other nodes. The replica's locks serialise changes of one key, so a
+ * store only has to make each call atomic.
+ */
+#ifndef KVFS_NODE_STORE_STORE_H
+#define KVFS_NODE_STORE_STORE_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+struct store;
+struct store_iter;
+struct store_file;
+struct store_reader;
+
+struct store_reader_ops {
+    /*
+     * Reads exactly len bytes at offset. 0; -EBADMSG: the value is shorter, or the disk cannot read
+     * it; any other error: the store cannot be asked now, which says nothing about the value.
+     */
+    int (*read)(struct store_reader *r, void *out, size_t len, uint64_t offset);
+    void (*close)(struct store_reader *r);
+};
+
+/*
+ * A large value, open for reading. Its bytes never change, whatever is put meanwhile. One thread at
+ * a time.
+ */
+struct store_reader {
+    const struct store_reader_ops *ops;
+    uint64_t size;
+};
+
+/* One key at one moment: record and value belong together. */
+struct store_item {
+    /*
+     * Encoded (record.h), as it was put; len 0: the key is absent. The caller decodes it, which
+     * also verifies it.
+     */
+    struct buf record;
+    struct value value;         /* with want_value: an inline value */
+    struct store_reader *large; /* with want_value: a large one, else NULL */
+};
+
+#define STORE_ITEM_NONE ((struct store_item){.large = NULL})
+
+struct store_stats {
+    /* Free and total bytes of the file system below; about how many keys, tombstones included. */
+    uint64_t disk_free, disk_total, n_keys;
+    uint64_t n_bytes; /* roughly what keys, records and values take */
+};
+
+struct store_ops {
+    /* 0, also for an absent key; -EBADMSG: what is stored is damaged; -EIO, -EHOSTDOWN, ... */
+    int (*get)(struct store *s, struct span key, bool want_value, struct store_item *out);
+    /*
+     * Replaces record and value in one atomic step, durable (as far as the fsync mode promises)
+     * when this returns 0. The value is exactly one of these: inline bytes (up to INLINE_VALUE_MAX;
+     * none for the empty value and tombstones); `file`, which the store takes over on success and
+     * leaves to the caller on failure; or, with keep, the value that is there already.
+     *
+     * An error means that the change may or may not be stored. Once a later write succeeds, get()
+     * gives the final answer; after -EHOSTDOWN (the store cannot be reached) any successful call
+     * will do. After a failed write or sync every later put fails with -EIO until the store is
+     * reopened, unless the disk was merely full (-ENOSPC).
+     */
+    int (*put)(struct store *s, struct span key, struct span record, struct span value,
+               struct store_file *file, bool keep);
+    /* Removes a key and its record altogether. */
+    int (*drop)(struct store *s, struct span key);
+
+    /*
+     * A large value on its way in: written piece by piece, made durable by put(). One thread at a
+     * time per file.
+     */
+    int (*file_begin)(struct store *s, uint64_t size, struct store_file **out);
+    int (*file_write)(struct store_file *f, struct span part);
+    /*
+     * All bytes are written: syncs them if the fsync mode asks for it. Comes before put() and
+     * outside any lock, because it takes long.
+     */
+    int (*file_finish)(struct store_file *f);
+    void (*file_abort)(struct store_file *f); /* NULL is allowed */
+
+    /*
+     * A consistent view of all keys in byte order. iter_record() returns the record as it was put.
+     * Spans are valid until the next call on the iterator.
+     */
+    int (*iter_new)(struct store *s, struct store_iter **out);
+    void (*iter_seek)(struct store_iter *it, struct span key); /* to the first key >= key */
+    bool (*iter_valid)(struct store_iter *it);
+    void (*iter_next)(struct store_iter *it);
+    struct span (*iter_key)(struct store_iter *it);
+    struct span (*iter_record)(struct store_iter *it);
+    int (*iter_err)(struct store_iter *it); /* why it is invalid; 0: it reached the end */
+    void (*iter_free)(struct store_iter *it);
+
+    /*
+     * Values of the node itself: identity, incarnations, floor. state_put() syncs whatever the
+     * fsync mode (a Redis syncs as it is configured); state_get() returns -ENOENT if there is none.
+     */
+    int (*state_get)(struct store *s, const char *name, struct buf *out);
+    int (*state_put)(struct store *s, const char *name, struct span value);
+
+    /* Answers at once: a store behind a network reports what it saw last. */
+    int (*stats)(struct store *s, struct store_stats *out);
+    int (*probe)(struct store *s); /* 0: it can write and sync right now */
+    /*
+     * Housekeeping. One thread calls this from time to time, and may wait for the disk in it. NULL:
+     * there is none to do.
+     */
+    void (*tend)(struct store *s);
+    /*
+     * -EBADMSG once the store as a whole, not just one record, was found damaged, and ever after;
+     * else 0. why, which may be NULL, says how.
+     */
+    int (*damage)(struct store *s, struct err *why);
+    /*
+     * True if it refuses writes for a reason that has passed, and only closing and reopening it
+     * helps. tend() finds that out. NULL: it never happens.
+     */
+    bool (*stuck)(struct store *s);
+    /* Says in words why calls fail right now; "" if they do not. NULL: the errno says it all. */
+    void (*explain)(struct store *s, struct err *out);
+    void (*close)(struct store *s);
+    const char *kind; /* as --store names it */
+};
+
+struct store {
+    const struct store_ops *ops;
+};
+
+enum store_fsync { STORE_FSYNC_ALWAYS, STORE_FSYNC_EVERYSEC, STORE_FSYNC_NEVER };
+extern const char *const store_fsync_names[]; /* as --fsync names them; ends with NULL */
+
+/* Opens an empty store that forgets everything when closed. */
+int store_memory_open(struct store **out);
+
+void store_item_fini(struct store_item *item);
+void store_reader_close(struct store_reader *r); /* NULL is allowed */
+/* Makes a reader of an open file. Takes over fd, and closes it on failure. 0 or -errno. */
+int store_reader_of_fd(int fd, struct store_reader **out);
+/*
+ * Sets *out to whether there is no key at all, tombstones included. Looks, where stats() only
+ * estimates. Blocks.
+ */
+int store_is_empty(struct store *s, bool *out);
+/* Says in words what a call's error means: what the store explains, or else the errno's text. */
+void store_explain(struct store *s, int error, struct err *out);
+bool store_is_stuck(struct store *s); /* false where the store has no stuck() */
+/* Writes all bytes to fd. 0 or -errno. */
+int store_write_all(int fd, struct span bytes);
+
+#endif
