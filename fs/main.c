@@ -1,38 +1,14 @@
 /*
  * main.c - kvfs: mounts the cluster's keys as files.
  *
- * The folder, in reading order:
- *   fs.h           what the core does, and the order of its locks
- *   inode.[ch]     what the kernel knows of: ids, keys, lookup counts
- *   calls.c        calls to the cluster
- *   names.c        turns names in a directory into keys; finds what the cluster has under them
- *   attr.[ch]      turns records and listing entries into struct stat
- *   fs.c           lookup, attributes; change.[ch] stores changes of them
- *   looked.[ch]    what each thread's last lookup has found, and whether its last open was refused
- *   tree.c         creates and removes names
- *   rename.c       renames files; rename_dir.c renames a directory, key by key
- *   dir_moves.[ch] the directories that are being renamed, and who is using them
- *   move.[ch]      moves one key; move_mark.[ch] recognizes an interrupted rename
- *   content.[ch]   the bytes of an open file, in memory or, with spill.[ch], in a temporary file
- *   file.[ch]      an open file and its view: file_load.c fetches it, file_read.c reads it,
- *                  file_write.c changes it, file_store.c stores it,
- *                  file_grow.c follows what others append
- *   handle.[ch]    open file descriptions: create, open, read, write, close
- *   dir.c          reads directories
- *   feeding.[ch]   the change feed, as a guest of the cluster's thread
- *   known.c        what is known of an inode, and how far the kernel may believe it
- *   follow.[ch]    keeps what was read, for as long as the change feed vouches for it
- *   listings.[ch]  keeps pages of directory listings in the same way
- *   dirtime.[ch]   the times of directories, which are stored a little later
- *   xattr.c        user.* attributes
- *   caller.[ch]    the program behind a call, and how its wait can end early
- *   metrics.[ch]   counters of calls and bytes
- *   control.[ch]   .kvfs, in which the mount reports on itself; report.[ch] writes the text
- *   ops.c ops_init.c ops_file.c ops_dir.c ops_control.c   the handlers, which alone know FUSE
- *   ops_notify.c   tells the kernel what it must not believe any longer
- *   revisit.[ch]   makes the kernel look again at a name that became something else
- *   options.[ch]   the command line
- *   daemon.[ch]    goes into the background
+ * The folders; each uses only those above it:
+ *   base/         parts that need neither inodes nor struct fs
+ *   cache/        inode table, metadata caches and their invalidation
+ *   core/         mount state, name resolution, cluster calls, directory times
+ *   file/         an open file: read, write, write-back
+ *   vfs/          file system operations and .kvfs/; no FUSE types
+ *   ops/          FUSE handlers and kernel notifications
+ *   ./            start-up and shutdown
  *
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
@@ -56,16 +32,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fs/ops.h"
+#include "fs/ops/ops.h"
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
+#include "fs/cache/feeding.h"
 #include "fs/daemon.h"
-#include "fs/feeding.h"
+#include "fs/ops/revisit.h"
 #include "fs/options.h"
-#include "fs/revisit.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
 #define EXIT_FAIL 32

@@ -4,7 +4,7 @@
 
 #include <pthread.h>
 
-#include "fs/fs.h"
+#include "fs/vfs/fs.h"
 #include "tests/lib/fake_cluster.h"
 
 #define MOUNTS_VALUE_MAX (16u << 20)

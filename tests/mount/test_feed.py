@@ -113,7 +113,7 @@ def read_at_once(path):
 
 
 def looks_at_a_name(pid):
-    """True if the process by which this kvfs looks at names (fs/revisit.h) waits for the mount."""
+    """True if the process by which this kvfs looks at names (fs/ops/revisit.h) waits for the mount."""
     for child in pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
         return "request_wait_answer" in pathlib.Path(f"/proc/{child}/stack").read_text()
     raise AssertionError("there is no such process")

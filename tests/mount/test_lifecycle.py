@@ -27,7 +27,7 @@ def refused(code, text, *args):
 
 
 def servers(path):
-    """Processes that serve the mount at path, without those by which they look at names (fs/revisit.h)."""
+    """Processes that serve the mount at path, without those by which they look at names (fs/ops/revisit.h)."""
     found = []
     for p in pathlib.Path("/proc").iterdir():
         with contextlib.suppress(OSError):

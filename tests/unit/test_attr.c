@@ -1,5 +1,5 @@
 /* test_attr.c - converting attributes between records and struct stat, and changing them. */
-#include "fs/attr.h"
+#include "fs/base/attr.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* test_caller.c - listing the calls under way, and ending their waits. */
-#include "fs/caller.h"
+#include "fs/base/caller.h"
 
 #include <errno.h>
 #include <grp.h>

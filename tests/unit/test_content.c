@@ -1,6 +1,6 @@
 /* test_content.c - the bytes of an open file, in memory and in a temporary file: holes, truncation,
  * and snapshots that no later write changes. */
-#include "fs/content.h"
+#include "fs/base/content.h"
 
 #include <errno.h>
 #include <fcntl.h>

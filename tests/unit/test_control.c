@@ -1,5 +1,5 @@
 /* test_control.c - the directory .kvfs, without a mount: names, texts, and what is refused. */
-#include "fs/control.h"
+#include "fs/vfs/control.h"
 
 #include <errno.h>
 #include <fcntl.h>

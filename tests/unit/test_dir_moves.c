@@ -16,7 +16,7 @@
 #include <cmocka.h>
 
 #include "common/base/log.h"
-#include "fs/impl.h"
+#include "fs/vfs/impl.h"
 
 #define ROOT 1u
 #define FIRST_LINE_MAX 256u

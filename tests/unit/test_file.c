@@ -17,8 +17,8 @@
 #include <cmocka.h>
 
 #include "common/base/limits.h"
-#include "fs/handle.h"
-#include "fs/impl.h"
+#include "fs/vfs/handle.h"
+#include "fs/vfs/impl.h"
 
 #define LARGE (5u << 20) /* too large to be fetched whole by an open */
 

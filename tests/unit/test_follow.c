@@ -1,5 +1,5 @@
 /* test_follow.c - which data the mount may keep, and what a change drops. */
-#include "fs/follow.h"
+#include "fs/cache/follow.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "fs/listings.h"
+#include "fs/cache/listings.h"
 
 struct world {
     struct inode_table *inodes;

@@ -3,9 +3,9 @@
  * swept: they are repeated with their n-th request failing, for n = 0, 1, 2, ..., until they
  * succeed, and the state is checked each time.
  */
-#include "fs/follow.h"
-#include "fs/fs.h"
-#include "fs/impl.h"
+#include "fs/cache/follow.h"
+#include "fs/vfs/fs.h"
+#include "fs/vfs/impl.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
 /* test_fs_metrics.c - the counters of a mount, and their text. */
-#include "fs/metrics.h"
+#include "fs/base/metrics.h"
 
 #include <errno.h>
 #include <setjmp.h>

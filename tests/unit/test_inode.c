@@ -2,7 +2,7 @@
  * test_inode.c - the table of inodes: one per key, its references and renames, and the notes for a
  * thread's next call.
  */
-#include "fs/inode.h"
+#include "fs/cache/inode.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -15,9 +15,9 @@
 #include <cmocka.h>
 
 #include "common/base/log.h"
-#include "fs/file.h"
-#include "fs/impl.h"
-#include "fs/move_mark.h"
+#include "fs/file/file.h"
+#include "fs/vfs/impl.h"
+#include "fs/vfs/move_mark.h"
 
 #define ROOT 1u
 #define LARGE (3u << 20) /* too large to be fetched whole when it is opened */

@@ -1,0 +1,94 @@
+/* attr.h - file attributes: from records and listing entries to struct stat, and changes to them.
+ * Pure. */
+#ifndef KVFS_FS_BASE_ATTR_H
+#define KVFS_FS_BASE_ATTR_H
+
+#include <stdbool.h>
+#include <sys/stat.h>
+
+#include "common/proto/message.h"
+#include "common/proto/record.h"
+
+/*
+ * st_ino. What a mount makes gets a random number, which it keeps through renames and shows on
+ * every mount. The number is stored in the record's rdev, which otherwise only devices need: they
+ * keep their 32-bit device number in the low half, and st_ino in the high half. Keys stored over
+ * HTTP and directories without a marker have no number, and show a hash of their path.
+ */
+
+/* Attributes shown for keys that have none (stored over HTTP), and for directories that exist only
+ * through keys. */
+struct attr_defaults {
+    uint32_t uid, gid;
+    uint32_t umask; /* removed from 0666 and 0777 */
+};
+
+/* The attributes of one file or directory, without its name. */
+struct meta {
+    uint32_t mode, uid, gid; /* mode includes the type */
+    uint64_t rdev, size;
+    uint64_t ino;      /* st_ino, kept through renames; 0: it has that of its path */
+    uint64_t value_id; /* record_value_id(); 0: not known */
+    int64_t mtime_ns, ctime_ns, atime_ns;
+};
+
+/* A change asked for by chmod, chown or utimens. Only fields whose bit is set count. Sizes are
+ * changed elsewhere. */
+enum attr_change_bits {
+    CHANGE_MODE = 1,
+    CHANGE_UID = 2,
+    CHANGE_GID = 4,
+    CHANGE_MTIME = 8,
+    CHANGE_ATIME = 16,
+};
+struct attr_change {
+    unsigned set; /* enum attr_change_bits */
+    uint32_t mode, uid, gid;
+    int64_t mtime_ns, atime_ns;
+};
+
+/* Attributes of a live record or entry. dir: the key is a directory's marker, whatever its mode
+ * says. */
+struct meta meta_of_record(const struct attr_defaults *d, const struct record *r, bool dir);
+struct meta meta_of_entry(const struct attr_defaults *d, const struct entry *e, bool dir);
+/* Attributes of a directory without a marker. when_ns: its times, for example those of the first
+ * key in it. */
+struct meta meta_of_implicit_dir(const struct attr_defaults *d, int64_t when_ns);
+/* Attributes of a new file or directory, with an st_ino of its own. rdev: of a device. */
+struct meta meta_new(uint32_t mode, uint64_t rdev, uint32_t uid, uint32_t gid, int64_t now_ns);
+/* Writes all attributes but the size into a record. */
+void meta_to_record(const struct meta *m, struct record *r);
+/* path_ino: attr_st_ino() of its key, shown if it has no number of its own. nlink: 0 for a file
+ * that has no name any more. */
+void meta_to_stat(const struct meta *m, uint64_t path_ino, unsigned nlink, struct stat *out);
+/* Applies the change; ctime becomes now_ns. A new owner or group takes away the privileges of a
+ * program, see attr_drop_privileges(). */
+void meta_apply(struct meta *m, const struct attr_change *ch, int64_t now_ns);
+/*
+ * Moves the times of a directory on, because a name in it was made or removed at now_ns. seen_ns:
+ * its mtime as last seen before that. The times change even where the clocks of two machines
+ * disagree, so that programs that compare them notice. But an mtime that somebody has set since
+ * stays. Returns false if nothing is to be changed.
+ */
+bool meta_touch(struct meta *m, int64_t seen_ns, int64_t now_ns);
+/*
+ * Returns the mode that is left after a file was written to or truncated by somebody without
+ * privileges, or got another owner: without set-user-ID and set-group-ID, so that a program which
+ * that user made does not run as the file's owner or group. set-group-ID stays on a file that no
+ * group may execute, where it is no privilege, and on directories, where it means something else.
+ */
+uint32_t attr_drop_privileges(uint32_t mode);
+/* Adds a change that was asked for later to an earlier one. */
+void attr_change_add(struct attr_change *ch, const struct attr_change *next);
+
+/*
+ * Returns the st_ino of a path, for a file or directory without a number of its own. It is the same
+ * on every mount and after every remount. key: of the file, or prefix of the directory ("": the
+ * root).
+ */
+uint64_t attr_st_ino(struct span key);
+int64_t attr_now_ns(void);
+/* Times before 1677 and after 2262, which a record cannot hold, become the nearest that it can. */
+int64_t attr_ns_of(struct timespec ts);
+
+#endif

@@ -1,0 +1,77 @@
+/*
+ * caller.h - the program behind a call, and how its wait can end early.
+ *
+ * The kernel reports any signal to a waiting process, but only a signal that means "stop" ends the
+ * call: one that kills, or SIGINT, SIGQUIT, SIGTERM, SIGHUP. Timers, SIGCHLD and the like are
+ * handled after the call, as with a local disk, and must not make it fail. The kernel does not
+ * report a second signal, so a caller that was left waiting after the first one is watched from
+ * then on.
+ */
+#ifndef KVFS_FS_BASE_CALLER_H
+#define KVFS_FS_BASE_CALLER_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "common/base/list.h"
+#include "common/cluster/cluster.h"
+#include "fs/base/metrics.h"
+
+struct callers; /* all calls under way, a pool of waiters, and the thread that watches */
+
+struct caller {
+    enum fs_call call;
+    uint64_t begun_us; /* monotonic */
+    uid_t uid;
+    gid_t gid;
+    pid_t pid;             /* the calling thread; 0: none (the kernel itself, or our own work) */
+    struct waiter *waiter; /* NULL: cannot be interrupted */
+    atomic_bool stopped;
+    bool moves;     /* it moves a directory, so its own stores there do not wait for the move */
+    struct err why; /* the cluster's last failure, for the log */
+    struct callers *callers;
+    struct list link, watched; /* in callers' lists: all, watched; under its lock */
+};
+
+int callers_new(struct callers **out);
+void callers_free(struct callers *c); /* no call is under way */
+
+void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pid_t pid,
+                  struct caller *who);
+void caller_end(struct caller *who);
+uint64_t caller_age_us(const struct caller *who); /* since caller_begin() */
+/* Call it when the kernel reports a signal to this caller. Any thread, between begin and end. */
+void caller_signalled(struct caller *who);
+/* Ends the caller's present wait and any later one. */
+void caller_stop(struct caller *who);
+/* Stops all callers under way. */
+void callers_stop_all(struct callers *c);
+/* Lists the calls under way, oldest first. Fills at most max entries of out; returns how many calls
+ * there are. */
+struct call_info {
+    enum fs_call call;
+    pid_t pid;
+    uint64_t begun_us;
+};
+size_t callers_list(struct callers *c, struct call_info *out, size_t max);
+static inline bool caller_stopped(const struct caller *who)
+{
+    return atomic_load(&who->stopped);
+}
+
+/* True if a write by this caller leaves a program its set-user-ID bit. The kernel only tells the
+ * user, so root stands for CAP_FSETID, and for the kernel itself when it writes pages back. */
+static inline bool caller_keeps_privileges(const struct caller *who)
+{
+    return who->uid == 0;
+}
+
+/*
+ * True if the caller's process has another descriptor that can write to the file with this st_ino.
+ * Only "true" is certain. Asked when a descriptor is closed before anything was written: a shell
+ * does that after each `> file`, and the empty file should not be stored first.
+ */
+bool caller_holds_open(const struct caller *who, uint64_t st_ino);
+
+#endif

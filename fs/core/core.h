@@ -1,0 +1,167 @@
+/* core.h - shared by the files of the core: the mounted file system, names resolved to keys, and
+ * calls of the cluster. Not for handlers. */
+#ifndef KVFS_FS_CORE_CORE_H
+#define KVFS_FS_CORE_CORE_H
+
+#include <pthread.h>
+
+#include "fs/base/caller.h"
+#include "fs/base/content.h"
+#include "fs/base/dir_moves.h"
+#include "fs/cache/follow.h"
+#include "fs/cache/inode.h"
+#include "fs/cache/listings.h"
+#include "fs/cache/looked.h"
+
+struct dirtimes;
+
+struct fs {
+    struct cluster *cluster;
+    struct inode_table *inodes;
+    struct follow *follow;
+    struct listings *listings;
+    struct dirtimes *dirtimes;
+    struct attr_defaults defaults;
+    bool read_one; /* see fs_opts */
+    uint64_t max_value_size;
+    struct content_pool pool; /* memory limits for the contents of open files */
+    struct dir_moves moves;   /* directories that this mount is moving */
+    struct looked looked;
+    pthread_mutex_t root_lock; /* guards root */
+    struct meta root;          /* the root has no key: its attributes live as long as the mount */
+    pthread_mutex_t open_lock; /* guards the lists of open files and directories */
+    struct list open_files, open_dirs; /* struct handle, struct dir_handle */
+};
+
+/* Where to read something that no change will rest on: `one` if the mount has read=one, else a
+ * majority. */
+static inline enum read_from fs_from(const struct fs *fs, enum read_from one)
+{
+    return fs->read_one ? one : READ_MAJORITY;
+}
+
+/*
+ * SEEN_US: how long the result of a lookup or open may answer the same thread's next call.
+ * LISTED_US: how long a listed entry may answer the first lookup by the thread that read it, while
+ * that keeps the directory open.
+ */
+#define SEEN_US 20000u
+#define LISTED_US 1000000u
+
+/* Monotonic time. */
+static inline uint64_t core_now_us(void)
+{
+    return clock_real()->mono_us(clock_real());
+}
+
+/* A name in a directory, resolved to the keys that it can stand for. */
+struct name {
+    struct inode *dir;        /* referenced */
+    struct dir_use use;       /* entered: until it is left, this mount does not move dir */
+    struct buf prefix;        /* dir's key prefix */
+    struct buf file;          /* key of a file of this name; empty: no file can have it */
+    struct buf subdir;        /* prefix of a directory of this name; empty: none can have it */
+    int file_err, subdir_err; /* 0, or why it is empty: -EINVAL or -ENAMETOOLONG */
+};
+/*
+ * Resolves a name and enters its directory (dir_moves.h), waiting while this mount moves that. The
+ * keys stay right until name_fini(). -ENOENT: the directory is gone; -EINVAL: neither a file nor a
+ * directory can have this name; -ENAMETOOLONG; -EROFS: it belongs to .kvfs; -EINTR.
+ */
+int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                 struct name *out);
+/* Resolves both names, or neither. -ENOENT if nothing can have the name of *from. */
+int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                  struct name *from, uint64_t to_parent, const char *to_text, struct name *to);
+void name_fini(struct fs *fs, struct name *n);
+/*
+ * True if a directory with this prefix can have a marker, whose key is the prefix. The root has
+ * none. Nor has a piece of a long name: its prefix may be the key of a file.
+ */
+static inline bool prefix_is_marker(struct span prefix)
+{
+    return prefix.len > 0 && prefix.data[prefix.len - 1] == '/';
+}
+/*
+ * The key of an inode. key_enter() waits like name_resolve(); the key then stays right until
+ * key_leave(), which must be called even if key_enter() fails. -ENOENT: the inode has no name any
+ * more; -EINTR.
+ */
+struct key_use {
+    struct buf key;
+    struct dir_use use;
+    bool entered;
+};
+int key_enter(struct fs *fs, struct caller *who, struct inode *in, struct key_use *out);
+void key_leave(struct fs *fs, struct key_use *k);
+/* Returns true if dir_moves_enter(), which returned *err, should be tried again. After -EBUSY it
+ * first waits a moment for a move to end. Sets *err to -EINTR if the caller was told to stop. */
+bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int *err);
+/* True if another call is moving a directory that the inode is in. Never blocks. */
+bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in);
+
+/* Reads the key of a file. -ENOENT: it is not live. from, at_least: as in read_args. */
+int key_find_file(struct fs *fs, struct caller *who, struct span key, enum read_from from,
+                  struct ballot at_least, struct found *out);
+/* The same, but finds the directory if one hides the file; out->kind tells which. */
+int key_find_shown(struct fs *fs, struct caller *who, struct span key, enum read_from from,
+                   struct found *out);
+/* Finds the directory with this prefix. -ENOENT: there is none. */
+int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum read_from from,
+                 struct found *out);
+/* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
+ * error if that cannot be found out within half a second. */
+int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
+/* Finds the directory that shows under a name, or else the file. */
+int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
+              struct found *out);
+/* The same, from a majority. If it finds a file of at most CHUNK_SIZE, *read gets its record and
+ * value, for read_result_fini(); otherwise *read is left alone. read may be NULL. */
+int name_read(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
+              struct read_result *read);
+
+/* Calls of the cluster. They block, and leave the reason of a failure in who->why. (calls.c) */
+int core_read(struct fs *fs, struct caller *who, const struct read_args *args,
+              struct read_result *out);
+int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
+               struct write_result *out);
+int core_write_then(struct fs *fs, struct caller *who, const struct write_args args[2],
+                    struct write_result out[2]);
+int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
+              struct list_result *out);
+/* Tells follow.h of a write that did not go through core_write(), before it counts as done. Any
+ * thread. */
+void core_wrote(struct fs *fs, struct span key, const struct write_result *res);
+/* Returns the version that a successful write stored; none if it has already been replaced. */
+struct ballot write_version(const struct write_result *res);
+/*
+ * Returns one page of a directory, kept here or from the cluster. *mark was taken before the
+ * cluster was asked: the whole page is current while it holds, and one key of it while
+ * follow_mark_then() of it holds.
+ */
+int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
+                  struct list_result *out, struct follow_mark *mark);
+
+/* Stores a new record. -EEXIST: a live one is there. *version: write_version(); may be NULL. */
+int key_create(struct fs *fs, struct caller *who, struct span key, const struct meta *m,
+               struct span value, struct ballot *version);
+/* Deletes a key. -ENOENT: it is not live. only: delete nothing but what that write made, else
+ * -ECANCELED; NULL: delete whatever is there. */
+int key_delete(struct fs *fs, struct caller *who, struct span key, const struct record *only);
+/* key_delete() as an edit, to be part of a larger write. */
+struct deletion {
+    const struct record *only;
+    struct record_copy *taken; /* gets the record that the last try would delete; may be NULL */
+};
+int deletion_edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next);
+/* marker_take() deletes a directory's marker and returns it in *taken, which is {0} before and for
+ * record_copy_fini() afterwards. marker_give_back() stores it again, unless there is a new one. */
+int marker_take(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *taken);
+int marker_give_back(struct fs *fs, struct caller *who, struct span prefix, struct record *taken);
+/* Stores the marker of a directory that has none, so that the directory outlives its last key. */
+int dir_keep(struct fs *fs, struct caller *who, struct inode *dir);
+/* Returns 0 if there is nothing below prefix but the directory's marker, -ENOTEMPTY if there is,
+ * and -ENOENT if not even the marker is there. */
+int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix);
+
+#endif

@@ -1,0 +1,533 @@
+/* names.c - resolves names in directories to keys, and finds, makes and removes those in the
+ * cluster. */
+#include "fs/core/core.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/client/health.h"
+#include "common/proto/keypath.h"
+
+#define HAS_DIR_MS 500u
+#define PROOFS_LISTED 16u /* keys at a time, of which one is to prove that a directory exists */
+
+/* --- names ------------------------------------------------------------------------------------ */
+
+static void name_free(struct fs *fs, struct name *n)
+{
+    inode_put(fs->inodes, n->dir);
+    buf_fini(&n->prefix);
+    buf_fini(&n->file);
+    buf_fini(&n->subdir);
+    *n = (struct name){0};
+}
+
+/* Finds the keys of a name, as its directory is called just now. */
+static int name_keys(struct fs *fs, uint64_t parent, const char *text, struct name *out)
+{
+    struct span name = span_str(text);
+    int err;
+
+    *out = (struct name){0};
+    if (control_has(parent) || control_is_name(parent, text))
+        return -EROFS;
+
+    *out = (struct name){.dir = inode_get(fs->inodes, parent)};
+    err = out->dir == NULL ? -ENOENT : inode_key(fs->inodes, out->dir, &out->prefix);
+    if (err == 0) {
+        int file = key_of_name(&out->file, buf_span(&out->prefix), name, false);
+        int dir = key_of_name(&out->subdir, buf_span(&out->prefix), name, true);
+
+        if (file < 0 && dir < 0)
+            err = file == -ENAMETOOLONG || dir == -ENAMETOOLONG ? -ENAMETOOLONG : file;
+        if (file == -ENOMEM || dir == -ENOMEM)
+            err = -ENOMEM;
+        out->file_err = file;
+        out->subdir_err = dir;
+    }
+    if (err < 0)
+        name_free(fs, out);
+    return err;
+}
+
+bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int *err)
+{
+    if (*err == -EBUSY)
+        dir_moves_wait_step(&fs->moves, n_ended);
+    if ((*err == -EBUSY || *err == -EAGAIN) && caller_stopped(who))
+        *err = -EINTR;
+    return *err == -EBUSY || *err == -EAGAIN;
+}
+
+int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                 struct name *out)
+{
+    uint64_t n_ended;
+    int err;
+
+    do {
+        n_ended = dir_moves_ended(&fs->moves);
+        err = name_keys(fs, parent, text, out);
+        if (err < 0)
+            return err;
+        out->use.prefix = buf_span(&out->prefix);
+        err = dir_moves_enter(&fs->moves, n_ended, &out->use, NULL);
+        if (err < 0)
+            name_free(fs, out);
+    } while (fs_may_enter_again(fs, who, n_ended, &err));
+    return err;
+}
+
+int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                  struct name *from, uint64_t to_parent, const char *to_text, struct name *to)
+{
+    uint64_t n_ended;
+    int err;
+
+    do {
+        n_ended = dir_moves_ended(&fs->moves);
+        err = name_keys(fs, parent, text, from);
+        if (err < 0)
+            return err == -EINVAL ? -ENOENT : err;
+        err = name_keys(fs, to_parent, to_text, to);
+        if (err < 0) {
+            name_free(fs, from);
+            return err;
+        }
+        from->use.prefix = buf_span(&from->prefix);
+        to->use.prefix = buf_span(&to->prefix);
+        err = dir_moves_enter(&fs->moves, n_ended, &from->use, &to->use);
+        if (err < 0) {
+            name_free(fs, to);
+            name_free(fs, from);
+        }
+    } while (fs_may_enter_again(fs, who, n_ended, &err));
+    return err;
+}
+
+void name_fini(struct fs *fs, struct name *n)
+{
+    dir_moves_leave(&fs->moves, &n->use);
+    name_free(fs, n);
+}
+
+int key_enter(struct fs *fs, struct caller *who, struct inode *in, struct key_use *out)
+{
+    uint64_t n_ended;
+    int err;
+
+    *out = (struct key_use){0};
+    do {
+        n_ended = dir_moves_ended(&fs->moves);
+        buf_clear(&out->key);
+        err = inode_key(fs->inodes, in, &out->key);
+        if (err < 0)
+            return err;
+        out->use.prefix = buf_span(&out->key);
+        err = dir_moves_enter(&fs->moves, n_ended, &out->use, NULL);
+    } while (fs_may_enter_again(fs, who, n_ended, &err));
+    out->entered = err == 0;
+    return err;
+}
+
+void key_leave(struct fs *fs, struct key_use *k)
+{
+    if (k->entered)
+        dir_moves_leave(&fs->moves, &k->use);
+    buf_fini(&k->key);
+    k->entered = false;
+}
+
+bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in)
+{
+    struct buf key = {0};
+    bool moves = !who->moves && fs->moves.n > 0 && inode_key(fs->inodes, in, &key) == 0 &&
+                 dir_moves_has(&fs->moves, buf_span(&key));
+
+    buf_fini(&key);
+    return moves;
+}
+
+/* --- finding ---------------------------------------------------------------------------------- */
+
+/* Describes the directory that a listed key or prefix proves to exist. marker: that key is its
+ * marker. */
+static struct found found_dir(struct fs *fs, const struct entry *e, bool marker, bool shadows)
+{
+    struct found f = {.kind = INODE_DIR, .has_marker = marker, .shadows = shadows};
+
+    if (marker)
+        f.version = e->version;
+    f.meta = marker ? meta_of_entry(&fs->defaults, e, true)
+                    : meta_of_implicit_dir(&fs->defaults, e->mtime_ns);
+    return f;
+}
+
+/* Finds the key that the directory `prefix` hides: the prefix without its '/'. One read of that key
+ * finds the directory, too. False: there is no such key. */
+static bool beside(struct span prefix, struct span *key)
+{
+    *key = prefix;
+    if (prefix.len < 2 || prefix.data[prefix.len - 1] != '/')
+        return false;
+    key->len--;
+    return true;
+}
+
+/* Reads `key` once to find the file, the directory key + "/", or both. If both are there, the
+ * directory wins. *read: gets the result if it is a file; may be NULL. */
+static int read_both(struct fs *fs, struct caller *who, const struct read_args *args,
+                     bool want_file, struct found *out, struct read_result *read)
+{
+    struct span key = args->key;
+    struct read_result res = {0};
+    int err = core_read(fs, who, args, &res);
+    bool live;
+
+    if (err < 0)
+        goto out;
+    live = record_is_live(&res.rec.rec);
+    if (res.has_child) {
+        /* A key that ends in '/' is itself a marker, not a file that could be hidden. */
+        *out = found_dir(fs, &res.child, res.child.key.len == key.len + 1,
+                         live && key.data[key.len - 1] != '/');
+        out->has_marker = out->has_marker && !res.lone;
+        out->followed = res.followed;
+        out->lone = res.lone;
+    } else if (live && want_file) {
+        *out = (struct found){.kind = INODE_FILE,
+                              .meta = meta_of_record(&fs->defaults, &res.rec.rec, false),
+                              .version = res.rec.rec.version,
+                              .followed = res.followed,
+                              .lone = res.lone};
+        if (read != NULL && res.value.len == res.rec.rec.size) {
+            *read = res;
+            res = (struct read_result){0};
+        }
+    } else {
+        err = -ENOENT;
+    }
+out:
+    read_result_fini(&res);
+    return err;
+}
+
+static int find_both(struct fs *fs, struct caller *who, const struct read_args *args,
+                     bool want_file, struct found *out)
+{
+    return read_both(fs, who, args, want_file, out, NULL);
+}
+
+int key_find_file(struct fs *fs, struct caller *who, struct span key, enum read_from from,
+                  struct ballot at_least, struct found *out)
+{
+    struct read_args args = {.key = key, .from = from, .at_least = at_least};
+
+    return find_both(fs, who, &args, true, out);
+}
+
+int key_find_shown(struct fs *fs, struct caller *who, struct span key, enum read_from from,
+                   struct found *out)
+{
+    struct read_args args = {.key = key, .peek = true, .from = from};
+
+    return find_both(fs, who, &args, true, out);
+}
+
+/* Finds the first entry of a page that proves the directory to exist: its marker, or a key that
+ * shows in it. -ENOENT: there is none. */
+static int first_proof(struct span prefix, const struct list_result *page, struct entry *e)
+{
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    int got, err = -ENOENT;
+
+    while (err == -ENOENT && (got = entry_next(&c, e)) != 0) {
+        struct buf name = {0};
+        bool is_dir;
+
+        if (got < 0)
+            err = got;
+        else if (e->key.len == prefix.len && prefix_is_marker(prefix))
+            err = 0;
+        else
+            err = key_name_in(&name, prefix, e->key, &is_dir);
+        buf_fini(&name);
+    }
+    return err;
+}
+
+/*
+ * Finds a directory that no single read can find, such as a piece of a long name. Names that are
+ * not cut may begin with the bytes of the piece, too: they prove nothing, and are passed over.
+ */
+static int find_by_listing(struct fs *fs, struct caller *who, struct span prefix, struct found *out)
+{
+    struct buf position = {0};
+    bool more = true;
+    int err = -ENOENT;
+
+    while (err == -ENOENT && more) {
+        struct list_args args = {.prefix = prefix,
+                                 .start_after = buf_span(&position),
+                                 .delimiter = true,
+                                 .may_pause = true,
+                                 .limit = PROOFS_LISTED};
+        struct list_result page = {0};
+        struct entry e;
+
+        err = core_list(fs, who, &args, &page);
+        if (err == 0)
+            err = first_proof(prefix, &page, &e);
+        if (err == 0) {
+            *out = found_dir(fs, &e, e.key.len == prefix.len, false);
+            out->followed = page.followed;
+        }
+        more = page.more;
+        buf_clear(&position);
+        buf_add_span(&position, buf_span(&page.next));
+        if (position.err < 0)
+            err = position.err;
+        list_result_fini(&page);
+    }
+    buf_fini(&position);
+    return err;
+}
+
+int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum read_from from,
+                 struct found *out)
+{
+    struct read_args args = {.peek = true, .from = from};
+
+    if (beside(prefix, &args.key))
+        return find_both(fs, who, &args, false, out);
+    return find_by_listing(fs, who, prefix, out);
+}
+
+/* True if enough nodes are up to answer a read that asks them all. */
+static bool all_are_reachable(struct fs *fs)
+{
+    const struct config *cfg = cluster_config(fs->cluster);
+    bool *up = calloc(cfg->n_nodes, sizeof(*up)), covered;
+
+    if (up == NULL)
+        return false;
+    for (unsigned i = 0; i < cfg->n_nodes; i++)
+        up[i] = health_fit(cluster_health(fs->cluster), i);
+    covered = ring_covered(cfg->ring, up);
+    free(up);
+    return covered;
+}
+
+int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
+{
+    struct inode *in = inode_find(fs->inodes, prefix, INODE_DIR);
+    struct read_args args = {.peek = true, .timeout_ms = HAS_DIR_MS};
+    struct read_result res = {0};
+    int err;
+
+    inode_put(fs->inodes, in);
+    if (in != NULL)
+        return 1;
+    if (!beside(prefix, &args.key))
+        return -EINVAL;
+    if (!all_are_reachable(fs))
+        return -EHOSTDOWN;
+    err = core_read(fs, who, &args, &res);
+    if (err == 0)
+        err = res.has_child ? 1 : 0;
+    read_result_fini(&res);
+    return err;
+}
+
+int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
+              struct found *out)
+{
+    struct read_args args = {.key = buf_span(&n->file), .peek = n->subdir.len > 0, .from = from};
+
+    if (n->file.len == 0)
+        return key_find_dir(fs, who, buf_span(&n->subdir), from, out);
+    return find_both(fs, who, &args, true, out);
+}
+
+int name_read(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
+              struct read_result *read)
+{
+    struct read_args args = {.key = buf_span(&n->file),
+                             .peek = n->subdir.len > 0,
+                             .want_value = read != NULL,
+                             .length = CHUNK_SIZE}; /* or what is longer would travel twice */
+
+    if (n->file.len == 0)
+        return key_find_dir(fs, who, buf_span(&n->subdir), READ_MAJORITY, out);
+    return read_both(fs, who, &args, true, out, read);
+}
+
+/* --- making and removing ---------------------------------------------------------------------- */
+
+struct creation {
+    const struct meta *meta;
+    struct span value;
+};
+
+static int create_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    const struct creation *c = (const struct creation *)ctx;
+
+    (void)cur_value;
+    if (record_is_live(cur))
+        return -EEXIST;
+    meta_to_record(c->meta, &next->rec);
+    next->rec.attrs = span_of(NULL, 0);
+    return value_copy(c->value, &next->value);
+}
+
+int key_create(struct fs *fs, struct caller *who, struct span key, const struct meta *m,
+               struct span value, struct ballot *version)
+{
+    struct creation c = {.meta = m, .value = value};
+    struct write_args args = {.key = key, .edit = create_edit, .ctx = &c, .size_hint = value.len};
+    struct write_result res = {0};
+    int err = core_write(fs, who, &args, &res);
+
+    if (err == 0 && version != NULL)
+        *version = write_version(&res);
+    write_result_fini(&res);
+    return err;
+}
+
+int deletion_edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    const struct deletion *d = (const struct deletion *)ctx;
+
+    (void)cur_value;
+    if (!record_is_live(cur))
+        return -ENOENT;
+    if (d->only != NULL && !record_same_write(d->only, cur))
+        return -ECANCELED;
+    next->rec = (struct record){.flags = RECORD_TOMBSTONE};
+    if (d->taken == NULL)
+        return 0;
+    record_copy_fini(d->taken);
+    return record_copy(cur, d->taken);
+}
+
+static int delete_key(struct fs *fs, struct caller *who, struct span key, struct deletion *d)
+{
+    struct write_args args = {.key = key, .edit = deletion_edit, .ctx = d};
+    struct write_result res = {0};
+    int err = core_write(fs, who, &args, &res);
+
+    write_result_fini(&res);
+    return err;
+}
+
+int key_delete(struct fs *fs, struct caller *who, struct span key, const struct record *only)
+{
+    return delete_key(fs, who, key, &(struct deletion){.only = only});
+}
+
+int marker_take(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *taken)
+{
+    return delete_key(fs, who, prefix, &(struct deletion){.taken = taken});
+}
+
+static int give_back_edit(void *ctx, const struct record *cur, struct value cur_value,
+                          struct draft *next)
+{
+    const struct record *taken = (const struct record *)ctx;
+
+    (void)cur_value;
+    if (record_is_live(cur))
+        return -EEXIST;
+    next->rec.mode = taken->mode;
+    next->rec.uid = taken->uid;
+    next->rec.gid = taken->gid;
+    next->rec.rdev = taken->rdev;
+    next->rec.mtime_ns = taken->mtime_ns;
+    next->rec.ctime_ns = taken->ctime_ns;
+    next->rec.atime_ns = taken->atime_ns;
+    next->rec.attrs = taken->attrs;
+    return 0;
+}
+
+int marker_give_back(struct fs *fs, struct caller *who, struct span prefix, struct record *taken)
+{
+    struct write_args args = {.key = prefix, .edit = give_back_edit, .ctx = taken};
+    struct write_result res = {0};
+    int err = core_write(fs, who, &args, &res);
+
+    write_result_fini(&res);
+    return err == -EEXIST ? 0 : err;
+}
+
+int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    struct dir_facts facts = inode_dir_facts(fs->inodes, dir);
+    struct buf prefix = {0};
+    struct meta m;
+    int err;
+
+    if (facts.has_marker)
+        return 0;
+    err = inode_key(fs->inodes, dir, &prefix);
+    if (err < 0 || !prefix_is_marker(buf_span(&prefix)))
+        goto out;
+    m = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
+    err = key_create(fs, who, buf_span(&prefix), &m, span_of(NULL, 0), NULL);
+    if (err == -EEXIST) { /* another mount was faster: its attributes come with the next lookup */
+        m.mode = facts.mode;
+        m.gid = facts.gid;
+        err = 0;
+    }
+    if (err == 0)
+        inode_set_dir(
+            fs->inodes, dir,
+            &(struct found){
+                .kind = INODE_DIR, .meta = m, .has_marker = true, .shadows = facts.shadows});
+out:
+    buf_fini(&prefix);
+    return err;
+}
+
+int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
+{
+    struct buf position = {0};
+    struct found found;
+    unsigned n = 0;
+    bool marker = false, more = true;
+    int err = 0;
+
+    if (!prefix_is_marker(prefix)) { /* it exists only through the keys in it */
+        err = find_by_listing(fs, who, prefix, &found);
+        return err == 0 ? -ENOTEMPTY : err;
+    }
+    while (err == 0 && n < 2 && more) {
+        struct list_args args = {
+            .prefix = prefix, .start_after = buf_span(&position), .may_pause = true, .limit = 2};
+        struct list_result page = {0};
+        struct cursor c;
+        struct entry e;
+
+        err = core_list(fs, who, &args, &page);
+        c = cursor_of(buf_span(&page.entries));
+        while (err == 0 && (err = entry_next(&c, &e)) > 0) {
+            n++;
+            marker = marker || e.key.len == prefix.len;
+            err = 0;
+        }
+        more = page.more;
+        buf_clear(&position);
+        buf_add_span(&position, buf_span(&page.next));
+        if (position.err < 0)
+            err = position.err;
+        list_result_fini(&page);
+    }
+    buf_fini(&position);
+    if (err < 0)
+        return err;
+    if (n == 0)
+        return -ENOENT;
+    return n > 1 || !marker ? -ENOTEMPTY : 0;
+}

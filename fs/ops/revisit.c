@@ -1,0 +1,105 @@
+/* revisit.c - makes the kernel find out what a name is now, see revisit.h. */
+#include "fs/ops/revisit.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/base/log.h"
+#include "common/proto/keypath.h"
+
+struct revisit {
+    const char *mountpoint;
+    pid_t pid;
+    int fd;    /* each message is a path */
+    bool told; /* that the process has ended */
+};
+
+/* The process. It holds nothing of its parent's but the socket, and ends with it. */
+static _Noreturn void look(int fd)
+{
+    char path[PATH_MAX];
+    struct statx st;
+    ssize_t n;
+
+    (void)setsid();
+    (void)!chdir("/");
+    (void)prctl(PR_SET_NAME, "kvfs-revisit");
+    if (dup2(fd, 0) < 0)
+        _exit(0);
+    closefrom(1); /* unlike close_range(), also where a sandbox refuses that call */
+    while ((n = recv(0, path, sizeof(path) - 1, 0)) > 0) {
+        path[n] = 0;
+        (void)statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_FORCE_SYNC,
+                    STATX_TYPE, &st);
+    }
+    _exit(0);
+}
+
+int revisit_new(const char *mountpoint, struct revisit **out)
+{
+    struct revisit *r = calloc(1, sizeof(*r));
+    int fds[2], err = 0;
+
+    if (r == NULL)
+        return -ENOMEM;
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) < 0) {
+        err = -errno;
+        free(r);
+        return err;
+    }
+    r->pid = fork();
+    if (r->pid == 0)
+        look(fds[1]);
+    if (r->pid < 0)
+        err = -errno;
+    close(fds[1]);
+    if (err < 0) {
+        close(fds[0]);
+        free(r);
+        return err;
+    }
+    r->mountpoint = mountpoint;
+    r->fd = fds[0];
+    *out = r;
+    return 0;
+}
+
+void revisit_add(struct revisit *r, struct span key)
+{
+    struct buf path = {0};
+
+    buf_add_str(&path, r->mountpoint);
+    buf_u8(&path, '/');
+    key_to_path(&path, key);
+    if (path.err == 0 && path.len < PATH_MAX &&
+        send(r->fd, path.data, path.len, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 && errno != EAGAIN &&
+        !r->told) {
+        r->told = true;
+        log_event(LOG_LEVEL_WARN, "revisit-ended",
+                  "effect=\"a name that changes its type elsewhere may show late, by a minute\" "
+                  "remedy=\"mount again\"");
+    }
+    buf_fini(&path);
+}
+
+void revisit_free(struct revisit *r)
+{
+    if (r == NULL)
+        return;
+    /* There may be more to look at, which nobody needs now. If SIGCHLD is ignored and the process
+     * has ended, its id may belong to another one. */
+    if (waitpid(r->pid, NULL, WNOHANG) == 0)
+        (void)kill(r->pid, SIGKILL);
+    while (waitpid(r->pid, NULL, 0) < 0 && errno == EINTR) {
+    }
+    close(r->fd);
+    free(r);
+}

@@ -1,0 +1,49 @@
+/*
+ * control.h - the directory .kvfs in the root, in which the mount reports on itself. No FUSE types;
+ * 0 or -errno. Nothing here waits for the cluster except control_lookup() below replicas/, and that
+ * only briefly.
+ *
+ *   version       of kvfs
+ *   status        JSON: nodes, ring, open and dirty files, calls under way
+ *   metrics       counters, in the Prometheus text format
+ *   config        the cluster.json in force
+ *   replicas/KEY  the same as GET /replicas/KEY at a node. KEY is written as the path of its file:
+ *                 names mean what they mean in the mount. The key need not exist.
+ *
+ * Its inode ids have the highest bit set. The core never sees them, except that it refuses with
+ * -EROFS to create anything in such a directory. A file's text is made when the file is opened.
+ */
+#ifndef KVFS_FS_VFS_CONTROL_H
+#define KVFS_FS_VFS_CONTROL_H
+
+#include "fs/base/metrics.h"
+#include "fs/cache/inode.h"
+#include "fs/vfs/fs.h"
+
+struct control;
+
+struct control_opts { /* all borrowed */
+    struct fs *fs;
+    struct cluster *cluster;
+    struct callers *callers;
+    struct metrics *metrics;
+    struct attr_defaults defaults;
+    const char *mountpoint;
+};
+int control_new(const struct control_opts *opts, struct control **out);
+void control_free(struct control *c);
+
+/* These do what the functions of the same names in fs.h do. */
+int control_lookup(struct control *c, struct caller *who, uint64_t parent, const char *name,
+                   struct fs_entry *out);
+void control_forget(struct control *c, uint64_t id, uint64_t nlookup);
+int control_getattr(struct control *c, uint64_t id, struct stat *out);
+int control_access(struct control *c, uint64_t id, int mask);
+/* flags: of open(2). *out: the text of the file, owned by the caller. */
+int control_open(struct control *c, uint64_t id, int flags, struct buf *out);
+/* -ESTALE: the kernel is to look the name up again, see control.c. */
+int control_opendir(struct control *c, struct caller *who, uint64_t id, int flags);
+/* Returns 1 and the entry at off, or 0 at the end. Nothing below replicas/ is listed. */
+int control_readdir(struct control *c, uint64_t id, uint64_t off, struct fs_dirent *out);
+
+#endif

@@ -1,0 +1,648 @@
+/* fs.c - the mounted file system: looking up names, reading and changing attributes. */
+#include "fs/vfs/impl.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/limits.h"
+#include "common/client/health.h"
+#include "fs/core/dirtime.h"
+#include "fs/file/file.h"
+#include "fs/vfs/change.h"
+#include "fs/vfs/handle.h"
+
+#define BLOCK_SIZE 4096u
+/* Link count of everything: a key has one name, and subdirectories are not counted. */
+#define NLINK 1u
+#define CUT_TRIES 3u /* to truncate a value of which only the beginning was read */
+
+int fs_new(const struct fs_opts *opts, struct fs **out)
+{
+    struct fs *fs = calloc(1, sizeof(*fs));
+    int err;
+
+    if (fs == NULL)
+        return -ENOMEM;
+    err = inode_table_new(&fs->inodes);
+    if (err < 0) {
+        free(fs);
+        return err;
+    }
+    err = follow_new(fs->inodes, &fs->follow);
+    if (err == 0)
+        err = listings_new(fs->follow, LISTINGS_BYTES_MAX, &fs->listings);
+    if (err == 0)
+        err = dirtimes_new(fs, &fs->dirtimes);
+    if (err < 0) {
+        listings_free(fs->listings);
+        follow_free(fs->follow);
+        inode_table_free(fs->inodes);
+        free(fs);
+        return err;
+    }
+    fs->cluster = opts->cluster;
+    fs->defaults = opts->defaults;
+    fs->read_one = opts->read_one;
+    fs->max_value_size = cluster_config(opts->cluster)->max_value_size;
+    fs->pool.each_max = CONTENT_MEMORY_MAX;
+    fs->pool.total_max = CONTENTS_MEMORY_MAX;
+    pthread_mutex_init(&fs->root_lock, NULL);
+    dir_moves_init(&fs->moves);
+    looked_init(&fs->looked);
+    pthread_mutex_init(&fs->open_lock, NULL);
+    list_init(&fs->open_files);
+    list_init(&fs->open_dirs);
+    fs->root = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
+    *out = fs;
+    return 0;
+}
+
+void fs_free(struct fs *fs)
+{
+    if (fs == NULL)
+        return;
+    fs_close_files(fs);
+    fs_close_dirs(fs);
+    dirtimes_free(fs->dirtimes);
+    listings_free(fs->listings);
+    follow_free(fs->follow);
+    inode_table_free(fs->inodes);
+    pthread_mutex_destroy(&fs->open_lock);
+    pthread_mutex_destroy(&fs->root_lock);
+    looked_fini(&fs->looked);
+    dir_moves_fini(&fs->moves);
+    free(fs);
+}
+
+struct follow *fs_follow(struct fs *fs)
+{
+    return fs->follow;
+}
+
+/* --- attributes ------------------------------------------------------------------------------- */
+
+/* Replaces attributes that this mount knows better than the cluster: those of a dirty file, and the
+ * times of a directory in which it has just changed something. */
+static void overlay(struct fs *fs, struct inode *in, const struct found *found, struct meta *m)
+{
+    struct file *f = in->kind == INODE_FILE ? inode_file(fs->inodes, in) : NULL;
+
+    if (in->kind == INODE_DIR)
+        dirtime_show(fs, in, found->version, m);
+    else if (f != NULL)
+        (void)file_dirty_meta(f, m);
+    file_put(fs, f);
+}
+
+/* nlink: 0 if the inode has no name any more. */
+static void to_stat(struct fs *fs, struct inode *in, const struct meta *m, unsigned nlink,
+                    struct stat *out)
+{
+    /* The number of a path is a hash of the key, taken under the lock of all inodes. */
+    uint64_t path_ino = m->ino == 0 ? inode_hash(fs->inodes, in, attr_st_ino) : 0;
+
+    meta_to_stat(m, path_ino, nlink, out);
+}
+
+void fs_show(struct fs *fs, struct inode *in, const struct found *found, struct stat *out)
+{
+    struct meta m = found->meta;
+
+    overlay(fs, in, found, &m);
+    to_stat(fs, in, &m, NLINK, out);
+}
+
+int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct found *found,
+                uint64_t moves, const struct origin *how, struct fs_entry *out)
+{
+    struct inode *in;
+    int err = inode_remember(fs->inodes, key, found, moves, true, &in);
+
+    if (err < 0)
+        return err;
+    if (how->mark != NULL)
+        follow_keep(fs->follow, in, key, found, how->mark);
+    if (how->until_us != 0)
+        inode_set_seen(fs->inodes, in, who->pid, how->until_us, how->by, found);
+    fs_show(fs, in, found, &out->st);
+    follow_set_size(fs->follow, in, (uint64_t)out->st.st_size);
+    out->id = in->id;
+    out->name_s = 0;
+    inode_put(fs->inodes, in);
+    return 0;
+}
+
+bool fs_find_pending(struct fs *fs, const struct name *n, struct found *out)
+{
+    struct inode *in =
+        n->file.len > 0 ? inode_find(fs->inodes, buf_span(&n->file), INODE_FILE) : NULL;
+    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+    bool pending = f != NULL && file_pending(f);
+
+    if (pending) {
+        *out = (struct found){.kind = INODE_FILE};
+        file_meta(f, &out->meta);
+    }
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
+    return pending;
+}
+
+/*
+ * Takes the note about a name that a listing left (`ls -l` lists a directory and then asks for each
+ * entry), or the caller's last call. Not if the kernel may believe the name and asks all the same:
+ * then somebody wants to be the one who creates it, and needs a fresh answer.
+ */
+static bool take_seen(struct fs *fs, struct caller *who, const struct name *n, enum seen_by want,
+                      struct found *out)
+{
+    const struct buf *keys[] = {[INODE_FILE] = &n->file, [INODE_DIR] = &n->subdir};
+    bool there = false;
+
+    for (int kind = INODE_DIR; kind >= INODE_FILE && !there;
+         kind--) { /* a directory hides the file */
+        struct inode *in = keys[kind]->len > 0
+                               ? inode_find(fs->inodes, buf_span(keys[kind]), (enum inode_kind)kind)
+                               : NULL;
+
+        there = in != NULL && !follow_is_named(fs->follow, in) &&
+                inode_take_seen(fs->inodes, in, who->pid, core_now_us(), want, out);
+        inode_put(fs->inodes, in);
+    }
+    if (there)
+        out->followed = false; /* older than the mark of this call */
+    return there;
+}
+
+int fs_find_again(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
+                  struct read_result *read)
+{
+    if (take_seen(fs, who, n, SEEN_ASKED, out) || fs_find_pending(fs, n, out))
+        return 0;
+    return name_read(fs, who, n, out, read);
+}
+
+int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+              struct fs_entry *out)
+{
+    struct found found = {0};
+    struct follow_mark mark;
+    struct origin how = {.mark = &mark};
+    struct name n;
+    uint64_t moves;
+    int err;
+
+    do {
+        moves = inode_moves(fs->inodes);
+        err = name_resolve(fs, who, parent, text, &n);
+        if (err < 0)
+            return err == -EINVAL ? -ENOENT : err; /* a name that nothing can have does not exist */
+        mark = n.file.len > 0 ? follow_mark(fs->follow, buf_span(&n.file), buf_span(&n.subdir))
+                              : follow_mark_dir(fs->follow, buf_span(&n.subdir));
+        how.by = SEEN_TOLD;
+        if (!take_seen(fs, who, &n, SEEN_LISTED, &found) && !fs_find_pending(fs, &n, &found)) {
+            err = name_find(fs, who, &n, fs_from(fs, READ_ONE_IN_NEED), &found);
+            how.by = found.lone ? SEEN_TOLD : SEEN_ASKED;
+        }
+        how.until_us = core_now_us() + SEEN_US;
+        looked_set(&fs->looked, who->pid, buf_span(&n.file), how.until_us, err, found.kind);
+        if (err == -ENOENT)
+            err = fs_missed(fs, who, &n);
+        if (err == 0)
+            err = fs_entry_of(fs, who, buf_span(found.kind == INODE_DIR ? &n.subdir : &n.file),
+                              &found, moves, &how, out);
+        if (err == 0 && n.file.len > 0 && n.subdir.len > 0) /* an ordinary name */
+            fs_hold_name(fs, &found, &mark, out);
+        name_fini(fs, &n);
+    } while (err == -EAGAIN && !caller_stopped(who));
+    return err == -EAGAIN ? -EINTR : err;
+}
+
+void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup)
+{
+    inode_forget(fs->inodes, id, nlookup);
+}
+
+/* Attributes of an inode that is gone: those that its handles see. If it has none, the file was
+ * replaced since the lookup, and the attributes are those of the new one. */
+static int getattr_gone(struct fs *fs, struct caller *who, struct inode *in, struct stat *out)
+{
+    struct file *f = in->kind == INODE_FILE ? inode_file(fs->inodes, in) : NULL;
+    struct found found = {.meta = meta_of_implicit_dir(&fs->defaults, 0)};
+    unsigned nlink = 0;
+    int err = 0;
+
+    if (f != NULL && file_known_meta(f, &found.meta)) {
+        err = 0;
+    } else if (in->kind == INODE_FILE) {
+        err = fs_find_inode(fs, who, in, fs_from(fs, READ_ONE_IN_NEED), &found);
+        nlink = NLINK;
+    }
+    if (err == 0)
+        to_stat(fs, in, &found.meta, nlink, out);
+    file_put(fs, f);
+    return err;
+}
+
+static void root_meta(struct fs *fs, struct meta *out)
+{
+    pthread_mutex_lock(&fs->root_lock);
+    *out = fs->root;
+    pthread_mutex_unlock(&fs->root_lock);
+}
+
+/* While the feed is live, ask a majority even with read=one: its answer can be kept, which costs
+ * less in the end. */
+static enum read_from attr_from(struct fs *fs)
+{
+    return fs_from(fs, follow_is_live(fs->follow) ? READ_ONE_IN_NEED : READ_ONE);
+}
+
+/* Attributes of an inode that has a name. h: as the open file sees them. */
+static int inode_attrs(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
+                       struct found *out)
+{
+    struct file *f = NULL;
+    bool known;
+
+    *out = (struct found){.kind = in->kind};
+    if (in->id == INODE_ROOT) {
+        root_meta(fs, &out->meta);
+        return 0;
+    }
+    if (h != NULL) { /* the kernel may ask because it is about to read on at the end */
+        file_grow(fs, who, h->file, UINT64_MAX);
+        file_meta(h->file, &out->meta);
+        return 0;
+    }
+    if (in->kind == INODE_FILE)
+        f = inode_file(fs->inodes, in);
+    known = f != NULL && file_dirty_meta(f, &out->meta);
+    file_put(fs, f);
+    if (known || inode_take_seen(fs->inodes, in, who->pid, core_now_us(), SEEN_TOLD, out) ||
+        follow_recall(fs->follow, in, out))
+        return 0;
+    return fs_find_inode(fs, who, in, attr_from(fs), out);
+}
+
+/* for_kernel: the answer goes to the kernel, which will believe the size. */
+static int get_attrs(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
+                     bool for_kernel, struct stat *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    struct found found;
+    int err;
+
+    if (in == NULL)
+        return -ESTALE;
+    if (inode_is_gone(fs->inodes, in)) {
+        err = getattr_gone(fs, who, in, out);
+    } else {
+        err = inode_attrs(fs, who, in, h, &found);
+        if (err == 0)
+            fs_show(fs, in, &found, out);
+    }
+    if (err == 0 && for_kernel)
+        follow_set_size(fs->follow, in, (uint64_t)out->st_size);
+    if (err == -ENOENT && h == NULL)
+        err = -ESTALE; /* deleted elsewhere since the lookup: the kernel looks again */
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out)
+{
+    return get_attrs(fs, who, id, h, true, out);
+}
+
+int fs_access(struct fs *fs, struct caller *who, uint64_t id, int mask)
+{
+    struct stat st;
+    int err = get_attrs(fs, who, id, NULL, false, &st);
+
+    if (err == 0 && mask & X_OK && S_ISREG(st.st_mode) && (st.st_mode & 0111) == 0)
+        err = -EACCES;
+    return err;
+}
+
+/* --- changing attributes ---------------------------------------------------------------------- */
+
+struct attrs_edit {
+    struct record_change change;
+    const struct attr_change *asked;
+};
+
+static int attrs_edit(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    struct attrs_edit *e = (struct attrs_edit *)ctx;
+    int err = change_begin(&e->change, cur, next);
+
+    (void)cur_value;
+    if (err < 0)
+        return err;
+    meta_apply(&e->change.made, e->asked, attr_now_ns());
+    meta_to_record(&e->change.made, &next->rec);
+    return 0;
+}
+
+/* Stores a change of attributes at once. *out: all attributes afterwards. */
+static int change_stored(struct fs *fs, struct caller *who, struct inode *in,
+                         const struct attr_change *ch, struct found *out)
+{
+    struct attrs_edit e = {.change = {.fs = fs, .in = in}, .asked = ch};
+    int err = change_store(&e.change, who, attrs_edit, &e, ch, out);
+
+    return err == -EOPNOTSUPP ? -EPERM : err;
+}
+
+/* Changes a directory. An mtime that is set overrides the time of earlier changes in the directory,
+ * even if that is not stored yet. */
+static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
+                      const struct attr_change *ch, struct found *out)
+{
+    int64_t pending_ns = ch->set & CHANGE_MTIME ? dirtime_clear(fs, in) : 0;
+    int err = 0;
+
+    if (in->id == INODE_ROOT) {
+        *out = (struct found){.kind = INODE_DIR};
+        pthread_mutex_lock(&fs->root_lock);
+        meta_apply(&fs->root, ch, attr_now_ns());
+        out->meta = fs->root;
+        pthread_mutex_unlock(&fs->root_lock);
+        inode_set_dir(fs->inodes, in, out);
+    } else {
+        err = change_stored(fs, who, in, ch, out);
+    }
+    if (err < 0)
+        dirtime_give_back(fs, in, pending_ns);
+    return err;
+}
+
+static int change_file(struct fs *fs, struct caller *who, struct inode *in,
+                       const struct attr_change *ch, struct found *out)
+{
+    struct file *f = inode_file(fs->inodes, in);
+    bool done = false;
+    int err = f != NULL ? file_change_fresh(who, f, ch, &done) : 0;
+
+    *out = (struct found){.kind = INODE_FILE};
+    if (err == 0 && !done && f != NULL && inode_is_gone(fs->inodes, in)) {
+        struct meta m;
+
+        if (file_known_meta(f, &m)) {
+            meta_apply(&m, ch, attr_now_ns());
+            file_set_meta(fs, f, ch, &m, BALLOT_NONE, BALLOT_NONE);
+            done = true;
+        } else {
+            err = -ESTALE; /* it is just being opened: the kernel looks the name up again */
+        }
+    }
+    if (done)
+        file_meta(f, &out->meta);
+    else if (err == 0)
+        err = change_stored(fs, who, in, ch, out);
+    file_put(fs, f);
+    return err;
+}
+
+/* --- changing the size ------------------------------------------------------------------------ */
+
+struct size_edit {
+    const struct fs *fs;
+    uint64_t size;
+    bool unprivileged;      /* the caller has no privileges */
+    struct read_result old; /* a record, and the beginning of its value, as far as that stays */
+    bool whole;             /* cut the value that the write brings along instead */
+    struct meta made;       /* the attributes that the last try made */
+};
+
+static int size_edit(void *ctx, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    struct size_edit *e = (struct size_edit *)ctx;
+    struct content c = {0};
+    int err;
+
+    if (!record_is_live(cur))
+        return -ENOENT;
+    next->rec.mtime_ns = next->rec.ctime_ns = attr_now_ns();
+    if (e->unprivileged)
+        next->rec.mode = attr_drop_privileges(next->rec.mode);
+    e->made = meta_of_record(&e->fs->defaults, &next->rec, false);
+    e->made.size = e->size;
+    if (!S_ISREG(e->made.mode))
+        return -ESTALE; /* another mount has replaced the file */
+    if (cur->size == e->size) {
+        next->same_value = true;
+        return 0;
+    }
+    if (e->size == 0)
+        return 0;
+    if (!e->whole && !record_same_write(&e->old.rec.rec, cur))
+        return -ECANCELED;
+    content_set(&c, value_ref(e->whole ? cur_value : e->old.value));
+    err = content_truncate(&c, e->size);
+    if (err < 0)
+        content_fini(&c);
+    else
+        next->value = c.v;
+    return err;
+}
+
+/* Truncates a file that is not open here, whatever is stored by then. The value may be large, so
+ * only its beginning is read; if somebody writes in between, once more. Where that goes on, the
+ * write fetches all of it. */
+static int truncate_stored(struct fs *fs, struct caller *who, struct inode *in, uint64_t size,
+                           struct meta *out)
+{
+    struct size_edit e = {.fs = fs, .size = size, .unprivileged = !caller_keeps_privileges(who)};
+    struct read_args old = {.want_value = true, .length = size};
+    struct write_args args = {.edit = size_edit, .ctx = &e, .size_hint = size};
+    struct buf key = {0};
+    int err = inode_key(fs->inodes, in, &key);
+    bool again = err == 0;
+
+    old.key = args.key = buf_span(&key);
+    for (unsigned tries = 0; again; tries++) {
+        struct write_result res = {0};
+
+        args.want_value = e.whole = tries == CUT_TRIES;
+        err = size > 0 && !e.whole ? core_read(fs, who, &old, &e.old) : 0;
+        if (err == 0)
+            err = core_write(fs, who, &args, &res);
+        write_result_fini(&res);
+        read_result_fini(&e.old);
+        again = err == -ECANCELED && !e.whole;
+    }
+    if (err == 0)
+        *out = e.made;
+    buf_fini(&key);
+    return err;
+}
+
+/* Truncates a file that is open here, or would be too large for memory, the way a program does that
+ * opens it. Opening brings the view up to date, so this truncates the latest contents. */
+static int truncate_opened(struct fs *fs, struct caller *who, struct inode *in, uint64_t size,
+                           struct meta *out)
+{
+    struct file *f;
+    int closed, err = file_get(fs, in, &f);
+
+    if (err < 0)
+        return err;
+    err = file_open(fs, who, f, &(struct open_mode){.write = true, .truncate = size == 0});
+    if (err == 0) {
+        err = size > 0 ? file_truncate(fs, who, f, size) : 0;
+        if (err == 0)
+            err = file_store(fs, who, f);
+        if (err == 0)
+            file_meta(f, out);
+        closed = file_close(fs, who, f, true);
+        err = err < 0 ? err : closed;
+    }
+    file_put(fs, f);
+    return err;
+}
+
+/* Truncates a file that was not open here a moment ago. Opens wait: a view from before could not be
+ * changed any more. */
+static int truncate_closed(struct fs *fs, struct caller *who, struct inode *in, uint64_t size,
+                           struct meta *out)
+{
+    struct file *f;
+    bool opened = false;
+    int err = file_get(fs, in, &f);
+
+    if (err < 0)
+        return err;
+    err = file_hold(who, f);
+    if (err == 0) {
+        opened = file_leave(f);
+        if (!opened)
+            err = truncate_stored(fs, who, in, size, out);
+        file_unhold(f);
+    }
+    file_put(fs, f);
+    return opened ? truncate_opened(fs, who, in, size, out) : err;
+}
+
+/* Through a handle, the new size is stored when that is closed, like a write. By path it is stored
+ * at once, with all that is dirty in the file already. */
+static int change_size(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
+                       uint64_t size, struct meta *out)
+{
+    struct file *f;
+    int err;
+
+    if (in->kind != INODE_FILE)
+        return -EISDIR;
+    if (size > fs->max_value_size)
+        return -EFBIG;
+    f = inode_file(fs->inodes, in);
+    if (h == NULL && f == NULL && size <= fs->pool.each_max) {
+        err = truncate_closed(fs, who, in, size, out);
+    } else if (h == NULL) {
+        err = truncate_opened(fs, who, in, size, out);
+    } else {
+        err = file_truncate(fs, who, f, size);
+        if (err == 0)
+            file_meta(f, out);
+    }
+    file_put(fs, f);
+    return err;
+}
+
+int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
+               const struct attr_change *ch, uint64_t size, struct stat *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    struct found now;
+    bool have = false;
+    int err = 0;
+
+    if (in == NULL)
+        return -ESTALE;
+    now = (struct found){.kind = in->kind};
+    inode_drop_seen(fs->inodes, in); /* the lookup's note is about to be out of date */
+    if (size != UINT64_MAX) {
+        err = change_size(fs, who, in, h, size, &now.meta);
+        have = true;
+    }
+    if (err == 0 && ch->set != 0) {
+        err = in->kind == INODE_DIR ? change_dir(fs, who, in, ch, &now)
+                                    : change_file(fs, who, in, ch, &now);
+        have = true;
+    }
+    if (err == 0 && !have)
+        err = fs_getattr(fs, who, id, h, out);
+    else if (err == 0 && inode_is_gone(fs->inodes, in))
+        to_stat(fs, in, &now.meta, 0, out);
+    else if (err == 0)
+        fs_show(fs, in, &now, out);
+    if (err == 0)
+        follow_set_size(fs->follow, in, (uint64_t)out->st_size);
+    if (err == -ENOENT && h == NULL)
+        err = -ESTALE; /* deleted elsewhere since the lookup: the kernel looks again */
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+/* --- the rest --------------------------------------------------------------------------------- */
+
+int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct read_args args = {.want_value = true, .length = PATH_MAX, .from = fs_from(fs, READ_ONE)};
+    struct inode *in = inode_get(fs->inodes, id);
+    struct read_result res = {0};
+    struct buf key = {0};
+    int err;
+
+    if (in == NULL)
+        return -ESTALE;
+    /* If the link was replaced since the lookup, the new one counts: it never was missing. */
+    err = inode_last_key(fs->inodes, in, &key);
+    args.key = buf_span(&key);
+    args.at_least = follow_told(fs->follow, in, args.key);
+    if (err == 0)
+        err = core_read(fs, who, &args, &res);
+    if (err == 0 && (!record_is_live(&res.rec.rec) || !S_ISLNK(res.rec.rec.mode)))
+        err = -ESTALE;
+    if (err == 0 && res.value.len >= PATH_MAX)
+        err = -ENAMETOOLONG;
+    if (err == 0) {
+        buf_add_span(out, value_span(res.value));
+        err = out->err;
+    }
+    read_result_fini(&res);
+    buf_fini(&key);
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+int fs_statfs(struct fs *fs, struct statvfs *out)
+{
+    const struct config *cfg = cluster_config(fs->cluster);
+    uint64_t free_bytes = 0, total_bytes = 0;
+    unsigned copies = ring_n_replicas(cfg->ring);
+
+    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+        struct health_info info = health_get(cluster_health(fs->cluster), i);
+
+        free_bytes += info.disk_free;
+        total_bytes += info.disk_total;
+    }
+    *out = (struct statvfs){
+        .f_bsize = BLOCK_SIZE,
+        .f_frsize = BLOCK_SIZE,
+        .f_blocks = total_bytes / copies / BLOCK_SIZE,
+        .f_bfree = free_bytes / copies / BLOCK_SIZE,
+        .f_bavail = free_bytes / copies / BLOCK_SIZE,
+        .f_namemax = FILE_NAME_LEN_MAX,
+    };
+    return 0;
+}

@@ -1,0 +1,174 @@
+/*
+ * fs.h - the file system core: the functions that the handlers call. No FUSE types. They return 0
+ * or -errno, and write outputs, which come last, only on success.
+ *
+ * Names become keys (common/proto/keypath.h); keys are read and written through common/cluster/cluster.h. Data
+ * that was read is kept while the nodes report changes (follow.h), but a lookup or an open asks the
+ * cluster all the same. An open file has one view; while that is dirty, programs here see the view,
+ * whatever the cluster has.
+ *
+ * Locks, in the order in which they may be taken:
+ *     a directory handle's (dir.c)
+ *     a file's (file.h)
+ *     that of the directory times (dirtime.c)
+ *     that of the directory moves (dir_moves.c)
+ *     the inode table's (inode.c), root_lock and open_lock (core.h), the callers' (caller.c), the
+ *     listings' (listings.c), that of the last lookups (looked.c)
+ *     follow's (follow.c)
+ * No thread waits for the cluster while it holds one of them, except a directory handle's: only
+ * readers of that one handle queue for it.
+ */
+#ifndef KVFS_FS_VFS_FS_H
+#define KVFS_FS_VFS_FS_H
+
+#include <stdbool.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+#include "fs/base/attr.h"
+#include "fs/base/caller.h"
+#include "fs/cache/follow.h"
+
+struct fs;
+struct handle;     /* an open file */
+struct dir_handle; /* an open directory */
+
+struct fs_opts {
+    struct cluster *cluster; /* borrowed */
+    struct attr_defaults defaults;
+    /*
+     * Calls that only read trust a single replica, or data kept here: getting attributes of files
+     * while the change feed is down, and opening files for reading. Names, and everything else that
+     * a change may rest on, need a majority; only while that is out of reach, a name is looked up
+     * at any replica that answers.
+     */
+    bool read_one;
+};
+int fs_new(const struct fs_opts *opts, struct fs **out);
+/* No call may be under way. Closes all open files without storing them: see fs_flush_all(). */
+void fs_free(struct fs *fs);
+
+/* Returns the argument for the callbacks of the change feed. */
+struct follow *fs_follow(struct fs *fs);
+/* Returns the ids of all directories that the kernel may know. The caller frees *out. 0 or
+ * -ENOMEM. */
+int fs_dir_ids(struct fs *fs, uint64_t **out, size_t *n);
+
+/* The reply to a lookup, or to a call that makes a file. It counts as one lookup, which the kernel
+ * gives back with fs_forget(). */
+struct fs_entry {
+    uint64_t id;
+    struct stat st;
+    unsigned name_s; /* how long the kernel may believe the name */
+};
+
+/*
+ * Returns true if *st is what this directory is known to have now (follow.h), so that the kernel
+ * may believe it for a while.
+ *
+ * Always false for a file. Its size decides what a read of cached pages returns, and while the
+ * kernel is being told of a change it drops all that it learns about the inode, even that a read
+ * was short: the reader would get too little, or zeros past the end. So the kernel asks for a
+ * file's attributes each time, and the mount answers from the data that it keeps.
+ */
+bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
+/* True if the kernel may use the pages that it has of the file that h has just opened. */
+bool fs_pages_hold(struct fs *fs, const struct handle *h);
+
+int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
+              struct fs_entry *out);
+void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup);
+/* h: the open file through which the program asks, or NULL. */
+int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out);
+/*
+ * access(2), which comes here only if the kernel does not check permissions (without
+ * default_permissions). Then everybody may do everything, except execute a file that nobody may
+ * execute.
+ */
+int fs_access(struct fs *fs, struct caller *who, uint64_t id, int mask);
+/* size: UINT64_MAX leaves it alone. h: as above. */
+int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
+               const struct attr_change *ch, uint64_t size, struct stat *out);
+int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out);
+int fs_mknod(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
+             uint64_t rdev, struct fs_entry *out);
+int fs_mkdir(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
+             struct fs_entry *out);
+int fs_symlink(struct fs *fs, struct caller *who, const char *target, uint64_t parent,
+               const char *name, struct fs_entry *out);
+int fs_unlink(struct fs *fs, struct caller *who, uint64_t parent, const char *name);
+int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *name);
+/* noreplace: -EEXIST when the new name exists. */
+int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
+              uint64_t new_parent, const char *new_name, bool noreplace);
+int fs_statfs(struct fs *fs, struct statvfs *out);
+
+/* flags: open(2)'s. */
+int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
+              int flags, struct fs_entry *entry, struct handle **out);
+int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct handle **out);
+int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
+            struct value *out);
+/* writeback: the kernel writes back pages of a mapping, through whichever handle it has. They go to
+ * `off` even if that handle was opened for appending. */
+int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
+             bool writeback);
+/* mode: as for fallocate(2). -EOPNOTSUPP for anything but sizes, zeros and holes. */
+int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, uint64_t off,
+                 uint64_t len);
+/* lseek(2) with SEEK_DATA, or with SEEK_HOLE if `hole` is set. */
+int fs_lseek(struct handle *h, uint64_t off, bool hole, uint64_t *out);
+/* copy_file_range(2); *done may be less than len. */
+int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64_t from_off,
+                  struct handle *to, uint64_t to_off, uint64_t len, uint64_t *done);
+int fs_flush(struct fs *fs, struct caller *who, struct handle *h);
+int fs_fsync(struct fs *fs, struct caller *who, struct handle *h);
+/* Frees h even if it fails. Changes that could not be stored are lost then, and logged. */
+int fs_release(struct fs *fs, struct caller *who, struct handle *h);
+/* True if h was opened for appending: then the kernel does not know where its writes go. */
+bool handle_appends(const struct handle *h);
+/* Stores all dirty files and directory times when the mount ends. Logs those that it could not
+ * store. */
+void fs_flush_all(struct fs *fs, struct caller *who);
+
+/* Counts the open files and the dirty ones. dirty, if not NULL, is called for each dirty file;
+ * last_err is the error of the last attempt to store it, 0 if that did not fail. */
+struct fs_usage {
+    uint64_t n_open, n_dirty, dirty_bytes;
+    bool feed_live; /* the nodes report changes, so data kept here may be used */
+};
+void fs_get_usage(struct fs *fs,
+                  void (*dirty)(void *arg, struct span key, uint64_t size, int last_err), void *arg,
+                  struct fs_usage *out);
+
+/* Reading a directory. A read at offset 0 lists it afresh. Until the next one each entry keeps its
+ * offset, even if others come and go, so that seekdir() works. */
+struct fs_dirent {
+    const char *name; /* borrowed until the next call with this handle */
+    struct stat st;   /* st_ino and type at least; all attributes where known */
+    uint64_t next_off;
+    bool dots; /* "." or "..": not for fs_readdir_remember() */
+};
+int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle **out);
+/* Returns 1 and the entry at off, or 0 at the end. !may_wait: -EAGAIN if it would have to wait for
+ * the cluster. */
+int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t off, bool may_wait,
+               struct fs_dirent *out);
+/* For readdirplus: counts the entry last read as a lookup by the kernel. -EAGAIN: it may have
+ * changed since it was listed, so the kernel is to look it up. */
+int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
+                        struct fs_entry *out);
+void fs_releasedir(struct fs *fs, struct dir_handle *d);
+/* Stores the times of the directory. Its names need no fsync: a call that makes or removes one
+ * returns when that is stored. 0, even if the cluster does not answer, or -EINTR. */
+int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d);
+
+/* Extended attributes, user.* only. Errors: -ENODATA, -EOPNOTSUPP (another namespace, or nothing
+ * that can have attributes), -ERANGE (the name is too long). flags: XATTR_CREATE, XATTR_REPLACE. */
+int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out);
+int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out);
+int fs_setxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct span value,
+                int flags);
+int fs_removexattr(struct fs *fs, struct caller *who, uint64_t id, const char *name);
+
+#endif

@@ -1,0 +1,170 @@
+/* move.c - one key moved to another name: copied, then deleted. */
+#include "fs/vfs/move.h"
+
+#include <errno.h>
+
+#define TRIES_LIMIT_US 10000000u /* for one key that others keep writing */
+
+struct copy {
+    const struct record *rec; /* the record to be copied */
+    struct value value;
+    enum move_over over;
+    const struct record *mine; /* the copy that an earlier try stored; version none: none did */
+    bool dir;                  /* the key is the marker of a directory */
+    bool replaced;             /* the last try replaced something that is not mine, */
+    struct ballot was;         /* and this is its version, if it had the same value */
+};
+
+/* What the tries so far have come to. */
+struct tries {
+    struct record_copy copied; /* the record that was read */
+    struct record_copy mine;   /* the copy that was stored */
+    struct ballot was;         /* see struct copy */
+    bool replaced;             /* that replaced something else */
+};
+
+/* True if b is a copy of a that nobody has changed since. (The times of a directory may differ:
+ * they change when something is made in it.) */
+static bool is_copy(const struct record *a, const struct record *b, bool dir)
+{
+    bool same_times = a->mtime_ns == b->mtime_ns && a->ctime_ns == b->ctime_ns;
+
+    return a->size == b->size && a->mode == b->mode && a->uid == b->uid && a->gid == b->gid &&
+           a->rdev == b->rdev && (same_times || (dir && a->rdev != 0)) &&
+           span_eq(a->attrs, b->attrs) && span_eq(a->sums, b->sums);
+}
+
+static int copy_edit(void *ctx, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    struct copy *c = (struct copy *)ctx;
+    bool live = record_is_live(cur);
+    bool other = live && !record_same_write(c->mine, cur);
+    bool same = live && is_copy(c->rec, cur, c->dir);
+
+    (void)cur_value;
+    if (other && (c->over == MOVE_OVER_NOTHING || (c->over == MOVE_OVER_COPY && !same)))
+        return -EEXIST;
+    c->replaced = other;
+    c->was = other && same ? cur->version : BALLOT_NONE;
+    next->rec.mode = c->rec->mode;
+    next->rec.uid = c->rec->uid;
+    next->rec.gid = c->rec->gid;
+    next->rec.rdev = c->rec->rdev;
+    next->rec.mtime_ns = c->rec->mtime_ns;
+    next->rec.atime_ns = c->rec->atime_ns;
+    /* Moving a directory does not change what is in it. */
+    next->rec.ctime_ns = c->over == MOVE_OVER_COPY ? c->rec->ctime_ns : attr_now_ns();
+    if (c->dir && same && cur->ctime_ns > c->rec->ctime_ns) {
+        next->rec.mtime_ns = cur->mtime_ns;
+        next->rec.ctime_ns = cur->ctime_ns;
+    }
+    next->rec.attrs = c->rec->attrs;
+    /* A copy that is already there is stored anew, too. That makes it ours, and whoever made it
+     * will not take it back, see give_up(). */
+    next->same_value = same;
+    if (!same)
+        next->value = value_ref(c->value);
+    return 0;
+}
+
+/* Reads the key that is to be moved. again: the caller's knowledge of it is out of date. */
+static int read_source(struct fs *fs, struct caller *who, const struct move *m, bool again,
+                       struct read_result *out)
+{
+    struct read_args args = {.key = m->from,
+                             .want_value = true,
+                             .length = READ_ALL,
+                             .pin = again ? BALLOT_NONE : m->version,
+                             .pin_size = m->size};
+    int err;
+
+    if (!again && m->read != NULL && !ballot_is_none(m->read->rec.rec.version)) {
+        *out = *m->read;
+        *m->read = (struct read_result){0};
+        return 0;
+    }
+    err = core_read(fs, who, &args, out);
+    if (err == -ESTALE && !ballot_is_none(args.pin)) {
+        read_result_fini(out);
+        *out = (struct read_result){0};
+        args.pin = BALLOT_NONE;
+        err = core_read(fs, who, &args, out);
+    }
+    return err == 0 && !record_is_live(&out->rec.rec) ? -ENOENT : err;
+}
+
+/* Copies the key, then deletes the old one unless it has changed meanwhile: -ECANCELED. */
+static int try_move(struct fs *fs, struct caller *who, const struct move *m, bool again,
+                    struct tries *t)
+{
+    struct read_result got = {0};
+    struct write_result res[2] = {{0}};
+    int err = read_source(fs, who, m, again, &got);
+
+    if (err == 0) {
+        struct copy c = {.rec = &got.rec.rec,
+                         .value = got.value,
+                         .over = m->over,
+                         .mine = &t->mine.rec,
+                         .dir = m->from.len > 0 && m->from.data[m->from.len - 1] == '/'};
+        struct deletion d = {.only = &got.rec.rec};
+        struct write_args writes[2] = {
+            {.key = m->to, .edit = copy_edit, .ctx = &c, .size_hint = got.value.len},
+            {.key = m->from, .edit = deletion_edit, .ctx = &d},
+        };
+
+        err = core_write_then(fs, who, writes, res);
+        if (res[0].err == 0) {
+            t->replaced = t->replaced || c.replaced;
+            t->was = c.was;
+            record_copy_fini(&t->copied);
+            record_copy_fini(&t->mine);
+            t->copied = got.rec;
+            got.rec = (struct record_copy){0};
+            if (res[0].rec_is != WRITE_SUPERSEDED) { /* else others have replaced it already */
+                t->mine = res[0].rec;
+                res[0].rec = (struct record_copy){0};
+            }
+        }
+    }
+    write_result_fini(&res[0]);
+    write_result_fini(&res[1]);
+    read_result_fini(&got);
+    return err;
+}
+
+/*
+ * Somebody else moved or deleted the key while we copied it, so it is not ours to move. Deletes our
+ * copy if it still is ours. But if it replaced something, that cannot be brought back: then it
+ * stays, and both movers have the file.
+ */
+static int give_up(struct fs *fs, struct caller *who, struct span to, const struct record *mine,
+                   bool replaced)
+{
+    int err = replaced ? -ECANCELED : key_delete(fs, who, to, mine);
+
+    if (err == -ECANCELED) /* the copy stays, or others have gone on with it */
+        return 0;
+    return err == 0 ? -ENOENT : err;
+}
+
+int key_move(struct fs *fs, struct caller *who, const struct move *m, struct moved *out)
+{
+    uint64_t until_us = core_now_us() + TRIES_LIMIT_US;
+    struct tries t = {0};
+    bool again = false;
+    int err;
+
+    do {
+        err = try_move(fs, who, m, again, &t);
+        if (err == -ENOENT && !ballot_is_none(t.mine.rec.version))
+            err = give_up(fs, who, m->to, &t.mine.rec, t.replaced);
+        again = true;
+    } while (err == -ECANCELED && core_now_us() < until_us); /* written meanwhile: try again */
+    if (err == 0)
+        *out = (struct moved){t.copied.rec.version, t.mine.rec.version, t.was, t.replaced};
+    record_copy_fini(&t.copied);
+    record_copy_fini(&t.mine);
+    return err == -ECANCELED ? -EBUSY : err;
+}

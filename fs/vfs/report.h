@@ -1,0 +1,22 @@
+/* report.h - what a mount reports on itself, as text, for the directory .kvfs. */
+#ifndef KVFS_FS_VFS_REPORT_H
+#define KVFS_FS_VFS_REPORT_H
+
+#include "fs/base/metrics.h"
+#include "fs/vfs/fs.h"
+
+struct report_source { /* all borrowed */
+    struct fs *fs;
+    struct cluster *cluster;
+    struct callers *callers;
+    struct metrics *metrics;
+    const char *mountpoint;
+    uint64_t since_us; /* monotonic: when it was mounted */
+};
+
+/* Appends JSON and a newline, for people who look for a fault. */
+void report_status(const struct report_source *src, struct buf *out);
+/* Appends the counters and gauges in the Prometheus text format. */
+void report_metrics(const struct report_source *src, struct buf *out);
+
+#endif

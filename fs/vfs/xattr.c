@@ -1,0 +1,289 @@
+/*
+ * xattr.c - extended attributes: user.*, kept in the record beside the value.
+ *
+ * Names that begin with user.kvfs. are answered by the mount: the version that the cluster has, and
+ * the nodes that keep the key. They are not listed, so that programs which copy attributes leave
+ * them alone, and cannot be set.
+ */
+#include "fs/vfs/impl.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/xattr.h>
+
+#include "common/base/limits.h"
+#include "fs/file/file.h"
+#include "fs/vfs/change.h"
+#include "fs/vfs/move_mark.h"
+
+#define PREFIX "user."
+#define OWN_PREFIX "user.kvfs."
+
+/* Returns 0, or why nothing can have an attribute of this name. */
+static int check_name(const char *name)
+{
+    if (strncmp(name, PREFIX, strlen(PREFIX)) != 0)
+        return -EOPNOTSUPP;
+    if (name[strlen(PREFIX)] == 0)
+        return -EINVAL;
+    return strlen(name) <= ATTR_NAME_LEN_MAX ? 0 : -ERANGE;
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+/* True if the record cannot be that of the inode: nothing has its name any more, or something of
+ * another type has. A directory needs no record while it has a name. */
+static bool is_lost(struct fs *fs, struct inode *in, bool gone, const struct record *rec)
+{
+    if (!record_is_live(rec))
+        return gone || in->kind == INODE_FILE;
+    return in->kind == INODE_FILE &&
+           (meta_of_record(&fs->defaults, rec, false).mode & S_IFMT) != inode_type(fs->inodes, in);
+}
+
+/* Finds out what to say of such an inode: an open file has lost its attributes with the name, or
+ * is not stored yet, and otherwise the kernel has to look again. */
+static int without_name(struct fs *fs, struct inode *in)
+{
+    struct file *f = inode_file(fs->inodes, in);
+
+    file_put(fs, f);
+    return f != NULL ? 0 : -ESTALE;
+}
+
+/*
+ * Reads the record that holds the attributes. It is empty for a directory without a marker, and for
+ * an open file that has no name any more. If the file was replaced since the lookup, the record is
+ * that of the new one: attributes belong to the name.
+ */
+static int read_record(struct fs *fs, struct caller *who, uint64_t id, struct read_result *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    struct key_use k;
+    bool gone;
+    int err;
+
+    if (in == NULL)
+        return -ESTALE;
+    err = key_enter(fs, who, in, &k);
+    gone = err == -ENOENT;
+    if (gone)
+        err = inode_last_key(fs->inodes, in, &k.key);
+    if (err == 0 && (in->kind == INODE_FILE || prefix_is_marker(buf_span(&k.key)))) {
+        struct read_args args = {.key = buf_span(&k.key), .from = fs_from(fs, READ_ONE_IN_NEED)};
+
+        err = core_read(fs, who, &args, out);
+        if (err == 0 && is_lost(fs, in, gone, &out->rec.rec)) {
+            read_result_fini(out);
+            *out = (struct read_result){0};
+            err = without_name(fs, in);
+        }
+    }
+    key_leave(fs, &k);
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+static bool is_own(const char *name)
+{
+    return strncmp(name, OWN_PREFIX, strlen(OWN_PREFIX)) == 0;
+}
+
+/* The same JSON as GET /replicas/{key}; takes no request. */
+static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    struct buf key = {0}, json = {0};
+    int err = in != NULL ? inode_last_key(fs->inodes, in, &key) : -ESTALE;
+
+    if (err == 0 && key.len == 0)
+        err = -ENODATA; /* the root */
+    if (err == 0) {
+        config_owners_json(cluster_config(fs->cluster), buf_span(&key), &json);
+        err = json.err;
+    }
+    if (err == 0) {
+        buf_add(out, json.data, json.len - 1); /* without its newline */
+        err = out->err;
+    }
+    inode_put(fs->inodes, in);
+    buf_fini(&key);
+    buf_fini(&json);
+    return err;
+}
+
+/* The same text as in the ETag of GET. */
+static int get_version(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct read_result res = {0};
+    char text[BALLOT_TEXT_LEN];
+    int err = read_record(fs, who, id, &res);
+
+    if (err == 0 && !record_is_live(&res.rec.rec))
+        err = -ENODATA;
+    if (err == 0) {
+        ballot_text(res.rec.rec.version, text);
+        buf_add_str(out, text);
+        err = out->err;
+    }
+    read_result_fini(&res);
+    return err;
+}
+
+static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *name,
+                   struct buf *out)
+{
+    name += strlen(OWN_PREFIX);
+    if (strcmp(name, "replicas") == 0)
+        return get_replicas(fs, id, out);
+    return strcmp(name, "version") == 0 ? get_version(fs, who, id, out) : -ENODATA;
+}
+
+int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out)
+{
+    struct read_result res = {0};
+    struct span value;
+    int err = check_name(name);
+
+    if (err == 0 && is_own(name))
+        return get_own(fs, who, id, name, out);
+    if (err < 0) /* security.capability before each write: not worth a request */
+        return err;
+    err = read_record(fs, who, id, &res);
+    if (err == 0)
+        err = attr_find(res.rec.rec.attrs, ATTR_XATTR, span_str(name), &value);
+    if (err == 0) {
+        buf_add_span(out, value);
+        err = out->err;
+    }
+    read_result_fini(&res);
+    return err;
+}
+
+int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct read_result res = {0};
+    int err = read_record(fs, who, id, &res);
+
+    if (err == 0) {
+        struct span list = res.rec.rec.attrs, name, value;
+        enum attr_kind kind;
+        size_t pos = 0;
+
+        while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
+            if (kind != ATTR_XATTR || span_eq(name, span_str(MOVE_ATTR)))
+                continue;
+            buf_add_span(out, name);
+            buf_u8(out, 0);
+        }
+        if (err == 0)
+            err = out->err;
+    }
+    read_result_fini(&res);
+    return err;
+}
+
+/* --- changing --------------------------------------------------------------------------------- */
+
+struct xattr_edit {
+    struct record_change change;
+    struct span name, value;
+    bool remove;
+    int flags;
+    struct buf attrs; /* of the last try */
+};
+
+/* Copies all attributes but `drop`. *had: it was there. */
+static int copy_others(struct span list, struct span drop, struct buf *out, bool *had)
+{
+    struct span name, value;
+    enum attr_kind kind;
+    size_t pos = 0;
+    int err;
+
+    *had = false;
+    while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
+        if (kind == ATTR_XATTR && span_eq(name, drop))
+            *had = true;
+        else
+            attr_add(out, kind, name, value);
+    }
+    return err < 0 ? err : out->err;
+}
+
+static int xattr_edit(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    struct xattr_edit *e = (struct xattr_edit *)ctx;
+    bool had = false;
+    int err = change_begin(&e->change, cur, next);
+
+    (void)cur_value;
+    buf_clear(&e->attrs);
+    if (err == 0)
+        err = copy_others(cur->attrs, e->name, &e->attrs, &had);
+    if (err < 0)
+        return err;
+    if ((e->remove || (e->flags & XATTR_REPLACE)) && !had)
+        return -ENODATA;
+    if ((e->flags & XATTR_CREATE) && had)
+        return -EEXIST;
+    if (!e->remove) {
+        /* The list has a limit, and each attribute takes a few bytes beside its name and value. */
+        if (e->attrs.len + e->name.len + e->value.len + 16 > ATTRS_LEN_MAX)
+            return -ENOSPC;
+        attr_add(&e->attrs, ATTR_XATTR, e->name, e->value);
+    }
+    if (e->attrs.err < 0)
+        return e->attrs.err;
+    e->change.made.ctime_ns = attr_now_ns();
+    meta_to_record(&e->change.made, &next->rec);
+    next->rec.attrs = buf_span(&e->attrs);
+    return 0;
+}
+
+static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_edit *e)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    struct found found;
+    struct file *f;
+    int err;
+
+    if (in == NULL)
+        return -ESTALE;
+    e->change = (struct record_change){.fs = fs, .in = in};
+    f = inode_file(fs->inodes, in);
+    /* The attribute needs a record. Storing the file makes one, with the file's owner and mode. */
+    err = f != NULL && file_is_fresh(f) ? file_store(fs, who, f) : 0;
+    if (err == 0)
+        err = change_store(&e->change, who, xattr_edit, e, &(struct attr_change){0}, &found);
+    if (err == -ENOENT)
+        err = -ESTALE; /* removed or replaced since the lookup: the kernel looks again */
+    buf_fini(&e->attrs);
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+int fs_setxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct span value,
+                int flags)
+{
+    struct xattr_edit e = {.name = span_str(name), .value = value, .flags = flags};
+    int err = check_name(name);
+
+    if (err == 0 && is_own(name))
+        err = -EPERM;
+    if (err == 0 && value.len > ATTR_VALUE_LEN_MAX)
+        err = -E2BIG;
+    return err < 0 ? err : change(fs, who, id, &e);
+}
+
+int fs_removexattr(struct fs *fs, struct caller *who, uint64_t id, const char *name)
+{
+    struct xattr_edit e = {.name = span_str(name), .remove = true};
+    int err = check_name(name);
+
+    if (err == 0 && is_own(name))
+        err = -EPERM;
+    return err < 0 ? err : change(fs, who, id, &e);
+}
