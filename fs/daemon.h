@@ -1,4 +1,4 @@
-/* daemon.h - goes into the background once the mount works, and notifies the service manager. */
+/* daemon.h - goes into the background once the mount works. */
 #ifndef KVFS_FS_DAEMON_H
 #define KVFS_FS_DAEMON_H
 
@@ -11,8 +11,5 @@
 int daemon_start(int fail_code, int *ready_fd);
 /* Detaches from terminal, session and working directory, then lets the parent exit. */
 void daemon_ready(int ready_fd);
-
-/* sd_notify(3): sends one datagram to the service manager, if there is one. */
-void daemon_notify(const char *state);
 
 #endif

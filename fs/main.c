@@ -36,6 +36,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "common/base/process.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "fs/cache/feeding.h"
@@ -172,7 +173,7 @@ static void on_ready(void *arg)
     log_event(LOG_LEVEL_INFO, "mounted", "config=%s mountpoint=%s",
               log_quote(p->cfg->path, strlen(p->cfg->path)),
               log_quote(p->opts.mountpoint, strlen(p->opts.mountpoint)));
-    daemon_notify("READY=1");
+    process_notify("READY=1");
     if (p->ready_fd >= 0)
         daemon_ready(p->ready_fd);
 }
@@ -299,7 +300,7 @@ static int connect_cluster(struct program *p)
     return 0;
 }
 
-/* Returns how many threads may serve calls, after raise_nofile(). Each has a descriptor of its own,
+/* Returns how many threads may serve calls, after process_raise_nofile(). Each has a descriptor of its own,
  * though most threads only exist once they are needed. */
 static unsigned threads_max(unsigned wanted)
 {
@@ -421,35 +422,9 @@ static int serve(struct program *p)
     return code;
 }
 
-/* Connections and large open files take a descriptor each. */
-static void raise_nofile(void)
-{
-    struct rlimit lim;
-
-    if (getrlimit(RLIMIT_NOFILE, &lim) == 0 && lim.rlim_cur < lim.rlim_max) {
-        lim.rlim_cur = lim.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &lim);
-    }
-}
-
-static void block_signals(void)
-{
-    struct sigaction hangup;
-    sigset_t set;
-
-    sigemptyset(&set);
-    sigaddset(&set, SIGTERM);
-    sigaddset(&set, SIGINT);
-    /* A blocked signal is delivered even if it is ignored, as nohup(1) wants this one to be. */
-    if (sigaction(SIGHUP, NULL, &hangup) != 0 || hangup.sa_handler != SIG_IGN)
-        sigaddset(&set, SIGHUP);
-    sigaddset(&set, SIGUSR1); /* only the main thread unblocks it */
-    pthread_sigmask(SIG_BLOCK, &set, NULL);
-    signal(SIGPIPE, SIG_IGN);
-}
-
 static int mount_and_serve(struct program *p)
 {
+    sigset_t blocked;
     char *mountpoint;
     struct err err = {0};
     int code;
@@ -481,8 +456,8 @@ static int mount_and_serve(struct program *p)
             code = fail("starting", strerror(-failed));
     }
     if (code == 0) {
-        raise_nofile();
-        block_signals();
+        (void)process_raise_nofile(); /* connections and large open files take one each */
+        process_block_signals(&blocked);
         code = serve(p);
     }
     if (p->session != NULL)

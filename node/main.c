@@ -40,11 +40,11 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "common/base/process.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "node/backing.h"
 #include "node/http/listener.h"
-#include "node/notify.h"
 #include "node/options.h"
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
@@ -80,29 +80,13 @@ struct node {
 
 /* --- start ------------------------------------------------------------------------------------ */
 
-/* Raises the limit of open files as far as allowed. Returns the new limit. */
-static rlim_t raise_nofile(void)
-{
-    struct rlimit lim;
-
-    if (getrlimit(RLIMIT_NOFILE, &lim) != 0)
-        return 1024;
-    if (lim.rlim_cur < lim.rlim_max) {
-        struct rlimit most = {lim.rlim_max, lim.rlim_max};
-
-        if (setrlimit(RLIMIT_NOFILE, &most) == 0)
-            return most.rlim_cur;
-    }
-    return lim.rlim_cur;
-}
-
 /*
  * Returns how many connections may be open: half of the descriptors that the store leaves. The
  * other half is for values in transit and for connections to peers.
  */
 static unsigned connections_max(void)
 {
-    rlim_t n = raise_nofile();
+    rlim_t n = process_raise_nofile();
 
     if (n < NOFILE_MIN)
         log_event(LOG_LEVEL_WARN, "few-descriptors",
@@ -185,7 +169,7 @@ static void on_store_waits(void *arg, const char *why)
     struct err err;
 
     if (n->lobby == NULL && lobby_open(&n->listener, n->service.clock, &n->lobby, &err) == 0)
-        notify_manager("READY=1"); /* the rest is up to the store */
+        process_notify("READY=1"); /* the rest is up to the store */
     if (n->lobby != NULL)
         lobby_say(n->lobby, why);
 }
@@ -482,7 +466,7 @@ static int start_again(struct node *n, char **argv)
         (void)setenv(LOSS_SPENT_ENV, "1", 1);
     (void)snprintf(reloading, sizeof(reloading), "RELOADING=1\nMONOTONIC_USEC=%llu",
                    (unsigned long long)clock->mono_us(clock));
-    notify_manager(reloading);
+    process_notify(reloading);
     node_stop(n);
     (void)execv("/proc/self/exe", argv);
     fprintf(stderr, "kvnode: cannot start anew: %s\n", strerror(errno));
@@ -501,7 +485,7 @@ static int start_anew(struct node *n, char **argv, const char *why)
     if (r < 0) {
         log_event(LOG_LEVEL_ERROR, "store-damaged", "error=%s effect=\"stops\"",
                   log_quote(err.msg, strlen(err.msg)));
-        notify_manager("STOPPING=1");
+        process_notify("STOPPING=1");
         node_stop(n);
         fprintf(stderr, "kvnode: %s\n", err.msg);
         return 1;
@@ -512,23 +496,6 @@ static int start_anew(struct node *n, char **argv, const char *why)
 }
 
 /* --- main ------------------------------------------------------------------------------------- */
-
-/* Blocks the signals that the main thread waits for. All other threads inherit the mask. */
-static void block_signals(sigset_t *set)
-{
-    struct sigaction hangup;
-
-    sigemptyset(set);
-    sigaddset(set, SIGTERM);
-    sigaddset(set, SIGINT);
-    /* A blocked signal is delivered even if it is ignored, as nohup(1) wants this one to be. */
-    if (sigaction(SIGHUP, NULL, &hangup) != 0 || hangup.sa_handler != SIG_IGN)
-        sigaddset(set, SIGHUP);
-    sigaddset(set, SIGUSR1);
-    pthread_sigmask(SIG_BLOCK, set, NULL);
-    signal(SIGPIPE, SIG_IGN);
-    signal(SIGXFSZ, SIG_IGN); /* a write beyond the file size limit must fail, not kill the node */
-}
 
 /* True if repairing single keys cannot help any more. */
 static bool store_is_damaged(const struct node *n, struct err *why)
@@ -569,7 +536,7 @@ static int serve(struct node *n, char **argv, const sigset_t *signals)
         }
     }
     log_event(LOG_LEVEL_INFO, "stopping", "signal=%s", sigabbrev_np(sig));
-    notify_manager("STOPPING=1");
+    process_notify("STOPPING=1");
     node_stop(n);
     log_event(LOG_LEVEL_INFO, "stopped", "node=ok");
     return 0;
@@ -598,7 +565,8 @@ int main(int argc, char **argv)
     mallopt(M_MMAP_THRESHOLD, 2 * CHUNK_SIZE);
     mallopt(M_TRIM_THRESHOLD, 4 * CHUNK_SIZE);
     log_open("kvnode", LOG_LEVEL_INFO);
-    block_signals(&signals);
+    process_block_signals(&signals);
+    signal(SIGXFSZ, SIG_IGN); /* a write beyond the file size limit must fail, not kill the node */
     r = node_start(&n, &err);
     if (r != 0) {
         if (n.damaged)
@@ -611,6 +579,6 @@ int main(int argc, char **argv)
               log_quote(n.service.name, strlen(n.service.name)),
               n.opts.gateway != NULL ? n.opts.gateway : n.cfg->nodes[n.service.self].addr,
               n.opts.gateway != NULL ? " gateway=yes" : "");
-    notify_manager("READY=1");
+    process_notify("READY=1");
     return serve(&n, argv, &signals);
 }

@@ -70,4 +70,4 @@ node_lib = static_library('kvnodecore',
   dependencies: [common, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, hiredis, microhttpd, rocksdb])
 
-executable('kvnode', 'backing.c', 'main.c', 'notify.c', 'options.c', dependencies: node_core, install: true)
+executable('kvnode', 'backing.c', 'main.c', 'options.c', dependencies: node_core, install: true)
