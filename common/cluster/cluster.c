@@ -180,14 +180,8 @@ static int explain_not_ready_locked(const struct cluster *c, struct err *err)
 
 int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
 {
-    struct timespec limit;
+    struct timespec limit = clock_after_us((uint64_t)timeout_ms * 1000);
     int code = 0;
-
-    clock_gettime(CLOCK_MONOTONIC, &limit);
-    limit.tv_sec += timeout_ms / 1000;
-    limit.tv_nsec += (long)(timeout_ms % 1000) * 1000000;
-    limit.tv_sec += limit.tv_nsec / 1000000000;
-    limit.tv_nsec %= 1000000000;
 
     pthread_mutex_lock(&c->ready_lock);
     while (!c->closing && !ring_covered(c->opts.cfg->ring, c->answers) &&

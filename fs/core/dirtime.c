@@ -411,14 +411,8 @@ int dirtime_store(struct fs *fs, struct caller *who, struct inode *in)
 
 static void wait_step_locked(struct dirtimes *d)
 {
-    struct timespec until;
+    struct timespec until = clock_after_us(STOP_LOOK_NS / 1000);
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += STOP_LOOK_NS;
-    if (until.tv_nsec >= 1000000000l) {
-        until.tv_nsec -= 1000000000l;
-        until.tv_sec++;
-    }
     pthread_cond_timedwait(&d->changed, &d->lock, &until);
 }
 

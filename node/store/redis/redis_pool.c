@@ -10,6 +10,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/log.h"
 
@@ -55,16 +56,7 @@ struct redis_pool {
 
 static struct timespec in_ms(unsigned ms)
 {
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    ts.tv_sec += ms / 1000;
-    ts.tv_nsec += (long)(ms % 1000) * 1000000;
-    if (ts.tv_nsec >= 1000000000) {
-        ts.tv_sec++;
-        ts.tv_nsec -= 1000000000;
-    }
-    return ts;
+    return clock_after_us((uint64_t)ms * 1000);
 }
 
 /* Waits for cond. False: `until` has come. */

@@ -8,6 +8,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/proto/keypath.h"
+
 #define SCHEME "redis://"
 #define PASSWORD_LEN_MAX 4096u
 
@@ -51,38 +53,11 @@ static int take_host(char *text, struct redis_url *u)
     return u->host == NULL ? -ENOMEM : 0;
 }
 
-static int hex_digit(char c)
-{
-    const char *digits = "0123456789abcdef", *at = strchr(digits, tolower((unsigned char)c));
-
-    return c != '\0' && at != NULL ? (int)(at - digits) : -1;
-}
-
-/* Decodes each %XX into a byte, in place. NUL is refused. */
-static int decode_percent(char *text)
-{
-    char *to = text;
-
-    for (const char *at = text; *at != '\0'; at++) {
-        int high, low;
-
-        if (*at != '%') {
-            *to++ = *at;
-            continue;
-        }
-        high = hex_digit(at[1]);
-        low = high < 0 ? -1 : hex_digit(at[2]);
-        if (low < 0 || high + low == 0)
-            return -EINVAL;
-        *to++ = (char)(high << 4 | low);
-        at += 2;
-    }
-    *to = '\0';
-    return 0;
-}
-
 static int take_user(char *text, struct redis_url *u, struct err *err)
 {
+    struct buf user = {0};
+    int ret;
+
     if (strchr(text, ':') != NULL)
         return err_set(err, -EINVAL,
                        "a password in the address would show in the list of processes: it "
@@ -90,12 +65,15 @@ static int take_user(char *text, struct redis_url *u, struct err *err)
                        "(" REDIS_PASSWORD_ENV ")");
     if (text[0] == '\0')
         return err_set(err, -EINVAL, "there is no name of a user before the @");
-    if (decode_percent(text) < 0)
+    ret = url_decode(&user, span_of(text, strlen(text)), SIZE_MAX);
+    if (ret == 0)
+        u->user = strndup((const char *)user.data, user.len);
+    buf_fini(&user);
+    if (ret == -EINVAL)
         return err_set(
             err, -EINVAL,
             "in the name of its user a percent sign, and each of /:@, is written as %%25 "
             "and the like");
-    u->user = strdup(text);
     return u->user == NULL ? err_set(err, -ENOMEM, "no memory") : 0;
 }
 
