@@ -24,19 +24,31 @@ endif
 
 root = include_directories('.')
 threads = dependency('threads')
-curl = dependency('libcurl')
-jansson = dependency('jansson')
-xxhash = dependency('libxxhash')
-microhttpd = dependency('libmicrohttpd')
-hiredis = dependency('hiredis')
-fuse3 = dependency('fuse3')
+# The minimum versions are the oldest tested, those of Debian 12.
+curl = dependency('libcurl', version: '>=7.88')
+jansson = dependency('jansson', version: '>=2.14')
+xxhash = dependency('libxxhash', version: '>=0.8.1')
+microhttpd = dependency('libmicrohttpd', version: '>=0.9.75')
+hiredis = dependency('hiredis', version: '>=0.14')
+fuse3 = dependency('fuse3', version: '>=3.14')
 rocksdb = cc.find_library('rocksdb', has_headers: 'rocksdb/c.h')
+# RocksDB's pkg-config file is not installed everywhere, and carries C++ flags: use only its version.
+rocksdb_pc = dependency('rocksdb', method: 'pkg-config', required: false)
+if rocksdb_pc.found() and rocksdb_pc.version().version_compare('<7.8')
+  error('RocksDB 7.8 or later is required, found ' + rocksdb_pc.version())
+endif
 
 subdir('common')
 subdir('node')
 subdir('fs')
+
+if get_option('tests') or get_option('fuzz')
+  paths = import('fs')
+  bash = find_program('bash')
+  discover = [bash, files('tests/discover.sh')]
+endif
 if get_option('tests')
-  cmocka = dependency('cmocka')
+  cmocka = dependency('cmocka', version: '>=1.1.5')
   subdir('tests')
 endif
 if get_option('fuzz')

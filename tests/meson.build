@@ -1,58 +1,75 @@
-# Unit tests: one program per module, pure and fast. tests/run.sh runs them and adds up what cmocka reports.
-test_lib = static_library('kvtest', 'lib/batch.c', 'lib/chaos.c', 'lib/cold.c', 'lib/hand.c', 'lib/history.c', 'lib/live.c', 'lib/redis_server.c', 'lib/replica_rig.c', 'lib/schedule.c', 'lib/sim.c', 'lib/sim_check.c',
-  'lib/sim_disk.c', 'lib/sim_lies.c', 'lib/sim_net.c', 'lib/sim_node.c', 'lib/tiny_http.c', 'lib/workload.c',
-  dependencies: [node_core, cmocka])
-test_deps = declare_dependency(link_with: test_lib, dependencies: [node_core, cmocka])
+# Tests are found by file name. After adding a file or a __wrap_ function, run
+# `meson setup --reconfigure BUILDDIR`.
 
-# What a test puts in the place of others' functions: memory and disks that run out, the cluster of a large value on its
-# way out, waits that the test must see or that would take long, the rules of the protocol that are broken on purpose.
-wrapped = {
-  'memory': ['malloc', 'calloc', 'realloc'],
-  'spool': ['malloc', 'calloc', 'mmap64', 'mremap', 'posix_fallocate64', 'pwrite64', 'fstatvfs64'],
-  'query': ['realloc'],
-  'value_stream': ['cluster_read_async'],
-  'views': ['pthread_cond_wait'],
-  'watch': ['pthread_cond_clockwait'],
-  'sim_faults': ['ring_majority', 'client_read', 'replica_recovered', 'incarnations_whole', 'incarnations_learn',
-                 'incarnations_on_hello', 'incarnations_highest'],
+lib_sources = {'node': [], 'fs': []}
+foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
+  source = entry.split(',')[0]
+  kind = entry.split(',')[1]
+  if kind == 'preload'
+    # Not instrumented: these libraries are called before the sanitizers have started.
+    name = paths.stem(source)
+    shared_library(name == 'disk_shim' ? 'kvdisk' : name, source, include_directories: root,
+      dependencies: cc.find_library('dl', required: false), override_options: ['b_sanitize=none'])
+  else
+    lib_sources += {kind: lib_sources[kind] + [source]}
+  endif
+endforeach
+
+test_deps = {
+  'node': declare_dependency(dependencies: [node_core, cmocka],
+    link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
+  # Linked whole, so that the in-memory cluster replaces common/cluster/.
+  'fs': declare_dependency(dependencies: [fs_core, cmocka],
+    link_whole: static_library('kvmounts', lib_sources['fs'], dependencies: [fs_core, cmocka])),
 }
-# There are many of them, and most run for milliseconds: they are built in half the time like this.
-unit_options = ['optimization=0']
 
-foreach module : ['ask', 'background', 'ballot', 'body', 'buf', 'changes', 'cluster', 'conditions', 'config', 'confused', 'damage',
-                  'digests', 'err', 'feed', 'framing', 'gather', 'guest', 'hash', 'health', 'history', 'json', 'json_read', 'key_merge', 'keypath',
-                  'listing', 'log', 'memory', 'mend', 'message', 'placement', 'power', 'prober', 'prometheus', 'query', 'quorum', 'read', 'read_one', 'record', 'repair', 'replica',
-                  'redis_pool', 'redis_refusals', 'redis_url', 'relay', 'replica_recovery', 'replica_repair', 'rescue', 'ring', 'scrub', 'settle', 'spool', 'status', 'store', 'store_damage', 'store_faults', 'store_redis', 'streams',
-                  'sums', 'transport', 'value_stream', 'views', 'watch', 'workers', 'write', 'write_then']
-  link_args = []
-  foreach name : wrapped.get(module, [])
-    link_args += '-Wl,--wrap=' + name
+sanitized = get_option('b_sanitize') != 'none'
+test_env = {
+  'KVNODE': meson.project_build_root() / 'node/kvnode',
+  'KVFS': meson.project_build_root() / 'fs/kvfs',
+  'KVFS_TEST_SANITIZED': sanitized ? '1' : '',
+  'ASAN_OPTIONS': 'abort_on_error=1:detect_leaks=1:quarantine_size_mb=32',
+  'UBSAN_OPTIONS': 'halt_on_error=1:print_stacktrace=1',
+  'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
+}
+# Timeouts only guard against hangs. Long tests get a higher priority, so that none runs alone last.
+defaults = {'env': test_env, 'workdir': meson.project_source_root()}
+
+foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).stdout().split()
+  fields = entry.split(',')
+  name = paths.stem(fields[0])
+  suite = paths.parent(fields[0])
+  link_args = suite == 'sim' ? ['-Wl,--wrap=log_event'] : [] # defined in lib/sim.c
+  foreach i : range(2, fields.length())
+    link_args += '-Wl,--wrap=' + fields[i]
   endforeach
-  test(module, executable('test_' + module, ['unit/test_@0@.c'.format(module)] + (module == 'power' ? ['lib/power.c'] : []),
-    dependencies: test_deps, link_args: link_args, override_options: unit_options),
-    protocol: 'exitcode', suite: 'unit', workdir: meson.project_source_root(), timeout: 120)
+  # Most unit tests take longer to optimize than to run.
+  program = executable(name, fields[0], dependencies: test_deps[fields[1]], link_args: link_args,
+    override_options: suite == 'unit' ? ['optimization=0'] : [])
+  test(name, program, suite: suite, priority: suite == 'sim' ? 1 : 0, timeout: 600, kwargs: defaults)
 endforeach
 
-# Disks that fail or lose their power: the calls of a process are seen by a library that is preloaded.
-shared_library('kvdisk', 'lib/disk_shim.c', include_directories: root, dependencies: cc.find_library('dl'),
-  override_options: ['b_sanitize=none'])
-
-# The mount's core, over a cluster in memory in place of common/cluster*.c.
-mounts = static_library('kvmounts', 'lib/fake_cluster.c', 'lib/mounts.c', dependencies: [fs_core, cmocka])
-foreach module : ['attr', 'caller', 'content', 'control', 'dir_moves', 'dirtime', 'follow', 'file', 'fs_metrics', 'fs_core', 'inode', 'meta', 'moving', 'names']
-  test(module, executable('test_' + module, 'unit/test_@0@.c'.format(module),
-    objects: mounts.extract_all_objects(recursive: true), dependencies: [fs_core, cmocka], override_options: unit_options),
-    protocol: 'exitcode', suite: 'unit', workdir: meson.project_source_root(), timeout: 120)
+# tests/run.sh runs a script on one build only, chosen by its second suite. That is `asan`, except
+# for these, which mostly run other programs, move much data or provoke races.
+on_plain = ['articles', 'big', 'builds', 'data', 'dirs', 'disk', 'feed', 'full_disk', 'git',
+  'interrupt', 'linear', 'overload', 'programs', 'read_one', 'recovery', 'rename_crash', 'rolling',
+  'sqlite', 'two_mounts']
+python = find_program('python3')
+scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', check: true)
+foreach entry : scripts.stdout().split()
+  script = entry.split(',')[0]
+  name = paths.stem(script).substring(5)
+  suite = paths.parent(script)
+  if name == 'nemesis' # the fault run, on both builds
+    how = {'suite': suite, 'priority': 4, 'timeout': 900}
+  elif suite == 'compat' # builds the previous release
+    how = {'suite': suite, 'priority': 3, 'timeout': 900}
+  else
+    how = {'suite': [suite, name in on_plain ? 'plain' : 'asan'],
+      'priority': name == 'interrupt' ? 3 : 2, 'timeout': 600}
+  endif
+  test(script, script.endswith('.py') ? python : bash, args: files(script), kwargs: defaults + how)
 endforeach
 
-foreach claim : ['sim_linearizable', 'sim_listing', 'sim_repair', 'sim_faults']
-  link_args = ['-Wl,--wrap=log_event']
-  foreach name : wrapped.get(claim, [])
-    link_args += '-Wl,--wrap=' + name
-  endforeach
-  test(claim, executable(claim, 'sim/@0@.c'.format(claim), dependencies: test_deps, link_args: link_args), suite: 'sim', timeout: 600)
-endforeach
-
-# For real processes: a wall clock that is off and jumps. Not for the sanitizers, which start later than it.
-shared_module('wall_clock', 'lib/wall_clock.c', dependencies: cc.find_library('dl', required: false),
-  override_options: ['b_sanitize=none', 'b_lundef=true'])
+test('tidy', bash, args: [files('tidy.sh'), meson.project_build_root()], suite: 'lint',
+  timeout: 300, kwargs: defaults)

@@ -1,11 +1,19 @@
-# Fuzz targets: one program each, with libFuzzer's main(). tests/run.sh builds them in build-fuzz and
-# runs them for a few seconds; docs/testing.md tells how to run them for longer.
+# Each fuzz_NAME.c is a program with libFuzzer's main(), and a test that runs it for a few seconds.
 fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', dependencies: node_core)
+fuzz_targets = [executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, dependencies: node_core)]
 
-fuzz_targets = []
-foreach target : ['client', 'conditions', 'config', 'framing', 'lines', 'listing', 'message', 'names', 'query', 'record', 'replica']
-  fuzz_targets += executable('fuzz_' + target, 'fuzz_@0@.c'.format(target), link_with: fuzz_lib,
-    dependencies: node_core, link_args: '-fsanitize=fuzzer')
+foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().split()
+  fields = entry.split(',')
+  name = paths.stem(fields[0])
+  link_args = ['-fsanitize=fuzzer']
+  foreach i : range(2, fields.length())
+    link_args += '-Wl,--wrap=' + fields[i]
+  endforeach
+  program = executable(name, name + '.c', link_with: fuzz_lib, link_args: link_args,
+    dependencies: fields[1] == 'fs' ? [fs_core, node_core] : node_core)
+  fuzz_targets += program
+  # No timeout: libFuzzer limits both the run and each input.
+  test(name, bash, args: [files('run'), meson.project_build_root(), name.substring(5)],
+    depends: [program, fuzz_targets[0]], suite: 'fuzz', timeout: 0)
 endforeach
-fuzz_targets += executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, dependencies: node_core)
 alias_target('fuzz', fuzz_targets)

@@ -1,0 +1,22 @@
+#!/bin/bash
+# discover.sh PATTERN... - lists the files under tests/ that match, for meson, which has no globs.
+# Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL.
+#   preload   interposes on libc with RTLD_NEXT
+#   fs        uses the mount's code, and so the in-memory cluster
+#   node      anything else
+set -eu
+cd "$(dirname "$0")"
+export LC_ALL=C
+
+for pattern in "$@"; do
+    compgen -G "$pattern" | sort
+done | xargs -r awk '
+    function flush() { if (file != "") print file "," kind symbols }
+    FNR == 1 { flush(); file = FILENAME; kind = "node"; symbols = "" }
+    /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
+    /^#include "(fs\/|tests\/lib\/(mounts|fake_cluster)\.h)/ { kind = "fs" }
+    /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) {
+        symbol = substr($0, RSTART + 7, RLENGTH - 7)
+        if (!seen[file, symbol]++) symbols = symbols "," symbol
+    }
+    END { flush() }'
