@@ -73,3 +73,4 @@ endforeach
 
 test('tidy', bash, args: [files('tidy.sh'), meson.project_build_root()], suite: 'lint',
   timeout: 300, kwargs: defaults)
+test('lint', bash, args: files('lint.sh'), suite: 'lint', priority: 2, timeout: 900, kwargs: defaults)

@@ -1,0 +1,64 @@
+#!/bin/bash
+# lint.sh [FILE...] - runs the linters on these files, or on the whole tree, except for the files
+# in tests/lint-exempt.txt. Needs neither git nor a build.
+set -u
+top=$(dirname "$(dirname "$(realpath "$0")")")
+
+if [ $# -gt 0 ]; then
+    files=$(realpath -e --relative-to="$top" -- "$@") || exit 2
+else
+    # The top-level directories left out are those of .gitignore.
+    files=$(cd "$top" && find . \( -path ./.git -o -path './build*' -o -path ./data -o -path ./mnt \
+        -o -name __pycache__ \) -prune -o -type f -printf '%P\n' | sort)
+fi
+cd "$top" || exit 2
+
+c=() shell=() python=() typed=()
+while read -r file; do
+    IFS= LC_ALL=C read -r -n 80 first_line <"$file"
+    case $first_line:$file in
+    *.[ch]) c+=("$file") ;;
+    *.sh | '#!'*sh:*) shell+=("$file") ;;
+    *.py | '#!'*python3:*)
+        python+=("$file")
+        [[ $file == tests/* ]] || typed+=("$file")
+        ;;
+    esac
+done < <(grep -vxFf tests/lint-exempt.txt <<<"$files")
+
+run_linter() {
+    local flags
+    case $1 in
+    clang-format) "$@" --dry-run --Werror ;;
+    clang-tidy)
+        read -ra flags < <(pkg-config --cflags fuse3 hiredis libcurl libmicrohttpd)
+        # One process per file: the analyzer's va_list check carries state from file to file.
+        printf '%s\n' "${@:2}" | xargs -I{} clang-tidy --quiet {} -- -xc -std=gnu11 -I. \
+            -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -DKVFS_VERSION='"0"' "${flags[@]}"
+        ;;
+    shellcheck) "$@" --external-sources --source-path=SCRIPTDIR ;;
+    flake8) "$@" ;;
+    mypy) "$@" --strict --scripts-are-modules --follow-imports=silent --cache-dir=/dev/null ;;
+    esac
+}
+
+failures=0
+# check LINTER FILE...
+check() {
+    local output
+    [ $# -gt 1 ] || return 0
+    if output=$(run_linter "$@" 2>&1); then
+        echo "ok $1 accepts $(($# - 1)) files"
+    else
+        echo "not ok $1:"
+        grep -v ' generated\.$' <<<"$output"
+        failures=$((failures + 1))
+    fi
+}
+
+check clang-format "${c[@]}"
+check clang-tidy "${c[@]}"
+check shellcheck "${shell[@]}"
+check flake8 "${python[@]}"
+check mypy "${typed[@]}"
+[ "$failures" -eq 0 ]
