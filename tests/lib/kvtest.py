@@ -28,9 +28,25 @@ KVFS = os.environ.get("KVFS", str(ROOT / "build/fs/kvfs"))
 START_LIMIT_S = 30
 STOP_LIMIT_S = 20
 LOCK_LIMIT_S = 200
+EXIT_SKIPPED = 77  # meson's convention
 
 
 # --- claims ---------------------------------------------------------------------------------------
+
+
+class Skip(Exception):
+    """Skips the current test, or outside one the rest of the program. The message says why."""
+
+
+def need_root():
+    if os.geteuid() != 0:
+        raise Skip("needs root")
+
+
+def need_fuse():
+    """Root is never skipped, so that a CI machine without FUSE fails."""
+    if os.geteuid() != 0 and not os.access("/dev/fuse", os.R_OK | os.W_OK):
+        raise Skip("needs access to /dev/fuse")
 
 
 class Claims:
@@ -41,6 +57,12 @@ class Claims:
         self.turns = take_turns
 
     def __enter__(self):
+        if pathlib.Path(sys.argv[0]).resolve().parent.name == "mount":
+            try:
+                need_fuse()
+            except Skip as e:
+                print(f"# skipped: all tests: {e}", flush=True)
+                sys.exit(EXIT_SKIPPED)
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that `with` blocks clean up
         if self.turns:
             self.take_turns()
@@ -49,7 +71,7 @@ class Claims:
     def take_turns(self):
         """Waits while another run of the same test file is under way, since both use the same ports."""
         name = pathlib.Path(sys.argv[0]).stem
-        self.lock = open(pathlib.Path(tempfile.gettempdir()) / f"kvfs-{name}.lock", "w")
+        self.lock = open(pathlib.Path(tempfile.gettempdir()) / f"kvfs-{os.geteuid()}-{name}.lock", "w")
         wait_until(self._locked, LOCK_LIMIT_S, f"another run of {name} ends")
 
     def _locked(self):
@@ -60,7 +82,9 @@ class Claims:
         return True
 
     def __exit__(self, kind, value, tb):
-        if kind not in (None, SystemExit):
+        if kind is Skip:
+            print(f"# skipped: the rest of {pathlib.Path(sys.argv[0]).name}: {value}", flush=True)
+        elif kind not in (None, SystemExit):
             traceback.print_exception(kind, value, tb)
             print(f"not ok {pathlib.Path(sys.argv[0]).name} ended early: {kind.__name__}: {value}", flush=True)
             self.failed += 1
@@ -72,6 +96,8 @@ class Claims:
         """Runs the block. An exception in it fails the claim, and the program goes on with the next one."""
         try:
             yield
+        except Skip as e:
+            print(f"# skipped: {sentence}: {e}", flush=True)
         except Exception as e:
             self.failed += 1
             frames = traceback.extract_tb(e.__traceback__)
@@ -555,6 +581,7 @@ class Mount:
         self.close()
 
     def start(self):
+        need_fuse()
         args = [*self.prefix, KVFS, str(self.config_path), str(self.path), "-f"]
         if self.options:
             args += ["-o", ",".join(self.options)]
