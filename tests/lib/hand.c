@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -139,6 +140,23 @@ void hand_fini(struct hand *h)
     client_free(h->client);
     health_free(h->health);
     config_free(h->cfg);
+}
+
+int hand_setup(void **state, size_t size, unsigned n_nodes, unsigned replication_factor,
+               uint32_t timeout_ms)
+{
+    *state = calloc(1, size);
+    assert_non_null(*state);
+    hand_init(*state, n_nodes, replication_factor, timeout_ms);
+    return 0;
+}
+
+int hand_teardown(void **state)
+{
+    hand_run_out(*state);
+    hand_fini(*state);
+    free(*state);
+    return 0;
 }
 
 /* --- looking ---------------------------------------------------------------------------------- */

@@ -33,6 +33,12 @@ void hand_init(struct hand *h, unsigned n_nodes, unsigned replication_factor, ui
 /* Ends calls that are still under way with -ECANCELED. All operations must have ended. */
 void hand_fini(struct hand *h);
 
+/* cmocka set-up: allocates a zeroed fixture of `size` bytes whose first member is a struct hand. */
+int hand_setup(void **state, size_t size, unsigned n_nodes, unsigned replication_factor,
+               uint32_t timeout_ms);
+/* cmocka teardown: times out what a failed test left in progress, and frees the fixture. */
+int hand_teardown(void **state);
+
 /* Moves the time, and fires the timers that become due on the way. */
 void hand_run_until(struct hand *h, uint64_t until_us);
 /* Fires the timers that are due now. */

@@ -20,6 +20,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "tests/lib/stores.h"
+
 #define START_TRIES 1500 /* of 20 ms */
 #define ARGS_MAX 40u
 
@@ -158,4 +160,50 @@ int64_t redis_reply_take_number(struct redis_reply *r)
 
     redis_reply_free(r);
     return n;
+}
+
+int redis_setup(void **state, const char *const *extra, enum store_fsync mode)
+{
+    struct redis_fixture *f = calloc(1, sizeof(*f));
+    char dir[80];
+
+    assert_non_null(f);
+    (void)snprintf(f->dir, sizeof(f->dir), "/tmp/test-redis-XXXXXX");
+    assert_non_null(mkdtemp(f->dir));
+    (void)snprintf(dir, sizeof(dir), "%s/redis", f->dir);
+    (void)snprintf(f->data, sizeof(f->data), "%s/data", f->dir);
+    redis_server_start(&f->redis, dir, extra);
+    f->url = redis_server_url(&f->redis);
+    f->mode = mode;
+    *state = f;
+    return 0;
+}
+
+int redis_teardown(void **state)
+{
+    struct redis_fixture *f = *state;
+
+    close_store(&f->s);
+    redis_server_kill(&f->redis, SIGKILL);
+    redis_url_fini(&f->url);
+    remove_tree(f->dir);
+    free(f);
+    return 0;
+}
+
+void redis_do(struct redis_fixture *f, const char *a, const char *b, const char *c, const char *d)
+{
+    struct redis_reply *r = redis_server_ask(&f->redis, a, b, c, d, NULL);
+
+    if (redis_reply_kind(r) == REDIS_ERROR)
+        fail_msg("%s: %.*s", a, (int)redis_reply_bytes(r).len,
+                 (const char *)redis_reply_bytes(r).data);
+    redis_reply_free(r);
+}
+
+bool redis_wait_if_loading(void *arg, int err, const char *why)
+{
+    (void)arg;
+    (void)why;
+    return err == -EAGAIN;
 }

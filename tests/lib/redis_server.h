@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include "node/store/redis/redis_link.h"
+#include "node/store/store.h"
 
 struct redis_server {
     char dir[100];
@@ -31,5 +32,24 @@ struct redis_reply *redis_server_ask(const struct redis_server *r, const char *w
 /* The same for an answer that is a number, or digits. */
 #define redis_server_number(...) redis_reply_take_number(redis_server_ask(__VA_ARGS__))
 int64_t redis_reply_take_number(struct redis_reply *r);
+
+/* A server, a data directory, and the store that a test opens on them. */
+struct redis_fixture {
+    char dir[64], data[80];
+    struct redis_server redis;
+    struct redis_url url;
+    enum store_fsync mode;
+    struct store *s; /* NULL: closed */
+    bool fresh, distrusted;
+    struct err why;
+};
+
+/* cmocka set-up and teardown. The store starts closed. extra: as for redis_server_start(). */
+int redis_setup(void **state, const char *const *extra, enum store_fsync mode);
+int redis_teardown(void **state);
+/* Sends a command of up to four words (pad with NULL). An error reply fails the test. */
+void redis_do(struct redis_fixture *f, const char *a, const char *b, const char *c, const char *d);
+/* For store_redis_opts.may_wait. */
+bool redis_wait_if_loading(void *arg, int err, const char *why);
 
 #endif

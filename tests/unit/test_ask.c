@@ -28,22 +28,7 @@ static const struct record rec = {.version = {10, 7}, .seq = 1};
 
 static int setup(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 3, 3, TIMEOUT_MS);
-    *state = f;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    hand_run_out(&f->h); /* ends what a failed test has left under way */
-    hand_fini(&f->h);
-    free(f);
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 3, 3, TIMEOUT_MS);
 }
 
 static void on_asked(void *arg, struct ask_result *res)
@@ -337,7 +322,7 @@ static void a_call_that_never_got_a_connection_says_nothing_of_the_node(void **s
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
         TEST(a_message_goes_to_that_node_with_its_bytes_and_the_answer_comes_back),
         TEST(a_refusal_is_an_answer_and_raises_what_the_client_has_seen),
         TEST(the_reason_that_a_node_gives_for_an_error_is_passed_on),

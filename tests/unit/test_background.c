@@ -28,22 +28,7 @@ static const struct record older = {.version = {5, 7}, .seq = 1};
 
 static int setup(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 3, 3, TIMEOUT_MS);
-    *state = f;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    hand_run_out(&f->h); /* ends what a failed test has left under way */
-    hand_fini(&f->h);
-    free(f);
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 3, 3, TIMEOUT_MS);
 }
 
 static void on_read(void *arg, struct read_result *res)
@@ -347,7 +332,7 @@ static void stopping_ends_what_is_under_way_and_nothing_new_begins(void **state_
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
         TEST(the_replica_that_a_read_did_not_need_is_asked_for_its_version),
         TEST(a_replica_that_agrees_or_is_ahead_is_left_alone),
         TEST(a_replica_has_time_to_store_a_large_value_before_it_is_mended),

@@ -37,12 +37,7 @@ static void on_closed(void *arg)
 
 static int setup(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 3, 3, 1000);
-    *state = f;
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 3, 3, 1000);
 }
 
 static int teardown(void **state)

@@ -17,7 +17,6 @@
 #include <cmocka.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <inttypes.h>
 #include <libgen.h>
 #include <pthread.h>
@@ -34,6 +33,7 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/store.h"
 #include "tests/lib/power.h"
+#include "tests/lib/stores.h"
 
 #define N_THREADS 2u
 #define N_KEYS 6u /* of each thread */
@@ -84,23 +84,9 @@ static int put(struct store *s, uint32_t key, uint32_t version)
     static _Thread_local uint8_t bytes[2 * INLINE_VALUE_MAX];
     uint32_t rec[2] = {key, version};
     struct span value = span_of(bytes, size_of(key, version)), k = span_of(&key, sizeof(key));
-    struct store_file *file = NULL;
-    int err;
 
     fill(bytes, key, version);
-    if (value.len <= INLINE_VALUE_MAX)
-        return s->ops->put(s, k, span_of(rec, sizeof(rec)), value, NULL, false);
-    err = s->ops->file_begin(s, value.len, &file);
-    if (err < 0)
-        return err;
-    err = s->ops->file_write(file, value);
-    if (err == 0)
-        err = s->ops->file_finish(file);
-    if (err == 0)
-        err = s->ops->put(s, k, span_of(rec, sizeof(rec)), (struct span){0}, file, false);
-    if (err < 0)
-        s->ops->file_abort(file);
-    return err;
+    return put_bytes(s, k, span_of(rec, sizeof(rec)), value);
 }
 
 /*
@@ -258,14 +244,6 @@ static int setup(void **state)
     return 0;
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
 static int teardown(void **state)
 {
     struct fixture *f = *state;
@@ -273,9 +251,9 @@ static int teardown(void **state)
     if (f->seed != 0)
         print_message("repeat this cut with POWER_SEED=%" PRIu64 " POWER_CUTS=1\n", f->seed);
     power_free(f->power);
-    (void)nftw(f->top, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    remove_tree(f->top);
     if (getenv("POWER_KEEP") == NULL)
-        (void)nftw(f->cut, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+        remove_tree(f->cut);
     (void)unlink(f->trace);
     free(f);
     return 0;
@@ -361,7 +339,7 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
         fail_msg("the floor is %u, but a higher one was acknowledged", value);
     buf_fini(&floor);
     s->ops->close(s);
-    (void)nftw(f->cut, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    remove_tree(f->cut);
     free(acks);
 }
 

@@ -22,12 +22,7 @@ struct fixture {
 
 static int setup_with(void **state, unsigned n_nodes, unsigned n_replicas)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, n_nodes, n_replicas, 1000);
-    *state = f;
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), n_nodes, n_replicas, 1000);
 }
 
 static int setup(void **state)
@@ -43,16 +38,6 @@ static int setup_five(void **state)
 static int setup_five_replicas(void **state)
 {
     return setup_with(state, 5, 5);
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    hand_run_out(&f->h); /* a failed test may have left calls under way */
-    hand_fini(&f->h);
-    free(f);
-    return 0;
 }
 
 static void on_read(void *arg, struct read_result *res)
@@ -562,7 +547,7 @@ static void of_several_that_answered_the_newest_is_believed(void **state)
 
 int main(void)
 {
-#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
     const struct CMUnitTest tests[] = {
         T(the_first_replica_is_asked_and_believed),
         T(one_that_is_down_is_passed_over),
@@ -583,7 +568,7 @@ int main(void)
         T(in_need_one_replica_is_believed_without_a_majority),
         T(in_need_one_is_believed_when_the_majority_fails_meanwhile),
         cmocka_unit_test_setup_teardown(in_need_one_with_a_whole_value_is_believed,
-                                        setup_five_replicas, teardown),
+                                        setup_five_replicas, hand_teardown),
         T(in_need_one_is_believed_when_the_majority_freezes),
         T(in_need_one_is_believed_when_the_majority_freezes_after_connecting_late),
         T(in_need_one_is_believed_when_the_majority_freezes_later),
@@ -591,7 +576,7 @@ int main(void)
         T(a_child_alone_does_not_bring_back_what_a_majority_round_had_found),
         T(of_several_that_answered_the_newest_is_believed),
         cmocka_unit_test_setup_teardown(all_nodes_that_are_up_are_asked_what_is_below, setup_five,
-                                        teardown),
+                                        hand_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

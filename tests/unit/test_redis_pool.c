@@ -10,7 +10,6 @@
 #include <arpa/inet.h>
 #include <cmocka.h>
 #include <errno.h>
-#include <ftw.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -27,6 +26,7 @@
 #include "node/store/redis/redis_pool.h"
 #include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
+#include "tests/lib/stores.h"
 
 #define TRIES 1000       /* of 20 ms */
 #define WAITS_US 100000u /* a call that does not have to wait has returned by then */
@@ -225,14 +225,6 @@ static int setup(void **state)
     return 0;
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
 static int teardown(void **state)
 {
     struct fixture *f = *state;
@@ -241,7 +233,7 @@ static int teardown(void **state)
     proxy_end(&f->proxy);
     redis_server_kill(&f->redis, SIGKILL);
     redis_url_fini(&f->url);
-    (void)nftw(f->dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    remove_tree(f->dir);
     free(f);
     return 0;
 }
@@ -413,14 +405,6 @@ static void a_closed_connection_makes_room_for_a_caller_that_can_open_one(void *
         if (i != 1)
             redis_pool_give_back(first.pool, &leases[i], 0, NULL);
     redis_pool_close(first.pool);
-}
-
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
 }
 
 /* A store whose probe does not return counts as one that does not work. */

@@ -12,7 +12,6 @@
 #include <arpa/inet.h>
 #include <cmocka.h>
 #include <errno.h>
-#include <ftw.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -26,127 +25,49 @@
 
 #include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
+#include "tests/lib/stores.h"
 
 #define SOON_MS 20000u
 #define LARGE (600u << 10) /* several pieces */
 
 /* --- fixture -------------------------------------------------------------------------------- */
 
-struct fixture {
-    char dir[64], data[80];
-    struct redis_server redis;
-    struct redis_url url;
-    enum store_fsync mode;
-    struct store *s;
-    struct err why;
-};
-
-static int setup_with(void **state, const char *const *extra, enum store_fsync mode)
-{
-    struct fixture *f = calloc(1, sizeof(*f));
-    char dir[80];
-
-    assert_non_null(f);
-    (void)snprintf(f->dir, sizeof(f->dir), "/tmp/test-redis-XXXXXX");
-    assert_non_null(mkdtemp(f->dir));
-    (void)snprintf(dir, sizeof(dir), "%s/redis", f->dir);
-    (void)snprintf(f->data, sizeof(f->data), "%s/data", f->dir);
-    redis_server_start(&f->redis, dir, extra);
-    f->url = redis_server_url(&f->redis);
-    f->mode = mode;
-    *state = f;
-    return 0;
-}
-
 /* Most tests do without syncs, which may be slow. */
 static int setup(void **state)
 {
     static const char *const no_sync[] = {"--appendfsync", "no", NULL};
 
-    return setup_with(state, no_sync, STORE_FSYNC_NEVER);
+    return redis_setup(state, no_sync, STORE_FSYNC_NEVER);
 }
 
 static int setup_synced(void **state)
 {
-    return setup_with(state, NULL, STORE_FSYNC_ALWAYS);
+    return redis_setup(state, NULL, STORE_FSYNC_ALWAYS);
 }
 
-/* Waits only for a Redis that is loading its data. */
-static bool may_wait(void *arg, int err, const char *why)
-{
-    (void)arg;
-    (void)why;
-    return err == -EAGAIN;
-}
-
-static int try_open(struct fixture *f)
+static int try_open(struct redis_fixture *f)
 {
     struct store_redis_opts opts = {.url = &f->url,
                                     .dir = f->data,
                                     .node_id = "node-1",
                                     .mode = f->mode,
                                     .shows_ms = 500,
-                                    .may_wait = may_wait};
+                                    .may_wait = redis_wait_if_loading};
     bool fresh, distrusted;
 
     f->why.msg[0] = '\0';
     return store_redis_open(&opts, &f->s, &fresh, &distrusted, &f->why);
 }
 
-static void open_store(struct fixture *f)
+static void open_store(struct redis_fixture *f)
 {
     if (try_open(f) < 0)
         fail_msg("%s", f->why.msg);
 }
 
-static void close_store(struct fixture *f)
-{
-    if (f->s != NULL)
-        f->s->ops->close(f->s);
-    f->s = NULL;
-}
-
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    close_store(f);
-    redis_server_kill(&f->redis, SIGKILL);
-    redis_url_fini(&f->url);
-    (void)nftw(f->dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
-    free(f);
-    return 0;
-}
-
 /* --- helpers -------------------------------------------------------------------------------- */
 
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
-static void ask(struct fixture *f, const char *a, const char *b, const char *c, const char *d)
-{
-    struct redis_reply *r = redis_server_ask(&f->redis, a, b, c, d, NULL);
-
-    if (redis_reply_kind(r) == REDIS_ERROR)
-        fail_msg("%s: %.*s", a, (int)redis_reply_bytes(r).len,
-                 (const char *)redis_reply_bytes(r).data);
-    redis_reply_free(r);
-}
-
-static bool info_has(struct fixture *f, const char *line)
+static bool info_has(struct redis_fixture *f, const char *line)
 {
     struct redis_reply *r = redis_server_ask(&f->redis, "INFO", NULL);
     bool has = strstr((const char *)redis_reply_bytes(r).data, line) != NULL;
@@ -162,21 +83,9 @@ static int put(struct store *s, const char *key, const char *record, const char 
 
 static int put_large(struct store *s, const char *key)
 {
-    uint8_t *value = calloc(1, LARGE);
-    struct store_file *file;
-    int err = s->ops->file_begin(s, LARGE, &file);
+    static const uint8_t zeros[LARGE];
 
-    assert_non_null(value);
-    assert_int_equal(err, 0);
-    err = s->ops->file_write(file, span_of(value, LARGE));
-    if (err == 0)
-        err = s->ops->file_finish(file);
-    if (err == 0)
-        err = s->ops->put(s, span_str(key), span_str("r"), (struct span){0}, file, false);
-    if (err < 0)
-        s->ops->file_abort(file);
-    free(value);
-    return err;
+    return put_file(s, span_str(key), span_str("r"), span_of(zeros, LARGE));
 }
 
 /* Returns the result of get() and, if the value is large, of reading it. -ENOENT: no such key. */
@@ -197,7 +106,7 @@ static int get(struct store *s, const char *key)
 }
 
 /* Probes until probe() returns `want`, and the explanation contains the word. */
-static void says_soon(struct fixture *f, int want, const char *word)
+static void says_soon(struct redis_fixture *f, int want, const char *word)
 {
     uint64_t end = now_ms() + SOON_MS;
     struct err why = {""};
@@ -222,11 +131,11 @@ static void says_soon(struct fixture *f, int want, const char *word)
  * Makes f->url that of a user who may run all commands on keys below kvfs:, except as the ACL rule
  * `but` says. encoded: the name as it is in a URL.
  */
-static void be_user(struct fixture *f, const char *name, const char *encoded, const char *but)
+static void be_user(struct redis_fixture *f, const char *name, const char *encoded, const char *but)
 {
     char text[200];
 
-    ask(f, "ACL", "DELUSER", name, NULL);
+    redis_do(f, "ACL", "DELUSER", name, NULL);
     redis_reply_free(redis_server_ask(&f->redis, "ACL", "SETUSER", name, "on", ">pass word",
                                       "~kvfs:*", "+@all", but, NULL));
     redis_url_fini(&f->url);
@@ -237,7 +146,7 @@ static void be_user(struct fixture *f, const char *name, const char *encoded, co
 
 static void a_user_without_dangerous_commands_suffices(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store_iter *it;
 
     be_user(f, "kv@fs/1:x%", "kv%40fs%2F1%3ax%25", "-@dangerous"); /* neither INFO nor CONFIG */
@@ -254,7 +163,7 @@ static void a_user_without_dangerous_commands_suffices(void **state)
     f->s->ops->iter_free(it);
     assert_int_equal(f->s->ops->drop(f->s, span_str("large")), 0);
     assert_int_equal(f->s->ops->probe(f->s), 0);
-    close_store(f);
+    close_store(&f->s);
     redis_server_kill(&f->redis, SIGKILL); /* which forgets its users */
     redis_server_again(&f->redis, NULL);
     be_user(f, "kv", "kv", "-@dangerous");
@@ -264,9 +173,9 @@ static void a_user_without_dangerous_commands_suffices(void **state)
 
 static void a_policy_that_throws_data_away_is_found_by_info_or_by_config(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    ask(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-random");
+    redis_do(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-random");
     be_user(f, "kv", "kv", "-info");
     assert_int_equal(try_open(f), -EINVAL);
     assert_non_null(strstr(f->why.msg, "noeviction"));
@@ -274,30 +183,30 @@ static void a_policy_that_throws_data_away_is_found_by_info_or_by_config(void **
     assert_int_equal(try_open(f), -EINVAL);
     assert_non_null(strstr(f->why.msg, "noeviction"));
     be_user(f, "kv", "kv", "-@dangerous"); /* as in docs/redis.md, but without INFO */
-    ask(f, "ACL", "SETUSER", "kv", "+config|get");
+    redis_do(f, "ACL", "SETUSER", "kv", "+config|get");
     assert_int_equal(try_open(f), -EINVAL);
     assert_non_null(strstr(f->why.msg, "noeviction"));
 }
 
 static void a_forbidden_command_is_not_taken_for_damage(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     be_user(f, "kv", "kv", "+ping");
     open_store(f);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
     assert_int_equal(put_large(f->s, "large"), 0);
-    ask(f, "ACL", "SETUSER", "kv", "-zscore");
+    redis_do(f, "ACL", "SETUSER", "kv", "-zscore");
     assert_int_equal(get(f->s, "k"), -EIO);
     store_explain(f->s, -EIO, &f->why);
     assert_non_null(strstr(f->why.msg, "NOPERM"));
-    ask(f, "ACL", "SETUSER", "kv", "+zscore");
-    ask(f, "ACL", "SETUSER", "kv", "-getrange");
+    redis_do(f, "ACL", "SETUSER", "kv", "+zscore");
+    redis_do(f, "ACL", "SETUSER", "kv", "-getrange");
     assert_int_equal(get(f->s, "k"), 0);
     assert_int_equal(get(f->s, "large"), -EIO);
     store_explain(f->s, -EIO, &f->why);
     assert_non_null(strstr(f->why.msg, "NOPERM"));
-    ask(f, "ACL", "SETUSER", "kv", "+getrange");
+    redis_do(f, "ACL", "SETUSER", "kv", "+getrange");
     assert_int_equal(get(f->s, "large"), 0);
 }
 
@@ -305,21 +214,21 @@ static void a_forbidden_command_is_not_taken_for_damage(void **state)
 
 static void a_policy_that_throws_data_away_is_refused_when_it_is_set_later(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     open_store(f);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
-    ask(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru");
+    redis_do(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru");
     says_soon(f, -EHOSTDOWN, "noeviction");
     assert_int_equal(put(f->s, "k", "r", "v"), -EHOSTDOWN);
-    ask(f, "CONFIG", "SET", "maxmemory-policy", "volatile-lru"); /* no key of kvfs expires */
+    redis_do(f, "CONFIG", "SET", "maxmemory-policy", "volatile-lru"); /* no key of kvfs expires */
     says_soon(f, 0, "");
     assert_int_equal(get(f->s, "k"), 0);
 }
 
 static void without_memory_values_are_refused_and_deletes_succeed(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     char *attributes = calloc(1, 50001);
 
     assert_non_null(attributes);
@@ -327,7 +236,7 @@ static void without_memory_values_are_refused_and_deletes_succeed(void **state)
     open_store(f);
     assert_int_equal(put(f->s, "k", "record", "v"), 0);
     assert_int_equal(put_large(f->s, "large"), 0);
-    ask(f, "CONFIG", "SET", "maxmemory", "1");
+    redis_do(f, "CONFIG", "SET", "maxmemory", "1");
     assert_int_equal(put(f->s, "k", "record", "w"), -ENOSPC);
     store_explain(f->s, -ENOSPC, &f->why);
     assert_non_null(strstr(f->why.msg, "maxmemory"));
@@ -339,58 +248,58 @@ static void without_memory_values_are_refused_and_deletes_succeed(void **state)
     assert_int_equal(put_large(f->s, "other"), -ENOSPC);
     assert_int_equal(get(f->s, "empty"), -ENOENT);
     /* A new session, changed attributes and deletes still succeed. */
-    close_store(f);
+    close_store(&f->s);
     open_store(f);
     assert_int_equal(
         f->s->ops->put(f->s, span_str("k"), span_str("changed"), (struct span){0}, NULL, true), 0);
     assert_int_equal(put(f->s, "large", "deleted", ""), 0);
     assert_int_equal(f->s->ops->drop(f->s, span_str("k")), 0);
     assert_int_equal(f->s->ops->probe(f->s), 0);
-    ask(f, "CONFIG", "SET", "maxmemory", "0");
+    redis_do(f, "CONFIG", "SET", "maxmemory", "0");
     assert_int_equal(put(f->s, "k", "record", "w"), 0);
     free(attributes);
 }
 
 static void a_setting_that_can_lose_writes_is_refused_when_it_is_made_later(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     open_store(f);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
-    ask(f, "CONFIG", "SET", "appendfsync", "everysec");
+    redis_do(f, "CONFIG", "SET", "appendfsync", "everysec");
     says_soon(f, -EHOSTDOWN, "appendfsync always");
     assert_int_equal(put(f->s, "k", "r", "v"), -EHOSTDOWN);
-    ask(f, "CONFIG", "SET", "appendfsync", "always");
+    redis_do(f, "CONFIG", "SET", "appendfsync", "always");
     says_soon(f, 0, "");
-    ask(f, "CONFIG", "SET", "appendonly", "no");
+    redis_do(f, "CONFIG", "SET", "appendonly", "no");
     says_soon(f, -EHOSTDOWN, "appendonly yes");
-    ask(f, "CONFIG", "SET", "appendonly", "yes");
+    redis_do(f, "CONFIG", "SET", "appendonly", "yes");
     says_soon(f, 0, "");
     assert_int_equal(get(f->s, "k"), 0);
 }
 
 static void a_log_does_not_count_before_its_first_rewrite_has_ended(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    ask(f, "CONFIG", "SET", "appendonly", "no");
-    ask(f, "CONFIG", "SET", "rdb-key-save-delay", "100000");
+    redis_do(f, "CONFIG", "SET", "appendonly", "no");
+    redis_do(f, "CONFIG", "SET", "rdb-key-save-delay", "100000");
     for (unsigned i = 0; i < 12; i++) {
         char key[8];
 
         (void)snprintf(key, sizeof(key), "x%u", i);
-        ask(f, "SET", key, "v", NULL);
+        redis_do(f, "SET", key, "v", NULL);
     }
-    ask(f, "CONFIG", "SET", "appendonly", "yes");
+    redis_do(f, "CONFIG", "SET", "appendonly", "yes");
     open_store(f);
     assert_true(info_has(f, "aof_rewrite_in_progress:0"));
-    ask(f, "CONFIG", "SET", "appendonly", "no");
+    redis_do(f, "CONFIG", "SET", "appendonly", "no");
     says_soon(f, -EHOSTDOWN, "appendonly yes");
-    ask(f, "CONFIG", "SET", "appendonly", "yes");
+    redis_do(f, "CONFIG", "SET", "appendonly", "yes");
     says_soon(f, -EHOSTDOWN, "begun");
     says_soon(f, 0, "");
     assert_true(info_has(f, "aof_rewrite_in_progress:0"));
-    ask(f, "BGREWRITEAOF", NULL, NULL, NULL); /* a later rewrite is no reason to wait */
+    redis_do(f, "BGREWRITEAOF", NULL, NULL, NULL); /* a later rewrite is no reason to wait */
     assert_int_equal(f->s->ops->probe(f->s), 0);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
     assert_true(info_has(f, "aof_rewrite_in_progress:1"));
@@ -400,38 +309,38 @@ static void a_log_does_not_count_before_its_first_rewrite_has_ended(void **state
 
 static void a_redis_whose_disk_fails_refuses_changes_but_can_be_read(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     char path[200];
 
     open_store(f);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
     (void)snprintf(path, sizeof(path), "%s/dump.rdb", f->redis.dir);
     assert_int_equal(mkdir(path, 0700), 0); /* in place of the file */
-    ask(f, "CONFIG", "SET", "save", "3600 1");
-    ask(f, "BGSAVE", NULL, NULL, NULL);
+    redis_do(f, "CONFIG", "SET", "save", "3600 1");
+    redis_do(f, "BGSAVE", NULL, NULL, NULL);
     says_soon(f, -EIO, "MISCONF");
     assert_int_equal(put(f->s, "k", "r2", "v"), -EIO);
     assert_int_equal(put_large(f->s, "large"), -EIO);
     assert_int_equal(get(f->s, "k"), 0);
     assert_int_equal(f->s->ops->damage(f->s, NULL), 0);
-    ask(f, "CONFIG", "SET", "save", "");
+    redis_do(f, "CONFIG", "SET", "save", "");
     says_soon(f, 0, "");
     assert_int_equal(put(f->s, "k", "r2", "v"), 0);
 }
 
 static void a_redis_that_becomes_a_replica_refuses_changes_meanwhile(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     open_store(f);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
-    ask(f, "REPLICAOF", "127.0.0.1", "1", NULL);
+    redis_do(f, "REPLICAOF", "127.0.0.1", "1", NULL);
     assert_int_equal(put(f->s, "k", "r2", "v"), -EIO);
     store_explain(f->s, -EIO, &f->why);
     assert_non_null(strstr(f->why.msg, "READONLY"));
-    ask(f, "CLIENT", "KILL", "TYPE", "normal");
+    redis_do(f, "CLIENT", "KILL", "TYPE", "normal");
     says_soon(f, -EIO, "READONLY");
-    ask(f, "REPLICAOF", "NO", "ONE", NULL);
+    redis_do(f, "REPLICAOF", "NO", "ONE", NULL);
     says_soon(f, 0, "");
     assert_int_equal(get(f->s, "k"), 0);
 }
@@ -449,7 +358,7 @@ static const char *const slow[] = {"--appendfsync",
 
 static void a_redis_that_loads_its_data_is_waited_for(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     char value[2001], key[8];
     uint64_t end = now_ms() + SOON_MS;
 
@@ -460,8 +369,8 @@ static void a_redis_that_loads_its_data_is_waited_for(void **state)
         (void)snprintf(key, sizeof(key), "k%u", i);
         assert_int_equal(put(f->s, key, value, value), 0);
     }
-    ask(f, "CONFIG", "SET", "rdbcompression", "no");
-    ask(f, "BGREWRITEAOF", NULL, NULL, NULL);
+    redis_do(f, "CONFIG", "SET", "rdbcompression", "no");
+    redis_do(f, "BGREWRITEAOF", NULL, NULL, NULL);
     while (!info_has(f, "aof_rewrite_in_progress:0") || !info_has(f, "aof_rewrites:1"))
         assert_true(now_ms() < end && poll(NULL, 0, 20) == 0);
     redis_server_kill(&f->redis, SIGKILL);
@@ -469,7 +378,7 @@ static void a_redis_that_loads_its_data_is_waited_for(void **state)
     says_soon(f, -EHOSTDOWN, "LOADING");
     says_soon(f, 0, "");
     assert_int_equal(get(f->s, "k4"), 0);
-    close_store(f);
+    close_store(&f->s);
     redis_server_kill(&f->redis, SIGKILL);
     redis_server_again(&f->redis, slow);
     open_store(f); /* waits, unlike for one that is not there */
@@ -483,7 +392,7 @@ static void a_redis_is_reached_by_ipv6(void **state)
     static const char *const both[] = {"--appendfsync", "no", "--bind", "127.0.0.1", "::1", NULL};
     struct sockaddr_in6 a = {.sin6_family = AF_INET6, .sin6_addr = IN6ADDR_LOOPBACK_INIT};
     int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     bool has = fd >= 0 && bind(fd, (struct sockaddr *)(void *)&a, sizeof(a)) == 0;
     char text[64];
 
@@ -508,18 +417,18 @@ static void a_redis_is_reached_by_ipv6(void **state)
 
 static void without_the_number_of_changes_nothing_is_read(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     open_store(f);
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
-    ask(f, "DEL", "kvfs:seq", NULL, NULL);
+    redis_do(f, "DEL", "kvfs:seq", NULL, NULL);
     assert_true(get(f->s, "k") < 0);
     assert_true(get(f->s, "none") != -ENOENT);
 }
 
 static void names_in_the_sorted_set_that_cannot_be_keys_are_passed_over(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store_iter *it;
     char *name = calloc(1, 5001);
 
@@ -528,8 +437,8 @@ static void names_in_the_sorted_set_that_cannot_be_keys_are_passed_over(void **s
     open_store(f);
     assert_int_equal(put(f->s, "a", "r", "v"), 0);
     assert_int_equal(put(f->s, "z", "r", "v"), 0);
-    ask(f, "ZADD", "kvfs:keys", "0", name);
-    ask(f, "ZADD", "kvfs:keys", "0", "");
+    redis_do(f, "ZADD", "kvfs:keys", "0", name);
+    redis_do(f, "ZADD", "kvfs:keys", "0", "");
     assert_int_equal(f->s->ops->iter_new(f->s, &it), 0);
     f->s->ops->iter_seek(it, (struct span){0});
     assert_true(f->s->ops->iter_valid(it));
@@ -542,7 +451,7 @@ static void names_in_the_sorted_set_that_cannot_be_keys_are_passed_over(void **s
     assert_int_equal(f->s->ops->iter_err(it), 0);
     f->s->ops->iter_free(it);
     /* A key out of order is neither listed at the wrong place nor left out: the walk fails. */
-    ask(f, "ZADD", "kvfs:keys", "5", "a");
+    redis_do(f, "ZADD", "kvfs:keys", "5", "a");
     assert_int_equal(f->s->ops->iter_new(f->s, &it), 0);
     f->s->ops->iter_seek(it, (struct span){0});
     while (f->s->ops->iter_valid(it))
@@ -633,8 +542,8 @@ static void an_error_within_a_script_is_recognised_before_redis_7_too(void **sta
     assert_int_equal(errno_of_answer("MISCONF no disk", &why), -EIO);
 }
 
-#define CLAIM(claim) cmocka_unit_test_setup_teardown(claim, setup, teardown)
-#define SYNCED(claim) cmocka_unit_test_setup_teardown(claim, setup_synced, teardown)
+#define CLAIM(claim) cmocka_unit_test_setup_teardown(claim, setup, redis_teardown)
+#define SYNCED(claim) cmocka_unit_test_setup_teardown(claim, setup_synced, redis_teardown)
 
 int main(void)
 {

@@ -28,22 +28,7 @@ static const struct record found = {.version = {10, 7}, .seq = 3, .n_recent = 1,
 
 static int setup(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 3, 3, TIMEOUT_MS);
-    *state = f;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    hand_run_out(&f->h); /* a failed test may have left calls under way */
-    hand_fini(&f->h);
-    free(f);
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 3, 3, TIMEOUT_MS);
 }
 
 static void on_settled(void *arg, struct write_result *res)
@@ -256,18 +241,20 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(
-            the_record_is_stored_again_under_a_ballot_above_the_one_given, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_key_never_written_becomes_a_tombstone, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_refusal_leads_to_a_higher_ballot, setup, teardown),
+            the_record_is_stored_again_under_a_ballot_above_the_one_given, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(a_key_never_written_becomes_a_tombstone, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_refusal_leads_to_a_higher_ballot, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            it_waits_for_all_replicas_that_are_up_and_reports_which_stored_it, setup, teardown),
+            it_waits_for_all_replicas_that_are_up_and_reports_which_stored_it, setup,
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_replica_that_froze_meanwhile_is_not_waited_for, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_small_value_goes_along_at_once, setup, teardown),
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_small_value_goes_along_at_once, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_large_value_travels_only_to_those_that_lack_it, setup,
-                                        teardown),
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_replica_that_cannot_get_the_value_is_reported_without_an_error, setup, teardown),
+            a_replica_that_cannot_get_the_value_is_reported_without_an_error, setup, hand_teardown),
     };
 
     return cmocka_run_group_tests_name("settle", tests, NULL, NULL);

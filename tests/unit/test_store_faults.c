@@ -29,6 +29,7 @@
 #include "common/base/limits.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/store.h"
+#include "tests/lib/stores.h"
 
 #define LARGE (INLINE_VALUE_MAX + 1000u) /* a value that is a file */
 #define LIMIT_MS 30000                   /* for what should happen soon */
@@ -61,13 +62,6 @@ static void open_at(struct fixture *f, const char *name)
         fail_msg("%s", err.msg);
 }
 
-static void close_store(struct fixture *f)
-{
-    if (f->s != NULL)
-        f->s->ops->close(f->s);
-    f->s = NULL;
-}
-
 static int setup_mode(void **state, enum store_fsync mode)
 {
     struct fixture *f = calloc(1, sizeof(*f));
@@ -89,14 +83,6 @@ static int setup_everysec(void **state)
     return setup_mode(state, STORE_FSYNC_EVERYSEC);
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
 static void no_fault(void)
 {
     (void)unlink(getenv("DISK_FAULT"));
@@ -107,10 +93,10 @@ static int teardown(void **state)
     struct fixture *f = *state;
 
     no_fault();
-    close_store(f);
-    (void)nftw(path_of("data"), remove_one, 16, FTW_DEPTH | FTW_PHYS);
-    (void)nftw(path_of("crashed"), remove_one, 16, FTW_DEPTH | FTW_PHYS);
-    (void)nftw(path_of("crashed-later"), remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    close_store(&f->s);
+    remove_tree(path_of("data"));
+    remove_tree(path_of("crashed"));
+    remove_tree(path_of("crashed-later"));
     free(f);
     return 0;
 }
@@ -170,32 +156,13 @@ static void crash_to(const char *from, const char *to)
     assert_int_equal(status, 0);
 }
 
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
 /* Puts a value of LARGE bytes, all of them c. */
 static int put_large(struct fixture *f, const char *key, const char *record, char c)
 {
     static char bytes[LARGE];
-    struct store_file *file;
-    int err = f->s->ops->file_begin(f->s, LARGE, &file);
 
-    if (err < 0)
-        return err;
     memset(bytes, c, LARGE);
-    err = f->s->ops->file_write(file, span_of(bytes, LARGE));
-    if (err == 0)
-        err = f->s->ops->file_finish(file);
-    if (err == 0)
-        err = f->s->ops->put(f->s, span_str(key), span_str(record), (struct span){0}, file, false);
-    if (err < 0)
-        f->s->ops->file_abort(file);
-    return err;
+    return put_file(f->s, span_str(key), span_str(record), span_of(bytes, LARGE));
 }
 
 static int put_none(struct fixture *f, const char *key)
@@ -336,7 +303,7 @@ static void a_values_file_stays_while_its_record_may_still_count(void **state)
     char found;
 
     assert_int_equal(put_large(f, "a", "r1", '1'), 0);
-    close_store(f);
+    close_store(&f->s);
     open_at(f, "data");
     fill_under_log();
     assert_int_equal(put_large(f, "a", "r2", '2'), -ENOSPC);
@@ -346,11 +313,11 @@ static void a_values_file_stays_while_its_record_may_still_count(void **state)
     assert_int_equal(get_large(f, "a"), '1');
     assert_files_soon(1);
     crash_to("data", "crashed-later");
-    close_store(f);
+    close_store(&f->s);
     open_at(f, "crashed");
     found = get_large(f, "a");
     assert_true(found == '1' || found == '2');
-    close_store(f);
+    close_store(&f->s);
     open_at(f, "crashed-later");
     assert_int_equal(get_large(f, "a"), '1');
 }
@@ -403,7 +370,7 @@ static void the_first_write_after_a_full_disk_may_meet_it_again(void **state)
         f->s->ops->tend(f->s);
     }
     assert_true(f->s->ops->stuck(f->s)); /* so the node opens it anew */
-    close_store(f);
+    close_store(&f->s);
     open_at(f, "data");
     assert_int_equal(put_none(f, "a"), 0);
 }
@@ -422,7 +389,7 @@ static void the_size_counts_large_values_although_a_directory_cannot_be_read(voi
 
     assert_int_equal(put_large(f, "a", "r", 'a'), 0);
     assert_int_equal(put_large(f, "b", "r", 'b'), 0);
-    close_store(f);
+    close_store(&f->s);
     fault("open values/00 13\n"); /* the first directory, with one of the two at most */
     open_at(f, "data");
     no_fault();
@@ -455,7 +422,7 @@ static int run_shimmed(char **argv)
     }
     if (pid > 0)
         (void)waitpid(pid, &status, 0);
-    (void)nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    remove_tree(dir);
     (void)unlink(faults);
     return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
 }

@@ -10,7 +10,6 @@
 
 #include <cmocka.h>
 #include <errno.h>
-#include <ftw.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -29,30 +28,14 @@
 #include "node/store/redis/redis_values.h"
 #include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
+#include "tests/lib/stores.h"
 
 #define SOON_MS 20000u
 #define LARGE (600u << 10) /* several pieces */
 
 /* --- fixture -------------------------------------------------------------------------------- */
 
-struct fixture {
-    char dir[64], data[80];
-    struct redis_server redis;
-    struct redis_url url;
-    enum store_fsync mode;
-    struct store *s;
-    bool fresh, distrusted;
-};
-
-/* Waits only for a Redis that is loading its data. */
-static bool may_wait(void *arg, int err, const char *why)
-{
-    (void)arg;
-    (void)why;
-    return err == -EAGAIN;
-}
-
-static int try_open(struct fixture *f, const char *dir, const char *id, struct store **out,
+static int try_open(struct redis_fixture *f, const char *dir, const char *id, struct store **out,
                     struct err *err)
 {
     struct store_redis_opts opts = {.url = &f->url,
@@ -60,13 +43,13 @@ static int try_open(struct fixture *f, const char *dir, const char *id, struct s
                                     .node_id = id,
                                     .mode = f->mode,
                                     .shows_ms = 1500,
-                                    .may_wait = may_wait};
+                                    .may_wait = redis_wait_if_loading};
 
     err->msg[0] = '\0';
     return store_redis_open(&opts, out, &f->fresh, &f->distrusted, err);
 }
 
-static void open_store(struct fixture *f)
+static void open_store(struct redis_fixture *f)
 {
     struct err err;
 
@@ -74,45 +57,19 @@ static void open_store(struct fixture *f)
         fail_msg("%s", err.msg);
 }
 
-static void close_store(struct fixture *f)
-{
-    if (f->s != NULL)
-        f->s->ops->close(f->s);
-    f->s = NULL;
-}
-
-static int setup_with(void **state, const char *const *extra)
-{
-    struct fixture *f = calloc(1, sizeof(*f));
-    char dir[80];
-
-    assert_non_null(f);
-    (void)snprintf(f->dir, sizeof(f->dir), "/tmp/test-redis-XXXXXX");
-    assert_non_null(mkdtemp(f->dir));
-    (void)snprintf(dir, sizeof(dir), "%s/redis", f->dir);
-    (void)snprintf(f->data, sizeof(f->data), "%s/data", f->dir);
-    redis_server_start(&f->redis, dir, extra);
-    f->url = redis_server_url(&f->redis);
-    *state = f;
-    return 0;
-}
-
 /* Most tests do without syncs, which may be slow. */
 static int setup(void **state)
 {
     static const char *const no_sync[] = {"--appendfsync", "no", NULL};
-    struct fixture *f;
 
-    setup_with(state, no_sync);
-    f = *state;
-    f->mode = STORE_FSYNC_NEVER;
-    open_store(f);
+    redis_setup(state, no_sync, STORE_FSYNC_NEVER);
+    open_store(*state);
     return 0;
 }
 
 static int setup_closed(void **state)
 {
-    return setup_with(state, NULL);
+    return redis_setup(state, NULL, STORE_FSYNC_ALWAYS);
 }
 
 static int setup_synced(void **state)
@@ -126,59 +83,12 @@ static const char *const everysec[] = {"--appendfsync", "everysec", NULL};
 
 static int setup_everysec(void **state)
 {
-    struct fixture *f;
-
-    setup_with(state, everysec);
-    f = *state;
-    f->mode = STORE_FSYNC_EVERYSEC;
-    open_store(f);
-    return 0;
-}
-
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    close_store(f);
-    redis_server_kill(&f->redis, SIGKILL);
-    redis_url_fini(&f->url);
-    (void)nftw(f->dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
-    free(f);
+    redis_setup(state, everysec, STORE_FSYNC_EVERYSEC);
+    open_store(*state);
     return 0;
 }
 
 /* --- helpers -------------------------------------------------------------------------------- */
-
-static uint64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
-static struct span bytes_of(uint64_t seed, size_t len)
-{
-    uint8_t *p = malloc(len + 1);
-
-    assert_non_null(p);
-    for (size_t i = 0; i < len; i++)
-        p[i] = (uint8_t)(hash_fmix64(seed * 1000003 + i / 8) >> (i % 8 * 8));
-    return span_of(p, len);
-}
-
-static void span_free(struct span s)
-{
-    free((void *)(uintptr_t)s.data);
-}
 
 static int put(struct store *s, const char *key, const char *record, const char *value)
 {
@@ -189,18 +99,8 @@ static int put_large(struct store *s, const char *key, const char *record, uint6
                      size_t len)
 {
     struct span value = bytes_of(seed, len);
-    struct store_file *file;
-    int err = s->ops->file_begin(s, len, &file);
+    int err = put_file(s, span_str(key), span_str(record), value);
 
-    if (err == 0) {
-        err = s->ops->file_write(file, value);
-        if (err == 0)
-            err = s->ops->file_finish(file);
-        if (err == 0)
-            err = s->ops->put(s, span_str(key), span_str(record), (struct span){0}, file, false);
-        if (err < 0)
-            s->ops->file_abort(file);
-    }
     span_free(value);
     return err;
 }
@@ -262,7 +162,7 @@ static bool damaged_soon(struct store *s, struct err *why)
     return true;
 }
 
-static int64_t n_pieces(struct fixture *f)
+static int64_t n_pieces(struct redis_fixture *f)
 {
     struct redis_reply *r = redis_server_ask(&f->redis, "KEYS", "kvfs:f:*", NULL);
     int64_t n = (int64_t)redis_reply_len(r);
@@ -271,7 +171,7 @@ static int64_t n_pieces(struct fixture *f)
     return n;
 }
 
-static bool pieces_soon(struct fixture *f, int64_t want)
+static bool pieces_soon(struct redis_fixture *f, int64_t want)
 {
     uint64_t end = now_ms() + SOON_MS;
 
@@ -284,18 +184,8 @@ static bool pieces_soon(struct fixture *f, int64_t want)
     return true;
 }
 
-static void ask(struct fixture *f, const char *a, const char *b, const char *c, const char *d)
-{
-    struct redis_reply *r = redis_server_ask(&f->redis, a, b, c, d, NULL);
-
-    if (redis_reply_kind(r) == REDIS_ERROR)
-        fail_msg("%s: %.*s", a, (int)redis_reply_bytes(r).len,
-                 (const char *)redis_reply_bytes(r).data);
-    redis_reply_free(r);
-}
-
 /* Returns how often Redis has read from its connections so far. */
-static uint64_t n_reads(struct fixture *f)
+static uint64_t n_reads(struct redis_fixture *f)
 {
     struct redis_reply *r = redis_server_ask(&f->redis, "INFO", "stats", NULL);
     const char *at = strstr((const char *)redis_reply_bytes(r).data, "total_reads_processed:");
@@ -311,7 +201,7 @@ static uint64_t n_reads(struct fixture *f)
 
 static void a_get_and_a_put_are_one_round_trip_each(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     uint64_t before, own;
 
     assert_int_equal(put(f->s, "k", "r", "v"), 0); /* opens a connection */
@@ -330,7 +220,7 @@ static void a_get_and_a_put_are_one_round_trip_each(void **state)
 /* The old value is removed later, so that others who need the key do not have to wait for that. */
 static void a_put_over_a_large_value_is_one_round_trip_as_well(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     uint64_t before, own;
 
     assert_int_equal(put_large(f->s, "a", "r", 1, LARGE), 0);
@@ -348,28 +238,28 @@ static void a_put_over_a_large_value_is_one_round_trip_as_well(void **state)
 
 static void connections_that_redis_closes_are_no_failure(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     for (unsigned i = 0; i < 5; i++) {
         assert_int_equal(put(f->s, "k", "r", "v"), 0);
-        ask(f, "CLIENT", "KILL", "SKIPME", "yes");
+        redis_do(f, "CLIENT", "KILL", "SKIPME", "yes");
         assert_string_equal(record_of(f->s, "k"), "r");
     }
 }
 
 static void forgotten_scripts_are_loaded_again(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     assert_int_equal(put(f->s, "k", "r1", "v"), 0);
-    ask(f, "SCRIPT", "FLUSH", "SYNC", NULL);
+    redis_do(f, "SCRIPT", "FLUSH", "SYNC", NULL);
     assert_int_equal(put(f->s, "k", "r2", "v"), 0);
     assert_string_equal(record_of(f->s, "k"), "r2");
 }
 
 static void calls_to_a_frozen_redis_fail_in_time_and_then_at_once(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     uint64_t start;
     struct err why = {""};
 
@@ -397,7 +287,7 @@ static void calls_to_a_frozen_redis_fail_in_time_and_then_at_once(void **state)
 
 static void what_was_sent_in_an_earlier_session_is_refused(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct redis_reply *old = redis_server_ask(&f->redis, "GET", "kvfs:session", NULL), *r;
     char session[64];
 
@@ -419,7 +309,7 @@ static void what_was_sent_in_an_earlier_session_is_refused(void **state)
 
 static void a_redis_killed_and_started_again_has_all_that_was_acknowledged(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store_stats stats;
     uint64_t start;
 
@@ -471,7 +361,7 @@ static int open_and_die(char **args)
     _exit(0); /* nothing is closed */
 }
 
-static void let_one_die(struct fixture *f, const char *dir)
+static void let_one_die(struct redis_fixture *f, const char *dir)
 {
     char mode[4];
     int status;
@@ -508,7 +398,7 @@ static void *probe_on(void *arg)
 
 static void a_second_process_and_another_node_are_refused(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     char other[100];
     struct prober p = {.s = f->s};
     pthread_t thread;
@@ -532,7 +422,7 @@ static void a_second_process_and_another_node_are_refused(void **state)
 
 static void after_a_crash_the_same_directory_may_use_the_data_at_once(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     uint64_t start;
 
     let_one_die(f, f->data);
@@ -547,7 +437,7 @@ static void after_a_crash_the_same_directory_may_use_the_data_at_once(void **sta
 
 static void the_data_of_a_silent_process_is_taken_over_and_it_learns_that(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store *old = f->s;
     char other[100];
     struct err why = {""};
@@ -570,26 +460,26 @@ static void the_data_of_a_silent_process_is_taken_over_and_it_learns_that(void *
 
 static void a_flushed_redis_is_a_lost_disk_and_no_empty_one(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct err why = {""};
     struct buf out = {0};
 
     assert_int_equal(put(f->s, "k", "r1", "v"), 0);
     assert_int_equal(f->s->ops->state_put(f->s, "floor", span_str("9")), 0);
-    ask(f, "FLUSHALL", NULL, NULL, NULL);
+    redis_do(f, "FLUSHALL", NULL, NULL, NULL);
     assert_string_equal(record_of(f->s, "k"), "-5"); /* EIO */
     assert_true(f->s->ops->state_get(f->s, "floor", &out) != -ENOENT);
     assert_true(put(f->s, "k", "r2", "v") < 0);
     assert_true(damaged_soon(f->s, &why));
     assert_non_null(strstr(why.msg, "lost"));
     assert_int_equal(store_redis_condemn(f->data, f->s, &why), 0);
-    close_store(f);
+    close_store(&f->s);
     open_store(f);
     assert_true(f->fresh);
 }
 
 /* "save": copies the log of Redis. Otherwise puts that copy back in its place. */
-static void set_back(struct fixture *f, const char *how)
+static void set_back(struct redis_fixture *f, const char *how)
 {
     char command[300];
 
@@ -602,7 +492,7 @@ static void set_back(struct fixture *f, const char *how)
 
 static void a_redis_that_was_set_back_is_noticed_at_once_and_at_the_next_start(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct err why = {""};
 
     assert_int_equal(put(f->s, "k", "r1", "v"), 0);
@@ -614,7 +504,7 @@ static void a_redis_that_was_set_back_is_noticed_at_once_and_at_the_next_start(v
     assert_true(damaged_soon(f->s, &why));
     assert_non_null(strstr(why.msg, "the last 1 changes"));
     assert_string_equal(record_of(f->s, "k"), "-5");
-    close_store(f);
+    close_store(&f->s);
     for (unsigned i = 0; i < 2; i++) { /* until the store is trusted */
         open_store(f);
         assert_false(f->fresh);
@@ -622,7 +512,7 @@ static void a_redis_that_was_set_back_is_noticed_at_once_and_at_the_next_start(v
         assert_string_equal(record_of(f->s, "k"), "r1");
         if (i == 1)
             assert_int_equal(store_redis_trust(f->s), 0);
-        close_store(f);
+        close_store(&f->s);
     }
     open_store(f);
     assert_false(f->distrusted);
@@ -630,7 +520,7 @@ static void a_redis_that_was_set_back_is_noticed_at_once_and_at_the_next_start(v
 
 static void a_loss_that_the_directory_could_not_note_is_known_to_redis(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct err why = {""};
     char path[120];
 
@@ -643,14 +533,14 @@ static void a_loss_that_the_directory_could_not_note_is_known_to_redis(void **st
     redis_server_again(&f->redis, NULL);
     assert_true(damaged_soon(f->s, &why));
     assert_true(store_redis_condemn(f->data, f->s, &why) < 0);
-    close_store(f);
+    close_store(&f->s);
     assert_int_equal(rmdir(path), 0);
     for (unsigned i = 0; i < 2; i++) { /* until the store is trusted */
         open_store(f);
         assert_true(f->distrusted);
         if (i == 1)
             assert_int_equal(store_redis_trust(f->s), 0);
-        close_store(f);
+        close_store(&f->s);
     }
     open_store(f);
     assert_false(f->distrusted);
@@ -658,14 +548,14 @@ static void a_loss_that_the_directory_could_not_note_is_known_to_redis(void **st
 
 static void a_redis_that_was_set_back_while_the_node_was_away_is_noticed(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     assert_int_equal(put(f->s, "k", "r1", "v"), 0);
     set_back(f, "save");
-    close_store(f);
+    close_store(&f->s);
     open_store(f);
     assert_int_equal(put(f->s, "k", "r2", "v"), 0);
-    close_store(f);
+    close_store(&f->s);
     redis_server_kill(&f->redis, SIGKILL);
     set_back(f, "restore");
     redis_server_again(&f->redis, NULL);
@@ -675,13 +565,13 @@ static void a_redis_that_was_set_back_while_the_node_was_away_is_noticed(void **
 
 static void without_fsync_a_crash_of_both_is_distrusted_and_of_one_is_not(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    close_store(f);
+    close_store(&f->s);
     let_one_die(f, f->data);
     open_store(f); /* Redis did not crash */
     assert_false(f->distrusted);
-    close_store(f);
+    close_store(&f->s);
     redis_server_kill(&f->redis, SIGTERM);
     redis_server_again(&f->redis, everysec);
     open_store(f); /* both were stopped properly */
@@ -690,7 +580,7 @@ static void without_fsync_a_crash_of_both_is_distrusted_and_of_one_is_not(void *
     redis_server_again(&f->redis, everysec);
     assert_true(works_soon(f->s)); /* only Redis was restarted, and has everything */
     assert_int_equal(f->s->ops->damage(f->s, NULL), 0);
-    close_store(f);
+    close_store(&f->s);
     let_one_die(f, f->data);
     redis_server_kill(&f->redis, SIGKILL);
     redis_server_again(&f->redis, everysec);
@@ -702,12 +592,12 @@ static void without_fsync_a_crash_of_both_is_distrusted_and_of_one_is_not(void *
 
 static void what_people_removed_is_damage_and_not_absence(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store_item item = STORE_ITEM_NONE;
     struct store_iter *it;
 
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
-    ask(f, "DEL", "kvfs:r:k", NULL, NULL);
+    redis_do(f, "DEL", "kvfs:r:k", NULL, NULL);
     assert_string_equal(record_of(f->s, "k"), "-74"); /* EBADMSG */
     assert_int_equal(f->s->ops->iter_new(f->s, &it), 0);
     f->s->ops->iter_seek(it, (struct span){0});
@@ -716,11 +606,11 @@ static void what_people_removed_is_damage_and_not_absence(void **state)
     f->s->ops->iter_free(it);
     assert_int_equal(put(f->s, "k", "r", "v"), 0); /* heals it */
     assert_string_equal(record_of(f->s, "k"), "r");
-    ask(f, "ZREM", "kvfs:keys", "k", NULL);
+    redis_do(f, "ZREM", "kvfs:keys", "k", NULL);
     assert_string_equal(record_of(f->s, "k"), "-74");
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
     assert_string_equal(record_of(f->s, "k"), "r");
-    ask(f, "DEL", "kvfs:v:k", NULL, NULL);
+    redis_do(f, "DEL", "kvfs:v:k", NULL, NULL);
     assert_string_equal(record_of(f->s, "k"), "-74");
     assert_int_equal(f->s->ops->get(f->s, span_str("k"), false, &item), 0);
     store_item_fini(&item);
@@ -728,7 +618,7 @@ static void what_people_removed_is_damage_and_not_absence(void **state)
 
 static void a_lost_piece_is_damage(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct redis_reply *r;
     char name[100];
 
@@ -739,7 +629,7 @@ static void a_lost_piece_is_damage(void **state)
     (void)snprintf(name, sizeof(name), "%s",
                    (const char *)redis_reply_bytes(redis_reply_at(r, 0)).data);
     redis_reply_free(r);
-    ask(f, "DEL", name, NULL, NULL);
+    redis_do(f, "DEL", name, NULL, NULL);
     assert_false(holds_large(f->s, "k", 1, LARGE));
     assert_int_equal(put_large(f->s, "k", "r", 1, LARGE), 0);
     assert_true(holds_large(f->s, "k", 1, LARGE));
@@ -747,11 +637,11 @@ static void a_lost_piece_is_damage(void **state)
 
 static void a_value_of_the_node_that_was_changed_is_damaged(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct buf out = {0};
 
     assert_int_equal(f->s->ops->state_put(f->s, "floor", span_str("one")), 0);
-    ask(f, "HSET", "kvfs:state", "floor", "another value");
+    redis_do(f, "HSET", "kvfs:state", "floor", "another value");
     assert_int_equal(f->s->ops->state_get(f->s, "floor", &out), -EBADMSG);
     buf_fini(&out);
 }
@@ -760,7 +650,7 @@ static void a_value_of_the_node_that_was_changed_is_damaged(void **state)
 
 static void large_values_that_no_record_names_are_removed(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store_file *file;
     struct span bytes = bytes_of(1, LARGE);
 
@@ -780,9 +670,9 @@ static void large_values_that_no_record_names_are_removed(void **state)
     assert_true(pieces_soon(f, 0));
     /* What a process leaves that ended while it wrote a value: */
     assert_int_equal(put_large(f->s, "c", "r", 3, LARGE), 0);
-    ask(f, "SET", "kvfs:f:0123456789abcdef0123456789abcdef:0", "left", NULL);
-    ask(f, "SADD", "kvfs:loose", "0123456789abcdef0123456789abcdef0000000000000004", NULL);
-    close_store(f);
+    redis_do(f, "SET", "kvfs:f:0123456789abcdef0123456789abcdef:0", "left", NULL);
+    redis_do(f, "SADD", "kvfs:loose", "0123456789abcdef0123456789abcdef0000000000000004", NULL);
+    close_store(&f->s);
     open_store(f);
     assert_true(pieces_soon(f, 3));
     assert_true(holds_large(f->s, "c", 3, LARGE));
@@ -791,21 +681,21 @@ static void large_values_that_no_record_names_are_removed(void **state)
 
 static void left_over_values_are_looked_for_until_that_succeeds(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    ask(f, "SET", "kvfs:f:0123456789abcdef0123456789abcdef:0", "left", NULL);
-    ask(f, "SADD", "kvfs:loose", "0123456789abcdef0123456789abcdef0000000000000004", NULL);
-    ask(f, "ACL", "SETUSER", "default", "-smembers");
+    redis_do(f, "SET", "kvfs:f:0123456789abcdef0123456789abcdef:0", "left", NULL);
+    redis_do(f, "SADD", "kvfs:loose", "0123456789abcdef0123456789abcdef0000000000000004", NULL);
+    redis_do(f, "ACL", "SETUSER", "default", "-smembers");
     assert_int_equal(f->s->ops->probe(f->s), 0);
     assert_int_equal(n_pieces(f), 1);
-    ask(f, "ACL", "SETUSER", "default", "+smembers");
+    redis_do(f, "ACL", "SETUSER", "default", "+smembers");
     assert_true(pieces_soon(f, 0));
 }
 
 /* The probe alone might be too slow for that. */
 static void those_who_replace_large_values_remove_the_old_ones(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     for (unsigned i = 0; i < 20; i++)
         assert_int_equal(put_large(f->s, "k", "r", i, LARGE), 0);
@@ -814,7 +704,7 @@ static void those_who_replace_large_values_remove_the_old_ones(void **state)
 
 static void a_value_that_is_read_stays_until_it_is_closed(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct store_item item = STORE_ITEM_NONE;
     struct span value = bytes_of(1, LARGE);
     uint8_t *got = malloc(LARGE);
@@ -853,7 +743,7 @@ static int begin_alone(void *arg, struct redis_link *l, uint64_t number, uint64_
  */
 static void a_value_that_is_forgotten_twice_waits_for_a_reader_in_between(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct redis_pool_opts opts = {.url = &f->url, .name = "test", .begin = begin_alone};
     struct span bytes = bytes_of(1, LARGE);
     struct redis_look early, between;
@@ -863,18 +753,18 @@ static void a_value_that_is_forgotten_twice_waits_for_a_reader_in_between(void *
     char name[REDIS_VALUE_NAME_LEN + 1] = "";
     struct err err;
 
-    close_store(f);
+    close_store(&f->s);
     assert_int_equal(redis_pool_open(&opts, &pool, &err), 0);
     assert_int_equal(redis_values_new(pool, 1, &vs), 0);
     assert_int_equal(redis_values_begin(vs, LARGE, &file), 0);
     assert_int_equal(redis_file_write(file, bytes), 0);
     memcpy(name, redis_file_name(file).data, REDIS_VALUE_NAME_LEN);
     redis_values_look(vs, &early);
-    ask(f, "SREM", "kvfs:loose", name, NULL); /* a record names it */
+    redis_do(f, "SREM", "kvfs:loose", name, NULL); /* a record names it */
     redis_file_keep(file);
     redis_values_forget(vs, span_str(name));
     redis_values_look(vs, &between);
-    ask(f, "SADD", "kvfs:loose", name, NULL); /* none names it any more */
+    redis_do(f, "SADD", "kvfs:loose", name, NULL); /* none names it any more */
     redis_values_forget(vs, span_str(name));
     redis_values_looked(vs, &early);
     redis_values_tidy(vs, 1);
@@ -891,14 +781,14 @@ static void a_value_that_is_forgotten_twice_waits_for_a_reader_in_between(void *
 
 static void a_full_redis_refuses_values_but_not_deletes(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     char *value = calloc(1, 50001);
     struct err why = {""};
     unsigned n = 0;
     int err = 0;
 
     memset(value, 'x', 50000);
-    ask(f, "CONFIG", "SET", "maxmemory", "6mb");
+    redis_do(f, "CONFIG", "SET", "maxmemory", "6mb");
     for (; err == 0 && n < 1000; n += err == 0) {
         char key[16];
 
@@ -925,7 +815,7 @@ static void a_full_redis_refuses_values_but_not_deletes(void **state)
 
 static void a_full_redis_has_the_room_of_replaced_values_at_once(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     struct redis_reply *r = redis_server_ask(&f->redis, "INFO", "memory", NULL);
     const char *used = strstr((const char *)redis_reply_bytes(r).data, "used_memory:");
     char max[24];
@@ -935,7 +825,7 @@ static void a_full_redis_has_the_room_of_replaced_values_at_once(void **state)
     (void)snprintf(max, sizeof(max), "%llu",
                    strtoull(strchr(used, ':') + 1, NULL, 10) + 7 * LARGE / 2);
     redis_reply_free(r);
-    ask(f, "CONFIG", "SET", "maxmemory", max);
+    redis_do(f, "CONFIG", "SET", "maxmemory", max);
     for (unsigned i = 0; i < 12; i++)
         assert_int_equal(put_large(f->s, "k", "r", i, LARGE), 0);
     assert_true(holds_large(f->s, "k", 11, LARGE));
@@ -971,7 +861,7 @@ static void *change_on(void *arg)
 
 static void a_walk_sees_its_moment_whatever_is_changed_meanwhile(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
     const struct store_ops *ops = f->s->ops;
     struct changer c = {.s = f->s};
     struct store_iter *it;
@@ -1010,7 +900,7 @@ static void a_walk_sees_its_moment_whatever_is_changed_meanwhile(void **state)
 
 /* --- what is refused ------------------------------------------------------------------------ */
 
-static void refused(struct fixture *f, int want, const char *word)
+static void refused(struct redis_fixture *f, int want, const char *word)
 {
     struct store *s;
     struct err err;
@@ -1024,42 +914,42 @@ static void refused(struct fixture *f, int want, const char *word)
 
 static void a_redis_that_does_not_keep_the_promise_is_refused(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    ask(f, "CONFIG", "SET", "appendfsync", "everysec");
+    redis_do(f, "CONFIG", "SET", "appendfsync", "everysec");
     refused(f, -EINVAL, "appendfsync always");
-    ask(f, "CONFIG", "SET", "appendfsync", "always");
-    ask(f, "CONFIG", "SET", "no-appendfsync-on-rewrite", "yes");
+    redis_do(f, "CONFIG", "SET", "appendfsync", "always");
+    redis_do(f, "CONFIG", "SET", "no-appendfsync-on-rewrite", "yes");
     refused(f, -EINVAL, "no-appendfsync-on-rewrite");
-    ask(f, "CONFIG", "SET", "no-appendfsync-on-rewrite", "no");
-    ask(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru");
+    redis_do(f, "CONFIG", "SET", "no-appendfsync-on-rewrite", "no");
+    redis_do(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru");
     refused(f, -EINVAL, "noeviction");
-    ask(f, "CONFIG", "SET", "maxmemory-policy", "noeviction");
-    ask(f, "CONFIG", "SET", "appendonly", "no");
+    redis_do(f, "CONFIG", "SET", "maxmemory-policy", "noeviction");
+    redis_do(f, "CONFIG", "SET", "appendonly", "no");
     refused(f, -EINVAL, "appendonly yes");
     f->mode = STORE_FSYNC_EVERYSEC;
     refused(f, -EINVAL, "appendonly yes");
     f->mode = STORE_FSYNC_NEVER;
     open_store(f);
-    close_store(f);
+    close_store(&f->s);
     f->mode = STORE_FSYNC_ALWAYS;
-    ask(f, "CONFIG", "SET", "appendonly", "yes");
+    redis_do(f, "CONFIG", "SET", "appendonly", "yes");
     open_store(f);
 }
 
 static void a_replica_is_refused(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    ask(f, "REPLICAOF", "127.0.0.1", "1", NULL);
+    redis_do(f, "REPLICAOF", "127.0.0.1", "1", NULL);
     refused(f, -EROFS, "READONLY");
 }
 
 static void passwords_are_asked_for_and_checked(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
-    ask(f, "CONFIG", "SET", "requirepass", "s3cret");
+    redis_do(f, "CONFIG", "SET", "requirepass", "s3cret");
     refused(f, -EACCES, "NOAUTH");
     f->url.password = strdup("guess");
     refused(f, -EACCES, "WRONGPASS");
@@ -1071,28 +961,28 @@ static void passwords_are_asked_for_and_checked(void **state)
 
 static void data_without_an_owner_is_refused(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     assert_int_equal(put(f->s, "k", "r", "v"), 0);
-    close_store(f);
-    ask(f, "DEL", "kvfs:owner", NULL, NULL);
+    close_store(&f->s);
+    redis_do(f, "DEL", "kvfs:owner", NULL, NULL);
     refused(f, -EINVAL, "kvfs:owner");
-    ask(f, "FLUSHDB", NULL, NULL, NULL);
+    redis_do(f, "FLUSHDB", NULL, NULL, NULL);
     open_store(f);
     assert_true(f->fresh);
 }
 
 static void a_redis_that_is_not_there_is_reported_with_its_address(void **state)
 {
-    struct fixture *f = *state;
+    struct redis_fixture *f = *state;
 
     redis_server_kill(&f->redis, SIGKILL);
     refused(f, -EHOSTDOWN, "refused");
 }
 
-#define CLAIM(claim) cmocka_unit_test_setup_teardown(claim, setup, teardown)
-#define SYNCED(claim) cmocka_unit_test_setup_teardown(claim, setup_synced, teardown)
-#define CLOSED(claim) cmocka_unit_test_setup_teardown(claim, setup_closed, teardown)
+#define CLAIM(claim) cmocka_unit_test_setup_teardown(claim, setup, redis_teardown)
+#define SYNCED(claim) cmocka_unit_test_setup_teardown(claim, setup_synced, redis_teardown)
+#define CLOSED(claim) cmocka_unit_test_setup_teardown(claim, setup_closed, redis_teardown)
 
 int main(int argc, char **argv)
 {
@@ -1113,7 +1003,7 @@ int main(int argc, char **argv)
         SYNCED(a_redis_that_was_set_back_while_the_node_was_away_is_noticed),
         cmocka_unit_test_setup_teardown(
             without_fsync_a_crash_of_both_is_distrusted_and_of_one_is_not, setup_everysec,
-            teardown),
+            redis_teardown),
         CLAIM(what_people_removed_is_damage_and_not_absence),
         CLAIM(a_lost_piece_is_damage),
         CLAIM(a_value_of_the_node_that_was_changed_is_damaged),

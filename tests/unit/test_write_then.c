@@ -33,12 +33,7 @@ struct both {
 
 static int setup(void **state)
 {
-    struct hand *h = malloc(sizeof *h);
-
-    assert_non_null(h);
-    hand_init(h, 3, 3, TIMEOUT_MS);
-    *state = h;
-    return 0;
+    return hand_setup(state, sizeof(struct hand), 3, 3, TIMEOUT_MS);
 }
 
 /* All operations must have ended. */
