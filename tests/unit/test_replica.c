@@ -312,7 +312,7 @@ static void after_a_failed_put_nothing_is_promised_until_the_store_can_write_aga
 
 /*
  * The failed write may appear after a restart. If the key were called absent until then, the others
- * could drop its tombstone, and the key would come back (found by sim_faults, see docs/found.md).
+ * could drop its tombstone, and the key would come back.
  */
 static void
 after_a_failed_put_nothing_is_called_absent_until_the_store_can_write_again(void **state)
