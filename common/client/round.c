@@ -230,6 +230,11 @@ static bool answers(enum answer_kind kind, enum message_kind asked)
         return kind == ANS_KEYS;
     case MSG_DROP:
         return kind == ANS_ACCEPTED || kind == ANS_REFUSE;
+    case MSG_STAGE:
+        return kind == ANS_ACCEPTED || kind == ANS_NEED_VALUE;
+    case MSG_FETCH:
+    case MSG_HOLD:
+        return kind == ANS_BLOCKS;
     }
     return false;
 }

@@ -22,6 +22,7 @@
 #define FRAME_SUM_LEN 8u
 #define KNOWN_LEN 12u /* node index, incarnation */
 #define DIGEST_LEN 8u
+#define ENTRY_FORMAT_2 (1u << 30) /* in the encoded flags: epoch and generation follow */
 
 static const uint8_t request_magic[FRAME_MAGIC_LEN] = {'K', 'V', 'M'};
 static const uint8_t answer_magic[FRAME_MAGIC_LEN] = {'K', 'V', 'A'};
@@ -163,9 +164,23 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_DIGEST:
     case MSG_KEYS:
     case MSG_DROP:
+    case MSG_FETCH:
         return 0;
+    case MSG_STAGE:
+    case MSG_HOLD:
+        return MSG_RESTORE;
     }
     return 0;
+}
+
+static bool refs_are_well_formed(struct span refs, unsigned n_max)
+{
+    struct cursor c = cursor_of(refs);
+
+    while (c.err == 0 && cursor_left(&c) > 0)
+        if (block_is_hole(block_ref_decode(&c)))
+            return false;
+    return c.err == 0 && block_n_refs(refs) <= n_max;
 }
 
 static bool message_is_well_formed(const struct message *m)
@@ -177,7 +192,16 @@ static bool message_is_well_formed(const struct message *m)
     case MSG_PREPARE:
     case MSG_DROP:
         return key_check(m->key) == 0 && !ballot_is_none(m->ballot);
+    case MSG_STAGE:
+        return key_check(m->key) == 0 && m->length <= BLOCK_LIST_LEN_MAX;
+    case MSG_FETCH:
+        return key_check(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_FETCH_MAX);
+    case MSG_HOLD:
+        return key_check(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_REFS_MAX);
     case MSG_ACCEPT:
+        if (record_is_tree(&m->record) &&
+            ((m->flags & MSG_SAME_VALUE) || m->length > BLOCK_LIST_LEN_MAX))
+            return false;
         return key_check(m->key) == 0 && !ballot_is_none(m->record.version) &&
                !((m->flags & MSG_SAME_VALUE) && ballot_is_none(m->pin));
     case MSG_READ:
@@ -219,6 +243,15 @@ void message_encode(struct buf *out, const struct message *m)
         if (m->flags & MSG_SAME_VALUE)
             add_ballot(out, m->pin);
         add_record(out, m->key, &m->record);
+        if (record_is_tree(&m->record))
+            buf_u32(out, (uint32_t)m->length);
+        break;
+    case MSG_STAGE:
+        buf_u32(out, (uint32_t)m->length);
+        break;
+    case MSG_FETCH:
+    case MSG_HOLD:
+        buf_bytes32(out, m->refs);
         break;
     case MSG_READ:
         add_ballot(out, m->pin);
@@ -269,6 +302,15 @@ static void get_message_fields(struct cursor *c, struct message *m)
         if (m->flags & MSG_SAME_VALUE)
             m->pin = get_ballot(c);
         get_record(c, m->key, &m->record);
+        if (record_is_tree(&m->record))
+            m->length = cursor_u32(c);
+        break;
+    case MSG_STAGE:
+        m->length = cursor_u32(c);
+        break;
+    case MSG_FETCH:
+    case MSG_HOLD:
+        m->refs = cursor_bytes32(c);
         break;
     case MSG_READ:
         m->pin = get_ballot(c);
@@ -328,8 +370,11 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
 static bool answer_is_well_formed(const struct answer *a)
 {
     if (a->known.len != (size_t)KNOWN_LEN * a->n_known || a->kind < ANS_PROMISE ||
-        a->kind > ANS_KEYS)
+        a->kind > ANS_BLOCKS || a->states.len > BLOCK_REFS_MAX)
         return false;
+    for (size_t i = 0; i < a->states.len; i++)
+        if (a->states.data[i] > BLOCK_DAMAGED)
+            return false;
     if (a->recovering > NODE_COFOUNDER || a->store.len > HELLO_TEXT_MAX ||
         a->ailment.len > HELLO_TEXT_MAX)
         return false;
@@ -411,6 +456,9 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_u32(out, a->n_digests);
         buf_add_span(out, a->digests);
         break;
+    case ANS_BLOCKS:
+        buf_bytes16(out, a->states);
+        break;
     case ANS_KEYS:
         buf_u8(out, a->more);
         buf_bytes16(out, a->next);
@@ -460,6 +508,9 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->same = get_bool(c);
         a->n_digests = cursor_u32(c);
         a->digests = cursor_bytes(c, (size_t)DIGEST_LEN * a->n_digests);
+        break;
+    case ANS_BLOCKS:
+        a->states = cursor_bytes16(c);
         break;
     case ANS_KEYS:
         a->more = get_bool(c);
@@ -539,7 +590,7 @@ void entry_encode(struct buf *out, const struct entry *e)
     buf_bytes16(out, e->key);
     buf_u32(out, e->prefix_len);
     add_ballot(out, e->version);
-    buf_u32(out, e->flags);
+    buf_u32(out, e->flags | (e->generation != 0 ? ENTRY_FORMAT_2 : 0));
     buf_u64(out, e->size);
     buf_u32(out, e->mode);
     buf_u32(out, e->uid);
@@ -548,6 +599,10 @@ void entry_encode(struct buf *out, const struct entry *e)
     buf_u64(out, (uint64_t)e->mtime_ns);
     buf_u64(out, (uint64_t)e->ctime_ns);
     buf_u64(out, (uint64_t)e->atime_ns);
+    if (e->generation != 0) {
+        buf_u32(out, 0); /* the epoch of the version */
+        buf_u64(out, e->generation);
+    }
     if (out->err == 0)
         buf_u32(out, (uint32_t)hash_xxh3(span_of(out->data + start, out->len - start)));
 }
@@ -572,6 +627,14 @@ int entry_next(struct cursor *c, struct entry *out)
     e.mtime_ns = (int64_t)cursor_u64(c);
     e.ctime_ns = (int64_t)cursor_u64(c);
     e.atime_ns = (int64_t)cursor_u64(c);
+    if (e.flags & ENTRY_FORMAT_2) {
+        uint32_t epoch = cursor_u32(c);
+
+        e.flags &= ~ENTRY_FORMAT_2;
+        e.generation = cursor_u64(c);
+        if (epoch != 0 || e.generation == 0)
+            c->err = -EBADMSG;
+    }
     len = (size_t)(c->pos - start);
     if (cursor_u32(c) != (uint32_t)hash_xxh3(span_of(start, len)) || !entry_is_well_formed(&e))
         c->err = -EBADMSG;
@@ -586,7 +649,7 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
     *out = (struct entry){
         .key = key,
         .version = r->version,
-        .flags = r->flags,
+        .flags = r->flags & RECORD_TOMBSTONE,
         .size = r->size,
         .mode = r->mode,
         .uid = r->uid,
@@ -595,6 +658,7 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
         .mtime_ns = r->mtime_ns,
         .ctime_ns = r->ctime_ns,
         .atime_ns = r->atime_ns,
+        .generation = r->generation,
     };
 }
 

@@ -21,6 +21,10 @@ enum message_kind {
     MSG_DIGEST,      /* node, group, digest: do we hold the same? (docs/protocol.md, Repair) */
     MSG_KEYS,        /* node, buckets, start_after, limit: list keys, tombstones too */
     MSG_DROP,        /* key, ballot: forget this tombstone, which all replicas hold */
+    /* Blocks (block.h). The key is one that they belong to, or will. */
+    MSG_STAGE, /* key, length: store and lease the block list that follows the head */
+    MSG_FETCH, /* key, refs: return these blocks */
+    MSG_HOLD,  /* key, refs: renew the leases of these trees, and tell which are here */
 };
 
 enum message_flags {
@@ -81,8 +85,12 @@ struct message {
     /* READ: return the value only if it has this version (none: any). ACCEPT: see MSG_SAME_VALUE */
     struct ballot pin;
     struct record record; /* ACCEPT */
-    /* READ: the wanted part of the value. PREPARE: only a value that is no longer than length */
+    /*
+     * READ: the wanted part of the value. PREPARE: only a value that is no longer than length.
+     * STAGE, and ACCEPT of a tree: length bytes of a block list follow, children before parents.
+     */
     uint64_t offset, length;
+    struct span refs; /* FETCH, HOLD: see block_ref_at() */
     /* LIST, KEYS: only keys after this one; empty: from the start */
     struct span start_after;
     uint32_t limit; /* LIST, KEYS: entries at most */
@@ -103,13 +111,16 @@ enum answer_kind {
     ANS_REFUSE,      /* ballot: the highest known for the key */
     ANS_ACCEPTED,
     ANS_STATE,      /* READ: record, value; peek */
-    ANS_NEED_VALUE, /* SAME_VALUE, but this node does not have that version */
+    ANS_NEED_VALUE, /* this node lacks the version of SAME_VALUE, or blocks of a tree */
     ANS_LIST,       /* entries follow the head, see entry_next(); more */
     ANS_HELLO,      /* floor, state, facts about the store */
     ANS_ERROR,      /* status, text */
     ANS_DIGEST,     /* same; else n_digests: of the groups, or of one group's buckets */
     ANS_KEYS,       /* entries follow the head, as in LIST; more, next */
+    ANS_BLOCKS,     /* FETCH, HOLD: states; for FETCH a list of the present blocks follows */
 };
+
+enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
 
 /*
  * Flag of an entry: this node's record of the key is damaged. On a rolled-up prefix: the record of
@@ -133,6 +144,7 @@ struct entry {
     uint32_t mode, uid, gid;
     uint64_t rdev;
     int64_t mtime_ns, ctime_ns, atime_ns;
+    uint64_t generation; /* 0: not known, the record is of format 1 */
 };
 
 struct answer {
@@ -143,7 +155,10 @@ struct answer {
     struct span known;    /* n_known pairs: u32 node index, u64 incarnation; see answer_known() */
     struct ballot ballot; /* REFUSE */
     struct record record; /* PROMISE, STATE */
-    /* the value follows the head, from value_offset (a multiple of CHUNK_SIZE) on */
+    /*
+     * The value follows the head, from value_offset (a multiple of CHUNK_SIZE) on. Of a tree: a
+     * list of the blocks of that one chunk, level by level from the root down.
+     */
     bool has_value;
     uint64_t value_offset;
     bool has_peek; /* peek is a live key below key + "/" */
@@ -160,6 +175,7 @@ struct answer {
     bool same;           /* DIGEST: equal to the request's digest */
     uint32_t n_digests;  /* DIGEST: 0 if same, else DIGEST_GROUPS */
     struct span digests; /* n_digests times u64; see answer_digest() */
+    struct span states;  /* BLOCKS: one byte for each of the request's refs: enum block_state */
     uint32_t status;     /* ERROR: the HTTP status */
     struct span text;    /* ERROR: for people; with 421 the replicas, with 409 its ring, as JSON */
 };

@@ -19,7 +19,7 @@
 
 #include "common/base/hash.h"
 
-#define RECORD_FORMAT 1u
+#define RECORD_FORMAT_MAX 2u
 #define RECORD_MAGIC_LEN 4u /* with the format version */
 #define RECORD_SUM_LEN 8u
 #define RECORD_FIXED_LEN 85u /* from the magic to n_recent */
@@ -40,7 +40,14 @@ bool record_same_write(const struct record *a, const struct record *b)
 
 uint64_t record_value_id(const struct record *r)
 {
+    if (record_is_tree(r))
+        return block_ref_hash(r->root) ^ hash_fmix64(r->size);
     return r->sums.len > 0 ? hash_xxh3(r->sums) : 0;
+}
+
+uint64_t record_generation(const struct record *r)
+{
+    return r->generation != 0 ? r->generation : (record_value_id(r) ^ hash_fmix64(r->rdev)) | 1;
 }
 
 uint64_t record_n_chunks(uint64_t size)
@@ -79,7 +86,17 @@ static bool is_bare(const struct record *r)
 {
     return r->flags == 0 && r->seq == 0 && r->n_recent == 0 && r->size == 0 && r->mode == 0 &&
            r->uid == 0 && r->gid == 0 && r->rdev == 0 && r->mtime_ns == 0 && r->ctime_ns == 0 &&
-           r->atime_ns == 0 && r->attrs.len == 0;
+           r->atime_ns == 0 && r->attrs.len == 0 && r->generation == 0;
+}
+
+static bool value_is_well_formed(const struct record *r)
+{
+    if (r->size > VALUE_SIZE_LIMIT)
+        return false;
+    if (!record_is_tree(r))
+        return r->sums.len == CHUNK_SUM_LEN * record_n_chunks(r->size);
+    return r->generation != 0 && r->size > 0 && r->sums.len == 0 &&
+           (block_is_hole(r->root) || r->root.level == block_root_level(r->size));
 }
 
 /* The rules that record.h gives for the fields: encoding asserts them, decoding enforces them. */
@@ -87,13 +104,11 @@ static bool is_well_formed(const struct record *r)
 {
     if (ballot_is_none(r->version) && !is_bare(r))
         return false;
-    if (r->flags & ~(uint32_t)RECORD_TOMBSTONE)
+    if (r->flags & ~(uint32_t)(RECORD_TOMBSTONE | RECORD_TREE))
         return false;
     if ((r->flags & RECORD_TOMBSTONE) && (r->size != 0 || r->attrs.len != 0))
         return false;
-    return r->n_recent <= RECENT_MAX && r->size <= VALUE_SIZE_LIMIT &&
-           r->sums.len == CHUNK_SUM_LEN * record_n_chunks(r->size) &&
-           attrs_are_well_formed(r->attrs);
+    return r->n_recent <= RECENT_MAX && value_is_well_formed(r) && attrs_are_well_formed(r->attrs);
 }
 
 void record_encode(struct buf *out, struct span key, const struct record *r)
@@ -104,7 +119,7 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
     buf_reserve(out, RECORD_FIXED_LEN + 8u * r->n_recent + 4 + r->attrs.len + 4 + r->sums.len +
                          RECORD_SUM_LEN);
     buf_add(out, record_magic, sizeof(record_magic));
-    buf_u8(out, RECORD_FORMAT);
+    buf_u8(out, r->generation != 0 ? 2 : 1);
     buf_u32(out, r->flags);
     buf_u64(out, r->version.counter);
     buf_u64(out, r->version.proposer);
@@ -122,14 +137,24 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
         buf_u64(out, r->recent[i]);
     buf_bytes32(out, r->attrs);
     buf_bytes32(out, r->sums);
+    if (r->generation != 0) {
+        buf_u32(out, 0); /* the epoch of the version */
+        buf_u64(out, r->generation);
+    }
+    if (record_is_tree(r))
+        block_ref_encode(out, r->root);
     if (out->err == 0)
         buf_u64(out, checksum(key, span_of(out->data + start, out->len - start)));
 }
 
-/* Opens the frame that all format versions share. Checks magic and checksum before the version. */
+/*
+ * Opens the frame that all format versions share. Checks magic and checksum before the version,
+ * which it returns.
+ */
 static int open_frame(struct span bytes, struct span key, struct cursor *out)
 {
     struct cursor end;
+    unsigned format;
 
     if (bytes.len < RECORD_MAGIC_LEN + RECORD_SUM_LEN ||
         memcmp(bytes.data, record_magic, sizeof(record_magic)) != 0)
@@ -137,22 +162,22 @@ static int open_frame(struct span bytes, struct span key, struct cursor *out)
     end = cursor_of(span_of(bytes.data + bytes.len - RECORD_SUM_LEN, RECORD_SUM_LEN));
     if (cursor_u64(&end) != checksum(key, span_of(bytes.data, bytes.len - RECORD_SUM_LEN)))
         return -EBADMSG;
-    if (bytes.data[sizeof(record_magic)] != RECORD_FORMAT)
-        return bytes.data[sizeof(record_magic)] > RECORD_FORMAT ? -EPROTO : -EBADMSG;
+    format = bytes.data[sizeof(record_magic)];
+    if (format == 0 || format > RECORD_FORMAT_MAX)
+        return format == 0 ? -EBADMSG : -EPROTO;
     *out = cursor_of(
         span_of(bytes.data + RECORD_MAGIC_LEN, bytes.len - RECORD_MAGIC_LEN - RECORD_SUM_LEN));
-    return 0;
+    return (int)format;
 }
 
 int record_decode(struct span bytes, struct span key, struct record *out)
 {
     struct record r = {0};
     struct cursor c;
-    int err;
+    int format = open_frame(bytes, key, &c);
 
-    err = open_frame(bytes, key, &c);
-    if (err < 0)
-        return err;
+    if (format < 0)
+        return format;
     r.flags = cursor_u32(&c);
     r.version.counter = cursor_u64(&c);
     r.version.proposer = cursor_u64(&c);
@@ -172,6 +197,15 @@ int record_decode(struct span bytes, struct span key, struct record *out)
         r.recent[i] = cursor_u64(&c);
     r.attrs = cursor_bytes32(&c);
     r.sums = cursor_bytes32(&c);
+    if (format == 2) {
+        uint32_t epoch = cursor_u32(&c);
+
+        r.generation = cursor_u64(&c);
+        if (epoch != 0 || r.generation == 0)
+            return -EBADMSG;
+    }
+    if (record_is_tree(&r))
+        r.root = block_ref_decode(&c);
     if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r))
         return -EBADMSG;
     *out = r;
@@ -193,7 +227,7 @@ int record_verify(const struct record *r, uint64_t offset, struct span data)
 
     if (offset % CHUNK_SIZE != 0 || offset > r->size || data.len > r->size - offset)
         return -EINVAL;
-    if (data.len % CHUNK_SIZE != 0 && offset + data.len != r->size)
+    if (record_is_tree(r) || (data.len % CHUNK_SIZE != 0 && offset + data.len != r->size))
         return -EINVAL;
     assert(r->sums.len == CHUNK_SUM_LEN * record_n_chunks(r->size));
     sums = cursor_of(r->sums);

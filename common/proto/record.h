@@ -9,9 +9,11 @@
 #include "common/base/buf.h"
 #include "common/base/limits.h"
 #include "common/proto/ballot.h"
+#include "common/proto/block.h"
 
 enum record_flags {
     RECORD_TOMBSTONE = 1, /* deleted: no value, no attributes */
+    RECORD_TREE = 2,      /* the value is the tree below `root`; otherwise it is flat, with sums */
 };
 
 /* The kinds of attributes in `attrs`. */
@@ -40,7 +42,24 @@ struct record {
     struct span attrs;                    /* encoded list of attributes, see attr_* below */
     /* one u64 per CHUNK_SIZE of the value: the XXH3 of that chunk */
     struct span sums;
+    /*
+     * Random, and new whenever the value does not derive from the one before. 0: the record is of
+     * format 1; see record_generation().
+     */
+    uint64_t generation;
+    struct block_ref root; /* with RECORD_TREE; a hole if the whole value is zeros */
 };
+
+static inline bool record_is_tree(const struct record *r)
+{
+    return (r->flags & RECORD_TREE) != 0;
+}
+
+/*
+ * Returns the generation of a live record, never 0. Format 1 stores none: it is derived from the
+ * value and the inode number, so that any change of the bytes counts as a replacement.
+ */
+uint64_t record_generation(const struct record *r);
 
 static inline bool record_is_live(const struct record *r)
 {

@@ -401,6 +401,8 @@ int replica_perform(struct replica_request *rq, struct reply *out)
         return replica_keys(rq, out);
     case MSG_DROP:
         return replica_drop(rq, out);
+    default:
+        break;
     }
     return request_fail(rq, -EINVAL, "unknown kind of request");
 }

@@ -285,7 +285,7 @@ static void a_record_of_another_key_is_damage(void **state)
 
 static void a_record_from_the_future_is_not_damage(void **state)
 {
-    assert_refused(*state, AT_FORMAT, "\2", 1, -EPROTO);
+    assert_refused(*state, AT_FORMAT, "\3", 1, -EPROTO);
     assert_refused(*state, AT_FORMAT, "\377", 1, -EPROTO);
     assert_refused(*state, AT_FORMAT, "\0", 1, -EBADMSG);
 }
@@ -295,7 +295,7 @@ static void impossible_fields_are_refused(void **state)
     static const uint8_t none[16];
 
     assert_refused(*state, 0, "KVX", 3, -EBADMSG);
-    assert_refused(*state, AT_FLAGS, "\2", 1, -EBADMSG);      /* an unknown flag */
+    assert_refused(*state, AT_FLAGS, "\4", 1, -EBADMSG);      /* an unknown flag */
     assert_refused(*state, AT_FLAGS, "\1", 1, -EBADMSG);      /* a tombstone with a value */
     assert_refused(*state, AT_FLAGS + 4, none, 16, -EBADMSG); /* fields set, but no version */
     assert_refused(*state, AT_SIZE, "\0", 1, -EBADMSG);       /* a sum without a chunk */

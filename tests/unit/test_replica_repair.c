@@ -1024,7 +1024,7 @@ static void put_newer(struct rig *f, const char *key)
     struct buf bytes = {0}, hashes = {0};
 
     record_encode(&bytes, span_str(key), &rec);
-    bytes.data[3]++;
+    bytes.data[3] = UINT8_MAX;
     bytes.len -= 8;
     buf_u64(&hashes, hash_xxh3(span_str(key)));
     buf_u64(&hashes, hash_xxh3(buf_span(&bytes)));
