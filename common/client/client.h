@@ -14,6 +14,7 @@
 
 #include "common/base/err.h"
 #include "common/client/health.h"
+#include "common/client/snapshot.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
 #include "common/ring/ring.h"
@@ -101,6 +102,7 @@ struct read_result {
     struct record_copy rec; /* version none: the key was never written */
     struct value value;     /* verified; starts at value_offset */
     uint64_t value_offset;
+    struct snapshot *snapshot; /* with want_value: the whole value, for client_fetch() */
     /* peek: there is a live key below; child is the first in key order; child_key owns its bytes */
     bool has_child;
     struct entry child;
@@ -127,6 +129,13 @@ struct draft {
     struct value value, tail; /* owned by the draft; tail follows value */
     bool same_value;          /* keep the present value; it does not travel */
     struct span sums;         /* of value, if known already; borrowed like attrs */
+    /* If set, it describes the value. Borrowed like attrs, as are its extents. */
+    const struct patch *patch;
+    /*
+     * The value does not derive from the present one: it gets a new generation. Otherwise it has
+     * rec.generation, which starts out as record_generation() of a live record; 0: a new one.
+     */
+    bool replaces;
 };
 
 /*
@@ -178,6 +187,7 @@ struct write_result {
     struct err why;
     /* success: what was stored; a failed condition: the record on which it failed */
     struct record_copy rec;
+    struct snapshot *snapshot; /* success of a patch: the value of rec, unless that is unknown */
     enum write_record rec_is;
     bool existed;       /* success: it replaced a live record */
     unsigned primary;   /* the first replica that stored it */
@@ -197,6 +207,75 @@ void write_result_fini(struct write_result *r);
 typedef void write_then_done_fn(void *arg, struct write_result res[2]);
 struct op *client_write_then(struct client *c, const struct write_args args[2],
                              write_then_done_fn *done, void *arg);
+
+/* --- snapshots -------------------------------------------------------------------------------- */
+
+#define FETCH_LEN_MAX (4u << 20)
+
+enum fetch_what {
+    FETCH_BYTES,
+    FETCH_NEXT_DATA, /* only find the first byte from offset on that is not in a hole */
+    FETCH_NEXT_HOLE, /* or the first that is */
+};
+
+/* Reads a part of a snapshot from whichever replicas have it. */
+struct fetch_args {
+    struct snapshot *from; /* borrowed until done() */
+    enum fetch_what what;
+    uint64_t offset, length; /* length: FETCH_LEN_MAX at most */
+    uint32_t timeout_ms;     /* 0: the client's */
+};
+struct fetch_result {
+    int err; /* 0, -ESTALE (its lease was lost), -EHOSTDOWN, -EBADMSG, -EINTR, -ENOMEM */
+    struct err why;
+    struct value value; /* exactly the bytes asked for, up to the end of the snapshot; verified */
+    uint64_t found;     /* FETCH_NEXT_*: the offset; the snapshot's size if there is none */
+};
+typedef void fetch_done_fn(void *arg, struct fetch_result *res);
+struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_done_fn *done,
+                        void *arg);
+void fetch_result_fini(struct fetch_result *r);
+
+/*
+ * Moves bytes out of memory ahead of the write that will name them: makes a snapshot of the patch,
+ * whose `keep` is 0, on a majority of the key's replicas (format 1: in a temporary file). Nobody
+ * else sees it. Several may be under way for one key. A write fails with -ESTALE if staged blocks
+ * that it needs have expired.
+ */
+struct stage_args {
+    struct span key;
+    struct patch patch;  /* borrowed until done() */
+    uint32_t timeout_ms; /* without progress; 0: the client's */
+};
+struct stage_result {
+    int err; /* 0, -ENOSPC, -EFBIG, or as in fetch_result */
+    struct err why;
+    struct snapshot *snapshot;
+};
+typedef void stage_done_fn(void *arg, struct stage_result *res);
+struct op *client_stage(struct client *c, const struct stage_args *args, stage_done_fn *done,
+                        void *arg);
+void stage_result_fini(struct stage_result *r);
+
+/*
+ * Sends a node the blocks of a tree that it lacks, from the other replicas of the key, in bounded
+ * memory. Afterwards an ACCEPT of a record with that root needs no blocks.
+ */
+struct transfer_args {
+    struct span key;
+    struct block_ref root;
+    unsigned node;
+    bool restore;        /* the node recovers: see MSG_RESTORE */
+    uint32_t timeout_ms; /* without progress; 0: the client's */
+};
+struct transfer_result {
+    int err; /* as in stage_result */
+    struct err why;
+    uint64_t n_bytes; /* sent */
+};
+typedef void transfer_done_fn(void *arg, struct transfer_result *res);
+struct op *client_transfer(struct client *c, const struct transfer_args *args,
+                           transfer_done_fn *done, void *arg);
 
 /* --- listing (listing.c) ---------------------------------------------------------------------- */
 
@@ -246,7 +325,7 @@ struct ask_result {
     struct err why;
     const struct answer *answer; /* NULL if none came; borrowed until done() returns, as are: */
     struct value value;          /* READ: verified bytes of the record in the answer */
-    struct span entries;         /* LIST, KEYS: for entry_next() */
+    struct span entries;         /* LIST, KEYS: for entry_next(); FETCH: for block_list_open() */
 };
 typedef void ask_done_fn(void *arg, struct ask_result *res);
 struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn *done, void *arg);

@@ -72,6 +72,10 @@ int cluster_read_async(struct cluster *c, const struct read_args *args, read_don
                        void *arg);
 int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
                         void *arg);
+int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                        void *arg);
+int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
+                        void *arg);
 int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
                        void *arg);
 
@@ -88,6 +92,10 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
 /* Runs both writes, see client_write_then(). Returns the first error. */
 int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
                        struct write_result out[2]);
+int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waiter *w,
+                  struct fetch_result *out);
+int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
+                  struct stage_result *out);
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                  struct list_result *out);
 

@@ -14,6 +14,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/proto/block.h"
 
 struct store;
 struct store_iter;
@@ -88,6 +89,32 @@ struct store_ops {
      */
     int (*file_finish)(struct store_file *f);
     void (*file_abort)(struct store_file *f); /* NULL is allowed */
+
+    /*
+     * Blocks, by reference. The store neither verifies them nor knows which are in use.
+     *
+     * Puts and drops of blocks survive a crash in the order in which they were made, also within
+     * one call, and no later put() survives without them. So they need no sync of their own unless
+     * `sync` asks for one (as far as the fsync mode promises). A block that is there is replaced.
+     */
+    int (*blocks_put)(struct store *s, const struct block *blocks, unsigned n, bool sync);
+    int (*blocks_drop)(struct store *s, const struct block_ref *refs, unsigned n);
+    /* Sets has[i] for each reference, without reading the blocks. */
+    int (*blocks_has)(struct store *s, const struct block_ref *refs, unsigned n, bool *has);
+    /*
+     * Reads the blocks back to back into out, which has room for n * BLOCK_LEN_MAX bytes. lens[i]:
+     * the length, -ENOENT, or -EBADMSG if it cannot be read. An error says nothing of any block.
+     */
+    int (*blocks_get)(struct store *s, const struct block_ref *refs, unsigned n, uint8_t *out,
+                      int *lens);
+    /* Lists up to cap references above `after` in byte order. Returns how many, or -errno. */
+    int (*blocks_list)(struct store *s, struct block_ref after, struct block_ref *out,
+                       unsigned cap);
+    /*
+     * Gives back some of the space of dropped blocks. Returns 1 if there is more to do, 0, or
+     * -errno. One thread at a time. NULL: dropping does that.
+     */
+    int (*blocks_compact)(struct store *s);
 
     /*
      * A consistent view of all keys in byte order. iter_record() returns the record as it was put.
