@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, meanwhile, wait_until
+from kvtest import Claims, Cluster, eq, meanwhile, wait_until, need_root
 
 KEEP_SIZE, PUNCH_HOLE, COLLAPSE_RANGE, ZERO_RANGE, INSERT_RANGE = 1, 2, 8, 16, 32
 MIB = 1 << 20
@@ -325,6 +325,7 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
             eq(stored("fs"), b"NEW contents")
 
     with t.claim("if $TMPDIR is full, a write fails with ENOSPC, and what was written before is kept"):
+        need_root()
         small = c.dir / "small"
         small.mkdir()
         if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", small], check=False).returncode == 0:

@@ -9,7 +9,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import KVFS, Claims, Cluster, Threads, connect, eq, meanwhile, together, wait_until
+from kvtest import KVFS, Claims, Cluster, Threads, connect, eq, meanwhile, together, wait_until, need_root
 
 N = int(os.environ.get("DIRS_ENTRIES", "1200" if os.environ.get("KVFS_TEST_SANITIZED") else "3000"))  # a page has 1,000
 libc = ctypes.CDLL(None, use_errno=True)
@@ -249,8 +249,9 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
         eq((len(os.listdir(a / "busy2/sub")), (b / "busy").exists()), (n + len(kept), False))
 
     with t.claim("a mount frees the memory of inodes that the kernel has forgotten"):
+        need_root()
         program = pathlib.Path(KVFS).read_bytes()  # the address sanitizer holds on to freed memory
-        if os.getuid() == 0 and b"__asan_init" not in program:
+        if b"__asan_init" not in program:
             fill(c, "mem/", N)
             eq(lines("find mem -size -10 -links 1", a), N + 1)
 

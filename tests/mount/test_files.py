@@ -13,7 +13,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, meanwhile, together, wait_until
+from kvtest import Claims, Cluster, eq, meanwhile, need_root, together, wait_until
 
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 libc = ctypes.CDLL(None, use_errno=True)
@@ -260,6 +260,7 @@ with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}
     # --- attributes -----------------------------------------------------------------------------------------------
 
     with t.claim("mode and owner are kept, and times to the nanosecond"):
+        need_root()
         p = put("attr", b"x")
         os.chown(p, 1234, 4321)
         os.chmod(p, 0o4750)
@@ -291,6 +292,7 @@ with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}
         eq((oct(os.stat(mnt / "um").st_mode), oct(os.stat(mnt / "umd").st_mode)), (oct(0o100640), oct(0o040750)))
 
     with t.claim("files and directories created in a setgid directory get its group"):
+        need_root()
         os.mkdir(mnt / "sg")
         os.chown(mnt / "sg", -1, 77)
         os.chmod(mnt / "sg", 0o2775)

@@ -11,7 +11,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, soon
+from kvtest import Claims, Cluster, eq, need_root, soon
 
 USER, GROUP, OTHER = 4001, 4002, 4003
 SUID, SGID = stat.S_ISUID, stat.S_ISGID
@@ -630,6 +630,7 @@ print(found[b"."], found[b".."])
 
 
 with Claims() as t, Cluster(base_port=21500) as c:
+    need_root()
     os.chmod(c.dir, 0o755)
     options = ("default_permissions", "allow_other", "dev", "suid")
     mnt = c.mount(options=options).path

@@ -4,7 +4,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster
+from kvtest import Claims, Cluster, need_root
 from twins import Twins
 
 # Each is a claim and a script. bash runs the script in an empty directory of the mount and in a local one. It must print the
@@ -229,4 +229,6 @@ with Claims() as t, Cluster(base_port=21800) as c:
     runs += [(sentence, [sys.executable, "-c", script]) for sentence, script in PYTHON_SCRIPTS]
     for sentence, command in runs:
         with t.claim(sentence):
+            if "chown" in command[-1]:
+                need_root()
             twins.same(command)

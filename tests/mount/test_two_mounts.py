@@ -9,7 +9,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, connect, eq, soon, together
+from kvtest import Claims, Cluster, connect, eq, need_root, soon, together
 
 
 def size_and_time(path):
@@ -123,6 +123,7 @@ def directory_times():
             eq(os.stat(strict[0] / f"gone{i}").st_mtime_ns, 6)
 
     with t.claim("directory times that are set stay, whoever changed the directory before; so do mode, owner and attributes"):
+        need_root()
         pairs, want = [(a, b), strict], []
         for i, (w, r) in enumerate(pairs):
             here, there = w / f"set{i}", r / f"set{i}"

@@ -342,7 +342,7 @@ class Resumed(Cluster):
 
 def resumed(t):
     if subprocess.run([*SUSPENDED, "true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
-        print("# skipped: no process can have a clock of its own here")
+        print("# skipped: heartbeats after a suspend: no process can have a clock of its own here")
         return
     with t.claim("heartbeats still come after the machine was suspended for an hour"), \
             Resumed(n=1, rf=1, base_port=BASE + 40, store="memory") as c, Watch(c.port(1)) as w:
