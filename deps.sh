@@ -1,20 +1,42 @@
 #!/bin/bash
 # deps.sh [build|test] - installs the Debian packages that building (and testing) needs and that are missing.
 # As root, or by sudo; where neither is possible it says what to install, and fails.
+# Without dpkg it installs nothing: it names the missing programs and libraries, if there are any.
 set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
-test=(libcmocka-dev python3 clang libclang-rt-dev git iproute2 ed make patch redis-server rsync sqlite3 vim-tiny)
+test=(libcmocka-dev python3 clang libclang-rt-dev git iproute2 ed make patch redis-server rsync sqlite3 vim-tiny
+      clang-format clang-tidy shellcheck flake8 mypy)
+programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
+libraries=(fuse3 libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
 
 want=("${build[@]}")
 case ${1:-build} in
 build) ;;
-test) want+=("${test[@]}") ;;
+test)
+    want+=("${test[@]}")
+    programs+=(python3 clang git ip ed make patch redis-server rsync sqlite3 vim
+               clang-format clang-tidy shellcheck flake8 mypy)
+    libraries+=(cmocka)
+    ;;
 *) echo "usage: deps.sh [build|test]" >&2; exit 2 ;;
 esac
 
 missing=()
+if ! command -v dpkg-query >/dev/null; then
+    for program in "${programs[@]}"; do
+        command -v "$program" >/dev/null || missing+=("$program")
+    done
+    for library in "${libraries[@]}"; do
+        pkg-config --exists "$library" 2>/dev/null || missing+=("lib${library#lib}")
+    done
+    cc -E - <<<'#include <rocksdb/c.h>' >/dev/null 2>&1 || missing+=(librocksdb)
+    [ ${#missing[@]} -gt 0 ] || exit 0
+    echo "Please install these first (libraries with their headers): ${missing[*]}" >&2
+    exit 1
+fi
+
 for package in "${want[@]}"; do
     [ "$(dpkg-query -W -f='${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
 done
