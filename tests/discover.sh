@@ -8,6 +8,7 @@ set -eu
 cd "$(dirname "$0")"
 export LC_ALL=C
 
+# shellcheck disable=SC2016 # an awk program
 for pattern in "$@"; do
     compgen -G "$pattern" | sort
 done | xargs -r awk '

@@ -1,6 +1,7 @@
 # Tests are found by file name. After adding a file or a __wrap_ function, run
 # `meson setup --reconfigure BUILDDIR`.
 
+preloads = []
 lib_sources = {'node': [], 'fs': []}
 foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
   source = entry.split(',')[0]
@@ -8,7 +9,7 @@ foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
   if kind == 'preload'
     # Not instrumented: these libraries are called before the sanitizers have started.
     name = paths.stem(source)
-    shared_library(name == 'disk_shim' ? 'kvdisk' : name, source, include_directories: root,
+    preloads += shared_library(name == 'disk_shim' ? 'kvdisk' : name, source, include_directories: root,
       dependencies: cc.find_library('dl', required: false), override_options: ['b_sanitize=none'])
   else
     lib_sources += {kind: lib_sources[kind] + [source]}
@@ -33,7 +34,7 @@ test_env = {
   'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
 }
 # Timeouts only guard against hangs. Long tests get a higher priority, so that none runs alone last.
-defaults = {'env': test_env, 'workdir': meson.project_source_root()}
+defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
 foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).stdout().split()
   fields = entry.split(',')
@@ -56,6 +57,7 @@ on_plain = ['articles', 'big', 'builds', 'data', 'dirs', 'disk', 'feed', 'full_d
   'sqlite', 'two_mounts']
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', check: true)
+defaults += {'depends': preloads}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)
@@ -71,6 +73,7 @@ foreach entry : scripts.stdout().split()
   test(script, script.endswith('.py') ? python : bash, args: files(script), kwargs: defaults + how)
 endforeach
 
-test('tidy', bash, args: [files('tidy.sh'), meson.project_build_root()], suite: 'lint',
+test('tidy', bash, args: files('tidy.sh'), suite: 'lint', timeout: 300, kwargs: defaults)
+test('layers', python, args: [files('layers.py'), meson.project_build_root()], suite: 'lint',
   timeout: 300, kwargs: defaults)
 test('lint', bash, args: files('lint.sh'), suite: 'lint', priority: 2, timeout: 900, kwargs: defaults)

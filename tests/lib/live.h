@@ -1,6 +1,6 @@
 /*
- * live.h - a running cluster client (common/cluster/cluster.h) and three replicas in this process, which
- * talk over real sockets.
+ * live.h - a running cluster client (common/cluster/cluster.h) and three replicas in this
+ * process, which talk over real sockets.
  */
 #ifndef KVFS_TESTS_LIB_LIVE_H
 #define KVFS_TESTS_LIB_LIVE_H

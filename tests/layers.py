@@ -1,0 +1,79 @@
+"""layers.py BUILDDIR - checks the dependency rule of docs/architecture.md, in includes and in linked symbols."""
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+# Lowest first: a folder may use itself and those before it.
+LAYERS = {
+    "common": ["base", "proto", "ring", "io", "transport", "client", "cluster"],
+    "node": ["store", "store/disk", "store/redis", "replica", "repair", "http", "routes", ""],
+    "fs": ["base", "cache", "core", "file", "vfs", "ops", ""],
+}
+
+
+def layer(path):
+    top, _, folder = os.path.dirname(path).partition("/")
+    return top, folder
+
+
+def has_layer(path):
+    top, folder = layer(path)
+    return folder in LAYERS.get(top, [])
+
+
+def may_use(user, used):
+    if not (has_layer(user) and has_layer(used)):
+        return False
+    (top, folder), (used_top, used_folder) = layer(user), layer(used)
+    if top != used_top:
+        return used_top == "common"
+    if (top, folder) == ("node", "http"):
+        return used_folder == folder
+    if used_folder.startswith("store/"):  # only start-up chooses a backend
+        return folder in (used_folder, "")
+    return LAYERS[top].index(used_folder) <= LAYERS[top].index(folder)
+
+
+def bad_includes(sources):
+    for source in sources:
+        for quote, header in re.findall(r'^\s*#\s*include\s*(["<])(.*?)[">]', (ROOT / source).read_text(), re.M):
+            if (quote == '"' or (ROOT / header).exists()) and not may_use(source, header):
+                yield f"{source} includes {header}"
+
+
+def bad_symbols(sources, build):
+    """Finds what includes do not show: a function declared in a low header but defined higher up."""
+    objects = {os.path.relpath(build / command["file"], ROOT): command["output"]
+               for command in json.loads((build / "compile_commands.json").read_text())}
+    source_of = {objects[source]: source for source in sources if source.endswith(".c")}
+    definitions, uses = {}, []
+    for line in subprocess.check_output(["nm", "-AgP", *source_of], cwd=build, text=True).splitlines():
+        path, symbol, kind = line.split()[:3]
+        source = source_of[path.rstrip(":")]
+        if kind == "U":
+            uses.append((source, symbol))
+        else:
+            definitions.setdefault(symbol, []).append(source)  # each program may have its own
+    for source, symbol in uses:
+        if symbol in definitions and not any(may_use(source, d) for d in definitions[symbol]):
+            yield f"{source} uses {symbol} of {', '.join(definitions[symbol])}"
+
+
+def main(build):
+    sources = sorted(str(path.relative_to(ROOT)) for top in LAYERS for path in (ROOT / top).rglob("*.[ch]"))
+    checks = {
+        "every source folder has a layer": [s for s in sources if not has_layer(s)],
+        "includes follow the dependency rule": list(bad_includes(sources)),
+        "calls follow the dependency rule": list(bad_symbols(sources, build)),
+    }
+    for name, violations in checks.items():
+        print(f"{'not ok' if violations else 'ok'} {name}", *violations, sep="\n    ")
+    return int(any(checks.values()))
+
+
+if __name__ == "__main__":
+    sys.exit(main(pathlib.Path(sys.argv[1]).resolve()))
