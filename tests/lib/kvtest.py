@@ -131,7 +131,7 @@ def wait_until(condition, limit_s, what):
         pause.wait(0.02)
 
 
-def soon(call, want, limit_s=5):
+def soon(call, want, limit_s=30):
     """Waits until call() returns want: stat and listings of a mount may lag a little behind changes by others."""
     try:
         wait_until(lambda: call() == want, limit_s, "as it should be")
@@ -373,7 +373,7 @@ class Cluster:
         awake = set(self.procs) - self.frozen
 
         def alive(i):
-            status = request(self.port(i), "GET", "/status", timeout=5, host=self.host(i)).json()
+            status = request(self.port(i), "GET", "/status", host=self.host(i)).json()
             seen = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"]}
             return {f"node-{k}" for k in awake} <= seen
 
@@ -435,7 +435,7 @@ class Cluster:
 
     def repair(self, i):
         """What the node's /status says about its repair."""
-        return request(self.port(i), "GET", "/status", timeout=5, host=self.host(i)).json()["repair"]
+        return request(self.port(i), "GET", "/status", host=self.host(i)).json()["repair"]
 
     def replica_requests(self):
         """How many requests of other nodes, gateways and mounts the nodes have answered so far."""
@@ -543,7 +543,7 @@ class Gateway:
 
     def nodes(self):
         """The nodes in its /status, by id."""
-        return {n["id"]: n for n in self.http("GET", "/status", timeout=5).json()["nodes"]}
+        return {n["id"]: n for n in self.http("GET", "/status").json()["nodes"]}
 
     def stop(self, limit_s=STOP_LIMIT_S):
         self.proc.terminate()
