@@ -265,6 +265,9 @@ int config_split_addr(const char *addr, char **host, uint16_t *port, struct err 
     char *copy;
     int e;
 
+    if (strstr(addr, "://") != NULL)
+        return err_set(err, -EINVAL, "%s is a URL: write HOST:PORT, without \"%.*s://\"", addr,
+                       (int)strcspn(addr, ":"), addr);
     if (bracketed) {
         const char *end = strchr(addr, ']');
 
@@ -436,22 +439,47 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     return make_ring(c, err);
 }
 
+/* True if the token that ends at byte `end` is a closing bracket that follows a comma. */
+static bool is_trailing_comma(struct span text, size_t end)
+{
+    if (end == 0 || end > text.len || (text.data[end - 1] != '}' && text.data[end - 1] != ']'))
+        return false;
+    end--;
+    while (end > 0 && isspace(text.data[end - 1]))
+        end--;
+    return end > 0 && text.data[end - 1] == ',';
+}
+
+/* Names the usual mistakes, for which jansson reports only an unexpected token. */
+static const char *syntax_error(struct span text, const json_error_t *where)
+{
+    if (span_has_prefix(text, span_str("\xff\xfe")) || span_has_prefix(text, span_str("\xfe\xff")))
+        return "the file is UTF-16: save it as UTF-8";
+    if (json_error_code(where) == json_error_null_character)
+        return "a NUL (\\u0000) in a string";
+    if (strstr(where->text, "near '/'") != NULL || strstr(where->text, "near '#'") != NULL)
+        return "JSON does not allow comments";
+    if (is_trailing_comma(text, (size_t)where->position))
+        return "JSON does not allow a trailing comma before this bracket";
+    return where->text;
+}
+
 static int parse(struct span text, struct config *c, struct err *err)
 {
+    const struct span bom = span_str("\xef\xbb\xbf");
     json_error_t where;
     json_t *top;
     int e;
 
+    if (span_has_prefix(text, bom))
+        text = span_of(text.data + bom.len, text.len - bom.len);
     top = json_loadb(text.len > 0 ? (const char *)text.data : "", text.len,
                      JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &where);
     if (top == NULL) {
         if (json_error_code(&where) == json_error_out_of_memory)
             return -ENOMEM;
-        if (json_error_code(&where) == json_error_null_character)
-            return err_set(err, -EINVAL, "line %d, column %d: a NUL (\\u0000) in a string",
-                           where.line, where.column);
         return err_set(err, -EINVAL, "line %d, column %d: %s", where.line, where.column,
-                       where.text);
+                       syntax_error(text, &where));
     }
     e = check_type("the whole file", top, JSON_OBJECT, err);
     if (e == 0)

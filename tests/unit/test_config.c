@@ -42,9 +42,7 @@ static const struct {
     {"addr-port-word", "nodes[0].addr: port http is not a number", true},
     {"addr-port-zero", "nodes[0].addr: port 0 is below 1", true},
     {"addr-url",
-     "nodes[0].addr: host \"http://localhost\" has a byte that is no letter, digit, '.', '-' or "
-     "'_'",
-     true},
+     "nodes[0].addr: http://localhost:8081 is a URL: write HOST:PORT, without \"http://\"", true},
     {"addr-v4-bad", "nodes[0].addr: host 10.0.0.256 is no IPv4 address", true},
     {"addr-v6-bad", "nodes[0].addr: host [::g] is no IPv6 address", true},
     {"addr-v6-bare", "nodes[0].addr: an IPv6 address stands in brackets, as in [::1]:8081", true},
