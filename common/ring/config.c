@@ -26,8 +26,8 @@
 #define SHOWN_LEN_MAX 80u        /* of a value in a message */
 #define HOST_LEN_MAX 253u        /* of a DNS name */
 
-static const char *const top_fields[] = {"nodes", "replication_factor", "virtual_nodes", "hash",
-                                         "max_value_size"};
+static const char *const top_fields[] = {"nodes", "replication_factor", "virtual_nodes",
+                                         "hash",  "max_value_size",     "query_plus"};
 static const char *const node_fields[] = {"id", "addr"};
 
 #define N_ELEMENTS(a) (sizeof(a) / sizeof((a)[0]))
@@ -143,24 +143,23 @@ static int get_integer(json_t *object, const char *field, uint64_t min, uint64_t
     return 0;
 }
 
-static int get_hash(json_t *top, enum ring_hash *out, struct err *err)
+/* Reads an optional field that is one of two words. *out: it is `other`, not the default. */
+static int get_choice(json_t *top, const char *field, const char *usual, const char *other,
+                      bool *out, struct err *err)
 {
-    json_t *value = json_object_get(top, "hash");
+    json_t *value = json_object_get(top, field);
     char shown[SHOWN_LEN_MAX];
     int e;
 
     if (value == NULL)
         return 0;
-    e = check_type("hash", value, JSON_STRING, err);
+    e = check_type(field, value, JSON_STRING, err);
     if (e < 0)
         return e;
-    if (strcmp(json_string_value(value), "fnv1a") == 0)
-        *out = RING_FNV1A;
-    else if (strcmp(json_string_value(value), "fnv1a-mix") == 0)
-        *out = RING_FNV1A_MIX;
-    else
-        return err_set(err, -EINVAL, "hash: %s is neither \"fnv1a\" nor \"fnv1a-mix\"",
-                       show(value, shown));
+    *out = strcmp(json_string_value(value), other) == 0;
+    if (!*out && strcmp(json_string_value(value), usual) != 0)
+        return err_set(err, -EINVAL, "%s: %s is neither \"%s\" nor \"%s\"", field,
+                       show(value, shown), usual, other);
     return 0;
 }
 
@@ -416,6 +415,7 @@ static int make_ring(struct config *c, struct err *err)
 static int get_top(json_t *top, struct config *c, struct err *err)
 {
     uint64_t replication_factor = 0, virtual_nodes = VIRTUAL_NODES_DEFAULT;
+    bool mix = false;
     int e;
 
     c->max_value_size = VALUE_SIZE_DEFAULT_MAX;
@@ -429,13 +429,16 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     if (e == 0)
         e = get_integer(top, "virtual_nodes", 1, VIRTUAL_NODES_MAX, &virtual_nodes, err);
     if (e == 0)
-        e = get_hash(top, &c->hash, err);
+        e = get_choice(top, "hash", "fnv1a", "fnv1a-mix", &mix, err);
+    if (e == 0)
+        e = get_choice(top, "query_plus", "literal", "space", &c->plus_is_space, err);
     if (e == 0)
         e = get_integer(top, "max_value_size", 1, VALUE_SIZE_LIMIT, &c->max_value_size, err);
     if (e < 0)
         return e;
     c->replication_factor = (unsigned)replication_factor;
     c->virtual_nodes = (unsigned)virtual_nodes;
+    c->hash = mix ? RING_FNV1A_MIX : RING_FNV1A;
     return make_ring(c, err);
 }
 

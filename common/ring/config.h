@@ -26,6 +26,7 @@ struct config {
     unsigned replication_factor, virtual_nodes;
     enum ring_hash hash;
     uint64_t max_value_size;
+    bool plus_is_space; /* "query_plus": "space" */
     struct ring *ring;
 };
 

@@ -68,6 +68,10 @@ void config_json(const struct config *c, struct buf *out)
     json_str(&j, span_str(config_hash_name(c)));
     json_key(&j, "max_value_size");
     json_u64(&j, c->max_value_size);
+    if (c->plus_is_space) { /* omitted by default: older versions refuse the field */
+        json_key(&j, "query_plus");
+        json_str(&j, span_str("space"));
+    }
     json_end(&j, '}');
     buf_u8(out, '\n');
 }

@@ -18,6 +18,21 @@ static struct span take_until(struct span *rest, char mark)
     return head;
 }
 
+static int decode_value(struct query_param *p, struct span text)
+{
+    int err = url_decode(&p->value, text, p->max != 0 ? p->max : KEY_LEN_MAX);
+
+    if (err != 0 || !p->plus_is_space)
+        return err;
+    /* Only a raw '+' is a space, not one that was decoded from %2B. */
+    for (size_t from = 0, to = 0; from < text.len; to++) {
+        if (text.data[from] == '+')
+            p->value.data[to] = ' ';
+        from += text.data[from] == '%' ? 3 : 1;
+    }
+    return 0;
+}
+
 static int parse_one(struct span name, struct span value, struct query_param *params, unsigned n,
                      struct err *err)
 {
@@ -30,7 +45,7 @@ static int parse_one(struct span name, struct span value, struct query_param *pa
         if (p->given)
             return err_set(err, -EINVAL, "query parameter %s is given twice", p->name);
         p->given = true;
-        r = url_decode(&p->value, value, p->max != 0 ? p->max : KEY_LEN_MAX);
+        r = decode_value(p, value);
         if (r == -ENAMETOOLONG)
             return err_set(err, r, "query parameter %s is too long", p->name);
         if (r == -ENOMEM)

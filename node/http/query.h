@@ -1,6 +1,4 @@
-/*
- * query.h - the query string of a URL: decoded once, '+' is a plus, unknown parameters are errors.
- */
+/* query.h - the query string of a URL: decoded once; unknown parameters are errors. */
 #ifndef KVFS_NODE_HTTP_QUERY_H
 #define KVFS_NODE_HTTP_QUERY_H
 
@@ -11,7 +9,8 @@
 
 struct query_param {
     const char *name;
-    size_t max; /* of the decoded value; 0: KEY_LEN_MAX */
+    size_t max;         /* of the decoded value; 0: KEY_LEN_MAX */
+    bool plus_is_space; /* decode '+' as HTML forms do */
     bool given;
     struct buf value; /* decoded; empty for "name" and "name=" */
 };

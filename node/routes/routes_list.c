@@ -1,11 +1,10 @@
 /*
- * routes_list.c - GET /kv?prefix=&delimiter=/&start_after=&limit=: one page of the existing keys,
- * as JSON.
+ * routes_list.c - GET /kv?prefix=&delimiter=/&start_after=&cursor=&limit=: one page of the
+ * existing keys, as JSON.
  */
 #include "node/routes/routes.h"
 
 #include <errno.h>
-#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,7 +12,7 @@
 #include "common/base/json.h"
 #include "node/http/query.h"
 
-enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, DELIMITER, LIMIT, N_PARAMS };
+enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, CURSOR, DELIMITER, LIMIT, N_PARAMS };
 
 struct kv_list {
     struct task task;
@@ -94,7 +93,27 @@ static void add_prefixes(struct json *j, struct span entries, bool as_base64, un
     buf_fini(&text);
 }
 
-static int make_page(const struct list_result *res, struct buf *out)
+/* Adds the next page's position in unpadded base64url, which no URL encoder changes. */
+static void add_cursor(struct json *j, struct span next)
+{
+    struct buf text = {0};
+    size_t len = 0;
+
+    base64_encode(&text, next);
+    for (; len < text.len && text.data[len] != '='; len++) {
+        if (text.data[len] == '+')
+            text.data[len] = '-';
+        else if (text.data[len] == '/')
+            text.data[len] = '_';
+    }
+    json_key(j, "cursor");
+    json_str(j, span_of(text.data, len));
+    if (text.err != 0)
+        j->out->err = text.err;
+    buf_fini(&text);
+}
+
+static int make_page(const struct kv_list *l, const struct list_result *res, struct buf *out)
 {
     struct json j = {.out = out};
     struct span entries = buf_span(&res->entries);
@@ -108,10 +127,14 @@ static int make_page(const struct list_result *res, struct buf *out)
         add_prefixes(&j, entries, true, &n_other);
     if (res->more) {
         json_field_key(&j, "next", buf_span(&res->next));
+        add_cursor(&j, buf_span(&res->next));
     } else {
         json_key(&j, "next");
-        json_double(&j, NAN); /* JSON has no NaN: this writes null */
+        json_none(&j);
+        json_key(&j, "cursor");
+        json_none(&j);
     }
+    add_plus_warning(&j, &l->task);
     json_end(&j, '}');
     buf_u8(out, '\n');
     return err != 0 ? err : out->err;
@@ -128,7 +151,7 @@ static void list_done(void *arg, struct list_result *res)
         reply_failed(l->task.x, res->err, "", &res->why);
         return;
     }
-    err = make_page(res, &json);
+    err = make_page(l, res, &json);
     if (err != 0) {
         buf_fini(&json);
         reply_problem(l->task.x, 503, "cannot make the listing: %s", strerror(-err));
@@ -183,21 +206,38 @@ static int take_limit(struct query_param *p, uint32_t *out, struct err *why)
     return 0;
 }
 
+/* A cursor overrides start_after, so that a client can add it to its first query. */
+static int take_cursor(struct kv_list *l, struct err *why)
+{
+    struct buf *position = &l->params[START_AFTER].value;
+
+    buf_clear(position);
+    if (base64_decode(position, buf_span(&l->params[CURSOR].value)) != 0 ||
+        position->len > KEY_LEN_MAX)
+        return err_set(why, -EINVAL, "cursor is not the \"cursor\" of an earlier page");
+    l->args.start_after = buf_span(position);
+    return position->err;
+}
+
 static int take_args(struct kv_list *l, struct span query, struct err *why)
 {
     static const char *const names[N_PARAMS] = {
-        "prefix", "prefix_base64", "start_after", "start_after_base64", "delimiter", "limit"};
+        "prefix", "prefix_base64", "start_after", "start_after_base64",
+        "cursor", "delimiter",     "limit"};
     struct query_param *p = l->params;
     int err;
 
     for (unsigned i = 0; i < N_PARAMS; i++)
         p[i].name = names[i];
-    p[PREFIX_BASE64].max = p[START_AFTER_BASE64].max = (KEY_LEN_MAX + 2) / 3 * 4;
+    p[PREFIX].plus_is_space = p[START_AFTER].plus_is_space = l->task.service->cfg->plus_is_space;
+    p[CURSOR].max = p[PREFIX_BASE64].max = p[START_AFTER_BASE64].max = (KEY_LEN_MAX + 2) / 3 * 4;
     err = query_parse(query, p, N_PARAMS, why);
     if (err == 0)
         err = query_bytes(&p[PREFIX], &p[PREFIX_BASE64], &l->args.prefix, why);
     if (err == 0)
         err = query_bytes(&p[START_AFTER], &p[START_AFTER_BASE64], &l->args.start_after, why);
+    if (err == 0 && p[CURSOR].value.len > 0)
+        err = take_cursor(l, why);
     if (err == 0)
         err = take_limit(&p[LIMIT], &l->args.limit, why);
     if (err != 0)

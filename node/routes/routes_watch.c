@@ -76,6 +76,7 @@ static void add_greeting(struct watch_task *w, uint64_t latest)
     json_key(&j, "ring");
     json_str(&j, span_str(ring));
     json_position(&j, "latest", changes_life(s->changes), latest);
+    add_plus_warning(&j, &w->task);
     line_end(&j);
 }
 
@@ -257,6 +258,7 @@ static int take_params(struct watch_task *w, struct span query, struct err *why)
     int err;
 
     p[PREFIX].name = "prefix";
+    p[PREFIX].plus_is_space = w->task.service->cfg->plus_is_space;
     p[PREFIX_BASE64].name = "prefix_base64";
     p[PREFIX_BASE64].max = (KEY_LEN_MAX + 2) / 3 * 4;
     p[AFTER].name = "after";

@@ -200,6 +200,18 @@ bool no_query(struct exchange *x)
     return false;
 }
 
+void add_plus_warning(struct json *j, const struct task *t)
+{
+    struct span query = exchange_query(t->x);
+
+    if (t->service->cfg->plus_is_space || query.len == 0 ||
+        memchr(query.data, '+', query.len) == NULL)
+        return;
+    json_key(j, "warning");
+    json_text(j, "'+' in the query was read as a plus sign: send a space as %20 and a plus as "
+                 "%2B, or set \"query_plus\": \"space\" in cluster.json");
+}
+
 bool take_key(struct exchange *x, struct span path, struct buf *key)
 {
     int err = path.len == 0 ? -EINVAL : key_from_url(key, path);
