@@ -25,6 +25,8 @@ bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct
 bool kv_take_conditions(struct exchange *x, struct conditions *out);
 /* Adds ETag and Last-Modified, if the record is live. */
 void kv_add_version(struct response *r, const struct record *rec);
+/* Adds the headers that keep a browser from running a value or using a stale copy of it. */
+void kv_add_browser_policy(struct response *r);
 /*
  * Charges an answer of len bytes to the memory for bodies; *taken: how much of that is charged
  * already. The task gives it back. Returns false if there is no room and it has replied. Clients

@@ -135,6 +135,13 @@ void kv_add_version(struct response *r, const struct record *rec)
         response_header(r, "Last-Modified", "%s", date);
 }
 
+void kv_add_browser_policy(struct response *r)
+{
+    response_header(r, "Content-Security-Policy", "sandbox");
+    response_header(r, "X-Content-Type-Options", "nosniff");
+    response_header(r, "Cache-Control", "no-cache");
+}
+
 /* --- answers ---------------------------------------------------------------------------------- */
 
 static void add_type(struct response *r, const struct record *rec)
@@ -152,6 +159,7 @@ static void add_headers(struct response *r, const struct record *rec, uint64_t o
                         uint64_t length)
 {
     kv_add_version(r, rec);
+    kv_add_browser_policy(r);
     add_type(r, rec);
     response_header(r, "Accept-Ranges", "bytes");
     if (r->status == 206)
@@ -243,6 +251,7 @@ static void reply_without_value(struct kv_get *g, const struct record *rec, unsi
     struct response r = {.status = status};
 
     kv_add_version(&r, rec);
+    kv_add_browser_policy(&r);
     if (status == 304)
         r.body_len = rec->size; /* announced, not sent: caches take it for the size of their copy */
     if (status == 416)

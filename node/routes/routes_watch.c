@@ -217,6 +217,7 @@ static void watch_end(struct task *t)
 
     response_header(&r, "Content-Type", "application/x-ndjson");
     response_header(&r, "Cache-Control", "no-store");
+    response_header(&r, "X-Accel-Buffering", "no"); /* or nginx holds lines back */
     if (strcmp(exchange_method(t->x), "HEAD") == 0) {
         exchange_reply(t->x, &r);
         return;

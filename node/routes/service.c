@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "common/proto/keypath.h"
 #include "node/routes/routes.h"
@@ -82,6 +83,24 @@ static void refuse_body(struct exchange *x)
     reply_problem(x, 413, "this request takes no body");
 }
 
+/* True for a write that a browser sends on behalf of a page from another origin. */
+static bool is_cross_origin_write(const struct exchange *x)
+{
+    const char *method = exchange_method(x), *origin = exchange_header(x, "Origin");
+    const char *site, *host, *authority;
+
+    if (origin == NULL || strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0 ||
+        strcmp(method, "OPTIONS") == 0)
+        return false;
+    /* Pages cannot set this header, and it stays true behind a proxy that rewrites Host. */
+    site = exchange_header(x, "Sec-Fetch-Site");
+    if (site != NULL)
+        return strcmp(site, "same-origin") != 0;
+    host = exchange_header(x, "Host");
+    authority = strstr(origin, "://");
+    return host == NULL || authority == NULL || strcasecmp(authority + 3, host) != 0;
+}
+
 static void on_begin(void *ctx, struct exchange *x)
 {
     struct service *s = ctx;
@@ -94,6 +113,11 @@ static void on_begin(void *ctx, struct exchange *x)
     if (!r->reserved && atomic_fetch_add(&s->n_clients, 1) >= s->clients_max) {
         reply_problem(x, 503, "nothing was stored: %u requests are under way already",
                       s->clients_max);
+        return;
+    }
+    if (is_cross_origin_write(x)) {
+        reply_problem(x, 403, "nothing was stored: cross-origin write from Origin %.200s",
+                      exchange_header(x, "Origin"));
         return;
     }
     t = r->begin(s, x, rest);
