@@ -14,7 +14,7 @@ route_begin_fn replica_begin_raw, replica_begin_peek;
 /* routes_watch.c: /watch */
 route_begin_fn watch_begin;
 /* routes_admin.c */
-route_begin_fn replicas_begin, health_begin, status_begin, metrics_begin;
+route_begin_fn replicas_begin, health_begin, ready_begin, status_begin, metrics_begin;
 
 /*
  * Decodes the key in a path and checks that this node serves it: with --no-forward it must store

@@ -1,12 +1,13 @@
 /*
- * routes_admin.c - /replicas/{key}, /health, /status, /metrics: answered at once from what this
- * process knows.
+ * routes_admin.c - /replicas/{key}, /health, /ready, /status, /metrics: answered at once from what
+ * this process knows.
  */
 #include "node/routes/routes.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -85,10 +86,24 @@ static void reply_no_vote(struct service *s, struct exchange *x)
     buf_fini(&text);
 }
 
-struct task *health_begin(struct service *s, struct exchange *x, struct span rest)
+static struct task *reply_ok(struct service *s, struct exchange *x)
 {
     struct buf text = {0};
     struct json j = {.out = &text};
+
+    json_begin(&j, '{');
+    json_key(&j, "status");
+    json_str(&j, span_str("ok"));
+    json_key(&j, "node");
+    json_str(&j, span_str(s->name));
+    json_key(&j, "version");
+    json_str(&j, span_str(KVFS_VERSION));
+    json_end(&j, '}');
+    return reply_json(x, &text);
+}
+
+struct task *health_begin(struct service *s, struct exchange *x, struct span rest)
+{
     struct err why;
 
     (void)rest;
@@ -102,15 +117,52 @@ struct task *health_begin(struct service *s, struct exchange *x, struct span res
         reply_no_vote(s, x);
         return NULL;
     }
-    json_begin(&j, '{');
-    json_key(&j, "status");
-    json_str(&j, span_str("ok"));
-    json_key(&j, "node");
-    json_str(&j, span_str(s->name));
-    json_key(&j, "version");
-    json_str(&j, span_str(KVFS_VERSION));
-    json_end(&j, '}');
-    return reply_json(x, &text);
+    return reply_ok(s, x);
+}
+
+/* True if the node is reachable and votes, according to the latest requests and probes. */
+static bool is_voting(struct service *s, unsigned node)
+{
+    struct health_info h = health_get(cluster_health(s->cluster), node);
+    struct err why;
+
+    return h.seen_us != 0 && health_alive(&h) && !h.recovering &&
+           !cluster_ring_differs(s->cluster, node, &why);
+}
+
+static void reply_not_ready(struct service *s, struct exchange *x, const bool *voting)
+{
+    struct buf names = {0};
+
+    for (unsigned i = 0; i < s->cfg->n_nodes; i++)
+        if (!voting[i])
+            buf_addf(&names, "%s%s", names.len > 0 ? ", " : "", s->cfg->nodes[i].id);
+    buf_u8(&names, 0);
+    reply_problem(x, 503, "no quorum for some keys; unreachable or not voting: %s",
+                  names.err == 0 ? (const char *)names.data : "see /status");
+    buf_fini(&names);
+}
+
+struct task *ready_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    bool *voting;
+
+    (void)rest;
+    if (!only_get(x) || !no_query(x))
+        return NULL;
+    voting = calloc(s->cfg->n_nodes, sizeof(*voting));
+    if (voting == NULL) {
+        reply_problem(x, 503, "out of memory");
+        return NULL;
+    }
+    for (unsigned i = 0; i < s->cfg->n_nodes; i++)
+        voting[i] = is_voting(s, i);
+    if (ring_covered(s->cfg->ring, voting))
+        (void)reply_ok(s, x);
+    else
+        reply_not_ready(s, x, voting);
+    free(voting);
+    return NULL;
 }
 
 /* --- status ----------------------------------------------------------------------------------- */

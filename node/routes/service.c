@@ -31,6 +31,7 @@ static const struct route_entry routes[] = {
     {"/replica/", ROUTE_REPLICA, true, replica_begin_peek},
     {"/watch", ROUTE_WATCH, true, watch_begin},
     {"/health", ROUTE_HEALTH, true, health_begin},
+    {"/ready", ROUTE_READY, true, ready_begin},
     {"/status", ROUTE_STATUS, true, status_begin},
     {"/metrics", ROUTE_METRICS, true, metrics_begin},
 };
