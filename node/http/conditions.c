@@ -9,6 +9,10 @@
 #include <string.h>
 #include <time.h>
 
+#define US_PER_S 1000000
+/* Allowance for clock skew between writers, and for writes that are still in flight. */
+#define SKEW_S 1
+
 /* --- entity tags ------------------------------------------------------------------------------ */
 
 static const char *skip_blanks(const char *p)
@@ -154,12 +158,50 @@ int http_date_parse(const char *s, int64_t *out)
     return -EINVAL;
 }
 
-/* True if the record changed after this date. Returns `otherwise` if the date cannot be parsed. */
-static bool modified_since(const struct record *rec, const char *date, bool otherwise)
+/*
+ * True if the record replaced another, and its version is ahead of its writer's clock. The version
+ * may then be just above the previous one, however much time passed between them.
+ */
+static bool writer_lagged(const struct record *rec)
+{
+    return rec->seq > 1 &&
+           (int64_t)(rec->version.counter / US_PER_S) > whole_seconds(rec->ctime_ns) + SKEW_S;
+}
+
+/*
+ * Returns the earliest date that validates the record. It comes from the version, a time in
+ * microseconds that rises with every write to the key; mtime can be set to anything. An overwrite
+ * is rounded up, since the key had another value earlier in that second.
+ */
+static int64_t valid_from(const struct record *rec)
+{
+    return (int64_t)(rec->version.counter / US_PER_S) + (rec->seq > 1) + writer_lagged(rec);
+}
+
+int64_t conditions_last_modified(const struct record *rec, uint64_t now_us)
+{
+    int64_t date = valid_from(rec), now = (int64_t)(now_us / US_PER_S);
+
+    if (rec->seq > 1 && now < date + SKEW_S)
+        date--;
+    return date < now ? date : now;
+}
+
+/* True if the record may have changed after this date. An invalid date is ignored. */
+static bool modified_since(const struct record *rec, const char *date)
 {
     int64_t t;
 
-    return http_date_parse(date, &t) == 0 ? whole_seconds(rec->mtime_ns) > t : otherwise;
+    return http_date_parse(date, &t) == 0 && valid_from(rec) > t;
+}
+
+/* True if If-Modified-Since shows that the client has this value. In doubt, it is sent again. */
+static bool copy_is_current(const struct conditions *c, const struct record *rec)
+{
+    int64_t t;
+
+    return http_date_parse(c->if_modified_since, &t) == 0 && valid_from(rec) <= t &&
+           t <= (int64_t)(c->now_us / US_PER_S) && !writer_lagged(rec);
 }
 
 /* --- conditions ------------------------------------------------------------------------------- */
@@ -172,7 +214,7 @@ int conditions_write(const struct conditions *c, const struct record *cur)
         if (!live || !etags_match(c->if_match, cur->version, false))
             return -ECANCELED;
     } else if (c->if_unmodified_since != NULL && live &&
-               modified_since(cur, c->if_unmodified_since, false)) {
+               modified_since(cur, c->if_unmodified_since)) {
         return -ECANCELED;
     }
     if (c->if_none_match != NULL && live && etags_match(c->if_none_match, cur->version, true))
@@ -185,13 +227,12 @@ unsigned conditions_read(const struct conditions *c, const struct record *rec)
     if (c->if_match != NULL) {
         if (!etags_match(c->if_match, rec->version, false))
             return 412;
-    } else if (c->if_unmodified_since != NULL &&
-               modified_since(rec, c->if_unmodified_since, false)) {
+    } else if (c->if_unmodified_since != NULL && modified_since(rec, c->if_unmodified_since)) {
         return 412;
     }
     if (c->if_none_match != NULL)
         return etags_match(c->if_none_match, rec->version, true) ? 304 : 0;
-    if (c->if_modified_since != NULL && !modified_since(rec, c->if_modified_since, true))
+    if (c->if_modified_since != NULL && copy_is_current(c, rec))
         return 304;
     return 0;
 }

@@ -113,8 +113,15 @@ static bool take_condition(struct exchange *x, const char *name, bool tags, char
     return false;
 }
 
+/* The clock of the Date header, which Last-Modified must not be ahead of. */
+static uint64_t wall_us(void)
+{
+    return clock_real()->wall_us(clock_real());
+}
+
 bool kv_take_conditions(struct exchange *x, struct conditions *out)
 {
+    out->now_us = wall_us();
     return take_condition(x, "If-Match", true, &out->if_match) &&
            take_condition(x, "If-None-Match", true, &out->if_none_match) &&
            take_condition(x, "If-Modified-Since", false, &out->if_modified_since) &&
@@ -130,8 +137,8 @@ void kv_add_version(struct response *r, const struct record *rec)
         return;
     ballot_text(rec->version, version);
     response_header(r, "ETag", "\"%s\"", version);
-    http_date(rec->mtime_ns, date);
-    if (rec->mtime_ns > 0 && date[0] != '\0')
+    http_date(conditions_last_modified(rec, wall_us()) * 1000000000, date);
+    if (date[0] != '\0')
         response_header(r, "Last-Modified", "%s", date);
 }
 

@@ -97,6 +97,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     rec.mtime_ns = (int64_t)input_u64(&in);
     c.if_match = take_header(&in);
     c.if_none_match = take_header(&in);
+    c.now_us = UINT64_MAX;
     c.if_modified_since = take_header(&in);
     c.if_unmodified_since = take_header(&in);
     c.if_range = take_header(&in);

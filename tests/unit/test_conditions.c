@@ -9,15 +9,16 @@
 
 #include <cmocka.h>
 
-#define OWN "000000000000000a-000000000000000b"
-#define OTHER "000000000000000a-000000000000000c"
+#define OWN "0002c9253ff64b60-000000000000000b"
+#define OTHER "0002c9253ff64b60-000000000000000c"
 #define DATE_NS 784111777000000000 /* Sun, 06 Nov 1994 08:49:37 GMT */
+#define CHANGED_US (DATE_NS / 1000 + 500000)
 
-static const struct ballot own = {0xa, 0xb};
+static const struct ballot own = {CHANGED_US, 0xb};
 
 static struct record live(void)
 {
-    return (struct record){.version = own, .size = 100, .mtime_ns = DATE_NS + 500000000};
+    return (struct record){.version = own, .size = 100, .seq = 1};
 }
 
 static struct record deleted(void)
@@ -58,7 +59,7 @@ static void the_newest_version_in_any_header_is_found(void **state)
     static char mine[] = "\"" OWN "\"", both[] = "W/\"" OTHER "\", \"" OWN "\"", any[] = "*",
                 date[] = "Sun, 06 Nov 1994 08:49:37 GMT",
                 text[] = "\"x\", \"" OWN "0\", \"" OWN "\"";
-    const struct ballot other = {0xa, 0xc};
+    const struct ballot other = {CHANGED_US, 0xc};
     struct conditions c = {.if_none_match = any, .if_modified_since = date, .if_range = date};
 
     (void)state;
@@ -159,8 +160,9 @@ static void a_read_answers_304_or_412_by_the_order_of_the_standard(void **state)
         {{.if_none_match = mine}, 304},
         {{.if_none_match = other}, 0},
         {{.if_none_match = other, .if_modified_since = now}, 0}, /* then the date is ignored */
-        {{.if_modified_since = now}, 304},
-        {{.if_modified_since = before}, 0},
+        {{.if_modified_since = now, .now_us = CHANGED_US}, 304},
+        {{.if_modified_since = now, .now_us = CHANGED_US - 1000000}, 0}, /* a future date */
+        {{.if_modified_since = before, .now_us = CHANGED_US}, 0},
         {{.if_modified_since = no_date}, 0},
         {{.if_match = mine}, 0},
         {{.if_match = other}, 412},
@@ -173,6 +175,43 @@ static void a_read_answers_304_or_412_by_the_order_of_the_standard(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
         assert_int_equal(conditions_read(&cases[i].c, &rec), cases[i].status);
+}
+
+/* Returns the record that a writer whose clock shows clock_us stores on top of prev. */
+static struct record overwrite(struct record prev, uint64_t clock_us)
+{
+    prev.version.counter = clock_us > prev.version.counter ? clock_us : prev.version.counter + 1;
+    prev.ctime_ns = (int64_t)clock_us * 1000;
+    prev.seq++;
+    return prev;
+}
+
+static void last_modified_does_not_validate_the_next_write(void **state)
+{
+    static const int64_t skews_us[] = {0, -900000, 900000, -3600000000, 3600000000};
+    char date[HTTP_DATE_LEN];
+    const struct conditions get = {.if_modified_since = date, .now_us = UINT64_MAX};
+    const struct conditions put = {.if_unmodified_since = date};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(skews_us) / sizeof(skews_us[0]); i++) {
+        for (uint64_t gap_us = 1; gap_us < 5000000; gap_us += 100000) {
+            struct record rec = overwrite(live(), CHANGED_US);
+
+            for (unsigned n = 1; n <= 3; n++) {
+                uint64_t now_us = CHANGED_US + n * gap_us;
+
+                http_date(conditions_last_modified(&rec, now_us) * 1000000000, date);
+                if (skews_us[i] == 0 && gap_us > 2000000)
+                    assert_int_equal(conditions_read(&get, &rec), 304);
+                rec = overwrite(rec, now_us + (uint64_t)skews_us[i]);
+                assert_int_equal(conditions_read(&get, &rec), 0);
+                /* Successive writes by a clock that is far behind share one date. */
+                if (n == 1 || skews_us[i] > -1000000)
+                    assert_int_equal(conditions_write(&put, &rec), -ECANCELED);
+            }
+        }
+    }
 }
 
 static void a_part_is_given_only_of_the_version_that_if_range_names(void **state)
@@ -263,6 +302,7 @@ int main(void)
         cmocka_unit_test(dates_are_understood_in_their_three_forms_and_compared_by_the_second),
         cmocka_unit_test(listings_show_every_time_to_the_nanosecond),
         cmocka_unit_test(a_read_answers_304_or_412_by_the_order_of_the_standard),
+        cmocka_unit_test(last_modified_does_not_validate_the_next_write),
         cmocka_unit_test(a_part_is_given_only_of_the_version_that_if_range_names),
         cmocka_unit_test(a_date_names_no_version_to_give_a_part_of),
         cmocka_unit_test(ranges_resolve_to_exactly_their_bytes),
