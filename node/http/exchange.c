@@ -81,6 +81,18 @@ static enum MHD_Result add_header(void *cls, enum MHD_ValueKind kind, const char
     return framing_add(cls, name, name_len, value, value_len) ? MHD_YES : MHD_NO;
 }
 
+/* Removes trailing blanks in place, which libmicrohttpd does itself only from 1.0 on. */
+static enum MHD_Result trim_header(void *cls, enum MHD_ValueKind kind, const char *name,
+                                   size_t name_len, const char *value, size_t value_len)
+{
+    char *text = (char *)(uintptr_t)value;
+
+    (void)cls, (void)kind, (void)name, (void)name_len;
+    while (value_len > 0 && (text[value_len - 1] == ' ' || text[value_len - 1] == '\t'))
+        text[--value_len] = '\0';
+    return MHD_YES;
+}
+
 /*
  * Reads the header's framing into x. Returns NULL, or why the header cannot be trusted. Request
  * line and header lie in one buffer, in order. Strings end there at their first NUL, so bytes that
@@ -460,6 +472,7 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
         s->n_exchanges++;
         pthread_mutex_unlock(&s->lock);
         x->begun = true;
+        MHD_get_connection_values_n(x->connection, MHD_HEADER_KIND, trim_header, NULL);
         s->opts.handler.begin(s->opts.ctx, x);
     }
     if (!exchange_replied(x))

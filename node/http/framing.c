@@ -5,10 +5,21 @@
 #include <string.h>
 #include <strings.h>
 
+/*
+ * Returns where the line end begins, given the NUL that ends a value. libmicrohttpd 1.0 puts that
+ * NUL on the first trailing blank, and leaves the other blanks and the line end in place.
+ */
+static const char *line_end(const char *nul)
+{
+    const char *p = nul + 1 + strspn(nul + 1, " \t");
+
+    return p[0] == '\n' || (p[0] == '\r' && p[1] == '\n') ? p : nul;
+}
+
 bool framing_add(struct framing *f, const char *name, size_t name_len, const char *value,
                  size_t value_len)
 {
-    if (name <= f->at || name - f->at > 2 || value == NULL)
+    if (name <= f->at || name - line_end(f->at) > 2 || value == NULL)
         f->why = "the header holds a NUL byte or a folded line";
     else if (name_len == 0)
         f->why = "a header has no name";
@@ -69,7 +80,7 @@ const char *framing_finish(struct framing *f, const char *end, const char *versi
 
     if (f->why != NULL)
         return f->why;
-    if (!is_all_seen(f->at, end))
+    if (!is_all_seen(f->at, end) && !is_all_seen(line_end(f->at), end))
         return "the header holds a NUL byte";
     if (f->n_host > 1 || (f->n_host == 0 && !old))
         return "there must be one Host header";

@@ -69,6 +69,17 @@ static struct MHD_Daemon *start_daemon(struct server *s)
 {
     /* The limit is split among the threads, and one of them may get most of the connections. */
     unsigned never_reached = 2 * s->opts.n_threads * s->opts.connections_max;
+    struct MHD_OptionItem parser[] = {
+#if MHD_VERSION >= 0x01000000
+        /*
+ * Pass a target with a space on to check_framing(), which also refuses the malformed header
+ * lines that this level admits. The default level redirects, which a script takes for a
+ * successful PUT; stricter levels refuse lines that end in a bare LF.
+ */
+        {MHD_OPTION_CLIENT_DISCIPLINE_LVL, -2, NULL},
+#endif
+        {MHD_OPTION_END, 0, NULL},
+    };
 
     return MHD_start_daemon(
         MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ITC |
@@ -78,7 +89,7 @@ static struct MHD_Daemon *start_daemon(struct server *s)
         exchange_on_completed, s, MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,
         MHD_OPTION_THREAD_POOL_SIZE, s->opts.n_threads, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)POOL_SIZE, MHD_OPTION_CONNECTION_LIMIT, never_reached,
-        MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, MHD_OPTION_END);
+        MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, MHD_OPTION_ARRAY, parser, MHD_OPTION_END);
 }
 
 static int make_farewell(struct server *s)
