@@ -4,12 +4,15 @@
 #include <assert.h>
 #include <errno.h>
 #include <malloc.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 
 #include "common/base/list.h"
+#include "node/http/response.h"
 
 /*
  * What requests free stays in the heap where it lies between blocks still in use. So long after a
@@ -18,7 +21,9 @@
 #define HEAP_LOOK_US 5000000u
 #define HEAP_FREE_MAX (32u << 20)
 
-enum conn_state { WAITS, WORKS, EVICTED };
+#define INACTIVE_US (CONN_INACTIVE_S * UINT64_C(1000000))
+
+enum conn_state { WAITS, READS_HEADER, RECEIVES, WORKS, SENDS, EVICTED };
 
 struct conn {
     struct conns *owner;
@@ -28,6 +33,8 @@ struct conn {
     _Atomic bool linger, keep;
     _Atomic uint64_t since_us;    /* when it began to wait */
     _Atomic uint64_t deadline_us; /* 0: none */
+    _Atomic uint64_t slow_us;     /* RECEIVES, SENDS: may be shed from then on */
+    _Atomic enum conn_cut cut;
 };
 
 struct conns {
@@ -37,16 +44,95 @@ struct conns {
     struct span farewell;
     _Atomic bool closing; /* conns_close_waiting() */
     bool closing_kept;    /* lock */
+    bool shed;            /* lock; conns_shed_slow() */
     pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t wake;
     struct list all;          /* lock */
-    unsigned n, n_evicted;    /* lock; n_evicted: shut down for room but not removed yet */
+    unsigned n, n_evicted;    /* lock; n_evicted: shut down but not removed yet */
     bool stop;                /* lock */
     _Atomic bool worked;      /* a request has begun since the thread looked at the heap */
     uint64_t heap_us;         /* used by the thread: when to look again; 0: not planned */
     _Atomic uint64_t next_us; /* when the thread looks next; UINT64_MAX: when signalled */
 };
+
+static bool is_waiting(enum conn_state state)
+{
+    return state == WAITS || state == READS_HEADER;
+}
+
+const char *conn_cut_text(enum conn_cut why)
+{
+    static const char *const texts[] = {
+        [CUT_NONE] = "",
+        [CUT_HEADER] = "the request header did not arrive in time",
+        [CUT_INACTIVE] = "the transfer was inactive for too long",
+        [CUT_SHED] = "the transfer was slow and the server is overloaded",
+    };
+
+    return texts[why];
+}
+
+static void send_timeout(struct conn *c, enum conn_cut why)
+{
+    struct response r = {0};
+    struct buf out = {0};
+
+    response_problem(&r, 408, "nothing was stored: %s", conn_cut_text(why));
+    response_write(&r, &out);
+    if (out.err == 0)
+        (void)send(c->fd, out.data, out.len, MSG_DONTWAIT | MSG_NOSIGNAL);
+    buf_fini(&out);
+    response_fini(&r);
+    conn_linger(c);
+}
+
+/* Ends the request unless it has left `state`, so that one that got 408 is never carried out. */
+static void cut_locked(struct conn *c, enum conn_state state, enum conn_cut why)
+{
+    if (!atomic_compare_exchange_strong(&c->state, &state, EVICTED))
+        return;
+    c->owner->n_evicted++;
+    atomic_store(&c->cut, why);
+    if (state != SENDS)
+        send_timeout(c, why);
+    shutdown(c->fd, SHUT_RDWR);
+}
+
+/*
+ * Returns when a response times out, or 0 if it has. Only the kernel sees the progress of a
+ * response that is sent from a buffer.
+ */
+static uint64_t send_deadline_us(const struct conn *c, uint64_t now)
+{
+    struct tcp_info info;
+    socklen_t len = sizeof(info);
+    uint64_t idle_us;
+
+    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0)
+        return 0;
+    idle_us = (uint64_t)info.tcpi_last_data_sent * 1000;
+    return idle_us < INACTIVE_US ? now + INACTIVE_US - idle_us : 0;
+}
+
+static void expire_one_locked(struct conn *c, uint64_t now)
+{
+    enum conn_state state = atomic_load(&c->state);
+    uint64_t due = atomic_load(&c->deadline_us), extended;
+    bool transfers = state == RECEIVES || state == SENDS;
+
+    if (transfers && c->owner->shed && atomic_load(&c->slow_us) <= now)
+        cut_locked(c, state, CUT_SHED);
+    if (due == 0 || due > now)
+        return;
+    extended = state == SENDS ? send_deadline_us(c, now) : 0;
+    if (!atomic_compare_exchange_strong(&c->deadline_us, &due, extended) || extended != 0)
+        return;
+    if (transfers || state == READS_HEADER)
+        cut_locked(c, state, transfers ? CUT_INACTIVE : CUT_HEADER);
+    else
+        shutdown(c->fd, SHUT_RDWR);
+}
 
 /* Shuts down connections past their deadline. Returns the earliest deadline of the others. */
 static uint64_t expire_locked(struct conns *cs, uint64_t now)
@@ -55,18 +141,15 @@ static uint64_t expire_locked(struct conns *cs, uint64_t now)
 
     for (struct list *l = cs->all.next; l != &cs->all; l = l->next) {
         struct conn *c = container_of(l, struct conn, link);
-        uint64_t due = atomic_load(&c->deadline_us);
+        uint64_t due;
 
-        if (due == 0)
-            continue;
-        if (due > now) {
-            if (due < next)
-                next = due;
-        } else if (atomic_compare_exchange_strong(&c->deadline_us, &due, 0)) {
-            shutdown(c->fd, SHUT_RDWR);
-        }
+        expire_one_locked(c, now);
+        due = atomic_load(&c->deadline_us);
+        if (due != 0 && due < next)
+            next = due;
     }
-    return next;
+    cs->shed = false;
+    return next > now ? next : now;
 }
 
 static struct conn *longer_waiting(struct conn *a, struct conn *b)
@@ -86,7 +169,7 @@ static struct conn *longest_waiting_locked(struct conns *cs)
         bool keep = atomic_load(&c->keep);
 
         n_kept += keep; /* those that work take room as well */
-        if (atomic_load(&c->state) != WAITS)
+        if (!is_waiting(atomic_load(&c->state)))
             continue;
         of_all = longer_waiting(of_all, c);
         if (!keep)
@@ -100,11 +183,12 @@ static void make_room_locked(struct conns *cs)
 {
     while (cs->n - cs->n_evicted > cs->soft_max) {
         struct conn *c = longest_waiting_locked(cs);
-        enum conn_state waits = WAITS;
+        enum conn_state state;
 
         if (c == NULL)
             return;
-        if (!atomic_compare_exchange_strong(&c->state, &waits, EVICTED))
+        state = atomic_load(&c->state);
+        if (!is_waiting(state) || !atomic_compare_exchange_strong(&c->state, &state, EVICTED))
             continue; /* a request has just begun */
         cs->n_evicted++;
         if (!atomic_load(&cs->closing) && !atomic_load(&c->keep)) {
@@ -153,6 +237,7 @@ static void *conns_thread(void *arg)
         atomic_store(&cs->next_us, UINT64_MAX);
         now = cs->clock->mono_us(cs->clock);
         heap_us = tend_heap_locked(cs, now);
+        cs->shed |= cs->n - cs->n_evicted > cs->soft_max && !atomic_load(&cs->closing);
         next = expire_locked(cs, now);
         make_room_locked(cs);
         next = heap_us < next ? heap_us : next;
@@ -222,6 +307,14 @@ bool conns_have_room(struct conns *cs, unsigned max)
     return room;
 }
 
+void conns_shed_slow(struct conns *cs)
+{
+    pthread_mutex_lock(&cs->lock);
+    cs->shed = true;
+    pthread_cond_signal(&cs->wake);
+    pthread_mutex_unlock(&cs->lock);
+}
+
 void conns_close_waiting(struct conns *cs, bool kept)
 {
     pthread_mutex_lock(&cs->lock);
@@ -274,7 +367,7 @@ static bool become(struct conn *c, enum conn_state state, uint64_t deadline_us)
         }
     } while (!atomic_compare_exchange_weak(&c->state, &now, state));
     set_deadline(c, deadline_us);
-    if (state == WAITS && atomic_load(&c->owner->closing)) {
+    if (is_waiting(state) && atomic_load(&c->owner->closing)) {
         pthread_mutex_lock(&c->owner->lock);
         make_room_locked(c->owner);
         pthread_mutex_unlock(&c->owner->lock);
@@ -336,6 +429,33 @@ bool conn_works(struct conn *c, uint64_t deadline_us)
         pthread_mutex_unlock(&cs->lock);
     }
     return become(c, WORKS, deadline_us);
+}
+
+void conn_reads_header(struct conn *c, uint64_t deadline_us)
+{
+    atomic_store(&c->since_us, c->owner->clock->mono_us(c->owner->clock));
+    (void)become(c, READS_HEADER, deadline_us);
+}
+
+static bool transfer(struct conn *c, enum conn_state state, uint64_t slow_us)
+{
+    atomic_store(&c->slow_us, slow_us);
+    return become(c, state, c->owner->clock->mono_us(c->owner->clock) + INACTIVE_US);
+}
+
+bool conn_receives(struct conn *c, uint64_t slow_us)
+{
+    return transfer(c, RECEIVES, slow_us);
+}
+
+bool conn_sends(struct conn *c, uint64_t slow_us)
+{
+    return transfer(c, SENDS, slow_us);
+}
+
+enum conn_cut conn_why_cut(const struct conn *c)
+{
+    return atomic_load(&c->cut);
 }
 
 void conn_keep(struct conn *c)

@@ -7,6 +7,8 @@
  * shuts down those that wait for their first or next request, the longest waiting first, as a flood
  * of idle clients must not keep other nodes out. They are sent the farewell, which answers a
  * request that may already be on its way.
+ *
+ * A transfer may take any time while bytes keep moving. Slow ones are shed only under pressure.
  */
 #ifndef KVFS_NODE_HTTP_CONNS_H
 #define KVFS_NODE_HTTP_CONNS_H
@@ -20,6 +22,12 @@
 struct conns;
 struct conn;
 
+/* A transfer times out when no byte has moved for this long. */
+#define CONN_INACTIVE_S 60u
+
+/* Why a connection was shut down in the middle of a request. */
+enum conn_cut { CUT_NONE, CUT_HEADER, CUT_INACTIVE, CUT_SHED };
+
 /* farewell is borrowed. */
 int conns_new(struct clock *clock, unsigned soft_max, struct span farewell, struct conns **out);
 void conns_free(struct conns *cs); /* joins the thread; no connection may be left */
@@ -29,6 +37,9 @@ unsigned conns_count(struct conns *cs);
  * down for room do not count.
  */
 bool conns_have_room(struct conns *cs, unsigned max);
+
+/* Has the thread shut down the transfers that are past their slow_us. Any thread. */
+void conns_shed_slow(struct conns *cs);
 
 /*
  * Shuts down all waiting connections, now and whenever one begins to wait, so that no new request
@@ -50,8 +61,18 @@ void conn_remove(struct conn *c); /* frees c */
  */
 void conn_waits(struct conn *c, uint64_t deadline_us);
 void conn_unwanted(struct conn *c, uint64_t deadline_us);
-/* Returns false if the connection was already shut down for room: nothing more may be sent. */
+/* Returns false if the connection was already shut down: nothing more may be sent. */
 bool conn_works(struct conn *c, uint64_t deadline_us);
+/* Like conn_waits(), once a request has begun: the client gets 408 at the deadline. */
+void conn_reads_header(struct conn *c, uint64_t deadline_us);
+/*
+ * Like conn_works(), for a transfer that counts as slow from slow_us on. Call conn_receives() for
+ * every part of a body; if the body is cut, the client gets 408.
+ */
+bool conn_receives(struct conn *c, uint64_t slow_us);
+bool conn_sends(struct conn *c, uint64_t slow_us);
+enum conn_cut conn_why_cut(const struct conn *c);
+const char *conn_cut_text(enum conn_cut why); /* static */
 /*
  * Marks the connection as one of another node or a mount: it is not shut down for room, unless more
  * than soft_max / 2 of them are open.

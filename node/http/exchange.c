@@ -41,8 +41,8 @@
 /* How long a connection may be idle between requests. */
 #define IDLE_LIMIT_US 60000000u
 /*
- * A body or an answer may take GRACE_US, and a second more for every RATE_MIN bytes that have
- * moved.
+ * A body or an answer counts as slow, and is shed under pressure, after GRACE_US and a second
+ * more for every RATE_MIN bytes.
  */
 #define GRACE_US 20000000u
 #define RATE_MIN (256u << 10)
@@ -180,7 +180,7 @@ static ssize_t source_read_endless(void *cls, uint64_t pos, char *out, size_t ca
     int64_t n;
 
     if (!atomic_load(&x->hurried)) /* the socket has taken everything so far */
-        (void)conn_works(x->conn, server_now_us(x->server) + GRACE_US);
+        (void)conn_sends(x->conn, server_now_us(x->server) + GRACE_US);
     n = source_ask(src, pos, out, cap);
     if (n == RESPONSE_END)
         return MHD_CONTENT_READER_END_OF_STREAM;
@@ -283,7 +283,7 @@ static enum MHD_Result queue(struct exchange *x)
         log_event(LOG_LEVEL_ERROR, "no-memory", "for=response");
         return MHD_NO;
     }
-    if (!conn_works(x->conn,
+    if (!conn_sends(x->conn,
                     server_now_us(x->server) + GRACE_US + x->bytes_out * 1000000 / RATE_MIN)) {
         MHD_destroy_response(m);
         return MHD_NO;
@@ -345,8 +345,8 @@ void exchange_wake(struct exchange *x)
     release(s);
 }
 
-/* Returns when the body must have arrived. Time spent paused does not count. */
-static uint64_t body_deadline_us(const struct exchange *x)
+/* Returns when the body begins to count as slow. Time spent paused does not count. */
+static uint64_t body_slow_us(const struct exchange *x)
 {
     return x->started_us + x->paused_us + GRACE_US + x->bytes_in * 1000000 / RATE_MIN;
 }
@@ -368,7 +368,7 @@ static void pause_body(struct exchange *x)
     if (atomic_compare_exchange_strong(&x->flow, &flowing, PAUSED))
         return; /* x may be freed by now */
     atomic_store(&x->flow, FLOWING);
-    (void)conn_works(x->conn, body_deadline_us(x));
+    (void)conn_receives(x->conn, body_slow_us(x));
     MHD_resume_connection(x->connection);
     release(x->server);
 }
@@ -381,7 +381,7 @@ void exchange_go_on(struct exchange *x)
         return;
     atomic_store(&x->flow, FLOWING);
     x->paused_us += server_now_us(s) - x->paused_since;
-    (void)conn_works(x->conn, body_deadline_us(x));
+    (void)conn_receives(x->conn, body_slow_us(x));
     MHD_resume_connection(x->connection);
     release(s);
 }
@@ -453,7 +453,7 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
 
     snprintf(x->method, sizeof(x->method), "%s", method);
     why = check_framing(x, url, method, version);
-    if (!conn_works(x->conn, x->body_length > 0 ? server_now_us(s) + GRACE_US : 0))
+    if (!conn_works(x->conn, 0))
         return MHD_NO;
     if (header_cost(x) > HEADER_MAX) {
         struct response r = {0};
@@ -476,7 +476,7 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
         s->opts.handler.begin(s->opts.ctx, x);
     }
     if (!exchange_replied(x))
-        return MHD_YES;
+        return x->body_length == 0 || conn_receives(x->conn, body_slow_us(x)) ? MHD_YES : MHD_NO;
     if (x->body_length == 0 && !x->resp.close) {
         x->ended = true;
         return MHD_YES; /* the last call follows at once */
@@ -497,8 +497,7 @@ static enum MHD_Result part(struct exchange *x, struct span data)
     x->bytes_in += data.len;
     if (x->swallow)
         return MHD_YES;
-    (void)conn_works(x->conn, body_deadline_us(x));
-    if (!hold(s))
+    if (!conn_receives(x->conn, body_slow_us(x)) || !hold(s))
         return MHD_NO;
     s->opts.handler.part(s->opts.ctx, x, data);
     if (x->pausing) { /* nothing may end x before exchange_go_on() */
@@ -545,11 +544,10 @@ static enum MHD_Result finish(struct exchange *x)
         return MHD_YES;
     if (exchange_replied(x))
         return queue(x);
-    if (!hold(s))
+    if (!conn_works(x->conn, 0) || !hold(s)) /* the operation has its own time limit */
         return MHD_NO;
     assert(!x->ended);
     x->ended = true;
-    (void)conn_works(x->conn, 0); /* the operation has its own time limit */
     s->opts.handler.end(s->opts.ctx, x);
     if (exchange_replied(x)) {
         release(s);
@@ -612,8 +610,23 @@ void *exchange_on_uri(void *cls, const char *uri, struct MHD_Connection *connect
     x->target_len = len;
     x->path_len = strcspn(x->target, "?");
     if (x->conn != NULL)
-        conn_waits(x->conn, x->started_us + HEADER_LIMIT_US);
+        conn_reads_header(x->conn, x->started_us + HEADER_LIMIT_US);
     return x;
+}
+
+/* Logs a request that timed out or was shed, and records the 408 if it got one. */
+static void report_cut(struct exchange *x)
+{
+    enum conn_cut why = conn_why_cut(x->conn);
+    const char *text = conn_cut_text(why);
+
+    if (why == CUT_NONE)
+        return;
+    if (!x->queued)
+        x->status = 408;
+    log_event(LOG_LEVEL_WARN, "request-timeout", "method=%s path=%s reason=%s",
+              log_quote(x->method, strlen(x->method)), log_quote(x->target, x->path_len),
+              log_quote(text, strlen(text)));
 }
 
 void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **context,
@@ -628,8 +641,10 @@ void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **
     *context = NULL;
     if (x->queued && code != MHD_REQUEST_TERMINATED_COMPLETED_OK)
         x->status = 0;
-    if (x->conn != NULL)
+    if (x->conn != NULL) {
         conn_waits(x->conn, server_now_us(s) + IDLE_LIMIT_US);
+        report_cut(x);
+    }
     if (x->begun) {
         s->opts.handler.gone(s->opts.ctx, x);
         pthread_mutex_lock(&s->lock);
@@ -735,6 +750,11 @@ uint64_t exchange_started_us(const struct exchange *x)
 unsigned exchange_connections(const struct exchange *x)
 {
     return conns_count(x->server->conns);
+}
+
+void exchange_shed_slow(struct exchange *x)
+{
+    conns_shed_slow(x->server->conns);
 }
 
 void exchange_keep_connection(struct exchange *x)

@@ -10,7 +10,8 @@
  * The server itself refuses requests with two Content-Length headers, with Content-Length beside
  * Transfer-Encoding, with any transfer coding but chunked, with more than one Host (or, in
  * HTTP/1.1, with none), with a NUL byte or a folded line in the header, or with a space in a
- * header's name. Header, body and answer each have a total time limit.
+ * header's name. (libmicrohttpd 1.0 turns NULs and folds in a value into spaces, as RFC 9110
+ * allows.) The header has a total time limit; body and answer time out on inactivity.
  */
 #ifndef KVFS_NODE_HTTP_SERVER_H
 #define KVFS_NODE_HTTP_SERVER_H
@@ -90,6 +91,8 @@ uint64_t exchange_body_length(const struct exchange *x);
 bool exchange_has_length(const struct exchange *x); /* Content-Length or chunked was given */
 uint64_t exchange_started_us(const struct exchange *x);
 unsigned exchange_connections(const struct exchange *x); /* open connections of its server */
+/* Call before refusing x for lack of room: closes slow transfers to make some. Any thread. */
+void exchange_shed_slow(struct exchange *x);
 /* Marks the connection as one from another node or a mount: clients make room first. */
 void exchange_keep_connection(struct exchange *x);
 

@@ -60,6 +60,7 @@ bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken)
     if (len <= *taken || len <= FREE_LEN)
         return true;
     if (!budget_take_below(room, len - *taken, room->max / 4 * 3)) {
+        exchange_shed_slow(t->x);
         reply_problem(t->x, 503, "too many large answers are under way at the moment");
         return false;
     }

@@ -222,8 +222,10 @@ static void reply_not_stored(struct kv_write *w, const struct write_result *res)
                       "Content-Type");
         return;
     default:
-        if (res->err == -EAGAIN) /* by edit_append(): not with the present value as well */
+        if (res->err == -EAGAIN) { /* by edit_append(): not with the present value as well */
             err_set(&why, 0, NO_ROOM);
+            exchange_shed_slow(x);
+        }
         reply_failed(x, res->err,
                      res->certain ? "nothing was stored: " : "outcome unknown: ", &why);
     }
@@ -249,6 +251,8 @@ static void reply_no_room(struct kv_write *w, int err)
 {
     unsigned long long max = w->task.service->cfg->max_value_size;
 
+    if (err == -EAGAIN)
+        exchange_shed_slow(w->task.x);
     if (err == -ECANCELED)
         reply_problem(w->task.x, 503, "nothing was stored: this node stops");
     else if (err == -EFBIG)

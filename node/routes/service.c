@@ -112,6 +112,7 @@ static void on_begin(void *ctx, struct exchange *x)
 
     metrics_started(s->metrics, r->route);
     if (!r->reserved && atomic_fetch_add(&s->n_clients, 1) >= s->clients_max) {
+        exchange_shed_slow(x);
         reply_problem(x, 503, "nothing was stored: %u requests are under way already",
                       s->clients_max);
         return;
