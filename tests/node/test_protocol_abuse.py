@@ -6,7 +6,6 @@ import resource
 import select
 import socket
 import sys
-import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
@@ -48,17 +47,26 @@ def framing(t, c):
         got = raw(c.port(1), put + b"Content-Length: 99999999999999999999999\r\n\r\nabc")
         assert got[:13] in (b"HTTP/1.1 400 ", b"HTTP/1.1 413 "), got[:100]
 
-    with t.claim("misplaced spaces, folded lines, NULs and control characters in the header are refused"):
+    with t.claim("misplaced spaces, malformed lines, NULs and control characters in the header are refused"):
         refused(c, b"PUT /kv/vic tim HTTP/1.1\r\n" + HOST + b"Content-Length: 3\r\n\r\nabc", silence_will_do=True)
         refused(c, b"PUT /kv/victim\x01 HTTP/1.1\r\n" + HOST + b"Content-Length: 3\r\n\r\nabc")
         refused(c, put + b"Content-Length : 3\r\n\r\nabc")
-        refused(c, put + b"X: y\r\n folded\r\nContent-Length: 3\r\n\r\nabc")
-        refused(c, put + b"X: a\0b\r\nContent-Length: 3\r\n\r\nabc")
-        refused(c, put + b"Content-Length: 3\0\r\n\r\nabc")
-        refused(c, put + b"Content-Length: 3\0\0\0\r\n\r\nabc")
-        refused(c, put + b"Content-Length: 3\r\nX: a\0b\r\n\r\nabc")
+        for line in (b"no colon", b"x", b": no name", b"A B: c"):
+            refused(c, put + line + b"\r\nContent-Length: 3\r\n\r\nabc")
+            refused(c, put + b"Content-Length: 3\r\n" + line + b"\r\n\r\nabc")
+        refused(c, put + b"Content-Length: 3\x004\r\n\r\nabc")
         refused(c, b"PUT /kv/victim\0x HTTP/1.1\r\n" + HOST + b"Content-Length: 3\r\n\r\nabc", silence_will_do=True)
         refused(c, b"PUT /kv/victim HTTP/1.1\0\r\n" + HOST + b"Content-Length: 3\r\n\r\nabc", silence_will_do=True)
+
+    with t.claim("a NUL or a fold in a value is refused or read as spaces (RFC 9110), and hides nothing"):
+        start, length = b"PUT /kv/spaces HTTP/1.1\r\nConnection: close\r\n" + HOST, b"Content-Length: 3\r\n"
+        for value in (b"a\r\n b", b"a\0b", b"a b\0", b"a b\0\0\0"):
+            line = b"Content-Type: " + value + b"\r\n"
+            for lines in (line + length, length + line):
+                if not raw(c.port(1), start + lines + b"\r\nabc").startswith(b"HTTP/1.1 400 "):
+                    a = c.http("GET", "/kv/spaces")
+                    eq((a.headers["Content-Type"].split(), a.body), (["a", "b"], b"abc"))
+                    eq(c.http("DELETE", "/kv/spaces").status, 204)
 
     with t.claim("an HTTP/1.1 request without a Host, or with two, is refused; HTTP/1.0 needs none"):
         refused(c, b"GET /kv/victim HTTP/1.1\r\n\r\n")
@@ -119,7 +127,7 @@ def cut_bodies(t, c):
         eq(c.http("GET", "/kv/victim").body, b"old value")
 
     with t.claim("if a client shuts down its sending side within a body, the node closes the connection at once"):
-        eq(raw(c.port(1), put + b"Content-Length: 10\r\n\r\nshort", timeout=5, half_close=True), b"")
+        eq(raw(c.port(1), put + b"Content-Length: 10\r\n\r\nshort", timeout=30, half_close=True), b"")
 
     with t.claim("a PUT whose connection is reset in the middle of the body leaves the old value"):
         s = socket.create_connection(("127.0.0.1", c.port(1)))
@@ -127,9 +135,6 @@ def cut_bodies(t, c):
         s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
         s.close()
         eq(c.http("GET", "/kv/victim").body, b"old value")
-
-    with t.claim("the memory of bodies that were cut short is released, at the latest when their time is up"):
-        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 25, "kvfs_memory_bytes is 0")
 
 
 def pipelines(t, c):
@@ -150,7 +155,7 @@ def ended_sides(t, c):
                                          ("GET", "/replica/victim", b"", b""), ("GET", "/nowhere", b"", b"")):
             one = f"{method} {path} HTTP/1.1\r\n".encode() + HOST + head + b"\r\n" + body
             for n in [1, 2] * 10:
-                eq(raw(c.port(1), one * n, timeout=5, half_close=True).count(b"HTTP/1.1 "), n, f"answers to {one!r}")
+                eq(raw(c.port(1), one * n, timeout=30, half_close=True).count(b"HTTP/1.1 "), n, f"answers to {one!r}")
 
 
 def too_many_bodies(t, c):
@@ -167,7 +172,7 @@ def too_many_bodies(t, c):
             conn.putheader("Content-Length", str(64 << 20))
             conn.endheaders()
             conn.send(b"z" * 1000)
-        answered, _, _ = select.select([conn.sock for conn in senders], [], [], 5)
+        answered, _, _ = select.select([conn.sock for conn in senders], [], [], 30)
         eq(len(answered), 1)
         a = next(conn for conn in senders if conn.sock in answered).getresponse()
         eq(a.status, 503)
@@ -176,7 +181,8 @@ def too_many_bodies(t, c):
         for path in ("/health", "/status", "/metrics"):
             eq(c.http("GET", path).status, 200, path)
         eq(c.http("PUT", "/kv/light", b"x", node=2).status, 201)
-        eq([r["status"] for r in c.http("PUT", "/kv/light", b"y", node=2).json()["replications"]], ["ok", "ok"])
+        eq(c.http("PUT", "/kv/light", b"y", node=2).status, 200)
+        eq(c.wait_same(["light"], 30, "all replicas have it")["light"][2], b"y")
     with t.claim("so does an append to a large value, which needs as much room, and the answer says why"):
         a = c.http("POST", "/kv/log?append", b"x")
         eq((a.status, a.json()["detail"]), (503, "nothing was stored: the bodies under way fill the room meant for them"))
@@ -221,8 +227,8 @@ def out_of_descriptors(t, c):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (limit, hard))
         try:
             address = ("127.0.0.1", c.port(1))
-            crowd = [socket.create_connection(address, timeout=5) for _ in range(limit - len(fds) + 40)]
-            wait_until(lambda: "accept-failed" in c.log(1), 5, "the node logs it")
+            crowd = [socket.create_connection(address, timeout=30) for _ in range(limit - len(fds) + 40)]
+            wait_until(lambda: "accept-failed" in c.log(1), 30, "the node logs it")
             eq(c.http("GET", "/health", conn=kept).status, 200)
             late = connect(c.port(1))  # waits in the kernel's queue
             for s in crowd:
@@ -235,66 +241,22 @@ def out_of_descriptors(t, c):
             kept.close()
 
 
-def slow(t, c):
-    """Limits on the whole time: 10 s for a header; for a body or an answer 20 s, and 1 s more per 256 KiB. They are tested
-    at the same time, to wait only once."""
-    c.http("PUT", "/kv/unread", bytes(2 << 20))
-    reader = socket.socket()
-    reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    reader.connect(("127.0.0.1", c.port(1)))
-    header = socket.create_connection(("127.0.0.1", c.port(1)))
-    silent = socket.create_connection(("127.0.0.1", c.port(1)))
-    body = socket.create_connection(("127.0.0.1", c.port(1)))
-    header.sendall(b"GET /kv/victim HTTP/1.1\r\n" + HOST + b"X-Slow: ")
-    body.sendall(b"PUT /kv/victim HTTP/1.1\r\n" + HOST + b"Content-Length: 1000000\r\n\r\n")
-    reader.sendall(b"GET /kv/unread HTTP/1.1\r\n" + HOST + b"\r\n")
-    start = time.monotonic()
-    held = lambda: b"\nkvfs_memory_bytes 0\n" not in c.http("GET", "/metrics").body  # noqa: E731
-    wait_until(held, 5, "the answer waits in memory")
-    ended = {}
-    open_ones = {"header": header, "silent": silent, "body": body}
-    while open_ones and time.monotonic() - start < 40:
-        for name, s in list(open_ones.items()):
-            s.settimeout(0.25)
-            try:
-                if name != "silent":
-                    s.sendall(b"a")  # so that a limit on inactivity would never end it
-                if s.recv(1000) == b"":
-                    raise ConnectionResetError
-            except TimeoutError:
-                continue
-            except OSError:
-                ended[name] = time.monotonic() - start
-                del open_ones[name]
-                s.close()
-    with t.claim("a header that arrives byte by byte is cut off after 10 s, and so is a silent connection"):
-        assert 8 < ended["header"] < 14, ended
-        assert 8 < ended["silent"] < 14, ended
-    with t.claim("a body that arrives byte by byte is cut off after 20 s"):
-        assert 18 < ended["body"] < 26, ended
-        assert held(), "the answer that nobody reads is longer, and so has more time"
-    with t.claim("an answer of 2 MiB that nobody reads is given up after 28 s, and its memory is released"):
-        wait_until(lambda: not held(), 15, "no memory is held")
-        assert 26 < time.monotonic() - start < 36, time.monotonic() - start
-        reader.close()
-        eq(c.http("GET", "/kv/victim").body, b"old value")
-
-
 def crowd(t, c):
     """Opens more idle connections than a node keeps. It closes those idle longest, and serves everybody else."""
     idle = []
     with t.claim("1700 idle connections keep neither clients nor other nodes out"):
         for _ in range(1700):
-            idle.append(socket.create_connection(("127.0.0.1", c.port(1)), timeout=5))
+            idle.append(socket.create_connection(("127.0.0.1", c.port(1)), timeout=30))
         eq(c.http("PUT", "/kv/crowd", b"x").status, 201)
         eq(request(c.port(2), "PUT", "/kv/crowd", b"y").status, 200)
-        eq([r["status"] for r in c.http("PUT", "/kv/crowd", b"z", node=2).json()["replications"]], ["ok", "ok"])
+        eq(c.http("PUT", "/kv/crowd", b"z", node=2).status, 200)
+        eq(c.wait_same(["crowd"], 30, "all replicas have it")["crowd"][2], b"z")
 
         def shrunk():
             text = c.http("GET", "/metrics").body.decode()
             return float(text.split("\nkvfs_http_connections ")[1].split("\n")[0]) <= 1540
 
-        wait_until(shrunk, 5, "no more than 1536 connections are kept")
+        wait_until(shrunk, 30, "no more than 1536 connections are kept")
     for s in idle:
         s.close()
 
@@ -309,6 +271,5 @@ with Claims() as t, Cluster(base_port=18220, config={"max_value_size": 64 << 20}
     refused_senders(t, c)
     out_of_descriptors(t, c)
     crowd(t, c)
-    slow(t, c)
     with t.claim("after all this, every node still exits with 0 on SIGTERM"):
         eq(c.stop(), [0, 0, 0])

@@ -497,9 +497,36 @@ static void the_replicas_of_a_key_are_told_in_ring_order(void **state)
     config_free(c);
 }
 
+#define FIELDS "\"nodes\": [{\"id\": \"a\", \"addr\": \"a:1\"}], \"replication_factor\": 1"
+
+static void a_bom_is_accepted_and_common_mistakes_are_named(void **state)
+{
+    static const char *const cases[][2] = {
+        {"// c\n{" FIELDS "}", "comments"},
+        {"{" FIELDS " /* c */}", "comments"},
+        {"{" FIELDS "} # c", "comments"},
+        {"{" FIELDS ",\r\n}", "trailing comma"},
+        {"{\"nodes\": [{}, ]}", "trailing comma"},
+        {"\xff\xfe{", "UTF-16"},
+        {"{" FIELDS ", \"query_plus\": \"yes\"}", "neither \"literal\" nor \"space\""},
+    };
+    struct config *c;
+    struct err err;
+
+    (void)state;
+    assert_int_equal(config_parse("f", span_str("\xef\xbb\xbf{" FIELDS "}"), &c, &err), 0);
+    assert_string_equal(c->nodes[0].addr, "a:1");
+    config_free(c);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_int_equal(config_parse("f", span_str(cases[i][0]), &c, &err), -EINVAL);
+        assert_non_null(strstr(err.msg, cases[i][1]));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_bom_is_accepted_and_common_mistakes_are_named),
         cmocka_unit_test(nodes_come_sorted_by_id_whatever_the_order_in_the_file),
         cmocka_unit_test(what_is_not_said_has_its_default),
         cmocka_unit_test(the_cluster_of_the_quick_start_is_right),
