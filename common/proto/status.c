@@ -44,6 +44,7 @@ static const struct row {
     {EINTR, 503, "Service Unavailable"}, /* stopping */
     {ENOSPC, 507, "Insufficient Storage"},
     {EIO, 304, "Not Modified"}, /* our own programs never ask for it */
+    {EIO, 403, "Forbidden"},
 };
 
 #define N_ROWS (sizeof(table) / sizeof(table[0]))
