@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/base/log.h"
 #include "node/http/listener.h"
 
 #define N_THREADS 8
@@ -181,6 +182,10 @@ void server_drain(struct server *s, unsigned timeout_s)
     atomic_store(&s->draining, DRAIN_ALL);
     conns_close_waiting(s->conns, true);
     await_end(s, true, &until);
+    pthread_mutex_lock(&s->lock);
+    if (s->n_exchanges > 0)
+        log_event(LOG_LEVEL_WARN, "drain-timeout", "requests=%u", s->n_exchanges);
+    pthread_mutex_unlock(&s->lock);
 }
 
 void server_close(struct server *s)
