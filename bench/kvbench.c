@@ -1,0 +1,130 @@
+/*
+ * kvbench: PUT or GET of 100-byte values at a kvnode, or at etcd's JSON gateway, on loopback.
+ *
+ * Each thread has one persistent connection. It uses a plain socket because the client shares its
+ * processors with the servers. A value holds its key's number, which GET checks.
+ */
+#include <arpa/inet.h>
+#include <err.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "bench/load.h"
+
+enum { TEXT_CAP = 256, MESSAGE_CAP = 4096 };
+
+static uint16_t port;
+static long n_keys;
+static bool writing;
+static _Thread_local int connection;
+
+static void open_connection(void)
+{
+    struct sockaddr_in addr = {
+        .sin_family = AF_INET,
+        .sin_port = htons(port),
+        .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
+    };
+
+    connection = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (connection < 0 || connect(connection, (struct sockaddr *)&addr, sizeof addr) != 0)
+        err(1, "connect to port %d", port);
+}
+
+/* The body of a response, or NULL while some of it is missing. */
+static const char *complete_body(const char *response)
+{
+    static const char header[] = "\r\nContent-Length:";
+    const char *body = strstr(response, "\r\n\r\n");
+    const char *length = strcasestr(response, header);
+
+    if (body == NULL)
+        return NULL;
+    body += 4;
+    if (length != NULL)
+        return strlen(body) >= strtoul(length + strlen(header), NULL, 10) ? body : NULL;
+    if (strcasestr(response, "\r\nTransfer-Encoding: chunked") != NULL)
+        return strstr(body, "\r\n\r\n") != NULL ? body : NULL;
+    return body;
+}
+
+/* Sends a request; exits unless the response is a success whose body contains expected. */
+static void call(const char *method, const char *path, const char *content, const char *expected)
+{
+    char message[MESSAGE_CAP];
+    const char *body = NULL;
+    ssize_t n = snprintf(message, sizeof message,
+                         "%s %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %zu\r\n\r\n%s",
+                         method, path, strlen(content), content);
+
+    if (send(connection, message, (size_t)n, MSG_NOSIGNAL) != n)
+        err(1, "%s %s", method, path);
+    for (size_t len = 0; body == NULL; body = complete_body(message)) {
+        n = recv(connection, message + len, sizeof message - len - 1, 0);
+        if (n <= 0)
+            errx(1, "%s %s: incomplete response", method, path);
+        len += (size_t)n;
+        message[len] = '\0';
+    }
+    if (strncmp(message, "HTTP/1.1 2", 10) != 0)
+        errx(1, "%s %s: %.12s %s", method, path, message, body);
+    if (strstr(body, expected) == NULL)
+        errx(1, "%s %s: wrong value", method, path);
+}
+
+/* Visits every key once in n_keys steps, scattered: the stride is a prime above any n_keys. */
+static long key_of(long index)
+{
+    return (long)(index * 2654435761LL % n_keys);
+}
+
+static void op_kvnode(long index)
+{
+    char path[TEXT_CAP], value[TEXT_CAP];
+
+    (void)snprintf(path, sizeof path, "/kv/%09ld", key_of(index));
+    (void)snprintf(value, sizeof value, "%0100ld", key_of(index));
+    if (writing)
+        call("PUT", path, value, "");
+    else
+        call("GET", path, "", value);
+}
+
+/* Digits are valid base64: these keys decode to 9 bytes, and the values to 100. */
+static void op_etcd(long index)
+{
+    char json[2 * TEXT_CAP], value[TEXT_CAP];
+    long key = key_of(index);
+
+    (void)snprintf(value, sizeof value, "%0132ldAA==", key);
+    if (writing) {
+        (void)snprintf(json, sizeof json, "{\"key\":\"%012ld\",\"value\":\"%s\"}", key, value);
+        call("POST", "/v3/kv/put", json, "");
+    } else {
+        (void)snprintf(json, sizeof json, "{\"key\":\"%012ld\"}", key);
+        call("POST", "/v3/kv/range", json, value);
+    }
+}
+
+/* Whether arg is the first of its two allowed values. */
+static bool choose(const char *arg, const char *first, const char *second)
+{
+    if (strcmp(arg, first) != 0 && strcmp(arg, second) != 0)
+        errx(2, "'%s' is neither %s nor %s", arg, first, second);
+    return strcmp(arg, first) == 0;
+}
+
+int main(int argc, char **argv)
+{
+    if (argc != 8)
+        errx(2, "usage: kvbench kvnode|etcd PORT PUT|GET KEYS " LOAD_USAGE);
+    port = (uint16_t)load_number(argv[2], UINT16_MAX);
+    writing = choose(argv[3], "PUT", "GET");
+    n_keys = load_number(argv[4], 1000000000);
+    load_run(argv + 5, open_connection, choose(argv[1], "kvnode", "etcd") ? op_kvnode : op_etcd);
+    return 0;
+}

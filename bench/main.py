@@ -1,0 +1,142 @@
+"""Measures kvfs, older commits and the installed peers in turns, and prints a Markdown table."""
+import argparse
+import os
+import re
+import shlex
+import signal
+import sys
+import tempfile
+import time
+from dataclasses import replace
+from pathlib import Path
+
+from report import Results, markdown
+from sandbox import UNSHARE, Failure, run
+from systems import PEERS, System, kvfs
+from trial import Outcome, launch
+from workloads import FULL, GROUPS, SHORT
+
+ROOT = Path(__file__).resolve().parent.parent
+KVFS_NAME = re.compile(r"kvfs(?:@(?P<commit>[^+]+))?(?P<options>(?:\+[^+]+)*)")
+
+
+def log(message: str) -> None:
+    print(f"bench: {message}", file=sys.stderr)
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="bench/run.sh", description=__doc__)
+    add = parser.add_argument
+    add("--short", action="store_true", help="small sizes and one round")
+    add("--systems", default="kvfs,peers", metavar="LIST",
+        help=f"of kvfs[@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all that are "
+        "installed; ratios refer to the first (default: %(default)s)")
+    add("--groups", default=",".join(name for name, group in GROUPS.items() if group.default),
+        metavar="LIST", help=f"of {', '.join(GROUPS)} (default: %(default)s)")
+    add("--rounds", type=positive, metavar="N", help="rounds of every group")
+    add("--seconds", type=positive, metavar="S", help="time box of a repeated operation")
+    add("--timeout", type=positive, metavar="S", help="limit for one group on one system")
+    add("--dir", type=Path, default="/var/tmp", help="where data goes (default: %(default)s)")
+    add("--build", action="append", default=[], metavar="[COMMIT=]DIR",
+        help="use the programs in this build directory as they are; may be repeated")
+    args = parser.parse_args()
+    args.systems, args.groups = args.systems.split(","), args.groups.split(",")
+    for name in args.systems:
+        if name not in (*PEERS, "peers") and not KVFS_NAME.fullmatch(name):
+            parser.error(f"unknown system '{name}'")
+    for name in args.groups:
+        if name not in GROUPS:
+            parser.error(f"unknown group '{name}'")
+    return args
+
+
+def build_kvfs(commit: str) -> Path:
+    """Builds a commit, or the working tree if it is empty. Later runs reuse the build."""
+    log(f"building {commit or 'the working tree'}")
+    source, build = ROOT, ROOT / "build-bench/current"
+    if commit:
+        sha = run("git", "rev-parse", "--verify", f"{commit}^{{commit}}", cwd=ROOT).strip()
+        source = ROOT / "build-bench" / sha
+        build = source / "build"
+        source.mkdir(parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile() as archive:
+            run("git", "archive", "--format=tar", "-o", archive.name, sha, cwd=ROOT)
+            run("tar", "-C", source, "-xf", archive.name)
+    if not (build / "build.ninja").exists():
+        run("meson", "setup", "-Dtests=false", build, source)
+    run("ninja", "-C", build, "node/kvnode", "fs/kvfs")
+    return build
+
+
+def select_systems(names: list[str], prebuilt: list[str]) -> dict[str, System]:
+    builds = {commit: Path(path).resolve()
+              for commit, _, path in (text.rpartition("=") for text in prebuilt)}
+    systems = {}
+    for name in names:
+        if match := KVFS_NAME.fullmatch(name):
+            commit = match["commit"] or ""
+            systems[name] = kvfs(builds.get(commit) or build_kvfs(commit),
+                                 match["options"].split("+")[1:])
+        elif name in PEERS:
+            systems[name] = PEERS[name]
+        else:
+            for peer, system in PEERS.items():
+                if missing := system.missing():
+                    log(f"skipping {peer}: {', '.join(missing)} not found")
+                else:
+                    systems[peer] = system
+    if not systems:
+        raise Failure("no system to measure")
+    return systems
+
+
+def measure(name: str, systems: dict[str, System], args: argparse.Namespace,
+            shared: Path) -> dict[str, list[Outcome]]:
+    """Runs the rounds of one group. Each round starts one system further on."""
+    group, sizes = GROUPS[name], SHORT if args.short else FULL
+    sizes = replace(sizes, seconds=args.seconds or sizes.seconds)
+    outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
+    order = [system for system in systems if group.needs in systems[system].features]
+    for n in range(args.rounds or (1 if args.short else group.rounds)):
+        for system in order:
+            began = time.monotonic()
+            outcome = launch(systems[system], group, sizes, shared,
+                             args.timeout or group.timeout_s)
+            outcomes[system].append(outcome)
+            log(f"{name}, round {n + 1}, {system}: {'; '.join(outcome.errors) or 'done'} "
+                f"({time.monotonic() - began:.0f} s)")
+        order = order[1:] + order[:1]
+    return outcomes
+
+
+def main() -> None:
+    args, load = parse_arguments(), os.getloadavg()[0]
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    run(*UNSHARE, "true")  # fail before building if namespaces are not allowed
+    with tempfile.TemporaryDirectory(prefix="kvfs-bench-", dir=args.dir.resolve()) as directory:
+        systems, shared = select_systems(args.systems, args.build), Path(directory)
+        for program in ("fsbench", "kvbench"):
+            run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
+                f"bench/{program}.c", "bench/load.c", cwd=ROOT)
+        results: Results = {name: measure(name, systems, args, shared) for name in args.groups}
+    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    print(f"`{shlex.join(['bench/run.sh', *sys.argv[1:]])}` on {len(os.sched_getaffinity(0))} "
+          f"cores, {memory_gib:.0f} GiB, Linux {os.uname().release.split('-')[0]}, "
+          f"{run('df', '--output=fstype', args.dir).split()[-1]}; load average {load:.1f} before.")
+    print(*markdown(systems, results), sep="\n")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (Failure, OSError) as failure:
+        sys.exit(f"bench: {failure}")
+    except KeyboardInterrupt:
+        sys.exit("bench: interrupted")

@@ -1,0 +1,59 @@
+"""Formats the outcomes of a run as Markdown."""
+from collections.abc import Iterator
+from statistics import median
+
+from systems import System
+from trial import Outcome
+
+Results = dict[str, dict[str, list[Outcome]]]  # by group, system and round
+
+
+def number(value: float) -> str:
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
+
+
+def ratio(value: float) -> str:
+    return number(value) if value >= 0.1 else f"{value:.2g}"
+
+
+def cell(row: tuple[str, str], rounds: list[Outcome], baseline: list[Outcome]) -> str:
+    """A system's median, and how many times better the baseline's is."""
+    def figure(outcomes: list[Outcome]) -> float | None:
+        values = [outcome.figures[row] for outcome in outcomes if row in outcome.figures]
+        return median(values) if values and len(values) == len(outcomes) else None
+
+    value, base = figure(rounds), figure(baseline)
+    if value is None:
+        return "failed" if rounds else "n/a"
+    if rounds is baseline or not base or not value:
+        return number(value)
+    return f"{number(value)} ({ratio(base / value if row[1].endswith('/s') else value / base)}x)"
+
+
+def table_row(*cells: str) -> str:
+    return f"| {' | '.join(cells)} |"
+
+
+def markdown(systems: dict[str, System], results: Results) -> Iterator[str]:
+    first = next(iter(systems))
+    yield f"Medians. In brackets: how many times better {first} is; below 1 it loses.\n"
+    yield table_row("work", "unit", *systems)
+    yield table_row("---", "---", *("---:" for _ in systems))
+    failures = []
+    for group, by_system in results.items():
+        errors = {name: [error for outcome in rounds for error in outcome.errors]
+                  for name, rounds in by_system.items()}
+        failures += [f"- {name}, {group}: {' '.join(error.split())}"
+                     for name in systems for error in dict.fromkeys(errors[name])]
+        yield table_row(f"**{group}** (rounds: {max(map(len, by_system.values()))})", "",
+                        *("see failures" if errors[name] else "" for name in systems))
+        for row in dict.fromkeys(row for rounds in by_system.values()
+                                 for outcome in rounds for row in outcome.figures):
+            yield table_row(*row, *(cell(row, by_system[s], by_system[first]) for s in systems))
+    yield ""
+    for name, system in systems.items():
+        yield (f"- **{name}** {system.version()}. Replicates {system.replicates}. "
+               f"Syncs {system.syncs}.")
+    if failures:
+        yield "\nFailures:\n"
+        yield from failures

@@ -1,0 +1,97 @@
+"""Runs a system's daemons in network, mount and PID namespaces of their own.
+
+They reach no network, their ports collide with nothing, and when the first process ends the
+kernel removes all the others and their mounts.
+"""
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+UNSHARE = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+if os.geteuid() != 0:
+    UNSHARE.append("--map-root-user")
+
+# A second address of the loopback interface: MooseFS refuses a master in 127.0.0.0/8.
+HOST = "10.99.0.1"
+START_TIMEOUT_S = 45
+
+
+class Failure(Exception):
+    """A command failed, or a system returned wrong data."""
+
+
+def run(*command: object, cwd: Path | None = None) -> str:
+    """Returns a command's output, or raises Failure with the end of its messages."""
+    done = subprocess.run([str(word) for word in command], cwd=cwd, stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True, errors="replace")
+    if done.returncode != 0:
+        raise Failure(f"{Path(str(command[0])).name} exited with {done.returncode}: "
+                      f"{(done.stderr or done.stdout).strip()[-300:]}")
+    return done.stdout
+
+
+def stop(unshare: subprocess.Popen[bytes]) -> None:
+    """Kills a sandbox from outside, and returns once all its processes are gone."""
+    if unshare.poll() is None:
+        with suppress(Failure, ProcessLookupError):  # it may be ending by itself
+            os.kill(int(run("ps", "-o", "pid=", "--ppid", unshare.pid)), signal.SIGKILL)
+        unshare.wait()
+
+
+class Sandbox:
+    """The inside of the namespaces. Daemons keep their data and logs in the working directory."""
+
+    def __init__(self) -> None:
+        if os.getpid() != 1:
+            raise Failure("not in a sandbox; use bench/run.sh")
+        self.dir = Path.cwd()
+        self.mount = self.mkdir("mnt")
+        self.daemons: dict[str, subprocess.Popen[bytes]] = {}
+        self.endpoint: tuple[str, int] | None = None  # kvbench's protocol and port
+        run("ip", "link", "set", "lo", "up")
+        run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
+
+    def mkdir(self, name: str) -> Path:
+        (self.dir / name).mkdir(parents=True, exist_ok=True)
+        return self.dir / name
+
+    def write(self, name: str, *lines: str) -> Path:
+        (self.dir / name).write_text("".join(f"{line}\n" for line in lines))
+        return self.dir / name
+
+    def make_private(self, *directories: str) -> None:
+        """Covers directories of the host that a daemon insists on writing to."""
+        for directory in directories:
+            run("mount", "--no-mtab", "--bind", self.mkdir(f"private{directory}"), directory)
+
+    def spawn(self, name: str, *command: object) -> None:
+        with open(self.dir / f"{name}.log", "wb") as log:
+            self.daemons[name] = subprocess.Popen(
+                [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def spawn_mount(self, *command: object) -> None:
+        self.spawn("mount", *command)
+        self.wait_for("the mount", self.mount.is_mount)
+
+    def wait_for(self, what: str, ready: Callable[[], object]) -> None:
+        """Polls until ready() is true without raising. Fails at once if a daemon exits."""
+        deadline, reason = time.monotonic() + START_TIMEOUT_S, ""
+        while time.monotonic() < deadline:
+            for name, daemon in self.daemons.items():
+                if daemon.poll() is not None:
+                    log = (self.dir / f"{name}.log").read_text(errors="replace")
+                    raise Failure(f"{name} exited: {log[-300:]}")
+            try:
+                if ready():
+                    return
+            except (OSError, Failure) as error:
+                reason = f": {error}"
+            time.sleep(0.1)
+        raise Failure(f"timed out waiting for {what}{reason}")
+
+    def wait_for_port(self, port: int) -> None:
+        self.wait_for(f"port {port}", lambda: run("ss", "-Hltn", f"sport = {port}"))

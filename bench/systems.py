@@ -1,0 +1,189 @@
+"""The measured systems: how each one starts, and what it replicates and syncs."""
+import json
+import os
+import re
+import shutil
+import urllib.request
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import Flag, auto
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from sandbox import HOST, Sandbox, run
+
+NODES = (1, 2, 3)
+PASSTHROUGH = "/usr/share/doc/libfuse3-dev/examples/passthrough_ll.c"
+
+
+class Feature(Flag):
+    MOUNT = auto()
+    HTTP = auto()
+    KVFS = auto()
+
+
+@dataclass(frozen=True)
+class System:
+    start: Callable[[Sandbox], None]
+    replicates: str
+    syncs: str
+    version_command: tuple[str, ...]
+    requires: tuple[str, ...] = ()  # programs on PATH, or absolute paths
+    features: Feature = Feature.MOUNT
+
+    def missing(self) -> list[str]:
+        return [name for name in self.requires
+                if not (os.path.exists(name) if os.path.isabs(name) else shutil.which(name))]
+
+    def version(self) -> str:
+        output = run("sh", "-c", '"$@" 2>&1 || true', "sh", *self.version_command)
+        match = re.search(r"\d+(\.\d+)+", output)
+        return match[0] if match else "unknown"
+
+
+def fetch(port: int, path: str, body: bytes | None = None) -> Any:
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", body, timeout=20) as response:
+        return json.load(response)
+
+
+def start_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
+    config = box.write("cluster.json", json.dumps({
+        "nodes": [{"id": f"node-{n}", "addr": f"127.0.0.1:{8080 + n}"} for n in NODES],
+        "replication_factor": 3,
+        "max_value_size": 16 << 30,
+    }))
+    for n in NODES:
+        box.spawn(f"node-{n}", build / "node/kvnode", "--config", config, "--id", f"node-{n}",
+                  "--data", box.dir / f"node-{n}", "--fsync", "always")
+    box.wait_for("healthy nodes", lambda: all(fetch(8080 + n, "/health") for n in NODES))
+    box.wait_for("connected nodes", lambda: all(
+        node["alive"] for n in NODES for node in fetch(8080 + n, "/status")["nodes"]))
+    box.spawn_mount(build / "fs/kvfs", config, box.mount, "-f",
+                    *(word for option in options for word in ("-o", option)))
+    box.endpoint = ("kvnode", 8081)
+
+
+def kvfs(build: Path, mount_options: list[str]) -> System:
+    return System(partial(start_kvfs, build, mount_options),
+                  "data and metadata, 3 copies", "every close, fsync and PUT, at a majority",
+                  (str(build / "node/kvnode"), "--version"),
+                  features=Feature.MOUNT | Feature.HTTP | Feature.KVFS)
+
+
+def start_glusterfs(box: Sandbox) -> None:
+    box.make_private("/run", "/var/log/glusterfs", "/var/lib/glusterd")
+    box.spawn("glusterd", "glusterd", "--no-daemon")
+    box.wait_for_port(24007)
+    volume = partial(run, "gluster", "--mode=script", "volume")
+    volume("create", "bench", "replica", 3,
+           *(f"{HOST}:{box.mkdir(f'brick-{n}')}" for n in NODES), "force")
+    volume("start", "bench")
+    box.wait_for("three bricks", lambda: volume(
+        "status", "bench", "detail", "--xml").count("<status>1</status>") == 3)
+    box.spawn_mount("glusterfs", "--no-daemon", "-s", HOST, "--volfile-id=bench", box.mount)
+
+
+def start_moosefs(box: Sandbox) -> None:
+    def spawn(name: str, program: str, **settings: object) -> None:
+        settings.update(WORKING_USER="root", WORKING_GROUP="root", DATA_PATH=box.mkdir(name),
+                        NICE_LEVEL=0)  # by default it takes priority over its clients
+        config = box.write(f"{name}.cfg", *(f"{k} = {v}" for k, v in settings.items()))
+        box.spawn(name, program, "-f", "-c", config, "start")
+
+    def writes_three_copies() -> bool:
+        probe = box.write("mnt/probe", "probe")
+        copies = run("mfsfileinfo", probe).count(HOST)
+        probe.unlink()
+        return copies == 3
+
+    (box.mkdir("master") / "metadata.mfs").write_text("MFSM NEW")
+    spawn("master", "mfsmaster", TOPOLOGY_FILENAME=box.write("topology.cfg"),
+          EXPORTS_FILENAME=box.write("exports.cfg", f"{HOST} / rw,alldirs,admin,maproot=0"))
+    box.wait_for_port(9420)
+    for n in NODES:
+        spawn(f"chunks-{n}", "mfschunkserver", MASTER_HOST=HOST, CSSERV_LISTEN_PORT=9430 + n,
+              HDD_CONF_FILENAME=box.write(f"disk-{n}.cfg", str(box.mkdir(f"disk-{n}"))))
+        box.wait_for_port(9430 + n)
+    box.spawn_mount("mfsmount", "-f", "-H", HOST, "-o", "mfsnice=0", box.mount)
+    run("mfssetgoal", 3, box.mount)
+    box.wait_for("three copies", writes_three_copies)
+
+
+def start_seaweedfs(box: Sandbox) -> None:
+    weed, ip, master = ("weed", "-logtostderr"), "-ip=127.0.0.1", "-master=127.0.0.1:9333"
+    box.spawn("master", *weed, "master", ip, "-peers=none", "-mdir", box.mkdir("master"),
+              "-defaultReplication=002", "-volumeSizeLimitMB=1024", "-telemetry=false")
+    box.wait_for("the master", lambda: fetch(9333, "/cluster/status").get("IsLeader"))
+    for n in NODES:
+        box.spawn(f"volume-{n}", *weed, "volume", ip, master, "-port", 9340 + n, "-max=30",
+                  "-dir", box.mkdir(f"volume-{n}"))
+    box.spawn("filer", *weed, "filer", ip, master, "-defaultStoreDir", box.mkdir("filer"),
+              "-localSocket=filer.sock")
+    box.wait_for("volume servers", lambda: str(fetch(9333, "/dir/status")).count("'Url'") == 3)
+    # A new master is slow to add volumes by itself, which would stall a timed write for seconds.
+    box.wait_for("volumes", lambda: fetch(9333, "/vol/grow?count=6"))
+    box.wait_for_port(8888)
+    box.spawn_mount(*weed, "mount", "-filer=127.0.0.1:8888", "-dir", box.mount, "-replication=002",
+                    "-cacheDir", box.mkdir("cache"), "-localSocket=mount.sock")
+
+
+def start_sshfs(box: Sandbox) -> None:
+    box.make_private("/run")
+    os.mkdir("/run/sshd", 0o755)
+    key = box.dir / "key"
+    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+    config = box.write("sshd.cfg", "ListenAddress 127.0.0.1", f'AuthorizedKeysFile "{key}.pub"',
+                       "StrictModes no", "Subsystem sftp internal-sftp")
+    box.spawn("sshd", shutil.which("sshd"), "-D", "-e", "-f", config, "-h", key)
+    box.wait_for_port(22)
+    config = box.write("ssh.cfg", f'IdentityFile "{key}"', "BatchMode yes",
+                       "StrictHostKeyChecking no", "UserKnownHostsFile /dev/null")
+    box.spawn_mount("sshfs", "-f", "-F", config, f"root@127.0.0.1:{box.mkdir('data')}", box.mount)
+
+
+def start_fuse(box: Sandbox) -> None:
+    run("cc", "-O2", "-o", "passthrough", PASSTHROUGH,
+        *run("pkg-config", "--cflags", "--libs", "fuse3").split())
+    box.spawn_mount("./passthrough", "-f", "-o", f"source={box.mkdir('data')}", box.mount)
+
+
+def start_etcd(box: Sandbox) -> None:
+    def find_leader() -> bool:
+        for n in NODES:
+            status = fetch(2370 + n, "/v3/maintenance/status", b"{}")
+            if status.get("leader") == status["header"]["member_id"]:
+                box.endpoint = ("etcd", 2370 + n)
+        return box.endpoint is not None
+
+    peers = {n: f"http://127.0.0.1:{2380 + n}" for n in NODES}
+    for n, peer in peers.items():
+        client = f"http://127.0.0.1:{2370 + n}"
+        box.spawn(f"member-{n}", "etcd", "--name", n,
+                  "--initial-cluster", ",".join(f"{m}={url}" for m, url in peers.items()),
+                  "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                  "--listen-client-urls", client, "--advertise-client-urls", client)
+    box.wait_for("a leader", find_leader)
+
+
+PEERS = {
+    "glusterfs": System(
+        start_glusterfs, "data and metadata, 3 copies", "on fsync",
+        ("glusterfs", "--version"), ("glusterd", "gluster", "glusterfs")),
+    "moosefs": System(
+        start_moosefs, "data, 3 copies; metadata, 1",
+        "nothing before it acknowledges (`HDD_FSYNC_BEFORE_CLOSE` is off)",
+        ("mfsmaster", "-v"), ("mfsmaster", "mfschunkserver", "mfsmount", "mfssetgoal")),
+    "seaweedfs": System(
+        start_seaweedfs, "data, 3 copies; metadata, 1", "nothing before it acknowledges",
+        ("weed", "version"), ("weed",)),
+    "sshfs": System(
+        start_sshfs, "nothing", "on fsync",
+        ("sh", "-c", "sshfs --version 2>&1 | grep SSHFS"), ("sshfs", "sshd", "ssh-keygen")),
+    "fuse": System(
+        start_fuse, "nothing: a local directory through FUSE", "on fsync",
+        ("pkg-config", "--modversion", "fuse3"), (PASSTHROUGH,)),
+    "etcd": System(
+        start_etcd, "everything, 3 copies", "every PUT, at a majority",
+        ("etcd", "--version"), ("etcd",), Feature.HTTP),
+}

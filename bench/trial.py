@@ -1,0 +1,146 @@
+"""A trial: one workload group on one freshly started system, in a sandbox."""
+import json
+import os
+import pickle
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from sandbox import UNSHARE, Sandbox, run, stop
+from systems import Feature, System
+
+UNLIMITED_S = 86_400
+REPEATS_MAX = 50
+
+
+@dataclass(frozen=True)
+class Sizes:
+    seconds: float  # the time box of a repeated operation
+    files: int
+    tree_files: int
+    large_mib: tuple[int, ...]
+    copy_mib: int
+    random_writes: int
+    quiet_s: int
+    keys: tuple[int, ...]
+
+
+@dataclass(frozen=True)
+class Load:
+    """The output of fsbench or kvbench."""
+    count: int
+    rate: float
+    p50_ms: float
+    p99_ms: float
+    max_ms: float
+
+
+@dataclass
+class Outcome:
+    figures: dict[tuple[str, str], float] = field(default_factory=dict)  # by row and unit
+    errors: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class Trial:
+    """What a workload works with."""
+    box: Sandbox
+    sizes: Sizes
+    shared: Path  # the load generators, and input files that all trials use
+
+    def record(self, row: str, unit: str, value: float) -> None:
+        """Reports a figure. More is better if the unit ends in /s, and worse otherwise."""
+        print(json.dumps([row, unit, value]), flush=True)
+
+    def time(self, row: str, action: Callable[[int], object], repeats: int = REPEATS_MAX) -> None:
+        """Records the median time of action(0), action(1) ... within the time box."""
+        with reporting_failure(row):
+            took: list[float] = []
+            while len(took) < repeats and sum(took) < self.sizes.seconds:
+                began = time.perf_counter()
+                action(len(took))
+                took.append(time.perf_counter() - began)
+            self.record(row, "ms", statistics.median(took) * 1000)
+
+    def fsbench(self, directory: str, operation: str, threads: int, count: int) -> Load:
+        return self._load("fsbench", self.box.mkdir(f"mnt/{directory}"), operation, threads, count)
+
+    def kvbench(self, method: str, connections: int, keys: int) -> Load:
+        assert self.box.endpoint
+        return self._load("kvbench", *self.box.endpoint, method, keys, connections, 10_000_000)
+
+    def fill(self, keys: int) -> None:
+        """Stores the keys that kvbench uses, however long that takes."""
+        assert self.box.endpoint
+        self._load("kvbench", *self.box.endpoint, "PUT", keys, 16, keys, seconds=UNLIMITED_S)
+
+    def _load(self, program: str, *args: object, seconds: float | None = None) -> Load:
+        limit_ms = round((seconds or self.sizes.seconds) * 1000)
+        return Load(**json.loads(run(self.shared / program, *args, limit_ms)))
+
+
+@dataclass(frozen=True)
+class Group:
+    work: Callable[[Trial], None]
+    needs: Feature
+    rounds: int = 1
+    timeout_s: int = 180
+    default: bool = True
+
+
+@contextmanager
+def reporting_failure(what: str) -> Iterator[None]:
+    """Reports an exception as a failure of `what`, and continues after the block."""
+    try:
+        yield
+    except Exception as error:
+        print(json.dumps(f"{what}: {error}"), flush=True)
+
+
+def launch(system: System, group: Group, sizes: Sizes, shared: Path, timeout_s: int) -> Outcome:
+    """Runs a trial in a child process. Figures from before a failure or timeout are kept."""
+    outcome = Outcome()
+    with tempfile.TemporaryDirectory(dir=shared) as home, tempfile.TemporaryFile() as output:
+        # A bare environment keeps the user's proxies, ssh agent and git settings out.
+        env = {"PATH": os.environ["PATH"], "HOME": home, "TMPDIR": home}
+        child = subprocess.Popen([*UNSHARE, sys.executable, __file__], cwd=home, env=env,
+                                 stdin=subprocess.PIPE, stdout=output)
+        try:
+            child.communicate(pickle.dumps((system, group, sizes, shared)), timeout_s)
+            if child.returncode != 0:
+                outcome.errors.append(f"the sandbox exited with {child.returncode}")
+        except subprocess.TimeoutExpired:
+            outcome.errors.append(f"timed out after {timeout_s} s")
+        finally:
+            stop(child)
+        output.seek(0)
+        lines = output.readlines()
+    for message in map(json.loads, lines):
+        if isinstance(message, str):
+            outcome.errors.append(message)
+        else:
+            row, unit, value = message
+            outcome.figures[row, unit] = value
+    return outcome
+
+
+def main() -> None:
+    system, group, sizes, shared = pickle.load(sys.stdin.buffer)
+    with reporting_failure("start"):
+        box = Sandbox()
+        system.start(box)
+        if Feature.MOUNT in system.features:
+            box.write("mnt/warm-up", "Some systems allocate storage at the first write.").unlink()
+        run("sync", "--file-system", box.dir)  # or this trial pays for the last one's writes
+        with reporting_failure("workload"):
+            group.work(Trial(box, sizes, shared))
+
+
+if __name__ == "__main__":
+    main()

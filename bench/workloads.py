@@ -1,0 +1,240 @@
+"""The workload groups. Each is a function that records rows, and a line in GROUPS."""
+import os
+import random
+import shutil
+import signal
+import sqlite3
+import time
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+
+from sandbox import Failure, run
+from systems import NODES, Feature
+from trial import Group, Load, Sizes, Trial, reporting_failure
+
+PAGE = 4096
+MIB = 1 << 20
+
+FULL = Sizes(seconds=1, files=500, tree_files=1000, large_mib=(1, 100, 1024), copy_mib=10240,
+             random_writes=100_000, quiet_s=90, keys=(10_000, 1_000_000))
+SHORT = Sizes(seconds=0.2, files=100, tree_files=50, large_mib=(1, 8), copy_mib=16,
+              random_writes=200, quiet_s=2, keys=(100, 1000))
+
+
+def size_name(mib: int) -> str:
+    return f"{mib} MiB" if mib % 1024 else f"{mib // 1024} GiB"
+
+
+def counted(n: int, noun: str) -> str:
+    return f"{n:,} {noun}{'' if n == 1 else 's'}"
+
+
+def expect(correct: bool, what: str) -> None:
+    if not correct:
+        raise Failure(f"wrong data in {what}")
+
+
+def write_file(path: Path, blocks: Iterable[bytes], mode: str = "wb", offset: int = 0) -> None:
+    with open(path, mode) as file:
+        file.seek(offset)
+        file.writelines(blocks)
+        file.flush()
+        os.fsync(file)
+
+
+def read_file(path: Path, *, cached: bool) -> Iterator[bytes]:
+    with open(path, "rb") as file:
+        if not cached:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        while block := file.read(MIB):
+            yield block
+
+
+def small(t: Trial) -> None:
+    phases = [("create", "create"), ("overwrite", "overwrite"), ("first read", "read"),
+              ("read again", "read"), ("stat", "stat"), ("rename", "rename"), ("unlink", "unlink")]
+    for threads, chosen in ((1, phases), (8, phases[:4])):
+        count = t.sizes.files
+        for row, operation in chosen:
+            load = t.fsbench(f"small-{threads}", operation, threads, count)
+            t.record(f"{row}, {counted(threads, 'thread')}", "ops/s", load.rate)
+            count = load.count  # the next phase uses the files that this one reached
+    load = t.fsbench("durable", "create+fsync", 1, t.sizes.files)
+    t.record("create + fsync, 1 thread", "ops/s", load.rate)
+
+
+def tree(t: Trial) -> None:
+    include = Path("/usr/include")
+    files = sorted(p.relative_to(include) for p in include.glob("linux/**/*.h"))
+    files = files[:t.sizes.tree_files]
+    run("tar", "-C", include, "-chf", t.box.dir / "tree.tar", *files)
+    for row, command in (
+        (f"untar {len(files)} files", "tar --no-same-owner -xf ../tree.tar"),
+        ("grep -r", "grep -rc define linux"),
+        ("ls -lR", "ls -lR linux"),
+        ("git add + commit", "cd linux && git init -q && git add . && "
+         "git -c user.name=bench -c user.email= commit -qm tree"),
+        ("git status", "git -C linux status -s"),
+        ("mv of the repository", "mv linux moved"),
+        ("rm -r of the repository", "rm -r moved"),
+    ):
+        t.time(row, lambda _: run("sh", "-c", command, cwd=t.box.mount), repeats=1)
+
+
+def http(t: Trial) -> None:
+    t.fill(t.sizes.files)
+    for method in ("PUT", "GET"):
+        for connections in (1, 8, 64):
+            load = t.kvbench(method, connections, t.sizes.files)
+            t.record(f"{method}, {counted(connections, 'connection')}", "ops/s", load.rate)
+
+
+def database(t: Trial, mib: int) -> Path:
+    """A local SQLite database of incompressible rows, just under mib in size; made once a run."""
+    path, draft = t.shared / f"{mib}.db", t.box.dir / "draft.db"
+    if not path.exists():
+        with closing(sqlite3.connect(draft)) as db, db:
+            db.execute("create table t(b)")
+            db.executemany("insert into t values(randomblob(4000))", [()] * (mib * 255 - 2))
+        shutil.move(draft, path)
+    return path
+
+
+def sequential(t: Trial, source: Path, path: Path, size: str) -> None:
+    # Comparing only the start of each block keeps the check's cost out of the rate.
+    expected = [(len(block), block[:PAGE]) for block in read_file(source, cached=True)]
+    mib = source.stat().st_size / MIB
+    began = time.perf_counter()
+    write_file(path, read_file(source, cached=True))
+    t.record(f"sequential write, {size}", "MiB/s", mib / (time.perf_counter() - began))
+    run("sync", "--file-system", t.box.dir)
+    began = time.perf_counter()
+    found = [(len(block), block[:PAGE]) for block in read_file(path, cached=False)]
+    took = time.perf_counter() - began
+    expect(found == expected, "the sequential read")
+    t.record(f"sequential read, {size}", "MiB/s", mib / took)
+
+
+def small_changes(t: Trial, path: Path, size: str) -> None:
+    line, rng, length = b"one more line\n", random.Random(0), path.stat().st_size
+    pages: dict[int, bytes] = {}
+
+    def patch(_: int) -> None:
+        offset, page = rng.randrange(length // PAGE) * PAGE, rng.randbytes(PAGE)
+        write_file(path, [page], "r+b", offset)
+        pages[offset] = page
+
+    def rename(i: int) -> None:
+        nonlocal path
+        path = path.rename(path.with_suffix(f".{i}"))
+
+    with closing(sqlite3.connect(path, isolation_level=None)) as db:
+        t.time(f"sqlite commit, {size}", lambda i: db.execute("insert into t values(?)", [i]))
+    t.time(f"append + fsync, {size}", lambda _: write_file(path, [line], "ab"))
+    t.time(f"4 KiB pwrite + fsync, {size}", patch)
+    t.time(f"rename, {size}", rename)
+    with open(path, "rb") as file:
+        for offset, data in (*pages.items(), (path.stat().st_size - len(line), line)):
+            expect(os.pread(file.fileno(), len(data), offset) == data, "the changed file")
+
+
+def large(t: Trial) -> None:
+    for mib in t.sizes.large_mib:
+        source, path, size = database(t, mib), t.box.mount / f"{mib}.db", size_name(mib)
+        with reporting_failure(size):
+            if mib == max(t.sizes.large_mib):
+                sequential(t, source, path, size)
+            else:
+                write_file(path, read_file(source, cached=True))
+            small_changes(t, path, size)
+
+
+def degraded(t: Trial) -> None:
+    def measure() -> dict[str, Load]:
+        return {"PUT": t.kvbench("PUT", 1, count), "GET": t.kvbench("GET", 1, count),
+                "overwrite": t.fsbench("files", "overwrite", 1, count),
+                "read": t.fsbench("files", "read", 1, count)}
+
+    count = t.fsbench("files", "overwrite", 1, t.sizes.files).count
+    t.fill(count)
+    normal = measure()
+    for state, signum in (("frozen", signal.SIGSTOP), ("dead", signal.SIGKILL)):
+        t.box.daemons["node-3"].send_signal(signum)
+        loads = measure()
+        for name, load in loads.items():
+            row = f"one node {state}: {name}"
+            t.record(f"{row}, p50", "x normal", load.p50_ms / normal[name].p50_ms)
+            t.record(f"{row}, p99", "x normal", load.p99_ms / normal[name].p99_ms)
+        t.record(f"one node {state}: slowest call", "ms", max(x.max_ms for x in loads.values()))
+
+
+def peak_mib(t: Trial, prefix: str) -> float:
+    """The highest peak resident memory among the daemons whose names start with prefix."""
+    statuses = (Path(f"/proc/{daemon.pid}/status").read_text()
+                for name, daemon in t.box.daemons.items() if name.startswith(prefix))
+    return max(int(status.split("VmHWM:")[1].split()[0]) for status in statuses) / 1024
+
+
+def memory(t: Trial) -> None:
+    path, checksums = t.box.mount / "copy", []
+
+    def blocks() -> Iterator[bytes]:
+        for _ in range(t.sizes.copy_mib):
+            block = os.urandom(MIB)
+            checksums.append(zlib.crc32(block))
+            yield block
+
+    write_file(path, blocks())
+    expect(list(map(zlib.crc32, read_file(path, cached=False))) == checksums, "the copy")
+    for daemon in ("mount", "node"):
+        t.record(f"peak memory of a {daemon}, {size_name(t.sizes.copy_mib)} in and out", "MiB",
+                 peak_mib(t, daemon))
+
+
+def allocated_mib(directory: Path) -> float:
+    blocks = 0
+    for path in directory.rglob("*"):
+        with suppress(FileNotFoundError):  # collected meanwhile
+            blocks += path.stat().st_blocks
+    return blocks * 512 / MIB
+
+
+def disk(t: Trial) -> None:
+    path, mib, rng = t.box.mount / "file", max(t.sizes.large_mib), random.Random(0)
+    write_file(path, (os.urandom(MIB) for _ in range(mib)))
+    with open(path, "r+b") as file:
+        for n in range(1, t.sizes.random_writes + 1):
+            os.pwrite(file.fileno(), rng.randbytes(PAGE), rng.randrange(mib * MIB // PAGE) * PAGE)
+            if n % 100 == 0:
+                os.fsync(file)
+    used, changed = 0.0, time.monotonic()
+    while time.monotonic() - changed < t.sizes.quiet_s:
+        now = max(allocated_mib(t.box.dir / f"node-{n}") for n in NODES)
+        if abs(now - used) > 1:
+            used, changed = now, time.monotonic()
+        time.sleep(1)
+    t.record(f"disk use of a node, {t.sizes.random_writes:,} random writes to {size_name(mib)}",
+             "x file", used / mib)
+
+
+def keys(t: Trial) -> None:
+    for count in t.sizes.keys:
+        t.fill(count)
+        for method in ("PUT", "GET"):
+            load = t.kvbench(method, 8, count)
+            t.record(f"{method}, 8 connections, {count:,} keys", "ops/s", load.rate)
+        t.record(f"peak memory of a node, {count:,} keys", "MiB", peak_mib(t, "node"))
+
+
+GROUPS = {
+    "small": Group(small, Feature.MOUNT, rounds=3),
+    "tree": Group(tree, Feature.MOUNT),
+    "large": Group(large, Feature.MOUNT),
+    "http": Group(http, Feature.HTTP, rounds=3),
+    "degraded": Group(degraded, Feature.KVFS),
+    "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
+    "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
+    "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),
+}
