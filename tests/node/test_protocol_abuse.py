@@ -21,7 +21,7 @@ def refused(c, data, silence_will_do=False):
     if silence_will_do and got == b"":
         return
     assert got.startswith(b"HTTP/1.1 400 "), (data[:80], got[:200])
-    eq(got.count(b"HTTP/1.1 "), got.count(b"HTTP/1.1 400 "), f"answers to {data[:80]!r}")
+    eq(set(re.findall(rb"HTTP/1.1 (\d+)", got)), {b"400"}, f"answers to {data[:80]!r}")
 
 
 def framing(t, c):
