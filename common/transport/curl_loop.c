@@ -5,6 +5,7 @@
 #include "common/transport/curl_loop.h"
 
 #include <errno.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -133,10 +134,36 @@ CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, 
     code |= curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     code |= curl_easy_setopt(easy, CURLOPT_TCP_NODELAY, 1L);
     code |= curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_TIMEOUT_MS);
-    code |= curl_easy_setopt(easy, CURLOPT_DNS_CACHE_TIMEOUT, DNS_CACHE_S);
+    code |= curl_easy_setopt(easy, CURLOPT_DNS_CACHE_TIMEOUT, RESOLVER_MAX_AGE_S);
     /* a name lookup that still runs at the deadline must not hold up the loop */
     code |= curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
     return code;
+}
+
+CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *origin,
+                           uint64_t fresh_us)
+{
+    const char *host_port = origin->url + strlen("http://");
+    struct host_addresses found;
+    struct curl_slist *list = NULL;
+    struct buf entry = {0};
+
+    if (origin->host == NULL || !resolver_poll(origin->host, fresh_us, t->generation, &found))
+        return CURLE_OK;
+    if (found.text[0] != '\0')
+        buf_addf(&entry, "%s:%s", host_port, found.text);
+    else
+        buf_addf(&entry, "-%s", host_port); /* removes it from curl's cache */
+    buf_u8(&entry, 0);
+    if (entry.err == 0)
+        list = curl_slist_append(NULL, (const char *)entry.data);
+    buf_fini(&entry);
+    if (list == NULL)
+        return CURLE_OUT_OF_MEMORY;
+    curl_slist_free_all(t->addresses);
+    t->addresses = list;
+    t->generation = found.generation;
+    return curl_easy_setopt(easy, CURLOPT_RESOLVE, list);
 }
 
 /*

@@ -9,9 +9,14 @@
 
 #include "common/io/loop.h"
 #include "common/io/sockets.h"
+#include "common/transport/resolver.h"
 #include "common/transport/transport.h"
 
-#define DNS_CACHE_S 60L /* only new connections look up names */
+/* Where a node listens. */
+struct origin {
+    char *url;         /* "http://host:port" */
+    struct host *host; /* NULL: it needs no lookup */
+};
 
 struct curl_loop {
     CURLM *multi;
@@ -25,6 +30,8 @@ struct transfer {
     void (*ended)(struct transfer *t, CURLcode code);
     struct curl_loop *curl; /* set by curl_loop_prepare() */
     int open_err; /* why there was no socket, -EMFILE, ...; its owner clears it before each start */
+    struct curl_slist *addresses; /* for CURLOPT_RESOLVE; its owner frees it after the handle */
+    uint64_t generation;          /* of these addresses */
 };
 
 /* clock must outlive it. 0 or -errno; after a failure nothing is left to free. */
@@ -34,6 +41,12 @@ void curl_loop_fini(struct curl_loop *c);
 
 /* Sets the options that all transfers share; url is copied. */
 CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, const char *url);
+/*
+ * Before each start: gives curl the cached addresses of the origin. While there are none, curl
+ * looks the name up itself. fresh_us: as for resolver_poll().
+ */
+CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *origin,
+                           uint64_t fresh_us);
 /* Maps the result of a transfer to 0 or -errno. own: why its write callback failed, else 0. */
 int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own);
 

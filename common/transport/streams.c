@@ -34,6 +34,7 @@ static void transfer_free(struct stream_transfer *st)
         curl_multi_remove_handle(st->streams->curl->multi, st->easy);
         curl_easy_cleanup(st->easy);
     }
+    curl_slist_free_all(st->transfer.addresses);
     buf_fini(&st->in);
     free(st);
 }
@@ -140,7 +141,7 @@ static CURLcode set_options(struct stream_transfer *st, const char *url)
     return code;
 }
 
-int streams_open(struct streams *ss, struct stream *s, const char *origin)
+int streams_open(struct streams *ss, struct stream *s, const struct origin *origin)
 {
     struct stream_transfer *st = calloc(1, sizeof(*st));
     struct buf url = {0};
@@ -150,12 +151,13 @@ int streams_open(struct streams *ss, struct stream *s, const char *origin)
         return -ENOMEM;
     *st = (struct stream_transfer){.transfer.ended = on_transfer, .streams = ss, .stream = s};
     list_insert(&ss->all, &st->link);
-    buf_add_str(&url, origin);
+    buf_add_str(&url, origin->url);
     buf_add_str(&url, s->target);
     buf_u8(&url, 0);
     st->easy = curl_easy_init();
     if (url.err == 0 && st->easy != NULL)
         ready = set_options(st, (const char *)url.data) == CURLE_OK &&
+                curl_loop_resolve(st->easy, &st->transfer, origin, 0) == CURLE_OK &&
                 curl_multi_add_handle(ss->curl->multi, st->easy) == CURLM_OK;
     buf_fini(&url);
     if (!ready) {

@@ -15,8 +15,8 @@ struct streams {
 };
 
 void streams_init(struct streams *ss, struct curl_loop *curl);
-/* origin: "http://host:port". 0 or -ENOMEM, as stream_open() of the transport. */
-int streams_open(struct streams *ss, struct stream *s, const char *origin);
+/* 0 or -ENOMEM, as stream_open() of the transport. */
+int streams_open(struct streams *ss, struct stream *s, const struct origin *origin);
 void streams_close(struct streams *ss, struct stream *s);
 /* Ends all streams with -ECANCELED. */
 void streams_fini(struct streams *ss);

@@ -50,9 +50,11 @@ struct lane {
 
 struct peer {
     struct http *http;
-    char *origin, *url; /* "http://host:port"; the URL of replica requests */
-    struct list idle;   /* handles, the most recently used first */
+    struct origin origin;
+    char *url;        /* of replica requests */
+    struct list idle; /* handles, the most recently used first */
     struct lane small, bulk;
+    uint64_t failed_us; /* when a call last failed: the node may have a new address */
 };
 
 /* An easy handle with all options set that requests to its peer share. */
@@ -157,6 +159,7 @@ static void handle_free(struct handle *hd)
         return;
     if (hd->easy != NULL)
         curl_easy_cleanup(hd->easy);
+    curl_slist_free_all(hd->transfer.addresses);
     buf_fini(&hd->small);
     free(hd);
 }
@@ -207,16 +210,13 @@ static struct handle *handle_new(struct peer *p)
     return hd;
 }
 
-/* No connection, nor a name's address, may be older than fresh_us. Curl counts whole seconds. */
+/* No connection may be older than fresh_us. Curl counts whole seconds. */
 static CURLcode set_age(const struct handle *hd, struct http *h, uint64_t fresh_us)
 {
     uint64_t now = transport_now_us(&h->base);
     long age_s = now < fresh_us + 2000000 ? 1 : (long)((now - fresh_us) / 1000000);
-    CURLcode code = curl_easy_setopt(hd->easy, CURLOPT_MAXLIFETIME_CONN, age_s);
 
-    code |= curl_easy_setopt(hd->easy, CURLOPT_DNS_CACHE_TIMEOUT,
-                             age_s < DNS_CACHE_S ? age_s : DNS_CACHE_S);
-    return code;
+    return curl_easy_setopt(hd->easy, CURLOPT_MAXLIFETIME_CONN, age_s);
 }
 
 /* Sets the body, and else only what may differ between requests. 0 or -ENOMEM. */
@@ -225,6 +225,7 @@ static int handle_load(struct handle *hd, struct request *rq)
     struct call *c = rq->call;
     uint64_t size = c->head.len + c->body.len + c->tail.len;
     const void *bytes = NULL; /* NULL: on_read() supplies them */
+    uint64_t suspect_us = c->fresh_us > rq->peer->failed_us ? c->fresh_us : rq->peer->failed_us;
     CURLcode code;
 
     hd->rq = rq;
@@ -242,6 +243,7 @@ static int handle_load(struct handle *hd, struct request *rq)
     }
     code = curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDS, bytes);
     code |= curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)size);
+    code |= curl_loop_resolve(hd->easy, &hd->transfer, &rq->peer->origin, suspect_us);
     if (c->fresh_us != 0)
         code |= set_age(hd, rq->http, c->fresh_us);
     return code == CURLE_OK ? 0 : -ENOMEM;
@@ -342,6 +344,8 @@ static void request_end(struct request *rq, int err)
 
     list_remove(&c->link);
     request_release(rq);
+    if (transport_err_of_node(err))
+        rq->peer->failed_us = transport_now_us(&h->base);
     if (err == 0)
         err = payload_take_answer(&rq->payload, &answer);
     request_free(rq);
@@ -521,7 +525,7 @@ static int http_stream_open(struct transport *t, struct stream *s)
     struct http *h = http_of(t);
 
     assert(s->node < h->n_peers);
-    return h->closing ? -ENOMEM : streams_open(&h->streams, s, h->peers[s->node].origin);
+    return h->closing ? -ENOMEM : streams_open(&h->streams, s, &h->peers[s->node].origin);
 }
 
 static void http_stream_close(struct transport *t, struct stream *s)
@@ -585,11 +589,13 @@ static int peers_init(struct http *h, const struct config *cfg)
         struct peer *p = &h->peers[h->n_peers];
         bool v6 = strchr(n->host, ':') != NULL;
 
-        if (asprintf(&p->origin, "http://%s%s%s:%u", v6 ? "[" : "", n->host, v6 ? "]" : "",
+        if (resolver_host(n->host, &p->origin.host) < 0)
+            return -ENOMEM;
+        if (asprintf(&p->origin.url, "http://%s%s%s:%u", v6 ? "[" : "", n->host, v6 ? "]" : "",
                      (unsigned)n->port) < 0)
-            p->origin = NULL;
-        if (p->origin == NULL || asprintf(&p->url, "%s/replica", p->origin) < 0) {
-            free(p->origin);
+            p->origin.url = NULL;
+        if (p->origin.url == NULL || asprintf(&p->url, "%s/replica", p->origin.url) < 0) {
+            free(p->origin.url);
             return -ENOMEM;
         }
         p->http = h;
@@ -666,7 +672,7 @@ static void peer_fini(struct peer *p)
         list_remove(&hd->link);
         handle_free(hd);
     }
-    free(p->origin);
+    free(p->origin.url);
     free(p->url);
 }
 
