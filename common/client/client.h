@@ -365,6 +365,7 @@ struct mend_result {
     uint32_t flags;
     uint64_t size;
     unsigned n_mended;  /* replicas that were brought up to date */
+    unsigned n_empty;   /* replicas that hold nothing, because the tombstone is old */
     bool old_tombstone; /* each replica holds this tombstone or nothing */
 };
 typedef void mend_done_fn(void *arg, struct mend_result *res);

@@ -75,6 +75,7 @@ static void mend_finish(struct mend_op *m, int err)
     m->res.version = m->top.rec.version;
     m->res.flags = m->top.rec.flags;
     m->res.size = m->top.rec.size;
+    m->res.n_empty = mend_count(m, HOLDS_NOTHING);
     m->res.old_tombstone = err == 0 && is_old_tombstone(m);
     m->done(m->arg, &m->res);
     op_fini(&m->op);

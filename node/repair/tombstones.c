@@ -1,7 +1,9 @@
 /*
  * tombstones.c - takes candidates through the steps to being dropped:
  *
- *   1. client_mend() sees that all replicas hold the tombstone, or nothing.
+ *   1. client_mend() sees that all replicas hold the tombstone, or nothing. An empty replica
+ *      would still accept an older value, and repair could relay that from one to the next for any
+ *      length of time. So if there is one, PREPARE under the tombstone's version fences them all.
  *   2. It rests, by the monotonic clock, for far longer than any message lives that could still
  *      bring something older.
  *   3. It is seen again, the very same.
@@ -33,8 +35,8 @@ struct candidate {
     uint64_t due_us; /* while it rests */
     bool rested;
     struct op *op;
-    /* Step 4: */
-    unsigned n_asked, n_dropped;
+    /* The fence of step 1, or the DROP of step 4: */
+    unsigned n_asked, n_confirmed;
     struct op **asks; /* by replica; NULL: ended */
     size_t key_len;
     uint8_t key[];
@@ -101,45 +103,52 @@ static void candidate_leave(struct candidate *c, bool rests)
     work_end(work);
 }
 
-/* --- dropping --------------------------------------------------------------------------------- */
+/* --- fencing and dropping --------------------------------------------------------------------- */
 
-static void on_dropped(void *arg, struct ask_result *res)
+static void on_response(void *arg, struct ask_result *res)
 {
     struct drop_leg *leg = arg;
     struct candidate *c = leg->c;
     struct tombstones *t = c->all;
+    bool all;
 
     c->asks[leg->i] = NULL;
     free(leg);
-    c->n_dropped += res->err == 0 && res->answer->kind == ANS_ACCEPTED;
+    /* A replica that refuses the fence has promised at least as much already. */
+    c->n_confirmed += res->err == 0 && (!c->rested || res->answer->kind == ANS_ACCEPTED);
     if (--c->n_asked > 0)
         return;
-    t->n_dropped += c->n_dropped == ring_n_replicas(t->part->opts->ring);
-    candidate_leave(c, false);
+    all = c->n_confirmed == ring_n_replicas(t->part->opts->ring);
+    free(c->asks);
+    c->asks = NULL;
+    t->n_dropped += all && c->rested;
+    candidate_leave(c, all && !c->rested);
 }
 
 static void candidate_ask(struct candidate *c, unsigned i, unsigned node)
 {
-    struct message m = {.kind = MSG_DROP, .key = key_of(c), .ballot = c->version};
+    struct message m = {
+        .kind = c->rested ? MSG_DROP : MSG_PREPARE, .key = key_of(c), .ballot = c->version};
     struct ask_args args = {.node = node, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
     struct drop_leg *leg = malloc(sizeof(*leg));
 
     if (leg == NULL)
         return;
     *leg = (struct drop_leg){c, i};
-    c->asks[i] = client_ask(c->all->part->opts->client, &args, on_dropped, leg);
+    c->asks[i] = client_ask(c->all->part->opts->client, &args, on_response, leg);
     if (c->asks[i] == NULL)
         free(leg);
     else
         c->n_asked++;
 }
 
-/* Sends DROP to all replicas. False: nobody could be asked. */
-static bool candidate_drop(struct candidate *c)
+/* Sends the fence to all replicas, or DROP after the rest. False: nobody could be asked. */
+static bool candidate_ask_all(struct candidate *c)
 {
     const struct ring *ring = c->all->part->opts->ring;
     const unsigned *replicas = ring_replicas(ring, key_of(c));
 
+    c->n_confirmed = 0;
     c->asks = calloc(ring_n_replicas(ring), sizeof(struct op *));
     if (c->asks == NULL)
         return false;
@@ -156,9 +165,10 @@ static void on_seen(void *arg, struct mend_result *res)
     bool held = res->err == 0 && res->old_tombstone && ballot_cmp(res->version, c->version) == 0;
 
     c->op = NULL;
-    if (held && c->rested && !c->all->part->work->stopped && candidate_drop(c))
-        return;
-    candidate_leave(c, held && !c->rested);
+    if (held && !c->rested && res->n_empty == 0)
+        candidate_leave(c, true);
+    else if (!held || c->all->part->work->stopped || !candidate_ask_all(c))
+        candidate_leave(c, false);
 }
 
 static bool candidate_see(struct candidate *c)
