@@ -1,4 +1,4 @@
-/* limits.h - every limit of kvfs in one place, with the relations that must hold between them. */
+/* limits.h - the limits that several modules share, and the relations between them. */
 #ifndef KVFS_COMMON_BASE_LIMITS_H
 #define KVFS_COMMON_BASE_LIMITS_H
 
