@@ -10,7 +10,8 @@
  *            answer sooner, and stale replicas are mended afterwards.
  *   mend     if that did not help: the newest record, unchanged under its own ballot, goes to the
  *            stale replicas. It is only the original message, arriving late. If one refuses it
- *            (there is a newer ballot), a WRITE that changes nothing follows.
+ *            (there is a newer ballot), a WRITE that changes nothing follows. If one cannot store
+ *            it, the replicas that have not answered take its place.
  *   fetch    the value, pinned to that version, if it did not come along.
  *
  * A read with a pin is only the last of these: any replica that holds the version will do, for a
@@ -267,26 +268,36 @@ static void read_settle_by_write(struct read_op *rd)
         read_finish(rd, -ENOMEM);
 }
 
+/* Sends the newest record to the healthy replicas that the round left out. False: none. */
+static bool read_repair_rest(struct read_op *rd, struct round *r)
+{
+    struct message m = {.kind = MSG_ACCEPT, .record = rd->res.rec.rec};
+    unsigned n_before = round_pending(r);
+
+    for (unsigned i = 0; i < r->n; i++)
+        if (!r->legs[i].sent && health_fit(r->c->opts.health, r->legs[i].node))
+            round_send(r, i, &m);
+    return round_pending(r) > n_before;
+}
+
 static void on_mended(struct round *r, struct leg *leg)
 {
     struct read_op *rd = container_of(r->op, struct read_op, op);
+    const struct tally *t = &r->tally;
+    enum tally_state state = tally_state(t);
 
     (void)leg;
-    if (tally_state(&r->tally) != TALLY_WAIT)
-        op_wake_at(&rd->op, UINT64_MAX);
-    switch (tally_state(&r->tally)) {
-    case TALLY_MET:
+    if (state == TALLY_WAIT && tally_count(t, VOTE_YES) + tally_count(t, VOTE_ASKED) >= t->need)
+        return;
+    op_wake_at(&rd->op, UINT64_MAX);
+    if (state == TALLY_MET)
         read_settled(rd);
-        break;
-    case TALLY_LOST:
-        if (tally_count(&r->tally, VOTE_NO) > 0)
-            read_settle_by_write(rd);
-        else
-            read_retry(rd);
-        break;
-    case TALLY_WAIT:
-        break;
-    }
+    else if (tally_count(t, VOTE_NO) > 0)
+        read_settle_by_write(rd);
+    else if (state == TALLY_WAIT && read_repair_rest(rd, r))
+        op_wake_at(&rd->op, round_slow_us(r));
+    else
+        read_retry(rd);
 }
 
 /*
@@ -325,8 +336,8 @@ static void read_mend(struct read_op *rd)
         read_fetch(rd, 0, rec->size, read_mend);
         return;
     }
-    r = round_new(op, buf_span(&op->key), rd->told, n, n, ring_majority(op->c->opts.ring),
-                  on_mended);
+    r = round_new(op, buf_span(&op->key), rd->told, rd->n_replicas, rd->n_replicas,
+                  ring_majority(op->c->opts.ring), on_mended);
     if (r == NULL) {
         read_finish(rd, -ENOMEM);
         return;
@@ -343,7 +354,7 @@ static void read_mend(struct read_op *rd)
 
 /* --- ask -------------------------------------------------------------------------------------- */
 
-/* Sorts the replicas that answered into told. Returns a leg with the newest value, or NULL. */
+/* Sorts the replicas into told. Returns a leg with the newest value, or NULL. */
 static const struct leg *read_sort_answers(struct read_op *rd, const struct round *r,
                                            struct ballot newest)
 {
@@ -368,6 +379,9 @@ static const struct leg *read_sort_answers(struct read_op *rd, const struct roun
         if (leg->ans.has_value)
             with_value = leg;
     }
+    for (unsigned i = 0, at = rd->n_behind + rd->n_agree; i < r->n_votes; i++)
+        if (tally_of(&r->tally, i) != VOTE_YES)
+            rd->told[at++] = r->legs[i].node;
     return with_value;
 }
 
@@ -594,6 +608,7 @@ static void read_try(struct read_op *rd)
         op_fail_soon(op, -ENOMEM);
         return;
     }
+    r->whole_ring = rd->peek;
     (void)read_top_up(rd, r);
     read_hedge_later(rd, r);
 }
@@ -611,7 +626,7 @@ static void read_wake(struct op *op)
         read_decide(rd, r);
     } else if (rd->from == READ_ONE_IN_NEED && !read_majority_is_fit(op->c, buf_span(&op->key))) {
         read_one(rd);
-    } else if (round_next(r) < r->n) {
+    } else if (r->on_answer != on_mended && round_next(r) < r->n) {
         if (!round_is_coming(r))
             read_send(rd, r, round_next(r), true);
         read_hedge_later(rd, r);

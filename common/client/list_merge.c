@@ -7,6 +7,9 @@
 #include <errno.h>
 #include <string.h>
 
+/* A listing can pause only between pages, so settling one must take a fraction of its timeout. */
+#define PAGE_DOUBTFUL_MAX 256u
+
 struct span list_entry_name(const struct entry *e)
 {
     return span_of(e->key.data, e->prefix_len != 0 ? e->prefix_len : e->key.len);
@@ -60,8 +63,8 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
 }
 
 /*
- * True if there is surely nothing below name, and no need to look: each node holds all keys, a
- * majority know exactly the same deletions there, and no node knows of anything else.
+ * True if there is surely nothing below name, and no need to look: each node holds all keys, and
+ * a majority know exactly the same deletions there and nothing else. They alone cover the ring.
  */
 static bool group_is_dead(const struct list_op *l, struct span name)
 {
@@ -77,7 +80,7 @@ static bool group_is_dead(const struct list_op *l, struct span name)
         if (!s->have || !span_eq(list_entry_name(&s->entry), name))
             continue;
         if (!(s->entry.flags & RECORD_TOMBSTONE))
-            return false;
+            continue;
         for (unsigned k = 0; k < l->n_sources; k++) {
             const struct source *o = &l->sources[k];
 
@@ -114,6 +117,7 @@ static bool is_confirmed(const struct list_op *l, const struct entry *e)
 static enum item_state judge_prefix(const struct list_op *l, struct span name,
                                     const struct entry **out)
 {
+    const struct ring *ring = l->op.c->opts.ring;
     const struct entry *first = NULL;
     bool confirmed = false;
 
@@ -123,6 +127,9 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
 
         if (!s->have || !span_eq(list_entry_name(&s->entry), name) ||
             s->entry.flags & (RECORD_TOMBSTONE | ENTRY_DAMAGED))
+            continue;
+        /* If each node holds all keys, a majority that agrees overrules a stale node. */
+        if (ring_n_replicas(ring) == ring_n_nodes(ring) && !is_confirmed(l, &s->entry))
             continue;
         cmp = first == NULL ? -1 : span_cmp(s->entry.key, first->key);
         if (cmp > 0 || (cmp == 0 && confirmed))
@@ -182,6 +189,7 @@ static int add_item(struct list_op *l, struct span name, bool is_prefix)
         buf_add_span(&item->bytes, name);
     item->damaged = !is_prefix && is_damaged(l, name);
     l->n_items++;
+    l->n_doubtful += state == ITEM_DOUBTFUL;
     return item->bytes.err;
 }
 
@@ -211,7 +219,9 @@ int list_merge(struct list_op *l)
     int err = 0;
 
     l->exhausted = false;
-    while (l->n_items < want && !horizon) {
+    buf_clear(&l->merged);
+    buf_add_span(&l->merged, buf_span(&l->after));
+    while (l->n_items < want && l->n_doubtful < PAGE_DOUBTFUL_MAX && !horizon) {
         bool is_prefix = false;
         struct span name = next_name(l, &is_prefix);
 
@@ -219,15 +229,15 @@ int list_merge(struct list_op *l)
             l->exhausted = true;
             break;
         }
-        buf_clear(&l->after);
-        buf_add_span(&l->after, name);
-        err = l->after.err;
+        buf_clear(&l->merged);
+        buf_add_span(&l->merged, name);
+        err = l->merged.err;
         if (err == 0)
             err = add_item(l, name, is_prefix);
         if (err == 0)
-            err = sources_step(l, buf_span(&l->after), &horizon);
+            err = sources_step(l, buf_span(&l->merged), &horizon);
         if (err < 0)
             return err;
     }
-    return 0;
+    return l->merged.err;
 }

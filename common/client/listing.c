@@ -6,7 +6,9 @@
  * these points, the horizon, the merge knows for every key what each of its answering replicas has,
  * even if that is nothing, or damaged. A key on which a majority of its replicas agree is shown or
  * left out at once. All else is settled first: a key by a READ, and a common prefix by a small
- * listing of its own, without grouping, since each node may know another key below it.
+ * listing of its own, without grouping, since each node may know another key below it. Where
+ * many names are doubtful, a node is stale: the pages of the remaining nodes then decide them in
+ * one round trip.
  *
  *   ask -> page (merge into items, in order) -> settle the doubtful items, several at once -> emit;
  *   again, until the limit is met, the page has become long, or it has taken long (may_pause).
@@ -34,7 +36,7 @@ static void items_clear(struct list_op *l)
 {
     for (unsigned i = 0; i < l->n_items; i++)
         buf_fini(&l->items[i].bytes);
-    l->n_items = l->next_item = 0;
+    l->n_items = l->next_item = l->n_doubtful = 0;
 }
 
 static void list_finish(struct list_op *l, int err)
@@ -45,6 +47,7 @@ static void list_finish(struct list_op *l, int err)
     items_clear(l);
     op_fini(&l->op);
     buf_fini(&l->after);
+    buf_fini(&l->merged);
     free(l->items);
     free(l->sources);
     free(l->nodes);
@@ -323,7 +326,7 @@ static void list_send(struct list_op *l, struct round *r, unsigned i)
 
 static bool list_top_up(struct list_op *l, struct round *r)
 {
-    for (unsigned i = round_next(r); !list_covered(l, r, true); i++) {
+    for (unsigned i = round_next(r); !list_covered(l, r, true); i = round_next(r)) {
         if (i >= r->n)
             return false;
         list_send(l, r, i);
@@ -335,9 +338,6 @@ static int list_page(struct list_op *l, struct round *r)
 {
     int err = 0;
 
-    l->res.followed &= round_followed(r);
-    l->merging = true;
-    op_wake_at(&l->op, UINT64_MAX);
     l->n_sources = 0;
     for (unsigned i = 0; i < r->n && err == 0; i++) {
         struct source *s = &l->sources[l->n_sources];
@@ -356,24 +356,52 @@ static int list_page(struct list_op *l, struct round *r)
     return err == 0 ? list_merge(l) : err;
 }
 
+/* Asks all other healthy nodes. True while a response is worth waiting for. */
+static bool list_ask_rest(struct list_op *l, struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++)
+        if (!r->legs[i].sent && health_fit(l->op.c->opts.health, r->legs[i].node))
+            list_send(l, r, i);
+    return round_has_time(r);
+}
+
+/* The responses cover the ring: takes their merged page, unless more of them would save work. */
+static void list_decide(struct list_op *l, struct round *r)
+{
+    struct buf spare = l->after;
+    int err = list_page(l, r);
+
+    if (err < 0) {
+        list_finish(l, err);
+        return;
+    }
+    if (l->n_doubtful > 0 && l->n_settled + l->n_doubtful > SETTLE_PARALLEL_MAX &&
+        list_ask_rest(l, r)) {
+        items_clear(l);
+        op_wake_at(&l->op, round_slow_us(r));
+        return;
+    }
+    l->after = l->merged;
+    l->merged = spare;
+    l->n_settled += l->n_doubtful;
+    l->res.followed &= round_followed(r);
+    l->merging = true;
+    op_wake_at(&l->op, UINT64_MAX);
+    list_settle_next(l);
+}
+
 static void on_list_answer(struct round *r, struct leg *leg)
 {
     struct list_op *l = container_of(r->op, struct list_op, op);
-    int err;
 
     if (l->merging)
         return;
     if (leg->err == 0 && !page_is_sound(l, leg))
         leg->err = -EPROTO; /* another node is asked instead */
-    if (list_covered(l, r, false)) {
-        err = list_page(l, r);
-        if (err < 0)
-            list_finish(l, err);
-        else
-            list_settle_next(l);
-    } else if (!list_top_up(l, r)) {
+    if (list_covered(l, r, false))
+        list_decide(l, r);
+    else if (!list_top_up(l, r))
         list_retry(l);
-    }
 }
 
 /*
@@ -407,6 +435,7 @@ static void list_ask(struct list_op *l)
         op_fail_soon(op, -ENOMEM);
         return;
     }
+    r->whole_ring = true;
     l->merging = false;
     (void)list_top_up(l, r); /* never false: all nodes together cover the ring */
     round_hedge_later(r);
@@ -419,6 +448,8 @@ static void list_wake(struct op *op)
 
     if (r == NULL) {
         list_ask(l);
+    } else if (!l->merging && list_covered(l, r, false)) {
+        list_decide(l, r);
     } else if (!l->merging && round_next(r) < r->n) {
         list_send(l, r, round_next(r));
         round_hedge_later(r);

@@ -49,6 +49,9 @@ struct list_op {
     struct source *sources;
     unsigned n_sources;
     bool exhausted; /* this page reached the end of every source */
+    struct buf merged;   /* the last name of this page; becomes `after` when the page is taken */
+    unsigned n_doubtful; /* items of this page */
+    unsigned n_settled;  /* doubtful items of the pages taken so far */
     struct item *items;
     unsigned n_items, next_item, n_subs;
     int ending; /* the error to end with as soon as no settling is under way; 0: none */
@@ -63,7 +66,8 @@ struct span list_entry_name(const struct entry *e);
 int list_source_next(struct source *s);
 /*
  * Merges l->sources into l->items, in order of names, up to the horizon (listing.c) or until there
- * are as many as are still wanted. Returns 0, -EBADMSG (a source is damaged) or -ENOMEM.
+ * are as many as are still wanted, or as many doubtful ones as a page may have. Returns 0, -EBADMSG
+ * (a source is damaged) or -ENOMEM.
  */
 int list_merge(struct list_op *l);
 

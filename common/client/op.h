@@ -147,6 +147,7 @@ struct round {
     unsigned in_flight;
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
+    bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
     struct value body, tail; /* sent after each head */
     struct leg legs[];
 };
@@ -192,7 +193,10 @@ bool round_awaits(const struct round *r);
 uint64_t round_slow_us(const struct round *r);
 /* True if round_awaits(), and the time that round_slow_us() returns is still ahead. */
 bool round_has_time(const struct round *r);
-/* Describes the state of the round: "2 of 3 needed, 1 answered; node-2: Connection refused". */
+/*
+ * Describes the state of the round: "2 of 3 replicas needed, 1 answered; node-2: Connection
+ * refused". A round over the whole ring names and describes the replica set furthest from a quorum.
+ */
 void round_explain(const struct round *r, struct err *why);
 /*
  * Returns the error that best explains why the round failed. That is one which no retry can cure,

@@ -20,7 +20,7 @@ struct read_op {
     unsigned *nodes;
     /*
      * replicas that answered: n_behind stale ones, then n_agree that hold the newest version, in
-     * the incarnations that stand in `lives` at the same indexes
+     * the incarnations that stand in `lives` at the same indexes; then those that did not answer
      */
     unsigned *told;
     uint64_t *lives;

@@ -535,14 +535,72 @@ static void explain_leg(const struct round *r, unsigned i, struct buf *text)
         buf_addf(text, "refused");
 }
 
+static bool set_contains(const struct ring *ring, const unsigned *set, unsigned node)
+{
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        if (set[i] == node)
+            return true;
+    return false;
+}
+
+struct set_state {
+    const unsigned *nodes;
+    unsigned n_answered;
+    bool lost; /* so many have failed that the rest are no majority */
+};
+
+static struct set_state set_state_of(const struct round *r, const unsigned *set)
+{
+    const struct ring *ring = r->c->opts.ring;
+    struct set_state state = {.nodes = set};
+    unsigned n_failed = 0;
+
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        if (!leg->ended || !set_contains(ring, set, leg->node))
+            continue;
+        if (leg->err == 0 && leg->ans.incarnation >= leg->newest)
+            state.n_answered++;
+        else
+            n_failed++;
+    }
+    state.lost = ring_n_replicas(ring) - n_failed < ring_majority(ring);
+    return state;
+}
+
+/* Names the replica set that is furthest from a quorum, and returns its nodes. */
+static const unsigned *explain_worst_set(const struct round *r, struct buf *text)
+{
+    const struct ring *ring = r->c->opts.ring;
+    struct set_state worst = set_state_of(r, ring_set(ring, 0));
+
+    for (uint32_t i = 1; i < ring_n_sets(ring); i++) {
+        struct set_state set = set_state_of(r, ring_set(ring, i));
+
+        if (set.lost != worst.lost ? set.lost : set.n_answered < worst.n_answered)
+            worst = set;
+    }
+    buf_addf(text, "%u of %u replicas needed, %u answered in replica set {", ring_majority(ring),
+             ring_n_replicas(ring), worst.n_answered);
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        buf_addf(text, "%s%s", i > 0 ? ", " : "", client_node_name(r->c, worst.nodes[i]));
+    buf_add_str(text, "}");
+    return worst.nodes;
+}
+
 void round_explain(const struct round *r, struct err *why)
 {
+    const struct ring *ring = r->c->opts.ring;
+    const unsigned *set = NULL;
     struct buf text = {0}, of_leg = {0};
 
-    if (r->n > 1)
+    if (r->whole_ring && r->n > ring_n_replicas(ring))
+        set = explain_worst_set(r, &text);
+    else if (r->n > 1)
         buf_addf(&text, "%u of %u replicas needed, %u answered", r->tally.need, r->n_votes,
                  tally_count(&r->tally, VOTE_YES));
     for (unsigned i = 0; i < r->n; i++) {
+        if (set != NULL && !set_contains(ring, set, r->legs[i].node))
+            continue;
         buf_clear(&of_leg);
         explain_leg(r, i, &of_leg);
         if (of_leg.len > 0)

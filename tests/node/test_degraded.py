@@ -1,0 +1,42 @@
+"""test_degraded.py - a healthy majority serves reads, and a 503 names the replica set that has none."""
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvtest import Claims, Cluster, eq, need_root  # noqa: E402
+
+BASE = 23660
+
+
+class OneSmallDisk(Cluster):
+    def command(self, i, extra=()):
+        if i != 1:
+            return super().command(i, extra)
+        self.data_dir(i).mkdir()
+        script = 'mount -t tmpfs -o size=32m none "$0" && exec "$@"'
+        return ["unshare", "--mount", "sh", "-c", script, str(self.data_dir(i)), *super().command(i, extra)]
+
+
+with Claims() as t:
+    with t.claim("one full disk fails no listing and no GET"):
+        need_root()
+        with OneSmallDisk(base_port=BASE) as c:
+            value = b"v" * (1 << 20)
+            for k in range(30):
+                eq(c.http("PUT", f"/kv/k{k}", value, node=2).status, 201)
+            assert c.replica(1, "k29")[0] != 200, "the disk is not full"
+            for k in range(60):
+                listing = c.http("GET", "/kv", node=1 + k % 3)
+                eq(listing.status, 200)
+                eq(len(listing.json()["keys"]), 30)
+                eq(c.http("GET", f"/kv/k{k // 2}", node=1 + k % 3).body, value)
+
+    with t.claim("a failed listing names the replica set without a quorum"):
+        with Cluster(n=4, rf=2, base_port=BASE + 5) as c:
+            c.kill9(4)
+            response = c.http("GET", "/kv")
+            eq(response.status, 503)
+            detail = response.json()["detail"]
+            assert "2 of 2 replicas needed" in detail and "in replica set {node-" in detail, detail
+            assert ", node-4}" in detail and "node-4: " in detail, detail

@@ -1,0 +1,332 @@
+/*
+ * test_stale_replica.c - scripted schedules in the simulation: reads, listings and tombstone
+ * collection while replicas are out of date.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/repair/tombstones.h"
+#include "tests/lib/sim.h"
+
+#define SECOND_US UINT64_C(1000000)
+#define TIMEOUT_MS 5000u
+#define REST_US (60 * SECOND_US)
+#define PENDING 1
+
+/* Sets of nodes. */
+enum { A = 1, B = 2, C = 4, D = 8, E = 16 };
+
+/* A client whose requests are counted, and can be held back. */
+struct tap {
+    struct transport_ops ops;
+    const struct transport_ops *network;
+    struct sim_client *process;
+    unsigned n_requests;
+    enum message_kind hold_kind;
+    unsigned hold_nodes;
+    struct call *held;
+};
+
+struct outcome {
+    int err;
+    unsigned n_live;
+    bool more;
+};
+
+static struct sim *sim;
+static struct tap user;
+static struct record value, tombstone;
+
+static void tap_send(struct transport *t, struct call *call)
+{
+    struct tap *tap = (struct tap *)(uintptr_t)t->ops;
+    struct message m;
+    size_t len;
+
+    assert_int_equal(message_decode(call->head, &m, &len), 0);
+    tap->n_requests += m.kind != MSG_HELLO;
+    if (m.kind == tap->hold_kind && (tap->hold_nodes >> call->node & 1)) {
+        tap->hold_nodes = 0;
+        tap->held = call;
+    } else {
+        tap->network->send(t, call);
+    }
+}
+
+static void tap_init(struct tap *tap)
+{
+    struct sim_client *process = sim_client_start(sim, TIMEOUT_MS);
+
+    *tap = (struct tap){.network = process->transport.ops, .process = process};
+    tap->ops = *tap->network;
+    tap->ops.send = tap_send;
+    process->transport.ops = &tap->ops;
+}
+
+/* Runs until the client sends such a request, which is kept in tap->held. */
+static void tap_hold(struct tap *tap, enum message_kind kind, unsigned nodes)
+{
+    uint64_t limit_us = sim->now_us + 2 * REST_US;
+
+    tap->held = NULL;
+    tap->hold_kind = kind;
+    tap->hold_nodes = nodes;
+    while (tap->held == NULL && sim->now_us < limit_us)
+        sim_step(sim);
+    assert_non_null(tap->held);
+}
+
+static void tap_release(struct tap *tap)
+{
+    tap->network->send(&tap->process->transport, tap->held);
+    sim_run(sim, SECOND_US / 10);
+}
+
+static void tap_cut(struct tap *tap, unsigned nodes)
+{
+    for (unsigned i = 0; i < sim->opts.n_nodes; i++)
+        tap->process->cut_to[i] = nodes >> i & 1 ? UINT64_MAX : 0;
+}
+
+static void cluster_start(unsigned n)
+{
+    struct sim_opts opts = {.seed = 5,
+                            .n_nodes = n,
+                            .replication_factor = n,
+                            .net = {.delay_us = 500},
+                            .clocks_apart_us = 1000};
+    struct clock *clock;
+
+    assert_int_equal(sim_new(&opts, &sim), 0);
+    tap_init(&user);
+    sim_run(sim, REST_US);
+    clock = &user.process->clock.clock;
+    value = (struct record){.version = {clock->wall_us(clock), 7}};
+    tombstone = (struct record){.version = {value.version.counter, 8}, .flags = RECORD_TOMBSTONE};
+}
+
+static void await(const struct outcome *outcome)
+{
+    while (outcome->err == PENDING)
+        sim_step(sim);
+    assert_int_equal(outcome->err, 0);
+}
+
+static void on_stored(void *arg, struct ask_result *res)
+{
+    assert_int_equal(res->err, 0);
+    assert_int_equal(res->answer->kind, ANS_ACCEPTED);
+    *(struct outcome *)arg = (struct outcome){0};
+}
+
+static void store(const char *key, const struct record *rec, unsigned nodes)
+{
+    struct message m = {.kind = MSG_ACCEPT, .key = span_str(key), .record = *rec};
+
+    for (unsigned i = 0; i < sim->opts.n_nodes; i++) {
+        struct ask_args args = {.node = i, .m = &m};
+        struct outcome outcome = {.err = PENDING};
+
+        if (!(nodes >> i & 1))
+            continue;
+        assert_non_null(client_ask(user.process->client, &args, on_stored, &outcome));
+        await(&outcome);
+    }
+}
+
+/* Stores 00000/name, 00001/name, ... */
+static void store_many(unsigned n, const char *name, const struct record *rec, unsigned nodes)
+{
+    char key[32];
+
+    for (unsigned i = 0; i < n; i++) {
+        (void)snprintf(key, sizeof(key), "%05u/%s", i, name);
+        store(key, rec, nodes);
+    }
+}
+
+/* --- reads ------------------------------------------------------------------------------------ */
+
+static void on_read(void *arg, struct read_result *res)
+{
+    *(struct outcome *)arg = (struct outcome){res->err, record_is_live(&res->rec.rec), false};
+}
+
+static void read_start(struct outcome *outcome)
+{
+    struct read_args args = {.key = span_str("k")};
+
+    outcome->err = PENDING;
+    assert_non_null(client_read(user.process->client, &args, on_read, outcome));
+}
+
+static void a_slow_replica_replaces_a_full_one_in_a_read(void **state)
+{
+    struct outcome outcome;
+
+    (void)state;
+    cluster_start(3);
+    store("k", &value, B | C);
+    sim_node_freeze(&sim->nodes[2], sim->now_us + SECOND_US / 5);
+    read_start(&outcome);
+    tap_hold(&user, MSG_ACCEPT, A);
+    user.held->done(user.held, -ENOSPC, NULL);
+    await(&outcome);
+    assert_int_equal(outcome.n_live, 1);
+    sim_free(sim);
+}
+
+/* --- listings --------------------------------------------------------------------------------- */
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    *(struct outcome *)arg = (struct outcome){res->err, res->n, res->more};
+}
+
+static struct outcome list(bool delimiter)
+{
+    struct list_args args = {.limit = LIST_LIMIT_MAX, .delimiter = delimiter, .may_pause = true};
+    struct outcome outcome = {.err = PENDING};
+
+    assert_non_null(client_list(user.process->client, &args, on_listed, &outcome));
+    await(&outcome);
+    return outcome;
+}
+
+/* Repeats the listing, because each one starts with a random pair of nodes. */
+static void assert_cheap_listings(bool delimiter, unsigned n_names)
+{
+    for (unsigned i = 0; i < 6; i++) {
+        user.n_requests = 0;
+        assert_int_equal(list(delimiter).n_live, n_names);
+        assert_in_range(user.n_requests, 2, 6); /* two pages from each node at most */
+    }
+}
+
+static void missed_writes_cost_a_listing_no_request_per_key(void **state)
+{
+    (void)state;
+    cluster_start(3);
+    store_many(10000, "a", &value, B | C);
+    assert_cheap_listings(false, 10000);
+    assert_cheap_listings(true, 10000);
+    sim_free(sim);
+}
+
+static void missed_deletions_cost_a_listing_no_request_per_key(void **state)
+{
+    (void)state;
+    cluster_start(3);
+    store_many(500, "a", &value, A | B | C);
+    store_many(100, "b", &value, A | B | C);
+    store_many(500, "a", &tombstone, B | C);
+    assert_cheap_listings(false, 100);
+    assert_cheap_listings(true, 100);
+    sim_free(sim);
+}
+
+static void a_listing_that_must_repair_every_key_returns_a_short_page(void **state)
+{
+    struct outcome outcome;
+
+    (void)state;
+    cluster_start(3);
+    store_many(5000, "a", &value, B | C);
+    tap_cut(&user, C);
+    sim->net.delay_us = 20000;
+    outcome = list(false);
+    assert_true(outcome.more);
+    assert_in_range(outcome.n_live, 1, 4999);
+    sim_free(sim);
+}
+
+/* --- tombstone collection --------------------------------------------------------------------- */
+
+static void ignore_repair(void *arg, struct mend_result *res)
+{
+    (void)arg, (void)res;
+}
+
+static void ignore_progress(void *arg)
+{
+    (void)arg;
+}
+
+/* Starts a repair that reaches only `from` and `to`, and holds back its copy, if it sends one. */
+static void repair_late(struct tap *tap, unsigned from, unsigned to)
+{
+    struct mend_args args = {.key = span_str("k")};
+
+    tap_init(tap);
+    tap_cut(tap, ~(from | to));
+    tap->hold_kind = MSG_ACCEPT;
+    tap->hold_nodes = to;
+    assert_non_null(client_mend(tap->process->client, &args, ignore_repair, NULL));
+    sim_run(sim, SECOND_US);
+}
+
+/* Every delayed message arrives within its deadline. */
+static void late_repairs_cannot_relay_a_deleted_value_past_the_drop(void **state)
+{
+    struct repair_opts opts = {.tombstone_age_us = REST_US};
+    struct work work = {0};
+    struct pace pace = {0};
+    struct repair_part part = {&opts, &work, &pace, ignore_progress, NULL};
+    struct tombstones *collector;
+    struct tap first, second;
+    struct outcome outcome;
+
+    (void)state;
+    cluster_start(5);
+    opts.ring = sim->ring;
+    opts.client = user.process->client;
+    opts.transport = &user.process->transport;
+    opts.clock = opts.transport->clock;
+    assert_int_equal(tombstones_new(&part, &collector), 0);
+    store("k", &value, A | B | C);
+    store("k", &tombstone, A | B);
+    sim_run(sim, 2 * REST_US);
+
+    repair_late(&first, C, D);
+    tombstones_add(collector, span_str("k"), tombstone.version);
+    sim_run(sim, SECOND_US / 10); /* the first check brings the tombstone to C, a majority */
+    assert_non_null(first.held);
+    tap_release(&first);
+
+    sim_run(sim, REST_US - 2 * SECOND_US);
+    repair_late(&second, D, E);
+    tap_hold(&user, MSG_DROP, E);
+    user.held->done(user.held, -ECONNRESET, NULL);
+    sim_run(sim, SECOND_US / 10);
+    if (second.held != NULL)
+        tap_release(&second);
+
+    tap_cut(&user, A | B);
+    read_start(&outcome);
+    await(&outcome);
+    assert_int_equal(outcome.n_live, 0);
+    sim_run(sim, REST_US);
+    tombstones_free(collector);
+    sim_free(sim);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_slow_replica_replaces_a_full_one_in_a_read),
+        cmocka_unit_test(missed_writes_cost_a_listing_no_request_per_key),
+        cmocka_unit_test(missed_deletions_cost_a_listing_no_request_per_key),
+        cmocka_unit_test(a_listing_that_must_repair_every_key_returns_a_short_page),
+        cmocka_unit_test(late_repairs_cannot_relay_a_deleted_value_past_the_drop),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
