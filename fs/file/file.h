@@ -120,7 +120,7 @@ _Static_assert(offsetof(struct file, entry) == 0, "the inode table converts betw
 
 /* The open(2) flags that matter to the core. */
 struct open_mode {
-    bool read, write, append, truncate;
+    bool read, write, append, truncate, sync;
     bool again; /* the last try was refused, and the kernel has just looked the name up */
 };
 

@@ -2,7 +2,13 @@
 #include "fs/ops/ops.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
+
+static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
+{
+    return m->sync ? fi->flags | O_SYNC : fi->flags;
+}
 
 static void fill_info(const struct mount *m, struct handle *h, struct fuse_file_info *fi)
 {
@@ -26,7 +32,7 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     int err;
 
     request_begin(req, CALL_CREATE, &who);
-    err = fs_create(m->fs, &who, parent, name, mode, fi->flags, &e, &h);
+    err = fs_create(m->fs, &who, parent, name, mode, open_flags(m, fi), &e, &h);
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
@@ -56,7 +62,7 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         return;
     }
     request_begin(req, CALL_OPEN, &who);
-    err = fs_open(m->fs, &who, ino, fi->flags, &h);
+    err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h);
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
@@ -97,18 +103,24 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
 void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off_t off,
               struct fuse_file_info *fi)
 {
+    struct mount *m = mount_of(req);
+    struct handle *h = handle_of(fi);
     struct caller who;
     int err;
 
     (void)ino;
     request_begin(req, CALL_WRITE, &who);
-    err = fs_write(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, span_of(data, size),
-                   fi->writepage);
+    if (!fi->writepage) /* page write-back carries no flags */
+        handle_set_append(h, fi->flags & O_APPEND);
+    err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
+    /* The kernel follows a synchronous write with FSYNC, except on a direct_io handle. */
+    if (err == 0 && !fi->writepage && handle_appends(h) && (open_flags(m, fi) & O_DSYNC))
+        err = fs_fsync(m->fs, &who, h);
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
     } else {
-        metrics_written(mount_of(req)->metrics, size);
+        metrics_written(m->metrics, size);
         fuse_reply_write(req, size);
     }
 }

@@ -550,6 +550,8 @@ static int change_size(struct fs *fs, struct caller *who, struct inode *in, stru
         err = truncate_opened(fs, who, in, size, out);
     } else {
         err = file_truncate(fs, who, f, size);
+        if (err == 0 && h->sync)
+            err = fs_fsync(fs, who, h);
         if (err == 0)
             file_meta(f, out);
     }

@@ -127,6 +127,8 @@ int fs_fsync(struct fs *fs, struct caller *who, struct handle *h);
 int fs_release(struct fs *fs, struct caller *who, struct handle *h);
 /* True if h was opened for appending: then the kernel does not know where its writes go. */
 bool handle_appends(const struct handle *h);
+/* Sets whether later writes append: fcntl(F_SETFL) can change O_APPEND after the open. */
+void handle_set_append(struct handle *h, bool append);
 /* Stores all dirty files and directory times when the mount ends. Logs those that it could not
  * store. */
 void fs_flush_all(struct fs *fs, struct caller *who);

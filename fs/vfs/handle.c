@@ -22,6 +22,7 @@ static struct open_mode open_mode_of(int flags)
         .write = access != O_RDONLY,
         .append = (flags & O_APPEND) != 0,
         .truncate = (flags & O_TRUNC) != 0,
+        .sync = (flags & O_DSYNC) != 0, /* O_SYNC includes this bit */
     };
 }
 
@@ -81,7 +82,11 @@ static int handle_new(struct fs *fs, struct caller *who, struct file *f,
         free(h);
         return err;
     }
-    *h = (struct handle){.file = f, .write = mode->write, .append = mode->append};
+    *h = (struct handle){.file = f,
+                         .write = mode->write,
+                         .append = mode->append,
+                         .sync = mode->sync,
+                         .append_now = mode->append};
     if (fresh == NULL)
         look_at_pages(fs, h, mode->read);
     pthread_mutex_lock(&fs->open_lock);
@@ -242,7 +247,7 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback)
 {
-    int err = file_write(fs, who, h->file, off, data, h->append && !writeback);
+    int err = file_write(fs, who, h->file, off, data, h->append_now && !writeback);
 
     if (err == 0)
         follow_extend(fs->follow, h->file->entry.inode, off + data.len);
@@ -254,6 +259,11 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
 bool handle_appends(const struct handle *h)
 {
     return h->append;
+}
+
+void handle_set_append(struct handle *h, bool append)
+{
+    h->append_now = append;
 }
 
 int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, uint64_t off,
@@ -278,7 +288,7 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
         err = file_extend(fs, who, h->file, off + len);
     if (err == 0 && !keep_size)
         follow_extend(fs->follow, h->file->entry.inode, off + len);
-    return err;
+    return err == 0 && h->sync ? fs_fsync(fs, who, h) : err;
 }
 
 int fs_lseek(struct handle *h, uint64_t off, bool hole, uint64_t *out)
@@ -311,7 +321,7 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
     if (n > 0)
         follow_extend(fs->follow, to->file->entry.inode, to_off + n);
     *done = n;
-    return 0;
+    return to->sync ? fs_fsync(fs, who, to) : 0;
 }
 
 static uint64_t handle_st_ino(struct fs *fs, struct handle *h)

@@ -12,6 +12,9 @@ struct handle {
     bool dropping;             /* else the kernel drops them before it uses this handle */
     struct follow_pages pages; /* what they are of after that; file's lock, as dropping */
     struct list link;          /* in fs->open_files */
+    bool sync;              /* opened with O_SYNC or O_DSYNC */
+    atomic_bool append_now; /* O_APPEND as of the latest write; `append` is as of the open */
+    atomic_bool flushed;    /* one of its descriptors has been closed */
 };
 
 #endif
