@@ -29,6 +29,16 @@ struct callers {
     pthread_t thread;
 };
 
+/* False if the caller is outside our pid namespace (pid 0), or if /proc is missing or belongs to
+ * another namespace, where the same number names another process. */
+static bool is_in_proc(pid_t pid)
+{
+    char self[16] = {0};
+
+    return pid != 0 && readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
+           strtol(self, NULL, 10) == getpid();
+}
+
 /* --- signals ---------------------------------------------------------------------------------- */
 
 static uint64_t bit(int sig)
@@ -66,7 +76,7 @@ static bool read_signals(pid_t pid, struct signals *out)
 }
 
 /* True if the thread has a pending signal that means "stop". A thread that cannot be inspected
- * counts as killed. */
+ * may only have had a timer signal, so its call runs on until it completes or times out. */
 static bool told_to_stop(pid_t pid)
 {
     const uint64_t harmless = bit(SIGCHLD) | bit(SIGURG) | bit(SIGWINCH) | bit(SIGCONT) |
@@ -75,8 +85,8 @@ static bool told_to_stop(pid_t pid)
     struct signals s;
     uint64_t due;
 
-    if (pid == 0 || !read_signals(pid, &s))
-        return true;
+    if (!is_in_proc(pid) || !read_signals(pid, &s))
+        return false;
     due = s.pending & ~s.blocked & ~s.ignored;
     return (due & wish) != 0 || (due & ~s.caught & ~harmless) != 0;
 }
@@ -274,7 +284,7 @@ static bool is_writer_of(const char *text, uint64_t st_ino)
            (strtoul(flags + 6, NULL, 8) & O_ACCMODE) != O_RDONLY;
 }
 
-bool caller_holds_open(const struct caller *who, uint64_t st_ino)
+int caller_holds_open(const struct caller *who, uint64_t st_ino)
 {
     char path[320], text[512];
     bool found = false;
@@ -282,12 +292,12 @@ bool caller_holds_open(const struct caller *who, uint64_t st_ino)
     unsigned n = 0;
     DIR *d;
 
-    if (who->pid == 0)
-        return false;
+    if (!is_in_proc(who->pid))
+        return -ESRCH;
     snprintf(path, sizeof(path), "/proc/%ld/fdinfo", (long)who->pid);
     d = opendir(path);
     if (d == NULL)
-        return false;
+        return -errno;
     while (!found && n < FDS_LOOKED_AT_MAX && (e = readdir(d)) != NULL) {
         if (e->d_name[0] == '.')
             continue;

@@ -25,7 +25,7 @@ struct caller {
     uint64_t begun_us; /* monotonic */
     uid_t uid;
     gid_t gid;
-    pid_t pid;             /* the calling thread; 0: none (the kernel itself, or our own work) */
+    pid_t pid;             /* the calling thread; 0: none, or outside our pid namespace */
     struct waiter *waiter; /* NULL: cannot be interrupted */
     atomic_bool stopped;
     bool moves;     /* it moves a directory, so its own stores there do not wait for the move */
@@ -68,10 +68,9 @@ static inline bool caller_keeps_privileges(const struct caller *who)
 }
 
 /*
- * True if the caller's process has another descriptor that can write to the file with this st_ino.
- * Only "true" is certain. Asked when a descriptor is closed before anything was written: a shell
- * does that after each `> file`, and the empty file should not be stored first.
+ * Returns 1 if the caller's process has another descriptor that can write to the file with this
+ * st_ino, 0 if none was found, or -errno if the process cannot be inspected.
  */
-bool caller_holds_open(const struct caller *who, uint64_t st_ino);
+int caller_holds_open(const struct caller *who, uint64_t st_ino);
 
 #endif

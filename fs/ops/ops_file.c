@@ -55,6 +55,7 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct mount *m = mount_of(req);
     struct caller who;
     struct handle *h;
+    uint64_t size;
     int err;
 
     if (control_has(ino)) {
@@ -69,6 +70,9 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         return;
     }
     fill_info(m, h, fi);
+    /* The retry by ESTALE that updates the kernel's size (follow.h) is recognized by its pid. */
+    if (who.pid == 0 && fs_has_grown(m->fs, h, &size))
+        notifier_extend(m->notifier, ino, size);
     if (fuse_reply_open(req, fi) == -ENOENT) {
         struct caller nobody;
 

@@ -65,6 +65,15 @@ bool fs_pages_hold(struct fs *fs, const struct handle *h)
     return h->keeps_pages;
 }
 
+bool fs_has_grown(struct fs *fs, const struct handle *h, uint64_t *size)
+{
+    struct meta m;
+
+    file_meta(h->file, &m);
+    *size = m.size;
+    return follow_is_short(fs->follow, h->file->entry.inode, m.size);
+}
+
 /* Opens f and takes over the caller's reference to it, even on failure. fresh: what was just
  * created; NULL: the file existed. */
 static int handle_new(struct fs *fs, struct caller *who, struct file *f,
@@ -332,14 +341,31 @@ static uint64_t handle_st_ino(struct fs *fs, struct handle *h)
     return m.ino != 0 ? m.ino : inode_hash(fs->inodes, h->file->entry.inode, attr_st_ino);
 }
 
+/*
+ * For `cmd > file` a shell opens the file, duplicates the descriptor and closes the original before
+ * anything is written. That close must not replace the stored value with an empty one.
+ *
+ * FLUSH does not say whether other descriptors remain. If /proc does not either, the first close of
+ * a truncated file is assumed to be the shell's; the next close or RELEASE stores the file. A new
+ * file has no value to protect, and is stored at once.
+ */
+static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
+{
+    bool first = !atomic_exchange(&h->flushed, true);
+    int held;
+
+    if (!file_only_emptied(h->file))
+        return false;
+    held = caller_holds_open(who, handle_st_ino(fs, h));
+    return held >= 0 ? held : first && !h->sync && !file_pending(h->file);
+}
+
 int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
 {
     pages_dropped(fs, h);
     if (!h->write && !file_left_to_readers(h->file))
         return 0;
-    if (file_only_emptied(h->file) && caller_holds_open(who, handle_st_ino(fs, h)))
-        return 0; /* `> file` in a shell: closing its other descriptor will store the file */
-    return file_store(fs, who, h->file);
+    return is_redirection(fs, who, h) ? 0 : file_store(fs, who, h->file);
 }
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)

@@ -108,7 +108,7 @@ static void a_signal_that_is_blocked_or_over_does_not_stop_a_call(void **state)
 
     caller_begin(c, CALL_READ, 0, 0, 0, &who); /* not a process that could be inspected */
     caller_signalled(&who);
-    assert_true(caller_stopped(&who));
+    assert_false(caller_stopped(&who));
     caller_end(&who);
     callers_free(c);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
