@@ -41,6 +41,7 @@
 #include "common/transport/transport_http.h"
 #include "fs/cache/feeding.h"
 #include "fs/daemon.h"
+#include "fs/mountpoint.h"
 #include "fs/ops/revisit.h"
 #include "fs/options.h"
 
@@ -63,6 +64,7 @@ struct program {
     struct revisit *revisit; /* NULL: nothing is cached */
     struct mount mount;
     struct fuse_session *session;
+    dev_t device; /* of the mounted file system */
     struct buf tmpdir; /* $TMPDIR as an absolute path, if it is a relative one */
     int ready_fd; /* -1: in the foreground */
     pthread_t main_thread, stop_thread;
@@ -137,10 +139,11 @@ static int stop_start(struct program *p)
 }
 
 /* The loop has ended: stores dirty files while the other thread watches the time, then joins that
- * thread. */
-static void flush_and_join(struct program *p)
+ * thread. Returns as fs_flush_all(). */
+static int flush_and_join(struct program *p)
 {
     struct caller who;
+    int err;
 
     caller_begin(p->mount.callers, CALL_NONE, 0, 0, 0, &who);
     pthread_mutex_lock(&p->lock);
@@ -149,7 +152,7 @@ static void flush_and_join(struct program *p)
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->lock);
     pthread_kill(p->stop_thread, SIGTERM); /* in case it still waits for a signal */
-    fs_flush_all(p->mount.fs, &who);
+    err = fs_flush_all(p->mount.fs, &who);
     pthread_mutex_lock(&p->lock);
     p->flushed = true;
     p->flusher = NULL;
@@ -159,6 +162,26 @@ static void flush_and_join(struct program *p)
     caller_end(&who);
     pthread_cond_destroy(&p->changed);
     pthread_mutex_destroy(&p->lock);
+    return err;
+}
+
+/*
+ * libfuse unmounts by path, where after `umount -l` another file system may be mounted. It only
+ * frees its state if the session's descriptor polls as broken, so in that case the descriptor is
+ * replaced by a broken pipe, which also closes it.
+ */
+static void unmount_own(struct program *p)
+{
+    bool safe = mountpoint_device(p->opts.mountpoint) == p->device;
+    int fds[2];
+
+    if (!safe && pipe(fds) == 0) {
+        close(fds[0]);
+        safe = dup2(fds[1], fuse_session_fd(p->session)) >= 0;
+        close(fds[1]);
+    }
+    if (safe)
+        fuse_session_unmount(p->session);
 }
 
 /* --- starting --------------------------------------------------------------------------------- */
@@ -199,8 +222,8 @@ static int check_mountpoint(const char *path)
 }
 
 /*
- * True if what is mounted at path, which is absolute, is a kvfs. A second one above it would vanish
- * when the first one stops: whoever unmounts a path removes what is on top.
+ * True if what is mounted at path, which is absolute, is a kvfs. A second one above it would hide
+ * the first, which then could not unmount itself.
  */
 static bool is_mounted(const char *path)
 {
@@ -224,29 +247,26 @@ static int session_new(struct program *p)
 {
     char *source = realpath(p->opts.config, NULL);
     struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
-    struct buf name = {0};
-    int err;
+    const char *name = source != NULL ? source : p->opts.config;
+    struct buf list = {0};
+    int err = -ENOMEM;
 
-    buf_add_str(&name, "fsname=");
-    for (const char *s = source != NULL ? source : p->opts.config; *s != 0; s++) {
-        if (*s == ',' || *s == '\\')
-            buf_u8(&name, '\\');
-        buf_u8(&name, (uint8_t)*s);
-    }
-    buf_u8(&name, 0);
+    options_add_escaped(&list, "fsname", name); /* a later fsname= overrides it */
+    buf_add_span(&list, buf_span(&p->opts.fuse));
+    if (p->opts.nosymfollow && HAVE_LIBFUSE_3_17)
+        buf_add_str(&list, "nosymfollow,");
+    buf_add_str(&list, "subtype=kvfs");
+    buf_u8(&list, 0);
     free(source);
-    err = name.err < 0 || fuse_opt_add_arg(&args, "kvfs") < 0 ||
-          fuse_opt_add_arg(&args, "-o") < 0 ||
-          fuse_opt_add_arg(&args, (const char *)name.data) < 0 ||
-          fuse_opt_add_arg(&args, "-osubtype=kvfs") < 0;
-    if (!err && p->opts.fuse.len > 1)
-        err = fuse_opt_add_arg(&args, "-o") < 0 ||
-              fuse_opt_add_arg(&args, (const char *)p->opts.fuse.data) < 0;
-    if (!err)
+    if (list.err == 0 && fuse_opt_add_arg(&args, "kvfs") == 0 &&
+        fuse_opt_add_arg(&args, "-o") == 0 &&
+        fuse_opt_add_arg(&args, (const char *)list.data) == 0) {
         p->session = fuse_session_new(&args, &ops_table, sizeof(ops_table), &p->mount);
+        err = p->session == NULL ? -EINVAL : 0; /* libfuse has printed the reason */
+    }
     fuse_opt_free_args(&args);
-    buf_fini(&name);
-    return p->session == NULL ? -ENOMEM : 0;
+    buf_fini(&list);
+    return err;
 }
 
 /*
@@ -349,6 +369,7 @@ static int make_core(struct program *p)
         return fail("starting", strerror(-err));
     p->mount.attr_timeout_s = p->opts.attr_timeout_s;
     p->mount.max_threads = threads_max(p->opts.max_threads);
+    p->mount.sync = p->opts.sync;
     p->mount.on_ready = on_ready;
     p->mount.on_ready_arg = p;
     return 0;
@@ -383,6 +404,24 @@ static int start_caching(struct program *p)
     return err;
 }
 
+static int serve_mounted(struct program *p)
+{
+    int err;
+
+    p->device = mountpoint_device(p->opts.mountpoint);
+    if (p->opts.nosymfollow && !HAVE_LIBFUSE_3_17) {
+        err = mountpoint_set_nosymfollow(p->opts.mountpoint);
+        if (err < 0)
+            return fail("nosymfollow needs libfuse 3.17, or root and Linux 5.14", strerror(-err));
+    }
+    err = ops_init_io(p->session);
+    if (err == 0)
+        err = start_caching(p);
+    if (err == 0)
+        err = run_loop(p);
+    return err < 0 ? fail("serving", strerror(-err)) : 0;
+}
+
 static int serve(struct program *p)
 {
     int code, err;
@@ -402,23 +441,15 @@ static int serve(struct program *p)
     if (err < 0)
         return fail("starting", strerror(-err));
     mounted = fuse_session_mount(p->session, p->opts.mountpoint) == 0;
-    if (mounted) {
-        err = ops_init_io(p->session);
-        if (err == 0)
-            err = start_caching(p);
-        if (err == 0)
-            err = run_loop(p);
-        if (err < 0)
-            code = fail("serving", strerror(-err));
-    } else {
-        code = fail(p->opts.mountpoint, "cannot be mounted");
-    }
+    code = mounted ? serve_mounted(p) : fail(p->opts.mountpoint, "cannot be mounted");
     notifier_stop(p->mount.notifier);
-    flush_and_join(p);
-    if (mounted)
+    if (flush_and_join(p) < 0)
+        code = fail(p->opts.mountpoint, "changes to open files were not stored (see not_stored)");
+    if (mounted) {
         log_event(LOG_LEVEL_INFO, "unmounted", "mountpoint=%s",
                   log_quote(p->opts.mountpoint, strlen(p->opts.mountpoint)));
-    fuse_session_unmount(p->session);
+        unmount_own(p);
+    }
     return code;
 }
 

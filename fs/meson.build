@@ -34,6 +34,7 @@ fs_lib = static_library('kvfscore',
   'vfs/xattr.c',
   'ops/revisit.c',
   'daemon.c',
+  'mountpoint.c',
   'options.c',
   dependencies: common)
 fs_core = declare_dependency(link_with: fs_lib, dependencies: common)

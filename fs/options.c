@@ -26,6 +26,8 @@ const char options_usage[] =
     "  -d                    the same, and log calls that fail with EHOSTDOWN, EIO or ENOMEM\n"
     "  -o ro                 read only\n"
     "  -o allow_other        for all users; file modes decide (as with default_permissions)\n"
+    "  -o allow_root         for root as well as the user who mounts\n"
+    "  -o fsname=NAME        the source shown by mount and df (the path of CONFIG)\n"
     "  -o default_permissions  let file modes decide who may do what\n"
     "  -o uid=N,gid=N,umask=N  owner and mask of keys that carry none (stored over HTTP)\n"
     "  -o attr_timeout=S     seconds for which the kernel may believe attributes of directories, "
@@ -38,7 +40,8 @@ const char options_usage[] =
     "  -o max_threads=N      calls that may wait for nodes at a time (1024)\n"
     "  -h, --help            this text\n"
     "  -V, --version         the version\n"
-    "Exit codes are mount(8)'s: 1 for a wrong command line, 32 where mounting failed.\n";
+    "Exit codes are mount(8)'s: 1 for a wrong command line, 32 where mounting failed\n"
+    "or changes to open files could not be stored at shutdown.\n";
 
 /* --- values ----------------------------------------------------------------------------------- */
 
@@ -147,7 +150,7 @@ static int refuse_remount(struct options *o, const char *value, struct err *err)
 static const struct option_kind {
     const char *name;
     int (*set)(struct options *o, const char *value, struct err *err); /* if NULL: */
-    bool pass;  /* pass it on to the kernel; else ignore it, because it is mount(8)'s own or
+    bool pass;  /* pass it on to the kernel; else it is for set_toggle(), is mount(8)'s own, or
                    describes how things are anyway */
     bool value; /* it takes a value */
 } kinds[] = {
@@ -169,12 +172,18 @@ static const struct option_kind {
     {"nodev", NULL, true, false},
     {"exec", NULL, true, false},
     {"noexec", NULL, true, false},
-    {"atime", NULL, true, false},
-    {"noatime", NULL, true, false},
-    {"sync", NULL, true, false},
-    {"async", NULL, true, false},
+    {"atime", NULL, false, false},
+    {"noatime", NULL, false, false},
+    {"sync", NULL, false, false},
+    {"async", NULL, false, false},
     {"dirsync", NULL, true, false},
     {"auto_unmount", NULL, true, false},
+    {"allow_root", NULL, true, false},
+    {"fsname", NULL, true, true},
+    {"context", NULL, true, true},
+    {"fscontext", NULL, true, true},
+    {"defcontext", NULL, true, true},
+    {"rootcontext", NULL, true, true},
     {"auto", NULL, false, false},
     {"noauto", NULL, false, false},
     {"user", NULL, false, false},
@@ -188,6 +197,14 @@ static const struct option_kind {
     {"relatime", NULL, false, false},
     {"norelatime", NULL, false, false},
     {"strictatime", NULL, false, false},
+    {"nostrictatime", NULL, false, false},
+    {"lazytime", NULL, false, false},
+    {"nolazytime", NULL, false, false},
+    {"iversion", NULL, false, false},
+    {"noiversion", NULL, false, false},
+    {"nomand", NULL, false, false},
+    {"symfollow", NULL, false, false},
+    {"nosymfollow", NULL, false, false},
     {"diratime", NULL, false, false},
     {"nodiratime", NULL, false, false},
     {"loud", NULL, false, false},
@@ -211,6 +228,34 @@ static int refuse(const char *name, struct err *err)
     return err_set(err, -EINVAL, "unknown option '%s', did you mean '%s'?", name, nearest);
 }
 
+void options_add_escaped(struct buf *list, const char *name, const char *value)
+{
+    buf_addf(list, "%s=", name);
+    for (const char *s = value; *s != 0; s++) {
+        if (*s == ',' || *s == '\\')
+            buf_u8(list, '\\');
+        buf_u8(list, (uint8_t)*s);
+    }
+    buf_u8(list, ',');
+}
+
+static int pass_value(struct options *o, const char *name, const char *value, struct err *err)
+{
+    if (value == NULL || *value == 0)
+        return err_set(err, -EINVAL, "option %s needs a value", name);
+    /* Like mount(8), drop SELinux labels on a system without SELinux, whose kernel refuses them. */
+    if (strstr(name, "context") == NULL || access("/sys/fs/selinux/enforce", F_OK) == 0)
+        options_add_escaped(&o->fuse, name, value);
+    return 0;
+}
+
+/* Of two opposite options, the later one counts. */
+static void set_toggle(bool *flag, const char *name, const char *on, const char *off)
+{
+    if (strcmp(name, on) == 0 || strcmp(name, off) == 0)
+        *flag = strcmp(name, on) == 0;
+}
+
 /* Parses one option, NAME or NAME=VALUE. Modifies the text. */
 static int parse_option(struct options *o, char *text, struct err *err)
 {
@@ -230,6 +275,11 @@ static int parse_option(struct options *o, char *text, struct err *err)
             return err_set(err, -EINVAL, "option %s takes no value", text);
         if (kinds[i].set != NULL)
             return kinds[i].set(o, value, err);
+        if (kinds[i].value)
+            return pass_value(o, text, value, err);
+        set_toggle(&o->sync, text, "sync", "async");
+        set_toggle(&o->noatime, text, "noatime", "atime");
+        set_toggle(&o->nosymfollow, text, "nosymfollow", "symfollow");
         if (kinds[i].pass)
             buf_addf(&o->fuse, "%s,", text);
         return 0;
@@ -237,12 +287,27 @@ static int parse_option(struct options *o, char *text, struct err *err)
     return refuse(text, err);
 }
 
+/* Cuts the first option off *list. As for mount(8), a comma between double quotes is text. */
+static char *next_option(char **list)
+{
+    char *text = *list, *end = text;
+
+    for (; *end != 0 && *end != ','; end++) {
+        char *closing = *end == '"' ? strchr(end + 1, '"') : NULL;
+
+        if (closing != NULL)
+            end = closing;
+    }
+    *list = *end != 0 ? end + 1 : end;
+    *end = 0;
+    return text;
+}
+
 static int parse_list(struct options *o, char *list, struct err *err)
 {
-    char *save = NULL;
-
-    for (char *text = strtok_r(list, ",", &save); text != NULL; text = strtok_r(NULL, ",", &save)) {
-        int code = parse_option(o, text, err);
+    while (*list != 0) {
+        char *text = next_option(&list);
+        int code = *text != 0 ? parse_option(o, text, err) : 0;
 
         if (code < 0)
             return code;
@@ -312,9 +377,10 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     out->mountpoint = argv[optind + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */
         out->config += 5;
-    if (out->fuse.len > 0)
-        out->fuse.len--; /* drop the last comma */
-    buf_u8(&out->fuse, 0);
+    if (out->sync)
+        buf_add_str(&out->fuse, "sync,");
+    if (out->noatime)
+        buf_add_str(&out->fuse, "noatime,");
     return out->fuse.err;
 }
 

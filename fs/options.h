@@ -16,13 +16,15 @@ struct options {
     double attr_timeout_s;
     uint32_t timeout_ms;
     unsigned max_threads;
-    bool read_one;
-    struct buf fuse; /* options to pass on to the kernel, separated by commas, with a NUL */
+    bool read_one, sync, noatime, nosymfollow;
+    struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
 };
 
 /* Returns 0, or -EINVAL with the reason in err. The caller finishes *out in either case. */
 int options_parse(int argc, char **argv, struct options *out, struct err *err);
 void options_fini(struct options *o);
+/* Appends "name=value," to a list of options for libfuse. */
+void options_add_escaped(struct buf *list, const char *name, const char *value);
 extern const char options_usage[];
 
 #endif

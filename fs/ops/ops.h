@@ -9,6 +9,8 @@
 #include "fs/vfs/control.h"
 #include "fs/vfs/fs.h"
 
+#define HAVE_LIBFUSE_3_17 (FUSE_VERSION >= FUSE_MAKE_VERSION(3, 17))
+
 /* The session's userdata, which every request finds. */
 struct mount {
     struct fs *fs;

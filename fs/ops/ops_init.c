@@ -30,7 +30,12 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
                               FUSE_CAP_READDIRPLUS_AUTO);
     conn->want |= conn->capable & FUSE_CAP_READDIRPLUS;
+#if HAVE_LIBFUSE_3_17
+    conn->want |= conn->capable & (FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV_V2 |
+                                   FUSE_CAP_DIRECT_IO_ALLOW_MMAP);
+#else
     m->parallel_dirops = conn->capable & FUSE_CAP_PARALLEL_DIROPS;
+#endif
     m->on_ready(m->on_ready_arg);
 }
 
@@ -81,5 +86,7 @@ int ops_init_io(struct fuse_session *session)
 {
     static const struct fuse_custom_io io = {.writev = write_answer, .read = read_request};
 
+    if (HAVE_LIBFUSE_3_17) /* on_init() can ask for all three flags */
+        return 0;
     return fuse_session_custom_io(session, &io, fuse_session_fd(session));
 }

@@ -132,8 +132,8 @@ bool handle_appends(const struct handle *h);
 /* Sets whether later writes append: fcntl(F_SETFL) can change O_APPEND after the open. */
 void handle_set_append(struct handle *h, bool append);
 /* Stores all dirty files and directory times when the mount ends. Logs those that it could not
- * store. */
-void fs_flush_all(struct fs *fs, struct caller *who);
+ * store, and returns an error if a file is among them. */
+int fs_flush_all(struct fs *fs, struct caller *who);
 
 /* Counts the open files and the dirty ones. dirty, if not NULL, is called for each dirty file;
  * last_err is the error of the last attempt to store it, 0 if that did not fail. */

@@ -396,12 +396,13 @@ void fs_close_files(struct fs *fs)
     }
 }
 
-void fs_flush_all(struct fs *fs, struct caller *who)
+int fs_flush_all(struct fs *fs, struct caller *who)
 {
     struct file **files = NULL;
     size_t n = 0;
+    int result = inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n);
 
-    if (inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n) < 0)
+    if (result < 0)
         log_event(LOG_LEVEL_ERROR, "not_stored",
                   "error=ENOMEM reason=\"no memory for the list of open files\"");
     for (size_t i = 0; i < n; i++) {
@@ -409,6 +410,8 @@ void fs_flush_all(struct fs *fs, struct caller *who)
         int err = file_store(fs, who, files[i]);
         const char *why = caller_stopped(who) ? "there was no time left" : who->why.msg;
 
+        if (err < 0)
+            result = err;
         if (err < 0 && inode_key(fs->inodes, files[i]->entry.inode, &key) == 0)
             log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
                       log_quote(key.data, key.len), strerrorname_np(-err),
@@ -418,6 +421,7 @@ void fs_flush_all(struct fs *fs, struct caller *who)
     }
     free(files);
     dirtimes_store_all(fs, who);
+    return result;
 }
 
 void fs_get_usage(struct fs *fs,

@@ -1,0 +1,12 @@
+/* mountpoint.h - inspects and configures the mount at a path, without sending it a request. */
+#ifndef KVFS_FS_MOUNTPOINT_H
+#define KVFS_FS_MOUNTPOINT_H
+
+#include <sys/types.h>
+
+/* Returns the device number of the topmost file system at path, or 0 if it cannot be read. */
+dev_t mountpoint_device(const char *path);
+/* Sets nosymfollow on the mount at path. Needs CAP_SYS_ADMIN and Linux 5.14. 0 or -errno. */
+int mountpoint_set_nosymfollow(const char *path);
+
+#endif
