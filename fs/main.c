@@ -320,8 +320,8 @@ static int connect_cluster(struct program *p)
     return 0;
 }
 
-/* Returns how many threads may serve calls, after process_raise_nofile(). Each has a descriptor of its own,
- * though most threads only exist once they are needed. */
+/* Returns how many threads may serve calls, after process_raise_nofile(). Each has a descriptor of
+ * its own, though most threads only exist once they are needed. */
 static unsigned threads_max(unsigned wanted)
 {
     struct rlimit lim;
@@ -354,6 +354,7 @@ static int make_core(struct program *p)
 {
     struct fs_opts opts = {
         .cluster = p->cluster,
+        .subdir = buf_span(&p->opts.subdir),
         .read_one = p->opts.read_one,
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask}};
     int err = callers_new(&p->mount.callers);
@@ -373,6 +374,20 @@ static int make_core(struct program *p)
     p->mount.on_ready = on_ready;
     p->mount.on_ready_arg = p;
     return 0;
+}
+
+static int load_root(struct program *p)
+{
+    struct caller who;
+    int err;
+
+    caller_begin(p->mount.callers, CALL_NONE, 0, 0, 0, &who);
+    err = fs_load_root(p->mount.fs, &who);
+    caller_end(&who);
+    if (err == -ENOENT)
+        return fail("option subdir: no such directory",
+                    log_quote(p->opts.subdir.data, p->opts.subdir.len));
+    return err < 0 ? fail("reading the root directory", who.why.msg) : 0;
 }
 
 static int run_loop(struct program *p)
@@ -432,6 +447,8 @@ static int serve(struct program *p)
         code = connect_cluster(p);
     if (code == 0)
         code = make_core(p);
+    if (code == 0)
+        code = load_root(p);
     if (code != 0)
         return code;
     err = session_new(p);

@@ -9,6 +9,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
+#include "fs/base/subtree.h"
 
 #define ATTR_TIMEOUT_DEFAULT_S 1.0
 #define MAX_THREADS_DEFAULT 1024u
@@ -25,6 +26,7 @@ const char options_usage[] =
     "  -f                    stay in the foreground, log to stderr\n"
     "  -d                    the same, and log calls that fail with EHOSTDOWN, EIO or ENOMEM\n"
     "  -o ro                 read only\n"
+    "  -o subdir=PATH        mount only this directory, which must exist\n"
     "  -o allow_other        for all users; file modes decide (as with default_permissions)\n"
     "  -o allow_root         for root as well as the user who mounts\n"
     "  -o fsname=NAME        the source shown by mount and df (the path of CONFIG)\n"
@@ -129,6 +131,16 @@ static int set_read(struct options *o, const char *value, struct err *err)
                    value != NULL ? value : "");
 }
 
+static int set_subdir(struct options *o, const char *value, struct err *err)
+{
+    buf_clear(&o->subdir);
+    if (value == NULL || *value == 0)
+        return err_set(err, -EINVAL, "option subdir needs a value");
+    if (subtree_parse(&o->subdir, value) < 0)
+        return err_set(err, -EINVAL, "option subdir: '%.100s' is not a directory path", value);
+    return 0;
+}
+
 static int set_allow_other(struct options *o, const char *value, struct err *err)
 {
     (void)value;
@@ -161,6 +173,7 @@ static const struct option_kind {
     {"timeout", set_timeout, false, true},
     {"read", set_read, false, true},
     {"max_threads", set_max_threads, false, true},
+    {"subdir", set_subdir, false, true},
     {"allow_other", set_allow_other, false, false},
     {"remount", refuse_remount, false, false},
     {"default_permissions", NULL, true, false},
@@ -386,5 +399,6 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
 
 void options_fini(struct options *o)
 {
+    buf_fini(&o->subdir);
     buf_fini(&o->fuse);
 }

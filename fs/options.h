@@ -17,6 +17,7 @@ struct options {
     uint32_t timeout_ms;
     unsigned max_threads;
     bool read_one, sync, noatime, nosymfollow;
+    struct buf subdir; /* key prefix of the mount's root */
     struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
 };
 

@@ -1,7 +1,7 @@
 /*
  * follow.h - decides how long the mount may keep data that it has read: until the change feed
- * (common/client/feed.h) reports a change, and only while the feed works. It also makes the kernel forget
- * attributes that no longer hold.
+ * (common/client/feed.h) reports a change, and only while the feed works. It also makes the kernel
+ * forget attributes that no longer hold.
  *
  * The promise. All data that is kept here, or was given to the kernel with a timeout, was true in
  * the cluster at some moment. Each change acknowledged since then is either on its way to us (the

@@ -282,7 +282,7 @@ void inode_put(struct inode_table *t, struct inode *in)
 
 static void set_dir_locked(struct inode *in, const struct found *found)
 {
-    in->has_marker = found->has_marker || in->id == INODE_ROOT;
+    in->has_marker = found->has_marker || in->key_len == 0;
     in->shadows = found->shadows;
     in->ino = found->meta.ino;
     in->mode = found->meta.mode;
@@ -578,7 +578,7 @@ void inode_hides_file(struct inode_table *t, struct inode *in)
 void inode_lost_marker(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);
-    in->has_marker = in->id == INODE_ROOT;
+    in->has_marker = in->key_len == 0;
     pthread_mutex_unlock(&t->lock);
 }
 

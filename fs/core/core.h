@@ -8,6 +8,7 @@
 #include "fs/base/caller.h"
 #include "fs/base/content.h"
 #include "fs/base/dir_moves.h"
+#include "fs/base/subtree.h"
 #include "fs/cache/follow.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
@@ -27,8 +28,11 @@ struct fs {
     struct content_pool pool; /* memory limits for the contents of open files */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct looked looked;
-    pthread_mutex_t root_lock; /* guards root */
-    struct meta root;          /* the root has no key: its attributes live as long as the mount */
+    struct span subdir;           /* see fs_opts */
+    pthread_mutex_t root_lock;    /* guards the next three, see root.h */
+    struct meta root;             /* as last known */
+    struct follow_mark root_mark; /* root is current while this holds */
+    uint64_t root_retry_us;       /* no refresh before then; monotonic */
     pthread_mutex_t open_lock; /* guards the lists of open files and directories */
     struct list open_files, open_dirs; /* struct handle, struct dir_handle */
 };

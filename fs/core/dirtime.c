@@ -91,7 +91,7 @@ static void touch_locked(struct dirtimes *d, struct inode *in, const struct dir_
         t->seen_ns = facts->mtime_ns;
     t->changed_ns = now_ns > t->changed_ns ? now_ns : t->changed_ns + 1;
     t->stored_in = BALLOT_NONE;
-    t->kept_here = in->id == INODE_ROOT;
+    t->kept_here = in->id == INODE_ROOT && d->fs->subdir.len == 0;
     if (!t->storing && !t->kept_here)
         queue_locked(d, in);
 }

@@ -8,6 +8,7 @@
 
 #include "common/client/health.h"
 #include "common/proto/keypath.h"
+#include "fs/core/root.h"
 
 #define HAS_DIR_MS 500u
 #define PROOFS_LISTED 16u /* keys at a time, of which one is to prove that a directory exists */
@@ -36,8 +37,8 @@ static int name_keys(struct fs *fs, uint64_t parent, const char *text, struct na
     *out = (struct name){.dir = inode_get(fs->inodes, parent)};
     err = out->dir == NULL ? -ENOENT : inode_key(fs->inodes, out->dir, &out->prefix);
     if (err == 0) {
-        int file = key_of_name(&out->file, buf_span(&out->prefix), name, false);
-        int dir = key_of_name(&out->subdir, buf_span(&out->prefix), name, true);
+        int file = subtree_key(fs->subdir, &out->file, buf_span(&out->prefix), name, false);
+        int dir = subtree_key(fs->subdir, &out->subdir, buf_span(&out->prefix), name, true);
 
         if (file < 0 && dir < 0)
             err = file == -ENAMETOOLONG || dir == -ENAMETOOLONG ? -ENAMETOOLONG : file;
@@ -195,6 +196,8 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         out->has_marker = out->has_marker && !res.lone;
         out->followed = res.followed;
         out->lone = res.lone;
+    } else if (live && want_file && root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
+        err = -EPERM; /* or whoever may write in the root could reset its owner */
     } else if (live && want_file) {
         *out = (struct found){.kind = INODE_FILE,
                               .meta = meta_of_record(&fs->defaults, &res.rec.rec, false),

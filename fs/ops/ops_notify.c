@@ -12,6 +12,8 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "fs/base/subtree.h"
+
 #define QUEUE_MAX 4096u
 
 struct notifier {
@@ -49,7 +51,11 @@ static void forget(void *arg, uint64_t id)
 
 static void look_again(void *arg, struct span key)
 {
-    revisit_add(((struct notifier *)arg)->revisit, key);
+    struct notifier *n = arg;
+    struct span relative = subtree_relative(fs_subdir(n->fs), key);
+
+    if (relative.len > 0)
+        revisit_add(n->revisit, relative);
 }
 
 static void forget_all(void *arg)

@@ -68,6 +68,11 @@ int control_new(const struct control_opts *opts, struct control **out)
     struct control *c = calloc(1, sizeof(*c));
     int err = c != NULL ? inode_table_new(&c->keys) : -ENOMEM;
 
+    if (err == 0) {
+        err = inode_move(c->keys, span_str(""), opts->fs->subdir, INODE_DIR);
+        if (err < 0)
+            inode_table_free(c->keys);
+    }
     if (err < 0) {
         free(c);
         return err;
@@ -268,8 +273,8 @@ static int lookup_key(struct control *c, struct caller *who, uint64_t parent, co
         err = -ENOTDIR;
     if (err < 0)
         goto out;
-    err_file = key_of_name(&file, buf_span(&dir.path), span_str(name), false);
-    err_dir = key_of_name(&subdir, buf_span(&dir.path), span_str(name), true);
+    err_file = subtree_key(c->opts.fs->subdir, &file, buf_span(&dir.path), span_str(name), false);
+    err_dir = subtree_key(c->opts.fs->subdir, &subdir, buf_span(&dir.path), span_str(name), true);
     if (err_file < 0 && err_dir < 0) {
         err = err_file == -EINVAL ? -ENOENT : err_file;
         goto out;
@@ -353,7 +358,7 @@ int control_opendir(struct control *c, struct caller *who, uint64_t id, int flag
 
     if (err == 0 && !it.dir)
         err = -ENOTDIR;
-    if (err == 0 && it.path.len > 0 && !(flags & O_DIRECTORY) &&
+    if (err == 0 && it.path.len > c->opts.fs->subdir.len && !(flags & O_DIRECTORY) &&
         !has_wish(c, who, buf_span(&it.path))) {
         make_wish(c, who, buf_span(&it.path));
         err = -ESTALE;

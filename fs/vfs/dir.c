@@ -20,6 +20,7 @@
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
 #include "fs/core/dirtime.h"
+#include "fs/core/root.h"
 #include "fs/file/file.h"
 
 #define DOTS 2u
@@ -40,6 +41,7 @@ struct held {
 struct dir_handle {
     struct list link;        /* fs->open_dirs */
     struct inode *in;        /* constant; referenced */
+    struct span root;        /* constant; fs->subdir */
     pthread_mutex_t lock;    /* all below */
     struct buf prefix;       /* of the directory, as this listing knows it */
     uint64_t moves;          /* inode_moves() when the listing began */
@@ -165,7 +167,9 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     bool is_dir, marker;
     int err;
 
-    err = key_name_in(&d->names, buf_span(&d->prefix), e->key, &is_dir);
+    if (root_is_record(e->key, e->mode, e->size))
+        return 0;
+    err = subtree_name(d->root, &d->names, buf_span(&d->prefix), e->key, &is_dir);
     if (err == -ENOENT) {
         d->exists = d->exists || prefix_is_marker(buf_span(&d->prefix));
         return 0; /* the directory's own marker, or of a piece: not in it */
@@ -341,7 +345,7 @@ static int add_pending(struct fs *fs, struct dir_handle *d)
 
         if (err == 0 && file_pending(files[i]) &&
             inode_key(fs->inodes, files[i]->entry.inode, &key) == 0 &&
-            key_name_in(&d->names, buf_span(&d->prefix), buf_span(&key), &is_dir) == 0) {
+            subtree_name(d->root, &d->names, buf_span(&d->prefix), buf_span(&key), &is_dir) == 0) {
             file_meta(files[i], &found.meta);
             if (is_dir)
                 d->names.len = start;
@@ -366,7 +370,7 @@ static int add_shadowed(struct fs *fs, struct caller *who, struct dir_handle *d)
 
     if (!inode_dir_facts(fs->inodes, d->in).shadows)
         return 0;
-    err = key_of_name(&key, buf_span(&d->prefix), span_str(KEY_SHADOWED), false);
+    err = subtree_key(d->root, &key, buf_span(&d->prefix), span_str(KEY_SHADOWED), false);
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), READ_MAJORITY, BALLOT_NONE, &found);
     if (err == 0) {
@@ -438,6 +442,7 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
         return err == -ENOENT ? -ESTALE : err; /* the kernel walks the path again */
     }
     d->in = in;
+    d->root = fs->subdir;
     d->piece = d->last = SIZE_MAX;
     pthread_mutex_init(&d->lock, NULL);
     pthread_mutex_lock(&fs->open_lock);
@@ -481,7 +486,7 @@ static void dot_entry(struct fs *fs, struct dir_handle *d, uint64_t off, struct 
 {
     struct span prefix = buf_span(&d->prefix);
 
-    if (off == 1 && prefix.len > 0) {
+    if (off == 1 && prefix.len > d->root.len) {
         const uint8_t *slash = (const uint8_t *)memrchr(prefix.data, '/', prefix.len - 1);
 
         prefix.len = slash != NULL ? (size_t)(slash + 1 - prefix.data) : 0;
@@ -494,7 +499,7 @@ static void dot_entry(struct fs *fs, struct dir_handle *d, uint64_t off, struct 
 /* Appends the key that entry i stands for. */
 static int entry_key(const struct dir_handle *d, size_t i, struct buf *out)
 {
-    return key_of_name(out, buf_span(&d->prefix), span_str(name_of(d, i)),
+    return subtree_key(d->root, out, buf_span(&d->prefix), span_str(name_of(d, i)),
                        d->entries[i].found.kind == INODE_DIR);
 }
 
@@ -553,10 +558,10 @@ static int entry_mark(const struct dir_handle *d, size_t i, struct follow_mark *
 {
     struct span prefix = buf_span(&d->prefix), name = span_str(name_of(d, i));
     struct buf file = {0}, subdir = {0};
-    int err = key_of_name(&file, prefix, name, false);
+    int err = subtree_key(d->root, &file, prefix, name, false);
 
     if (err != -ENOMEM)
-        err = key_of_name(&subdir, prefix, name, true);
+        err = subtree_key(d->root, &subdir, prefix, name, true);
     if (err != -ENOMEM) {
         *out = file.len > 0 && subdir.len > 0
                    ? follow_mark_then(&d->mark, buf_span(&file), buf_span(&subdir))

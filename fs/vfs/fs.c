@@ -11,6 +11,7 @@
 #include "common/base/limits.h"
 #include "common/client/health.h"
 #include "fs/core/dirtime.h"
+#include "fs/core/root.h"
 #include "fs/file/file.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/handle.h"
@@ -32,7 +33,10 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         free(fs);
         return err;
     }
-    err = follow_new(fs->inodes, &fs->follow);
+    fs->subdir = opts->subdir;
+    err = inode_move(fs->inodes, span_str(""), fs->subdir, INODE_DIR);
+    if (err == 0)
+        err = follow_new(fs->inodes, &fs->follow);
     if (err == 0)
         err = listings_new(fs->follow, LISTINGS_BYTES_MAX, &fs->listings);
     if (err == 0)
@@ -59,6 +63,19 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->root = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
     *out = fs;
     return 0;
+}
+
+int fs_load_root(struct fs *fs, struct caller *who)
+{
+    struct found found;
+    int err = fs->subdir.len > 0 ? key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found) : 0;
+
+    return err < 0 ? err : root_load(fs, who, 0);
+}
+
+struct span fs_subdir(const struct fs *fs)
+{
+    return fs->subdir;
 }
 
 void fs_free(struct fs *fs)
@@ -248,13 +265,6 @@ static int getattr_gone(struct fs *fs, struct caller *who, struct inode *in, str
     return err;
 }
 
-static void root_meta(struct fs *fs, struct meta *out)
-{
-    pthread_mutex_lock(&fs->root_lock);
-    *out = fs->root;
-    pthread_mutex_unlock(&fs->root_lock);
-}
-
 /* While the feed is live, ask a majority even with read=one: its answer can be kept, which costs
  * less in the end. */
 static enum read_from attr_from(struct fs *fs)
@@ -271,7 +281,7 @@ static int inode_attrs(struct fs *fs, struct caller *who, struct inode *in, stru
 
     *out = (struct found){.kind = in->kind};
     if (in->id == INODE_ROOT) {
-        root_meta(fs, &out->meta);
+        root_get(fs, who, in, out);
         return 0;
     }
     if (h != NULL) { /* the kernel may ask because it is about to read on at the end */
@@ -368,13 +378,10 @@ static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
     int64_t pending_ns = ch->set & CHANGE_MTIME ? dirtime_clear(fs, in) : 0;
     int err = 0;
 
-    if (in->id == INODE_ROOT) {
-        *out = (struct found){.kind = INODE_DIR};
-        pthread_mutex_lock(&fs->root_lock);
-        meta_apply(&fs->root, ch, attr_now_ns());
-        out->meta = fs->root;
-        pthread_mutex_unlock(&fs->root_lock);
-        inode_set_dir(fs->inodes, in, out);
+    if (in->id == INODE_ROOT && fs->subdir.len == 0) {
+        err = root_change(fs, who, ch, out);
+        if (err == 0)
+            inode_set_dir(fs->inodes, in, out);
     } else {
         err = change_stored(fs, who, in, ch, out);
     }

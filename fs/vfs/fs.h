@@ -2,10 +2,10 @@
  * fs.h - the file system core: the functions that the handlers call. No FUSE types. They return 0
  * or -errno, and write outputs, which come last, only on success.
  *
- * Names become keys (common/proto/keypath.h); keys are read and written through common/cluster/cluster.h. Data
- * that was read is kept while the nodes report changes (follow.h), but a lookup or an open asks the
- * cluster all the same. An open file has one view; while that is dirty, programs here see the view,
- * whatever the cluster has.
+ * Names become keys (common/proto/keypath.h); keys are read and written through
+ * common/cluster/cluster.h. Data that was read is kept while the nodes report changes (follow.h),
+ * but a lookup or an open asks the cluster all the same. An open file has one view; while that is
+ * dirty, programs here see the view, whatever the cluster has.
  *
  * Locks, in the order in which they may be taken:
  *     a directory handle's (dir.c)
@@ -35,6 +35,7 @@ struct dir_handle; /* an open directory */
 
 struct fs_opts {
     struct cluster *cluster; /* borrowed */
+    struct span subdir;      /* borrowed: key prefix of the root, see subtree.h */
     struct attr_defaults defaults;
     /*
      * Calls that only read trust a single replica, or data kept here: getting attributes of files
@@ -45,6 +46,9 @@ struct fs_opts {
     bool read_one;
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
+/* Reads the root's attributes before mounting. Blocks. -ENOENT: subdir is not a directory. */
+int fs_load_root(struct fs *fs, struct caller *who);
+struct span fs_subdir(const struct fs *fs);
 /* No call may be under way. Closes all open files without storing them: see fs_flush_all(). */
 void fs_free(struct fs *fs);
 

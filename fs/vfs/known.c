@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/proto/keypath.h"
+#include "fs/core/root.h"
 #include "fs/file/file.h"
 
 int fs_dir_ids(struct fs *fs, uint64_t **out, size_t *n)
@@ -98,6 +99,11 @@ int fs_renew_dir(struct fs *fs, struct caller *who, struct inode *in)
 
 int fs_check_dir(struct fs *fs, struct caller *who, struct inode *dir)
 {
+    struct found found;
+
+    /* No lookup refreshes the root, whose group new files may inherit. */
+    if (dir->id == INODE_ROOT && follow_is_live(fs->follow))
+        root_get(fs, who, dir, &found);
     return fs_renew_dir(fs, who, dir) == -ENOENT ? -ESTALE : 0; /* other errors will recur */
 }
 

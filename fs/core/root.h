@@ -1,0 +1,26 @@
+/*
+ * root.h - the attributes of the mount's root directory.
+ *
+ * With subdir= they are those of that directory's marker. The top directory has no marker, because
+ * no key is empty. Its owner and mode are stored under ROOT_KEY once they are changed; its times
+ * are local to each mount. ROOT_KEY is an ordinary key, so that nodes of every version store it.
+ * The record is empty and has a directory's type, which tells it from a user's file of that name.
+ */
+#ifndef KVFS_FS_CORE_ROOT_H
+#define KVFS_FS_CORE_ROOT_H
+
+#include "fs/core/core.h"
+
+#define ROOT_KEY ".kvfs-root"
+
+/* True if a live record with this key, mode and size holds the top directory's attributes. */
+bool root_is_record(struct span key, uint32_t mode, uint64_t size);
+/* Reads the attributes from a quorum. Blocks; timeout_ms 0 is the mount's timeout. 0 or -errno. */
+int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms);
+/* Returns the attributes of `root`. Blocks briefly at most, and without a quorum returns the last
+ * known ones: umount and the path to .kvfs must work during an outage. */
+void root_get(struct fs *fs, struct caller *who, struct inode *root, struct found *out);
+/* Changes the top directory; not for subdir=. Blocks. -EEXIST: a user's file has ROOT_KEY. */
+int root_change(struct fs *fs, struct caller *who, const struct attr_change *ch, struct found *out);
+
+#endif
