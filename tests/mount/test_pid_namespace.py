@@ -1,0 +1,62 @@
+"""test_pid_namespace.py - kvfs in a pid namespace of its own, as in a container: every caller arrives as pid 0."""
+import ctypes
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, Mount, eq, need_root, wait_until
+
+LIMIT_S = 30
+
+
+def stored(key):
+    return c.http("GET", f"/kv/{key}").body
+
+
+with Claims() as t, Cluster(n=1, rf=1, base_port=27320, fsync="never") as c:
+    need_root()
+    m = Mount(c.config_path, c.dir / "mnt", prefix=["unshare", "--pid", "--kill-child"])
+    c.mounts.append(m)
+    wait_until(lambda: "kvfs_feed_live 1" in (m.path / ".kvfs/metrics").read_text(), LIMIT_S, "caching starts")
+
+    with t.claim("timer signals make no call fail"):
+        libc = ctypes.CDLL(None)  # Python's own wrappers may retry after EINTR
+        signal.signal(signal.SIGALRM, lambda *_: None)
+        signal.setitimer(signal.ITIMER_REAL, 0.0005, 0.0005)
+        results = {libc.mkdir(bytes(m.path / f"dir{i}"), 0o755) for i in range(100)}
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        eq(results, {0})
+
+    with t.claim("a shell redirection keeps the old value until the command ends"):
+        (m.path / "f").write_bytes(b"old")
+        with subprocess.Popen(["sh", "-c", "{ echo >&2; read x; printf new; } > f"], cwd=m.path,
+                              stdin=subprocess.PIPE, stderr=subprocess.PIPE) as shell:
+            shell.stderr.readline()
+            eq(stored("f"), b"old")
+        eq(stored("f"), b"new")
+
+    with t.claim("a redirection without output, and a new empty file, are stored on return"):
+        subprocess.run(["sh", "-c", ": > f"], cwd=m.path, check=True)
+        (m.path / "empty").write_bytes(b"")
+        eq((stored("f"), stored("empty")), (b"", b""))
+
+    with t.claim("a file that is truncated and closed once is stored on release"):
+        (m.path / "f").write_bytes(b"old")
+        (m.path / "f").write_bytes(b"")
+        wait_until(lambda: stored("f") == b"", LIMIT_S, "the empty value is stored")
+
+    with t.claim("sendfile copies all of a file that another client has just extended"):
+        c.http("PUT", "/kv/log", b"x")
+        for n in range(1, 11):
+            (m.path / "log").read_bytes()
+            c.http("POST", "/kv/log?append", b"x" * 3000)
+            with open(c.dir / "copy", "wb") as copy:
+                fd = os.open(m.path / "log", os.O_RDONLY)  # open() would refresh the size by fstat
+                os.sendfile(copy.fileno(), fd, None, 1 << 20)
+                os.close(fd)
+            eq((c.dir / "copy").read_bytes(), b"x" * (1 + 3000 * n))
+
+    m.kill9()  # unshare ignores SIGTERM
