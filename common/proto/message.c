@@ -582,18 +582,46 @@ static bool entry_is_well_formed(const struct entry *e)
     return !(e->flags & RECORD_TOMBSTONE) || e->size == 0;
 }
 
+/*
+ * Older decoders refuse unknown flags and left-over bytes, so no_xattrs travels in a bit that they
+ * relay and ignore: the top bit of mode or, for a record without a mode, of its unused uid.
+ */
+#define NO_XATTRS_BIT (1u << 31)
+
+static uint32_t *no_xattrs_field(struct entry *e)
+{
+    return (e->mode & ~NO_XATTRS_BIT) != 0 ? &e->mode : &e->uid;
+}
+
+static bool has_no_xattrs(const struct record *r)
+{
+    struct span name, value;
+    enum attr_kind kind;
+    size_t pos = 0;
+    int got;
+
+    while ((got = attr_next(r->attrs, &pos, &kind, &name, &value)) > 0) {
+        if (kind == ATTR_XATTR)
+            return false;
+    }
+    return got == 0;
+}
+
 void entry_encode(struct buf *out, const struct entry *e)
 {
     size_t start = out->len;
+    struct entry wire = *e;
 
     assert(entry_is_well_formed(e));
+    if (e->no_xattrs)
+        *no_xattrs_field(&wire) |= NO_XATTRS_BIT;
     buf_bytes16(out, e->key);
     buf_u32(out, e->prefix_len);
     add_ballot(out, e->version);
     buf_u32(out, e->flags | (e->generation != 0 ? ENTRY_FORMAT_2 : 0));
     buf_u64(out, e->size);
-    buf_u32(out, e->mode);
-    buf_u32(out, e->uid);
+    buf_u32(out, wire.mode);
+    buf_u32(out, wire.uid);
     buf_u32(out, e->gid);
     buf_u64(out, e->rdev);
     buf_u64(out, (uint64_t)e->mtime_ns);
@@ -640,6 +668,8 @@ int entry_next(struct cursor *c, struct entry *out)
         c->err = -EBADMSG;
     if (c->err != 0)
         return -EBADMSG;
+    e.no_xattrs = *no_xattrs_field(&e) & NO_XATTRS_BIT;
+    *no_xattrs_field(&e) &= ~NO_XATTRS_BIT;
     *out = e;
     return 1;
 }
@@ -658,6 +688,7 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
         .mtime_ns = r->mtime_ns,
         .ctime_ns = r->ctime_ns,
         .atime_ns = r->atime_ns,
+        .no_xattrs = record_is_live(r) && has_no_xattrs(r),
         .generation = r->generation,
     };
 }

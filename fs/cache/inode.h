@@ -49,6 +49,7 @@ struct found {
     bool made;                /* created just now: another file that had the name is gone */
     bool listed;              /* found some time ago: a newer file that has the name now stays */
     bool has_marker, shadows; /* of a directory */
+    bool no_xattrs;           /* known to have no extended attributes */
     bool followed;            /* as in read_result: may be kept */
     bool lone;                /* from one replica, or kept here: may be old, and decides nothing */
 };
@@ -81,6 +82,7 @@ struct kept {
     uint64_t n_mixed;    /* how often the pages became mixed */
     /* until then the kernel may walk over the name without asking; clock_awake_us() */
     uint64_t named_until_us;
+    uint64_t suspended_until_us; /* see follow_suspend_name(); same clock */
     uint64_t size; /* of the file, as the kernel knows it */
 };
 

@@ -158,6 +158,7 @@ static struct found found_dir(struct fs *fs, const struct entry *e, bool marker,
 {
     struct found f = {.kind = INODE_DIR, .has_marker = marker, .shadows = shadows};
 
+    f.no_xattrs = !marker || e->no_xattrs;
     if (marker)
         f.version = e->version;
     f.meta = marker ? meta_of_entry(&fs->defaults, e, true)
@@ -202,6 +203,7 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         *out = (struct found){.kind = INODE_FILE,
                               .meta = meta_of_record(&fs->defaults, &res.rec.rec, false),
                               .version = res.rec.rec.version,
+                              .no_xattrs = res.rec.rec.attrs.len == 0,
                               .followed = res.followed,
                               .lone = res.lone};
         if (read != NULL && res.value.len == res.rec.rec.size) {

@@ -180,6 +180,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     found = (struct found){.kind = is_dir ? INODE_DIR : INODE_FILE,
                            .has_marker = marker,
                            .shadows = hides,
+                           .no_xattrs = e->no_xattrs || (is_dir && !marker),
                            .followed = !(e->flags & ENTRY_DAMAGED)}; /* otherwise d->mark decides */
     if (!is_dir || marker)
         found.version = e->version;

@@ -160,10 +160,22 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
     return err;
 }
 
+/* `ls -l` lists the attributes of every entry, and the directory listing has told most answers. */
+static bool is_cached_without_xattrs(struct fs *fs, uint64_t id)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    struct found found;
+    bool none = in != NULL && !inode_is_gone(fs->inodes, in) &&
+                follow_recall(fs->follow, in, &found) && found.no_xattrs;
+
+    inode_put(fs->inodes, in);
+    return none;
+}
+
 int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
 {
     struct read_result res = {0};
-    int err = read_record(fs, who, id, &res);
+    int err = is_cached_without_xattrs(fs, id) ? 0 : read_record(fs, who, id, &res);
 
     if (err == 0) {
         struct span list = res.rec.rec.attrs, name, value;
