@@ -524,6 +524,29 @@ void follow_set_named(struct follow *f, struct inode *in, unsigned for_s)
     pthread_mutex_unlock(&f->lock);
 }
 
+bool follow_suspend_name(struct follow *f, struct inode *in, uint64_t for_us)
+{
+    uint64_t now_us = clock_awake_us();
+    bool begins;
+
+    pthread_mutex_lock(&f->lock);
+    begins = now_us >= in->kept.suspended_until_us;
+    if (begins)
+        in->kept.suspended_until_us = now_us + for_us;
+    pthread_mutex_unlock(&f->lock);
+    return begins;
+}
+
+bool follow_is_suspended(struct follow *f, struct inode *in)
+{
+    bool suspended;
+
+    pthread_mutex_lock(&f->lock);
+    suspended = clock_awake_us() < in->kept.suspended_until_us;
+    pthread_mutex_unlock(&f->lock);
+    return suspended;
+}
+
 bool follow_is_named(struct follow *f, struct inode *in)
 {
     uint64_t now_us = clock_awake_us();

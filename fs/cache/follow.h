@@ -111,6 +111,9 @@ struct ballot follow_told(struct follow *f, struct inode *in, struct span key);
 /* The kernel may walk over the inode's name without asking for so many seconds from now. 0: it was
  * told to ask. */
 void follow_set_named(struct follow *f, struct inode *in, unsigned for_s);
+/* Stops new lookups from caching the name for a while. False: that is in effect already. */
+bool follow_suspend_name(struct follow *f, struct inode *in, uint64_t for_us);
+bool follow_is_suspended(struct follow *f, struct inode *in);
 bool follow_is_named(struct follow *f, struct inode *in);
 
 /*

@@ -57,8 +57,6 @@ struct notifier;
 /* revisit: borrowed */
 int notifier_new(struct fuse_session *session, struct revisit *revisit, struct fs *fs,
                  struct notifier **out);
-/* Raises the kernel's size of a file to at least `size` before returning. Accepts NULL. */
-void notifier_extend(struct notifier *n, fuse_ino_t ino, uint64_t size);
 /* Waits for a notification under way; sends none afterwards. */
 void notifier_stop(struct notifier *n); /* accepts NULL */
 void notifier_free(struct notifier *n); /* accepts NULL; nobody may notify any more */

@@ -55,7 +55,6 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct mount *m = mount_of(req);
     struct caller who;
     struct handle *h;
-    uint64_t size;
     int err;
 
     if (control_has(ino)) {
@@ -64,15 +63,17 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     }
     request_begin(req, CALL_OPEN, &who);
     err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h);
+    if (err == 0 && who.pid == 0 && (fi->flags & O_ACCMODE) != O_WRONLY &&
+        fs_must_reopen(m->fs, &who, h)) {
+        (void)fs_release(m->fs, &who, h);
+        err = -ESTALE;
+    }
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
         return;
     }
     fill_info(m, h, fi);
-    /* The retry by ESTALE that updates the kernel's size (follow.h) is recognized by its pid. */
-    if (who.pid == 0 && fs_has_grown(m->fs, h, &size))
-        notifier_extend(m->notifier, ino, size);
     if (fuse_reply_open(req, fi) == -ENOENT) {
         struct caller nobody;
 

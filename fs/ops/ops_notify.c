@@ -150,15 +150,6 @@ int notifier_new(struct fuse_session *session, struct revisit *revisit, struct f
     return 0;
 }
 
-void notifier_extend(struct notifier *n, fuse_ino_t ino, uint64_t size)
-{
-    /* Storing zero bytes moves the end of the file and locks no page, so a handler may do it. */
-    struct fuse_bufvec empty = FUSE_BUFVEC_INIT(0);
-
-    if (n != NULL)
-        (void)fuse_lowlevel_notify_store(n->session, ino, (off_t)size, &empty, FUSE_BUF_NO_SPLICE);
-}
-
 void notifier_stop(struct notifier *n)
 {
     if (n == NULL || !n->started)

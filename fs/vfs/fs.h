@@ -78,8 +78,12 @@ struct fs_entry {
 bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
 /* True if the kernel may use the pages that it has of the file that h has just opened. */
 bool fs_pages_hold(struct fs *fs, const struct handle *h);
-/* True if the file that h has just opened, of *size bytes, may be longer than the kernel knows. */
-bool fs_has_grown(struct fs *fs, const struct handle *h, uint64_t *size);
+/*
+ * For a reader without a pid: true if the open of h must fail with -ESTALE, so that the kernel
+ * learns the file's size ("File sizes" in follow.h). fs_open() does this for other callers, whose
+ * retry it can recognize. May block for a second.
+ */
+bool fs_must_reopen(struct fs *fs, struct caller *who, const struct handle *h);
 
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
               struct fs_entry *out);

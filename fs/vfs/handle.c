@@ -65,15 +65,6 @@ bool fs_pages_hold(struct fs *fs, const struct handle *h)
     return h->keeps_pages;
 }
 
-bool fs_has_grown(struct fs *fs, const struct handle *h, uint64_t *size)
-{
-    struct meta m;
-
-    file_meta(h->file, &m);
-    *size = m.size;
-    return follow_is_short(fs->follow, h->file->entry.inode, m.size);
-}
-
 /* Opens f and takes over the caller's reference to it, even on failure. fresh: what was just
  * created; NULL: the file existed. */
 static int handle_new(struct fs *fs, struct caller *who, struct file *f,
@@ -124,6 +115,25 @@ static int end_open(struct fs *fs, struct caller *who, const struct open_mode *m
     if (err == -ESTALE)
         looked_refuse(&fs->looked, who->pid, core_now_us() + AGAIN_US);
     return err;
+}
+
+bool fs_must_reopen(struct fs *fs, struct caller *who, const struct handle *h)
+{
+    struct file *f = h->file;
+    struct inode *in = f->entry.inode;
+    uint64_t until_us = core_now_us() + AGAIN_US;
+    bool must;
+
+    pthread_mutex_lock(&f->lock);
+    must = follow_is_short(fs->follow, in, file_size_locked(f)) &&
+           follow_suspend_name(fs->follow, in, AGAIN_US);
+    /* After a recent refusal this may be the retry, which must not fail. Wait for the lookup that
+     * the refusal causes; none comes for an open through /proc/PID/fd. */
+    while (!must && follow_is_short(fs->follow, in, file_size_locked(f)) &&
+           core_now_us() < until_us && !caller_stopped(who))
+        file_wait_step_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    return must;
 }
 
 int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct handle **out)

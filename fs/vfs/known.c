@@ -217,8 +217,10 @@ void fs_hold_name(struct fs *fs, const struct found *found, const struct follow_
 
     if (in == NULL)
         return;
-    if (found->followed && follow_recall(fs->follow, in, &now) && follow_holds(fs->follow, mark) &&
-        (in->kind == INODE_FILE || now.has_marker))
+    if (follow_is_suspended(fs->follow, in))
+        follow_set_named(fs->follow, in, 0);
+    else if (found->followed && follow_recall(fs->follow, in, &now) &&
+             follow_holds(fs->follow, mark) && (in->kind == INODE_FILE || now.has_marker))
         e->name_s = NAME_TIMEOUT_S;
     else if (in->kind == INODE_DIR && follow_is_live(fs->follow))
         e->name_s = BUSY_DIR_NAME_TIMEOUT_S;

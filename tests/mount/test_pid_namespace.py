@@ -31,11 +31,12 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=27320, fsync="never") as c:
         eq(results, {0})
 
     with t.claim("a shell redirection keeps the old value until the command ends"):
-        (m.path / "f").write_bytes(b"old")
-        with subprocess.Popen(["sh", "-c", "{ echo >&2; read x; printf new; } > f"], cwd=m.path,
+        c.http("PUT", "/kv/f", b"old")
+        with subprocess.Popen(["sh", "-xc", "{ read x; printf new; } > f"], cwd=m.path,
                               stdin=subprocess.PIPE, stderr=subprocess.PIPE) as shell:
-            shell.stderr.readline()
+            shell.stderr.readline()  # the trace of `read`
             eq(stored("f"), b"old")
+            shell.communicate(timeout=LIMIT_S)
         eq(stored("f"), b"new")
 
     with t.claim("a redirection without output, and a new empty file, are stored on return"):
@@ -58,5 +59,11 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=27320, fsync="never") as c:
                 os.sendfile(copy.fileno(), fd, None, 1 << 20)
                 os.close(fd)
             eq((c.dir / "copy").read_bytes(), b"x" * (1 + 3000 * n))
+
+    with t.claim("an extended file can be reopened through /proc, where the kernel looks no name up"):
+        (m.path / "held").write_bytes(b"a")
+        with open(m.path / "held", "rb") as f:
+            c.http("POST", "/kv/held?append", b"b")
+            eq(pathlib.Path(f"/proc/self/fd/{f.fileno()}").read_bytes(), b"ab")
 
     m.kill9()  # unshare ignores SIGTERM
