@@ -237,6 +237,16 @@ void inode_table_free(struct inode_table *t)
     free(t);
 }
 
+size_t inode_count(struct inode_table *t)
+{
+    size_t n;
+
+    pthread_mutex_lock(&t->lock);
+    n = t->n_inodes;
+    pthread_mutex_unlock(&t->lock);
+    return n;
+}
+
 struct inode *inode_get(struct inode_table *t, uint64_t id)
 {
     struct inode *in;

@@ -126,6 +126,7 @@ struct inode {
 
 int inode_table_new(struct inode_table **out);
 void inode_table_free(struct inode_table *t);
+size_t inode_count(struct inode_table *t);
 
 /* Return the inode with a new reference, or NULL if there is none. */
 struct inode *inode_get(struct inode_table *t, uint64_t id);

@@ -146,7 +146,7 @@ int fs_flush_all(struct fs *fs, struct caller *who);
 /* Counts the open files and the dirty ones. dirty, if not NULL, is called for each dirty file;
  * last_err is the error of the last attempt to store it, 0 if that did not fail. */
 struct fs_usage {
-    uint64_t n_open, n_dirty, dirty_bytes;
+    uint64_t n_inodes, n_open, n_dirty, dirty_bytes;
     bool feed_live; /* the nodes report changes, so data kept here may be used */
 };
 void fs_get_usage(struct fs *fs,

@@ -442,7 +442,8 @@ void fs_get_usage(struct fs *fs,
     struct meta m;
     size_t n;
 
-    *out = (struct fs_usage){.feed_live = follow_is_live(fs->follow)};
+    *out = (struct fs_usage){.n_inodes = inode_count(fs->inodes),
+                             .feed_live = follow_is_live(fs->follow)};
     if (inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n) < 0)
         return;
     out->n_open = n;

@@ -123,6 +123,7 @@ void report_metrics(const struct report_source *src, struct buf *out)
     metrics_write(src->metrics, out);
     prom_gauge(out, "kvfs_calls_in_flight", "Calls begun and not yet answered.",
                (double)callers_list(src->callers, NULL, 0));
+    prom_gauge(out, "kvfs_inodes", "Entries in the inode table.", (double)u.n_inodes);
     prom_gauge(out, "kvfs_open_files", "Files that are open.", (double)u.n_open);
     prom_gauge(out, "kvfs_dirty_files", "Files with something that is not stored yet.",
                (double)u.n_dirty);
