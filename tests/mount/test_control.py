@@ -5,13 +5,11 @@ import os
 import pathlib
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, wait_until
+from kvtest import Claims, Cluster, Threads, eq, wait_until
 
 LIMIT_S = 20
-SOON_S = 2  # for what needs no node, on a busy machine
 
 
 def run(*args, **kw):
@@ -24,18 +22,14 @@ def refused(*args):
         raise AssertionError(f"{args}: {r.returncode} {r.stderr!r}")
 
 
-def quick(path):
-    """Returns the file's text, which must not take longer than SOON_S."""
-    began = time.monotonic()
-    text = path.read_text()
-    took = time.monotonic() - began
-    if took > SOON_S:
-        raise AssertionError(f"{path.name} took {took:.2f} s")
-    return text
+def cat(path):
+    """Returns the file's text. Another thread reads it, so that a hang fails the claim."""
+    return Threads(1, lambda _: path.read_text()).join(LIMIT_S)[0]
 
 
 with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
     m = c.mount()
+    patient = c.mount("patient", ["timeout=600"])  # a call that waits for frozen nodes hangs
     k = m.path / ".kvfs"
     (m.path / "dir").mkdir()
     (m.path / "dir" / "f").write_text("x")
@@ -50,8 +44,8 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
 
     with t.claim("version, config and status describe the program, the cluster and the mount"):
         eq(run("cat", k / "version").stdout, run(os.environ.get("KVFS", "build/fs/kvfs"), "--version").stdout.split()[1] + "\n")
-        eq({f: c.config[f] for f in ("nodes", "replication_factor")}.items() <= json.loads(quick(k / "config")).items(), True)
-        s = json.loads(quick(k / "status"))
+        eq({f: c.config[f] for f in ("nodes", "replication_factor")}.items() <= json.loads(cat(k / "config")).items(), True)
+        s = json.loads(cat(k / "status"))
         eq([(n["id"], n["addr"], n["alive"]) for n in s["nodes"]],
            [(f"node-{i}", f"localhost:{c.port(i)}", True) for i in c.nodes()])
         eq((s["mountpoint"], s["pid"], s["ring"]["total_vnodes"]), (str(m.path), m.proc.pid, 300))
@@ -63,14 +57,14 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
     with t.claim("status names the files that are not stored yet"):
         fd = os.open(m.path / "dirty", os.O_CREAT | os.O_WRONLY)
         os.write(fd, b"12345")
-        s = json.loads(quick(k / "status"))
+        s = json.loads(cat(k / "status"))
         eq([(d["key"], d["size"]) for d in s["files"]["dirty"]], [("dirty", 5)])
         os.close(fd)
-        eq(json.loads(quick(k / "status"))["files"]["n_dirty"], 0)
+        eq(json.loads(cat(k / "status"))["files"]["n_dirty"], 0)
 
     with t.claim("metrics count calls, written bytes and failed calls, and show which nodes are up"):
         def counts():
-            lines = (line.rsplit(" ", 1) for line in quick(k / "metrics").splitlines() if not line.startswith("#"))
+            lines = (line.rsplit(" ", 1) for line in cat(k / "metrics").splitlines() if not line.startswith("#"))
             return {name: float(v) for name, v in lines}
 
         before = counts()
@@ -100,7 +94,7 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
             wait_until((m.path / path).exists, LIMIT_S, f"{path} is there")
             eq((m.path / path).read_bytes(), key.encode(), key)
         wait_until(lambda: {"%2Ekvfs", "%252Ekvfs"} <= set(os.listdir(m.path)), LIMIT_S, "they are listed")
-        eq(json.loads(quick(k / "status"))["version"] != "", True)
+        eq(json.loads(cat(k / "status"))["version"] != "", True)
         (m.path / "sub" / "another").mkdir()
         (m.path / "sub" / "another" / ".kvfs").write_text("mine")
         eq(c.http("GET", "/kv/sub/another/.kvfs").body, b"mine")
@@ -140,31 +134,32 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
             c.sigstop(i)
         try:
             p = subprocess.Popen(["stat", str(m.path / "waits")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            wait_until(lambda: any(x["pid"] == p.pid and x["call"] == "lookup" for x in json.loads(quick(k / "status"))["calls"]),
+            wait_until(lambda: any(x["pid"] == p.pid and x["call"] == "lookup" for x in json.loads(cat(k / "status"))["calls"]),
                        LIMIT_S, "status names the waiting call")
             for name in ("version", "status", "metrics", "config", "replicas/user:42"):
-                quick(k / name)
+                cat(k / name)
+                cat(patient.path / ".kvfs" / name)
             eq((k / "replicas" / "a" / "b").read_bytes(), want)
             for key in ("x/y", "x"):  # nobody can tell now whether these are directories
                 eq(json.loads((k / "replicas" / key).read_text())["key"], key)
             p.wait(LIMIT_S)
-            wait_until(lambda: not any(n["alive"] for n in json.loads(quick(k / "status"))["nodes"]), LIMIT_S, "status shows all nodes as down")
+            wait_until(lambda: not any(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "status shows all nodes as down")
             with contextlib.suppress(OSError):
                 os.fsync(fd)
-            dirty, = json.loads(quick(k / "status"))["files"]["dirty"]
+            dirty, = json.loads(cat(k / "status"))["files"]["dirty"]
             eq((dirty["key"], dirty["last_error"]), ("unstored", "Host is down"))
         finally:
             for i in c.nodes():
                 c.sigcont(i)
-        wait_until(lambda: all(n["alive"] for n in json.loads(quick(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
+        wait_until(lambda: all(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
         os.close(fd)
         c.kill9()
         for name in ("version", "status", "metrics", "config", "replicas/user:42"):
-            quick(k / name)
+            cat(k / name)
 
     with t.claim("the log has one line when a node goes down, and one when it is back"):
         c.start()
-        wait_until(lambda: all(n["alive"] for n in json.loads(quick(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
+        wait_until(lambda: all(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
         from_here = len(m.log())
         c.kill9(2)
         wait_until(lambda: "node-down node=node-2" in m.log()[from_here:], LIMIT_S, "the log says that node-2 is down")

@@ -62,10 +62,13 @@ def same(got, want):
     eq((len(got), hashlib.sha256(got).hexdigest()), (len(want), hashlib.sha256(want).hexdigest()))
 
 
-def heap(m):
-    """How much memory the mount has allocated, in bytes."""
-    text = pathlib.Path(f"/proc/{m.proc.pid}/status").read_text()
-    return int(text.split("RssAnon:")[1].split()[0]) << 10
+def allocated(m, size):
+    """How many bytes of disk each of the mount's temporary files of at least this size occupies."""
+    files = []
+    for fd in pathlib.Path(f"/proc/{m.proc.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            files.append(fd.stat())
+    return [st.st_blocks * 512 for st in files if st.st_nlink == 0 and st.st_size >= size]
 
 
 def read_bytes_of(m):
@@ -80,10 +83,6 @@ def attempt(call, *args):
     except OSError as e:
         return e
     return None
-
-
-def sanitized():
-    return "asan" in os.environ.get("KVFS", "")
 
 
 with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_size": MAX}) as c:
@@ -148,15 +147,14 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
 
     # --- holes ---------------------------------------------------------------------------------------------------------
 
-    with t.claim("a large hole takes no memory, and no write or truncate can extend a file beyond max_value_size"):
-        before = heap(m)
+    with t.claim("a large hole is kept in a sparse file, and no write or truncate can extend a file beyond max_value_size"):
         with opened(mnt / "hole", os.O_RDWR | os.O_CREAT) as fd:
             fails(errno.EFBIG, os.pwrite, fd, b"x", 1 << 40)
             fails(errno.EFBIG, os.pwrite, fd, b"x", MAX)
             fails(errno.EFBIG, os.ftruncate, fd, MAX + 1)
             os.pwrite(fd, b"x", MAX - 1)
             eq(os.pread(fd, 10, MAX - 5), b"\0\0\0\0x")
-            eq((heap(m) - before < 20 * MIB) or sanitized(), True, f"{(heap(m) - before) >> 20} MiB")
+            eq([n < MAX // 2 for n in allocated(m, MAX)], [True], "one sparse file")
             os.ftruncate(fd, 3)
             os.ftruncate(fd, 6)
         fails(errno.EFBIG, os.truncate, mnt / "hole", MAX + 1)

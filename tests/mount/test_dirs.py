@@ -9,7 +9,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import KVFS, Claims, Cluster, Threads, connect, eq, meanwhile, together, wait_until, need_root
+from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, together, wait_until
 
 N = int(os.environ.get("DIRS_ENTRIES", "1200" if os.environ.get("KVFS_TEST_SANITIZED") else "3000"))  # a page has 1,000
 libc = ctypes.CDLL(None, use_errno=True)
@@ -248,23 +248,15 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
         eq(set(os.listdir(b / "busy2/sub")) - {f"{i:06}" for i in range(n)}, kept)
         eq((len(os.listdir(a / "busy2/sub")), (b / "busy").exists()), (n + len(kept), False))
 
-    with t.claim("a mount frees the memory of inodes that the kernel has forgotten"):
-        need_root()
-        program = pathlib.Path(KVFS).read_bytes()  # the address sanitizer holds on to freed memory
-        if b"__asan_init" not in program:
-            fill(c, "mem/", N)
-            eq(lines("find mem -size -10 -links 1", a), N + 1)
+    with t.claim("a mount frees the inodes that the kernel has forgotten"), c.mount("forgets") as fresh:
+        def n_inodes():
+            return int(re.search(r"^kvfs_inodes (\d+)", (fresh.path / ".kvfs/metrics").read_text(), re.M).group(1))
 
-            def memory_kib():
-                return int(re.search(r"VmRSS:\s+(\d+)", pathlib.Path(f"/proc/{mount.proc.pid}/status").read_text()).group(1))
-
-            def shrunk(first):
-                pathlib.Path("/proc/sys/vm/drop_caches").write_text("2")
-                lines("find mem -size -10 -links 1", a)
-                pathlib.Path("/proc/sys/vm/drop_caches").write_text("2")
-                return memory_kib() < first + 4096
-
-            first = memory_kib()
-            for _ in range(5):
-                shrunk(first)
-            wait_until(lambda: shrunk(first), 60, "find and drop_caches, repeated, take no more memory")
+        before = n_inodes()
+        fill(c, "mem/", 100)
+        held = [os.open(path, os.O_PATH) for path in (fresh.path / "mem").iterdir()]
+        eq(n_inodes(), before + 101)
+        for fd in held:
+            os.close(fd)
+        lines("rm -r mem", fresh.path)
+        wait_until(lambda: n_inodes() == before, 30, "the inodes are freed")

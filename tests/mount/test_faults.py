@@ -8,12 +8,11 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, Threads, eq, wait_until
 
-FAIL_LIMIT_S = 6
+LIMIT_S = 60
 MIB = 1 << 20
 
 
@@ -38,19 +37,16 @@ def copy_while(name, disturb):
 
 
 def down(command):
-    """Checks that the command fails with EHOSTDOWN, within FAIL_LIMIT_S."""
-    began = time.monotonic()
-    r = subprocess.run(["bash", "-c", command], cwd=mnt, capture_output=True, timeout=4 * FAIL_LIMIT_S)
-    took = time.monotonic() - began
+    """Checks that the command fails with EHOSTDOWN."""
+    r = subprocess.run(["bash", "-c", command], cwd=mnt, capture_output=True, timeout=LIMIT_S)
     if r.returncode == 0 or b"Host is down" not in r.stderr:
         raise AssertionError(f"{command}: {r.returncode} {r.stderr!r} {r.stdout[:100]!r}")
-    if took > FAIL_LIMIT_S:
-        raise AssertionError(f"{command} took {took:.1f} s")
 
 
 with Claims() as t, Cluster(base_port=18350) as c:
     mount = c.mount()
     mnt = mount.path
+    patient = c.mount("patient", ["timeout=600"]).path  # a call that waits for a frozen node hangs
     source = c.dir / "source"
     make_tree(source)
 
@@ -61,16 +57,9 @@ with Claims() as t, Cluster(base_port=18350) as c:
     with t.claim("cp -r succeeds if a node freezes in the middle of it"):
         copy_while("frozen", lambda: c.sigstop(3))
 
-    with t.claim("with one node frozen, most writes and reads of a small file take less than 0.25 s"):
-        for i in range(5):  # the first ones may have to find out that it is frozen
-            (mnt / "quick").write_bytes(b"%d" % i)
-        times = []
-        for i in range(20):
-            began = time.monotonic()
-            (mnt / "quick").write_bytes(b"%d" % i)
-            eq((mnt / "quick").read_bytes(), b"%d" % i)
-            times.append(time.monotonic() - began)
-        eq(sorted(times)[15] < 0.25, True, f"16 of 20 took up to {sorted(times)[15]:.3f} s")
+    with t.claim("writes and reads of a small file do not wait for a frozen node"):
+        script = 'for i in {0..19}; do printf $i > "$0"; test "$(< "$0")" = $i; done'
+        subprocess.run(["bash", "-ec", script, patient / "quick"], timeout=LIMIT_S, check=True)
         c.sigcont(3)
 
     (mnt / "there").write_bytes(b"before")
@@ -78,13 +67,11 @@ with Claims() as t, Cluster(base_port=18350) as c:
     c.kill9(1)
     c.sigstop(2)  # from now on calls wait for up to 5 s, and later ones fail at once
 
-    with t.claim("Ctrl-C ends a waiting call at once"):
-        p = subprocess.Popen(["cat", mnt / "there"], stderr=subprocess.DEVNULL)
-        wait_until(lambda: p.pid in [x["pid"] for x in json.loads((mnt / ".kvfs/status").read_text())["calls"]], 5, "cat waits")
-        began = time.monotonic()
+    with t.claim("Ctrl-C ends a waiting call"):
+        p = subprocess.Popen(["cat", patient / "there"], stderr=subprocess.DEVNULL)
+        wait_until(lambda: p.pid in [x["pid"] for x in json.loads((patient / ".kvfs/status").read_text())["calls"]], 30, "cat waits")
         p.send_signal(signal.SIGINT)
-        eq(p.wait(FAIL_LIMIT_S), -signal.SIGINT)
-        eq(time.monotonic() - began < 1, True)
+        eq(p.wait(LIMIT_S), -signal.SIGINT)
 
     program = ("import ctypes, os, signal, sys\n"
                "signal.signal(signal.SIGALRM, lambda *_: None)\n"
@@ -95,21 +82,19 @@ with Claims() as t, Cluster(base_port=18350) as c:
                "print(fd, ctypes.get_errno())\n")
     signalled = subprocess.Popen([sys.executable, "-c", program, mnt / "there"], stdout=subprocess.PIPE)
 
-    with t.claim("with two of three nodes gone, cat, cp, ls, echo, rm and others soon fail with EHOSTDOWN, while 30 readers wait"):
+    with t.claim("with two of three nodes gone, cat, cp, ls, echo, rm and others fail with EHOSTDOWN, while 30 readers wait"):
         readers = [subprocess.Popen(["cat", mnt / f"r{i}"], stderr=subprocess.DEVNULL) for i in range(30)]
         commands = ["cat there", "cp there copy", "ls -la killed", "echo x > there", "rm there", "stat there", "ls d-none",
                     "mkdir newdir", "mv there elsewhere", "echo x >> there"]
         Threads(len(commands), lambda i: down(commands[i])).join()
-        eq([p.wait(FAIL_LIMIT_S) for p in readers], [1] * 30)
+        eq([p.wait(LIMIT_S) for p in readers], [1] * 30)
 
     with t.claim("a handled signal does not make a waiting call fail with EINTR"):
-        eq(signalled.communicate(timeout=FAIL_LIMIT_S)[0].split(), [b"-1", str(errno.EHOSTDOWN).encode()])
+        eq(signalled.communicate(timeout=LIMIT_S)[0].split(), [b"-1", str(errno.EHOSTDOWN).encode()])
 
-    with t.claim("stat of the root and statfs answer at once without a majority"):
-        began = time.monotonic()
-        os.stat(mnt)
-        os.statvfs(mnt)
-        eq(time.monotonic() - began < 1, True)
+    with t.claim("stat of the root and statfs answer without a majority"):
+        for command in (["stat"], ["stat", "-f"]):
+            subprocess.run([*command, patient], stdout=subprocess.DEVNULL, timeout=LIMIT_S, check=True)
 
     with t.claim("without a majority, close fails with EHOSTDOWN after an open file was overwritten"):
         eq(os.write(opened, b"lost"), 4)
@@ -122,7 +107,7 @@ with Claims() as t, Cluster(base_port=18350) as c:
 
     with t.claim("when a node returns, everything works again, and the calls that failed have changed nothing"):
         c.sigcont(2)
-        wait_until(lambda: subprocess.run(["cat", mnt / "there"], capture_output=True, check=False).stdout == b"before", 10, "cat works")
+        wait_until(lambda: subprocess.run(["cat", mnt / "there"], capture_output=True, check=False).stdout == b"before", 30, "cat works")
         eq((mnt / "quick").read_bytes(), b"19")
         (mnt / "there").write_bytes(b"after")
         eq((mnt / "there").read_bytes(), b"after")

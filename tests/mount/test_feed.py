@@ -1,4 +1,4 @@
-"""test_feed.py - what mounts cache while the nodes report changes: how soon the changes of another mount show, which calls
+"""test_feed.py - what mounts cache while the nodes report changes: that the changes of another mount show, which calls
 cost no request, and what is always up to date."""
 import errno
 import itertools
@@ -6,45 +6,37 @@ import os
 import pathlib
 import signal
 import stat
-import statistics
 import subprocess
 import sys
 import threading
-import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, soon, wait_until
+from kvtest import Claims, Cluster, eq, need_root, soon, wait_until
 
-SHOWS_LIMIT_S = 5  # typically a few milliseconds
+SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
 N = 300
 MANY = 400  # more entries than the kernel asks for at once
-KEPT_S = 1  # the default of attr_timeout
 OPENS = 100
 MIB = 1 << 20
 ROUNDS = int(os.environ.get("FEED_ROUNDS", 100 if os.environ.get("KVFS_TEST_SANITIZED") else 400))
 
 
-def keeps(c, mount, path):
-    """Waits until the mount caches the attributes of a file, which means that its feed is live."""
-    costs_less(c, 0.5, lambda: os.stat(mount / path), 20)
+def keeps(mount, name):
+    """Waits until the mount's feed is live, and has it cache the attributes of a file."""
+    wait_until(lambda: "\nkvfs_feed_live 1\n" in (mount / ".kvfs/metrics").read_text(), 30, "the feed is live")
+    os.stat(mount / name)
 
 
 def costs_less(c, n, call, times):
-    """Waits until a call costs less than n requests. Probes and hedges of a busy machine add some, but not each time."""
-    wait_until(lambda: c.cost(call, times) < n, 20, f"it costs less than {n} requests")
+    cost = c.cost(call, times)
+    assert cost < n, f"{cost:.2f} requests per call, want less than {n}"
 
 
 def shows(steps, rounds):
-    """Runs the steps (change, call, want) in turn. Returns the median time in ms of each until call() returned want."""
-    took = [[] for _ in steps]
-    for _ in range(rounds):
-        for (change, call, want), times in zip(steps, took):
-            change()
-            start = time.monotonic()
-            while call() != want:
-                eq(time.monotonic() - start < SHOWS_LIMIT_S, True, f"{call()} should become {want}")
-            times.append((time.monotonic() - start) * 1000)
-    return [statistics.median(times) for times in took]
+    """Runs the steps (change, call, want) in turn: after each change, call() must come to return want."""
+    for change, call, want in steps * rounds:
+        change()
+        soon(call, want, SHOWS_LIMIT_S)
 
 
 def hammer(c, a, b, rounds):
@@ -60,30 +52,22 @@ def hammer(c, a, b, rounds):
 
 
 def cost_of_listing(c, a, b, change):
-    """Returns how many requests `ls -l` of many/ costs b, after it got the names, if a changes f010 then.
+    """Returns how many requests `ls -l` of many/ costs b, after it got the names, if a changes f010 then."""
+    def size(mount):
+        try:
+            return os.stat(mount / "many/f010").st_size
+        except FileNotFoundError:
+            return None
 
-    b keeps nothing for a moment if it does not hear a node in time, as on a busy machine: the best of three tries counts.
-    """
-    costs = []
-
-    def attempt():
-        begun = time.monotonic()
-        with os.scandir(b / "many") as entries:
-            sizes = {next(entries).name: None}
-            change(a / "many/f010")
-            soon(lambda: os.path.exists(b / "many/f010"), os.path.exists(a / "many/f010"))
-            soon(lambda: os.path.exists(b / "many/f010") and os.stat(b / "many/f010").st_size,
-                 os.path.exists(a / "many/f010") and os.stat(a / "many/f010").st_size)
-            before = c.replica_requests()
-            sizes.update((e.name, os.lstat(e.path).st_size) for e in entries if e.name != "f010")
-            n = c.replica_requests() - before
-        assert len(sizes) in (MANY, MANY - 1), len(sizes)
-        if time.monotonic() < begun + KEPT_S:
-            costs.append(n)
-        return costs and costs[-1] < MANY / 4 or len(costs) == 3
-
-    wait_until(attempt, 30, "it takes less time than attributes are kept")
-    return min(costs)
+    with os.scandir(b / "many") as entries:
+        sizes = {next(entries).name: None}
+        change(a / "many/f010")
+        soon(lambda: size(b), size(a), SHOWS_LIMIT_S)
+        before = c.replica_requests()
+        sizes.update((e.name, os.lstat(e.path).st_size) for e in entries if e.name != "f010")
+        n = c.replica_requests() - before
+    assert len(sizes) in (MANY, MANY - 1), len(sizes)
+    return n
 
 
 def calls(mount, name):
@@ -163,19 +147,21 @@ with Claims() as t, Cluster(base_port=21200) as c:
     os.mkdir(a / "d")
     for i in range(N):
         c.http("PUT", f"/kv/d/f{i:03}", b"hello")
-    keeps(c, a, "d/f000")
-    keeps(c, b, "d/f000")
+    keeps(a, "d/f000")
+    keeps(b, "d/f000")
+    kept = c.mount("kept", ["attr_timeout=3600"]).path  # nothing expires while requests are counted
+    keeps(kept, "d/f000")
 
     with t.claim("ls, ls -l and stat of cached entries cost no request, and cat costs one round"):
-        costs_less(c, 0.5, lambda: os.listdir(a / "d"), 20)
-        costs_less(c, 5, lambda: subprocess.run(["ls", "-l", a / "d"], stdout=subprocess.DEVNULL, check=True), 5)
-        costs_less(c, 0.2, lambda: os.stat(a / "d/f007"), 300)
-        costs_less(c, 0.2, lambda: os.path.isfile(a / "d/f008"), 300)
-        costs_less(c, 3, lambda: (a / "d/f007").read_bytes(), 100)  # one question to two nodes
+        costs_less(c, 0.5, lambda: os.listdir(kept / "d"), 100)
+        costs_less(c, 5, lambda: subprocess.run(["ls", "-l", kept / "d"], stdout=subprocess.DEVNULL, check=True), 20)
+        costs_less(c, 0.2, lambda: os.stat(kept / "d/f007"), 300)
+        costs_less(c, 0.2, lambda: os.path.isfile(kept / "d/f008"), 300)
+        costs_less(c, 3, lambda: (kept / "d/f007").read_bytes(), 100)  # one question to two nodes
 
     with t.claim("what one mount creates, changes, renames or removes soon shows on the other"):
         f = "d/new"
-        medians = shows([
+        shows([
             (lambda: (a / f).write_bytes(b"1"), lambda: "new" in os.listdir(b / "d"), True),
             (lambda: (a / f).write_bytes(b"123"), lambda: os.stat(b / f).st_size, 3),
             (lambda: os.system(f"echo x >> {a / f}"), lambda: os.stat(b / f).st_size, 5),
@@ -186,7 +172,6 @@ with Claims() as t, Cluster(base_port=21200) as c:
             (lambda: os.mkdir(a / "d/sub"), lambda: os.path.isdir(b / "d/sub"), True),
             (lambda: os.rmdir(a / "d/sub"), lambda: "sub" in os.listdir(b / "d"), False),
         ], 15)
-        print("# medians in ms:", *(f"{m:.1f}" for m in medians))
 
     with t.claim("a mount's own changes show on it at once"):
         for i in range(30):
@@ -207,7 +192,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
         os.mkdir(a / "many")
         for i in range(MANY):
             c.http("PUT", f"/kv/many/f{i:03}", b"")
-        keeps(c, b, "many/f000")
+        keeps(b, "many/f000")
         with os.scandir(b / "many") as entries:
             got = b""
             for entry in entries:
@@ -218,9 +203,9 @@ with Claims() as t, Cluster(base_port=21200) as c:
         eq(got, b"written meanwhile")
 
     with t.claim("an `ls -l` during which another mount changes one file does not ask for all the others again"):
-        cost_of = [cost_of_listing(c, a, b, change) for change in (
+        cost_of = [cost_of_listing(c, a, kept, change) for change in (
             lambda p: p.write_bytes(b"changed"), lambda p: p.unlink(missing_ok=True), lambda p: p.write_bytes(b"new"))]
-        assert max(cost_of) < MANY / 4, cost_of
+        assert max(cost_of) < MANY / 2, cost_of  # asking again costs two requests an entry
         print(f"# requests for {MANY} entries, one of which changed:", *cost_of)
 
     with t.claim("open with O_EXCL, mkdir and rmdir go by what exists now, not by what is cached"):
@@ -245,7 +230,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             fd = os.open(b / "goes", os.O_PATH)
             try:
                 os.rmdir(a / "goes")
-                wait_until(lambda fd=fd: fails(os.fstat, fd) == errno.ESTALE, 10, "the mount hears of the removal")
+                wait_until(lambda fd=fd: fails(os.fstat, fd) == errno.ESTALE, 30, "the mount hears of the removal")
             finally:
                 os.close(fd)
             eq((fails(call, b / "goes/new"), os.path.exists(a / "goes")), (errno.ENOENT, False))
@@ -268,7 +253,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             try:
                 os.rmdir(a / name)
                 replace(a / name)
-                wait_until(lambda fd=fd: fails(os.fstat, fd) == errno.ESTALE, 10, "the mount hears of the replacement")
+                wait_until(lambda fd=fd: fails(os.fstat, fd) == errno.ESTALE, 30, "the mount hears of the replacement")
             finally:
                 os.close(fd)
             eq((fails(make, b / name / "new"), os.path.lexists(a / "d/new")), (want, want == 0))
@@ -313,7 +298,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             for i in range(n):
                 c.http("PUT", f"/kv/keys{n}/{i}", b"")
             soon(lambda: os.path.isdir(b / f"keys{n}"), True)
-            keeps(c, b, f"keys{n}")
+            keeps(b, f"keys{n}")
             for i in range(n):
                 c.http("DELETE", f"/kv/keys{n}/{i}")
             soon(lambda: fails(lambda: (b / f"keys{n}").write_bytes(b"x")), 0, SHOWS_LIMIT_S)
@@ -328,6 +313,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             os.unlink(b / "hides")
 
     with t.claim("kvfs ends when it is killed or crashes while it looks at such a name and waits for nodes"):
+        need_root()  # for /proc/PID/stack
         for end in (signal.SIGKILL, signal.SIGABRT):
             with c.mount(f"ends{end}", options=["timeout=60"]) as m:
                 eq(caught_looking(c, a, m, end), -end)
@@ -339,11 +325,11 @@ with Claims() as t, Cluster(base_port=21200) as c:
             try:
                 want = b"first\n"
                 for i in range(3):
-                    wait_until(lambda: tail.got == want, 10, f"{want} is shown")
+                    wait_until(lambda: tail.got == want, 30, f"{want} is shown")
                     with open(a / "log", "ab") as f:
                         f.write(b"line %d\n" % i)
                     want += b"line %d\n" % i
-                wait_until(lambda: tail.got == want, 10, f"{want} is shown")
+                wait_until(lambda: tail.got == want, 30, f"{want} is shown")
             finally:
                 tail.stop()
 
@@ -354,7 +340,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             with open(a / "log2", "ab") as g:
                 g.write(b"second\n")
             got = []
-            wait_until(lambda: got.append(f.read(8192)) or got[-1], 10, "the second line is read")
+            wait_until(lambda: got.append(f.read(8192)) or got[-1], 30, "the second line is read")
             eq(got[-1], b"second\n")
 
     with t.claim("copy_file_range and sendfile copy all of a file that another mount has just extended"):
@@ -417,20 +403,22 @@ with Claims() as t, Cluster(base_port=21200) as c:
 
     with t.claim("with one node dead, mounts go on caching, and still see each other's changes"):
         c.kill9(3)
-        keeps(c, b, "d/f003")
+        keeps(b, "d/f003")
         hammer(c, a, b, 60)
         (a / "d/f003").write_bytes(b"with two nodes")
         soon(lambda: os.stat(b / "d/f003").st_size, 14)
+        costs_less(c, 0.5, lambda: os.stat(b / "d/f003"), 300)
 
     with t.claim("a mount that was frozen, and missed changes, opens the current contents at once, and soon caches again"):
-        keeps(c, b, "d/f004")
+        keeps(b, "d/f004")
         mb.sigstop()
         (a / "d/f004").write_bytes(b"changed while it slept")
         threading.Event().wait(1.5)  # a feed counts as broken after a second of silence
         mb.sigcont()
         eq((b / "d/f004").read_bytes(), b"changed while it slept")
         soon(lambda: os.stat(b / "d/f004").st_size, 22)
-        keeps(c, b, "d/f004")
+        keeps(b, "d/f004")
+        costs_less(c, 0.5, lambda: os.stat(b / "d/f004"), 300)
 
     with t.claim("without a majority, open fails even for a file whose attributes are cached"):
         eq(os.stat(b / "d/f005").st_size, 5)

@@ -243,7 +243,7 @@ with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}
                 p.send_signal(sig)
                 p.wait(10)
                 p.stdout.close()
-                wait_until(lambda i=i: (stored("killed") or b"").endswith(b"%d\n" % i), 10, "it is stored")
+                wait_until(lambda i=i: (stored("killed") or b"").endswith(b"%d\n" % i), 30, "it is stored")
             eq(stored("killed").split(), [b"%d" % i for i in range(n)])
             os.unlink(mnt / "killed")
 

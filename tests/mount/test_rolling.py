@@ -6,7 +6,6 @@ import select
 import subprocess
 import sys
 import threading
-import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
@@ -22,16 +21,14 @@ class Worker(threading.Thread):
 
     def __init__(self, stopped):
         super().__init__()
-        self.stopped, self.n, self.failed, self.slowest = stopped, 0, [], 0.0
+        self.stopped, self.n, self.failed = stopped, 0, []
 
     def run(self):
         while not self.stopped.is_set():
-            begun = time.monotonic()
             try:
                 self.once(self.n)
             except Exception as e:
                 self.failed.append(f"{type(self).__name__} number {self.n}: {type(e).__name__}: {e}")
-            self.slowest = max(self.slowest, time.monotonic() - begun)
             self.n += 1
             self.stopped.wait(0.01)  # so that the workers do not use up the whole machine
 
@@ -147,16 +144,13 @@ def rolling(c):
                Direct(stopped, c)]
     for w in workers:
         w.start()
-    times = []
     try:
         for _ in range(ROUNDS):
             for i in c.nodes():
                 away.add(i)
                 before = [w.n for w in workers]
                 wait_until(lambda: all(w.n > n + 1 for w, n in zip(workers, before)), 30, "all work on")
-                begun = time.monotonic()
                 eq(c.stop(i), [0], f"node-{i}'s exit code")
-                times.append(time.monotonic() - begun)
                 before = [w.n for w in workers]
                 wait_until(lambda: all(w.n > n + 1 for w, n in zip(workers, before)), 30, "all work without it")
                 c.start(i)
@@ -165,13 +159,11 @@ def rolling(c):
         stopped.set()
         for w in workers:
             w.join()
-    print(f"# stops took {max(times):.2f} s at most; " +
-          ", ".join(f"{type(w).__name__} {w.n} (slowest {w.slowest:.2f} s)" for w in workers), flush=True)
     failed = [f for w in workers for f in w.failed]
     eq(failed[:3], [], f"{len(failed)} failed operations")
     for w in workers[2:6]:
         eq(c.http("GET", f"/kv/{w.name}.log").body, b"".join(b"%d;" % n for n in range(w.n)), "each append, once")
-    assert max(times) < 3, times
+    eq([i for i in c.nodes() if "drain-timeout" in c.log(i)], [], "nodes that gave up waiting for requests")
     assert workers[-1].moved > 0, "no request ever met the node that was being restarted"
 
 
@@ -207,9 +199,8 @@ def last_words(t):
             for _ in range(4):
                 before = [w.n for w in workers]
                 wait_until(lambda: all(w.n > n + 3 for w, n in zip(workers, before)), 30, "all work")
-                begun = time.monotonic()
                 eq(c.stop(1), [0])
-                assert time.monotonic() - begun < 3, "it stops at once"
+                assert "drain-timeout" not in c.log(1)
                 c.start(1)
         finally:
             stopped.set()

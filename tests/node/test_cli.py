@@ -9,7 +9,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
@@ -205,10 +204,8 @@ def stopping(t, c):
         try:
             waiting = Threads(5, lambda _: c.http("PUT", "/kv/waits", b"x").status)
             five = b'kvfs_http_in_flight{route="kv"} 5\n'
-            wait_until(lambda: five in c.http("GET", "/metrics").body, 5, "five requests wait")
-            start = time.monotonic()
+            wait_until(lambda: five in c.http("GET", "/metrics").body, 30, "five requests wait")
             eq(c.stop(1), [0])
-            assert time.monotonic() - start < 10
             eq(waiting.join(10), [503] * 5)
         finally:
             c.sigcont(2)

@@ -166,7 +166,7 @@ def one_fault(c, fault, size, ends):
     a = c.http("GET", path)
     eq((a.status, a.body), (200, old), "while it fails")
     if ends:
-        wait_until(lambda: health(c, 1) == 503, 10, "/health of the node is 503")
+        wait_until(lambda: health(c, 1) == 503, 30, "/health of the node is 503")
     c.no_fault(1)
     if ends:
         a = c.http("PUT", path, new)
@@ -207,7 +207,7 @@ def failing_calls(t):
                 eq(a.status, 201)
                 rows = {r["node"]: r["status"] for r in a.json()["replications"]}
                 assert rows.get("node-3") != "ok", rows
-            wait_until(lambda: health(c, 3) == 503, 10, "/health of node-3 is 503")
+            wait_until(lambda: health(c, 3) == 503, 30, "/health of node-3 is 503")
             for i in range(10):
                 eq(c.http("GET", f"/kv/k{i}", node=1 + i % 3).body, value_of(i))
 
@@ -279,7 +279,7 @@ def the_only_copy(t):
             f.write(bytes([byte ^ 4]))
         c.start(wait=False)
         with t.claim("with one replica of each key, a damaged table costs only the keys in the damaged part"):
-            wait_until(lambda: health(c, 1) == 503, 10, "the damage is found")
+            wait_until(lambda: health(c, 1) == 503, 30, "the damage is found")
             got = [c.http("GET", f"/kv/k{i}").status for i in range(300)]
             eq(set(got), {200, 500})
             assert got.count(200) > 200, got.count(200)

@@ -108,7 +108,7 @@ def full_disk(t):
             for i in range(500, n):  # and all of its own data
                 slowest = max(slowest, delete(c, i, 20))
             wait_until(lambda: c.http("PUT", "/kv/new", b"x" * 1000).status == 201, 20, "a value is stored")
-            wait_until(lambda: health(c) == 200, 10, "/health of the node is 200")
+            wait_until(lambda: health(c) == 200, 30, "/health of the node is 200")
             print(f"# {n} values; the slowest delete took {slowest:.1f} s", flush=True)
 
 

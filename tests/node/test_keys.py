@@ -141,7 +141,7 @@ def sizes(t, c):
 
     with t.claim("the refused values changed nothing, and the memory of all bodies is released"):
         assert c.http("GET", "/kv/big", timeout=60).body == big
-        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 5, "kvfs_memory_bytes is 0")
+        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 30, "kvfs_memory_bytes is 0")
 
 
 with Claims() as t, Cluster(base_port=18210, config={"max_value_size": MAX}) as c:

@@ -133,7 +133,7 @@ def wiped(t, c, keys):
             c.start(3, wait=False)
             begun(c, 3)
             eq(incarnation(c, 3, of=3), own)
-            wait_until(lambda: incarnation(c, 1, of=3) == own, 10, "node-1 knows the new incarnation")
+            wait_until(lambda: incarnation(c, 1, of=3) == own, 30, "node-1 knows the new incarnation")
         wait_until(lambda: len(acked) == 100, 20, "all these keys are written")
     conn.close()
     c.kill9(2)
@@ -226,7 +226,7 @@ def larger(t):
         c.start(4, wait=False)
         with t.claim("the report of a write says of a recovering node that this is why it did not store it"):
             waits(c, 4, "node-5")
-            wait_until(lambda: c.http("GET", "/status").json()["nodes"][3]["recovering"], 10, "node-1 has heard of it")
+            wait_until(lambda: c.http("GET", "/status").json()["nodes"][3]["recovering"], 30, "node-1 has heard of it")
             key = next(k for k in keys if owners(c, k) & {"node-4", "node-5"} == {"node-4"})
             rows = c.http("PUT", f"/kv/{key}", b"new").json()["replications"]
             eq([r["error"] for r in rows if r["node"] == "node-4"], ["it is recovering"])

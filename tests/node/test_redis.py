@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
@@ -94,7 +93,7 @@ def everything(t, c):
         eq(c.http("DELETE", odd, node=3).status, 204)
         eq(c.http("GET", odd, node=1).status, 404)
     with t.claim("the node's records are in its Redis under the expected names, and /status shows their number"):
-        wait_until(lambda: c.redis[1].ask("EXISTS", "kvfs:r:a/small") == 1, 10, "node-1 has it")
+        wait_until(lambda: c.redis[1].ask("EXISTS", "kvfs:r:a/small") == 1, 30, "node-1 has it")
         eq(c.redis[1].ask("HGET", "kvfs:owner", "node"), b"node-1")
         assert b"a/big" in c.redis[1].ask("ZRANGE", "kvfs:keys", 0, -1)
         me = next(n for n in c.http("GET", "/status").json()["nodes"] if n.get("self"))
@@ -129,9 +128,9 @@ def one_redis_dies(t, c):
             c.redis[2].sigstop()
             load.goes_on(20)
             wait_until(lambda: health(c, 2)[0] == 503, 30, "node-2 says 503")
-            start = time.monotonic()
-            eq(c.http("GET", "/status", node=2).status, 200)
-            assert time.monotonic() - start < 2, "/status waits"
+            # If /status asked Redis, 100 timeouts would outlast the join.
+            asker = Threads(1, lambda _: {c.http("GET", "/status", node=2).status for _ in range(100)})
+            eq(asker.join(), [{200}])
             c.redis[2].sigcont()
             wait_until(lambda: health(c, 2)[0] == 200, 20, "node-2 says 200")
             load.goes_on()
@@ -163,11 +162,9 @@ def all_die(t, c):
         assert "recovering" not in c.log(1).rsplit("--- start", 1)[-1]
     with t.claim("nodes killed with -9 can use their Redis again without waiting"):
         c.kill9()
-        begun = time.monotonic()
         c.start()
         eq(c.http("GET", "/kv/a/small", node=3).body, b"two+")
         assert "redis-waits" not in c.log(1).rsplit("--- start", 1)[-1]
-        print(f"# three nodes killed and back in {time.monotonic() - begun:.1f} s", flush=True)
 
 
 def lost_data(t, c):

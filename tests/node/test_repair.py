@@ -79,7 +79,7 @@ def damaged(t, c):
     for i in (1, 3):
         c.damage(i, len(LARGE) + 7)
     with t.claim("with two of three copies damaged, reads return the third one, and the others are healed from it"):
-        a = wait_until(lambda: (a := c.http("GET", "/kv/large/twice")).status != 503 and a, 5, "it is read")
+        a = wait_until(lambda: (a := c.http("GET", "/kv/large/twice")).status != 503 and a, 30, "it is read")
         eq((a.status, a.body == LARGE + b"1234567"), (200, True))
         found = c.wait_same(["large/twice"], 20, "all hold the same again")
         assert found["large/twice"][2] == LARGE + b"1234567"

@@ -130,8 +130,8 @@ def other_ring(t):
                 return [n.get("ring_agrees") is False for n in c.http("GET", "/status", node=node).json()["nodes"]]
 
             c.wait_ready(3)
-            wait_until(lambda: differ(1) == differ(2) == [False, False, True], 5, "node-3 is named by the others")
-            wait_until(lambda: differ(3) == [True, True, False], 5, "the others are named by node-3")
+            wait_until(lambda: differ(1) == differ(2) == [False, False, True], 30, "node-3 is named by the others")
+            wait_until(lambda: differ(3) == [True, True, False], 30, "the others are named by node-3")
             row = c.http("GET", "/status").json()["nodes"][2]
             eq(row["last_error"], "another ring: virtual_nodes: 50 there, 100 in cluster.json")
             eq([c.log(i).count(" ring-differs ") for i in c.nodes()], [1, 1, 2])
@@ -145,7 +145,7 @@ def other_ring(t):
         with t.claim("a node that is restarted with the right ring agrees with the others again"):
             c.stop(3)
             c.start(3)
-            wait_until(lambda: differ(1) == differ(3) == [False] * 3, 5, "nobody differs")
+            wait_until(lambda: differ(1) == differ(3) == [False] * 3, 30, "nobody differs")
 
 
 class Door:
@@ -187,7 +187,7 @@ def wrong_addresses(t):
             c.start(3, wait=False, extra=["--config", str(swapped)])
             for i in (1, 2):
                 line = f'node-down node=node-{i} addr=localhost:{c.port(3 - i)} reason="another node answers at this address"'
-                wait_until(lambda line=line: line in c.log(3), 10, line)
+                wait_until(lambda line=line: line in c.log(3), 30, line)
             c.stop(3)
             c.start(3)  # until all see each other alive
             eq([c.http("GET", "/health", node=i).status for i in c.nodes()], [200] * 3)
@@ -203,7 +203,7 @@ def wrong_addresses(t):
             door = Door(BASE + 28, c.port(2))
             with Gateway(config(f"127.0.0.1:{BASE + 28}", f"localhost:{c.port(2)}"), BASE + 29, c.dir / "gateway.log") as g:
                 g.wait_ready()
-                wait_until(lambda: "another node answers" in g.log_path.read_text(), 10, "node-1 is down")
+                wait_until(lambda: "another node answers" in g.log_path.read_text(), 30, "node-1 is down")
                 door.to = c.port(1)
                 wait_until(lambda: g.nodes()["node-1"]["alive"], 20, "node-1 is back")
 

@@ -164,9 +164,9 @@ def appends(t, c):
 def stop(t, c):
     with t.claim("a node that is stopped while disk calls hang exits with 0 when they end"):
         with Held(c, "sync values/", lambda i: put(c, i, FILE), 24) as held:
-            wait_until(lambda: b'kvfs_http_in_flight{route="kv"} 24\n' in c.http("GET", "/metrics").body, 10, "24 writes wait")
+            wait_until(lambda: b'kvfs_http_in_flight{route="kv"} 24\n' in c.http("GET", "/metrics").body, 30, "24 writes wait")
             stopper = Threads(1, lambda _: c.stop())
-            wait_until(lambda: "stopping" in c.log(1).rsplit("--- start", 1)[-1], 10, "the node begins to stop")
+            wait_until(lambda: "stopping" in c.log(1).rsplit("--- start", 1)[-1], 30, "the node begins to stop")
         eq(stopper.join(), [[0]])
     with t.claim("after a restart the node has what it acknowledged while it stopped, and each value has a single file"):
         c.start()

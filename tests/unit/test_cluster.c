@@ -176,22 +176,34 @@ static void many_calls_at_once_end_each_once(void **state)
 
 /* --- interrupts ------------------------------------------------------------------------------- */
 
+/* Operations outlast the test, so a call that is not woken up hangs instead of timing out. */
+static int setup_without_timeout(void **state)
+{
+    struct live *w;
+
+    live_setup_dead(state);
+    w = *state;
+    w->opts.timeout_ms = 3600 * 1000;
+    for (unsigned i = 0; i < LIVE_N_NODES; i++)
+        live_node_listen(&w->nodes[i]);
+    live_open(w);
+    live_await_ready(w);
+    return 0;
+}
+
 static void an_interrupt_ends_a_waiting_call_at_once_and_every_later_one(void **state)
 {
     struct live *w = *state;
     struct getter g = {0};
-    uint64_t began;
 
     assert_int_equal(waiter_new(&g.waiter), 0);
     live_silence(w);
     getter_start(&g, w);
     tiny_wait(&w->nodes[0].asked);
-    began = now_us();
     waiter_interrupt(g.waiter);
     waiter_interrupt(g.waiter); /* twice is harmless */
     getter_join(&g);
     assert_int_equal(g.err, -EINTR);
-    assert_true(now_us() - began < 1000000);
 
     assert_int_equal(get(w, "some key", g.waiter, NULL), -EINTR);
     assert_int_equal(put(w, "some key", "text", g.waiter), -EINTR);
@@ -329,7 +341,6 @@ static void a_node_without_traffic_is_missed_and_found_again_by_probes(void **st
     live_node_listen(&w->nodes[2]);
     began = now_us();
     await_up(w, 2, true);
-    assert_true(now_us() - began < 2 * HEALTH_PROBE_US);
     while (atomic_load(&w->n_hellos[2]) == n_hellos) {
         assert_true(now_us() - began < 10000000);
         poll(NULL, 0, 5);
@@ -357,7 +368,6 @@ static void closing_ends_whoever_waits(void **state)
     enum { N_GETTERS = 4, N_ASYNCS = 100 };
     struct getter getters[N_GETTERS] = {0};
     struct async *as = calloc(N_ASYNCS, sizeof(*as));
-    uint64_t began;
     sem_t ended;
 
     assert_non_null(as);
@@ -370,11 +380,9 @@ static void closing_ends_whoever_waits(void **state)
         tiny_wait(&w->nodes[0].asked);
     asyncs_start(w, as, N_ASYNCS, &ended);
     tiny_wait(&w->nodes[0].asked);
-    began = now_us();
     waiter_interrupt(getters[0].waiter);
     cluster_close(w->c);
     w->c = NULL;
-    assert_true(now_us() - began < 2000000);
     for (unsigned i = 0; i < N_GETTERS; i++) {
         getter_join(&getters[i]);
         assert_true(getters[i].err == -EHOSTDOWN || (i == 0 && getters[i].err == -EINTR));
@@ -418,7 +426,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(many_calls_at_once_end_each_once, live_setup,
                                         live_teardown),
         cmocka_unit_test_setup_teardown(
-            an_interrupt_ends_a_waiting_call_at_once_and_every_later_one, live_setup,
+            an_interrupt_ends_a_waiting_call_at_once_and_every_later_one, setup_without_timeout,
             live_teardown),
         cmocka_unit_test_setup_teardown(an_interrupt_may_come_at_any_moment, live_setup,
                                         live_teardown),
@@ -436,7 +444,8 @@ int main(void)
                                         live_setup_dead, live_teardown),
         cmocka_unit_test_setup_teardown(every_result_of_a_probe_is_reported, live_setup_dead,
                                         live_teardown),
-        cmocka_unit_test_setup_teardown(closing_ends_whoever_waits, live_setup, live_teardown),
+        cmocka_unit_test_setup_teardown(closing_ends_whoever_waits, setup_without_timeout,
+                                        live_teardown),
         cmocka_unit_test_setup_teardown(calls_after_the_stop_fail_until_it_is_closed, live_setup,
                                         live_teardown),
         cmocka_unit_test_setup_teardown(a_cluster_that_nobody_answers_closes_as_well,

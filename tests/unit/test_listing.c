@@ -38,12 +38,7 @@ static const struct record tombstone = {.version = {11, 7}, .flags = RECORD_TOMB
 
 static int setup_with(void **state, unsigned replication_factor)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 3, replication_factor, TIMEOUT_MS);
-    *state = f;
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 3, replication_factor, TIMEOUT_MS);
 }
 
 static int setup(void **state)
@@ -54,16 +49,6 @@ static int setup(void **state)
 static int setup_two_replicas(void **state)
 {
     return setup_with(state, 2);
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    hand_run_out(&f->h); /* in case a test failed with requests under way */
-    hand_fini(&f->h);
-    free(f);
-    return 0;
 }
 
 /* --- helpers ---------------------------------------------------------------------------------- */
@@ -396,12 +381,7 @@ static void a_damaged_child_does_not_count_until_it_is_settled(void **state_)
 
 static int setup_five_with_three_replicas(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 5, 3, TIMEOUT_MS);
-    *state = f;
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 5, 3, TIMEOUT_MS);
 }
 
 static void on_group(void *arg, struct list_result *res)
@@ -543,12 +523,12 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(
             a_node_of_another_ring_that_is_needed_ends_the_listing_at_once, setup_two_replicas,
-            teardown),
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_node_of_another_ring_is_not_missed_if_others_cover_for_it,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(the_entry_of_a_prefix_is_the_first_key_below,
-                                        setup_five_with_three_replicas, teardown),
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+                                        setup_five_with_three_replicas, hand_teardown),
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, hand_teardown)
         TEST(a_deleted_key_on_a_page_costs_only_one_more_small_request),
         TEST(the_more_of_a_page_was_deleted_the_more_is_asked_for_next),
         TEST(a_key_that_one_node_finds_damaged_is_settled_among_the_others),

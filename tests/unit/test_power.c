@@ -39,12 +39,12 @@
 #define N_KEYS 6u /* of each thread */
 #define N_LIVES 3u
 #define FLOOR_KEY 999u
-#define EVERYSEC_MAX_US 2500000u /* a second, and more for a slow machine */
+/* 2.5 seconds of paced writes. A busy machine makes fewer in that time, never more. */
+#define EVERYSEC_LOST_MAX (N_THREADS * 625u)
 
 /* One write that was acknowledged, as the worker notes it. */
 struct ack {
     uint32_t key, version;
-    uint64_t us;
 };
 
 struct fixture {
@@ -135,7 +135,7 @@ struct worker {
 
 static void acknowledge(const struct worker *w, uint32_t key, uint32_t version)
 {
-    struct ack a = {key, version, now_us()};
+    struct ack a = {key, version};
 
     if (write(w->acks, &a, sizeof(a)) != sizeof(a))
         abort();
@@ -263,7 +263,7 @@ static int teardown(void **state)
 
 struct after {
     unsigned n_lost, n_damaged, n_set_aside;
-    uint64_t oldest_us; /* how long before the loss the oldest lost one was acknowledged */
+    unsigned most_lost; /* by a single cut */
 };
 
 /* Returns the newest version of the key that was acknowledged; 0: none. */
@@ -277,7 +277,7 @@ static uint32_t newest_ack(const struct ack *acks, size_t n, uint32_t key)
     return version;
 }
 
-static void judge(uint32_t key, int64_t found, const struct ack *acks, size_t n, uint64_t cut_us,
+static void judge(uint32_t key, int64_t found, const struct ack *acks, size_t n,
                   struct after *after)
 {
     if (found < 0) {
@@ -290,8 +290,6 @@ static void judge(uint32_t key, int64_t found, const struct ack *acks, size_t n,
         if (acks[i].key != key || acks[i].version <= found)
             continue;
         after->n_lost++;
-        if (cut_us - acks[i].us > after->oldest_us)
-            after->oldest_us = cut_us - acks[i].us;
     }
 }
 
@@ -318,7 +316,6 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
     size_t len;
     struct ack *acks = (struct ack *)(void *)power_written(f->power, at, "acks", &len);
     size_t n = len / sizeof(*acks);
-    uint64_t cut_us = power_us(f->power, at);
     struct buf floor = {0};
     bool fresh, distrusted;
     uint32_t value = 0;
@@ -330,7 +327,7 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
         fail_msg("%s", err.msg);
     after->n_set_aside += fresh && n > 0;
     for (uint32_t key = 0; key < N_THREADS * N_KEYS; key++)
-        judge(key, look(s, key), acks, n, cut_us, after);
+        judge(key, look(s, key), acks, n, after);
     if ((!distrusted || f->mode == STORE_FSYNC_ALWAYS) && !fresh)
         assert_int_equal(after->n_lost + after->n_damaged, 0); /* a trusted store is whole */
     if (s->ops->state_get(s, "floor", &floor) == 0)
@@ -366,13 +363,12 @@ static struct after cut_often(struct fixture *f, unsigned n)
         sum.n_lost += after.n_lost;
         sum.n_damaged += after.n_damaged;
         sum.n_set_aside += after.n_set_aside;
-        if (after.oldest_us > sum.oldest_us)
-            sum.oldest_us = after.oldest_us;
+        if (after.n_lost > sum.most_lost)
+            sum.most_lost = after.n_lost;
     }
     f->seed = 0;
-    print_message("%u cuts of %zu calls: %u lost, %u damaged, %u set aside, oldest loss %.3f s\n",
-                  n, power_n(f->power), sum.n_lost, sum.n_damaged, sum.n_set_aside,
-                  (double)sum.oldest_us / 1e6);
+    print_message("%u cuts of %zu calls: %u lost, %u damaged, %u set aside, largest loss %u\n", n,
+                  power_n(f->power), sum.n_lost, sum.n_damaged, sum.n_set_aside, sum.most_lost);
     return sum;
 }
 
@@ -396,7 +392,7 @@ static void with_fsync_everysec_about_a_second_is_lost_and_nothing_is_damaged(vo
     record_work(f, 0);
     after = cut_often(f, 40);
     assert_true(after.n_lost > 0); /* otherwise this test proves nothing */
-    assert_true(after.oldest_us < EVERYSEC_MAX_US);
+    assert_true(after.most_lost < EVERYSEC_LOST_MAX);
     assert_int_equal(after.n_damaged, 0);
     assert_int_equal(after.n_set_aside, 0);
 }

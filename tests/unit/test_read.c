@@ -27,12 +27,7 @@ struct fixture {
 
 static int setup_with(void **state, unsigned n_nodes)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, n_nodes, n_nodes, 1000);
-    *state = f;
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), n_nodes, n_nodes, 1000);
 }
 
 static int setup(void **state)
@@ -47,32 +42,12 @@ static int setup_single(void **state)
 
 static int setup_five_with_three_replicas(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 5, 3, 1000);
-    *state = f;
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 5, 3, 1000);
 }
 
 static int setup_two_replicas(void **state)
 {
-    struct fixture *f = calloc(1, sizeof *f);
-
-    assert_non_null(f);
-    hand_init(&f->h, 3, 2, 1000);
-    *state = f;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    hand_run_out(&f->h); /* a failed test may have left calls under way */
-    hand_fini(&f->h);
-    free(f);
-    return 0;
+    return hand_setup(state, sizeof(struct fixture), 3, 2, 1000);
 }
 
 static void give_up(struct fixture *f, struct op *op)
@@ -901,73 +876,77 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_read_brings_the_newest_record_to_a_majority, setup,
-                                        teardown),
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_meets_a_stale_replica_ends_as_soon_as_two_agree,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
             a_third_replica_that_does_not_answer_in_its_usual_time_is_not_waited_for, setup,
-            teardown),
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_third_replica_that_is_not_fit_is_not_asked, setup,
-                                        teardown),
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(a_replica_that_lost_its_disk_meanwhile_does_not_count,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(bytes_that_are_no_answer_are_not_taken_for_damaged_data,
-                                        setup_single, teardown),
+                                        setup_single, hand_teardown),
         cmocka_unit_test_setup_teardown(a_record_is_read_although_its_value_is_damaged_everywhere,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_newer_record_whose_value_is_damaged_does_not_bar_an_older_one, setup, teardown),
+            a_newer_record_whose_value_is_damaged_does_not_bar_an_older_one, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(damaged_records_are_asked_for_again_while_too_few_are_whole,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            an_older_record_that_a_majority_has_is_read_if_the_newest_is_damaged, setup, teardown),
+            an_older_record_that_a_majority_has_is_read_if_the_newest_is_damaged, setup,
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_key_that_is_damaged_on_every_replica_is_reported_at_once,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_value_that_its_first_holder_finds_damaged_comes_from_the_next, setup, teardown),
+            a_value_that_its_first_holder_finds_damaged_comes_from_the_next, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_value_that_two_of_three_find_damaged_comes_from_the_third,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_value_comes_from_the_third_where_its_first_holder_is_behind, setup, teardown),
+            a_value_comes_from_the_third_where_its_first_holder_is_behind, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_pinned_value_comes_from_the_only_replica_that_has_it_undamaged, setup, teardown),
+            a_pinned_value_comes_from_the_only_replica_that_has_it_undamaged, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_value_that_is_being_healed_is_not_damaged_everywhere,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_pinned_value_is_recognised_under_another_version, setup,
-                                        teardown),
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(a_pinned_read_waits_for_the_one_replica_that_is_there,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_pinned_read_waits_for_a_replica_whose_call_has_no_connection_yet, setup, teardown),
+            a_pinned_read_waits_for_a_replica_whose_call_has_no_connection_yet, setup,
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_waits_for_its_value_in_vain_says_for_whom,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_pinned_read_of_a_long_value_fetches_all_of_it_once, setup,
-                                        teardown),
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(a_long_value_whose_size_is_known_travels_once, setup,
-                                        teardown),
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(a_large_value_that_is_being_stored_is_left_to_its_writer,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_large_value_is_fetched_in_the_end_as_its_writer_may_have_died, setup, teardown),
+            a_large_value_is_fetched_in_the_end_as_its_writer_may_have_died, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_replica_whose_value_is_still_arriving_is_not_slow, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_replica_that_recovers_is_asked_last, setup, teardown),
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_replica_that_recovers_is_asked_last, setup,
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(the_child_that_a_read_returns_is_the_first_in_order,
-                                        setup_five_with_three_replicas, teardown),
+                                        setup_five_with_three_replicas, hand_teardown),
         cmocka_unit_test_setup_teardown(
             a_node_of_another_ring_that_is_needed_below_ends_the_read_at_once, setup_two_replicas,
-            teardown),
+            hand_teardown),
         cmocka_unit_test_setup_teardown(
             a_node_that_is_down_is_not_asked_what_is_below_if_others_suffice,
-            setup_five_with_three_replicas, teardown),
+            setup_five_with_three_replicas, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_read_may_be_kept_where_all_who_answered_were_followed_before, setup, teardown),
+            a_read_may_be_kept_where_all_who_answered_were_followed_before, setup, hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_is_not_kept_where_one_who_answered_is_not_followed,
-                                        setup, teardown),
+                                        setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
-            a_read_is_not_kept_where_one_was_followed_only_after_it_was_asked, setup, teardown),
+            a_read_is_not_kept_where_one_was_followed_only_after_it_was_asked, setup,
+            hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_needed_a_third_needs_it_followed_as_well, setup,
-                                        teardown),
+                                        hand_teardown),
     };
 
     return cmocka_run_group_tests_name("read", tests, NULL, NULL);

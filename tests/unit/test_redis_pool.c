@@ -408,12 +408,11 @@ static void a_closed_connection_makes_room_for_a_caller_that_can_open_one(void *
 }
 
 /* A store whose probe does not return counts as one that does not work. */
-static void a_probe_returns_soon_however_many_values_are_to_be_removed(void **state)
+static void a_probe_of_a_slow_redis_leaves_values_to_be_removed_later(void **state)
 {
     enum { N = 40, LATE_MS = 100 };
     struct fixture *f = *state;
     char *value = calloc(1, INLINE_VALUE_MAX + 1), key[16];
-    uint64_t begun_ms;
 
     for (unsigned i = 0; i < N; i++) {
         struct store_file *file;
@@ -430,9 +429,8 @@ static void a_probe_returns_soon_however_many_values_are_to_be_removed(void **st
         assert_int_equal(f->s->ops->drop(f->s, span_str(key)), 0);
     }
     atomic_store(&f->proxy.late_ms, LATE_MS);
-    begun_ms = now_ms();
     assert_int_equal(f->s->ops->probe(f->s), 0);
-    assert_true(now_ms() - begun_ms < N * LATE_MS * 2 / 3);
+    assert_true(redis_server_number(&f->redis, "SCARD", "kvfs:loose", NULL) > N / 3);
     atomic_store(&f->proxy.late_ms, 0);
     free(value);
 }
@@ -447,7 +445,7 @@ int main(void)
         CLAIM(calls_share_the_open_connections_where_no_other_can_be_opened),
         CLAIM(all_scripts_are_known_although_the_first_connection_broke),
         CLAIM(a_closed_connection_makes_room_for_a_caller_that_can_open_one),
-        CLAIM(a_probe_returns_soon_however_many_values_are_to_be_removed),
+        CLAIM(a_probe_of_a_slow_redis_leaves_values_to_be_removed_later),
     };
 
     (void)signal(SIGPIPE, SIG_IGN);

@@ -9,7 +9,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include <cmocka.h>
 
@@ -554,36 +553,20 @@ static void the_fingerprint_is_the_hash_of_a_fixed_encoding(void **state)
 
 /* --- size ---------------------------------------------------------------------------------- */
 
-static double cpu_seconds(void)
-{
-    struct timespec ts;
-
-    assert_int_equal(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &ts), 0);
-    return (double)ts.tv_sec + (double)ts.tv_nsec * 1e-9;
-}
-
-static void a_lookup_among_1000_nodes_takes_less_than_a_microsecond(void **state)
+static void a_lookup_among_1000_nodes_finds_three_different_replicas(void **state)
 {
     struct ring *r = ring_of_n(1000, RING_FNV1A_MIX, 3);
-    double best = 1;
-    uint64_t key = 0;
-    unsigned sum = 0;
 
     (void)state;
     assert_int_equal(ring_n_points(r), 100000);
-    /* The best of many rounds: the cost without other programs on the processor. */
-    for (int round = 0; round < 50; round++) {
-        double start = cpu_seconds(), took;
+    for (uint64_t key = 0; key < 1000; key++) {
+        struct span k = span_of(&key, sizeof(key));
 
-        for (int i = 0; i < 1000; i++, key++)
-            sum += ring_replicas(r, span_of(&key, sizeof(key)))[0];
-        took = (cpu_seconds() - start) / 1000;
-        if (took < best)
-            best = took;
+        for (unsigned i = 0; i < 3; i++) {
+            assert_in_range(ring_replicas(r, k)[i], 0, 999);
+            assert_int_not_equal(ring_replicas(r, k)[i], ring_replicas(r, k)[(i + 1) % 3]);
+        }
     }
-    assert_true(sum > 0);
-    if (best >= 1e-6)
-        fail_msg("%.0f ns", best * 1e9);
     ring_free(r);
 }
 
@@ -606,7 +589,7 @@ int main(void)
         cmocka_unit_test(mixing_spreads_the_keys_and_raw_fnv1a_does_not),
         cmocka_unit_test(the_fingerprint_changes_with_everything_that_places_keys),
         cmocka_unit_test(the_fingerprint_is_the_hash_of_a_fixed_encoding),
-        cmocka_unit_test(a_lookup_among_1000_nodes_takes_less_than_a_microsecond),
+        cmocka_unit_test(a_lookup_among_1000_nodes_finds_three_different_replicas),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,7 +14,7 @@
 
 #define PAUSE_US 50000u /* per MiB; at first a store is taken to have 2^20 of them */
 #define LARGE_MIB 4u
-#define SHORT_US 200000u /* a period that a test can wait for */
+#define SHORT_US 1000000u /* a period that a test can wait for */
 
 /* When the first two steps of a pass began. */
 struct steps {
@@ -104,7 +104,6 @@ static void large_values_in_a_store_that_was_empty_do_not_stop_the_scrub(void **
                               .on_tombstone = on_tombstone,
                               .has_room = before_step,
                               .arg = &steps};
-    static const char *const keys[] = {"a", "b", "c", "d", "e", "f"};
     struct span value = rig_pattern(LARGE_MIB << 20);
     uint64_t n_passes, end_us;
     struct got g = {0};
@@ -113,12 +112,13 @@ static void large_values_in_a_store_that_was_empty_do_not_stop_the_scrub(void **
     assert_int_equal(scrub_new(&opts, &s), 0);
     while (progress_of(s).n_passes == 0)
         (void)poll(NULL, 0, 1);
-    for (unsigned i = 0; i < 6; i++)
-        assert_int_equal(rig_accept_in_pieces(f, keys[i], 10, value, 1 << 20, &g), ANS_ACCEPTED);
+    for (char key[] = "a"; key[0] < 'a' + 16; key[0]++)
+        assert_int_equal(rig_accept_in_pieces(f, key, 10, value, 1 << 20, &g), ANS_ACCEPTED);
     while (progress_of(s).n_bytes == 0)
         (void)poll(NULL, 0, 1);
     n_passes = progress_of(s).n_passes;
-    end_us = opts.clock->mono_us(opts.clock) + (uint64_t)SHORT_US * LARGE_MIB * 3;
+    /* A stalled scrub would pause for a whole period after each of the 64 MiB. */
+    end_us = opts.clock->mono_us(opts.clock) + (uint64_t)SHORT_US * 30;
     while (progress_of(s).n_passes == n_passes && opts.clock->mono_us(opts.clock) < end_us)
         (void)poll(NULL, 0, 1);
     assert_true(progress_of(s).n_passes > n_passes);

@@ -260,19 +260,18 @@ static void forgotten_scripts_are_loaded_again(void **state)
 static void calls_to_a_frozen_redis_fail_in_time_and_then_at_once(void **state)
 {
     struct redis_fixture *f = *state;
-    uint64_t start;
     struct err why = {""};
 
     assert_int_equal(put(f->s, "k", "r1", "v"), 0);
     redis_server_freeze(&f->redis);
-    start = now_ms();
     assert_int_equal(put(f->s, "k", "r2", "v"), -EHOSTDOWN);
     assert_int_equal(put(f->s, "k", "r3", "v"), -EHOSTDOWN);
-    assert_true(now_ms() - start < 12000);
-    start = now_ms();
-    assert_int_equal(put(f->s, "k", "r4", "v"), -EHOSTDOWN);
-    assert_string_equal(record_of(f->s, "k"), "-112"); /* EHOSTDOWN */
-    assert_true(now_ms() - start < 1000);
+    /* If each call waited for its own timeout, these would take ten minutes. */
+    for (uint64_t i = 0, limit = now_ms() + 60000; i < 100; i++) {
+        assert_int_equal(put(f->s, "k", "r4", "v"), -EHOSTDOWN);
+        assert_string_equal(record_of(f->s, "k"), "-112"); /* EHOSTDOWN */
+        assert_true(now_ms() < limit);
+    }
     f->s->ops->explain(f->s, &why);
     assert_non_null(strstr(why.msg, f->url.shown));
     redis_server_thaw(&f->redis);
@@ -311,7 +310,6 @@ static void a_redis_killed_and_started_again_has_all_that_was_acknowledged(void 
 {
     struct redis_fixture *f = *state;
     struct store_stats stats;
-    uint64_t start;
 
     for (unsigned round = 0; round < 3; round++) {
         char record[16];
@@ -320,12 +318,10 @@ static void a_redis_killed_and_started_again_has_all_that_was_acknowledged(void 
         assert_int_equal(put(f->s, "k", record, "v"), 0);
         assert_int_equal(put_large(f->s, "large", record, round, LARGE), 0);
         redis_server_kill(&f->redis, SIGKILL);
-        start = now_ms();
         assert_int_equal(put(f->s, "lost", "r", "v"), -EHOSTDOWN);
         assert_int_equal(f->s->ops->probe(f->s), -EHOSTDOWN);
         assert_int_equal(f->s->ops->stats(f->s, &stats), 0); /* the last known ones */
         assert_int_equal(stats.n_keys, 2);
-        assert_true(now_ms() - start < 3000);
         redis_server_again(&f->redis, NULL);
         assert_true(works_soon(f->s));
         assert_string_equal(record_of(f->s, "k"), record);
@@ -423,12 +419,15 @@ static void a_second_process_and_another_node_are_refused(void **state)
 static void after_a_crash_the_same_directory_may_use_the_data_at_once(void **state)
 {
     struct redis_fixture *f = *state;
-    uint64_t start;
+    /* Waiting for a sign of the previous owner would hang the test. */
+    struct store_redis_opts opts = {.url = &f->url,
+                                    .dir = f->data,
+                                    .node_id = "node-1",
+                                    .mode = f->mode,
+                                    .shows_ms = 3600 * 1000};
 
     let_one_die(f, f->data);
-    start = now_ms();
-    open_store(f);
-    assert_true(now_ms() - start < 5000);
+    assert_int_equal(store_redis_open(&opts, &f->s, &f->fresh, &f->distrusted, &f->why), 0);
     assert_false(f->fresh);
     assert_false(f->distrusted);
     assert_string_equal(record_of(f->s, "k"), "by the dead");

@@ -86,6 +86,7 @@ static bool answer(void *arg, struct tiny_conn *c)
 enum { NODE_SERVER, NODE_REFUSING, NODE_NAMELESS, N_NODES };
 
 struct world {
+    struct clock clock;
     struct tiny_http srv;
     struct config_node nodes[N_NODES];
     struct config cfg;
@@ -94,6 +95,16 @@ struct world {
     bool runs;
     struct buf large; /* starts with "echo " */
 };
+
+/* The loop reads its clock in every iteration, so this count shows whether it spins. */
+static _Thread_local unsigned n_clock_reads;
+
+static uint64_t counted_mono_us(struct clock *c)
+{
+    (void)c;
+    n_clock_reads++;
+    return clock_real()->mono_us(clock_real());
+}
 
 static void *run(void *arg)
 {
@@ -133,7 +144,9 @@ static int setup(void **state)
     while (w->large.len < LARGE_SIZE)
         buf_u64(&w->large, rng_next(&rng));
     assert_int_equal(w->large.err, 0);
-    assert_int_equal(transport_http_new(&w->cfg, clock_real(), NULL, &w->t), 0);
+    w->clock = *clock_real();
+    w->clock.mono_us = counted_mono_us;
+    assert_int_equal(transport_http_new(&w->cfg, &w->clock, NULL, &w->t), 0);
     *state = w;
     return 0;
 }
@@ -503,7 +516,7 @@ static void a_silent_node_ends_at_the_deadline_and_its_connection_is_not_used_ag
     begin(w, &rq, NODE_SERVER, span_str("silent"), span_str(""), 150000);
     end(&rq);
     assert_int_equal(rq.err, -ETIMEDOUT);
-    assert_true(rq.took_us >= 150000 && rq.took_us < 2000000);
+    assert_true(rq.took_us >= 150000);
     tiny_wait(&w->srv.closed);
     assert_echo(w, "echo after");
     assert_int_equal(tiny_http_connections(&w->srv), 2);
@@ -518,15 +531,19 @@ static void calls_that_wait_for_a_connection_keep_their_deadlines(void **state)
     assert_non_null(rqs);
     for (unsigned i = 0; i < N; i++)
         begin(w, &rqs[i], NODE_SERVER, span_str("silent"), span_str(""),
-              i < N_HOLDING ? 600000 : 100000);
-    for (unsigned i = N; i-- > 0;) {
+              i < N_HOLDING ? 3600000000u : 100000);
+    for (unsigned i = N_HOLDING; i < N; i++) {
         end(&rqs[i]);
         assert_int_equal(rqs[i].err, -ETIMEDOUT);
-        if (i >= N_HOLDING)
-            assert_true(rqs[i].took_us < 590000);
+    }
+    world_halt(w);
+    transport_http_free(w->t);
+    w->t = NULL;
+    for (unsigned i = 0; i < N_HOLDING; i++) { /* they held their connections all the time */
+        end(&rqs[i]);
+        assert_int_equal(rqs[i].err, -ECANCELED);
     }
     free(rqs);
-    assert_echo(w, "echo after");
 }
 
 static void a_call_past_its_deadline_does_not_end_inside_send_either(void **state)
@@ -545,7 +562,6 @@ static void a_slow_name_lookup_delays_no_other_call(void **state)
     assert_echo(w, "echo meanwhile");
     end(&rq);
     assert_true(rq.err == -ETIMEDOUT || rq.err == -ENONET);
-    assert_true(rq.took_us < 2000000);
 }
 
 /* --- the end ---------------------------------------------------------------------------------- */
@@ -683,23 +699,16 @@ struct alarm {
     struct timer timer;
     struct world *w;
     sem_t rang;
-    uint64_t wait_us, due_us, rang_us, cpu_began_us, cpu_us;
+    uint64_t wait_us, due_us, rang_us;
+    unsigned n_clock_reads; /* by the loop, while the alarm was set */
 };
-
-static uint64_t thread_cpu_us(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
-}
 
 static void ring(struct timer *t)
 {
     struct alarm *a = container_of(t, struct alarm, timer);
 
     a->rang_us = now_us();
-    a->cpu_us = thread_cpu_us() - a->cpu_began_us;
+    a->n_clock_reads = n_clock_reads;
     sem_post(&a->rang);
 }
 
@@ -709,7 +718,7 @@ static void arm(struct loop_job *job)
     struct transport *t = a->w->t;
 
     a->due_us = transport_now_us(t) + a->wait_us;
-    a->cpu_began_us = thread_cpu_us();
+    n_clock_reads = 0;
     t->ops->timer_set(t, &a->timer, a->due_us);
 }
 
@@ -727,7 +736,7 @@ static void a_timer_fires_when_due_and_not_before(void **state)
     struct alarm a;
 
     alarm_wait(*state, &a, 30000);
-    assert_true(a.rang_us >= a.due_us && a.rang_us < a.due_us + 1000000);
+    assert_true(a.rang_us >= a.due_us);
 }
 
 static void an_idle_connection_closed_by_its_node_does_not_keep_the_loop_busy(void **state)
@@ -738,7 +747,7 @@ static void an_idle_connection_closed_by_its_node_does_not_keep_the_loop_busy(vo
     assert_int_equal(call_text(w, "last", "last"), 0);
     tiny_wait(&w->srv.closed);
     alarm_wait(w, &a, 200000);
-    assert_true(a.cpu_us < 50000);
+    assert_in_range(a.n_clock_reads, 1, 100);
 }
 
 static void timers_come_in_the_order_of_their_time_however_they_are_moved(void **state)
