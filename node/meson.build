@@ -7,6 +7,8 @@ node_lib = static_library('kvnodecore',
   'store/watch.c',
   'store/disk/boot_mark.c',
   'store/disk/flusher.c',
+  'store/disk/high_water.c',
+  'store/disk/manifest.c',
   'store/disk/reserve.c',
   'store/disk/rocks.c',
   'store/disk/store_open.c',
@@ -69,4 +71,4 @@ node_lib = static_library('kvnodecore',
   dependencies: [common, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, hiredis, microhttpd, rocksdb])
 
-executable('kvnode', 'backing.c', 'main.c', 'options.c', dependencies: node_core, install: true)
+kvnode = executable('kvnode', 'backing.c', 'main.c', 'options.c', dependencies: node_core, install: true)

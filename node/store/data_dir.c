@@ -20,6 +20,7 @@
 
 #define LOCK_NAME "kvnode.lock"
 #define ID_NAME "node-id"
+#define PROBE_NAME "probe"
 
 int data_dir_fd(const char *dir)
 {
@@ -129,6 +130,29 @@ int data_dir_write(int dir_fd, const char *name, const char *text)
     close(fd);
     if (err == 0 && (renameat(dir_fd, temporary, dir_fd, name) < 0 || fsync(dir_fd) < 0))
         err = -errno;
+    return err;
+}
+
+bool data_dir_is_removed(int fd, const char *path)
+{
+    struct stat ours, found;
+
+    if (fstat(fd, &ours) < 0)
+        return false;
+    if (stat(path, &found) < 0)
+        return errno == ENOENT || errno == ENOTDIR;
+    return found.st_dev != ours.st_dev || found.st_ino != ours.st_ino;
+}
+
+int data_dir_probe(const char *dir)
+{
+    int fd = data_dir_fd(dir), err;
+
+    if (fd < 0)
+        return fd;
+    err = data_dir_write(fd, PROBE_NAME, "ok\n");
+    (void)unlinkat(fd, PROBE_NAME, 0);
+    close(fd);
     return err;
 }
 

@@ -24,6 +24,10 @@ int data_dir_fd(const char *dir);
  * new one, never a part.
  */
 int data_dir_write(int dir_fd, const char *name, const char *text);
+/* True if `path` is known not to lead to the open file fd: it was deleted, moved or replaced. */
+bool data_dir_is_removed(int fd, const char *path);
+/* Creates, syncs and removes a small file in dir. 0 or -errno. */
+int data_dir_probe(const char *dir);
 /* Makes the names in the directory durable. */
 int data_dir_sync(const char *dir, struct err *err);
 

@@ -465,6 +465,8 @@ static void make_hole(struct fixture *f, off_t from_end)
     close_store(f);
     snprintf(db, sizeof(db), "%s/db", f->dir);
     assert_int_equal(each_file(db, empty_sector, &from_end) > 0, 1);
+    snprintf(db, sizeof(db), "%s/high-water", f->dir); /* the power loss took the mark, too */
+    assert_int_equal(truncate(db, 0), 0);
     open_store(f);
 }
 

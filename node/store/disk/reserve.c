@@ -152,7 +152,6 @@ int reserve_open(const char *dir, struct reserve **out, struct err *err)
         r->size = SIZE_MAX_LEN;
     pthread_mutex_init(&r->lock, NULL);
     (void)!ftruncate(r->fd, 0); /* it may be from a disk of another size */
-    reserve_tend(r);
     *out = r;
     return 0;
 }

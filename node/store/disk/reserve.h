@@ -19,8 +19,8 @@
 struct reserve;
 
 /*
- * Opens DIR/reserve. The file holds nothing if there is no room for it, or if the file system
- * cannot allocate space. dir is borrowed until reserve_close().
+ * Opens DIR/reserve. The file holds nothing until reserve_tend() finds room for it, on a file
+ * system that can allocate space. dir is borrowed until reserve_close().
  */
 int reserve_open(const char *dir, struct reserve **out, struct err *err);
 void reserve_close(struct reserve *r); /* accepts NULL; the file stays */

@@ -4,8 +4,10 @@
  */
 #include "node/store/disk/rocks.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdatomic.h>
@@ -47,7 +49,11 @@ struct rocks {
     atomic_bool *broken;
     atomic_int last_err;       /* logged already */
     _Atomic uint64_t full_log; /* number of the last log that met the end of the disk */
-    atomic_bool log_lost;      /* it is still in use: see judge_log() */
+    atomic_int refusal;        /* the error of every write until the database is reopened, or 0 */
+    uint64_t first_log;        /* number of the log that opening began */
+    rocks_write_fn *on_write;  /* may be NULL */
+    void *on_write_arg;
+    struct manifest_prefix manifest; /* as opening wrote it */
     pthread_mutex_t lock;
     struct err damage;          /* under lock, like on_damage: the first that was found, or "" */
     rocks_damage_fn *on_damage; /* NULL: there is none, or it was called already */
@@ -70,8 +76,13 @@ struct rocks_iter {
 static int errno_of_text(const char *text)
 {
     if (strncmp(text, "Corruption", strlen("Corruption")) == 0 ||
+        strstr(text, "Column family not found") != NULL ||
         strstr(text, "No such file or directory") != NULL) /* a file that the database names */
         return -EBADMSG;
+    if (strstr(text, strerror(EDQUOT)) != NULL)
+        return -EDQUOT;
+    if (strstr(text, strerror(EMFILE)) != NULL || strstr(text, strerror(ENFILE)) != NULL)
+        return -EMFILE;
     return strstr(text, "No space left on device") != NULL ? -ENOSPC : -EIO;
 }
 
@@ -137,7 +148,10 @@ static int take_error(struct rocks *r, char *text)
     return err;
 }
 
-/* Ends a write. A full disk breaks nothing: RocksDB recovers by itself once there is room. */
+/*
+ * Ends a write. A shortage breaks nothing. RocksDB recovers from a full disk by itself once there
+ * is room, but takes the other shortages for fatal.
+ */
 static int end_write(struct rocks *r, char *text)
 {
     int err = take_error(r, text);
@@ -146,6 +160,10 @@ static int end_write(struct rocks *r, char *text)
         atomic_store(&r->last_err, 0);
     if (err == 0 || err == -ENOSPC)
         return err;
+    if (err == -EDQUOT || err == -EMFILE) {
+        atomic_store(&r->refusal, err);
+        return err;
+    }
     atomic_store(r->broken, true);
     return -EIO;
 }
@@ -169,7 +187,11 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
                                               enum rocks_family family)
 {
     rocksdb_options_t *o = rocksdb_options_create();
+    char *text = NULL;
 
+    /* Detects the loss of a log between two others. The C API has no setter for it. */
+    rocksdb_get_options_from_string(o, "track_and_verify_wals_in_manifest=true", o, &text);
+    assert(text == NULL);
     rocksdb_options_set_block_based_table_factory(o, t);
     rocksdb_options_set_compression(o, rocksdb_no_compression);
     rocksdb_options_set_write_buffer_size(o,
@@ -282,9 +304,43 @@ static int check_current(const char *path, struct err *err)
     return tables && !current ? err_set(err, -EBADMSG, "%s/CURRENT is gone", path) : 0;
 }
 
-int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks **out,
-               struct err *err)
+/* Finds the newest log whose number is at most `limit`. *out is 0 if there is none. */
+static int find_log(const char *path, uint64_t limit, uint64_t *out, struct err *err)
 {
+    const struct dirent *e;
+    DIR *dir = opendir(path);
+
+    if (dir == NULL)
+        return err_set(err, -errno, "%s: %s", path, strerror(errno));
+    *out = 0;
+    while ((e = readdir(dir)) != NULL) {
+        char *end;
+        uint64_t number = strtoull(e->d_name, &end, 10);
+
+        if (strcmp(end, ".log") == 0 && number <= limit && number > *out)
+            *out = number;
+    }
+    closedir(dir);
+    return 0;
+}
+
+static struct rocks_position position(struct rocks *r, bool write_failed)
+{
+    uint64_t log = 0;
+
+    /* Until the first flush this is only a lower bound, and not the number of a file. */
+    (void)rocksdb_property_int(r->db, "rocksdb.min-log-number-to-keep", &log);
+    return (struct rocks_position){.sequence = rocksdb_get_latest_sequence_number(r->db),
+                                   .oldest_log = log > r->first_log ? log : r->first_log,
+                                   .flushed_logs = log,
+                                   .manifest = r->manifest,
+                                   .write_failed = write_failed};
+}
+
+static int open_database(const char *path, bool forgive, bool read_only, struct rocks **out,
+                         struct err *err)
+{
+    const rocksdb_options_t *const *options;
     struct rocks *r;
     char *text = NULL;
     int ret = check_current(path, err);
@@ -294,13 +350,17 @@ int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks
     r = calloc(1, sizeof(*r));
     if (r == NULL)
         return err_set(err, -ENOMEM, "no memory");
-    r->broken = broken;
     pthread_mutex_init(&r->lock, NULL);
     set_background_threads();
     make_all_options(r, forgive);
-    r->db = rocksdb_open_column_families(r->options[ROCKS_STATE], path, ROCKS_N_FAMILIES,
-                                         family_names, (const rocksdb_options_t *const *)r->options,
-                                         r->families, &text);
+    options = (const rocksdb_options_t *const *)r->options;
+    if (read_only)
+        r->db = rocksdb_open_for_read_only_column_families(options[ROCKS_STATE], path,
+                                                           ROCKS_N_FAMILIES, family_names, options,
+                                                           r->families, 0, &text);
+    else
+        r->db = rocksdb_open_column_families(options[ROCKS_STATE], path, ROCKS_N_FAMILIES,
+                                             family_names, options, r->families, &text);
     if (text != NULL) {
         r->db = NULL;
         ret = err_set(err, errno_of_text(text), "%s: %s", path, text);
@@ -309,6 +369,61 @@ int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks
         return ret;
     }
     *out = r;
+    return 0;
+}
+
+int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks **out,
+               struct err *err)
+{
+    struct rocks *r = NULL;
+    int ret = open_database(path, forgive, false, &r, err);
+
+    if (ret == 0)
+        ret = find_log(path, UINT64_MAX, &r->first_log, err);
+    if (ret == 0)
+        ret = manifest_fingerprint(path, UINT64_MAX, &r->manifest, err);
+    if (ret < 0) {
+        rocks_close(r);
+        return ret;
+    }
+    r->broken = broken;
+    *out = r;
+    return 0;
+}
+
+/*
+ * Point-in-time recovery stops at the first flaw in any log, so the sequence number shows whether
+ * the logs are complete. It does not show tables that the MANIFEST has forgotten. If they were
+ * written by opening, its fingerprint differs; if by a flush before `reached`, flushed_logs has
+ * gone back; if by a later one, the log that they replaced is missing.
+ */
+int rocks_verify(const char *path, struct rocks_position reached, struct err *err)
+{
+    struct rocks_position found;
+    struct rocks *r = NULL;
+    uint64_t log = 0;
+    int ret = find_log(path, reached.oldest_log, &log, err);
+
+    if (ret == 0)
+        ret = open_database(path, !reached.write_failed, true, &r, err);
+    if (ret < 0)
+        return ret;
+    found = position(r, false);
+    rocks_close(r);
+    ret = manifest_fingerprint(path, reached.manifest.len, &found.manifest, err);
+    if (ret < 0)
+        return ret;
+    if (found.sequence < reached.sequence)
+        return err_set(err, -EBADMSG,
+                       "%s: Corruption: it ends at write %" PRIu64 " of %" PRIu64 " acknowledged",
+                       path, found.sequence, reached.sequence);
+    if (found.oldest_log <= reached.oldest_log && log != reached.oldest_log)
+        return err_set(err, -EBADMSG, "%s: Corruption: log %" PRIu64 " is missing", path,
+                       reached.oldest_log);
+    if (found.flushed_logs < reached.flushed_logs ||
+        (found.manifest.number == reached.manifest.number &&
+         found.manifest.hash != reached.manifest.hash))
+        return err_set(err, -EBADMSG, "%s: Corruption: the MANIFEST has lost its end", path);
     return 0;
 }
 
@@ -475,7 +590,7 @@ static void judge_log(struct rocks *r, const char *text)
 
     if (log != 0 && atomic_exchange(&r->full_log, log) != log &&
         sum_properties(r, in_memory, 2, &n) == 0 && n == 0)
-        atomic_store(&r->log_lost, true);
+        atomic_store(&r->refusal, -ENOSPC);
 }
 
 struct rocks_batch *rocks_batch_new(struct rocks *r)
@@ -514,6 +629,12 @@ void rocks_batch_delete(struct rocks_batch *b, enum rocks_family family, struct 
                                  key.len);
 }
 
+void rocks_on_write(struct rocks *r, rocks_write_fn *fn, void *arg)
+{
+    r->on_write = fn;
+    r->on_write_arg = arg;
+}
+
 void rocks_on_stall(struct rocks *r, rocks_may_wait_fn *fn, void *arg)
 {
     r->may_wait = fn;
@@ -528,8 +649,8 @@ int rocks_write(struct rocks_batch *b, bool sync)
 
     if (atomic_load(r->broken))
         return -EIO;
-    if (atomic_load(&r->log_lost))
-        return -ENOSPC;
+    if (rocks_must_reopen(r))
+        return atomic_load(&r->refusal);
     rocksdb_write(r->db, r->write_options[sync][0], b->batch, &text);
     if (text != NULL && strncmp(text, stalled, sizeof(stalled) - 1) == 0) {
         rocksdb_free(text);
@@ -540,12 +661,14 @@ int rocks_write(struct rocks_batch *b, bool sync)
     }
     if (text != NULL && errno_of_text(text) == -ENOSPC)
         judge_log(r, text);
+    if (r->on_write != NULL)
+        r->on_write(r->on_write_arg, position(r, text != NULL));
     return end_write(r, text);
 }
 
 bool rocks_must_reopen(const struct rocks *r)
 {
-    return atomic_load(&r->log_lost);
+    return atomic_load(&r->refusal) != 0;
 }
 
 /*

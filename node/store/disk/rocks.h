@@ -4,7 +4,8 @@
  *
  * rocks.c is the only user of the library. All calls may come from any thread; an iterator or batch
  * belongs to one thread at a time. Errors: -EBADMSG (damage: a checksum failed, or a file is gone),
- * -ENOSPC, -EIO. The library's error text is logged, once for a row of errors of one kind.
+ * -ENOSPC, -EDQUOT, -EMFILE, -EIO. The library's error text is logged, once for a row of errors of
+ * one kind.
  */
 #ifndef KVFS_NODE_STORE_DISK_ROCKS_H
 #define KVFS_NODE_STORE_DISK_ROCKS_H
@@ -14,6 +15,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "node/store/disk/manifest.h"
 
 enum rocks_family { ROCKS_STATE, ROCKS_META, ROCKS_DATA, ROCKS_N_FAMILIES };
 
@@ -31,6 +33,27 @@ bool rocks_is_missing(const char *path);
 int rocks_open(const char *path, bool forgive, atomic_bool *broken, struct rocks **out,
                struct err *err);
 void rocks_close(struct rocks *r);
+
+/* How far a database has come. */
+struct rocks_position {
+    uint64_t sequence;     /* of the last write */
+    uint64_t flushed_logs; /* by the MANIFEST, all logs below this number are in tables */
+    uint64_t oldest_log;   /* number of the oldest log file that is not */
+    bool write_failed;     /* so a log other than the newest may end in a partial record */
+
+    struct manifest_prefix manifest; /* as opening wrote it */
+};
+
+/*
+ * Checks that the closed database in `path` still holds every write up to `reached`; -EBADMSG if
+ * not. Replays the logs but changes nothing, whereas rocks_open() would delete the tables that a
+ * damaged MANIFEST no longer names.
+ */
+int rocks_verify(const char *path, struct rocks_position reached, struct err *err);
+/* Registers fn, which rocks_write() calls before it returns. Only before the first write. */
+typedef void rocks_write_fn(void *arg, struct rocks_position reached);
+void rocks_on_write(struct rocks *r, rocks_write_fn *fn, void *arg);
+
 /*
  * Registers fn, which is called once with what rocks_damage() says: right away if damage is known
  * already, else when it is first found. It runs on the thread that found the damage, which may hold
@@ -59,14 +82,14 @@ void rocks_batch_put(struct rocks_batch *b, enum rocks_family family, struct spa
 void rocks_batch_delete(struct rocks_batch *b, enum rocks_family family, struct span key);
 /*
  * Writes the whole batch or nothing. sync: it is durable when this returns 0; concurrent writes of
- * other threads share the sync. After any failure but -ENOSPC (*broken is set) every later write
- * fails with -EIO, because nobody knows what is on the disk. A full disk works again once there is
- * room, unless rocks_must_reopen().
+ * other threads share the sync. After -EIO (*broken is set) every later write fails too, because
+ * nobody knows what is on the disk. A full disk works again once there is room, unless
+ * rocks_must_reopen().
  */
 int rocks_write(struct rocks_batch *b, bool sync);
 /*
- * True if the first write to a new log met the end of the disk: every later one fails with -ENOSPC
- * until the database is opened anew. Any thread.
+ * True if writes fail until the database is reopened, even after the shortage that caused it has
+ * passed: after -EDQUOT, -EMFILE, or -ENOSPC in the first write to a new log. Any thread.
  */
 bool rocks_must_reopen(const struct rocks *r);
 /*

@@ -6,6 +6,7 @@
 
 #include "common/base/list.h"
 #include "node/store/disk/flusher.h"
+#include "node/store/disk/high_water.h"
 #include "node/store/disk/reserve.h"
 #include "node/store/disk/rocks.h"
 #include "node/store/disk/value_file.h"
@@ -26,6 +27,7 @@ struct disk {
     int lock_fd;
     int db_fd; /* of the directory DIR/db, to recognise it */
     struct rocks *rocks;
+    struct high_water *high_water;
     struct value_dir *values;
     struct reserve *reserve;
     struct flusher *flusher;
@@ -37,7 +39,7 @@ struct disk {
     bool rest_told;        /* the log says that it is not */
     atomic_int probed;     /* result of the last probe */
     atomic_bool worked;    /* a probe has succeeded since the store was opened */
-    atomic_uint n_refused; /* tends in a row that met -ENOSPC though there was room */
+    atomic_uint n_refused; /* tends in a row that found that reopening would help */
 };
 
 static inline struct disk *disk_of(struct store *s)

@@ -32,6 +32,7 @@ void disk_close(struct store *base)
         err = rocks_sync(s->rocks);
     all_synced = s->trusted && err == 0 && !atomic_load(&s->broken);
     rocks_close(s->rocks);
+    high_water_close(s->high_water);
     value_dir_close(s->values);
     reserve_close(s->reserve);
     if (all_synced)
@@ -174,6 +175,35 @@ static int check_database(const struct disk *s, const char *db, struct err *err)
                    db, s->dir);
 }
 
+/*
+ * -EBADMSG if the database holds less than it acknowledged. A new database, or one that is known to
+ * have lost unsynced writes (lossy), recovers from its peers anyway, and starts a new mark.
+ */
+static int check_high_water(struct disk *s, const char *db, bool lossy, struct err *err)
+{
+    struct rocks_position reached;
+    int ret = high_water_open(s->dir, &s->high_water);
+
+    if (ret == 0 && (lossy || rocks_is_missing(db)))
+        ret = high_water_clear(s->high_water);
+    if (ret == 0)
+        ret = high_water_read(s->high_water, &reached);
+    if (ret == 0)
+        return rocks_verify(db, reached, err);
+    if (ret == -EBADMSG)
+        log_event(LOG_LEVEL_WARN, "high-water-corrupt",
+                  "dir=%s effect=\"this start cannot check for lost writes\"",
+                  log_quote(s->dir, strlen(s->dir)));
+    else if (ret != -ENODATA)
+        return err_set(err, ret, "%s/" HIGH_WATER_NAME ": %s", s->dir, strerror(-ret));
+    return 0;
+}
+
+static void on_write(void *arg, struct rocks_position reached)
+{
+    high_water_advance(arg, reached);
+}
+
 static int open_parts(struct disk *s, bool forgive, bool *fresh, struct err *err)
 {
     char *db = disk_path(s, "db"), *values = disk_path(s, "values");
@@ -191,12 +221,16 @@ static int open_parts(struct disk *s, bool forgive, bool *fresh, struct err *err
     ret = value_dir_open(values, s->mode != STORE_FSYNC_NEVER, &s->broken, &s->values, err);
     if (ret == 0)
         ret = check_database(s, db, err);
+    if (ret == 0)
+        ret = check_high_water(s, db, forgive, err);
     if (ret == 0) {
         make_private(db);
         ret = open_database(s, db, forgive, err);
     }
-    if (ret == 0)
+    if (ret == 0) {
+        rocks_on_write(s->rocks, on_write, s->high_water);
         ret = data_dir_sync(s->dir, err);
+    }
     if (ret == 0)
         ret = check_format(s, fresh, err);
     if (ret == 0)
@@ -228,18 +262,20 @@ static int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
 static void close_parts(struct disk *s)
 {
     rocks_close(s->rocks);
+    high_water_close(s->high_water);
     value_dir_close(s->values);
     s->rocks = NULL;
+    s->high_water = NULL;
     s->values = NULL;
 }
 
 /* Adds to err what a person can do about it. */
 static int explain(int ret, struct err *err)
 {
-    const char *how = ret == -EIO ? "where the disk is dying, replace it, and start on an empty "
-                                    "directory"
-                      : ret == -ENOSPC ? "opening needs some room"
-                                       : NULL;
+    const char *how = ret == -EIO ? "if the disk is dying, start on a new one, and keep this one "
+                                    "until the node has recovered"
+                      : ret == -ENOSPC || ret == -EDQUOT ? "opening needs some room"
+                                                         : NULL;
     struct err what = *err;
 
     return how == NULL ? ret : err_set(err, ret, "%s (nothing was changed; %s)", what.msg, how);
@@ -338,6 +374,7 @@ static int open_locked(struct disk *s, bool *fresh, bool *distrusted, struct err
         return err_set(err, ret, "%s: cannot tell how it was stopped: %s", s->dir, strerror(-ret));
     rocks_on_damage(s->rocks, on_damage, s);
     rocks_on_stall(s->rocks, may_wait, s);
+    reserve_tend(s->reserve); /* only now: under a quota, opening may have needed its space */
     disk_tend_room(s);
     sweep_orphans(s);
     ret = flusher_start(s->rocks, s->values, &s->flusher);

@@ -6,6 +6,7 @@
  *   DIR/node-id       whose data this is         data_dir.c
  *   DIR/reserve       room for deletes           reserve.c
  *   DIR/in-use        not stopped in good order  boot_mark.c
+ *   DIR/high-water    what db must hold          high_water.c
  *   DIR/damaged*      damaged stores, set aside  set_aside.c
  *   DIR/values/XX/ID  large values               value_file.c
  *   DIR/db            RocksDB, three families:   rocks.c
@@ -25,12 +26,12 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "common/proto/record.h"
+#include "node/store/data_dir.h"
 
 /* If a value is replaced this often while it is being read, something else is wrong. */
 #define GET_TRIES 100
@@ -188,7 +189,7 @@ static void forget_file(struct disk *s, uint64_t id)
 
 /*
  * Notes that no record names the file, but that the log may: -ENOSPC may mean that only the sync
- * failed, and after a crash the record would count. -EIO: nobody knows, until the next start.
+ * failed, and after a crash the record would count. Else nobody knows, until the next start.
  */
 static void doubt_file(struct disk *s, struct store_file *file, int err)
 {
@@ -203,7 +204,7 @@ static int write_batch(struct disk *s, struct rocks_batch *batch)
 
     if (err == 0 && s->mode == STORE_FSYNC_EVERYSEC)
         flusher_wrote(s->flusher);
-    return err;
+    return err == -EDQUOT ? -ENOSPC : err;
 }
 
 /* Writes a key's change to both families. old: where the value was until now. */
@@ -280,7 +281,7 @@ static int disk_put(struct store *base, struct span key, struct span record, str
     else if (value.len > 0)
         now = (struct where){PLACE_INLINE, value_dir_next_id(s->values)};
     err = write_key(s, key, record, value, old, now);
-    if ((err == -EIO || err == -ENOSPC) && file != NULL)
+    if (err < 0 && err != -ENOMEM && file != NULL)
         doubt_file(s, file, err);
     if (err < 0)
         return err;
@@ -479,18 +480,25 @@ void disk_tend_room(struct disk *s)
  */
 static bool is_removed(const struct disk *s)
 {
-    struct stat ours, found;
     char *path = disk_path(s, "db");
-    bool removed;
+    bool removed = path != NULL && data_dir_is_removed(s->db_fd, path);
 
-    if (path == NULL || fstat(s->db_fd, &ours) < 0)
-        removed = false; /* nobody knows */
-    else if (stat(path, &found) < 0)
-        removed = errno == ENOENT || errno == ENOTDIR;
-    else
-        removed = found.st_dev != ours.st_dev || found.st_ino != ours.st_ino;
     free(path);
     return removed;
+}
+
+/* -ENOENT if the directory of the large values has been removed. */
+static int probe_values(const struct disk *s)
+{
+    char *path = disk_path(s, "values");
+    int err = path == NULL || value_dir_is_at(s->values, path) ? 0 : -ENOENT;
+
+    if (err < 0 && atomic_load(&s->probed) != err)
+        log_event(LOG_LEVEL_ERROR, "values-gone",
+                  "dir=%s effect=\"the node restarts, and repairs large values from its peers\"",
+                  log_quote(path, strlen(path)));
+    free(path);
+    return err;
 }
 
 static int disk_probe(struct store *base)
@@ -505,28 +513,50 @@ static int disk_probe(struct store *base)
                   log_quote(s->dir, strlen(s->dir)));
     }
     err = disk_state_put(base, "probe", span_str("ok"));
+    if (err == 0)
+        err = high_water_sync(s->high_water);
+    if (err == 0)
+        err = probe_values(s);
     atomic_store(&s->probed, err);
     if (err == 0)
         atomic_store(&s->worked, true);
     return err;
 }
 
+/* True if the last probe failed for a reason that a reopened store would not meet. */
+static bool reopening_helps(struct disk *s)
+{
+    bool must_reopen = rocks_must_reopen(s->rocks);
+
+    if (!atomic_load(&s->worked) && !must_reopen)
+        return false;
+    switch (atomic_load(&s->probed)) {
+    case -ENOSPC: /* if only reopening helps, deletes need it as soon as there is room for some */
+        return reserve_suffices(s->reserve, must_reopen ? REOPEN_PART : 1);
+    case -EDQUOT: /* of bytes, or of files */
+        return reserve_suffices(s->reserve, 1) && data_dir_probe(s->dir) == 0;
+    case -EMFILE:
+        return data_dir_probe(s->dir) == 0;
+    case -ENOENT:
+        return true;
+    default:
+        return false;
+    }
+}
+
 static void disk_tend(struct store *base)
 {
     struct disk *s = disk_of(base);
-    bool must_reopen = rocks_must_reopen(s->rocks);
 
     disk_tend_room(s);
     reserve_tend(s->reserve);
     if (reserve_is_full(s->reserve) && s->rewriting && atomic_exchange(&s->has_waste, false) &&
         !rocks_give_back(s->rocks, ROCKS_DATA))
         atomic_store(&s->has_waste, true);
-    /* If only reopening helps, deletes need it as soon as there is room for some. */
-    if (atomic_load(&s->probed) != -ENOSPC || (!atomic_load(&s->worked) && !must_reopen) ||
-        !reserve_suffices(s->reserve, must_reopen ? REOPEN_PART : 1))
-        atomic_store(&s->n_refused, 0);
-    else
+    if (reopening_helps(s))
         atomic_fetch_add(&s->n_refused, 1);
+    else
+        atomic_store(&s->n_refused, 0);
 }
 
 /*

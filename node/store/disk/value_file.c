@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/store/data_dir.h"
 #include "node/store/store.h"
 
 #define N_DIRS 256u
@@ -93,6 +94,18 @@ void value_dir_close(struct value_dir *d)
     if (d->fd >= 0)
         close(d->fd);
     free(d);
+}
+
+bool value_dir_is_at(const struct value_dir *d, const char *path)
+{
+    char name[12];
+
+    for (unsigned i = 0; i < N_DIRS; i++) {
+        snprintf(name, sizeof(name), "%02x", i);
+        if (faccessat(d->fd, name, F_OK, 0) < 0 && errno == ENOENT)
+            return false;
+    }
+    return !data_dir_is_removed(d->fd, path);
 }
 
 uint64_t value_dir_next_id(struct value_dir *d)

@@ -28,6 +28,8 @@ struct store_file; /* one that is being written, see store.h */
 int value_dir_open(const char *path, bool sync, atomic_bool *broken, struct value_dir **out,
                    struct err *err);
 void value_dir_close(struct value_dir *d);
+/* False if the directory, or a part of it, is no longer at `path`. Reopening recreates it. */
+bool value_dir_is_at(const struct value_dir *d, const char *path);
 
 /* Returns an id that was not used before in this directory. Any thread. */
 uint64_t value_dir_next_id(struct value_dir *d);

@@ -6,6 +6,8 @@
  * never acknowledged, so it may be dropped. One write is one record and is synced before the next
  * begins, so only the very last record can be torn. What is missing of it are whole sectors that
  * never reached the disk, and these read as zeros.
+ *
+ * The high-water mark cannot decide this: after a power loss it may lack the last seconds.
  */
 #ifndef KVFS_NODE_STORE_DISK_WAL_TAIL_H
 #define KVFS_NODE_STORE_DISK_WAL_TAIL_H
