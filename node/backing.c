@@ -67,6 +67,23 @@ static int open_redis(struct backing *b, backing_waits_fn *waits, void *arg, boo
     return ret < 0 ? ret : store_redis_open(&opts, &b->store, fresh, &b->distrusted, err);
 }
 
+/* Refuses --reinstate for an empty store, which would vote that no key exists. */
+static int check_reinstate(const struct backing *b, struct err *err)
+{
+    const char *name = backing_name(b);
+    bool empty = false;
+    int ret = store_is_empty(b->store, &empty);
+
+    if (ret < 0)
+        return err_set(err, ret, "--reinstate: cannot read %s: %s", name, strerror(-ret));
+    if (empty)
+        return err_set(err, -EINVAL, "--reinstate: %s holds no keys; is its volume mounted?", name);
+    log_event(LOG_LEVEL_WARN, "reinstating",
+              "dir=%s remedy=\"remove --reinstate once the node is healthy\"",
+              log_quote(name, strlen(name)));
+    return 0;
+}
+
 int backing_open(struct backing *b, const struct options *opts, backing_waits_fn *waits, void *arg,
                  struct err *err)
 {
@@ -92,7 +109,7 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
         log_event(LOG_LEVEL_WARN, "power-loss",
                   "dir=%s effect=\"what it acknowledged last may be lost here: it recovers\"",
                   log_quote(backing_name(b), strlen(backing_name(b))));
-    return ret;
+    return ret == 0 && opts->reinstate ? check_reinstate(b, err) : ret;
 }
 
 void backing_fini(struct backing *b)
@@ -116,7 +133,8 @@ bool backing_renewable(const struct backing *b, struct err *err)
     struct err what = *err;
 
     if (b->opts->store == STORE_KIND_REDIS)
-        err_set(err, 0, "%s: %s (empty this database, FLUSHDB, and the node recovers)",
+        err_set(err, 0,
+                "%s: %s (keep this database; on an unused one the node recovers from its peers)",
                 backing_name(b), what.msg);
     return b->opts->store == STORE_KIND_ROCKSDB;
 }

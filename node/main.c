@@ -43,8 +43,8 @@
 #include "common/base/process.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
+#include "node/address.h"
 #include "node/backing.h"
-#include "node/http/listener.h"
 #include "node/options.h"
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
@@ -61,14 +61,14 @@
 #define BODY_MEMORY (256ull << 20)
 #define N_WORKERS 8u      /* how many large values are written or synced at a time */
 #define BODIES_ON_DISK 4u /* room for so many bodies of the largest size */
-/* In the environment of a restart by the node itself: --accept-data-loss was for an earlier one. */
+/* Set for a restart by the node itself: --accept-data-loss and --reinstate no longer apply. */
 #define LOSS_SPENT_ENV "KVNODE_DATA_LOSS_SPENT"
 
 /* All parts, in the order in which they start. */
 struct node {
     struct options opts;
     struct config *cfg;
-    char *host; /* of a gateway's address */
+    struct buf bound; /* the numeric addresses of the listener */
     struct backing backing;
     struct listener *listener; /* NULL once the server or the lobby has taken it */
     struct lobby *lobby;       /* only while the store is not available */
@@ -142,21 +142,17 @@ static int load_config(struct node *n, struct err *err)
         return err_set(err, self, "%s: there is no node \"%s\"", n->opts.config, n->opts.id);
     n->service.self = (uint32_t)self;
     n->service.name = n->opts.id;
-    return 0;
+    return address_route_self(&n->opts, &n->cfg->nodes[self], err);
+}
+
+static const char *advertised_address(const struct node *n)
+{
+    return n->opts.gateway != NULL ? n->opts.gateway : n->cfg->nodes[n->service.self].addr;
 }
 
 static int bind_address(struct node *n, struct err *err)
 {
-    uint16_t port;
-    int r;
-
-    if (n->opts.gateway == NULL)
-        return listener_bind(n->cfg->nodes[n->service.self].host,
-                             n->cfg->nodes[n->service.self].port, &n->listener, err);
-    r = config_split_addr(n->opts.gateway, &n->host, &port, err);
-    if (r != 0)
-        return err_wrap(err, r, "--gateway %s", n->opts.gateway);
-    return listener_bind(n->host, port, &n->listener, err);
+    return address_bind(&n->opts, advertised_address(n), &n->listener, &n->bound, err);
 }
 
 /*
@@ -259,7 +255,7 @@ static int open_replica(struct node *n, struct err *err)
         .placed_by = buf_span(&n->placed_by),
         .watch = s->watch,
         .clock = s->clock,
-        .distrusted = n->backing.distrusted,
+        .distrusted = n->backing.distrusted || n->opts.reinstate,
         .replaces = n->backing.replaces,
         .changes = s->changes,
         .on_store_damage = on_store_unfit,
@@ -269,6 +265,7 @@ static int open_replica(struct node *n, struct err *err)
         .self = s->self,
         .clock = s->clock,
         .accept_data_loss = n->opts.accept_data_loss,
+        .reinstate = n->opts.reinstate,
         .tombstone_age_us = n->opts.tombstone_age_s * 1000000,
         .scrub_period_us = n->opts.scrub_period_s * 1000000,
     };
@@ -448,7 +445,7 @@ static void node_stop(struct node *n)
     metrics_free(s->metrics);
     config_free(n->cfg);
     buf_fini(&n->placed_by);
-    free(n->host);
+    buf_fini(&n->bound);
 }
 
 /* --- restarting because of the store ---------------------------------------------------------- */
@@ -458,14 +455,13 @@ static void node_stop(struct node *n)
  */
 static int start_again(struct node *n, char **argv)
 {
-    struct clock *clock = n->service.clock;
     const struct replica *replica = n->service.replica;
     char reloading[80];
 
     if (replica != NULL && !replica_recovering(replica))
         (void)setenv(LOSS_SPENT_ENV, "1", 1);
     (void)snprintf(reloading, sizeof(reloading), "RELOADING=1\nMONOTONIC_USEC=%llu",
-                   (unsigned long long)clock->mono_us(clock));
+                   (unsigned long long)clock_awake_us());
     process_notify(reloading);
     node_stop(n);
     (void)execv("/proc/self/exe", argv);
@@ -530,7 +526,7 @@ static int serve(struct node *n, char **argv, const sigset_t *signals)
         }
         if (n->service.store != NULL && store_is_stuck(n->service.store)) {
             log_event(LOG_LEVEL_WARN, "store-stuck",
-                      "reason=\"it refuses writes, as if the disk were full still\" "
+                      "reason=\"the store works again only after it is reopened\" "
                       "effect=\"starts again\"");
             return start_again(n, argv);
         }
@@ -554,7 +550,7 @@ int main(int argc, char **argv)
     if (code >= 0)
         return code;
     if (getenv(LOSS_SPENT_ENV) != NULL)
-        n.opts.accept_data_loss = false;
+        n.opts.accept_data_loss = n.opts.reinstate = false;
     (void)pthread_setname_np(pthread_self(), "kvnode"); /* after an exec the name would be "exe" */
     /*
      * When glibc frees its first large block, it raises its thresholds and from then on keeps
@@ -575,10 +571,9 @@ int main(int argc, char **argv)
         node_stop(&n);
         return r == -ECANCELED ? 0 : 1;
     }
-    log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s",
-              log_quote(n.service.name, strlen(n.service.name)),
-              n.opts.gateway != NULL ? n.opts.gateway : n.cfg->nodes[n.service.self].addr,
-              n.opts.gateway != NULL ? " gateway=yes" : "");
+    log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s bound=%s",
+              log_quote(n.service.name, strlen(n.service.name)), advertised_address(&n),
+              n.opts.gateway != NULL ? " gateway=yes" : "", log_quote(n.bound.data, n.bound.len));
     process_notify("READY=1");
     return serve(&n, argv, &signals);
 }

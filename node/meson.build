@@ -71,4 +71,4 @@ node_lib = static_library('kvnodecore',
   dependencies: [common, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, hiredis, microhttpd, rocksdb])
 
-kvnode = executable('kvnode', 'backing.c', 'main.c', 'options.c', dependencies: node_core, install: true)
+kvnode = executable('kvnode', 'address.c', 'backing.c', 'main.c', 'options.c', dependencies: node_core, install: true)

@@ -15,12 +15,14 @@ static const char usage[] =
     "usage: kvnode --id ID [--config FILE] [--data DIR] [--store STORE] [--fsync MODE] "
     "[--no-forward]\n"
     "              [--scrub-period SECONDS] [--tombstone-age SECONDS] [--accept-data-loss]\n"
+    "              [--listen HOST:PORT] [--reinstate]\n"
     "       kvnode --gateway HOST:PORT [--config FILE]\n"
     "\n"
     "A storage node of a kvfs cluster, or a gateway: a router without storage.\n"
     "\n"
     "  --id ID              which node of the cluster this is\n"
     "  --config FILE        the cluster (default: cluster.json)\n"
+    "  --listen HOST:PORT   bind this address, such as 0.0.0.0:8081 (default: its addr in FILE)\n"
     "  --data DIR           where it keeps its data (default: data-ID)\n"
     "  --store STORE        rocksdb (default); memory: gone when it stops; or\n"
     "                       redis://[USER@]HOST:PORT/DB: a Redis of this node's own\n"
@@ -34,6 +36,8 @@ static const char usage[] =
     "                       far longer than any message can be under way)\n"
     "  --accept-data-loss   recover without the nodes that it waits for, and without what only\n"
     "                       they had\n"
+    "  --reinstate          for one start: make a superseded data directory current again;\n"
+    "                       keys that were deleted since it was last used may return\n"
     "  --gateway HOST:PORT  serve clients at this address, keep nothing\n"
     "  --help, --version\n"
     "\n"
@@ -51,6 +55,8 @@ enum {
     OPT_SCRUB_PERIOD,
     OPT_TOMBSTONE_AGE,
     OPT_ACCEPT_DATA_LOSS,
+    OPT_REINSTATE,
+    OPT_LISTEN,
     OPT_HELP,
     OPT_VERSION
 };
@@ -67,6 +73,8 @@ static const struct option long_options[] = {
     {"scrub-period", required_argument, NULL, OPT_SCRUB_PERIOD},
     {"tombstone-age", required_argument, NULL, OPT_TOMBSTONE_AGE},
     {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
+    {"reinstate", no_argument, NULL, OPT_REINSTATE},
+    {"listen", required_argument, NULL, OPT_LISTEN},
     {"help", no_argument, NULL, OPT_HELP},
     {"version", no_argument, NULL, OPT_VERSION},
     {NULL, 0, NULL, 0},
@@ -161,6 +169,12 @@ static int take_option(int opt, struct options *o)
     case OPT_ACCEPT_DATA_LOSS:
         o->accept_data_loss = true;
         return -1;
+    case OPT_REINSTATE:
+        o->reinstate = true;
+        return -1;
+    case OPT_LISTEN:
+        o->listen = optarg;
+        return -1;
     case OPT_HELP:
         fputs(usage, stdout);
         return 0;
@@ -200,6 +214,10 @@ int options_parse(int argc, char **argv, struct options *out)
     if (o.gateway != NULL && (o.data != NULL || stores || !o.forward))
         return complain("a gateway has no --data, --store, --fsync, --no-forward, --scrub-period, "
                         "--tombstone-age and --accept-data-loss");
+    if (o.gateway != NULL && o.reinstate)
+        return complain("a gateway keeps nothing to --reinstate");
+    if (o.reinstate && o.store == STORE_KIND_MEMORY)
+        return complain("--store memory keeps nothing to --reinstate");
     if (o.redis_password_file != NULL && o.store != STORE_KIND_REDIS)
         return complain("--redis-password-file is for --store redis://HOST:PORT/DB");
     *out = o;

@@ -12,12 +12,13 @@ enum store_kind { STORE_KIND_ROCKSDB, STORE_KIND_MEMORY, STORE_KIND_REDIS };
 struct options {
     const char *config, *id, *gateway; /* id or gateway, not both */
     const char *data;                  /* NULL: "data-" and the id */
+    const char *listen;                /* NULL: the node's address in the cluster */
     enum store_kind store;
     const char *redis;               /* STORE_KIND_REDIS: its URL, already validated */
     const char *redis_password_file; /* NULL: not given */
     enum store_fsync fsync;
     bool forward;
-    bool accept_data_loss;
+    bool accept_data_loss, reinstate;
     uint64_t tombstone_age_s, scrub_period_s;
 };
 

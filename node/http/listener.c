@@ -173,6 +173,22 @@ int listener_bind(const char *host, uint16_t port, struct listener **out, struct
     return 0;
 }
 
+void listener_addresses(const struct listener *l, struct buf *out)
+{
+    for (struct list *i = l->sources.next; i != &l->sources; i = i->next) {
+        struct sockaddr_storage sa = {0};
+        socklen_t len = sizeof(sa);
+        char host[NI_MAXHOST], port[NI_MAXSERV];
+
+        if (getsockname(container_of(i, struct source, link)->fd, (struct sockaddr *)&sa, &len) < 0)
+            continue;
+        if (getnameinfo((struct sockaddr *)&sa, len, host, sizeof(host), port, sizeof(port),
+                        NI_NUMERICHOST | NI_NUMERICSERV) == 0)
+            buf_addf(out, sa.ss_family == AF_INET6 ? "%s[%s]:%s" : "%s%s:%s",
+                     out->len > 0 ? "," : "", host, port);
+    }
+}
+
 /* --- the thread ------------------------------------------------------------------------------- */
 
 static void watch(struct listener *l, struct source *s)

@@ -22,6 +22,8 @@ struct sockaddr;
  * Returns 0 or -EADDRINUSE, -EADDRNOTAVAIL, ... with the reason in err.
  */
 int listener_bind(const char *host, uint16_t port, struct listener **out, struct err *err);
+/* Adds the bound addresses to out: numeric, separated by commas. Before listener_start(). */
+void listener_addresses(const struct listener *l, struct buf *out);
 /*
  * Makes the kernel queue new connections. A node greets its peers, and itself, before its server
  * runs; from now on such greetings are answered a little late instead of being refused.

@@ -116,6 +116,17 @@ struct verdict census_verdict(const struct census *c)
     return v;
 }
 
+bool census_all_heard(const struct census *c)
+{
+    for (unsigned i = 0; i < ring_n_nodes(c->ring); i++) {
+        const struct citizen *z = &c->citizens[i];
+
+        if (z->shares && (z->err != 0 || !z->heard))
+            return false;
+    }
+    return true;
+}
+
 unsigned census_count_whole(const struct census *c, struct span key, unsigned *first)
 {
     const unsigned *replicas = ring_replicas(c->ring, key);

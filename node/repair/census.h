@@ -45,6 +45,8 @@ struct verdict {
     bool enough;    /* in every such set a majority is whole, or all others if fewer */
 };
 struct verdict census_verdict(const struct census *c);
+/* True if every node that shares keys with this one knows its incarnation, voting or not. */
+bool census_all_heard(const struct census *c);
 /* Counts the other replicas of this key that are whole; *first: one of them. */
 unsigned census_count_whole(const struct census *c, struct span key, unsigned *first);
 /* Returns why that node does not count, for people. */

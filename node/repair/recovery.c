@@ -13,6 +13,10 @@
  *   superseded  It voted, or recovers on what an earlier life left, but has heard that a newer life
  *               has announced. It votes no more.
  *
+ * A superseded store that is reinstated recovers under a new incarnation, and keeps what it holds.
+ * All its peers may be in the same state, so it does not need enough of them to vote, provided that
+ * every one of them answers: it then copies from all that do vote.
+ *
  * What must never happen: the node votes while there is a record that a majority had accepted, this
  * node's lost copy included, and that no majority without this node knows.
  */
@@ -99,7 +103,8 @@ static void tell_waiting(struct recovery *rc)
                      census_explain(&rc->census, i));
     }
     if (text.len > 0 && !opts_of(rc)->accept_data_loss)
-        buf_addf(&text, "; see --accept-data-loss");
+        buf_addf(&text, "; see --accept-data-loss if a disk is lost, or --listen if a node runs "
+                        "but is bound to another address, such as loopback");
     set_text(rc->waits_for, sizeof(rc->waits_for), &text);
     buf_fini(&text);
     if (repair_now_us(rc->part) >= rc->waits_since_us + TELL_AFTER_US && rc->waits_for[0] != '\0' &&
@@ -292,7 +297,7 @@ static void plan_again(void *arg, const struct rescue *r, unsigned tries, struct
     if (tries >= STUCK_TRIES && opts_of(rc)->accept_data_loss)
         plan->way = RESCUE_SEARCH;
     else if (n_whole < needed)
-        plan->way = RESCUE_NOBODY;
+        plan->way = n_whole > 0 && opts_of(rc)->reinstate ? RESCUE_NEWEST : RESCUE_NOBODY;
     else
         plan->way = ring_n_replicas(ring) == 2 ? RESCUE_NEWEST : RESCUE_SETTLE;
 }
@@ -510,6 +515,7 @@ static void recovery_look(struct recovery *rc)
 
     if (rc->phase == DONE || rc->phase == SUPERSEDED || rc->part->work->stopped)
         return;
+    v.enough |= opts_of(rc)->reinstate && census_all_heard(&rc->census);
     if (!rc->waits) {
         rc->waits = true;
         rc->waits_since_us = now;
@@ -551,8 +557,9 @@ static void recovery_superseded(struct recovery *rc, unsigned told_by)
     replica_supersede(opts_of(rc)->replica);
     merge_close(rc);
     buf_addf(&text,
-             "a newer store of this node is known to %s: this data directory is out of date;"
-             " start the node with the newer one, or with an empty one",
+             "a newer store of this node is known to %s. Keep this data directory: it may be the"
+             " last copy. Start the node on the newer one; or, if that was used by mistake,"
+             " start it once on this one with --reinstate",
              repair_node_name(rc->part, told_by));
     set_text(rc->waits_for, sizeof(rc->waits_for), &text);
     buf_fini(&text);
@@ -598,7 +605,7 @@ static void hear_of_others(struct recovery *rc, unsigned node, const struct hell
     if (rc->phase == SUPERSEDED)
         return;
     whole = census_known_as(&rc->census, &res->answer, KNOWN_WHOLE);
-    if (rc->phase == DONE ? whole > own : replica_outdated(r, whole))
+    if (rc->phase == DONE ? whole > own : !opts_of(rc)->reinstate && replica_outdated(r, whole))
         recovery_superseded(rc, node);
     else if (replica_recovering(r) && census_known_as(&rc->census, &res->answer, 0) > own)
         recovery_renew(rc, census_known_as(&rc->census, &res->answer, 0));

@@ -33,6 +33,7 @@ struct repair_opts {
     uint64_t tombstone_age_us; /* 0: a day */
     /* More than a minority lost their disks: go on without the records that only they had. */
     bool accept_data_loss;
+    bool reinstate; /* recover on this store although a newer one has superseded it */
 };
 
 int repair_new(const struct repair_opts *opts, struct repair **out);
@@ -61,7 +62,7 @@ uint64_t repair_old_counter(const struct repair *rp);
 struct repair_progress {
     bool recovering;          /* or superseded: it does not vote */
     uint64_t n_found, n_done; /* keys of the recovery under way, or of the last one */
-    char waits_for[200];      /* recovering: for whom, and why; superseded: what to do; or empty */
+    char waits_for[400];      /* recovering: for whom, and why; superseded: what to do; or empty */
     uint64_t n_compared;      /* completed comparisons with peers */
     uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
     uint64_t n_mended, n_healed, n_dropped; /* since the start */

@@ -9,7 +9,7 @@
 
 /*
  * The pace of all repair, in one place. Measured on a busy cluster of three nodes that share two
- * processors (docs/operating.md): the 99th percentile of requests stays within three times of what
+ * processors: the 99th percentile of requests stays within three times of what
  * it is without any repair.
  */
 #define REPAIR_KEYS_PER_S 500u

@@ -167,6 +167,7 @@ static int guest_start(void *arg, struct client *client, struct transport *trans
         .reindex_arg = up,
         .tombstone_age_us = up->opts.tombstone_age_us,
         .accept_data_loss = up->opts.accept_data_loss,
+        .reinstate = up->opts.reinstate,
     };
 
     return repair_new(&opts, &up->repair);

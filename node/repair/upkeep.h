@@ -15,7 +15,7 @@ struct upkeep_opts {
     const struct config *cfg; /* borrowed */
     unsigned self;
     struct clock *clock; /* borrowed */
-    bool accept_data_loss;
+    bool accept_data_loss, reinstate;
     uint64_t tombstone_age_us, scrub_period_us;
 };
 

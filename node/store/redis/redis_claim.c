@@ -119,7 +119,8 @@ static int check_owner(const struct redis_claim *c, const struct owner *o, struc
     if (!o->there && o->has_data)
         return err_set(err, -EINVAL,
                        "it has data but no kvfs:owner, which tells whose: nobody can tell what "
-                       "else is missing. Empty this database (FLUSHDB), and the node recovers");
+                       "else is missing. Keep this database; on an unused one the node recovers "
+                       "from its peers");
     if (o->there && strcmp(o->node, c->node_id) != 0)
         return err_set(err, -EINVAL, "it holds the data of node %s, not of %s", o->node,
                        c->node_id);

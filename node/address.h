@@ -1,0 +1,22 @@
+/* address.h - the address that this process listens on. */
+#ifndef KVFS_NODE_ADDRESS_H
+#define KVFS_NODE_ADDRESS_H
+
+#include "common/ring/config.h"
+#include "node/http/listener.h"
+#include "node/options.h"
+
+/*
+ * Binds --listen if it was given, else `advertised`, the HOST:PORT by which others reach this
+ * process. Replaces the text in *bound by the numeric addresses, and warns if a host name led to
+ * loopback only. Blocks on the resolver. The caller frees *out. 0, or -errno with a reason in err.
+ */
+int address_bind(const struct options *opts, const char *advertised, struct listener **out,
+                 struct buf *bound, struct err *err);
+/*
+ * Makes a node send its requests to itself to --listen, if that was given: behind NAT it may not
+ * reach its advertised address. self->addr, which others are shown, stays. Errors as above.
+ */
+int address_route_self(const struct options *opts, struct config_node *self, struct err *err);
+
+#endif

@@ -1,0 +1,74 @@
+"""test_reinstate.py - the way back after nodes were started on empty directories by mistake."""
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+
+
+def unmount(c, i):
+    c.data_dir(i).rename(c.dir / f"volume-{i}")
+
+
+def remount(c, i):
+    c.stop(i)
+    c.wipe(i)
+    (c.dir / f"volume-{i}").rename(c.data_dir(i))
+    c.start(i, wait=False)
+    wait_logged(c, i, "--reinstate")
+
+
+def wait_logged(c, i, text):
+    wait_until(lambda: text in c.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
+
+
+with Claims() as t:
+    for order in ([[1], [2], [3]], [[1, 2, 3]]):
+        with t.claim(f"a superseded cluster has all its data after --reinstate of {order}"), Cluster(3, 24320) as c:
+            eq(c.http("PUT", "/kv/deleted", b"v").status, 201)
+            c.stop(1)
+            eq(c.http("PUT", "/kv/late", b"v", node=2).status, 201)
+            eq(c.http("DELETE", "/kv/deleted", node=2).status, 204)
+            c.stop()
+            for i in c.nodes():
+                unmount(c, i)
+            c.start()
+            for i in c.nodes():
+                remount(c, i)
+                assert "empty" not in c.log(i), c.log(i)
+            for group in order:
+                c.stop(*group)
+                c.start(*group, wait=False, extra=["--reinstate"])
+                for i in group:
+                    c.wait_ready(i)
+            c.stop()
+            c.start()
+            for i in c.nodes():
+                eq(c.http("GET", "/kv/late", node=i).body, b"v")
+                eq(c.http("GET", "/kv/deleted", node=i).status, 404)
+
+    with Cluster(3, 24320) as c:
+        with t.claim("--reinstate on a directory that is out of date loses no acknowledged write"):
+            eq(c.http("PUT", "/kv/k", b"old").status, 201)
+            c.wait_same(["k"], 60, "all nodes have it")
+            c.stop(1)
+            unmount(c, 1)
+            c.start(1)
+            c.stop(3)
+            eq(c.http("PUT", "/kv/k", b"new").status, 200)
+            remount(c, 1)
+            c.stop()
+            c.start(3)
+            c.start(1, wait=False, extra=["--reinstate"])
+            wait_logged(c, 1, "recovery-waits")
+            eq(c.http("GET", "/health").status, 503)
+            c.start(2)
+            eq(c.replica(1, "k")[2], b"new")
+        with t.claim("--reinstate refuses an empty directory"):
+            c.stop(1)
+            c.wipe(1)
+            c.start(1, wait=False, extra=["--reinstate"])
+            eq(c.procs[1].wait(60), 1)
+            del c.procs[1]
+            assert "holds no keys" in c.log(1), c.log(1)
