@@ -20,6 +20,7 @@ bash deps.sh test || { echo "0 passed, 1 failed"; exit 1; }
 if command -v ld.gold >/dev/null; then
     export CC_LD=${CC_LD:-gold} # links the many programs in half the time
 fi
+export KVFS_SIM_FULL=${KVFS_SIM_FULL:-1}
 
 results=$(mktemp -d) # read by report.py
 trap 'jobs -p | xargs -r kill 2>/dev/null; wait; rm -rf "$results"' EXIT

@@ -361,8 +361,7 @@ uint64_t schedule_first_seed(uint64_t usual)
 
 unsigned schedule_count(unsigned usual)
 {
-#if IS_SANITIZED
-    usual = (usual + 9) / 10;
-#endif
+    if (IS_SANITIZED || from_environment("KVFS_SIM_FULL", 0) == 0)
+        usual = (usual + 9) / 10;
     return (unsigned)from_environment("KVFS_SIM_COUNT", usual);
 }

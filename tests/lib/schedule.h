@@ -59,7 +59,7 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
 
 /*
  * Return the first seed and the number of schedules of a batch: KVFS_SIM_SEED and KVFS_SIM_COUNT,
- * else `usual` (under a sanitizer a tenth of the schedules).
+ * else `usual` (a tenth of the schedules under a sanitizer or without KVFS_SIM_FULL=1).
  */
 uint64_t schedule_first_seed(uint64_t usual);
 unsigned schedule_count(unsigned usual);
