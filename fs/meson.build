@@ -49,4 +49,4 @@ kvfs = executable('kvfs',
   'ops/ops_init.c',
   'ops/ops_notify.c',
   'main.c',
-  dependencies: [fs_core, fuse3], install: true)
+  dependencies: [fs_core, fuse3.as_system()], install: true)
