@@ -273,7 +273,7 @@ static int io_start(struct io *io, unsigned i)
         io->accepting = false;
         return err;
     }
-    snprintf(name, sizeof(name), "kvfs-io-%u", i);
+    snprintf(name, sizeof(name), "kvfs-io-%hu", (unsigned short)i);
     pthread_setname_np(io->thread, name);
     io->started = true;
     return 0;
