@@ -57,7 +57,7 @@ on_plain = ['articles', 'big', 'builds', 'data', 'dirs', 'disk', 'feed', 'full_d
   'sqlite', 'two_mounts']
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', check: true)
-defaults += {'depends': preloads}
+defaults += {'depends': [kvnode, kvfs, preloads]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)

@@ -5,6 +5,7 @@
 #include "common/transport/payload.h"
 
 #include <errno.h>
+#include <netdb.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <setjmp.h>
@@ -125,6 +126,21 @@ static void world_halt(struct world *w)
     transport_http_stop(w->t);
     pthread_join(w->thread, NULL);
     w->runs = false;
+}
+
+int __real_getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **out);
+int __wrap_getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **out);
+
+/* Resolves only numeric addresses, so that no lookup leaves the process. */
+int __wrap_getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **out)
+{
+    struct addrinfo numeric = *hints;
+
+    numeric.ai_flags |= AI_NUMERICHOST;
+    return __real_getaddrinfo(name, service, &numeric, out);
 }
 
 static int setup(void **state)
