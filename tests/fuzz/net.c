@@ -161,7 +161,11 @@ static enum answer_kind fitting(enum message_kind kind)
     case MSG_KEYS:
         return ANS_KEYS;
     case MSG_DROP:
+    case MSG_STAGE:
         return ANS_ACCEPTED;
+    case MSG_FETCH:
+    case MSG_HOLD:
+        return ANS_BLOCKS;
     }
     return ANS_ERROR;
 }
