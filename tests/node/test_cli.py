@@ -315,7 +315,7 @@ def long_names(t):
     with t.claim("/status names the node that a new one waits for, even if the name is cut within a character"):
         with Cluster(n=5, base_port=BASE + 5, rf=5, store="memory", start=False) as c:
             for i, node in enumerate(c.config["nodes"]):
-                node["id"] = "\u0436" * 120 + str(i)
+                node["id"] = "\u0436" * 120 + f"-{i}"
             c.config_path.write_text(json.dumps(c.config))
             args = ["--config", c.config_path, "--id", c.config["nodes"][0]["id"], "--store", "memory"]
             p = subprocess.Popen([KVNODE, *args], stderr=subprocess.DEVNULL)
@@ -324,7 +324,8 @@ def long_names(t):
                     with contextlib.suppress(ConnectionRefusedError):
                         return c.http("GET", "/status").json()["repair"]["waits_for"]
 
-                eq(wait_until(waits_for, 20, "it says which node it waits for"), "\u0436" * 99 + "?")
+                want = "\u0436" * 120 + "-1: Connection refused; " + "\u0436" * 67 + "?"
+                wait_until(lambda: waits_for() == want, 20, "it says which node it waits for")
             finally:
                 p.terminate()
                 eq(p.wait(20), 0)

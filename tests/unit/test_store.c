@@ -982,12 +982,15 @@ static void a_flipped_bit_in_a_table_is_an_error_and_no_other_bytes(void **state
 static void a_log_cut_short_loses_only_what_was_not_whole(void **state)
 {
     struct fixture *f = *state;
+    char mark[PATH_MAX];
 
     put_text(f->s, "a", "r", "first");
     put_text(f->s, "b", "r", "second");
     put_text(f->s, "c", "r", "last");
     close_store(f);
     assert_true(each_file(f, "db", ".log", cut_end) > 0);
+    snprintf(mark, sizeof(mark), "%s/high-water", f->dir); /* the power loss took the mark, too */
+    assert_int_equal(truncate(mark, 0), 0);
     open_store(f);
     assert_text(f->s, "a", "r", "first");
     assert_text(f->s, "b", "r", "second");
