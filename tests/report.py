@@ -13,12 +13,14 @@ PASSED = re.compile(r"^(?:ok|\[ +OK \]) (.*)", re.M)
 FAILED = re.compile(r"^(?:not ok|\[ +FAILED +\](?! \d)) (.*)", re.M)
 SKIPPED = re.compile(r"^(?:# skipped:|\[ +SKIPPED \](?! \d)) (.*)", re.M)
 TAIL_LINES = 60
+LINKER_NOISE = "Cannot export local symbol"  # gold, for each symbol of the sanitizer runtime
 
 
 def print_tail(name, *outputs):
     print(f"--- {name} failed:")
     for output in filter(None, outputs):
-        print(*output.splitlines()[-TAIL_LINES:], sep="\n")
+        lines = [line for line in output.splitlines() if LINKER_NOISE not in line]
+        print(*lines[-TAIL_LINES:], sep="\n")
 
 
 def cases(test):
