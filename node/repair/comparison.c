@@ -185,7 +185,7 @@ static void comparison_keys(struct comparison *c)
 {
     unsigned self = c->part->opts->self;
     struct key_source sources[2] = {{self, c->opts.peer}, {c->opts.peer, self}};
-    uint8_t bits[DIGEST_BUCKETS / 8];
+    uint8_t bits[DIGEST_BUCKETS / 8] = {0};
     struct key_merge_opts opts = {
         .client = c->part->opts->client,
         .sources = sources,
