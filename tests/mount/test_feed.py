@@ -152,12 +152,11 @@ with Claims() as t, Cluster(base_port=21200) as c:
     kept = c.mount("kept", ["attr_timeout=3600"]).path  # nothing expires while requests are counted
     keeps(kept, "d/f000")
 
-    with t.claim("ls, ls -l and stat of cached entries cost no request, and cat costs one round"):
+    with t.claim("ls, ls -l and stat of cached entries cost no request"):
         costs_less(c, 0.5, lambda: os.listdir(kept / "d"), 100)
         costs_less(c, 5, lambda: subprocess.run(["ls", "-l", kept / "d"], stdout=subprocess.DEVNULL, check=True), 20)
         costs_less(c, 0.2, lambda: os.stat(kept / "d/f007"), 300)
         costs_less(c, 0.2, lambda: os.path.isfile(kept / "d/f008"), 300)
-        costs_less(c, 3, lambda: (kept / "d/f007").read_bytes(), 100)  # one question to two nodes
 
     with t.claim("what one mount creates, changes, renames or removes soon shows on the other"):
         f = "d/new"
@@ -408,6 +407,10 @@ with Claims() as t, Cluster(base_port=21200) as c:
         (a / "d/f003").write_bytes(b"with two nodes")
         soon(lambda: os.stat(b / "d/f003").st_size, 14)
         costs_less(c, 0.5, lambda: os.stat(b / "d/f003"), 300)
+
+    with t.claim("cat costs one round"):  # counted now, when there is no third node for a hedged request
+        keeps(kept, "d/f007")
+        costs_less(c, 3, (kept / "d/f007").read_bytes, 200)
 
     with t.claim("a mount that was frozen, and missed changes, opens the current contents at once, and soon caches again"):
         keeps(b, "d/f004")
