@@ -13,7 +13,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,6 +30,7 @@
 #include "node/store/set_aside.h"
 #include "node/store/store.h"
 #include "tests/lib/rng.h"
+#include "tests/lib/stores.h"
 
 #define N_KEYS 60u
 #define SKIPPED 77
@@ -70,27 +70,12 @@ static void open_store(struct fixture *f)
         fail_msg("%s", err.msg);
 }
 
-static void close_store(struct fixture *f)
-{
-    if (f->s != NULL)
-        f->s->ops->close(f->s);
-    f->s = NULL;
-}
-
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
 static int teardown(void **state)
 {
     struct fixture *f = *state;
 
-    close_store(f);
-    (void)nftw(f->top, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+    close_store(&f->s);
+    remove_tree(f->top);
     free(f);
     return 0;
 }
@@ -112,23 +97,9 @@ static int put(struct store *s, unsigned i)
 {
     static uint8_t bytes[2 * INLINE_VALUE_MAX];
     struct span key = span_of(&i, sizeof(i)), value = span_of(bytes, size_of(i));
-    struct store_file *file = NULL;
-    int err = 0;
 
     fill(bytes, i);
-    if (value.len <= INLINE_VALUE_MAX)
-        return s->ops->put(s, key, key, value, NULL, false);
-    err = s->ops->file_begin(s, value.len, &file);
-    if (err < 0)
-        return err;
-    err = s->ops->file_write(file, value);
-    if (err == 0)
-        err = s->ops->file_finish(file);
-    if (err == 0)
-        err = s->ops->put(s, key, key, (struct span){0}, file, false);
-    if (err < 0)
-        s->ops->file_abort(file);
-    return err;
+    return put_bytes(s, key, key, value);
 }
 
 /* Returns 1: as it was put; 0: absent; -EBADMSG: reported as damaged; -EIO: other bytes. */
@@ -164,11 +135,11 @@ static void fill_store(struct fixture *f)
     for (unsigned i = 0; i < N_KEYS; i++) {
         assert_int_equal(put(f->s, i), 0);
         if (i == N_KEYS / 2) { /* one half is then in tables, the other in the log */
-            close_store(f);
+            close_store(&f->s);
             open_store(f);
         }
     }
-    close_store(f);
+    close_store(&f->s);
 }
 
 /* --- files ----------------------------------------------------------------------------- */
@@ -295,7 +266,7 @@ static void a_damaged_store_is_set_aside_whole_with_its_reason(void **state)
     assert_int_equal(stat(path, &st), 0);
     snprintf(path, sizeof(path), "%s/node-id", f->dir);
     assert_int_equal(stat(path, &st), 0);
-    close_store(f);
+    close_store(&f->s);
     open_store(f); /* it is set aside only once */
     assert_false(f->fresh);
     assert_int_equal(look(f->s, 1), 1);
@@ -310,7 +281,7 @@ static void a_store_condemned_while_in_use_is_set_aside_by_the_next_start(void *
     open_store(f);
     assert_false(f->fresh);
     assert_int_equal(store_rocksdb_condemn(f->dir, "its books make no sense", &err), 0);
-    close_store(f);
+    close_store(&f->s);
     open_store(f);
     assert_true(f->fresh);
     assert_int_equal(names(f, "damaged-", NULL, 0), 1);
@@ -354,7 +325,7 @@ static void a_second_damage_soon_after_is_refused_and_later_is_not(void **state)
     fill_store(f);
     damage(f);
     open_store(f);
-    close_store(f);
+    close_store(&f->s);
     fill_store(f);
     damage(f);
     assert_int_equal(try_open(f, &err), -EBADMSG);
@@ -379,7 +350,7 @@ static void a_fourth_damaged_store_is_refused_and_not_set_aside(void **state)
         fill_store(f);
         damage(f);
         open_store(f);
-        close_store(f);
+        close_store(&f->s);
         snprintf(as, sizeof(as), "damaged-1999010%uT000000Z", i + 1);
         age(f, as);
     }
@@ -412,7 +383,7 @@ static void missing_database_files_are_damage_and_not_a_new_store(void **state)
         open_store(f);
         if (!f->fresh || names(f, "damaged-2", NULL, 0) != 1)
             fail_msg("without %s it was not set aside", db_file);
-        close_store(f);
+        close_store(&f->s);
         snprintf(as, sizeof(as), "damaged-1999010%zuT000000Z", i + 1);
         age(f, as);
     }
@@ -462,7 +433,7 @@ static void make_hole(struct fixture *f, off_t from_end)
     open_store(f);
     for (unsigned i = 5; i < 20; i += 7) /* 5, 12 and, as 19 is a large value, 26 */
         assert_int_equal(put(f->s, i == 19 ? 26 : i), 0);
-    close_store(f);
+    close_store(&f->s);
     snprintf(db, sizeof(db), "%s/db", f->dir);
     assert_int_equal(each_file(db, empty_sector, &from_end) > 0, 1);
     snprintf(db, sizeof(db), "%s/high-water", f->dir); /* the power loss took the mark, too */
@@ -481,7 +452,7 @@ static void a_log_torn_in_its_last_record_loses_that_alone(void **state)
     assert_int_equal(look(f->s, 12), 1);
     assert_int_equal(look(f->s, 26), 0); /* not acknowledged, or it would have been synced */
     assert_int_equal(put(f->s, 26), 0);
-    close_store(f);
+    close_store(&f->s);
     open_store(f);
     assert_int_equal(look(f->s, 26), 1);
 }
@@ -587,7 +558,7 @@ static int use_flipped(struct fixture *f)
     for (unsigned i = 0; i < N_KEYS; i++)
         if (put(f->s, i) == 0 && look(f->s, i) != 1)
             return 7;
-    close_store(f);
+    close_store(&f->s);
     return 0;
 }
 
@@ -625,7 +596,7 @@ static void no_flipped_byte_shows_other_bytes_or_ends_the_process(void **state)
         ret = run_self(FLIPPED, f->top, child.dir, 0);
         if (ret != 0)
             fail_msg("seed %llu, flip %u: ended with %d", (unsigned long long)seed, i, ret);
-        (void)nftw(child.dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+        remove_tree(child.dir);
     }
 }
 
@@ -666,7 +637,7 @@ static int live(struct fixture *f, unsigned how)
     if (f->distrusted && end != UNTRUSTED && store_rocksdb_trust(f->s) < 0)
         return 3;
     if (end == STOPPED)
-        close_store(f);
+        close_store(&f->s);
     _exit(f->distrusted);
 }
 
@@ -729,7 +700,7 @@ static int spoil(struct fixture *f)
 
     if (try_open(f, &err) < 0 || f->s->ops->state_put(f->s, "floor", span_str("x")) < 0)
         return 1;
-    close_store(f);
+    close_store(&f->s);
     return 0;
 }
 
