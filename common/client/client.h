@@ -154,6 +154,7 @@ struct write_args {
     edit_fn *edit;
     void *ctx; /* used until done() */
     bool want_value;
+    bool patches; /* edit may patch the present value: a small one then comes with the PREPARE */
     /* once a majority has stored it, wait this long for the other replicas, to report on them */
     uint32_t report_wait_ms;
     uint32_t timeout_ms; /* 0: the client's */
