@@ -108,6 +108,7 @@ struct sim {
     struct sim_rumours *rumours;     /* what the lies must remember */
     struct repair_progress repaired; /* by node processes that have ended */
     unsigned n_superseded;           /* superseded ones among these */
+    unsigned n_blocks_dropped;       /* on all disks */
 };
 
 /* --- events (sim.c) -------------------------------------------------------------------------- */
@@ -188,9 +189,10 @@ bool sim_disk_trap_tears(const struct sim_disk *d);
 void sim_disk_wipe(struct sim_disk *d);
 void sim_disk_lose_power(struct sim_disk *d);
 void sim_disk_forget_floor(struct sim_disk *d);
-/* Flips a bit in the record or the value of the key, if there is one. */
+/* Flips a bit in the record or the value of the key, if there is one, or removes a block. */
 void sim_disk_damage(struct sim_disk *d, struct span key);
 bool sim_disk_intact(struct sim_disk *d, struct span key);
+bool sim_disk_closed(struct sim_disk *d, struct err *why); /* see sim_trees_closed() */
 /* Reads what is there. False: damaged. value may be NULL. The caller finishes both. */
 bool sim_disk_get(struct sim_disk *d, struct span key, struct record_copy *rec, struct buf *value);
 struct ballot sim_disk_version(struct sim_disk *d, struct span key); /* none: absent, or damaged */

@@ -23,6 +23,7 @@ static bool key_converged(struct sim *s, struct span key, struct err *why)
                     replicas[i]);
             good = false;
         } else if (i > 0 && (ballot_cmp(rec.rec.version, first.rec.version) != 0 ||
+                             !block_ref_eq(rec.rec.root, first.rec.root) ||
                              !span_eq(buf_span(&value), buf_span(&first_value)))) {
             err_set(why, 0, "%.*s has version %" PRIu64 " on node %u, %" PRIu64 " on node %u",
                     (int)key.len, (const char *)key.data, rec.rec.version.counter, replicas[i],

@@ -6,7 +6,7 @@
  *                        and then it may turn out to be stored all the same
  *   a crash in a write   done, not done, or torn: nobody was told that it was done
  *   a power loss         the newest of the writes that were not synced are gone
- *   damage               a bit of a record or value has flipped, and nobody is told
+ *   damage               a bit has flipped or a block is gone, and nobody is told
  *   a new disk           everything is gone
  */
 #include <assert.h>
@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "tests/lib/sim.h"
+#include "tests/lib/sim_trees.h"
 
 /* All of a key at one moment. record empty: it was absent. */
 struct copy {
@@ -25,6 +26,7 @@ struct copy {
 /* What was there before a put or drop that may still be lost. */
 struct unsynced {
     uint64_t at_us;
+    struct block_ref block; /* a hole: a key was changed; else only before.value is set */
     struct copy before;
 };
 
@@ -42,8 +44,9 @@ struct sim_disk {
     struct copy hidden;
     struct timer *trap;   /* the next write ends the process and arms this */
     bool trap_tears;      /* that write may be torn */
-    struct unsynced *log; /* oldest first; only if sim_opts.sync_us is set */
+    struct unsynced *log; /* oldest first */
     size_t n_log, log_cap;
+    struct buf lost; /* references of the blocks that damage has removed */
 };
 
 static struct sim_disk *disk_of(struct store *s)
@@ -112,6 +115,33 @@ static void copy_put_back(struct sim_disk *d, const struct copy *c)
         inner_put(d, buf_span(&c->key), buf_span(&c->record), buf_span(&c->value), false);
 }
 
+static void flip(struct sim *s, struct buf *bytes)
+{
+    bytes->data[rng_below(&s->rng, bytes->len)] ^= (uint8_t)(1u << rng_below(&s->rng, 8));
+}
+
+static void damage_flat(struct sim_disk *d, struct span key)
+{
+    struct copy c = copy_take(d, key);
+
+    if (c.record.len == 0)
+        goto out;
+    flip(d->sim, c.value.len > 0 && rng_chance(&d->sim->rng, 500) ? &c.value : &c.record);
+    copy_put_back(d, &c);
+out:
+    copy_fini(&c);
+}
+
+/* No bytes: drops the block. */
+static void inner_set_block(struct sim_disk *d, struct block_ref ref, struct span bytes)
+{
+    struct block block = {.ref = ref, .bytes = bytes};
+    int err = bytes.len > 0 ? d->inner->ops->blocks_put(d->inner, &block, 1, false)
+                            : d->inner->ops->blocks_drop(d->inner, &ref, 1);
+
+    assert(err == 0);
+}
+
 /* --- what was not synced --------------------------------------------------------------------- */
 
 static void log_forget(struct sim_disk *d, size_t n)
@@ -123,15 +153,12 @@ static void log_forget(struct sim_disk *d, size_t n)
     d->n_log -= n;
 }
 
-/* Notes what a change replaces, so that it can be lost. */
-static void log_note(struct sim_disk *d, struct span key)
+static struct unsynced *log_append(struct sim_disk *d)
 {
     uint64_t now = d->sim->now_us, sync_us = d->sim->opts.sync_us;
     size_t n_old = 0;
 
-    if (sync_us == 0)
-        return;
-    while (n_old < d->n_log && d->log[n_old].at_us + sync_us < now)
+    while (sync_us > 0 && n_old < d->n_log && d->log[n_old].at_us + sync_us < now)
         n_old++;
     log_forget(d, n_old);
     if (d->n_log == d->log_cap) {
@@ -139,17 +166,45 @@ static void log_note(struct sim_disk *d, struct span key)
         d->log = realloc(d->log, d->log_cap * sizeof *d->log);
         assert(d->log != NULL);
     }
-    d->log[d->n_log++] = (struct unsynced){now, copy_take(d, key)};
+    d->log[d->n_log] = (struct unsynced){.at_us = now};
+    return &d->log[d->n_log++];
+}
+
+/* Notes what a change replaces, so that it can be lost; or syncs all earlier changes with it. */
+static void log_note(struct sim_disk *d, struct span key)
+{
+    if (d->sim->opts.sync_us == 0)
+        log_forget(d, d->n_log);
+    else
+        log_append(d)->before = copy_take(d, key);
+}
+
+/* Returns how many of the unsynced changes survive a power loss. */
+static size_t draw_survivors(struct sim_disk *d)
+{
+    uint64_t sync_us = d->sim->opts.sync_us, synced_us;
+    size_t n = d->n_log;
+
+    if (sync_us == 0)
+        return n > 0 ? rng_below(&d->sim->rng, n) : 0;
+    synced_us = d->sim->now_us - rng_below(&d->sim->rng, sync_us + 1);
+    while (n > 0 && d->log[n - 1].at_us >= synced_us)
+        n--;
+    return n;
 }
 
 void sim_disk_lose_power(struct sim_disk *d)
 {
-    uint64_t synced_us = d->sim->now_us - rng_below(&d->sim->rng, d->sim->opts.sync_us + 1);
+    size_t n_survivors = draw_survivors(d);
 
-    while (d->n_log > 0 && d->log[d->n_log - 1].at_us >= synced_us) {
-        d->n_log--;
-        copy_put_back(d, &d->log[d->n_log].before);
-        copy_fini(&d->log[d->n_log].before);
+    while (d->n_log > n_survivors) {
+        struct unsynced *u = &d->log[--d->n_log];
+
+        if (block_is_hole(u->block))
+            copy_put_back(d, &u->before);
+        else
+            inner_set_block(d, u->block, buf_span(&u->before.value));
+        copy_fini(&u->before);
     }
     log_forget(d, d->n_log);
 }
@@ -159,6 +214,7 @@ void sim_disk_lose_power(struct sim_disk *d)
 static void hide(struct sim_disk *d, struct span key, struct span record, struct span value,
                  bool keep)
 {
+    log_forget(d, d->n_log); /* it cannot survive without earlier changes */
     d->hides = true;
     d->hidden_keeps = keep;
     buf_add_span(&d->hidden.key, key);
@@ -184,7 +240,7 @@ static int put_in_trap(struct sim_disk *d, struct span key, struct span record, 
 
     if (tears && file == NULL && rng_chance(&d->sim->rng, 500)) {
         inner_put(d, key, record, value, keep);
-        sim_disk_damage(d, key);
+        damage_flat(d, key);
         return -EIO;
     }
     return done ? d->inner->ops->put(d->inner, key, record, value, file, keep) : -EIO;
@@ -236,6 +292,82 @@ static int disk_state_put(struct store *s, const char *name, struct span value)
         return -EIO;
     log_forget(d, d->n_log);
     return d->inner->ops->state_put(d->inner, name, value);
+}
+
+/* --- blocks ---------------------------------------------------------------------------------- */
+
+/* Returns the result of a call that changes *n blocks, and reduces *n to those that take effect. */
+static int draw_blocks_result(struct sim_disk *d, unsigned *n)
+{
+    struct rng *rng = &d->sim->rng;
+
+    if (d->broken || d->dead) {
+        *n = 0;
+        return -EIO;
+    }
+    if (d->trap != NULL)
+        (void)spring_trap(d);
+    else if (rng_chance(rng, d->sim->opts.fail_put))
+        d->broken = rng_chance(rng, 500);
+    else
+        return 0;
+    *n = (unsigned)rng_between(rng, 0, *n);
+    return d->broken || d->dead ? -EIO : -ENOSPC;
+}
+
+static void change_block(struct sim_disk *d, struct block_ref ref, struct span bytes)
+{
+    struct unsynced *u = log_append(d);
+
+    u->block = ref;
+    (void)sim_block_read(d->inner, ref, &u->before.value);
+    inner_set_block(d, ref, bytes);
+}
+
+static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
+{
+    struct sim_disk *d = disk_of(s);
+    int err = draw_blocks_result(d, &n);
+
+    for (unsigned i = 0; i < n; i++)
+        change_block(d, blocks[i].ref, blocks[i].bytes);
+    if (err == 0 && sync && d->sim->opts.sync_us == 0)
+        log_forget(d, d->n_log);
+    return err;
+}
+
+static int disk_blocks_drop(struct store *s, const struct block_ref *refs, unsigned n)
+{
+    struct sim_disk *d = disk_of(s);
+    int err = draw_blocks_result(d, &n);
+
+    for (unsigned i = 0; i < n; i++)
+        change_block(d, refs[i], span_of(NULL, 0));
+    d->sim->n_blocks_dropped += n;
+    return err;
+}
+
+static int disk_blocks_has(struct store *s, const struct block_ref *refs, unsigned n, bool *has)
+{
+    struct store *inner = disk_of(s)->inner;
+
+    return inner->ops->blocks_has(inner, refs, n, has);
+}
+
+static int disk_blocks_get(struct store *s, const struct block_ref *refs, unsigned n, uint8_t *out,
+                           int *lens)
+{
+    struct store *inner = disk_of(s)->inner;
+
+    return inner->ops->blocks_get(inner, refs, n, out, lens);
+}
+
+static int disk_blocks_list(struct store *s, struct block_ref after, struct block_ref *out,
+                            unsigned cap)
+{
+    struct store *inner = disk_of(s)->inner;
+
+    return inner->ops->blocks_list(inner, after, out, cap);
 }
 
 /* --- reading --------------------------------------------------------------------------------- */
@@ -294,21 +426,38 @@ static void disk_close(struct store *s)
 
 /* --- damage ---------------------------------------------------------------------------------- */
 
-static void flip(struct sim *s, struct buf *bytes)
+static void damage_tree(struct sim_disk *d, struct block_ref root)
 {
-    bytes->data[rng_below(&s->rng, bytes->len)] ^= (uint8_t)(1u << rng_below(&s->rng, 8));
+    struct buf refs = {0}, bytes = {0};
+    struct block_ref ref;
+
+    (void)sim_tree_collect(d->inner, root, &refs);
+    ref = block_ref_at(buf_span(&refs),
+                       (unsigned)rng_below(&d->sim->rng, block_n_refs(buf_span(&refs))));
+    if (rng_chance(&d->sim->rng, 750) && sim_block_read(d->inner, ref, &bytes))
+        flip(d->sim, &bytes);
+    else
+        block_ref_encode(&d->lost, ref);
+    inner_set_block(d, ref, buf_span(&bytes));
+    buf_fini(&refs);
+    buf_fini(&bytes);
 }
 
 void sim_disk_damage(struct sim_disk *d, struct span key)
 {
-    struct copy c = copy_take(d, key);
+    struct record_copy c = {0};
 
-    if (c.record.len == 0)
-        goto out;
-    flip(d->sim, c.value.len > 0 && rng_chance(&d->sim->rng, 500) ? &c.value : &c.record);
-    copy_put_back(d, &c);
-out:
-    copy_fini(&c);
+    if (sim_disk_get(d, key, &c, NULL) && !block_is_hole(c.rec.root) &&
+        rng_chance(&d->sim->rng, 750))
+        damage_tree(d, c.rec.root);
+    else
+        damage_flat(d, key);
+    record_copy_fini(&c);
+}
+
+bool sim_disk_closed(struct sim_disk *d, struct err *why)
+{
+    return sim_trees_closed(d->inner, buf_span(&d->lost), why);
 }
 
 bool sim_disk_intact(struct sim_disk *d, struct span key)
@@ -316,9 +465,13 @@ bool sim_disk_intact(struct sim_disk *d, struct span key)
     struct copy c = copy_take(d, key);
     struct record rec = {.version = BALLOT_NONE};
     bool intact = c.record.len == 0 || record_decode(buf_span(&c.record), key, &rec) == 0;
+    struct buf refs = {0};
 
-    if (intact && record_is_live(&rec))
+    if (intact && record_is_tree(&rec))
+        intact = sim_tree_collect(d->inner, rec.root, &refs);
+    else if (intact && record_is_live(&rec))
         intact = c.value.len == rec.size && record_verify(&rec, 0, buf_span(&c.value)) == 0;
+    buf_fini(&refs);
     copy_fini(&c);
     return intact;
 }
@@ -371,6 +524,11 @@ static const struct store_ops *disk_ops(const struct store_ops *inner)
     ops.put = disk_put;
     ops.drop = disk_drop;
     ops.file_begin = disk_file_begin;
+    ops.blocks_put = disk_blocks_put;
+    ops.blocks_drop = disk_blocks_drop;
+    ops.blocks_has = disk_blocks_has;
+    ops.blocks_get = disk_blocks_get;
+    ops.blocks_list = disk_blocks_list;
     ops.iter_new = disk_iter_new;
     ops.state_get = disk_state_get;
     ops.state_put = disk_state_put;
@@ -394,6 +552,7 @@ void sim_disk_free(struct sim_disk *d)
 {
     log_forget(d, d->n_log);
     free(d->log);
+    buf_fini(&d->lost);
     copy_fini(&d->hidden);
     d->inner->ops->close(d->inner);
     free(d);
@@ -439,6 +598,7 @@ bool sim_disk_broken(const struct sim_disk *d)
 
 void sim_disk_wipe(struct sim_disk *d)
 {
+    buf_clear(&d->lost);
     d->hides = false;
     copy_fini(&d->hidden);
     log_forget(d, d->n_log);

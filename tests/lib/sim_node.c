@@ -315,9 +315,9 @@ void sim_node_wipe(struct sim_node *n)
 void sim_node_lose_power(struct sim_node *n)
 {
     assert(n->replica == NULL);
+    sim_disk_lose_power(n->disk);
     if (n->sim->opts.sync_us == 0)
         return; /* everything acknowledged was synced */
-    sim_disk_lose_power(n->disk);
     n->outdated = true;
     n->power_lost = true;
 }
