@@ -38,6 +38,28 @@ void present_fini(struct present *p)
     *p = PRESENT_NONE;
 }
 
+int present_load_retained(struct replica *r, struct span key, struct ballot version,
+                          struct present *p)
+{
+    struct store_item item;
+    int err = retained_get(r->retained, key, version, &item);
+
+    if (err < 0)
+        return err == -ENOENT ? 0 : err;
+    present_fini(p);
+    p->item = item;
+    return record_decode(buf_span(&p->item.record), key, &p->rec);
+}
+
+bool present_has_root(struct replica *r, struct span key, struct block_ref root)
+{
+    struct present p = PRESENT_NONE;
+    bool has = present_load(r, key, false, &p) == 0 && block_ref_eq(p.rec.root, root);
+
+    present_fini(&p);
+    return has;
+}
+
 /* --- damage -------------------------------------------------------------------------- */
 
 void present_damaged_locked(struct replica *r, struct span key)
@@ -66,7 +88,9 @@ void present_damaged(struct replica *r, struct span key, struct ballot version)
     unsigned slot = promises_lock(r->promises, key);
     struct present p = PRESENT_NONE;
     int err = present_load(r, key, true, &p);
-    bool same = !ballot_is_none(version) && ballot_cmp(p.rec.version, version) == 0;
+    /* Bad blocks do not disqualify a key: see replica_report_tree(). */
+    bool same = !ballot_is_none(version) && ballot_cmp(p.rec.version, version) == 0 &&
+                !record_is_tree(&p.rec);
 
     if (err == 0 && (p.state != PRESENT_WHOLE || (same && !is_good_inline(&p))))
         present_damaged_locked(r, key);
@@ -119,16 +143,45 @@ static void doubt_locked(struct replica *r, struct span key, const struct presen
     present_fini(&now);
 }
 
+/* Keeps a flat large value that is about to be replaced open for its readers. */
+static void retain_locked(struct replica *r, struct span key, const struct present *before)
+{
+    struct store *s = r->opts.store;
+    struct store_item item = STORE_ITEM_NONE;
+
+    if (before->state != PRESENT_WHOLE || record_is_tree(&before->rec) ||
+        before->rec.size <= INLINE_VALUE_MAX || collector_disk_is_full(r->collector))
+        return;
+    if (s->ops->get(s, key, true, &item) == 0 && item.large != NULL)
+        retained_add(r->retained, key, before->rec.version, &item);
+    store_item_fini(&item);
+}
+
 int present_put_locked(struct replica *r, struct span key, const struct present *before,
                        const struct present_put *put)
 {
     struct store *s = r->opts.store;
-    int err = s->ops->put(s, key, put->record, put->value, put->file, put->keep);
+    struct block_ref old = before->rec.root;
+    bool retires = !block_is_hole(old) && !block_ref_eq(old, put->root);
+    struct pin pin;
+    int err;
 
-    if (err < 0) {
+    retain_locked(r, key, before);
+    if (retires)
+        leases_pin(r->leases, &pin, span_of(&old, sizeof(old)));
+    err = s->ops->put(s, key, put->record, put->value, put->file, put->keep);
+    if (err == -ENOSPC)
+        collector_note_full(r->collector);
+    if (err < 0)
         doubt_locked(r, key, before, put->version);
-        return err;
+    if (retires) {
+        leases_retire(r->leases, old);
+        leases_unpin(r->leases, &pin);
     }
+    if (err < 0)
+        return err;
+    if (before->state == PRESENT_DAMAGED_RECORD)
+        leases_collect_later(r->leases); /* it may have named a tree */
     count_locked(r, key, before, put->version);
     damage_remove(r->damage, key);
     return 0;

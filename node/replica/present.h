@@ -27,6 +27,11 @@ struct present {
 /* Loads a key, with or without its lock. 0, also if it is damaged; -EIO, -ENOMEM, -EPROTO, ... */
 int present_load(struct replica *r, struct span key, bool want_value, struct present *out);
 void present_fini(struct present *p);
+/* Replaces *p by an earlier version of the key, if that is retained (retained.h). 0 or -errno. */
+int present_load_retained(struct replica *r, struct span key, struct ballot version,
+                          struct present *p);
+/* True if the key's record can be read, and names this root. */
+bool present_has_root(struct replica *r, struct span key, struct block_ref root);
 
 /*
  * Marks a key as damaged, and reports it: it is refused until it is stored anew.
@@ -40,13 +45,14 @@ void present_damaged(struct replica *r, struct span key, struct ballot version);
 /*
  * Put and drop of the store, counted in the digests. before: the key as it was loaded under its
  * lock, which the caller still holds. An error leaves the outcome in doubt: see
- * replica_check_certain().
+ * replica_check_certain(). A large value that a put replaces gets a lease.
  */
 struct present_put {
     struct ballot version;
     struct span record, value;
     struct store_file *file; /* the store's on success */
     bool keep;
+    struct block_ref root; /* of a tree, pinned by the caller; else a hole */
 };
 int present_put_locked(struct replica *r, struct span key, const struct present *before,
                        const struct present_put *put);

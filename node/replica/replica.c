@@ -41,8 +41,10 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
     ret = damage_new(&r->damage);
     if (ret == 0)
         ret = digests_new(opts->ring, opts->self, &r->digests);
+    if (ret == 0)
+        ret = replica_blocks_open(r);
     if (ret < 0)
-        err_set(err, ret, "no memory for the digests");
+        err_set(err, ret, "no memory for the replica");
     if (ret == 0)
         ret = incarnations_open(&io, &r->incarnations, err);
     if (ret == 0)
@@ -61,6 +63,7 @@ void replica_close(struct replica *r)
         return;
     promises_close(r->promises);
     incarnations_close(r->incarnations);
+    replica_blocks_close(r);
     digests_free(r->digests);
     damage_free(r->damage);
     free(r);
@@ -247,19 +250,26 @@ int replica_fail_load(struct replica_request *rq, int err)
     return request_fail(rq, err, "this node's store cannot read the key: %s", strerror(-err));
 }
 
-int replica_check_certain(struct replica_request *rq)
+int replica_settle_doubts(struct replica *r)
 {
-    struct replica *r = rq->r;
     uint64_t n_doubts = atomic_load(&r->n_doubts);
     int err;
 
     if (n_doubts == atomic_load(&r->n_settled))
         return 0;
     err = r->opts.store->ops->probe(r->opts.store);
+    if (err == 0)
+        atomic_store(&r->n_settled, n_doubts);
+    return err;
+}
+
+int replica_check_certain(struct replica_request *rq)
+{
+    int err = replica_settle_doubts(rq->r);
+
     if (err < 0)
         return request_fail(rq, err, "a write failed, and may show after a restart: %s",
                             strerror(-err));
-    atomic_store(&r->n_settled, n_doubts);
     return 0;
 }
 
@@ -401,8 +411,12 @@ int replica_perform(struct replica_request *rq, struct reply *out)
         return replica_keys(rq, out);
     case MSG_DROP:
         return replica_drop(rq, out);
-    default:
-        break;
+    case MSG_STAGE:
+        return replica_stage(rq, out);
+    case MSG_FETCH:
+        return replica_fetch(rq, out);
+    case MSG_HOLD:
+        return replica_hold(rq, out);
     }
     return request_fail(rq, -EINVAL, "unknown kind of request");
 }

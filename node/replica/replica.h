@@ -37,6 +37,8 @@ struct replica_opts {
     struct changes *changes; /* gets every version that is stored; NULL: nobody watches */
     uint64_t seed;           /* randomness for the incarnation of a new store */
     uint64_t floor_ahead_us; /* counters reserved ahead of use; 0: 10 s */
+    uint64_t lease_us;       /* how long a lease lasts; 0: BLOCK_LEASE_MS */
+    unsigned collect_batch;  /* records or blocks in a step of replica_collect(); 0: the most */
     /*
      * The store is there but may have lost acknowledged writes (a power loss without fsync). It
      * gets a new incarnation, and recovers on the basis of what is left.
@@ -48,9 +50,9 @@ struct replica_opts {
      */
     bool replaces;
     /*
-     * Called when a record or value of this key is found damaged: on any thread, with the key's
-     * lock held; must not call back. Called again if the damage is met again after a while. NULL:
-     * ignored.
+     * Called when a record or value of this key is found damaged: on any thread, perhaps with the
+     * key's lock held; must not call back. Called again if the damage is met again after a while.
+     * NULL: ignored.
      */
     void (*on_damage)(void *arg, struct span key);
     /*
@@ -141,10 +143,11 @@ const struct digests *replica_digests(const struct replica *r);
 
 /*
  * Reads and verifies records and values in key order, from behind *pos (empty: from the start),
- * until about `bytes` are read, and advances *pos. A value is read whole, however large. out->done:
- * the end was reached. Damaged keys are reported to on_damage() and refused until they are stored
- * anew. Calls on_tombstone(arg, key, version) for every tombstone with a counter below old_counter
- * of which this node is the first replica. Blocks on the disk; holds no lock for long. stop: as for
+ * until about `bytes` are read, and advances *pos, which is opaque. A flat value is read whole; a
+ * tree may take many calls. out->done: the end was reached. Damaged keys are reported to
+ * on_damage(); unless only blocks are bad, they are refused until they are stored anew. Calls
+ * on_tombstone(arg, key, version) for every tombstone with a counter below old_counter of which
+ * this node is the first replica. Blocks on the disk; holds no lock for long. stop: as for
  * replica_index(). -EBADMSG: the store itself is damaged.
  */
 struct scrub_result {
@@ -166,10 +169,35 @@ uint64_t replica_n_damaged(const struct replica *r);
 /* Returns roughly how many bytes the store has now; 0: it cannot tell. */
 uint64_t replica_n_bytes(const struct replica *r);
 
+/*
+ * True if the key was reported for a bad or missing block, and its record is not known to be
+ * damaged. The key is served meanwhile; replica_tree_repaired() ends the report. Neither blocks.
+ */
+bool replica_tree_is_damaged(struct replica *r, struct span key);
+void replica_tree_repaired(struct replica *r, struct span key);
+
+/* --- collection ---------------------------------------------------------------------- */
+
+/*
+ * Expires leases, and does one short step of collecting unreferenced blocks. Returns how many
+ * microseconds to wait before the next call; may be 0. Blocks on the disk.
+ */
+uint64_t replica_collect(struct replica *r);
+
+/* Counted since replica_open(). */
+struct block_stats {
+    _Atomic uint64_t n_stored, bytes_stored, bytes_served;
+    _Atomic uint64_t n_collected, n_cycles, n_failed_cycles;
+};
+const struct block_stats *replica_block_stats(const struct replica *r);
+void replica_write_metrics(struct replica *r, struct buf *out); /* those, for Prometheus */
+
+/* --- requests ------------------------------------------------------------------------ */
+
 /* An answer: an encoded head, then value bytes from memory or from a file. */
 struct reply {
     unsigned status; /* HTTP: 200, also for refusals; 4xx and 5xx go with ANS_ERROR */
-    struct buf head;
+    struct buf head;    /* empty if it is at the start of value */
     struct value value; /* bytes behind the head, or: */
     /*
      * NULL, or where file_len bytes from file_offset come from: reply_read() verifies them chunk by
@@ -217,10 +245,20 @@ int replica_begin(struct replica *r, uint64_t total, struct replica_request **ou
 int replica_feed(struct replica_request *rq, struct span part);
 void replica_end(struct replica_request *rq, struct reply *out);
 /*
- * Like replica_end(), but does not read large values: returns false if the answer needs one. Then
- * replica_end() is still to be called, perhaps on another thread.
+ * Like replica_end(), but does not read large values, or load or store many blocks: returns false
+ * if it would have to. Then replica_end() is still to be called, perhaps on another thread.
  */
 bool replica_ask(struct replica_request *rq, struct reply *out);
+/* Like replica_feed(), but takes only bytes of the head, and never blocks. Returns the others. */
+struct span replica_feed_head(struct replica_request *rq, struct span part);
+/* True once the head shows a large flat value: replica_feed() then blocks on the disk. */
+bool replica_streams(const struct replica_request *rq);
+/*
+ * Returns the bytes of memory that the blocks of the request or its response will take; 0 if they
+ * are few. Known after the head, or after replica_ask() has returned false, respectively.
+ */
+uint64_t replica_memory_needed(const struct replica_request *rq);
+void replica_refuse_busy(struct replica_request *rq); /* that memory is lacking: answers 503 */
 void replica_abort(struct replica_request *rq);
 
 /*

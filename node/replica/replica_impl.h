@@ -7,10 +7,13 @@
 #include <stdatomic.h>
 
 #include "common/base/hash.h"
+#include "node/replica/collector.h"
 #include "node/replica/damage.h"
 #include "node/replica/incarnations.h"
+#include "node/replica/leases.h"
 #include "node/replica/promises.h"
 #include "node/replica/replica.h"
+#include "node/replica/retained.h"
 
 struct replica {
     struct replica_opts opts;
@@ -27,11 +30,18 @@ struct replica {
     _Atomic bool indexed, index_needed;
     _Atomic bool overfull; /* too much damage to remember; see replica_note_damage() */
     _Atomic bool announcing;
+
+    struct leases *leases;
+    struct retained *retained;
+    struct collector *collector;
+    struct damage *damaged_trees; /* keys with a bad or missing block */
+    struct block_stats blocks;
 };
 
 /*
  * A request on its way in. Its head is in memory, and so is the value behind it, unless that is
- * large: then it goes into a file of the store, verified chunk by chunk as it arrives.
+ * large: then it goes into a file of the store, verified chunk by chunk as it arrives. A block
+ * list is always in memory.
  */
 struct replica_request {
     struct replica *r;
@@ -45,6 +55,7 @@ struct replica_request {
     bool decoded;    /* then m borrows from head */
     struct message m;
 
+    bool value_begun;
     /* The answer was clear before the value came; its bytes are discarded. */
     bool settled;
     struct buf value;
@@ -52,7 +63,10 @@ struct replica_request {
     struct hash_stream *hash; /* with file: of the chunk that is arriving */
     uint64_t value_got;
     struct cursor sums; /* of the chunks still to come */
+    bool lacks_blocks;  /* see staging_store() */
 
+    bool may_defer;        /* in replica_ask() */
+    uint64_t deferred_len; /* see request_defer_if_large() */
     bool performed; /* reply is the answer, less the first bytes of a file: see replica_ask() */
     struct reply reply;
 };
@@ -65,6 +79,11 @@ int request_fail(struct replica_request *rq, int err, const char *fmt, ...)
  * after its deadline is dropped), and nobody waits for its answer. 0 or -ETIMEDOUT, recorded in rq.
  */
 int request_check_late(struct replica_request *rq);
+/*
+ * Call before handling len bytes of blocks, and before changing anything. 0, or -EINPROGRESS, which
+ * is not recorded: return it, and replica_end() performs the request again.
+ */
+int request_defer_if_large(struct replica_request *rq, uint64_t len);
 
 /* --- answers ------------------------------------------------------------------------- */
 
@@ -84,6 +103,7 @@ int replica_fail_load(struct replica_request *rq, int err);
  * error recorded in rq.
  */
 int replica_check_certain(struct replica_request *rq);
+int replica_settle_doubts(struct replica *r); /* the same without a request */
 /* Reports damage below the records: a walk's err is -EBADMSG, or too many keys are damaged. */
 void replica_note_damage(struct replica *r, int err);
 
@@ -101,6 +121,21 @@ struct present;
  */
 int replica_attach(struct replica *r, struct span key, struct present *p, uint64_t offset,
                    uint64_t length, struct answer *a, struct reply *out);
+
+/* replica_blocks.c */
+int replica_blocks_open(struct replica *r); /* 0 or -ENOMEM; to be closed in either case */
+void replica_blocks_close(struct replica *r);
+int replica_stage(struct replica_request *rq, struct reply *out);
+int replica_fetch(struct replica_request *rq, struct reply *out);
+int replica_hold(struct replica_request *rq, struct reply *out);
+/*
+ * As replica_answer(), with the blocks of the chunk of a->record that contains offset. If one is
+ * bad, the record goes alone: the client fetches each block from a replica that has it.
+ */
+int replica_answer_chunk(struct replica_request *rq, uint64_t offset, struct answer *a,
+                         struct reply *out);
+/* Has the key's tree verified and repaired. Never blocks. */
+void replica_report_tree(struct replica *r, struct span key);
 
 /* replica_repair.c */
 int replica_digest(struct replica_request *rq, struct reply *out);

@@ -11,6 +11,8 @@
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
+#include "node/replica/staging.h"
+#include "node/replica/stored_tree.h"
 
 int replica_attach(struct replica *r, struct span key, struct present *p, uint64_t offset,
                    uint64_t length, struct answer *a, struct reply *out)
@@ -25,6 +27,11 @@ int replica_attach(struct replica *r, struct span key, struct present *p, uint64
     to = to < size ? to : size;
     a->has_value = true;
     a->value_offset = from;
+    if (record_is_tree(&p->rec) && p->item.large == NULL) {
+        err = stored_tree_open(r, key, &p->rec, &p->item.large);
+        if (err < 0)
+            return err;
+    }
     if (p->item.large == NULL) {
         if (p->item.value.len != size || record_verify(&p->rec, 0, value_span(p->item.value)) < 0)
             return -EBADMSG;
@@ -43,15 +50,46 @@ int replica_attach(struct replica *r, struct span key, struct present *p, uint64
     return out->key.err;
 }
 
-/* Like replica_attach(), but without a lock, and reports damage. 0, or an error recorded in rq. */
-static int attach(struct replica_request *rq, struct present *p, uint64_t offset, uint64_t length,
-                  struct answer *a, struct reply *out)
-{
-    int err = replica_attach(rq->r, rq->m.key, p, offset, length, a, out);
+/* The part of the value that a PREPARE or READ is answered with. */
+struct wanted {
+    bool any;
+    uint64_t offset, length;
+};
 
+static struct wanted wanted_of(const struct message *m, const struct record *rec)
+{
+    if (!(m->flags & MSG_WANT_VALUE) || !record_is_live(rec))
+        return (struct wanted){0};
+    if (m->kind == MSG_PREPARE)
+        return (struct wanted){rec->size <= m->length, 0, UINT64_MAX};
+    if (record_is_tree(rec) && (m->length == 0 || m->offset >= rec->size))
+        return (struct wanted){0};
+    return (struct wanted){ballot_is_none(m->pin) || ballot_cmp(m->pin, rec->version) == 0,
+                           m->offset, m->length};
+}
+
+/* As request_defer_if_large(), for the blocks that answer_with_value() would load. */
+static int defer_if_large(struct replica_request *rq, const struct record *rec)
+{
+    if (!record_is_tree(rec) || !wanted_of(&rq->m, rec).any)
+        return 0;
+    return request_defer_if_large(rq, rec->size < CHUNK_SIZE ? rec->size : CHUNK_SIZE);
+}
+
+/* Answers with what is wanted of the value, and reports damage. Call without a lock. */
+static int answer_with_value(struct replica_request *rq, struct present *p, struct answer *a,
+                             struct reply *out)
+{
+    struct wanted w = wanted_of(&rq->m, &a->record);
+    int err = 0;
+
+    if (w.any && record_is_tree(&p->rec))
+        return replica_answer_chunk(rq, w.offset, a, out);
+    if (w.any)
+        err = replica_attach(rq->r, rq->m.key, p, w.offset, w.length, a, out);
     if (err == -EBADMSG)
         present_damaged(rq->r, rq->m.key, p->rec.version);
-    return err < 0 ? replica_fail_load(rq, err) : 0;
+    return err < 0 ? replica_fail_load(rq, err) : replica_answer(rq, rq->m.key, a, out);
 }
 
 /* True unless damage keeps the request from being answered. */
@@ -89,6 +127,8 @@ static int prepare_locked(struct replica_request *rq, unsigned slot, struct pres
         err = replica_check_certain(rq);
     if (err == 0)
         err = load_good_locked(rq, m->flags & MSG_WANT_VALUE, p);
+    if (err == 0)
+        err = defer_if_large(rq, &p->rec);
     if (err < 0)
         return err;
     top = ballot_max(promises_get(r->promises, slot), p->rec.version);
@@ -115,11 +155,8 @@ int replica_prepare(struct replica_request *rq, struct reply *out)
     int err = prepare_locked(rq, slot, &p, &a);
 
     promises_unlock(r->promises, slot);
-    if (err == 0 && a.kind == ANS_PROMISE && (m->flags & MSG_WANT_VALUE) &&
-        record_is_live(&p.rec) && p.rec.size <= m->length)
-        err = attach(rq, &p, 0, UINT64_MAX, &a, out);
     if (err == 0)
-        err = replica_answer(rq, m->key, &a, out);
+        err = answer_with_value(rq, &p, &a, out);
     present_fini(&p);
     return err;
 }
@@ -199,11 +236,13 @@ static int store_locked(struct replica_request *rq, unsigned slot, struct span r
     const struct message *m = &rq->m;
     struct present_put put = {.version = m->record.version,
                               .record = record,
-                              .value = buf_span(&rq->value),
+                              .root = m->record.root,
                               .file = rq->file,
                               .keep = m->flags & MSG_SAME_VALUE};
     int err;
 
+    if (!record_is_tree(&m->record))
+        put.value = buf_span(&rq->value);
     /* It is not as replica_foresee() saw it: only a damaged or dropped record can cause that. */
     if (rq->settled)
         return request_fail(rq, -EAGAIN, "the key changed meanwhile; the value was not kept");
@@ -235,7 +274,7 @@ static int accept_locked(struct replica_request *rq, unsigned slot, struct span 
     a->kind = verdict != 0 ? (enum answer_kind)verdict : ANS_ACCEPTED;
     if (verdict == ANS_REFUSE)
         a->ballot = top;
-    if (verdict == 0 && (m->flags & MSG_SAME_VALUE) && !has_same_value(m, &p))
+    if (verdict == 0 && (m->flags & MSG_SAME_VALUE ? !has_same_value(m, &p) : rq->lacks_blocks))
         a->kind = ANS_NEED_VALUE;
     else if (verdict == 0)
         err = store_locked(rq, slot, record, &p);
@@ -245,12 +284,40 @@ static int accept_locked(struct replica_request *rq, unsigned slot, struct span 
     return err;
 }
 
+static int accept_record(struct replica_request *rq, struct span record, struct answer *a)
+{
+    unsigned slot = promises_lock(rq->r->promises, rq->m.key);
+    int err = accept_locked(rq, slot, record, a);
+
+    promises_unlock(rq->r->promises, slot);
+    return err;
+}
+
+/*
+ * The blocks are kept even if the ballot is refused: the next ACCEPT is likely to build on them.
+ * The put of the record syncs them.
+ */
+static int accept_tree(struct replica_request *rq, struct span record, struct answer *a)
+{
+    struct leases *leases = rq->r->leases;
+    struct block_ref root = rq->m.record.root;
+    struct pin pin;
+    int err;
+
+    leases_pin(leases, &pin, span_of(&root, sizeof(root)));
+    err = staging_store(rq, root);
+    if (err == 0)
+        err = accept_record(rq, record, a);
+    if (err == 0 && a->kind == ANS_ACCEPTED)
+        leases_commit(leases, root);
+    leases_unpin(leases, &pin);
+    return err;
+}
+
 int replica_accept(struct replica_request *rq, struct reply *out)
 {
-    struct replica *r = rq->r;
     struct answer a = {0};
     struct buf record = {0};
-    unsigned slot;
     int err;
 
     record_encode(&record, rq->m.key, &rq->m.record);
@@ -258,9 +325,8 @@ int replica_accept(struct replica_request *rq, struct reply *out)
         err = request_fail(rq, -ENOMEM, "no memory for the record");
         goto out;
     }
-    slot = promises_lock(r->promises, rq->m.key);
-    err = accept_locked(rq, slot, buf_span(&record), &a);
-    promises_unlock(r->promises, slot);
+    err = record_is_tree(&rq->m.record) ? accept_tree(rq, buf_span(&record), &a)
+                                        : accept_record(rq, buf_span(&record), &a);
     if (err == 0)
         err = replica_answer(rq, rq->m.key, &a, out);
 out:
@@ -269,18 +335,6 @@ out:
 }
 
 /* --- READ ---------------------------------------------------------------------------- */
-
-static int read_value(struct replica_request *rq, struct present *p, struct answer *a,
-                      struct reply *out)
-{
-    const struct message *m = &rq->m;
-
-    if (!(m->flags & MSG_WANT_VALUE) || !record_is_live(&p->rec))
-        return 0;
-    if (!ballot_is_none(m->pin) && ballot_cmp(m->pin, p->rec.version) != 0)
-        return 0;
-    return attach(rq, p, m->offset, m->length, a, out);
-}
 
 int replica_read(struct replica_request *rq, struct reply *out)
 {
@@ -291,6 +345,8 @@ int replica_read(struct replica_request *rq, struct reply *out)
     struct buf below = {0};
     int err = present_load(r, m->key, m->flags & MSG_WANT_VALUE, &p);
 
+    if (err == 0 && !ballot_is_none(m->pin) && ballot_cmp(m->pin, p.rec.version) != 0)
+        err = present_load_retained(r, m->key, m->pin, &p);
     if (err == 0 && !is_good_for(rq, &p)) {
         present_damaged(r, m->key, BALLOT_NONE);
         err = -EBADMSG;
@@ -307,7 +363,7 @@ int replica_read(struct replica_request *rq, struct reply *out)
     if (ballot_is_none(p.rec.version))
         err = replica_check_certain(rq);
     if (err == 0)
-        err = read_value(rq, &p, &a, out);
+        err = defer_if_large(rq, &p.rec);
     if (err < 0)
         goto out;
     if (m->flags & MSG_PEEK)
@@ -317,7 +373,7 @@ int replica_read(struct replica_request *rq, struct reply *out)
                            err == -EBADMSG ? "a record is damaged" : strerror(-err));
         goto out;
     }
-    err = replica_answer(rq, m->key, &a, out);
+    err = answer_with_value(rq, &p, &a, out);
 out:
     buf_fini(&below);
     present_fini(&p);

@@ -9,6 +9,7 @@
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
+#include "node/replica/stored_tree.h"
 
 #define WALK_STEP 1024u /* keys between two checks of the stop flag */
 #define READ_STEP (64u << 10)
@@ -169,7 +170,7 @@ int replica_index(struct replica *r, const _Atomic bool *stop)
 
 uint64_t replica_n_damaged(const struct replica *r)
 {
-    return damage_n(r->damage);
+    return damage_n(r->damage) + damage_n(r->damaged_trees);
 }
 
 uint64_t replica_n_bytes(const struct replica *r)
@@ -217,7 +218,7 @@ static int scrub_present(struct replica *r, struct span key, const _Atomic bool 
     struct present p = PRESENT_NONE;
     int err = present_load(r, key, true, &p);
 
-    if (err == 0 && p.state == PRESENT_WHOLE && record_is_live(&p.rec))
+    if (err == 0 && p.state == PRESENT_WHOLE && record_is_live(&p.rec) && !record_is_tree(&p.rec))
         err = verify_value(r, key, &p, stop, &res->n_bytes);
     if (err == -EBADMSG || (err == 0 && p.state != PRESENT_WHOLE)) {
         present_damaged(r, key, p.state == PRESENT_WHOLE ? p.rec.version : BALLOT_NONE);
@@ -226,6 +227,39 @@ static int scrub_present(struct replica *r, struct span key, const _Atomic bool 
     }
     present_fini(&p);
     return err;
+}
+
+/* Verifies a tree from *offset on, until res counts `bytes`. *offset is 0 once it is finished. */
+static int scrub_tree(struct replica *r, struct span key, const struct record *rec, uint64_t bytes,
+                      uint64_t *offset, struct scrub_result *res)
+{
+    int err = 0;
+
+    while (err == 0 && *offset < rec->size && res->n_bytes < bytes)
+        err = stored_tree_verify(r, key, rec, offset, &res->n_bytes);
+    if (err < 0 || *offset >= rec->size)
+        *offset = 0;
+    res->n_damaged += err == -EBADMSG; /* the repair verifies the rest */
+    return err == -EBADMSG ? 0 : err;
+}
+
+/*
+ * A position of the scrub is a u64 offset within a tree, 0 if the key is finished, and the key.
+ * Seeks to where the scrub goes on.
+ */
+static int scrub_seek(struct store *s, struct store_iter *it, struct span pos, uint64_t *offset)
+{
+    struct cursor c = cursor_of(pos);
+    struct span key;
+
+    *offset = cursor_u64(&c);
+    key = cursor_bytes(&c, cursor_left(&c));
+    if (*offset == 0)
+        return scan_seek_above(s, it, key);
+    s->ops->iter_seek(it, key);
+    if (!s->ops->iter_valid(it) || !span_eq(s->ops->iter_key(it), key))
+        *offset = 0;
+    return 0;
 }
 
 static bool is_old_tombstone(const struct replica *r, struct span key, const struct record *rec,
@@ -271,30 +305,38 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
 {
     struct store *s = r->opts.store;
     struct scrub_result res = {0};
+    uint64_t offset;
     struct store_iter *it;
     struct record rec;
     int err = s->ops->iter_new(s, &it);
 
     if (err < 0)
         return err;
-    err = scan_seek_above(s, it, buf_span(pos));
+    err = scrub_seek(s, it, buf_span(pos), &offset);
     while (err == 0 && s->ops->iter_valid(it) && res.n_bytes < bytes) {
         struct span key = s->ops->iter_key(it), record = s->ops->iter_record(it);
+        bool is_tree;
 
         err = record_decode(record, key, &rec);
         if (err == 0 && is_old_tombstone(r, key, &rec, old_counter))
             on_tombstone(arg, key, rec.version);
+        is_tree = err == 0 && record_is_tree(&rec);
         if (err == -EBADMSG || (err == 0 && rec.size > 0))
             err = scrub_present(r, key, stop, &res);
+        if (err == 0 && is_tree)
+            err = scrub_tree(r, key, &rec, bytes, &offset, &res);
+        else
+            offset = 0;
         if (err == -EPROTO)
             err = 0; /* from a newer program, which alone can judge it */
-        res.n_keys++;
+        res.n_keys += offset == 0;
         res.n_bytes += key.len + record.len;
         buf_clear(pos);
+        buf_u64(pos, offset);
         buf_add_span(pos, key);
         if (err == 0)
             err = pos->err;
-        if (err == 0)
+        if (err == 0 && offset == 0)
             s->ops->iter_next(it);
     }
     if (err == 0) {

@@ -40,7 +40,7 @@ static int load_chunk(struct reply *r, uint64_t offset)
         return -ENOMEM;
     r->chunk_len = 0;
     err = r->large->ops->read(r->large, r->chunk, len, start);
-    if (err == 0)
+    if (err == 0 && !record_is_tree(rec)) /* the reader of a tree verifies its blocks */
         err = record_verify(rec, start, span_of(r->chunk, len));
     if (err < 0)
         return err;

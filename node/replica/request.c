@@ -11,6 +11,8 @@
 
 /* Bytes to read before the length of the head is known; any surplus belongs to the value. */
 #define HEAD_FIRST 64u
+/* Handling up to so many bytes of blocks costs less than passing them to another thread. */
+#define FEW_BLOCKS_LEN (128u << 10)
 
 int request_fail(struct replica_request *rq, int err, const char *fmt, ...)
 {
@@ -41,6 +43,14 @@ int request_check_late(struct replica_request *rq)
     return 0;
 }
 
+int request_defer_if_large(struct replica_request *rq, uint64_t len)
+{
+    if (!rq->may_defer || len <= FEW_BLOCKS_LEN)
+        return 0;
+    rq->deferred_len = len;
+    return -EINPROGRESS;
+}
+
 static int check_ballot(struct replica_request *rq, struct ballot b)
 {
     if (b.counter > BALLOT_COUNTER_MAX || b.proposer == BALLOT_PROPOSER_MAX)
@@ -49,9 +59,21 @@ static int check_ballot(struct replica_request *rq, struct ballot b)
     return 0;
 }
 
+static bool is_block_request(const struct message *m)
+{
+    return m->kind == MSG_STAGE || m->kind == MSG_FETCH || m->kind == MSG_HOLD;
+}
+
+static bool has_block_list(const struct message *m)
+{
+    return m->kind == MSG_STAGE || (m->kind == MSG_ACCEPT && record_is_tree(&m->record));
+}
+
 /* Returns how many bytes of value must follow the head. */
 static uint64_t value_expected(const struct message *m)
 {
+    if (has_block_list(m))
+        return m->length;
     if (m->kind != MSG_ACCEPT || (m->flags & MSG_SAME_VALUE))
         return 0;
     return m->record.size;
@@ -75,7 +97,7 @@ static bool is_for_recovering(const struct replica_request *rq)
 {
     const struct message *m = &rq->m;
 
-    return m->kind == MSG_HELLO || (m->kind == MSG_ACCEPT && (m->flags & MSG_RESTORE)) ||
+    return m->kind == MSG_HELLO || (m->flags & MSG_RESTORE) ||
            (m->kind == MSG_KEYS && m->node == rq->r->opts.self);
 }
 
@@ -85,7 +107,7 @@ static int check_head(struct replica_request *rq)
     const struct replica_opts *opts = &rq->r->opts;
     const struct message *m = &rq->m;
     bool of_key = m->kind == MSG_PREPARE || m->kind == MSG_ACCEPT || m->kind == MSG_READ ||
-                  m->kind == MSG_DROP;
+                  m->kind == MSG_DROP || is_block_request(m);
     uint64_t value_len = rq->total - rq->head_len;
 
     if (m->ring != ring_fingerprint(opts->ring))
@@ -114,6 +136,26 @@ static int check_head(struct replica_request *rq)
     return 0;
 }
 
+bool replica_streams(const struct replica_request *rq)
+{
+    return rq->err == 0 && rq->decoded && !has_block_list(&rq->m) &&
+           value_expected(&rq->m) > INLINE_VALUE_MAX;
+}
+
+uint64_t replica_memory_needed(const struct replica_request *rq)
+{
+    if (rq->err < 0 || !rq->decoded)
+        return 0;
+    if (has_block_list(&rq->m))
+        return rq->m.length > FEW_BLOCKS_LEN ? rq->m.length : 0;
+    return rq->deferred_len;
+}
+
+void replica_refuse_busy(struct replica_request *rq)
+{
+    (void)request_fail(rq, -EAGAIN, "busy: too many blocks are in transit");
+}
+
 /* Prepares for the bytes of the value. */
 static int begin_value(struct replica_request *rq)
 {
@@ -123,7 +165,7 @@ static int begin_value(struct replica_request *rq)
 
     if (len == 0)
         return 0;
-    if (len <= INLINE_VALUE_MAX) {
+    if (!replica_streams(rq)) {
         if (buf_reserve(&rq->value, (size_t)len) == NULL)
             return request_fail(rq, -ENOMEM, "no memory for the value");
         return 0;
@@ -135,6 +177,10 @@ static int begin_value(struct replica_request *rq)
     if (rq->hash == NULL)
         return request_fail(rq, -ENOMEM, "no memory for the value");
     err = s->ops->file_begin(s, len, &rq->file);
+    if (err == -ENOSPC) {
+        collector_reclaim(rq->r->collector);
+        err = s->ops->file_begin(s, len, &rq->file);
+    }
     if (err < 0)
         return request_fail(rq, err, "cannot begin a file for the value: %s", strerror(-err));
     return 0;
@@ -200,9 +246,7 @@ static int feed_head(struct replica_request *rq, struct span *part)
     if (err < 0) /* not -EBADMSG: that means damage at rest */
         return request_fail(rq, -EINVAL, "the head of the request is damaged");
     rq->decoded = true;
-    if (check_head(rq) < 0 || begin_value(rq) < 0)
-        return rq->err;
-    return feed_value(rq, span_of(rq->head.data + rq->head_len, rq->head.len - rq->head_len));
+    return check_head(rq);
 }
 
 int replica_begin(struct replica *r, uint64_t total, struct replica_request **out)
@@ -221,18 +265,32 @@ int replica_begin(struct replica *r, uint64_t total, struct replica_request **ou
     return 0;
 }
 
+struct span replica_feed_head(struct replica_request *rq, struct span part)
+{
+    size_t len = part.len;
+
+    if (len > rq->total - rq->got)
+        (void)request_fail(rq, -EINVAL, "more bytes came than the %" PRIu64 " announced",
+                           rq->total);
+    while (rq->err == 0 && part.len > 0 && !rq->decoded)
+        (void)feed_head(rq, &part);
+    rq->got += len - part.len;
+    return part;
+}
+
 int replica_feed(struct replica_request *rq, struct span part)
 {
-    if (rq->err < 0)
+    part = replica_feed_head(rq, part);
+    if (rq->err < 0 || !rq->decoded)
         return rq->err;
-    if (part.len > rq->total - rq->got)
-        return request_fail(rq, -EINVAL, "more bytes came than the %" PRIu64 " announced",
-                            rq->total);
-    rq->got += part.len;
-    while (part.len > 0 && !rq->decoded) {
-        if (feed_head(rq, &part) < 0)
+    if (!rq->value_begun) {
+        struct span surplus = span_of(rq->head.data + rq->head_len, rq->head.len - rq->head_len);
+
+        rq->value_begun = true;
+        if (begin_value(rq) < 0 || feed_value(rq, surplus) < 0)
             return rq->err;
     }
+    rq->got += part.len;
     return feed_value(rq, part);
 }
 
@@ -246,6 +304,8 @@ static int finish_value(struct replica_request *rq)
         return request_fail(rq, -EINVAL,
                             "the request was cut short: %" PRIu64 " of %" PRIu64 " bytes", rq->got,
                             rq->total);
+    if (has_block_list(&rq->m))
+        return request_defer_if_large(rq, rq->value.len); /* staging_store() verifies it */
     if (rq->file != NULL) {
         err = s->ops->file_finish(rq->file);
         return err < 0 ? request_fail(rq, err, "cannot store the value: %s", strerror(-err)) : 0;
@@ -257,19 +317,23 @@ static int finish_value(struct replica_request *rq)
 }
 
 /* Prepares the answer, except for the first chunk of a file. */
-static void perform(struct replica_request *rq)
+static void perform(struct replica_request *rq, bool may_defer)
 {
-    if (rq->performed)
+    int err;
+
+    if (rq->performed || rq->err < 0)
         return;
-    rq->performed = true;
-    if (rq->err == 0 && finish_value(rq) == 0)
-        (void)replica_perform(rq, &rq->reply);
+    rq->may_defer = may_defer;
+    err = finish_value(rq);
+    if (err == 0)
+        err = replica_perform(rq, &rq->reply);
+    rq->performed = err != -EINPROGRESS;
 }
 
 bool replica_ask(struct replica_request *rq, struct reply *out)
 {
-    perform(rq);
-    if (rq->err == 0 && rq->reply.large != NULL)
+    perform(rq, true);
+    if (rq->err == 0 && (!rq->performed || rq->reply.large != NULL))
         return false;
     replica_end(rq, out);
     return true;
@@ -280,7 +344,7 @@ void replica_end(struct replica_request *rq, struct reply *out)
     struct reply *reply = &rq->reply;
     int err;
 
-    perform(rq);
+    perform(rq, false);
     err = rq->err == 0 ? reply_check(reply) : 0;
     if (err < 0)
         (void)replica_fail_load(rq, err);

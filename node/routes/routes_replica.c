@@ -4,7 +4,7 @@
  *
  * Both wait for the disk, but never for other nodes. Small accesses run on the server's thread.
  * Large values are written by the workers as they arrive (relay.h), and read by them as they are
- * sent.
+ * sent. A long block list is gathered in memory, and a worker stores or loads it in one step.
  */
 #include "node/routes/routes.h"
 
@@ -20,14 +20,17 @@
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)
+/* Blocks may exceed the memory budget by this much: uploads that fill it are waiting for them. */
+#define BLOCKS_RESERVE (64u << 20)
 
 /* --- POST /replica ---------------------------------------------------------------------------- */
 
 struct raw {
     struct task task;
     struct replica_request *rq; /* NULL once relayed or ended */
-    struct relay *relay;        /* only for a large request */
-    struct loop_job reading;    /* ends a request whose answer needs a large value */
+    struct relay *relay;        /* only for a large flat value */
+    struct loop_job reading;    /* ends a request that takes long */
+    uint64_t taken;             /* from the budget */
 };
 
 /* Owned by the relay of a large request. */
@@ -83,6 +86,12 @@ static void send_body(struct task *t, struct response *r, struct reply *reply)
     struct exchange *x = t->x;
     struct sending *s;
 
+    if (reply->large == NULL && reply->head.len == 0) {
+        r->value = value_ref(reply->value);
+        reply_fini(reply);
+        exchange_reply(x, r);
+        return;
+    }
     if (reply->large == NULL && reply->value.len <= COPY_MAX) {
         buf_add_span(&reply->head, value_span(reply->value));
         if (reply->head.err == 0) {
@@ -180,13 +189,33 @@ static int raw_relay(struct raw *w)
     return err;
 }
 
+/* Charges the request's blocks to the memory budget, or has it refused. */
+static void raw_charge(struct raw *w)
+{
+    struct budget *memory = &w->task.service->room.memory;
+    uint64_t needed = replica_memory_needed(w->rq);
+
+    if (needed <= w->taken)
+        return;
+    if (budget_take_below(memory, needed - w->taken, memory->max + BLOCKS_RESERVE))
+        w->taken = needed;
+    else
+        replica_refuse_busy(w->rq);
+}
+
 static void raw_part(struct task *t, struct span part)
 {
     struct raw *w = container_of(t, struct raw, task);
 
+    if (w->relay == NULL) {
+        part = replica_feed_head(w->rq, part);
+        raw_charge(w);
+        if (replica_streams(w->rq) && raw_relay(w) < 0)
+            replica_refuse_busy(w->rq);
+    }
     if (w->relay == NULL)
         (void)replica_feed(w->rq, part);
-    else if (relay_add(w->relay, part) == RELAY_FULL)
+    else if (part.len > 0 && relay_add(w->relay, part) == RELAY_FULL)
         exchange_pause(t->x);
 }
 
@@ -217,6 +246,7 @@ static void raw_end(struct task *t)
         w->rq = NULL;
         send_reply(t, &reply);
     } else {
+        raw_charge(w);
         w->reading.fn = on_reading;
         workers_post(t->service->workers, &w->reading);
     }
@@ -228,6 +258,7 @@ static void raw_free(struct task *t)
 
     relay_free(w->relay);
     replica_abort(w->rq);
+    budget_give(&t->service->room.memory, w->taken);
     free(w);
 }
 
@@ -269,12 +300,7 @@ struct task *replica_begin_raw(struct service *s, struct exchange *x, struct spa
     exchange_keep_connection(x);
     err = replica_begin(s->replica, len, &w->rq);
     if (err != 0)
-        w->rq = NULL;
-    else if (len > INLINE_VALUE_MAX)
-        err = raw_relay(w);
-    if (err != 0) {
         reply_problem(x, status_from_errno(err), "%s", strerror(-err));
-    }
     return &w->task;
 }
 

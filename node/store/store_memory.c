@@ -65,7 +65,8 @@ struct state {
 struct memory {
     struct store base;
     pthread_mutex_t lock;
-    struct tree *root; /* protected by lock, as are the next two */
+    struct tree *root; /* protected by lock, as are the others */
+    struct tree *blocks; /* the key is the reference, the record the block */
     uint64_t n_keys, n_bytes;
     struct list states;
 };
@@ -447,6 +448,110 @@ static int memory_drop(struct store *s, struct span key)
     return err;
 }
 
+/* --- blocks ---------------------------------------------------------------------------- */
+
+static struct span block_key(const struct block_ref *ref)
+{
+    return span_of(ref, sizeof(*ref));
+}
+
+static struct tree *blocks_snapshot(struct memory *m)
+{
+    struct tree *root;
+
+    pthread_mutex_lock(&m->lock);
+    root = tree_ref(m->blocks);
+    pthread_mutex_unlock(&m->lock);
+    return root;
+}
+
+/* Stores a block, or drops it if item is NULL. */
+static int block_set(struct memory *m, struct span key, struct item *item)
+{
+    struct tree *root = NULL, *old = NULL;
+    const struct item *present;
+    int err = 0;
+
+    pthread_mutex_lock(&m->lock);
+    present = tree_find(m->blocks, key);
+    if (item != NULL) {
+        root = tree_put(m->blocks, item);
+        err = root == NULL ? -ENOMEM : 0;
+    } else if (present != NULL) {
+        err = tree_drop(m->blocks, key, &root);
+    }
+    if (err == 0 && item != present) {
+        m->n_bytes += item_size(item) - item_size(present);
+        old = m->blocks;
+        m->blocks = root;
+    }
+    pthread_mutex_unlock(&m->lock);
+    tree_unref(old);
+    return err;
+}
+
+static int memory_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
+{
+    int err = 0;
+
+    (void)sync;
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        struct item *item = item_new(block_key(&blocks[i].ref), blocks[i].bytes);
+
+        err = item == NULL ? -ENOMEM : block_set(memory_of(s), item->key, item);
+        item_unref(item);
+    }
+    return err;
+}
+
+static int memory_blocks_drop(struct store *s, const struct block_ref *refs, unsigned n)
+{
+    int err = 0;
+
+    for (unsigned i = 0; err == 0 && i < n; i++)
+        err = block_set(memory_of(s), block_key(&refs[i]), NULL);
+    return err;
+}
+
+static int memory_blocks_has(struct store *s, const struct block_ref *refs, unsigned n, bool *has)
+{
+    struct tree *root = blocks_snapshot(memory_of(s));
+
+    for (unsigned i = 0; i < n; i++)
+        has[i] = tree_find(root, block_key(&refs[i])) != NULL;
+    tree_unref(root);
+    return 0;
+}
+
+static int memory_blocks_get(struct store *s, const struct block_ref *refs, unsigned n,
+                             uint8_t *out, int *lens)
+{
+    struct tree *root = blocks_snapshot(memory_of(s));
+
+    for (unsigned i = 0; i < n; i++) {
+        const struct item *item = tree_find(root, block_key(&refs[i]));
+
+        lens[i] = item != NULL ? (int)item->record.len : -ENOENT;
+        if (item != NULL)
+            out = mempcpy(out, item->record.data, item->record.len);
+    }
+    tree_unref(root);
+    return 0;
+}
+
+static int memory_blocks_list(struct store *s, struct block_ref after, struct block_ref *out,
+                              unsigned cap)
+{
+    struct tree *root = blocks_snapshot(memory_of(s));
+    const struct item *item = tree_seek(root, block_key(&after), true);
+    unsigned n = 0;
+
+    for (; item != NULL && n < cap; item = tree_seek(root, item->key, true))
+        out[n++] = block_ref_at(item->key, 0);
+    tree_unref(root);
+    return (int)n;
+}
+
 /* --- iterators ------------------------------------------------------------------------- */
 
 static int memory_iter_new(struct store *s, struct store_iter **out)
@@ -612,6 +717,7 @@ static void memory_close(struct store *s)
         free(st);
     }
     tree_unref(m->root);
+    tree_unref(m->blocks);
     pthread_mutex_destroy(&m->lock);
     free(m);
 }
@@ -624,6 +730,11 @@ static const struct store_ops memory_ops = {
     .file_write = memory_file_write,
     .file_finish = memory_file_finish,
     .file_abort = file_unref,
+    .blocks_put = memory_blocks_put,
+    .blocks_drop = memory_blocks_drop,
+    .blocks_has = memory_blocks_has,
+    .blocks_get = memory_blocks_get,
+    .blocks_list = memory_blocks_list,
     .iter_new = memory_iter_new,
     .iter_seek = memory_iter_seek,
     .iter_valid = memory_iter_valid,

@@ -1,0 +1,337 @@
+/*
+ * collector.c - incremental mark-and-sweep, concurrent with requests (see leases.h).
+ *
+ *   IDLE      until a lease ends that may have been the last reference to a block
+ *   MARK      marks the root of every record
+ *   SWEEP     lists the stored blocks, level by level from the top. A marked index block marks its
+ *             children; an unmarked block is dropped. Parents go before their children, so every
+ *             stored block has its children wherever a crash ends the cycle.
+ *   COMPACT   the store gives back the space
+ *
+ * What an unreadable record, or a bad or missing index block, refers to is unknown. The cycle ends
+ * there, before the levels below, and is repeated after the repair.
+ */
+#include "node/replica/collector.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "node/replica/id_map.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/scan.h"
+#include "node/replica/stored_tree.h"
+
+#define BATCH_MAX 256u         /* records or blocks of one step */
+#define TICK_US 500000u        /* between two looks at the leases */
+#define STEP_REST 4u           /* a step is followed by a pause of so many times its duration */
+#define CYCLE_REST 16u         /* likewise for the marking and sweeping of a whole cycle */
+#define FULL_US 10000000u      /* how long the disk counts as full after a sign of it */
+#define LOW_SPACE (256u << 20) /* less free space than this is such a sign, */
+#define LOW_SPACE_FRACTION 16u /* if it is also less than this part of the disk */
+#define RECLAIM_MAX_US 1000000u
+
+enum phase { IDLE, MARK, SWEEP, COMPACT };
+
+struct collector {
+    struct replica *r;
+    struct store *store;
+    unsigned batch;
+    _Atomic uint64_t full_until_us;
+
+    pthread_mutex_t lock; /* held for a step; protects all below */
+    enum phase phase;
+    uint64_t next_tick_us, next_cycle_us;
+    uint64_t busy_us;       /* spent on this cycle */
+    struct buf last_key;    /* MARK */
+    struct block_ref after; /* SWEEP: the level, and the position in it */
+    /*
+     * By level: the index blocks that records reach, and that the sweep has yet to read. The value
+     * is the owner: the hash of one such record's key.
+     */
+    struct id_map expected[BLOCK_LEVEL_MAX + 1];
+    struct id_map damaged_owners; /* the next MARK reports their keys */
+    int last_err;
+};
+
+static uint64_t now_us(const struct collector *c)
+{
+    return c->r->opts.clock->mono_us(c->r->opts.clock);
+}
+
+/* Marks blocks. owner 0: no record is known to reach them. */
+static int mark(struct collector *c, struct span refs, uint64_t owner)
+{
+    int err = 0;
+
+    leases_mark(c->r->leases, refs);
+    for (unsigned i = 0; err == 0 && owner != 0 && i < block_n_refs(refs); i++) {
+        struct block_ref ref = block_ref_at(refs, i);
+
+        if (ref.level > 0)
+            err = id_map_set(&c->expected[ref.level], block_id(ref), owner);
+    }
+    return err;
+}
+
+static void end_cycle(struct collector *c, int err)
+{
+    if (err < 0 && err != c->last_err) {
+        const char *why = err == -EBADMSG ? "a record or index block is damaged" : strerror(-err);
+
+        log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s", log_quote(why, strlen(why)));
+    }
+    c->last_err = err;
+    atomic_fetch_add(err < 0 ? &c->r->blocks.n_failed_cycles : &c->r->blocks.n_cycles, 1);
+    leases_end_cycle(c->r->leases);
+    if (err < 0)
+        leases_collect_later(c->r->leases);
+    for (unsigned level = 0; level <= BLOCK_LEVEL_MAX; level++)
+        id_map_fini(&c->expected[level]);
+    c->next_cycle_us = now_us(c) + c->r->opts.lease_us / 8 + CYCLE_REST * c->busy_us;
+    c->phase = COMPACT;
+}
+
+/* --- the phases: each step returns 0, CYCLE_DONE or an error, which also ends the cycle ------- */
+
+#define CYCLE_DONE 1
+
+static int begin_cycle(struct collector *c)
+{
+    struct block_ref first;
+    int n = c->store->ops->blocks_list(c->store, BLOCK_HOLE, &first, 1);
+
+    c->busy_us = 0;
+    if (n <= 0)
+        return n < 0 ? n : CYCLE_DONE;
+    buf_clear(&c->last_key);
+    c->phase = MARK;
+    /* A record whose put failed must not appear after its blocks were dropped. */
+    return replica_settle_doubts(c->r);
+}
+
+static int mark_record(struct collector *c, struct span key, struct span encoded)
+{
+    struct record rec;
+    uint64_t owner;
+    int err = record_decode(encoded, key, &rec);
+
+    if (err == -EBADMSG)
+        replica_report_tree(c->r, key); /* the repair reads the record first */
+    if (err < 0 || !record_is_tree(&rec))
+        return err;
+    owner = hash_xxh3(key) | 1;
+    if (id_map_get(&c->damaged_owners, owner) != 0)
+        replica_report_tree(c->r, key);
+    return mark(c, span_of(&rec.root, sizeof(rec.root)), owner);
+}
+
+static int mark_step(struct collector *c)
+{
+    struct store *s = c->store;
+    struct store_iter *it;
+    int err = s->ops->iter_new(s, &it);
+
+    if (err < 0)
+        return err;
+    err = scan_seek_above(s, it, buf_span(&c->last_key));
+    for (unsigned n = 0; err == 0 && n < c->batch && s->ops->iter_valid(it); n++) {
+        buf_clear(&c->last_key);
+        buf_add_span(&c->last_key, s->ops->iter_key(it));
+        err = c->last_key.err;
+        if (err == 0)
+            err = mark_record(c, buf_span(&c->last_key), s->ops->iter_record(it));
+        s->ops->iter_next(it);
+    }
+    if (err == 0)
+        err = s->ops->iter_err(it);
+    if (err == 0 && !s->ops->iter_valid(it)) {
+        id_map_fini(&c->damaged_owners);
+        c->after = (struct block_ref){.level = BLOCK_LEVEL_MAX};
+        c->phase = SWEEP;
+    }
+    s->ops->iter_free(it);
+    return err;
+}
+
+static int mark_children(struct collector *c, struct block_ref ref)
+{
+    struct id_map *expected = &c->expected[ref.level];
+    uint64_t id = block_id(ref), owner = id_map_get(expected, id);
+    struct index_block index;
+    int err = index_block_load(c->store, ref, &index);
+
+    if (err == -EBADMSG && owner != 0)
+        return 0; /* it stays expected, so that end_level() finds it along with all others */
+    if (err < 0)
+        return err;
+    (void)id_map_set(expected, id, 0);
+    return mark(c, index_block_refs(&index), owner);
+}
+
+static int end_level(struct collector *c)
+{
+    struct id_map *unread = &c->expected[c->after.level];
+    int err = 0;
+
+    if (c->after.level == 0)
+        return CYCLE_DONE;
+    for (size_t i = 0; i < unread->cap; i++) {
+        if (unread->slots[i].value != 0) {
+            (void)id_map_set(&c->damaged_owners, unread->slots[i].value, 1);
+            err = -EBADMSG;
+        }
+    }
+    id_map_fini(unread);
+    c->after = (struct block_ref){.level = (uint8_t)(c->after.level - 1)};
+    return err;
+}
+
+static int sweep_step(struct collector *c)
+{
+    struct block_ref refs[BATCH_MAX];
+    int n = c->store->ops->blocks_list(c->store, c->after, refs, c->batch), n_kept, err = 0;
+
+    while (n > 0 && refs[n - 1].level != c->after.level)
+        n--;
+    if (n <= 0)
+        return n < 0 ? n : end_level(c);
+    c->after = refs[n - 1];
+    n_kept = leases_sweep(c->r->leases, c->store, refs, (unsigned)n);
+    if (n_kept < 0)
+        return n_kept;
+    atomic_fetch_add(&c->r->blocks.n_collected, (uint64_t)(n - n_kept));
+    for (int i = 0; err == 0 && c->after.level > 0 && i < n_kept; i++)
+        err = mark_children(c, refs[i]);
+    return err;
+}
+
+static int compact_step(struct collector *c)
+{
+    int more = c->store->ops->blocks_compact != NULL ? c->store->ops->blocks_compact(c->store) : 0;
+
+    if (more < 0)
+        leases_collect_later(c->r->leases);
+    if (more <= 0)
+        c->phase = IDLE;
+    return 0;
+}
+
+/* Returns false if there is nothing to do now. */
+static bool step_locked(struct collector *c)
+{
+    uint64_t start_us = now_us(c);
+    int ret = 0;
+
+    switch (c->phase) {
+    case IDLE:
+        if ((start_us < c->next_cycle_us && !collector_disk_is_full(c)) ||
+            !leases_begin_cycle(c->r->leases))
+            return false;
+        ret = begin_cycle(c);
+        break;
+    case MARK:
+        ret = mark_step(c);
+        break;
+    case SWEEP:
+        ret = sweep_step(c);
+        break;
+    case COMPACT:
+        ret = compact_step(c);
+        break;
+    }
+    c->busy_us += now_us(c) - start_us;
+    if (ret != 0)
+        end_cycle(c, ret < 0 ? ret : 0);
+    return true;
+}
+
+/* --- scheduling ------------------------------------------------------------------------------- */
+
+void collector_note_full(struct collector *c)
+{
+    atomic_store(&c->full_until_us, now_us(c) + FULL_US);
+}
+
+bool collector_disk_is_full(const struct collector *c)
+{
+    return now_us(c) < atomic_load(&c->full_until_us);
+}
+
+static void check_space(struct collector *c)
+{
+    struct store_stats stats = {0};
+
+    if (leases_count(c->r->leases) + retained_count(c->r->retained) > 0 &&
+        c->store->ops->stats(c->store, &stats) == 0 && stats.disk_free < LOW_SPACE &&
+        stats.disk_free < stats.disk_total / LOW_SPACE_FRACTION)
+        collector_note_full(c);
+}
+
+static void expire_leases(struct collector *c)
+{
+    bool full = collector_disk_is_full(c);
+
+    leases_expire(c->r->leases, full);
+    retained_expire(c->r->retained, full);
+}
+
+uint64_t replica_collect(struct replica *r)
+{
+    struct collector *c = r->collector;
+    uint64_t tick_us = r->opts.lease_us / 8 < TICK_US ? r->opts.lease_us / 8 : TICK_US;
+    uint64_t start_us, rest_us = tick_us;
+
+    pthread_mutex_lock(&c->lock);
+    start_us = now_us(c);
+    if (start_us >= c->next_tick_us) {
+        c->next_tick_us = start_us + tick_us;
+        check_space(c);
+        expire_leases(c);
+    }
+    if (step_locked(c))
+        rest_us = collector_disk_is_full(c) ? 0 : STEP_REST * (now_us(c) - start_us);
+    pthread_mutex_unlock(&c->lock);
+    return rest_us;
+}
+
+void collector_reclaim(struct collector *c)
+{
+    uint64_t end_us = now_us(c) + RECLAIM_MAX_US;
+
+    collector_note_full(c);
+    pthread_mutex_lock(&c->lock);
+    expire_leases(c);
+    while (now_us(c) < end_us && step_locked(c))
+        continue;
+    pthread_mutex_unlock(&c->lock);
+}
+
+int collector_new(struct replica *r, struct collector **out)
+{
+    struct collector *c = calloc(1, sizeof(*c));
+    unsigned batch = r->opts.collect_batch;
+
+    if (c == NULL)
+        return -ENOMEM;
+    c->r = r;
+    c->store = r->opts.store;
+    c->batch = batch > 0 && batch < BATCH_MAX ? batch : BATCH_MAX;
+    pthread_mutex_init(&c->lock, NULL);
+    *out = c;
+    return 0;
+}
+
+void collector_free(struct collector *c)
+{
+    if (c == NULL)
+        return;
+    for (unsigned level = 0; level <= BLOCK_LEVEL_MAX; level++)
+        id_map_fini(&c->expected[level]);
+    id_map_fini(&c->damaged_owners);
+    buf_fini(&c->last_key);
+    pthread_mutex_destroy(&c->lock);
+    free(c);
+}

@@ -1,0 +1,24 @@
+/*
+ * collector.h - drops the blocks that no record, lease or pin reaches. Private to the replica;
+ * replica_collect() drives it.
+ */
+#ifndef KVFS_NODE_REPLICA_COLLECTOR_H
+#define KVFS_NODE_REPLICA_COLLECTOR_H
+
+#include "node/replica/replica.h"
+
+struct collector;
+
+int collector_new(struct replica *r, struct collector **out); /* 0 or -ENOMEM */
+void collector_free(struct collector *c);                     /* accepts NULL */
+
+/* The store is out of space: replaced values are not kept for a while. These two never block. */
+void collector_note_full(struct collector *c);
+bool collector_disk_is_full(const struct collector *c);
+/*
+ * As collector_note_full(), and collects on the calling thread, for about a second at most. The
+ * caller then repeats its write. Takes no key's lock.
+ */
+void collector_reclaim(struct collector *c);
+
+#endif

@@ -1,0 +1,171 @@
+/* replica_blocks.c - the replica's handling of blocks: STAGE, FETCH, HOLD, and damage reports. */
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/prometheus.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/staging.h"
+#include "node/replica/stored_tree.h"
+
+int replica_blocks_open(struct replica *r)
+{
+    struct replica_opts *o = &r->opts;
+    int err = damage_new(&r->damaged_trees);
+
+    if (o->lease_us == 0)
+        o->lease_us = BLOCK_LEASE_MS * UINT64_C(1000);
+    /* Blocks that were staged in a store which then lost writes may lack children: no grace. */
+    if (err == 0)
+        err = leases_new(o->clock, o->lease_us, o->distrusted ? 0 : o->lease_us, &r->leases);
+    if (err == 0)
+        err = retained_new(o->clock, o->lease_us, &r->retained);
+    return err < 0 ? err : collector_new(r, &r->collector);
+}
+
+void replica_blocks_close(struct replica *r)
+{
+    collector_free(r->collector);
+    retained_free(r->retained);
+    leases_free(r->leases);
+    damage_free(r->damaged_trees);
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static int fail_read(struct replica_request *rq, int err)
+{
+    return request_fail(rq, err, "cannot read blocks: %s", strerror(-err));
+}
+
+static int answer_with_blocks(struct replica_request *rq, struct answer *a,
+                              const struct block_batch *batch, struct reply *out)
+{
+    int err = replica_answer(rq, rq->m.key, a, out);
+
+    atomic_fetch_add(&rq->r->blocks.bytes_served, batch->len);
+    return err < 0 ? err : block_batch_attach(batch, out);
+}
+
+int replica_answer_chunk(struct replica_request *rq, uint64_t offset, struct answer *a,
+                         struct reply *out)
+{
+    uint64_t start = offset - offset % CHUNK_SIZE;
+    struct block_batch batch;
+    int err = stored_tree_load_chunk(rq->r, rq->m.key, &a->record, start, &batch);
+
+    if (err == 0) {
+        a->has_value = true;
+        a->value_offset = start;
+        err = answer_with_blocks(rq, a, &batch, out);
+    } else if (err == -EBADMSG) {
+        err = replica_answer(rq, rq->m.key, a, out);
+    }
+    block_batch_fini(&batch);
+    return err < 0 ? fail_read(rq, err) : 0;
+}
+
+int replica_stage(struct replica_request *rq, struct reply *out)
+{
+    int err = staging_store(rq, BLOCK_HOLE);
+    struct answer a = {.kind = rq->lacks_blocks ? ANS_NEED_VALUE : ANS_ACCEPTED};
+
+    return err < 0 ? err : replica_answer(rq, rq->m.key, &a, out);
+}
+
+int replica_fetch(struct replica_request *rq, struct reply *out)
+{
+    const struct message *m = &rq->m;
+    unsigned n = block_n_refs(m->refs);
+    uint8_t states[BLOCK_FETCH_MAX] = {0};
+    struct answer a = {.kind = ANS_BLOCKS, .states = span_of(states, n)};
+    struct block_batch batch;
+    int err = request_defer_if_large(rq, (uint64_t)n * BLOCK_LEN_MAX);
+
+    if (err < 0)
+        return err;
+    err = block_batch_init(&batch, n);
+    if (err == 0)
+        err = block_batch_load(&batch, rq->r->opts.store, m->refs, states);
+    if (err == 0)
+        err = answer_with_blocks(rq, &a, &batch, out);
+    block_batch_fini(&batch);
+    /* An absent block is no damage: this node may be behind. MSG_RESTORE: the repair is asking. */
+    if (!(m->flags & MSG_RESTORE) && memchr(states, BLOCK_DAMAGED, n) != NULL)
+        replica_report_tree(rq->r, m->key);
+    return err < 0 ? fail_read(rq, err) : 0;
+}
+
+int replica_hold(struct replica_request *rq, struct reply *out)
+{
+    struct replica *r = rq->r;
+    const struct block_ref *refs = (const struct block_ref *)rq->m.refs.data;
+    unsigned n = block_n_refs(rq->m.refs);
+    uint8_t states[BLOCK_REFS_MAX] = {0};
+    bool has[BLOCK_REFS_MAX];
+    struct answer a = {.kind = ANS_BLOCKS, .states = span_of(states, n)};
+    struct pin pin;
+    int err;
+
+    leases_pin(r->leases, &pin, rq->m.refs);
+    err = n > 0 ? r->opts.store->ops->blocks_has(r->opts.store, refs, n, has) : 0;
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        states[i] = has[i] ? BLOCK_PRESENT : BLOCK_ABSENT;
+        if (has[i])
+            leases_hold(r->leases, refs[i]);
+    }
+    leases_unpin(r->leases, &pin);
+    return err < 0 ? fail_read(rq, err) : replica_answer(rq, rq->m.key, &a, out);
+}
+
+/* --- damage ----------------------------------------------------------------------------------- */
+
+void replica_report_tree(struct replica *r, struct span key)
+{
+    const struct replica_opts *o = &r->opts;
+
+    if (ring_is_replica(o->ring, key, o->self) &&
+        damage_add(r->damaged_trees, key, o->clock->mono_us(o->clock)) > 0 && o->on_damage != NULL)
+        o->on_damage(o->on_damage_arg, key);
+}
+
+bool replica_tree_is_damaged(struct replica *r, struct span key)
+{
+    return damage_has(r->damaged_trees, key) && !damage_has(r->damage, key);
+}
+
+void replica_tree_repaired(struct replica *r, struct span key)
+{
+    damage_remove(r->damaged_trees, key);
+}
+
+/* --- metrics ---------------------------------------------------------------------------------- */
+
+const struct block_stats *replica_block_stats(const struct replica *r)
+{
+    return &r->blocks;
+}
+
+static void write_counter(struct buf *out, const char *name, const char *help, uint64_t value)
+{
+    prom_head(out, name, "counter", help);
+    buf_addf(out, "%s %llu\n", name, (unsigned long long)value);
+}
+
+void replica_write_metrics(struct replica *r, struct buf *out)
+{
+    const struct block_stats *b = &r->blocks;
+
+    write_counter(out, "kvnode_blocks_stored_total", "Blocks written to the store.", b->n_stored);
+    write_counter(out, "kvnode_block_bytes_stored_total", "Bytes of blocks written to the store.",
+                  b->bytes_stored);
+    write_counter(out, "kvnode_block_bytes_served_total", "Bytes of blocks sent in responses.",
+                  b->bytes_served);
+    write_counter(out, "kvnode_blocks_collected_total", "Unreferenced blocks dropped.",
+                  b->n_collected);
+    write_counter(out, "kvnode_collections_total", "Completed block collection cycles.",
+                  b->n_cycles);
+    write_counter(out, "kvnode_collections_failed_total",
+                  "Collection cycles ended by damage or an error.", b->n_failed_cycles);
+    prom_gauge(out, "kvnode_leases", "Staged, replaced or held values kept by a lease.",
+               (double)(leases_count(r->leases) + retained_count(r->retained)));
+}

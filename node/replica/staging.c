@@ -1,0 +1,152 @@
+/* staging.c - a block list on its way into the store: verify, pin, check closure, put, lease. */
+#include "node/replica/staging.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/replica/id_map.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/stored_tree.h"
+
+#define BLOCKS_MAX 65536u /* of one list; bounds the memory for a list of tiny blocks */
+
+struct staging {
+    struct replica *r;
+    struct block *blocks;
+    unsigned n;
+    uint64_t n_bytes;
+    struct id_map places; /* block id to its first index in `blocks`, plus 1 */
+    struct buf named;     /* references of the blocks and of their children */
+};
+
+static int add_block(struct staging *st, const struct block *b)
+{
+    uint64_t id = block_id(b->ref);
+
+    st->blocks[st->n++] = *b;
+    st->n_bytes += b->bytes.len;
+    block_ref_encode(&st->named, b->ref);
+    if (b->ref.level > 0)
+        buf_add_span(&st->named, b->bytes);
+    if (id_map_get(&st->places, id) == 0 && id_map_set(&st->places, id, st->n) < 0)
+        return -ENOMEM;
+    return st->named.err;
+}
+
+static int parse(struct staging *st, struct replica_request *rq)
+{
+    struct block_list list;
+    struct block b;
+    int err = 0;
+
+    if (block_list_open(buf_span(&rq->value), &list) < 0)
+        return request_fail(rq, -EINVAL, "the block list is malformed");
+    if (list.n > BLOCKS_MAX)
+        return request_fail(rq, -EFBIG, "a list has at most %u blocks, not %u", BLOCKS_MAX, list.n);
+    st->blocks = calloc(list.n + 1, sizeof(*st->blocks));
+    if (st->blocks == NULL)
+        return -ENOMEM;
+    while (err == 0 && block_list_next(&list, &b)) {
+        if (block_verify(b.ref, b.bytes) < 0)
+            return request_fail(rq, -EINVAL, "block %u is malformed or fails its checksum", st->n);
+        err = add_block(st, &b);
+    }
+    return err;
+}
+
+static bool is_among_first(const struct staging *st, unsigned n, struct block_ref ref)
+{
+    uint64_t place = id_map_get(&st->places, block_id(ref));
+
+    return place != 0 && place <= n && block_ref_eq(st->blocks[place - 1].ref, ref);
+}
+
+/*
+ * Checks that each of refs is a hole, one of the list's first n_before blocks, or stored. Those
+ * that `known` has in the same place are. 0, -ENOENT, or the store's error.
+ */
+static int check_present(const struct staging *st, unsigned n_before, struct span refs,
+                         struct span known)
+{
+    struct store *s = st->r->opts.store;
+    struct block_ref wanted[BLOCK_FANOUT];
+    bool has[BLOCK_FANOUT];
+    unsigned n = 0;
+    int err;
+
+    for (unsigned i = 0; i < block_n_refs(refs); i++) {
+        struct block_ref ref = block_ref_at(refs, i);
+
+        if (!block_is_hole(ref) && !block_ref_eq(ref, block_ref_at(known, i)) &&
+            !is_among_first(st, n_before, ref))
+            wanted[n++] = ref;
+    }
+    err = n > 0 ? s->ops->blocks_has(s, wanted, n, has) : 0;
+    for (unsigned i = 0; err == 0 && i < n; i++)
+        if (!has[i])
+            err = -ENOENT;
+    return err;
+}
+
+static int check_closure(const struct staging *st, struct block_ref root)
+{
+    int err = check_present(st, st->n, span_of(&root, sizeof(root)), (struct span){0});
+
+    for (unsigned i = 0; err == 0 && i < st->n; i++) {
+        const struct block *b = &st->blocks[i];
+        struct index_block origin;
+
+        if (b->ref.level == 0)
+            continue;
+        if (b->origin.level == 0 || index_block_load(st->r->opts.store, b->origin, &origin) < 0)
+            origin.n = 0;
+        err = check_present(st, i, b->bytes, index_block_refs(&origin));
+    }
+    return err;
+}
+
+static int put(const struct staging *st, bool sync)
+{
+    struct replica *r = st->r;
+    struct store *s = r->opts.store;
+    int err = s->ops->blocks_put(s, st->blocks, st->n, sync);
+
+    if (err == -ENOSPC) {
+        collector_reclaim(r->collector);
+        err = s->ops->blocks_put(s, st->blocks, st->n, sync);
+    }
+    if (err < 0) {
+        /* Some may be stored all the same. */
+        atomic_fetch_add(&r->n_doubts, 1);
+        leases_collect_later(r->leases);
+        return err;
+    }
+    leases_stage(r->leases, st->blocks, st->n);
+    atomic_fetch_add(&r->blocks.n_stored, st->n);
+    atomic_fetch_add(&r->blocks.bytes_stored, st->n_bytes);
+    return 0;
+}
+
+int staging_store(struct replica_request *rq, struct block_ref root)
+{
+    struct staging st = {.r = rq->r};
+    struct pin pin;
+    int err = parse(&st, rq);
+
+    if (err < 0)
+        goto out;
+    leases_pin(st.r->leases, &pin, buf_span(&st.named));
+    err = check_closure(&st, root);
+    rq->lacks_blocks = err == -ENOENT;
+    if (rq->lacks_blocks)
+        err = 0;
+    else if (err == 0 && st.n > 0)
+        err = put(&st, rq->m.kind == MSG_STAGE);
+    leases_unpin(st.r->leases, &pin);
+out:
+    buf_fini(&st.named);
+    id_map_fini(&st.places);
+    free(st.blocks);
+    return err < 0 ? request_fail(rq, err, "cannot store blocks: %s", strerror(-err)) : 0;
+}

@@ -1,0 +1,18 @@
+/*
+ * staging.h - stores the blocks that a STAGE or an ACCEPT brings, and upholds closure: an index
+ * block is stored only if all its children are, and a record only if its root is. Private to the
+ * replica.
+ */
+#ifndef KVFS_NODE_REPLICA_STAGING_H
+#define KVFS_NODE_REPLICA_STAGING_H
+
+#include "node/replica/replica.h"
+
+/*
+ * Verifies, stores and leases the request's block list; syncs it for a STAGE. root: a block that
+ * must be here afterwards, or a hole. If that or a child is missing, nothing is stored and
+ * rq->lacks_blocks is set. Call without the key's lock. 0, or an error recorded in rq.
+ */
+int staging_store(struct replica_request *rq, struct block_ref root);
+
+#endif

@@ -1,0 +1,233 @@
+/* stored_tree.c - loads blocks, the chunks of a tree, and the bytes that they stand for. */
+#include "node/replica/stored_tree.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/replica/present.h"
+#include "node/replica/replica_impl.h"
+
+#define CHUNK_BLOCKS (CHUNK_SIZE / BLOCK_LEN_MAX)
+#define HEADROOM (8u << 10) /* before the blocks of a batch, for the response's head and table */
+
+_Static_assert(BLOCK_FANOUT % CHUNK_BLOCKS == 0, "the data blocks of a chunk have one parent");
+
+int index_block_load(struct store *s, struct block_ref ref, struct index_block *out)
+{
+    uint8_t bytes[BLOCK_LEN_MAX];
+    int len, err = s->ops->blocks_get(s, &ref, 1, bytes, &len);
+
+    assert(ref.level > 0);
+    if (err < 0)
+        return err;
+    if (len < 0 || block_verify(ref, span_of(bytes, (size_t)len)) < 0)
+        return -EBADMSG;
+    out->n = (unsigned)len / sizeof(struct block_ref);
+    memcpy(out->children, bytes, (size_t)len);
+    return 0;
+}
+
+/* --- batches ---------------------------------------------------------------------------------- */
+
+int block_batch_init(struct block_batch *b, unsigned n_max)
+{
+    assert(n_max <= BLOCK_FETCH_MAX);
+    b->len = b->n = 0;
+    b->blob = blob_new(HEADROOM + (size_t)n_max * BLOCK_LEN_MAX);
+    return b->blob == NULL ? -ENOMEM : 0;
+}
+
+void block_batch_fini(struct block_batch *b)
+{
+    blob_unref(b->blob);
+    b->blob = NULL;
+}
+
+int block_batch_load(struct block_batch *b, struct store *s, struct span refs, uint8_t *states)
+{
+    uint8_t *from = b->blob->data + HEADROOM + b->len;
+    unsigned n = block_n_refs(refs);
+    int lens[BLOCK_FETCH_MAX], err = 0;
+
+    assert(HEADROOM + (size_t)(b->n + n) * BLOCK_LEN_MAX <= b->blob->len);
+    if (n > 0)
+        err = s->ops->blocks_get(s, (const struct block_ref *)refs.data, n, from, lens);
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        struct block_ref ref = block_ref_at(refs, i);
+        uint8_t *to = b->blob->data + HEADROOM + b->len;
+        size_t len = lens[i] > 0 ? (size_t)lens[i] : 0;
+
+        if (block_verify(ref, span_of(from, len)) == 0) {
+            if (to != from)
+                memmove(to, from, len); /* over a damaged block */
+            b->blocks[b->n++] = (struct block){.ref = ref, .bytes = span_of(to, len)};
+            b->len += len;
+            states[i] = BLOCK_PRESENT;
+        } else {
+            states[i] = lens[i] == -ENOENT ? BLOCK_ABSENT : BLOCK_DAMAGED;
+        }
+        from += len;
+    }
+    return err;
+}
+
+int block_batch_attach(const struct block_batch *b, struct reply *out)
+{
+    size_t start = HEADROOM;
+
+    block_list_encode_table(&out->head, b->blocks, b->n);
+    if (out->head.err < 0)
+        return out->head.err;
+    if (out->head.len <= HEADROOM) {
+        start -= out->head.len;
+        memcpy(b->blob->data + start, out->head.data, out->head.len);
+        buf_fini(&out->head);
+    }
+    out->value =
+        (struct value){blob_ref(b->blob), b->blob->data + start, HEADROOM - start + b->len};
+    return 0;
+}
+
+/* --- chunks ----------------------------------------------------------------------------------- */
+
+/* Where the data blocks of a chunk belong. */
+struct layout {
+    unsigned n;
+    struct block_ref refs[CHUNK_BLOCKS];
+    size_t offsets[CHUNK_BLOCKS]; /* within the chunk */
+    uint64_t end;                 /* of the chunk, or of the hole that it lies in */
+};
+
+static int load_all(struct block_batch *b, struct store *s, const struct block_ref *refs,
+                    unsigned n)
+{
+    uint8_t states[CHUNK_BLOCKS];
+    unsigned n_before = b->n;
+    int err = block_batch_load(b, s, span_of(refs, n * sizeof(*refs)), states);
+
+    return err == 0 && b->n != n_before + n ? -EBADMSG : err;
+}
+
+/* Loads the index blocks above a chunk. */
+static int descend(struct store *s, const struct record *rec, uint64_t offset,
+                   struct block_batch *b, struct layout *out)
+{
+    struct span refs = span_of(&rec->root, sizeof(rec->root));
+    unsigned first = offset / BLOCK_LEN_MAX % BLOCK_FANOUT;
+
+    *out = (struct layout){.end = offset + CHUNK_SIZE};
+    for (unsigned level = block_root_level(rec->size); level > 0; level--) {
+        uint64_t reach = block_reach(level);
+        struct block_ref ref = block_ref_at(refs, offset / reach % BLOCK_FANOUT);
+        int err;
+
+        if (block_is_hole(ref)) {
+            out->end = offset - offset % reach + reach;
+            return 0;
+        }
+        err = load_all(b, s, &ref, 1);
+        if (err < 0)
+            return err;
+        refs = b->blocks[b->n - 1].bytes;
+    }
+    for (unsigned i = 0; i < CHUNK_BLOCKS && offset + i * BLOCK_LEN_MAX < rec->size; i++) {
+        out->refs[out->n] = block_ref_at(refs, first + i);
+        out->offsets[out->n] = i * BLOCK_LEN_MAX;
+        out->n += !block_is_hole(out->refs[out->n]);
+    }
+    return 0;
+}
+
+static int load_chunk(struct replica *r, struct span key, const struct record *rec, uint64_t offset,
+                      struct block_batch *b, struct layout *layout)
+{
+    uint64_t left = rec->size - offset;
+    unsigned n_data = left < CHUNK_SIZE ? (unsigned)left / BLOCK_LEN_MAX + 1 : CHUNK_BLOCKS;
+    int err = block_batch_init(b, block_root_level(rec->size) + n_data);
+
+    assert(offset % CHUNK_SIZE == 0 && offset < rec->size);
+    if (err == 0)
+        err = descend(r->opts.store, rec, offset, b, layout);
+    if (err == 0)
+        err = load_all(b, r->opts.store, layout->refs, layout->n);
+    /* On a full disk, a value may be replaced and collected while it is being read. */
+    if (err == -EBADMSG && present_has_root(r, key, rec->root))
+        replica_report_tree(r, key);
+    return err;
+}
+
+int stored_tree_load_chunk(struct replica *r, struct span key, const struct record *rec,
+                           uint64_t offset, struct block_batch *out)
+{
+    struct layout layout;
+
+    return load_chunk(r, key, rec, offset, out, &layout);
+}
+
+int stored_tree_verify(struct replica *r, struct span key, const struct record *rec,
+                       uint64_t *offset, uint64_t *n_bytes)
+{
+    struct block_batch batch;
+    struct layout layout;
+    int err = load_chunk(r, key, rec, *offset, &batch, &layout);
+
+    if (err == 0)
+        *offset = layout.end;
+    *n_bytes += batch.len;
+    block_batch_fini(&batch);
+    return err;
+}
+
+/* --- the bytes of a value --------------------------------------------------------------------- */
+
+struct tree_reader {
+    struct store_reader base;
+    struct replica *r;
+    struct record rec; /* size and root only */
+    size_t key_len;
+    uint8_t key[];
+};
+
+static int reader_read(struct store_reader *base, void *out, size_t len, uint64_t offset)
+{
+    struct tree_reader *t = container_of(base, struct tree_reader, base);
+    struct block_batch batch;
+    struct layout layout;
+    int err;
+
+    leases_hold(t->r->leases, t->rec.root);
+    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, &batch, &layout);
+    memset(out, 0, len);
+    for (unsigned i = 0; err == 0 && i < layout.n && layout.offsets[i] < len; i++) {
+        struct span bytes = batch.blocks[batch.n - layout.n + i].bytes;
+        size_t room = len - layout.offsets[i];
+
+        memcpy((uint8_t *)out + layout.offsets[i], bytes.data, bytes.len < room ? bytes.len : room);
+    }
+    block_batch_fini(&batch);
+    return err;
+}
+
+static void reader_close(struct store_reader *base)
+{
+    free(container_of(base, struct tree_reader, base));
+}
+
+int stored_tree_open(struct replica *r, struct span key, const struct record *rec,
+                     struct store_reader **out)
+{
+    static const struct store_reader_ops ops = {reader_read, reader_close};
+    struct tree_reader *t = malloc(sizeof(*t) + key.len);
+
+    if (t == NULL)
+        return -ENOMEM;
+    t->base = (struct store_reader){&ops, rec->size};
+    t->r = r;
+    t->rec = (struct record){.size = rec->size, .root = rec->root};
+    t->key_len = key.len;
+    memcpy(t->key, key.data, key.len);
+    *out = &t->base;
+    return 0;
+}

@@ -1,0 +1,54 @@
+/*
+ * stored_tree.h - reads and verifies blocks and trees of this node's store. Private to the replica.
+ * All calls block on the disk, and may also fail with -ENOMEM or the store's error.
+ */
+#ifndef KVFS_NODE_REPLICA_STORED_TREE_H
+#define KVFS_NODE_REPLICA_STORED_TREE_H
+
+#include "node/replica/replica.h"
+
+struct index_block {
+    unsigned n;
+    struct block_ref children[BLOCK_FANOUT];
+};
+
+/* -EBADMSG: the block is damaged or absent. */
+int index_block_load(struct store *s, struct block_ref ref, struct index_block *out);
+
+static inline struct span index_block_refs(const struct index_block *index)
+{
+    return span_of(index->children, index->n * sizeof(struct block_ref));
+}
+
+/* Verified blocks, back to back in a buffer that becomes the response without a copy. */
+struct block_batch {
+    struct blob *blob;
+    size_t len; /* of the blocks' bytes */
+    unsigned n;
+    struct block blocks[BLOCK_FETCH_MAX];
+};
+
+int block_batch_init(struct block_batch *b, unsigned n_max);
+void block_batch_fini(struct block_batch *b); /* also after a failed init */
+/* Appends those of the blocks that are intact, and sets an enum block_state for each reference. */
+int block_batch_load(struct block_batch *b, struct store *s, struct span refs, uint8_t *states);
+/* Makes the block list the body of a reply that has its head. */
+int block_batch_attach(const struct block_batch *b, struct reply *out);
+
+/*
+ * Initialises *out with the blocks of the chunk at offset, a multiple of CHUNK_SIZE, from the root
+ * down. The caller finishes it in any case. -EBADMSG: one is damaged or absent, which is reported.
+ */
+int stored_tree_load_chunk(struct replica *r, struct span key, const struct record *rec,
+                           uint64_t offset, struct block_batch *out);
+/*
+ * Verifies the chunk at *offset, with errors as above, and advances past it or past the hole that
+ * it lies in. Adds the bytes that it has read to *n_bytes.
+ */
+int stored_tree_verify(struct replica *r, struct span key, const struct record *rec,
+                       uint64_t *offset, uint64_t *n_bytes);
+/* Opens the value for verified reads of one chunk each. Every read renews its lease. */
+int stored_tree_open(struct replica *r, struct span key, const struct record *rec,
+                     struct store_reader **out);
+
+#endif
