@@ -195,7 +195,7 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
     rocksdb_options_set_block_based_table_factory(o, t);
     rocksdb_options_set_compression(o, rocksdb_no_compression);
     rocksdb_options_set_write_buffer_size(o,
-                                          family == ROCKS_DATA ? DATA_BUFFER_LEN : META_BUFFER_LEN);
+                                          family == ROCKS_META ? META_BUFFER_LEN : DATA_BUFFER_LEN);
     rocksdb_options_set_max_write_buffer_number(o, 2);
     rocksdb_options_set_target_file_size_base(o, 32u << 20);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
@@ -541,6 +541,13 @@ int rocks_n_keys(struct rocks *r, enum rocks_family family, uint64_t *out)
                : -EIO;
 }
 
+int rocks_family_size(struct rocks *r, enum rocks_family family, uint64_t *out)
+{
+    static const char name[] = "rocksdb.live-sst-files-size";
+
+    return rocksdb_property_int_cf(r->db, r->families[family], name, out) == 0 ? 0 : -EIO;
+}
+
 /* Sums some of the library's numbers over all families. 0 or -EIO. */
 static int sum_properties(struct rocks *r, const char *const *names, unsigned n_names,
                           uint64_t *out)
@@ -610,6 +617,11 @@ void rocks_batch_free(struct rocks_batch *b)
         return;
     rocksdb_writebatch_destroy(b->batch);
     free(b);
+}
+
+bool rocks_batch_is_empty(const struct rocks_batch *b)
+{
+    return rocksdb_writebatch_count(b->batch) == 0;
 }
 
 void rocks_batch_put(struct rocks_batch *b, enum rocks_family family, struct span key,
@@ -735,4 +747,22 @@ bool rocks_give_back(struct rocks *r, enum rocks_family family)
     rocksdb_flushoptions_destroy(o);
     (void)take_error(r, text); /* logged; the next write shows what it means */
     return true;
+}
+
+int rocks_compact(struct rocks *r, enum rocks_family family, struct span from, struct span to)
+{
+    rocksdb_compactoptions_t *o;
+    int err = rocks_sync(r); /* a database that cannot write might wait for its flush for ever */
+
+    if (err < 0)
+        return err;
+    /* A log, with the deleted values in it, stays until every family has flushed its part. */
+    for (unsigned f = 0; f < ROCKS_N_FAMILIES; f++)
+        (void)rocks_give_back(r, (enum rocks_family)f);
+    o = rocksdb_compactoptions_create();
+    rocksdb_compactoptions_set_exclusive_manual_compaction(o, 0);
+    rocksdb_compact_range_cf_opt(r->db, r->families[family], o, (const char *)from.data, from.len,
+                                 (const char *)to.data, to.len);
+    rocksdb_compactoptions_destroy(o);
+    return rocks_sync(r); /* the C API reports a failure only through the next write */
 }

@@ -76,6 +76,7 @@ void rocks_slice_fini(struct rocks_slice *s);
 /* NULL without memory. */
 struct rocks_batch *rocks_batch_new(struct rocks *r);
 void rocks_batch_free(struct rocks_batch *b); /* accepts NULL */
+bool rocks_batch_is_empty(const struct rocks_batch *b);
 /* The value is `head` followed by `body`. */
 void rocks_batch_put(struct rocks_batch *b, enum rocks_family family, struct span key,
                      struct span head, struct span body);
@@ -119,6 +120,11 @@ int rocks_rewrite_room(struct rocks *r, uint64_t *out);
  * wait for it. False: not now, because an earlier table is still being written.
  */
 bool rocks_give_back(struct rocks *r, enum rocks_family family);
+/*
+ * Compacts the keys from..to and waits for it, even while rocks_let_rewrite() forbids compaction:
+ * the caller checks for room. Fails as rocks_write() does.
+ */
+int rocks_compact(struct rocks *r, enum rocks_family family, struct span from, struct span to);
 /* 0, or -EBADMSG for good once damage was found; `why` describes the first. Any thread. */
 int rocks_damage(struct rocks *r, struct err *why);
 
@@ -134,6 +140,8 @@ int rocks_iter_err(struct rocks_iter *it);
 
 /* Estimates how many keys a family has. 0 or -EIO. */
 int rocks_n_keys(struct rocks *r, enum rocks_family family, uint64_t *out);
+/* Sets *out to the bytes in the tables of a family, garbage included. 0 or -EIO. */
+int rocks_family_size(struct rocks *r, enum rocks_family family, uint64_t *out);
 /* Estimates how many bytes all families take, those in memory included. 0 or -EIO. */
 int rocks_size(struct rocks *r, uint64_t *out);
 

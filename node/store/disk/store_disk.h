@@ -1,16 +1,27 @@
-/* store_disk.h - internals of the store on disk, shared by store_rocksdb.c and store_open.c. */
+/* store_disk.h - internals of the store on disk, shared by the files of this folder. */
 #ifndef KVFS_NODE_STORE_DISK_STORE_DISK_H
 #define KVFS_NODE_STORE_DISK_STORE_DISK_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #include "common/base/list.h"
+#include "node/store/disk/block_queue.h"
 #include "node/store/disk/flusher.h"
 #include "node/store/disk/high_water.h"
 #include "node/store/disk/reserve.h"
 #include "node/store/disk/rocks.h"
 #include "node/store/disk/value_file.h"
 #include "node/store/store.h"
+
+/*
+ * The state "format". The first block raises it, because a program that knows no blocks would take
+ * the packs for orphans and remove them.
+ */
+enum { DISK_FORMAT_FLAT = 1, DISK_FORMAT_BLOCKS };
+
+/* If a value is replaced this often while it is being read, something else is wrong. */
+#define GET_TRIES 100
 
 enum place { PLACE_NONE, PLACE_INLINE, PLACE_FILE };
 #define PLACE_LEN 1u /* bytes of an encoded place; the id follows */
@@ -40,6 +51,11 @@ struct disk {
     atomic_int probed;     /* result of the last probe */
     atomic_bool worked;    /* a probe has succeeded since the store was opened */
     atomic_uint n_refused; /* tends in a row that found that reopening would help */
+
+    struct block_queue *queue;
+    pthread_rwlock_t pack_readers;   /* shared from the lookup of a block to the end of its read */
+    _Atomic uint64_t inline_garbage; /* bytes of inline blocks dropped since the last compaction */
+    unsigned next_slice;             /* where that compaction goes on; 0: none is under way */
 };
 
 static inline struct disk *disk_of(struct store *s)
@@ -53,6 +69,14 @@ extern const struct store_ops disk_ops;
 int where_decode(struct span meta, struct where *out, struct span *record);
 int disk_state_get(struct store *base, const char *name, struct buf *out);
 int disk_state_put(struct store *base, const char *name, struct span value);
+int disk_file_begin(struct store *base, uint64_t size, struct store_file **out);
+/* As rocks_write(), with the sync that the fsync mode asks for. */
+int disk_write(struct disk *s, struct rocks_batch *batch);
+/*
+ * Notes that no record names the file, but that the log may: -ENOSPC may mean that only the sync
+ * failed, and after a crash the record would count. Else nobody knows, until the next start.
+ */
+void disk_doubt_file(struct disk *s, struct store_file *file, int err);
 void disk_close(struct store *base);
 /* Returns DIR/name, which the caller frees, or NULL without memory. */
 char *disk_path(const struct disk *s, const char *name);

@@ -13,12 +13,11 @@
 
 #include "common/base/log.h"
 #include "node/store/data_dir.h"
+#include "node/store/disk/blocks.h"
 #include "node/store/disk/boot_mark.h"
 #include "node/store/disk/store_disk.h"
 #include "node/store/disk/wal_tail.h"
 #include "node/store/set_aside.h"
-
-#define FORMAT 1u
 
 void disk_close(struct store *base)
 {
@@ -26,6 +25,8 @@ void disk_close(struct store *base)
     bool all_synced;
     int err = 0;
 
+    if (s->flusher != NULL)
+        (void)disk_blocks_flush(s); /* they were never promised to be durable */
     flusher_stop(s->flusher);
     /* A stop in good order loses nothing, whatever the mode. rocks_sync() logs its failure. */
     if (s->rocks != NULL && s->mode != STORE_FSYNC_ALWAYS)
@@ -41,6 +42,8 @@ void disk_close(struct store *base)
         close(s->db_fd);
     if (s->lock_fd >= 0)
         close(s->lock_fd);
+    block_queue_free(s->queue);
+    pthread_rwlock_destroy(&s->pack_readers);
     free(s->dir);
     free(s);
 }
@@ -56,12 +59,14 @@ static int check_format(struct disk *s, bool *fresh, struct err *err)
 {
     struct buf text = {0};
     int ret = disk_state_get(&s->base, "format", &text);
-    uint8_t format = FORMAT;
+    uint8_t format = DISK_FORMAT_FLAT;
 
     if (ret == -ENOENT)
         *fresh = true;
-    else if (ret == 0 && (text.len != 1 || text.data[0] == 0 || text.data[0] > FORMAT))
+    else if (ret == 0 && (text.len != 1 || text.data[0] == 0 || text.data[0] > DISK_FORMAT_BLOCKS))
         ret = -EPROTO;
+    else if (ret == 0)
+        format = text.data[0];
     if (ret == 0 || ret == -ENOENT)
         ret = disk_state_put(&s->base, "format", span_of(&format, 1));
     if (ret == -EPROTO)
@@ -72,7 +77,7 @@ static int check_format(struct disk *s, bool *fresh, struct err *err)
     return ret;
 }
 
-/* Collects the ids of all files that a record names, as u64 in host order. */
+/* Collects the ids of all files that a record names and of all packs, as u64 in host order. */
 static int named_files(struct disk *s, struct buf *out)
 {
     struct rocks_iter *it = rocks_iter_new(s->rocks, ROCKS_META);
@@ -94,7 +99,7 @@ static int named_files(struct disk *s, struct buf *out)
     if (err == 0)
         err = rocks_iter_err(it);
     rocks_iter_free(it);
-    return err;
+    return err < 0 ? err : disk_list_packs(s, out);
 }
 
 /*
@@ -248,12 +253,16 @@ static int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
     if (s == NULL)
         return -ENOMEM;
     s->dir = strdup(dir);
-    if (s->dir == NULL) {
+    s->queue = block_queue_new();
+    if (s->dir == NULL || s->queue == NULL) {
+        block_queue_free(s->queue);
+        free(s->dir);
         free(s);
         return -ENOMEM;
     }
     s->base.ops = &disk_ops;
     s->mode = mode;
+    s->pack_readers = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     s->lock_fd = s->db_fd = -1;
     *out = s;
     return 0;

@@ -8,9 +8,9 @@
  *   DIR/in-use        not stopped in good order  boot_mark.c
  *   DIR/high-water    what db must hold          high_water.c
  *   DIR/damaged*      damaged stores, set aside  set_aside.c
- *   DIR/values/XX/ID  large values               value_file.c
+ *   DIR/values/XX/ID  large values, packs        value_file.c
  *   DIR/db            RocksDB, three families:   rocks.c
- *       state   the node's own values, and "format"
+ *       state   the node's own values, "format", and blocks (blocks.h)
  *       meta    key -> where the value is (below), then the record. Listings and version reads
  *               need nothing else
  *       data    key -> u64 id, then the bytes of an inline value
@@ -32,9 +32,8 @@
 #include "common/base/log.h"
 #include "common/proto/record.h"
 #include "node/store/data_dir.h"
+#include "node/store/disk/blocks.h"
 
-/* If a value is replaced this often while it is being read, something else is wrong. */
-#define GET_TRIES 100
 /*
  * After so many tends in a row, WATCH_PERIOD_US apart, the library should have noticed that there
  * is room.
@@ -187,18 +186,14 @@ static void forget_file(struct disk *s, uint64_t id)
     flusher_remove(s->flusher, id, s->mode != STORE_FSYNC_EVERYSEC);
 }
 
-/*
- * Notes that no record names the file, but that the log may: -ENOSPC may mean that only the sync
- * failed, and after a crash the record would count. Else nobody knows, until the next start.
- */
-static void doubt_file(struct disk *s, struct store_file *file, int err)
+void disk_doubt_file(struct disk *s, struct store_file *file, int err)
 {
     value_file_leave(file);
     if (err == -ENOSPC)
         flusher_remove(s->flusher, value_file_id(file), false);
 }
 
-static int write_batch(struct disk *s, struct rocks_batch *batch)
+int disk_write(struct disk *s, struct rocks_batch *batch)
 {
     int err = rocks_write(batch, s->mode == STORE_FSYNC_ALWAYS);
 
@@ -224,7 +219,7 @@ static int write_key(struct disk *s, struct span key, struct span record, struct
                         span_of(where.data + PLACE_LEN, where.len - PLACE_LEN), value);
     else if (now.place != PLACE_INLINE && old.place == PLACE_INLINE)
         rocks_batch_delete(batch, ROCKS_DATA, key);
-    err = write_batch(s, batch);
+    err = disk_write_after_blocks(s, batch);
     if (err == 0 && old.place == PLACE_INLINE && now.place != PLACE_INLINE)
         atomic_store(&s->has_waste, true);
 out:
@@ -282,7 +277,7 @@ static int disk_put(struct store *base, struct span key, struct span record, str
         now = (struct where){PLACE_INLINE, value_dir_next_id(s->values)};
     err = write_key(s, key, record, value, old, now);
     if (err < 0 && err != -ENOMEM && file != NULL)
-        doubt_file(s, file, err);
+        disk_doubt_file(s, file, err);
     if (err < 0)
         return err;
     if (file != NULL)
@@ -308,7 +303,7 @@ static int disk_drop(struct store *base, struct span key)
         return -ENOMEM;
     rocks_batch_delete(batch, ROCKS_META, key);
     rocks_batch_delete(batch, ROCKS_DATA, key);
-    err = write_batch(s, batch);
+    err = disk_write(s, batch);
     rocks_batch_free(batch);
     if (err == 0 && old.place == PLACE_FILE)
         forget_file(s, old.id);
@@ -316,7 +311,7 @@ static int disk_drop(struct store *base, struct span key)
 }
 
 /* On a full disk, first waits for the room of values that were deleted a moment ago. */
-static int disk_file_begin(struct store *base, uint64_t size, struct store_file **out)
+int disk_file_begin(struct store *base, uint64_t size, struct store_file **out)
 {
     struct disk *s = disk_of(base);
     bool fits;
@@ -550,6 +545,7 @@ static void disk_tend(struct store *base)
 
     disk_tend_room(s);
     reserve_tend(s->reserve);
+    (void)disk_blocks_flush(s); /* they stay queued, and the next put reports the error */
     if (reserve_is_full(s->reserve) && s->rewriting && atomic_exchange(&s->has_waste, false) &&
         !rocks_give_back(s->rocks, ROCKS_DATA))
         atomic_store(&s->has_waste, true);
@@ -580,6 +576,12 @@ const struct store_ops disk_ops = {
     .file_write = value_file_write,
     .file_finish = value_file_finish,
     .file_abort = value_file_abort,
+    .blocks_put = disk_blocks_put,
+    .blocks_drop = disk_blocks_drop,
+    .blocks_has = disk_blocks_has,
+    .blocks_get = disk_blocks_get,
+    .blocks_list = disk_blocks_list,
+    .blocks_compact = disk_blocks_compact,
     .iter_new = disk_iter_new,
     .iter_seek = disk_iter_seek,
     .iter_valid = disk_iter_valid,

@@ -19,6 +19,7 @@
 #include "node/store/store.h"
 
 #define N_DIRS 256u
+#define PAGE_LEN 4096u
 #define NAME_LEN 20 /* "xx/", 16 hex digits, NUL */
 /* Writeback starts each time this much has been written, so that the final sync is short. */
 #define WRITEBACK_LEN (4u << 20)
@@ -130,11 +131,31 @@ uint64_t value_dir_size(const struct value_dir *d)
     return size > 0 ? (uint64_t)size : 0; /* files that could not be counted may be removed */
 }
 
+/* Returns the size without holes. st_blocks would also depend on compression and on timing. */
+static uint64_t data_size(int fd)
+{
+    uint64_t size = 0;
+    off_t start, end = 0;
+
+    while ((start = lseek(fd, end, SEEK_DATA)) >= 0 && (end = lseek(fd, start, SEEK_HOLE)) > start)
+        size += (uint64_t)(end - start);
+    return size;
+}
+
 static uint64_t file_size(const struct value_dir *d, const char *name)
 {
     struct stat st;
+    uint64_t size;
+    int fd;
 
-    return fstatat(d->fd, name, &st, 0) == 0 ? (uint64_t)st.st_size : 0;
+    if (fstatat(d->fd, name, &st, 0) < 0)
+        return 0;
+    fd = st.st_blocks * S_BLKSIZE < st.st_size ? openat(d->fd, name, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd < 0)
+        return (uint64_t)st.st_size;
+    size = data_size(fd);
+    close(fd);
+    return size;
 }
 
 /* kept: its size is counted in d->size. */
@@ -152,6 +173,49 @@ static void remove_file(struct value_dir *d, uint64_t id, bool kept)
 void value_dir_remove(struct value_dir *d, uint64_t id)
 {
     remove_file(d, id, true);
+}
+
+static int extent_cmp(const void *a, const void *b)
+{
+    const struct value_extent *x = a, *y = b;
+
+    return x->offset < y->offset ? -1 : x->offset > y->offset;
+}
+
+/* Whole pages only: zeroing a part of one would rewrite the live bytes beside it. */
+static void punch(int fd, uint64_t from, uint64_t to)
+{
+    off_t start = (off_t)((from + PAGE_LEN - 1) / PAGE_LEN * PAGE_LEN);
+    off_t end = (off_t)(to / PAGE_LEN * PAGE_LEN);
+
+    if (start < end && lseek(fd, start, SEEK_DATA) < end)
+        (void)fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, start, end - start);
+}
+
+int value_dir_punch(struct value_dir *d, uint64_t id, struct value_extent *keep, size_t n_keep)
+{
+    char name[NAME_LEN];
+    uint64_t before, from = 0;
+    struct stat st;
+    int fd;
+
+    file_name(id, name);
+    fd = openat(d->fd, name, O_WRONLY | O_CLOEXEC);
+    if (fd < 0)
+        return errno == EMFILE || errno == ENFILE || errno == ENOMEM ? -errno : 0;
+    /* Another link is somebody's backup, which still needs all of the bytes. */
+    if (fstat(fd, &st) == 0 && st.st_nlink == 1) {
+        before = data_size(fd);
+        qsort(keep, n_keep, sizeof(*keep), extent_cmp);
+        for (size_t i = 0; i < n_keep; i++) {
+            punch(fd, from, keep[i].offset);
+            from = keep[i].offset + keep[i].len;
+        }
+        punch(fd, from, (uint64_t)st.st_size);
+        atomic_fetch_sub(&d->size, before - data_size(fd));
+    }
+    close(fd);
+    return 0;
 }
 
 /* --- what a crash left ----------------------------------------------------------------- */

@@ -39,6 +39,17 @@ int value_dir_read(struct value_dir *d, uint64_t id);
 uint64_t value_dir_size(const struct value_dir *d);
 /* Removes the file of a value, if it is there. */
 void value_dir_remove(struct value_dir *d, uint64_t id);
+
+struct value_extent {
+    uint64_t offset, len;
+};
+/*
+ * Frees the space of a file outside the extents in `keep`, which this sorts; the rest then reads as
+ * zeros. A file that is damaged or cannot have holes stays as it is. 0, or the -errno of a shortage
+ * of descriptors or memory.
+ */
+int value_dir_punch(struct value_dir *d, uint64_t id, struct value_extent *keep, size_t n_keep);
+
 /* Returns 1 if there is any value file, 0 if there is none, or -errno: perhaps there is one. */
 int value_dir_used(struct value_dir *d);
 /*

@@ -1,0 +1,125 @@
+/* block_rows.c - encodes and decodes the database rows of blocks. */
+#include "node/store/disk/block_rows.h"
+
+#include <endian.h>
+#include <errno.h>
+#include <string.h>
+
+static struct row_key key_of(enum row_kind kind, const void *rest, size_t len)
+{
+    struct row_key key = {.len = (uint8_t)(1 + len), .bytes = {(uint8_t)kind}};
+
+    memcpy(key.bytes + 1, rest, len);
+    return key;
+}
+
+struct row_key row_of_block(enum row_kind kind, struct block_ref ref)
+{
+    return key_of(kind, &ref, sizeof(ref));
+}
+
+struct row_key row_of_pack(uint64_t pack)
+{
+    uint64_t rest = htole64(pack);
+
+    return key_of(ROW_PACK, &rest, sizeof(rest));
+}
+
+struct row_key row_of_garbage(uint64_t pack, uint64_t id)
+{
+    uint64_t rest[] = {htole64(pack), htole64(id)};
+
+    return key_of(ROW_GARBAGE, rest, sizeof(rest));
+}
+
+struct row_key row_first(enum row_kind kind)
+{
+    return key_of(kind, "", 0);
+}
+
+struct block_ref row_ref(struct row_key key)
+{
+    return block_ref_at(span_of(key.bytes + 1, sizeof(struct block_ref)), 0);
+}
+
+uint64_t row_pack(struct row_key key)
+{
+    struct cursor c = cursor_of(span_of(key.bytes + 1, sizeof(uint64_t)));
+
+    return cursor_u64(&c);
+}
+
+int row_get(struct rocks *r, struct row_key key, struct rocks_slice *out)
+{
+    return rocks_get(r, ROCKS_STATE, span_of(key.bytes, key.len), out);
+}
+
+void row_put(struct rocks_batch *b, struct row_key key, struct span value)
+{
+    rocks_batch_put(b, ROCKS_STATE, span_of(key.bytes, key.len), value, (struct span){0});
+}
+
+void row_delete(struct rocks_batch *b, struct row_key key)
+{
+    rocks_batch_delete(b, ROCKS_STATE, span_of(key.bytes, key.len));
+}
+
+int row_list(struct rocks *r, struct row_key after, struct row_key *out, unsigned cap)
+{
+    struct rocks_iter *it = rocks_iter_new(r, ROCKS_STATE);
+    struct span from = span_of(after.bytes, after.len);
+    unsigned n = 0;
+    int err;
+
+    if (it == NULL)
+        return -ENOMEM;
+    for (rocks_iter_seek(it, from); n < cap && rocks_iter_valid(it); rocks_iter_next(it)) {
+        struct span key = rocks_iter_key(it);
+
+        if (key.data[0] != after.bytes[0])
+            break;
+        if (key.len <= sizeof(after.bytes) && !span_eq(key, from))
+            out[n++] = key_of((enum row_kind)key.data[0], key.data + 1, key.len - 1);
+    }
+    err = rocks_iter_err(it);
+    rocks_iter_free(it);
+    return err < 0 ? err : (int)n;
+}
+
+static struct location location_decode(struct span row)
+{
+    struct cursor c = cursor_of(row);
+    struct location at = {.kind = LOCATION_INLINE, .len = cursor_u32(&c)};
+
+    if (cursor_left(&c) > 0) {
+        at.kind = LOCATION_PACK;
+        at.pack = cursor_u64(&c);
+        at.offset = cursor_u32(&c);
+    }
+    if (c.err < 0 || cursor_left(&c) > 0 || at.len > BLOCK_LEN_MAX)
+        return (struct location){.kind = LOCATION_CORRUPT};
+    return at;
+}
+
+int location_get(struct rocks *r, struct block_ref ref, struct location *out)
+{
+    struct rocks_slice row;
+    int err = row_get(r, row_of_block(ROW_LOCATION, ref), &row);
+
+    if (err < 0)
+        return err;
+    *out = (struct location){.kind = LOCATION_ABSENT};
+    if (row.bytes.data != NULL)
+        *out = location_decode(row.bytes);
+    rocks_slice_fini(&row);
+    return 0;
+}
+
+void location_put(struct rocks_batch *b, struct block_ref ref, struct location at)
+{
+    uint32_t row[] = {htole32(at.len), htole32((uint32_t)at.pack),
+                      htole32((uint32_t)(at.pack >> 32)), htole32(at.offset)};
+
+    row_put(b, row_of_block(ROW_LOCATION, ref),
+            span_of(row, at.kind == LOCATION_PACK ? sizeof(row) : sizeof(row[0])));
+}

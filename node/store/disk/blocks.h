@@ -1,0 +1,36 @@
+/*
+ * blocks.h - the block operations of the store on disk; store.h has their contracts.
+ *
+ * The data blocks of a large batch become a pack: a value file that holds their bytes back to back.
+ * RocksDB, even with blob files, would write each byte twice, to its log and to a table, for
+ * several times the CPU time. Index blocks and small batches are inline, in the database, where
+ * they need no sync of their own.
+ *
+ *   block_rows.c     the rows in the database
+ *   block_queue.c    small batches that wait for the next write
+ *   block_write.c    put and drop
+ *   block_read.c     has, get and list
+ *   block_reclaim.c  gives back the space of dropped blocks
+ */
+#ifndef KVFS_NODE_STORE_DISK_BLOCKS_H
+#define KVFS_NODE_STORE_DISK_BLOCKS_H
+
+#include "node/store/disk/store_disk.h"
+
+int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync);
+int disk_blocks_drop(struct store *base, const struct block_ref *refs, unsigned n);
+int disk_blocks_has(struct store *base, const struct block_ref *refs, unsigned n, bool *has);
+int disk_blocks_get(struct store *base, const struct block_ref *refs, unsigned n, uint8_t *out,
+                    int *lens);
+int disk_blocks_list(struct store *base, struct block_ref after, struct block_ref *out,
+                     unsigned cap);
+int disk_blocks_compact(struct store *base);
+
+/* As disk_write(), together with or after all blocks that were put before. */
+int disk_write_after_blocks(struct disk *s, struct rocks_batch *batch);
+/* Writes the queued blocks, if there are any. Fails as disk_write() does. */
+int disk_blocks_flush(struct disk *s);
+/* Appends the ids of all packs, as u64 in host order. Blocks. 0 or -errno. */
+int disk_list_packs(struct disk *s, struct buf *out);
+
+#endif
