@@ -226,7 +226,11 @@ static void set_database_options(rocksdb_options_t *o, bool forgive)
     rocksdb_options_set_max_background_jobs(o, 3);
     rocksdb_options_set_bytes_per_sync(o, 1u << 20);
     rocksdb_options_set_manifest_preallocation_size(o, 64u << 10);
-    rocksdb_options_set_max_manifest_file_size(o, 16u << 20);
+    /*
+     * In effect only opening begins a new MANIFEST. When RocksDB 7.8 does so while it runs, it can
+     * forget that a log was deleted, and the next start reports that log as missing.
+     */
+    rocksdb_options_set_max_manifest_file_size(o, 1u << 30);
     /*
      * The library's own log, in the same directory, stays silent: on a full disk the second line
      * that it cannot write ends the process with an assertion. What matters comes back as an error
