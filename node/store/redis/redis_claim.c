@@ -90,7 +90,8 @@ static int ask_owner(struct redis_link *l, struct owner *out, struct err *err)
     if (ret == 0)
         ret = redis_link_add_text(l, "MGET", "kvfs:seq", "kvfs:session", NULL);
     if (ret == 0)
-        ret = redis_link_add_text(l, "EXISTS", "kvfs:keys", "kvfs:state", "kvfs:loose", NULL);
+        ret = redis_link_add_text(l, "EXISTS", "kvfs:keys", "kvfs:state", "kvfs:loose",
+                                  "kvfs:blocks", NULL);
     if (ret < 0)
         return err_set(err, ret, "no memory");
     for (unsigned i = 0; i < 3 && ret == 0; i++)
@@ -100,12 +101,13 @@ static int ask_owner(struct redis_link *l, struct owner *out, struct err *err)
             ret = redis_reply_errno(r[i], err);
     if (ret == 0) {
         int64_t seq = redis_reply_number(redis_reply_at(r[1], 0));
+        int64_t format = redis_reply_number(redis_reply_at(r[0], 0));
 
         take_owner(&o, r[0]);
         o.seq = seq > 0 ? (uint64_t)seq : 0;
         redis_copy_text(o.session, sizeof(o.session), redis_reply_bytes(redis_reply_at(r[1], 1)));
         o.has_data = redis_reply_number(r[2]) > 0;
-        if (o.there && redis_reply_number(redis_reply_at(r[0], 0)) != 1)
+        if (o.there && format != 1 && format != 2)
             ret = err_set(err, -EPROTO, "its data was written by a newer kvnode");
         *out = o;
     }
@@ -230,7 +232,6 @@ static int take(struct redis_claim *c, struct redis_link *l, const struct owner 
     {
         const struct span args[] = {
             span_str(before),   span_str(session),
-            span_str("format"), span_str("1"),
             span_str("node"),   span_str(c->node_id),
             span_str("store"),  span_str(store),
             span_str("token"),  span_str(token),

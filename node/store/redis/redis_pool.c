@@ -17,7 +17,6 @@
 #define RETRY_MS 250u     /* between two tries to begin a session */
 #define PATIENCE_MS 4000u /* how long a call waits for a session to begin, and for a connection */
 #define TRIES 5u          /* of a call that was refused because its session was over */
-#define ARGS_MAX 40u
 
 enum state {
     BROKEN, /* a session is about to be begun */
@@ -458,7 +457,7 @@ static int judge(struct redis_pool *p, const struct redis_lease *lease, const st
 static int run_once(struct redis_pool *p, enum redis_script script, const struct span *args,
                     size_t n, struct redis_reply **out, uint64_t *session)
 {
-    struct span words[ARGS_MAX + 5];
+    struct span words[REDIS_ARGS_MAX + 5];
     struct redis_lease lease;
     struct redis_reply *r = NULL;
     struct err err;
@@ -493,7 +492,7 @@ static int run_once(struct redis_pool *p, enum redis_script script, const struct
 int redis_pool_run(struct redis_pool *p, enum redis_script script, const struct span *args,
                    size_t n, struct redis_reply **out, uint64_t *session)
 {
-    int ret = n > ARGS_MAX ? -EINVAL : -EAGAIN;
+    int ret = n > REDIS_ARGS_MAX ? -EINVAL : -EAGAIN;
 
     for (unsigned i = 0; i < TRIES && ret == -EAGAIN; i++)
         ret = run_once(p, script, args, n, out, session);

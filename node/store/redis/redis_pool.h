@@ -18,6 +18,7 @@
 #include "node/store/redis/redis_scripts.h"
 
 #define REDIS_LINKS_MAX 16u
+#define REDIS_ARGS_MAX 256u /* of one script */
 
 struct redis_pool;
 

@@ -80,8 +80,44 @@ static const char page[] =
 
 static const char state_get[] = GUARD "return {seq, redis.call('HGET', 'kvfs:state', ARGV[3])}\n";
 
-static const char state_put[] = GUARD LIGHT "redis.call('HSET', 'kvfs:state', ARGV[3], ARGV[4])\n"
-                                            "return {" COUNTED "}\n";
+static const char state_put[] =
+    GUARD LIGHT "redis.call('HSET', 'kvfs:state', ARGV[3], ARGV[4])\n"
+                "if ARGV[3] == 'format' then\n"
+                "  redis.call('HSET', 'kvfs:owner', 'format', string.byte(ARGV[4]))\n"
+                "end\n"
+                "return {" COUNTED "}\n";
+
+#define BLOCK "'kvfs:b:' .. ARGV[i]"
+#define IS_LISTED "(redis.call('ZSCORE', 'kvfs:blocks', ARGV[i]) and 1 or 0)"
+
+static const char blocks_put[] = GUARD "for i = 3, #ARGV, 2 do\n"
+                                       "  redis.call('SET', " BLOCK ", ARGV[i + 1])\n"
+                                       "  redis.call('ZADD', 'kvfs:blocks', 0, ARGV[i])\n"
+                                       "end\n"
+                                       "redis.call('HSET', 'kvfs:owner', 'format', 2)\n"
+                                       "return {" COUNTED "}\n";
+
+static const char blocks_drop[] = GUARD "for i = 3, #ARGV do\n"
+                                        "  redis.call('DEL', " BLOCK ")\n"
+                                        "  redis.call('ZREM', 'kvfs:blocks', ARGV[i])\n"
+                                        "end\n"
+                                        "return {" COUNTED "}\n";
+
+static const char blocks_has[] = GUARD "local out = {seq}\n"
+                                       "for i = 3, #ARGV do out[i - 1] = " IS_LISTED " end\n"
+                                       "return out\n";
+
+/* MGET, because GET would fail the whole batch for one key of another type. */
+static const char blocks_get[] =
+    GUARD "local out = {seq}\n"
+          "for i = 3, #ARGV do\n"
+          "  out[i - 1] = redis.call('MGET', " BLOCK ")[1] or " IS_LISTED "\n"
+          "end\n"
+          "return out\n";
+
+static const char blocks_list[] = GUARD
+    "local from = '(' .. ARGV[3]\n"
+    "return {seq, redis.call('ZRANGEBYLEX', 'kvfs:blocks', from, '+', 'LIMIT', 0, ARGV[4])}\n";
 
 static const char probe[] = GUARD LIGHT "return {" COUNTED "}\n";
 
@@ -90,6 +126,7 @@ static const char take[] =
     "  return {err = 'KVFSMOVED'}\n"
     "end\n"
     "redis.call('DEL', 'kvfs:session')\n"
+    "redis.call('HSETNX', 'kvfs:owner', 'format', 1)\n"
     "for i = 3, #ARGV, 2 do redis.call('HSET', 'kvfs:owner', ARGV[i], ARGV[i + 1]) end\n"
     "redis.call('SET', 'kvfs:session', ARGV[2])\n"
     "return {" COUNTED ", redis.call('ZCARD', 'kvfs:keys')}\n";
@@ -124,6 +161,11 @@ const char *redis_script_text(enum redis_script script)
         [REDIS_PAGE] = page,
         [REDIS_STATE_GET] = state_get,
         [REDIS_STATE_PUT] = state_put,
+        [REDIS_BLOCKS_PUT] = blocks_put,
+        [REDIS_BLOCKS_DROP] = blocks_drop,
+        [REDIS_BLOCKS_HAS] = blocks_has,
+        [REDIS_BLOCKS_GET] = blocks_get,
+        [REDIS_BLOCKS_LIST] = blocks_list,
         [REDIS_PROBE] = probe,
         [REDIS_TAKE] = take,
         [REDIS_AGAIN] = again,

@@ -10,6 +10,8 @@
  *   kvfs:v:KEY    an inline value
  *   kvfs:f:ID:N   the N-th piece of a large value
  *   kvfs:loose    set of the (ID, size) of large values that no record names
+ *   kvfs:blocks   sorted set of the references of all blocks, every score 0
+ *   kvfs:b:REF    a block
  *   kvfs:state    hash of the node's own values
  *
  *   where:  0            nowhere: tombstones and empty values
@@ -36,12 +38,17 @@ enum redis_script {
      * can take.
      */
     REDIS_PUT,
-    REDIS_DROP,      /* key, "1" as of PUT. Answers as PUT: keys removed, the old record */
-    REDIS_PIECE,     /* (ID, size), number, bytes */
-    REDIS_FORGET,    /* (ID, size), first piece, one past the last, "1": these are the last */
-    REDIS_PAGE,      /* "[KEY" or "(KEY", how many, bytes; answers "1" if more, key, record ... */
-    REDIS_STATE_GET, /* name; answers the value, or nothing */
-    REDIS_STATE_PUT, /* name, value */
+    REDIS_DROP,        /* key, "1" as of PUT. Answers as PUT: keys removed, the old record */
+    REDIS_PIECE,       /* (ID, size), number, bytes */
+    REDIS_FORGET,      /* (ID, size), first piece, one past the last, "1": these are the last */
+    REDIS_PAGE,        /* "[KEY" or "(KEY", how many, bytes; answers "1" if more, key, record ... */
+    REDIS_STATE_GET,   /* name; answers the value, or nothing */
+    REDIS_STATE_PUT,   /* name, value. The value "format" is copied to kvfs:owner */
+    REDIS_BLOCKS_PUT,  /* reference, bytes, ... */
+    REDIS_BLOCKS_DROP, /* references */
+    REDIS_BLOCKS_HAS,  /* references; answers 1 or 0 for each */
+    REDIS_BLOCKS_GET,  /* references; answers the bytes of each, or else as HAS */
+    REDIS_BLOCKS_LIST, /* reference, how many; answers a list of those after it */
     REDIS_PROBE,
     REDIS_TAKE,  /* old token, session, fields of kvfs:owner. KVFSMOVED; answers key count */
     REDIS_AGAIN, /* token, number, lowest seq, run_id. KVFSLOST, KVFSTAKEN; answers as TAKE */

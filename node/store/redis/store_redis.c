@@ -19,6 +19,7 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "node/store/data_dir.h"
+#include "node/store/redis/redis_blocks.h"
 #include "node/store/redis/redis_claim.h"
 #include "node/store/redis/redis_iter.h"
 #include "node/store/redis/redis_values.h"
@@ -296,6 +297,36 @@ static int redis_store_iter_new(struct store *base, struct store_iter **out)
     return redis_iter_new(s->pool, s->views, out);
 }
 
+/* --- blocks ----------------------------------------------------------------------------------- */
+
+static int blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync)
+{
+    (void)sync; /* Redis syncs as it is configured */
+    return redis_blocks_put(redis_of(base)->values, blocks, n);
+}
+
+static int blocks_drop(struct store *base, const struct block_ref *refs, unsigned n)
+{
+    return redis_blocks_drop(redis_of(base)->pool, refs, n);
+}
+
+static int blocks_has(struct store *base, const struct block_ref *refs, unsigned n, bool *has)
+{
+    return redis_blocks_has(redis_of(base)->pool, refs, n, has);
+}
+
+static int blocks_get(struct store *base, const struct block_ref *refs, unsigned n, uint8_t *out,
+                      int *lens)
+{
+    return redis_blocks_get(redis_of(base)->pool, refs, n, out, lens);
+}
+
+static int blocks_list(struct store *base, struct block_ref after, struct block_ref *out,
+                       unsigned cap)
+{
+    return redis_blocks_list(redis_of(base)->pool, after, out, cap);
+}
+
 /* --- values of the node --------------------------------------------------------------------- */
 
 /* Sums the name as well, so that a value under another's name is damaged. */
@@ -470,6 +501,11 @@ static const struct store_ops redis_ops = {
     .file_write = redis_file_write,
     .file_finish = redis_file_finish,
     .file_abort = redis_file_abort,
+    .blocks_put = blocks_put,
+    .blocks_drop = blocks_drop,
+    .blocks_has = blocks_has,
+    .blocks_get = blocks_get,
+    .blocks_list = blocks_list,
     .iter_new = redis_store_iter_new,
     .iter_seek = redis_iter_seek,
     .iter_valid = redis_iter_valid,
