@@ -353,6 +353,22 @@ PWRITE(pwrite64)
 TRUNCATE(ftruncate)
 TRUNCATE(ftruncate64)
 
+/* A punched hole is recorded as a write of zeros. */
+int fallocate64(int fd, int mode, off64_t at, off64_t len)
+{
+    REAL(int, fallocate64, int, int, off64_t, off64_t);
+    char buf[PATH_CAP];
+    int ret = real(fd, mode, at, len);
+
+    if (ret == 0 && (mode & FALLOC_FL_PUNCH_HOLE) && trace_fd >= 0) {
+        void *zeros = calloc(1, (size_t)len);
+
+        trace_write(fd, path_of_fd(fd, buf), zeros, (size_t)len, at);
+        free(zeros);
+    }
+    return ret;
+}
+
 /* --- syncing --------------------------------------------------------------------------- */
 
 static int sync_any(int fd, bool all, int (*real)(int))

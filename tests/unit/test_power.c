@@ -33,12 +33,14 @@
 #include "node/store/disk/store_open.h"
 #include "node/store/store.h"
 #include "tests/lib/power.h"
+#include "tests/lib/store_blocks.h"
 #include "tests/lib/stores.h"
 
 #define N_THREADS 2u
 #define N_KEYS 6u /* of each thread */
 #define N_LIVES 3u
 #define FLOOR_KEY 999u
+#define STAGED_KEY 1000u /* plus a key: acknowledges that the blocks of a version are synced */
 /* 2.5 seconds of paced writes. A busy machine makes fewer in that time, never more. */
 #define EVERYSEC_LOST_MAX (N_THREADS * 625u)
 
@@ -77,6 +79,17 @@ static void fill(uint8_t *out, uint32_t key, uint32_t version)
 {
     for (size_t i = 0; i < size_of(key, version); i++)
         out[i] = (uint8_t)(hash_fmix64((uint64_t)key << 32 | version) + i * 31);
+}
+
+/* The first key of each thread has blocks as well, as a tree does. */
+static bool has_blocks(uint32_t key)
+{
+    return key % N_KEYS == 0;
+}
+
+static struct batch *blocks_of(uint32_t key, uint32_t version)
+{
+    return batch_new(key << 16 | version, version % 3 == 0 ? BATCH_PACKED : BATCH_INLINE);
 }
 
 static int put(struct store *s, uint32_t key, uint32_t version)
@@ -141,6 +154,35 @@ static void acknowledge(const struct worker *w, uint32_t key, uint32_t version)
         abort();
 }
 
+static void stage_blocks(const struct worker *w, uint32_t key, uint32_t version)
+{
+    struct batch *b = blocks_of(key, version);
+    bool sync = version % 2 == 0;
+
+    if (batch_put(w->store, b, sync) < 0)
+        abort();
+    if (sync)
+        acknowledge(w, STAGED_KEY + key, version);
+    free(b);
+}
+
+/* Drops from the last to the first, in two steps: a pack gets a hole before it is removed. */
+static void collect_blocks(const struct worker *w, uint32_t key, uint32_t version)
+{
+    struct batch *b = blocks_of(key, version);
+    unsigned bounds[] = {b->n, b->n / 2, 0};
+    struct store *s = w->store;
+
+    for (unsigned i = 1; i < 3; i++) {
+        if (s->ops->blocks_drop(s, b->refs + bounds[i], bounds[i - 1] - bounds[i]) < 0)
+            abort();
+        /* Compaction syncs. If it went on, it would hide whether everysec does. */
+        if (w->number == 0 && (w->n > 0 || version < 20) && compact_blocks(s) < 0)
+            abort();
+    }
+    free(b);
+}
+
 static void *work_thread(void *arg)
 {
     struct worker *w = arg;
@@ -149,9 +191,13 @@ static void *work_thread(void *arg)
         uint32_t k = (uint32_t)(hash_fmix64(i * 31 + w->number) % N_KEYS);
         uint32_t key = w->number * N_KEYS + k, version = ++w->versions[k];
 
+        if (has_blocks(key))
+            stage_blocks(w, key, version);
         if (put(w->store, key, version) < 0)
             abort();
         acknowledge(w, key, version);
+        if (has_blocks(key))
+            collect_blocks(w, key, version - 1);
         if (w->number == 0 && i % (w->n > 0 ? 16 : 400) == 0) {
             uint32_t floor = ++w->versions[N_KEYS];
 
@@ -293,6 +339,28 @@ static void judge(uint32_t key, int64_t found, const struct ack *acks, size_t n,
     }
 }
 
+/*
+ * The stored version must have all of its blocks, and so must the next if it was staged. Of other
+ * versions, whatever is there must be intact, and an index block must have its data blocks.
+ */
+static void check_blocks(struct store *s, uint32_t key, uint32_t staged, struct after *after)
+{
+    int64_t stored = look(s, key);
+
+    for (int64_t version = stored > 1 ? stored - 1 : 1; version <= stored + 1; version++) {
+        struct batch *b = blocks_of(key, (uint32_t)version);
+        struct batch_found found = batch_read(s, b);
+        bool has_index;
+
+        assert_int_equal(s->ops->blocks_has(s, &b->refs[b->n - 1], 1, &has_index), 0);
+        if (version == stored || has_index)
+            assert_int_equal(found.absent, 0);
+        after->n_lost += version > stored && version == staged && found.absent > 0;
+        after->n_damaged += found.damaged;
+        free(b);
+    }
+}
+
 /* The store's mark names the present boot of the machine. Makes it look like an earlier one. */
 static void other_boot(struct fixture *f)
 {
@@ -328,6 +396,8 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
     after->n_set_aside += fresh && n > 0;
     for (uint32_t key = 0; key < N_THREADS * N_KEYS; key++)
         judge(key, look(s, key), acks, n, after);
+    for (uint32_t key = 0; key < N_THREADS * N_KEYS; key += N_KEYS)
+        check_blocks(s, key, newest_ack(acks, n, STAGED_KEY + key), after);
     if ((!distrusted || f->mode == STORE_FSYNC_ALWAYS) && !fresh)
         assert_int_equal(after->n_lost + after->n_damaged, 0); /* a trusted store is whole */
     if (s->ops->state_get(s, "floor", &floor) == 0)

@@ -29,6 +29,7 @@
 #include "common/base/limits.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/store.h"
+#include "tests/lib/store_blocks.h"
 #include "tests/lib/stores.h"
 
 #define LARGE (INLINE_VALUE_MAX + 1000u) /* a value that is a file */
@@ -400,6 +401,102 @@ static void the_size_counts_large_values_although_a_directory_cannot_be_read(voi
     assert_true(n_bytes(f) < 100 * LARGE);
 }
 
+static void a_failed_put_of_blocks_leaves_all_or_none_and_no_orphan(void **state)
+{
+    static const struct {
+        const char *fault;
+        int err;
+        bool passes; /* the store works again without being reopened */
+    } cases[] = {
+        {"room reserve 28", -ENOSPC, true},  {"create values 24", -EMFILE, true},
+        {"open values 24", -EMFILE, true},   {"write values 28", -ENOSPC, true},
+        {"write values 122", -ENOSPC, true}, {"sync values 28", -ENOSPC, true},
+        {"write values 5", -EIO, false},     {"sync values 5", -EIO, false},
+        {"write .log 5", -EIO, false},       {"sync .log 5", -EIO, false},
+    };
+    struct fixture *f = *state;
+    unsigned n_stored = 0;
+
+    for (unsigned i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct batch *b = batch_new(i, BATCH_PACKED);
+        struct batch_found found;
+
+        fault(cases[i].fault);
+        assert_int_equal(batch_put(f->s, b, true), cases[i].err);
+        no_fault();
+        assert_int_equal(f->s->ops->probe(f->s), cases[i].passes ? 0 : -EIO);
+        if (!cases[i].passes) {
+            close_store(&f->s);
+            open_at(f, "data");
+        }
+        found = batch_read(f->s, b);
+        assert_true(found.intact == b->n || found.absent == b->n);
+        n_stored += found.intact > 0;
+        assert_int_equal(n_value_files(), n_stored);
+        free(b);
+    }
+}
+
+static void a_bad_sector_in_a_pack_is_damage_but_a_shortage_is_not(void **state)
+{
+    struct fixture *f = *state;
+    struct batch *b = batch_new(1, BATCH_PACKED);
+    uint8_t bytes[BLOCK_LEN_MAX];
+    int len;
+
+    assert_int_equal(batch_put(f->s, b, true), 0);
+    fault("open values 24");
+    assert_int_equal(f->s->ops->blocks_get(f->s, b->refs, 1, bytes, &len), -EMFILE);
+    fault("read values 5");
+    assert_int_equal(batch_read(f->s, b).damaged, b->n - 1);
+    no_fault();
+    assert_int_equal(batch_read(f->s, b).intact, b->n);
+    free(b);
+}
+
+static void blocks_are_dropped_and_reclaimed_on_a_full_disk(void **state)
+{
+    struct fixture *f = *state;
+    struct batch *b = batch_new(1, BATCH_PACKED);
+
+    assert_int_equal(batch_put(f->s, b, true), 0);
+    fault("room reserve 28");
+    assert_int_equal(f->s->ops->blocks_put(f->s, b->blocks, 1, false), -ENOSPC);
+    assert_int_equal(f->s->ops->blocks_drop(f->s, b->refs, b->n), 0);
+    assert_int_equal(compact_blocks(f->s), 0);
+    assert_int_equal(n_value_files(), 0);
+    free(b);
+}
+
+static void a_pack_stays_until_the_drop_of_its_blocks_is_synced(void **state)
+{
+    struct fixture *f = *state;
+    struct batch *b = batch_new(1, BATCH_PACKED);
+
+    assert_int_equal(batch_put(f->s, b, true), 0);
+    assert_int_equal(f->s->ops->blocks_drop(f->s, b->refs, b->n), 0);
+    fault("sync .log 5");
+    assert_int_equal(compact_blocks(f->s), -EIO);
+    assert_int_equal(n_value_files(), 1);
+    free(b);
+}
+
+static void a_small_patch_reaches_the_disk_with_its_record(void **state)
+{
+    struct fixture *f = *state;
+    struct batch *b = batch_new(1, BATCH_INLINE);
+
+    fault("write data 5\nsync data 5");
+    assert_int_equal(batch_put(f->s, b, false), 0);
+    no_fault();
+    assert_int_equal(put_none(f, "a"), 0);
+    crash_to("data", "crashed");
+    close_store(&f->s);
+    open_at(f, "crashed");
+    assert_int_equal(batch_read(f->s, b).intact, b->n);
+    free(b);
+}
+
 /* --- the shim -------------------------------------------------------------------------- */
 
 static int run_shimmed(char **argv)
@@ -440,6 +537,11 @@ int main(int argc, char **argv)
         CLAIM(a_values_file_stays_while_its_record_may_still_count),
         CLAIM(the_first_write_after_a_full_disk_may_meet_it_again),
         CLAIM(the_size_counts_large_values_although_a_directory_cannot_be_read),
+        CLAIM(a_failed_put_of_blocks_leaves_all_or_none_and_no_orphan),
+        CLAIM(a_bad_sector_in_a_pack_is_damage_but_a_shortage_is_not),
+        CLAIM(blocks_are_dropped_and_reclaimed_on_a_full_disk),
+        EVERYSEC(a_pack_stays_until_the_drop_of_its_blocks_is_synced),
+        CLAIM(a_small_patch_reaches_the_disk_with_its_record),
     };
 
     (void)argc;
