@@ -187,7 +187,7 @@ static bool is_arriving(const struct write_op *w)
 {
     const struct round *r = w->op.round;
 
-    return r->body.len + r->tail.len > INLINE_VALUE_MAX && round_has_time(r);
+    return r->body.len + r->blocks.len > INLINE_VALUE_MAX && round_has_time(r);
 }
 
 /*

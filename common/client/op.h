@@ -148,7 +148,8 @@ struct round {
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
     bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
-    struct value body, tail; /* sent after each head */
+    struct value body; /* sent after each head */
+    struct rope blocks; /* and after that */
     struct leg legs[];
 };
 

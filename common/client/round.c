@@ -71,7 +71,7 @@ static void round_free(struct round *r)
         blob_unref(r->legs[i].body);
     }
     value_fini(&r->body);
-    value_fini(&r->tail);
+    rope_fini(&r->blocks);
     tally_fini(&r->tally);
     buf_fini(&r->key);
     r->c->n_rounds--;
@@ -161,7 +161,7 @@ void round_send(struct round *r, unsigned i, struct message *m)
     struct leg *leg = &r->legs[i];
     uint64_t now = transport_now_us(c->opts.transport);
     uint64_t left_ms = r->deadline_us > now ? (r->deadline_us - now + 999) / 1000 : 1;
-    uint64_t bytes = r->body.len + r->tail.len;
+    uint64_t bytes = r->body.len + r->blocks.len;
 
     assert(!leg->sent);
     leg->sent = true;
@@ -188,7 +188,7 @@ void round_send(struct round *r, unsigned i, struct message *m)
     leg->call.node = leg->node;
     leg->call.head = buf_span(&leg->head);
     leg->call.body = r->body;
-    leg->call.tail = r->tail;
+    leg->call.blocks = r->blocks;
     leg->call.bulk = bytes > CHUNK_SIZE;
     leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
     leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
@@ -374,7 +374,7 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
 {
     struct client *c = leg->round->c;
     uint64_t now = transport_now_us(c->opts.transport);
-    bool large = leg->call.body.len + leg->call.tail.len + answer_len > LARGE_CALL;
+    bool large = leg->call.body.len + leg->call.blocks.len + answer_len > LARGE_CALL;
 
     leg_begun(leg, now);
     if (leg->body != NULL) {

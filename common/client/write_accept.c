@@ -185,7 +185,10 @@ void write_accept(struct write_op *w)
     }
     if (!w->same_value && w->draft.rec.size > 0) {
         r->body = value_ref(w->draft.value);
-        r->tail = value_ref(w->draft.tail);
+        if (rope_add(&r->blocks, w->draft.tail) < 0) {
+            write_finish(w, -ENOMEM);
+            return;
+        }
     }
     for (unsigned i = 0; i < w->n; i++) {
         w->reports[i].state = REPORT_FAILED;

@@ -43,7 +43,8 @@ size_t payload_read(struct payload *x, void *out, size_t room)
     size_t n = copy_from(x->head, 0, x->sent, to, room);
 
     n += copy_from(value_span(x->body), x->head.len, x->sent + n, to + n, room - n);
-    n += copy_from(value_span(x->tail), x->head.len + x->body.len, x->sent + n, to + n, room - n);
+    if (n < room)
+        n += rope_read(&x->blocks, x->sent + n - x->head.len - x->body.len, to + n, room - n);
     if ((x->sent + n) / CHUNK_SIZE != x->sent / CHUNK_SIZE)
         pass_sent(x, x->sent + n);
     x->sent += n;
@@ -52,7 +53,7 @@ size_t payload_read(struct payload *x, void *out, size_t room)
 
 int payload_seek(struct payload *x, uint64_t pos)
 {
-    if (pos > x->head.len + x->body.len + x->tail.len)
+    if (pos > x->head.len + x->body.len + x->blocks.len)
         return -EINVAL;
     x->sent = pos;
     return 0;

@@ -5,11 +5,12 @@
 #ifndef KVFS_COMMON_TRANSPORT_PAYLOAD_H
 #define KVFS_COMMON_TRANSPORT_PAYLOAD_H
 
-#include "common/base/buf.h"
+#include "common/base/rope.h"
 
 struct payload {
     struct span head; /* what is sent, in this order; borrowed */
-    struct value body, tail;
+    struct value body;
+    struct rope blocks;
     uint64_t sent;           /* bytes sent so far */
     uint64_t answer_len_max; /* a longer answer is refused */
     struct blob *answer;     /* the bytes received; its len is the room for them */

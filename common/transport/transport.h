@@ -14,6 +14,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "common/base/rope.h"
 #include "common/io/timer_heap.h"
 
 struct transport;
@@ -26,6 +27,7 @@ struct call {
     unsigned node;
     struct span head;        /* encoded message head */
     struct value body, tail; /* value bytes behind it; borrowed */
+    struct rope blocks;      /* bytes behind those; borrowed */
     bool bulk;               /* much data may travel, either way: no other call waits for it */
     uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */
     uint64_t deadline_us;    /* clock->mono_us; the call then ends with -ETIMEDOUT */

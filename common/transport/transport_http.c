@@ -223,7 +223,7 @@ static CURLcode set_age(const struct handle *hd, struct http *h, uint64_t fresh_
 static int handle_load(struct handle *hd, struct request *rq)
 {
     struct call *c = rq->call;
-    uint64_t size = c->head.len + c->body.len + c->tail.len;
+    uint64_t size = c->head.len + c->body.len + c->blocks.len;
     const void *bytes = NULL; /* NULL: on_read() supplies them */
     uint64_t suspect_us = c->fresh_us > rq->peer->failed_us ? c->fresh_us : rq->peer->failed_us;
     CURLcode code;
@@ -236,7 +236,8 @@ static int handle_load(struct handle *hd, struct request *rq)
         buf_clear(&hd->small);
         buf_add_span(&hd->small, c->head);
         buf_add_span(&hd->small, value_span(c->body));
-        buf_add_span(&hd->small, value_span(c->tail));
+        for (size_t i = 0; i < c->blocks.n; i++)
+            buf_add_span(&hd->small, value_span(c->blocks.pieces[i]));
         if (hd->small.err != 0)
             return -ENOMEM;
         bytes = hd->small.data;
@@ -505,7 +506,7 @@ static void http_send(struct transport *t, struct call *c)
     rq->payload = (struct payload){
         .head = c->head,
         .body = c->body,
-        .tail = c->tail,
+        .blocks = c->blocks,
         .answer_len_max = answer_len_max(h, c),
     };
     rq->deadline.fire = on_deadline;

@@ -296,8 +296,10 @@ static struct value borrowed(const char *s)
 
 static void a_body_is_read_in_any_pieces_and_again_from_any_offset(void **state)
 {
-    struct payload x = {
-        .head = span_str("head"), .body = borrowed("and "), .tail = borrowed("body")};
+    struct value pieces[] = {borrowed("b"), borrowed("ody")};
+    struct payload x = {.head = span_str("head"),
+                        .body = borrowed("and "),
+                        .blocks = {.pieces = pieces, .n = 2, .len = 4}};
     char all[16];
 
     (void)state;
