@@ -41,6 +41,23 @@ static inline bool ballot_is_none(struct ballot b)
 }
 
 /*
+ * Returns a counter above `seen`: the wall clock if that is far enough. It is even in that case and
+ * odd otherwise, so a version tells whether it is the time of its write. Records of format 1 may
+ * come from writers that do not follow this rule.
+ */
+static inline uint64_t ballot_next_counter(uint64_t seen, uint64_t now_us)
+{
+    uint64_t even_us = now_us & ~UINT64_C(1);
+
+    return even_us > seen ? even_us : (seen + 1) | 1;
+}
+
+static inline bool ballot_is_from_clock(struct ballot b)
+{
+    return b.counter % 2 == 0;
+}
+
+/*
  * Writes the text used in ETags, logs and JSON: counter and proposer as 16 hex digits each, joined
  * by '-'.
  */

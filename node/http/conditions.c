@@ -160,16 +160,19 @@ int http_date_parse(const char *s, int64_t *out)
 
 /*
  * True if the record replaced another, and its version is ahead of its writer's clock. The version
- * may then be just above the previous one, however much time passed between them.
+ * may then be just above the previous one, however much time passed between them. An early ctime
+ * suggests that, but also results from write-back; writers of format 2 tell the two apart.
  */
 static bool writer_lagged(const struct record *rec)
 {
+    if (rec->generation != 0 && ballot_is_from_clock(rec->version))
+        return false;
     return rec->seq > 1 &&
            (int64_t)(rec->version.counter / US_PER_S) > whole_seconds(rec->ctime_ns) + SKEW_S;
 }
 
 /*
- * Returns the earliest date that validates the record. It comes from the version, a time in
+ * Returns the earliest date that gets a 304. It comes from the version, a time in
  * microseconds that rises with every write to the key; mtime can be set to anything. An overwrite
  * is rounded up, since the key had another value earlier in that second.
  */
@@ -187,12 +190,16 @@ int64_t conditions_last_modified(const struct record *rec, uint64_t now_us)
     return date < now ? date : now;
 }
 
-/* True if the record may have changed after this date. An invalid date is ignored. */
-static bool modified_since(const struct record *rec, const char *date)
+/*
+ * True if If-Unmodified-Since is before the second of the write, so that every Last-Modified of the
+ * record passes. Like that, the second is capped at the present. An invalid date is ignored.
+ */
+static bool modified_since(const struct conditions *c, const struct record *rec)
 {
+    uint64_t written_us = rec->version.counter < c->now_us ? rec->version.counter : c->now_us;
     int64_t t;
 
-    return http_date_parse(date, &t) == 0 && valid_from(rec) > t;
+    return http_date_parse(c->if_unmodified_since, &t) == 0 && (int64_t)(written_us / US_PER_S) > t;
 }
 
 /* True if If-Modified-Since shows that the client has this value. In doubt, it is sent again. */
@@ -213,8 +220,7 @@ int conditions_write(const struct conditions *c, const struct record *cur)
     if (c->if_match != NULL) {
         if (!live || !etags_match(c->if_match, cur->version, false))
             return -ECANCELED;
-    } else if (c->if_unmodified_since != NULL && live &&
-               modified_since(cur, c->if_unmodified_since)) {
+    } else if (c->if_unmodified_since != NULL && live && modified_since(c, cur)) {
         return -ECANCELED;
     }
     if (c->if_none_match != NULL && live && etags_match(c->if_none_match, cur->version, true))
@@ -227,7 +233,7 @@ unsigned conditions_read(const struct conditions *c, const struct record *rec)
     if (c->if_match != NULL) {
         if (!etags_match(c->if_match, rec->version, false))
             return 412;
-    } else if (c->if_unmodified_since != NULL && modified_since(rec, c->if_unmodified_since)) {
+    } else if (c->if_unmodified_since != NULL && modified_since(c, rec)) {
         return 412;
     }
     if (c->if_none_match != NULL)

@@ -13,7 +13,7 @@
 /* Copies of a request's headers; NULL if not given. */
 struct conditions {
     char *if_match, *if_none_match, *if_modified_since, *if_unmodified_since, *if_range;
-    uint64_t now_us; /* wall clock when the request arrived */
+    uint64_t now_us; /* wall clock when they are checked */
 };
 
 /* Checks that a list is "*" or entity tags separated by commas. Returns 0 or -EINVAL. */
@@ -36,7 +36,7 @@ int conditions_write(const struct conditions *c, const struct record *cur);
 unsigned conditions_read(const struct conditions *c, const struct record *rec);
 /*
  * Returns Last-Modified of a live record, in seconds since the epoch: never in the future, and too
- * early to validate the record while another write could still get the same date.
+ * early for a 304 while another write could still get the same date.
  */
 int64_t conditions_last_modified(const struct record *rec, uint64_t now_us);
 /* True if If-Range, when given, allows a partial answer from this record. */

@@ -80,6 +80,14 @@ def browsers(t, c):
         eq(c.http("HEAD", "/watch").headers["X-Accel-Buffering"], "no")
 
 
+def dates(t, c):
+    with t.claim("the Last-Modified of each write passes If-Unmodified-Since at once"):
+        a = c.http("PUT", "/kv/dated", b"first")
+        for method, body in (("PUT", b"1"), ("PUT", b"2"), ("GET", None), ("PUT", b"3")):
+            a = c.http(method, "/kv/dated", body, {"If-Unmodified-Since": a.headers["Last-Modified"]})
+            eq(a.status, 200)
+
+
 def blanks(t, c):
     with t.claim("trailing blanks are not part of a header's value, with either line end"):
         for blank in ("", " ", "\t", " \t  "):
@@ -124,6 +132,7 @@ with Claims() as t:
     with Cluster(base_port=BASE, store="memory") as c:
         literal_plus(t, c)
         browsers(t, c)
+        dates(t, c)
         blanks(t, c)
         readiness(t, c)
     with Cluster(base_port=BASE + 4, rf=1, store="memory", config={"query_plus": "space"}) as c:

@@ -90,10 +90,10 @@ static void a_write_goes_on_only_where_its_conditions_hold(void **state)
         {{.if_none_match = other}, 0, 0},
         {{.if_match = mine, .if_none_match = other}, 0, -ECANCELED},
         {{.if_match = mine, .if_none_match = any}, -ECANCELED, -ECANCELED},
-        {{.if_unmodified_since = now}, 0, 0},
-        {{.if_unmodified_since = before}, -ECANCELED, 0},
-        {{.if_unmodified_since = before, .if_match = mine}, 0, -ECANCELED},
-        {{.if_unmodified_since = now, .if_none_match = any}, -ECANCELED, 0},
+        {{.now_us = CHANGED_US, .if_unmodified_since = now}, 0, 0},
+        {{.now_us = CHANGED_US, .if_unmodified_since = before}, -ECANCELED, 0},
+        {{.now_us = CHANGED_US, .if_unmodified_since = before, .if_match = mine}, 0, -ECANCELED},
+        {{.now_us = CHANGED_US, .if_unmodified_since = now, .if_none_match = any}, -ECANCELED, 0},
     };
 
     (void)state;
@@ -167,9 +167,9 @@ static void a_read_answers_304_or_412_by_the_order_of_the_standard(void **state)
         {{.if_match = mine}, 0},
         {{.if_match = other}, 412},
         {{.if_match = other, .if_none_match = mine}, 412},
-        {{.if_unmodified_since = now}, 0},
-        {{.if_unmodified_since = before}, 412},
-        {{.if_unmodified_since = before, .if_match = mine}, 0},
+        {{.now_us = CHANGED_US, .if_unmodified_since = now}, 0},
+        {{.now_us = CHANGED_US, .if_unmodified_since = before}, 412},
+        {{.now_us = CHANGED_US, .if_unmodified_since = before, .if_match = mine}, 0},
     };
 
     (void)state;
@@ -180,7 +180,7 @@ static void a_read_answers_304_or_412_by_the_order_of_the_standard(void **state)
 /* Returns the record that a writer whose clock shows clock_us stores on top of prev. */
 static struct record overwrite(struct record prev, uint64_t clock_us)
 {
-    prev.version.counter = clock_us > prev.version.counter ? clock_us : prev.version.counter + 1;
+    prev.version.counter = ballot_next_counter(prev.version.counter, clock_us);
     prev.ctime_ns = (int64_t)clock_us * 1000;
     prev.seq++;
     return prev;
@@ -191,27 +191,41 @@ static void last_modified_does_not_validate_the_next_write(void **state)
     static const int64_t skews_us[] = {0, -900000, 900000, -3600000000, 3600000000};
     char date[HTTP_DATE_LEN];
     const struct conditions get = {.if_modified_since = date, .now_us = UINT64_MAX};
-    const struct conditions put = {.if_unmodified_since = date};
 
     (void)state;
     for (size_t i = 0; i < sizeof(skews_us) / sizeof(skews_us[0]); i++) {
         for (uint64_t gap_us = 1; gap_us < 5000000; gap_us += 100000) {
             struct record rec = overwrite(live(), CHANGED_US);
 
+            rec.generation = gap_us / 100000 % 2; /* both formats */
             for (unsigned n = 1; n <= 3; n++) {
                 uint64_t now_us = CHANGED_US + n * gap_us;
+                const struct conditions put = {.if_unmodified_since = date, .now_us = now_us};
 
                 http_date(conditions_last_modified(&rec, now_us) * 1000000000, date);
+                assert_int_equal(conditions_write(&put, &rec), 0);
                 if (skews_us[i] == 0 && gap_us > 2000000)
                     assert_int_equal(conditions_read(&get, &rec), 304);
                 rec = overwrite(rec, now_us + (uint64_t)skews_us[i]);
                 assert_int_equal(conditions_read(&get, &rec), 0);
-                /* Successive writes by a clock that is far behind share one date. */
-                if (n == 1 || skews_us[i] > -1000000)
+                if (skews_us[i] == 0 && gap_us > 1000000)
                     assert_int_equal(conditions_write(&put, &rec), -ECANCELED);
             }
         }
     }
+}
+
+static void a_value_that_was_written_back_late_gets_304(void **state)
+{
+    char date[HTTP_DATE_LEN];
+    const struct conditions get = {.if_modified_since = date, .now_us = CHANGED_US + 60000000};
+    struct record rec = overwrite(live(), CHANGED_US + 30000001);
+
+    (void)state;
+    rec.generation = 1;
+    rec.ctime_ns = DATE_NS;
+    http_date(conditions_last_modified(&rec, get.now_us) * 1000000000, date);
+    assert_int_equal(conditions_read(&get, &rec), 304);
 }
 
 static void a_part_is_given_only_of_the_version_that_if_range_names(void **state)
@@ -303,6 +317,7 @@ int main(void)
         cmocka_unit_test(listings_show_every_time_to_the_nanosecond),
         cmocka_unit_test(a_read_answers_304_or_412_by_the_order_of_the_standard),
         cmocka_unit_test(last_modified_does_not_validate_the_next_write),
+        cmocka_unit_test(a_value_that_was_written_back_late_gets_304),
         cmocka_unit_test(a_part_is_given_only_of_the_version_that_if_range_names),
         cmocka_unit_test(a_date_names_no_version_to_give_a_part_of),
         cmocka_unit_test(ranges_resolve_to_exactly_their_bytes),
