@@ -5,8 +5,8 @@
 #include <stdint.h>
 
 #define KEY_LEN_MAX 4096u                   /* bytes of a key; the minimum is 1 */
-#define VALUE_SIZE_DEFAULT_MAX (1ull << 30) /* max_value_size unless cluster.json sets it */
-#define VALUE_SIZE_LIMIT (1ull << 40)       /* the largest max_value_size that is accepted */
+#define VALUE_SIZE_LIMIT (1ull << 40)       /* the default of max_value_size, and its maximum */
+#define FLAT_SIZE_DEFAULT_MAX (1ull << 30)  /* its default in format 1 */
 #define CHUNK_SIZE (1u << 20)               /* a value has one checksum per chunk of this size */
 #define INLINE_VALUE_MAX (64u << 10)        /* larger values are kept in a file of their own */
 #define MEMORY_BLOB_MAX (8u << 20)          /* larger ones live in temporary files, see spool.h */
@@ -35,7 +35,7 @@ _Static_assert(CHUNK_SIZE % 4096 == 0, "a chunk is whole pages");
 _Static_assert(INLINE_VALUE_MAX <= CHUNK_SIZE, "an inline value has one checksum");
 _Static_assert(CONTENT_MEMORY_MAX % CHUNK_SIZE == 0 && CONTENT_MEMORY_MAX < CONTENTS_MEMORY_MAX,
                "many open files fit in memory");
-_Static_assert(VALUE_SIZE_DEFAULT_MAX <= VALUE_SIZE_LIMIT, "the default is allowed");
+_Static_assert(FLAT_SIZE_DEFAULT_MAX <= VALUE_SIZE_LIMIT, "the default is allowed");
 _Static_assert(ATTR_VALUE_LEN_MAX < ATTRS_LEN_MAX, "one attribute of the largest size fits");
 
 #endif

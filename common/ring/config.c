@@ -414,11 +414,10 @@ static int make_ring(struct config *c, struct err *err)
 
 static int get_top(json_t *top, struct config *c, struct err *err)
 {
-    uint64_t replication_factor = 0, virtual_nodes = VIRTUAL_NODES_DEFAULT;
+    uint64_t replication_factor = 0, virtual_nodes = VIRTUAL_NODES_DEFAULT, size_max = 0;
     bool mix = false;
     int e;
 
-    c->max_value_size = VALUE_SIZE_DEFAULT_MAX;
     e = check_fields("", top, top_fields, N_ELEMENTS(top_fields), err);
     if (e == 0)
         e = get_nodes(top, c, err);
@@ -433,9 +432,11 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     if (e == 0)
         e = get_choice(top, "query_plus", "literal", "space", &c->plus_is_space, err);
     if (e == 0)
-        e = get_integer(top, "max_value_size", 1, VALUE_SIZE_LIMIT, &c->max_value_size, err);
+        e = get_integer(top, "max_value_size", 1, VALUE_SIZE_LIMIT, &size_max, err);
     if (e < 0)
         return e;
+    c->max_value_size = size_max != 0 ? size_max : VALUE_SIZE_LIMIT;
+    c->flat_size_max = size_max != 0 ? size_max : FLAT_SIZE_DEFAULT_MAX;
     c->replication_factor = (unsigned)replication_factor;
     c->virtual_nodes = (unsigned)virtual_nodes;
     c->hash = mix ? RING_FNV1A_MIX : RING_FNV1A;

@@ -26,7 +26,8 @@ struct config {
     unsigned replication_factor, virtual_nodes;
     enum ring_hash hash;
     uint64_t max_value_size;
-    bool plus_is_space; /* "query_plus": "space" */
+    uint64_t flat_size_max; /* the same for format 1, which has a lower default */
+    bool plus_is_space;     /* "query_plus": "space" */
     struct ring *ring;
 };
 
