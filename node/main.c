@@ -257,6 +257,8 @@ static int open_replica(struct node *n, struct err *err)
         .clock = s->clock,
         .distrusted = n->backing.distrusted || n->opts.reinstate,
         .replaces = n->backing.replaces,
+        .format = n->opts.format,
+        .lease_us = n->opts.block_lease_s * 1000000,
         .changes = s->changes,
         .on_store_damage = on_store_unfit,
     };

@@ -15,7 +15,7 @@ static const char usage[] =
     "usage: kvnode --id ID [--config FILE] [--data DIR] [--store STORE] [--fsync MODE] "
     "[--no-forward]\n"
     "              [--scrub-period SECONDS] [--tombstone-age SECONDS] [--accept-data-loss]\n"
-    "              [--listen HOST:PORT] [--reinstate]\n"
+    "              [--listen HOST:PORT] [--reinstate] [--format N] [--block-lease SECONDS]\n"
     "       kvnode --gateway HOST:PORT [--config FILE]\n"
     "\n"
     "A storage node of a kvfs cluster, or a gateway: a router without storage.\n"
@@ -34,10 +34,13 @@ static const char usage[] =
     "  --scrub-period SECONDS   within which all data is read and verified (default: 604800)\n"
     "  --tombstone-age SECONDS  after which what was deleted may be forgotten (default: 86400;\n"
     "                       far longer than any message can be under way)\n"
+    "  --block-lease SECONDS    how long unreferenced blocks are kept (default: 60; less is for\n"
+    "                       tests: open files and uploads may lose their blocks)\n"
     "  --accept-data-loss   recover without the nodes that it waits for, and without what only\n"
     "                       they had\n"
     "  --reinstate          for one start: make a superseded data directory current again;\n"
     "                       keys that were deleted since it was last used may return\n"
+    "  --format N           of a new cluster: 2 (default), or 1, which version 0.1.0 can use\n"
     "  --gateway HOST:PORT  serve clients at this address, keep nothing\n"
     "  --help, --version\n"
     "\n"
@@ -57,6 +60,8 @@ enum {
     OPT_ACCEPT_DATA_LOSS,
     OPT_REINSTATE,
     OPT_LISTEN,
+    OPT_FORMAT,
+    OPT_BLOCK_LEASE,
     OPT_HELP,
     OPT_VERSION
 };
@@ -75,6 +80,9 @@ static const struct option long_options[] = {
     {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
     {"reinstate", no_argument, NULL, OPT_REINSTATE},
     {"listen", required_argument, NULL, OPT_LISTEN},
+    {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
+    {"format", required_argument, NULL, OPT_FORMAT},
+    {"f", required_argument, NULL, OPT_FSYNC}, /* an abbreviation that --format must not break */
     {"help", no_argument, NULL, OPT_HELP},
     {"version", no_argument, NULL, OPT_VERSION},
     {NULL, 0, NULL, 0},
@@ -175,6 +183,13 @@ static int take_option(int opt, struct options *o)
     case OPT_LISTEN:
         o->listen = optarg;
         return -1;
+    case OPT_BLOCK_LEASE:
+        return take_seconds("block-lease", optarg, &o->block_lease_s);
+    case OPT_FORMAT:
+        if (strcmp(optarg, "1") != 0 && strcmp(optarg, "2") != 0)
+            return complain("--format %s: it is 1 or 2", optarg);
+        o->format = (unsigned)(optarg[0] - '0');
+        return -1;
     case OPT_HELP:
         fputs(usage, stdout);
         return 0;
@@ -214,6 +229,8 @@ int options_parse(int argc, char **argv, struct options *out)
     if (o.gateway != NULL && (o.data != NULL || stores || !o.forward))
         return complain("a gateway has no --data, --store, --fsync, --no-forward, --scrub-period, "
                         "--tombstone-age and --accept-data-loss");
+    if (o.gateway != NULL && (o.format != 0 || o.block_lease_s != 0))
+        return complain("a gateway has no --format and --block-lease");
     if (o.gateway != NULL && o.reinstate)
         return complain("a gateway keeps nothing to --reinstate");
     if (o.reinstate && o.store == STORE_KIND_MEMORY)

@@ -17,9 +17,11 @@ struct options {
     const char *redis;               /* STORE_KIND_REDIS: its URL, already validated */
     const char *redis_password_file; /* NULL: not given */
     enum store_fsync fsync;
+    unsigned format; /* of a new cluster; 0: not given */
     bool forward;
     bool accept_data_loss, reinstate;
     uint64_t tombstone_age_s, scrub_period_s;
+    uint64_t block_lease_s; /* 0: the default */
 };
 
 /*

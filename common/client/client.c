@@ -86,6 +86,11 @@ void client_saw(struct client *c, struct ballot b)
         c->seen = b.counter;
 }
 
+struct health *client_health(const struct client *c)
+{
+    return c->opts.health;
+}
+
 const char *client_node_name(const struct client *c, unsigned node)
 {
     return c->opts.node_name != NULL ? c->opts.node_name(c->opts.node_name_arg, node) : "node";

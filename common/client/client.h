@@ -312,6 +312,8 @@ void list_result_fini(struct list_result *r);
 
 /* --- repair (docs/protocol.md) ---------------------------------------------------------------- */
 
+struct health *client_health(const struct client *c); /* as given in client_opts */
+
 /* One message to one node, for requests that are not an operation on a key by its replicas. */
 struct ask_args {
     unsigned node;

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #define LATENCY_SHARE 8u /* a new sample weighs 1/8 */
@@ -16,6 +17,8 @@ struct health {
     struct health_about *about; /* separate: nodes[i] is copied for every message */
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
+    _Atomic uint64_t cluster; /* changed under lock, like the next */
+    bool pinned;
 };
 
 int health_new(unsigned n_nodes, struct health **out)
@@ -197,10 +200,82 @@ void health_refused(struct health *h, unsigned node)
     pthread_mutex_unlock(h->lock);
 }
 
+void health_sent(struct health *h, unsigned node)
+{
+    pthread_mutex_lock(h->lock);
+    h->nodes[node].n_requests++;
+    pthread_mutex_unlock(h->lock);
+}
+
 void health_follow(struct health *h, unsigned node, uint64_t since_us)
 {
     pthread_mutex_lock(h->lock);
     h->nodes[node].followed_us = since_us;
+    pthread_mutex_unlock(h->lock);
+}
+
+unsigned health_format(struct health *h)
+{
+    return health_cluster(h) != 0 ? 2 : 1;
+}
+
+uint64_t health_cluster(const struct health *h)
+{
+    return atomic_load(&h->cluster);
+}
+
+void health_pin_cluster(struct health *h, uint64_t cluster)
+{
+    if (cluster == 0)
+        return;
+    pthread_mutex_lock(h->lock);
+    h->pinned = true;
+    atomic_store(&h->cluster, cluster);
+    pthread_mutex_unlock(h->lock);
+}
+
+static unsigned count_members_locked(const struct health *h, uint64_t cluster)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < h->n_nodes && cluster != 0; i++)
+        n += h->nodes[i].cluster == cluster;
+    return n;
+}
+
+/* Returns the id that most nodes have; in a tie, the current one. */
+static uint64_t commonest_cluster_locked(const struct health *h)
+{
+    uint64_t best = health_cluster(h);
+    unsigned most = count_members_locked(h, best);
+
+    for (unsigned i = 0; i < h->n_nodes; i++) {
+        uint64_t id = h->nodes[i].cluster;
+        unsigned n = id == best ? most : count_members_locked(h, id);
+
+        if (n > most) {
+            best = id;
+            most = n;
+        }
+    }
+    return most > 0 ? best : 0;
+}
+
+void health_note_frame(struct health *h, unsigned node, const struct answer *a)
+{
+    struct health_info *n = &h->nodes[node];
+
+    pthread_mutex_lock(h->lock);
+    n->legacy = a->legacy && a->status != STATUS_FRAME_TOO_OLD;
+    /* A store never loses its id, so an answer without it was sent before the upgrade. */
+    if (a->cluster != 0 || a->incarnation != n->cluster_incarnation) {
+        bool changed = n->cluster != a->cluster;
+
+        n->cluster = a->cluster;
+        n->cluster_incarnation = a->incarnation;
+        if (changed && !h->pinned)
+            atomic_store(&h->cluster, commonest_cluster_locked(h));
+    }
     pthread_mutex_unlock(h->lock);
 }
 

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "common/base/buf.h"
+#include "common/proto/message.h"
 
 struct health;
 
@@ -22,7 +23,10 @@ struct health_info {
     uint64_t strange_us;       /* monotonic: another node last answered in its place; 0: never */
     uint64_t node_clock_ms;    /* the node's clock in its last small answer ... */
     uint64_t node_clock_at_us; /* ... and when it came, by ours */
+    uint64_t n_requests;       /* sent to it, without probes */
     uint64_t incarnation;
+    uint64_t cluster, cluster_incarnation; /* its cluster id (0: none), and which store said so */
+    bool legacy;                           /* it runs version 0.1.0 */
     uint64_t disk_free, disk_total, n_keys, n_bytes; /* from the last ANS_HELLO */
     bool recovering; /* by that, too: it does not vote, and is asked last */
     bool ailing;     /* its store does not work (health_get_about() tells why): asked last, too */
@@ -73,8 +77,24 @@ void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t 
 void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_bytes,
                   struct span kind, struct span ailment);
 
+void health_sent(struct health *h, unsigned node); /* counts a request */
 /* Notes since when the feed follows the node; 0: no longer. */
 void health_follow(struct health *h, unsigned node, uint64_t since_us);
+
+/*
+ * Returns the cluster's format, 1 or 2. It is 2 as soon as any node has answered in format 2, so a
+ * write reads it after its PREPARE. During an upgrade, nodes that lag answer 503 for a moment.
+ */
+unsigned health_format(struct health *h);
+/*
+ * Returns the cluster's id, 0 in format 1. Unless pinned it is the one that most nodes last named,
+ * so mounts and gateways follow a cluster that was founded anew at the same addresses.
+ */
+uint64_t health_cluster(const struct health *h);
+/* Fixes the id, as a node does with that of its store. 0 changes nothing. */
+void health_pin_cluster(struct health *h, uint64_t cluster);
+/* Notes the frame and the cluster id of an answer. */
+void health_note_frame(struct health *h, unsigned node, const struct answer *a);
 
 bool health_up(const struct health *h, unsigned node);
 bool health_fit(const struct health *h, unsigned node); /* alive, and not recovering: it votes */

@@ -26,6 +26,7 @@ struct probe {
 struct prober {
     struct prober_opts opts;
     bool stopped;
+    bool undecided; /* this process is a node that waits to learn the format */
     void (*on_idle)(void *arg); /* after prober_stop() */
     void *on_idle_arg;
     unsigned n_under_way;
@@ -39,14 +40,14 @@ static void probe_again_at(struct probe *pr, uint64_t due_us)
     t->ops->timer_set(t, &pr->timer, due_us);
 }
 
-/* Gets what to say about this process. True: it is recovering, and waits for others' answers. */
+/* Gets what to say about this process. True: it waits for others' answers. */
 static bool self_state(const struct prober *p, uint64_t *incarnation, uint8_t *state)
 {
     *incarnation = 0;
     *state = NODE_WHOLE;
     if (p->opts.self_state != NULL)
         p->opts.self_state(p->opts.arg, incarnation, state);
-    return *state != NODE_WHOLE;
+    return *state != NODE_WHOLE || p->undecided;
 }
 
 /*
@@ -74,6 +75,8 @@ static void on_hello(void *arg, struct hello_result *res)
     p->n_under_way--;
     if (res->err == 0)
         pr->heard_us = now;
+    if (res->err == 0 && pr->node == p->opts.self)
+        p->undecided = res->answer.undecided;
     if (!p->stopped) {
         probe_again_at(pr, now + probe_every_us(pr));
         p->opts.on_result(p->opts.arg, pr->node, res);

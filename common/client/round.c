@@ -160,6 +160,7 @@ void round_send(struct round *r, unsigned i, struct message *m)
     struct client *c = r->c;
     struct leg *leg = &r->legs[i];
     uint64_t now = transport_now_us(c->opts.transport);
+    struct health_info node = health_get(c->opts.health, leg->node);
     uint64_t left_ms = r->deadline_us > now ? (r->deadline_us - now + 999) / 1000 : 1;
     uint64_t bytes = r->body.len + r->blocks.len;
 
@@ -167,6 +168,8 @@ void round_send(struct round *r, unsigned i, struct message *m)
     leg->sent = true;
     if (i < r->n_votes)
         tally_ask(&r->tally, i);
+    m->legacy = node.legacy && m->kind != MSG_HELLO; /* probes notice that it was updated */
+    m->cluster = health_cluster(c->opts.health);
     m->ring = ring_fingerprint(c->opts.ring);
     m->budget_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms;
     m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
@@ -193,10 +196,12 @@ void round_send(struct round *r, unsigned i, struct message *m)
     leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
     leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
     /* A name may lead to the right node by now, but only a new connection looks it up. */
-    leg->call.fresh_us = health_get(c->opts.health, leg->node).strange_us;
+    leg->call.fresh_us = node.strange_us;
     leg->call.done = leg_done;
     leg->call.arrived = leg_arrived;
     r->in_flight++;
+    if (m->kind != MSG_HELLO)
+        health_sent(c->opts.health, leg->node);
     slow_watch(leg);
     c->opts.transport->ops->send(c->opts.transport, &leg->call);
 }
@@ -298,6 +303,19 @@ static bool is_of_another(const struct leg *leg)
     return false;
 }
 
+/* True if the answer is from another cluster than the client's, or than the round's others. */
+static bool is_of_another_cluster(const struct leg *leg)
+{
+    const struct round *r = leg->round;
+
+    if (leg->ans.cluster == 0)
+        return false;
+    for (unsigned i = 0; i < r->n; i++)
+        if (r->legs[i].ans.cluster != 0 && r->legs[i].ans.cluster != leg->ans.cluster)
+            return true;
+    return leg->ans.cluster != health_cluster(r->c->opts.health);
+}
+
 /* Decodes and verifies what came back: fills leg->ans and value, or returns why it is of no use. */
 static int leg_decode(struct leg *leg, struct blob *body)
 {
@@ -314,6 +332,11 @@ static int leg_decode(struct leg *leg, struct blob *body)
     if (is_of_another(leg)) {
         leg->ans = (struct answer){0};
         return -ENOTUNIQ;
+    }
+    health_note_frame(leg->round->c->opts.health, leg->node, &leg->ans);
+    if (is_of_another_cluster(leg)) {
+        leg->ans = (struct answer){0};
+        return -EMEDIUMTYPE;
     }
     leg->body = blob_ref(body);
     if (leg->ans.kind == ANS_ERROR) {
@@ -395,6 +418,40 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     }
 }
 
+/* If the node refused the request's frame, sends it again in the other one and returns true. */
+static bool leg_resend(struct leg *leg)
+{
+    struct transport *t = leg->round->c->opts.transport;
+    uint64_t now = transport_now_us(t);
+    struct buf head = {0};
+    struct message m;
+    size_t head_len;
+
+    if (leg->ans.kind != ANS_ERROR || !leg->ans.legacy || now >= leg->call.deadline_us ||
+        message_decode(buf_span(&leg->head), &m, &head_len) < 0 ||
+        leg->ans.status != (m.legacy ? STATUS_FRAME_TOO_OLD : STATUS_FRAME_TOO_NEW))
+        return false;
+    m.legacy = !m.legacy;
+    m.budget_ms = (uint32_t)((leg->call.deadline_us - now + 999) / 1000);
+    message_encode(&head, &m);
+    if (head.err != 0) {
+        buf_fini(&head);
+        return false;
+    }
+    buf_fini(&leg->head);
+    blob_unref(leg->body);
+    leg->head = head;
+    leg->body = NULL;
+    leg->ans = (struct answer){0};
+    leg->ended = false;
+    leg->err = 0;
+    leg->call.head = buf_span(&leg->head);
+    leg->call.begun_us = now;
+    slow_watch(leg);
+    t->ops->send(t, &leg->call);
+    return true;
+}
+
 static void leg_done(struct call *call, int err, struct blob *answer)
 {
     struct leg *leg = container_of(call, struct leg, call);
@@ -408,6 +465,10 @@ static void leg_done(struct call *call, int err, struct blob *answer)
     }
     leg->ended = true;
     leg->err = err < 0 ? err : leg_decode(leg, answer);
+    if (leg_resend(leg)) {
+        blob_unref(answer);
+        return;
+    }
     leg_tell_health(leg, answer != NULL ? answer->len : 0);
     blob_unref(answer);
     if (leg->err == 0 && leg->ans.kind == ANS_REFUSE)

@@ -76,6 +76,7 @@ int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_
                         void *arg);
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
                         void *arg);
+int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_fn *done, void *arg);
 int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
                        void *arg);
 

@@ -44,6 +44,15 @@ static void task_release(struct task *task)
     io_stop_if_drained(io);
 }
 
+static void on_ask(void *arg, struct ask_result *res)
+{
+    struct task *task = arg;
+
+    task_ended(task, &res->err, &res->why);
+    task->done.ask(task->arg, res);
+    task_release(task);
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct task *task = arg;
@@ -89,6 +98,9 @@ static void task_fail(struct task *task)
     struct list_result list = {.err = -ENOMEM};
 
     switch (task->kind) {
+    case TASK_ASK:
+        on_ask(task, &(struct ask_result){.err = -ENOMEM});
+        break;
     case TASK_READ:
         on_read(task, &read);
         break;
@@ -111,6 +123,9 @@ static void task_start(struct loop_job *job)
 
     list_insert(&io->active, &task->link);
     switch (task->kind) {
+    case TASK_ASK:
+        task->op = client_ask(io->client, task->args, on_ask, task);
+        break;
     case TASK_READ:
         task->op = client_read(io->client, task->args, on_read, task);
         break;
@@ -178,6 +193,12 @@ static int task_submit_copy(struct cluster *c, const struct task *from)
     if (err < 0)
         free(task);
     return err;
+}
+
+int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_fn *done, void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_ASK, .args = args, .done.ask = done, .arg = arg});
 }
 
 int cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,

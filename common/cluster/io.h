@@ -67,12 +67,13 @@ struct cluster {
     struct io ios[];
 };
 
-enum task_kind { TASK_READ, TASK_WRITE, TASK_WRITE_THEN, TASK_LIST };
+enum task_kind { TASK_ASK, TASK_READ, TASK_WRITE, TASK_WRITE_THEN, TASK_LIST };
 
 struct task {
     enum task_kind kind;
     const void *args;
     union {
+        ask_done_fn *ask;
         read_done_fn *read;
         write_done_fn *write;
         write_then_done_fn *write_then;

@@ -56,6 +56,13 @@ void peers_json_name(struct json *j, const struct config *cfg, unsigned node)
     json_str(j, span_str(cfg->nodes[node].addr));
 }
 
+void peers_json_format(struct json *j, uint64_t cluster)
+{
+    add_number(j, "format", cluster != 0 ? 2 : 1);
+    if (cluster != 0)
+        peers_json_hex(j, "cluster_id", cluster);
+}
+
 bool peers_error(struct cluster *c, unsigned node, struct err *out)
 {
     struct health_info h = health_get(cluster_health(c), node);
@@ -96,6 +103,8 @@ void peers_json_state(struct json *j, struct cluster *c, unsigned node)
         json_key(j, "store");
         json_str(j, span_str(about.store));
     }
+    peers_json_format(j, h.cluster);
+    add_number(j, "max_format", h.legacy ? 1 : 2);
     add_number(j, "latency_us", h.latency_us);
     peers_json_hex(j, "incarnation", h.incarnation);
     json_key(j, "recovering");
@@ -129,6 +138,15 @@ void peers_metrics(struct buf *out, struct cluster *c, unsigned self)
 {
     const struct config *cfg = cluster_config(c);
 
+    prom_gauge(out, "kvfs_cluster_format", "The format in which this process writes.",
+               health_format(cluster_health(c)));
+    prom_head(out, "kvfs_peer_requests_total", "counter",
+              "Requests sent to the node, without probes.");
+    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+        buf_add_str(out, "kvfs_peer_requests_total{node=\"");
+        prom_label(out, cfg->nodes[i].id);
+        buf_addf(out, "\"} %" PRIu64 "\n", health_get(cluster_health(c), i).n_requests);
+    }
     prom_head(out, "kvfs_peer_up", "gauge", "Whether this process reaches the node.");
     for (unsigned i = 0; i < cfg->n_nodes; i++) {
         struct health_info h = health_get(cluster_health(c), i);

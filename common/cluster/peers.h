@@ -7,6 +7,8 @@
 
 /* Adds the members id and addr to an open object. */
 void peers_json_name(struct json *j, const struct config *cfg, unsigned node);
+/* Adds "format" and, unless it is 0, "cluster_id". */
+void peers_json_format(struct json *j, uint64_t cluster);
 /* Adds alive, since and so on, as last heard; sends no requests. */
 void peers_json_state(struct json *j, struct cluster *c, unsigned node);
 /* True if something is wrong with the node, as last heard; *out then describes it. */
@@ -19,7 +21,7 @@ void peers_json_moment(struct json *j, uint64_t mono_us);
 /* Adds a member of 16 hex digits. */
 void peers_json_hex(struct json *j, const char *name, uint64_t v);
 
-/* Adds kvfs_peer_up of all nodes but self (MESSAGE_NODE_NONE: of all). */
+/* Adds the format, request counts, and kvfs_peer_up of all nodes but self, if it is one. */
 void peers_metrics(struct buf *out, struct cluster *c, unsigned self);
 
 #endif

@@ -16,7 +16,8 @@
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
 
-#define FRAME_FORMAT 1u
+#define FRAME_LEGACY 1u
+#define FRAME_FORMAT 2u
 #define FRAME_MAGIC_LEN 3u
 #define FRAME_FIXED_LEN 8u /* magic, version, length of the head */
 #define FRAME_SUM_LEN 8u
@@ -39,13 +40,30 @@ static void patch_u32(struct buf *out, size_t at, size_t v)
         out->data[at + i] = (uint8_t)(v >> (8 * i));
 }
 
-static size_t frame_begin(struct buf *out, const uint8_t magic[FRAME_MAGIC_LEN])
+/* Layouts and ballots have room for an epoch, which is 0 as long as the ring cannot change. */
+static void add_epoch(struct buf *out)
+{
+    buf_u32(out, 0);
+}
+
+static void get_epoch(struct cursor *c)
+{
+    if (cursor_u32(c) != 0)
+        c->err = -EBADMSG;
+}
+
+static size_t frame_begin(struct buf *out, const uint8_t magic[FRAME_MAGIC_LEN], bool legacy,
+                          uint64_t cluster)
 {
     size_t start = out->len;
 
     buf_add(out, magic, FRAME_MAGIC_LEN);
-    buf_u8(out, FRAME_FORMAT);
+    buf_u8(out, legacy ? FRAME_LEGACY : FRAME_FORMAT);
     buf_u32(out, 0);
+    if (!legacy) {
+        buf_u64(out, cluster);
+        add_epoch(out);
+    }
     return start;
 }
 
@@ -67,7 +85,7 @@ static void frame_end(struct buf *out, size_t start)
  * the checksum.
  */
 static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], struct cursor *out,
-                      size_t *head_len)
+                      size_t *head_len, bool *legacy, uint64_t *cluster)
 {
     size_t n_magic = bytes.len < FRAME_MAGIC_LEN ? bytes.len : FRAME_MAGIC_LEN, len;
     struct cursor c = cursor_of(bytes), end;
@@ -93,9 +111,14 @@ static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], s
     end = cursor_of(span_of(bytes.data + len - FRAME_SUM_LEN, FRAME_SUM_LEN));
     if (cursor_u64(&end) != hash_xxh3(span_of(bytes.data, len - FRAME_SUM_LEN)))
         return -EBADMSG;
-    if (format != FRAME_FORMAT)
+    if (format != FRAME_FORMAT && format != FRAME_LEGACY)
         return format > FRAME_FORMAT ? -EPROTO : -EBADMSG;
     *out = cursor_of(span_of(bytes.data + FRAME_FIXED_LEN, len - FRAME_FIXED_LEN - FRAME_SUM_LEN));
+    *legacy = format == FRAME_LEGACY;
+    if (!*legacy) {
+        *cluster = cursor_u64(out);
+        get_epoch(out);
+    }
     *head_len = len;
     return 0;
 }
@@ -115,6 +138,20 @@ static struct ballot get_ballot(struct cursor *c)
     b.counter = cursor_u64(c);
     b.proposer = cursor_u64(c);
     return b;
+}
+
+static void add_head_ballot(struct buf *out, struct ballot b, bool legacy)
+{
+    if (!legacy)
+        add_epoch(out);
+    add_ballot(out, b);
+}
+
+static struct ballot get_head_ballot(struct cursor *c, bool legacy)
+{
+    if (!legacy)
+        get_epoch(c);
+    return get_ballot(c);
 }
 
 static bool get_bool(struct cursor *c)
@@ -161,6 +198,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_LIST:
         return MSG_DELIMITER;
     case MSG_HELLO:
+        return MSG_UPGRADE;
     case MSG_DIGEST:
     case MSG_KEYS:
     case MSG_DROP:
@@ -227,7 +265,7 @@ void message_encode(struct buf *out, const struct message *m)
     size_t start;
 
     assert(message_is_well_formed(m));
-    start = frame_begin(out, request_magic);
+    start = frame_begin(out, request_magic, m->legacy, m->cluster);
     buf_u8(out, (uint8_t)m->kind);
     buf_u32(out, m->flags);
     buf_u64(out, m->ring);
@@ -236,12 +274,12 @@ void message_encode(struct buf *out, const struct message *m)
     buf_bytes16(out, m->key);
     switch (m->kind) {
     case MSG_PREPARE:
-        add_ballot(out, m->ballot);
+        add_head_ballot(out, m->ballot, m->legacy);
         buf_u64(out, m->length);
         break;
     case MSG_ACCEPT:
         if (m->flags & MSG_SAME_VALUE)
-            add_ballot(out, m->pin);
+            add_head_ballot(out, m->pin, m->legacy);
         add_record(out, m->key, &m->record);
         if (record_is_tree(&m->record))
             buf_u32(out, (uint32_t)m->length);
@@ -254,7 +292,7 @@ void message_encode(struct buf *out, const struct message *m)
         buf_bytes32(out, m->refs);
         break;
     case MSG_READ:
-        add_ballot(out, m->pin);
+        add_head_ballot(out, m->pin, m->legacy);
         buf_u64(out, m->offset);
         buf_u64(out, m->length);
         break;
@@ -279,7 +317,7 @@ void message_encode(struct buf *out, const struct message *m)
         buf_u32(out, m->limit);
         break;
     case MSG_DROP:
-        add_ballot(out, m->ballot);
+        add_head_ballot(out, m->ballot, m->legacy);
         break;
     }
     frame_end(out, start);
@@ -295,12 +333,12 @@ static void get_message_fields(struct cursor *c, struct message *m)
     m->key = cursor_bytes16(c);
     switch (m->kind) {
     case MSG_PREPARE:
-        m->ballot = get_ballot(c);
+        m->ballot = get_head_ballot(c, m->legacy);
         m->length = cursor_u64(c);
         break;
     case MSG_ACCEPT:
         if (m->flags & MSG_SAME_VALUE)
-            m->pin = get_ballot(c);
+            m->pin = get_head_ballot(c, m->legacy);
         get_record(c, m->key, &m->record);
         if (record_is_tree(&m->record))
             m->length = cursor_u32(c);
@@ -313,7 +351,7 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->refs = cursor_bytes32(c);
         break;
     case MSG_READ:
-        m->pin = get_ballot(c);
+        m->pin = get_head_ballot(c, m->legacy);
         m->offset = cursor_u64(c);
         m->length = cursor_u64(c);
         break;
@@ -338,7 +376,7 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->limit = cursor_u32(c);
         break;
     case MSG_DROP:
-        m->ballot = get_ballot(c);
+        m->ballot = get_head_ballot(c, m->legacy);
         break;
     }
 }
@@ -350,7 +388,7 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
     size_t len;
     int err;
 
-    err = frame_open(bytes, request_magic, &c, &len);
+    err = frame_open(bytes, request_magic, &c, &len, &m.legacy, &m.cluster);
     if (err == -EAGAIN)
         *head_len = len;
     if (err < 0)
@@ -416,7 +454,7 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
     size_t start;
 
     assert(answer_is_well_formed(a));
-    start = frame_begin(out, answer_magic);
+    start = frame_begin(out, answer_magic, a->legacy, a->cluster);
     buf_u8(out, (uint8_t)a->kind);
     buf_u64(out, a->clock_ms);
     buf_u64(out, a->incarnation);
@@ -428,7 +466,7 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         add_state(out, key, a);
         break;
     case ANS_REFUSE:
-        add_ballot(out, a->ballot);
+        add_head_ballot(out, a->ballot, a->legacy);
         break;
     case ANS_ACCEPTED:
     case ANS_NEED_VALUE:
@@ -446,6 +484,8 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_u8(out, a->recovering);
         buf_bytes16(out, a->store);
         buf_bytes16(out, a->ailment);
+        if (!a->legacy)
+            buf_u8(out, a->undecided);
         break;
     case ANS_ERROR:
         buf_u32(out, a->status);
@@ -481,7 +521,7 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         get_state(c, key, a);
         break;
     case ANS_REFUSE:
-        a->ballot = get_ballot(c);
+        a->ballot = get_head_ballot(c, a->legacy);
         break;
     case ANS_ACCEPTED:
     case ANS_NEED_VALUE:
@@ -499,6 +539,7 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->recovering = cursor_u8(c);
         a->store = cursor_bytes16(c);
         a->ailment = cursor_bytes16(c);
+        a->undecided = !a->legacy && get_bool(c);
         break;
     case ANS_ERROR:
         a->status = cursor_u32(c);
@@ -527,7 +568,7 @@ int answer_decode(struct span bytes, struct span key, struct answer *out, size_t
     size_t len;
     int err;
 
-    err = frame_open(bytes, answer_magic, &c, &len);
+    err = frame_open(bytes, answer_magic, &c, &len, &a.legacy, &a.cluster);
     if (err == -EAGAIN)
         *head_len = len;
     if (err < 0)
@@ -628,7 +669,7 @@ void entry_encode(struct buf *out, const struct entry *e)
     buf_u64(out, (uint64_t)e->ctime_ns);
     buf_u64(out, (uint64_t)e->atime_ns);
     if (e->generation != 0) {
-        buf_u32(out, 0); /* the epoch of the version */
+        add_epoch(out);
         buf_u64(out, e->generation);
     }
     if (out->err == 0)
@@ -656,11 +697,10 @@ int entry_next(struct cursor *c, struct entry *out)
     e.ctime_ns = (int64_t)cursor_u64(c);
     e.atime_ns = (int64_t)cursor_u64(c);
     if (e.flags & ENTRY_FORMAT_2) {
-        uint32_t epoch = cursor_u32(c);
-
+        get_epoch(c);
         e.flags &= ~ENTRY_FORMAT_2;
         e.generation = cursor_u64(c);
-        if (epoch != 0 || e.generation == 0)
+        if (e.generation == 0)
             c->err = -EBADMSG;
     }
     len = (size_t)(c->pos - start);

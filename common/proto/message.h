@@ -4,6 +4,9 @@
  *
  * A message is a head (all fields, then a checksum), followed by value bytes (which record_verify()
  * checks). Byte tables: docs/protocol.md. All spans here are borrowed.
+ *
+ * A cluster is in format 2 once it has an id. Programs use the frame that carries this id even
+ * before that, and the legacy frame only with version 0.1.0. An answer has its request's frame.
  */
 #ifndef KVFS_COMMON_PROTO_MESSAGE_H
 #define KVFS_COMMON_PROTO_MESSAGE_H
@@ -40,6 +43,8 @@ enum message_flags {
     MSG_RESTORE = 16,
     /* PREPARE, READ without MSG_WANT_VALUE: the record will do, even if its value is damaged */
     MSG_RECORD_ONLY = 32,
+    /* HELLO: enter format 2 with the request's cluster id. Without one, node 0 chooses it. */
+    MSG_UPGRADE = 64,
 };
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */
@@ -73,9 +78,18 @@ enum node_state {
 
 #define HELLO_TEXT_MAX 255u
 
+/*
+ * The statuses, in a legacy frame, with which a node refuses a request for its frame. Version 0.1.0
+ * sends the first. It shows the text of the second, whereas it would take 426 for damaged data.
+ */
+#define STATUS_FRAME_TOO_NEW 501u
+#define STATUS_FRAME_TOO_OLD 405u
+
 struct message {
     enum message_kind kind;
     uint32_t flags;
+    bool legacy;        /* in the frame of version 0.1.0, which has no cluster id */
+    uint64_t cluster;   /* the id of the sender's cluster; 0: it knows of none */
     uint64_t ring;      /* fingerprint of the sender's ring */
     uint32_t budget_ms; /* dropped if not begun within this time of its arrival */
     /* in the receiver's own clock, from its last answer; 0: the sender has none yet */
@@ -150,6 +164,8 @@ struct entry {
 
 struct answer {
     enum answer_kind kind;
+    bool legacy;          /* as in a request */
+    uint64_t cluster;     /* the id of the node's cluster; 0: the node is in format 1 */
     uint64_t clock_ms;    /* the node's own clock, in which deadline_ms of later messages counts */
     uint64_t incarnation; /* of the node that answers */
     uint32_t n_known;     /* pairs in known: what it knows of other nodes */
@@ -171,6 +187,7 @@ struct answer {
     uint64_t floor;   /* HELLO: after a restart, counters below this count as promised */
     uint64_t disk_free, disk_total, n_keys, n_bytes;
     uint8_t recovering;  /* HELLO: enum node_state */
+    bool undecided;      /* HELLO: its store is new, and has not learned the cluster's format */
     struct span store;   /* HELLO: its kind, "rocksdb"; HELLO_TEXT_MAX bytes at most */
     struct span ailment; /* HELLO: why the store fails, for people; empty: it works. Same limit */
     bool same;           /* DIGEST: equal to the request's digest */

@@ -24,6 +24,7 @@ static const struct row {
     {ETIMEDOUT, 504, "Gateway Timeout"},
     {ETIMEDOUT, 408, "Request Timeout"},
     {EBADE, 409, "Conflict"},
+    {EMEDIUMTYPE, 410, "Gone"},
     {EINVAL, 411, "Length Required"},
     {ECANCELED, 412, "Precondition Failed"},
     {EEXIST, 412, "Precondition Failed"},

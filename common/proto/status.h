@@ -7,6 +7,7 @@
  *   -EHOSTDOWN   no quorum reached            503
  *   -EBADMSG     damaged data                 500   (EIO to the kernel)
  *   -EBADE       another ring                 409   (EIO to the kernel)
+ *   -EMEDIUMTYPE another cluster id           410
  *   -EREMCHG     not a replica of this key    421
  *   -ECANCELED   condition failed             412
  *   -EAGAIN      overloaded, recovering       503 (-ENOMEM, -EMFILE, -ENFILE too)

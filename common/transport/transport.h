@@ -106,6 +106,7 @@ static inline bool transport_err_of_node(int err)
     case -ENETDOWN:
     case -ENETRESET:
     case -EADDRNOTAVAIL: /* no local address can reach the node */
+    case -EMEDIUMTYPE:   /* it has another cluster id */
     case -EPROTO:        /* the response is not HTTP, or not an answer */
         return true;
     default:
@@ -121,6 +122,8 @@ static inline const char *transport_strerror(int err)
         return "its name cannot be resolved";
     case -ENOTUNIQ:
         return "another node answers at this address";
+    case -EMEDIUMTYPE:
+        return "its data belongs to another cluster: compare cluster_id in /status";
     case -EPROTO:
         return "what answers there is not ready, or no node of this version";
     default:

@@ -506,6 +506,18 @@ static void recovery_accept_loss(struct recovery *rc)
     recovery_copy(rc);
 }
 
+/*
+ * Choosing the format takes all nodes. A founder that needs them all anyway waits for it; any other
+ * serves in format 1 until they have started.
+ */
+static bool awaits_format(const struct recovery *rc)
+{
+    for (unsigned i = 0; i < ring_n_nodes(opts_of(rc)->ring); i++)
+        if (i != opts_of(rc)->self && !rc->census.citizens[i].shares)
+            return false;
+    return replica_undecided(opts_of(rc)->replica);
+}
+
 /* Takes the next step if enough is known for it. */
 static void recovery_look(struct recovery *rc)
 {
@@ -527,7 +539,8 @@ static void recovery_look(struct recovery *rc)
     } else if (!rc->census.announcing && (is_new || v.enough)) {
         recovery_announce(rc);
     } else if (is_new) {
-        recovery_found(rc);
+        if (!awaits_format(rc))
+            recovery_found(rc);
     } else if (v.enough) {
         recovery_copy(rc);
     } else if (opts_of(rc)->accept_data_loss && now >= rc->waits_since_us + LOSS_WAIT_US) {
@@ -614,10 +627,17 @@ static void hear_of_others(struct recovery *rc, unsigned node, const struct hell
         rc->floor = res->answer.floor;
 }
 
+/* Keeps this node's requests, from the first HELLO on, within the cluster of its store. */
+static void pin_cluster(const struct recovery *rc)
+{
+    health_pin_cluster(client_health(opts_of(rc)->client), replica_cluster(opts_of(rc)->replica));
+}
+
 void recovery_on_hello(struct recovery *rc, unsigned node, const struct hello_result *res)
 {
     if (rc->part->work->stopped)
         return;
+    pin_cluster(rc);
     if (node != opts_of(rc)->self) {
         hear_of_others(rc, node, res);
     } else {
@@ -649,6 +669,7 @@ int recovery_new(const struct repair_part *part, void (*done)(void *arg), void *
         recovery_free(rc);
         return -ENOMEM;
     }
+    pin_cluster(rc);
     *out = rc;
     return 0;
 }

@@ -46,6 +46,8 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
     if (ret < 0)
         err_set(err, ret, "no memory for the replica");
     if (ret == 0)
+        ret = format_open(&r->opts, &r->format, err);
+    if (ret == 0)
         ret = incarnations_open(&io, &r->incarnations, err);
     if (ret == 0)
         ret = promises_open(opts->store, r->opts.floor_ahead_us, &r->promises, err);
@@ -64,6 +66,7 @@ void replica_close(struct replica *r)
     promises_close(r->promises);
     incarnations_close(r->incarnations);
     replica_blocks_close(r);
+    format_close(r->format);
     digests_free(r->digests);
     damage_free(r->damage);
     free(r);
@@ -74,9 +77,24 @@ uint64_t replica_incarnation(const struct replica *r)
     return incarnations_get(r->incarnations, r->opts.self);
 }
 
+uint64_t replica_cluster(const struct replica *r)
+{
+    return format_cluster(r->format);
+}
+
+bool replica_undecided(const struct replica *r)
+{
+    return format_undecided(r->format);
+}
+
+int replica_upgrade(struct replica *r, uint64_t cluster)
+{
+    return format_upgrade(r->format, cluster);
+}
+
 int replica_learn(struct replica *r, unsigned node, const struct answer *hello)
 {
-    bool votes = hello->recovering != NODE_RECOVERING;
+    bool votes = hello->recovering != NODE_RECOVERING, knows_us = false;
     int err = incarnations_learn(r->incarnations, node, hello->incarnation, votes);
 
     for (uint32_t i = 0; err == 0 && i < hello->n_known; i++) {
@@ -89,7 +107,10 @@ int replica_learn(struct replica *r, unsigned node, const struct answer *hello)
         index &= ~KNOWN_WHOLE;
         if (index < ring_n_nodes(r->opts.ring) && index != r->opts.self)
             err = incarnations_learn(r->incarnations, index, incarnation, is_whole);
+        knows_us |= index == r->opts.self && is_whole && incarnation == replica_incarnation(r);
     }
+    if (err == 0 && hello->incarnation >= incarnations_get(r->incarnations, node))
+        err = format_learn(r->format, node, hello, knows_us);
     return err;
 }
 
@@ -221,6 +242,9 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
 
     a->clock_ms = r->opts.clock->mono_us(r->opts.clock) / 1000;
     a->incarnation = replica_incarnation(r);
+    a->legacy = rq->m.legacy;
+    a->undecided = replica_undecided(r);
+    a->cluster = replica_cluster(r);
     if (a->kind == ANS_HELLO)
         add_lives(r, rq->m.node, a, &known);
     else if (a->kind != ANS_ERROR)
@@ -359,6 +383,31 @@ static struct span hello_ailment(struct replica *r, int stats_err, struct err *w
     return span_of(why->msg, strnlen(why->msg, HELLO_TEXT_MAX));
 }
 
+/*
+ * Version 0.1.0 logs a peer's ailment and shows it in /status, but not a failed HELLO. The answer
+ * names no incarnations, so such a node cannot begin to recover.
+ */
+static int refuse_legacy_hello(struct replica_request *rq, struct reply *out)
+{
+    struct answer a = {.kind = ANS_HELLO,
+                       .legacy = true,
+                       .incarnation = replica_incarnation(rq->r),
+                       .ailment = span_str(FORMAT_REFUSAL)};
+
+    answer_encode(&out->head, (struct span){0}, &a);
+    return out->head.err < 0 ? request_fail(rq, out->head.err, "no memory for the answer") : 0;
+}
+
+static int upgrade(struct replica_request *rq)
+{
+    int err;
+
+    if (!replica_votes(rq->r))
+        return request_fail(rq, -EAGAIN, "this node does not vote");
+    err = replica_upgrade(rq->r, rq->m.cluster);
+    return err < 0 ? request_fail(rq, err, "cannot enter format 2: %s", strerror(-err)) : 0;
+}
+
 static int hello(struct replica_request *rq, struct reply *out)
 {
     struct replica *r = rq->r;
@@ -368,6 +417,10 @@ static int hello(struct replica_request *rq, struct reply *out)
     struct err ailment;
     int err = 0;
 
+    if (m->legacy && replica_cluster(r) != 0)
+        return refuse_legacy_hello(rq, out);
+    if ((m->flags & MSG_UPGRADE) && upgrade(rq) < 0)
+        return rq->err;
     if (of_peer && m->node >= ring_n_nodes(r->opts.ring))
         return request_fail(rq, -EINVAL, "no node has the index %" PRIu32, m->node);
     if (of_peer)

@@ -49,6 +49,7 @@ struct replica_opts {
      * node, and no new cluster may begin with it: its keys would be "not found".
      */
     bool replaces;
+    unsigned format; /* 1: a cluster founded with this store stays in format 1 */
     /*
      * Called when a record or value of this key is found damaged: on any thread, perhaps with the
      * key's lock held; must not call back. Called again if the damage is met again after a while.
@@ -75,6 +76,10 @@ struct replica_opts {
 int replica_open(const struct replica_opts *opts, struct replica **out, struct err *err);
 void replica_close(struct replica *r); /* no request may be under way; the store stays open */
 uint64_t replica_incarnation(const struct replica *r);
+/* See format_cluster(), format_undecided() and format_upgrade() in format.h. */
+uint64_t replica_cluster(const struct replica *r);
+bool replica_undecided(const struct replica *r);
+int replica_upgrade(struct replica *r, uint64_t cluster);
 
 /* --- recovery: blocks on the disk, but only a few times in the life of a store ------- */
 
@@ -271,7 +276,8 @@ int replica_peek(struct replica *r, struct span key, struct record_copy *rec, st
 
 /*
  * Takes a peer's answer to a HELLO of this node's own prober: stores its incarnation, and those
- * that it knows of third nodes, where they are newer. Durable when this returns 0.
+ * that it knows of third nodes, where they are newer, and the cluster's format. Durable when this
+ * returns 0.
  */
 int replica_learn(struct replica *r, unsigned node, const struct answer *hello);
 

@@ -9,6 +9,7 @@
 #include "common/base/hash.h"
 #include "node/replica/collector.h"
 #include "node/replica/damage.h"
+#include "node/replica/format.h"
 #include "node/replica/incarnations.h"
 #include "node/replica/leases.h"
 #include "node/replica/promises.h"
@@ -17,6 +18,7 @@
 
 struct replica {
     struct replica_opts opts;
+    struct format *format;
     struct incarnations *incarnations;
     struct promises *promises;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */

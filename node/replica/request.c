@@ -116,6 +116,9 @@ static int check_head(struct replica_request *rq)
             m->ring, ring_fingerprint(opts->ring));
     if (opts->placed_by.len > 0)
         return request_fail(rq, -EBADE, "this node's data was placed by another ring");
+    rq->err = format_admit(rq->r->format, m, &rq->why);
+    if (rq->err < 0)
+        return rq->err;
     if (request_check_late(rq) < 0)
         return rq->err;
     /* A peek asks every node what is below the key, even one that is no replica of it. */

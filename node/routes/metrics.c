@@ -14,6 +14,7 @@ static const char *const route_names[N_ROUTES] = {
     [ROUTE_HEALTH] = "health",   [ROUTE_READY] = "ready",
     [ROUTE_STATUS] = "status",   [ROUTE_METRICS] = "metrics",
     [ROUTE_WATCH] = "watch",     [ROUTE_NONE] = "none",
+    [ROUTE_ADMIN] = "admin",
 };
 static const char *const methods[] = {"GET", "HEAD", "PUT", "DELETE", "POST", "other"};
 #define N_METHODS (sizeof(methods) / sizeof(methods[0]))

@@ -16,6 +16,7 @@ enum route {
     ROUTE_READY,
     ROUTE_STATUS,
     ROUTE_METRICS,
+    ROUTE_ADMIN,
     ROUTE_NONE,
     N_ROUTES
 };

@@ -13,6 +13,8 @@ route_begin_fn list_begin;
 route_begin_fn replica_begin_raw, replica_begin_peek;
 /* routes_watch.c: /watch */
 route_begin_fn watch_begin;
+/* routes_upgrade.c: POST /admin/upgrade */
+route_begin_fn upgrade_begin;
 /* routes_admin.c */
 route_begin_fn replicas_begin, health_begin, ready_begin, status_begin, metrics_begin;
 

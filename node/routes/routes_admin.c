@@ -193,6 +193,8 @@ static void add_self(struct json *j, struct service *s)
     json_bool(j, !cluster_ring_differs(s->cluster, s->self, &why));
     json_key(j, "store");
     json_str(j, span_str(s->store->ops->kind));
+    peers_json_format(j, replica_cluster(s->replica));
+    add_number(j, "max_format", 2);
     peers_json_hex(j, "incarnation", replica_incarnation(s->replica));
     json_key(j, "recovering");
     json_bool(j, !replica_votes(s->replica) ||
@@ -271,6 +273,7 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     }
     json_end(&j, ']');
     peers_json_ring(&j, s->cfg);
+    peers_json_format(&j, health_cluster(cluster_health(s->cluster)));
     if (s->upkeep != NULL)
         add_repair(&j, s);
     json_key(&j, "node");
@@ -320,6 +323,8 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
                (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
     if (s->store != NULL)
         write_store(s, out);
+    if (s->replica != NULL)
+        replica_write_metrics(s->replica, out);
     peers_metrics(out, s->cluster, s->self);
     if (out->err != 0) {
         response_fini(&r);

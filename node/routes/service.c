@@ -34,6 +34,7 @@ static const struct route_entry routes[] = {
     {"/ready", ROUTE_READY, true, ready_begin},
     {"/status", ROUTE_STATUS, true, status_begin},
     {"/metrics", ROUTE_METRICS, true, metrics_begin},
+    {"/admin/upgrade", ROUTE_ADMIN, false, upgrade_begin},
 };
 
 static struct task *not_found(struct service *s, struct exchange *x, struct span rest)

@@ -19,7 +19,12 @@ def key_client(c, name, node):
         eq(c.http("PUT", path, value(n), {"If-None-Match": "*"}, node=via).status, 201)
         got = c.http("GET", path, node=via)
         eq(got.body, value(n))
-        eq(c.http("DELETE", path, headers={"If-Match": got.headers["ETag"]}, node=via).status, 204)
+        deleted = c.http("DELETE", path, headers={"If-Match": got.headers["ETag"]}, node=via)
+        if deleted.status == 412:  # repair of a returning node settled the same value under a new version
+            assert deleted.headers["ETag"] > got.headers["ETag"], deleted
+            eq(c.http("GET", path, node=via).body, value(n))
+            deleted = c.http("DELETE", path, headers={"If-Match": "*"}, node=via)
+        eq(deleted.status, 204)
         eq(c.http("POST", f"/kv/{name}/log?append", b"%d;" % n, node=via).status // 100, 2)
         eq([k["key"] for k in c.http("GET", f"/kv?prefix={name}/", node=via).json()["keys"]], [f"{name}/log"])
     return step

@@ -8,7 +8,7 @@ from unittest import mock
 
 import kvtest
 from kvredis import RedisCluster
-from kvtest import ROOT, Cluster, Skip, eq
+from kvtest import ROOT, Cluster, Gateway, Skip, eq, soon, wait_until
 
 COMMIT = "3a04dd6"
 
@@ -41,6 +41,31 @@ def build():
     return source / "build"
 
 
+def upgrade(server, **kw):
+    return server.http("POST", "/admin/upgrade", b"", **kw)
+
+
+def own_status(c, i):
+    return next(n for n in c.http("GET", "/status", node=i).json()["nodes"] if n.get("self"))
+
+
+def formats(c):
+    """Returns the format of each running node's store."""
+    return [own_status(c, i)["format"] for i in sorted(c.procs)]
+
+
+def wait_format_2(c):
+    """Returns the cluster id, which all nodes must share."""
+    soon(lambda: formats(c), [2] * c.n)
+    ids = {own_status(c, i)["cluster_id"] for i in c.nodes()}
+    eq(len(ids), 1, "cluster ids")
+    return ids.pop()
+
+
+def wait_logged(c, i, text):
+    wait_until(lambda: text in c.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
+
+
 class Mixed(Cluster):
     """Each node runs the release until it is upgraded. old_build: from build(); None: all nodes are upgraded."""
 
@@ -57,6 +82,10 @@ class Mixed(Cluster):
     def old_mount(self, name="old", options=()):
         with mock.patch.object(kvtest, "KVFS", str(self.old_build / "fs/kvfs")):
             return self.mount(name, options)
+
+    def old_gateway(self):
+        with mock.patch.object(kvtest, "KVNODE", str(self.old_build / "node/kvnode")):
+            return Gateway(self.config_path, self.port(9), self.dir / "gateway.log")
 
     def start_upgraded(self, i):
         """Starts a stopped node with the version under test."""

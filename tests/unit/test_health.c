@@ -301,6 +301,32 @@ static void a_node_whose_store_fails_is_up_and_not_alive(void **state)
     assert_int_equal(w->n_changes, 2);
 }
 
+static uint64_t cluster_after(struct health *h, unsigned node, uint64_t incarnation, uint64_t id)
+{
+    health_note_frame(h, node, &(struct answer){.incarnation = incarnation, .cluster = id});
+    return health_cluster(h);
+}
+
+static void the_cluster_id_is_that_of_most_nodes_unless_pinned(void **state)
+{
+    struct health *h;
+
+    (void)state;
+    assert_int_equal(health_new(3, &h), 0);
+    assert_int_equal(health_format(h), 1);
+    assert_int_equal(cluster_after(h, 0, 1, 7), 7);
+    assert_int_equal(cluster_after(h, 1, 1, 0), 7); /* not upgraded yet */
+    assert_int_equal(cluster_after(h, 0, 1, 0), 7); /* a late answer */
+    assert_int_equal(health_format(h), 2);
+    assert_int_equal(cluster_after(h, 0, 2, 0), 0); /* another store */
+    assert_int_equal(cluster_after(h, 2, 2, 7), 7);
+    assert_int_equal(cluster_after(h, 0, 2, 8), 7);
+    assert_int_equal(cluster_after(h, 1, 2, 8), 8);
+    health_pin_cluster(h, 7);
+    assert_int_equal(cluster_after(h, 2, 3, 8), 7);
+    health_free(h);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -310,6 +336,7 @@ int main(void)
         T(a_failure_takes_one_node_down_until_it_answers),
         T(a_slow_node_is_down_as_if_it_had_timed_out),
         T(one_call_that_hangs_does_not_take_down_a_node_that_answers_others),
+        cmocka_unit_test(the_cluster_id_is_that_of_most_nodes_unless_pinned),
         T(each_change_is_reported_once),
         T(what_hello_tells_is_kept_per_node),
         T(a_node_whose_store_fails_is_up_and_not_alive),

@@ -21,9 +21,10 @@
 /* Offsets of fields in the frame, as in the tables of docs/protocol.md. */
 #define AT_FORMAT 3u
 #define AT_LEN 4u
-#define AT_KIND 8u
-#define AT_FLAGS 9u /* of a request */
-#define AT_KEY 35u  /* of a request: the bytes of the key */
+#define AT_EPOCH 16u
+#define AT_KIND 20u
+#define AT_FLAGS 21u /* of a request */
+#define AT_KEY 47u   /* of a request: the bytes of the key */
 
 /* --- fixture: one of each kind ---------------------------------------------------------------- */
 
@@ -42,6 +43,7 @@ static void make_requests(struct world *w)
 
     for (unsigned i = 0; i < N_REQUESTS; i++) {
         m[i] = base;
+        m[i].cluster = i;
         m[i].key = span_str(KEY);
     }
     m[0].kind = MSG_PREPARE;
@@ -103,6 +105,7 @@ static void make_answers(struct world *w)
             .clock_ms = 77, .incarnation = 78, .n_known = 2, .known = buf_span(&w->known)};
     a[0].kind = ANS_PROMISE;
     a[0].record = w->rec;
+    a[0].cluster = 79;
     a[1] = a[0];
     a[1].has_value = true;
     a[2].kind = ANS_PROMISE; /* of a key never written */
@@ -124,6 +127,7 @@ static void make_answers(struct world *w)
     a[8].n_entries = 3;
     a[9].kind = ANS_HELLO;
     a[9].floor = 1;
+    a[9].undecided = true;
     a[9].disk_free = 2;
     a[9].disk_total = 3;
     a[9].n_keys = 4;
@@ -217,6 +221,7 @@ static void assert_same_message(const struct message *a, const struct message *b
     assert_int_equal(a->kind, b->kind);
     assert_int_equal(a->flags, b->flags);
     assert_int_equal(a->ring, b->ring);
+    assert_int_equal(a->cluster, b->cluster);
     assert_int_equal(a->budget_ms, b->budget_ms);
     assert_int_equal(a->deadline_ms, b->deadline_ms);
     assert_span(a->key, b->key);
@@ -267,6 +272,8 @@ static void assert_same_answer(const struct answer *a, const struct answer *b)
     assert_int_equal(a->n_entries, b->n_entries);
     assert_int_equal(a->more, b->more);
     assert_int_equal(a->floor, b->floor);
+    assert_int_equal(a->cluster, b->cluster);
+    assert_int_equal(a->undecided, b->undecided);
     assert_int_equal(a->disk_free, b->disk_free);
     assert_int_equal(a->disk_total, b->disk_total);
     assert_int_equal(a->n_keys, b->n_keys);
@@ -448,7 +455,10 @@ static void a_message_from_the_future_is_not_damage(void **state)
     decode_fn *decode;
 
     for (unsigned i = 0; encode_nth(*state, i, &b, &decode); i++) {
-        b.data[AT_FORMAT] = 2;
+        b.data[AT_EPOCH] = 1;
+        assert_int_equal(decode_resealed(&b, decode), -EBADMSG);
+        b.data[AT_EPOCH] = 0;
+        b.data[AT_FORMAT] = 3;
         assert_int_equal(decode_resealed(&b, decode), -EPROTO);
         b.data[AT_FORMAT] = 0;
         assert_int_equal(decode_resealed(&b, decode), -EBADMSG);
@@ -490,7 +500,7 @@ static void flags_of_another_kind_are_refused(void **state)
         [MSG_PREPARE] = MSG_WANT_VALUE | MSG_RECORD_ONLY,
         [MSG_READ] = MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY,
         [MSG_LIST] = MSG_DELIMITER,
-        [MSG_HELLO] = 0,
+        [MSG_HELLO] = MSG_UPGRADE,
         [MSG_DIGEST] = 0,
         [MSG_KEYS] = 0,
         [MSG_DROP] = 0,
@@ -592,7 +602,7 @@ static void impossible_requests_of_repair_are_refused(void **state)
 static void impossible_answers_to_repair_are_refused(void **state)
 {
     struct world *w = *state;
-    const size_t at_fields = 29 + 2 * 12; /* after the known nodes */
+    const size_t at_fields = 41 + 2 * 12; /* after the known nodes */
     struct buf b = {0}, text = {0};
 
     for (unsigned i = 0; i <= HELLO_TEXT_MAX; i++)
@@ -615,8 +625,9 @@ static void impossible_answers_to_repair_are_refused(void **state)
                      -EBADMSG);
     buf_clear(&b);
     answer_encode(&b, span_str(KEY), &w->answers[9]);
-    b.len -= 8 + 2 + w->answers[9].ailment.len;
+    b.len -= 8 + 1 + 2 + w->answers[9].ailment.len;
     buf_bytes16(&b, buf_span(&text));
+    buf_u8(&b, 0);
     buf_u64(&b, 0);
     assert_int_equal(decode_resealed(&b, decode_answer), -EBADMSG);
     buf_fini(&text);
@@ -633,7 +644,7 @@ static void missing_ballots_are_refused(void **state)
     assert_int_equal(decode_resealed(&b, decode_request), -EBADMSG);
     buf_clear(&b);
     message_encode(&b, &w->requests[3]); /* ACCEPT that keeps the value of no version */
-    memset(b.data + AT_KEY + strlen(KEY), 0, 16);
+    memset(b.data + AT_KEY + strlen(KEY), 0, 20);
     assert_int_equal(decode_resealed(&b, decode_request), -EBADMSG);
     buf_fini(&b);
 }

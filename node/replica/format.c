@@ -1,0 +1,186 @@
+/* format.c - the format of a node's store, and the id of the cluster that it belongs to. */
+#include "node/replica/format.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/hash.h"
+#include "common/base/log.h"
+
+/* u64 cluster id, u8 undecided. Absent in the stores of version 0.1.0, which ignores it. */
+#define STATE_CLUSTER "cluster"
+/* One byte. A program refuses to open a store whose format it does not know. */
+#define STATE_FORMAT "format"
+
+struct format {
+    const struct replica_opts *opts;
+    pthread_mutex_t lock; /* for changes */
+    _Atomic uint64_t cluster;
+    _Atomic bool undecided;
+    bool peer_undecided[]; /* by node index */
+};
+
+static int save(struct format *f, uint64_t cluster, bool undecided)
+{
+    struct store *s = f->opts->store;
+    struct buf state = {0};
+    int err;
+
+    buf_u64(&state, cluster);
+    buf_u8(&state, undecided);
+    err = state.err != 0 ? state.err : s->ops->state_put(s, STATE_CLUSTER, buf_span(&state));
+    buf_fini(&state);
+    if (err < 0)
+        return err;
+    /* In this order, so that a concurrent answer never claims format 1 in between. */
+    atomic_store(&f->cluster, cluster);
+    atomic_store(&f->undecided, undecided);
+    return 0;
+}
+
+static int load(struct format *f)
+{
+    struct store *s = f->opts->store;
+    struct buf state = {0};
+    int err = s->ops->state_get(s, STATE_CLUSTER, &state);
+    struct cursor c = cursor_of(buf_span(&state));
+
+    f->cluster = cursor_u64(&c);
+    f->undecided = cursor_u8(&c) != 0;
+    if (err == 0 && (c.err != 0 || cursor_left(&c) > 0))
+        err = -EBADMSG;
+    buf_fini(&state);
+    return err;
+}
+
+/* Older programs are locked out first. After a crash in between, the node is still in format 1. */
+static int enter_format_2(struct format *f, uint64_t cluster)
+{
+    struct store *s = f->opts->store;
+    const uint8_t format = 2;
+    int err = s->ops->state_put(s, STATE_FORMAT, span_of(&format, 1));
+
+    if (err == 0)
+        err = save(f, cluster, false);
+    if (err == 0)
+        log_event(LOG_LEVEL_INFO, "format", "format=2 cluster_id=%016" PRIx64, cluster);
+    return err;
+}
+
+static int choose_id(struct format *f)
+{
+    return f->opts->self == 0 ? enter_format_2(f, hash_fmix64(~f->opts->seed) | 1) : -EINVAL;
+}
+
+static int found_if_all_undecided(struct format *f)
+{
+    if (f->opts->self != 0)
+        return 0;
+    for (unsigned i = 1; i < ring_n_nodes(f->opts->ring); i++)
+        if (!f->peer_undecided[i])
+            return 0;
+    return choose_id(f);
+}
+
+/* A store without the state is in format 1, unless it was never used. */
+static int init_state(struct format *f)
+{
+    struct store *s = f->opts->store;
+    struct buf incarnation = {0};
+    bool empty = false;
+    int err = s->ops->state_get(s, "incarnation", &incarnation);
+
+    buf_fini(&incarnation);
+    if (err == -ENOENT)
+        err = store_is_empty(s, &empty);
+    return err == 0 && empty ? save(f, 0, true) : err;
+}
+
+int format_open(const struct replica_opts *opts, struct format **out, struct err *err)
+{
+    struct format *f = calloc(1, sizeof(*f) + ring_n_nodes(opts->ring) * sizeof(bool));
+    int ret;
+
+    if (f == NULL)
+        return err_set(err, -ENOMEM, "no memory for the replica");
+    f->opts = opts;
+    pthread_mutex_init(&f->lock, NULL);
+    ret = load(f);
+    if (ret == -ENOENT)
+        ret = init_state(f);
+    if (ret == 0 && format_undecided(f))
+        ret = opts->format == 1 ? save(f, 0, false) : found_if_all_undecided(f);
+    if (ret < 0) {
+        format_close(f);
+        return err_set(err, ret, "cannot read or write this store's cluster id: %s",
+                       strerror(-ret));
+    }
+    *out = f;
+    return 0;
+}
+
+void format_close(struct format *f)
+{
+    if (f == NULL)
+        return;
+    pthread_mutex_destroy(&f->lock);
+    free(f);
+}
+
+uint64_t format_cluster(const struct format *f)
+{
+    return atomic_load(&f->cluster);
+}
+
+bool format_undecided(const struct format *f)
+{
+    return atomic_load(&f->undecided);
+}
+
+int format_upgrade(struct format *f, uint64_t cluster)
+{
+    int err = 0;
+
+    pthread_mutex_lock(&f->lock);
+    if (format_cluster(f) == 0)
+        err = cluster != 0 ? enter_format_2(f, cluster) : choose_id(f);
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+int format_learn(struct format *f, unsigned node, const struct answer *hello, bool knows_us)
+{
+    int err = 0;
+
+    if (hello->cluster != 0)
+        return knows_us || format_undecided(f) ? format_upgrade(f, hello->cluster) : 0;
+    pthread_mutex_lock(&f->lock);
+    f->peer_undecided[node] = hello->undecided;
+    if (format_undecided(f))
+        err = hello->undecided ? found_if_all_undecided(f) : save(f, 0, false);
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+static bool stores_format_2(const struct message *m)
+{
+    return m->kind == MSG_STAGE || (m->kind == MSG_ACCEPT && m->record.generation != 0);
+}
+
+int format_admit(const struct format *f, const struct message *m, struct err *why)
+{
+    uint64_t own = format_cluster(f);
+
+    if (own == 0)
+        return stores_format_2(m) ? err_set(why, -EAGAIN, "this node is still in format 1") : 0;
+    if (m->legacy && m->kind != MSG_HELLO) /* which has a refusal of its own */
+        return err_set(why, -EOPNOTSUPP, FORMAT_REFUSAL);
+    if (m->cluster != 0 && m->cluster != own)
+        return err_set(why, -EMEDIUMTYPE,
+                       "the request is for cluster %016" PRIx64 ", this node is in %016" PRIx64,
+                       m->cluster, own);
+    return 0;
+}

@@ -1,0 +1,119 @@
+/*
+ * routes_upgrade.c - POST /admin/upgrade: moves the cluster to format 2.
+ *
+ * Two passes over the nodes: the first checks that each can be upgraded, the second upgrades them.
+ * Node 0 comes first and commits the upgrade (format.h). The rest of the pass only saves the others
+ * from waiting for their next probe, so this process may fail at any point.
+ */
+#include "node/routes/routes.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/cluster/peers.h"
+
+struct upgrade {
+    struct task task;
+    struct message hello; /* with MSG_UPGRADE in the second pass */
+    struct ask_args ask;
+};
+
+static void on_answer(void *arg, struct ask_result *res);
+
+static void reply_upgraded(const struct upgrade *u, uint64_t cluster)
+{
+    struct response r = {0};
+    struct buf text = {0};
+    struct json j = {.out = &text};
+
+    json_begin(&j, '{');
+    peers_json_format(&j, cluster);
+    json_end(&j, '}');
+    buf_u8(&text, '\n');
+    if (text.err != 0) {
+        buf_fini(&text);
+        reply_problem(u->task.x, 503, "out of memory");
+        return;
+    }
+    response_json(&r, 200, &text);
+    exchange_reply(u->task.x, &r);
+}
+
+/* Says what state a request that fails now leaves the cluster in. */
+static const char *outcome(const struct upgrade *u)
+{
+    if (health_format(cluster_health(u->task.service->cluster)) == 2)
+        return "the cluster is in format 2, but not every node has confirmed it";
+    return u->hello.flags & MSG_UPGRADE ? "the upgrade may have begun; repeat the request"
+                                        : "not upgraded";
+}
+
+/* Replies and returns false if the node's answer ends the request. */
+static bool check_answer(const struct upgrade *u, const struct ask_result *res)
+{
+    const char *id = u->task.service->cfg->nodes[u->ask.node].id;
+    const struct answer *a = res->answer;
+    struct exchange *x = u->task.x;
+
+    if (res->err < 0)
+        reply_problem(x, 503, "%s: %s", outcome(u),
+                      res->why.msg[0] != '\0' ? res->why.msg : strerror(-res->err));
+    else if (a->legacy)
+        reply_problem(x, 409, "%s: %s runs version 0.1.0; update it first", outcome(u), id);
+    else if (a->recovering == NODE_RECOVERING || a->ailment.len > 0)
+        reply_problem(x, 503, "%s: %s does not vote; see its /health", outcome(u), id);
+    else
+        return true;
+    return false;
+}
+
+static void ask_node(struct task *t)
+{
+    struct upgrade *u = container_of(t, struct upgrade, task);
+    int err = cluster_ask_async(t->service->cluster, &u->ask, on_answer, u);
+
+    if (err < 0)
+        reply_problem(t->x, 503, "%s: %s", outcome(u), strerror(-err));
+}
+
+static void on_answer(void *arg, struct ask_result *res)
+{
+    struct upgrade *u = arg;
+
+    if (!check_answer(u, res))
+        return;
+    if (++u->ask.node == u->task.service->cfg->n_nodes) {
+        if (u->hello.flags & MSG_UPGRADE) {
+            reply_upgraded(u, res->answer->cluster);
+            return;
+        }
+        u->hello.flags = MSG_UPGRADE;
+        u->ask.node = 0;
+    }
+    ask_node(&u->task);
+}
+
+static void upgrade_free(struct task *t)
+{
+    free(t);
+}
+
+struct task *upgrade_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = ask_node, .free = upgrade_free};
+    struct upgrade *u;
+
+    (void)rest;
+    if (strcmp(exchange_method(x), "POST") != 0) {
+        reply_not_allowed(x, "POST");
+        return NULL;
+    }
+    if (!no_query(x))
+        return NULL;
+    u = task_new(sizeof(*u), &ops, s, x);
+    if (u == NULL)
+        return NULL;
+    u->hello = (struct message){.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
+    u->ask.m = &u->hello;
+    return &u->task;
+}
