@@ -25,7 +25,8 @@ def wait_logged(c, i, text):
 
 with Claims() as t:
     for order in ([[1], [2], [3]], [[1, 2, 3]]):
-        with t.claim(f"a superseded cluster has all its data after --reinstate of {order}"), Cluster(3, 24320) as c:
+        with t.claim(f"a superseded cluster has all its data after --reinstate of {order}"), \
+                Cluster(3, 24320, args=["--format", "1"]) as c:  # in format 2 the cluster ids differ
             eq(c.http("PUT", "/kv/deleted", b"v").status, 201)
             c.stop(1)
             eq(c.http("PUT", "/kv/late", b"v", node=2).status, 201)
