@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/client/lease.h"
 #include "common/client/op.h"
 
 #define CHECKS_PER_SECOND 50u
@@ -212,6 +213,8 @@ void client_stop_background(struct client *c)
     struct background *b = &c->background;
 
     b->stopped = true;
+    renewer_stop(c->renewer);
+    deliveries_stop(c);
     while (!list_empty(&b->mends)) {
         struct mending *m = container_of(b->mends.next, struct mending, link);
 

@@ -5,6 +5,9 @@
  * The parts, in reading order: op.h (op, round, leg), round.c, this file, client_ask.c, read.h
  * (client_read.c, read_pinned.c, read_one.c, read_peek.c), write.h (client_write.c, write_accept.c,
  * write_then.c, client_settle.c), client_mend.c, background.c, listing.h (listing.c, list_merge.c).
+ *
+ * Large values: snapshot.h and lease.h; without I/O, layout.h, block_pool.h, tree.h and
+ * tree_builder.h; the operations on them, job.h; write_value.c; delivery.h.
  */
 #include "common/client/client.h"
 
@@ -12,6 +15,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/client/lease.h"
 #include "common/client/op.h"
 
 #define BACKOFF_MIN_US 500u
@@ -37,6 +41,14 @@ int client_new(const struct client_opts *opts, struct client **out)
     list_init(&c->waiting);
     turns_init(&c->turns);
     background_init(&c->background);
+    deliveries_init(&c->deliveries);
+    c->renewer = renewer_new(c);
+    if (opts->cache == NULL)
+        c->opts.cache = c->own_cache = block_cache_new();
+    if (c->renewer == NULL || c->opts.cache == NULL) {
+        client_free(c);
+        return -ENOMEM;
+    }
     *out = c;
     return 0;
 }
@@ -51,6 +63,8 @@ void client_free(struct client *c)
     if (c == NULL)
         return;
     assert(c->n_ops == 0 && c->n_rounds == 0);
+    renewer_unref(c->renewer);
+    block_cache_free(c->own_cache);
     free(c);
 }
 
@@ -76,7 +90,7 @@ struct ballot client_ballot(struct client *c)
     struct clock *clock = c->opts.transport->clock;
     uint64_t now = clock->wall_us(clock);
 
-    c->seen = now > c->seen ? now : c->seen + 1;
+    c->seen = ballot_next_counter(c->seen, now);
     return (struct ballot){c->seen, c->opts.proposer};
 }
 
@@ -307,6 +321,28 @@ void op_add_bytes(struct op *op, uint64_t size)
     op_rearm(op);
 }
 
+void op_progress(struct op *op, uint64_t size)
+{
+    uint64_t now = transport_now_us(op->c->opts.transport);
+
+    for (; op != NULL && size >= CHUNK_SIZE / 2; op = op->parent) {
+        uint64_t check_us = now + patience_us(op, now);
+        uint64_t deadline_us = check_us + size * 1000000u / BYTES_PER_SECOND_PLANNED;
+
+        if (op->firm_deadline || deadline_us <= op->deadline_us)
+            continue;
+        op->deadline_us = deadline_us;
+        if (check_us < op->check_us)
+            op->check_us = check_us;
+        op_rearm(op);
+    }
+}
+
+uint32_t op_timeout_ms(const struct op *op)
+{
+    return (uint32_t)(op->timeout_us / 1000);
+}
+
 void op_fail_soon(struct op *op, int err)
 {
     op->failed = err;
@@ -326,10 +362,11 @@ void op_cancel(struct op *op)
 void op_end_now(struct op *op)
 {
     struct client *c = op->c;
+    bool was_at_once = c->at_once;
 
     c->at_once = true;
     op->on_end(op, -EINTR);
-    c->at_once = false;
+    c->at_once = was_at_once;
 }
 
 uint64_t op_backoff_us(struct op *op, unsigned tries)

@@ -13,6 +13,7 @@
 #include <stdbool.h>
 
 #include "common/base/err.h"
+#include "common/client/block_cache.h"
 #include "common/client/health.h"
 #include "common/client/snapshot.h"
 #include "common/proto/message.h"
@@ -32,12 +33,15 @@ struct client_opts {
     uint32_t timeout_ms;                                /* for operations that set none */
     const char *(*node_name)(void *arg, unsigned node); /* for error texts */
     void *node_name_arg;
+    struct block_cache *cache;           /* borrowed; NULL: the client has one of its own */
+    int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
+    uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
 };
 
 int client_new(const struct client_opts *opts, struct client **out);
 const struct client_opts *client_options(const struct client *c); /* borrowed */
 /*
- * After READs the client looks for stale replicas and mends them in the background. This stops that
+ * In the background the client repairs stale replicas and renews leases. This stops that
  * work for good, at once. Must not be called from inside a done().
  */
 void client_stop_background(struct client *c);
@@ -158,7 +162,7 @@ struct write_args {
     /* once a majority has stored it, wait this long for the other replicas, to report on them */
     uint32_t report_wait_ms;
     uint32_t timeout_ms; /* 0: the client's */
-    uint64_t size_hint;  /* bytes of the new value; large ones get a later deadline */
+    uint64_t size_hint;  /* bytes of the new value; in format 1 they extend the deadline */
 };
 
 enum report_state { REPORT_PENDING, REPORT_OK, REPORT_FAILED };
@@ -180,7 +184,7 @@ enum write_record {
 };
 
 struct write_result {
-    /* 0, the error from edit, -EHOSTDOWN, -ENOSPC, -EBADMSG, -EBADE, -EINTR, -ENOMEM */
+    /* 0, edit's error, -EHOSTDOWN, -ENOSPC, -EFBIG, -ESTALE, -EBADMSG, -EBADE, -EINTR, -ENOMEM */
     int err;
     /* err < 0: nothing was stored, nor ever will be. Otherwise it may still take effect, once */
     bool certain;
@@ -318,7 +322,7 @@ struct health *client_health(const struct client *c); /* as given in client_opts
 struct ask_args {
     unsigned node;
     const struct message *m; /* the client fills in ring and deadlines; borrowed during the call */
-    /* of an ACCEPT; borrowed during the call (the client references its blob) */
+    /* of an ACCEPT or STAGE; borrowed during the call (the client references its blob) */
     struct value body;
     uint32_t timeout_ms;
 };
@@ -367,6 +371,7 @@ struct mend_result {
     struct ballot version;
     uint32_t flags;
     uint64_t size;
+    uint64_t n_bytes;   /* of the value that were sent to replicas */
     unsigned n_mended;  /* replicas that were brought up to date */
     unsigned n_empty;   /* replicas that hold nothing, because the tombstone is old */
     bool old_tombstone; /* each replica holds this tombstone or nothing */

@@ -32,7 +32,7 @@ static void on_asked(struct round *r, struct leg *leg)
         res.answer = &leg->ans;
     if (res.err < 0)
         round_explain(r, &res.why);
-    else if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS)
+    else if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH)
         res.entries = value_span(leg->value);
     else
         res.value = leg->value;

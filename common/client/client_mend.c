@@ -2,7 +2,8 @@
  * client_mend.c - brings all replicas of one key up to its newest record.
  *
  *   ask      every replica for its record; all that are up are waited for.
- *   fetch    the value, from a replica that has the newest record, if another one needs it.
+ *   fetch    a flat value, from a replica that has the newest record, if another one needs it.
+ *            Of a tree each replica gets just the blocks that it lacks (delivery.h).
  *   bring    the record to the stale replicas, by ACCEPT under its own ballot: the original
  *            message, arriving late. That is right at any time, even while other replicas are
  *            missing.
@@ -75,6 +76,7 @@ static void mend_finish(struct mend_op *m, int err)
     m->res.version = m->top.rec.version;
     m->res.flags = m->top.rec.flags;
     m->res.size = m->top.rec.size;
+    m->res.n_bytes = m->op.n_sent;
     m->res.n_empty = mend_count(m, HOLDS_NOTHING);
     m->res.old_tombstone = err == 0 && is_old_tombstone(m);
     m->done(m->arg, &m->res);
@@ -160,6 +162,8 @@ static void mend_settle(struct mend_op *m)
     m->sub = client_settle(m->op.c, &args, on_settled, m);
     if (m->sub == NULL)
         mend_finish(m, -ENOMEM);
+    else
+        m->sub->parent = &m->op;
 }
 
 /* --- bring ------------------------------------------------------------------------------------ */
@@ -199,6 +203,8 @@ static void mend_brought(struct mend_op *m, const struct round *r)
         } else if (tally_of(&r->tally, leg) == VOTE_NO) {
             if (m->holds[i] != HOLDS_DAMAGED)
                 m->holds[i] = HOLDS_REFUSED;
+        } else if (r->legs[leg].err < 0 && r->legs[leg].err == delivery_lost_blocks(r)) {
+            m->holds[i] = HOLDS_REFUSED; /* a fresh ballot can overtake an unreadable record */
         } else {
             m->holds[i] = HOLDS_UNKNOWN; /* also if its disk fails: a ballot is no help */
         }
@@ -231,12 +237,10 @@ static void mend_bring(struct mend_op *m)
     if (behind != NULL)
         r = round_new(&m->op, buf_span(&m->op.key), behind, n, n, n, on_brought);
     free(behind);
-    if (r == NULL) {
+    if (r == NULL || delivery_attach_record(r, &m->top.rec, m->value) < 0) {
         mend_finish(m, -ENOMEM);
         return;
     }
-    if (m->top.rec.size > 0)
-        r->body = value_ref(m->value);
     for (unsigned i = 0; i < n; i++)
         round_send(r, i, &accept);
     op_wake_at(&m->op, round_slow_us(r));
@@ -295,7 +299,7 @@ static void mend_next(struct mend_op *m)
 
     for (unsigned i = 0; i < m->n; i++)
         behind |= is_behind(m, i);
-    if (behind && m->top.rec.size > 0 && m->value.data == NULL)
+    if (behind && record_flat_size(&m->top.rec) > 0 && m->value.data == NULL)
         mend_fetch(m);
     else if (behind)
         mend_bring(m);

@@ -22,6 +22,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
+
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
  * more, a fetch follows, with a deadline that fits the size.
@@ -33,6 +35,7 @@ static void on_read_answer(struct round *r, struct leg *leg);
 
 static void read_free(struct read_op *rd)
 {
+    layout_fini(&rd->range);
     free(rd->nodes);
     free(rd->told);
     free(rd->left);
@@ -56,8 +59,11 @@ void read_finish(struct read_op *rd, int err)
 {
     const struct record *rec = &rd->res.rec.rec;
     struct ballot version = rec->version;
-    uint64_t size = rec->size;
+    uint64_t size = record_flat_size(rec);
 
+    if (err == 0 && rd->want_snapshot && rd->res.snapshot == NULL)
+        err = snapshot_of_record(rd->op.c, buf_span(&rd->op.key), rec, rd->res.value,
+                                 &rd->res.snapshot);
     rd->res.err = err;
     if (err < 0)
         value_fini(&rd->res.value);
@@ -74,6 +80,8 @@ void read_result_fini(struct read_result *r)
     record_copy_fini(&r->rec);
     value_fini(&r->value);
     buf_fini(&r->child_key);
+    snapshot_unref(r->snapshot);
+    r->snapshot = NULL;
 }
 
 static void read_end(struct op *op, int err)
@@ -148,7 +156,7 @@ static void on_fetched(void *arg, struct read_result *got)
     int err = got->err;
 
     rd->sub = NULL;
-    if (err == 0 && !span_eq(got->rec.rec.sums, rd->res.rec.rec.sums))
+    if (err == 0 && !record_same_value(&got->rec.rec, &rd->res.rec.rec))
         err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
     if (err < 0)
         rd->res.why = got->why;
@@ -190,6 +198,52 @@ static void read_fetch(struct read_op *rd, uint64_t offset, uint64_t length,
         read_finish(rd, -ENOMEM);
 }
 
+static void on_tree_fetched(void *arg, int err, const struct err *why)
+{
+    struct read_op *rd = arg;
+    uint64_t value_id = record_value_id(&rd->res.rec.rec);
+
+    rd->sub = NULL;
+    layout_fini(&rd->range);
+    if (err < 0)
+        rd->res.why = *why;
+    if (rd->ending != 0) {
+        read_finish(rd, rd->ending);
+    } else if (err == 0) {
+        read_peek(rd);
+    } else if (err != -ESTALE) {
+        read_finish(rd, err);
+    } else if (value_id == rd->lost_value) {
+        read_finish(rd, err_set(&rd->res.why, -EBADMSG, "a block of the value is missing"));
+    } else { /* probably replaced meanwhile */
+        rd->lost_value = rd->res.lone ? 0 : value_id;
+        record_copy_fini(&rd->res.rec);
+        read_retry(rd);
+    }
+}
+
+/* Fetches the whole chunks around the wanted part of a tree. */
+static void read_fetch_tree(struct read_op *rd)
+{
+    const struct record *rec = &rd->res.rec.rec;
+    uint64_t from = rd->offset - rd->offset % CHUNK_SIZE;
+    uint64_t n_chunks = record_n_chunks(rd->offset + min_u64(rd->length, rec->size - rd->offset));
+    struct extent e = {0, min_u64(n_chunks * CHUNK_SIZE, rec->size) - from, NULL, from};
+    struct patch range = {.size = e.length, .extents = &e, .n_extents = 1};
+    struct flatten_args args = {.layout = &rd->range, .value = &rd->res.value};
+
+    round_drop(&rd->op);
+    op_wake_at(&rd->op, UINT64_MAX);
+    value_fini(&rd->res.value);
+    rd->res.value_offset = from;
+    if (snapshot_of_tree(rd->op.c, buf_span(&rd->op.key), rec->root, rec->size, &e.source) == 0 &&
+        layout_init(&rd->range, &range, NULL) == 0)
+        rd->sub = flatten(&rd->op, &args, on_tree_fetched, rd);
+    snapshot_unref(e.source);
+    if (rd->sub == NULL)
+        read_finish(rd, -ENOMEM);
+}
+
 /* Extends the deadline for bytes that were not planned for. The timeout alone covers a few MiB. */
 static void read_plan(struct read_op *rd, uint64_t size)
 {
@@ -216,6 +270,8 @@ void read_settled(struct read_op *rd)
         read_peek(rd);
     } else if (value_at_hand(rd)) {
         read_peek(rd);
+    } else if (record_is_tree(rec)) {
+        read_fetch_tree(rd);
     } else {
         uint64_t left = rec->size - rd->offset;
 
@@ -266,6 +322,8 @@ static void read_settle_by_write(struct read_op *rd)
     rd->sub = client_write(rd->op.c, &args, on_nothing_written, rd);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
+    else
+        rd->sub->parent = &rd->op;
 }
 
 /* Sends the newest record to the healthy replicas that the round left out. False: none. */
@@ -292,7 +350,7 @@ static void on_mended(struct round *r, struct leg *leg)
     op_wake_at(&rd->op, UINT64_MAX);
     if (state == TALLY_MET)
         read_settled(rd);
-    else if (tally_count(t, VOTE_NO) > 0)
+    else if (tally_count(t, VOTE_NO) > 0 || delivery_lost_blocks(r) < 0)
         read_settle_by_write(rd);
     else if (state == TALLY_WAIT && read_repair_rest(rd, r))
         op_wake_at(&rd->op, round_slow_us(r));
@@ -329,7 +387,7 @@ static void read_mend(struct read_op *rd)
     unsigned n = rd->n_behind + rd->n_agree;
     struct round *r;
 
-    if (rec->size > 0 && (rd->res.value.data == NULL || rd->res.value.len != rec->size)) {
+    if (record_flat_size(rec) > 0 && rd->res.value.len != rec->size) {
         if (read_leave_to_writer(rd))
             return;
         read_plan(rd, 2 * rec->size); /* here, and to the stale replicas */
@@ -338,12 +396,10 @@ static void read_mend(struct read_op *rd)
     }
     r = round_new(op, buf_span(&op->key), rd->told, rd->n_replicas, rd->n_replicas,
                   ring_majority(op->c->opts.ring), on_mended);
-    if (r == NULL) {
+    if (r == NULL || delivery_attach_record(r, rec, rd->res.value) < 0) {
         read_finish(rd, -ENOMEM);
         return;
     }
-    if (rec->size > 0)
-        r->body = value_ref(rd->res.value);
     for (unsigned i = 0; i < rd->n_behind; i++)
         round_send(r, i, &m);
     /* They count, unless it turns out now that one has lost its disk since. */
@@ -407,7 +463,7 @@ static void read_note_others(struct read_op *rd, struct round *r, const struct r
             rd->mend = true;
     }
     r->late_version = newest->version;
-    r->late_size = newest->size;
+    r->late_size = record_flat_size(newest);
     r->on_late = on_late_answer;
 }
 
@@ -461,7 +517,7 @@ static void read_decide(struct read_op *rd, struct round *r)
         return;
     }
     value_fini(&rd->res.value);
-    if (with_value != NULL && span_eq(with_value->ans.record.sums, rd->res.rec.rec.sums)) {
+    if (with_value != NULL && record_same_value(&with_value->ans.record, &rd->res.rec.rec)) {
         rd->res.value = value_ref(with_value->value);
         rd->res.value_offset = with_value->ans.value_offset;
     }
@@ -631,6 +687,8 @@ static void read_wake(struct op *op)
             read_send(rd, r, round_next(r), true);
         read_hedge_later(rd, r);
     } else if (round_has_time(r)) {
+        if (r->shipment != NULL) /* another replica may lack far less of the tree */
+            (void)read_repair_rest(rd, r);
         op_wake_at(op, round_slow_us(r));
     } else if (r->on_answer == on_mended) {
         read_retry(rd);
@@ -669,6 +727,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
         return NULL;
     }
     rd->want_value = args->want_value && args->length > 0;
+    rd->want_snapshot = args->want_value;
     rd->offset = args->offset;
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL && known == 0 ? READ_ALL_FIRST : known;

@@ -10,6 +10,7 @@
  *            condition holds on cur.
  *   fetch    gets cur's value, if the edit or the settling needs its bytes and they are not at
  *            hand.
+ *   build    makes the new value from what the edit describes (write_value.c).
  *   accept   sends the new record under b to all replicas. It is done when a majority stored it.
  *   settle   does the same with cur unchanged, before anything is reported that rests on cur. A
  *            minority may hold something newer than the majority (from an earlier try, or left by
@@ -25,8 +26,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/proto/sums.h"
-
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u
 #define LARGE_PAUSE 4u /* the pause is at most this many times as long as the try took */
@@ -37,6 +36,8 @@ static void write_try(struct write_op *w);
 void write_result_fini(struct write_result *r)
 {
     record_copy_fini(&r->rec);
+    snapshot_unref(r->snapshot);
+    r->snapshot = NULL;
 }
 
 static void draft_fini(struct draft *d)
@@ -73,8 +74,7 @@ void write_finish(struct write_op *w, int err)
     record_copy_fini(&w->cur);
     value_fini(&w->cur_value);
     draft_fini(&w->draft);
-    value_fini(&w->sums_of);
-    buf_fini(&w->sums);
+    write_value_fini(w);
     free(w->nodes);
     free(w->reports);
     free(w);
@@ -90,7 +90,7 @@ void write_finish_with(struct write_op *w, int err, const struct record *rec)
 
 void write_finish_unknown(struct write_op *w)
 {
-    w->res.rec = (struct record_copy){0};
+    write_result_fini(&w->res);
     w->res.rec_is = WRITE_SUPERSEDED;
     write_finish(w, 0);
 }
@@ -132,7 +132,8 @@ static void write_end(struct op *op, int err)
 static uint64_t write_pause_us(struct write_op *w, bool gone)
 {
     uint64_t took_us = transport_now_us(w->op.c->opts.transport) - w->began_us;
-    uint64_t others_us = w->draft.rec.size > INLINE_VALUE_MAX ? LARGE_PAUSE * took_us : 0;
+    uint64_t n_bytes = record_flat_size(&w->draft.rec) + w->next.tree.unsent.bytes.len;
+    uint64_t others_us = n_bytes > INLINE_VALUE_MAX ? LARGE_PAUSE * took_us : 0;
 
     if (!w->sent)
         return op_backoff_us(&w->op, w->tries++);
@@ -162,6 +163,8 @@ void write_retry(struct write_op *w)
         gone = are_gone(op->round);
         damaged = w->preparing && round_found_damage(op->round);
     }
+    if (w->preparing && gone)
+        w->avoid = 0;
     if (damaged)
         background_mend(op->c, buf_span(&op->key), 0);
     round_drop(op);
@@ -234,37 +237,8 @@ static void draft_settle(struct write_op *w, enum accept_for purpose)
     write_accept(w);
 }
 
-/* Computes the checksums of value and tail. If value is the present one, most of them are known. */
-static int sum_with_tail(struct write_op *w)
-{
-    const struct draft *d = &w->draft;
-    bool same =
-        w->have_cur_value && d->value.data == w->cur_value.data && d->value.len == w->cur.rec.size;
-    size_t skip = same ? d->value.len / CHUNK_SIZE : 0;
-    struct span all, known = span_of(w->cur.rec.sums.data, skip * 8);
-    struct sums *s = sums_new(skip > 0 ? known : (struct span){0});
-    int err = s == NULL ? -ENOMEM : 0;
-
-    if (err == 0) {
-        skip *= CHUNK_SIZE;
-        if (d->value.len > skip)
-            sums_add(s, span_of(d->value.data + skip, d->value.len - skip));
-        sums_add(s, value_span(d->tail));
-        err = sums_end(s, &all);
-    }
-    value_fini(&w->sums_of);
-    buf_clear(&w->sums);
-    if (err == 0) {
-        buf_add_span(&w->sums, all);
-        err = w->sums.err;
-    }
-    if (err == 0)
-        w->draft.rec.sums = buf_span(&w->sums);
-    sums_free(s);
-    return err;
-}
-
-static int draft_complete(struct write_op *w)
+/* Completes the draft that the edit has made, and has it accepted. */
+static void draft_complete(struct write_op *w)
 {
     struct record *rec = &w->draft.rec;
     const struct record *cur = &w->cur.rec;
@@ -286,32 +260,10 @@ static int draft_complete(struct write_op *w)
         *rec = bare;
         w->draft.same_value = false;
         draft_fini(&w->draft);
-        return 0;
+        write_accept(w);
+    } else {
+        write_value(w);
     }
-    if (w->draft.same_value) {
-        rec->size = cur->size;
-        rec->sums = cur->sums;
-        return 0;
-    }
-    rec->size = (uint64_t)w->draft.value.len + w->draft.tail.len;
-    if (w->draft.tail.len > 0)
-        return sum_with_tail(w);
-    if (w->draft.sums.len > 0) {
-        rec->sums = w->draft.sums;
-        return 0;
-    }
-    if (rec->size == 0) {
-        rec->sums = (struct span){0};
-        return 0;
-    }
-    if (w->sums_of.data != w->draft.value.data || w->sums_of.len != w->draft.value.len) {
-        buf_clear(&w->sums);
-        record_sums(&w->sums, value_span(w->draft.value));
-        value_fini(&w->sums_of);
-        w->sums_of = value_ref(w->draft.value);
-    }
-    rec->sums = buf_span(&w->sums);
-    return w->sums.err;
 }
 
 static void write_judge(struct write_op *w)
@@ -347,9 +299,10 @@ static void write_judge(struct write_op *w)
     draft_fini(&w->draft);
     w->draft = (struct draft){.rec = *cur};
     w->draft.rec.flags = 0;
+    w->draft.rec.generation = record_generation(cur);
     if (!record_is_live(cur))
         w->draft.rec = (struct record){0};
-    err = w->edit(w->ctx, cur, w->have_cur_value ? w->cur_value : (struct value){0}, &w->draft);
+    err = w->edit(w->ctx, cur, w->want_value ? w->cur_value : (struct value){0}, &w->draft);
     if (err < 0) {
         w->condition = err;
         if (w->agreed && !w->sent) /* otherwise a minority may hold something newer */
@@ -358,13 +311,8 @@ static void write_judge(struct write_op *w)
             draft_settle(w, FOR_CONDITION);
         return;
     }
-    err = draft_complete(w);
-    if (err < 0) {
-        write_finish(w, err);
-        return;
-    }
     w->purpose = FOR_WRITE;
-    write_accept(w);
+    draft_complete(w);
 }
 
 /* Tries again, without the replicas whose value is damaged: its bytes are needed after all. */
@@ -381,7 +329,7 @@ static void on_fetched(void *arg, struct read_result *got)
     int err = got->err;
 
     w->sub = NULL;
-    if (err == 0 && !span_eq(got->rec.rec.sums, w->cur.rec.sums))
+    if (err == 0 && !record_same_value(&got->rec.rec, &w->cur.rec))
         err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
     if (err < 0)
         w->res.why = got->why;
@@ -392,6 +340,8 @@ static void on_fetched(void *arg, struct read_result *got)
     if (err < 0) {
         if (err == -ESTALE && ballot_cmp(w->fetch_pin, w->cur.rec.version) != 0)
             write_fetch(w, w->cur.rec.version); /* no replica took the message */
+        else if (err == -EBADMSG && record_is_tree(&w->cur.rec))
+            write_value_lost(w, err);
         else if (w->bears_damage) /* an older record may be the one that a majority holds whole */
             write_try_whole(w);
         else if (err == -ESTALE) /* another client was faster: this ballot is lost, too */
@@ -449,8 +399,7 @@ void write_fetch(struct write_op *w, struct ballot pin)
 static bool keeps_cur_value(const struct write_op *w, const struct record *now)
 {
     return w->want_value && w->have_cur_value && record_is_live(now) &&
-           now->size == w->cur_value.len && w->cur.rec.size == now->size &&
-           span_eq(w->cur.rec.sums, now->sums);
+           now->size == w->cur_value.len && record_same_value(&w->cur.rec, now);
 }
 
 /* Called when a majority has promised. */
@@ -480,7 +429,7 @@ static void write_promised(struct write_op *w, struct round *r)
             continue;
         n_agree++;
         if (leg->ans.has_value && leg->value.len == leg->ans.record.size && !w->have_cur_value &&
-            span_eq(leg->ans.record.sums, top->ans.record.sums)) {
+            record_same_value(&leg->ans.record, &top->ans.record)) {
             w->cur_value = value_ref(leg->value);
             w->have_cur_value = true;
         }
@@ -494,6 +443,7 @@ static void write_promised(struct write_op *w, struct round *r)
     round_drop(&w->op);
     op_wake_at(&w->op, UINT64_MAX);
     w->preparing = false;
+    w->avoid = 0;
     w->prepared = w->ahead;
     if (!w->prepared)
         write_judge(w);
@@ -510,7 +460,7 @@ static void prepare_send(struct write_op *w, struct round *r, unsigned i)
      */
     if (w->bears_damage) {
         m.flags = MSG_RECORD_ONLY;
-    } else if (w->want_value || w->settling) {
+    } else if (w->want_value || w->patches || w->settling) {
         m.flags = MSG_WANT_VALUE;
         m.length = i == 0 && w->want_value ? CHUNK_SIZE : INLINE_VALUE_MAX;
     }
@@ -528,7 +478,9 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
 {
     struct write_op *w = container_of(r->op, struct write_op, op);
 
-    (void)leg;
+    /* Any majority will do, also one without the replicas whose newer value cannot be read. */
+    if (w->avoid != 0 && leg->err == 0 && record_is_recent(&leg->ans.record, w->avoid))
+        r->tally.votes[leg - r->legs] = VOTE_FAILED;
     /* Replicas thought to be down are asked after all if the others do not suffice. */
     while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < r->tally.need &&
            w->n_up < w->n)
@@ -649,13 +601,15 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
 struct op *write_begin(struct client *c, const struct write_args *args, bool ahead,
                        write_done_fn *done, void *arg)
 {
-    struct write_op *w = write_new(c, args->key, args->timeout_ms, args->size_hint, done, arg);
+    uint64_t size = format1_in_use(c) ? args->size_hint : 0;
+    struct write_op *w = write_new(c, args->key, args->timeout_ms, size, done, arg);
 
     if (w == NULL)
         return NULL;
     w->edit = args->edit;
     w->ctx = args->ctx;
     w->want_value = args->want_value;
+    w->patches = args->patches;
     w->report_wait_ms = args->report_wait_ms;
     w->ahead = ahead;
     write_start(w);

@@ -15,6 +15,7 @@
 #include <errno.h>
 
 #include "common/client/client.h"
+#include "common/client/delivery.h"
 #include "common/client/turns.h"
 #include "common/proto/quorum.h"
 
@@ -37,6 +38,9 @@ struct client {
     struct timer slow_timer;
     struct turns turns; /* of writes to one key */
     struct background background;
+    struct deliveries deliveries;
+    struct renewer *renewer;
+    struct block_cache *own_cache; /* opts.cache, if the caller gave none */
 };
 
 uint64_t client_random(struct client *c);
@@ -70,6 +74,9 @@ struct op {
     uint64_t check_us;
     uint64_t timeout_us; /* how long what it needs may be out of reach */
     enum op_scope scope;
+    struct op *parent;  /* the op that waits for this one, for op_progress(); or NULL */
+    bool firm_deadline; /* op_progress() leaves it alone */
+    uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
     uint64_t wake_us; /* when to call on_wake; UINT64_MAX: never */
     struct timer timer;
     bool cancelled;
@@ -99,6 +106,12 @@ void op_end_now(struct op *op);
 void op_fail_soon(struct op *op, int err);
 /* Extends the deadline: more bytes are to travel than the op began with. */
 void op_add_bytes(struct op *op, uint64_t size);
+/*
+ * Notes that one of possibly many steps begins, which moves `size` bytes. If it is a large one, the
+ * timeouts of the op and its ancestors start anew.
+ */
+void op_progress(struct op *op, uint64_t size);
+uint32_t op_timeout_ms(const struct op *op);
 /* Returns a pause before the next try, after `tries` earlier ones: random, growing, bounded. */
 uint64_t op_backoff_us(struct op *op, unsigned tries);
 
@@ -127,7 +140,9 @@ struct leg {
     /* valid if err is 0, and for ANS_ERROR (err then reflects its status); borrows from body */
     struct answer ans;
     struct blob *body;
-    struct value value; /* verified bytes that followed the head; borrows from body */
+    struct value value; /* verified bytes that followed the head; borrows from body or chunk */
+    struct value chunk; /* of a tree, unpacked from its blocks */
+    uint64_t n_bytes;   /* expected to travel, either way */
     /* when the last bytes of its answer arrived; 0: none did, or the transport does not tell */
     uint64_t came_us;
     /* of a large value on its way: how many bytes are verified, and the length at which to go on */
@@ -150,6 +165,7 @@ struct round {
     bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
     struct value body; /* sent after each head */
     struct rope blocks; /* and after that */
+    struct shipment *shipment; /* if the message refers to blocks: see delivery.h */
     struct leg legs[];
 };
 
@@ -165,6 +181,10 @@ struct round *round_new(struct op *op, struct span key, const unsigned *nodes, u
  * memory for the message the op ends with -ENOMEM, from the loop.
  */
 void round_send(struct round *r, unsigned i, struct message *m);
+/* For delivery.c: starts the call; the same with fresh deadlines (0, -ENOMEM); ends the leg. */
+void leg_transmit(struct leg *leg);
+int leg_retransmit(struct leg *leg);
+void leg_fail(struct leg *leg, int err);
 /* Counts leg i as a yes without asking it: it said so in an earlier round, in that incarnation. */
 void round_agreed(struct round *r, unsigned i, uint64_t incarnation);
 /* Returns when to ask another node as well, going by the usual latencies of those already asked. */

@@ -2,11 +2,11 @@
 #ifndef KVFS_COMMON_CLIENT_READ_H
 #define KVFS_COMMON_CLIENT_READ_H
 
-#include "common/client/op.h"
+#include "common/client/job.h"
 
 struct read_op {
     struct op op;
-    bool want_value, peek;
+    bool want_value, want_snapshot, peek;
     uint64_t offset, length;
     uint64_t first_length; /* how much to ask for before the size is known */
     struct ballot pin, at_least;
@@ -41,6 +41,8 @@ struct read_op {
      * yet
      */
     uint64_t leave_until_us;
+    struct layout range; /* of a tree, while it is being fetched */
+    uint64_t lost_value; /* record_value_id() of a tree whose blocks were gone */
     struct read_result res;
 };
 

@@ -45,7 +45,7 @@ static void ask_majority(struct read_op *rd)
 {
     struct read_args args = {
         .key = buf_span(&rd->op.key),
-        .want_value = rd->want_value,
+        .want_value = rd->want_snapshot,
         .offset = rd->offset,
         .length = rd->length,
         .peek = rd->peek,
@@ -57,6 +57,8 @@ static void ask_majority(struct read_op *rd)
     rd->sub = client_read(rd->op.c, &args, on_decided, rd);
     if (rd->sub == NULL)
         op_fail_soon(&rd->op, -ENOMEM);
+    else
+        rd->sub->parent = &rd->op;
 }
 
 /* --- ask -------------------------------------------------------------------------------------- */

@@ -11,8 +11,8 @@ static bool leg_has_wanted(const struct read_op *rd, const struct leg *leg)
 {
     uint64_t size = leg->ans.record.size, from = leg->ans.value_offset, left;
 
-    if (!rd->want_value || rd->offset >= size)
-        return true;
+    if (!rd->want_value || rd->offset >= size || record_is_tree(&leg->ans.record))
+        return true; /* the blocks of a tree can be fetched from any replica */
     left = size - rd->offset;
     return leg->ans.has_value && from <= rd->offset &&
            from + leg->value.len >=

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/tree.h"
 #include "common/io/spool.h"
 #include "common/proto/status.h"
 
@@ -27,6 +28,7 @@
 
 static void leg_done(struct call *call, int err, struct blob *answer);
 static void leg_arrived(struct call *call, struct blob *answer, size_t len);
+static void leg_end(struct leg *leg);
 
 struct round *round_new(struct op *op, struct span key, const unsigned *nodes, unsigned n,
                         unsigned n_votes, unsigned need,
@@ -69,7 +71,9 @@ static void round_free(struct round *r)
     for (unsigned i = 0; i < r->n; i++) {
         buf_fini(&r->legs[i].head);
         blob_unref(r->legs[i].body);
+        value_fini(&r->legs[i].chunk);
     }
+    delivery_free(r);
     value_fini(&r->body);
     rope_fini(&r->blocks);
     tally_fini(&r->tally);
@@ -86,6 +90,11 @@ void round_drop(struct op *op)
         return;
     op->round = NULL;
     r->op = NULL;
+    if (r->shipment != NULL) {
+        r->in_flight++; /* the legs that end here must not free it */
+        delivery_detach(r);
+        r->in_flight--;
+    }
     if (r->in_flight == 0)
         round_free(r);
 }
@@ -155,55 +164,98 @@ static void slow_watch(struct leg *leg)
 
 /* --- sending and receiving -------------------------------------------------------------------- */
 
-void round_send(struct round *r, unsigned i, struct message *m)
+/* Completes m for the leg's node, as of now, and makes it the leg's head. 0, -ENOMEM, -EFBIG. */
+static int leg_encode(struct leg *leg, struct message *m)
 {
+    struct round *r = leg->round;
     struct client *c = r->c;
-    struct leg *leg = &r->legs[i];
     uint64_t now = transport_now_us(c->opts.transport);
-    struct health_info node = health_get(c->opts.health, leg->node);
     uint64_t left_ms = r->deadline_us > now ? (r->deadline_us - now + 999) / 1000 : 1;
-    uint64_t bytes = r->body.len + r->blocks.len;
+    struct buf head = {0}; /* m may borrow from the old one */
 
-    assert(!leg->sent);
-    leg->sent = true;
-    if (i < r->n_votes)
-        tally_ask(&r->tally, i);
-    m->legacy = node.legacy && m->kind != MSG_HELLO; /* probes notice that it was updated */
+    /* probes notice that a node was updated */
+    m->legacy = health_get(c->opts.health, leg->node).legacy && m->kind != MSG_HELLO;
     m->cluster = health_cluster(c->opts.health);
     m->ring = ring_fingerprint(c->opts.ring);
     m->budget_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms;
     m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
     m->key = buf_span(&r->key);
+    if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT)
+        m->length = r->body.len + r->blocks.len;
+    message_encode(&head, m);
+    buf_fini(&leg->head);
+    leg->head = head;
+    return head.err;
+}
+
+void leg_transmit(struct leg *leg)
+{
+    struct round *r = leg->round;
+    struct client *c = r->c;
+    uint64_t now = transport_now_us(c->opts.transport);
+
+    leg->sent_us = now;
+    leg->slow_us =
+        now + health_slow_us(c->opts.health, leg->node) + leg->n_bytes / SLOWEST_BYTES_PER_US;
+    leg->call.node = leg->node;
+    leg->call.head = buf_span(&leg->head);
+    leg->call.body = r->body;
+    leg->call.blocks = r->blocks;
+    leg->call.bulk = leg->n_bytes > CHUNK_SIZE;
+    leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
+    /* A name may lead to the right node by now, but only a new connection looks it up. */
+    leg->call.fresh_us = health_get(c->opts.health, leg->node).strange_us;
+    leg->call.done = leg_done;
+    leg->call.arrived = leg_arrived;
+    for (struct op *op = r->op; op != NULL; op = op->parent)
+        op->n_sent += r->body.len + r->blocks.len;
+    if (leg->asked != MSG_HELLO)
+        health_sent(c->opts.health, leg->node);
+    slow_watch(leg);
+    c->opts.transport->ops->send(c->opts.transport, &leg->call);
+}
+
+int leg_retransmit(struct leg *leg)
+{
+    struct message m;
+    size_t head_len;
+    int err = message_decode(buf_span(&leg->head), &m, &head_len);
+
+    if (err == 0)
+        err = leg_encode(leg, &m);
+    if (err == 0)
+        leg_transmit(leg);
+    return err;
+}
+
+void round_send(struct round *r, unsigned i, struct message *m)
+{
+    struct leg *leg = &r->legs[i];
+
+    assert(!leg->sent);
+    leg->sent = true;
+    if (i < r->n_votes)
+        tally_ask(&r->tally, i);
     leg->asked = m->kind;
-    message_encode(&leg->head, m);
-    if (leg->head.err != 0) { /* what there is of it would be taken for a malformed message */
+    leg->err = leg_encode(leg, m);
+    if (leg->err != 0) { /* what there is of it would be taken for a malformed message */
         leg->ended = true;
-        leg->err = leg->head.err;
         if (i < r->n_votes)
             tally_vote(&r->tally, i, VOTE_FAILED, 0);
         op_fail_soon(r->op, leg->err);
         return;
     }
+    leg->n_bytes = r->body.len + r->blocks.len;
     if (m->kind == MSG_READ && (m->flags & MSG_WANT_VALUE))
-        bytes += m->length == READ_ALL ? READ_ALL_PLANNED : m->length;
-    leg->sent_us = now;
-    leg->slow_us = now + health_slow_us(c->opts.health, leg->node) + bytes / SLOWEST_BYTES_PER_US;
-    leg->call.node = leg->node;
-    leg->call.head = buf_span(&leg->head);
-    leg->call.body = r->body;
-    leg->call.blocks = r->blocks;
-    leg->call.bulk = bytes > CHUNK_SIZE;
+        leg->n_bytes += m->length == READ_ALL ? READ_ALL_PLANNED : m->length;
+    if (m->kind == MSG_FETCH)
+        leg->n_bytes += block_refs_len_max(m->refs);
     leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
-    leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
-    /* A name may lead to the right node by now, but only a new connection looks it up. */
-    leg->call.fresh_us = node.strange_us;
-    leg->call.done = leg_done;
-    leg->call.arrived = leg_arrived;
     r->in_flight++;
-    if (m->kind != MSG_HELLO)
-        health_sent(c->opts.health, leg->node);
-    slow_watch(leg);
-    c->opts.transport->ops->send(c->opts.transport, &leg->call);
+    if (r->shipment != NULL)
+        delivery_begin(leg);
+    else
+        leg_transmit(leg);
 }
 
 void round_agreed(struct round *r, unsigned i, uint64_t incarnation)
@@ -270,6 +322,15 @@ static void leg_arrived(struct call *call, struct blob *answer, size_t len)
         return;
     spool_pass(v, leg->verified, have);
     leg->verified = have;
+}
+
+static int unpack_chunk(struct leg *leg)
+{
+    int err = tree_unpack_chunk(leg->round->c->opts.cache, &leg->ans.record, leg->ans.value_offset,
+                                leg->value, &leg->chunk);
+
+    leg->value = leg->chunk;
+    return err;
 }
 
 static int verify_rest(const struct leg *leg)
@@ -345,9 +406,9 @@ static int leg_decode(struct leg *leg, struct blob *body)
     }
     if (leg->ans.has_value) {
         leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
-        return verify_rest(leg);
+        return record_is_tree(&leg->ans.record) ? unpack_chunk(leg) : verify_rest(leg);
     }
-    if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS)
+    if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH)
         leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
     else if (head_len != body->len)
         return -EBADMSG;
@@ -418,6 +479,16 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     }
 }
 
+/* Forgets the answer: the request is going to be sent again. */
+static void leg_reopen(struct leg *leg)
+{
+    blob_unref(leg->body);
+    leg->body = NULL;
+    leg->ans = (struct answer){0};
+    leg->ended = false;
+    leg->err = 0;
+}
+
 /* If the node refused the request's frame, sends it again in the other one and returns true. */
 static bool leg_resend(struct leg *leg)
 {
@@ -439,12 +510,8 @@ static bool leg_resend(struct leg *leg)
         return false;
     }
     buf_fini(&leg->head);
-    blob_unref(leg->body);
     leg->head = head;
-    leg->body = NULL;
-    leg->ans = (struct answer){0};
-    leg->ended = false;
-    leg->err = 0;
+    leg_reopen(leg);
     leg->call.head = buf_span(&leg->head);
     leg->call.begun_us = now;
     slow_watch(leg);
@@ -473,6 +540,23 @@ static void leg_done(struct call *call, int err, struct blob *answer)
     blob_unref(answer);
     if (leg->err == 0 && leg->ans.kind == ANS_REFUSE)
         client_saw(r->c, leg->ans.ballot); /* even if nobody listens any more */
+    if (r->shipment != NULL && delivery_continues(leg))
+        leg_reopen(leg);
+    else
+        leg_end(leg);
+}
+
+void leg_fail(struct leg *leg, int err)
+{
+    leg->ended = true;
+    leg->err = err;
+    leg_end(leg);
+}
+
+static void leg_end(struct leg *leg)
+{
+    struct round *r = leg->round;
+
     leg_count(r, leg);
     r->in_flight--;
     if (r->op != NULL) {
@@ -509,11 +593,14 @@ bool round_awaits(const struct round *r)
 
 uint64_t round_slow_us(const struct round *r)
 {
-    uint64_t until = 0;
+    uint64_t until = 0, now = transport_now_us(r->c->opts.transport);
 
-    for (unsigned i = 0; i < r->n; i++)
-        if (r->legs[i].sent && !r->legs[i].ended && r->legs[i].slow_us > until)
-            until = r->legs[i].slow_us;
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        uint64_t slow_us = delivery_is_deferred(leg) ? now + HEALTH_SLOW_MIN_US : leg->slow_us;
+
+        if (leg->sent && !leg->ended && slow_us > until)
+            until = slow_us;
+    }
     return until != 0 ? until + SLOW_TOLD_US : UINT64_MAX;
 }
 
@@ -588,6 +675,8 @@ static void explain_leg(const struct round *r, unsigned i, struct buf *text)
 
     if (!leg->sent)
         buf_addf(text, "down");
+    else if (delivery_is_deferred(leg))
+        buf_addf(text, "catching up");
     else if (!leg->ended)
         buf_addf(text, "no answer yet");
     else if (leg->err != 0)

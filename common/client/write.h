@@ -1,11 +1,11 @@
 /*
- * write.h - the inside of WRITE (client_write.c, write_accept.c, write_then.c and client_settle.c
+ * write.h - the inside of WRITE (client_write.c, write_*.c and client_settle.c
  * only): one write under way, and what its two rounds have in common.
  */
 #ifndef KVFS_COMMON_CLIENT_WRITE_H
 #define KVFS_COMMON_CLIENT_WRITE_H
 
-#include "common/client/op.h"
+#include "common/client/job.h"
 #include "common/proto/roots.h"
 
 enum accept_for {
@@ -15,12 +15,23 @@ enum accept_for {
     FOR_SETTLING,    /* settle cur: nothing else is wanted */
 };
 
+/* The value of a draft, in the form in which it is stored. */
+struct new_value {
+    struct layout layout;
+    struct layout reduced; /* the same bytes, reusing what an earlier try has staged */
+    bool format1;
+    bool complete; /* as one of these two: */
+    struct built_tree tree;
+    struct value flat;
+    struct buf sums; /* of flat */
+};
+
 struct write_op {
     struct op op;
     bool settling; /* started by client_settle(): there is no edit */
     edit_fn *edit;
     void *ctx;
-    bool want_value;
+    bool want_value, patches;
     bool bears_damage; /* tries build on a record even if the bytes of its value are damaged */
     bool bore_damage;  /* earlier ones did, but then needed the bytes in vain */
     uint32_t report_wait_ms;
@@ -53,12 +64,16 @@ struct write_op {
     enum accept_for purpose;
     int condition; /* FOR_CONDITION: what edit returned */
     struct draft draft;
-    struct buf sums;         /* of sums_of; reused while draft.value is that */
-    struct value sums_of;    /* owns a reference, so that no other bytes can take its address */
+    struct new_value next;
+    unsigned n_builds;
+    bool wants_snapshot;     /* an edit has returned a patch */
+    unsigned n_lost;         /* tries that needed bytes which are gone ... */
+    uint64_t lost_on;        /* ... and record_value_id() of cur in the last one */
+    uint64_t avoid;          /* id of a write whose holders the next PREPARE does without; or 0 */
     uint64_t planned;        /* bytes that the deadline allows for */
     bool same_value;         /* this ACCEPT carries no value */
     bool stored;             /* a majority has it; the op goes on only for the reports */
-    struct op *sub;          /* a fetch under way ... */
+    struct op *sub;          /* a build under way, or a fetch ... */
     struct ballot fetch_pin; /* ... of this version */
     int ending;
     struct write_result res;
@@ -91,6 +106,17 @@ void write_hedge_later(struct write_op *w);
 void write_plan(struct write_op *w, uint64_t size);
 /* Fetches the bytes of cur, which replicas hold under version pin, and goes on with them. */
 void write_fetch(struct write_op *w, struct ballot pin);
+
+/* --- write_value.c: from the draft to the value that is to be stored -------------------------- */
+
+/* Completes the value and the generation of the draft's record, and then calls write_accept(). */
+void write_value(struct write_op *w);
+/* Gives an ACCEPT round the bytes or blocks of the draft. 0 or -ENOMEM. */
+int write_value_attach(struct write_op *w, struct round *r);
+/* Tries again or ends the write: no replica has bytes that it needs. err: -ESTALE or -EBADMSG. */
+void write_value_lost(struct write_op *w, int err);
+int write_value_snapshot(struct write_op *w); /* sets res.snapshot; 0 or -ENOMEM */
+void write_value_fini(struct write_op *w);
 
 /* --- write_accept.c: the second round --------------------------------------------------------- */
 

@@ -45,7 +45,7 @@ static int keep_record(struct write_op *w)
     /* A write that builds on this one puts its own id first; a settling adds none. */
     if (w->purpose == FOR_DONE_BEFORE)
         w->res.rec_is = rec->recent[0] == w->id ? WRITE_AS_EARLIER : WRITE_SUPERSEDED;
-    return record_copy(rec, &w->res.rec);
+    return write_value_snapshot(w) < 0 ? -ENOMEM : record_copy(rec, &w->res.rec);
 }
 
 /* Called when a majority has stored it. */
@@ -98,6 +98,8 @@ void write_accept_lost(struct write_op *w)
      */
     if (w->same_value && anyone_needs_value(w->op.round))
         write_fetch(w, w->ballot);
+    else if (delivery_lost_blocks(w->op.round) < 0)
+        write_value_lost(w, delivery_lost_blocks(w->op.round));
     else
         write_retry(w);
 }
@@ -162,9 +164,10 @@ static void note_sent(struct write_op *w)
 void write_accept(struct write_op *w)
 {
     struct op *op = &w->op;
+    uint64_t flat_size = record_flat_size(&w->draft.rec);
     struct round *r;
 
-    w->same_value = w->draft.same_value && w->draft.rec.size > 0 && !w->have_cur_value;
+    w->same_value = w->draft.same_value && flat_size > 0 && !w->have_cur_value;
     if (w->same_value && w->bears_damage) { /* too few replicas may be able to keep theirs */
         write_fetch(w, w->cur.rec.version);
         return;
@@ -176,19 +179,12 @@ void write_accept(struct write_op *w)
         w->draft.value = value_ref(w->cur_value);
     }
     if (!w->same_value)
-        write_plan(w, w->draft.rec.size);
+        write_plan(w, flat_size);
     r = round_new(op, buf_span(&op->key), w->nodes, w->n, w->n, ring_majority(op->c->opts.ring),
                   on_accept_answer);
-    if (r == NULL) {
+    if (r == NULL || (!w->same_value && write_value_attach(w, r) < 0)) {
         write_finish(w, -ENOMEM);
         return;
-    }
-    if (!w->same_value && w->draft.rec.size > 0) {
-        r->body = value_ref(w->draft.value);
-        if (rope_add(&r->blocks, w->draft.tail) < 0) {
-            write_finish(w, -ENOMEM);
-            return;
-        }
     }
     for (unsigned i = 0; i < w->n; i++) {
         w->reports[i].state = REPORT_FAILED;

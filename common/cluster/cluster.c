@@ -230,6 +230,9 @@ static int io_init(struct io *io, struct cluster *c)
         .timeout_ms = c->opts.timeout_ms,
         .node_name = node_name,
         .node_name_arg = c,
+        .cache = c->cache,
+        .secure_random = random_u64,
+        .flat_size_max = c->opts.cfg->flat_size_max,
     };
     int err;
 
@@ -346,8 +349,9 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     c->signs = calloc(n_nodes, sizeof(*c->signs));
     c->logged_up = calloc(n_nodes, sizeof(*c->logged_up));
     c->went_down_us = calloc(n_nodes, sizeof(*c->went_down_us));
+    c->cache = block_cache_new();
     if (c->answers == NULL || c->akin == NULL || c->signs == NULL || c->logged_up == NULL ||
-        c->went_down_us == NULL)
+        c->went_down_us == NULL || c->cache == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < n_nodes; i++)
         c->akin[i] = c->logged_up[i] = true; /* as in a new health */
@@ -489,6 +493,7 @@ void cluster_close(struct cluster *c)
         io_fini(&c->ios[i]);
     prober_free(c->prober);
     health_free(c->health);
+    block_cache_free(c->cache);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);
     pthread_mutex_destroy(&c->log_lock);
@@ -503,6 +508,16 @@ void cluster_close(struct cluster *c)
 struct health *cluster_health(struct cluster *c)
 {
     return c->health;
+}
+
+uint64_t cluster_value_size_max(struct cluster *c)
+{
+    const struct config *cfg = c->opts.cfg;
+
+    for (unsigned i = 0; i < cfg->n_nodes && health_format(c->health) == 1; i++)
+        if (health_get(c->health, i).seen_us != 0 && health_fit(c->health, i))
+            return cfg->flat_size_max;
+    return cfg->max_value_size;
 }
 
 const struct config *cluster_config(const struct cluster *c)

@@ -43,6 +43,8 @@ void cluster_stop(struct cluster *c);
 void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
 struct health *cluster_health(struct cluster *c);
 const struct config *cluster_config(const struct cluster *c);
+/* Returns the largest value that the cluster takes, as far as its format is known. */
+uint64_t cluster_value_size_max(struct cluster *c);
 /*
  * True if the node holds another ring, by the last probe that could tell; *why then names the
  * difference, as config_ring_compare() does. Any thread.

@@ -81,6 +81,24 @@ static void on_write_then(void *arg, struct write_result res[2])
     task_release(task);
 }
 
+static void on_fetch(void *arg, struct fetch_result *res)
+{
+    struct task *task = arg;
+
+    task_ended(task, &res->err, &res->why);
+    task->done.fetch(task->arg, res);
+    task_release(task);
+}
+
+static void on_stage(void *arg, struct stage_result *res)
+{
+    struct task *task = arg;
+
+    task_ended(task, &res->err, &res->why);
+    task->done.stage(task->arg, res);
+    task_release(task);
+}
+
 static void on_list(void *arg, struct list_result *res)
 {
     struct task *task = arg;
@@ -95,7 +113,6 @@ static void task_fail(struct task *task)
 {
     struct read_result read = {.err = -ENOMEM};
     struct write_result write = {.err = -ENOMEM, .certain = true}, both[2] = {write, write};
-    struct list_result list = {.err = -ENOMEM};
 
     switch (task->kind) {
     case TASK_ASK:
@@ -110,8 +127,14 @@ static void task_fail(struct task *task)
     case TASK_WRITE_THEN:
         on_write_then(task, both);
         break;
+    case TASK_FETCH:
+        on_fetch(task, &(struct fetch_result){.err = -ENOMEM});
+        break;
+    case TASK_STAGE:
+        on_stage(task, &(struct stage_result){.err = -ENOMEM});
+        break;
     case TASK_LIST:
-        on_list(task, &list);
+        on_list(task, &(struct list_result){.err = -ENOMEM});
         break;
     }
 }
@@ -135,6 +158,12 @@ static void task_start(struct loop_job *job)
     case TASK_WRITE_THEN:
         task->op = client_write_then(io->client, task->args, on_write_then, task);
         break;
+    case TASK_FETCH:
+        task->op = client_fetch(io->client, task->args, on_fetch, task);
+        break;
+    case TASK_STAGE:
+        task->op = client_stage(io->client, task->args, on_stage, task);
+        break;
     case TASK_LIST:
         task->op = client_list(io->client, task->args, on_list, task);
         break;
@@ -151,6 +180,8 @@ static unsigned io_for(struct cluster *c, const struct task *task)
 {
     if (task->kind == TASK_WRITE || task->kind == TASK_WRITE_THEN)
         return (unsigned)(hash_fnv1a(((const struct write_args *)task->args)->key) % c->n_ios);
+    if (task->kind == TASK_STAGE) /* its write must not overtake it: see delivery.h */
+        return (unsigned)(hash_fnv1a(((const struct stage_args *)task->args)->key) % c->n_ios);
     return atomic_fetch_add(&c->next_io, 1) % c->n_ios;
 }
 
@@ -213,6 +244,20 @@ int cluster_write_async(struct cluster *c, const struct write_args *args, write_
 {
     return task_submit_copy(
         c, &(struct task){.kind = TASK_WRITE, .args = args, .done.write = done, .arg = arg});
+}
+
+int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                        void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_FETCH, .args = args, .done.fetch = done, .arg = arg});
+}
+
+int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
+                        void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_STAGE, .args = args, .done.stage = done, .arg = arg});
 }
 
 int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
@@ -381,10 +426,50 @@ int cluster_write_then(struct cluster *c, const struct write_args args[2], struc
     return out[0].err < 0 ? out[0].err : out[1].err;
 }
 
+static void keep_fetch(void *arg, struct fetch_result *res)
+{
+    *(struct fetch_result *)arg = *res;
+    *res = (struct fetch_result){0};
+}
+
+static void keep_stage(void *arg, struct stage_result *res)
+{
+    *(struct stage_result *)arg = *res;
+    *res = (struct stage_result){0};
+}
+
 static void keep_list(void *arg, struct list_result *res)
 {
     *(struct list_result *)arg = *res;
     *res = (struct list_result){0};
+}
+
+int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waiter *w,
+                  struct fetch_result *out)
+{
+    struct wait wait = {
+        .task = {.kind = TASK_FETCH, .args = args, .done.fetch = keep_fetch, .arg = out}};
+    int err = wait_for(c, &wait, w);
+
+    if (err < 0) {
+        *out = (struct fetch_result){.err = err};
+        explain_unsent(&out->why, err);
+    }
+    return out->err;
+}
+
+int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
+                  struct stage_result *out)
+{
+    struct wait wait = {
+        .task = {.kind = TASK_STAGE, .args = args, .done.stage = keep_stage, .arg = out}};
+    int err = wait_for(c, &wait, w);
+
+    if (err < 0) {
+        *out = (struct stage_result){.err = err};
+        explain_unsent(&out->why, err);
+    }
+    return out->err;
 }
 
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,

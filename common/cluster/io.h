@@ -49,6 +49,7 @@ struct sign {
 struct cluster {
     struct cluster_opts opts;
     struct health *health;
+    struct block_cache *cache;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
 
@@ -67,7 +68,7 @@ struct cluster {
     struct io ios[];
 };
 
-enum task_kind { TASK_ASK, TASK_READ, TASK_WRITE, TASK_WRITE_THEN, TASK_LIST };
+enum task_kind { TASK_ASK, TASK_READ, TASK_WRITE, TASK_WRITE_THEN, TASK_FETCH, TASK_STAGE, TASK_LIST };
 
 struct task {
     enum task_kind kind;
@@ -77,6 +78,8 @@ struct task {
         read_done_fn *read;
         write_done_fn *write;
         write_then_done_fn *write_then;
+        fetch_done_fn *fetch;
+        stage_done_fn *stage;
         list_done_fn *list;
     } done;
     void *arg;

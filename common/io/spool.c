@@ -21,6 +21,7 @@
 
 static const char *spool_dir;
 static struct workers *spool_workers;
+static _Atomic uint64_t spooled_bytes;
 
 void spool_set_dir(const char *dir)
 {
@@ -114,7 +115,9 @@ static void on_give_back(struct loop_job *job)
     struct spool *s = container_of(job, struct spool, job);
 
     (void)munmap(s->data, s->room);
-    close(s->fd);
+    if (s->fd >= 0)
+        close(s->fd);
+    spooled_bytes -= s->room;
     free(s);
 }
 
@@ -134,7 +137,7 @@ static struct spool *spool_of(const struct blob *b)
     return b->release == give_back ? b->arg : NULL;
 }
 
-static int new_spooled(size_t cap, struct blob **out)
+int spool_new_file(size_t cap, struct blob **out)
 {
     struct spool *s = calloc(1, sizeof(*s));
     struct blob *b = NULL;
@@ -156,6 +159,7 @@ static int new_spooled(size_t cap, struct blob **out)
     }
     if (err == 0) {
         b->mapped = true;
+        spooled_bytes += cap;
         *out = b;
         return 0;
     }
@@ -179,6 +183,7 @@ static int grow(struct blob *b, struct spool *s, size_t cap)
         if (at == MAP_FAILED)
             return -errno;
         b->data = at;
+        spooled_bytes += cap - s->room;
         s->room = cap;
     }
     b->len = cap;
@@ -196,7 +201,7 @@ int spool_reserve(struct blob **b, size_t used, size_t cap)
     if (old != NULL && spool_of(old) != NULL)
         return grow(old, spool_of(old), cap);
     if (cap > MEMORY_BLOB_MAX)
-        err = new_spooled(cap, &fresh);
+        err = spool_new_file(cap, &fresh);
     else
         fresh = blob_new(cap);
     if (err == 0 && fresh == NULL)
@@ -210,6 +215,21 @@ int spool_reserve(struct blob **b, size_t used, size_t cap)
     blob_unref(old);
     *b = fresh;
     return 0;
+}
+
+void spool_seal(struct blob *b)
+{
+    struct spool *s = spool_of(b);
+
+    if (s != NULL) {
+        close(s->fd);
+        s->fd = -1;
+    }
+}
+
+uint64_t spool_bytes(void)
+{
+    return spooled_bytes;
 }
 
 int spool_write(struct blob *b, size_t off, struct span part)

@@ -37,6 +37,12 @@ void spool_check(void);
  * and sets len to cap. 0, -ENOMEM, -ENOSPC, ...: *b is unchanged. Blocks on the disk.
  */
 int spool_reserve(struct blob **b, size_t used, size_t cap);
+/* Makes a blob of cap > 0 bytes in a temporary file, however small. Errors as above. */
+int spool_new_file(size_t cap, struct blob **out);
+/* Closes the blob's file descriptor, if it has one. It cannot be written or grown afterwards. */
+void spool_seal(struct blob *b);
+/* Returns the bytes in the temporary files of all blobs. Any thread. */
+uint64_t spool_bytes(void);
 /* Writes bytes at off, within len. 0, -EIO, ... May block on the disk, for a large blob only. */
 int spool_write(struct blob *b, size_t off, struct span part);
 /*

@@ -101,6 +101,16 @@ struct block_ref block_ref_at(struct span refs, unsigned i)
     return ref;
 }
 
+uint64_t block_refs_len_max(struct span refs)
+{
+    uint64_t len = 0;
+
+    for (unsigned i = 0; i < block_n_refs(refs); i++)
+        len += block_ref_at(refs, i).level > 0 ? BLOCK_FANOUT * sizeof(struct block_ref)
+                                               : BLOCK_LEN_MAX;
+    return len;
+}
+
 static bool index_is_well_formed(unsigned level, struct span bytes)
 {
     if (bytes.len % sizeof(struct block_ref) != 0 || block_n_refs(bytes) > BLOCK_FANOUT)

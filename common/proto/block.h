@@ -78,6 +78,8 @@ int block_verify(struct block_ref ref, struct span bytes);
 /* These two read an array of references, such as an index block. Beyond its end are holes. */
 unsigned block_n_refs(struct span refs);
 struct block_ref block_ref_at(struct span refs, unsigned i);
+/* Returns the most bytes that the blocks of an array of references can have. */
+uint64_t block_refs_len_max(struct span refs);
 
 /*
  * A block list is the body of a message: a table (u32 count; for each block its reference, for an

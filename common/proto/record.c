@@ -38,6 +38,11 @@ bool record_same_write(const struct record *a, const struct record *b)
     return a->seq == b->seq && a->n_recent > 0 && b->n_recent > 0 && a->recent[0] == b->recent[0];
 }
 
+bool record_same_value(const struct record *a, const struct record *b)
+{
+    return a->size == b->size && span_eq(a->sums, b->sums) && block_ref_eq(a->root, b->root);
+}
+
 uint64_t record_value_id(const struct record *r)
 {
     if (record_is_tree(r))

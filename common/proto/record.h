@@ -55,6 +55,12 @@ static inline bool record_is_tree(const struct record *r)
     return (r->flags & RECORD_TREE) != 0;
 }
 
+/* Returns how many bytes of value are stored, and travel, with the record itself. */
+static inline uint64_t record_flat_size(const struct record *r)
+{
+    return record_is_tree(r) ? 0 : r->size;
+}
+
 /*
  * Returns the generation of a live record, never 0. Format 1 stores none: it is derived from the
  * value and the inode number, so that any change of the bytes counts as a replacement.
@@ -71,6 +77,8 @@ static inline bool record_is_live(const struct record *r)
  * client that settles a key stores its record again, unchanged, under a version of its own.
  */
 bool record_same_write(const struct record *a, const struct record *b);
+/* True if both have the same value in the same form. */
+bool record_same_value(const struct record *a, const struct record *b);
 
 /* Returns the number of chunks of a value of this size; an empty value has none. */
 uint64_t record_n_chunks(uint64_t size);

@@ -634,7 +634,7 @@ int transport_http_new(const struct config *cfg, struct clock *clock, struct wor
     h->base = (struct transport){.ops = &http_ops, .clock = clock};
     h->workers = workers;
     h->answer_len_max =
-        MESSAGE_HEAD_MAX + (cfg->max_value_size > listing ? cfg->max_value_size : listing);
+        MESSAGE_HEAD_MAX + (cfg->flat_size_max > listing ? cfg->flat_size_max : listing);
     list_init(&h->running);
     list_init(&h->failed);
     h->failed_timer.fire = on_failed;
