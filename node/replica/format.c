@@ -10,7 +10,7 @@
 #include "common/base/hash.h"
 #include "common/base/log.h"
 
-/* u64 cluster id, u8 undecided. Absent in the stores of version 0.1.0, which ignores it. */
+/* u64 cluster id, u8 undecided, u64 ring fingerprint. Version 0.1.0 ignores it. */
 #define STATE_CLUSTER "cluster"
 /* One byte. A program refuses to open a store whose format it does not know. */
 #define STATE_FORMAT "format"
@@ -31,6 +31,7 @@ static int save(struct format *f, uint64_t cluster, bool undecided)
 
     buf_u64(&state, cluster);
     buf_u8(&state, undecided);
+    buf_u64(&state, ring_fingerprint(f->opts->ring));
     err = state.err != 0 ? state.err : s->ops->state_put(s, STATE_CLUSTER, buf_span(&state));
     buf_fini(&state);
     if (err < 0)
@@ -47,12 +48,17 @@ static int load(struct format *f)
     struct buf state = {0};
     int err = s->ops->state_get(s, STATE_CLUSTER, &state);
     struct cursor c = cursor_of(buf_span(&state));
+    bool same_ring;
 
     f->cluster = cursor_u64(&c);
     f->undecided = cursor_u8(&c) != 0;
+    same_ring = cursor_u64(&c) == ring_fingerprint(f->opts->ring);
     if (err == 0 && (c.err != 0 || cursor_left(&c) > 0))
         err = -EBADMSG;
     buf_fini(&state);
+    /* A store without keys takes a new ring (placement.h), and so leaves its cluster. */
+    if (err == 0 && f->cluster != 0 && !same_ring && f->opts->placed_by.len == 0)
+        err = save(f, 0, true);
     return err;
 }
 

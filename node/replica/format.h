@@ -6,7 +6,8 @@
  *
  * A new store is undecided: it behaves as in format 1, and takes the format of the first peer that
  * has one. Only node 0 chooses an id: when all nodes are undecided, or on request. That one write
- * commits an upgrade, and the other nodes learn the id from their probes. An id never changes.
+ * commits an upgrade, and the other nodes learn the id from their probes. A store with keys
+ * never changes its id.
  *
  * Any thread may call. Calls that change the format block on the disk, and return 0 once the change
  * is durable, else the store's error.

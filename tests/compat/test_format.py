@@ -1,4 +1,5 @@
 """How nodes agree on the format and the cluster id. Needs no released program."""
+import json
 import pathlib
 import shutil
 import sys
@@ -46,6 +47,15 @@ def founding(t):
             eq(formats(c), [1, 1])
             c.start(3)
             wait_format_2(c)
+    with t.claim("empty nodes that first ran alone by mistake form one cluster"), Cluster(3, PORT, start=False) as c:
+        for i in c.nodes():
+            c.config_path.write_text(json.dumps({"nodes": [c.config["nodes"][i - 1]], "replication_factor": 1}))
+            c.start(i)
+            eq(formats(c), [2])
+            c.stop(i)
+        c.config_path.write_text(json.dumps(c.config))
+        c.start()
+        wait_format_2(c)
 
 
 def upgrading(t, c):
