@@ -24,12 +24,12 @@
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
 
-#define BATCH_MAX 256u         /* records or blocks of one step */
+#define BATCH_MAX 1024u        /* records or blocks of one step */
 #define TICK_US 500000u        /* between two looks at the leases */
 #define STEP_REST 4u           /* a step is followed by a pause of so many times its duration */
 #define CYCLE_REST 16u         /* likewise for the marking and sweeping of a whole cycle */
-#define FULL_US 10000000u      /* how long the disk counts as full after a sign of it */
-#define LOW_SPACE (256u << 20) /* less free space than this is such a sign, */
+#define FULL_US 10000000u      /* how long the disk counts as full after a refused write */
+#define LOW_SPACE (256u << 20) /* less free space than this is low, */
 #define LOW_SPACE_FRACTION 16u /* if it is also less than this part of the disk */
 #define RECLAIM_MAX_US 1000000u
 
@@ -260,22 +260,25 @@ bool collector_disk_is_full(const struct collector *c)
     return now_us(c) < atomic_load(&c->full_until_us);
 }
 
-static void check_space(struct collector *c)
+static enum disk_pressure disk_pressure(struct collector *c)
 {
     struct store_stats stats = {0};
 
+    if (collector_disk_is_full(c))
+        return DISK_FULL;
     if (leases_count(c->r->leases) + retained_count(c->r->retained) > 0 &&
         c->store->ops->stats(c->store, &stats) == 0 && stats.disk_free < LOW_SPACE &&
         stats.disk_free < stats.disk_total / LOW_SPACE_FRACTION)
-        collector_note_full(c);
+        return DISK_LOW;
+    return DISK_OK;
 }
 
 static void expire_leases(struct collector *c)
 {
-    bool full = collector_disk_is_full(c);
+    enum disk_pressure pressure = disk_pressure(c);
 
-    leases_expire(c->r->leases, full);
-    retained_expire(c->r->retained, full);
+    leases_expire(c->r->leases, pressure);
+    retained_expire(c->r->retained, pressure);
 }
 
 uint64_t replica_collect(struct replica *r)
@@ -288,7 +291,6 @@ uint64_t replica_collect(struct replica *r)
     start_us = now_us(c);
     if (start_us >= c->next_tick_us) {
         c->next_tick_us = start_us + tick_us;
-        check_space(c);
         expire_leases(c);
     }
     if (step_locked(c))

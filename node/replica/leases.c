@@ -16,8 +16,9 @@
 enum lease_flags {
     LEASE_STAGED = 1, /* part of a write in progress: a full disk does not revoke it */
     LEASE_SOLE = 2,   /* perhaps nothing else keeps the block: its end calls for a cycle */
+    LEASE_HELD = 4,   /* a client has asked for it */
 };
-#define FLAG_BITS 2u
+#define FLAG_BITS 3u
 
 struct leases {
     struct clock *clock;
@@ -178,14 +179,14 @@ void leases_commit(struct leases *l, struct block_ref root)
 void leases_retire(struct leases *l, struct block_ref root)
 {
     pthread_mutex_lock(&l->lock);
-    grant_locked(l, root, LEASE_SOLE, 0);
+    grant_locked(l, root, LEASE_SOLE, LEASE_HELD);
     pthread_mutex_unlock(&l->lock);
 }
 
 void leases_hold(struct leases *l, struct block_ref ref)
 {
     pthread_mutex_lock(&l->lock);
-    grant_locked(l, ref, 0, LEASE_STAGED | LEASE_SOLE);
+    grant_locked(l, ref, LEASE_HELD, LEASE_STAGED | LEASE_SOLE);
     pthread_mutex_unlock(&l->lock);
 }
 
@@ -208,16 +209,17 @@ size_t leases_count(struct leases *l)
 
 /* --- for the collector ------------------------------------------------------------------------ */
 
-void leases_expire(struct leases *l, bool disk_full)
+void leases_expire(struct leases *l, enum disk_pressure pressure)
 {
     uint64_t now = now_us(l);
 
     pthread_mutex_lock(&l->lock);
-    if (disk_full)
+    if (pressure == DISK_FULL)
         l->grace_end_us = 0;
     for (size_t i = 0; i < l->table.cap; i++) {
         uint64_t lease = l->table.slots[i].value;
-        bool revoked = disk_full && !(lease & LEASE_STAGED);
+        bool revoked =
+            !(lease & LEASE_STAGED) && pressure >= (lease & LEASE_HELD ? DISK_FULL : DISK_LOW);
 
         if (lease == 0 || (lease >> FLAG_BITS > now && !revoked))
             continue;

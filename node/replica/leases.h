@@ -6,7 +6,7 @@
  * A request pins blocks first, and then looks them up. The collector tests marks and drops blocks
  * in one critical section. So a block that is found after it was pinned stays.
  *
- * In memory only. Any thread; a call may wait for one unsynced blocks_drop(). Nothing here fails:
+ * In memory only. Any thread; a call may wait for one blocks_drop(). Nothing here fails:
  * if a lease or mark cannot be recorded, collection is postponed instead.
  */
 #ifndef KVFS_NODE_REPLICA_LEASES_H
@@ -50,8 +50,14 @@ size_t leases_count(struct leases *l);
 
 /* --- for the collector ------------------------------------------------------------------------ */
 
-/* Ends the leases that are due. disk_full: also the grace, and all but those of staged blocks. */
-void leases_expire(struct leases *l, bool disk_full);
+/* Which leases end early. Those of staged blocks never do. */
+enum disk_pressure {
+    DISK_OK,
+    DISK_LOW,  /* those that no client has asked for */
+    DISK_FULL, /* the others too, and the grace */
+};
+
+void leases_expire(struct leases *l, enum disk_pressure pressure);
 /* Marks what is leased or pinned, now and until the cycle ends. False: no cycle is due. */
 bool leases_begin_cycle(struct leases *l);
 void leases_end_cycle(struct leases *l);

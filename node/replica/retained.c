@@ -70,7 +70,7 @@ void retained_free(struct retained *t)
 {
     if (t == NULL)
         return;
-    retained_expire(t, true);
+    retained_expire(t, DISK_FULL);
     pthread_mutex_destroy(&t->lock);
     free(t);
 }
@@ -150,14 +150,15 @@ int retained_get(struct retained *t, struct span key, struct ballot version, str
     return 0;
 }
 
-void retained_expire(struct retained *t, bool all)
+void retained_expire(struct retained *t, enum disk_pressure pressure)
 {
     struct store_reader *expired[RETAINED_MAX];
     unsigned n = 0;
 
     pthread_mutex_lock(&t->lock);
     for (unsigned i = t->n; i-- > 0;)
-        if (all || t->values[i]->expiry_us <= t->clock->mono_us(t->clock))
+        if (pressure >= (t->values[i]->requested ? DISK_FULL : DISK_LOW) ||
+            t->values[i]->expiry_us <= t->clock->mono_us(t->clock))
             expired[n++] = remove_locked(t, i);
     pthread_mutex_unlock(&t->lock);
     while (n > 0)

@@ -7,7 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/proto/ballot.h"
-#include "node/store/store.h"
+#include "node/replica/leases.h"
 
 #define RETAINED_MAX 32u /* each takes a file descriptor */
 
@@ -25,8 +25,7 @@ void retained_add(struct retained *t, struct span key, struct ballot version,
 /* Renews the lease of a version, and returns it as the store's get() did. 0, -ENOENT, -ENOMEM. */
 int retained_get(struct retained *t, struct span key, struct ballot version,
                  struct store_item *out);
-/* Ends the leases that are due, or all. */
-void retained_expire(struct retained *t, bool all);
+void retained_expire(struct retained *t, enum disk_pressure pressure);
 unsigned retained_count(const struct retained *t);
 
 #endif
