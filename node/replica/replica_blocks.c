@@ -38,29 +38,29 @@ static int fail_read(struct replica_request *rq, int err)
 }
 
 static int answer_with_blocks(struct replica_request *rq, struct answer *a,
-                              const struct block_batch *batch, struct reply *out)
+                              const struct block_buffer *buffer, struct reply *out)
 {
     int err = replica_answer(rq, rq->m.key, a, out);
 
-    atomic_fetch_add(&rq->r->blocks.bytes_served, batch->len);
-    return err < 0 ? err : block_batch_attach(batch, out);
+    atomic_fetch_add(&rq->r->blocks.bytes_served, buffer->len);
+    return err < 0 ? err : block_buffer_attach(buffer, out);
 }
 
 int replica_answer_chunk(struct replica_request *rq, uint64_t offset, struct answer *a,
                          struct reply *out)
 {
     uint64_t start = offset - offset % CHUNK_SIZE;
-    struct block_batch batch;
-    int err = stored_tree_load_chunk(rq->r, rq->m.key, &a->record, start, &batch);
+    struct block_buffer buffer;
+    int err = stored_tree_load_chunk(rq->r, rq->m.key, &a->record, start, &buffer);
 
     if (err == 0) {
         a->has_value = true;
         a->value_offset = start;
-        err = answer_with_blocks(rq, a, &batch, out);
+        err = answer_with_blocks(rq, a, &buffer, out);
     } else if (err == -EBADMSG) {
         err = replica_answer(rq, rq->m.key, a, out);
     }
-    block_batch_fini(&batch);
+    block_buffer_fini(&buffer);
     return err < 0 ? fail_read(rq, err) : 0;
 }
 
@@ -78,17 +78,17 @@ int replica_fetch(struct replica_request *rq, struct reply *out)
     unsigned n = block_n_refs(m->refs);
     uint8_t states[BLOCK_FETCH_MAX] = {0};
     struct answer a = {.kind = ANS_BLOCKS, .states = span_of(states, n)};
-    struct block_batch batch;
+    struct block_buffer buffer;
     int err = request_defer_if_large(rq, (uint64_t)n * BLOCK_LEN_MAX);
 
     if (err < 0)
         return err;
-    err = block_batch_init(&batch, n);
+    err = block_buffer_init(&buffer, n);
     if (err == 0)
-        err = block_batch_load(&batch, rq->r->opts.store, m->refs, states);
+        err = block_buffer_load(&buffer, rq->r->opts.store, m->refs, states);
     if (err == 0)
-        err = answer_with_blocks(rq, &a, &batch, out);
-    block_batch_fini(&batch);
+        err = answer_with_blocks(rq, &a, &buffer, out);
+    block_buffer_fini(&buffer);
     /* An absent block is no damage: this node may be behind. MSG_RESTORE: the repair is asking. */
     if (!(m->flags & MSG_RESTORE) && memchr(states, BLOCK_DAMAGED, n) != NULL)
         replica_report_tree(rq->r, m->key);

@@ -10,7 +10,7 @@
 #include "node/replica/replica_impl.h"
 
 #define CHUNK_BLOCKS (CHUNK_SIZE / BLOCK_LEN_MAX)
-#define HEADROOM (8u << 10) /* before the blocks of a batch, for the response's head and table */
+#define HEADROOM (8u << 10) /* before the blocks of a buffer, for the response's head and table */
 
 _Static_assert(BLOCK_FANOUT % CHUNK_BLOCKS == 0, "the data blocks of a chunk have one parent");
 
@@ -29,9 +29,9 @@ int index_block_load(struct store *s, struct block_ref ref, struct index_block *
     return 0;
 }
 
-/* --- batches ---------------------------------------------------------------------------------- */
+/* --- buffers ---------------------------------------------------------------------------------- */
 
-int block_batch_init(struct block_batch *b, unsigned n_max)
+int block_buffer_init(struct block_buffer *b, unsigned n_max)
 {
     assert(n_max <= BLOCK_FETCH_MAX);
     b->len = b->n = 0;
@@ -39,13 +39,13 @@ int block_batch_init(struct block_batch *b, unsigned n_max)
     return b->blob == NULL ? -ENOMEM : 0;
 }
 
-void block_batch_fini(struct block_batch *b)
+void block_buffer_fini(struct block_buffer *b)
 {
     blob_unref(b->blob);
     b->blob = NULL;
 }
 
-int block_batch_load(struct block_batch *b, struct store *s, struct span refs, uint8_t *states)
+int block_buffer_load(struct block_buffer *b, struct store *s, struct span refs, uint8_t *states)
 {
     uint8_t *from = b->blob->data + HEADROOM + b->len;
     unsigned n = block_n_refs(refs);
@@ -73,7 +73,7 @@ int block_batch_load(struct block_batch *b, struct store *s, struct span refs, u
     return err;
 }
 
-int block_batch_attach(const struct block_batch *b, struct reply *out)
+int block_buffer_attach(const struct block_buffer *b, struct reply *out)
 {
     size_t start = HEADROOM;
 
@@ -100,19 +100,19 @@ struct layout {
     uint64_t end;                 /* of the chunk, or of the hole that it lies in */
 };
 
-static int load_all(struct block_batch *b, struct store *s, const struct block_ref *refs,
+static int load_all(struct block_buffer *b, struct store *s, const struct block_ref *refs,
                     unsigned n)
 {
     uint8_t states[CHUNK_BLOCKS];
     unsigned n_before = b->n;
-    int err = block_batch_load(b, s, span_of(refs, n * sizeof(*refs)), states);
+    int err = block_buffer_load(b, s, span_of(refs, n * sizeof(*refs)), states);
 
     return err == 0 && b->n != n_before + n ? -EBADMSG : err;
 }
 
 /* Loads the index blocks above a chunk. */
 static int descend(struct store *s, const struct record *rec, uint64_t offset,
-                   struct block_batch *b, struct layout *out)
+                   struct block_buffer *b, struct layout *out)
 {
     struct span refs = span_of(&rec->root, sizeof(rec->root));
     unsigned first = offset / BLOCK_LEN_MAX % BLOCK_FANOUT;
@@ -141,11 +141,11 @@ static int descend(struct store *s, const struct record *rec, uint64_t offset,
 }
 
 static int load_chunk(struct replica *r, struct span key, const struct record *rec, uint64_t offset,
-                      struct block_batch *b, struct layout *layout)
+                      struct block_buffer *b, struct layout *layout)
 {
     uint64_t left = rec->size - offset;
     unsigned n_data = left < CHUNK_SIZE ? (unsigned)left / BLOCK_LEN_MAX + 1 : CHUNK_BLOCKS;
-    int err = block_batch_init(b, block_root_level(rec->size) + n_data);
+    int err = block_buffer_init(b, block_root_level(rec->size) + n_data);
 
     assert(offset % CHUNK_SIZE == 0 && offset < rec->size);
     if (err == 0)
@@ -159,7 +159,7 @@ static int load_chunk(struct replica *r, struct span key, const struct record *r
 }
 
 int stored_tree_load_chunk(struct replica *r, struct span key, const struct record *rec,
-                           uint64_t offset, struct block_batch *out)
+                           uint64_t offset, struct block_buffer *out)
 {
     struct layout layout;
 
@@ -169,14 +169,14 @@ int stored_tree_load_chunk(struct replica *r, struct span key, const struct reco
 int stored_tree_verify(struct replica *r, struct span key, const struct record *rec,
                        uint64_t *offset, uint64_t *n_bytes)
 {
-    struct block_batch batch;
+    struct block_buffer buffer;
     struct layout layout;
-    int err = load_chunk(r, key, rec, *offset, &batch, &layout);
+    int err = load_chunk(r, key, rec, *offset, &buffer, &layout);
 
     if (err == 0)
         *offset = layout.end;
-    *n_bytes += batch.len;
-    block_batch_fini(&batch);
+    *n_bytes += buffer.len;
+    block_buffer_fini(&buffer);
     return err;
 }
 
@@ -193,20 +193,20 @@ struct tree_reader {
 static int reader_read(struct store_reader *base, void *out, size_t len, uint64_t offset)
 {
     struct tree_reader *t = container_of(base, struct tree_reader, base);
-    struct block_batch batch;
+    struct block_buffer buffer;
     struct layout layout;
     int err;
 
     leases_hold(t->r->leases, t->rec.root);
-    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, &batch, &layout);
+    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, &buffer, &layout);
     memset(out, 0, len);
     for (unsigned i = 0; err == 0 && i < layout.n && layout.offsets[i] < len; i++) {
-        struct span bytes = batch.blocks[batch.n - layout.n + i].bytes;
+        struct span bytes = buffer.blocks[buffer.n - layout.n + i].bytes;
         size_t room = len - layout.offsets[i];
 
         memcpy((uint8_t *)out + layout.offsets[i], bytes.data, bytes.len < room ? bytes.len : room);
     }
-    block_batch_fini(&batch);
+    block_buffer_fini(&buffer);
     return err;
 }
 

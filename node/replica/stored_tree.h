@@ -21,26 +21,26 @@ static inline struct span index_block_refs(const struct index_block *index)
 }
 
 /* Verified blocks, back to back in a buffer that becomes the response without a copy. */
-struct block_batch {
+struct block_buffer {
     struct blob *blob;
     size_t len; /* of the blocks' bytes */
     unsigned n;
     struct block blocks[BLOCK_FETCH_MAX];
 };
 
-int block_batch_init(struct block_batch *b, unsigned n_max);
-void block_batch_fini(struct block_batch *b); /* also after a failed init */
+int block_buffer_init(struct block_buffer *b, unsigned n_max);
+void block_buffer_fini(struct block_buffer *b); /* also after a failed init */
 /* Appends those of the blocks that are intact, and sets an enum block_state for each reference. */
-int block_batch_load(struct block_batch *b, struct store *s, struct span refs, uint8_t *states);
+int block_buffer_load(struct block_buffer *b, struct store *s, struct span refs, uint8_t *states);
 /* Makes the block list the body of a reply that has its head. */
-int block_batch_attach(const struct block_batch *b, struct reply *out);
+int block_buffer_attach(const struct block_buffer *b, struct reply *out);
 
 /*
  * Initialises *out with the blocks of the chunk at offset, a multiple of CHUNK_SIZE, from the root
  * down. The caller finishes it in any case. -EBADMSG: one is damaged or absent, which is reported.
  */
 int stored_tree_load_chunk(struct replica *r, struct span key, const struct record *rec,
-                           uint64_t offset, struct block_batch *out);
+                           uint64_t offset, struct block_buffer *out);
 /*
  * Verifies the chunk at *offset, with errors as above, and advances past it or past the hole that
  * it lies in. Adds the bytes that it has read to *n_bytes.
