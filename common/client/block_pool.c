@@ -22,7 +22,7 @@ int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *
         *out = *held;
         return 0;
     }
-    if (pool->cache == NULL || !block_cache_get(pool->cache, ref, &cached)) {
+    if (pool->cache == NULL || !tree_cache_get(pool->cache, ref, &cached)) {
         note_missing(pool, ref);
         return -EAGAIN;
     }
@@ -50,7 +50,7 @@ int block_pool_add_list(struct block_pool *pool, struct value list)
         else if (block_map_add(&pool->held, b.ref, bytes) < 0)
             return -ENOMEM;
         else if (b.ref.level > 0 && pool->cache != NULL)
-            block_cache_put(pool->cache, b.ref, b.bytes);
+            tree_cache_put(pool->cache, b.ref, b.bytes);
     }
     for (unsigned i = 0; i < pool->n_missing; i++)
         if (block_map_find(&pool->held, pool->missing[i]) == NULL)

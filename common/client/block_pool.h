@@ -7,11 +7,11 @@
 #ifndef KVFS_COMMON_CLIENT_BLOCK_POOL_H
 #define KVFS_COMMON_CLIENT_BLOCK_POOL_H
 
-#include "common/client/block_cache.h"
+#include "common/client/tree_cache.h"
 #include "common/client/block_map.h"
 
 struct block_pool {
-    struct block_cache *cache; /* borrowed; may be NULL */
+    struct tree_cache *cache; /* borrowed; may be NULL */
     struct block_map held;
     struct block_ref missing[BLOCK_FETCH_MAX];
     unsigned n_missing;

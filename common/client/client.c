@@ -44,7 +44,7 @@ int client_new(const struct client_opts *opts, struct client **out)
     deliveries_init(&c->deliveries);
     c->renewer = renewer_new(c);
     if (opts->cache == NULL)
-        c->opts.cache = c->own_cache = block_cache_new();
+        c->opts.cache = c->own_cache = tree_cache_new();
     if (c->renewer == NULL || c->opts.cache == NULL) {
         client_free(c);
         return -ENOMEM;
@@ -64,7 +64,7 @@ void client_free(struct client *c)
         return;
     assert(c->n_ops == 0 && c->n_rounds == 0);
     renewer_unref(c->renewer);
-    block_cache_free(c->own_cache);
+    tree_cache_free(c->own_cache);
     free(c);
 }
 

@@ -13,9 +13,9 @@
 #include <stdbool.h>
 
 #include "common/base/err.h"
-#include "common/client/block_cache.h"
 #include "common/client/health.h"
 #include "common/client/snapshot.h"
+#include "common/client/tree_cache.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
 #include "common/ring/ring.h"
@@ -33,7 +33,7 @@ struct client_opts {
     uint32_t timeout_ms;                                /* for operations that set none */
     const char *(*node_name)(void *arg, unsigned node); /* for error texts */
     void *node_name_arg;
-    struct block_cache *cache;           /* borrowed; NULL: the client has one of its own */
+    struct tree_cache *cache;            /* borrowed; NULL: the client has one of its own */
     int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
     uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
 };

@@ -114,14 +114,14 @@ static void store_batch(struct staging *s)
 
 /* --- building --------------------------------------------------------------------------------- */
 
-static void cache_batch(struct block_cache *cache, const struct block_batch *batch)
+static void cache_batch(struct tree_cache *cache, const struct block_batch *batch)
 {
     for (unsigned i = 0; i < batch->n; i++) {
         const struct block *b = &batch->blocks[i];
 
         /* Index blocks are short, and so is the last data block, which an append needs. */
         if (b->bytes.len < BLOCK_LEN_MAX || batch->bytes.len <= CACHED_LEN_MAX)
-            block_cache_put(cache, b->ref, b->bytes);
+            tree_cache_put(cache, b->ref, b->bytes);
     }
 }
 

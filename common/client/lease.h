@@ -15,8 +15,8 @@ struct lease;
 struct renewer; /* of one client */
 
 struct renewer *renewer_new(struct client *c); /* NULL: out of memory */
-void renewer_stop(struct renewer *rn);        /* no more renewals; on the client's thread */
-void renewer_unref(struct renewer *rn);       /* each lease has a reference, too */
+void renewer_stop(struct renewer *rn);         /* no more renewals; on the client's thread */
+void renewer_unref(struct renewer *rn);        /* each lease has a reference, too */
 
 struct lease_args {
     struct span key;

@@ -40,7 +40,7 @@ struct client {
     struct background background;
     struct deliveries deliveries;
     struct renewer *renewer;
-    struct block_cache *own_cache; /* opts.cache, if the caller gave none */
+    struct tree_cache *own_cache; /* opts.cache, if the caller gave none */
 };
 
 uint64_t client_random(struct client *c);

@@ -141,7 +141,7 @@ int tree_seek(struct block_pool *pool, struct block_ref root, bool hole, uint64_
     return 0;
 }
 
-int tree_unpack_chunk(struct block_cache *cache, const struct record *rec, uint64_t offset,
+int tree_unpack_chunk(struct tree_cache *cache, const struct record *rec, uint64_t offset,
                       struct value list, struct value *out)
 {
     struct block_pool pool = {.cache = cache};

@@ -25,7 +25,7 @@ int tree_seek(struct block_pool *pool, struct block_ref root, bool hole, uint64_
  * Turns the block list of a READ response into the verified chunk of rec's value at offset, which
  * the caller owns. 0, -EBADMSG, -ENOMEM.
  */
-int tree_unpack_chunk(struct block_cache *cache, const struct record *rec, uint64_t offset,
+int tree_unpack_chunk(struct tree_cache *cache, const struct record *rec, uint64_t offset,
                       struct value list, struct value *out);
 
 #endif

@@ -349,7 +349,7 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     c->signs = calloc(n_nodes, sizeof(*c->signs));
     c->logged_up = calloc(n_nodes, sizeof(*c->logged_up));
     c->went_down_us = calloc(n_nodes, sizeof(*c->went_down_us));
-    c->cache = block_cache_new();
+    c->cache = tree_cache_new();
     if (c->answers == NULL || c->akin == NULL || c->signs == NULL || c->logged_up == NULL ||
         c->went_down_us == NULL || c->cache == NULL)
         return -ENOMEM;
@@ -493,7 +493,7 @@ void cluster_close(struct cluster *c)
         io_fini(&c->ios[i]);
     prober_free(c->prober);
     health_free(c->health);
-    block_cache_free(c->cache);
+    tree_cache_free(c->cache);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);
     pthread_mutex_destroy(&c->log_lock);

@@ -49,7 +49,7 @@ struct sign {
 struct cluster {
     struct cluster_opts opts;
     struct health *health;
-    struct block_cache *cache;
+    struct tree_cache *cache;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
 

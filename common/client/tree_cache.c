@@ -1,5 +1,5 @@
-/* block_cache.c - two LRU maps behind a lock, so that data never evicts the index. */
-#include "common/client/block_cache.h"
+/* tree_cache.c - two LRU maps behind a lock, so that data never evicts the index. */
+#include "common/client/tree_cache.h"
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -9,21 +9,21 @@
 #define INDEX_BYTES_MAX (16u << 20) /* the index of about 20 GiB */
 #define DATA_BYTES_MAX (8u << 20)
 
-struct block_cache {
+struct tree_cache {
     pthread_mutex_t lock;
     struct block_map index, data;
 };
 
-struct block_cache *block_cache_new(void)
+struct tree_cache *tree_cache_new(void)
 {
-    struct block_cache *cache = calloc(1, sizeof(*cache));
+    struct tree_cache *cache = calloc(1, sizeof(*cache));
 
     if (cache != NULL)
         pthread_mutex_init(&cache->lock, NULL);
     return cache;
 }
 
-void block_cache_free(struct block_cache *cache)
+void tree_cache_free(struct tree_cache *cache)
 {
     if (cache == NULL)
         return;
@@ -33,12 +33,12 @@ void block_cache_free(struct block_cache *cache)
     free(cache);
 }
 
-static struct block_map *map_for(struct block_cache *cache, struct block_ref ref)
+static struct block_map *map_for(struct tree_cache *cache, struct block_ref ref)
 {
     return ref.level > 0 ? &cache->index : &cache->data;
 }
 
-bool block_cache_get(struct block_cache *cache, struct block_ref ref, struct value *out)
+bool tree_cache_get(struct tree_cache *cache, struct block_ref ref, struct value *out)
 {
     const struct value *found;
 
@@ -50,7 +50,7 @@ bool block_cache_get(struct block_cache *cache, struct block_ref ref, struct val
     return found != NULL;
 }
 
-void block_cache_put(struct block_cache *cache, struct block_ref ref, struct span bytes)
+void tree_cache_put(struct tree_cache *cache, struct block_ref ref, struct span bytes)
 {
     struct value copy; /* a reference would keep a whole message in memory */
 
