@@ -60,7 +60,6 @@
 #define WATCHERS_SHARE 4u /* 1/4 of the connections may watch changes */
 #define BODY_MEMORY (256ull << 20)
 #define N_WORKERS 8u      /* how many large values are written or synced at a time */
-#define BODIES_ON_DISK 4u /* room for so many bodies of the largest size */
 /* Set for a restart by the node itself: --accept-data-loss and --reinstate no longer apply. */
 #define LOSS_SPENT_ENV "KVNODE_DATA_LOSS_SPENT"
 
@@ -353,7 +352,6 @@ static int open_server(struct node *n, struct err *err)
         .listener = n->listener,
         .connections_max = connections_max(),
     };
-    uint64_t values = BODIES_ON_DISK * n->cfg->max_value_size;
     int r;
 
     n->service.metrics = metrics_new();
@@ -366,8 +364,7 @@ static int open_server(struct node *n, struct err *err)
         if (r != 0)
             return err_set(err, r, "cannot start the thread of the watchers: %s", strerror(-r));
     }
-    n->service.room.memory.max = BODY_MEMORY;
-    n->service.room.disk.max = values > BODY_MEMORY ? values : BODY_MEMORY;
+    n->service.memory.max = BODY_MEMORY;
     r = server_open(&opts, &n->server, err);
     if (r == 0)
         n->listener = NULL;

@@ -1,10 +1,9 @@
 /*
  * routes_kv.c - GET and HEAD of /kv/{key}, and what they share with writes.
  *
- * The first read brings the first chunk of the requested range, which is usually all of it. If not,
- * a second one brings the rest, pinned to the version that the first one found, once the budget has
- * room. If the key changes in between, both steps are repeated. Ranges longer than WHOLE_LEN are
- * read while they are sent (value_stream.h).
+ * A read brings the record, a snapshot of the value, and the first chunk of the requested range,
+ * which is usually all of it. The rest is streamed from the snapshot (value_stream.h). If the
+ * snapshot is lost before the response has begun, the request starts again.
  */
 #include "node/routes/routes.h"
 
@@ -19,8 +18,9 @@
 
 /* Answers up to this size are not charged to the budget: the number of clients limits them. */
 #define FREE_LEN (64u << 10)
-#define TRIES_MAX 3u /* tries of both steps; then one read of WHOLE_LEN bytes */
-/* Up to this size an answer is complete, and of one version, before its first byte is sent. */
+#define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
+#define READ_AHEAD_PARTS 4u
+/* Up to this size an answer is complete before it is sent, so that any error has a status. */
 #define WHOLE_LEN MEMORY_BLOB_MAX
 #define TYPE_LEN_MAX 255
 
@@ -33,7 +33,8 @@ struct kv_get {
     unsigned tries;
     uint64_t taken; /* from the budget */
     struct read_args args;
-    struct value begin, rest; /* of an answer that took two steps: what each of them brought */
+    struct value_stream *stream;
+    struct response response; /* while it waits for the stream's first bytes */
 };
 
 /* --- shared with writes ----------------------------------------------------------------------- */
@@ -55,7 +56,7 @@ void reply_not_here(struct service *s, struct exchange *x, struct span key)
 
 bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken)
 {
-    struct budget *room = &t->service->room.memory;
+    struct budget *room = &t->service->memory;
 
     if (len <= *taken || len <= FREE_LEN)
         return true;
@@ -122,7 +123,6 @@ static uint64_t wall_us(void)
 
 bool kv_take_conditions(struct exchange *x, struct conditions *out)
 {
-    out->now_us = wall_us();
     return take_condition(x, "If-Match", true, &out->if_match) &&
            take_condition(x, "If-None-Match", true, &out->if_none_match) &&
            take_condition(x, "If-Modified-Since", false, &out->if_modified_since) &&
@@ -175,82 +175,16 @@ static void add_headers(struct response *r, const struct record *rec, uint64_t o
                         offset + length - 1, rec->size);
 }
 
-static int64_t read_both(void *arg, uint64_t pos, void *out, size_t cap)
-{
-    const struct kv_get *g = arg;
-    bool begins = pos < g->begin.len;
-    struct value v = begins ? g->begin : g->rest;
-    size_t at = (size_t)(begins ? pos : pos - g->begin.len);
-    size_t n = v.len - at < cap ? v.len - at : cap;
-
-    memcpy(out, v.data + at, n);
-    return (int64_t)n;
-}
-
-/* Replies with g->begin, if there was a second step, and value. */
 static void reply_value(struct kv_get *g, const struct record *rec, unsigned status,
                         uint64_t offset, struct value value)
 {
     struct response r = {.status = status};
 
-    add_headers(&r, rec, offset, g->begin.len + value.len);
-    if (g->head) {
+    add_headers(&r, rec, offset, value.len);
+    if (g->head)
         r.body_len = rec->size;
-    } else if (g->begin.len > 0) {
-        g->rest = value_ref(value);
-        r.read = read_both;
-        r.read_arg = g;
-        r.body_len = g->begin.len + value.len;
-    } else {
+    else
         r.value = value_ref(value);
-    }
-    exchange_reply(g->task.x, &r);
-}
-
-static int64_t read_stream(void *arg, uint64_t pos, void *out, size_t cap)
-{
-    return value_stream_read(arg, pos, out, cap);
-}
-
-static void free_stream(void *arg)
-{
-    value_stream_free(arg);
-}
-
-static void on_more(void *arg)
-{
-    exchange_wake(arg);
-}
-
-/* Replies with a body that is read while it is sent. res holds its first bytes. */
-static void reply_stream(struct kv_get *g, const struct read_result *res, unsigned status,
-                         uint64_t offset, uint64_t length)
-{
-    const struct record *rec = &res->rec.rec;
-    struct value_stream_opts opts = {
-        .cluster = g->task.service->cluster,
-        .key = buf_span(&g->key),
-        .version = rec->version,
-        .value_id = record_value_id(rec),
-        .offset = offset,
-        .length = length,
-        .first = res->value,
-        .first_offset = res->value_offset,
-        .more = on_more,
-        .arg = g->task.x,
-    };
-    struct value_stream *s;
-    struct response r = {.status = status};
-
-    if (value_stream_new(&opts, &s) < 0) {
-        reply_problem(g->task.x, 503, "out of memory");
-        return;
-    }
-    add_headers(&r, rec, offset, length);
-    r.read = read_stream;
-    r.read_free = free_stream;
-    r.read_arg = s;
-    r.body_len = length;
     exchange_reply(g->task.x, &r);
 }
 
@@ -275,27 +209,18 @@ static void reply_without_value(struct kv_get *g, const struct record *rec, unsi
 
 static void get_done(void *arg, struct read_result *res);
 
-static void start_read(struct kv_get *g)
-{
-    int err = cluster_read_async(g->task.service->cluster, &g->args, get_done, g);
-
-    if (err != 0)
-        reply_problem(g->task.x, 503, "cannot read: %s", strerror(-err));
-}
-
 /* Returns how many bytes there are from offset to the end of their chunk. */
 static uint64_t left_in_chunk(uint64_t offset)
 {
     return CHUNK_SIZE - offset % CHUNK_SIZE;
 }
 
-/* Starts the first step, also after the key has changed. */
-static void read_first(struct kv_get *g)
+static void start_read(struct kv_get *g)
 {
     const struct range *r = &g->range;
     uint64_t offset = r->kind == RANGE_FROM ? r->first : 0, length = left_in_chunk(offset);
+    int err;
 
-    value_fini(&g->begin);
     if (r->kind == RANGE_FROM && r->last - r->first < length)
         length = r->last - r->first + 1;
     if (r->kind == RANGE_SUFFIX) /* the start depends on the size */
@@ -305,21 +230,72 @@ static void read_first(struct kv_get *g)
         if (!answer_take_room(&g->task, length, &g->taken))
             return;
     }
-    g->args.pin = BALLOT_NONE;
     g->args.offset = offset;
     g->args.length = g->head ? 0 : length;
-    g->args.want_value = g->args.length > 0;
-    start_read(g);
+    g->args.want_value = !g->head;
+    err = cluster_read_async(g->task.service->cluster, &g->args, get_done, g);
+    if (err != 0)
+        reply_problem(g->task.x, 503, "cannot read: %s", strerror(-err));
 }
 
-/* Starts the second step: reads `length` bytes from offset on, of the version that is known now. */
-static void read_more(struct kv_get *g, struct ballot version, uint64_t offset, uint64_t length)
+static void retry_or_fail(struct kv_get *g, int err, const struct err *why)
 {
-    g->args.pin = version;
-    g->args.offset = offset;
-    g->args.length = length;
-    g->args.want_value = true;
-    start_read(g);
+    value_stream_free(g->stream);
+    g->stream = NULL;
+    response_fini(&g->response);
+    if (err == -ESTALE && g->tries <= TRIES_MAX)
+        start_read(g);
+    else
+        reply_failed(g->task.x, err, "", why);
+}
+
+static int64_t read_stream(void *arg, uint64_t pos, void *out, size_t cap)
+{
+    return value_stream_read(arg, pos, out, cap);
+}
+
+/* Begins the response once enough of it has arrived, and keeps it going afterwards. */
+static void on_more(void *arg)
+{
+    struct kv_get *g = arg;
+    uint64_t length = g->response.body_len;
+    struct err why;
+    int r;
+
+    if (exchange_replied(g->task.x)) {
+        exchange_wake(g->task.x);
+        return;
+    }
+    r = value_stream_poll(g->stream, length <= WHOLE_LEN ? length : 1, &why);
+    if (r > 0)
+        exchange_reply(g->task.x, &g->response);
+    else if (r < 0)
+        retry_or_fail(g, r, &why);
+}
+
+static void start_stream(struct kv_get *g, const struct read_result *res, unsigned status,
+                         uint64_t offset, uint64_t length, struct value first)
+{
+    const struct value_stream_opts opts = {
+        .cluster = g->task.service->cluster,
+        .from = res->snapshot,
+        .offset = offset,
+        .length = length,
+        .first = first,
+        /* Two more: `first`, and the range need not start with a chunk. */
+        .n_parts = length <= WHOLE_LEN ? WHOLE_LEN / CHUNK_SIZE + 2 : READ_AHEAD_PARTS,
+        .more = on_more,
+        .arg = g,
+    };
+
+    if (value_stream_new(&opts, &g->stream) < 0) {
+        reply_problem(g->task.x, 503, "out of memory");
+        return;
+    }
+    g->response = (struct response){
+        .status = status, .read = read_stream, .read_arg = g->stream, .body_len = length};
+    add_headers(&g->response, &res->rec.rec, offset, length);
+    on_more(g);
 }
 
 /* Returns those of the wanted bytes that res has, from the first one on. */
@@ -334,11 +310,11 @@ static struct value take_part(const struct read_result *res, uint64_t offset, ui
     return value_slice(res->value, (size_t)skip, (size_t)length);
 }
 
-/* Handles a live record: replies, or starts the second step. */
+/* Handles a live record: replies, or starts the stream. */
 static void answer(struct kv_get *g, struct read_result *res)
 {
     const struct record *rec = &res->rec.rec;
-    uint64_t offset, length, have;
+    uint64_t offset, length, held;
     struct value part;
     unsigned status = conditions_read(&g->cond, rec);
     const struct range whole = {0}, *range = conditions_range(&g->cond, rec) ? &g->range : &whole;
@@ -356,22 +332,14 @@ static void answer(struct kv_get *g, struct read_result *res)
         reply_without_value(g, rec, status);
         return;
     }
-    if (!answer_take_room(&g->task, length > WHOLE_LEN ? VALUE_STREAM_LEN : length, &g->taken))
+    held = length <= WHOLE_LEN ? length : READ_AHEAD_PARTS * CHUNK_SIZE;
+    if (!answer_take_room(&g->task, held, &g->taken))
         return;
-    have = g->begin.len;
-    part = take_part(res, offset + have, length - have);
-    have += part.len;
-    if (have == length) {
+    part = take_part(res, offset, length);
+    if (part.len == length)
         reply_value(g, rec, status, offset, part);
-    } else if (length > WHOLE_LEN && have > 0) {
-        reply_stream(g, res, status, offset, length);
-    } else if (!ballot_is_none(g->args.pin)) {
-        reply_problem(g->task.x, 500, "a replica answered with less than the value");
-    } else {
-        g->begin = value_ref(part);
-        read_more(g, rec->version, offset + have,
-                  length > WHOLE_LEN ? left_in_chunk(offset) : length - have);
-    }
+    else
+        start_stream(g, res, status, offset, length, part);
     value_fini(&part);
 }
 
@@ -379,29 +347,27 @@ static void get_done(void *arg, struct read_result *res)
 {
     struct kv_get *g = arg;
 
-    if (res->err == -ESTALE && g->tries <= TRIES_MAX) {
-        read_first(g);
-    } else if (res->err != 0) {
-        reply_failed(g->task.x, res->err, "", &res->why);
+    if (res->err != 0) {
+        retry_or_fail(g, res->err, &res->why);
     } else if (!record_is_live(&res->rec.rec)) {
         reply_problem(g->task.x, g->cond.if_match != NULL ? 412 : 404, "there is no such key");
     } else {
+        g->cond.now_us = wall_us();
         answer(g, res);
     }
 }
 
 static void get_end(struct task *t)
 {
-    read_first(container_of(t, struct kv_get, task));
+    start_read(container_of(t, struct kv_get, task));
 }
 
 static void get_free(struct task *t)
 {
     struct kv_get *g = container_of(t, struct kv_get, task);
 
-    budget_give(&t->service->room.memory, g->taken);
-    value_fini(&g->begin);
-    value_fini(&g->rest);
+    budget_give(&t->service->memory, g->taken);
+    value_stream_free(g->stream);
     conditions_fini(&g->cond);
     buf_fini(&g->key);
     free(g);

@@ -180,7 +180,7 @@ static void list_free(struct task *t)
 {
     struct kv_list *l = container_of(t, struct kv_list, task);
 
-    budget_give(&t->service->room.memory, l->taken);
+    budget_give(&t->service->memory, l->taken);
     query_fini(l->params, N_PARAMS);
     free(l);
 }

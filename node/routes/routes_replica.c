@@ -192,7 +192,7 @@ static int raw_relay(struct raw *w)
 /* Charges the request's blocks to the memory budget, or has it refused. */
 static void raw_charge(struct raw *w)
 {
-    struct budget *memory = &w->task.service->room.memory;
+    struct budget *memory = &w->task.service->memory;
     uint64_t needed = replica_memory_needed(w->rq);
 
     if (needed <= w->taken)
@@ -258,7 +258,7 @@ static void raw_free(struct task *t)
 
     relay_free(w->relay);
     replica_abort(w->rq);
-    budget_give(&t->service->room.memory, w->taken);
+    budget_give(&t->service->memory, w->taken);
     free(w);
 }
 
@@ -356,7 +356,7 @@ static void peek_free(struct task *t)
 {
     struct peek *p = container_of(t, struct peek, task);
 
-    budget_give(&t->service->room.memory, p->taken);
+    budget_give(&t->service->memory, p->taken);
     buf_fini(&p->key);
     free(p);
 }

@@ -1,6 +1,6 @@
 /*
  * routes_write.c - PUT, DELETE and POST ?append of /kv/{key}. Each is one WRITE whose edit checks
- * the conditions and makes the new record.
+ * the conditions and makes the new record. The body is staged while it arrives (upload.h).
  */
 #include "node/routes/routes.h"
 
@@ -14,13 +14,11 @@
 #include "common/base/limits.h"
 #include "common/client/health.h"
 #include "common/cluster/peers.h"
-#include "common/io/relay.h"
-#include "node/http/body.h"
 #include "node/http/query.h"
+#include "node/routes/upload.h"
 
 #define REPORT_WAIT_MS 100u
 #define TYPE_LEN_MAX 255u
-#define NO_ROOM "the bodies under way fill the room meant for them"
 
 enum kind { PUT, DELETE, APPEND };
 
@@ -30,12 +28,11 @@ struct kv_write {
     struct buf key;
     struct conditions cond;
     char type[TYPE_LEN_MAX + 1]; /* PUT: the media type to store; empty: none */
-    struct body body;            /* empty while relayed */
-    struct relay *relay;         /* for a body too large for memory, or of unknown length */
-    struct value value;          /* the whole body */
-    struct span sums;            /* of a large body */
-    struct value old;            /* APPEND: the present value, charged to the room */
+    uint64_t size_max;           /* of the value */
+    struct upload *upload;       /* the body; NULL for DELETE */
+    bool received;               /* the whole body has arrived */
     struct buf attrs;            /* of the record that edit() last made */
+    struct patch patch;          /* and its value */
     struct write_args args;
 };
 
@@ -63,6 +60,14 @@ static int rebuild_attrs(struct kv_write *w, struct span old)
     return r < 0 ? r : w->attrs.err;
 }
 
+/* Makes the value: the body, behind `keep` bytes of the present one. */
+static int edit_value(struct kv_write *w, uint64_t keep, struct draft *next)
+{
+    w->patch = upload_patch(w->upload, keep);
+    next->patch = &w->patch;
+    return w->patch.size > w->size_max ? -EFBIG : 0;
+}
+
 static int edit_put(struct kv_write *w, struct draft *next)
 {
     int err = rebuild_attrs(w, next->rec.attrs);
@@ -70,29 +75,8 @@ static int edit_put(struct kv_write *w, struct draft *next)
     if (err != 0)
         return err;
     next->rec.attrs = buf_span(&w->attrs);
-    next->value = value_ref(w->value);
-    next->sums = w->sums;
-    return 0;
-}
-
-static int edit_append(struct kv_write *w, struct value old, struct draft *next)
-{
-    struct service *s = w->task.service;
-    uint64_t size = (uint64_t)old.len + w->value.len;
-
-    if (size > s->cfg->max_value_size)
-        return -EFBIG;
-    if (size == 0)
-        return 0;
-    if (old.len > 0) {
-        int err = body_room_hold(&s->room, old, &w->old);
-
-        if (err != 0)
-            return err;
-        next->value = value_ref(w->old);
-    }
-    next->tail = value_ref(w->value);
-    return 0;
+    next->replaces = true;
+    return edit_value(w, 0, next);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -101,8 +85,11 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct clock *clock = w->task.service->clock;
     int64_t now_ns = (int64_t)clock->wall_us(clock) * 1000;
     bool live = record_is_live(cur);
-    int err = conditions_write(&w->cond, cur);
+    int err;
 
+    (void)cur_value;
+    w->cond.now_us = (uint64_t)now_ns / 1000;
+    err = conditions_write(&w->cond, cur);
     if (err != 0)
         return err;
     if (w->kind == DELETE && !live)
@@ -112,8 +99,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     } else {
         if (!live)
             next->rec = (struct record){.atime_ns = now_ns};
-        err = w->kind == PUT ? edit_put(w, next)
-                             : edit_append(w, live ? cur_value : (struct value){0}, next);
+        err = w->kind == PUT ? edit_put(w, next) : edit_value(w, live ? cur->size : 0, next);
     }
     next->rec.mtime_ns = now_ns;
     next->rec.ctime_ns = now_ns;
@@ -196,12 +182,23 @@ static void reply_stored(struct kv_write *w, const struct write_result *res)
     exchange_reply(w->task.x, &r);
 }
 
+static void reply_too_large(struct kv_write *w)
+{
+    bool lowered = w->size_max < w->task.service->cfg->max_value_size;
+
+    reply_problem(w->task.x, 413, "nothing was stored: a value has at most %llu bytes%s",
+                  (unsigned long long)w->size_max, lowered ? " until POST /admin/upgrade" : "");
+}
+
 static void reply_not_stored(struct kv_write *w, const struct write_result *res)
 {
-    struct err why = res->why;
     struct exchange *x = w->task.x;
     struct response r = {0};
 
+    if (res->err == -EFBIG && w->patch.size > w->size_max) {
+        reply_too_large(w);
+        return;
+    }
     switch (res->err) {
     case -ECANCELED:
         kv_add_version(&r, &res->rec.rec);
@@ -212,22 +209,14 @@ static void reply_not_stored(struct kv_write *w, const struct write_result *res)
     case -ENOENT:
         reply_problem(x, 404, "there is no such key");
         return;
-    case -EFBIG:
-        reply_problem(x, 413, "nothing was stored: the value would be above %llu bytes",
-                      (unsigned long long)w->task.service->cfg->max_value_size);
-        return;
     case -E2BIG:
         reply_problem(x, 413,
                       "nothing was stored: the extended attributes of this key leave no room for a "
                       "Content-Type");
         return;
     default:
-        if (res->err == -EAGAIN) { /* by edit_append(): not with the present value as well */
-            err_set(&why, 0, NO_ROOM);
-            exchange_shed_slow(x);
-        }
         reply_failed(x, res->err,
-                     res->certain ? "nothing was stored: " : "outcome unknown: ", &why);
+                     res->certain ? "nothing was stored: " : "outcome unknown: ", &res->why);
     }
 }
 
@@ -236,7 +225,6 @@ static void write_done(void *arg, struct write_result *res)
     struct kv_write *w = arg;
     struct response r = {.status = 204};
 
-    value_fini(&w->old);
     if (res->err != 0)
         reply_not_stored(w, res);
     else if (w->kind == DELETE)
@@ -247,139 +235,79 @@ static void write_done(void *arg, struct write_result *res)
 
 /* --- the request ------------------------------------------------------------------------------ */
 
-static void reply_no_room(struct kv_write *w, int err)
+static void reply_upload_failed(struct kv_write *w, int err, struct err *why)
 {
-    unsigned long long max = w->task.service->cfg->max_value_size;
-
-    if (err == -EAGAIN)
+    if (err == -EAGAIN && why->msg[0] == '\0') {
         exchange_shed_slow(w->task.x);
-    if (err == -ECANCELED)
-        reply_problem(w->task.x, 503, "nothing was stored: this node stops");
-    else if (err == -EFBIG)
-        reply_problem(w->task.x, 413, "nothing was stored: a value has at most %llu bytes", max);
-    else if (err == -EAGAIN)
-        reply_problem(w->task.x, 503, "nothing was stored: " NO_ROOM);
-    else if (err == -ENOSPC || err == -EDQUOT)
-        reply_problem(w->task.x, 507,
-                      "nothing was stored: the disk of this node has no room for "
-                      "the body while it comes");
-    else if (err != -ENOMEM)
-        reply_problem(w->task.x, 503, "nothing was stored: no temporary file for the body: %s",
-                      strerror(-err));
-    else
-        reply_problem(w->task.x, 503, "nothing was stored: out of memory");
+        err_set(why, err, "the bodies under way fill the room meant for them");
+    }
+    reply_failed(w->task.x, err, "nothing was stored: ", why);
 }
 
-/* Starts the operation. The whole body has arrived. */
-static void start_write(struct kv_write *w)
+static void start_write(struct task *t)
 {
-    struct service *s = w->task.service;
-    int err = body_sums(&w->body, &w->sums);
+    struct kv_write *w = container_of(t, struct kv_write, task);
+    int err;
 
-    if (err != 0) {
-        reply_no_room(w, err);
-        return;
-    }
-    w->value = body_value(&w->body);
     w->args = (struct write_args){
         .key = buf_span(&w->key),
         .edit = edit,
         .ctx = w,
-        .want_value = w->kind == APPEND,
+        .patches = w->kind == APPEND,
         .report_wait_ms = w->kind == DELETE ? 0 : REPORT_WAIT_MS,
-        .size_hint = w->value.len,
+        .size_hint = exchange_bytes_in(t->x),
     };
-    err = cluster_write_async(s->cluster, &w->args, write_done, w);
+    err = cluster_write_async(t->service->cluster, &w->args, write_done, w);
     if (err != 0)
-        reply_problem(w->task.x, 503, "nothing was stored: %s", strerror(-err));
-}
-
-/* Owned by the relay of a large body. */
-struct relayed {
-    struct kv_write *w; /* valid while the body is paused or has not ended */
-    struct exchange *x;
-    struct body body;
-};
-
-static int relayed_take(void *arg, struct span part)
-{
-    return body_add(&((struct relayed *)arg)->body, part);
-}
-
-static void relayed_room(void *arg)
-{
-    exchange_go_on(((struct relayed *)arg)->x);
-}
-
-static void relayed_ended(void *arg, int err)
-{
-    struct relayed *d = arg;
-    struct kv_write *w = d->w;
-
-    w->body = d->body;
-    d->body = (struct body){0};
-    if (err != 0)
-        reply_no_room(w, err);
-    else
-        start_write(w);
-}
-
-static void relayed_free(void *arg)
-{
-    struct relayed *d = arg;
-
-    body_fini(&d->body);
-    free(d);
-}
-
-static const struct relay_ops relayed_ops = {relayed_take, relayed_room, relayed_ended,
-                                             relayed_free};
-
-/* Moves the body to a relay. 0 or -ENOMEM. */
-static int relay_body(struct kv_write *w)
-{
-    struct relayed *d = malloc(sizeof(*d));
-    int err = -ENOMEM;
-
-    if (d != NULL) {
-        *d = (struct relayed){w, w->task.x, w->body};
-        err = relay_new(w->task.service->workers, &relayed_ops, d, &w->relay);
-    }
-    if (err < 0)
-        free(d);
-    else
-        w->body = (struct body){0};
-    return err;
+        reply_problem(t->x, 503, "nothing was stored: %s", strerror(-err));
 }
 
 static void write_part(struct task *t, struct span part)
 {
     struct kv_write *w = container_of(t, struct kv_write, task);
-    int err = w->relay == NULL ? body_add(&w->body, part) : relay_add(w->relay, part);
+    struct err why = {0};
+    int r;
 
-    if (err == RELAY_FULL)
+    if (exchange_bytes_in(t->x) > w->size_max) {
+        reply_too_large(w);
+        return;
+    }
+    r = upload_add(w->upload, part, &why);
+    if (r == UPLOAD_WAIT)
         exchange_pause(t->x);
-    else if (err != 0)
-        reply_no_room(w, err);
+    else if (r < 0)
+        reply_upload_failed(w, r, &why);
 }
 
 static void write_end(struct task *t)
 {
     struct kv_write *w = container_of(t, struct kv_write, task);
+    struct err why = {0};
+    int r;
 
-    if (w->relay == NULL)
-        start_write(w);
+    w->received = true;
+    r = upload_finish(w->upload, &why);
+    if (r == 0)
+        start_write(t);
+    else if (r < 0)
+        reply_upload_failed(w, r, &why);
+}
+
+static void on_upload_wake(void *arg)
+{
+    struct kv_write *w = arg;
+
+    if (w->received)
+        write_end(&w->task);
     else
-        relay_end(w->relay);
+        exchange_go_on(w->task.x);
 }
 
 static void write_free(struct task *t)
 {
     struct kv_write *w = container_of(t, struct kv_write, task);
 
-    relay_free(w->relay);
-    value_fini(&w->value);
-    body_fini(&w->body);
+    upload_free(w->upload);
     buf_fini(&w->attrs);
     conditions_fini(&w->cond);
     buf_fini(&w->key);
@@ -387,7 +315,7 @@ static void write_free(struct task *t)
 }
 
 /* A DELETE needs no body, and drops a short one. */
-static const struct task_ops delete_ops = {NULL, write_end, write_free};
+static const struct task_ops delete_ops = {NULL, start_write, write_free};
 static const struct task_ops write_ops = {write_part, write_end, write_free};
 
 /*
@@ -448,21 +376,52 @@ static bool take_type(struct exchange *x, struct kv_write *w)
     return true;
 }
 
-static bool take_body(struct exchange *x, struct kv_write *w)
+/*
+ * False if len bytes exceed the capacity of too many of the key's replicas. Their free space would
+ * not tell: replaced values make way when a disk fills.
+ */
+static bool may_fit(const struct service *s, struct span key, uint64_t len)
 {
-    uint64_t len = exchange_body_length(x);
-    int err;
+    const struct ring *ring = s->cfg->ring;
+    const unsigned *replicas = ring_replicas(ring, key);
+    unsigned n = 0;
 
-    if (!exchange_has_length(x)) {
-        reply_problem(x, 411, "the length of the value is missing");
-        return false;
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++) {
+        uint64_t capacity = health_get(cluster_health(s->cluster), replicas[i]).disk_total;
+
+        n += capacity == 0 || len <= capacity; /* 0: not known */
     }
-    err = body_begin(&w->body, &w->task.service->room, len, w->task.service->cfg->max_value_size);
-    if (err == 0 && len > MEMORY_BLOB_MAX) /* also if unknown */
-        err = relay_body(w);
-    if (err != 0)
-        reply_no_room(w, err);
-    return err == 0;
+    return n >= ring_majority(ring);
+}
+
+/* Begins the upload, or replies why there can be none. */
+static void take_body(struct exchange *x, struct kv_write *w)
+{
+    struct service *s = w->task.service;
+    const struct upload_opts opts = {
+        .cluster = s->cluster,
+        .memory = &s->memory,
+        .key = buf_span(&w->key),
+        .length = exchange_body_length(x),
+        .wake = on_upload_wake,
+        .arg = w,
+    };
+    uint64_t announced = opts.length == BODY_LENGTH_UNKNOWN ? 0 : opts.length;
+    struct err why = {0};
+    int err = 0;
+
+    w->size_max = cluster_value_size_max(s->cluster);
+    if (!exchange_has_length(x))
+        reply_problem(x, 411, "the length of the value is missing");
+    else if (announced > w->size_max)
+        reply_too_large(w);
+    else if (announced > UPLOAD_PART_LEN && !may_fit(s, opts.key, announced))
+        err = err_set(&why, -ENOSPC, "%llu bytes exceed the capacity of this key's replicas",
+                      (unsigned long long)announced);
+    else
+        err = upload_new(&opts, &w->upload);
+    if (err < 0)
+        reply_upload_failed(w, err, &why);
 }
 
 struct task *kv_write_begin(struct service *s, struct exchange *x, struct span rest)
@@ -481,6 +440,6 @@ struct task *kv_write_begin(struct service *s, struct exchange *x, struct span r
     w->kind = kind;
     w->key = key;
     if (kv_take_conditions(x, &w->cond) && take_type(x, w) && kind != DELETE)
-        (void)take_body(x, w);
+        take_body(x, w);
     return &w->task;
 }

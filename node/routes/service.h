@@ -11,7 +11,7 @@
 #include "common/base/json.h"
 #include "common/cluster/cluster.h"
 #include "common/io/workers.h"
-#include "node/http/body.h"
+#include "node/http/budget.h"
 #include "node/http/server.h"
 #include "node/repair/upkeep.h"
 #include "node/replica/replica.h"
@@ -35,7 +35,7 @@ struct service {
     struct watchers *watchers;
     bool forward; /* also coordinate requests for keys that this node does not store */
     uint64_t started_us;
-    struct body_room room; /* for request bodies, and (memory) for large answers */
+    struct budget memory; /* for request bodies and large answers */
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
 };

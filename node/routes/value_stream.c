@@ -7,27 +7,21 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define N_PARTS (VALUE_STREAM_LEN / CHUNK_SIZE)
-
-/* The wanted bytes of one chunk of the value. */
 struct part {
     struct value_stream *stream;
-    uint64_t index; /* of the chunk */
-    bool coming, here;
-    struct value value; /* if here; starts with the chunk, or for the first part anywhere */
-    uint64_t offset;    /* of `value` in the whole value */
-    struct read_args args;
+    struct fetch_args args; /* length 0: the part is unused */
+    struct value value;     /* empty until it has arrived */
 };
 
 struct value_stream {
     struct value_stream_opts opts;
-    struct buf key;
     pthread_mutex_t lock; /* all below */
     unsigned refs;        /* one for the owner and one for each part that is coming */
     bool waiting;
     int err;
-    uint64_t next; /* the first chunk not asked for yet */
-    struct part parts[N_PARTS];
+    struct err why;
+    uint64_t next; /* the first byte not asked for yet */
+    struct part parts[];
 };
 
 static void stream_unref_unlock(struct value_stream *s)
@@ -37,14 +31,14 @@ static void stream_unref_unlock(struct value_stream *s)
     pthread_mutex_unlock(&s->lock);
     if (!last)
         return;
-    for (unsigned i = 0; i < N_PARTS; i++)
+    for (unsigned i = 0; i < s->opts.n_parts; i++)
         value_fini(&s->parts[i].value);
     pthread_mutex_destroy(&s->lock);
-    buf_fini(&s->key);
+    snapshot_unref(s->opts.from);
     free(s);
 }
 
-static void on_part(void *arg, struct read_result *res)
+static void on_part(void *arg, struct fetch_result *res)
 {
     struct part *p = arg;
     struct value_stream *s = p->stream;
@@ -53,16 +47,12 @@ static void on_part(void *arg, struct read_result *res)
     bool wake;
 
     pthread_mutex_lock(&s->lock);
-    p->coming = false;
-    if (res->err == 0 && (res->value.len == 0 || res->value_offset != p->args.offset))
-        res->err = -EIO;
     if (res->err < 0) {
         s->err = res->err;
+        s->why = res->why;
     } else {
-        p->here = true;
-        p->value = res->value;
-        p->offset = res->value_offset;
-        res->value = (struct value){0};
+        assert(res->value.len == p->args.length);
+        p->value = value_ref(res->value);
     }
     wake = s->waiting;
     s->waiting = false;
@@ -76,56 +66,38 @@ static void fill_locked(struct value_stream *s)
 {
     uint64_t end = s->opts.offset + s->opts.length;
 
-    for (unsigned i = 0; i < N_PARTS && s->err == 0; i++) {
+    for (unsigned i = 0; i < s->opts.n_parts && s->err == 0; i++) {
         struct part *p = &s->parts[i];
-        uint64_t from = s->next * CHUNK_SIZE;
-        int err;
+        uint64_t length = CHUNK_SIZE - s->next % CHUNK_SIZE;
 
-        if (p->coming || p->here || from >= end)
+        if (p->args.length > 0 || s->next == end)
             continue;
         p->stream = s;
-        p->index = s->next++;
-        p->args = (struct read_args){
-            .key = buf_span(&s->key),
-            .want_value = true,
-            .offset = from,
-            .length = end - from < CHUNK_SIZE ? end - from : CHUNK_SIZE,
-            .pin = s->opts.version,
-            .pin_value = s->opts.value_id,
+        p->args = (struct fetch_args){
+            .from = s->opts.from,
+            .offset = s->next,
+            .length = length < end - s->next ? length : end - s->next,
         };
-        err = cluster_read_async(s->opts.cluster, &p->args, on_part, p);
-        if (err < 0) {
-            s->err = err;
-        } else {
-            p->coming = true;
-            s->refs++;
-        }
+        s->next += p->args.length;
+        s->err = cluster_fetch_async(s->opts.cluster, &p->args, on_part, p);
+        s->refs += s->err == 0;
     }
 }
 
 int value_stream_new(const struct value_stream_opts *opts, struct value_stream **out)
 {
-    struct value_stream *s = calloc(1, sizeof(*s));
-    uint64_t first_end = opts->first_offset + opts->first.len;
-    struct part *p;
+    struct value_stream *s = calloc(1, sizeof(*s) + opts->n_parts * sizeof(struct part));
 
-    assert(opts->length > 0 && opts->first_offset <= opts->offset && first_end > opts->offset);
+    assert(opts->length > 0 && opts->first.len <= opts->length && opts->n_parts > 0);
     if (s == NULL)
         return -ENOMEM;
-    buf_add_span(&s->key, opts->key);
-    if (s->key.err < 0) {
-        free(s);
-        return -ENOMEM;
-    }
     s->opts = *opts;
+    s->opts.from = snapshot_ref(opts->from);
     s->refs = 1;
     pthread_mutex_init(&s->lock, NULL);
-    p = &s->parts[0];
-    p->here = true;
-    p->index = opts->offset / CHUNK_SIZE;
-    p->value = value_ref(opts->first);
-    p->offset = opts->first_offset;
-    s->next = p->index + 1;
+    s->parts[0].args = (struct fetch_args){.offset = opts->offset, .length = opts->first.len};
+    s->parts[0].value = value_ref(opts->first);
+    s->next = opts->offset + opts->first.len;
     pthread_mutex_lock(&s->lock);
     fill_locked(s);
     pthread_mutex_unlock(&s->lock);
@@ -133,51 +105,68 @@ int value_stream_new(const struct value_stream_opts *opts, struct value_stream *
     return 0;
 }
 
-/* Returns the part that holds this byte of the value, or NULL. Frees the parts before it. */
-static struct part *find_locked(struct value_stream *s, uint64_t at)
+/* Returns the part that has brought this byte of the snapshot, or NULL. */
+static const struct part *find_locked(const struct value_stream *s, uint64_t at)
 {
-    struct part *found = NULL;
+    for (const struct part *p = s->parts; p < s->parts + s->opts.n_parts; p++)
+        if (p->args.offset <= at && at < p->args.offset + p->value.len)
+            return p;
+    return NULL;
+}
 
-    for (unsigned i = 0; i < N_PARTS; i++) {
-        struct part *p = &s->parts[i];
+/* Returns the stream's error, or 0 with more() due. */
+static int wait_locked(struct value_stream *s)
+{
+    s->waiting = s->err == 0;
+    return s->err;
+}
 
-        if (p->here && p->index < at / CHUNK_SIZE) {
+int value_stream_poll(struct value_stream *s, uint64_t len, struct err *why)
+{
+    uint64_t arrived = 0;
+    const struct part *p;
+    int r;
+
+    pthread_mutex_lock(&s->lock);
+    while ((p = find_locked(s, s->opts.offset + arrived)) != NULL)
+        arrived += p->value.len;
+    r = arrived >= len ? 1 : wait_locked(s);
+    if (r < 0)
+        *why = s->why;
+    pthread_mutex_unlock(&s->lock);
+    return r;
+}
+
+static void drop_before_locked(struct value_stream *s, uint64_t at)
+{
+    for (struct part *p = s->parts; p < s->parts + s->opts.n_parts; p++) {
+        if (p->value.len > 0 && p->args.offset + p->value.len <= at) {
             value_fini(&p->value);
-            p->here = false;
+            p->args.length = 0;
         }
-        if (p->here && p->index == at / CHUNK_SIZE)
-            found = p;
     }
-    return found;
 }
 
 int64_t value_stream_read(struct value_stream *s, uint64_t pos, void *out, size_t cap)
 {
-    uint64_t at = s->opts.offset + pos, left = s->opts.length - pos, skip;
-    struct value v = {0};
-    struct part *p;
-    int64_t n = 0;
+    uint64_t at = s->opts.offset + pos;
+    const struct part *p;
+    size_t skip, n;
+    int err;
 
     pthread_mutex_lock(&s->lock);
-    p = find_locked(s, at);
+    drop_before_locked(s, at);
     fill_locked(s);
-    if (p != NULL) {
-        skip = at - p->offset;
-        n = p->value.len > skip ? (int64_t)(p->value.len - skip) : -EIO;
-        v = value_ref(p->value);
-    } else if (s->err < 0) {
-        n = s->err;
-    } else {
-        s->waiting = true;
-    }
+    p = find_locked(s, at);
+    err = p == NULL ? wait_locked(s) : 0;
     pthread_mutex_unlock(&s->lock);
-    if (n > 0) {
-        n = (uint64_t)n > cap ? (int64_t)cap : n;
-        n = (uint64_t)n > left ? (int64_t)left : n;
-        memcpy(out, v.data + skip, (size_t)n);
-    }
-    value_fini(&v);
-    return n;
+    if (p == NULL)
+        return err;
+    /* Only this function changes a part that has arrived. */
+    skip = (size_t)(at - p->args.offset);
+    n = p->value.len - skip < cap ? p->value.len - skip : cap;
+    memcpy(out, p->value.data + skip, n);
+    return (int64_t)n;
 }
 
 void value_stream_free(struct value_stream *s)

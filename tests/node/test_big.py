@@ -1,4 +1,4 @@
-"""test_big.py - large values (96 MiB, or 1 GiB with KVTEST_BIG=1) are streamed through nodes."""
+"""test_big.py - large values (132 MiB, or 1 GiB with KVTEST_BIG=1) are streamed through nodes."""
 import contextlib
 import hashlib
 import http.client
@@ -9,7 +9,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Gateway, Threads, connect, eq, wait_until  # noqa: E402
 
-SIZE = 1 << 30 if os.environ.get("KVTEST_BIG") else 96 << 20
+SIZE = 1 << 30 if os.environ.get("KVTEST_BIG") else 132 << 20  # staged parts are joined every 128 MiB
 MIB = 1 << 20
 PIECE = os.urandom(MIB)
 
@@ -88,8 +88,8 @@ def once(t):
                 before = metric(c, sent)
                 a = gw.http("GET", "/kv/big", headers={"Range": f"bytes={first}-{last}"}, timeout=30)
                 eq((a.status, a.body == want), (206, True))
-                wait_until(lambda: metric(c, sent) - before >= len(chunks) * MIB, 30, "the responses are counted")
-                eq(round((metric(c, sent) - before) / MIB), len(chunks), "chunks sent")
+                wait_until(lambda: metric(c, sent) - before >= len(want), 30, "the responses are counted")
+                assert round((metric(c, sent) - before) / MIB) <= len(chunks), "chunks were sent twice"
 
 
 def unread(t, c):
@@ -129,16 +129,19 @@ def cut_short(t, c):
         told = Threads(3, lambda i: [put(c, i + 1, "contended", 16 * MIB) for _ in range(3)]).join()
         assert set(sum(told, [])) <= {200, 201}, told
 
-    with t.claim("a large upload that is cut short stores nothing, and its space is released"):
+    with t.claim("a large upload that is cut short stores nothing, and its memory is released"):
+        received = 'kvfs_http_received_bytes_total{route="replica"}'
+        before = metric(c, received)
         conn = connect(c.port(1))
         conn.putrequest("PUT", "/kv/cut")
         conn.putheader("Content-Length", str(SIZE))
         conn.endheaders()
         for i in range(12):
             conn.send(piece(i))
-        wait_until(lambda: metric(c, "kvfs_spool_bytes") >= 12 * MIB, 30, "the upload goes to a temporary file")
+        wait_until(lambda: metric(c, received) - before >= 10 * MIB, 30, "the upload is staged while it arrives")
+        eq(metric(c, "kvfs_spool_bytes"), 0)
         conn.close()
-        wait_until(lambda: b"\nkvfs_spool_bytes 0\n" in c.http("GET", "/metrics").body, 30, "its space is released")
+        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 30, "its memory is released")
         eq(c.http("GET", "/kv/cut").status, 404)
 
 

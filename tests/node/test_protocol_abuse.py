@@ -159,13 +159,11 @@ def ended_sides(t, c):
 
 
 def too_many_bodies(t, c):
-    """There is room for four bodies of the largest size, so one of five that announce 64 MiB does not fit."""
-    c.http("PUT", "/kv/log", bytes(9 << 20))
-    # It takes room until the third replica has it, too.
-    wait_until(lambda: b"\nkvfs_spool_bytes 0\n" in c.http("GET", "/metrics").body, 20, "all replicas have /kv/log")
+    """There is room for 64 large uploads, so one of 65 does not fit."""
+    wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 20, "no memory is held")
     senders = []
     with t.claim("an upload for which there is no room gets 503; health, status and other nodes are still served"):
-        for i in range(5):
+        for i in range(65):
             conn = connect(c.port(1))
             senders.append(conn)
             conn.putrequest("PUT", f"/kv/heavy{i}", skip_accept_encoding=True)
@@ -183,7 +181,7 @@ def too_many_bodies(t, c):
         eq(c.http("PUT", "/kv/light", b"x", node=2).status, 201)
         eq(c.http("PUT", "/kv/light", b"y", node=2).status, 200)
         eq(c.wait_same(["light"], 30, "all replicas have it")["light"][2], b"y")
-    with t.claim("so does an append to a large value, which needs as much room, and the answer says why"):
+    with t.claim("so does an append, and the answer says why"):
         a = c.http("POST", "/kv/log?append", b"x")
         eq((a.status, a.json()["detail"]), (503, "nothing was stored: the bodies under way fill the room meant for them"))
     for conn in senders:

@@ -14,7 +14,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from kvtest import Claims, Cluster, eq, read_all, wait_until
 
 VALUE = bytes(range(256)) * (5 << 12)  # 5 MiB
-LARGEST = 64 << 20  # a node has room for four such uploads
+N_HOGS = 64  # a node has room for so many large uploads
 HANG_S = 120
 past_limit = threading.Event()  # the slow clients have outlasted the inactivity limit
 
@@ -63,7 +63,7 @@ def await_metric(c, line, node=1):
 def run(t, c, pool):
     for key in ("value", "unread"):
         c.http("PUT", f"/kv/{key}", VALUE)
-    hogs = [begin(c, "PUT /kv/hog", f"Content-Length: {LARGEST}\r\n\r\n", node=2) for _ in range(4)]
+    hogs = [begin(c, "PUT /kv/hog", f"Content-Length: {len(VALUE)}\r\n\r\n", node=2) for _ in range(N_HOGS)]
     upload, download, paused = (pool.submit(client, c) for client in (slow_upload, slow_download, paused_upload))
     unread = begin(c, "GET /kv/unread")
     stalled = begin(c, "PUT /kv/stalled", "Content-Length: 10\r\n\r\nx")
@@ -78,9 +78,9 @@ def run(t, c, pool):
         eq(c.http("GET", "/kv/paused").body, b"ab")
     with t.claim("slow uploads are shed with 408 once another needs their room"):
         eq(c.http("PUT", "/kv/fast", VALUE * 2, node=2).status, 503)
-        eq([status(s) for s in hogs], [408] * 4)
-        await_metric(c, "kvfs_spool_bytes 0", node=2)
-        eq(c.log(2).count("overloaded"), 4)
+        eq([status(s) for s in hogs], [408] * N_HOGS)
+        await_metric(c, "kvfs_memory_bytes 0", node=2)
+        eq(c.log(2).count("overloaded"), N_HOGS)
         eq(c.http("PUT", "/kv/fast", VALUE * 2, node=2).status, 201)
     with t.claim("a stalled upload gets 408 and stores nothing"):
         eq(status(stalled), 408)
@@ -101,7 +101,7 @@ def run(t, c, pool):
 
 
 with Claims() as t, concurrent.futures.ThreadPoolExecutor(3) as pool:
-    with Cluster(2, base_port=24720, rf=1, store="memory", config={"max_value_size": LARGEST}) as c:
+    with Cluster(2, base_port=24720, rf=1, store="memory") as c:
         try:
             run(t, c, pool)
         finally:

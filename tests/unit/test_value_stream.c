@@ -15,25 +15,25 @@
 
 #define SIZE (10ull * CHUNK_SIZE + 777)
 #define ASKED_MAX 64u
-#define N_PARTS (VALUE_STREAM_LEN / CHUNK_SIZE)
+#define N_PARTS 4u
 
 /* --- the cluster ------------------------------------------------------------------------------ */
 
 struct asked {
-    const struct read_args *args;
-    read_done_fn *done;
+    const struct fetch_args *args;
+    fetch_done_fn *done;
     void *arg;
 };
 
 static struct asked asked[ASKED_MAX];
 static unsigned n_asked, n_more;
-static int refuse; /* if negative, what cluster_read_async() returns */
+static int refuse; /* if negative, what cluster_fetch_async() returns */
 
-int __wrap_cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
-                              void *arg);
+int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                               void *arg);
 
-int __wrap_cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
-                              void *arg)
+int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                               void *arg)
 {
     (void)c;
     if (refuse < 0)
@@ -63,14 +63,12 @@ static struct value bytes_of(uint64_t offset, size_t len)
 static void answer(unsigned i, int err)
 {
     struct asked a = asked[i];
-    struct read_result res = {.err = err};
+    struct fetch_result res = {.err = err};
 
     memmove(&asked[i], &asked[i + 1], (n_asked - i - 1) * sizeof(asked[0]));
     n_asked--;
-    if (err == 0) {
+    if (err == 0)
         res.value = bytes_of(a.args->offset, (size_t)a.args->length);
-        res.value_offset = a.args->offset;
-    }
     a.done(a.arg, &res);
     value_fini(&res.value);
 }
@@ -85,16 +83,13 @@ static void on_more(void *arg)
 
 static struct value_stream *open_stream(uint64_t offset, uint64_t length)
 {
-    uint64_t start = offset - offset % CHUNK_SIZE;
-    size_t len = SIZE - start < CHUNK_SIZE ? (size_t)(SIZE - start) : CHUNK_SIZE;
-    struct value first = bytes_of(start, len);
+    uint64_t len = CHUNK_SIZE - offset % CHUNK_SIZE;
+    struct value first = bytes_of(offset, (size_t)(len < length ? len : length));
     struct value_stream_opts opts = {
-        .key = span_str("key"),
-        .version = {7, 8},
         .offset = offset,
         .length = length,
         .first = first,
-        .first_offset = start,
+        .n_parts = N_PARTS,
         .more = on_more,
     };
     struct value_stream *s;
@@ -131,11 +126,8 @@ static void goes_out_whole(uint64_t offset, uint64_t length, unsigned order)
     while (read_on(s, offset, length, &pos) == 0) {
         assert_in_range(n_asked, 1, N_PARTS);
         for (unsigned i = 0; i < n_asked; i++) {
-            const struct read_args *args = asked[i].args;
+            const struct fetch_args *args = asked[i].args;
 
-            assert_int_equal(args->pin.counter, 7);
-            assert_int_equal(args->pin.proposer, 8);
-            assert_true(span_eq(args->key, span_str("key")));
             assert_int_equal(args->offset % CHUNK_SIZE, 0);
             assert_in_range(args->offset + args->length, 1, offset + length);
         }
@@ -233,18 +225,20 @@ static void a_cluster_that_is_closed_is_an_error(void **state)
     value_stream_free(NULL);
 }
 
-static void a_part_with_the_wrong_bytes_is_an_error(void **state)
+static void poll_waits_for_every_byte_up_to_its_length(void **state)
 {
     struct value_stream *s = open_stream(0, SIZE);
-    struct asked a = asked[0];
-    struct read_result res = {.value = bytes_of(0, 10)};
-    uint64_t pos = 0;
+    struct err why;
 
     (void)state;
-    a.done(a.arg, &res); /* from the start of the value, not of its part */
-    value_fini(&res.value);
-    memmove(&asked[0], &asked[1], --n_asked * sizeof(asked[0]));
-    assert_int_equal(read_on(s, 0, SIZE, &pos), -EIO);
+    assert_int_equal(value_stream_poll(s, CHUNK_SIZE, &why), 1);
+    answer(1, 0);
+    assert_int_equal(value_stream_poll(s, 3 * CHUNK_SIZE, &why), 0);
+    answer(0, 0);
+    assert_int_equal(n_more, 1);
+    assert_int_equal(value_stream_poll(s, 3 * CHUNK_SIZE, &why), 1);
+    answer(0, -ESTALE);
+    assert_int_equal(value_stream_poll(s, 3 * CHUNK_SIZE + 1, &why), -ESTALE);
     value_stream_free(s);
     while (n_asked > 0)
         answer(0, 0);
@@ -258,7 +252,7 @@ int main(void)
         cmocka_unit_test(an_error_is_returned_after_the_bytes_before_it),
         cmocka_unit_test(a_client_that_waits_learns_of_an_error),
         cmocka_unit_test(a_cluster_that_is_closed_is_an_error),
-        cmocka_unit_test(a_part_with_the_wrong_bytes_is_an_error),
+        cmocka_unit_test(poll_waits_for_every_byte_up_to_its_length),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,383 @@
+/*
+ * upload.c - stages a request body part by part.
+ *
+ * Every staged snapshot has a lease to renew. To keep their number logarithmic in the size of the
+ * body, each run of BLOCK_FANOUT equally long ones is joined into one by a further stage.
+ *
+ * The sender is paused until the memory for the next part is reserved. That comes from the budget
+ * while it is less than half used, otherwise from the next own part that is released. So uploads
+ * never wait for each other, and a slow replica cannot use up the memory of other requests.
+ */
+#include "node/routes/upload.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define FIRST_CAP (64u << 10) /* of a body of unknown length; doubles up to a whole part */
+
+enum upload_state {
+    RECEIVING,
+    PAUSED,   /* until there is memory and a free stage for another part */
+    DRAINING, /* the body has ended; until no stage is under way */
+    ENDED,
+};
+
+struct upload {
+    struct upload_opts opts;
+    struct buf key;
+    struct value part;    /* being filled; only the caller's thread uses it */
+    pthread_mutex_t lock; /* all below. Dropping a part takes it */
+    unsigned refs;        /* the owner, each part and each stage */
+    enum upload_state state;
+    uint64_t offset;    /* of `part` in the body */
+    size_t reserved;    /* taken from the budget for parts to come */
+    struct buf extents; /* struct extent[] up to `offset`; no source yet: being staged */
+    unsigned n_stages;
+    int err;
+    struct err why;
+};
+
+struct stage {
+    struct upload *upload;
+    uint64_t offset; /* in the body */
+    struct stage_args args;
+    struct extent sources[BLOCK_FANOUT];
+};
+
+static struct extent *extents_of(const struct upload *u)
+{
+    return (struct extent *)(void *)u->extents.data;
+}
+
+static size_t n_extents(const struct upload *u)
+{
+    return u->extents.len / sizeof(struct extent);
+}
+
+static void release_sources(struct extent *extents, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        snapshot_unref(extents[i].source);
+}
+
+/* --- flow control ----------------------------------------------------------------------------- */
+
+/* Returns the length of the part that starts at this offset; 0 beyond the end. */
+static size_t part_len_at(const struct upload *u, uint64_t offset)
+{
+    uint64_t left = offset < u->opts.length ? u->opts.length - offset : 0;
+
+    return left < UPLOAD_PART_LEN ? (size_t)left : UPLOAD_PART_LEN;
+}
+
+/* Raises the reservation to len bytes, unless the budget's use would exceed `limit`. */
+static bool reserve_locked(struct upload *u, size_t len, uint64_t limit)
+{
+    if (u->reserved >= len)
+        return true;
+    if (!budget_take_below(u->opts.memory, len - u->reserved, limit))
+        return false;
+    u->reserved = len;
+    return true;
+}
+
+static bool may_receive_locked(struct upload *u)
+{
+    return u->n_stages < UPLOAD_STAGES_MAX &&
+           reserve_locked(u, part_len_at(u, u->offset + UPLOAD_PART_LEN), u->opts.memory->max / 2);
+}
+
+/* Drops a reference, and wakes the owner if its wait is over. */
+static void unref_unlock(struct upload *u)
+{
+    const struct upload_opts opts = u->opts;
+    bool last = --u->refs == 0;
+    bool resumes = u->state == PAUSED && (u->err < 0 || may_receive_locked(u));
+    bool drained = u->state == DRAINING && (u->err < 0 || u->n_stages == 0);
+
+    if (resumes || drained)
+        u->state = resumes ? RECEIVING : ENDED;
+    pthread_mutex_unlock(&u->lock);
+    if (resumes || drained)
+        opts.wake(opts.arg);
+    if (last) {
+        pthread_mutex_destroy(&u->lock);
+        buf_fini(&u->key);
+        free(u);
+    }
+}
+
+/* --- staging ---------------------------------------------------------------------------------- */
+
+/* Moves n extents from index `first` on into a new stage, and leaves one in their place. */
+static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
+{
+    struct extent *run = extents_of(u) + first;
+    struct stage *s = malloc(sizeof(*s));
+    uint64_t size = n * run->length;
+
+    if (s == NULL) {
+        u->err = -ENOMEM;
+        return NULL;
+    }
+    s->upload = u;
+    s->offset = run->offset;
+    s->args = (struct stage_args){
+        .key = buf_span(&u->key),
+        .patch = {.size = size, .extents = s->sources, .n_extents = n},
+    };
+    for (size_t i = 0; i < n; i++) {
+        s->sources[i] = run[i];
+        s->sources[i].offset -= s->offset;
+    }
+    *run = (struct extent){.offset = s->offset, .length = size};
+    memmove(run + 1, run + n, (n_extents(u) - first - n) * sizeof(*run));
+    u->extents.len -= (n - 1) * sizeof(*run);
+    u->n_stages++;
+    u->refs++;
+    return s;
+}
+
+/* Takes the result of a stage. Returns the stage that joins the run it completes, or NULL. */
+static struct stage *add_staged_locked(struct upload *u, uint64_t offset, struct snapshot *staged)
+{
+    struct extent *extents = extents_of(u);
+    size_t at = 0, rank;
+
+    while (extents[at].offset != offset)
+        at++;
+    extents[at].source = snapshot_ref(staged);
+    rank = (size_t)(offset / extents[at].length % BLOCK_FANOUT);
+    if (at - rank + BLOCK_FANOUT > n_extents(u))
+        return NULL;
+    for (size_t i = at - rank; i < at - rank + BLOCK_FANOUT; i++)
+        if (extents[i].source == NULL || extents[i].length != extents[at].length)
+            return NULL;
+    return stage_new_locked(u, at - rank, BLOCK_FANOUT);
+}
+
+/* Frees the stage. Returns the one that follows from it, or NULL. */
+static struct stage *stage_end(struct stage *s, const struct stage_result *res)
+{
+    struct upload *u = s->upload;
+    struct stage *join = NULL;
+
+    release_sources(s->sources, s->args.patch.n_extents);
+    pthread_mutex_lock(&u->lock);
+    u->n_stages--;
+    if (u->err == 0 && res->err < 0) {
+        u->err = res->err;
+        u->why = res->why;
+    }
+    if (u->err == 0)
+        join = add_staged_locked(u, s->offset, res->snapshot);
+    unref_unlock(u);
+    free(s);
+    return join;
+}
+
+static void on_staged(void *arg, struct stage_result *res);
+
+static void stage_start(struct stage *s)
+{
+    while (s != NULL) {
+        int err = cluster_stage_async(s->upload->opts.cluster, &s->args, on_staged, s);
+
+        s = err < 0 ? stage_end(s, &(struct stage_result){.err = err}) : NULL;
+    }
+}
+
+static void on_staged(void *arg, struct stage_result *res)
+{
+    stage_start(stage_end(arg, res));
+}
+
+/* --- parts ------------------------------------------------------------------------------------ */
+
+static void on_part_released(void *arg, void *data, size_t len)
+{
+    struct upload *u = arg;
+
+    free(data);
+    pthread_mutex_lock(&u->lock);
+    if (u->reserved == 0 && (u->state == RECEIVING || u->state == PAUSED))
+        u->reserved = len;
+    else
+        budget_give(u->opts.memory, len);
+    unref_unlock(u);
+}
+
+/* Allocates an empty part with room for cap bytes. */
+static int part_new_locked(struct upload *u, size_t cap, struct value *out)
+{
+    struct blob *blob;
+    void *data;
+
+    assert(cap > 0);
+    if (!reserve_locked(u, cap, u->opts.memory->max))
+        return -EAGAIN;
+    data = malloc(cap);
+    blob = data == NULL ? NULL : blob_borrow(data, cap, on_part_released, u);
+    if (blob == NULL) {
+        free(data);
+        return -ENOMEM;
+    }
+    u->reserved -= cap;
+    u->refs++;
+    *out = (struct value){blob, blob->data, 0};
+    return 0;
+}
+
+/* Appends an extent with the bytes of the current part. */
+static int add_part_locked(struct upload *u)
+{
+    struct extent e = {.offset = u->offset, .length = u->part.len};
+
+    if (buf_reserve(&u->extents, sizeof(e)) == NULL)
+        return -ENOMEM;
+    e.source = snapshot_of_value(u->part);
+    if (e.source == NULL)
+        return -ENOMEM;
+    buf_add(&u->extents, &e, sizeof(e));
+    u->offset += e.length;
+    return 0;
+}
+
+/* Allocates the first part, or enlarges it. */
+static int grow_part(struct upload *u)
+{
+    struct value old = u->part;
+    size_t cap = old.len == 0 ? FIRST_CAP : 2 * old.len;
+    int err;
+
+    pthread_mutex_lock(&u->lock);
+    err = part_new_locked(u, u->opts.length == UINT64_MAX ? cap : part_len_at(u, 0), &u->part);
+    pthread_mutex_unlock(&u->lock);
+    if (err < 0 || old.len == 0)
+        return err;
+    memcpy(u->part.blob->data, old.data, old.len);
+    u->part.len = old.len;
+    value_fini(&old);
+    return 0;
+}
+
+/* Stages the current part, which is full, and begins the next. */
+static int next_part(struct upload *u)
+{
+    struct value full = u->part;
+    struct stage *s = NULL;
+    int err;
+
+    pthread_mutex_lock(&u->lock);
+    err = add_part_locked(u);
+    if (err == 0)
+        err = part_new_locked(u, part_len_at(u, u->offset), &u->part);
+    if (err == 0)
+        s = stage_new_locked(u, n_extents(u) - 1, 1);
+    pthread_mutex_unlock(&u->lock);
+    if (err < 0)
+        return err;
+    value_fini(&full);
+    stage_start(s);
+    return 0;
+}
+
+/* --- the owner's calls ------------------------------------------------------------------------ */
+
+int upload_new(const struct upload_opts *opts, struct upload **out)
+{
+    struct upload *u = calloc(1, sizeof(*u));
+    int err;
+
+    if (u == NULL)
+        return -ENOMEM;
+    u->opts = *opts;
+    u->refs = 1;
+    pthread_mutex_init(&u->lock, NULL);
+    buf_add_span(&u->key, opts->key);
+    err = u->key.err;
+    if (opts->length != UINT64_MAX &&
+        !reserve_locked(u, part_len_at(u, 0) + part_len_at(u, UPLOAD_PART_LEN), opts->memory->max))
+        err = -EAGAIN;
+    if (err < 0)
+        upload_free(u);
+    else
+        *out = u;
+    return err;
+}
+
+void upload_free(struct upload *u)
+{
+    if (u == NULL)
+        return;
+    pthread_mutex_lock(&u->lock);
+    assert(u->state != PAUSED && u->state != DRAINING);
+    u->state = ENDED;
+    u->err = -ECANCELED; /* from here on, stages leave the extents alone */
+    budget_give(u->opts.memory, u->reserved);
+    pthread_mutex_unlock(&u->lock);
+    release_sources(extents_of(u), n_extents(u));
+    buf_fini(&u->extents);
+    value_fini(&u->part);
+    pthread_mutex_lock(&u->lock);
+    unref_unlock(u);
+}
+
+/* Returns what upload_add() and upload_finish() return. */
+static int result_unlock(struct upload *u, struct err *why)
+{
+    int r = u->state == PAUSED || u->state == DRAINING ? UPLOAD_WAIT : u->err;
+
+    if (r < 0)
+        *why = u->why;
+    pthread_mutex_unlock(&u->lock);
+    return r;
+}
+
+int upload_add(struct upload *u, struct span bytes, struct err *why)
+{
+    assert(bytes.len <= UPLOAD_PART_LEN && u->offset + u->part.len + bytes.len <= u->opts.length);
+    while (bytes.len > 0) {
+        size_t n;
+
+        if (u->part.blob == NULL || u->part.len == u->part.blob->len) {
+            int err = u->part.len < UPLOAD_PART_LEN ? grow_part(u) : next_part(u);
+
+            if (err < 0)
+                return err;
+        }
+        n = u->part.blob->len - u->part.len;
+        n = n < bytes.len ? n : bytes.len;
+        memcpy(u->part.blob->data + u->part.len, bytes.data, n);
+        u->part.len += n;
+        bytes = span_of(bytes.data + n, bytes.len - n);
+    }
+    pthread_mutex_lock(&u->lock);
+    if (u->err == 0 && u->offset > 0 && !may_receive_locked(u))
+        u->state = PAUSED;
+    return result_unlock(u, why);
+}
+
+int upload_finish(struct upload *u, struct err *why)
+{
+    pthread_mutex_lock(&u->lock);
+    u->state = u->err == 0 && u->n_stages > 0 ? DRAINING : ENDED;
+    if (u->state == ENDED && u->err == 0 && u->part.len > 0)
+        u->err = add_part_locked(u);
+    return result_unlock(u, why);
+}
+
+struct patch upload_patch(struct upload *u, uint64_t keep)
+{
+    struct extent *extents = extents_of(u);
+    struct patch p = {.keep = keep, .size = keep, .extents = extents, .n_extents = n_extents(u)};
+
+    for (size_t i = 0; i < p.n_extents; i++) {
+        extents[i].offset = p.size;
+        p.size += extents[i].length;
+    }
+    return p;
+}

@@ -1,0 +1,226 @@
+/*
+ * test_upload.c - an upload yields its bytes in order and within its bounds, however its stages
+ * end. The test takes the place of the cluster.
+ */
+#include "node/routes/upload.h"
+
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define PART ((uint64_t)UPLOAD_PART_LEN)
+#define PIECE_LEN 100003u
+#define PERIOD 251u /* byte i of a body is i % PERIOD */
+
+struct pending {
+    const struct stage_args *args;
+    stage_done_fn *done;
+    void *arg;
+};
+
+static struct pending pending[UPLOAD_STAGES_MAX];
+static unsigned n_pending, n_wakes;
+static struct budget memory;
+static struct err why;
+static uint8_t pattern[UPLOAD_PART_LEN + PERIOD];
+static uint64_t n_sent;
+
+int __wrap_cluster_stage_async(struct cluster *c, const struct stage_args *args,
+                               stage_done_fn *done, void *arg);
+
+int __wrap_cluster_stage_async(struct cluster *c, const struct stage_args *args,
+                               stage_done_fn *done, void *arg)
+{
+    (void)c;
+    assert_in_range(n_pending, 0, UPLOAD_STAGES_MAX - 1);
+    pending[n_pending++] = (struct pending){args, done, arg};
+    return 0;
+}
+
+static struct value bytes_of(const struct extent *e)
+{
+    struct value v = {0};
+
+    assert_true(snapshot_bytes(e->source, &v));
+    return v;
+}
+
+/* Checks that the extents fill the patch with the pattern, beginning with the byte `first`. */
+static void assert_pattern(struct patch p, uint8_t first)
+{
+    uint64_t at = p.keep;
+
+    for (size_t i = 0; i < p.n_extents; i++) {
+        struct value v = bytes_of(&p.extents[i]);
+
+        assert_int_equal(p.extents[i].offset, at);
+        assert_int_equal(memcmp(v.data, pattern + (first + at - p.keep) % PERIOD, v.len), 0);
+        at += p.extents[i].length;
+    }
+    assert_int_equal(at, p.size);
+}
+
+/* Ends stage i. Its first byte stands for the whole snapshot, which was checked to follow it. */
+static void end_stage(unsigned i, int err)
+{
+    struct stage_result res = {.err = err};
+    struct pending p;
+    struct value v;
+
+    assert_true(i < n_pending);
+    p = pending[i];
+    memmove(&pending[i], &pending[i + 1], (--n_pending - i) * sizeof(p));
+    assert_int_equal(value_copy(span_of(bytes_of(p.args->patch.extents).data, 1), &v), 0);
+    assert_pattern(p.args->patch, v.data[0]);
+    res.snapshot = err == 0 ? snapshot_of_value(v) : NULL;
+    p.done(p.arg, &res);
+    snapshot_unref(res.snapshot);
+    value_fini(&v);
+}
+
+static void on_wake(void *arg)
+{
+    (void)arg;
+    n_wakes++;
+}
+
+static struct upload *begin(uint64_t length, uint64_t budget)
+{
+    const struct upload_opts opts = {.memory = &memory, .length = length, .wake = on_wake};
+    struct upload *u = NULL;
+
+    memory.max = budget;
+    n_sent = n_wakes = 0;
+    assert_int_equal(upload_new(&opts, &u), 0);
+    return u;
+}
+
+static void end(struct upload *u)
+{
+    upload_free(u);
+    while (n_pending > 0)
+        end_stage(0, 0);
+    assert_int_equal(atomic_load(&memory.used), 0);
+}
+
+/* Sends on, up to `length` or the first result that is not 0. */
+static int send_body(struct upload *u, uint64_t length)
+{
+    int r = 0;
+
+    while (r == 0 && n_sent < length) {
+        size_t n = length - n_sent < PIECE_LEN ? (size_t)(length - n_sent) : PIECE_LEN;
+
+        r = upload_add(u, span_of(pattern + n_sent % PERIOD, n), &why);
+        n_sent += n;
+    }
+    return r;
+}
+
+/* Ends the newest stages first, and only while the upload waits. Returns the number of extents. */
+static size_t round_trip(uint64_t length, uint64_t announced, uint64_t budget)
+{
+    struct upload *u = begin(announced, budget);
+    struct patch p;
+
+    for (;;) {
+        int r = send_body(u, length);
+
+        r = r == 0 ? upload_finish(u, &why) : r;
+        if (r == 0)
+            break;
+        assert_int_equal(r, UPLOAD_WAIT);
+        while (n_wakes == 0)
+            end_stage(n_pending - 1, 0);
+        assert_int_equal(n_wakes--, 1);
+    }
+    assert_pattern(upload_patch(u, 77), 0);
+    p = upload_patch(u, 0);
+    assert_pattern(p, 0);
+    assert_int_equal(p.size, length);
+    end(u);
+    return p.n_extents;
+}
+
+static void a_body_keeps_its_bytes_with_ample_or_minimal_memory(void **state)
+{
+    static const uint64_t lengths[] = {0, 1, 65537, PART, PART + 1, 2 * PART, 7 * PART - 1};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
+        for (uint64_t budget = 2 * PART; budget <= 20 * PART; budget *= 10) {
+            round_trip(lengths[i], lengths[i], budget);
+            round_trip(lengths[i], UINT64_MAX, budget);
+        }
+    }
+}
+
+static void runs_of_staged_parts_are_joined(void **state)
+{
+    (void)state;
+    assert_int_equal(round_trip(PART * (2 * BLOCK_FANOUT + 3), UINT64_MAX, 20 * PART), 2 + 3);
+}
+
+static void the_largest_body_reserves_two_parts(void **state)
+{
+    const struct upload_opts opts = {.memory = &memory, .length = 1};
+    struct upload *u = begin(VALUE_SIZE_LIMIT, 2 * PART), *other;
+
+    (void)state;
+    assert_int_equal(upload_new(&opts, &other), -EAGAIN);
+    end(u);
+}
+
+static void a_part_is_charged_until_the_slowest_replica_has_it(void **state)
+{
+    struct upload *u = begin(9 * PART, 2 * PART);
+    struct value unsent;
+
+    (void)state;
+    assert_int_equal(send_body(u, 9 * PART), UPLOAD_WAIT);
+    unsent = value_ref(bytes_of(pending[0].args->patch.extents));
+    end_stage(0, 0);
+    assert_int_equal(n_wakes, 0);
+    value_fini(&unsent);
+    assert_int_equal(n_wakes, 1);
+    end(u);
+}
+
+static void a_failed_stage_wakes_and_fails_the_upload(void **state)
+{
+    struct upload *u = begin(9 * PART, 20 * PART);
+
+    (void)state;
+    assert_int_equal(send_body(u, 9 * PART), UPLOAD_WAIT);
+    end_stage(1, -ENOSPC);
+    assert_int_equal(n_wakes, 1);
+    assert_int_equal(send_body(u, 9 * PART), -ENOSPC);
+    end(u);
+
+    u = begin(3 * PART, 20 * PART);
+    assert_int_equal(send_body(u, 3 * PART), 0);
+    assert_int_equal(upload_finish(u, &why), UPLOAD_WAIT);
+    end_stage(0, -EHOSTDOWN);
+    assert_int_equal(upload_finish(u, &why), -EHOSTDOWN);
+    end(u);
+    assert_int_equal(n_wakes, 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_body_keeps_its_bytes_with_ample_or_minimal_memory),
+        cmocka_unit_test(runs_of_staged_parts_are_joined),
+        cmocka_unit_test(the_largest_body_reserves_two_parts),
+        cmocka_unit_test(a_part_is_charged_until_the_slowest_replica_has_it),
+        cmocka_unit_test(a_failed_stage_wakes_and_fails_the_upload),
+    };
+
+    for (size_t i = 0; i < sizeof(pattern); i++)
+        pattern[i] = (uint8_t)(i % PERIOD);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
