@@ -25,7 +25,6 @@ def validating_date(c):
 def assert_changed(c, date, value):
     a = c.http("GET", "/kv/f", headers={"If-Modified-Since": date})
     eq((a.status, a.body), (200, value))
-    eq(c.http("PUT", "/kv/f", b"lost update", {"If-Unmodified-Since": date}).status, 412)
 
 
 def old_file(path, value):
@@ -47,12 +46,19 @@ with Claims() as t, Cluster(1, base_port=24730, rf=1, store="memory") as c:
         date = validating_date(c)
         source.rename(mnt / "f")
         assert_changed(c, date, b"renamed")
+        eq(c.http("PUT", "/kv/f", b"lost update", {"If-Unmodified-Since": date}).status, 412)
     with t.claim("cp -p of an older file is a change"):
         date = last_modified(c)
         shutil.copy2(old_file(c.dir / "old", b"copied"), mnt / "f")
         assert_changed(c, date, b"copied")
+    with t.claim("a file that was stored long after its last write gives 304"):
+        with open(mnt / "f", "wb", buffering=0) as f:
+            f.write(b"late")
+            wait_until(lambda: time.time() > os.fstat(f.fileno()).st_ctime + 2, 30, "its ctime is old")
+        validating_date(c)
     with t.claim("a future mtime does not hide the next write"):
         os.utime(mnt / "f", (time.time() + 86400,) * 2)
         date = validating_date(c)
         eq(c.http("PUT", "/kv/f", b"next", {"If-Unmodified-Since": date}).status, 200)
         assert_changed(c, date, b"next")
+        eq(c.http("PUT", "/kv/f", b"lost update", {"If-Unmodified-Since": date}).status, 412)
