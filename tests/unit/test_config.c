@@ -148,6 +148,7 @@ static void nodes_come_sorted_by_id_whatever_the_order_in_the_file(void **state)
     assert_int_equal(c->virtual_nodes, 7);
     assert_int_equal(c->hash, RING_FNV1A_MIX);
     assert_int_equal(c->max_value_size, 1ull << 40);
+    assert_int_equal(c->flat_size_max, 1ull << 40);
     assert_int_equal(ring_n_nodes(c->ring), 3);
     assert_int_equal(ring_n_points(c->ring), 21);
     assert_int_equal(ring_n_replicas(c->ring), 2);
@@ -161,7 +162,8 @@ static void what_is_not_said_has_its_default(void **state)
     (void)state;
     assert_int_equal(c->virtual_nodes, 100);
     assert_int_equal(c->hash, RING_FNV1A);
-    assert_int_equal(c->max_value_size, 1 << 30);
+    assert_int_equal(c->max_value_size, 1ull << 40);
+    assert_int_equal(c->flat_size_max, 1 << 30);
     config_free(c);
 }
 
