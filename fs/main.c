@@ -356,6 +356,9 @@ static int make_core(struct program *p)
         .cluster = p->cluster,
         .subdir = buf_span(&p->opts.subdir),
         .read_one = p->opts.read_one,
+        .writeback = {.delay_ms = p->opts.writeback_ms,
+                      .timeout_ms = p->opts.timeout_ms,
+                      .in_place = p->opts.overwrite_in_place},
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask}};
     int err = callers_new(&p->mount.callers);
 
@@ -498,7 +501,7 @@ static int mount_and_serve(struct program *p)
             code = fail("starting", strerror(-failed));
     }
     if (code == 0 && p->opts.attr_timeout_s > 0) {
-        int failed = revisit_new(p->opts.mountpoint, &p->revisit);
+        int failed = revisit_new(p->opts.mountpoint, RELOOKUP_XATTR, &p->revisit);
 
         if (failed < 0)
             code = fail("starting", strerror(-failed));

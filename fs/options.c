@@ -36,6 +36,9 @@ const char options_usage[] =
     "while the nodes\n"
     "                        tell of changes (1); 0: nothing is kept, neither by the mount\n"
     "  -o timeout=S          seconds after which a call without a quorum of nodes fails (5)\n"
+    "  -o writeback=S        seconds within which written data is stored in the background (1)\n"
+    "  -o overwrite=atomic|inplace  a truncating overwrite is published by its first fsync or\n"
+    "                        close; or it is written back like any other change\n"
     "  -o read=quorum|one    who answers reads: a majority of the replicas; or the first live one, "
     "cheaper:\n"
     "                        it may be old\n"
@@ -112,6 +115,25 @@ static int set_timeout(struct options *o, const char *value, struct err *err)
     return code;
 }
 
+static int set_writeback(struct options *o, const char *value, struct err *err)
+{
+    double s = 0;
+    int code = parse_seconds("writeback", value, 86400, &s, err);
+
+    if (code == 0)
+        o->writeback_ms = s < 0.001 ? 1 : (uint32_t)(s * 1000);
+    return code;
+}
+
+static int set_overwrite(struct options *o, const char *value, struct err *err)
+{
+    o->overwrite_in_place = value != NULL && strcmp(value, "inplace") == 0;
+    if (o->overwrite_in_place || (value != NULL && strcmp(value, "atomic") == 0))
+        return 0;
+    return err_set(err, -EINVAL, "option overwrite: '%s' is neither atomic nor inplace",
+                   value != NULL ? value : "");
+}
+
 static int set_max_threads(struct options *o, const char *value, struct err *err)
 {
     uint32_t n = 0;
@@ -171,6 +193,8 @@ static const struct option_kind {
     {"umask", set_umask, false, true},
     {"attr_timeout", set_attr_timeout, false, true},
     {"timeout", set_timeout, false, true},
+    {"writeback", set_writeback, false, true},
+    {"overwrite", set_overwrite, false, true},
     {"read", set_read, false, true},
     {"max_threads", set_max_threads, false, true},
     {"subdir", set_subdir, false, true},

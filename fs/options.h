@@ -14,7 +14,8 @@ struct options {
     bool foreground, debug;
     uint32_t uid, gid, umask;
     double attr_timeout_s;
-    uint32_t timeout_ms;
+    uint32_t timeout_ms, writeback_ms;
+    bool overwrite_in_place;
     unsigned max_threads;
     bool read_one, sync, noatime, nosymfollow;
     struct buf subdir; /* key prefix of the mount's root */

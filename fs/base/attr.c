@@ -54,6 +54,7 @@ struct meta meta_of_record(const struct attr_defaults *d, const struct record *r
                      .rdev = r->rdev,
                      .size = r->size,
                      .value_id = record_value_id(r),
+                     .generation = record_generation(r),
                      .mtime_ns = r->mtime_ns,
                      .ctime_ns = r->ctime_ns,
                      .atime_ns = r->atime_ns};

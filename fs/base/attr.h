@@ -29,8 +29,20 @@ struct meta {
     uint64_t rdev, size;
     uint64_t ino;      /* st_ino, kept through renames; 0: it has that of its path */
     uint64_t value_id; /* record_value_id(); 0: not known */
+    uint64_t generation; /* record_generation(); 0: not known */
     int64_t mtime_ns, ctime_ns, atime_ns;
 };
+
+/* False if b, a later version of a's key, is another file. Keys stored over HTTP have no st_ino. */
+static inline bool meta_same_file(const struct meta *a, const struct meta *b)
+{
+    return a->ino == b->ino || b->ino == 0;
+}
+
+static inline bool record_is_regular(const struct record *r)
+{
+    return record_is_live(r) && ((r->mode & S_IFMT) == 0 || S_ISREG(r->mode));
+}
 
 /* A change asked for by chmod, chown or utimens. Only fields whose bit is set count. Sizes are
  * changed elsewhere. */

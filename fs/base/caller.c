@@ -274,17 +274,19 @@ static bool read_file(const char *path, char *out, size_t size)
     return true;
 }
 
-/* True if this text from /proc/PID/fdinfo is of a descriptor that can write to the file with this
- * st_ino. */
-static bool is_writer_of(const char *text, uint64_t st_ino)
+/* True if this text from /proc/PID/fdinfo is of a descriptor of the file with this st_ino that is
+ * positioned at or after `offset`, and can write if `writer` is set. */
+static bool is_match(const char *text, uint64_t st_ino, uint64_t offset, bool writer)
 {
     const char *ino = strstr(text, "\nino:"), *flags = strstr(text, "flags:");
+    const char *pos = strstr(text, "pos:");
 
-    return ino != NULL && flags != NULL && strtoull(ino + 5, NULL, 10) == st_ino &&
-           (strtoul(flags + 6, NULL, 8) & O_ACCMODE) != O_RDONLY;
+    return ino != NULL && flags != NULL && pos != NULL && strtoull(ino + 5, NULL, 10) == st_ino &&
+           strtoull(pos + 4, NULL, 10) >= offset &&
+           (!writer || (strtoul(flags + 6, NULL, 8) & O_ACCMODE) != O_RDONLY);
 }
 
-int caller_holds_open(const struct caller *who, uint64_t st_ino)
+static int has_descriptor(const struct caller *who, uint64_t st_ino, uint64_t offset, bool writer)
 {
     char path[320], text[512];
     bool found = false;
@@ -303,8 +305,18 @@ int caller_holds_open(const struct caller *who, uint64_t st_ino)
             continue;
         n++;
         snprintf(path, sizeof(path), "/proc/%ld/fdinfo/%s", (long)who->pid, e->d_name);
-        found = read_file(path, text, sizeof(text)) && is_writer_of(text, st_ino);
+        found = read_file(path, text, sizeof(text)) && is_match(text, st_ino, offset, writer);
     }
     closedir(d);
     return found;
+}
+
+int caller_holds_open(const struct caller *who, uint64_t st_ino)
+{
+    return has_descriptor(who, st_ino, 0, true);
+}
+
+int caller_has_reached(const struct caller *who, uint64_t st_ino, uint64_t offset)
+{
+    return has_descriptor(who, st_ino, offset, false);
 }

@@ -72,5 +72,7 @@ static inline bool caller_keeps_privileges(const struct caller *who)
  * st_ino, 0 if none was found, or -errno if the process cannot be inspected.
  */
 int caller_holds_open(const struct caller *who, uint64_t st_ino);
+/* The same for a descriptor whose position is at least `offset`. */
+int caller_has_reached(const struct caller *who, uint64_t st_ino, uint64_t offset);
 
 #endif

@@ -12,6 +12,8 @@
 
 #define SLOTS 8192u /* of changes, by hash; keys that share one are only kept less often */
 #define OWN_SLOTS 1024u
+#define RELOOKUP_US 1000000u /* between two forced lookups of one name */
+#define REPLY_US 500000u     /* until the kernel has acted on a reply */
 
 /* A write of this mount, as the feed will report it. */
 struct own {
@@ -83,7 +85,7 @@ static struct kept *kept_locked(struct inode *in, uint64_t hash)
         k->hash = hash;
         k->epoch = 0;
         k->found = (struct found){0};
-        k->told = BALLOT_NONE;
+        k->told = k->shown = BALLOT_NONE;
     }
     return k;
 }
@@ -226,6 +228,8 @@ static void change_key(struct follow *f, const struct change *c, uint64_t hash)
         tell_kernel(f, c, in);
     if (!seen && is_taken_for_granted(f, c, in))
         look_again(f, c, c->key);
+    else if (inode_has_file(f->inodes, in) && is_by_others(f, c))
+        follow_relookup(f, in);
     inode_put(f->inodes, in);
 }
 
@@ -463,7 +467,8 @@ bool follow_recall(struct follow *f, struct inode *in, struct found *out)
     bool there;
 
     pthread_mutex_lock(&f->lock);
-    there = in->kept.hash == hash && in->kept.epoch != 0 && in->kept.epoch == f->epoch &&
+    there = !in->superseded && in->kept.hash == hash && in->kept.epoch != 0 &&
+            in->kept.epoch == f->epoch &&
             !is_old(&in->kept, &in->kept.found); /* an open saw a newer one before the feed did */
     if (there)
         *out = in->kept.found;
@@ -482,13 +487,13 @@ void follow_saw(struct follow *f, struct inode *in, struct span key, struct ball
     pthread_mutex_unlock(&f->lock);
 }
 
-bool follow_is_behind(struct follow *f, struct inode *in, struct span key, struct ballot version)
+bool follow_is_behind(struct follow *f, struct inode *in, struct ballot version)
 {
-    uint64_t hash = hash_xxh3(key);
+    uint64_t hash = inode_hash(f->inodes, in, hash_xxh3);
     bool behind;
 
     pthread_mutex_lock(&f->lock);
-    behind = !ballot_is_none(version) && ballot_cmp(version, kept_locked(in, hash)->told) < 0;
+    behind = ballot_cmp(version, kept_locked(in, hash)->told) < 0;
     pthread_mutex_unlock(&f->lock);
     return behind;
 }
@@ -558,6 +563,70 @@ bool follow_is_named(struct follow *f, struct inode *in)
     return named;
 }
 
+void follow_relookup(struct follow *f, struct inode *in)
+{
+    struct buf key = {0};
+
+    if (f->kernel.look_again != NULL && follow_is_named(f, in) &&
+        follow_suspend_name(f, in, RELOOKUP_US) && inode_key(f->inodes, in, &key) == 0)
+        f->kernel.look_again(f->kernel.arg, buf_span(&key));
+    buf_fini(&key);
+}
+
+void follow_show(struct follow *f, struct inode *in, const struct found *found)
+{
+    uint64_t hash = inode_hash(f->inodes, in, hash_xxh3);
+    struct kept *k;
+
+    pthread_mutex_lock(&f->lock);
+    k = kept_locked(in, hash);
+    if (!found->lone)
+        k->shown = ballot_max(k->shown, found->version);
+    if (found->meta.size != k->shown_size)
+        k->other_until_us = k->shown_until_us;
+    k->shown_size = found->meta.size;
+    k->shown_until_us = clock_awake_us() + REPLY_US;
+    pthread_mutex_unlock(&f->lock);
+}
+
+struct ballot follow_shown(struct follow *f, struct inode *in)
+{
+    uint64_t hash = inode_hash(f->inodes, in, hash_xxh3);
+    struct ballot shown;
+
+    pthread_mutex_lock(&f->lock);
+    shown = kept_locked(in, hash)->shown;
+    pthread_mutex_unlock(&f->lock);
+    return shown;
+}
+
+bool follow_size_is_racy(struct follow *f, struct inode *in, uint64_t size)
+{
+    uint64_t until_us;
+
+    pthread_mutex_lock(&f->lock);
+    until_us = size == in->kept.shown_size ? in->kept.other_until_us : in->kept.shown_until_us;
+    pthread_mutex_unlock(&f->lock);
+    return clock_awake_us() < until_us;
+}
+
+void follow_settle_size(struct follow *f, struct inode *in)
+{
+    pthread_mutex_lock(&f->lock);
+    in->kept.shown_until_us = in->kept.other_until_us = 0;
+    pthread_mutex_unlock(&f->lock);
+}
+
+uint64_t follow_size(struct follow *f, struct inode *in)
+{
+    uint64_t size;
+
+    pthread_mutex_lock(&f->lock);
+    size = in->kept.size;
+    pthread_mutex_unlock(&f->lock);
+    return size;
+}
+
 void follow_set_size(struct follow *f, struct inode *in, uint64_t size)
 {
     pthread_mutex_lock(&f->lock);
@@ -591,7 +660,7 @@ struct follow_pages follow_pages(struct follow *f, struct inode *in)
     struct follow_pages pages;
 
     pthread_mutex_lock(&f->lock);
-    pages = (struct follow_pages){.version = in->kept.pages, .n_mixed = in->kept.n_mixed};
+    pages = (struct follow_pages){.content_id = in->kept.pages, .n_mixed = in->kept.n_mixed};
     pthread_mutex_unlock(&f->lock);
     return pages;
 }
@@ -599,16 +668,8 @@ struct follow_pages follow_pages(struct follow *f, struct inode *in)
 void follow_mix_pages(struct follow *f, struct inode *in)
 {
     pthread_mutex_lock(&f->lock);
-    in->kept.pages = BALLOT_NONE;
+    in->kept.pages = 0;
     in->kept.n_mixed++;
-    pthread_mutex_unlock(&f->lock);
-}
-
-void follow_renumber_pages(struct follow *f, struct inode *in, struct ballot from, struct ballot to)
-{
-    pthread_mutex_lock(&f->lock);
-    if (!ballot_is_none(in->kept.pages) && ballot_cmp(in->kept.pages, from) == 0)
-        in->kept.pages = to;
     pthread_mutex_unlock(&f->lock);
 }
 
@@ -616,6 +677,6 @@ void follow_set_pages(struct follow *f, struct inode *in, const struct follow_pa
 {
     pthread_mutex_lock(&f->lock);
     if (in->kept.n_mixed == pages->n_mixed && f->kernel.forget != NULL)
-        in->kept.pages = pages->version;
+        in->kept.pages = pages->content_id;
     pthread_mutex_unlock(&f->lock);
 }

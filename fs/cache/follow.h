@@ -101,7 +101,7 @@ bool follow_recall(struct follow *f, struct inode *in, struct found *out);
 /* Notes that this version of in's key exists, however that was learned. */
 void follow_saw(struct follow *f, struct inode *in, struct span key, struct ballot version);
 /* True if a newer version of in's key than this one is known. */
-bool follow_is_behind(struct follow *f, struct inode *in, struct span key, struct ballot version);
+bool follow_is_behind(struct follow *f, struct inode *in, struct ballot version);
 /* Returns the newest version of in's key that is known, or none. Nobody on this mount may be shown
  * an older one. */
 struct ballot follow_told(struct follow *f, struct inode *in, struct span key);
@@ -115,6 +115,13 @@ void follow_set_named(struct follow *f, struct inode *in, unsigned for_s);
 bool follow_suspend_name(struct follow *f, struct inode *in, uint64_t for_us);
 bool follow_is_suspended(struct follow *f, struct inode *in);
 bool follow_is_named(struct follow *f, struct inode *in);
+/*
+ * Has the kernel look up the cached name of an open file again, soon. GETATTR does not tell stat
+ * from fstat, so it cannot fail with -ESTALE when such a file is replaced. The look_again callback
+ * reads the attribute RELOOKUP_XATTR, which can.
+ */
+void follow_relookup(struct follow *f, struct inode *in);
+#define RELOOKUP_XATTR "system.kvfs.lookup"
 
 /*
  * File sizes. copy_file_range(2) and sendfile(2) stop where the kernel believes that the file ends,
@@ -127,6 +134,18 @@ void follow_set_size(struct follow *f, struct inode *in, uint64_t size); /* the 
 void follow_extend(struct follow *f, struct inode *in, uint64_t end);    /* the kernel wrote */
 /* True if the kernel may take a file of this size for shorter, and its open is to be refused. */
 bool follow_is_short(struct follow *f, struct inode *in, uint64_t size);
+uint64_t follow_size(struct follow *f, struct inode *in);
+
+/*
+ * An inode that is not open is reused for the next generation. A reply about the previous one may
+ * then reach the kernel after the open, and cut its cached reads short. So replies are noted here
+ * before they check whether the file is open, and an open that may race with one bypasses the cache.
+ */
+void follow_show(struct follow *f, struct inode *in, const struct found *found);
+struct ballot follow_shown(struct follow *f, struct inode *in); /* the newest such version */
+bool follow_size_is_racy(struct follow *f, struct inode *in, uint64_t size);
+/* This mount has written the file, which makes the kernel ignore older replies. */
+void follow_settle_size(struct follow *f, struct inode *in);
 
 /*
  * Cached pages. The kernel may keep them from one open to the next, but only if all of them are
@@ -134,14 +153,11 @@ bool follow_is_short(struct follow *f, struct inode *in, uint64_t size);
  * it has certainly dropped them once a request comes through the new handle.
  */
 struct follow_pages {
-    struct ballot version; /* none: they are mixed */
+    uint64_t content_id;   /* 0: they are mixed */
     uint64_t n_mixed;      /* how often they became mixed */
 };
 struct follow_pages follow_pages(struct follow *f, struct inode *in);
 void follow_mix_pages(struct follow *f, struct inode *in);
-/* Version `from` became `to` with the same value, so pages of the one are pages of the other. */
-void follow_renumber_pages(struct follow *f, struct inode *in, struct ballot from,
-                           struct ballot to);
 /*
  * The kernel has dropped all pages that are not of this version. Has no effect if the pages became
  * mixed after pages->n_mixed was read, nor without callbacks to the kernel, which then drops all

@@ -87,7 +87,7 @@ static struct inode *find_key_locked(struct inode_table *t, struct span key, enu
 {
     struct inode *in = t->by_key[key_bucket(t, key, kind)];
 
-    while (in != NULL && (in->kind != kind || !span_eq(key_of(in), key)))
+    while (in != NULL && (in->kind != kind || in->superseded || !span_eq(key_of(in), key)))
         in = in->next_by_key;
     return in;
 }
@@ -445,9 +445,24 @@ void inode_drop(struct inode_table *t, struct span key, enum inode_kind kind)
     pthread_mutex_unlock(&t->lock);
 }
 
+void inode_supersede(struct inode_table *t, struct inode *in)
+{
+    pthread_mutex_lock(&t->lock);
+    in->superseded = true;
+    in->seen.pid = 0;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void inode_unlink(struct inode_table *t, struct inode *in)
+{
+    pthread_mutex_lock(&t->lock);
+    drop_locked(t, in);
+    pthread_mutex_unlock(&t->lock);
+}
+
 static int move_locked(struct inode_table *t, struct inode *in, struct span to)
 {
-    struct inode *old = find_key_locked(t, to, in->kind);
+    struct inode *old = in->superseded ? NULL : find_key_locked(t, to, in->kind);
     uint8_t *key;
 
     if (old == in)
@@ -500,7 +515,7 @@ int inode_move_tree(struct inode_table *t, struct span from, struct span to, boo
             buf_add(&key, in->key + from.len, in->key_len - from.len);
             err = key.err;
             there = err == 0 ? find_key_locked(t, buf_span(&key), in->kind) : NULL;
-            taken = there != NULL && there->file != NULL;
+            taken = there != NULL && there->file != NULL && !in->superseded;
             if (in->file == NULL && (into || taken))
                 drop_locked(t, in);
             else if (err == 0 && !taken)
@@ -683,7 +698,8 @@ static int by_id(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n)
+/* prefix NULL: all files. */
+static int list_files(struct inode_table *t, const struct span *prefix, struct file ***out, size_t *n)
 {
     struct file **files = NULL;
     size_t n_files = 0, cap = 0;
@@ -697,8 +713,9 @@ int inode_files_below(struct inode_table *t, struct span prefix, struct file ***
         err = -ENOMEM;
     for (struct list *l = t->files.next; files != NULL && l != &t->files; l = l->next) {
         struct file *f = (struct file *)container_of(l, struct file_entry, link);
+        const struct inode *in = entry_of(f)->inode;
 
-        if (!entry_of(f)->inode->gone && span_has_prefix(key_of(entry_of(f)->inode), prefix)) {
+        if (prefix == NULL || (!in->gone && span_has_prefix(key_of(in), *prefix))) {
             entry_of(f)->refs++;
             files[n_files++] = f;
         }
@@ -711,4 +728,24 @@ int inode_files_below(struct inode_table *t, struct span prefix, struct file ***
     *out = files;
     *n = n_files;
     return 0;
+}
+
+int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n)
+{
+    return list_files(t, &prefix, out, n);
+}
+
+int inode_files(struct inode_table *t, struct file ***out, size_t *n)
+{
+    return list_files(t, NULL, out, n);
+}
+
+bool inode_has_file(struct inode_table *t, struct inode *in)
+{
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    has = in->file != NULL;
+    pthread_mutex_unlock(&t->lock);
+    return has;
 }

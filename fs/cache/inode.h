@@ -10,8 +10,9 @@
  *           another file, is *gone*: it has no key, and lives on only for its open handles.
  *   st_ino  the number that programs see, see attr.h.
  *
- * For each (key, kind) there is at most one inode that is not gone, so all handles of a file share
- * one struct file.
+ * For each (key, kind), lookups find at most one inode. If that is open when they see another
+ * generation of the file, it is *superseded*: its handles keep it, with its key, pages and size,
+ * and the name gets a new inode. One that is not open is simply reused.
  */
 #ifndef KVFS_FS_CACHE_INODE_H
 #define KVFS_FS_CACHE_INODE_H
@@ -78,12 +79,15 @@ struct kept {
     uint64_t epoch;      /* in which found holds; 0: it does not */
     struct found found;  /* last read; all changes up to its version are known */
     struct ballot told;  /* the newest version heard of */
-    struct ballot pages; /* version of all pages that the kernel has; none: they are mixed */
+    struct ballot shown; /* the newest whose attributes went to the kernel */
+    uint64_t pages;      /* content id of all pages that the kernel has; 0: they are mixed */
     uint64_t n_mixed;    /* how often the pages became mixed */
     /* until then the kernel may walk over the name without asking; clock_awake_us() */
     uint64_t named_until_us;
     uint64_t suspended_until_us; /* see follow_suspend_name(); same clock */
     uint64_t size; /* of the file, as the kernel knows it */
+    /* A reply with shown_size, or with another size, may be on its way until then. */
+    uint64_t shown_size, shown_until_us, other_until_us;
 };
 
 /* When this mount last made or removed a name in a directory, and whether that time is stored.
@@ -108,6 +112,7 @@ struct inode {
     bool gone;
     /* It is gone because of what another mount did. Read without the lock. */
     atomic_bool ousted;
+    atomic_bool superseded; /* read without the lock */
     uint64_t nlookup;  /* entry replies that the kernel has not forgotten */
     unsigned refs;     /* handles and calls under way */
     uint32_t type;     /* S_IFMT of a file */
@@ -162,6 +167,10 @@ uint64_t inode_hash(struct inode_table *t, struct inode *in, uint64_t (*hash)(st
 
 /* The key was deleted, or belongs to another file now: its inode, if any, is gone. */
 void inode_drop(struct inode_table *t, struct span key, enum inode_kind kind);
+/* Makes the next lookup of the key create a new inode. */
+void inode_supersede(struct inode_table *t, struct inode *in);
+/* Like inode_drop(), for an inode that may be superseded. */
+void inode_unlink(struct inode_table *t, struct inode *in);
 /* `from` was renamed to `to`. The inode that had the new name, if any, is gone. */
 int inode_move(struct inode_table *t, struct span from, struct span to, enum inode_kind kind);
 /*
@@ -221,5 +230,8 @@ bool inode_detach(struct inode_table *t, struct file *f);
 /* Returns all open files that are not gone and whose key starts with prefix, each with a reference,
  * in the order of their ids. The caller frees *out, which may be NULL if there are none. */
 int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n);
+/* The same for all open files, gone or not. */
+int inode_files(struct inode_table *t, struct file ***out, size_t *n);
+bool inode_has_file(struct inode_table *t, struct inode *in);
 
 #endif

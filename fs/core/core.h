@@ -6,7 +6,6 @@
 #include <pthread.h>
 
 #include "fs/base/caller.h"
-#include "fs/base/content.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
 #include "fs/cache/follow.h"
@@ -14,7 +13,9 @@
 #include "fs/cache/listings.h"
 #include "fs/cache/looked.h"
 
+struct read_cache;
 struct dirtimes;
+struct writeback;
 
 struct fs {
     struct cluster *cluster;
@@ -25,7 +26,9 @@ struct fs {
     struct attr_defaults defaults;
     bool read_one; /* see fs_opts */
     uint64_t max_value_size;
-    struct content_pool pool; /* memory limits for the contents of open files */
+    struct read_cache *read_cache;
+    struct writeback *writeback;
+    _Atomic uint64_t uncached_until_us; /* until then, lookups do not let the kernel cache files */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct looked looked;
     struct span subdir;           /* see fs_opts */
@@ -104,6 +107,8 @@ bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int
 /* True if another call is moving a directory that the inode is in. Never blocks. */
 bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in);
 
+/* Describes the live record of a file. */
+struct found found_file(const struct fs *fs, const struct record *r);
 /* Reads the key of a file. -ENOENT: it is not live. from, at_least: as in read_args. */
 int key_find_file(struct fs *fs, struct caller *who, struct span key, enum read_from from,
                   struct ballot at_least, struct found *out);
@@ -119,8 +124,8 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
 /* Finds the directory that shows under a name, or else the file. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
               struct found *out);
-/* The same, from a majority. If it finds a file of at most CHUNK_SIZE, *read gets its record and
- * value, for read_result_fini(); otherwise *read is left alone. read may be NULL. */
+/* The same, from a majority. If it finds a file, *read gets its record and a
+ * snapshot, for read_result_fini(); otherwise *read is left alone. read may be NULL. */
 int name_read(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
               struct read_result *read);
 

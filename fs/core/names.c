@@ -166,6 +166,14 @@ static struct found found_dir(struct fs *fs, const struct entry *e, bool marker,
     return f;
 }
 
+struct found found_file(const struct fs *fs, const struct record *r)
+{
+    return (struct found){.kind = INODE_FILE,
+                          .meta = meta_of_record(&fs->defaults, r, false),
+                          .version = r->version,
+                          .no_xattrs = r->attrs.len == 0};
+}
+
 /* Finds the key that the directory `prefix` hides: the prefix without its '/'. One read of that key
  * finds the directory, too. False: there is no such key. */
 static bool beside(struct span prefix, struct span *key)
@@ -200,13 +208,10 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
     } else if (live && want_file && root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
         err = -EPERM; /* or whoever may write in the root could reset its owner */
     } else if (live && want_file) {
-        *out = (struct found){.kind = INODE_FILE,
-                              .meta = meta_of_record(&fs->defaults, &res.rec.rec, false),
-                              .version = res.rec.rec.version,
-                              .no_xattrs = res.rec.rec.attrs.len == 0,
-                              .followed = res.followed,
-                              .lone = res.lone};
-        if (read != NULL && res.value.len == res.rec.rec.size) {
+        *out = found_file(fs, &res.rec.rec);
+        out->followed = res.followed;
+        out->lone = res.lone;
+        if (read != NULL) {
             *read = res;
             res = (struct read_result){0};
         }
@@ -360,9 +365,12 @@ int name_read(struct fs *fs, struct caller *who, const struct name *n, struct fo
 {
     struct read_args args = {.key = buf_span(&n->file),
                              .peek = n->subdir.len > 0,
-                             .want_value = read != NULL,
-                             .length = CHUNK_SIZE}; /* or what is longer would travel twice */
+                             .want_value = read != NULL};
+    struct inode *in = inode_find(fs->inodes, args.key, INODE_FILE);
 
+    if (in == NULL || follow_size(fs->follow, in) <= INLINE_VALUE_MAX)
+        args.length = INLINE_VALUE_MAX; /* a small value comes along; a large one is shared */
+    inode_put(fs->inodes, in);
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), READ_MAJORITY, out);
     return read_both(fs, who, &args, true, out, read);

@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "common/base/log.h"
-#include "fs/vfs/handle.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */

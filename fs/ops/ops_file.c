@@ -15,10 +15,8 @@ static void fill_info(const struct mount *m, struct handle *h, struct fuse_file_
     fi->fh = (uintptr_t)h;
     /* Each open must see what was closed before it, so the kernel drops its pages unless they are
      * of the opened version. */
-    fi->keep_cache = m->notifier != NULL && fs_pages_hold(m->fs, h);
-    /* Appended data may end up at another offset than the kernel thinks, so its pages would be
-     * wrong. */
-    fi->direct_io = handle_appends(h);
+    fi->keep_cache = m->notifier != NULL && h->page_use == PAGES_KEEP;
+    fi->direct_io = h->page_use == PAGES_BYPASS;
 }
 
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -119,7 +117,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
         handle_set_append(h, fi->flags & O_APPEND);
     err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
     /* The kernel follows a synchronous write with FSYNC, except on a direct_io handle. */
-    if (err == 0 && !fi->writepage && handle_appends(h) && (open_flags(m, fi) & O_DSYNC))
+    if (err == 0 && !fi->writepage && h->page_use == PAGES_BYPASS && (open_flags(m, fi) & O_DSYNC))
         err = fs_fsync(m->fs, &who, h);
     err = request_end(req, &who, err);
     if (err != 0) {
@@ -185,7 +183,8 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
 
     request_begin(req, CALL_LSEEK, &who);
     if (!control_has(ino) && off >= 0 && (whence == SEEK_DATA || whence == SEEK_HOLE))
-        err = fs_lseek(handle_of(fi), (uint64_t)off, whence == SEEK_HOLE, &found);
+        err = fs_lseek(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, whence == SEEK_HOLE,
+                       &found);
     err = request_end(req, &who, err);
     if (err != 0)
         fuse_reply_err(req, err);

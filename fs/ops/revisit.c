@@ -5,11 +5,13 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "common/base/log.h"
@@ -19,11 +21,11 @@ struct revisit {
     const char *mountpoint;
     pid_t pid;
     int fd;    /* each message is a path */
-    bool told; /* that the process has ended */
+    atomic_bool told; /* that the process has ended */
 };
 
 /* The process. It holds nothing of its parent's but the socket, and ends with it. */
-static _Noreturn void look(int fd)
+static _Noreturn void look(int fd, const char *xattr)
 {
     char path[PATH_MAX];
     struct statx st;
@@ -37,13 +39,14 @@ static _Noreturn void look(int fd)
     closefrom(1); /* unlike close_range(), also where a sandbox refuses that call */
     while ((n = recv(0, path, sizeof(path) - 1, 0)) > 0) {
         path[n] = 0;
+        (void)lgetxattr(path, xattr, NULL, 0);
         (void)statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_FORCE_SYNC,
                     STATX_TYPE, &st);
     }
     _exit(0);
 }
 
-int revisit_new(const char *mountpoint, struct revisit **out)
+int revisit_new(const char *mountpoint, const char *xattr, struct revisit **out)
 {
     struct revisit *r = calloc(1, sizeof(*r));
     int fds[2], err = 0;
@@ -57,7 +60,7 @@ int revisit_new(const char *mountpoint, struct revisit **out)
     }
     r->pid = fork();
     if (r->pid == 0)
-        look(fds[1]);
+        look(fds[1], xattr);
     if (r->pid < 0)
         err = -errno;
     close(fds[1]);

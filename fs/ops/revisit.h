@@ -19,8 +19,8 @@
 struct revisit;
 
 /* Starts the process. Call it before any thread is started, and before mounting. mountpoint:
- * absolute; borrowed. 0 or -errno. */
-int revisit_new(const char *mountpoint, struct revisit **out);
+ * absolute; borrowed. xattr: is read before each stat, see follow_relookup(). 0 or -errno. */
+int revisit_new(const char *mountpoint, const char *xattr, struct revisit **out);
 /* Has the name of a key looked at. Does not block. If too many wait already, or there is no memory,
  * the kernel believes the old name until its timeout ends. */
 void revisit_add(struct revisit *r, struct span key);

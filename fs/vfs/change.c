@@ -61,7 +61,7 @@ int change_store(struct record_change *c, struct caller *who, edit_fn *edit, voi
                               .meta = c->made,
                               .version = sure ? res.rec.rec.version : BALLOT_NONE};
     if (err == 0 && f != NULL)
-        file_set_meta(fs, f, ch, &out->meta, sure ? c->prev : BALLOT_NONE, out->version);
+        file_set_meta(f, ch, &out->meta, sure ? c->prev : BALLOT_NONE, out->version);
     if (sure && c->in->kind == INODE_DIR)
         dir_changed(c, out);
     if (sure)

@@ -344,10 +344,10 @@ static int add_pending(struct fs *fs, struct dir_handle *d)
         struct buf key = {0};
         bool is_dir;
 
-        if (err == 0 && file_pending(files[i]) &&
-            inode_key(fs->inodes, files[i]->entry.inode, &key) == 0 &&
+        if (err == 0 && file_status(files[i]).pending &&
+            inode_key(fs->inodes, file_inode(files[i]), &key) == 0 &&
             subtree_name(d->root, &d->names, buf_span(&d->prefix), buf_span(&key), &is_dir) == 0) {
-            file_meta(files[i], &found.meta);
+            found.meta = file_status(files[i]).meta;
             if (is_dir)
                 d->names.len = start;
             else

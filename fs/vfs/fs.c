@@ -2,6 +2,7 @@
 #include "fs/vfs/impl.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -14,12 +15,10 @@
 #include "fs/core/root.h"
 #include "fs/file/file.h"
 #include "fs/vfs/change.h"
-#include "fs/vfs/handle.h"
 
 #define BLOCK_SIZE 4096u
 /* Link count of everything: a key has one name, and subdirectories are not counted. */
 #define NLINK 1u
-#define CUT_TRIES 3u /* to truncate a value of which only the beginning was read */
 
 int fs_new(const struct fs_opts *opts, struct fs **out)
 {
@@ -39,9 +38,15 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         err = follow_new(fs->inodes, &fs->follow);
     if (err == 0)
         err = listings_new(fs->follow, LISTINGS_BYTES_MAX, &fs->listings);
+    fs->read_cache = read_cache_new(opts->cluster);
+    fs->writeback = writeback_new(fs, &opts->writeback);
+    if (fs->read_cache == NULL || fs->writeback == NULL)
+        err = -ENOMEM;
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
     if (err < 0) {
+        writeback_free(fs->writeback);
+        read_cache_free(fs->read_cache);
         listings_free(fs->listings);
         follow_free(fs->follow);
         inode_table_free(fs->inodes);
@@ -52,8 +57,6 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->defaults = opts->defaults;
     fs->read_one = opts->read_one;
     fs->max_value_size = cluster_config(opts->cluster)->max_value_size;
-    fs->pool.each_max = CONTENT_MEMORY_MAX;
-    fs->pool.total_max = CONTENTS_MEMORY_MAX;
     pthread_mutex_init(&fs->root_lock, NULL);
     dir_moves_init(&fs->moves);
     looked_init(&fs->looked);
@@ -84,6 +87,8 @@ void fs_free(struct fs *fs)
         return;
     fs_close_files(fs);
     fs_close_dirs(fs);
+    writeback_free(fs->writeback);
+    read_cache_free(fs->read_cache);
     dirtimes_free(fs->dirtimes);
     listings_free(fs->listings);
     follow_free(fs->follow);
@@ -102,17 +107,64 @@ struct follow *fs_follow(struct fs *fs)
 
 /* --- attributes ------------------------------------------------------------------------------- */
 
-/* Replaces attributes that this mount knows better than the cluster: those of a dirty file, and the
+static struct file_status status_of(struct fs *fs, struct inode *in)
+{
+    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+    struct file_status status = file_status(f);
+
+    file_put(fs, f);
+    return status;
+}
+
+/* Replaces attributes that this mount knows better than the cluster: those of an open file, and the
  * times of a directory in which it has just changed something. */
 static void overlay(struct fs *fs, struct inode *in, const struct found *found, struct meta *m)
 {
-    struct file *f = in->kind == INODE_FILE ? inode_file(fs->inodes, in) : NULL;
+    struct file_status status;
+
+    if (in->kind == INODE_DIR) {
+        dirtime_show(fs, in, found->version, m);
+        return;
+    }
+    status = status_of(fs, in);
+    if (status.in_use)
+        *m = status.meta;
+}
+
+/* Call before `found` is shown as this inode. Errors as file_reconcile(). */
+static int reconcile(struct fs *fs, struct caller *who, struct inode *in, const struct found *found)
+{
+    struct file *f;
+    int err;
 
     if (in->kind == INODE_DIR)
-        dirtime_show(fs, in, found->version, m);
-    else if (f != NULL)
-        (void)file_dirty_meta(f, m);
+        return 0;
+    follow_show(fs->follow, in, found);
+    f = inode_file(fs->inodes, in);
+    err = f != NULL ? file_reconcile(fs, who, f, found) : 0;
     file_put(fs, f);
+    return err;
+}
+
+/* Like inode_remember(), but leaves an inode that is open in another generation to its handles. */
+static int remember(struct fs *fs, struct caller *who, struct span key, const struct found *found,
+                    uint64_t moves, struct inode **out)
+{
+    int err;
+
+    do {
+        err = inode_remember(fs->inodes, key, found, moves, true, out);
+        if (err < 0)
+            return err;
+        err = reconcile(fs, who, *out, found);
+        if (err == -ESTALE)
+            inode_supersede(fs->inodes, *out);
+        if (err < 0) {
+            inode_forget(fs->inodes, (*out)->id, 1);
+            inode_put(fs->inodes, *out);
+        }
+    } while (err == -ESTALE);
+    return err;
 }
 
 /* nlink: 0 if the inode has no name any more. */
@@ -137,7 +189,7 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
                 uint64_t moves, const struct origin *how, struct fs_entry *out)
 {
     struct inode *in;
-    int err = inode_remember(fs->inodes, key, found, moves, true, &in);
+    int err = remember(fs, who, key, found, moves, &in);
 
     if (err < 0)
         return err;
@@ -157,16 +209,12 @@ bool fs_find_pending(struct fs *fs, const struct name *n, struct found *out)
 {
     struct inode *in =
         n->file.len > 0 ? inode_find(fs->inodes, buf_span(&n->file), INODE_FILE) : NULL;
-    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
-    bool pending = f != NULL && file_pending(f);
+    struct file_status status = status_of(fs, in);
 
-    if (pending) {
-        *out = (struct found){.kind = INODE_FILE};
-        file_meta(f, &out->meta);
-    }
-    file_put(fs, f);
+    if (status.pending)
+        *out = (struct found){.kind = INODE_FILE, .meta = status.meta};
     inode_put(fs->inodes, in);
-    return pending;
+    return status.pending;
 }
 
 /*
@@ -227,6 +275,8 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         }
         how.until_us = core_now_us() + SEEN_US;
         looked_set(&fs->looked, who->pid, buf_span(&n.file), how.until_us, err, found.kind);
+        if (err < 0) /* no second try of a refused open will follow */
+            (void)looked_is_again(&fs->looked, who->pid, core_now_us());
         if (err == -ENOENT)
             err = fs_missed(fs, who, &n);
         if (err == 0)
@@ -248,20 +298,23 @@ void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup)
  * replaced since the lookup, and the attributes are those of the new one. */
 static int getattr_gone(struct fs *fs, struct caller *who, struct inode *in, struct stat *out)
 {
-    struct file *f = in->kind == INODE_FILE ? inode_file(fs->inodes, in) : NULL;
+    struct file_status status = status_of(fs, in);
     struct found found = {.meta = meta_of_implicit_dir(&fs->defaults, 0)};
     unsigned nlink = 0;
     int err = 0;
 
-    if (f != NULL && file_known_meta(f, &found.meta)) {
-        err = 0;
+    if (status.in_use) {
+        found.meta = status.meta;
     } else if (in->kind == INODE_FILE) {
         err = fs_find_inode(fs, who, in, fs_from(fs, READ_ONE_IN_NEED), &found);
+        if (err == 0) {
+            follow_show(fs->follow, in, &found);
+            overlay(fs, in, &found, &found.meta);
+        }
         nlink = NLINK;
     }
     if (err == 0)
         to_stat(fs, in, &found.meta, nlink, out);
-    file_put(fs, f);
     return err;
 }
 
@@ -272,31 +325,43 @@ static enum read_from attr_from(struct fs *fs)
     return fs_from(fs, follow_is_live(fs->follow) ? READ_ONE_IN_NEED : READ_ONE);
 }
 
-/* Attributes of an inode that has a name. h: as the open file sees them. */
+static int current_attrs(struct fs *fs, struct caller *who, struct inode *in, struct found *out)
+{
+    int err = 0;
+
+    if (!inode_take_seen(fs->inodes, in, who->pid, core_now_us(), SEEN_TOLD, out) &&
+        !follow_recall(fs->follow, in, out))
+        err = fs_find_inode(fs, who, in, attr_from(fs), out);
+    out->listed = false; /* the change feed vouches for it */
+    return err < 0 ? err : reconcile(fs, who, in, out);
+}
+
+/* Attributes of an inode that has a key. h: the kernel is about to read past the end. */
 static int inode_attrs(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                        struct found *out)
 {
-    struct file *f = NULL;
-    bool known;
+    struct file_status status = status_of(fs, in);
+    struct file *f;
+    int err = 0;
 
-    *out = (struct found){.kind = in->kind};
+    *out = (struct found){.kind = in->kind, .meta = status.meta};
     if (in->id == INODE_ROOT) {
         root_get(fs, who, in, out);
         return 0;
     }
-    if (h != NULL) { /* the kernel may ask because it is about to read on at the end */
-        file_grow(fs, who, h->file, UINT64_MAX);
-        file_meta(h->file, &out->meta);
-        return 0;
+    if (h == NULL && !status.dirty && !(status.in_use && in->superseded))
+        err = current_attrs(fs, who, in, out);
+    f = inode_file(fs->inodes, in);
+    status = file_status(f);
+    if (status.in_use && (err == -ENOENT || err == -ESTALE)) { /* fstat must still succeed */
+        follow_relookup(fs->follow, in);
+        out->meta = status.meta;
+        err = 0;
     }
-    if (in->kind == INODE_FILE)
-        f = inode_file(fs->inodes, in);
-    known = f != NULL && file_dirty_meta(f, &out->meta);
+    if (status.in_use && err == 0)
+        file_poll(fs, who, f, h);
     file_put(fs, f);
-    if (known || inode_take_seen(fs->inodes, in, who->pid, core_now_us(), SEEN_TOLD, out) ||
-        follow_recall(fs->follow, in, out))
-        return 0;
-    return fs_find_inode(fs, who, in, attr_from(fs), out);
+    return err;
 }
 
 /* for_kernel: the answer goes to the kernel, which will believe the size. */
@@ -399,18 +464,19 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in,
 
     *out = (struct found){.kind = INODE_FILE};
     if (err == 0 && !done && f != NULL && inode_is_gone(fs->inodes, in)) {
-        struct meta m;
+        struct file_status status = file_status(f);
+        struct meta m = status.meta;
 
-        if (file_known_meta(f, &m)) {
+        if (status.in_use) {
             meta_apply(&m, ch, attr_now_ns());
-            file_set_meta(fs, f, ch, &m, BALLOT_NONE, BALLOT_NONE);
+            file_set_meta(f, ch, &m, BALLOT_NONE, BALLOT_NONE);
             done = true;
         } else {
             err = -ESTALE; /* it is just being opened: the kernel looks the name up again */
         }
     }
     if (done)
-        file_meta(f, &out->meta);
+        out->meta = file_status(f).meta;
     else if (err == 0)
         err = change_stored(fs, who, in, ch, out);
     file_put(fs, f);
@@ -419,150 +485,31 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in,
 
 /* --- changing the size ------------------------------------------------------------------------ */
 
-struct size_edit {
-    const struct fs *fs;
-    uint64_t size;
-    bool unprivileged;      /* the caller has no privileges */
-    struct read_result old; /* a record, and the beginning of its value, as far as that stays */
-    bool whole;             /* cut the value that the write brings along instead */
-    struct meta made;       /* the attributes that the last try made */
-};
-
-static int size_edit(void *ctx, const struct record *cur, struct value cur_value,
-                     struct draft *next)
+static int truncate_handle(struct fs *fs, struct caller *who, struct handle *h, uint64_t size,
+                           bool by_path, struct meta *out)
 {
-    struct size_edit *e = (struct size_edit *)ctx;
-    struct content c = {0};
-    int err;
+    int err = file_truncate(fs, who, h->file, size, by_path);
 
-    if (!record_is_live(cur))
-        return -ENOENT;
-    next->rec.mtime_ns = next->rec.ctime_ns = attr_now_ns();
-    if (e->unprivileged)
-        next->rec.mode = attr_drop_privileges(next->rec.mode);
-    e->made = meta_of_record(&e->fs->defaults, &next->rec, false);
-    e->made.size = e->size;
-    if (!S_ISREG(e->made.mode))
-        return -ESTALE; /* another mount has replaced the file */
-    if (cur->size == e->size) {
-        next->same_value = true;
-        return 0;
-    }
-    if (e->size == 0)
-        return 0;
-    if (!e->whole && !record_same_write(&e->old.rec.rec, cur))
-        return -ECANCELED;
-    content_set(&c, value_ref(e->whole ? cur_value : e->old.value));
-    err = content_truncate(&c, e->size);
-    if (err < 0)
-        content_fini(&c);
-    else
-        next->value = c.v;
+    if (err == 0 && (by_path || h->mode.sync))
+        err = fs_fsync(fs, who, h);
+    *out = file_status(h->file).meta;
     return err;
 }
 
-/* Truncates a file that is not open here, whatever is stored by then. The value may be large, so
- * only its beginning is read; if somebody writes in between, once more. Where that goes on, the
- * write fetches all of it. */
-static int truncate_stored(struct fs *fs, struct caller *who, struct inode *in, uint64_t size,
-                           struct meta *out)
-{
-    struct size_edit e = {.fs = fs, .size = size, .unprivileged = !caller_keeps_privileges(who)};
-    struct read_args old = {.want_value = true, .length = size};
-    struct write_args args = {.edit = size_edit, .ctx = &e, .size_hint = size};
-    struct buf key = {0};
-    int err = inode_key(fs->inodes, in, &key);
-    bool again = err == 0;
-
-    old.key = args.key = buf_span(&key);
-    for (unsigned tries = 0; again; tries++) {
-        struct write_result res = {0};
-
-        args.want_value = e.whole = tries == CUT_TRIES;
-        err = size > 0 && !e.whole ? core_read(fs, who, &old, &e.old) : 0;
-        if (err == 0)
-            err = core_write(fs, who, &args, &res);
-        write_result_fini(&res);
-        read_result_fini(&e.old);
-        again = err == -ECANCELED && !e.whole;
-    }
-    if (err == 0)
-        *out = e.made;
-    buf_fini(&key);
-    return err;
-}
-
-/* Truncates a file that is open here, or would be too large for memory, the way a program does that
- * opens it. Opening brings the view up to date, so this truncates the latest contents. */
-static int truncate_opened(struct fs *fs, struct caller *who, struct inode *in, uint64_t size,
-                           struct meta *out)
-{
-    struct file *f;
-    int closed, err = file_get(fs, in, &f);
-
-    if (err < 0)
-        return err;
-    err = file_open(fs, who, f, &(struct open_mode){.write = true, .truncate = size == 0});
-    if (err == 0) {
-        err = size > 0 ? file_truncate(fs, who, f, size) : 0;
-        if (err == 0)
-            err = file_store(fs, who, f);
-        if (err == 0)
-            file_meta(f, out);
-        closed = file_close(fs, who, f, true);
-        err = err < 0 ? err : closed;
-    }
-    file_put(fs, f);
-    return err;
-}
-
-/* Truncates a file that was not open here a moment ago. Opens wait: a view from before could not be
- * changed any more. */
-static int truncate_closed(struct fs *fs, struct caller *who, struct inode *in, uint64_t size,
-                           struct meta *out)
-{
-    struct file *f;
-    bool opened = false;
-    int err = file_get(fs, in, &f);
-
-    if (err < 0)
-        return err;
-    err = file_hold(who, f);
-    if (err == 0) {
-        opened = file_leave(f);
-        if (!opened)
-            err = truncate_stored(fs, who, in, size, out);
-        file_unhold(f);
-    }
-    file_put(fs, f);
-    return opened ? truncate_opened(fs, who, in, size, out) : err;
-}
-
-/* Through a handle, the new size is stored when that is closed, like a write. By path it is stored
- * at once, with all that is dirty in the file already. */
+/* Through a handle, the new size is stored like a write. By path it is stored at once, with all
+ * that is dirty in the file already. */
 static int change_size(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                        uint64_t size, struct meta *out)
 {
-    struct file *f;
     int err;
 
-    if (in->kind != INODE_FILE)
-        return -EISDIR;
-    if (size > fs->max_value_size)
-        return -EFBIG;
-    f = inode_file(fs->inodes, in);
-    if (h == NULL && f == NULL && size <= fs->pool.each_max) {
-        err = truncate_closed(fs, who, in, size, out);
-    } else if (h == NULL) {
-        err = truncate_opened(fs, who, in, size, out);
-    } else {
-        err = file_truncate(fs, who, f, size);
-        if (err == 0 && h->sync)
-            err = fs_fsync(fs, who, h);
-        if (err == 0)
-            file_meta(f, out);
-    }
-    file_put(fs, f);
+    if (h != NULL)
+        return truncate_handle(fs, who, h, size, false, out);
+    err = fs_open(fs, who, in->id, O_WRONLY, &h);
+    if (err < 0)
+        return err;
+    err = truncate_handle(fs, who, h, size, true, out);
+    (void)fs_release(fs, who, h);
     return err;
 }
 
@@ -577,11 +524,11 @@ int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
     if (in == NULL)
         return -ESTALE;
     now = (struct found){.kind = in->kind};
-    inode_drop_seen(fs->inodes, in); /* the lookup's note is about to be out of date */
     if (size != UINT64_MAX) {
         err = change_size(fs, who, in, h, size, &now.meta);
         have = true;
     }
+    inode_drop_seen(fs->inodes, in); /* the lookup's note is out of date */
     if (err == 0 && ch->set != 0) {
         err = in->kind == INODE_DIR ? change_dir(fs, who, in, ch, &now)
                                     : change_file(fs, who, in, ch, &now);

@@ -10,6 +10,7 @@
  * Locks, in the order in which they may be taken:
  *     a directory handle's (dir.c)
  *     a file's (file.h)
+ *     the read cache's, and that of the write-back queue
  *     that of the directory times (dirtime.c)
  *     that of the directory moves (dir_moves.c)
  *     the inode table's (inode.c), root_lock and open_lock (core.h), the callers' (caller.c), the
@@ -28,9 +29,10 @@
 #include "fs/base/attr.h"
 #include "fs/base/caller.h"
 #include "fs/cache/follow.h"
+#include "fs/file/file.h"
+#include "fs/file/writeback.h"
 
 struct fs;
-struct handle;     /* an open file */
 struct dir_handle; /* an open directory */
 
 struct fs_opts {
@@ -44,6 +46,7 @@ struct fs_opts {
      * at any replica that answers.
      */
     bool read_one;
+    struct writeback_opts writeback;
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
 /* Reads the root's attributes before mounting. Blocks. -ENOENT: subdir is not a directory. */
@@ -76,8 +79,6 @@ struct fs_entry {
  * file's attributes each time, and the mount answers from the data that it keeps.
  */
 bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
-/* True if the kernel may use the pages that it has of the file that h has just opened. */
-bool fs_pages_hold(struct fs *fs, const struct handle *h);
 /*
  * For a reader without a pid: true if the open of h must fail with -ESTALE, so that the kernel
  * learns the file's size ("File sizes" in follow.h). fs_open() does this for other callers, whose
@@ -127,30 +128,28 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
 int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, uint64_t off,
                  uint64_t len);
 /* lseek(2) with SEEK_DATA, or with SEEK_HOLE if `hole` is set. */
-int fs_lseek(struct handle *h, uint64_t off, bool hole, uint64_t *out);
+int fs_lseek(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, bool hole,
+             uint64_t *out);
 /* copy_file_range(2); *done may be less than len. */
 int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64_t from_off,
                   struct handle *to, uint64_t to_off, uint64_t len, uint64_t *done);
 int fs_flush(struct fs *fs, struct caller *who, struct handle *h);
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h);
-/* Frees h even if it fails. Changes that could not be stored are lost then, and logged. */
+/* Frees h even if it fails. Changes that could not be stored are queued, or logged as lost. */
 int fs_release(struct fs *fs, struct caller *who, struct handle *h);
-/* True if h was opened for appending: then the kernel does not know where its writes go. */
-bool handle_appends(const struct handle *h);
 /* Sets whether later writes append: fcntl(F_SETFL) can change O_APPEND after the open. */
 void handle_set_append(struct handle *h, bool append);
 /* Stores all dirty files and directory times when the mount ends. Logs those that it could not
  * store, and returns an error if a file is among them. */
 int fs_flush_all(struct fs *fs, struct caller *who);
 
-/* Counts the open files and the dirty ones. dirty, if not NULL, is called for each dirty file;
- * last_err is the error of the last attempt to store it, 0 if that did not fail. */
+/* Counts the open files and the dirty ones. dirty, if not NULL, is called for each dirty file. */
 struct fs_usage {
-    uint64_t n_inodes, n_open, n_dirty, dirty_bytes;
+    uint64_t n_inodes, n_open, n_dirty, dirty_bytes, n_queued;
     bool feed_live; /* the nodes report changes, so data kept here may be used */
 };
 void fs_get_usage(struct fs *fs,
-                  void (*dirty)(void *arg, struct span key, uint64_t size, int last_err), void *arg,
+                  void (*dirty)(void *arg, struct span key, const struct file_status *s), void *arg,
                   struct fs_usage *out);
 
 /* Reading a directory. A read at offset 0 lists it afresh. Until the next one each entry keeps its

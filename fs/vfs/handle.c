@@ -1,10 +1,11 @@
 /* handle.c - open file descriptions: create, open, read, write, close. */
-#include "fs/vfs/handle.h"
+#include "fs/vfs/fs.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
@@ -12,6 +13,9 @@
 #include "fs/vfs/impl.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */
+#define SHARE_MAX (1u << 30) /* the same if blocks are shared: the reply has 32 bits */
+#define SHARE_MIN (4 * BLOCK_LEN_MAX)
+#define REOPEN_STEP_NS 10000000
 
 static struct open_mode open_mode_of(int flags)
 {
@@ -21,48 +25,9 @@ static struct open_mode open_mode_of(int flags)
         .read = access != O_WRONLY,
         .write = access != O_RDONLY,
         .append = (flags & O_APPEND) != 0,
-        .truncate = (flags & O_TRUNC) != 0,
+        .truncate = (flags & O_TRUNC) != 0 && access != O_RDONLY,
         .sync = (flags & O_DSYNC) != 0, /* O_SYNC includes this bit */
     };
-}
-
-/*
- * Decides whether the kernel may use the pages that it has of the file. If not, it drops them
- * before it lets anybody use the handle; so once something comes through the handle, all its pages
- * are of this version. (Appends bypass the pages.)
- */
-static void look_at_pages(struct fs *fs, struct handle *h, bool reads)
-{
-    struct file *f = h->file;
-
-    pthread_mutex_lock(&f->lock);
-    h->pages = follow_pages(fs->follow, f->entry.inode);
-    if (!h->append && !file_is_dirty_locked(f) && f->known && !ballot_is_none(f->version)) {
-        h->keeps_pages = ballot_cmp(h->pages.version, f->version) == 0;
-        h->dropping = !h->keeps_pages;
-        if (h->keeps_pages && reads && f->clock == 0)
-            f->clock = 1; /* the program may read this version without us */
-        h->pages.version = f->version;
-    }
-    pthread_mutex_unlock(&f->lock);
-}
-
-/* Called when something has come through the handle: the kernel has dropped its old pages. */
-static void pages_dropped(struct fs *fs, struct handle *h)
-{
-    struct file *f = h->file;
-
-    pthread_mutex_lock(&f->lock);
-    if (h->dropping && !file_is_dirty_locked(f))
-        follow_set_pages(fs->follow, f->entry.inode, &h->pages);
-    h->dropping = false;
-    pthread_mutex_unlock(&f->lock);
-}
-
-bool fs_pages_hold(struct fs *fs, const struct handle *h)
-{
-    (void)fs;
-    return h->keeps_pages;
 }
 
 /* Opens f and takes over the caller's reference to it, even on failure. fresh: what was just
@@ -73,22 +38,15 @@ static int handle_new(struct fs *fs, struct caller *who, struct file *f,
     struct handle *h = calloc(1, sizeof(*h));
     int err = h == NULL ? -ENOMEM : 0;
 
-    if (err == 0 && fresh != NULL)
-        file_open_new(fs, who, f, fresh, mode);
-    else if (err == 0)
-        err = file_open(fs, who, f, mode);
+    if (err == 0) {
+        *h = (struct handle){.file = f, .mode = *mode, .append_now = mode->append};
+        err = fresh != NULL ? file_create(fs, who, h, fresh) : file_open(fs, who, h);
+    }
     if (err < 0) {
         file_put(fs, f);
         free(h);
         return err;
     }
-    *h = (struct handle){.file = f,
-                         .write = mode->write,
-                         .append = mode->append,
-                         .sync = mode->sync,
-                         .append_now = mode->append};
-    if (fresh == NULL)
-        look_at_pages(fs, h, mode->read);
     pthread_mutex_lock(&fs->open_lock);
     list_insert(&fs->open_files, &h->link);
     pthread_mutex_unlock(&fs->open_lock);
@@ -114,25 +72,25 @@ static int end_open(struct fs *fs, struct caller *who, const struct open_mode *m
         err = -ESTALE;
     if (err == -ESTALE)
         looked_refuse(&fs->looked, who->pid, core_now_us() + AGAIN_US);
+    if (err == -ESTALE && who->pid == 0) /* so that its second try can be recognized */
+        fs->uncached_until_us = core_now_us() + AGAIN_US;
     return err;
 }
 
 bool fs_must_reopen(struct fs *fs, struct caller *who, const struct handle *h)
 {
     struct file *f = h->file;
-    struct inode *in = f->entry.inode;
+    struct inode *in = file_inode(f);
     uint64_t until_us = core_now_us() + AGAIN_US;
     bool must;
 
-    pthread_mutex_lock(&f->lock);
-    must = follow_is_short(fs->follow, in, file_size_locked(f)) &&
+    must = follow_is_short(fs->follow, in, file_status(f).meta.size) &&
            follow_suspend_name(fs->follow, in, AGAIN_US);
     /* After a recent refusal this may be the retry, which must not fail. Wait for the lookup that
      * the refusal causes; none comes for an open through /proc/PID/fd. */
-    while (!must && follow_is_short(fs->follow, in, file_size_locked(f)) &&
+    while (!must && follow_is_short(fs->follow, in, file_status(f).meta.size) &&
            core_now_us() < until_us && !caller_stopped(who))
-        file_wait_step_locked(f);
-    pthread_mutex_unlock(&f->lock);
+        (void)nanosleep(&(struct timespec){.tv_nsec = REOPEN_STEP_NS}, NULL);
     return must;
 }
 
@@ -148,6 +106,8 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
     err = in->kind == INODE_DIR ? -EISDIR : file_get(fs, in, &f);
     if (err == 0)
         err = handle_new(fs, who, f, &mode, NULL, out);
+    if (err < 0) /* the lookup that follows must ask the cluster */
+        inode_drop_listed(fs->inodes, id);
     inode_put(fs->inodes, in);
     return end_open(fs, who, &mode, err);
 }
@@ -258,9 +218,8 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
             struct value *out)
 {
-    pages_dropped(fs, h);
-    file_grow(fs, who, h->file, off + len);
-    return file_read(fs, who, h->file, off, len, out);
+    file_confirm_pages(fs, h);
+    return file_read(fs, who, h, off, len, out);
 }
 
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
@@ -269,15 +228,10 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
     int err = file_write(fs, who, h->file, off, data, h->append_now && !writeback);
 
     if (err == 0)
-        follow_extend(fs->follow, h->file->entry.inode, off + data.len);
+        follow_extend(fs->follow, file_inode(h->file), off + data.len);
     else if (writeback) /* the kernel keeps the page as if it had been written */
-        follow_mix_pages(fs->follow, h->file->entry.inode);
+        follow_mix_pages(fs->follow, file_inode(h->file));
     return err;
-}
-
-bool handle_appends(const struct handle *h)
-{
-    return h->append;
 }
 
 void handle_set_append(struct handle *h, bool append)
@@ -290,6 +244,7 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
 {
     bool keep_size = (mode & FALLOC_FL_KEEP_SIZE) != 0;
     int what = mode & ~FALLOC_FL_KEEP_SIZE;
+    uint64_t size = file_status(h->file).meta.size;
     int err = 0;
 
     /* The cluster cannot reserve space, so plain fallocate() only sets the size. */
@@ -301,54 +256,79 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
         len = fs->max_value_size - off; /* no file is longer */
     if (off > fs->max_value_size || len > fs->max_value_size - off)
         return -EFBIG;
-    if (what != 0)
-        err = file_punch(fs, who, h->file, off, len);
+    if (what != 0 && off < size && len > 0)
+        err = file_splice(fs, who, h->file,
+                          (struct extent){.offset = off, .length = MIN(len, size - off)});
     if (err == 0 && !keep_size)
         err = file_extend(fs, who, h->file, off + len);
     if (err == 0 && !keep_size)
-        follow_extend(fs->follow, h->file->entry.inode, off + len);
-    return err == 0 && h->sync ? fs_fsync(fs, who, h) : err;
+        follow_extend(fs->follow, file_inode(h->file), off + len);
+    return err == 0 && h->mode.sync ? fs_fsync(fs, who, h) : err;
 }
 
-int fs_lseek(struct handle *h, uint64_t off, bool hole, uint64_t *out)
+int fs_lseek(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, bool hole,
+             uint64_t *out)
 {
-    return file_seek(h->file, off, hole, out);
+    return file_seek(fs, who, h->file, off, hole, out);
+}
+
+/* True if a commit can place the range at `to_off` without moving its bytes through the mount. */
+static bool is_shareable(const struct extent *e, uint64_t to_off)
+{
+    struct value bytes;
+
+    return e->source == NULL ||
+           (e->length >= SHARE_MIN && (e->source_offset - to_off) % BLOCK_LEN_MAX == 0 &&
+            !snapshot_bytes(e->source, &bytes) && snapshot_is_retained(e->source));
+}
+
+/* Copies a prefix of the range. Returns its length, which is 0 at the end of the file, or -errno. */
+static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uint64_t from_off,
+                     struct handle *to, uint64_t to_off, uint64_t len)
+{
+    struct extent e = {0};
+    struct value v = {0};
+    int err = file_map(fs, who, from->file, from_off, MIN(len, SHARE_MAX), &e);
+
+    if (err < 0 || e.length == 0)
+        return err;
+    if (is_shareable(&e, to_off)) {
+        e.offset = to_off;
+        err = file_splice(fs, who, to->file, e);
+    } else {
+        err = file_read(fs, who, from, from_off, MIN(e.length, CHUNK_SIZE), &v);
+        if (err == 0)
+            err = file_write(fs, who, to->file, to_off, value_span(v), false);
+        e.length = v.len;
+    }
+    value_fini(&v);
+    snapshot_unref(e.source);
+    return err < 0 ? err : (int)e.length;
 }
 
 int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64_t from_off,
                   struct handle *to, uint64_t to_off, uint64_t len, uint64_t *done)
 {
     uint64_t n = 0;
-    int err = 0;
+    int got = 1;
 
-    if (len > COPY_MAX)
-        len = COPY_MAX;
-    while (err == 0 && n < len) {
-        size_t want = len - n < CHUNK_SIZE ? (size_t)(len - n) : CHUNK_SIZE;
-        struct value v;
-
-        err = file_read(fs, who, from->file, from_off + n, want, &v);
-        if (err < 0 || v.len == 0)
-            break;
-        err = file_write(fs, who, to->file, to_off + n, value_span(v), false);
-        if (err == 0)
-            n += v.len;
-        value_fini(&v);
+    while (got > 0 && n < MIN(len, COPY_MAX)) {
+        got = copy_some(fs, who, from, from_off + n, to, to_off + n, len - n);
+        n += (uint64_t)MAX(got, 0);
     }
-    if (err < 0 && n == 0)
-        return err;
+    if (got < 0 && n == 0)
+        return got;
     if (n > 0)
-        follow_extend(fs->follow, to->file->entry.inode, to_off + n);
+        follow_extend(fs->follow, file_inode(to->file), to_off + n);
     *done = n;
-    return to->sync ? fs_fsync(fs, who, to) : 0;
+    return to->mode.sync ? fs_fsync(fs, who, to) : 0;
 }
 
 static uint64_t handle_st_ino(struct fs *fs, struct handle *h)
 {
-    struct meta m;
+    struct meta m = file_status(h->file).meta;
 
-    file_meta(h->file, &m);
-    return m.ino != 0 ? m.ino : inode_hash(fs->inodes, h->file->entry.inode, attr_st_ino);
+    return m.ino != 0 ? m.ino : inode_hash(fs->inodes, file_inode(h->file), attr_st_ino);
 }
 
 /*
@@ -362,30 +342,34 @@ static uint64_t handle_st_ino(struct fs *fs, struct handle *h)
 static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
 {
     bool first = !atomic_exchange(&h->flushed, true);
+    struct file_status status = file_status(h->file);
     int held;
 
-    if (!file_only_emptied(h->file))
+    if (!status.blank || status.n_writers != 1)
         return false;
     held = caller_holds_open(who, handle_st_ino(fs, h));
-    return held >= 0 ? held : first && !h->sync && !file_pending(h->file);
+    return held >= 0 ? held : first && !h->mode.sync && !status.pending;
 }
 
 int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
 {
-    pages_dropped(fs, h);
-    if (!h->write && !file_left_to_readers(h->file))
+    struct file_status status = file_status(h->file);
+
+    file_confirm_pages(fs, h);
+    /* A reader stores only a file that it has created itself, as flock(1) does. */
+    if (!h->mode.write && (!status.pending || status.n_writers > 0))
         return 0;
-    return is_redirection(fs, who, h) ? 0 : file_store(fs, who, h->file);
+    return is_redirection(fs, who, h) ? 0 : file_flush(fs, who, h->file);
 }
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
-    return file_store(fs, who, h->file);
+    return file_flush(fs, who, h->file);
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)
 {
-    int err = file_close(fs, who, h->file, h->write);
+    int err = file_close(fs, who, h);
 
     pthread_mutex_lock(&fs->open_lock);
     list_remove(&h->link);
@@ -417,12 +401,12 @@ int fs_flush_all(struct fs *fs, struct caller *who)
                   "error=ENOMEM reason=\"no memory for the list of open files\"");
     for (size_t i = 0; i < n; i++) {
         struct buf key = {0};
-        int err = file_store(fs, who, files[i]);
+        int err = file_flush(fs, who, files[i]);
         const char *why = caller_stopped(who) ? "there was no time left" : who->why.msg;
 
         if (err < 0)
             result = err;
-        if (err < 0 && inode_key(fs->inodes, files[i]->entry.inode, &key) == 0)
+        if (err < 0 && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
             log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
                       log_quote(key.data, key.len), strerrorname_np(-err),
                       log_quote(why, strlen(why)));
@@ -435,11 +419,10 @@ int fs_flush_all(struct fs *fs, struct caller *who)
 }
 
 void fs_get_usage(struct fs *fs,
-                  void (*dirty)(void *arg, struct span key, uint64_t size, int last_err), void *arg,
+                  void (*dirty)(void *arg, struct span key, const struct file_status *s), void *arg,
                   struct fs_usage *out)
 {
     struct file **files;
-    struct meta m;
     size_t n;
 
     *out = (struct fs_usage){.n_inodes = inode_count(fs->inodes),
@@ -449,12 +432,14 @@ void fs_get_usage(struct fs *fs,
     out->n_open = n;
     for (size_t i = 0; i < n; i++) {
         struct buf key = {0};
+        struct file_status status = file_status(files[i]);
 
-        if (file_dirty_meta(files[i], &m)) {
+        if (status.dirty) {
+            out->n_queued += status.queued;
             out->n_dirty++;
-            out->dirty_bytes += m.size;
-            if (dirty != NULL && inode_key(fs->inodes, files[i]->entry.inode, &key) == 0)
-                dirty(arg, buf_span(&key), m.size, file_last_error(files[i]));
+            out->dirty_bytes += status.meta.size;
+            if (dirty != NULL && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
+                dirty(arg, buf_span(&key), &status);
         }
         buf_fini(&key);
         file_put(fs, files[i]);

@@ -217,7 +217,8 @@ void fs_hold_name(struct fs *fs, const struct found *found, const struct follow_
 
     if (in == NULL)
         return;
-    if (follow_is_suspended(fs->follow, in))
+    if (follow_is_suspended(fs->follow, in) ||
+        (in->kind == INODE_FILE && core_now_us() < fs->uncached_until_us))
         follow_set_named(fs->follow, in, 0);
     else if (found->followed && follow_recall(fs->follow, in, &now) &&
              follow_holds(fs->follow, mark) && (in->kind == INODE_FILE || now.has_marker))

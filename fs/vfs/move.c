@@ -7,19 +7,18 @@
 
 struct copy {
     const struct record *rec; /* the record to be copied */
-    struct value value;
+    struct patch patch;       /* its value */
     enum move_over over;
     const struct record *mine; /* the copy that an earlier try stored; version none: none did */
     bool dir;                  /* the key is the marker of a directory */
-    bool replaced;             /* the last try replaced something that is not mine, */
-    struct ballot was;         /* and this is its version, if it had the same value */
+    bool replaced;             /* the last try replaced something that is not mine */
 };
 
 /* What the tries so far have come to. */
 struct tries {
     struct record_copy copied; /* the record that was read */
     struct record_copy mine;   /* the copy that was stored */
-    struct ballot was;         /* see struct copy */
+    struct snapshot *snapshot; /* of that */
     bool replaced;             /* that replaced something else */
 };
 
@@ -28,10 +27,13 @@ struct tries {
 static bool is_copy(const struct record *a, const struct record *b, bool dir)
 {
     bool same_times = a->mtime_ns == b->mtime_ns && a->ctime_ns == b->ctime_ns;
+    /* The copy of a large value may be stored in other blocks. */
+    bool same_value = record_is_tree(b) ? record_generation(a) == record_generation(b)
+                                        : record_value_id(a) == record_value_id(b);
 
     return a->size == b->size && a->mode == b->mode && a->uid == b->uid && a->gid == b->gid &&
            a->rdev == b->rdev && (same_times || (dir && a->rdev != 0)) &&
-           span_eq(a->attrs, b->attrs) && span_eq(a->sums, b->sums);
+           span_eq(a->attrs, b->attrs) && same_value;
 }
 
 static int copy_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -46,7 +48,7 @@ static int copy_edit(void *ctx, const struct record *cur, struct value cur_value
     if (other && (c->over == MOVE_OVER_NOTHING || (c->over == MOVE_OVER_COPY && !same)))
         return -EEXIST;
     c->replaced = other;
-    c->was = other && same ? cur->version : BALLOT_NONE;
+    next->rec.generation = record_generation(c->rec);
     next->rec.mode = c->rec->mode;
     next->rec.uid = c->rec->uid;
     next->rec.gid = c->rec->gid;
@@ -62,9 +64,7 @@ static int copy_edit(void *ctx, const struct record *cur, struct value cur_value
     next->rec.attrs = c->rec->attrs;
     /* A copy that is already there is stored anew, too. That makes it ours, and whoever made it
      * will not take it back, see give_up(). */
-    next->same_value = same;
-    if (!same)
-        next->value = value_ref(c->value);
+    next->patch = &c->patch;
     return 0;
 }
 
@@ -74,9 +74,8 @@ static int read_source(struct fs *fs, struct caller *who, const struct move *m, 
 {
     struct read_args args = {.key = m->from,
                              .want_value = true,
-                             .length = READ_ALL,
-                             .pin = again ? BALLOT_NONE : m->version,
-                             .pin_size = m->size};
+                             .length = m->size <= INLINE_VALUE_MAX ? INLINE_VALUE_MAX : 0,
+                             .pin = again ? BALLOT_NONE : m->version};
     int err;
 
     if (!again && m->read != NULL && !ballot_is_none(m->read->rec.rec.version)) {
@@ -103,21 +102,23 @@ static int try_move(struct fs *fs, struct caller *who, const struct move *m, boo
     int err = read_source(fs, who, m, again, &got);
 
     if (err == 0) {
+        struct extent all = {.length = got.rec.rec.size, .source = got.snapshot};
         struct copy c = {.rec = &got.rec.rec,
-                         .value = got.value,
+                         .patch = {0, all.length, &all, all.length > 0},
                          .over = m->over,
                          .mine = &t->mine.rec,
                          .dir = m->from.len > 0 && m->from.data[m->from.len - 1] == '/'};
         struct deletion d = {.only = &got.rec.rec};
         struct write_args writes[2] = {
-            {.key = m->to, .edit = copy_edit, .ctx = &c, .size_hint = got.value.len},
+            {.key = m->to, .edit = copy_edit, .ctx = &c},
             {.key = m->from, .edit = deletion_edit, .ctx = &d},
         };
 
         err = core_write_then(fs, who, writes, res);
         if (res[0].err == 0) {
             t->replaced = t->replaced || c.replaced;
-            t->was = c.was;
+            snapshot_unref(t->snapshot);
+            t->snapshot = snapshot_ref(res[0].snapshot);
             record_copy_fini(&t->copied);
             record_copy_fini(&t->mine);
             t->copied = got.rec;
@@ -131,7 +132,7 @@ static int try_move(struct fs *fs, struct caller *who, const struct move *m, boo
     write_result_fini(&res[0]);
     write_result_fini(&res[1]);
     read_result_fini(&got);
-    return err;
+    return err == -ESTALE ? -ECANCELED : err; /* the value was replaced before it was copied */
 }
 
 /*
@@ -163,7 +164,11 @@ int key_move(struct fs *fs, struct caller *who, const struct move *m, struct mov
         again = true;
     } while (err == -ECANCELED && core_now_us() < until_us); /* written meanwhile: try again */
     if (err == 0)
-        *out = (struct moved){t.copied.rec.version, t.mine.rec.version, t.was, t.replaced};
+        *out = (struct moved){.file = {.from_value_id = record_value_id(&t.copied.rec),
+                                       .to = found_file(fs, &t.mine.rec),
+                                       .snapshot = snapshot_ref(t.snapshot)},
+                              .replaced = t.replaced};
+    snapshot_unref(t.snapshot);
     record_copy_fini(&t.copied);
     record_copy_fini(&t.mine);
     return err == -ECANCELED ? -EBUSY : err;

@@ -1,7 +1,8 @@
 /*
  * move.h - moves one key to another name. The cluster cannot rename a key, so its record is copied,
  * and the old one deleted unless it has changed meanwhile; then it is copied again. Whenever this
- * stops, the key is whole under its old name, its new one, or both.
+ * stops, the key is whole under its old name, its new one, or both. The copy keeps the
+ * generation, and shares the blocks on the replicas that the two keys have in common.
  */
 #ifndef KVFS_FS_VFS_MOVE_H
 #define KVFS_FS_VFS_MOVE_H
@@ -15,12 +16,9 @@ enum move_over {
     MOVE_OVER_COPY, /* only a copy that an interrupted move of the same key left */
 };
 
-/* The version of the old key that was moved, and the version of the new key that holds the same
- * value. none: not known. */
 struct moved {
-    struct ballot from, to;
-    struct ballot copy; /* of the new key: what `to` replaced, if that held the same value, too */
-    bool replaced;      /* it replaced something */
+    struct file_move file; /* the caller unrefs its snapshot */
+    bool replaced;         /* it replaced something */
 };
 
 struct move {

@@ -23,7 +23,7 @@
  */
 static int hold_two(struct caller *who, struct file *a, struct file *b)
 {
-    bool swap = a != NULL && b != NULL && a->entry.inode->id > b->entry.inode->id;
+    bool swap = a != NULL && b != NULL && file_inode(a)->id > file_inode(b)->id;
     struct file *first = swap ? b : a, *second = swap ? a : b;
     int err = first != NULL ? file_hold(who, first) : 0;
 
@@ -41,8 +41,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
 {
     struct span old = buf_span(&from->file), new = buf_span(&to->file);
     struct file *moved = NULL, *replaced = NULL;
-    struct moved versions;
-    struct meta dirty;
+    struct moved result = {0};
     int err;
 
     if (span_eq(old, new)) /* one file: its plain name, and the one it had while hidden */
@@ -52,14 +51,14 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
     err = fs_file_to_hold(fs, old, &moved);
     if (err == 0)
         err = fs_file_to_hold(fs, new, &replaced);
-    if (moved != NULL && file_dirty_meta(moved, &dirty)) { /* file_store() makes a new version */
+    if (file_status(moved).dirty) { /* file_flush() makes a new version */
         m->version = BALLOT_NONE;
         m->read = NULL;
     }
     if (err == 0)
         err = to->file_err == 0 ? dir_keep(fs, who, from->dir) : to->file_err;
     if (err == 0 && moved != NULL)
-        err = file_store(fs, who, moved); /* so that the record that moves has what is seen here */
+        err = file_flush(fs, who, moved); /* so that the record that moves has what is seen here */
     if (err == -ESTALE)
         err = 0; /* the name is another file's now, which moves all the same */
     if (err == 0)
@@ -69,20 +68,23 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         file_put(fs, replaced);
         return err;
     }
-    if (replaced != NULL && m->over == MOVE_OVER_NOTHING && file_pending(replaced))
+    if (replaced != NULL && m->over == MOVE_OVER_NOTHING && file_status(replaced).pending)
         err = -EEXIST;
     else if (replaced != NULL) /* its handles keep the old contents */
-        err = file_load_held(fs, who, replaced);
+        err = file_retain(fs, who, replaced);
     if (err == 0)
-        err = key_move(fs, who, m, &versions);
+        err = key_move(fs, who, m, &result);
     if (err == 0)
         err = inode_move(fs->inodes, old, new, INODE_FILE);
     /* Whoever looked the name up during the move may have taken this for the work of another mount,
      * which it is only if that had removed the file before. */
-    if (err == 0 && replaced != NULL)
-        replaced->entry.inode->ousted = !versions.replaced && !file_pending(replaced);
+    if (err == 0 && replaced != NULL) {
+        file_inode(replaced)->ousted = !result.replaced && !file_status(replaced).pending;
+        inode_unlink(fs->inodes, file_inode(replaced));
+    }
     if (err == 0 && moved != NULL)
-        file_moved(fs, moved, versions.from, versions.to);
+        file_moved(fs, moved, &result.file);
+    snapshot_unref(result.file.snapshot);
     fs_unhold(fs, moved);
     fs_unhold(fs, replaced);
     return err;

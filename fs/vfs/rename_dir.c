@@ -74,17 +74,6 @@ static void done_key(struct moving *m, const struct entry *e, int err)
     pthread_mutex_unlock(&m->lock);
 }
 
-/* True if the file has changes that are not stored yet, or may get some. */
-static bool is_written(struct file *f)
-{
-    bool is;
-
-    pthread_mutex_lock(&f->lock);
-    is = f->n_writers > 0 || file_is_dirty_locked(f);
-    pthread_mutex_unlock(&f->lock);
-    return is;
-}
-
 /*
  * Moves one key, whose files are held: `old` under the old name, and `there` under the new one, if
  * an interrupted move has left a copy. Either is NULL if the kernel does not know it.
@@ -97,28 +86,30 @@ static bool is_written(struct file *f)
 static int move_held(struct fs *fs, struct caller *who, const struct move *m, struct file *old,
                      struct file *there)
 {
-    bool old_open = old != NULL && file_leave(old), there_open = there != NULL && file_leave(there);
+    struct file_status target = file_status(there);
+    bool old_open = file_status(old).in_use, there_open = target.in_use;
     struct move move = *m;
-    struct moved versions;
+    struct moved result;
     int err;
 
-    if (there_open && file_pending(there))
+    if (target.pending)
         return -EEXIST; /* the cluster does not know of it yet */
-    if (there_open && old_open && is_written(there))
+    if (there_open && old_open && (target.n_writers > 0 || target.dirty))
         return -EEXIST; /* one of the two inodes has to go, and with it what is written there */
     if (there_open && old_open)
         move.over = MOVE_OVER_NOTHING; /* somebody may be about to write there */
-    err = key_move(fs, who, &move, &versions);
+    err = key_move(fs, who, &move, &result);
     if (err < 0)
         return err;
     if (there_open)
-        file_moved(fs, there, versions.copy, versions.to);
+        file_moved(fs, there, &result.file);
     if (old_open)
         err = inode_move(fs->inodes, m->from, m->to, INODE_FILE);
     else if (old != NULL)
-        inode_drop_seen(fs->inodes, old->entry.inode); /* or an open that waits would believe it */
-    if (err == 0 && old_open)
-        file_moved(fs, old, versions.from, versions.to);
+        inode_drop_seen(fs->inodes, file_inode(old)); /* or an open that waits would believe it */
+    if (err == 0 && old != NULL)
+        file_moved(fs, old, &result.file);
+    snapshot_unref(result.file.snapshot);
     return err;
 }
 
@@ -302,7 +293,7 @@ static int store_tree(struct fs *fs, struct caller *who, struct span prefix, str
     int err = inode_files_below(fs->inodes, prefix, files, n_files);
 
     for (size_t i = 0; err == 0 && i < *n_files; i++) {
-        err = file_store(fs, who, (*files)[i]);
+        err = file_flush(fs, who, (*files)[i]);
         if (err == -ESTALE) /* one that cannot be stored does not stop the others */
             err = 0;
     }

@@ -24,7 +24,7 @@ struct dirty_list {
     unsigned n;
 };
 
-static void add_dirty(void *arg, struct span key, uint64_t size, int err)
+static void add_dirty(void *arg, struct span key, const struct file_status *s)
 {
     struct dirty_list *l = arg;
 
@@ -32,10 +32,14 @@ static void add_dirty(void *arg, struct span key, uint64_t size, int err)
         return;
     json_begin(l->j, '{');
     json_field_key(l->j, "key", key);
-    add_number(l->j, "size", size);
-    if (err < 0) {
+    add_number(l->j, "size", s->meta.size);
+    if (s->queued) {
+        json_key(l->j, "queued");
+        json_bool(l->j, true);
+    }
+    if (s->last_err < 0) {
         json_key(l->j, "last_error");
-        json_str(l->j, span_str(strerror(-err)));
+        json_str(l->j, span_str(strerror(-s->last_err)));
     }
     json_end(l->j, '}');
 }
@@ -54,6 +58,7 @@ static void add_files(struct json *j, struct fs *fs)
     add_number(j, "n_dirty", u.n_dirty);
     add_number(j, "dirty_bytes", u.dirty_bytes);
     add_number(j, "n_open", u.n_open);
+    add_number(j, "n_queued", u.n_queued);
     json_end(j, '}');
     json_key(j, "feed_live");
     json_bool(j, u.feed_live);
@@ -128,6 +133,8 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_dirty_files", "Files with something that is not stored yet.",
                (double)u.n_dirty);
     prom_gauge(out, "kvfs_dirty_bytes", "Their sizes together.", (double)u.dirty_bytes);
+    prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
+               (double)u.n_queued);
     prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.", u.feed_live);
     prom_gauge(out, "kvfs_uptime_seconds", "Since it was mounted.",
                (double)(now_us - src->since_us) / 1e6);

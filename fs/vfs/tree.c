@@ -154,11 +154,11 @@ void fs_unhold(struct fs *fs, struct file *f)
     file_put(fs, f);
 }
 
-/* Deletes the key of a file. If it is open it lives on in memory, so all of it is loaded first. */
+/* Deletes the key of a file. If it is open, its handles keep their version. */
 static int unlink_key(struct fs *fs, struct caller *who, struct span key, struct file *f)
 {
-    bool pending = f != NULL && file_pending(f);
-    int err = f != NULL ? file_load_held(fs, who, f) : 0;
+    bool pending = file_status(f).pending;
+    int err = f != NULL ? file_retain(fs, who, f) : 0;
 
     if (err == 0)
         err = key_delete(fs, who, key, NULL);
@@ -201,7 +201,7 @@ int fs_check_empty(struct fs *fs, struct caller *who, struct span prefix)
     if (err < 0)
         return err;
     for (size_t i = 0; i < n; i++) {
-        pending = pending || file_pending(files[i]);
+        pending = pending || file_status(files[i]).pending;
         file_put(fs, files[i]);
     }
     free(files);

@@ -139,12 +139,24 @@ static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *n
     return strcmp(name, "version") == 0 ? get_version(fs, who, id, out) : -ENODATA;
 }
 
+/* See follow_relookup(). */
+static int force_lookup(struct fs *fs, uint64_t id)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    bool cached = in != NULL && inode_has_file(fs->inodes, in) && follow_is_named(fs->follow, in);
+
+    inode_put(fs->inodes, in);
+    return cached ? -ESTALE : -EOPNOTSUPP;
+}
+
 int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out)
 {
     struct read_result res = {0};
     struct span value;
     int err = check_name(name);
 
+    if (strcmp(name, RELOOKUP_XATTR) == 0)
+        return force_lookup(fs, id);
     if (err == 0 && is_own(name))
         return get_own(fs, who, id, name, out);
     if (err < 0) /* security.capability before each write: not worth a request */
@@ -266,7 +278,7 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
     e->change = (struct record_change){.fs = fs, .in = in};
     f = inode_file(fs->inodes, in);
     /* The attribute needs a record. Storing the file makes one, with the file's owner and mode. */
-    err = f != NULL && file_is_fresh(f) ? file_store(fs, who, f) : 0;
+    err = file_status(f).fresh ? file_flush(fs, who, f) : 0;
     if (err == 0)
         err = change_store(&e->change, who, xattr_edit, e, &(struct attr_change){0}, &found);
     if (err == -ENOENT)

@@ -10,6 +10,7 @@
 
 #include "common/client/health.h"
 #include "common/proto/keypath.h"
+#include "tests/lib/fake_snapshot.h"
 
 struct item {
     struct buf key;
@@ -28,7 +29,7 @@ struct cluster {
     struct item *items; /* in key order, with tombstones */
     size_t n, cap;
     uint64_t counter;
-    uint64_t n_bytes;
+    uint64_t n_bytes, n_sent;
     unsigned n_calls, fail_at;
     int fail_err;
     bool fail_on, fail_applied;
@@ -126,32 +127,20 @@ static struct item *find_or_add(struct cluster *c, struct span key)
     return &c->items[i];
 }
 
-/* The value of a draft, with its tail. */
-static struct value joined(const struct draft *d)
-{
-    struct blob *b;
-
-    if (d->tail.len == 0)
-        return value_ref(d->value);
-    b = blob_new(d->value.len + d->tail.len);
-    assert(b != NULL);
-    if (d->value.len > 0)
-        memcpy(b->data, d->value.data, d->value.len);
-    memcpy(b->data + d->value.len, d->tail.data, d->tail.len);
-    return (struct value){b, b->data, b->len};
-}
-
 /* Returns the id of the write. */
 static uint64_t store(struct cluster *c, struct span key, struct draft *d, struct value old)
 {
     struct buf sums = {0};
     struct record rec = d->rec;
-    struct value value = d->same_value ? value_ref(old) : joined(d);
+    struct value value = d->patch != NULL ? fake_snapshot_patch(d->patch, old, &c->n_sent)
+                                          : value_ref(d->same_value ? old : d->value);
     struct record_copy copy = {0};
     struct item *it = find_or_add(c, key);
 
     record_sums(&sums, value_span(value));
     rec.version = (struct ballot){++c->counter, 1};
+    if (record_is_live(&rec) && (d->replaces || rec.generation == 0))
+        rec.generation = c->counter;
     rec.seq = it->rec.rec.seq + 1;
     rec.n_recent = it->rec.rec.n_recent;
     memcpy(rec.recent, it->rec.rec.recent, sizeof(rec.recent));
@@ -206,12 +195,24 @@ static void supersede(struct cluster *c, struct span key, struct write_result *o
     out->rec_is = WRITE_SUPERSEDED;
 }
 
-/* These three take the lock, since the threads of a rename may be at work. */
+/* These take the lock, since the threads of a rename may be at work. */
 void fake_cluster_put(struct cluster *c, const char *key, const char *text)
 {
     pthread_mutex_lock(&c->lock);
     put_span(c, span_str(key), span_str(text), 0);
     pthread_mutex_unlock(&c->lock);
+}
+
+void fake_cluster_update(struct cluster *c, const char *key, const char *text)
+{
+    struct draft d = {0};
+
+    pthread_mutex_lock(&c->lock);
+    d.rec = find(c, span_str(key))->rec.rec;
+    assert(value_copy(span_str(text), &d.value) == 0);
+    store(c, span_str(key), &d, (struct value){0});
+    pthread_mutex_unlock(&c->lock);
+    value_fini(&d.value);
 }
 
 void fake_cluster_link(struct cluster *c, const char *key, const char *target)
@@ -277,6 +278,11 @@ unsigned fake_cluster_n_calls(struct cluster *c)
 uint64_t fake_cluster_n_bytes(struct cluster *c)
 {
     return c->n_bytes;
+}
+
+uint64_t fake_cluster_n_sent(struct cluster *c)
+{
+    return c->n_sent;
 }
 
 void fake_cluster_before(struct cluster *c, unsigned n, void (*before)(void *arg), void *arg)
@@ -435,6 +441,8 @@ int cluster_read(struct cluster *c, const struct read_args *args, struct waiter 
         out->err = -ESTALE;
     if (out->err == 0 && it != NULL) {
         assert(record_copy(&it->rec.rec, &out->rec) == 0);
+        if (args->want_value)
+            out->snapshot = fake_snapshot_stored(it->value);
         if (args->want_value && args->offset < it->value.len) {
             size_t from = args->offset - args->offset % CHUNK_SIZE, n = it->value.len - from;
 
@@ -497,12 +505,13 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
         out->id = store(c, args->key, &next, it != NULL ? it->value : (struct value){0});
         if (c->supersedes)
             supersede(c, args->key, out);
+        else if (next.patch != NULL)
+            out->snapshot = fake_snapshot_stored(find(c, args->key)->value);
         assert(record_copy(&find(c, args->key)->rec.rec, &out->rec) == 0);
     } else if (fault == 0) { /* the record on which the condition failed */
         assert(record_copy(cur, &out->rec) == 0);
     }
     value_fini(&next.value);
-    value_fini(&next.tail);
     out->err = fault != 0 ? fault : err;
     out->certain = fault == 0 || !applied;
     pthread_mutex_unlock(&c->lock);
@@ -562,6 +571,66 @@ int cluster_write_async(struct cluster *c, const struct write_args *args, write_
     return 0;
 }
 
+int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waiter *w,
+                  struct fetch_result *out)
+{
+    begin_call(c);
+    *out = (struct fetch_result){.err = next_fault(c, w)};
+    if (out->err == 0)
+        fake_snapshot_fetch(args, out);
+    c->n_bytes += out->value.len;
+    pthread_mutex_unlock(&c->lock);
+    return out->err;
+}
+
+int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
+                  struct stage_result *out)
+{
+    begin_call(c);
+    *out = (struct stage_result){.err = next_fault(c, w)};
+    if (out->err == 0) {
+        struct value staged = fake_snapshot_patch(&args->patch, (struct value){0}, &c->n_sent);
+
+        out->snapshot = fake_snapshot_stored(staged);
+        value_fini(&staged);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return out->err;
+}
+
+int cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                       void *arg)
+{
+    struct read_result res;
+
+    cluster_read(c, args, NULL, &res);
+    done(arg, &res);
+    read_result_fini(&res);
+    return 0;
+}
+
+int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                        void *arg)
+{
+    struct fetch_result res;
+
+    cluster_fetch(c, args, NULL, &res);
+    done(arg, &res);
+    fetch_result_fini(&res);
+    return 0;
+}
+
+int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
+                        void *arg)
+{
+    struct stage_result res;
+
+    cluster_stage(c, args, NULL, &res);
+    done(arg, &res);
+    stage_result_fini(&res);
+    return 0;
+}
+
 /* Returns the length of the common prefix to show for the key; 0: none. */
 static size_t rolled_up(const struct list_args *args, struct span key)
 {
@@ -611,10 +680,22 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
     return out->err;
 }
 
-/* These three are in client.c, which is not linked. */
+/* These are in common/client/, which is not linked. */
+void fetch_result_fini(struct fetch_result *r)
+{
+    value_fini(&r->value);
+}
+
+void stage_result_fini(struct stage_result *r)
+{
+    snapshot_unref(r->snapshot);
+}
+
 void read_result_fini(struct read_result *r)
 {
     record_copy_fini(&r->rec);
+    snapshot_unref(r->snapshot);
+    r->snapshot = NULL;
     value_fini(&r->value);
     buf_fini(&r->child_key);
 }
@@ -622,6 +703,8 @@ void read_result_fini(struct read_result *r)
 void write_result_fini(struct write_result *r)
 {
     record_copy_fini(&r->rec);
+    snapshot_unref(r->snapshot);
+    r->snapshot = NULL;
 }
 
 void list_result_fini(struct list_result *r)

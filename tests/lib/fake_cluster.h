@@ -15,6 +15,7 @@ void fake_cluster_free(struct cluster *c);
 bool fake_cluster_get(struct cluster *c, const char *key, struct span *value);
 /* Changes a key as another client would. */
 void fake_cluster_put(struct cluster *c, const char *key, const char *value);
+void fake_cluster_update(struct cluster *c, const char *key, const char *value); /* in place */
 void fake_cluster_link(struct cluster *c, const char *key, const char *target); /* a symlink */
 void fake_cluster_delete(struct cluster *c, const char *key);
 unsigned fake_cluster_n_live(struct cluster *c);
@@ -55,6 +56,7 @@ void fake_cluster_meddle(struct cluster *c, unsigned n, const char *key, const c
 void fake_cluster_before(struct cluster *c, unsigned n, void (*before)(void *arg), void *arg);
 unsigned fake_cluster_n_calls(struct cluster *c);
 uint64_t fake_cluster_n_bytes(struct cluster *c); /* of values that callers have received */
+uint64_t fake_cluster_n_sent(struct cluster *c);  /* bytes of patches that callers have sent */
 /* Runs all jobs that were posted to run later, as if it were time. False: there were none. */
 bool fake_cluster_run_delayed(struct cluster *c);
 

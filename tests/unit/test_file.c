@@ -8,16 +8,13 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <setjmp.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 
 #include <cmocka.h>
 
 #include "common/base/limits.h"
-#include "fs/vfs/handle.h"
 #include "fs/vfs/impl.h"
 
 #define LARGE (5u << 20) /* too large to be fetched whole by an open */
@@ -168,7 +165,8 @@ static void a_name_can_go_while_an_old_large_version_of_it_is_being_read(void **
         mounted_put(&w->b, "g", "new");
         assert_int_equal(
             renamed ? rename_it(&w->b, "g", "f") : fs_unlink(w->b.fs, &w->b.root, 1, "f"), 0);
-        assert_int_equal(read_at(&w->b, h, LARGE - 1, &byte), -ESTALE);
+        assert_int_equal(read_at(&w->b, h, LARGE - 1, &byte), 0);
+        assert_int_equal(byte, '1');
         mounted_close(&w->b, h);
         assert_holds(w, "f", renamed ? "new" : NULL);
     }
@@ -271,7 +269,7 @@ a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed(vo
         fake_cluster_fail(w->cluster, 20, -EHOSTDOWN, true, false); /* ends an endless loop */
         again = mounted_open(&w->a, i < 2 ? "f" : "g", O_RDONLY, NULL);
         fake_cluster_heal(w->cluster);
-        assert_true(fs_pages_hold(w->a.fs, again));
+        assert_int_equal(again->page_use, PAGES_KEEP);
         mounted_close(&w->a, again);
         mounted_close(&w->a, h);
     }
@@ -291,10 +289,11 @@ static void what_is_read_from_the_kernels_pages_is_not_continued_with_another_ve
     assert_int_equal(read_at(&w->a, h, 0, &byte), 0);
     mounted_close(&w->a, h);
     h = mounted_open(&w->a, "f", O_RDWR, NULL);
-    assert_true(fs_pages_hold(w->a.fs, h)); /* so it reads from them */
+    assert_int_equal(h->page_use, PAGES_KEEP); /* so it reads from them */
     put_large(&w->b, "f", '2');
-    assert_int_equal(fs_write(w->a.fs, &w->a.root, h, 0, span_str("x"), false), -ESTALE);
-    assert_int_equal(read_at(&w->a, h, LARGE - 1, &byte), -ESTALE);
+    mounted_write(&w->a, h, 0, "x");
+    assert_int_equal(read_at(&w->a, h, LARGE - 1, &byte), 0);
+    assert_int_equal(byte, '1');
     mounted_close(&w->a, h);
 }
 
@@ -348,110 +347,6 @@ static void no_replace_goes_by_what_is_stored(void **state)
     mounted_close(&w->a, h);
 }
 
-struct overtaking {
-    struct world *w;
-    struct handle *h;
-};
-
-static void replace_and_open(void *arg)
-{
-    struct overtaking *o = arg;
-
-    put_large(&o->w->a, "f", '2');
-    o->h = mounted_open(&o->w->b, "f", O_RDONLY, NULL);
-}
-
-/* The first write to a large file fetches all of it. */
-static void what_an_open_has_seen_is_not_undone_by_an_older_fetch_for_a_write(void **state)
-{
-    struct world *w = *state;
-    struct overtaking o = {.w = w};
-    struct handle *h;
-    struct span value;
-    char byte = 0;
-
-    put_large(&w->a, "f", '1');
-    h = mounted_open(&w->b, "f", O_RDWR, NULL);
-    fake_cluster_after_read(w->cluster, replace_and_open, &o);
-    mounted_write(&w->b, h, 0, "x");
-    assert_int_equal(read_at(&w->b, o.h, LARGE - 1, &byte), 0);
-    assert_int_equal(byte, '2');
-    mounted_close(&w->b, h);
-    mounted_close(&w->b, o.h);
-    assert_true(fake_cluster_get(w->cluster, "f", &value));
-    assert_int_equal(value.data[0], 'x');
-    assert_int_equal(value.data[1], '2');
-}
-
-/* There is no room for the temporary file that so large a view needs. */
-static void write_in_vain(struct mounted *m, struct handle *h)
-{
-    const char *dir = getenv("TMPDIR");
-    char *before = dir != NULL ? strdup(dir) : NULL;
-
-    setenv("TMPDIR", "/nowhere", 1);
-    assert_int_equal(fs_write(m->fs, &m->root, h, CONTENT_MEMORY_MAX, span_str("x"), false), -EIO);
-    if (before != NULL)
-        setenv("TMPDIR", before, 1);
-    else
-        unsetenv("TMPDIR");
-    free(before);
-}
-
-static void a_write_that_fails_leaves_an_append_an_append(void **state)
-{
-    struct world *w = *state;
-
-    for (int stores = 0; stores < 2; stores++) {
-        struct handle *end, *h;
-
-        mounted_put(&w->a, "f", "0");
-        end = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
-        h = mounted_open(&w->a, "f", O_RDWR, NULL);
-        mounted_write(&w->a, end, 0, "2");
-        fake_cluster_put(w->cluster, "f", "01");
-        if (stores) { /* it is being stored meanwhile */
-            fake_cluster_hold(w->cluster);
-            caller_stop(&w->a.root);
-            assert_int_equal(fs_fsync(w->a.fs, &w->a.root, end), -EINTR);
-            caller_end(&w->a.root);
-            caller_begin(w->callers, CALL_NONE, 0, 0, 0, &w->a.root);
-        }
-        write_in_vain(&w->a, h);
-        if (stores)
-            fake_cluster_deliver(w->cluster);
-        mounted_close(&w->a, end);
-        assert_reads(&w->a, h, "012");
-        mounted_close(&w->a, h);
-        assert_holds(w, "f", "012");
-    }
-}
-
-/* The temporary file has room for the first half of what is written. */
-static void a_write_that_fails_half_way_leaves_the_old_bytes(void **state)
-{
-    const size_t size = CONTENT_MEMORY_MAX + CHUNK_SIZE;
-    struct world *w = *state;
-    struct rlimit before, limit;
-    struct handle *h;
-    char byte = 0;
-
-    put_filled(&w->a, "f", '1', size);
-    h = mounted_open(&w->b, "f", O_RDWR, NULL);
-    (void)signal(SIGXFSZ, SIG_IGN);
-    assert_int_equal(getrlimit(RLIMIT_FSIZE, &before), 0);
-    limit = (struct rlimit){.rlim_cur = size, .rlim_max = before.rlim_max};
-    assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
-    assert_int_equal(fs_write(w->b.fs, &w->b.root, h, size - 2, span_str("2222"), false), -EFBIG);
-    assert_int_equal(setrlimit(RLIMIT_FSIZE, &before), 0);
-    assert_int_equal(read_at(&w->b, h, size - 1, &byte), 0);
-    assert_int_equal(byte, '1');
-    mounted_write(&w->b, h, 0, "3");
-    assert_int_equal(read_at(&w->b, h, size - 1, &byte), 0);
-    assert_int_equal(byte, '1');
-    mounted_close(&w->b, h);
-}
-
 /* --- stores that others replace at once, or that end late ------------------------------------- */
 
 /*
@@ -491,7 +386,7 @@ static void who_was_deleted_at_once_does_not_come_back(void **state)
     mounted_write(&w->a, h, 0, "mine");
     fake_cluster_supersede(w->cluster, NULL);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
-    assert_reads(&w->a, h, "mine");
+    assert_int_equal(read_at(&w->a, h, 0, &(char){0}), -ESTALE); /* no snapshot came back */
     mounted_write(&w->a, h, 0, "more");
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
     (void)fs_release(w->a.fs, &w->a.root, h);
@@ -526,9 +421,9 @@ static void what_was_made_here_and_written_by_others_at_once_is_theirs(void **st
     assert_opens_with(&w->a, "f", "theirs");
     fake_cluster_supersede(w->cluster, "theirs");
     h = mounted_create(&w->a, "g", 0644, O_EXCL, NULL);
-    mounted_write(&w->a, h, 0, "mine"); /* the last close wins */
+    mounted_write(&w->a, h, 0, "mine");
     mounted_close(&w->a, h);
-    assert_holds(w, "g", "mine");
+    assert_holds(w, "g", "miners");
 }
 
 static void a_copy_replaced_at_once_is_not_taken_for_ours(void **state)
@@ -560,9 +455,9 @@ static void an_append_still_under_way_when_its_view_is_given_up_does_no_harm(voi
     (void)fs_release(w->a.fs, &w->a.root, h);
     caller_end(&w->a.root);
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &w->a.root);
+    fake_cluster_deliver(w->cluster);
     other = mounted_open(&w->a, "f", O_RDWR | O_APPEND, NULL);
     mounted_write(&w->a, other, 0, "2");
-    fake_cluster_deliver(w->cluster);
     mounted_close(&w->a, other);
     assert_holds(w, "f", "012");
 }
@@ -570,10 +465,10 @@ static void an_append_still_under_way_when_its_view_is_given_up_does_no_harm(voi
 static void write_behind_tail(void *arg)
 {
     struct world *w = arg;
-    struct handle *h = mounted_open(&w->a, "f", O_RDWR, NULL);
+    struct file *f = fs_file_of_key(w->a.fs, span_str("f"));
 
-    mounted_write(&w->a, h, 8, "!"); /* so the tail becomes part of the whole view */
-    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), 0);
+    assert_int_equal(file_write(w->a.fs, &w->a.root, f, 8, span_str("!"), false), 0);
+    file_put(w->a.fs, f);
 }
 
 static void an_append_of_unknown_outcome_merged_into_the_view_spoils_no_later_one(void **state)
@@ -671,7 +566,7 @@ static void write_anew(void *arg)
 {
     struct on_handle *o = arg;
 
-    assert_int_equal(file_truncate(o->m->fs, &o->m->root, o->h->file, 0), 0);
+    assert_int_equal(file_truncate(o->m->fs, &o->m->root, o->h->file, 0, false), 0);
     write_more(arg);
 }
 
@@ -953,7 +848,7 @@ static void what_was_read_before_a_failed_store_is_not_continued_with_another_ve
     fake_cluster_heal(w->cluster);
     assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ENOSPC);
     mounted_put(&w->b, "f", "another");
-    assert_int_equal(read_at(&w->a, reader, 1, &byte), -ESTALE);
+    assert_reads(&w->a, reader, "old");
     mounted_close(&w->a, reader);
 }
 
@@ -1018,29 +913,6 @@ static void a_file_that_a_link_replaces_here_is_closed_without_an_error(void **s
     fake_cluster_meanwhile(w->cluster, look_up_f, &w->a);
     assert_int_equal(rename_it(&w->a, "s", "f"), 0);
     mounted_close(&w->a, h);
-}
-
-/* The temporary file has no room behind the end. */
-static void a_write_that_fails_behind_the_end_does_not_cost_the_view(void **state)
-{
-    const size_t size = CONTENT_MEMORY_MAX + CHUNK_SIZE;
-    struct world *w = *state;
-    struct rlimit before, limit;
-    struct handle *h;
-    char byte = 0;
-
-    put_filled(&w->a, "f", '1', size);
-    h = mounted_open(&w->b, "f", O_RDWR, NULL);
-    (void)signal(SIGXFSZ, SIG_IGN);
-    assert_int_equal(getrlimit(RLIMIT_FSIZE, &before), 0);
-    limit = (struct rlimit){.rlim_cur = size, .rlim_max = before.rlim_max};
-    assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
-    assert_int_equal(fs_write(w->b.fs, &w->b.root, h, size, span_str("2"), false), -EFBIG);
-    assert_int_equal(setrlimit(RLIMIT_FSIZE, &before), 0);
-    mounted_put(&w->a, "f", "another");
-    assert_int_equal(read_at(&w->b, h, size - 1, &byte), 0);
-    assert_int_equal(byte, '1');
-    mounted_close(&w->b, h);
 }
 
 /* file_get() stands for another open that has just begun: so the next one finds the same struct
@@ -1326,9 +1198,6 @@ int main(int argc, char **argv)
         TEST(what_was_renamed_here_and_is_deleted_elsewhere_does_not_come_back),
         TEST(a_file_created_anew_is_stored_though_the_old_one_had_been_edited),
         TEST(no_replace_goes_by_what_is_stored),
-        TEST(what_an_open_has_seen_is_not_undone_by_an_older_fetch_for_a_write),
-        TEST(a_write_that_fails_leaves_an_append_an_append),
-        TEST(a_write_that_fails_half_way_leaves_the_old_bytes),
         TEST(who_was_replaced_at_once_shows_what_replaced_it),
         TEST(who_was_deleted_at_once_does_not_come_back),
         TEST(what_was_made_here_and_deleted_at_once_does_not_come_back),
@@ -1359,7 +1228,6 @@ int main(int argc, char **argv)
         TEST(a_reader_hears_nothing_of_what_a_writer_could_not_store),
         TEST(who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel_has),
         TEST(a_file_that_a_link_replaces_here_is_closed_without_an_error),
-        TEST(a_write_that_fails_behind_the_end_does_not_cost_the_view),
         TEST(what_is_written_where_a_move_is_completed_is_stored),
         TEST(what_is_written_in_a_directory_that_moves_is_stored),
         TEST(a_hole_of_any_length_is_punched_up_to_the_end_of_the_file),

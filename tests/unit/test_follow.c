@@ -180,8 +180,8 @@ static void a_newer_version_drops_what_is_kept_and_of_a_directory_tells_the_kern
     assert_false(is_kept(w, dir));
     assert_int_equal(w->n_forget, 1);
     assert_int_equal(w->forgot, dir->id);
-    assert_true(follow_is_behind(w->follow, in, span_str("a"), ver(5)));
-    assert_false(follow_is_behind(w->follow, in, span_str("a"), ver(6)));
+    assert_true(follow_is_behind(w->follow, in, ver(5)));
+    assert_false(follow_is_behind(w->follow, in, ver(6)));
 }
 
 /* An open asks the cluster, and may see a version before the feed reports it. */
@@ -482,14 +482,14 @@ static void pages_are_of_one_version_only_when_nothing_was_mixed_in(void **state
     struct inode *in = inode_of(w, "a", 1);
     struct follow_pages pages = follow_pages(w->follow, in);
 
-    assert_true(ballot_is_none(pages.version));
-    pages.version = ver(4);
+    assert_int_equal(pages.content_id, 0);
+    pages.content_id = 4;
     follow_set_pages(w->follow, in, &pages);
-    assert_int_equal(ballot_cmp(follow_pages(w->follow, in).version, ver(4)), 0);
+    assert_int_equal(follow_pages(w->follow, in).content_id, 4);
     pages = follow_pages(w->follow, in);
     follow_mix_pages(w->follow, in);
     follow_set_pages(w->follow, in, &pages);
-    assert_true(ballot_is_none(follow_pages(w->follow, in).version));
+    assert_int_equal(follow_pages(w->follow, in).content_id, 0);
 }
 
 /* --- listings --------------------------------------------------------------------------------- */

@@ -272,24 +272,6 @@ static void a_failed_flush_keeps_the_data_for_the_next(void **state)
     world_free(w);
 }
 
-static void what_failed_at_close_is_not_stored_behind_the_programs_back(void **state)
-{
-    struct world *w = world_new();
-    struct fs_entry e;
-    struct handle *h;
-
-    (void)state;
-    assert_int_equal(fs_create(w->fs, &w->who, 1, "f", 0600, O_WRONLY | O_CREAT | O_TRUNC, &e, &h),
-                     0);
-    assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("data"), false), 0);
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, false);
-    assert_int_equal(fs_flush(w->fs, &w->who, h), -EHOSTDOWN);
-    assert_int_equal(fs_release(w->fs, &w->who, h), -EHOSTDOWN);
-    assert_false(fake_cluster_get(w->cluster, "f", NULL));
-    assert_int_equal(find(w, "f", &e.id), -ENOENT);
-    world_free(w);
-}
-
 static void an_append_of_unknown_outcome_is_not_appended_twice(void **state)
 {
     (void)state;
@@ -869,39 +851,15 @@ static void assert_reads(struct world *w, struct handle *h, const char *want)
 }
 
 /* Stores a value as another mount would; the feed reports it. */
-static void put_elsewhere(struct world *w, const char *key, const char *value)
+static void put_elsewhere(struct world *w, const char *key, const char *value, bool in_place)
 {
     struct read_result res = {0};
 
-    fake_cluster_put(w->cluster, key, value);
+    (in_place ? fake_cluster_update : fake_cluster_put)(w->cluster, key, value);
     assert_int_equal(
         cluster_read(w->cluster, &(struct read_args){.key = span_str(key)}, NULL, &res), 0);
     follow_changed(fs_follow(w->fs), span_str(key), res.rec.rec.version, FEED_PUT);
     read_result_fini(&res);
-}
-
-static void an_open_file_follows_what_only_grows_and_nothing_else(void **state)
-{
-    struct world *w = world_new();
-    struct handle *h;
-    uint64_t id;
-
-    (void)state;
-    fake_cluster_put(w->cluster, "f", "one");
-    assert_int_equal(find(w, "f", &id), 0);
-    assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
-    put_elsewhere(w, "f", "one two");
-    assert_reads(w, h, "one two");
-    put_elsewhere(w, "f", "other than that");
-    assert_reads(w, h, "one two");
-    put_elsewhere(w, "f", "one");
-    assert_reads(w, h, "one two");
-    /* It continues the old contents when they are compared, but not any more when it is fetched. */
-    put_elsewhere(w, "f", "one two three");
-    fake_cluster_meddle(w->cluster, 1, "f", "x");
-    assert_reads(w, h, "one two");
-    assert_int_equal(fs_release(w->fs, &w->who, h), 0);
-    world_free(w);
 }
 
 static uint64_t size_of(struct world *w, uint64_t id, struct handle *h)
@@ -924,16 +882,16 @@ static void the_size_of_an_open_file_follows_what_only_grows(void **state)
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
     assert_int_equal(size_of(w, id, h), 3);
-    put_elsewhere(w, "f", "one two");
+    put_elsewhere(w, "f", "one two", true);
     assert_int_equal(size_of(w, id, h), 7);
     assert_reads(w, h, "one two");
-    put_elsewhere(w, "f", "other than that");
+    put_elsewhere(w, "f", "other than that", false);
     assert_int_equal(size_of(w, id, h), 7);
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
     world_free(w);
 }
 
-static void what_does_not_continue_an_open_file_is_looked_at_once(void **state)
+static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(void **state)
 {
     struct world *w = world_new();
     struct handle *h;
@@ -944,21 +902,15 @@ static void what_does_not_continue_an_open_file_is_looked_at_once(void **state)
     fake_cluster_put(w->cluster, "f", "one");
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
-    put_elsewhere(w, "f", "other than that");
-    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
-    assert_reads(w, h, "one"); /* the two could not be compared */
-    fake_cluster_heal(w->cluster);
+    put_elsewhere(w, "f", "other than that", false);
     before = fake_cluster_n_calls(w->cluster);
-    for (int i = 0; i < 5; i++) {
-        assert_reads(w, h, "one");
+    for (int i = 0; i < 2; i++) { /* the last bytes, then the end of the file */
         assert_int_equal(size_of(w, id, h), 3);
+        assert_reads(w, h, "one");
     }
     assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 1);
-    /* One node reports a version that the others do not have yet. */
-    follow_changed(fs_follow(w->fs), span_str("f"), (struct ballot){UINT64_MAX, 1}, FEED_PUT);
-    assert_reads(w, h, "one");
-    fake_cluster_put(w->cluster, "f", "one two");
-    assert_reads(w, h, "one two");
+    assert_int_equal(size_of(w, id, h), 15);
+    assert_reads(w, h, "other than that");
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
     world_free(w);
 }
@@ -970,7 +922,7 @@ static bool pages_hold(struct world *w, uint64_t id)
     bool hold;
 
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
-    hold = fs_pages_hold(w->fs, h);
+    hold = h->page_use == PAGES_KEEP;
     assert_int_equal(fs_read(w->fs, &w->who, h, 0, 10, &v), 0);
     value_fini(&v);
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
@@ -1172,7 +1124,7 @@ static void in_a_directory_that_became_a_file_there_is_nothing(void **state)
     (void)state;
     delete_elsewhere(w, "d/f");
     delete_elsewhere(w, "d/");
-    put_elsewhere(w, "d", "a value");
+    put_elsewhere(w, "d", "a value", false);
     assert_int_equal(fs_lookup(w->fs, &w->who, dir, "f", &e), -ENOENT);
     assert_int_equal(fs_mkdir(w->fs, &w->who, dir, "f", 0755, &e), -ESTALE);
     world_free(w);
@@ -1230,9 +1182,8 @@ static void a_directory_made_here_is_known_at_once_while_the_feed_is_live(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_open_file_follows_what_only_grows_and_nothing_else),
         cmocka_unit_test(the_size_of_an_open_file_follows_what_only_grows),
-        cmocka_unit_test(what_does_not_continue_an_open_file_is_looked_at_once),
+        cmocka_unit_test(a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version),
         cmocka_unit_test(pages_that_could_not_be_written_back_are_not_kept),
         cmocka_unit_test(an_open_after_a_listing_asks_the_cluster),
         cmocka_unit_test(what_changed_here_since_it_was_listed_is_looked_up_anew),
@@ -1246,7 +1197,6 @@ int main(void)
         cmocka_unit_test(a_read_gives_the_value_or_the_clusters_error),
         cmocka_unit_test(a_listing_is_whole_or_an_error),
         cmocka_unit_test(a_failed_flush_keeps_the_data_for_the_next),
-        cmocka_unit_test(what_failed_at_close_is_not_stored_behind_the_programs_back),
         cmocka_unit_test(an_append_of_unknown_outcome_is_not_appended_twice),
         cmocka_unit_test(a_change_of_a_file_that_another_mount_removed_does_not_bring_it_back),
         cmocka_unit_test(a_new_file_is_stored_once_with_its_owner_and_mode),

@@ -138,71 +138,28 @@ static void a_large_file_that_is_opened_while_it_is_renamed_is_read_to_its_end(v
     assert_true(n_opened > 0);
 }
 
-/*
- * An open that reads the file before the n-th call of a rename, and gets the answer when the rename
- * is done.
- */
-struct late {
-    struct world *w;
-    const char *key;
-    struct file *f;
-    uint64_t gen;
-    bool read;
-};
-
-static void install(struct late *l)
+static void rename_and_rewrite(void *arg)
 {
-    struct found found = {.kind = INODE_FILE, .version = {1, 1}, .meta = {.size = LARGE}};
-    struct value none = {0};
+    struct world *w = arg;
 
-    file_install(l->w->a.fs, l->f, l->gen, &found, &none, false);
-}
-
-static void read_late(void *arg)
-{
-    struct late *l = arg;
-
-    l->read = fake_cluster_get(l->w->cluster, l->key, NULL);
-    l->gen = l->f->gen;
-}
-
-/* False: there was no n-th call, or the old key was gone by then. */
-static bool install_late(unsigned n, int (*leave)(struct world *w), const char *dir)
-{
-    struct late l = {.key = dir != NULL ? "d/f" : "f"};
-    void *state = NULL;
-    struct inode *in;
-
-    assert_int_equal(mounts_setup(&state), 0);
-    l.w = state;
-    put_large(l.w, "f", '1');
-    fake_cluster_put(l.w->cluster, "d/", "");
-    put_large(l.w, "d/f", '3');
-    in = inode_get(l.w->a.fs->inodes, look(l.w, dir != NULL ? look(l.w, ROOT, dir) : ROOT, "f"));
-    assert_int_equal(file_get(l.w->a.fs, in, &l.f), 0);
-    fake_cluster_before(l.w->cluster, n, read_late, &l);
-    assert_int_equal(leave(l.w), 0);
-    fake_cluster_before(l.w->cluster, 0, NULL, NULL);
-    if (l.read)
-        install(&l);
-    assert_false(l.f->known);
-    file_put(l.w->a.fs, l.f);
-    inode_put(l.w->a.fs->inodes, in);
-    assert_int_equal(mounts_teardown(&state), 0);
-    return l.read;
+    assert_int_equal(rename_it(w), 0);
+    fake_cluster_put(w->cluster, "g", "new");
 }
 
 static void what_an_open_read_before_a_rename_is_not_kept_after_it(void **state)
 {
-    unsigned n;
+    struct handle *h;
+    struct world *w;
+    uint64_t id;
 
-    (void)state;
-    for (n = 0; install_late(n, rename_it, NULL); n++)
-        ;
-    assert_true(n > 0);
-    for (n = 0; install_late(n, move_dir, "d"); n++)
-        ;
-    assert_true(n > 0);
+    assert_int_equal(mounts_setup(state), 0);
+    w = *state;
+    put_large(w, "f", '1');
+    id = look(w, ROOT, "f");
+    fake_cluster_after_read(w->cluster, rename_and_rewrite, w);
+    assert_int_equal(fs_open(w->a.fs, &w->a.user, id, O_RDONLY, &h), 0);
+    assert_int_equal(file_status(h->file).meta.size, 3);
+    assert_int_equal(mounts_teardown(state), 0);
 }
 
 /* A directory that exists only through its keys gets a marker, which need not be read again. */

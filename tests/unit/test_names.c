@@ -201,7 +201,7 @@ static int cut(struct mounted *m, uint64_t id, uint64_t size)
     return err;
 }
 
-static void a_truncate_by_path_fetches_only_what_stays(void **state)
+static void a_truncate_by_path_fetches_nothing(void **state)
 {
     struct world *w = *state;
     char *large = test_malloc(4 * CHUNK_SIZE + 1);
@@ -215,7 +215,7 @@ static void a_truncate_by_path_fetches_only_what_stays(void **state)
     assert_int_equal(look(&w->a, 1, "f", &e), 0);
     n = fake_cluster_n_bytes(w->cluster);
     assert_int_equal(cut(&w->a, e.id, 3), 0);
-    assert_int_equal(fake_cluster_n_bytes(w->cluster) - n, CHUNK_SIZE);
+    assert_int_equal(fake_cluster_n_bytes(w->cluster) - n, 0);
     assert_true(fake_cluster_get(w->cluster, "f", &value));
     assert_true(span_eq(value, span_str("xxx")));
     assert_int_equal(cut(&w->a, e.id, 5), 0);
@@ -364,7 +364,7 @@ int main(void)
         TEST(a_symlink_that_is_swapped_can_be_read_at_any_moment),
         TEST(the_attributes_of_a_file_that_is_swapped_can_be_read_at_any_moment),
         TEST(after_setting_an_extended_attribute_a_stat_needs_no_request),
-        TEST(a_truncate_by_path_fetches_only_what_stays),
+        TEST(a_truncate_by_path_fetches_nothing),
         TEST(a_truncate_by_path_cuts_what_was_written_last),
         TEST(a_truncate_by_path_leaves_a_symlink_alone_that_has_replaced_the_file),
         TEST(attributes_are_not_those_of_a_symlink_that_has_replaced_the_file),

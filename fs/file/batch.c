@@ -1,0 +1,182 @@
+/* batch.c - changes to a file that one write to the cluster will commit together. */
+#include "fs/file/batch.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "common/proto/block.h"
+
+#define BUFFER_LEN_MAX ((size_t)1 << 20)
+#define SAMPLE_LEN_MAX ((size_t)4096)
+#define DENSE_RUN_MIN ((size_t)8 * BLOCK_LEN_MAX)
+
+struct batch *batch_new(enum batch_kind kind, uint64_t below)
+{
+    struct batch *b = calloc(1, sizeof(*b));
+
+    if (b == NULL)
+        return NULL;
+    b->kind = kind;
+    b->keep = kind == BATCH_REPLACE ? 0 : UINT64_MAX;
+    b->origin = b->size = kind == BATCH_APPEND ? below : 0;
+    return b;
+}
+
+void batch_free(struct batch *b)
+{
+    if (b == NULL)
+        return;
+    extents_fini(&b->extents);
+    extents_fini(&b->unstaged.extents);
+    snapshot_unref(b->buffer);
+    buf_fini(&b->attempts);
+    buf_fini(&b->sample);
+    free(b);
+}
+
+/*
+ * Buffers double in size, so that small files stay small. Large ones end where a sequential writer
+ * reaches a block boundary, so that full buffers are staged as whole blocks.
+ */
+static int add_buffer(struct batch *b, uint64_t offset, size_t wanted)
+{
+    size_t len = MIN(MAX(wanted, b->memory), BUFFER_LEN_MAX);
+    struct snapshot *buffer;
+    struct blob *blob;
+
+    if (len >= DENSE_RUN_MIN)
+        len = roundup(offset + len, BLOCK_LEN_MAX) - offset;
+    blob = blob_new(len);
+    if (blob == NULL)
+        return -ENOMEM;
+    buffer = snapshot_of_value((struct value){blob, blob->data, len});
+    if (buffer != NULL) {
+        snapshot_unref(b->buffer);
+        b->buffer = buffer;
+        b->room = blob->data;
+        b->room_len = len;
+        b->memory += len;
+        b->unstaged.memory += len;
+    }
+    blob_unref(blob);
+    return buffer != NULL ? 0 : -ENOMEM;
+}
+
+int batch_write(struct batch *b, uint64_t *offset, struct span *data)
+{
+    struct extent e;
+
+    if (b->room_len == 0 && add_buffer(b, *offset, data->len) < 0)
+        return -ENOMEM;
+    e = (struct extent){.offset = *offset,
+                        .length = MIN(data->len, b->room_len),
+                        .source = b->buffer,
+                        .source_offset = snapshot_size(b->buffer) - b->room_len};
+    memcpy(b->room, data->data, e.length);
+    b->room += e.length;
+    b->room_len -= e.length;
+    if (extents_put(&b->unstaged.extents, e) < 0 || batch_put(b, e) < 0)
+        return -ENOMEM;
+    if (b->kind == BATCH_APPEND)
+        buf_add(&b->sample, data->data, MIN(e.length, SAMPLE_LEN_MAX - b->sample.len));
+    *offset += e.length;
+    *data = span_of(data->data + e.length, data->len - e.length);
+    return 0;
+}
+
+int batch_put(struct batch *b, struct extent e)
+{
+    int err = extents_put(&b->extents, e);
+
+    if (err == 0)
+        b->size = MAX(b->size, extent_end(&e));
+    return err;
+}
+
+void batch_truncate(struct batch *b, uint64_t size)
+{
+    extents_truncate(&b->extents, size);
+    extents_truncate(&b->unstaged.extents, size);
+    b->keep = MIN(b->keep, size);
+    b->size = size;
+}
+
+struct unstaged batch_take_unstaged(struct batch *b)
+{
+    struct unstaged taken = b->unstaged;
+
+    b->unstaged = (struct unstaged){0};
+    snapshot_unref(b->buffer);
+    b->buffer = NULL;
+    b->room_len = 0;
+    b->n_stages++;
+    return taken;
+}
+
+bool batch_is_scattered(const struct batch *b)
+{
+    const struct extents *map = &b->unstaged.extents;
+    size_t n_gaps = 0;
+
+    for (size_t i = 1; i < map->n; i++)
+        n_gaps += map->at[i].offset != extent_end(&map->at[i - 1]);
+    return n_gaps * DENSE_RUN_MIN > b->unstaged.memory;
+}
+
+bool batch_is_blank(const struct batch *b)
+{
+    return b->size == b->origin;
+}
+
+/* Returns what to add to an extent's offset, modulo 2^64, to get its offset in the result. */
+static uint64_t shift_of(const struct batch *b, uint64_t below)
+{
+    return b->kind == BATCH_APPEND ? below - b->origin : 0;
+}
+
+uint64_t batch_size(const struct batch *b, uint64_t below)
+{
+    uint64_t kept = MIN(below, b->keep);
+
+    return MAX(kept, b->size + shift_of(b, below));
+}
+
+bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range)
+{
+    uint64_t shift = shift_of(b, below), kept = MIN(below, b->keep);
+    bool before_all = b->kind == BATCH_APPEND && range->offset < below;
+    size_t i = before_all ? 0 : extents_search(&b->extents, range->offset - shift);
+
+    if (i < b->extents.n) {
+        struct extent next = b->extents.at[i];
+
+        next.offset += shift;
+        if (next.offset <= range->offset) {
+            *range = extent_clip(next, range->offset, extent_end(range));
+            return true;
+        }
+        range->length = MIN(range->length, next.offset - range->offset);
+    }
+    if (range->offset >= kept) {
+        range->source = NULL;
+        return true;
+    }
+    range->length = MIN(range->length, kept - range->offset);
+    return false;
+}
+
+struct patch batch_patch(const struct batch *b, uint64_t below, struct extent *room)
+{
+    for (size_t i = 0; i < b->extents.n; i++) {
+        room[i] = b->extents.at[i];
+        room[i].offset += shift_of(b, below);
+        if (room[i].source == NULL)
+            room[i].source_offset = 0;
+    }
+    return (struct patch){.keep = MIN(below, b->keep),
+                          .size = batch_size(b, below),
+                          .extents = room,
+                          .n_extents = b->extents.n};
+}

@@ -1,0 +1,77 @@
+/*
+ * batch.h - changes to a file that one write to the cluster will commit together.
+ *
+ * A batch applies to any value; `below` is always the size of that value. Written bytes are copied
+ * once, into buffers that are only appended to, so readers and requests share them without a lock.
+ * The batch itself is not locked, and nothing here blocks.
+ */
+#ifndef KVFS_FS_FILE_BATCH_H
+#define KVFS_FS_FILE_BATCH_H
+
+#include "fs/file/extents.h"
+
+enum batch_kind {
+    BATCH_PATCH,   /* changes at fixed offsets */
+    BATCH_APPEND,  /* bytes for the end of the value, wherever that is by then */
+    BATCH_REPLACE, /* a truncation to zero and all that followed: a new generation */
+};
+
+enum batch_policy {
+    BATCH_WRITE_BACK, /* committed in the background */
+    BATCH_WITHHELD,   /* committed only by a flush, and discarded if the last one fails */
+    BATCH_QUEUED,     /* its writers are gone: retried until somebody replaces the file */
+};
+
+/* What was written since the batch was last staged. */
+struct unstaged {
+    struct extents extents;
+    size_t memory; /* bytes of its buffers */
+};
+
+struct batch {
+    enum batch_kind kind;
+    enum batch_policy policy;
+    uint64_t serial; /* ascending within a file */
+    struct extents extents;
+    uint64_t origin; /* APPEND: the expected `below`, at which the extents start */
+    uint64_t keep;   /* the value below is truncated to this; UINT64_MAX: not at all */
+    uint64_t size;   /* the result is at least this long */
+
+    struct snapshot *buffer; /* being filled; its last room_len bytes, at `room`, are free */
+    uint8_t *room;
+    size_t room_len;
+    size_t memory; /* bytes of all buffers whose staging has not finished */
+    struct unstaged unstaged;
+    unsigned n_stages;
+
+    int write_err;       /* the latest write was refused, so the contents are incomplete */
+    struct buf attempts; /* commits of unknown outcome, see commit.c */
+    uint64_t target_ino; /* st_ino of the file that the latest attempt wrote */
+    struct buf sample;   /* APPEND: its first bytes, by which such a commit can be recognized */
+};
+
+struct batch *batch_new(enum batch_kind kind, uint64_t below); /* NULL: out of memory */
+void batch_free(struct batch *b);
+
+/* Writes as much of *data as fits one buffer, and advances *offset and *data. 0 or -ENOMEM. */
+int batch_write(struct batch *b, uint64_t *offset, struct span *data);
+/* Maps a range to zeros, or to a snapshot on the replicas. 0 or -ENOMEM. */
+int batch_put(struct batch *b, struct extent e);
+void batch_truncate(struct batch *b, uint64_t size);
+/* Hands the unstaged data to the caller. It stays part of the batch, and of b->memory. */
+struct unstaged batch_take_unstaged(struct batch *b);
+/* True if the unstaged data is in runs so short that staging would mostly send partial blocks. */
+bool batch_is_scattered(const struct batch *b);
+
+/* True if nothing was written: the batch only creates or empties the file. */
+bool batch_is_blank(const struct batch *b);
+uint64_t batch_size(const struct batch *b, uint64_t below);
+/*
+ * Shortens *range to a prefix with a single source. Returns true and sets that source (borrowed),
+ * or false if it is the value below.
+ */
+bool batch_resolve(const struct batch *b, uint64_t below, struct extent *range);
+/* Returns the batch as a patch. It borrows `room`, which must hold b->extents.n extents. */
+struct patch batch_patch(const struct batch *b, uint64_t below, struct extent *room);
+
+#endif

@@ -1,0 +1,231 @@
+/* read_cache.c - runs of blocks in a short LRU list, fetched asynchronously. */
+#include "fs/file/read_cache.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "common/base/clock.h"
+
+#define RUN_LEN_MAX ((uint64_t)CHUNK_SIZE) /* no run crosses a multiple of this */
+#define RUNS_MAX 64u
+#define AHEAD_MAX (8 * RUN_LEN_MAX)
+#define SEQUENTIAL_MIN ((uint64_t)128 << 10) /* bytes in sequence that start read-ahead */
+#define REORDER_MAX ((uint64_t)256 << 10)    /* the kernel's requests overtake each other */
+#define WAIT_STEP_US 100000u
+
+struct run {
+    struct read_cache *cache;
+    struct list link; /* empty once evicted */
+    unsigned refs;    /* the list, the fetch, and readers */
+    const void *owner;
+    struct fetch_args args; /* references args.from */
+    bool done;
+    struct fetch_result result;
+    uint64_t n_read; /* bytes handed out */
+};
+
+struct read_cache {
+    struct cluster *cluster;
+    pthread_mutex_t lock; /* guards all below, and the runs */
+    pthread_cond_t fetched;
+    struct list runs; /* least recently used first */
+    unsigned n_runs, n_fetching;
+};
+
+static void unref_locked(struct run *r, unsigned n)
+{
+    r->refs -= n;
+    if (r->refs > 0)
+        return;
+    snapshot_unref(r->args.from);
+    value_fini(&r->result.value);
+    free(r);
+}
+
+/* Returns the number of references, 0 or 1, that pass from the list to the caller. */
+static unsigned unlist_locked(struct run *r)
+{
+    if (list_empty(&r->link))
+        return 0;
+    list_remove(&r->link);
+    r->cache->n_runs--;
+    return 1;
+}
+
+struct read_cache *read_cache_new(struct cluster *cluster)
+{
+    struct read_cache *c = calloc(1, sizeof(*c));
+
+    if (c == NULL)
+        return NULL;
+    c->cluster = cluster;
+    pthread_mutex_init(&c->lock, NULL);
+    pthread_cond_init(&c->fetched, NULL);
+    list_init(&c->runs);
+    return c;
+}
+
+void read_cache_free(struct read_cache *c)
+{
+    if (c == NULL)
+        return;
+    pthread_cond_destroy(&c->fetched);
+    pthread_mutex_destroy(&c->lock);
+    free(c);
+}
+
+void read_cache_evict(struct read_cache *c, const void *owner)
+{
+    pthread_mutex_lock(&c->lock);
+    for (struct list *l = c->runs.next, *next; l != &c->runs; l = next) {
+        struct run *r = container_of(l, struct run, link);
+
+        next = l->next;
+        if (r->owner == owner)
+            unref_locked(r, unlist_locked(r));
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+static void on_fetched(void *arg, struct fetch_result *res)
+{
+    struct run *r = arg;
+    struct read_cache *c = r->cache;
+
+    pthread_mutex_lock(&c->lock);
+    r->result = *res;
+    res->value = (struct value){0};
+    r->done = true;
+    c->n_fetching--;
+    unref_locked(r, 1 + (res->err < 0 ? unlist_locked(r) : 0));
+    pthread_cond_broadcast(&c->fetched);
+    pthread_mutex_unlock(&c->lock);
+}
+
+static struct run *find_locked(struct read_cache *c, const struct snapshot *from, uint64_t offset)
+{
+    for (struct list *l = c->runs.prev; l != &c->runs; l = l->prev) {
+        struct run *r = container_of(l, struct run, link);
+
+        if (r->args.from == from && offset - r->args.offset < r->args.length)
+            return r;
+    }
+    return NULL;
+}
+
+/*
+ * Returns the run that contains `offset`, with a reference; NULL: out of memory. If there is none,
+ * starts fetching one that reaches towards `end`, and releases the lock meanwhile.
+ */
+static struct run *get_locked(struct read_cache *c, const void *owner, struct snapshot *from,
+                              uint64_t offset, uint64_t end)
+{
+    struct run *r = find_locked(c, from, offset);
+    int err;
+
+    if (r != NULL) {
+        list_remove(&r->link);
+        list_insert(&c->runs, &r->link);
+        r->refs++;
+        return r;
+    }
+    r = malloc(sizeof(*r));
+    if (r == NULL)
+        return NULL;
+    offset -= offset % BLOCK_LEN_MAX;
+    end = MIN(roundup(end, BLOCK_LEN_MAX), roundup(offset + 1, RUN_LEN_MAX));
+    end = MIN(end, snapshot_size(from));
+    *r = (struct run){.cache = c, .refs = 3, .owner = owner};
+    r->args =
+        (struct fetch_args){.from = snapshot_ref(from), .offset = offset, .length = end - offset};
+    list_insert(&c->runs, &r->link);
+    c->n_fetching++;
+    if (++c->n_runs > RUNS_MAX) {
+        struct run *oldest = container_of(c->runs.next, struct run, link);
+
+        unref_locked(oldest, unlist_locked(oldest));
+    }
+    pthread_mutex_unlock(&c->lock);
+    err = cluster_fetch_async(c->cluster, &r->args, on_fetched, r);
+    if (err < 0)
+        on_fetched(r, &(struct fetch_result){.err = err});
+    pthread_mutex_lock(&c->lock);
+    return r;
+}
+
+/* Records a read. Returns how many bytes beyond it are worth fetching. */
+static uint64_t track_locked(struct readahead *ra, uint64_t offset, uint64_t length)
+{
+    uint64_t slack = MIN(ra->run_len, REORDER_MAX), before;
+
+    if (offset > ra->next + slack || offset + length + slack < ra->next)
+        *ra = (struct readahead){0};
+    before = ra->run_len;
+    ra->next = MAX(ra->next, offset + length);
+    ra->run_len += length;
+    return before < SEQUENTIAL_MIN ? 0 : MIN(8 * before, AHEAD_MAX);
+}
+
+static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const struct run *current,
+                              uint64_t end)
+{
+    ra->issued = MAX(ra->issued, current->args.offset + current->args.length);
+    while (ra->issued < end && c->n_fetching < RUNS_MAX / 2) {
+        uint64_t offset = ra->issued;
+        struct run *r;
+
+        ra->issued = roundup(offset + 1, RUN_LEN_MAX);
+        r = get_locked(c, current->owner, current->args.from, offset, ra->issued);
+        if (r != NULL)
+            unref_locked(r, 1);
+    }
+}
+
+/* Limits a reader's window to its share, so that many readers do not evict each other's runs. */
+static uint64_t window_max_locked(const struct read_cache *c)
+{
+    return RUN_LEN_MAX * MAX(2, (RUNS_MAX - c->n_runs) / 2);
+}
+
+static int wait_locked(struct caller *who, const struct run *r)
+{
+    while (!r->done) {
+        struct timespec until = clock_after_us(WAIT_STEP_US);
+
+        if (caller_stopped(who))
+            return -EINTR;
+        pthread_cond_clockwait(&r->cache->fetched, &r->cache->lock, CLOCK_MONOTONIC, &until);
+    }
+    if (r->result.err < 0)
+        who->why = r->result.why;
+    return r->result.err;
+}
+
+int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
+                    struct readahead *ra, const struct extent *range, struct value *out)
+{
+    uint64_t offset = range->source_offset, ahead, end;
+    struct run *r;
+    int err = -ENOMEM;
+
+    pthread_mutex_lock(&c->lock);
+    ahead = track_locked(ra, offset, range->length);
+    end = offset + range->length + MIN(ahead, window_max_locked(c));
+    r = get_locked(c, owner, range->source, offset, end);
+    if (r != NULL) {
+        if (ahead > 0)
+            read_ahead_locked(c, ra, r, MIN(end, snapshot_size(range->source)));
+        err = wait_locked(who, r);
+        if (err == 0) {
+            uint64_t skip = offset - r->args.offset;
+
+            *out = value_slice(r->result.value, skip, MIN(range->length, r->args.length - skip));
+            r->n_read += out->len;
+        }
+        unref_locked(r, 1 + (r->n_read >= r->args.length ? unlist_locked(r) : 0));
+    }
+    pthread_mutex_unlock(&c->lock);
+    return err;
+}

@@ -1,0 +1,257 @@
+/* write.c - changes the view, and makes writers wait while too much of it is in memory. */
+#include "fs/file/internal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <sys/param.h>
+
+#define STAGE_LEN (4u << 20)        /* unstaged bytes that are sent off together */
+#define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much even if the mount is over budget */
+
+static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
+{
+    return off > fs->max_value_size || len > fs->max_value_size - off;
+}
+
+static void changed_locked(struct fs *fs, const struct caller *who, struct file *f)
+{
+    inode_drop_seen(fs->inodes, f->entry.inode);
+    follow_mix_pages(fs->follow, f->entry.inode);
+    f->failure.reported = false;
+    f->meta.mtime_ns = f->meta.ctime_ns = attr_now_ns();
+    if (!caller_keeps_privileges(who)) {
+        f->meta.mode = attr_drop_privileges(f->meta.mode);
+        f->unprivileged = true;
+    }
+    writeback_update_locked(fs, f);
+}
+
+/* --- choosing the batch --- */
+
+static void push_locked(struct file *f, struct batch *b)
+{
+    assert(f->n_batches < BATCHES_MAX);
+    if (f->n_batches == 0) {
+        f->failure.err = 0;
+        f->failure.reported = false;
+    }
+    b->serial = ++f->last_serial;
+    f->batches[f->n_batches++] = b;
+}
+
+struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind)
+{
+    struct batch *b = batch_new(kind, file_size_locked(f));
+
+    if (b != NULL)
+        push_locked(f, b);
+    return b;
+}
+
+/* Returns the batch that takes changes, or NULL if there is none. */
+static struct batch *top_locked(const struct file *f)
+{
+    struct batch *b = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
+
+    return b != NULL && !commit_has_sealed_locked(f, b) ? b : NULL;
+}
+
+/* Finds or adds a batch for a change of this kind. Unlocks. */
+static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, enum batch_kind kind,
+                            struct batch **out)
+{
+    int err = 0;
+
+    while (err == 0) {
+        /* An unlinked file is never committed. The last slot is for all of its further changes. */
+        bool unlinked = inode_is_gone(fs->inodes, f->entry.inode);
+        struct batch *b = top_locked(f);
+
+        if (unlinked)
+            kind = BATCH_PATCH;
+        if (b != NULL && (b->kind == kind || b->kind == BATCH_REPLACE)) {
+            *out = b;
+            return 0;
+        }
+        if (f->n_batches >= (unlinked ? BATCHES_MAX : BATCHES_MAX - 1))
+            err = unlinked ? -ESTALE : file_flush_locked(fs, who, f);
+        else if (file_push_batch_locked(f, kind) == NULL)
+            err = -ENOMEM;
+    }
+    return err;
+}
+
+int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
+{
+    struct batch *b = batch_new(BATCH_REPLACE, 0);
+    unsigned n_busy = f->commit != NULL;
+
+    if (b == NULL)
+        return -ENOMEM;
+    file_drop_batches_locked(fs, f, n_busy, f->n_batches - n_busy);
+    if (file_size_locked(f) > 0 && !writeback_is_in_place(fs->writeback))
+        b->policy = BATCH_WITHHELD;
+    push_locked(f, b);
+    changed_locked(fs, who, f);
+    follow_set_size(fs->follow, f->entry.inode, 0); /* it was the kernel that asked for it */
+    return 0;
+}
+
+/* --- bounding memory --- */
+
+/* Staged partial blocks must be merged again by the commit, so scattered writes skip staging. */
+static bool prefers_commit_locked(struct fs *fs, const struct file *f, const struct batch *b)
+{
+    return f->batches[0]->policy != BATCH_WITHHELD && b->policy != BATCH_WITHHELD &&
+           !inode_is_gone(fs->inodes, f->entry.inode) && batch_is_scattered(b);
+}
+
+static bool is_over_limit_locked(const struct fs *fs, const struct file *f)
+{
+    return f->wb.memory >=
+           (writeback_is_over_budget(fs->writeback) ? DIRTY_FILE_MIN : DIRTY_FILE_MAX);
+}
+
+/* Stages all that is in memory, and waits for that. No commit or stage is under way. Unlocks. */
+static int stage_all_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    int err = 0;
+
+    for (unsigned i = 0; err == 0 && i < f->n_batches; i++) {
+        if (f->batches[i]->unstaged.memory > 0)
+            err = stage_add_locked(fs, f, f->batches[i]);
+    }
+    stages_send_locked(f, true);
+    while (err == 0 && stages_active_locked(f, NULL))
+        err = file_wait_locked(who, f);
+    return err < 0 ? err : stages_error_locked(f, &who->why);
+}
+
+/* Waits until the file may take more memory. Unlocks. */
+static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct batch *b = top_locked(f);
+    int err = 0;
+
+    /* Only scattered writes leave this much unstaged. They wait for the previous commit. */
+    if (b != NULL && b->room_len == 0 && b->unstaged.memory >= STAGE_LEN && f->failure.err == 0) {
+        err = file_wait_idle_locked(who, f);
+        writeback_start_locked(fs, f);
+    }
+    while (err == 0 && is_over_limit_locked(fs, f)) {
+        if (f->commit != NULL || stages_active_locked(f, NULL))
+            err = file_wait_locked(who, f);
+        else if (prefers_commit_locked(fs, f, f->batches[f->n_batches - 1]))
+            err = file_flush_locked(fs, who, f);
+        else
+            err = stage_all_locked(fs, who, f);
+    }
+    return err;
+}
+
+/* --- changes --- */
+
+/* Does not unlock, so that one write is never split between two commits. */
+static int copy_in_locked(struct fs *fs, struct file *f, struct batch *b, uint64_t off,
+                          struct span data)
+{
+    int err = 0;
+
+    while (err == 0 && data.len > 0) {
+        err = batch_write(b, &off, &data);
+        if (b->room_len == 0 && b->unstaged.memory >= STAGE_LEN && !prefers_commit_locked(fs, f, b))
+            (void)stage_add_locked(fs, f, b); /* otherwise the data stays in memory */
+    }
+    return err;
+}
+
+static int write_locked(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                        struct span data, bool append)
+{
+    struct batch *b = NULL;
+    int err = throttle_locked(fs, who, f);
+
+    if (err == 0)
+        err = batch_for_locked(fs, who, f, append ? BATCH_APPEND : BATCH_PATCH, &b);
+    if (err != 0)
+        return err;
+    if (append)
+        off = b->kind == BATCH_APPEND ? b->size : file_size_locked(f);
+    err = too_large(fs, off, data.len) ? -EFBIG : copy_in_locked(fs, f, b, off, data);
+    changed_locked(fs, who, f);
+    return err;
+}
+
+int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
+               bool append)
+{
+    int err = -EFBIG;
+
+    pthread_mutex_lock(&f->lock);
+    if (!too_large(fs, append ? file_size_locked(f) : off, data.len)) {
+        struct batch *top;
+
+        err = write_locked(fs, who, f, off, data, append);
+        top = top_locked(f);
+        if (top != NULL && err != -EINTR)
+            top->write_err = err;
+        stages_send_locked(f, false);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e)
+{
+    struct batch *b;
+    int err;
+
+    if (too_large(fs, e.offset, e.length))
+        return -EFBIG;
+    pthread_mutex_lock(&f->lock);
+    err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    if (err == 0) {
+        err = batch_put(b, e);
+        changed_locked(fs, who, f);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
+{
+    struct batch *b;
+    int err;
+
+    if (too_large(fs, size, 0))
+        return -EFBIG;
+    pthread_mutex_lock(&f->lock);
+    withhold = withhold && f->n_batches == 0 && file_users_locked(f).n_writers == 1;
+    err = size == 0 ? file_empty_locked(fs, who, f) : batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    if (err == 0 && size > 0) {
+        batch_truncate(b, size);
+        changed_locked(fs, who, f);
+    }
+    if (err == 0 && withhold)
+        f->batches[0]->policy = BATCH_WITHHELD;
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
+{
+    struct batch *b = NULL;
+    int err = 0;
+
+    if (too_large(fs, size, 0))
+        return -EFBIG;
+    pthread_mutex_lock(&f->lock);
+    if (size > file_size_locked(f))
+        err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    if (b != NULL) {
+        b->size = MAX(b->size, size);
+        changed_locked(fs, who, f);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}

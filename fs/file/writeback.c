@@ -1,0 +1,335 @@
+/*
+ * writeback.c - decides when dirty data is committed: on a flush, by a timer, or from the queue of
+ * files whose last close failed. The timer runs on the cluster's thread, and only while it has work.
+ */
+#include "fs/file/internal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "common/base/log.h"
+
+#define TICK_MIN_MS 10u
+#define TICK_MAX_MS 250u
+#define RETRY_MS 500u
+#define REST_FACTOR 2u /* a background commit is followed by a pause this many times as long */
+#define FLUSH_TIMEOUT_MIN_MS 100u
+
+struct writeback {
+    struct fs *fs;
+    struct writeback_opts opts;
+    uint32_t tick_ms;
+    struct delayed_job timer;
+    atomic_bool armed;
+    _Atomic uint64_t now; /* in ticks */
+    atomic_size_t memory; /* of all dirty data */
+
+    pthread_mutex_t lock; /* guards all below; taken after a file's */
+    struct list queue;
+    size_t n_queued, queued_memory;
+};
+
+bool writeback_is_over_budget(const struct writeback *wb)
+{
+    return wb->memory >= DIRTY_MOUNT_MAX;
+}
+
+bool writeback_is_in_place(const struct writeback *wb)
+{
+    return wb->opts.in_place;
+}
+
+/* --- giving up, and the queue --- */
+
+/* True if waiting for the nodes to come back will not help. */
+static bool is_permanent(int err)
+{
+    return err == -ESTALE || err == -EFBIG || err == -ENOSPC || err == -EBADMSG;
+}
+
+static void discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why)
+{
+    struct buf key = {0};
+
+    if (n == 0)
+        return;
+    if (inode_last_key(fs->inodes, f->entry.inode, &key) == 0)
+        log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s", log_quote(key.data, key.len),
+                  strerrorname_np(-why));
+    buf_fini(&key);
+    file_drop_batches_locked(fs, f, first, n);
+    follow_mix_pages(fs->follow, f->entry.inode);
+    if (f->n_batches == 0) {
+        f->origin = ORIGIN_STORED;
+        f->asked.set = 0;
+        f->meta = f->base.found.meta;
+    }
+}
+
+int file_discard(struct fs *fs, struct caller *who, struct file *f, int why)
+{
+    int err;
+
+    pthread_mutex_lock(&f->lock);
+    err = file_wait_idle_locked(who, f);
+    if (err == 0)
+        discard_locked(fs, f, 0, f->n_batches, why);
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+/* Returns the number of queued batches, which are the oldest. */
+static unsigned n_queued_locked(const struct file *f)
+{
+    unsigned n = 0;
+
+    while (n < f->n_batches && f->batches[n]->policy == BATCH_QUEUED)
+        n++;
+    return n;
+}
+
+/* Adds the file to the queue, or updates its share. False: there is no room. */
+static bool enqueue_locked(struct writeback *wb, struct file *f)
+{
+    size_t share = MAX(f->wb.memory, 1);
+    bool is_new = f->wb.queued_memory == 0, fits;
+
+    pthread_mutex_lock(&wb->lock);
+    fits = wb->n_queued + is_new <= QUEUE_FILES_MAX &&
+           wb->queued_memory - f->wb.queued_memory + share <= QUEUE_MEMORY_MAX;
+    if (fits) {
+        wb->n_queued += is_new;
+        wb->queued_memory += share - f->wb.queued_memory;
+        f->wb.queued_memory = share;
+        if (is_new)
+            list_insert(&wb->queue, &file_ref(wb->fs, f)->wb.queue_link);
+    }
+    pthread_mutex_unlock(&wb->lock);
+    return fits;
+}
+
+static void dequeue(struct writeback *wb, struct file *f)
+{
+    pthread_mutex_lock(&wb->lock);
+    list_remove(&f->wb.queue_link);
+    wb->n_queued--;
+    wb->queued_memory -= f->wb.queued_memory;
+    f->wb.queued_memory = 0;
+    pthread_mutex_unlock(&wb->lock);
+    file_put(wb->fs, f);
+}
+
+void writeback_abandon_locked(struct fs *fs, struct file *f, int err)
+{
+    unsigned n = n_queued_locked(f);
+
+    if (!is_permanent(err) && enqueue_locked(fs->writeback, f)) {
+        while (n < f->n_batches && f->batches[n]->policy != BATCH_WITHHELD)
+            f->batches[n++]->policy = BATCH_QUEUED;
+    }
+    if (n == 0 && f->commit != NULL)
+        n = 1; /* left to writeback_ended_locked() */
+    discard_locked(fs, f, n, f->n_batches - n, err);
+    f->wb.due_tick = fs->writeback->now;
+    writeback_update_locked(fs, f);
+}
+
+/* --- the timer --- */
+
+static void arm(struct writeback *wb)
+{
+    if (!atomic_exchange(&wb->armed, true))
+        (void)cluster_post_after(wb->fs->cluster, &wb->timer, wb->tick_ms);
+}
+
+static bool wants_timer_locked(const struct file *f)
+{
+    return f->n_batches > 0 && f->batches[0]->policy != BATCH_WITHHELD &&
+           (f->failure.err != -ESTALE || f->batches[0]->policy == BATCH_QUEUED);
+}
+
+void writeback_update_locked(struct fs *fs, struct file *f)
+{
+    struct writeback *wb = fs->writeback;
+    size_t memory = 0;
+
+    for (unsigned i = 0; i < f->n_batches; i++)
+        memory += f->batches[i]->memory;
+    wb->memory += memory - f->wb.memory;
+    f->wb.memory = memory;
+    if (f->n_batches == 0)
+        f->wb.due_tick = 0;
+    else if (f->wb.due_tick == 0) /* a tick early, to leave time for the commit */
+        f->wb.due_tick = wb->now + MAX(wb->opts.delay_ms / wb->tick_ms, 2) - 1;
+    if (wants_timer_locked(f))
+        arm(wb);
+    if (f->wb.queued_memory > 0 && n_queued_locked(f) == 0)
+        dequeue(wb, f);
+}
+
+void writeback_start_locked(struct fs *fs, struct file *f)
+{
+    struct inode *in = f->entry.inode;
+
+    if (f->state == FILE_IDLE && wants_timer_locked(f) && !inode_is_gone(fs->inodes, in) &&
+        !fs_is_moving(fs, &(struct caller){0}, in))
+        commit_start_locked(fs, f, false, 0);
+}
+
+void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t took_us)
+{
+    struct writeback *wb = fs->writeback;
+    int err = f->failure.err;
+
+    if (err == 0) {
+        /* In format 1 each commit rewrites the whole value. */
+        f->wb.rest_tick = flush ? 0 : wb->now + REST_FACTOR * took_us / 1000 / wb->tick_ms;
+    } else if (n_queued_locked(f) > 0 && is_permanent(err)) {
+        discard_locked(fs, f, 0, n_queued_locked(f), err);
+        if (f->n_batches > 0) /* a later writer's, which is not to blame */
+            f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
+    } else if (f->n_batches > 1 && f->batches[1]->kind == BATCH_REPLACE && !flush) {
+        file_drop_batches_locked(fs, f, 0, 1); /* truncated meanwhile */
+        f->failure.err = 0;
+        f->failure.reported = false;
+    } else {
+        f->wb.rest_tick = wb->now + RETRY_MS / wb->tick_ms;
+        if (file_users_locked(f).n_writers == 0)
+            writeback_abandon_locked(fs, f, err);
+    }
+    writeback_update_locked(fs, f);
+}
+
+static void visit(struct writeback *wb, struct file *f)
+{
+    struct inode *in = f->entry.inode;
+
+    pthread_mutex_lock(&f->lock);
+    if (inode_is_gone(wb->fs->inodes, in)) {
+        if (f->state == FILE_IDLE && in->ousted)
+            discard_locked(wb->fs, f, 0, n_queued_locked(f), -ESTALE);
+        else if (f->wb.queued_memory > 0 && !in->ousted) /* deleted by this mount */
+            dequeue(wb, f);
+    } else if (wants_timer_locked(f)) {
+        if (wb->now >= f->wb.rest_tick &&
+            (wb->now >= f->wb.due_tick || writeback_is_over_budget(wb)))
+            writeback_start_locked(wb->fs, f);
+        arm(wb);
+    }
+    pthread_mutex_unlock(&f->lock);
+}
+
+static void on_tick(struct delayed_job *timer)
+{
+    struct writeback *wb = container_of(timer, struct writeback, timer);
+    struct file **files = NULL;
+    size_t n = 0;
+
+    wb->now++;
+    wb->armed = false;
+    if (inode_files(wb->fs->inodes, &files, &n) < 0)
+        arm(wb);
+    for (size_t i = 0; i < n; i++) {
+        visit(wb, files[i]);
+        file_put(wb->fs, files[i]);
+    }
+    free(files);
+}
+
+struct writeback *writeback_new(struct fs *fs, const struct writeback_opts *opts)
+{
+    struct writeback *wb = calloc(1, sizeof(*wb));
+
+    if (wb == NULL)
+        return NULL;
+    wb->fs = fs;
+    wb->opts = *opts;
+    if (opts->delay_ms == 0)
+        wb->opts.delay_ms = WRITEBACK_DEFAULT_MS;
+    wb->tick_ms = MAX(wb->opts.delay_ms / 4, TICK_MIN_MS);
+    wb->tick_ms = MIN(wb->tick_ms, TICK_MAX_MS);
+    wb->timer.fn = on_tick;
+    wb->now = 1;
+    pthread_mutex_init(&wb->lock, NULL);
+    list_init(&wb->queue);
+    return wb;
+}
+
+void writeback_free(struct writeback *wb)
+{
+    if (wb == NULL)
+        return;
+    while (!list_empty(&wb->queue))
+        dequeue(wb, container_of(wb->queue.next, struct file, wb.queue_link));
+    pthread_mutex_destroy(&wb->lock);
+    free(wb);
+}
+
+/* --- flushing --- */
+
+/* Waits a moment if the file's directory is moving: a commit now would stay behind. Unlocks. */
+static bool waited_for_move_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    uint64_t n_ended = dir_moves_ended(&fs->moves);
+
+    if (!fs_is_moving(fs, who, f->entry.inode))
+        return false;
+    pthread_mutex_unlock(&f->lock);
+    dir_moves_wait_step(&fs->moves, n_ended);
+    pthread_mutex_lock(&f->lock);
+    return true;
+}
+
+/* Time spent waiting for a background commit that failed counts against a flush's timeout. */
+static uint32_t timeout_left_ms(const struct writeback *wb, uint64_t begun_us)
+{
+    uint64_t spent_ms = (core_now_us() - begun_us) / 1000;
+
+    if (spent_ms + FLUSH_TIMEOUT_MIN_MS > wb->opts.timeout_ms)
+        return FLUSH_TIMEOUT_MIN_MS;
+    return wb->opts.timeout_ms - (uint32_t)spent_ms;
+}
+
+int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
+{
+    uint64_t serial = f->last_serial, begun_us = core_now_us();
+    unsigned n_flushes = f->failure.n_flushes;
+    struct inode *in = f->entry.inode;
+    int err = 0;
+
+    who->why.msg[0] = 0;
+    while (err == 0) {
+        /* Concurrent flushes share a failure, or they would time out one after another. */
+        if (f->failure.n_flushes != n_flushes && f->failure.err < 0) {
+            f->failure.reported = f->last_serial == serial;
+            who->why = f->failure.why;
+            return f->failure.err;
+        }
+        /* A later truncation may have dropped the awaited batches, and then stands in for them. */
+        if (f->n_batches == 0 || f->committed_serial >= serial)
+            break;
+        if (f->state != FILE_IDLE)
+            err = file_wait_locked(who, f);
+        else if (inode_is_gone(fs->inodes, in) && !in->ousted)
+            break;
+        else if (waited_for_move_locked(fs, who, f))
+            err = caller_stopped(who) ? -EINTR : 0;
+        else
+            commit_start_locked(fs, f, true,
+                                f->failure.err < 0 ? timeout_left_ms(fs->writeback, begun_us) : 0);
+    }
+    if (f->n_batches == 0)
+        f->origin = ORIGIN_STORED;
+    return err;
+}
+
+int file_flush(struct fs *fs, struct caller *who, struct file *f)
+{
+    int err;
+
+    pthread_mutex_lock(&f->lock);
+    err = file_flush_locked(fs, who, f);
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}

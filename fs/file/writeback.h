@@ -1,0 +1,28 @@
+/* writeback.h - a mount's write-back timer, dirty memory budget and retry queue. */
+#ifndef KVFS_FS_FILE_WRITEBACK_H
+#define KVFS_FS_FILE_WRITEBACK_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define WRITEBACK_DEFAULT_MS 1000u
+#define DIRTY_FILE_MAX (32u << 20)   /* bytes in memory at which a file's writers wait */
+#define DIRTY_MOUNT_MAX (128u << 20) /* the same for all files together */
+#define QUEUE_FILES_MAX 1024u
+#define QUEUE_MEMORY_MAX (64u << 20)
+
+struct fs;
+struct writeback;
+
+struct writeback_opts {
+    uint32_t delay_ms;   /* how long data may stay dirty; 0: the default */
+    uint32_t timeout_ms; /* of the cluster's calls */
+    bool in_place;       /* truncating overwrites are written back like other changes */
+};
+
+/* NULL: out of memory. */
+struct writeback *writeback_new(struct fs *fs, const struct writeback_opts *opts);
+/* Drops the queue. The cluster must have stopped, and all handles must be gone. Accepts NULL. */
+void writeback_free(struct writeback *wb);
+
+#endif

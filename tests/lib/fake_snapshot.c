@@ -1,0 +1,116 @@
+/* fake_snapshot.c - snapshot.h for fake_cluster.c. */
+#include "tests/lib/fake_snapshot.h"
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "tests/lib/fake_cluster.h"
+
+struct snapshot {
+    _Atomic unsigned refs;
+    struct value bytes;
+    bool remote;
+};
+
+struct snapshot *snapshot_of_value(struct value bytes)
+{
+    struct snapshot *s = malloc(sizeof(*s));
+
+    assert(s != NULL);
+    *s = (struct snapshot){.refs = 1, .bytes = value_ref(bytes)};
+    return s;
+}
+
+struct snapshot *fake_snapshot_stored(struct value bytes)
+{
+    struct snapshot *s = bytes.len > 0 ? snapshot_of_value(bytes) : NULL;
+
+    if (s != NULL)
+        s->remote = bytes.len > INLINE_VALUE_MAX;
+    return s;
+}
+
+struct snapshot *snapshot_ref(struct snapshot *s)
+{
+    if (s != NULL)
+        s->refs++;
+    return s;
+}
+
+void snapshot_unref(struct snapshot *s)
+{
+    if (s == NULL || --s->refs > 0)
+        return;
+    value_fini(&s->bytes);
+    free(s);
+}
+
+uint64_t snapshot_size(const struct snapshot *s)
+{
+    return s != NULL ? s->bytes.len : 0;
+}
+
+bool snapshot_bytes(const struct snapshot *s, struct value *out)
+{
+    if (s != NULL && s->remote)
+        return false;
+    *out = s != NULL ? s->bytes : (struct value){0};
+    return true;
+}
+
+bool snapshot_is_retained(const struct snapshot *s)
+{
+    (void)s;
+    return true;
+}
+
+struct value fake_snapshot_patch(const struct patch *patch, struct value old, uint64_t *n_sent)
+{
+    struct blob *b = blob_new(patch->size);
+    uint64_t end = 0;
+
+    assert(b != NULL && patch->keep <= old.len && patch->keep <= patch->size);
+    if (patch->keep > 0)
+        memcpy(b->data, old.data, patch->keep);
+    memset(b->data + patch->keep, 0, patch->size - patch->keep);
+    for (size_t i = 0; i < patch->n_extents; i++) {
+        const struct extent *e = &patch->extents[i];
+
+        assert(e->length > 0 && e->offset >= end && e->offset + e->length <= patch->size);
+        end = e->offset + e->length;
+        if (e->source == NULL) {
+            memset(b->data + e->offset, 0, e->length);
+            continue;
+        }
+        assert(e->source_offset + e->length <= e->source->bytes.len);
+        memcpy(b->data + e->offset, e->source->bytes.data + e->source_offset, e->length);
+        if (!e->source->remote || (e->offset - e->source_offset) % BLOCK_LEN_MAX != 0)
+            *n_sent += e->length;
+    }
+    return (struct value){b, b->data, b->len};
+}
+
+static bool is_in_hole(struct value v, uint64_t offset)
+{
+    static const uint8_t zeros[BLOCK_LEN_MAX];
+
+    offset -= offset % BLOCK_LEN_MAX;
+    return memcmp(v.data + offset, zeros, MIN(BLOCK_LEN_MAX, v.len - offset)) == 0;
+}
+
+void fake_snapshot_fetch(const struct fetch_args *args, struct fetch_result *out)
+{
+    struct value all = args->from->bytes;
+    uint64_t at = args->offset;
+
+    assert(at <= all.len && args->length <= FETCH_LEN_MAX);
+    if (args->what == FETCH_BYTES) {
+        out->value = value_slice(all, at, MIN(args->length, all.len - at));
+        return;
+    }
+    while (at < all.len && is_in_hole(all, at) != (args->what == FETCH_NEXT_HOLE))
+        at = roundup(at + 1, BLOCK_LEN_MAX);
+    out->found = MIN(at, all.len);
+}

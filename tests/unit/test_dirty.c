@@ -1,0 +1,325 @@
+/* test_dirty.c - dirty ranges against a model, and the costs and limits of write-back. */
+#include "tests/lib/mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include <cmocka.h>
+
+#include "common/base/hash.h"
+
+#define MIB ((size_t)1 << 20)
+#define MODEL_LEN_MAX (2 * MIB)
+#define WRITEBACK_TICKS 8
+
+static uint8_t noise[2 * MIB];
+
+static void pass_time(struct world *w)
+{
+    for (int i = 0; i < WRITEBACK_TICKS; i++)
+        (void)fake_cluster_run_delayed(w->cluster);
+}
+
+static struct span stored(struct world *w, const char *key)
+{
+    struct span value = {0};
+
+    assert_true(fake_cluster_get(w->cluster, key, &value));
+    return value;
+}
+
+static bool holds(struct world *w, const char *text)
+{
+    return span_eq(stored(w, "f"), span_str(text));
+}
+
+static bool reads(struct mounted *m, struct handle *h, uint64_t off, size_t len, struct span want)
+{
+    struct value v = {0};
+    bool same;
+
+    assert_int_equal(fs_read(m->fs, &m->root, h, off, len, &v), 0);
+    same = span_eq(value_span(v), want);
+    value_fini(&v);
+    return same;
+}
+
+static int write_noise(struct mounted *m, struct handle *h, uint64_t off, size_t len)
+{
+    return fs_write(m->fs, &m->root, h, off, span_of(noise, len), false);
+}
+
+static uint64_t n_queued(struct mounted *m)
+{
+    struct fs_usage usage;
+
+    fs_get_usage(m->fs, NULL, NULL, &usage);
+    return usage.n_queued;
+}
+
+static void close_in_outage(struct world *w, struct handle *h)
+{
+    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    fake_cluster_heal(w->cluster);
+}
+
+/* --- the model --- */
+
+struct model {
+    uint64_t random;
+    size_t scale; /* bound of offsets and lengths */
+    size_t size;
+    uint8_t bytes[MODEL_LEN_MAX]; /* zeros beyond size */
+};
+
+static size_t pick(struct model *m, size_t bound)
+{
+    return hash_fmix64(++m->random) % bound;
+}
+
+static void change_both(struct mounted *a, struct handle *h, struct model *m)
+{
+    size_t off = pick(m, m->scale), len = 1 + pick(m, m->scale), what = pick(m, 24);
+    struct span data = span_of(noise + pick(m, MIB), len);
+
+    if (what < 2) {
+        off = pick(m, 3) == 0 ? 0 : off;
+        assert_int_equal(file_truncate(a->fs, &a->root, h->file, off, false), 0);
+        memset(m->bytes + off, 0, MAX(m->size, off) - off);
+        m->size = off;
+        return;
+    }
+    if (what < 4) {
+        assert_int_equal(fs_fallocate(a->fs, &a->root, h, FALLOC_FL_ZERO_RANGE, off, len), 0);
+        memset(m->bytes + off, 0, len);
+    } else {
+        bool append = what < 8 && m->size + len <= MODEL_LEN_MAX;
+
+        assert_int_equal(file_write(a->fs, &a->root, h->file, off, data, append), 0);
+        off = append ? m->size : off;
+        memcpy(m->bytes + off, data.data, len);
+    }
+    m->size = MAX(m->size, off + len);
+}
+
+static void maybe_commit(struct world *w, struct handle *h, struct model *m)
+{
+    size_t what = pick(m, 30);
+
+    if (what == 0) {
+        assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
+        assert_true(span_eq(stored(w, "f"), span_of(m->bytes, m->size)));
+    } else if (what < 3) {
+        fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, what == 1);
+        assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    } else if (what < 6) {
+        (void)fake_cluster_run_delayed(w->cluster);
+    }
+}
+
+static void random_changes_and_failed_commits_match_a_byte_array(void **state)
+{
+    static const size_t scales[] = {4, 40, 5000, 100000, MIB};
+    static struct model m;
+    struct world *w = *state;
+
+    for (uint64_t seed = 0; seed < 10; seed++) {
+        struct handle *h = mounted_create(&w->a, "f", 0644, O_TRUNC, NULL);
+
+        memset(&m, 0, sizeof(m));
+        m.random = seed << 32;
+        m.scale = scales[seed % 5];
+        for (unsigned step = 0; step < 400; step++) {
+            size_t off;
+
+            change_both(&w->a, h, &m);
+            maybe_commit(w, h, &m);
+            off = pick(&m, m.size + 1);
+            if (!reads(&w->a, h, off, MODEL_LEN_MAX, span_of(m.bytes + off, m.size - off)))
+                fail_msg("seed %u, step %u", (unsigned)seed, step);
+        }
+        mounted_close(&w->a, h);
+        assert_true(span_eq(stored(w, "f"), span_of(m.bytes, m.size)));
+    }
+}
+
+/* --- two mounts --- */
+
+static void writes_of_two_mounts_to_different_bytes_merge(void **state)
+{
+    struct world *w = *state;
+    struct handle *a, *b;
+
+    mounted_put(&w->a, "f", "..");
+    a = mounted_open(&w->a, "f", O_RDWR, NULL);
+    b = mounted_open(&w->b, "f", O_RDWR, NULL);
+    mounted_write(&w->a, a, 0, "A");
+    mounted_write(&w->b, b, 1, "B");
+    mounted_close(&w->a, a);
+    mounted_close(&w->b, b);
+    assert_true(holds(w, "AB"));
+}
+
+static void a_reader_keeps_its_generation_until_it_revalidates(void **state)
+{
+    struct world *w = *state;
+    struct handle *old, *new;
+    uint64_t old_id, new_id;
+
+    mounted_put(&w->a, "f", "AAAA");
+    old = mounted_open(&w->b, "f", O_RDONLY, &old_id);
+    mounted_put(&w->a, "f", "BBBBBB");
+    new = mounted_open(&w->b, "f", O_RDONLY, &new_id);
+    assert_int_not_equal(old_id, new_id);
+    assert_true(reads(&w->b, new, 0, 9, span_str("BBBBBB")));
+    assert_true(reads(&w->b, old, 0, 9, span_str("AAAA")));
+    assert_int_equal(file_revalidate(w->b.fs, &w->b.root, old->file), 0);
+    assert_true(reads(&w->b, old, 0, 9, span_str("BBBBBB")));
+}
+
+/* --- write-back --- */
+
+static void write_back_stores_all_but_an_overwrite(void **state)
+{
+    struct world *w = *state;
+    struct handle *h = mounted_create(&w->a, "f", 0644, O_TRUNC, NULL);
+
+    mounted_write(&w->a, h, 0, "old");
+    pass_time(w);
+    assert_true(holds(w, "old"));
+    mounted_write(&w->a, mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL), 0, "new");
+    pass_time(w);
+    assert_true(holds(w, "old"));
+    assert_false(fake_cluster_run_delayed(w->cluster));
+    assert_int_equal(file_discard(w->a.fs, &w->a.root, h->file, -EIO), 0);
+    assert_true(reads(&w->a, h, 0, 9, span_str("old")));
+}
+
+static void a_failed_close_is_retried_unless_it_overwrites_or_was_overwritten(void **state)
+{
+    static const struct {
+        int flags;
+        const char *theirs, *result;
+    } cases[] = {
+        {O_APPEND, NULL, "old+"}, {0, NULL, "+ld"}, {O_APPEND, "x", "x"}, {O_TRUNC, NULL, "old"}};
+    struct world *w = *state;
+
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct handle *h;
+
+        mounted_put(&w->b, "f", "old");
+        h = mounted_open(&w->a, "f", O_WRONLY | cases[i].flags, NULL);
+        mounted_write(&w->a, h, 0, "+");
+        close_in_outage(w, h);
+        assert_int_equal(n_queued(&w->a), cases[i].flags != O_TRUNC);
+        if (cases[i].theirs != NULL)
+            mounted_put(&w->b, "f", cases[i].theirs);
+        pass_time(w);
+        assert_true(holds(w, cases[i].result));
+        assert_int_equal(n_queued(&w->a), 0);
+    }
+}
+
+static void the_queue_is_bounded_and_forgets_deleted_files(void **state)
+{
+    struct world *w = *state;
+    char name[16];
+
+    for (unsigned i = 0; i <= QUEUE_FILES_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "%u", i);
+        close_in_outage(w, mounted_create(&w->a, name, 0644, O_TRUNC, NULL));
+    }
+    assert_int_equal(n_queued(&w->a), QUEUE_FILES_MAX);
+    assert_int_equal(fs_unlink(w->a.fs, &w->a.root, 1, "0"), 0);
+    pass_time(w);
+    assert_int_equal(fake_cluster_n_live(w->cluster), QUEUE_FILES_MAX - 1);
+}
+
+static void an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published(void **state)
+{
+    struct world *w = *state;
+    struct handle *h;
+
+    mounted_put(&w->a, "f", "old");
+    h = mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL);
+    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
+    for (size_t n = 0; n < DIRTY_FILE_MAX; n += MIB)
+        assert_int_equal(write_noise(&w->a, h, 0, MIB), 0);
+    assert_int_equal(write_noise(&w->a, h, 0, MIB), -EHOSTDOWN);
+    fake_cluster_heal(w->cluster);
+    assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    assert_true(holds(w, "old"));
+}
+
+/* --- costs --- */
+
+static void each_byte_of_a_large_file_travels_once(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct handle *h = mounted_create(a, "f", 0644, 0, NULL);
+    struct handle *copy = mounted_create(a, "copy", 0644, 0, NULL);
+    unsigned n_calls;
+    uint64_t n;
+
+    for (size_t i = 0; i < 9; i++)
+        assert_int_equal(write_noise(a, h, i * MIB, MIB), 0);
+    assert_int_equal(fake_cluster_n_sent(w->cluster), 8 * MIB); /* staged */
+    assert_int_equal(fs_rename(a->fs, &a->root, 1, "f", 1, "g", false), 0);
+    n_calls = fake_cluster_n_calls(w->cluster);
+    assert_int_equal(write_noise(a, h, MIB, 10), 0);
+    assert_int_equal(fs_fsync(a->fs, &a->root, h), 0);
+    assert_int_equal(fake_cluster_n_calls(w->cluster), n_calls + 1);
+    assert_int_equal(fs_copy_range(a->fs, &a->root, h, 0, copy, 0, 99 * MIB, &n), 0);
+    mounted_close(a, copy);
+    assert_true(span_eq(stored(w, "copy"), stored(w, "g")));
+    assert_int_equal(fake_cluster_n_sent(w->cluster), 9 * MIB + 10);
+    for (size_t off = 0; off < 9 * MIB; off += MIB / 8)
+        assert_true(reads(a, h, off, MIB / 8, span_of(noise + off % MIB, MIB / 8)));
+    assert_int_equal(fake_cluster_n_bytes(w->cluster), 9 * MIB);
+}
+
+static void holes_are_found_before_and_after_the_commit(void **state)
+{
+    struct mounted *a = &((struct world *)*state)->a;
+    struct handle *h = mounted_create(a, "f", 0644, 0, NULL);
+    uint64_t at;
+
+    assert_int_equal(write_noise(a, h, MIB, MIB), 0);
+    assert_int_equal(fs_fallocate(a->fs, &a->root, h, 0, 0, 3 * MIB), 0);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(fs_lseek(a->fs, &a->root, h, 1, false, &at), 0);
+        assert_int_equal(at, MIB);
+        assert_int_equal(fs_lseek(a->fs, &a->root, h, at, true, &at), 0);
+        assert_int_equal(at, 2 * MIB);
+        assert_int_equal(fs_lseek(a->fs, &a->root, h, at, false, &at), -ENXIO);
+        assert_int_equal(fs_fsync(a->fs, &a->root, h), 0);
+    }
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(random_changes_and_failed_commits_match_a_byte_array),
+        TEST(writes_of_two_mounts_to_different_bytes_merge),
+        TEST(a_reader_keeps_its_generation_until_it_revalidates),
+        TEST(write_back_stores_all_but_an_overwrite),
+        TEST(a_failed_close_is_retried_unless_it_overwrites_or_was_overwritten),
+        TEST(the_queue_is_bounded_and_forgets_deleted_files),
+        TEST(an_overwrite_that_exceeded_the_dirty_limit_in_an_outage_is_not_published),
+        TEST(each_byte_of_a_large_file_travels_once),
+        TEST(holes_are_found_before_and_after_the_commit),
+    };
+
+    for (size_t i = 0; i < sizeof(noise); i++)
+        noise[i] = (uint8_t)hash_fmix64(i);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
