@@ -202,9 +202,9 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_DIGEST:
     case MSG_KEYS:
     case MSG_DROP:
-    case MSG_FETCH:
         return 0;
     case MSG_STAGE:
+    case MSG_FETCH:
     case MSG_HOLD:
         return MSG_RESTORE;
     }

@@ -39,11 +39,12 @@ enum message_flags {
     /*
      * ACCEPT, from a node to itself: the other replicas have settled this record. A recovering node
      * stores it whatever it has promised; any other node treats it as a plain ACCEPT.
+     * STAGE, FETCH, HOLD: part of a repair; a recovering node answers them.
      */
     MSG_RESTORE = 16,
     /* PREPARE, READ without MSG_WANT_VALUE: the record will do, even if its value is damaged */
     MSG_RECORD_ONLY = 32,
-    /* HELLO: enter format 2 with the request's cluster id. Without one, node 0 chooses it. */
+    /* HELLO: enter format 2 with the request's cluster id. Without one: format_upgrade(). */
     MSG_UPGRADE = 64,
 };
 
