@@ -1,4 +1,4 @@
-/* store_blocks.c - batches of blocks for the tests of the stores. */
+/* store_blocks.c - sample blocks for the tests of the stores. */
 #include "tests/lib/store_blocks.h"
 
 #include <assert.h>
@@ -8,14 +8,14 @@
 
 #include "common/base/hash.h"
 
-struct batch *batch_new(uint64_t seed, unsigned n)
+struct sample *sample_new(uint64_t seed, unsigned n)
 {
     struct block_series series = block_series_of(hash_fmix64(seed + 1), seed);
-    struct batch *b = malloc(sizeof(*b) + (size_t)n * BLOCK_LEN_MAX);
+    struct sample *b = malloc(sizeof(*b) + (size_t)n * BLOCK_LEN_MAX);
     uint64_t counter = seed << 32;
     uint8_t *to;
 
-    assert(b != NULL && n <= BATCH_MAX);
+    assert(b != NULL && n <= SAMPLE_MAX);
     b->n = n;
     to = b->bytes;
     for (unsigned i = 0; i < n; i++) {
@@ -30,16 +30,16 @@ struct batch *batch_new(uint64_t seed, unsigned n)
     return b;
 }
 
-int batch_put(struct store *s, const struct batch *b, bool sync)
+int sample_put(struct store *s, const struct sample *b, bool sync)
 {
     return s->ops->blocks_put(s, b->blocks, b->n, sync);
 }
 
-struct batch_found batch_read(struct store *s, const struct batch *b)
+struct sample_found sample_read(struct store *s, const struct sample *b)
 {
     uint8_t *bytes = malloc((size_t)b->n * BLOCK_LEN_MAX), *at = bytes;
-    struct batch_found found = {0};
-    int lens[BATCH_MAX], err;
+    struct sample_found found = {0};
+    int lens[SAMPLE_MAX], err;
 
     assert(bytes != NULL);
     err = s->ops->blocks_get(s, b->refs, b->n, bytes, lens);

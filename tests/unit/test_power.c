@@ -87,9 +87,9 @@ static bool has_blocks(uint32_t key)
     return key % N_KEYS == 0;
 }
 
-static struct batch *blocks_of(uint32_t key, uint32_t version)
+static struct sample *blocks_of(uint32_t key, uint32_t version)
 {
-    return batch_new(key << 16 | version, version % 3 == 0 ? BATCH_PACKED : BATCH_INLINE);
+    return sample_new(key << 16 | version, version % 3 == 0 ? SAMPLE_PACKED : SAMPLE_INLINE);
 }
 
 static int put(struct store *s, uint32_t key, uint32_t version)
@@ -156,10 +156,10 @@ static void acknowledge(const struct worker *w, uint32_t key, uint32_t version)
 
 static void stage_blocks(const struct worker *w, uint32_t key, uint32_t version)
 {
-    struct batch *b = blocks_of(key, version);
+    struct sample *b = blocks_of(key, version);
     bool sync = version % 2 == 0;
 
-    if (batch_put(w->store, b, sync) < 0)
+    if (sample_put(w->store, b, sync) < 0)
         abort();
     if (sync)
         acknowledge(w, STAGED_KEY + key, version);
@@ -169,7 +169,7 @@ static void stage_blocks(const struct worker *w, uint32_t key, uint32_t version)
 /* Drops from the last to the first, in two steps: a pack gets a hole before it is removed. */
 static void collect_blocks(const struct worker *w, uint32_t key, uint32_t version)
 {
-    struct batch *b = blocks_of(key, version);
+    struct sample *b = blocks_of(key, version);
     unsigned bounds[] = {b->n, b->n / 2, 0};
     struct store *s = w->store;
 
@@ -348,8 +348,8 @@ static void check_blocks(struct store *s, uint32_t key, uint32_t staged, struct 
     int64_t stored = look(s, key);
 
     for (int64_t version = stored > 1 ? stored - 1 : 1; version <= stored + 1; version++) {
-        struct batch *b = blocks_of(key, (uint32_t)version);
-        struct batch_found found = batch_read(s, b);
+        struct sample *b = blocks_of(key, (uint32_t)version);
+        struct sample_found found = sample_read(s, b);
         bool has_index;
 
         assert_int_equal(s->ops->blocks_has(s, &b->refs[b->n - 1], 1, &has_index), 0);

@@ -30,7 +30,7 @@ struct fixture {
     struct redis_server redis;
     struct redis_url url;
     struct store *s;
-    struct batch *small, *large;
+    struct sample *small, *large;
     atomic_bool stop;
     atomic_uint n_wrong;
 };
@@ -72,8 +72,8 @@ static int setup(void **state)
         assert_int_equal(store_memory_open(&f->s), 0);
     }
     reopen(f);
-    f->small = batch_new(1, BATCH_INLINE);
-    f->large = batch_new(2, BATCH_MAX);
+    f->small = sample_new(1, SAMPLE_INLINE);
+    f->large = sample_new(2, SAMPLE_MAX);
     return 0;
 }
 
@@ -121,12 +121,12 @@ static uint64_t n_bytes(struct store *s)
     return stats.n_bytes;
 }
 
-static void assert_holds(struct store *s, const struct batch *b, const bool *model)
+static void assert_holds(struct store *s, const struct sample *b, const bool *model)
 {
-    struct batch_found found = batch_read(s, b);
-    struct block_ref listed[BATCH_MAX + 50];
+    struct sample_found found = sample_read(s, b);
+    struct block_ref listed[SAMPLE_MAX + 50];
     unsigned n = 0, n_listed = 0;
-    bool has[BATCH_MAX];
+    bool has[SAMPLE_MAX];
     int got;
 
     assert_int_equal(s->ops->blocks_has(s, b->refs, b->n, has), 0);
@@ -146,8 +146,8 @@ static void assert_holds(struct store *s, const struct batch *b, const bool *mod
 static void random_operations_agree_with_a_model(void **state)
 {
     struct fixture *f = *state;
-    const struct batch *b = f->large;
-    bool model[BATCH_MAX] = {false}, empty;
+    const struct sample *b = f->large;
+    bool model[SAMPLE_MAX] = {false}, empty;
     struct rng rng = {1};
 
     for (unsigned step = 1; step <= 90; step++) {
@@ -170,7 +170,7 @@ static void random_operations_agree_with_a_model(void **state)
     assert_true(empty); /* blocks are not keys */
     assert_int_equal(f->s->ops->blocks_drop(f->s, b->refs, b->n), 0);
     assert_int_equal(compact_blocks(f->s), 0);
-    assert_int_equal(batch_read(f->s, b).absent, b->n);
+    assert_int_equal(sample_read(f->s, b).absent, b->n);
     assert_int_equal(pack_space(f), 0);
 }
 
@@ -179,21 +179,21 @@ static void the_last_put_of_a_block_wins(void **state)
     struct fixture *f = *state;
     struct block other = {.ref = f->large->refs[7], .bytes = span_str("other")};
 
-    assert_int_equal(batch_put(f->s, f->large, false), 0);
+    assert_int_equal(sample_put(f->s, f->large, false), 0);
     assert_int_equal(f->s->ops->blocks_put(f->s, &other, 1, false), 0);
-    assert_int_equal(batch_read(f->s, f->large).damaged, 1);
-    assert_int_equal(batch_put(f->s, f->large, false), 0);
+    assert_int_equal(sample_read(f->s, f->large).damaged, 1);
+    assert_int_equal(sample_put(f->s, f->large, false), 0);
     reopen(f);
-    assert_int_equal(batch_read(f->s, f->large).intact, BATCH_MAX);
+    assert_int_equal(sample_read(f->s, f->large).intact, SAMPLE_MAX);
 }
 
 static void any_number_of_puts_may_go_without_a_sync(void **state)
 {
     struct fixture *f = *state;
 
-    for (unsigned i = 0; i < BATCH_MAX; i++)
+    for (unsigned i = 0; i < SAMPLE_MAX; i++)
         assert_int_equal(f->s->ops->blocks_put(f->s, &f->large->blocks[i], 1, false), 0);
-    assert_int_equal(batch_read(f->s, f->large).intact, BATCH_MAX);
+    assert_int_equal(sample_read(f->s, f->large).intact, SAMPLE_MAX);
 }
 
 static void *read_until_stopped(void *arg)
@@ -201,7 +201,7 @@ static void *read_until_stopped(void *arg)
     struct fixture *f = arg;
 
     do
-        f->n_wrong += f->large->n - batch_read(f->s, f->large).intact;
+        f->n_wrong += f->large->n - sample_read(f->s, f->large).intact;
     while (!f->stop);
     return NULL;
 }
@@ -211,11 +211,11 @@ static void blocks_stay_readable_while_they_are_replaced_and_reclaimed(void **st
     struct fixture *f = *state;
     pthread_t reader;
 
-    f->large->n = 2 * BATCH_PACKED;
-    assert_int_equal(batch_put(f->s, f->large, false), 0);
+    f->large->n = 2 * SAMPLE_PACKED;
+    assert_int_equal(sample_put(f->s, f->large, false), 0);
     assert_int_equal(pthread_create(&reader, NULL, read_until_stopped, f), 0);
     for (unsigned i = 0; i < 40; i++) {
-        unsigned n = i % 2 == 0 ? BATCH_PACKED : BATCH_INLINE;
+        unsigned n = i % 2 == 0 ? SAMPLE_PACKED : SAMPLE_INLINE;
 
         f->n_wrong += f->s->ops->blocks_put(f->s, f->large->blocks + i % 11, n, false) < 0;
         f->n_wrong += compact_blocks(f->s) < 0;
@@ -229,9 +229,9 @@ static void a_pack_gives_back_the_space_of_dropped_blocks(void **state)
 {
     struct fixture *f = *state;
 
-    assert_int_equal(batch_put(f->s, f->large, true), 0);
+    assert_int_equal(sample_put(f->s, f->large, true), 0);
     assert_in_range(n_bytes(f->s), 7 * MIB, 9 * MIB);
-    for (unsigned i = 0; i < BATCH_MAX; i += 20)
+    for (unsigned i = 0; i < SAMPLE_MAX; i += 20)
         assert_int_equal(f->s->ops->blocks_drop(f->s, f->large->refs + i, 15), 0);
     reopen(f); /* the work that is left survives */
     assert_int_equal(compact_blocks(f->s), 0);
@@ -239,7 +239,7 @@ static void a_pack_gives_back_the_space_of_dropped_blocks(void **state)
     assert_in_range(n_bytes(f->s), MIB, 3 * MIB);
     reopen(f);
     assert_in_range(n_bytes(f->s), MIB, 3 * MIB);
-    assert_int_equal(batch_read(f->s, f->large).intact, BATCH_MAX / 4);
+    assert_int_equal(sample_read(f->s, f->large).intact, SAMPLE_MAX / 4);
 }
 
 static void the_database_gives_back_the_space_of_dropped_blocks(void **state)
@@ -249,32 +249,32 @@ static void the_database_gives_back_the_space_of_dropped_blocks(void **state)
     any_number_of_puts_may_go_without_a_sync(state);
     reopen(f);
     assert_true(space_of(f, "db/*.sst") > 7 * MIB);
-    assert_int_equal(f->s->ops->blocks_drop(f->s, f->large->refs, BATCH_MAX - 10), 0);
+    assert_int_equal(f->s->ops->blocks_drop(f->s, f->large->refs, SAMPLE_MAX - 10), 0);
     assert_int_equal(compact_blocks(f->s), 0);
     reopen(f);
     assert_true(space_of(f, "db/*.sst") < MIB);
-    assert_int_equal(batch_read(f->s, f->large).intact, 10);
+    assert_int_equal(sample_read(f->s, f->large).intact, 10);
 }
 
 static void a_cut_or_missing_pack_damages_only_its_blocks(void **state)
 {
     struct fixture *f = *state;
 
-    assert_int_equal(batch_put(f->s, f->small, true), 0);
-    assert_int_equal(batch_put(f->s, f->large, true), 0);
+    assert_int_equal(sample_put(f->s, f->small, true), 0);
+    assert_int_equal(sample_put(f->s, f->large, true), 0);
     assert_true(pack_space(f) > 0);
     assert_int_equal(truncate(f->path, (off_t)2 * BLOCK_LEN_MAX), 0);
-    assert_int_equal(batch_read(f->s, f->large).damaged, BATCH_MAX - 3);
+    assert_int_equal(sample_read(f->s, f->large).damaged, SAMPLE_MAX - 3);
     assert_int_equal(unlink(f->path), 0);
     reopen(f);
-    assert_int_equal(batch_read(f->s, f->large).damaged, BATCH_MAX - 1);
-    assert_int_equal(batch_read(f->s, f->small).intact, BATCH_INLINE);
+    assert_int_equal(sample_read(f->s, f->large).damaged, SAMPLE_MAX - 1);
+    assert_int_equal(sample_read(f->s, f->small).intact, SAMPLE_INLINE);
     assert_int_equal(f->s->ops->damage(f->s, NULL), 0);
-    for (unsigned i = 0; i < BATCH_MAX; i += 100) {
+    for (unsigned i = 0; i < SAMPLE_MAX; i += 100) {
         assert_int_equal(f->s->ops->blocks_put(f->s, f->large->blocks + i, 100, true), 0);
         assert_int_equal(compact_blocks(f->s), 0);
     }
-    assert_int_equal(batch_read(f->s, f->large).intact, BATCH_MAX);
+    assert_int_equal(sample_read(f->s, f->large).intact, SAMPLE_MAX);
 }
 
 static int64_t format_after_reopening(struct fixture *f)
@@ -296,7 +296,7 @@ static void the_first_block_raises_the_format(void **state)
     struct fixture *f = *state;
 
     assert_int_equal(format_after_reopening(f), 1);
-    assert_int_equal(batch_put(f->s, f->small, true), 0);
+    assert_int_equal(sample_put(f->s, f->small, true), 0);
     assert_int_equal(format_after_reopening(f), 2);
 }
 
@@ -312,12 +312,12 @@ static void a_full_redis_refuses_blocks_but_reads_and_drops_them(void **state)
 {
     struct fixture *f = *state;
 
-    assert_int_equal(batch_put(f->s, f->large, true), 0);
+    assert_int_equal(sample_put(f->s, f->large, true), 0);
     redis_reply_free(redis_server_ask(&f->redis, "CONFIG", "SET", "maxmemory", "6mb", NULL));
-    assert_int_equal(batch_put(f->s, f->small, true), -ENOSPC);
-    assert_int_equal(batch_read(f->s, f->large).intact, BATCH_MAX);
-    assert_int_equal(f->s->ops->blocks_drop(f->s, f->large->refs, BATCH_MAX), 0);
-    assert_int_equal(batch_read(f->s, f->large).absent, BATCH_MAX);
+    assert_int_equal(sample_put(f->s, f->small, true), -ENOSPC);
+    assert_int_equal(sample_read(f->s, f->large).intact, SAMPLE_MAX);
+    assert_int_equal(f->s->ops->blocks_drop(f->s, f->large->refs, SAMPLE_MAX), 0);
+    assert_int_equal(sample_read(f->s, f->large).absent, SAMPLE_MAX);
 }
 
 static void a_block_deleted_from_redis_is_damage(void **state)
@@ -325,9 +325,9 @@ static void a_block_deleted_from_redis_is_damage(void **state)
     static const char script[] = "return redis.call('DEL', redis.call('KEYS', 'kvfs:b:*')[1])";
     struct fixture *f = *state;
 
-    assert_int_equal(batch_put(f->s, f->small, true), 0);
+    assert_int_equal(sample_put(f->s, f->small, true), 0);
     assert_int_equal(redis_server_number(&f->redis, "EVAL", script, "0", NULL), 1);
-    assert_int_equal(batch_read(f->s, f->small).damaged, 1);
+    assert_int_equal(sample_read(f->s, f->small).damaged, 1);
 }
 
 static void a_redis_that_went_back_before_a_block_is_detected(void **state)
@@ -337,7 +337,7 @@ static void a_redis_that_went_back_before_a_block_is_detected(void **state)
     char text[24];
     bool has;
 
-    assert_int_equal(batch_put(f->s, f->small, true), 0);
+    assert_int_equal(sample_put(f->s, f->small, true), 0);
     (void)snprintf(text, sizeof(text), "%lld", seq);
     redis_reply_free(redis_server_ask(&f->redis, "SET", "kvfs:seq", text, NULL));
     assert_true(f->s->ops->blocks_has(f->s, f->small->refs, 1, &has) < 0);

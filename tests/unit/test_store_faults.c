@@ -418,18 +418,18 @@ static void a_failed_put_of_blocks_leaves_all_or_none_and_no_orphan(void **state
     unsigned n_stored = 0;
 
     for (unsigned i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct batch *b = batch_new(i, BATCH_PACKED);
-        struct batch_found found;
+        struct sample *b = sample_new(i, SAMPLE_PACKED);
+        struct sample_found found;
 
         fault(cases[i].fault);
-        assert_int_equal(batch_put(f->s, b, true), cases[i].err);
+        assert_int_equal(sample_put(f->s, b, true), cases[i].err);
         no_fault();
         assert_int_equal(f->s->ops->probe(f->s), cases[i].passes ? 0 : -EIO);
         if (!cases[i].passes) {
             close_store(&f->s);
             open_at(f, "data");
         }
-        found = batch_read(f->s, b);
+        found = sample_read(f->s, b);
         assert_true(found.intact == b->n || found.absent == b->n);
         n_stored += found.intact > 0;
         assert_int_equal(n_value_files(), n_stored);
@@ -440,26 +440,26 @@ static void a_failed_put_of_blocks_leaves_all_or_none_and_no_orphan(void **state
 static void a_bad_sector_in_a_pack_is_damage_but_a_shortage_is_not(void **state)
 {
     struct fixture *f = *state;
-    struct batch *b = batch_new(1, BATCH_PACKED);
+    struct sample *b = sample_new(1, SAMPLE_PACKED);
     uint8_t bytes[BLOCK_LEN_MAX];
     int len;
 
-    assert_int_equal(batch_put(f->s, b, true), 0);
+    assert_int_equal(sample_put(f->s, b, true), 0);
     fault("open values 24");
     assert_int_equal(f->s->ops->blocks_get(f->s, b->refs, 1, bytes, &len), -EMFILE);
     fault("read values 5");
-    assert_int_equal(batch_read(f->s, b).damaged, b->n - 1);
+    assert_int_equal(sample_read(f->s, b).damaged, b->n - 1);
     no_fault();
-    assert_int_equal(batch_read(f->s, b).intact, b->n);
+    assert_int_equal(sample_read(f->s, b).intact, b->n);
     free(b);
 }
 
 static void blocks_are_dropped_and_reclaimed_on_a_full_disk(void **state)
 {
     struct fixture *f = *state;
-    struct batch *b = batch_new(1, BATCH_PACKED);
+    struct sample *b = sample_new(1, SAMPLE_PACKED);
 
-    assert_int_equal(batch_put(f->s, b, true), 0);
+    assert_int_equal(sample_put(f->s, b, true), 0);
     fault("room reserve 28");
     assert_int_equal(f->s->ops->blocks_put(f->s, b->blocks, 1, false), -ENOSPC);
     assert_int_equal(f->s->ops->blocks_drop(f->s, b->refs, b->n), 0);
@@ -471,9 +471,9 @@ static void blocks_are_dropped_and_reclaimed_on_a_full_disk(void **state)
 static void a_pack_stays_until_the_drop_of_its_blocks_is_synced(void **state)
 {
     struct fixture *f = *state;
-    struct batch *b = batch_new(1, BATCH_PACKED);
+    struct sample *b = sample_new(1, SAMPLE_PACKED);
 
-    assert_int_equal(batch_put(f->s, b, true), 0);
+    assert_int_equal(sample_put(f->s, b, true), 0);
     assert_int_equal(f->s->ops->blocks_drop(f->s, b->refs, b->n), 0);
     fault("sync .log 5");
     assert_int_equal(compact_blocks(f->s), -EIO);
@@ -484,16 +484,16 @@ static void a_pack_stays_until_the_drop_of_its_blocks_is_synced(void **state)
 static void a_small_patch_reaches_the_disk_with_its_record(void **state)
 {
     struct fixture *f = *state;
-    struct batch *b = batch_new(1, BATCH_INLINE);
+    struct sample *b = sample_new(1, SAMPLE_INLINE);
 
     fault("write data 5\nsync data 5");
-    assert_int_equal(batch_put(f->s, b, false), 0);
+    assert_int_equal(sample_put(f->s, b, false), 0);
     no_fault();
     assert_int_equal(put_none(f, "a"), 0);
     crash_to("data", "crashed");
     close_store(&f->s);
     open_at(f, "crashed");
-    assert_int_equal(batch_read(f->s, b).intact, b->n);
+    assert_int_equal(sample_read(f->s, b).intact, b->n);
     free(b);
 }
 
