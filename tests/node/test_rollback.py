@@ -95,7 +95,7 @@ def sweep(c, values, pattern):
 
 def every_file(t):
     with t.claim("no damage to any one file makes a key absent or wrong"), Cluster(1, BASE, rf=1) as c:
-        values = put(c, {"table": b"1", "large": b"2" * 100_000})
+        values = put(c, {"table": b"1", "large": b"2" * 300_000, "inline-blocks": b"4" * 100_000})
         c.stop()
         c.start()
         values |= put(c, {f"log{i}": b"3" for i in range(3)})

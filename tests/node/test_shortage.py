@@ -15,7 +15,7 @@ from disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Cluster, Skip, Threads, eq, wait_until  # noqa: E402
 
 BASE = 24330
-LARGE = b"v" * 100_000
+LARGE = b"v" * 300_000
 SUSPENDED = ["unshare", "--time", "--boottime", "1000000"]  # clocks as after a long suspend
 
 
