@@ -16,15 +16,18 @@
 #include "common/base/minmax.h"
 #include "common/client/job.h"
 
-/* These three bound the late deliveries to one node. */
+/* These four bound the late deliveries to one node. */
 #define LATE_MAX 128u
 #define LATE_BYTES_MAX (32u << 20)
+#define LAG_MAX_US 2000000u
 #define LATE_TRANSFERS_MAX 2u
 /* An operation that is still waiting after this long needs the replica for its quorum. */
 #define URGENT_AFTER_US HEALTH_HEDGE_MAX_US
 /* A node that holds up one STAGE for this long is not waited for during the next seconds. */
 #define THROTTLE_MAX_US 250000u
 #define UNTHROTTLED_US 5000000u
+/* Without a pause, each write would fetch blocks for a node that has no space for them. */
+#define FULL_PAUSE_US 5000000u
 
 enum state { INACTIVE, QUEUED, SENT, LACKING, TRANSFERRING, RESENT };
 
@@ -145,12 +148,17 @@ static void fail(struct delivery *d, int err)
     leg_fail(d->leg, err);
 }
 
-static void leave_to_repair(struct delivery *d)
+static void request_repair(const struct delivery *d)
 {
     struct round *r = d->leg->round;
 
     if (d->leg->asked == MSG_ACCEPT && health_fit(r->c->opts.health, d->leg->node))
         background_mend(r->c, buf_span(&r->key), 0);
+}
+
+static void leave_to_repair(struct delivery *d)
+{
+    request_repair(d);
     fail(d, -ETIMEDOUT);
 }
 
@@ -201,11 +209,16 @@ static void transmit(struct delivery *d, enum state next)
 static void on_transferred(void *arg, struct transfer_result *res)
 {
     struct delivery *d = arg;
+    struct client *c = d->leg->round->c;
 
     if (d->state != TRANSFERRING)
         return; /* stopped */
     d->state = RESENT;
-    reschedule(d->leg->round->c);
+    reschedule(c);
+    if (res->err == -ENOSPC) {
+        c->deliveries.full_node = d->leg->node;
+        c->deliveries.full_until_us = transport_now_us(c->opts.transport) + FULL_PAUSE_US;
+    }
     if (res->err < 0)
         fail(d, res->err);
     else
@@ -247,6 +260,9 @@ static void on_timer(struct timer *timer)
             fail(d, -EHOSTDOWN);
         else if (d->state == QUEUED)
             transmit(d, SENT);
+        else if (d->leg->node == c->deliveries.full_node && now < c->deliveries.full_until_us &&
+                 is_stored(d->leg->round))
+            fail(d, -ENOSPC);
         else
             start_transfer(d);
         reschedule(c);
@@ -256,25 +272,24 @@ static void on_timer(struct timer *timer)
         t->ops->timer_set(t, timer, next);
 }
 
-/* Makes room for d, which has just become late: one transfer replaces the queue of its lane. */
+/* d has just become late. If the queue before it is too long or too old, one transfer replaces it. */
 static void bound_backlog(struct delivery *d)
 {
     struct client *c = d->leg->round->c;
     struct backlog b = backlog_of(c, d->leg->node);
-    bool made_room = false;
+    bool full = b.n > LATE_MAX || b.n_bytes > 2ull * LATE_BYTES_MAX, made_room = false;
 
-    if (b.n <= LATE_MAX && b.n_bytes <= 2ull * LATE_BYTES_MAX)
-        return;
     for (struct list *at = c->deliveries.all.next; at != &d->link;) {
         struct delivery *before = delivery_at(at);
 
         at = at->next;
-        if (is_waiting(before) && is_late(before) && same_lane(before, d)) {
+        if (is_waiting(before) && is_late(before) && same_lane(before, d) &&
+            (full || made_room || d->begun_us - before->begun_us > LAG_MAX_US)) {
             fail(before, -ECANCELED);
             made_room = true;
         }
     }
-    if (!made_room)
+    if (full && !made_room)
         leave_to_repair(d);
 }
 
@@ -309,6 +324,8 @@ bool delivery_continues(struct leg *leg)
     }
     if (lacking)
         leg->err = -ENODATA;
+    if (leg->err == -ETIMEDOUT && is_stored(leg->round))
+        request_repair(d);
     deactivate(d);
     return false;
 }

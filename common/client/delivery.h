@@ -24,6 +24,8 @@ struct deliveries {
     struct list all; /* oldest first */
     struct timer timer;
     uint64_t unthrottled_until_us; /* see delivery_should_throttle() */
+    unsigned full_node;            /* gets no background transfers ... */
+    uint64_t full_until_us;        /* ... until then */
 };
 
 /*
