@@ -13,12 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/client/client.h"
-#include "common/ring/config.h"
-#include "node/replica/replica.h"
+#include "tests/lib/world.h"
 
-#define N_NODES 3u
-#define QUEUE_MAX 256u
 #define SWEEP_MAX 5000u
 
 /* --- memory that runs out ------------------------------------------------------------------- */
@@ -60,167 +56,6 @@ void *__wrap_calloc(size_t n, size_t size)
 void *__wrap_realloc(void *p, size_t size)
 {
     return fails() ? NULL : __real_realloc(p, size);
-}
-
-/* --- a world ---------------------------------------------------------------------------------- */
-
-/*
- * One client and its replicas. Calls are served one after the other; when there are none, time
- * jumps to the next timer.
- */
-struct world {
-    struct transport transport;
-    struct clock clock;
-    uint64_t now_us;
-    struct config *cfg;
-    struct health *health;
-    struct client *client;
-    struct store *stores[N_NODES];
-    struct replica *replicas[N_NODES];
-    struct call *calls[QUEUE_MAX];
-    unsigned n_calls;
-    struct timer *timers[QUEUE_MAX];
-};
-
-static uint64_t now_us(struct clock *c)
-{
-    return container_of(c, struct world, clock)->now_us;
-}
-
-static void keep_call(struct transport *t, struct call *call)
-{
-    struct world *w = container_of(t, struct world, transport);
-
-    assert_true(w->n_calls < QUEUE_MAX);
-    w->calls[w->n_calls++] = call;
-}
-
-static void timer_clear(struct transport *t, struct timer *timer)
-{
-    struct world *w = container_of(t, struct world, transport);
-
-    if (timer->slot > 0)
-        w->timers[timer->slot - 1] = NULL;
-    timer->slot = 0;
-}
-
-static void timer_set(struct transport *t, struct timer *timer, uint64_t due_us)
-{
-    struct world *w = container_of(t, struct world, transport);
-    unsigned i = 0;
-
-    timer_clear(t, timer);
-    while (w->timers[i] != NULL)
-        assert_true(++i < QUEUE_MAX);
-    w->timers[i] = timer;
-    timer->slot = i + 1;
-    timer->due_us = due_us;
-}
-
-static const struct transport_ops served = {
-    .send = keep_call, .timer_set = timer_set, .timer_clear = timer_clear};
-
-static void world_open(struct world *w)
-{
-    struct client_opts opts = {.seed = 1, .proposer = 1, .timeout_ms = 1000};
-    struct err err = {""};
-
-    *w = (struct world){.clock = {now_us, now_us}, .now_us = 1000000};
-    w->transport = (struct transport){&served, &w->clock};
-    assert_int_equal(
-        config_parse("test",
-                     span_str("{\"nodes\":[{\"id\":\"n0\",\"addr\":\"h0:1\"},{\"id\":\"n1\","
-                              "\"addr\":\"h1:1\"},{\"id\":\"n2\",\"addr\":\"h2:1\"}],"
-                              "\"replication_factor\":3}"),
-                     &w->cfg, &err),
-        0);
-    assert_int_equal(health_new(N_NODES, &w->health), 0);
-    for (unsigned i = 0; i < N_NODES; i++) {
-        struct replica_opts ro = {.ring = w->cfg->ring, .self = i, .clock = &w->clock, .seed = i};
-
-        assert_int_equal(store_memory_open(&w->stores[i]), 0);
-        ro.store = w->stores[i];
-        assert_int_equal(replica_open(&ro, &w->replicas[i], &err), 0);
-        assert_int_equal(replica_found(w->replicas[i], NULL, 0), 0);
-    }
-    opts.ring = w->cfg->ring;
-    opts.transport = &w->transport;
-    opts.health = w->health;
-    assert_int_equal(client_new(&opts, &w->client), 0);
-}
-
-static void world_close(struct world *w)
-{
-    client_free(w->client);
-    health_free(w->health);
-    for (unsigned i = 0; i < N_NODES; i++) {
-        replica_close(w->replicas[i]);
-        w->stores[i]->ops->close(w->stores[i]);
-    }
-    config_free(w->cfg);
-}
-
-static int read_all(struct reply *reply, struct blob *out)
-{
-    for (uint64_t pos = 0; pos < out->len;) {
-        int64_t n = reply_read(reply, pos, out->data + pos, out->len - pos);
-
-        if (n < 0)
-            return (int)n;
-        pos += (uint64_t)n;
-    }
-    return 0;
-}
-
-/* Lets the node answer. Without memory for the answer the connection fails, as over a network. */
-static void serve(struct world *w, struct call *call)
-{
-    struct replica_request *rq;
-    struct reply reply = REPLY_NONE;
-    struct blob *blob = NULL;
-    size_t len = call->head.len + call->body.len + call->blocks.len;
-    int err = replica_begin(w->replicas[call->node], len, &rq);
-
-    if (err == 0) {
-        if (replica_feed(rq, call->head) == 0 && replica_feed(rq, value_span(call->body)) == 0)
-            for (size_t i = 0; i < call->blocks.n; i++)
-                (void)replica_feed(rq, value_span(call->blocks.pieces[i]));
-        replica_end(rq, &reply);
-        blob = reply_len(&reply) > 0 ? blob_new(reply_len(&reply)) : NULL;
-        err = blob == NULL ? -ENOMEM : read_all(&reply, blob);
-        reply_fini(&reply);
-    }
-    if (err < 0) {
-        blob_unref(blob);
-        call->done(call, -ECONNRESET, NULL);
-    } else {
-        call->done(call, 0, blob);
-    }
-}
-
-/* Serves the next call, or else fires the next timer. False: there is neither. */
-static bool world_step(struct world *w)
-{
-    struct timer *next = NULL;
-    struct call *call;
-
-    if (w->n_calls > 0) {
-        call = w->calls[0];
-        memmove(w->calls, w->calls + 1, --w->n_calls * sizeof(w->calls[0]));
-        w->now_us += 100;
-        serve(w, call);
-        return true;
-    }
-    for (unsigned i = 0; i < QUEUE_MAX; i++)
-        if (w->timers[i] != NULL && (next == NULL || w->timers[i]->due_us < next->due_us))
-            next = w->timers[i];
-    if (next == NULL)
-        return false;
-    if (next->due_us > w->now_us)
-        w->now_us = next->due_us;
-    timer_clear(&w->transport, next);
-    next->fire(next);
-    return true;
 }
 
 /* --- operations ------------------------------------------------------------------------------- */
@@ -325,7 +160,7 @@ static bool sweep_once(unsigned n, unsigned failures)
     unsigned least = 0, most = 0;
     bool through;
 
-    world_open(&w);
+    world_open(&w, 3, 1);
     until_failure = n;
     n_failures = failures;
     for (unsigned i = 0; i < 3; i++) {
@@ -374,6 +209,69 @@ static void every_operation_bears_several_allocations_that_fail_in_a_row(void **
     sweep(30);
 }
 
+/* --- trees ------------------------------------------------------------------------------------ */
+
+#define STRIDE 50000u
+
+/* Lengthens the value by STRIDE bytes, the first of which comes from the patch's extent. */
+static int edit_stride(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    static struct extent extent;
+    static struct patch patch;
+
+    (void)cur_value;
+    extent = (struct extent){cur->size, 1, ctx, 0};
+    patch = (struct patch){cur->size, cur->size + STRIDE, &extent, 1};
+    next->patch = &patch;
+    return 0;
+}
+
+/* Each patch misses another replica, so that the next one needs a transfer. */
+static bool sweep_patches_once(unsigned n, struct snapshot *byte)
+{
+    struct write_args args = {.key = span_str("k"), .edit = edit_stride, .ctx = byte};
+    unsigned least = 0, most = 0;
+    struct outcome got;
+    struct world w;
+
+    world_open(&w, 3, 2);
+    until_failure = n;
+    n_failures = 1;
+    for (unsigned i = 0; i < 3; i++) {
+        got = (struct outcome){0};
+        w.nodes[i].dead = true;
+        finish(&w, client_write(w.client, &args, on_written, &got), &got);
+        w.nodes[i].dead = false;
+        least += got.err == 0;
+        most += got.err == 0 || !got.certain;
+    }
+    until_failure = UINT32_MAX;
+    got = read_value(&w);
+    assert_int_equal(got.err, 0);
+    assert_true(least >= 2);
+    assert_in_range(got.value.len, least * STRIDE, most * STRIDE);
+    for (size_t at = 0; at < got.value.len; at += STRIDE)
+        assert_string_equal(got.value.data + at, "x");
+    value_fini(&got.value);
+    world_close(&w);
+    return n_failures == 1;
+}
+
+static void patches_survive_any_one_allocation_that_fails(void **state)
+{
+    struct snapshot *byte;
+    struct value x;
+
+    (void)state;
+    assert_int_equal(value_copy(span_str("x"), &x), 0);
+    byte = snapshot_of_value(x);
+    for (unsigned n = 0; !sweep_patches_once(n, byte); n++)
+        assert_true(n < SWEEP_MAX);
+    snapshot_unref(byte);
+    value_fini(&x);
+}
+
 /* --- pages ------------------------------------------------------------------------------------ */
 
 static void on_page(void *arg, struct list_result *res)
@@ -407,7 +305,7 @@ static void a_page_of_a_listing_is_whole_or_an_error(void **state)
     struct world w;
 
     (void)state;
-    world_open(&w);
+    world_open(&w, 3, 1);
     for (unsigned i = 0; i < 4; i++) {
         struct write_args put = {.key = span_str(keys[i]), .edit = edit_make};
         struct outcome o = {0};
@@ -434,6 +332,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_operation_bears_any_one_allocation_that_fails),
         cmocka_unit_test(every_operation_bears_several_allocations_that_fail_in_a_row),
+        cmocka_unit_test(patches_survive_any_one_allocation_that_fails),
         cmocka_unit_test(a_page_of_a_listing_is_whole_or_an_error),
     };
 

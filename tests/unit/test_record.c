@@ -14,6 +14,7 @@
 #include "tests/lib/rng.h"
 
 #define GOLDEN_V1 "tests/golden/record_v1.bin"
+#define GOLDEN_V2 "tests/golden/record_v2.bin"
 #define SAMPLE_KEY "user:42"
 /* Offsets of fields, from the table in docs/protocol.md. */
 #define AT_FORMAT 3u
@@ -242,6 +243,27 @@ static void the_first_format_is_still_written_and_read(void **state)
     assert_int_equal(record_decode(golden, span_str(SAMPLE_KEY), &r), 0);
     assert_same(&r, &s->rec);
     assert_span(golden, buf_span(&s->bytes));
+}
+
+static void the_second_format_is_still_written_and_read(void **state)
+{
+    struct sample *s = *state;
+    uint8_t room[4096];
+    struct span golden = read_file(GOLDEN_V2, room, sizeof(room));
+    struct record r;
+
+    s->rec.flags = RECORD_TREE;
+    s->rec.size = 100u << 20;
+    s->rec.sums = (struct span){0};
+    s->rec.generation = 0x2122232425262728;
+    s->rec.root = block_ref_at(span_str("\2series-namenumbchecksum"), 0);
+    buf_clear(&s->bytes);
+    record_encode(&s->bytes, span_str(SAMPLE_KEY), &s->rec);
+    assert_span(golden, buf_span(&s->bytes));
+    assert_int_equal(record_decode(golden, span_str(SAMPLE_KEY), &r), 0);
+    assert_same(&r, &s->rec);
+    assert_int_equal(r.generation, s->rec.generation);
+    assert_true(block_ref_eq(r.root, s->rec.root));
 }
 
 /* --- damage ----------------------------------------------------------------------------------- */
@@ -517,6 +539,8 @@ int main(void)
         cmocka_unit_test(a_tombstone_is_not_live),
         cmocka_unit_test(any_record_comes_back_whatever_bytes_precede_it),
         cmocka_unit_test_setup_teardown(the_first_format_is_still_written_and_read, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(the_second_format_is_still_written_and_read, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(every_flipped_bit_is_found, setup, teardown),
         cmocka_unit_test_setup_teardown(every_cut_and_every_addition_is_found, setup, teardown),

@@ -236,8 +236,7 @@ static int edit_append(void *ctx, const struct record *cur, struct value cur_val
     assert_true(span_eq(value_span(cur_value), span_str("old")));
     seen->data = cur_value.data;
     seen->n++;
-    next->value = value_ref(cur_value);
-    return value_copy(span_str("+"), &next->tail);
+    return value_copy(span_str("old+"), &next->value);
 }
 
 static void the_present_value_is_not_fetched_again_for_the_next_try(void **state)
@@ -571,6 +570,7 @@ static void a_large_value_that_one_has_refused_is_sent_again_if_another_is_down(
     assert_non_null(client_write(h->client, &args, on_write, &o));
     for (unsigned i = 0; i < 3; i++)
         hand_say(h, i, ANS_PROMISE);
+    hand_run(h); /* the checksums are computed in steps */
     hand_refuse(h, 3, (struct ballot){START_US, 9});
     hand_say(h, 4, ANS_ACCEPTED);
     hand_run_until(h, START_US + HEALTH_PROBE_US);
@@ -580,6 +580,7 @@ static void a_large_value_that_one_has_refused_is_sent_again_if_another_is_down(
     assert_int_equal(h->n_calls, 8);
     hand_say(h, 6, ANS_PROMISE);
     hand_say(h, 7, ANS_PROMISE);
+    hand_run(h);
     hand_say(h, 8, ANS_ACCEPTED);
     hand_say(h, 9, ANS_ACCEPTED);
     assert_true(o.done && o.err == 0);

@@ -1,0 +1,418 @@
+/* test_patch.c - what patches cost, and how replicas that are slow or behind get them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/client/op.h"
+#include "tests/lib/rng.h"
+#include "tests/lib/world.h"
+
+#define MIB (1ull << 20)
+#define SIZE (8 * MIB)
+#define SECOND_US 1000000ull
+#define PATCH_BYTES_MAX (40ull << 10) /* a data block and its path */
+
+struct fixture {
+    struct world w;
+    struct value bytes;      /* SIZE random ones */
+    struct snapshot *source; /* of them */
+    const char *key;
+    struct patch patch;
+    unsigned n_rivals; /* tries to spoil by a higher ballot */
+    /* of the last operation: */
+    bool done;
+    int err;
+    struct record rec; /* without its lists */
+    struct snapshot *snapshot;
+};
+
+static int setup(void **state)
+{
+    struct fixture *f = calloc(1, sizeof(*f));
+    struct blob *b = blob_new(SIZE);
+
+    for (uint64_t i = 0; i < SIZE; i += 8)
+        memcpy(b->data + i, &(uint64_t){rng_mix(i + 1)}, 8);
+    f->bytes = (struct value){b, b->data, SIZE};
+    f->source = snapshot_of_value(f->bytes);
+    f->key = "k";
+    world_open(&f->w, 3, 2);
+    *state = f;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+
+    world_close(&f->w);
+    snapshot_unref(f->snapshot); /* it outlives its client */
+    snapshot_unref(f->source);
+    value_fini(&f->bytes);
+    free(f);
+    return 0;
+}
+
+/* --- operations ------------------------------------------------------------------------------- */
+
+static int await(struct fixture *f, const struct op *op)
+{
+    assert_non_null(op);
+    for (f->done = false; !f->done;)
+        assert_true(world_step(&f->w));
+    return f->err;
+}
+
+static void ended(struct fixture *f, int err, struct snapshot *snapshot)
+{
+    f->done = true;
+    f->err = err;
+    snapshot_unref(f->snapshot);
+    f->snapshot = snapshot_ref(snapshot);
+}
+
+static void ignore_answer(void *arg, struct ask_result *res)
+{
+    (void)arg, (void)res;
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    struct fixture *f = ctx;
+    struct message m = {.kind = MSG_PREPARE, .key = span_str(f->key)};
+
+    (void)cur, (void)cur_value;
+    next->patch = &f->patch;
+    next->replaces = f->patch.keep == 0;
+    if (f->n_rivals > 0) {
+        f->n_rivals--;
+        m.ballot = client_ballot(f->w.client);
+        for (unsigned i = 0; i < 3; i++)
+            client_ask(f->w.client, &(struct ask_args){.node = i, .m = &m}, ignore_answer, NULL);
+    }
+    return 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    ((struct fixture *)arg)->rec = res->rec.rec;
+    ended(arg, res->err, res->snapshot);
+}
+
+static int write_extent(struct fixture *f, uint64_t keep, uint64_t size, struct extent e)
+{
+    struct write_args args = {.key = span_str(f->key), .edit = edit, .ctx = f, .patches = true};
+    int err;
+
+    f->patch = (struct patch){keep, size, &e, 1};
+    err = await(f, client_write(f->w.client, &args, on_written, f));
+    f->patch = (struct patch){0};
+    return err;
+}
+
+static void put(struct fixture *f, uint64_t size)
+{
+    assert_int_equal(write_extent(f, 0, size, (struct extent){0, size, f->source, 0}), 0);
+    world_run(&f->w, SECOND_US);
+    world_reset_counts(&f->w);
+}
+
+static void append(struct fixture *f, uint64_t n)
+{
+    uint64_t at = f->rec.size;
+
+    assert_int_equal(write_extent(f, at, at + n, (struct extent){at, n, f->source, at}), 0);
+}
+
+/* Writes one byte again, in another block for each i. */
+static void rewrite(struct fixture *f, uint64_t i)
+{
+    uint64_t size = f->rec.size, at = i * 37 * BLOCK_LEN_MAX % size;
+
+    assert_int_equal(write_extent(f, size, size, (struct extent){at, 1, f->source, at}), 0);
+}
+
+static void on_staged(void *arg, struct stage_result *res)
+{
+    ended(arg, res->err, res->snapshot);
+}
+
+static void stage(struct fixture *f, uint64_t size)
+{
+    struct extent e = {0, size, f->source, 0};
+    struct stage_args args = {.key = span_str(f->key), .patch = {0, size, &e, 1}};
+
+    assert_int_equal(await(f, client_stage(f->w.client, &args, on_staged, f)), 0);
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct fixture *f = arg;
+
+    assert_int_equal(res->err, 0);
+    assert_true(span_eq(value_span(res->value), span_of(f->bytes.data, f->rec.size)));
+    ended(f, 0, res->snapshot);
+}
+
+static void assert_value(struct fixture *f)
+{
+    struct read_args args = {.key = span_str(f->key), .want_value = true, .length = READ_ALL};
+
+    await(f, client_read(f->w.client, &args, on_read, f));
+}
+
+static uint64_t writes_behind(struct fixture *f, unsigned node)
+{
+    struct store *store = f->w.nodes[node].store;
+    struct store_item item = {0};
+    struct record rec;
+
+    assert_int_equal(store->ops->get(store, span_str(f->key), false, &item), 0);
+    assert_int_equal(record_decode(buf_span(&item.record), span_str(f->key), &rec), 0);
+    store_item_fini(&item);
+    return f->rec.seq - rec.seq;
+}
+
+static unsigned n_calls(const struct fixture *f)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < WORLD_NODES_MAX; i++)
+        for (unsigned kind = 0; kind <= MSG_HOLD; kind++)
+            n += f->w.nodes[i].n_calls[kind];
+    return n;
+}
+
+static void revive(struct fixture *f, unsigned node)
+{
+    struct ask_args probe = {
+        node, &(struct message){.kind = MSG_READ, .key = span_str(f->key)}, {0}, 0};
+
+    f->w.nodes[node].dead = false;
+    client_ask(f->w.client, &probe, ignore_answer, NULL);
+    world_run(&f->w, SECOND_US);
+    world_reset_counts(&f->w);
+}
+
+static void collect_for(struct fixture *f, unsigned seconds)
+{
+    for (unsigned i = 0; i < 30 * seconds; i++) {
+        world_run(&f->w, SECOND_US / 30);
+        (void)replica_collect(f->w.nodes[i % 3].replica);
+    }
+}
+
+/* --- costs ------------------------------------------------------------------------------------ */
+
+static void appends_take_two_rounds_and_keep_the_generation(void **state)
+{
+    static const uint64_t sizes[] = {1, INLINE_VALUE_MAX - 500, 2 * MIB - 500, 7 * MIB + 1};
+    struct fixture *f = *state;
+    uint64_t generation = 0;
+
+    for (unsigned k = 0; k < 4; k++) {
+        put(f, sizes[k]);
+        assert_int_not_equal(f->rec.generation, generation);
+        generation = f->rec.generation;
+        for (unsigned i = 0; i < 10; i++)
+            append(f, 100);
+        world_run(&f->w, SECOND_US);
+        assert_int_equal(n_calls(f), 10 * 2 * 3);
+        assert_int_equal(f->rec.generation, generation);
+        assert_int_equal(record_is_tree(&f->rec), k > 0);
+        assert_value(f);
+    }
+    f->rec.size = 1000;
+    append(f, 1);
+    assert_false(record_is_tree(&f->rec));
+    assert_value(f);
+}
+
+static void a_chunk_is_read_in_one_round(void **state)
+{
+    struct fixture *f = *state;
+
+    put(f, MIB);
+    assert_value(f);
+    assert_int_equal(n_calls(f), 3); /* a majority, and read repair's check of the third */
+}
+
+static void a_refused_try_is_not_staged_again(void **state)
+{
+    struct fixture *f = *state;
+
+    f->n_rivals = 2;
+    append(f, SIZE);
+    assert_int_equal(f->w.nodes[0].n_calls[MSG_ACCEPT], 3);
+    assert_in_range(f->w.nodes[0].n_bytes, SIZE, SIZE + PATCH_BYTES_MAX);
+    assert_value(f);
+}
+
+static void a_copy_sends_blocks_only_to_other_replicas(void **state)
+{
+    struct fixture *f = *state;
+    static char key[16] = "k";
+    unsigned n_shared = 3;
+
+    world_close(&f->w);
+    world_open(&f->w, 6, 2);
+    put(f, SIZE);
+    for (unsigned i = 0; n_shared != 1; i++) {
+        (void)snprintf(key, sizeof(key), "copy%u", i);
+        n_shared = 0;
+        for (unsigned k = 0; k < 3; k++)
+            n_shared += ring_is_replica(f->w.ring, span_str("k"),
+                                        ring_replicas(f->w.ring, span_str(key))[k]);
+    }
+    f->key = key;
+    assert_int_equal(write_extent(f, 0, SIZE, (struct extent){0, SIZE, f->snapshot, 0}), 0);
+    world_run(&f->w, SECOND_US);
+    for (unsigned k = 0; k < 3; k++) {
+        unsigned node = ring_replicas(f->w.ring, span_str(key))[k];
+        uint64_t lacked = ring_is_replica(f->w.ring, span_str("k"), node) ? 0 : SIZE;
+
+        assert_in_range(f->w.nodes[node].n_bytes, lacked, lacked + PATCH_BYTES_MAX);
+        assert_int_equal(writes_behind(f, node), 0);
+    }
+    assert_value(f);
+}
+
+/* --- the third replica ------------------------------------------------------------------------ */
+
+static void a_slower_replica_gets_each_block_once(void **state)
+{
+    struct fixture *f = *state;
+
+    put(f, SIZE);
+    f->w.nodes[2].blocks_us = 350;
+    for (unsigned i = 0; i < 200; i++)
+        rewrite(f, i);
+    world_run(&f->w, SECOND_US);
+    assert_int_equal(f->w.nodes[2].n_bytes, f->w.nodes[0].n_bytes);
+    assert_int_equal(f->w.nodes[2].n_calls[MSG_HOLD], 0);
+    assert_int_equal(writes_behind(f, 2), 0);
+}
+
+static void a_far_slower_replica_skips_versions(void **state)
+{
+    struct fixture *f = *state;
+
+    put(f, SIZE);
+    f->w.nodes[2].blocks_us = 20000;
+    for (unsigned i = 0; i < 500; i++) {
+        rewrite(f, i % 8);
+        assert_true(f->w.client->n_rounds < 140);
+    }
+    world_run(&f->w, 5 * SECOND_US);
+    assert_true(f->w.nodes[2].n_bytes < f->w.nodes[0].n_bytes / 2);
+    assert_int_equal(writes_behind(f, 2), 0);
+}
+
+static void a_replica_catches_up_while_the_file_keeps_changing(void **state)
+{
+    struct fixture *f = *state;
+
+    f->w.nodes[2].dead = true;
+    put(f, SIZE);
+    revive(f, 2);
+    for (unsigned i = 0; i < 100; i++)
+        rewrite(f, i);
+    assert_in_range(writes_behind(f, 2), 0, 1);
+    assert_true(f->w.nodes[2].n_bytes < SIZE + 100 * PATCH_BYTES_MAX);
+}
+
+static void a_quorum_waits_beyond_its_timeout_for_a_transfer_that_progresses(void **state)
+{
+    struct fixture *f = *state;
+
+    f->w.nodes[2].dead = true;
+    put(f, SIZE);
+    revive(f, 2);
+    f->w.nodes[0].dead = true;
+    f->w.nodes[2].blocks_us = SECOND_US / 4;
+    rewrite(f, 0);
+    assert_int_equal(writes_behind(f, 2), 0);
+    revive(f, 0);
+    f->w.nodes[1].dead = true;
+    assert_value(f); /* a read completes the record that node 0 has missed */
+    assert_in_range(f->w.nodes[0].n_bytes, 1, PATCH_BYTES_MAX);
+}
+
+static void staging_leaves_a_frozen_replica_behind(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t began_us = f->w.now_us;
+
+    f->w.nodes[2].delay_us = 100 * SECOND_US;
+    for (unsigned i = 0; i < 7; i++)
+        stage(f, SIZE);
+    assert_true(f->w.nodes[2].n_bytes < 40 * MIB);
+    assert_true(f->w.now_us - began_us < SECOND_US / 3); /* simulated time: one pause */
+}
+
+/* --- leases and format 1 ---------------------------------------------------------------------- */
+
+static void staged_blocks_last_while_their_lease_is_renewed(void **state)
+{
+    struct fixture *f = *state;
+
+    stage(f, MIB);
+    collect_for(f, 10);
+    assert_int_equal(f->w.nodes[0].n_calls[MSG_HOLD], 0);
+    collect_for(f, 200);
+    assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->snapshot, 0}), 0);
+    stage(f, MIB);
+    client_stop_background(f->w.client);
+    collect_for(f, 200);
+    assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->snapshot, 0}), -ESTALE);
+}
+
+static void format_1_expands_patches_until_the_upgrade(void **state)
+{
+    struct fixture *f = *state;
+    struct extent byte = {0, 1, f->source, 0};
+
+    world_close(&f->w);
+    world_open(&f->w, 3, 1);
+    assert_int_equal(write_extent(f, 0, VALUE_SIZE_LIMIT, byte), -EFBIG);
+    stage(f, 5 * MIB);
+    assert_int_equal(write_extent(f, 0, 5 * MIB, (struct extent){0, 5 * MIB, f->snapshot, 0}), 0);
+    append(f, 100);
+    assert_int_equal(f->rec.generation, 0);
+    assert_false(snapshot_is_retained(f->snapshot));
+    assert_value(f);
+    world_upgrade(&f->w);
+    append(f, 100);
+    assert_true(record_is_tree(&f->rec));
+    assert_value(f);
+}
+
+int main(void)
+{
+    static const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(appends_take_two_rounds_and_keep_the_generation, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_chunk_is_read_in_one_round, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_refused_try_is_not_staged_again, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_copy_sends_blocks_only_to_other_replicas, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_slower_replica_gets_each_block_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_far_slower_replica_skips_versions, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_replica_catches_up_while_the_file_keeps_changing, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(
+            a_quorum_waits_beyond_its_timeout_for_a_transfer_that_progresses, setup, teardown),
+        cmocka_unit_test_setup_teardown(staging_leaves_a_frozen_replica_behind, setup, teardown),
+        cmocka_unit_test_setup_teardown(staged_blocks_last_while_their_lease_is_renewed, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(format_1_expands_patches_until_the_upgrade, setup,
+                                        teardown),
+    };
+
+    return cmocka_run_group_tests_name("patch", tests, NULL, NULL);
+}
