@@ -134,7 +134,7 @@ static bool entries_differ(const struct entry e[2])
 /* Hands over a key in which the two differ. False: there was no room. */
 static bool comparison_take(struct comparison *c, const struct merged_key *k)
 {
-    uint64_t size = k->entries[0].size;
+    uint64_t size = repair_planned_size(&k->entries[0]);
 
     if (!entries_differ(k->entries))
         return true;
@@ -142,8 +142,8 @@ static bool comparison_take(struct comparison *c, const struct merged_key *k)
         c->n_skipped++;
         return true;
     }
-    if (k->entries[1].size > size)
-        size = k->entries[1].size;
+    if (repair_planned_size(&k->entries[1]) > size)
+        size = repair_planned_size(&k->entries[1]);
     if (!c->opts.found(c->opts.arg, k->key, size))
         return false;
     c->n_differing++;

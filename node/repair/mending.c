@@ -9,6 +9,7 @@
  *          These tries alternate with client_mend(): if so many copies are damaged that there is no
  *          majority to settle, those of which only the value's bytes are bad take them again, one
  *          by one.
+ *          A key with bad blocks needs no ballot: see tree_repair.h.
  */
 #include "node/repair/mending.h"
 
@@ -17,6 +18,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "node/repair/tree_repair.h"
 
 #define MENDS_MAX 256u
 #define HEALS_MAX 1024u
@@ -34,6 +36,8 @@ struct job {
     uint64_t due_us; /* of a heal that failed: when to try again */
     uint64_t above;
     struct op *op;
+    struct tree_repair *tree; /* under way in place of op */
+    struct byte_range suspect; /* the part of a tree that the next try verifies */
 };
 
 struct mending {
@@ -99,6 +103,7 @@ static void mending_push(struct mending *m, struct span key, uint64_t size, bool
     j->mending = m;
     j->size = size;
     j->heals = heals;
+    j->suspect = WHOLE_VALUE;
     list_init(&j->link);
     buf_add_span(&j->key, key);
     if (heals)
@@ -131,11 +136,13 @@ void mending_heal(struct mending *m, struct span key)
 {
     struct job *j = m->part->work->stopped ? NULL : mending_find(m, key, true);
 
-    if (j != NULL)
+    if (j != NULL) {
         j->told_again = j->op != NULL;
-    /* Beyond that, they are reported again by the next reader, or by the scrub. */
-    else if (!m->part->work->stopped && m->n_heals < HEALS_MAX)
+        j->suspect = WHOLE_VALUE;
+    } else if (!m->part->work->stopped && m->n_heals < HEALS_MAX) {
+        /* Beyond that, they are reported again by the next reader, or by the scrub. */
         mending_push(m, key, 0, true);
+    }
 }
 
 /* --- the end of a job ------------------------------------------------------------------------- */
@@ -145,6 +152,7 @@ static void job_leave(struct job *j)
     struct mending *m = j->mending;
 
     j->op = NULL;
+    j->tree = NULL;
     m->n_active--;
     m->large = false;
     list_remove(&j->link);
@@ -167,12 +175,20 @@ static void mending_next(struct mending *m)
     work_end(work);
 }
 
+/* Charges the bytes that a job has moved beyond those that it was planned with. */
+static void job_charge(const struct job *j, uint64_t n_bytes)
+{
+    if (n_bytes > j->size)
+        j->mending->part->pace->next_us += (n_bytes - j->size) * 1000000 / REPAIR_BYTES_PER_S;
+}
+
 static void on_mended(void *arg, struct mend_result *res)
 {
     struct job *j = arg;
     struct mending *m = j->mending;
 
     job_leave(j);
+    job_charge(j, res->n_bytes);
     if (res->err == 0)
         m->counts.n_mended += res->n_mended > 0;
     else if (!m->part->work->stopped)
@@ -207,6 +223,11 @@ static void job_rest(struct job *j)
     list_insert(at, &j->link);
 }
 
+static bool has_bad_blocks(const struct job *j)
+{
+    return replica_tree_is_damaged(j->mending->part->opts->replica, buf_span(&j->key));
+}
+
 /* Call this at the end of every try to heal. */
 static void job_healed(struct job *j, bool healed)
 {
@@ -215,7 +236,7 @@ static void job_healed(struct job *j, bool healed)
     job_leave(j);
     if (m->part->work->stopped) {
         job_free(j);
-    } else if (!healed) {
+    } else if (!healed || has_bad_blocks(j)) {
         job_rest(j);
     } else if (j->told_again) {
         j->told_again = false;
@@ -241,6 +262,20 @@ static void on_settled(void *arg, struct write_result *res)
 static void on_brought(void *arg, struct mend_result *res)
 {
     job_healed(arg, res->err == 0 || res->n_mended > 0);
+}
+
+static void on_tree_repaired(void *arg, const struct tree_repair_result *res)
+{
+    struct job *j = arg;
+    struct replica *replica = j->mending->part->opts->replica;
+
+    job_charge(j, res->n_bytes);
+    j->suspect = res->err < 0 ? res->remaining : WHOLE_VALUE;
+    if (res->err == 0)
+        replica_tree_repaired(replica, buf_span(&j->key));
+    else if (res->minority)
+        replica_abandon_tree(replica, buf_span(&j->key), res->root);
+    job_healed(j, res->err == 0);
 }
 
 /* --- starting a job --------------------------------------------------------------------------- */
@@ -294,10 +329,21 @@ static bool job_ask_floor(struct job *j)
     return j->op != NULL;
 }
 
+static bool job_repair_tree(struct job *j)
+{
+    struct tree_repair_args args = {
+        .opts = j->mending->part->opts, .key = buf_span(&j->key), .range = j->suspect};
+
+    j->tree = tree_repair_start(&args, on_tree_repaired, j);
+    return j->tree != NULL;
+}
+
 static bool job_start(struct job *j)
 {
     if (!j->heals)
         return job_mend(j, on_mended);
+    if (has_bad_blocks(j))
+        return job_repair_tree(j);
     if (j->tries == 0)
         return job_settle(j);
     return j->tries % 2 == 1 ? job_ask_floor(j) : job_mend(j, on_brought);
@@ -387,8 +433,12 @@ void mending_free(struct mending *m)
 void mending_stop(struct mending *m)
 {
     repair_timer_clear(m->part, &m->timer);
-    for (struct list *at = m->active.next; at != &m->active; at = at->next)
-        op_cancel(job_of(at)->op);
+    for (struct list *at = m->active.next; at != &m->active; at = at->next) {
+        if (job_of(at)->tree != NULL)
+            tree_repair_cancel(job_of(at)->tree);
+        else
+            op_cancel(job_of(at)->op);
+    }
 }
 
 void mending_begin(struct mending *m)

@@ -232,17 +232,18 @@ static struct rescue_plan plan_rescue(const struct recovery *rc, const struct me
     const struct ring *ring = opts_of(rc)->ring;
     unsigned n = ring_n_replicas(ring), n_same = 0, n_asked = 0, best = newest_source(rc, k);
     const struct entry *top = &k->entries[best];
+    uint64_t size = repair_planned_size(top);
 
     for (unsigned i = 0; i < rc->n_others; i++) {
         n_asked += ring_is_replica(ring, k->key, rc->sources[i].node);
         n_same += ballot_cmp(k->entries[i].version, top->version) == 0;
     }
     if (!ballot_is_none(top->version) && n_same >= (n == 2 ? 1 : ring_majority(ring)))
-        return (struct rescue_plan){RESCUE_PINNED, rc->sources[best].node, top->version, top->size};
+        return (struct rescue_plan){RESCUE_PINNED, rc->sources[best].node, top->version, size};
     if (n > 2 && n_asked >= ring_majority(ring))
-        return (struct rescue_plan){.way = RESCUE_SETTLE, .size = top->size};
+        return (struct rescue_plan){.way = RESCUE_SETTLE, .size = size};
     return (struct rescue_plan){
-        .way = RESCUE_NEWEST, .source = rc->sources[best].node, .size = top->size};
+        .way = RESCUE_NEWEST, .source = rc->sources[best].node, .size = size};
 }
 
 /* True if nothing need be fetched: only this node has the key, or it has the wanted version. */
@@ -258,6 +259,8 @@ static bool is_here(const struct recovery *rc, const struct merged_key *k,
         elsewhere |= k->entries[i].key.len > 0;
     if (!elsewhere)
         return true;
+    if (entry_may_be_tree(own))
+        return false; /* the record may have outlived some of its blocks */
     return plan->way == RESCUE_PINNED && ballot_cmp(own->version, plan->version) == 0;
 }
 

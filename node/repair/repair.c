@@ -4,6 +4,7 @@
  *   recovery.[ch]     until this node votes; rescue.[ch]: one key of it
  *   comparison.[ch]   one for each peer with a higher index
  *   mending.[ch]      keys that differ, and those that are damaged here
+ *   tree_repair.[ch]  the blocks of one value, for a rescue or a heal
  *   tombstones.[ch]   old ones that may be dropped
  *
  * Comparing, mending and dropping begin when the node votes.

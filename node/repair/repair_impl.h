@@ -1,6 +1,6 @@
 /*
  * repair_impl.h - what the parts of repair share (repair.c, recovery.c, rescue.c, comparison.c,
- * mending.c, tombstones.c only).
+ * mending.c, tree_repair.c, tombstones.c only).
  */
 #ifndef KVFS_NODE_REPAIR_REPAIR_IMPL_H
 #define KVFS_NODE_REPAIR_REPAIR_IMPL_H
@@ -101,6 +101,21 @@ static inline uint64_t repair_backoff_us(unsigned tries, uint64_t least_us, uint
     uint64_t us = tries < 16 ? least_us << tries : most_us;
 
     return us < most_us ? us : most_us;
+}
+
+/* Listings do not tell a tree from a flat large value whose attributes format 2 has changed. */
+static inline bool entry_may_be_tree(const struct entry *e)
+{
+    return e->generation != 0 && e->size > INLINE_VALUE_MAX;
+}
+
+/*
+ * Returns how many bytes to plan for when an entry is copied. The size of a tree says little: it
+ * may be sparse, or mostly there, and it travels in bounded pieces.
+ */
+static inline uint64_t repair_planned_size(const struct entry *e)
+{
+    return entry_may_be_tree(e) && e->size > REPAIR_LARGE ? REPAIR_LARGE : e->size;
 }
 
 /* Returns the timeout of an operation that moves so many bytes. */

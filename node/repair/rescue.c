@@ -4,7 +4,9 @@
  *   fetch   READ of one replica, or a READ that the others settle, which always brings the value.
  *   store   ACCEPT with RESTORE to this node itself, which stores it whatever it has promised. A
  *           large value may be here already: a single replica is asked for it only once this node
- *           has said that it is not.
+ *           has said that it is not. Of a tree, only the blocks that it lacks are transferred.
+ *   verify  A tree may share blocks with what a store kept that lost writes. So a parent proves
+ *           nothing here, and all blocks are read back (tree_repair.h).
  *   search  Only with accept_data_loss, for a key that does not come: asks each of the others for
  *           its version. If too few answer for a READ to settle the key, the newest is fetched, or
  *           the key is given up.
@@ -15,6 +17,8 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "node/repair/tree_repair.h"
 
 #define AGAIN_MIN_US 100000u
 #define AGAIN_MAX_US 5000000u
@@ -27,7 +31,8 @@ struct search {
     bool must_wait;  /* a node did not answer that may yet do so */
     struct ballot newest;
     unsigned source; /* which node has it */
-    uint64_t size;
+    bool is_tree;
+    uint64_t size;   /* to be fetched with the record */
 };
 
 struct rescue {
@@ -44,6 +49,8 @@ struct rescue {
     bool gave_up;
     struct timer timer;
     struct op *op;
+    struct tree_repair *verifying; /* under way in place of op */
+    bool transferred;              /* in this try */
     struct record_copy rec;
     struct value value;
     /* By place among the key's replicas: since when a search lacks that node; 0: it does not. */
@@ -52,6 +59,7 @@ struct rescue {
 
 static void rescue_fetch(struct rescue *r);
 static void rescue_search(struct rescue *r);
+static void rescue_store(struct rescue *r);
 
 /* Call this last: the work may be over, and all be freed. */
 static void rescue_end(struct rescue *r)
@@ -101,11 +109,87 @@ static void on_rested(struct timer *t)
         rescue_fetch(r);
 }
 
+/* --- trees ------------------------------------------------------------------------------------ */
+
+/* True if a search has heard all that may still answer, and found no newer record. */
+static bool is_last_resort(const struct rescue *r)
+{
+    return !r->search.must_wait && ballot_cmp(r->search.newest, r->rec.rec.version) == 0;
+}
+
+/*
+ * A block that the others lack as well does not hold up the recovery: the record is here, and the
+ * damage is reported whenever it is read.
+ */
+static void on_verified(void *arg, const struct tree_repair_result *res)
+{
+    struct rescue *r = arg;
+
+    r->verifying = NULL;
+    if (res->err == 0 || res->err == -EBADMSG)
+        rescue_end(r);
+    else
+        rescue_fail(r, res->err, NULL);
+}
+
+static void rescue_verify(struct rescue *r)
+{
+    struct tree_repair_args args = {r->part->opts, buf_span(&r->key), r->rec.rec.root, WHOLE_VALUE};
+
+    r->verifying = tree_repair_start(&args, on_verified, r);
+    if (r->verifying == NULL)
+        rescue_fail(r, -ENOMEM, NULL);
+}
+
+static void on_transferred(void *arg, struct transfer_result *res)
+{
+    struct rescue *r = arg;
+
+    r->op = NULL;
+    if (r->part->work->stopped) {
+        rescue_end(r);
+    } else if (res->err == 0) {
+        r->transferred = true;
+        rescue_store(r);
+    } else if ((res->err == -EBADMSG || res->err == -ESTALE) && is_last_resort(r)) {
+        r->why = res->why;
+        r->gave_up = true;
+        rescue_end(r);
+    } else {
+        rescue_fail(r, res->err, &res->why);
+    }
+}
+
+static void rescue_transfer(struct rescue *r)
+{
+    struct transfer_args args = {
+        .key = buf_span(&r->key),
+        .root = r->rec.rec.root,
+        .node = r->part->opts->self,
+        .restore = true,
+        .timeout_ms = REPAIR_TIMEOUT_MS,
+    };
+
+    if (r->transferred) {
+        rescue_fail(r, -ESTALE, NULL);
+        return;
+    }
+    r->op = client_transfer(r->part->opts->client, &args, on_transferred, r);
+    if (r->op == NULL)
+        rescue_fail(r, -ENOMEM, NULL);
+}
+
 /* --- storing ---------------------------------------------------------------------------------- */
+
+/* Returns how many bytes travel with the record. */
+static uint64_t flat_size(const struct record *rec)
+{
+    return record_is_tree(rec) ? 0 : rec->size;
+}
 
 static bool value_is_here(const struct rescue *r)
 {
-    return r->value.len == r->rec.rec.size;
+    return r->value.len == flat_size(&r->rec.rec);
 }
 
 static void on_stored(void *arg, struct ask_result *res)
@@ -117,8 +201,14 @@ static void on_stored(void *arg, struct ask_result *res)
         rescue_end(r);
     } else if (res->err < 0) {
         rescue_fail(r, res->err, &res->why);
+    } else if (!block_is_hole(r->rec.rec.root)) {
+        if (res->answer->kind == ANS_NEED_VALUE)
+            rescue_transfer(r);
+        else
+            rescue_verify(r);
     } else if (res->answer->kind == ANS_NEED_VALUE && !value_is_here(r)) {
         r->with_value = true;
+        r->plan.size = r->rec.rec.size;
         rescue_fetch(r);
     } else { /* a refusal: something newer is here already */
         rescue_end(r);
@@ -160,8 +250,11 @@ static void rescue_take(struct rescue *r, const struct record *rec, struct value
         rescue_fail(r, err, NULL);
         return;
     }
-    r->value = *value;
-    *value = (struct value){0};
+    r->transferred = false;
+    if (!record_is_tree(rec)) {
+        r->value = *value;
+        *value = (struct value){0};
+    }
     if (ballot_is_none(rec->version)) {
         rescue_end(r); /* nobody has the key any more */
     } else if (r->with_value && !value_is_here(r)) {
@@ -225,8 +318,8 @@ static struct op *ask_all(struct rescue *r)
 {
     struct read_args args = {
         .key = buf_span(&r->key),
-        .want_value = true,
-        .length = READ_ALL,
+        .want_value = !r->search.is_tree,
+        .length = r->plan.size > CHUNK_SIZE ? r->plan.size : CHUNK_SIZE, /* it may be a tree */
         .timeout_ms = repair_timeout_ms(r->plan.size),
     };
 
@@ -311,7 +404,8 @@ static void on_told(void *arg, struct ask_result *res)
         if (ballot_cmp(res->answer->record.version, s->newest) > 0) {
             s->newest = res->answer->record.version;
             s->source = r->plan.source;
-            s->size = res->answer->record.size;
+            s->is_tree = record_is_tree(&res->answer->record);
+            s->size = flat_size(&res->answer->record);
         }
     }
     search_next(r);
@@ -374,6 +468,10 @@ int rescue_start(const struct rescue_opts *opts, struct rescue **out)
 
 void rescue_stop(struct rescue *r)
 {
+    if (r->verifying != NULL) {
+        tree_repair_cancel(r->verifying);
+        return;
+    }
     if (r->op != NULL) {
         op_cancel(r->op);
         return;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "node/repair/collection.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
 #define NOTES_MAX 65536u
@@ -16,6 +17,7 @@ struct upkeep {
     struct upkeep_opts opts;
     struct replica *replica;
     struct repair *repair;
+    struct collection *collection;
     /* Set by upkeep_start(), while other threads run already: */
     _Atomic(struct cluster *) cluster;
     _Atomic(struct scrub *) scrub;
@@ -226,15 +228,17 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     err = scrub_new(&opts, &scrub);
     if (err == 0)
         atomic_store(&up->scrub, scrub);
-    return err;
+    return err < 0 ? err : collection_start(up->replica, &up->collection);
 }
 
 void upkeep_stop(struct upkeep *up)
 {
     struct scrub *scrub = up == NULL ? NULL : atomic_load(&up->scrub);
 
-    if (scrub != NULL)
-        scrub_stop(scrub);
+    if (scrub == NULL)
+        return;
+    scrub_stop(scrub);
+    collection_stop(up->collection);
 }
 
 void upkeep_free(struct upkeep *up)

@@ -1,6 +1,6 @@
 /*
- * upkeep.h - runs repair.h and scrub.h in a node: starts and stops them, and brings what other
- * threads find out to the engine's loop.
+ * upkeep.h - runs repair.h, scrub.h and collection.h in a node: starts and stops them, and brings
+ * what other threads find out to the engine's loop.
  */
 #ifndef KVFS_NODE_REPAIR_UPKEEP_H
 #define KVFS_NODE_REPAIR_UPKEEP_H

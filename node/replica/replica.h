@@ -180,6 +180,11 @@ uint64_t replica_n_bytes(const struct replica *r);
  */
 bool replica_tree_is_damaged(struct replica *r, struct span key);
 void replica_tree_repaired(struct replica *r, struct span key);
+/*
+ * The tree cannot be repaired, and a majority does without it. If the key still has this root, it
+ * counts as damaged from now on, so that the others settle it. Blocks on the disk.
+ */
+void replica_abandon_tree(struct replica *r, struct span key, struct block_ref root);
 
 /* --- collection ---------------------------------------------------------------------- */
 

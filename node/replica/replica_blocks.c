@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/base/prometheus.h"
+#include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"
 #include "node/replica/stored_tree.h"
@@ -136,6 +137,15 @@ bool replica_tree_is_damaged(struct replica *r, struct span key)
 void replica_tree_repaired(struct replica *r, struct span key)
 {
     damage_remove(r->damaged_trees, key);
+}
+
+void replica_abandon_tree(struct replica *r, struct span key, struct block_ref root)
+{
+    unsigned slot = promises_lock(r->promises, key);
+
+    if (present_has_root(r, key, root))
+        present_damaged_locked(r, key);
+    promises_unlock(r->promises, slot);
 }
 
 /* --- metrics ---------------------------------------------------------------------------------- */
