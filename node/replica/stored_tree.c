@@ -34,7 +34,7 @@ int index_block_load(struct store *s, struct block_ref ref, struct index_block *
 int block_buffer_init(struct block_buffer *b, unsigned n_max)
 {
     assert(n_max <= BLOCK_FETCH_MAX);
-    b->len = b->n = 0;
+    *b = (struct block_buffer){0};
     b->blob = blob_new(HEADROOM + (size_t)n_max * BLOCK_LEN_MAX);
     return b->blob == NULL ? -ENOMEM : 0;
 }
