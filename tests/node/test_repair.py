@@ -85,10 +85,10 @@ def damaged(t, c):
         found = c.wait_same(["large/twice"], 20, "all hold the same again")
         assert found["large/twice"][2] == PACKED + b"1234567"
     with t.claim("a value that is damaged on all nodes is an error, until it is deleted or replaced"):
-        for key in "large/deleted", "large/replaced":
-            put(c, key, PACKED + b"123456789")
+        for key, value in ("large/deleted", PACKED + b"123456789"), ("large/replaced", PACKED + b"1"):
+            put(c, key, value)
             c.wait_same([key], 10, "all have it")
-            c.damage_all(len(PACKED) + 9)
+            c.damage_all(len(value))
             eq(c.http("GET", f"/kv/{key}").status, 500)
             eq(c.http("POST", f"/kv/{key}?append", b"x").status, 200, "an append does not touch the damaged block")
             eq(c.http("GET", f"/kv/{key}").status, 500)
