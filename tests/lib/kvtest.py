@@ -270,6 +270,13 @@ def read_all(s):
     return got
 
 
+def metric(text, name):
+    """Returns the sum of a metric's samples in Prometheus text. name may include the labels."""
+    samples = [float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if line.startswith((name + " ", name + "{"))]
+    assert samples, f"no metric {name}"
+    return sum(samples)
+
+
 # --- a cluster ------------------------------------------------------------------------------------
 
 
@@ -437,25 +444,8 @@ class Cluster:
         """What the node's /status says about its repair."""
         return request(self.port(i), "GET", "/status", host=self.host(i)).json()["repair"]
 
-    def replica_requests(self):
-        """How many requests of other nodes, gateways and mounts the nodes have answered so far."""
-        n = 0
-        for i in self.procs:
-            for line in self.http("GET", "/metrics", node=i).body.decode().splitlines():
-                if line.startswith('kvfs_http_requests_total{route="replica"'):
-                    n += int(line.rsplit(" ", 1)[1])
-        return n
-
-    def cost(self, call, times):
-        """The number of replica requests per call, without those of probes and repair, which go on all the time."""
-        call()
-        before, start = self.replica_requests(), time.monotonic()
-        for _ in range(times):
-            call()
-        n, took = self.replica_requests() - before, time.monotonic() - start
-        before, start = self.replica_requests(), time.monotonic()
-        threading.Event().wait(0.4)
-        return (n - (self.replica_requests() - before) * took / (time.monotonic() - start)) / times
+    def metric(self, i, name):
+        return metric(self.http("GET", "/metrics", node=i).body.decode(), name)
 
     def replica(self, i, key):
         """Returns (status, ETag, bytes) of this node's own copy. key: escaped as in a path."""
@@ -598,6 +588,9 @@ class Mount:
     def log(self):
         return self.log_path.read_text(errors="replace")
 
+    def status(self):
+        return json.loads((self.path / ".kvfs/status").read_text())
+
     def stop(self, limit_s=STOP_LIMIT_S):
         """Sends SIGTERM, waits, and returns the exit code."""
         self.proc.terminate()
@@ -634,6 +627,20 @@ class Mount:
                 self.proc.wait()
             self.proc = None
         self._unmount()
+
+
+def requests_sent(mountpoint):
+    """How many requests the mount has sent to replicas so far. Probes do not count."""
+    return int(metric((mountpoint / ".kvfs/metrics").read_text(), "kvfs_peer_requests_total"))
+
+
+def cost(mountpoint, call, times):
+    """The number of requests that the mount sends per call, after a first call that fills its caches."""
+    call()
+    before = requests_sent(mountpoint)
+    for _ in range(times):
+        call()
+    return (requests_sent(mountpoint) - before) / times
 
 
 def tell_of_crash(proc, log_path):

@@ -9,7 +9,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, together, wait_until
+from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, together, wait_until
 
 N = int(os.environ.get("DIRS_ENTRIES", "1200" if os.environ.get("KVFS_TEST_SANITIZED") else "3000"))  # a page has 1,000
 libc = ctypes.CDLL(None, use_errno=True)
@@ -90,12 +90,12 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
     names = {f"{i:06}" for i in range(N)}
 
     with t.claim(f"ls, ls -l, find and du list a directory of {N} entries with fewer requests than entries"):
-        before = c.replica_requests()
+        before = requests_sent(a)
         eq(lines("ls -f many", a), N + 2)
         eq(lines("ls -l many", a), N + 1)
         eq(lines("find many", a), N + 1)
         eq(lines("du -a many", a), N + 1)
-        asked = c.replica_requests() - before
+        asked = requests_sent(a) - before
         eq(asked < N, True, f"{asked} requests")
 
     with t.claim("two threads that read one directory at the same time both see all of it"):

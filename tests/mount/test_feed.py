@@ -11,7 +11,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, need_root, soon, wait_until
+from kvtest import Claims, Cluster, cost, eq, need_root, requests_sent, soon, wait_until
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
 N = 300
@@ -27,9 +27,9 @@ def keeps(mount, name):
     os.stat(mount / name)
 
 
-def costs_less(c, n, call, times):
-    cost = c.cost(call, times)
-    assert cost < n, f"{cost:.2f} requests per call, want less than {n}"
+def costs_less(mount, n, call, times):
+    requests = cost(mount, call, times)
+    assert requests < n, f"{requests:.2f} requests per call, want less than {n}"
 
 
 def shows(steps, rounds):
@@ -51,7 +51,7 @@ def hammer(c, a, b, rounds):
         eq((size, got == data), (len(data), True), f"round {i}")
 
 
-def cost_of_listing(c, a, b, change):
+def cost_of_listing(a, b, change):
     """Returns how many requests `ls -l` of many/ costs b, after it got the names, if a changes f010 then."""
     def size(mount):
         try:
@@ -63,9 +63,9 @@ def cost_of_listing(c, a, b, change):
         sizes = {next(entries).name: None}
         change(a / "many/f010")
         soon(lambda: size(b), size(a), SHOWS_LIMIT_S)
-        before = c.replica_requests()
+        before = requests_sent(b)
         sizes.update((e.name, os.lstat(e.path).st_size) for e in entries if e.name != "f010")
-        n = c.replica_requests() - before
+        n = requests_sent(b) - before
     assert len(sizes) in (MANY, MANY - 1), len(sizes)
     return n
 
@@ -153,10 +153,10 @@ with Claims() as t, Cluster(base_port=21200) as c:
     keeps(kept, "d/f000")
 
     with t.claim("ls, ls -l and stat of cached entries cost no request"):
-        costs_less(c, 0.5, lambda: os.listdir(kept / "d"), 100)
-        costs_less(c, 5, lambda: subprocess.run(["ls", "-l", kept / "d"], stdout=subprocess.DEVNULL, check=True), 20)
-        costs_less(c, 0.2, lambda: os.stat(kept / "d/f007"), 300)
-        costs_less(c, 0.2, lambda: os.path.isfile(kept / "d/f008"), 300)
+        eq(cost(kept, lambda: os.listdir(kept / "d"), 100), 0)
+        eq(cost(kept, lambda: subprocess.run(["ls", "-l", kept / "d"], stdout=subprocess.DEVNULL, check=True), 20), 0)
+        eq(cost(kept, lambda: os.stat(kept / "d/f007"), 300), 0)
+        eq(cost(kept, lambda: os.path.isfile(kept / "d/f008"), 300), 0)
 
     with t.claim("what one mount creates, changes, renames or removes soon shows on the other"):
         f = "d/new"
@@ -202,9 +202,9 @@ with Claims() as t, Cluster(base_port=21200) as c:
         eq(got, b"written meanwhile")
 
     with t.claim("an `ls -l` during which another mount changes one file does not ask for all the others again"):
-        cost_of = [cost_of_listing(c, a, kept, change) for change in (
+        cost_of = [cost_of_listing(a, kept, change) for change in (
             lambda p: p.write_bytes(b"changed"), lambda p: p.unlink(missing_ok=True), lambda p: p.write_bytes(b"new"))]
-        assert max(cost_of) < MANY / 2, cost_of  # asking again costs two requests an entry
+        assert max(cost_of) < MANY / 4, cost_of  # asking again costs two requests an entry
         print(f"# requests for {MANY} entries, one of which changed:", *cost_of)
 
     with t.claim("open with O_EXCL, mkdir and rmdir go by what exists now, not by what is cached"):
@@ -406,11 +406,11 @@ with Claims() as t, Cluster(base_port=21200) as c:
         hammer(c, a, b, 60)
         (a / "d/f003").write_bytes(b"with two nodes")
         soon(lambda: os.stat(b / "d/f003").st_size, 14)
-        costs_less(c, 0.5, lambda: os.stat(b / "d/f003"), 300)
+        costs_less(b, 0.5, lambda: os.stat(b / "d/f003"), 300)
 
     with t.claim("cat costs one round"):  # counted now, when there is no third node for a hedged request
         keeps(kept, "d/f007")
-        costs_less(c, 3, (kept / "d/f007").read_bytes, 200)
+        costs_less(kept, 3, (kept / "d/f007").read_bytes, 200)
 
     with t.claim("a mount that was frozen, and missed changes, opens the current contents at once, and soon caches again"):
         keeps(b, "d/f004")
@@ -421,7 +421,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
         eq((b / "d/f004").read_bytes(), b"changed while it slept")
         soon(lambda: os.stat(b / "d/f004").st_size, 22)
         keeps(b, "d/f004")
-        costs_less(c, 0.5, lambda: os.stat(b / "d/f004"), 300)
+        costs_less(b, 0.5, lambda: os.stat(b / "d/f004"), 300)
 
     with t.claim("without a majority, open fails even for a file whose attributes are cached"):
         eq(os.stat(b / "d/f005").st_size, 5)

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import KVFS, Claims, Cluster, Threads, connect, eq, request, wait_until
+from kvtest import Claims, Cluster, KVFS, Threads, connect, cost, eq, request, wait_until
 
 BASE = 22230
 MISSED = 1200  # keys that a returning node has to fetch, 500 a second, before those that are tested
@@ -55,7 +55,7 @@ def cheaper(t, c, plain, one):
         wait_until((m.path / "small").exists, 30, "it is there")
         keeps(m, "small")
     with t.claim("reading a known file costs fewer requests with read=one than without"):
-        cats = [c.cost((m.path / "small").read_bytes, 200) for m in (plain, one)]
+        cats = [cost(m.path, (m.path / "small").read_bytes, 200) for m in (plain, one)]
         print(f"# requests of a cat: {cats[0]:.1f}, with read=one {cats[1]:.1f}", flush=True)
         assert cats[1] < cats[0] - 0.5, cats
     with t.claim("a mount with read=one reads its own writes at once, and soon what others have closed"):
