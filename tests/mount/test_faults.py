@@ -96,8 +96,8 @@ with Claims() as t, Cluster(base_port=18350) as c:
         for command in (["stat"], ["stat", "-f"]):
             subprocess.run([*command, patient], stdout=subprocess.DEVNULL, timeout=LIMIT_S, check=True)
 
-    with t.claim("without a majority, close fails with EHOSTDOWN after an open file was overwritten"):
-        eq(os.write(opened, b"lost"), 4)
+    with t.claim("without a majority, close fails with EHOSTDOWN after an open file was written to"):
+        eq(os.write(opened, b"late"), 4)
         try:
             os.close(opened)
         except OSError as e:
@@ -105,16 +105,16 @@ with Claims() as t, Cluster(base_port=18350) as c:
         else:
             raise AssertionError("it succeeded")
 
-    with t.claim("when a node returns, everything works again, and the calls that failed have changed nothing"):
+    with t.claim("when a node returns, everything works again, and of the failed calls only the close takes effect"):
         c.sigcont(2)
         wait_until(lambda: subprocess.run(["cat", mnt / "there"], capture_output=True, check=False).stdout == b"before", 30, "cat works")
-        eq((mnt / "quick").read_bytes(), b"19")
+        wait_until(lambda: c.http("GET", "/kv/quick", node=3).body == b"late", LIMIT_S, "the queued write is stored")
         (mnt / "there").write_bytes(b"after")
         eq((mnt / "there").read_bytes(), b"after")
         eq(os.path.exists(mnt / "copy"), False)
         c.start(1)
 
-    with t.claim("a file whose contents are damaged on all nodes cannot be read or moved, but listed, removed and replaced"):
+    with t.claim("a file whose contents are damaged on all nodes cannot be read, but listed, renamed, removed and replaced"):
         os.mkdir(mnt / "d")
         for k, name in enumerate(("removed", "truncated", "renamed-over")):
             (mnt / "d" / name).write_bytes(os.urandom(MIB + k))
@@ -122,7 +122,9 @@ with Claims() as t, Cluster(base_port=18350) as c:
             c.damage_all(MIB + k)
         mount.stop()
         mount.start()
-        for command in "cat d/removed", "mv d/removed d/moved", "echo x | tee -a d/removed":
+        os.rename(mnt / "d/removed", mnt / "d/moved")
+        os.rename(mnt / "d/moved", mnt / "d/removed")
+        for command in "cat d/removed", f"echo x | dd of=d/removed bs=1 seek={MIB // 2} conv=notrunc":
             r = subprocess.run(["bash", "-c", command], cwd=mnt, capture_output=True, timeout=20)
             assert r.returncode != 0 and b"Input/output error" in r.stderr, (command, r)
         eq({e.name: e.stat().st_size for e in os.scandir(mnt / "d")},
