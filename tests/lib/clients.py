@@ -1,7 +1,7 @@
 """clients.py - the clients of a fault run: they use keys over HTTP and through mounts, and record what they saw.
 
 Every few seconds a new round begins, with new keys, so that each history stays short. Keys of earlier rounds are only
-read.
+read. A few large files (large_files.py) are used throughout.
 
 It is a program of its own, because a process that has files of a mount open must not fork: the child closes them before
 it executes another program, which stores them half written. The first line on stdin is the configuration, in JSON. Then
@@ -28,6 +28,7 @@ import sys
 import threading
 import time
 
+import large_files
 from kvtest import connect, request
 from linear import Op
 from machines import enter_net
@@ -39,9 +40,10 @@ KEYS = ["busy", "busy", "busy", "log", "log", "quiet", "quiet"]  # of a round
 OPS_PER_ROUND = 1200
 ROUND_LIMIT_S = 5
 CALL_LIMIT_S = 7  # a bit more than the product's own
-LARGE = (100_000, 100_000, 3 << 20)  # sizes of values that replicas store in files of their own; logs get none of 3 MiB
+LARGE = (100_000, 100_000, 3 << 20)  # sizes of values that replicas store as blocks
 P_LARGE = float(os.environ.get("NEMESIS_LARGE", "0.02"))  # the share of such values
 P_SLOW = 0.05  # the share of files that stay open for a while
+WRITEBACK_S = 0.5  # a mount stores nothing in the background that is younger
 P_OLD = 0.04  # the share of operations that read a key of an earlier round
 PAUSE_S = float(os.environ.get("NEMESIS_PAUSE_MS", "0")) / 1000  # of each client between two operations, on average
 
@@ -153,19 +155,20 @@ class Book:
 class Gate:
     """Admits operations to a mount, which may be killed at any time but unmounted only while none is under way.
 
-    Each key has one operation at a time, because programs on one machine see each other's unclosed files.
+    Each key has one operation at a time, because programs on one machine see each other's unclosed files. They
+    also see the data that a failed close has queued, so the mount does not use that key again.
     """
 
     def __init__(self, path):
         self.path = path
         self.lock = threading.Condition()
         self.is_open, self.n_shut = True, 0
-        self.keys = set()
+        self.keys, self.retired = set(), set()
 
     def enter(self, key):
-        """Returns False if the mount is shut or the key is in use."""
+        """Returns False if the mount is shut or the key is in use or retired."""
         with self.lock:
-            if not self.is_open or key in self.keys:
+            if not self.is_open or key in self.keys or key in self.retired:
                 return False
             self.keys.add(key)
             return True
@@ -174,6 +177,10 @@ class Gate:
         with self.lock:
             self.keys.discard(key)
             self.lock.notify_all()
+
+    def retire(self, key):
+        with self.lock:
+            self.retired.add(key)
 
     def shut(self):
         with self.lock:
@@ -232,9 +239,9 @@ class Client(threading.Thread):
         self.serial += 1
         return f"{kind[0]}{self.name}.{self.serial}"
 
-    def new_value(self, op, key):
+    def new_value(self, op, any_size):
         rng = self.rng
-        large = LARGE[:2] if is_log(key) else LARGE
+        large = LARGE if any_size else LARGE[:2]
         return token_bytes(op.token, rng.choice(large) if rng.random() < P_LARGE else rng.choice((0, 0, 0, 5, 300)))
 
     def work(self):
@@ -288,7 +295,7 @@ class HttpClient(Client):
             kind = "get"
         op = self.op(kind, None if kind in ("get", "delete") else self.new_token(kind), old if kind == "match" else None)
         history.append(op)
-        body = None if op.token is None else self.new_value(op, key)
+        body = None if op.token is None else self.new_value(op, not is_log(key))
         method, query, headers = {
             "get": ("GET", "", None),
             "put": ("PUT", "", None),
@@ -329,10 +336,11 @@ TROUBLE = (errno.EHOSTDOWN, errno.ENOTCONN, errno.ECONNABORTED, errno.ESTALE, er
 
 
 class FileClient(Client):
-    """Reads and writes whole files. A write takes effect when the file is closed. Only O_EXCL takes effect in open():
-    it leaves an empty file, and writing to that is a second operation."""
+    """Reads and writes whole files. A write takes effect by write-back or at close; after a failed close, at any later
+    time or never. O_EXCL takes effect in open(): it leaves an empty file, and appending to that is a second operation."""
 
     kinds = FILE_KINDS
+    counted_as = "file"
 
     def __init__(self, gate, *args):
         super().__init__(*args)
@@ -367,7 +375,7 @@ class FileClient(Client):
                 self.stopped.wait(0.05 if e.errno == errno.ENOTCONN else 0)
             else:
                 raise AssertionError(f"{op}: {e}") from e
-        self.book.count("file", op)
+        self.book.count(self.counted_as, op)
 
     def get(self, history, path):
         op = self.begin(history, "get", "none")
@@ -376,9 +384,9 @@ class FileClient(Client):
                 data = f.readall()
             self.ended(op, "ok", tokens_of(data))
 
-    def write(self, op, key, fd):
-        """Writes a new value and closes the file, which stores it."""
-        data = memoryview(self.new_value(op, key))
+    def write(self, op, key, fd, any_size=False):
+        """Writes a new value and closes the file. any_size: the kernel may split it, and write-back store a part."""
+        data = memoryview(self.new_value(op, any_size))
         try:
             while data:
                 data = data[os.write(fd, data):]
@@ -386,13 +394,19 @@ class FileClient(Client):
                 self.stopped.wait(self.rng.random())
         finally:
             op.out = "unknown"
-            os.close(fd)
+            try:
+                os.close(fd)
+            except OSError:
+                self.gate.retire(key)
+                raise
 
     def put(self, history, path, flags=os.O_TRUNC, kind="put"):
         op = self.begin(history, kind, "none", self.new_token(kind))
         with self.doing(op):
             self.write(op, path.name, os.open(path, os.O_CREAT | os.O_WRONLY | flags, 0o644))
             self.ended(op, "ok")
+        if op.out != "none" and time.monotonic() - op.start > WRITEBACK_S:  # a new file may have been stored still empty
+            history.append(Op("create", start=op.start, who=self.name))
 
     def append(self, history, path):
         self.put(history, path, os.O_APPEND, "append")
@@ -400,11 +414,11 @@ class FileClient(Client):
     def create(self, history, path):
         op = self.begin(history, "create", "unknown")
         with self.doing(op, EEXIST="failed"):
-            fd = os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644)
+            fd = os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_APPEND, 0o644)
             self.ended(op, "ok")
         if op.out != "ok":
             return
-        op = self.begin(history, "put", "none", self.new_token("put"))
+        op = self.begin(history, "append", "none", self.new_token("append"))
         with self.doing(op):
             if self.rng.random() < 0.3:
                 os.close(fd)  # nothing was written, so nothing is stored
@@ -417,7 +431,7 @@ class FileClient(Client):
         op = self.begin(history, "put", "none", self.new_token("replace"))
         beside = path.with_name(f"beside-{op.token}")
         with self.doing(op):
-            self.write(op, path.name, os.open(beside, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644))
+            self.write(op, beside.name, os.open(beside, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644), any_size=True)
             op.out = "unknown"
             os.rename(beside, path)
             self.ended(op, "ok")
@@ -430,6 +444,24 @@ class FileClient(Client):
         with self.doing(op, ENOENT="failed"):
             os.unlink(path)
             self.ended(op, "ok")
+
+
+class LargeFileClient(FileClient):
+    """Runs a workload of large_files.py. Several use one file through one mount at the same time."""
+
+    def __init__(self, workload, *args):
+        super().__init__(*args)
+        self.workload, self.counted_as = workload, type(workload).__name__.lower()
+
+    def work(self):
+        if self.gate.enter(self.name):
+            try:
+                with self.doing(op := self.op("step")):
+                    self.workload.step(self.rng)
+                    self.ended(op, "ok")
+            finally:
+                self.gate.leave(self.name)
+        self.stopped.wait(self.rng.uniform(0, 2 * self.workload.pause_s))
 
 
 # --- the program ----------------------------------------------------------------------------------
@@ -447,11 +479,14 @@ def main():
     book = Book(folder, tell)
     servers = [tuple(s) for s in told["servers"]]
     gates = {m["name"]: Gate(pathlib.Path(m["path"])) for m in told["mounts"]}
-    clients = []
+    clients, slots, versions = [], [], collections.defaultdict(list)
     for k, m in enumerate(told["mounts"], 1):
         for j in "ab":
             clients.append(HttpClient(servers, book, f"h{k}{j}", m["net"], told["seed"], stop))
             clients.append(FileClient(gates[m["name"]], book, f"f{k}{j}", m["net"], told["seed"], stop))
+        for w in large_files.workloads([gate.path for gate in gates.values()], k - 1, versions, servers):
+            clients.append(LargeFileClient(w, gates[m["name"]], book, w.name, m["net"], told["seed"], stop))
+            slots += getattr(w, "slots", [])
     for c in clients:
         c.start()
     for line in sys.stdin:
@@ -466,7 +501,8 @@ def main():
         c.join()
     book.finish()
     with open(folder / "summary", "wb") as f:
-        pickle.dump({"later": dict(book.later), "counts": book.counts, "successes": book.successes}, f)
+        pickle.dump({"later": dict(book.later), "counts": book.counts, "successes": book.successes, "slots": slots,
+                     "versions": versions}, f)
     tell(summary=str(folder / "summary"))
 
 

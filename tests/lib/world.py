@@ -9,8 +9,8 @@ from kvtest import KVNODE, START_LIMIT_S, Cluster, Mount, request, wait_until
 
 MOUNT_TIMEOUTS = (5, 0.4, 1.5)  # seconds: with the short ones more calls end without a known outcome
 GATE = 0  # the gateway's number among the processes of the cluster
-# Short enough for scrubbing and for dropping tombstones during a run; tombstones still outlive any message under way.
-REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15")
+# Short enough to scrub, drop tombstones and collect blocks during a run; tombstones still outlive any message under way.
+REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15", "--block-lease", "4")
 REPAIRS = "--scrub-period" in subprocess.run([KVNODE, "--help"], capture_output=True, text=True, check=False).stdout
 WALL_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libwall_clock.so"
 

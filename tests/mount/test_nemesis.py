@@ -25,7 +25,8 @@ sys.dont_write_bytecode = True
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
 from clients import tokens_of
-from kvtest import Claims, eq, wait_until
+from kvtest import Claims, eq, soon, wait_until
+from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
 from linear import Op
 from machines import machines
 from nemesis import FAULTS, LOSSES, OF_MACHINES, Nemesis
@@ -37,6 +38,7 @@ N_CLIENTS = int(os.environ.get("NEMESIS_CLIENTS", "3"))
 JUDGE_LIMIT_S = 300
 CALLS_LIMIT_S = 60
 SAME_LIMIT_S = 30
+LARGE_KEYS = {RENAMED, OVERWRITTEN, SHARED}
 
 
 class Judge:
@@ -147,6 +149,9 @@ class Run:
         self.counts, self.later, self.successes = collections.Counter(), {}, []
 
     def go(self):
+        for key in LARGE_KEYS:
+            value = bytes(shared_size(N_CLIENTS)) if key == SHARED else version_bytes(FIRST_VERSION, 100_000)
+            eq(self.world.http("PUT", f"/kv/{key}", value).status, 201)
         self.clients.start()
         end = time.monotonic() + SECONDS
         try:
@@ -166,12 +171,12 @@ class Run:
         return dict(sorted(outs.items()))
 
 
-def read_key(world, key, node):
+def read_key(world, key, node, parse=tokens_of):
     """Reads a key through a node, as soon as that is possible. Returns it as an operation for the key's history."""
     op = Op("get", start=time.monotonic(), who=f"node-{node}")
     a = wait_until(lambda: (a := world.http("GET", f"/kv/{key}", node=node)).status != 503 and a, 20, f"a last read of {key}")
     assert a.status in (200, 404), f"{key}: {a}"
-    op.end, op.out, op.value = time.monotonic(), "ok", tokens_of(a.body) if a.status == 200 else None
+    op.end, op.out, op.value = time.monotonic(), "ok", parse(a.body) if a.status == 200 else None
     return op
 
 
@@ -191,6 +196,26 @@ def read_all(run, rng):
             pickle.dump(histories, f)
         run.judge.ask(path)
     return there
+
+
+def check_versions(run):
+    """Has the histories of the replaced large files checked, from their first version to a last read."""
+    first = Op("put", FIRST_VERSION)
+    first.out, first.end = "ok", first.start
+    histories = {key: [first, *ops, read_key(run.world, key, 1, lambda data: (version_of(data),))]
+                 for key, ops in run.clients.summary["versions"].items()}
+    path = run.world.dir / "versions"
+    path.write_bytes(pickle.dumps(histories))
+    run.judge.ask(path)
+    run.judge.verdicts()
+
+
+def check_slots(run):
+    data = read_key(run.world, SHARED, 1, bytearray).value
+    for slot in run.clients.summary["slots"]:
+        slot.check(data[slot.offset:slot.offset + slot.width])
+        data[slot.offset:slot.offset + slot.width] = bytes(slot.width)
+    assert data == bytes(shared_size(N_CLIENTS)), "bytes that nobody wrote have changed"
 
 
 def copies_of(world, key):
@@ -257,6 +282,9 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     with t.claim("the clients go on working during all faults, and see no impossible answer"):
         run.go()
         world.wait_alive()
+    with t.claim("the mounts store or drop all queued data"):
+        for m in world.mounts:
+            soon(lambda: m.status()["files"]["dirty"], [], CALLS_LIMIT_S)
     with t.claim("each key's history is linearizable"):
         judge.verdicts()
     served = served_with_one_away(run)
@@ -269,12 +297,19 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     if len(served) >= 3:  # a single fault may be over before any operation is
         with t.claim("clients are served while one node is away"):
             assert any(served), served
+    with t.claim("unused blocks are collected"):
+        wait_until(lambda: any(world.metric(i, "kvnode_blocks_collected_total") for i in world.nodes()), CALLS_LIMIT_S,
+                   "a node has collected blocks")
+    with t.claim("the versions that readers saw of large files are linearizable"):
+        check_versions(run)
+    with t.claim("the file that all mounts patched has every acknowledged write"):
+        check_slots(run)
     with t.claim("a last read of every key fits its history: nothing is lost, and deleted keys stay deleted"):
-        there = read_all(run, rng)
+        there = read_all(run, rng) | LARGE_KEYS
         judge.verdicts()
     if REPAIRS:
         with t.claim("every replica of every key, asked one by one, holds the same bytes and version"):
-            all_the_same(world, [key for _, keys in clients.rounds for key in keys], there)
+            all_the_same(world, [key for _, keys in clients.rounds for key in keys] + sorted(LARGE_KEYS), there)
     with t.claim("a listing contains exactly the keys that exist"):
         names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
