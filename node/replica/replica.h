@@ -74,7 +74,7 @@ struct replica_opts {
  * how it gets there.
  */
 int replica_open(const struct replica_opts *opts, struct replica **out, struct err *err);
-void replica_close(struct replica *r); /* no request may be under way; the store stays open */
+void replica_close(struct replica *r); /* no request or reply may be left; the store stays open */
 uint64_t replica_incarnation(const struct replica *r);
 /* See format_cluster(), format_undecided() and format_upgrade() in format.h. */
 uint64_t replica_cluster(const struct replica *r);

@@ -25,6 +25,7 @@ int replica_blocks_open(struct replica *r)
 
 void replica_blocks_close(struct replica *r)
 {
+    buffer_pool_trim(&r->buffers);
     collector_free(r->collector);
     retained_free(r->retained);
     leases_free(r->leases);
@@ -84,7 +85,7 @@ int replica_fetch(struct replica_request *rq, struct reply *out)
 
     if (err < 0)
         return err;
-    err = block_buffer_init(&buffer, n);
+    err = block_buffer_init(&buffer, rq->r, n);
     if (err == 0)
         err = block_buffer_load(&buffer, rq->r->opts.store, m->refs, states);
     if (err == 0)

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "common/base/hash.h"
+#include "node/replica/buffer_pool.h"
 #include "node/replica/collector.h"
 #include "node/replica/damage.h"
 #include "node/replica/format.h"
@@ -37,6 +38,7 @@ struct replica {
     struct retained *retained;
     struct collector *collector;
     struct damage *damaged_trees; /* keys with a bad or missing block */
+    struct buffer_pool buffers;
     struct block_stats blocks;
 };
 
@@ -60,7 +62,7 @@ struct replica_request {
     bool value_begun;
     /* The answer was clear before the value came; its bytes are discarded. */
     bool settled;
-    struct buf value;
+    struct blob *value;
     struct store_file *file;
     struct hash_stream *hash; /* with file: of the chunk that is arriving */
     uint64_t value_got;
@@ -72,6 +74,12 @@ struct replica_request {
     bool performed; /* reply is the answer, less the first bytes of a file: see replica_ask() */
     struct reply reply;
 };
+
+/* Returns the inline value or the block list. */
+static inline struct span request_body(const struct replica_request *rq)
+{
+    return rq->value != NULL ? span_of(rq->value->data, rq->value->len) : (struct span){0};
+}
 
 /* Records the request's first failure. Returns rq->err. */
 int request_fail(struct replica_request *rq, int err, const char *fmt, ...)

@@ -242,7 +242,7 @@ static int store_locked(struct replica_request *rq, unsigned slot, struct span r
     int err;
 
     if (!record_is_tree(&m->record))
-        put.value = buf_span(&rq->value);
+        put.value = request_body(rq);
     /* It is not as replica_foresee() saw it: only a damaged or dropped record can cause that. */
     if (rq->settled)
         return request_fail(rq, -EAGAIN, "the key changed meanwhile; the value was not kept");

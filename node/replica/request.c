@@ -169,7 +169,8 @@ static int begin_value(struct replica_request *rq)
     if (len == 0)
         return 0;
     if (!replica_streams(rq)) {
-        if (buf_reserve(&rq->value, (size_t)len) == NULL)
+        rq->value = buffer_pool_get(&rq->r->buffers, (size_t)len);
+        if (rq->value == NULL)
             return request_fail(rq, -ENOMEM, "no memory for the value");
         return 0;
     }
@@ -222,8 +223,10 @@ static int feed_value(struct replica_request *rq, struct span part)
         return 0;
     if (rq->file != NULL)
         return feed_file(rq, part);
-    buf_add_span(&rq->value, part);
-    return rq->value.err < 0 ? request_fail(rq, -ENOMEM, "no memory for the value") : 0;
+    assert(part.len <= rq->value->len - rq->value_got); /* see check_head() */
+    memcpy(rq->value->data + rq->value_got, part.data, part.len);
+    rq->value_got += part.len;
+    return 0;
 }
 
 /* Takes what the head still needs from *part; whatever remains belongs to the value. */
@@ -308,12 +311,12 @@ static int finish_value(struct replica_request *rq)
                             "the request was cut short: %" PRIu64 " of %" PRIu64 " bytes", rq->got,
                             rq->total);
     if (has_block_list(&rq->m))
-        return request_defer_if_large(rq, rq->value.len); /* staging_store() verifies it */
+        return request_defer_if_large(rq, rq->value_got); /* staging_store() verifies it */
     if (rq->file != NULL) {
         err = s->ops->file_finish(rq->file);
         return err < 0 ? request_fail(rq, err, "cannot store the value: %s", strerror(-err)) : 0;
     }
-    if (rq->value.len > 0 && record_verify(&rq->m.record, 0, buf_span(&rq->value)) < 0)
+    if (rq->value_got > 0 && record_verify(&rq->m.record, 0, request_body(rq)) < 0)
         return request_fail(rq, -EINVAL,
                             "the value was damaged on its way: it does not match its checksum");
     return 0;
@@ -370,7 +373,7 @@ void replica_abort(struct replica_request *rq)
     s->ops->file_abort(rq->file);
     hash_stream_free(rq->hash);
     reply_fini(&rq->reply);
-    buf_fini(&rq->value);
+    blob_unref(rq->value);
     buf_fini(&rq->head);
     free(rq);
 }

@@ -40,7 +40,7 @@ static int parse(struct staging *st, struct replica_request *rq)
     struct block b;
     int err = 0;
 
-    if (block_list_open(buf_span(&rq->value), &list) < 0)
+    if (block_list_open(request_body(rq), &list) < 0)
         return request_fail(rq, -EINVAL, "the block list is malformed");
     if (list.n > BLOCKS_MAX)
         return request_fail(rq, -EFBIG, "a list has at most %u blocks, not %u", BLOCKS_MAX, list.n);

@@ -31,11 +31,11 @@ int index_block_load(struct store *s, struct block_ref ref, struct index_block *
 
 /* --- buffers ---------------------------------------------------------------------------------- */
 
-int block_buffer_init(struct block_buffer *b, unsigned n_max)
+int block_buffer_init(struct block_buffer *b, struct replica *r, unsigned n_max)
 {
     assert(n_max <= BLOCK_FETCH_MAX);
     *b = (struct block_buffer){0};
-    b->blob = blob_new(HEADROOM + (size_t)n_max * BLOCK_LEN_MAX);
+    b->blob = buffer_pool_get(&r->buffers, HEADROOM + (size_t)n_max * BLOCK_LEN_MAX);
     return b->blob == NULL ? -ENOMEM : 0;
 }
 
@@ -145,7 +145,7 @@ static int load_chunk(struct replica *r, struct span key, const struct record *r
 {
     uint64_t left = rec->size - offset;
     unsigned n_data = left < CHUNK_SIZE ? (unsigned)left / BLOCK_LEN_MAX + 1 : CHUNK_BLOCKS;
-    int err = block_buffer_init(b, block_root_level(rec->size) + n_data);
+    int err = block_buffer_init(b, r, block_root_level(rec->size) + n_data);
 
     assert(offset % CHUNK_SIZE == 0 && offset < rec->size);
     if (err == 0)

@@ -28,7 +28,7 @@ struct block_buffer {
     struct block blocks[BLOCK_FETCH_MAX];
 };
 
-int block_buffer_init(struct block_buffer *b, unsigned n_max);
+int block_buffer_init(struct block_buffer *b, struct replica *r, unsigned n_max);
 void block_buffer_fini(struct block_buffer *b); /* also after a failed init */
 /* Appends those of the blocks that are intact, and sets an enum block_state for each reference. */
 int block_buffer_load(struct block_buffer *b, struct store *s, struct span refs, uint8_t *states);

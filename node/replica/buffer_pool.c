@@ -1,0 +1,45 @@
+/* buffer_pool.c - a few spare buffers, each large enough for any block list. */
+#include "node/replica/buffer_pool.h"
+
+#include <assert.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#include "common/base/limits.h"
+#include "common/proto/block.h"
+
+#define POOLED_LEN_MIN (2 * CHUNK_SIZE) /* the node's M_MMAP_THRESHOLD */
+
+static void give_back(void *arg, void *data, size_t len)
+{
+    struct buffer_pool *p = arg;
+
+    (void)len;
+    for (unsigned i = 0; i < BUFFER_POOL_SPARES && data != NULL; i++)
+        data = atomic_exchange(&p->spares[i], data);
+    free(data);
+}
+
+struct blob *buffer_pool_get(struct buffer_pool *p, size_t len)
+{
+    struct blob *blob;
+    void *data = NULL;
+
+    assert(len <= BLOCK_LIST_LEN_MAX);
+    if (len < POOLED_LEN_MIN)
+        return blob_new(len);
+    for (unsigned i = 0; i < BUFFER_POOL_SPARES && data == NULL; i++)
+        data = atomic_exchange(&p->spares[i], NULL);
+    if (data == NULL)
+        data = malloc(BLOCK_LIST_LEN_MAX);
+    blob = data != NULL ? blob_borrow(data, len, give_back, p) : NULL;
+    if (blob == NULL)
+        free(data);
+    return blob;
+}
+
+void buffer_pool_trim(struct buffer_pool *p)
+{
+    for (unsigned i = 0; i < BUFFER_POOL_SPARES; i++)
+        free(atomic_exchange(&p->spares[i], NULL));
+}
