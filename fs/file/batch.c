@@ -47,7 +47,7 @@ static int add_buffer(struct batch *b, uint64_t offset, size_t wanted)
     struct blob *blob;
 
     if (len >= DENSE_RUN_MIN)
-        len = roundup(offset + len, BLOCK_LEN_MAX) - offset;
+        len = roundup(offset + len, (uint64_t)BLOCK_LEN_MAX) - offset;
     blob = blob_new(len);
     if (blob == NULL)
         return -ENOMEM;

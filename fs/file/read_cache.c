@@ -135,7 +135,7 @@ static struct run *get_locked(struct read_cache *c, const void *owner, struct sn
     if (r == NULL)
         return NULL;
     offset -= offset % BLOCK_LEN_MAX;
-    end = MIN(roundup(end, BLOCK_LEN_MAX), roundup(offset + 1, RUN_LEN_MAX));
+    end = MIN(roundup(end, (uint64_t)BLOCK_LEN_MAX), roundup(offset + 1, RUN_LEN_MAX));
     end = MIN(end, snapshot_size(from));
     *r = (struct run){.cache = c, .refs = 3, .owner = owner};
     r->args =

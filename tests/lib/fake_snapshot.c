@@ -111,6 +111,6 @@ void fake_snapshot_fetch(const struct fetch_args *args, struct fetch_result *out
         return;
     }
     while (at < all.len && is_in_hole(all, at) != (args->what == FETCH_NEXT_HOLE))
-        at = roundup(at + 1, BLOCK_LEN_MAX);
+        at = roundup(at + 1, (uint64_t)BLOCK_LEN_MAX);
     out->found = MIN(at, all.len);
 }
