@@ -20,7 +20,8 @@ struct format {
     pthread_mutex_t lock; /* for changes */
     _Atomic uint64_t cluster;
     _Atomic bool undecided;
-    bool peer_undecided[]; /* by node index */
+    _Atomic bool expects_id; /* see format_upgrade() */
+    bool peer_undecided[];   /* by node index */
 };
 
 static int save(struct format *f, uint64_t cluster, bool undecided)
@@ -78,7 +79,7 @@ static int enter_format_2(struct format *f, uint64_t cluster)
 
 static int choose_id(struct format *f)
 {
-    return f->opts->self == 0 ? enter_format_2(f, hash_fmix64(~f->opts->seed) | 1) : -EINVAL;
+    return enter_format_2(f, hash_fmix64(~f->opts->seed) | 1);
 }
 
 static int found_if_all_undecided(struct format *f)
@@ -151,7 +152,9 @@ int format_upgrade(struct format *f, uint64_t cluster)
     int err = 0;
 
     pthread_mutex_lock(&f->lock);
-    if (format_cluster(f) == 0)
+    if (cluster == 0 && f->opts->self != 0)
+        atomic_store(&f->expects_id, true);
+    else if (format_cluster(f) == 0)
         err = cluster != 0 ? enter_format_2(f, cluster) : choose_id(f);
     pthread_mutex_unlock(&f->lock);
     return err;
@@ -176,10 +179,13 @@ static bool stores_format_2(const struct message *m)
     return m->kind == MSG_STAGE || (m->kind == MSG_ACCEPT && m->record.generation != 0);
 }
 
-int format_admit(const struct format *f, const struct message *m, struct err *why)
+int format_admit(struct format *f, const struct message *m, struct err *why)
 {
     uint64_t own = format_cluster(f);
 
+    if (own == 0 && m->cluster != 0 && atomic_load(&f->expects_id) &&
+        format_upgrade(f, m->cluster) == 0)
+        own = format_cluster(f);
     if (own == 0)
         return stores_format_2(m) ? err_set(why, -EAGAIN, "this node is still in format 1") : 0;
     if (m->legacy && m->kind != MSG_HELLO) /* which has a refusal of its own */

@@ -29,8 +29,9 @@ uint64_t format_cluster(const struct format *f); /* the id; 0: not in format 2 *
 bool format_undecided(const struct format *f);
 
 /*
- * Enters format 2, unless the store is in it already. cluster 0: chooses an id, or fails with
- * -EINVAL if this is not node 0.
+ * Enters format 2, unless the store is in it already. cluster 0: node 0 chooses an id; any other
+ * node will take that of the first request that has one. It forgets this at a restart, after which
+ * a client's id might be that of another cluster.
  */
 int format_upgrade(struct format *f, uint64_t cluster);
 /*
@@ -41,8 +42,9 @@ int format_upgrade(struct format *f, uint64_t cluster);
 int format_learn(struct format *f, unsigned node, const struct answer *hello, bool knows_us);
 /*
  * Returns 0 if the format allows the request. -EOPNOTSUPP: the sender is too old; -EMEDIUMTYPE: it
- * belongs to another cluster; -EAGAIN: the upgrade has not reached this node yet.
+ * belongs to another cluster; -EAGAIN: the upgrade has not reached this node yet. May complete an
+ * expected upgrade.
  */
-int format_admit(const struct format *f, const struct message *m, struct err *why);
+int format_admit(struct format *f, const struct message *m, struct err *why);
 
 #endif

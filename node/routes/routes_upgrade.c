@@ -1,9 +1,8 @@
 /*
  * routes_upgrade.c - POST /admin/upgrade: moves the cluster to format 2.
  *
- * Two passes over the nodes: the first checks that each can be upgraded, the second upgrades them.
- * Node 0 comes first and commits the upgrade (format.h). The rest of the pass only saves the others
- * from waiting for their next probe, so this process may fail at any point.
+ * Three passes over the nodes, each ending with node 0, whose choice of an id commits the upgrade
+ * (format.h). From then on requests and probes spread it, so this process may fail at any point.
  */
 #include "node/routes/routes.h"
 
@@ -12,9 +11,16 @@
 
 #include "common/cluster/peers.h"
 
+enum pass {
+    PASS_CHECK,   /* each node is new and votes */
+    PASS_COMMIT,  /* the others expect an id, and node 0 chooses it */
+    PASS_CONFIRM, /* each node has stored it */
+};
+
 struct upgrade {
     struct task task;
-    struct message hello; /* with MSG_UPGRADE in the second pass */
+    enum pass pass;
+    struct message hello;
     struct ask_args ask;
 };
 
@@ -44,8 +50,8 @@ static const char *outcome(const struct upgrade *u)
 {
     if (health_format(cluster_health(u->task.service->cluster)) == 2)
         return "the cluster is in format 2, but not every node has confirmed it";
-    return u->hello.flags & MSG_UPGRADE ? "the upgrade may have begun; repeat the request"
-                                        : "not upgraded";
+    return u->pass != PASS_CHECK ? "the upgrade may have begun; repeat the request"
+                                 : "not upgraded";
 }
 
 /* Replies and returns false if the node's answer ends the request. */
@@ -82,14 +88,15 @@ static void on_answer(void *arg, struct ask_result *res)
 
     if (!check_answer(u, res))
         return;
-    if (++u->ask.node == u->task.service->cfg->n_nodes) {
-        if (u->hello.flags & MSG_UPGRADE) {
+    if (u->ask.node == 0) {
+        if (u->pass++ == PASS_CONFIRM) {
             reply_upgraded(u, res->answer->cluster);
             return;
         }
         u->hello.flags = MSG_UPGRADE;
-        u->ask.node = 0;
+        u->ask.node = u->task.service->cfg->n_nodes;
     }
+    u->ask.node--;
     ask_node(&u->task);
 }
 
@@ -114,6 +121,6 @@ struct task *upgrade_begin(struct service *s, struct exchange *x, struct span re
     if (u == NULL)
         return NULL;
     u->hello = (struct message){.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
-    u->ask.m = &u->hello;
+    u->ask = (struct ask_args){.node = s->cfg->n_nodes - 1, .m = &u->hello};
     return &u->task;
 }

@@ -29,7 +29,7 @@ def roll(c, old, new):
             load.advance()
             if i > 1:
                 refusal = release.upgrade(c)
-                assert refusal.status == 409 and b"node-%d runs version 0.1.0" % i in refusal.body, refusal
+                assert refusal.status == 409 and b"node-3 runs version 0.1.0" in refusal.body, refusal
             eq(c.stop(i), [0])
             load.advance()
             c.start_upgraded(i)

@@ -1,0 +1,51 @@
+/* test_format.c - which requests a node admits before, during and after an upgrade. */
+#include "node/replica/format.h"
+
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+static void only_an_expected_id_is_taken_from_a_request(void **state)
+{
+    const char *const ids[] = {"a", "b", "c"};
+    const struct message stage = {.kind = MSG_STAGE, .cluster = 7};
+    const struct message accept = {.kind = MSG_ACCEPT, .cluster = 7, .record.generation = 1};
+    const struct message legacy = {.kind = MSG_ACCEPT, .legacy = true};
+    const struct message foreign = {.kind = MSG_HELLO, .cluster = 8};
+    struct replica_opts opts = {.self = 1, .format = 1};
+    struct format *f;
+    struct ring *ring;
+    struct err why;
+
+    (void)state;
+    assert_int_equal(ring_new(ids, 3, 1, RING_FNV1A_MIX, 3, &ring), 0);
+    opts.ring = ring;
+    assert_int_equal(store_memory_open(&opts.store), 0);
+    assert_int_equal(format_open(&opts, &f, &why), 0);
+    assert_int_equal(format_admit(f, &stage, &why), -EAGAIN);
+    assert_int_equal(format_admit(f, &accept, &why), -EAGAIN);
+
+    assert_int_equal(format_upgrade(f, 0), 0);
+    assert_int_equal(format_admit(f, &legacy, &why), 0);
+    assert_int_equal(format_admit(f, &accept, &why), 0);
+    assert_int_equal(format_admit(f, &foreign, &why), -EMEDIUMTYPE);
+
+    format_close(f);
+    assert_int_equal(format_open(&opts, &f, &why), 0);
+    assert_int_equal(format_cluster(f), 7);
+    assert_int_equal(format_admit(f, &legacy, &why), -EOPNOTSUPP);
+    format_close(f);
+    opts.store->ops->close(opts.store);
+    ring_free(ring);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_an_expected_id_is_taken_from_a_request),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
