@@ -204,6 +204,7 @@ static int reader_read(struct store_reader *base, void *out, size_t len, uint64_
         struct span bytes = buffer.blocks[buffer.n - layout.n + i].bytes;
         size_t room = len - layout.offsets[i];
 
+        assert(bytes.data != NULL);
         memcpy((uint8_t *)out + layout.offsets[i], bytes.data, bytes.len < room ? bytes.len : room);
     }
     block_buffer_fini(&buffer);
