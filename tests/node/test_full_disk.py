@@ -112,6 +112,22 @@ def full_disk(t):
             print(f"# {n} values; the slowest delete took {slowest:.1f} s", flush=True)
 
 
+def full_of_blocks(t):
+    for size, where in ((3 << 20, "packs"), (200_000, "the database")):
+        with t.claim(f"deleting values frees a disk that is full of blocks in {where}"), \
+                SmallDiskCluster(128, n=1, rf=1, base_port=20250) as c:
+            value, n = os.urandom(size), 0
+            while (a := c.http("PUT", name_of(n), value)).status == 201:
+                n += 1
+            eq(a.status, 507)
+            assert n * size > 16 << 20, n
+            for i in range(1, n):
+                delete(c, i, 20)
+            for i in range(n, n + n // 2):
+                wait_until(lambda: c.http("PUT", name_of(i), value).status == 201, 40, "a value is stored")
+            assert c.http("GET", name_of(0)).body == value
+
+
 def tables(c):
     """Sizes of the database's tables, by name."""
     found = {}
@@ -183,6 +199,7 @@ def full_during_compaction(t):
 if (may := subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True, check=False)).returncode == 0:
     with Claims() as t:
         full_disk(t)
+        full_of_blocks(t)
         full_during_compaction(t)
 else:
     print(f"# skipped: no disk can be mounted that only a node sees: {may.stderr.strip()}", flush=True)

@@ -114,6 +114,13 @@ static struct row_key slice_start(uint64_t slice)
     return slice < N_SLICES ? row_of_block(ROW_BYTES, ref) : row_of_garbage(UINT64_MAX, UINT64_MAX);
 }
 
+static bool is_worth_compacting(struct disk *s, uint64_t garbage, uint64_t size)
+{
+    bool is_full = reserve_is_full(s->reserve);
+
+    return garbage >= GARBAGE_LEN_MIN && (is_full || garbage >= size / GARBAGE_PART);
+}
+
 /* RocksDB compacts only as new writes come in, so a quiet node would keep its garbage. */
 static int compact_tables(struct disk *s)
 {
@@ -121,20 +128,22 @@ static int compact_tables(struct disk *s)
     struct row_key from = slice_start(s->next_slice), to;
     int err = rocks_family_size(s->rocks, ROCKS_STATE, &size);
 
-    if (err < 0 || !reserve_lets_rewrite(s->reserve, false))
+    if (err < 0 || (s->next_slice == 0 && !is_worth_compacting(s, garbage, size)))
         return err;
-    if (s->next_slice == 0) {
-        if (garbage < GARBAGE_LEN_MIN ||
-            (garbage < size / GARBAGE_PART && !reserve_is_full(s->reserve)))
-            return 0;
-        atomic_fetch_sub(&s->inline_garbage, garbage);
-    }
+    /* On a full disk, the logs may hold the very room that compaction needs. */
+    err = reserve_has_room(s->reserve) ? rocks_flush(s->rocks) : -ENOSPC;
+    if (err < 0)
+        return err;
+    if (!reserve_lets_rewrite(s->reserve, false))
+        return -ENOSPC;
     end = s->next_slice + N_SLICES / (size / STEP_TABLES_LEN + 1) + 1;
     to = slice_start(end);
     err = rocks_compact(s->rocks, ROCKS_STATE, span_of(from.bytes, from.len),
                         span_of(to.bytes, to.len));
     if (err < 0)
         return err;
+    if (s->next_slice == 0)
+        atomic_fetch_sub(&s->inline_garbage, garbage);
     s->next_slice = end < N_SLICES ? (unsigned)end : 0;
     return 1;
 }

@@ -8,6 +8,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdatomic.h>
@@ -24,6 +25,7 @@
 #define DATA_BUFFER_LEN (16u << 20)
 #define CACHE_LEN (32u << 20)
 #define WAL_LEN_MAX (64u << 20)
+#define LOG_REMOVAL_MS 1000u
 #define OPEN_FILES_MAX 512
 /* One compaction rewrites at most this much (more if level 0, the newest tables, is large) ... */
 #define REWRITE_LEN_MAX (384ull << 20)
@@ -753,17 +755,32 @@ bool rocks_give_back(struct rocks *r, enum rocks_family family)
     return true;
 }
 
+int rocks_flush(struct rocks *r)
+{
+    rocksdb_flushoptions_t *o = rocksdb_flushoptions_create();
+    int err = rocks_sync(r); /* a database that cannot write might wait for its flush for ever */
+    uint64_t n;
+
+    for (unsigned f = 0; f < ROCKS_N_FAMILIES && err == 0; f++) {
+        char *text = NULL;
+
+        rocksdb_flush_cf(r->db, o, r->families[f], &text);
+        err = take_error(r, text);
+    }
+    rocksdb_flushoptions_destroy(o);
+    /* A flush reports its end before it has removed the logs. */
+    for (unsigned ms = 0; err == 0 && ms < LOG_REMOVAL_MS; ms++) {
+        if (rocksdb_property_int(r->db, "rocksdb.num-running-flushes", &n) != 0 || n == 0)
+            break;
+        (void)poll(NULL, 0, 1);
+    }
+    return err;
+}
+
 int rocks_compact(struct rocks *r, enum rocks_family family, struct span from, struct span to)
 {
-    rocksdb_compactoptions_t *o;
-    int err = rocks_sync(r); /* a database that cannot write might wait for its flush for ever */
+    rocksdb_compactoptions_t *o = rocksdb_compactoptions_create();
 
-    if (err < 0)
-        return err;
-    /* A log, with the deleted values in it, stays until every family has flushed its part. */
-    for (unsigned f = 0; f < ROCKS_N_FAMILIES; f++)
-        (void)rocks_give_back(r, (enum rocks_family)f);
-    o = rocksdb_compactoptions_create();
     rocksdb_compactoptions_set_exclusive_manual_compaction(o, 0);
     rocksdb_compact_range_cf_opt(r->db, r->families[family], o, (const char *)from.data, from.len,
                                  (const char *)to.data, to.len);

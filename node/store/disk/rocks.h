@@ -121,6 +121,11 @@ int rocks_rewrite_room(struct rocks *r, uint64_t *out);
  */
 bool rocks_give_back(struct rocks *r, enum rocks_family family);
 /*
+ * Writes all families to tables and waits for it. That frees the logs, each of which stays until
+ * every family has flushed its part.
+ */
+int rocks_flush(struct rocks *r);
+/*
  * Compacts the keys from..to and waits for it, even while rocks_let_rewrite() forbids compaction:
  * the caller checks for room. Fails as rocks_write() does.
  */
