@@ -1,8 +1,6 @@
 """test_slow_disk.py - a node whose disk is slow with large values still answers small requests."""
-import contextlib
 import http.client
 import os
-import pathlib
 import sys
 
 sys.dont_write_bytecode = True
@@ -10,8 +8,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Threads, connect, eq, wait_until  # noqa: E402
 
-FILE = 100_000  # bytes of a value that is stored in a file of its own
-SPOOLED = 9 << 20  # bytes of a value that is kept in a temporary file on its way, not in memory
+FILE = 300_000  # bytes of a value that is stored in a file of its own
+STAGED = 9 << 20  # bytes of a value that is staged in several batches
 N_CONNECTIONS = 24  # so that each of a node's threads has some
 
 
@@ -67,20 +65,6 @@ def n_values(c):
     return sum(1 for _ in c.data_dir(1).glob("values/*/*"))
 
 
-def spooled(c):
-    lines = c.http("GET", "/metrics").body.decode().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("kvfs_spool_bytes "))
-
-
-def n_spools(c):
-    """Returns how many temporary files the node has open."""
-    n = 0
-    for fd in pathlib.Path(f"/proc/{c.pid(1)}/fd").iterdir():
-        with contextlib.suppress(OSError):
-            n += str(c.data_dir(1)) in (name := os.readlink(fd)) and "(deleted)" in name
-    return n
-
-
 def body(i, size):
     return (b"%d;" % i * (size // 2 + 1))[:size]
 
@@ -124,18 +108,19 @@ def writes(t, c):
 
 
 def bodies(t, c):
+    before = n_values(c)
     with t.claim("small requests are answered while the disk is slow to take uploads too large for memory"), \
-            Held(c, "write (deleted)", lambda i: put(c, i, SPOOLED), 10) as held:
-        wait_until(lambda: spooled(c) >= 10 * SPOOLED, 20, "the uploads arrive")
+            Held(c, "write values/", lambda i: put(c, i, STAGED), 10) as held:
+        wait_until(lambda: n_values(c) - before >= 4, 20, "the uploads arrive")
         small_ones(c, "bodies")
     with t.claim("what was acknowledged of these uploads is stored, and others work again"):
-        check(c, held, SPOOLED)
+        check(c, held, STAGED)
 
 
 def reads(t, c):
     def get(i):
         a = c.http("GET", f"/kv/large-{i}", timeout=60)
-        return a.status, a.status == 503 or a.body == body(i, SPOOLED)
+        return a.status, a.status == 503 or a.body == body(i, STAGED)
 
     with t.claim("small requests are answered while the disk is slow to read large values"), \
             Held(c, "read values/", get, 10) as held:
@@ -143,21 +128,22 @@ def reads(t, c):
     with t.claim("the slow reads returned whole values or 503, and large values can be read again afterwards"):
         eq([a for a in held.answers if a not in ((200, True), (503, True))], [])
         for i in range(held.n):
-            whole(c, i, SPOOLED)
+            whole(c, i, STAGED)
 
 
 def appends(t, c):
     def append(i):
-        return c.http("POST", f"/kv/large-{i}?append", b"the end", timeout=60).status
+        return c.http("POST", f"/kv/large-{i}?append", body(i, FILE), timeout=60).status
 
-    with t.claim("small requests are answered while the disk is slow to copy values for appends"), \
-            Held(c, "write (deleted)", append, 4) as held:
-        wait_until(lambda: n_spools(c) >= 4, 20, "the copies have begun")
+    before = n_values(c)
+    with t.claim("small requests are answered while the disk is slow to take large appends"), \
+            Held(c, "write values/", append, 4) as held:
+        wait_until(lambda: n_values(c) > before, 20, "the appends are being written")
         small_ones(c, "appends")
     with t.claim("acknowledged appends are there once, and others not at all"):
         for i, answer in enumerate(held.answers):
             assert answer in (200, 503), answer
-            want = body(i, SPOOLED) + b"the end" * (answer == 200)
+            want = body(i, STAGED) + body(i, FILE) * (answer == 200)
             assert c.http("GET", f"/kv/large-{i}", timeout=60).body == want, i
 
 
@@ -171,11 +157,13 @@ def stop(t, c):
     with t.claim("after a restart the node has what it acknowledged while it stopped, and each value has a single file"):
         c.start()
         check(c, held, FILE)
-        wait_until(lambda: n_values(c) == 24, 20, "one file each")
+        c.stop()
+        c.start(extra=["--block-lease", "1"])
+        wait_until(lambda: n_values(c) == 24, 60, "one file each")
 
 
 with Claims() as t, ShimCluster(n=1, rf=1, base_port=22600) as c:
-    c.start()
+    c.start(extra=["--block-lease", "600"])  # no file is collected while files are counted
     syncs(t, c)
     writes(t, c)
     bodies(t, c)
