@@ -23,9 +23,6 @@
 /* a listing ends once its entries have this many bytes, so a page of long keys has fewer of them */
 #define LIST_LEN_MAX (4u << 20)
 #define FILE_NAME_LEN_MAX 255u /* NAME_MAX of the mount */
-/* bytes of one open file, and of all, that stay in memory; the rest is in temporary files */
-#define CONTENT_MEMORY_MAX (8u << 20)
-#define CONTENTS_MEMORY_MAX (256u << 20)
 
 #define TIMEOUT_DEFAULT_MS 5000u
 #define RECORD_LEN_MAX (ATTRS_LEN_MAX + 4096u + 8u * (uint32_t)(VALUE_SIZE_LIMIT / CHUNK_SIZE))
@@ -33,8 +30,6 @@
 
 _Static_assert(CHUNK_SIZE % 4096 == 0, "a chunk is whole pages");
 _Static_assert(INLINE_VALUE_MAX <= CHUNK_SIZE, "an inline value has one checksum");
-_Static_assert(CONTENT_MEMORY_MAX % CHUNK_SIZE == 0 && CONTENT_MEMORY_MAX < CONTENTS_MEMORY_MAX,
-               "many open files fit in memory");
 _Static_assert(FLAT_SIZE_DEFAULT_MAX <= VALUE_SIZE_LIMIT, "the default is allowed");
 _Static_assert(ATTR_VALUE_LEN_MAX < ATTRS_LEN_MAX, "one attribute of the largest size fits");
 

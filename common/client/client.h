@@ -89,7 +89,6 @@ struct read_args {
      */
     struct ballot pin;
     uint64_t pin_value;
-    uint64_t pin_size;      /* of that version, if known: READ_ALL then brings it in one step */
     enum read_from from;    /* ignored with a pin */
     struct ballot at_least; /* a single replica with an older version counts as having none */
     uint32_t timeout_ms;    /* 0: the client's */
@@ -126,13 +125,12 @@ void read_result_fini(struct read_result *r);
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* What an edit wants stored. The client fills in version, seq, recent, size and sums. */
+/* What an edit wants stored. The client fills in version, seq, recent, size, sums and root. */
 struct draft {
     /* flags, mode, uid, gid, rdev, times, attrs; attrs borrowed until done() or the next edit */
     struct record rec;
-    struct value value, tail; /* owned by the draft; tail follows value */
-    bool same_value;          /* keep the present value; it does not travel */
-    struct span sums;         /* of value, if known already; borrowed like attrs */
+    struct value value; /* owned by the draft */
+    bool same_value;    /* keep the present value; it does not travel */
     /* If set, it describes the value. Borrowed like attrs, as are its extents. */
     const struct patch *patch;
     /*

@@ -707,7 +707,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     struct read_op *rd = calloc(1, sizeof *rd);
     unsigned n = ring_n_replicas(ring), all = ring_n_nodes(ring);
     bool pinned = !ballot_is_none(args->pin);
-    uint64_t known = args->length != READ_ALL ? args->length : pinned ? args->pin_size : 0;
+    uint64_t known = args->length != READ_ALL ? args->length : 0;
     bool one = args->from != READ_MAJORITY && !pinned &&
                (args->from == READ_ONE || !read_majority_is_fit(c, args->key)),
          alone = one || pinned;
@@ -730,7 +730,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     rd->want_snapshot = args->want_value;
     rd->offset = args->offset;
     rd->length = args->length;
-    rd->first_length = args->length == READ_ALL && known == 0 ? READ_ALL_FIRST : known;
+    rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;
     rd->peek = args->peek;
     rd->pin = args->pin;
     rd->pin_value = args->pin_value;

@@ -40,12 +40,6 @@ void write_result_fini(struct write_result *r)
     r->snapshot = NULL;
 }
 
-static void draft_fini(struct draft *d)
-{
-    value_fini(&d->value);
-    value_fini(&d->tail);
-}
-
 void write_turn_over(struct write_op *w)
 {
     struct client *c = w->op.c;
@@ -73,7 +67,7 @@ void write_finish(struct write_op *w, int err)
     op_fini(&w->op);
     record_copy_fini(&w->cur);
     value_fini(&w->cur_value);
-    draft_fini(&w->draft);
+    value_fini(&w->draft.value);
     write_value_fini(w);
     free(w->nodes);
     free(w->reports);
@@ -228,7 +222,7 @@ void write_hedge_later(struct write_op *w)
  */
 static void draft_settle(struct write_op *w, enum accept_for purpose)
 {
-    draft_fini(&w->draft);
+    value_fini(&w->draft.value);
     w->draft = (struct draft){.rec = w->cur.rec, .same_value = true};
     if (ballot_is_none(w->cur.rec.version))
         w->draft.rec.flags = RECORD_TOMBSTONE;
@@ -259,7 +253,7 @@ static void draft_complete(struct write_op *w)
         memcpy(bare.recent, rec->recent, sizeof bare.recent);
         *rec = bare;
         w->draft.same_value = false;
-        draft_fini(&w->draft);
+        value_fini(&w->draft.value);
         write_accept(w);
     } else {
         write_value(w);
@@ -296,7 +290,7 @@ static void write_judge(struct write_op *w)
         write_fetch(w, cur->version);
         return;
     }
-    draft_fini(&w->draft);
+    value_fini(&w->draft.value);
     w->draft = (struct draft){.rec = *cur};
     w->draft.rec.flags = 0;
     w->draft.rec.generation = record_generation(cur);

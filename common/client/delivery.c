@@ -272,7 +272,7 @@ static void on_timer(struct timer *timer)
         t->ops->timer_set(t, timer, next);
 }
 
-/* d has just become late. If the queue before it is too long or too old, one transfer replaces it. */
+/* d has just become late. If the queue before it is too long or old, one transfer replaces it. */
 static void bound_backlog(struct delivery *d)
 {
     struct client *c = d->leg->round->c;

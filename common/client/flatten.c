@@ -163,7 +163,7 @@ struct op *flatten(struct op *parent, const struct flatten_args *args, job_done_
         return NULL;
     f->args = *args;
     if (args->sums != NULL) {
-        f->sums = sums_new((struct span){0});
+        f->sums = sums_new();
         if (f->sums == NULL)
             op_fail_soon(&f->job.op, -ENOMEM);
     }

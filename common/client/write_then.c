@@ -103,7 +103,7 @@ static int first_edit(void *ctx, const struct record *cur, struct value cur_valu
     struct two *t = ctx;
     int err = t->args[FIRST].edit(t->args[FIRST].ctx, cur, cur_value, next);
 
-    if (err == 0 && next->value.len + next->tail.len <= INLINE_VALUE_MAX)
+    if (err == 0 && next->value.len <= INLINE_VALUE_MAX)
         op_wake_at(&t->op, transport_now_us(t->op.c->opts.transport));
     return err;
 }

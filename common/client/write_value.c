@@ -93,16 +93,6 @@ static int layout_of_draft(struct write_op *w, struct layout *out)
     struct snapshot *base = NULL;
     int err = 0;
 
-    if (d->tail.len > 0) { /* TAIL */
-        struct extent e = {d->value.len, d->tail.len, snapshot_of_value(d->tail), 0};
-
-        base = snapshot_of_value(d->value);
-        whole = (struct patch){d->value.len, extent_end(&e), &e, 1};
-        err = base != NULL && e.source != NULL ? layout_init(out, &whole, base) : -ENOMEM;
-        snapshot_unref(base);
-        snapshot_unref(e.source);
-        return err;
-    }
     if (d->patch == NULL) {
         base = snapshot_of_value(d->value);
         err = base != NULL ? 0 : -ENOMEM;

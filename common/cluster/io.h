@@ -68,7 +68,15 @@ struct cluster {
     struct io ios[];
 };
 
-enum task_kind { TASK_ASK, TASK_READ, TASK_WRITE, TASK_WRITE_THEN, TASK_FETCH, TASK_STAGE, TASK_LIST };
+enum task_kind {
+    TASK_ASK,
+    TASK_READ,
+    TASK_WRITE,
+    TASK_WRITE_THEN,
+    TASK_FETCH,
+    TASK_STAGE,
+    TASK_LIST,
+};
 
 struct task {
     enum task_kind kind;

@@ -42,7 +42,8 @@ const char *spool_get_dir(void)
 
 /* --- the file --------------------------------------------------------------------------------- */
 
-int spool_open(void)
+/* Opens an empty temporary file without a name: its descriptor, or -errno. */
+static int spool_open(void)
 {
     char name[4096];
     int fd = open(spool_get_dir(), O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
@@ -94,7 +95,7 @@ static int allocate(int fd, size_t has, size_t cap)
     return -err;
 }
 
-void spool_free_by(struct loop_job *job)
+static void spool_free_by(struct loop_job *job)
 {
     if (spool_workers != NULL)
         workers_post(spool_workers, job);

@@ -24,12 +24,7 @@ const char *spool_get_dir(void);
  * time no thread may be dropping blobs. As the workers themselves drop blobs, end them first.
  */
 void spool_set_workers(struct workers *w);
-/* Has the workers run a job that unmaps or closes a large temporary file; runs it at once if there
- * are none. */
-void spool_free_by(struct loop_job *job);
-/* Opens an empty temporary file without a name or reserved space: its descriptor, or -errno. */
-int spool_open(void);
-/* Logs a warning if there can be no such file. Small values need none, so the program can go on. */
+/* Logs a warning if there can be no temporary file. Small values need none, so the program can go on. */
 void spool_check(void);
 
 /*

@@ -12,15 +12,14 @@ struct sums {
     struct buf list;
 };
 
-struct sums *sums_new(struct span known)
+struct sums *sums_new(void)
 {
     struct sums *s = calloc(1, sizeof(*s));
 
     if (s == NULL)
         return NULL;
     s->hash = hash_stream_new();
-    buf_add_span(&s->list, known);
-    if (s->hash == NULL || s->list.err < 0) {
+    if (s->hash == NULL) {
         sums_free(s);
         return NULL;
     }

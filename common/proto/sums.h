@@ -6,11 +6,7 @@
 
 struct sums;
 
-/*
- * known: the checksums of the whole chunks before the bytes that will be added; may be empty. NULL:
- * out of memory.
- */
-struct sums *sums_new(struct span known);
+struct sums *sums_new(void); /* NULL: out of memory */
 void sums_add(struct sums *s, struct span part);
 /*
  * Returns the checksums of the whole value, borrowed from s. Nothing may be added afterwards. 0 or

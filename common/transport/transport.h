@@ -26,7 +26,7 @@ struct transport;
 struct call {
     unsigned node;
     struct span head;        /* encoded message head */
-    struct value body, tail; /* value bytes behind it; borrowed */
+    struct value body;       /* value bytes behind it; borrowed */
     struct rope blocks;      /* bytes behind those; borrowed */
     bool bulk;               /* much data may travel, either way: no other call waits for it */
     uint64_t wanted;         /* bytes of a value that the answer may bring; 0: not known */

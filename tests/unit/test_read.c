@@ -544,9 +544,8 @@ static void a_long_value_whose_size_is_known_travels_once(void **state)
     struct record rec = newer;
     struct read_args args = {.key = span_str("k"),
                              .want_value = true,
-                             .length = READ_ALL,
-                             .pin = rec.version,
-                             .pin_size = size};
+                             .length = size,
+                             .pin = rec.version};
 
     assert_non_null(client_read(f->h.client, &args, on_long_value, f));
     assert_non_null(bytes);

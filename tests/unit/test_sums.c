@@ -42,7 +42,7 @@ static void the_size_of_the_pieces_does_not_matter(void **state)
 
         record_sums(&want, span_of(bytes, lens[l]));
         for (size_t p = 0; p < sizeof(pieces) / sizeof(pieces[0]); p++) {
-            struct sums *s = sums_new((struct span){0});
+            struct sums *s = sums_new();
             struct span got;
 
             assert_non_null(s);
@@ -57,30 +57,10 @@ static void the_size_of_the_pieces_does_not_matter(void **state)
     }
 }
 
-static void whole_chunks_whose_sums_are_known_need_not_be_added(void **state)
-{
-    struct buf want = {0};
-    struct span got;
-
-    (void)state;
-    record_sums(&want, span_of(bytes, LEN_MAX));
-    for (size_t known = 0; known <= 3; known++) {
-        struct sums *s = sums_new(span_of(want.data, known * 8));
-
-        assert_non_null(s);
-        sums_add(s, span_of(bytes + known * CHUNK_SIZE, LEN_MAX - known * CHUNK_SIZE));
-        assert_int_equal(sums_end(s, &got), 0);
-        assert_true(span_eq(got, buf_span(&want)));
-        sums_free(s);
-    }
-    buf_fini(&want);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_size_of_the_pieces_does_not_matter),
-        cmocka_unit_test(whole_chunks_whose_sums_are_known_need_not_be_added),
     };
 
     return cmocka_run_group_tests(tests, make_bytes, free_bytes);
