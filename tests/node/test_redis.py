@@ -311,7 +311,10 @@ def full(t, c):
             used = int(next(line for line in c.redis[i].ask("INFO", "memory").decode().splitlines()
                             if line.startswith("used_memory:")).split(":")[1])
             c.redis[i].ask("CONFIG", "SET", "maxmemory", used + 300_000)
-        wait_until(lambda: c.http("PUT", "/kv/fill", os.urandom(500_000)).status == 507, 20, "507")
+        # New keys, because a full node makes room by collecting the blocks of replaced values.
+        answers = (c.http("PUT", f"/kv/fill{n}", os.urandom(500_000)) for n in range(1000))
+        refused = next(a for a in answers if a.status != 201)
+        eq(refused.status, 507, refused.body)
         eq(c.http("GET", "/kv/a/small").body, b"two+")
         eq(c.http("DELETE", "/kv/a/big").status, 204)
         for i in c.nodes():
