@@ -139,7 +139,7 @@ uint64_t follow_size(struct follow *f, struct inode *in);
 /*
  * An inode that is not open is reused for the next generation. A reply about the previous one may
  * then reach the kernel after the open, and cut its cached reads short. So replies are noted here
- * before they check whether the file is open, and an open that may race with one bypasses the cache.
+ * before they check whether the file is open, and an open that may race with one uses direct I/O.
  */
 void follow_show(struct follow *f, struct inode *in, const struct found *found);
 struct ballot follow_shown(struct follow *f, struct inode *in); /* the newest such version */

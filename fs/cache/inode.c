@@ -699,7 +699,8 @@ static int by_id(const void *a, const void *b)
 }
 
 /* prefix NULL: all files. */
-static int list_files(struct inode_table *t, const struct span *prefix, struct file ***out, size_t *n)
+static int list_files(struct inode_table *t, const struct span *prefix, struct file ***out,
+                      size_t *n)
 {
     struct file **files = NULL;
     size_t n_files = 0, cap = 0;

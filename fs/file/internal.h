@@ -132,8 +132,8 @@ void stages_cancel_locked(struct file *f, const struct batch *b);
 
 /* commit.c */
 /*
- * Starts to commit the oldest batch of an idle file; it is dropped on success, and f->failure is set
- * otherwise. flush: a program waits for it. timeout_ms 0: the cluster's. Unlocks.
+ * Starts to commit the oldest batch of an idle file; it is dropped on success, and f->failure is
+ * set otherwise. flush: a program waits for it. timeout_ms 0: the cluster's. Unlocks.
  */
 void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t timeout_ms);
 /* Continues a DRAINING file after a stage of its oldest batch has ended. Unlocks. */

@@ -1,6 +1,6 @@
 /*
  * writeback.c - decides when dirty data is committed: on a flush, by a timer, or from the queue of
- * files whose last close failed. The timer runs on the cluster's thread, and only while it has work.
+ * files whose last close failed. The timer runs on the cluster's thread while it has work.
  */
 #include "fs/file/internal.h"
 
@@ -13,6 +13,7 @@
 #define TICK_MIN_MS 10u
 #define TICK_MAX_MS 250u
 #define RETRY_MS 500u
+#define RETRY_REFUSED_MS 5000u
 #define REST_FACTOR 2u /* a background commit is followed by a pause this many times as long */
 #define FLUSH_TIMEOUT_MIN_MS 100u
 
@@ -194,7 +195,7 @@ void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t 
         f->failure.err = 0;
         f->failure.reported = false;
     } else {
-        f->wb.rest_tick = wb->now + RETRY_MS / wb->tick_ms;
+        f->wb.rest_tick = wb->now + (is_permanent(err) ? RETRY_REFUSED_MS : RETRY_MS) / wb->tick_ms;
         if (file_users_locked(f).n_writers == 0)
             writeback_abandon_locked(fs, f, err);
     }

@@ -282,7 +282,7 @@ static bool is_shareable(const struct extent *e, uint64_t to_off)
             !snapshot_bytes(e->source, &bytes) && snapshot_is_retained(e->source));
 }
 
-/* Copies a prefix of the range. Returns its length, which is 0 at the end of the file, or -errno. */
+/* Copies a prefix of the range. Returns its length (0 at the end of the file) or -errno. */
 static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uint64_t from_off,
                      struct handle *to, uint64_t to_off, uint64_t len)
 {

@@ -6,7 +6,7 @@
 
 /* Returns a snapshot that must be fetched unless it is small. */
 struct snapshot *fake_snapshot_stored(struct value bytes);
-/* Returns the patched value. Asserts the rules for patches; adds the bytes that travel to *n_sent. */
+/* Returns the patched value. Asserts the rules for patches; adds the bytes sent to *n_sent. */
 struct value fake_snapshot_patch(const struct patch *patch, struct value old, uint64_t *n_sent);
 void fake_snapshot_fetch(const struct fetch_args *args, struct fetch_result *out);
 

@@ -6,11 +6,10 @@ import hashlib
 import mmap
 import os
 import pathlib
-import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, meanwhile, wait_until, need_root
+from kvtest import Claims, Cluster, eq, meanwhile, wait_until
 
 KEEP_SIZE, PUNCH_HOLE, COLLAPSE_RANGE, ZERO_RANGE, INSERT_RANGE = 1, 2, 8, 16, 32
 MIB = 1 << 20
@@ -62,15 +61,6 @@ def same(got, want):
     eq((len(got), hashlib.sha256(got).hexdigest()), (len(want), hashlib.sha256(want).hexdigest()))
 
 
-def allocated(m, size):
-    """How many bytes of disk each of the mount's temporary files of at least this size occupies."""
-    files = []
-    for fd in pathlib.Path(f"/proc/{m.proc.pid}/fd").iterdir():
-        with contextlib.suppress(FileNotFoundError):
-            files.append(fd.stat())
-    return [st.st_blocks * 512 for st in files if st.st_nlink == 0 and st.st_size >= size]
-
-
 def read_bytes_of(m):
     """Roughly how many bytes the mount has received from nodes."""
     return int(pathlib.Path(f"/proc/{m.proc.pid}/io").read_text().split("rchar:")[1].split()[0])
@@ -92,7 +82,7 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
 
     # --- fallocate, lseek, copy_file_range -------------------------------------------------------------------------------
 
-    for size, where in ((300_000, "in memory"), (LARGE, "in a temporary file")):
+    for size, where in ((300_000, "in memory"), (LARGE, "in staged blocks")):
         with t.claim(f"fallocate extends files or keeps their size, writes zeros and punches holes, {where}"):
             want = bytearray(text[:size])
             with opened(put("fa", want), os.O_RDWR) as fd:
@@ -154,7 +144,8 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
             fails(errno.EFBIG, os.ftruncate, fd, MAX + 1)
             os.pwrite(fd, b"x", MAX - 1)
             eq(os.pread(fd, 10, MAX - 5), b"\0\0\0\0x")
-            eq([n < MAX // 2 for n in allocated(m, MAX)], [True], "one sparse file")
+            os.fsync(fd)
+            eq(os.lseek(fd, 0, os.SEEK_DATA) >= MAX - MIB, True, "the stored file is sparse")
             os.ftruncate(fd, 3)
             os.ftruncate(fd, 6)
         fails(errno.EFBIG, os.truncate, mnt / "hole", MAX + 1)
@@ -244,16 +235,11 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
                 os.utime(mnt / "part", (i, i))
                 eq(os.pread(fd, 4, i * MIB), text[i * MIB:i * MIB + 4])
 
-    with t.claim("the reader of a large file that another mount replaces goes on with the old contents, or gets ESTALE"):
+    with t.claim("the reader of a large file that another mount replaces goes on with the old contents"):
         with opened(other.path / "part", os.O_RDONLY) as fd:
             eq(os.pread(fd, 4, 0), text[:4])
             put("part", pattern(LARGE, seed=9))
-            try:
-                got = os.pread(fd, 4, LARGE - MIB)
-            except OSError as e:
-                eq(e.errno, errno.ESTALE)
-            else:
-                eq(got, text[LARGE - MIB:LARGE - MIB + 4])
+            eq(os.pread(fd, 4, LARGE - MIB), text[LARGE - MIB:LARGE - MIB + 4])
         other.stop()
 
     with t.claim("writes to a large file while it is being stored make no fsync fail, and are stored in the end"):
@@ -321,31 +307,3 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
             os.pwrite(fd, b"NEW", 0)
             wait_until(lambda: not attempt(os.fsync, fd), 20, "it can be stored")
             eq(stored("fs"), b"NEW contents")
-
-    with t.claim("if $TMPDIR is full, a write fails with ENOSPC, and what was written before is kept"):
-        need_root()
-        small = c.dir / "small"
-        small.mkdir()
-        if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", small], check=False).returncode == 0:
-            try:
-                os.environ["TMPDIR"], kept = str(small), os.environ.get("TMPDIR")
-                try:
-                    tiny = c.mount("tiny")
-                finally:
-                    os.environ.pop("TMPDIR") if kept is None else os.environ.update(TMPDIR=kept)
-                with opened(tiny.path / "full", os.O_RDWR | os.O_CREAT) as fd:
-                    n = 0
-                    try:
-                        while n < 16 * MIB:
-                            n += os.pwrite(fd, much[n:n + MIB], n)
-                    except OSError as e:
-                        eq(e.errno, errno.ENOSPC)
-                    eq(8 * MIB <= n < 16 * MIB, True, f"{n} written")
-                    same(os.pread(fd, n, 0), much[:n])
-                same(stored("full"), much[:n])
-                eq(list(small.iterdir()), [])
-                tiny.stop()
-            finally:
-                subprocess.run(["umount", "-l", small], check=False)
-        else:
-            print("# not tested: no tmpfs can be mounted here")

@@ -229,7 +229,7 @@ with Claims() as t, Cluster(base_port=18330) as c:
     with t.claim("by default, an open sees what the other mount has closed, and all other changes show soon"):
         changes_show(a, b, size_and_time, soon)
 
-    with t.claim("an open file shows one version to its end, but reading a large one may fail with ESTALE"):
+    with t.claim("an open file shows one version to its end"):
         (a / "v").write_bytes(b"1" * 200000)
         with open(b / "v", "rb", buffering=0) as f:
             first = f.read(1000)
@@ -240,12 +240,7 @@ with Claims() as t, Cluster(base_port=18330) as c:
         with open(b / "v", "rb", buffering=0) as f:
             got = f.read(1000)
             (a / "v").write_bytes(b"4" * (5 << 20))
-            try:
-                while part := f.read(1 << 20):
-                    got += part
-            except OSError as e:
-                eq(e.errno, errno.ESTALE)
-            eq(set(got), {ord("3")})
+            eq(got + f.read() == b"3" * (5 << 20), True)
 
     with t.claim("four shells that append 250 lines each through two mounts give 1,000 whole lines"):
         script = 'for i in $(seq 250); do echo "$1 line $i" >> log; done'
