@@ -1,0 +1,70 @@
+"""test_block_repair.py - nodes catch up on, repair, recover and collect the blocks of a value."""
+import os
+import random
+import re
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+
+BLOCK = 32 << 10
+VALUE = random.Random(1).randbytes(6 << 20)
+
+
+def counter(c, i, name):
+    text = c.http("GET", "/metrics", node=i).body.decode()
+    return int(re.search(rf"^kvnode_{name}_total (\d+)$", text, re.M).group(1))
+
+
+def files_with(c, i, sample):
+    found = []
+    for path in c.data_dir(i).rglob("*"):
+        try:
+            if path.is_file() and path.name != "reserve" and sample in path.read_bytes():
+                found.append(path)
+        except FileNotFoundError:
+            continue
+    return found
+
+
+def corrupt(c, i, block):
+    sample = VALUE[block * BLOCK:][:64]
+    [path] = files_with(c, i, sample)
+    path.write_bytes(path.read_bytes().replace(sample, bytes(64)))
+
+
+with Claims() as t, Cluster(3, 24760, args=["--block-lease", "5"]) as c:
+    eq(c.http("PUT", "/kv/k", VALUE).status, 201)
+    c.wait_same(["k"], 60, "all replicas have the value")
+
+    with t.claim("a replica that missed an append receives only the new blocks"):
+        c.stop(3)
+        assert c.http("POST", "/kv/k?append", b"tail").status < 300
+        c.start(3)
+        copy = c.wait_same(["k"], 60, "node-3 catches up")["k"]
+        eq(copy[2], VALUE + b"tail")
+        assert 0 < counter(c, 3, "block_bytes_stored") < 2 * BLOCK
+
+    with t.claim("the scrub repairs a value of which every replica has another block damaged"):
+        c.stop()
+        for i in c.nodes():
+            corrupt(c, i, 40 * i)
+        c.start(extra=["--scrub-period", "1"])
+        for i in c.nodes():
+            wait_until(lambda: "healed" in c.log(i), 60, f"node-{i} repairs its block")
+            eq(counter(c, i, "blocks_stored"), 1)
+            eq(c.replica(i, "k"), copy)
+
+    with t.claim("a node that lost its disk has the value before it votes"):
+        c.stop(2)
+        c.wipe(2)
+        c.start(2)
+        eq(c.replica(2, "k"), copy)
+
+    with t.claim("the blocks of a deleted value leave the disk"):
+        eq(c.http("DELETE", "/kv/k").status, 204)
+        for i in c.nodes():
+            wait_until(lambda: counter(c, i, "blocks_collected") > len(VALUE) // BLOCK, 120,
+                       f"node-{i} collects")
+            wait_until(lambda: not files_with(c, i, VALUE[:64]), 60, f"node-{i} frees the space")
