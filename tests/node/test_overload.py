@@ -216,7 +216,8 @@ def put_heavy(port, k):
     """Runs in a process of its own: 20 threads of one process would mostly wait for each other."""
     conn = connect(port, timeout=60)
     try:
-        return request(port, "PUT", f"/kv/heavy/{k}", b"z" * HEAVY, conn=conn).status
+        a = request(port, "PUT", f"/kv/heavy/{k}", b"z" * HEAVY, conn=conn)
+        return a.json().get("detail", a.status)
     except (OSError, http.client.HTTPException) as e:
         return repr(e)
     finally:

@@ -160,7 +160,6 @@ def ended_sides(t, c):
 
 def too_many_bodies(t, c):
     """There is room for 64 large uploads, so one of 65 does not fit."""
-    wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 20, "no memory is held")
     senders = []
     with t.claim("an upload for which there is no room gets 503; health, status and other nodes are still served"):
         for i in range(65):
@@ -186,6 +185,7 @@ def too_many_bodies(t, c):
         eq((a.status, a.json()["detail"]), (503, "nothing was stored: the bodies under way fill the room meant for them"))
     for conn in senders:
         conn.close()
+    wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 20, "no memory is held")
 
 
 def refused_senders(t, c):
@@ -260,12 +260,12 @@ def crowd(t, c):
 
 
 with Claims() as t, Cluster(base_port=18220, config={"max_value_size": 64 << 20}) as c:
+    too_many_bodies(t, c)  # first: a truncated upload may hold memory until it times out
     c.http("PUT", "/kv/victim", b"old value")
     framing(t, c)
     cut_bodies(t, c)
     pipelines(t, c)
     ended_sides(t, c)
-    too_many_bodies(t, c)
     refused_senders(t, c)
     out_of_descriptors(t, c)
     crowd(t, c)

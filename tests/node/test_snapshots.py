@@ -1,4 +1,4 @@
-"""test_patches.py - on every store, a download outlives its value, and an append costs what it adds."""
+"""test_snapshots.py - on every store, a download outlives its value, and an append costs what it adds."""
 import contextlib
 import os
 import pathlib
