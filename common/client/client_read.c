@@ -55,6 +55,11 @@ static void read_repair(struct read_op *rd, struct ballot version, uint64_t size
         background_check(rd->op.c, key, version, size, rd->left, rd->n_left);
 }
 
+static bool wants_bytes(const struct read_op *rd)
+{
+    return rd->want_value && rd->offset < rd->res.rec.rec.size;
+}
+
 void read_finish(struct read_op *rd, int err)
 {
     const struct record *rec = &rd->res.rec.rec;
@@ -65,7 +70,7 @@ void read_finish(struct read_op *rd, int err)
         err = snapshot_of_record(rd->op.c, buf_span(&rd->op.key), rec, rd->res.value,
                                  &rd->res.snapshot);
     rd->res.err = err;
-    if (err < 0)
+    if (err < 0 || !wants_bytes(rd))
         value_fini(&rd->res.value);
     rd->done(rd->arg, &rd->res); /* may take the record out of res */
     read_result_fini(&rd->res);
@@ -265,10 +270,10 @@ void read_settled(struct read_op *rd)
 {
     const struct record *rec = &rd->res.rec.rec;
 
-    if (!rd->want_value || !record_is_live(rec) || rd->offset >= rec->size || rd->length == 0) {
-        value_fini(&rd->res.value);
-        read_peek(rd);
-    } else if (value_at_hand(rd)) {
+    if (rd->want_snapshot && rec->size <= INLINE_VALUE_MAX &&
+        rd->res.value.len < record_flat_size(rec)) {
+        read_fetch(rd, 0, rec->size, read_peek); /* no lease keeps a small value */
+    } else if (!wants_bytes(rd) || value_at_hand(rd)) {
         read_peek(rd);
     } else if (record_is_tree(rec)) {
         read_fetch_tree(rd);

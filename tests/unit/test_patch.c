@@ -372,6 +372,24 @@ static void staged_blocks_last_while_their_lease_is_renewed(void **state)
     assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->snapshot, 0}), -ESTALE);
 }
 
+static void on_record(void *arg, struct read_result *res)
+{
+    assert_int_equal(res->value.len, 0);
+    ended(arg, res->err, res->snapshot);
+}
+
+static void the_snapshot_of_a_small_value_always_has_its_bytes(void **state)
+{
+    struct fixture *f = *state;
+    struct read_args args = {.key = span_str(f->key), .want_value = true, .length = 0};
+    struct value bytes;
+
+    put(f, 100);
+    assert_int_equal(await(f, client_read(f->w.client, &args, on_record, f)), 0);
+    assert_true(snapshot_bytes(f->snapshot, &bytes));
+    assert_true(span_eq(value_span(bytes), span_of(f->bytes.data, 100)));
+}
+
 static void format_1_expands_patches_until_the_upgrade(void **state)
 {
     struct fixture *f = *state;
@@ -409,6 +427,8 @@ int main(void)
             a_quorum_waits_beyond_its_timeout_for_a_transfer_that_progresses, setup, teardown),
         cmocka_unit_test_setup_teardown(staging_leaves_a_frozen_replica_behind, setup, teardown),
         cmocka_unit_test_setup_teardown(staged_blocks_last_while_their_lease_is_renewed, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(the_snapshot_of_a_small_value_always_has_its_bytes, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(format_1_expands_patches_until_the_upgrade, setup,
                                         teardown),
