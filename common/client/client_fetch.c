@@ -93,7 +93,7 @@ static void fetch_step(struct job *job)
         f->res.found = snapshot_size(s); /* only trees have holes */
     } else if (snapshot_bytes(s, &local)) {
         f->res.value = value_slice(local, f->args.offset, f->args.length);
-    } else if (f->res.value.len < f->args.length) {
+    } else if (s != NULL && f->res.value.len < f->args.length) {
         fetch_flat(f);
         return;
     }
