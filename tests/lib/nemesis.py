@@ -206,7 +206,7 @@ class Wipe(_Loss):
 
 
 class Flip(_Loss):
-    """Some bits in its files flip."""
+    """Some bits in its files flip, and one more in a pack of blocks."""
 
     flipped = ""
 
@@ -219,6 +219,8 @@ class Flip(_Loss):
         for _ in range(self.rng.randint(1, FLIPS_MAX) if kinds else 0):
             file = self.rng.choice(self.rng.choice(kinds))
             at.append(flip(file, self.rng))
+        if packs := [f for files in kinds for f in files if folder / "values" in f.parents]:
+            at.append(flip(self.rng.choice(packs), self.rng))
         self.flipped = ", ".join(at)
 
     def __str__(self):
@@ -229,7 +231,9 @@ def flip(file, rng):
     """Flips one bit, often near the end of the file, where the newest data is. Returns where."""
     size = file.stat().st_size
     offset = rng.randrange(size) if rng.random() < 0.5 else max(0, size - 1 - int(rng.expovariate(1 / 300)))
-    with open(file, "r+b") as f:
+    with open(file, "r+b", buffering=0) as f:
+        with contextlib.suppress(OSError):  # the collected blocks of a pack are holes
+            offset = f.seek(offset, os.SEEK_DATA)
         f.seek(offset)
         byte = f.read(1)[0]
         f.seek(offset)
