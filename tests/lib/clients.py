@@ -104,6 +104,7 @@ class Book:
         self.closed = []  # (path, keys)
         self.later = collections.defaultdict(list)  # key: reads after its round was closed
         self.counts = collections.Counter()  # (who, kind, out)
+        self.errnos = collections.Counter()  # of the calls that mounts failed
         self.successes = []  # when each operation with a certain outcome ended
 
     def begin(self):
@@ -372,6 +373,8 @@ class FileClient(Client):
             if (answer := answers.get(errno.errorcode[e.errno])) is not None:
                 self.ended(op, answer)
             elif e.errno in TROUBLE or (e.errno == errno.EIO and self.gate.n_shut != n_shut):
+                with self.book.lock:
+                    self.book.errnos[f"{self.counted_as} {errno.errorcode[e.errno]}"] += 1
                 self.stopped.wait(0.05 if e.errno == errno.ENOTCONN else 0)
             else:
                 raise AssertionError(f"{op}: {e}") from e
@@ -502,7 +505,7 @@ def main():
     book.finish()
     with open(folder / "summary", "wb") as f:
         pickle.dump({"later": dict(book.later), "counts": book.counts, "successes": book.successes, "slots": slots,
-                     "versions": versions}, f)
+                     "versions": versions, "errnos": book.errnos}, f)
     tell(summary=str(folder / "summary"))
 
 

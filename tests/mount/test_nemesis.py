@@ -289,6 +289,7 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
         judge.verdicts()
     served = served_with_one_away(run)
     print(f"# {sum(run.counts.values())} operations on {sum(len(keys) for _, keys in run.clients.rounds)} keys: {run.outcomes()}", flush=True)
+    print(f"# errors of mounts: {dict(sorted(clients.summary['errnos'].items()))}", flush=True)
     print(f"# faults: {dict(run.nemesis.counts)}; served with one node away: {served}; "
           f"whole again after {[round(s, 1) for s in run.nemesis.recoveries]} s", flush=True)
     with t.claim("faults happened, and every kind of client had successful operations"):
