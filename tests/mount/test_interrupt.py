@@ -19,14 +19,14 @@ CALLS = {
     "lookup": "--- os.stat('nothing')",
     "open": "fd = os.open('file', os.O_RDONLY) --- os.open(f'/proc/self/fd/{fd}', os.O_RDONLY)",
     "create": "--- os.open('new', os.O_CREAT | os.O_EXCL | os.O_WRONLY)",
-    "read": "fd = os.open('large', os.O_RDONLY); os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM) --- os.pread(fd, 4096, 9 << 20)",
-    "write": "fd = os.open('large', os.O_WRONLY) --- os.pwrite(fd, b'x', 3 << 20)",
+    "read": "fd = os.open('large', os.O_RDONLY); os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM) --- os.pread(fd, 4096, 3 << 19)",
+    "write": "fd = os.open('large', os.O_WRONLY | os.O_SYNC) --- os.pwrite(fd, b'x', 3 << 20)",
     "close": "fd = os.open('closed', os.O_CREAT | os.O_WRONLY); os.write(fd, b'x') --- os.close(fd)",
     "fsync": "fd = os.open('synced', os.O_CREAT | os.O_WRONLY); os.write(fd, b'x') --- os.fsync(fd)",
-    "mmap": "import mmap; fd = os.open('large', os.O_RDONLY); m = mmap.mmap(fd, 0, prot=mmap.PROT_READ) --- m[9 << 20]",
+    "mmap": "import mmap; fd = os.open('large', os.O_RDONLY); m = mmap.mmap(fd, 0, prot=mmap.PROT_READ) --- m[3 << 19]",
     "readdir": "--- os.listdir('.')",
     "chmod": "os.stat('file') --- os.chmod('file', 0o600)",
-    "truncate": "fd = os.open('large', os.O_RDWR) --- os.ftruncate(fd, 5)",
+    "truncate": "os.stat('large') --- os.truncate('large', 5)",
     "utime": "os.stat('file') --- os.utime('file')",
     "rename": "os.stat('file') --- os.rename('file', 'other')",
     "rename of a directory": "os.stat('dir') --- os.rename('dir', 'dir9')",
@@ -45,7 +45,7 @@ CALLS = {
 
 # A signal with a handler does not end these: as on a local disk, only a fatal signal ends a wait for pages, and a process that
 # exits first stores what it has written.
-NOT_BY_HANDLERS = ("read", "mmap", "fsync", "exit with a dirty file")
+NOT_BY_HANDLERS = ("read", "mmap", "write", "fsync", "exit with a dirty file")
 
 
 INTERRUPTED = 99  # the exit code of a Doer whose call failed with EINTR
@@ -114,7 +114,7 @@ def prepare(d, what):
     d.mkdir(parents=True)
     makers = {
         "'file'": lambda: (d / "file").write_text("text"),
-        "'large'": lambda: (d / "large").write_bytes(bytes(10 << 20)),
+        "'large'": lambda: (d / "large").write_bytes(b"x" * (2 << 20)),
         "'dir'": lambda: ((d / "dir").mkdir(), (d / "dir" / "f").write_text("x")),
         "'empty'": lambda: (d / "empty").mkdir(),
         "'link'": lambda: (d / "link").symlink_to("file"),
@@ -162,7 +162,7 @@ def interrupt_each(m, folder, prelude, sig, calls):
 
 with Claims() as t, Cluster(base_port=21700, fsync="never") as c:
     need_root()  # for /proc/PID/stack
-    m = c.mount(options=[f"timeout={STUCK_S}", "attr_timeout=60"])
+    m = c.mount(options=[f"timeout={STUCK_S}", "attr_timeout=60", f"writeback={STUCK_S}"])
 
     for title, sig, prelude, want in (
         ("Ctrl-C ends a process that waits in {}", signal.SIGINT, "signal.signal(signal.SIGINT, signal.SIG_DFL)", -signal.SIGINT),
@@ -212,8 +212,8 @@ signal.setitimer(signal.ITIMER_PROF, 0)
 
     with t.claim("100 calls that wait for nodes hold up neither .kvfs nor calls that need no node"):
         m = c.mount("crowd", options=[f"timeout={STUCK_S}"])
-        (m.path / "large").write_bytes(bytes(10 << 20))
-        fd = os.open(m.path / "large", os.O_RDONLY)
+        (m.path / "small").write_bytes(bytes(10))
+        fd = os.open(m.path / "small", os.O_RDONLY)
         with frozen(c):
             procs = [subprocess.Popen(["stat", str(m.path / f"stuck{i}")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for i in range(100)]
             try:
@@ -253,7 +253,7 @@ signal.setitimer(signal.ITIMER_PROF, 0)
         m.close()
 
     with t.claim("SIGTERM ends waiting calls and kvfs, whose log says what was not stored, and why"):
-        m = c.mount("ended", options=[f"timeout={STUCK_S}"])
+        m = c.mount("ended", options=[f"timeout={STUCK_S}", f"writeback={STUCK_S}"])
         fd = os.open(m.path / "unstored", os.O_CREAT | os.O_WRONLY)
         os.write(fd, b"x")
         with frozen(c):
