@@ -14,11 +14,11 @@
 #include "node/http/query.h"
 #include "tests/lib/key_url.h"
 
-enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, DELIMITER, LIMIT, N_PARAMS };
+enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, CURSOR, DELIMITER, LIMIT, N_PARAMS };
 
 /* Those of a listing (routes_list.c). */
 static const char *const names[N_PARAMS] = {
-    "prefix", "prefix_base64", "start_after", "start_after_base64", "delimiter", "limit"};
+    "prefix", "prefix_base64", "start_after", "start_after_base64", "cursor", "delimiter", "limit"};
 
 static void params_init(struct query_param *p)
 {
@@ -86,6 +86,14 @@ static void try_encode(struct span bytes)
     CLAIM(text.len == (bytes.len + 2) / 3 * 4);
     CLAIM(base64_decode(&back, buf_span(&text)) == 0);
     CLAIM(span_eq(buf_span(&back), bytes));
+    /* A listing's cursor is the same text in the URL alphabet, without padding. */
+    text.len = (bytes.len * 4 + 2) / 3;
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] == '+' || text.data[i] == '/')
+            text.data[i] = text.data[i] == '+' ? '-' : '_';
+    buf_clear(&back);
+    CLAIM(base64_decode(&back, buf_span(&text)) == 0);
+    CLAIM(span_eq(buf_span(&back), bytes));
     buf_fini(&text);
     buf_fini(&back);
 }
@@ -109,6 +117,7 @@ static void try_query(struct span text)
         claim_again(p);
         try_decode(buf_span(&p[PREFIX_BASE64].value));
         try_decode(buf_span(&p[START_AFTER_BASE64].value));
+        try_decode(buf_span(&p[CURSOR].value));
     }
     query_fini(p, N_PARAMS);
 }

@@ -56,7 +56,8 @@ static void claim_verify(const struct record *r)
                                 UINT64_MAX,
                                 UINT64_MAX - CHUNK_SIZE + 1}; /* with a chunk, it ends at 2^64 */
 
-    CLAIM(record_n_chunks(r->size) * 8 == r->sums.len);
+    CLAIM(r->sums.len == (record_is_tree(r) ? 0 : record_n_chunks(r->size) * 8));
+    CLAIM(block_is_hole(r->root) || block_reach(r->root.level) >= r->size);
     for (size_t i = 0; i < sizeof offsets / sizeof offsets[0]; i++)
         for (size_t k = 0; k < sizeof lens / sizeof lens[0]; k++) {
             int err = record_verify(r, offsets[i], span_of(zeros, lens[k]));

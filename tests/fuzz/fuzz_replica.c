@@ -1,9 +1,9 @@
 /*
  * fuzz_replica.c - one replica over the in-memory store, whole or recovering. It gets requests in
  * pieces: good, late and damaged ones, and some that end in the middle. A small model says what
- * each answer must be.
+ * each answer must be. Requests about blocks are left to fuzz_blocks.c.
  *
- * Input: recovering (u8: 1), then a sequence of choices, see step().
+ * Input: how (1: recovering, 2: in format 2), then a sequence of choices, see step().
  */
 #include <string.h>
 
@@ -31,7 +31,7 @@ struct world {
     struct config *cfg;
     struct store *store;
     struct replica *r;
-    bool recovering;
+    bool recovering, upgraded;
     uint64_t floor;                    /* the highest counter promised or accepted */
     struct model models[GRAMMAR_KEYS]; /* in byte order of the keys */
 };
@@ -70,8 +70,9 @@ static void world_open(struct world *w)
     CLAIM(replica_index(w->r, NULL) == 0);
 }
 
-static void world_init(struct world *w, bool recovering)
+static void world_init(struct world *w, unsigned how)
 {
+    bool recovering = how & 1;
     static struct config *cfg; /* shared by all runs */
     struct err err = {""};
 
@@ -80,6 +81,9 @@ static void world_init(struct world *w, bool recovering)
     *w = (struct world){.clock = {clock_us, clock_us}, .now_us = 1000000, .cfg = cfg};
     CLAIM(store_memory_open(&w->store) == 0);
     world_open(w);
+    w->upgraded = how & 2;
+    if (w->upgraded)
+        CLAIM(replica_upgrade(w->r, GRAMMAR_CLUSTER) == 0);
     w->recovering = recovering;
     CLAIM(replica_recovering(w->r));
     if (!recovering)
@@ -211,6 +215,13 @@ static bool accept_is_wrong(const struct world *w, const struct model *k, const 
     return value.len > 0 && record_verify(&m->record, 0, value) < 0;
 }
 
+static bool fits_format(const struct world *w, const struct message *m)
+{
+    if (!w->upgraded)
+        return m->record.generation == 0;
+    return m->legacy ? m->kind == MSG_HELLO : m->cluster == 0 || m->cluster == GRAMMAR_CLUSTER;
+}
+
 /* True if this whole request must be answered by an error. */
 static bool is_wrong(struct world *w, const struct message *m, struct span value, uint64_t begun_us)
 {
@@ -219,7 +230,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
     bool of_ballot = m->kind == MSG_PREPARE || m->kind == MSG_DROP;
     struct model unknown = {0}, *k = model_of(w, m->key);
 
-    if (m->ring != ring_fingerprint(w->cfg->ring))
+    if (m->ring != ring_fingerprint(w->cfg->ring) || !fits_format(w, m))
         return true;
     if (w->now_us - begun_us > 1000ull * m->budget_ms ||
         (m->deadline_ms != 0 && w->now_us / 1000 > m->deadline_ms))
@@ -233,7 +244,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
         return accept_is_wrong(w, k != NULL ? k : &unknown, m, value);
     if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)))
         return true;
-    if (m->kind == MSG_HELLO && m->node == MESSAGE_NODE_NONE)
+    if (m->kind == MSG_HELLO && (m->node == MESSAGE_NODE_NONE || (m->legacy && w->upgraded)))
         return false;
     return (m->kind == MSG_HELLO || m->kind == MSG_DIGEST || m->kind == MSG_KEYS) &&
            m->node >= ring_n_nodes(w->cfg->ring);
@@ -475,6 +486,8 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
 
     if (k == NULL)
         k = &unknown;
+    CLAIM(got->a.legacy == m->legacy);
+    CLAIM(got->a.cluster == (w->upgraded && !m->legacy ? GRAMMAR_CLUSTER : 0));
     switch (m->kind) {
     case MSG_PREPARE:
         claim_prepare(w, k, m, got);
@@ -489,6 +502,10 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
         claim_list(w, m, got);
         break;
     case MSG_HELLO:
+        if (m->legacy && w->upgraded) {
+            CLAIM(got->a.ailment.len > 0 && got->a.n_known == 0);
+            break;
+        }
         CLAIM(got->a.kind == ANS_HELLO && got->a.floor >= w->floor);
         CLAIM((got->a.recovering == NODE_RECOVERING) == w->recovering);
         break;
@@ -501,6 +518,10 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_DROP:
         claim_drop(w, k, m, got);
         break;
+    case MSG_STAGE:
+    case MSG_FETCH:
+    case MSG_HOLD:
+        abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);
     buf_fini(&unknown.value);
@@ -544,14 +565,18 @@ static void step_with(struct world *w, struct input *in, struct span bytes, uint
 
 /*
  * False for a request that would leave a promise or a record of a key that the model does not know
- * (an edit can make one). It is not sent.
+ * (an edit can make one), is about blocks, or changes the format. It is not sent.
  */
 static bool is_of_model(struct world *w, struct span bytes)
 {
     struct message m;
     size_t head_len;
 
-    if (message_decode(bytes, &m, &head_len) < 0 || model_of(w, m.key) != NULL)
+    if (message_decode(bytes, &m, &head_len) < 0)
+        return true;
+    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) || (m.flags & MSG_UPGRADE))
+        return false;
+    if (model_of(w, m.key) != NULL)
         return true;
     return m.kind != MSG_PREPARE && m.kind != MSG_ACCEPT && m.kind != MSG_DROP;
 }
@@ -654,7 +679,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct input in = {data, size};
     struct world w;
 
-    world_init(&w, input_u8(&in) & 1);
+    world_init(&w, input_u8(&in));
     for (unsigned i = 0; i < STEPS_MAX && in.len > 0; i++) {
         if (w.recovering && input_u8(&in) == 0xff)
             recovered(&w, input_u64(&in));

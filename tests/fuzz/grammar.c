@@ -22,6 +22,9 @@ static const struct {
     {MSG_DIGEST, 0, KEY_NONE},
     {MSG_KEYS, 0, KEY_NONE},
     {MSG_DROP, 0, KEY_ONE},
+    {MSG_STAGE, MSG_RESTORE, KEY_ONE},
+    {MSG_FETCH, 0, KEY_ONE},
+    {MSG_HOLD, MSG_RESTORE, KEY_ONE},
 };
 
 static const struct {
@@ -33,6 +36,7 @@ static const struct {
     {ANS_NEED_VALUE, false, false, false}, {ANS_LIST, false, false, true},
     {ANS_HELLO, false, false, false},      {ANS_ERROR, false, false, false},
     {ANS_DIGEST, false, false, false},     {ANS_KEYS, false, false, true},
+    {ANS_BLOCKS, false, false, false},
 };
 
 struct span grammar_key(unsigned i)
@@ -42,6 +46,61 @@ struct span grammar_key(unsigned i)
 
     assert(i < GRAMMAR_KEYS);
     return span_str(keys[i]);
+}
+
+struct block grammar_block(unsigned i)
+{
+    static const char *const data[] = {"a", "bb", "ccc", "dddd"};
+    static const unsigned children[][2] = {{0, 1}, {1, 2}, {3, 3}, {4, 5}};
+    static struct block_ref refs[N_ELEMENTS(children)][3]; /* with a hole in the middle */
+    static struct block blocks[GRAMMAR_BLOCKS];
+    struct block_series series = block_series_of(1, 1);
+    struct block *b = blocks;
+
+    assert(i < GRAMMAR_BLOCKS);
+    if (blocks[i].bytes.len > 0)
+        return blocks[i];
+    for (size_t k = 0; k < N_ELEMENTS(data); k++, b++) {
+        b->bytes = span_str(data[k]);
+        b->ref = block_name(&series, 0, b->bytes);
+    }
+    for (size_t k = 0; k < N_ELEMENTS(children); k++, b++) {
+        refs[k][0] = blocks[children[k][0]].ref;
+        refs[k][2] = blocks[children[k][1]].ref;
+        b->bytes = span_of(refs[k], sizeof refs[k]);
+        b->ref = block_name(&series, refs[k][0].level + 1u, b->bytes);
+    }
+    return blocks[i];
+}
+
+static struct block_ref pick_ref(struct input *in)
+{
+    return grammar_block(input_pick(in, GRAMMAR_BLOCKS)).ref;
+}
+
+/* Appends a list of some of the blocks, children first or parents first, with any origins. */
+static void pick_blocks(struct input *in, struct buf *out)
+{
+    unsigned left_out = input_u8(in), how = input_u8(in), n = 0;
+    struct block blocks[GRAMMAR_BLOCKS];
+
+    for (unsigned i = 0; i < GRAMMAR_BLOCKS; i++) {
+        if (left_out >> i & 1)
+            continue;
+        blocks[n] = grammar_block(how & 1 ? GRAMMAR_BLOCKS - 1 - i : i);
+        blocks[n++].origin = how & 2 ? pick_ref(in) : BLOCK_HOLE;
+    }
+    block_list_encode(out, blocks, n);
+}
+
+static void pick_tree(struct input *in, struct made *made, struct record *r)
+{
+    r->flags = RECORD_TREE;
+    r->root = pick_ref(in);
+    r->size = block_reach(r->root.level) - input_u8(in);
+    if (input_u8(in) == 0xff)
+        r->root = BLOCK_HOLE;
+    pick_blocks(in, &made->value);
 }
 
 void made_fini(struct made *m)
@@ -127,8 +186,11 @@ void grammar_record(struct input *in, struct ballot version, struct made *made, 
     r.n_recent = (uint8_t)(input_u8(in) % (RECENT_MAX + 1));
     for (unsigned i = 0; i < r.n_recent; i++)
         r.recent[i] = r.seq + i;
+    r.generation = what >> 6;
     if (what & 1) {
         r.flags = RECORD_TOMBSTONE;
+    } else if (r.generation != 0 && (what & 32)) {
+        pick_tree(in, made, &r);
     } else {
         pick_value(in, &made->value);
         r.size = made->value.len;
@@ -139,7 +201,8 @@ void grammar_record(struct input *in, struct ballot version, struct made *made, 
         if (what & 8)
             attr_add(&made->attrs, ATTR_XATTR, span_str("user.x"), input_bytes(in, input_u8(in)));
     }
-    record_sums(&made->sums, buf_span(&made->value));
+    if (!record_is_tree(&r))
+        record_sums(&made->sums, buf_span(&made->value));
     r.attrs = buf_span(&made->attrs);
     r.sums = buf_span(&made->sums);
     *out = r;
@@ -168,12 +231,30 @@ static struct span pick_key_of(struct input *in, enum key_rule rule)
     }
 }
 
+static void add_block_fields(struct input *in, struct made *made, struct message *m)
+{
+    if (m->kind == MSG_STAGE)
+        pick_blocks(in, &made->value);
+    if (m->kind == MSG_STAGE || record_is_tree(&m->record)) {
+        m->flags &= MSG_RESTORE;
+        m->length = made->value.len;
+    }
+    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD) {
+        for (unsigned n = input_pick(in, GRAMMAR_BLOCKS); n > 0; n--)
+            block_ref_encode(&made->bytes, pick_ref(in));
+        m->refs = buf_span(&made->bytes);
+    }
+}
+
 void grammar_request(struct input *in, uint64_t ring, struct made *made, struct message *out)
 {
     unsigned kind = input_pick(in, N_ELEMENTS(requests)), how = input_u8(in);
     struct message m = {.kind = requests[kind].kind, .ring = ring, .budget_ms = 1000};
 
-    m.flags = input_u8(in) & requests[kind].flags;
+    m.flags = input_u8(in);
+    m.legacy = m.flags >> 5 == 7;
+    m.cluster = m.flags >> 7 ? GRAMMAR_CLUSTER + (m.flags >> 6 & 1) : 0;
+    m.flags &= requests[kind].flags;
     m.key = pick_key_of(in, requests[kind].key);
     m.ballot = grammar_ballot(in);
     if (how & 1)
@@ -202,6 +283,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
         m.buckets = pick_buckets(in, made);
     if (m.kind == MSG_ACCEPT)
         grammar_record(in, m.ballot, made, &m.record);
+    add_block_fields(in, made, &m);
     if ((m.flags & MSG_SAME_VALUE) && ballot_is_none(m.pin))
         m.pin = grammar_ballot(in);
     *out = m;
@@ -223,6 +305,7 @@ static void pick_entry(struct input *in, struct entry *out)
         e.size = input_u16(in);
     if (what & 16)
         e.rdev = input_u64(in);
+    e.generation = what >> 6;
     if (what & 32)
         entry_of_damage(&e, e.key);
     *out = e;
@@ -238,6 +321,16 @@ unsigned grammar_entries(struct input *in, struct buf *out)
         entry_encode(out, &e);
     }
     return n;
+}
+
+static void pick_block_states(struct input *in, struct made *made, struct answer *a)
+{
+    buf_clear(&made->attrs);
+    for (unsigned n = input_pick(in, GRAMMAR_BLOCKS); n > 0; n--)
+        buf_u8(&made->attrs, (uint8_t)input_pick(in, BLOCK_DAMAGED + 1));
+    a->states = buf_span(&made->attrs);
+    if (input_u8(in) & 1)
+        pick_blocks(in, &made->bytes);
 }
 
 void grammar_answer(struct input *in, enum answer_kind wanted, uint64_t clock_ms, struct made *made,
@@ -268,7 +361,7 @@ void grammar_answer(struct input *in, enum answer_kind wanted, uint64_t clock_ms
 
         grammar_record(in, how & 8 ? none : grammar_ballot(in), made, &a.record);
         a.has_value = how & 16;
-        if (a.has_value && a.record.size > CHUNK_SIZE && (how & 32))
+        if (a.has_value && made->value.len > CHUNK_SIZE && (how & 32))
             a.value_offset = CHUNK_SIZE;
     }
     a.has_peek = answers[kind].has_peek && (how & 64);
@@ -297,6 +390,8 @@ void grammar_answer(struct input *in, enum answer_kind wanted, uint64_t clock_ms
         buf_clear(&made->bytes);
         a.digests = buf_span(&made->attrs);
     }
+    if (a.kind == ANS_BLOCKS)
+        pick_block_states(in, made, &a);
     a.status = 400 + input_u8(in);
     a.text = span_str("made up");
     *out = a;

@@ -14,6 +14,12 @@
 #define GRAMMAR_KEYS 8u
 struct span grammar_key(unsigned i);
 
+#define GRAMMAR_CLUSTER 0x51u /* the id of a cluster in format 2 */
+
+/* The blocks in use: trees that share some of them. Children come before their parents. */
+#define GRAMMAR_BLOCKS 8u
+struct block grammar_block(unsigned i);
+
 /* What a message borrows from; {0} at first. */
 struct made {
     struct buf attrs, sums, value, known, bytes;
@@ -23,7 +29,7 @@ void made_fini(struct made *m);
 struct ballot grammar_ballot(struct input *in);
 /* Makes a record of that version or none. Its value is in made->value. */
 void grammar_record(struct input *in, struct ballot version, struct made *made, struct record *out);
-/* Makes a request of a node or client in this ring. The value of an ACCEPT is in made->value. */
+/* Makes a request of a node or client in this ring. Its value or block list is in made->value. */
 void grammar_request(struct input *in, uint64_t ring, struct made *made, struct message *out);
 /* Makes an answer of that kind; 0: of any. Its value is in made->value, entries in made->bytes. */
 void grammar_answer(struct input *in, enum answer_kind wanted, uint64_t clock_ms, struct made *made,

@@ -43,7 +43,7 @@ static void make_records(void)
 
     for (unsigned i = 0; i < 16; i++) {
         uint8_t bytes[256];
-        struct input in = choices(i, bytes);
+        struct input in = choices(i * 17, bytes);
         struct made made = {0};
         struct buf out = {0};
         struct record r;
@@ -135,6 +135,7 @@ static const struct {
     TEXT("lines", "{\"key_base64\":\"/w==\",\"on\":true,\"n\":7}"),
     TEXT("query", "\0prefix=a%2Fb&delimiter=/&limit=10&start_after="),
     TEXT("query", "\0prefix_base64=YS9i&start_after_base64=_-8="),
+    TEXT("query", "\0cursor=YS9i_-8&start_after=a"),
     TEXT("query", "\0&&prefix&prefix=x&unknown=1"),
     TEXT("query", "\1any\0bytes\xff"),
     TEXT("query", "\2YW55AGJ5dGVz/w=="),
@@ -152,11 +153,17 @@ static const struct {
     TEXT("framing", "\1Content-Length: 18446744073709551614\r\nA: b\r\n c\r\n\r\n"),
     TEXT("framing",
          "\0Host: x\r\nContent-Length: 5\0006\r\nTransfer-Encoding: gzip, chunked\r\n\r\n"),
+    TEXT("mount_options", "ro,subdir=/a//%2E/b/,uid=7,umask=027,timeout=1.5,read=one,x-a=b"),
+    TEXT("mount_options", "fsname=\"a,b\\\",allow_other,max_threads=9,attr_timeout=0,sync"),
+    TEXT("block_list", "\1\0\0\0\0series-----\0\0\0\0checksum\3\0\0\0abc"),
     /* sequences of choices: see step() of each */
     TEXT("replica", ""),
     TEXT("replica", "\0\1\0\0\2\6\0\0\0\2\0\0\2\6\0\2\1\0\3\11\0\0\0\0\0\1\2\1\0"),
     TEXT("replica", "\1\2\0\0\2\11\0\1\1\0\5\7\1\2\3\4\5\6\7\10\11\12\13\14\15\16\17\20"),
     TEXT("replica", "\0\4\100\0\2\1\5\0\0\0\0\3\1\1\0\5\1\0\0\0\0"),
+    TEXT("blocks", "\0\10\0\0\0\0\0\0\0\0\11\0\0\0\0\0\2\0\7\377\377\376\376\376"),
+    TEXT("blocks", "\0\2\0\0\0\0\0\140\0\0\7\0\0\0\0\377\377\376\376\376\376\376\376"),
+    TEXT("tree", "\0\0\0\1\0\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0\3\3\0\0\0\0\2\4"),
     TEXT("client", "\0\0\0\0\0\0\0\0\0\0\0\0\3\0\0\0\0\0\0\0\0\0\5\0\0\0\0\0"),
     TEXT("client", "\1\0\0\0\2\100\0\0\3\0\0\100\0\0\100\4\0\0\0\0\0\5\0\2\120\0\0"),
     TEXT("client", "\2\1\0\0\2\100\0\0\3\0\0\200\0\0\200\4\0\0\0\0\0\5\0\2\220\0\0"),

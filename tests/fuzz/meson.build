@@ -1,5 +1,6 @@
 # Each fuzz_NAME.c is a program with libFuzzer's main(), and a test that runs it for a few seconds.
-fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', dependencies: node_core)
+fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', '../lib/sim_trees.c',
+  '../lib/sparse.c', dependencies: node_core)
 fuzz_targets = [executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, dependencies: node_core)]
 
 foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().split()

@@ -119,7 +119,7 @@ static struct blob *blob_of(struct buf *bytes)
     return b;
 }
 
-static void serve(struct net *n, unsigned node, struct span head, struct span body, struct buf *out)
+void net_serve(struct net *n, unsigned node, struct span head, struct span body, struct buf *out)
 {
     struct reply reply = REPLY_NONE;
     struct replica_request *rq;
@@ -177,7 +177,7 @@ static bool is_fit(enum message_kind asked, enum answer_kind kind)
         return true;
     return (kind == ANS_REFUSE &&
             (asked == MSG_PREPARE || asked == MSG_ACCEPT || asked == MSG_DROP)) ||
-           (kind == ANS_NEED_VALUE && asked == MSG_ACCEPT);
+           (kind == ANS_NEED_VALUE && (asked == MSG_ACCEPT || asked == MSG_STAGE));
 }
 
 static void make_answer(struct net *n, struct span key, enum answer_kind kind, struct buf *out,
@@ -187,6 +187,7 @@ static void make_answer(struct net *n, struct span key, enum answer_kind kind, s
     struct answer a;
 
     grammar_answer(n->in, kind, n->now_us / 1000, &made, &a);
+    a.cluster = replica_cluster(n->replicas[0]);
     *made_kind = a.kind;
     answer_encode(out, key, &a);
     if (a.has_value)
@@ -271,14 +272,18 @@ static void flight_end(struct flight *f, int err)
 
 static void flight_arrive(struct net *n, struct flight *f)
 {
-    struct buf bytes = {0};
+    struct buf bytes = {0}, body = {0};
 
     f->arrived = true;
     if (f->fate == FATE_LOST) {
         f->due_us = UINT64_MAX;
         return;
     }
-    serve(n, f->call->node, f->call->head, value_span(f->call->body), &bytes);
+    buf_add_span(&body, value_span(f->call->body));
+    for (size_t i = 0; i < f->call->blocks.n; i++)
+        buf_add_span(&body, value_span(f->call->blocks.pieces[i]));
+    net_serve(n, f->call->node, f->call->head, buf_span(&body), &bytes);
+    buf_fini(&body);
     if (f->fate >= FATE_RAW)
         replace(n, f, &bytes);
     f->answer = blob_of(&bytes);
@@ -347,6 +352,7 @@ static void open_node(struct net *n, unsigned node)
         .ring = n->cfg->ring, .self = node, .cfg = n->cfg, .clock = &n->clock, .seed = node};
     struct err err = {""};
 
+    opts.collect_batch = 2;
     CLAIM(store_memory_open(&n->stores[node]) == 0);
     opts.store = n->stores[node];
     CLAIM(replica_open(&opts, &n->replicas[node], &err) == 0);
@@ -373,6 +379,13 @@ void net_init(struct net *n, struct input *in)
     CLAIM(client_new(&opts, &n->client) == 0);
 }
 
+void net_upgrade(struct net *n)
+{
+    for (unsigned i = 0; i < NET_NODES; i++)
+        CLAIM(replica_upgrade(n->replicas[i], GRAMMAR_CLUSTER) == 0);
+    health_pin_cluster(n->health, GRAMMAR_CLUSTER);
+}
+
 void net_fini(struct net *n)
 {
     client_stop_background(n->client);
@@ -397,7 +410,7 @@ void net_put(struct net *n, unsigned node, struct span key, const struct record 
     struct buf head = {0}, answer = {0};
 
     message_encode(&head, &m);
-    serve(n, node, buf_span(&head), value, &answer);
+    net_serve(n, node, buf_span(&head), value, &answer);
     buf_fini(&head);
     buf_fini(&answer);
 }

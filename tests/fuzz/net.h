@@ -39,10 +39,13 @@ struct net {
 };
 
 void net_init(struct net *n, struct input *in);
+void net_upgrade(struct net *n); /* moves all nodes to format 2 */
 /* Waits for the calls that are still under way. All operations must have called done(). */
 void net_fini(struct net *n);
 /* Goes from event to event until *done. Fails after until_us, or after too many steps. */
 void net_run(struct net *n, const bool *done, uint64_t until_us);
+/* Has one node handle a request at once, and appends its answer. */
+void net_serve(struct net *n, unsigned node, struct span head, struct span body, struct buf *out);
 /* Stores a record on one node directly. */
 void net_put(struct net *n, unsigned node, struct span key, const struct record *rec,
              struct span value);

@@ -9,6 +9,9 @@
 #define SUM_LEN 8u
 #define FIXED_LEN 8u        /* of a head: magic, version, length */
 #define ENTRY_FIXED_LEN 76u /* of an entry after its key: prefix_len to atime, without the sum */
+#define ENTRY_FORMAT_2 (1u << 30)
+#define EPOCH_LEN 4u
+#define ID_LEN (8u + EPOCH_LEN) /* what format 2 adds to a frame, and to an entry */
 
 static void put_le(uint8_t *at, uint64_t v, unsigned n)
 {
@@ -41,6 +44,8 @@ static size_t sum_entry(uint8_t *data, size_t len)
 {
     size_t key_len = len >= 2 ? get_le(data, 2) : 0, at = 2 + key_len + ENTRY_FIXED_LEN;
 
+    if (len >= at && (get_le(data + key_len + 22, 4) & ENTRY_FORMAT_2))
+        at += ID_LEN;
     if (len < at + 4)
         return 0;
     put_le(data + at, hash_xxh3(span_of(data, at)), 4);
@@ -87,6 +92,12 @@ static size_t head_len(uint8_t *data, size_t len)
     return n;
 }
 
+/* Returns the offset of a head's kind. */
+static size_t kind_offset(const uint8_t *data, size_t n)
+{
+    return n >= FIXED_LEN + ID_LEN + SUM_LEN && data[3] != 1 ? FIXED_LEN + ID_LEN : FIXED_LEN;
+}
+
 static void sum_head(uint8_t *data, size_t n)
 {
     put_le(data + n - SUM_LEN, hash_xxh3(span_of(data, n - SUM_LEN)), 8);
@@ -94,17 +105,18 @@ static void sum_head(uint8_t *data, size_t n)
 
 void sums_request(uint8_t *data, size_t len)
 {
-    size_t n = head_len(data, len), end = n - SUM_LEN, key_len, at = 35;
+    size_t n = head_len(data, len), end = n - SUM_LEN, key_len;
+    size_t kind = kind_offset(data, n), at = kind + 27;
 
     if (n == 0)
         return;
-    if (end >= at && data[8] == MSG_ACCEPT) {
-        key_len = get_le(data + 33, 2);
+    if (end >= at && data[kind] == MSG_ACCEPT) {
+        key_len = get_le(data + kind + 25, 2);
         if (key_len <= end - at) {
             at += key_len;
-            if (data[9] & MSG_SAME_VALUE)
-                at += 16;
-            (void)sum_record_at(data, at, end, span_of(data + 35, key_len));
+            if (data[kind + 1] & MSG_SAME_VALUE)
+                at += kind == FIXED_LEN ? 16 : 16 + EPOCH_LEN;
+            (void)sum_record_at(data, at, end, span_of(data + kind + 27, key_len));
         }
     }
     sum_head(data, n);
@@ -112,18 +124,18 @@ void sums_request(uint8_t *data, size_t len)
 
 void sums_answer(uint8_t *data, size_t len, struct span key)
 {
-    size_t n = head_len(data, len), end = n - SUM_LEN, at = 29;
+    size_t n = head_len(data, len), end = n - SUM_LEN, kind = kind_offset(data, n), at = kind + 21;
 
     if (n == 0)
         return;
-    if (end >= at && (data[8] == ANS_PROMISE || data[8] == ANS_STATE)) {
-        size_t n_known = get_le(data + 25, 4);
+    if (end >= at && (data[kind] == ANS_PROMISE || data[kind] == ANS_STATE)) {
+        size_t n_known = get_le(data + kind + 17, 4);
 
         at = n_known <= (end - at) / 12 ? sum_record_at(data, at + 12 * n_known, end, key) : end;
         if (end - at > 10) /* has_value, value_offset, has_peek, and then an entry */
             (void)sum_entry(data + at + 10, end - at - 10);
     }
     sum_head(data, n);
-    if (n < len && (data[8] == ANS_LIST || data[8] == ANS_KEYS))
+    if (n < len && (data[kind] == ANS_LIST || data[kind] == ANS_KEYS))
         sums_entries(data + n, len - n);
 }
