@@ -61,6 +61,7 @@ static struct sim_opts draw_sim(const struct schedule *sc, struct rng *rng, uint
         .seed = rng_next(rng),
         .n_nodes = sc->n_nodes,
         .replication_factor = sc->replication_factor,
+        .format = sc->format,
         .net = {.delay_us = PICK(rng, 100, 1000, 20000)},
         .lies = sc->lies,
     };
@@ -306,6 +307,7 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     assert(err == 0);
     cold_write(s, n_cold);
     workload_start(&w, s, &workload_opts);
+    sim_upgrade_within(s, w.opts.n_ops * (w.opts.think_us / 2 + 2 * s->net.delay_us));
     k.chaos = draw_chaos(sc, &rng, s);
     k.chaos.on_kill = on_kill;
     k.workload = &w;

@@ -30,6 +30,7 @@ enum schedule_shape {
 struct schedule {
     uint64_t seed;
     unsigned n_nodes, replication_factor;
+    enum sim_format format;
     bool quiet;          /* no faults, and no message is lost: no operation may fail */
     unsigned faults;     /* enum chaos_fault; those not set never happen */
     bool one_in_trouble; /* only node 0 has faults, and no message is lost: no operation may fail */

@@ -13,6 +13,7 @@
  *   sim_node.c   nodes: a replica with its repair, which come and go over a disk that stays
  *   sim_lies.c   what a test may have them do wrong
  *   sim_check.c  whether all replicas are equal
+ *   sim_trees.c  the block trees on a disk
  *   chaos.c      faults at random times
  *   cold.c       keys that are written once
  *   workload.c   random operations on a few keys, their histories, and the verdict on them
@@ -60,11 +61,24 @@ struct sim_lies {
     bool hide_damage;       /* a damaged record counts as absent */
     bool drop_some;         /* a tombstone is dropped if a majority holds it */
     bool drop_promises;     /* a node that drops a tombstone forgets its promises */
+    bool claim_blocks;      /* a store says that it has every block */
+    bool keep_blocks;       /* a store neither replaces nor drops blocks */
+    bool deny_blocks;       /* HOLD is answered as if the node had no blocks */
 };
+
+/* SIM_UPGRADE: format 1 until sim_upgrade_within() takes effect. */
+enum sim_format { SIM_FORMAT_1, SIM_FORMAT_2, SIM_UPGRADE };
+
+static inline enum sim_format sim_format_of_seed(uint64_t seed)
+{
+    return (enum sim_format)(seed % 3);
+}
 
 struct sim_opts {
     uint64_t seed;
     unsigned n_nodes, replication_factor;
+    enum sim_format format;
+    uint64_t lease_us; /* of blocks; 0: what clients expect */
     struct sim_net net;
     struct sim_lies lies;
     uint64_t clocks_apart_us; /* of wall clocks; 0: up to a day */
@@ -192,7 +206,8 @@ void sim_disk_forget_floor(struct sim_disk *d);
 /* Flips a bit in the record or the value of the key, if there is one, or removes a block. */
 void sim_disk_damage(struct sim_disk *d, struct span key);
 bool sim_disk_intact(struct sim_disk *d, struct span key);
-bool sim_disk_closed(struct sim_disk *d, struct err *why); /* see sim_trees_closed() */
+/* As sim_trees_closed(). Cheap if nothing has changed since the last call. */
+bool sim_disk_closed(struct sim_disk *d, struct err *why);
 /* Reads what is there. False: damaged. value may be NULL. The caller finishes both. */
 bool sim_disk_get(struct sim_disk *d, struct span key, struct record_copy *rec, struct buf *value);
 struct ballot sim_disk_version(struct sim_disk *d, struct span key); /* none: absent, or damaged */
@@ -211,7 +226,8 @@ struct sim_node {
     bool accept_data_loss;   /* from its next start on */
     bool outdated;           /* while down: its disk may lack what it acknowledged */
     bool forgets_once;       /* a lie: it forgets its promises at its next start */
-    struct timer restart, trapped;
+    uint64_t n_bytes_received;
+    struct timer restart, trapped, upgrade, collect;
     /* with sim_opts.repair, while it is up: */
     struct sim_client *agent;
     struct prober *prober;
@@ -227,6 +243,8 @@ void sim_node_fini(struct sim_node *n);
 /* Stops the node for down_us. Does nothing if it is down. */
 void sim_node_crash(struct sim_node *n, uint64_t down_us);
 void sim_node_start(struct sim_node *n); /* does nothing if it is up */
+/* With SIM_UPGRADE: the nodes enter format 2 one by one, from a random time on. */
+void sim_upgrade_within(struct sim *s, uint64_t within_us);
 /* Freezes the client in it, too. */
 void sim_node_freeze(struct sim_node *n, uint64_t until_us);
 /* These two need the node to be down. */

@@ -47,6 +47,7 @@ struct sim_disk {
     struct unsynced *log; /* oldest first */
     size_t n_log, log_cap;
     struct buf lost; /* references of the blocks that damage has removed */
+    bool changed;    /* since closure was checked */
 };
 
 static struct sim_disk *disk_of(struct store *s)
@@ -140,6 +141,7 @@ static void inner_set_block(struct sim_disk *d, struct block_ref ref, struct spa
                             : d->inner->ops->blocks_drop(d->inner, &ref, 1);
 
     assert(err == 0);
+    d->changed = true;
 }
 
 /* --- what was not synced --------------------------------------------------------------------- */
@@ -173,6 +175,7 @@ static struct unsynced *log_append(struct sim_disk *d)
 /* Notes what a change replaces, so that it can be lost; or syncs all earlier changes with it. */
 static void log_note(struct sim_disk *d, struct span key)
 {
+    d->changed = true;
     if (d->sim->opts.sync_us == 0)
         log_forget(d, d->n_log);
     else
@@ -320,8 +323,8 @@ static void change_block(struct sim_disk *d, struct block_ref ref, struct span b
     struct unsynced *u = log_append(d);
 
     u->block = ref;
-    (void)sim_block_read(d->inner, ref, &u->before.value);
-    inner_set_block(d, ref, bytes);
+    if (!sim_block_read(d->inner, ref, &u->before.value) || !d->sim->opts.lies.keep_blocks)
+        inner_set_block(d, ref, bytes);
 }
 
 static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned n, bool sync)
@@ -351,7 +354,11 @@ static int disk_blocks_has(struct store *s, const struct block_ref *refs, unsign
 {
     struct store *inner = disk_of(s)->inner;
 
-    return inner->ops->blocks_has(inner, refs, n, has);
+    if (!disk_of(s)->sim->opts.lies.claim_blocks)
+        return inner->ops->blocks_has(inner, refs, n, has);
+    for (unsigned i = 0; i < n; i++)
+        has[i] = true;
+    return 0;
 }
 
 static int disk_blocks_get(struct store *s, const struct block_ref *refs, unsigned n, uint8_t *out,
@@ -457,6 +464,9 @@ void sim_disk_damage(struct sim_disk *d, struct span key)
 
 bool sim_disk_closed(struct sim_disk *d, struct err *why)
 {
+    if (!d->changed)
+        return true;
+    d->changed = false;
     return sim_trees_closed(d->inner, buf_span(&d->lost), why);
 }
 

@@ -46,7 +46,7 @@ void sim_lies_free(struct sim *s)
 static bool is_any(const struct sim_lies *l)
 {
     return l->ignore_settling || l->settle_lazily || l->hide_own_writes || l->accept_superseded ||
-           l->hide_incarnations || l->copy_blindly || l->drop_promises;
+           l->hide_incarnations || l->copy_blindly || l->drop_promises || l->deny_blocks;
 }
 
 /* --- who wrote what -------------------------------------------------------------------------- */
@@ -233,6 +233,11 @@ struct blob *sim_lies_after(struct sim_node *n, const struct sim_client *from, s
                m.record.version.proposer != from->proposer) {
         store_blindly(n, &m, span_of(request.data + request_len, request.len - request_len));
         out = accepted(n);
+    } else if (lies->deny_blocks && m.kind == MSG_HOLD && a.kind == ANS_BLOCKS) {
+        static const uint8_t absent[BLOCK_REFS_MAX];
+
+        a.states.data = absent;
+        out = encoded(span_of(NULL, 0), &a, rest);
     } else if (lies->drop_promises && m.kind == MSG_DROP && a.kind == ANS_ACCEPTED) {
         n->forgets_once = true;
         sim_timer_set(n->sim, &n->trapped, 0, NULL);

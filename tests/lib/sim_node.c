@@ -8,6 +8,9 @@
 #include "tests/lib/sim.h"
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
+#define UPGRADE_STEP_US 20000u
+#define COLLECT_STEP_US 2000u /* the longest that a step of the collector takes */
+#define CLUSTER_ID 0x51u
 
 /* --- what a node does by itself -------------------------------------------------------------- */
 
@@ -104,6 +107,15 @@ static void on_scrub(struct timer *t)
     if (replica_index_needed(n->replica))
         count_all(n);
     sim_timer_set(n->sim, t, n->sim->now_us + n->sim->opts.scrub_us, n->agent);
+}
+
+static void on_collect(struct timer *t)
+{
+    struct sim_node *n = container_of(t, struct sim_node, collect);
+    uint64_t wait_us = replica_collect(n->replica);
+
+    wait_us += rng_between(&n->sim->rng, 1, COLLECT_STEP_US);
+    sim_timer_set(n->sim, t, n->sim->now_us + wait_us, n->agent);
 }
 
 static const char *node_name(void *arg, unsigned node)
@@ -203,12 +215,44 @@ static void on_trapped(struct timer *t)
     sim_node_crash(n, rng_below(&n->sim->rng, 50000));
 }
 
+static bool try_upgrade(struct sim_node *n, uint64_t cluster)
+{
+    return n->replica != NULL && replica_votes(n->replica) &&
+           replica_upgrade(n->replica, cluster) == 0;
+}
+
+/* With repair, a node that misses the upgrade learns of it from its peers. */
+static void on_upgrade(struct timer *t)
+{
+    struct sim_node *n = container_of(t, struct sim_node, upgrade);
+
+    for (unsigned i = 1; n->index == 0 && i < n->sim->opts.n_nodes; i++)
+        (void)try_upgrade(&n->sim->nodes[i], 0); /* announces it, as POST /admin/upgrade does */
+    if (!try_upgrade(n, CLUSTER_ID) && !n->sim->opts.repair)
+        sim_timer_set(n->sim, t, n->sim->now_us + UPGRADE_STEP_US, NULL);
+}
+
+void sim_upgrade_within(struct sim *s, uint64_t within_us)
+{
+    uint64_t at_us;
+
+    if (s->opts.format != SIM_UPGRADE)
+        return;
+    at_us = s->now_us + rng_between(&s->rng, 0, within_us);
+    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
+        sim_timer_set(s, &s->nodes[i].upgrade, at_us, NULL);
+        at_us += rng_below(&s->rng, UPGRADE_STEP_US);
+    }
+}
+
 void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
 {
     n->sim = s;
     n->index = index;
     n->restart.fire = on_restart;
     n->trapped.fire = on_trapped;
+    n->upgrade.fire = on_upgrade;
+    n->collect.fire = on_collect;
     n->index_timer.fire = on_index;
     n->scrub_timer.fire = on_scrub;
     n->damage_timer.fire = on_damage_timer;
@@ -228,6 +272,7 @@ static void process_end(struct sim_node *n)
     n->sim->n_superseded += replica_superseded(r);
     sim_disk_leave(n->disk);
     sim_timer_clear(n->sim, &n->trapped);
+    sim_timer_clear(n->sim, &n->collect);
     if (n->agent != NULL)
         agent_end(n);
     n->replica = NULL;
@@ -238,6 +283,7 @@ static void process_end(struct sim_node *n)
 void sim_node_fini(struct sim_node *n)
 {
     sim_timer_clear(n->sim, &n->restart);
+    sim_timer_clear(n->sim, &n->upgrade);
     if (n->replica != NULL)
         process_end(n);
     free(n->damaged);
@@ -256,11 +302,15 @@ static bool is_trusted(const struct sim_node *n)
 
 void sim_node_start(struct sim_node *n)
 {
+    enum sim_format format = n->sim->opts.format;
     struct replica_opts opts = {
         .ring = n->sim->ring,
         .self = n->index,
         .clock = &n->clock.clock,
         .distrusted = n->power_lost,
+        .format = format == SIM_FORMAT_2 || (format == SIM_UPGRADE && n->n_starts > 0) ? 0 : 1,
+        .lease_us = n->sim->opts.lease_us,
+        .collect_batch = 1 + (n->index + n->n_starts) % 4, /* requests come in mid-cycle */
         .on_damage = on_damage,
         .on_damage_arg = n,
     };
@@ -277,6 +327,8 @@ void sim_node_start(struct sim_node *n)
     opts.seed = rng_next(&n->sim->rng);
     n->power_lost = false;
     err = replica_open(&opts, &n->replica, &why);
+    if (err == 0 && format == SIM_FORMAT_2 && is_trusted(n))
+        err = replica_upgrade(n->replica, CLUSTER_ID);
     if (err == 0 && replica_recovering(n->replica) && is_trusted(n))
         err = replica_found(n->replica, NULL, 0);
     if (err < 0) {
@@ -285,6 +337,8 @@ void sim_node_start(struct sim_node *n)
     }
     if (n->sim->opts.repair)
         agent_start(n);
+    if (format != SIM_FORMAT_1)
+        sim_timer_set(n->sim, &n->collect, n->sim->now_us, n->agent);
 }
 
 void sim_node_crash(struct sim_node *n, uint64_t down_us)
@@ -382,6 +436,7 @@ int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct spa
     struct blob *answer;
     int err;
 
+    n->n_bytes_received += request.len;
     if (sim_lies_before(n, from, request, out))
         return 0;
     err = feed(n, request, &reply);

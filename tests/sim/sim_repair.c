@@ -42,6 +42,7 @@ static void the_same_seed_gives_the_same_run(void **state)
     for (sc.seed = first; sc.seed < first + 20; sc.seed++) {
         struct schedule_result once, again;
 
+        sc.format = sim_format_of_seed(sc.seed);
         schedule_run(&sc, stderr, &once);
         schedule_run(&sc, stderr, &again);
         assert_int_equal(once.trace, again.trace);
@@ -387,7 +388,7 @@ static void a_node_that_was_started_on_its_old_disk_does_not_vote(void **state)
     repair_get_progress(s->nodes[0].repair, &p);
     assert_true(p.recovering);
     assert_non_null(strstr(p.waits_for, "newer store of this node is known to node-02"));
-    assert_non_null(strstr(p.waits_for, "out of date; start the node with the newer one"));
+    assert_non_null(strstr(p.waits_for, "Start the node on the newer one"));
     assert_non_null(strstr(p.waits_for, "or with an empty one"));
     assert_int_equal(ask(s, cl, key).err, -EHOSTDOWN); /* and not "no such key" */
 
