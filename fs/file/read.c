@@ -191,7 +191,7 @@ static int seek_in(struct fs *fs, struct caller *who, const struct extent *range
 int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, bool hole,
               uint64_t *out)
 {
-    struct extent range;
+    struct extent range = {0};
     uint64_t at = off, skipped = 0;
 
     do {

@@ -1,6 +1,7 @@
 /* read_cache.c - runs of blocks in a short LRU list, fetched asynchronously. */
 #include "fs/file/read_cache.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -39,6 +40,7 @@ static void unref_locked(struct run *r, unsigned n)
     r->refs -= n;
     if (r->refs > 0)
         return;
+    assert(list_empty(&r->link));
     snapshot_unref(r->args.from);
     value_fini(&r->result.value);
     free(r);
@@ -89,18 +91,26 @@ void read_cache_evict(struct read_cache *c, const void *owner)
     pthread_mutex_unlock(&c->lock);
 }
 
+/* Ends the fetch. Its reference passes to the caller. */
+static void complete_locked(struct run *r, const struct fetch_result *res)
+{
+    r->result = *res;
+    r->done = true;
+    r->cache->n_fetching--;
+    if (res->err < 0)
+        r->refs -= unlist_locked(r);
+    pthread_cond_broadcast(&r->cache->fetched);
+}
+
 static void on_fetched(void *arg, struct fetch_result *res)
 {
     struct run *r = arg;
     struct read_cache *c = r->cache;
 
     pthread_mutex_lock(&c->lock);
-    r->result = *res;
+    complete_locked(r, res);
     res->value = (struct value){0};
-    r->done = true;
-    c->n_fetching--;
-    unref_locked(r, 1 + (res->err < 0 ? unlist_locked(r) : 0));
-    pthread_cond_broadcast(&c->fetched);
+    unref_locked(r, 1);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -116,22 +126,15 @@ static struct run *find_locked(struct read_cache *c, const struct snapshot *from
 }
 
 /*
- * Returns the run that contains `offset`, with a reference; NULL: out of memory. If there is none,
- * starts fetching one that reaches towards `end`, and releases the lock meanwhile.
+ * Starts fetching a run from `offset` towards `end`, and releases the lock meanwhile. Returns it
+ * with a reference; NULL: out of memory.
  */
-static struct run *get_locked(struct read_cache *c, const void *owner, struct snapshot *from,
-                              uint64_t offset, uint64_t end)
+static struct run *fetch_locked(struct read_cache *c, const void *owner, struct snapshot *from,
+                                uint64_t offset, uint64_t end)
 {
-    struct run *r = find_locked(c, from, offset);
+    struct run *r = malloc(sizeof(*r));
     int err;
 
-    if (r != NULL) {
-        list_remove(&r->link);
-        list_insert(&c->runs, &r->link);
-        r->refs++;
-        return r;
-    }
-    r = malloc(sizeof(*r));
     if (r == NULL)
         return NULL;
     offset -= offset % BLOCK_LEN_MAX;
@@ -145,13 +148,16 @@ static struct run *get_locked(struct read_cache *c, const void *owner, struct sn
     if (++c->n_runs > RUNS_MAX) {
         struct run *oldest = container_of(c->runs.next, struct run, link);
 
+        assert(oldest != r && !list_empty(&oldest->link));
         unref_locked(oldest, unlist_locked(oldest));
     }
     pthread_mutex_unlock(&c->lock);
     err = cluster_fetch_async(c->cluster, &r->args, on_fetched, r);
-    if (err < 0)
-        on_fetched(r, &(struct fetch_result){.err = err});
     pthread_mutex_lock(&c->lock);
+    if (err < 0) {
+        complete_locked(r, &(struct fetch_result){.err = err});
+        r->refs--;
+    }
     return r;
 }
 
@@ -177,7 +183,9 @@ static void read_ahead_locked(struct read_cache *c, struct readahead *ra, const 
         struct run *r;
 
         ra->issued = roundup(offset + 1, RUN_LEN_MAX);
-        r = get_locked(c, current->owner, current->args.from, offset, ra->issued);
+        if (find_locked(c, current->args.from, offset) != NULL)
+            continue;
+        r = fetch_locked(c, current->owner, current->args.from, offset, ra->issued);
         if (r != NULL)
             unref_locked(r, 1);
     }
@@ -213,7 +221,14 @@ int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
     pthread_mutex_lock(&c->lock);
     ahead = track_locked(ra, offset, range->length);
     end = offset + range->length + MIN(ahead, window_max_locked(c));
-    r = get_locked(c, owner, range->source, offset, end);
+    r = find_locked(c, range->source, offset);
+    if (r != NULL) {
+        list_remove(&r->link);
+        list_insert(&c->runs, &r->link);
+        r->refs++;
+    } else {
+        r = fetch_locked(c, owner, range->source, offset, end);
+    }
     if (r != NULL) {
         if (ahead > 0)
             read_ahead_locked(c, ra, r, MIN(end, snapshot_size(range->source)));
