@@ -20,6 +20,8 @@ static void job_end(struct op *op, int err)
         op_end_now(job->child);
     else if (op->round != NULL)
         round_explain(op->round, &job->why);
+    if (err == -ETIMEDOUT && job->why.msg[0] == '\0')
+        err_set(&job->why, err, "timed out before the replicas could be asked");
     job_finish(job, err == -ETIMEDOUT ? -EHOSTDOWN : err);
 }
 

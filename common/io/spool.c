@@ -17,11 +17,12 @@
 /* Space that is left free for others: LEAVE_MAX or, on small disks, a fraction of their size. */
 #define LEAVE_MAX (128u << 20)
 #define LEAVE_PART 8u
+#define FALLBACK_MAX (64u << 20) /* memory of all blobs that should have been files */
 #define PASS_ALIGN ((size_t)64 << 10) /* a multiple of any page */
 
 static const char *spool_dir;
 static struct workers *spool_workers;
-static _Atomic uint64_t spooled_bytes;
+static _Atomic uint64_t spooled_bytes, fallback_bytes;
 
 void spool_set_dir(const char *dir)
 {
@@ -138,7 +139,7 @@ static struct spool *spool_of(const struct blob *b)
     return b->release == give_back ? b->arg : NULL;
 }
 
-int spool_new_file(size_t cap, struct blob **out)
+static int new_spooled(size_t cap, struct blob **out)
 {
     struct spool *s = calloc(1, sizeof(*s));
     struct blob *b = NULL;
@@ -202,7 +203,7 @@ int spool_reserve(struct blob **b, size_t used, size_t cap)
     if (old != NULL && spool_of(old) != NULL)
         return grow(old, spool_of(old), cap);
     if (cap > MEMORY_BLOB_MAX)
-        err = spool_new_file(cap, &fresh);
+        err = new_spooled(cap, &fresh);
     else
         fresh = blob_new(cap);
     if (err == 0 && fresh == NULL)
@@ -215,6 +216,31 @@ int spool_reserve(struct blob **b, size_t used, size_t cap)
     }
     blob_unref(old);
     *b = fresh;
+    return 0;
+}
+
+static void free_fallback(void *arg, void *data, size_t len)
+{
+    (void)arg;
+    free(data);
+    fallback_bytes -= len;
+}
+
+int spool_new_file(size_t cap, struct blob **out)
+{
+    int err = new_spooled(cap, out);
+    struct blob *b;
+    void *data;
+
+    if (err == 0)
+        return 0;
+    data = (fallback_bytes += cap) <= FALLBACK_MAX ? malloc(cap) : NULL;
+    b = data != NULL ? blob_borrow(data, cap, free_fallback, NULL) : NULL;
+    if (b == NULL) {
+        free_fallback(NULL, data, cap);
+        return err;
+    }
+    *out = b;
     return 0;
 }
 

@@ -32,7 +32,10 @@ void spool_check(void);
  * and sets len to cap. 0, -ENOMEM, -ENOSPC, ...: *b is unchanged. Blocks on the disk.
  */
 int spool_reserve(struct blob **b, size_t used, size_t cap);
-/* Makes a blob of cap > 0 bytes in a temporary file, however small. Errors as above. */
+/*
+ * Makes a blob of cap > 0 bytes in a temporary file, however small. If there can be none, it uses
+ * memory, within a bound for the whole process. Errors as above.
+ */
 int spool_new_file(size_t cap, struct blob **out);
 /* Closes the blob's file descriptor, if it has one. It cannot be written or grown afterwards. */
 void spool_seal(struct blob *b);

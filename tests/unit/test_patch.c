@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "common/client/op.h"
+#include "common/io/spool.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/world.h"
 
@@ -398,7 +399,11 @@ static void format_1_expands_patches_until_the_upgrade(void **state)
     world_close(&f->w);
     world_open(&f->w, 3, 1);
     assert_int_equal(write_extent(f, 0, VALUE_SIZE_LIMIT, byte), -EFBIG);
+    stage(f, MIB);
+    assert_int_equal(spool_bytes(), MIB);
+    spool_set_dir("/dev/null"); /* without temporary files, memory will do */
     stage(f, 5 * MIB);
+    spool_set_dir(NULL);
     assert_int_equal(write_extent(f, 0, 5 * MIB, (struct extent){0, 5 * MIB, f->snapshot, 0}), 0);
     append(f, 100);
     assert_int_equal(f->rec.generation, 0);
