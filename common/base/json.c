@@ -197,7 +197,8 @@ void json_field_key(struct json *j, const char *name, struct span key)
     char base64_name[NAME_LEN_MAX];
     int len;
 
-    if (json_is_utf8(key)) {
+    /* Many parsers refuse a NUL, with which internal keys begin. */
+    if (json_is_utf8(key) && (key.len == 0 || key.data[0] != 0)) {
         json_key(j, name);
         json_str(j, key);
         return;

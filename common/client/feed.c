@@ -83,6 +83,13 @@ static void set_live(struct feed *f, bool live)
     f->opts.live(f->opts.arg, live);
 }
 
+/* A filtered feed does not vouch for the results of reads. */
+static void set_followed(struct feed *f, unsigned node, uint64_t since_us)
+{
+    if (f->opts.query == NULL)
+        health_follow(f->health, node, since_us);
+}
+
 static void lose(struct follow *fl)
 {
     struct feed *f = fl->feed;
@@ -90,7 +97,7 @@ static void lose(struct follow *fl)
     if (!fl->counts)
         return;
     fl->counts = false;
-    health_follow(f->health, fl->node, 0); /* first, so that no new result relies on it */
+    set_followed(f, fl->node, 0); /* first, so that no new result relies on it */
     set_live(f, false);
     set_live(f, covered(f));
 }
@@ -100,7 +107,7 @@ static void gain(struct follow *fl)
     struct feed *f = fl->feed;
 
     fl->counts = true;
-    health_follow(f->health, fl->node, now_us(f));
+    set_followed(f, fl->node, now_us(f));
     set_live(f, covered(f));
 }
 
@@ -232,7 +239,7 @@ static int take_change(struct follow *fl, struct ballot position)
     struct ballot version;
     int err = read_ballot(&m[VERSION], &version);
 
-    if (err == 0 && (key_check(key) != 0 || position.proposer == fl->position.proposer))
+    if (err == 0 && (key_check_stored(key) != 0 || position.proposer == fl->position.proposer))
         err = -EBADMSG;
     if (err == 0 && !is_text(&m[KIND], "put") && !is_text(&m[KIND], "delete"))
         err = -EBADMSG;
@@ -324,13 +331,17 @@ static void on_again(struct timer *timer)
 {
     struct follow *fl = container_of(timer, struct follow, again);
     struct transport *t = fl->feed->opts.transport;
-    char target[sizeof("/watch?after=") + BALLOT_TEXT_LEN], after[BALLOT_TEXT_LEN];
+    char target[sizeof("/watch?&after=") + FEED_QUERY_LEN_MAX + BALLOT_TEXT_LEN];
+    char after[BALLOT_TEXT_LEN];
+    const char *query = fl->feed->opts.query;
+    int len = snprintf(target, sizeof(target), "/watch%s%.*s", query != NULL ? "?" : "",
+                       FEED_QUERY_LEN_MAX, query != NULL ? query : "");
     int err;
 
     ballot_text(fl->position, after);
-    (void)snprintf(
-        target, sizeof(target), "/watch%s%s",
-        ballot_is_none(fl->position) ? "" : "?after=", ballot_is_none(fl->position) ? "" : after);
+    if (!ballot_is_none(fl->position))
+        (void)snprintf(target + len, sizeof(target) - (size_t)len, "%cafter=%s",
+                       query != NULL ? '&' : '?', after);
     fl->greeted = fl->current = false;
     fl->came_us = fl->opened_us = now_us(fl->feed);
     fl->stream.target = target;
@@ -397,7 +408,7 @@ void feed_stop(struct feed *f, void (*idle)(void *idle_arg), void *idle_arg)
         if (fl->open)
             t->ops->stream_close(t, &fl->stream);
         fl->open = false;
-        health_follow(f->health, i, 0);
+        set_followed(f, i, 0);
     }
     idle(idle_arg);
 }

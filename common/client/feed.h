@@ -49,7 +49,11 @@ struct feed_opts {
      */
     void (*live)(void *arg, bool live);
     void *arg;
+    /* A filter such as "prefix=a"; borrowed. Nothing may be cached by such a feed. NULL: none. */
+    const char *query;
 };
+
+#define FEED_QUERY_LEN_MAX 64
 
 /* A node sends something at least every 250 ms; one that is silent for this long counts as lost. */
 #define FEED_SILENT_US 1000000u

@@ -229,21 +229,21 @@ static bool message_is_well_formed(const struct message *m)
     switch (m->kind) {
     case MSG_PREPARE:
     case MSG_DROP:
-        return key_check(m->key) == 0 && !ballot_is_none(m->ballot);
+        return key_check_stored(m->key) == 0 && !ballot_is_none(m->ballot);
     case MSG_STAGE:
-        return key_check(m->key) == 0 && m->length <= BLOCK_LIST_LEN_MAX;
+        return key_check_stored(m->key) == 0 && m->length <= BLOCK_LIST_LEN_MAX;
     case MSG_FETCH:
-        return key_check(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_FETCH_MAX);
+        return key_check_stored(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_FETCH_MAX);
     case MSG_HOLD:
-        return key_check(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_REFS_MAX);
+        return key_check_stored(m->key) == 0 && refs_are_well_formed(m->refs, BLOCK_REFS_MAX);
     case MSG_ACCEPT:
         if (record_is_tree(&m->record) &&
             ((m->flags & MSG_SAME_VALUE) || m->length > BLOCK_LIST_LEN_MAX))
             return false;
-        return key_check(m->key) == 0 && !ballot_is_none(m->record.version) &&
+        return key_check_stored(m->key) == 0 && !ballot_is_none(m->record.version) &&
                !((m->flags & MSG_SAME_VALUE) && ballot_is_none(m->pin));
     case MSG_READ:
-        return key_check(m->key) == 0;
+        return key_check_stored(m->key) == 0;
     case MSG_LIST: /* a prefix and a position may be any bytes */
         return m->key.len <= KEY_LEN_MAX && m->start_after.len <= KEY_LEN_MAX && m->limit >= 1 &&
                m->limit <= LIST_LIMIT_MAX;
@@ -612,7 +612,7 @@ void answer_add_known(struct buf *known, uint32_t node, uint64_t incarnation)
 
 static bool entry_is_well_formed(const struct entry *e)
 {
-    if (key_check(e->key) < 0 || e->prefix_len > e->key.len)
+    if (key_check_stored(e->key) < 0 || e->prefix_len > e->key.len)
         return false;
     if (e->flags == ENTRY_DAMAGED)
         return ballot_is_none(e->version) && e->size == 0 && e->rdev == 0;

@@ -9,6 +9,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/log.h"
+#include "common/proto/keypath.h"
 
 /* u64 cluster id, u8 undecided, u64 ring fingerprint. Version 0.1.0 ignores it. */
 #define STATE_CLUSTER "cluster"
@@ -176,7 +177,8 @@ int format_learn(struct format *f, unsigned node, const struct answer *hello, bo
 
 static bool stores_format_2(const struct message *m)
 {
-    return m->kind == MSG_STAGE || (m->kind == MSG_ACCEPT && m->record.generation != 0);
+    return m->kind == MSG_STAGE ||
+           (m->kind == MSG_ACCEPT && (m->record.generation != 0 || key_is_internal(m->key)));
 }
 
 int format_admit(struct format *f, const struct message *m, struct err *why)

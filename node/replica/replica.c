@@ -482,7 +482,7 @@ int replica_peek(struct replica *r, struct span key, struct record_copy *rec, st
     struct record_copy copy = {0};
     struct reply v = REPLY_NONE;
     struct answer a = {0};
-    int err = key_check(key);
+    int err = key_check_stored(key);
 
     if (err == 0 && r->opts.placed_by.len > 0)
         err = -EBADE;

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/keypath.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 
@@ -74,6 +75,10 @@ static int seek_start(struct store *s, struct store_iter *it, const struct messa
 {
     size_t given;
 
+    if (m->key.len == 0 && (m->start_after.len == 0 || key_is_internal(m->start_after))) {
+        s->ops->iter_seek(it, span_str("\1")); /* internal keys sort first */
+        return 0;
+    }
     if (m->start_after.len == 0 || span_cmp(m->start_after, m->key) < 0) {
         s->ops->iter_seek(it, m->key);
         return 0;

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/json.h"
+#include "common/proto/keypath.h"
 #include "node/http/query.h"
 
 /* Well within the promised 250 ms. */
@@ -153,7 +154,8 @@ static int fill_changes(struct watch_task *w)
         from = cursor_of(buf_span(&w->batch));
         while (changes_next(&from, &c)) {
             w->number = c.number;
-            if (span_has_prefix(c.key, w->prefix))
+            if (span_has_prefix(c.key, w->prefix) &&
+                key_is_internal(c.key) == key_is_internal(w->prefix))
                 add_change(w, &c);
         }
     } while (w->batch.len > 0 && w->lines.len == 0);
