@@ -75,12 +75,6 @@ static void hold(struct sparse_source *slot, struct snapshot *snapshot, const st
     *slot = (struct sparse_source){snapshot_ref(snapshot), snapshot != NULL ? model : NULL};
 }
 
-/* Replicas lease no inline values: one that was read without its bytes lasts until it changes. */
-static bool is_unretained_inline(const struct snapshot *s)
-{
-    return snapshot_size(s) <= INLINE_VALUE_MAX && !snapshot_is_retained(s);
-}
-
 static void end_op(struct actor *a, const char *what, int err, const struct err *why)
 {
     struct patch_load *l = a->load;
@@ -89,7 +83,7 @@ static void end_op(struct actor *a, const char *what, int err, const struct err 
 
     if (err == -ESTALE) {
         l->counts->n_stale++;
-        if (!l->opts.may_expire && !is_unretained_inline(a->slot->snapshot))
+        if (!l->opts.may_expire)
             workload_complain(l->w, "lost lease: %s: %s", what, why->msg);
         hold(a->slot, NULL, NULL);
     } else if (err < 0 && !l->opts.may_fail) {
