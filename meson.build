@@ -26,6 +26,7 @@ root = include_directories('.')
 threads = dependency('threads')
 # The minimum versions are the oldest tested, those of Debian 12.
 curl = dependency('libcurl', version: '>=7.88')
+gnutls = dependency('gnutls', version: '>=3.7')
 jansson = dependency('jansson', version: '>=2.14')
 xxhash = dependency('libxxhash', version: '>=0.8.1')
 microhttpd = dependency('libmicrohttpd', version: '>=0.9.75')

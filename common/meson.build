@@ -10,6 +10,7 @@ common_lib = static_library('kvcommon',
   'base/process.c',
   'base/prometheus.c',
   'base/rope.c',
+  'base/token.c',
   'proto/ballot.c',
   'proto/block.c',
   'proto/keypath.c',
@@ -76,7 +77,7 @@ common_lib = static_library('kvcommon',
   'cluster/peers.c',
   include_directories: root,
   implicit_include_directories: false, # or <limits.h> would be ours
-  dependencies: [threads, curl, jansson, xxhash])
+  dependencies: [threads, curl, gnutls, jansson, xxhash])
 
 common = declare_dependency(link_with: common_lib, include_directories: root,
-  dependencies: [threads, curl, jansson, xxhash])
+  dependencies: [threads, curl, gnutls, jansson, xxhash])

@@ -1,0 +1,25 @@
+/* token.h - bearer tokens: their text, their hashes and the files that hold them. */
+#ifndef KVFS_COMMON_BASE_TOKEN_H
+#define KVFS_COMMON_BASE_TOKEN_H
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+#define TOKEN_TEXT_SIZE 70      /* of a generated token: "kvfs_", 64 hex digits, NUL */
+#define TOKEN_HASH_LEN 32       /* SHA-256; tokens are random, so it needs no salt */
+#define TOKEN_HASH_TEXT_SIZE 65 /* hex digits and NUL */
+
+/* Both return 0, or -EIO if GnuTLS fails. */
+int token_generate(char out[TOKEN_TEXT_SIZE]);
+int token_hash(struct span token, uint8_t out[TOKEN_HASH_LEN]);
+void token_hash_text(const uint8_t hash[TOKEN_HASH_LEN], char out[TOKEN_HASH_TEXT_SIZE]);
+
+/*
+ * Appends the text of a file of one or more tokens, one per line, each safe to send in a header.
+ * Blocks on the disk. 0 or -errno; err names the file and never quotes it.
+ */
+int token_file_read(const char *path, struct buf *out, struct err *err);
+/* Takes the next non-empty line from *text, without its line end. Empty: there is none. */
+struct span token_next_line(struct span *text);
+
+#endif
