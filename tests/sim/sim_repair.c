@@ -389,7 +389,7 @@ static void a_node_that_was_started_on_its_old_disk_does_not_vote(void **state)
     assert_true(p.recovering);
     assert_non_null(strstr(p.waits_for, "newer store of this node is known to node-02"));
     assert_non_null(strstr(p.waits_for, "Start the node on the newer one"));
-    assert_non_null(strstr(p.waits_for, "or with an empty one"));
+    assert_non_null(strstr(p.waits_for, "with --reinstate"));
     assert_int_equal(ask(s, cl, key).err, -EHOSTDOWN); /* and not "no such key" */
 
     sim_node_start(&s->nodes[1]);
