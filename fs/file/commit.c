@@ -21,8 +21,8 @@
 
 /* An element of batch->attempts. */
 struct attempt {
-    uint64_t id;        /* of the operation */
-    uint64_t seq, size; /* of the record that it patched */
+    uint64_t id;                    /* of the operation */
+    uint64_t seq, size, generation; /* of the record that it patched */
 };
 
 /* While COMMITTING, this and batch->attempts belong to the cluster's thread. */
@@ -122,7 +122,9 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct batch *b = c->batch;
     bool regular = record_is_regular(cur);
     bool only_creates = batch_is_blank(b) && b->kind != BATCH_REPLACE;
-    struct attempt attempt = {.seq = cur->seq, .size = regular ? cur->size : 0};
+    struct attempt attempt = {.seq = cur->seq,
+                              .size = regular ? cur->size : 0,
+                              .generation = regular ? record_generation(cur) : 0};
 
     (void)cur_value;
     c->redundant = was_applied(c, cur) || (only_creates && record_is_live(cur));
@@ -234,6 +236,13 @@ static void finish(struct commit *c, const struct write_result *res)
     file_put(fs, f);
 }
 
+/* True if `now` may have replaced what the attempt wrote, so that missing bytes prove nothing. */
+static bool may_have_replaced(const struct record *now, const struct attempt *attempt)
+{
+    return !record_is_regular(now) ||
+           (now->generation != 0 && now->generation != attempt->generation);
+}
+
 static void on_compared(void *arg, struct read_result *res)
 {
     struct commit *c = arg;
@@ -247,6 +256,10 @@ static void on_compared(void *arg, struct read_result *res)
     c->recognized = skip < res->value.len && res->rec.rec.size >= batch_size(b, c->read.offset) &&
                     span_has_prefix(span_of(res->value.data + skip, res->value.len - skip),
                                     buf_span(&b->sample));
+    if (!c->recognized && c->queued && may_have_replaced(&res->rec.rec, attempts_of(b))) {
+        finish(c, &(struct write_result){.err = -ESTALE});
+        return;
+    }
     if (!c->recognized) { /* that attempt has lost for good */
         b->attempts.len -= sizeof(struct attempt);
         memmove(attempts_of(b), attempts_of(b) + 1, b->attempts.len);

@@ -550,6 +550,21 @@ static void an_append_of_unknown_outcome_is_found_behind_many_later_ones(void **
     assert_int_equal(value.len, sizeof("-mine") - 1 + 2 * RECENT_MAX);
 }
 
+static void a_queued_append_of_unknown_outcome_is_not_repeated_in_a_replacement(void **state)
+{
+    struct world *w = *state;
+    struct handle *h = mounted_create(&w->a, "f", 0644, O_APPEND, NULL);
+
+    mounted_write(&w->a, h, 0, "mine");
+    fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, false, true);
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -EHOSTDOWN);
+    assert_holds(w, "f", "mine");
+    for (unsigned i = 0; i < 2 * RECENT_MAX; i++)
+        mounted_put(&w->b, "f", "other");
+    assert_int_equal(fs_flush_all(w->a.fs, &w->a.root), -ESTALE);
+    assert_holds(w, "f", "other");
+}
+
 struct on_handle {
     struct mounted *m;
     struct handle *h;
@@ -1208,6 +1223,7 @@ int main(int argc, char **argv)
         TEST(an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes),
         TEST(a_file_deleted_after_an_append_of_unknown_outcome_does_not_come_back),
         TEST(an_append_of_unknown_outcome_is_found_behind_many_later_ones),
+        TEST(a_queued_append_of_unknown_outcome_is_not_repeated_in_a_replacement),
         TEST(a_new_file_is_no_longer_new_once_it_is_stored_though_it_was_written_meanwhile),
         TEST(a_new_file_that_is_deleted_once_it_is_stored_comes_back_only_with_new_contents),
         TEST(what_is_stored_in_a_directory_that_moves_waits_for_its_new_name),
