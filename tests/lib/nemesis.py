@@ -206,7 +206,7 @@ class Wipe(_Loss):
 
 
 class Flip(_Loss):
-    """Some bits in its files flip, and one more in a pack of blocks."""
+    """Some bits in its files flip."""
 
     flipped = ""
 
@@ -216,11 +216,12 @@ class Flip(_Loss):
             shutil.rmtree(aside) if aside.is_dir() else aside.unlink()
         kinds = [[f for f in sorted(folder.glob(p)) if f.is_file() and f.stat().st_size > 0] for p in FLIPPED]
         kinds = [files for files in kinds if files]
+        packs = [files for files in kinds if folder / "values" in files[0].parents]
+        if packs and self.rng.random() < 0.5:  # a damaged database is quarantined, and no block is repaired then
+            kinds = packs
         for _ in range(self.rng.randint(1, FLIPS_MAX) if kinds else 0):
             file = self.rng.choice(self.rng.choice(kinds))
             at.append(flip(file, self.rng))
-        if packs := [f for files in kinds for f in files if folder / "values" in f.parents]:
-            at.append(flip(self.rng.choice(packs), self.rng))
         self.flipped = ", ".join(at)
 
     def __str__(self):
