@@ -25,10 +25,16 @@ static unsigned refresh_flags_locked(const struct fs *fs, const struct handle *h
     return flags;
 }
 
+static bool is_open_unlinked_locked(const struct fs *fs, const struct file *f)
+{
+    return file_in_use_locked(f) && inode_is_gone(fs->inodes, f->entry.inode);
+}
+
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
     struct inode *in = f->entry.inode;
+    bool was_gone = inode_is_gone(fs->inodes, in);
     int err = 0;
 
     /* Data whose flush has failed may yet be discarded, so nobody new may see it unstored. */
@@ -43,9 +49,16 @@ static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h
         return err;
     if (in->superseded && may_refuse(fs, who, h))
         return -ESTALE;
-    if (file_is_local_locked(f) || (file_in_use_locked(f) && inode_is_gone(fs->inodes, in)))
+    if (file_is_local_locked(f))
         return 0;
-    err = base_refresh_locked(fs, who, f, refresh_flags_locked(fs, h));
+    if (!is_open_unlinked_locked(fs, f))
+        err = base_refresh_locked(fs, who, f, refresh_flags_locked(fs, h));
+    /*
+     * A cached name may have led to a version that was outdated before this mount unlinked it.
+     * Without a pid, the retry of an open through /proc/PID/fd would be refused as well.
+     */
+    if (err == 0 && is_open_unlinked_locked(fs, f))
+        return may_refuse(fs, who, h) && (who->pid != 0 || !was_gone) ? -ESTALE : 0;
     /* The open version was current at this call's lookup, so it is a correct result, too. */
     if (err == -ESTALE && file_in_use_locked(f) && !may_refuse(fs, who, h))
         return 0;

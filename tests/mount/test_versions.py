@@ -70,6 +70,14 @@ def bystanders(c, m, n):
             eq(head + f.readall(), b"AAAAAAAA", name)
 
 
+def reopened(c, m, n):
+    """an unlinked file can be opened again through /proc"""
+    (m / "reopened").write_bytes(version_bytes("kept", 70_000))
+    with open(m / "reopened", "rb") as f:
+        (m / "reopened").unlink()
+        eq(version_of(pathlib.Path(f"/proc/self/fd/{f.fileno()}").read_bytes()), "kept")
+
+
 def download(c, m, n):
     """a download reads to its end after a mount deletes the file"""
     (m / "download").write_bytes(version_bytes("download", 20 * MIB))  # more than socket buffers hold
@@ -135,7 +143,8 @@ def holes(c, m, n):
         eq((n / "cut").read_bytes(), b"x" * kept + bytes(4 * MIB - kept) + b"end")
 
 
-TESTS = racing_readers, open_files, bystanders, download, adjacent_bytes, interleaved_writes, shared_blocks, holes
+TESTS = (racing_readers, open_files, bystanders, reopened, download, adjacent_bytes, interleaved_writes,
+         shared_blocks, holes)
 CLUSTERS = {
     "rocksdb": lambda: Cluster(base_port=PORT, fsync="never"),
     "memory": lambda: Cluster(base_port=PORT, store="memory"),

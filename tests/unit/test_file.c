@@ -565,6 +565,25 @@ static void a_queued_append_of_unknown_outcome_is_not_repeated_in_a_replacement(
     assert_holds(w, "f", "other");
 }
 
+static void an_open_that_races_with_a_local_rename_gets_no_outdated_version(void **state)
+{
+    struct world *w = *state;
+    struct handle *reader, *late;
+    uint64_t id;
+
+    mounted_put(&w->a, "f", "outdated");
+    mounted_put(&w->a, "g", "next");
+    reader = mounted_open(&w->a, "f", O_RDONLY, &id);
+    mounted_put(&w->b, "f", "current");
+    assert_int_equal(fs_rename(w->a.fs, &w->a.root, 1, "g", 1, "f", false), 0);
+    w->a.root.pid = 1;
+    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &late), -ESTALE);
+    /* Only an open through /proc/PID/fd comes back to the same inode. */
+    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &late), 0);
+    mounted_close(&w->a, late);
+    mounted_close(&w->a, reader);
+}
+
 struct on_handle {
     struct mounted *m;
     struct handle *h;
@@ -1223,6 +1242,7 @@ int main(int argc, char **argv)
         TEST(an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes),
         TEST(a_file_deleted_after_an_append_of_unknown_outcome_does_not_come_back),
         TEST(an_append_of_unknown_outcome_is_found_behind_many_later_ones),
+        TEST(an_open_that_races_with_a_local_rename_gets_no_outdated_version),
         TEST(a_queued_append_of_unknown_outcome_is_not_repeated_in_a_replacement),
         TEST(a_new_file_is_no_longer_new_once_it_is_stored_though_it_was_written_meanwhile),
         TEST(a_new_file_that_is_deleted_once_it_is_stored_comes_back_only_with_new_contents),
