@@ -32,6 +32,7 @@ xxhash = dependency('libxxhash', version: '>=0.8.1')
 microhttpd = dependency('libmicrohttpd', version: '>=0.9.75')
 hiredis = dependency('hiredis', version: '>=0.14')
 fuse3 = dependency('fuse3', version: '>=3.14')
+libarchive = dependency('libarchive', version: '>=3.6')
 rocksdb = cc.find_library('rocksdb', has_headers: 'rocksdb/c.h')
 # RocksDB's pkg-config file is not installed everywhere, and carries C++ flags: use only its version.
 rocksdb_pc = dependency('rocksdb', method: 'pkg-config', required: false)
@@ -42,6 +43,7 @@ endif
 subdir('common')
 subdir('node')
 subdir('fs')
+subdir('ctl')
 
 if get_option('tests') or get_option('fuzz')
   paths = import('fs')

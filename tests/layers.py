@@ -12,6 +12,7 @@ LAYERS = {
     "common": ["base", "proto", "ring", "io", "transport", "client", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica", "repair", "http", "routes", ""],
     "fs": ["base", "cache", "core", "file", "vfs", "ops", ""],
+    "ctl": ["archive", ""],
 }
 
 

@@ -28,6 +28,7 @@ sanitized = get_option('b_sanitize') != 'none'
 test_env = {
   'KVNODE': meson.project_build_root() / 'node/kvnode',
   'KVFS': meson.project_build_root() / 'fs/kvfs',
+  'KVCTL': meson.project_build_root() / 'ctl/kvctl',
   'KVFS_TEST_SANITIZED': sanitized ? '1' : '',
   'ASAN_OPTIONS': 'abort_on_error=1:detect_leaks=1:quarantine_size_mb=32',
   'UBSAN_OPTIONS': 'halt_on_error=1:print_stacktrace=1',
@@ -57,7 +58,7 @@ on_plain = ['articles', 'big', 'builds', 'data', 'dirs', 'disk', 'feed', 'full_d
   'sqlite', 'two_mounts']
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', check: true)
-defaults += {'depends': [kvnode, kvfs, preloads]}
+defaults += {'depends': [kvnode, kvfs, kvctl, preloads]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)

@@ -14,8 +14,8 @@ claim() {
         echo "ok $1"
     fi
 }
-sources=$(find common node fs tests -name '*.[ch]' | sort)
-product=$(grep -E '^(common|node|fs)/' <<<"$sources")
+sources=$(find common node fs ctl tests -name '*.[ch]' | sort)
+product=$(grep -E '^(common|node|fs|ctl)/' <<<"$sources")
 including() { grep -nE "^#include [<\"]$1" $2 /dev/null; } # PATTERN FILES: the lines that include it
 only_in() { including "$1" "$sources" | grep -vE "^($2):"; } # PATTERN FILES-THAT-MAY: the same lines in all other files
 
@@ -26,9 +26,10 @@ claim "the modules of common that do no I/O include only each other" \
 claim "only curl_loop.h includes curl" "$(only_in 'curl/' 'common/transport/curl_loop\.h')"
 claim "curl_loop.h and streams.h are private to common/transport" \
     "$(only_in 'common/transport/(curl_loop|streams)\.h' 'common/transport/([a-z_]+\.c|streams\.h)')"
-claim "only config*.c, json.c and tests include jansson" \
-    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|tests/.*')"
+claim "only config*.c, json.c, kvctl and tests include jansson" \
+    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|ctl/[a-z_]+\.c|tests/.*')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
+claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
 claim "microhttpd is private to node/http" "$(only_in 'microhttpd|MHD_' 'node/http/([a-z_]+\.c|exchange\.h)|tests/.*')"
 claim "exchange.h is private to node/http" "$(only_in 'node/http/exchange' 'node/http/[a-z_]+\.c')"
 claim "only redis_link.c includes hiredis" "$(only_in 'hiredis' 'node/store/redis/redis_link\.c')"

@@ -1,0 +1,21 @@
+/* http_request.h - one blocking request to a node's HTTP API, for command-line tools. */
+#ifndef KVFS_COMMON_TRANSPORT_HTTP_REQUEST_H
+#define KVFS_COMMON_TRANSPORT_HTTP_REQUEST_H
+
+#include "common/ring/config.h"
+
+struct http_request {
+    const char *method;
+    const char *target; /* path and query, already escaped */
+    struct span json;   /* the body; may be empty */
+    uint32_t timeout_ms;
+};
+
+/*
+ * Appends the response body to *body and returns the HTTP status. Without a response it returns
+ * -EHOSTDOWN or -ENOMEM, with the reason in err. Any thread, after transport_http_setup().
+ */
+int http_request(const struct config *cfg, unsigned node, const struct http_request *request,
+                 struct buf *body, struct err *err);
+
+#endif

@@ -1,0 +1,26 @@
+/* connection.h - how commands reach the cluster. All calls block, and return 0 or -errno. */
+#ifndef KVFS_CTL_CONNECTION_H
+#define KVFS_CTL_CONNECTION_H
+
+#include "common/cluster/cluster.h"
+#include "common/transport/http_request.h"
+#include "ctl/command.h"
+
+/* Sets ctl->cfg, unless it is set. */
+int ctl_load_config(struct ctl *ctl, struct err *err);
+/* Sets ctl->cfg and ctl->cluster, and waits for a quorum. */
+int ctl_connect(struct ctl *ctl, struct err *err);
+void ctl_close(struct ctl *ctl);
+
+/*
+ * Sends a request to the first node that responds, so it must be safe to repeat. Replaces *body,
+ * which the caller frees even after an error. A status other than 2xx is an error with the node's
+ * explanation: -EACCES for 401 and 403, otherwise as status_to_errno().
+ */
+int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf *body,
+                struct err *err);
+/* The same for one node. Any thread, after ctl_load_config(). */
+int ctl_request_node(const struct ctl *ctl, unsigned node, const struct http_request *request,
+                     struct buf *body, struct err *err);
+
+#endif

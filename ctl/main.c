@@ -1,0 +1,63 @@
+/*
+ * main.c - kvctl, the administration tool. Each command has a file of its name; they share:
+ *
+ *   command      the command line and its help
+ *   connection   cluster.json, the cluster client, requests to the HTTP API
+ *   output       tables, JSON and messages
+ *   progress     the progress bar
+ */
+#include <errno.h>
+#include <locale.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "ctl/command.h"
+#include "ctl/connection.h"
+#include "ctl/output.h"
+
+extern const struct command upgrade_command;
+
+static const struct command *const commands[] = {
+    &upgrade_command,
+    NULL,
+};
+
+static int exit_code_of(int result)
+{
+    if (result == -EHOSTDOWN)
+        return EXIT_UNAVAILABLE;
+    if (result == -EACCES)
+        return EXIT_DENIED;
+    return result < 0 ? EXIT_FAILED : result;
+}
+
+int main(int argc, char **argv)
+{
+    struct ctl ctl = {0};
+    struct err err = {0};
+    int result;
+
+    log_open_std();
+    setvbuf(stderr, NULL, _IOLBF, 0);
+    log_open("kvctl", LOG_LEVEL_ERROR);
+    setlocale(LC_CTYPE, "C.UTF-8"); /* keys and node ids are UTF-8 whatever the user's locale */
+    signal(SIGPIPE, SIG_IGN);
+    signal(SIGXFSZ, SIG_IGN);
+
+    result = command_parse(commands, argc, argv, &ctl, &err);
+    if (result == EXIT_OK && ctl.command != NULL)
+        result = ctl.command->run(&ctl, &err);
+    ctl_close(&ctl);
+    if ((fflush(stdout) != 0 || ferror(stdout)) && result == EXIT_OK)
+        result = err_set(&err, -EIO, "cannot write to standard output");
+
+    if (result != EXIT_OK && err.msg[0] != '\0')
+        output_warn("%s", err.msg);
+    else if (result < 0)
+        output_warn("%s", strerror(-result));
+    if (result == EXIT_USAGE)
+        fputs("Try 'kvctl --help'.\n", stderr);
+    return exit_code_of(result);
+}

@@ -1,0 +1,60 @@
+/* progress.c - draws the progress bar. */
+#include "ctl/progress.h"
+
+#include <inttypes.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/minmax.h"
+#include "ctl/output.h"
+
+#define REDRAW_US 100000u
+#define FULL_BAR "########################"
+
+static double elapsed_s(const struct progress *p)
+{
+    return (double)(clock_awake_us() - p->started_us + 1) / 1e6;
+}
+
+static int terminal_width(void)
+{
+    struct winsize size;
+
+    return ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : 80;
+}
+
+void progress_start(struct progress *p)
+{
+    *p = (struct progress){.visible = output_is_interactive(), .started_us = clock_awake_us()};
+}
+
+void progress_update(struct progress *p)
+{
+    char bar[48] = "", line[128];
+
+    if (!p->visible || clock_awake_us() - p->drawn_us < REDRAW_US)
+        return;
+    p->drawn_us = clock_awake_us();
+    if (p->total > 0) {
+        double part = (double)min_u64(p->done, p->total) / (double)p->total;
+        int width = sizeof(FULL_BAR) - 1;
+
+        snprintf(bar, sizeof(bar), "[%-*.*s] %3d%%  ", width, (int)(part * width), FULL_BAR,
+                 (int)(part * 100));
+    }
+    snprintf(line, sizeof(line), "%s%" PRIu64 " keys  %s  %s/s", bar, p->n_keys,
+             output_size(p->n_bytes).text,
+             output_size((uint64_t)((double)p->n_bytes / elapsed_s(p))).text);
+    fprintf(stderr, "\r%.*s\033[K", terminal_width() - 1, line);
+    fflush(stderr);
+}
+
+double progress_end(struct progress *p)
+{
+    if (p->visible) {
+        fputs("\r\033[K", stderr);
+        fflush(stderr);
+    }
+    return elapsed_s(p);
+}

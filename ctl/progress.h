@@ -1,0 +1,23 @@
+/* progress.h - counts keys and bytes, and shows a progress bar if stderr is a terminal. */
+#ifndef KVFS_CTL_PROGRESS_H
+#define KVFS_CTL_PROGRESS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct progress {
+    /* The caller updates these. */
+    uint64_t n_keys, n_bytes;
+    uint64_t done, total; /* in any unit; total 0: unknown, so only the counts are shown */
+
+    bool visible;
+    uint64_t started_us, drawn_us;
+};
+
+void progress_start(struct progress *p);
+/* Redraws the bar, at most ten times a second. */
+void progress_update(struct progress *p);
+/* Erases the bar, and returns the seconds since the start. */
+double progress_end(struct progress *p);
+
+#endif
