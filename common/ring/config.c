@@ -27,7 +27,11 @@
 #define HOST_LEN_MAX 253u        /* of a DNS name */
 
 static const char *const top_fields[] = {"nodes", "replication_factor", "virtual_nodes",
-                                         "hash",  "max_value_size",     "query_plus"};
+                                         "hash",  "max_value_size",     "query_plus",
+                                         "tls",   "auth"};
+static const char *const tls_fields[] = {"ca_file", "mode"};
+static const char *const auth_fields[] = {"admin_sha256", "node_token_file", "token_file",
+                                          "allow_anonymous"};
 static const char *const node_fields[] = {"id", "addr"};
 
 #define N_ELEMENTS(a) (sizeof(a) / sizeof((a)[0]))
@@ -393,6 +397,130 @@ static int get_nodes(json_t *top, struct config *c, struct err *err)
     return e;
 }
 
+/* --- tls and auth ----------------------------------------------------------------------------- */
+
+char *config_resolve_path(const char *beside, const char *path)
+{
+    const char *slash = beside != NULL ? strrchr(beside, '/') : NULL;
+    const char *dir = slash != NULL ? beside : "";
+    int dir_len = slash != NULL ? (int)(slash + 1 - beside) : 0;
+    char *cwd, *out = NULL;
+
+    if (path[0] == '/')
+        return strdup(path);
+    if (dir[0] == '/')
+        return asprintf(&out, "%.*s%s", dir_len, dir, path) < 0 ? NULL : out;
+    cwd = getcwd(NULL, 0);
+    if (cwd != NULL && asprintf(&out, "%s/%.*s%s", cwd, dir_len, dir, path) < 0)
+        out = NULL;
+    free(cwd);
+    return out;
+}
+
+/* Reads an optional string, borrowed from object. *out keeps its default if it is missing. */
+static int get_text(json_t *object, const char *field, const char **out, struct err *err)
+{
+    json_t *value = json_object_get(object, field);
+
+    if (value == NULL)
+        return 0;
+    if (!json_is_string(value))
+        return check_type(field, value, JSON_STRING, err);
+    if (json_string_length(value) == 0)
+        return err_set(err, -EINVAL, "%s: \"\" is empty", field);
+    *out = json_string_value(value);
+    return 0;
+}
+
+static int get_path(json_t *object, const char *field, const struct config *c, char **out,
+                    struct err *err)
+{
+    const char *path = NULL;
+    int e = get_text(object, field, &path, err);
+
+    if (path == NULL)
+        return e;
+    *out = config_resolve_path(c->path, path);
+    return *out != NULL ? 0 : err_set(err, -errno, "%s: %s", field, strerror(errno));
+}
+
+const char *config_tls_mode_name(enum tls_mode mode)
+{
+    static const char *const names[] = {"off", "allow", "prefer", "require"};
+
+    return names[mode];
+}
+
+static int get_tls(json_t *tls, struct config *c, struct err *err)
+{
+    const char *mode = "require";
+    char shown[SHOWN_LEN_MAX];
+    int e = check_fields("", tls, tls_fields, N_ELEMENTS(tls_fields), err);
+
+    if (e == 0)
+        e = get_path(tls, "ca_file", c, &c->tls.ca_file, err);
+    if (e == 0)
+        e = get_text(tls, "mode", &mode, err);
+    if (e < 0)
+        return e;
+    if (c->tls.ca_file == NULL)
+        return err_set(err, -EINVAL, "ca_file: missing");
+    for (c->tls.mode = TLS_ALLOW; c->tls.mode <= TLS_REQUIRE; c->tls.mode++)
+        if (strcmp(mode, config_tls_mode_name(c->tls.mode)) == 0)
+            return 0;
+    return err_set(err, -EINVAL, "mode: %s is not \"allow\", \"prefer\" or \"require\"",
+                   show(json_object_get(tls, "mode"), shown));
+}
+
+static int get_sha256(json_t *object, const char *field, uint8_t out[32], struct err *err)
+{
+    const char *hex = NULL;
+    int e = get_text(object, field, &hex, err);
+
+    if (hex == NULL)
+        return e;
+    /* The value is not shown: it may be a token, pasted in place of its hash. */
+    if (strlen(hex) != 64 || strspn(hex, "0123456789abcdefABCDEF") != 64)
+        return err_set(err, -EINVAL, "%s: needs 64 hexadecimal digits", field);
+    for (size_t i = 0; i < 32; i++)
+        out[i] = (uint8_t)strtoul((char[]){hex[2 * i], hex[2 * i + 1], '\0'}, NULL, 16);
+    return 0;
+}
+
+static int get_auth(json_t *auth, struct config *c, struct err *err)
+{
+    json_t *anonymous = json_object_get(auth, "allow_anonymous");
+    int e = check_fields("", auth, auth_fields, N_ELEMENTS(auth_fields), err);
+
+    if (e == 0)
+        e = get_sha256(auth, "admin_sha256", c->auth.admin_sha256, err);
+    if (e == 0)
+        e = get_path(auth, "node_token_file", c, &c->auth.node_token_file, err);
+    if (e == 0)
+        e = get_path(auth, "token_file", c, &c->auth.token_file, err);
+    if (e == 0 && anonymous != NULL && !json_is_false(anonymous))
+        e = check_type("allow_anonymous", anonymous, JSON_TRUE, err);
+    c->auth.enabled = true;
+    c->auth.allow_anonymous = json_is_true(anonymous);
+    return e;
+}
+
+/* Reads an optional object with get(). */
+static int get_section(json_t *top, const char *field,
+                       int (*get)(json_t *, struct config *, struct err *), struct config *c,
+                       struct err *err)
+{
+    json_t *section = json_object_get(top, field);
+    int e;
+
+    if (section == NULL)
+        return 0;
+    if (!json_is_object(section))
+        return check_type(field, section, JSON_OBJECT, err);
+    e = get(section, c, err);
+    return e < 0 ? err_wrap(err, e, "%s", field) : 0;
+}
+
 /* --- the whole file --------------------------------------------------------------------------- */
 
 static int make_ring(struct config *c, struct err *err)
@@ -433,6 +561,10 @@ static int get_top(json_t *top, struct config *c, struct err *err)
         e = get_choice(top, "query_plus", "literal", "space", &c->plus_is_space, err);
     if (e == 0)
         e = get_integer(top, "max_value_size", 1, VALUE_SIZE_LIMIT, &size_max, err);
+    if (e == 0)
+        e = get_section(top, "tls", get_tls, c, err);
+    if (e == 0)
+        e = get_section(top, "auth", get_auth, c, err);
     if (e < 0)
         return e;
     c->max_value_size = size_max != 0 ? size_max : VALUE_SIZE_LIMIT;
@@ -547,14 +679,19 @@ static int read_file(const char *path, struct buf *out)
 
 int config_load(const char *path, struct config **out, struct err *err)
 {
+    char *absolute = config_resolve_path(NULL, path);
     struct buf text = {0};
     int e;
 
-    e = read_file(path, &text);
+    e = absolute != NULL ? read_file(path, &text) : -errno;
     if (e < 0)
         err_set(err, e, "%s: %s", path, strerror(-e));
     else
         e = config_parse(path, buf_span(&text), out, err);
+    if (e == 0)
+        (*out)->absolute_path = absolute;
+    else
+        free(absolute);
     buf_fini(&text);
     return e;
 }
@@ -570,6 +707,10 @@ void config_free(struct config *c)
     }
     free(c->nodes);
     ring_free(c->ring);
+    free(c->tls.ca_file);
+    free(c->auth.node_token_file);
+    free(c->auth.token_file);
+    free(c->absolute_path);
     free(c->path);
     free(c);
 }

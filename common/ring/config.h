@@ -15,12 +15,33 @@ struct config_node {
     uint16_t port;
 };
 
+/* Processes in neighbouring modes work together, so a running cluster can step through them. */
+enum tls_mode {
+    TLS_OFF,
+    TLS_ALLOW,   /* serve both HTTP and HTTPS, connect with HTTP */
+    TLS_PREFER,  /* serve both, connect with HTTPS */
+    TLS_REQUIRE, /* HTTPS only */
+};
+
+/* The paths in these two are absolute, or NULL if not given. config_load() opens none of them. */
+struct config_tls {
+    enum tls_mode mode;
+    char *ca_file; /* given unless TLS_OFF */
+};
+
+struct config_auth {
+    bool enabled, allow_anonymous;
+    uint8_t admin_sha256[32]; /* zeros: not given */
+    char *node_token_file, *token_file;
+};
+
 /*
  * Immutable after config_load(). Nodes are sorted by id; their index here is the node index
  * everywhere (ring.h).
  */
 struct config {
     char *path;
+    char *absolute_path; /* NULL if it was parsed from memory */
     unsigned n_nodes;
     struct config_node *nodes;
     unsigned replication_factor, virtual_nodes;
@@ -28,6 +49,8 @@ struct config {
     uint64_t max_value_size;
     uint64_t flat_size_max; /* the same for format 1, which has a lower default */
     bool plus_is_space;     /* "query_plus": "space" */
+    struct config_tls tls;
+    struct config_auth auth;
     struct ring *ring;
 };
 
@@ -36,7 +59,7 @@ struct config {
  * nodes[2].addr: port 70000 is above 65535"). 0, -EINVAL, -ENOMEM, or why the file cannot be read.
  */
 int config_load(const char *path, struct config **out, struct err *err);
-/* The same from memory; path appears only in messages. */
+/* The same from memory; path is for messages and relative paths. */
 int config_parse(const char *path, struct span text, struct config **out, struct err *err);
 void config_free(struct config *c);
 /* Returns the index of the node with this id, or -ENOENT. */
@@ -51,7 +74,7 @@ int config_check_client(const struct config *c, struct err *err);
 void config_ring_json(const struct config *c, struct buf *out);
 const char *config_hash_name(const struct config *c); /* as in cluster.json */
 /*
- * config_json() appends the whole configuration as a cluster.json, defaults included.
+ * config_json() appends the configuration as a cluster.json: with defaults, without tls and auth.
  * config_owners_json() appends the replicas of a key: the JSON of GET /replicas/{key}, and of the
  * text of a 421. Both end in a newline. out->err: out of memory.
  */
@@ -62,6 +85,12 @@ void config_owners_json(const struct config *c, struct span key, struct buf *out
  * "another ring: replication_factor: 2 there, 3 in cluster.json".
  */
 void config_ring_compare(const struct config *c, struct span theirs, struct err *why);
+/*
+ * Returns path made absolute: malloced, or NULL with errno set. A relative one starts in the
+ * directory of the file `beside`, or in the working directory if that is NULL.
+ */
+char *config_resolve_path(const char *beside, const char *path);
+const char *config_tls_mode_name(enum tls_mode mode); /* as in cluster.json, or "off" */
 /* Splits HOST:PORT. *host is malloced. 0, -ENOMEM, or -EINVAL with the reason in err. */
 int config_split_addr(const char *addr, char **host, uint16_t *port, struct err *err);
 
