@@ -20,18 +20,24 @@ static bool is_loopback(const char *list)
     return false;
 }
 
+bool address_is_loopback(struct span bound)
+{
+    char *list = bound.len > 0 ? strndup((const char *)bound.data, bound.len) : NULL;
+    bool loopback = list != NULL && is_loopback(list);
+
+    free(list);
+    return loopback;
+}
+
 /* Debian maps a machine's own name to 127.0.1.1. */
 static void warn_if_unreachable(const char *advertised, struct span bound)
 {
-    char *list = bound.len > 0 ? strndup((const char *)bound.data, bound.len) : NULL;
-
-    if (list != NULL && is_loopback(list) && !is_loopback(advertised))
+    if (address_is_loopback(bound) && !is_loopback(advertised))
         log_event(LOG_LEVEL_WARN, "loopback-only",
-                  "addr=%s bound=%s reason=\"the name resolves to loopback here\" "
+                  "addr=%s bound=%.*s reason=\"the name resolves to loopback here\" "
                   "effect=\"other machines cannot connect\" "
                   "remedy=\"correct /etc/hosts, or start with --listen 0.0.0.0%s\"",
-                  advertised, list, strrchr(advertised, ':'));
-    free(list);
+                  advertised, (int)bound.len, (const char *)bound.data, strrchr(advertised, ':'));
 }
 
 int address_bind(const struct options *opts, const char *advertised, struct listener **out,

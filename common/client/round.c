@@ -787,7 +787,7 @@ bool round_damage_awaited(const struct round *r)
 /* Returns the error of leg i if asking it again cannot cure that, else 0. */
 static int lasting_err(const struct round *r, unsigned i)
 {
-    static const int lasting[] = {-ENOSPC, -EBADE, -EFBIG, -EINVAL, -ENAMETOOLONG};
+    static const int lasting[] = {-ENOSPC, -EBADE, -EFBIG, -EINVAL, -ENAMETOOLONG, -EACCES};
     const struct leg *leg = &r->legs[i];
 
     for (size_t k = 0; k < sizeof lasting / sizeof lasting[0]; k++)

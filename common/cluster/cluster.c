@@ -118,6 +118,8 @@ static void on_probed(void *arg, unsigned node, const struct hello_result *res)
     is_news = !akin && (was_akin || (res->err == -EBADE && strcmp(why.msg, sign->why.msg) != 0));
     c->akin[node] = akin;
     sign->why = why;
+    sign->denied = res->err == -EACCES;
+    sign->read_only = res->answer.read_only;
     c->answers[node] = why.msg[0] == '\0';
     pthread_cond_broadcast(&c->ready_changed);
     pthread_mutex_unlock(&c->ready_lock);
@@ -178,6 +180,26 @@ static int explain_not_ready_locked(const struct cluster *c, struct err *err)
     return code;
 }
 
+bool cluster_is_read_only(struct cluster *c)
+{
+    bool read_only = false;
+
+    pthread_mutex_lock(&c->ready_lock);
+    for (unsigned i = 0; i < c->opts.cfg->n_nodes; i++)
+        read_only |= c->signs[i].read_only;
+    pthread_mutex_unlock(&c->ready_lock);
+    return read_only;
+}
+
+static bool is_denied_locked(const struct cluster *c)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < c->opts.cfg->n_nodes; i++)
+        n += c->signs[i].denied;
+    return n > c->opts.cfg->n_nodes / 2;
+}
+
 int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
 {
     struct timespec limit = clock_after_us((uint64_t)timeout_ms * 1000);
@@ -185,12 +207,14 @@ int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
 
     pthread_mutex_lock(&c->ready_lock);
     while (!c->closing && !ring_covered(c->opts.cfg->ring, c->answers) &&
-           ring_covered(c->opts.cfg->ring, c->akin) && code == 0)
+           ring_covered(c->opts.cfg->ring, c->akin) && !is_denied_locked(c) && code == 0)
         code = -pthread_cond_timedwait(&c->ready_changed, &c->ready_lock, &limit);
     if (c->closing)
         code = err_set(err, -EHOSTDOWN, "the connection to the cluster is being closed");
     else if (ring_covered(c->opts.cfg->ring, c->answers))
         code = 0;
+    else if (is_denied_locked(c))
+        code = err_set(err, -EACCES, "access denied: the token is missing, unknown or revoked");
     else if (!ring_covered(c->opts.cfg->ring, c->akin))
         code = explain_strange_locked(c, err);
     else

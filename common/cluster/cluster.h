@@ -42,6 +42,8 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
 void cluster_stop(struct cluster *c);
 void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
 struct health *cluster_health(struct cluster *c);
+/* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */
+bool cluster_is_read_only(struct cluster *c);
 const struct config *cluster_config(const struct cluster *c);
 /* Returns the largest value that the cluster takes, as far as its format is known. */
 uint64_t cluster_value_size_max(struct cluster *c);
@@ -111,7 +113,8 @@ void waiter_interrupt(struct waiter *w);
 /*
  * Waits at most timeout_ms until a majority of every replica set answers. Returns 0; -EHOSTDOWN,
  * with the missing nodes and the reasons in err; -EBADE at once if that cannot succeed because of
- * nodes that hold another ring, with the fields that differ in err.
+ * nodes that hold another ring, with the fields that differ in err. -EACCES at once if a majority
+ * of the nodes refuse the token.
  */
 int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err);
 

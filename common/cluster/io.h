@@ -44,6 +44,8 @@ struct io {
 /* The outcome of the last probe of a node. */
 struct sign {
     struct err why; /* why it cannot be counted on; empty: it can, or was not heard from yet */
+    bool denied;    /* it refused our token */
+    bool read_only; /* it allows our token only to read */
 };
 
 struct cluster {

@@ -194,7 +194,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_ACCEPT:
         return MSG_SAME_VALUE | MSG_RESTORE;
     case MSG_READ:
-        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY;
+        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE;
     case MSG_LIST:
         return MSG_DELIMITER;
     case MSG_HELLO:
@@ -484,8 +484,10 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_u8(out, a->recovering);
         buf_bytes16(out, a->store);
         buf_bytes16(out, a->ailment);
-        if (!a->legacy)
+        if (!a->legacy) {
             buf_u8(out, a->undecided);
+            buf_u8(out, a->read_only);
+        }
         break;
     case ANS_ERROR:
         buf_u32(out, a->status);
@@ -540,6 +542,7 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->store = cursor_bytes16(c);
         a->ailment = cursor_bytes16(c);
         a->undecided = !a->legacy && get_bool(c);
+        a->read_only = !a->legacy && get_bool(c);
         break;
     case ANS_ERROR:
         a->status = cursor_u32(c);

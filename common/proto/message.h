@@ -46,6 +46,8 @@ enum message_flags {
     MSG_RECORD_ONLY = 32,
     /* HELLO: enter format 2 with the request's cluster id. Without one: format_upgrade(). */
     MSG_UPGRADE = 64,
+    /* READ, from a client that may not write: answer with the record of a quorum read. */
+    MSG_SETTLE = 128,
 };
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */
@@ -189,6 +191,7 @@ struct answer {
     uint64_t disk_free, disk_total, n_keys, n_bytes;
     uint8_t recovering;  /* HELLO: enum node_state */
     bool undecided;      /* HELLO: its store is new, and has not learned the cluster's format */
+    bool read_only;      /* HELLO: the sender's token may not write */
     struct span store;   /* HELLO: its kind, "rocksdb"; HELLO_TEXT_MAX bytes at most */
     struct span ailment; /* HELLO: why the store fails, for people; empty: it works. Same limit */
     bool same;           /* DIGEST: equal to the request's digest */

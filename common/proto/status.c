@@ -19,6 +19,8 @@ static const struct row {
     {0, 204, "No Content"},
     {0, 206, "Partial Content"},
     {EINVAL, 400, "Bad Request"},
+    {EACCES, 403, "Forbidden"},
+    {EACCES, 401, "Unauthorized"},
     {ENOENT, 404, "Not Found"},
     {EOPNOTSUPP, 405, "Method Not Allowed"},
     {ETIMEDOUT, 504, "Gateway Timeout"},
@@ -45,7 +47,6 @@ static const struct row {
     {EINTR, 503, "Service Unavailable"}, /* stopping */
     {ENOSPC, 507, "Insufficient Storage"},
     {EIO, 304, "Not Modified"}, /* our own programs never ask for it */
-    {EIO, 403, "Forbidden"},
 };
 
 #define N_ROWS (sizeof(table) / sizeof(table[0]))
