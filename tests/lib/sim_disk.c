@@ -48,11 +48,19 @@ struct sim_disk {
     size_t n_log, log_cap;
     struct buf lost; /* references of the blocks that damage has removed */
     bool changed;    /* since closure was checked */
+    bool has_stats;
+    struct store_stats stats;
 };
 
 static struct sim_disk *disk_of(struct store *s)
 {
     return container_of(s, struct sim_disk, store);
+}
+
+static void note_change(struct sim_disk *d)
+{
+    d->changed = true;
+    d->has_stats = false;
 }
 
 /* --- copies ---------------------------------------------------------------------------------- */
@@ -141,7 +149,7 @@ static void inner_set_block(struct sim_disk *d, struct block_ref ref, struct spa
                             : d->inner->ops->blocks_drop(d->inner, &ref, 1);
 
     assert(err == 0);
-    d->changed = true;
+    note_change(d);
 }
 
 /* --- what was not synced --------------------------------------------------------------------- */
@@ -175,7 +183,7 @@ static struct unsynced *log_append(struct sim_disk *d)
 /* Notes what a change replaces, so that it can be lost; or syncs all earlier changes with it. */
 static void log_note(struct sim_disk *d, struct span key)
 {
-    d->changed = true;
+    note_change(d);
     if (d->sim->opts.sync_us == 0)
         log_forget(d, d->n_log);
     else
@@ -411,12 +419,14 @@ static int disk_state_get(struct store *s, const char *name, struct buf *out)
     return inner->ops->state_get(inner, name, out);
 }
 
-/* The machine's free space must not make two runs differ. */
+/* The machine's free space must not make two runs differ, and is slow to look up. */
 static int disk_stats(struct store *s, struct store_stats *out)
 {
-    struct store *inner = disk_of(s)->inner;
-    int err = inner->ops->stats(inner, out);
+    struct sim_disk *d = disk_of(s);
+    int err = d->has_stats ? 0 : d->inner->ops->stats(d->inner, &d->stats);
 
+    d->has_stats = err == 0;
+    *out = d->stats;
     out->disk_free = out->disk_total = 1ull << 40;
     return err;
 }
@@ -570,6 +580,7 @@ void sim_disk_free(struct sim_disk *d)
 
 struct store *sim_disk_open(struct sim_disk *d)
 {
+    note_change(d);
     d->broken = d->dead = false;
     d->trap = NULL;
     if (d->hides)
@@ -627,5 +638,6 @@ void sim_disk_forget_floor(struct sim_disk *d)
 
 struct store *sim_disk_inside(struct sim_disk *d)
 {
+    note_change(d); /* the caller may write */
     return d->inner;
 }
