@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -234,7 +235,7 @@ int spool_new_file(size_t cap, struct blob **out)
 
     if (err == 0)
         return 0;
-    data = (fallback_bytes += cap) <= FALLBACK_MAX ? malloc(cap) : NULL;
+    data = atomic_fetch_add(&fallback_bytes, cap) + cap <= FALLBACK_MAX ? malloc(cap) : NULL;
     b = data != NULL ? blob_borrow(data, cap, free_fallback, NULL) : NULL;
     if (b == NULL) {
         free_fallback(NULL, data, cap);
