@@ -4,8 +4,7 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 
-/* Upper bounds in microseconds. */
-static const uint64_t buckets[PROM_N_BUCKETS] = {
+const uint64_t prom_bounds_us[PROM_N_BUCKETS] = {
     100, 250, 500, 1000, 2500, 5000, 10000, 25000, 50000, 100000, 250000, 500000, 1000000, 5000000};
 
 void prom_head(struct buf *out, const char *name, const char *type, const char *help)
@@ -17,6 +16,12 @@ void prom_gauge(struct buf *out, const char *name, const char *help, double valu
 {
     prom_head(out, name, "gauge", help);
     buf_addf(out, "%s %.17g\n", name, value);
+}
+
+void prom_counter(struct buf *out, const char *name, const char *help, uint64_t value)
+{
+    prom_head(out, name, "counter", help);
+    buf_addf(out, "%s %" PRIu64 "\n", name, value);
 }
 
 void prom_label(struct buf *out, const char *value)
@@ -35,7 +40,7 @@ void prom_times_add(struct prom_times *t, uint64_t took_us)
 {
     unsigned b = 0;
 
-    while (b < PROM_N_BUCKETS && took_us > buckets[b])
+    while (b < PROM_N_BUCKETS && took_us > prom_bounds_us[b])
         b++;
     atomic_fetch_add(&t->n[b], 1);
     atomic_fetch_add(&t->total_us, took_us);
@@ -50,7 +55,7 @@ void prom_times_write(struct buf *out, const char *name, const char *label, cons
         n += atomic_load(&t->n[b]);
         buf_addf(out, "%s_bucket{%s=\"%s\",le=\"", name, label, value);
         if (b < PROM_N_BUCKETS)
-            buf_addf(out, "%g", (double)buckets[b] / 1e6);
+            buf_addf(out, "%g", (double)prom_bounds_us[b] / 1e6);
         else
             buf_add_str(out, "+Inf");
         buf_addf(out, "\"} %" PRIu64 "\n", n);

@@ -335,6 +335,20 @@ struct ask_result {
 typedef void ask_done_fn(void *arg, struct ask_result *res);
 struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn *done, void *arg);
 
+/* Fetches a document of up to 4 MiB from one node's HTTP API, on a connection of its own. */
+struct get_args {
+    unsigned node;
+    const char *target; /* path and query; borrowed during the call */
+    uint32_t timeout_ms;
+};
+struct get_result {
+    int err; /* 0 for status 200; else what the status or the transport says */
+    struct err why;
+    struct buf body; /* done() may take it, leaving {0} */
+};
+typedef void get_done_fn(void *arg, struct get_result *res);
+struct op *client_get(struct client *c, const struct get_args *args, get_done_fn *done, void *arg);
+
 /*
  * A WRITE that changes nothing: stores the newest record again under a fresh ballot with a counter
  * above `above`, even if a majority holds it already, and waits for the other replicas until its

@@ -1,5 +1,5 @@
 /*
- * client_ask.c - one message to one node: HELLO, and what repair asks of a single replica. No
+ * client_ask.c - one request to one node: HELLO, what repair asks of a single replica, or a GET. No
  * quorum, no second try.
  */
 #include <errno.h>
@@ -105,4 +105,72 @@ struct op *client_hello(struct client *c, const struct hello_args *args, hello_d
     a->hello_done = done;
     a->hello_arg = arg;
     return op;
+}
+
+/* --- GET -------------------------------------------------------------------------------------- */
+
+#define BODY_LEN_MAX (4U << 20)
+
+struct get_op {
+    struct op op;
+    struct stream stream;
+    struct buf body;
+    get_done_fn *done;
+    void *arg;
+};
+
+static void get_finish(struct op *op, int err)
+{
+    struct get_op *g = container_of(op, struct get_op, op);
+    struct transport *t = op->c->opts.transport;
+    struct get_result res = {.err = err, .body = g->body};
+
+    t->ops->stream_close(t, &g->stream);
+    if (err < 0) {
+        buf_fini(&res.body);
+        err_set(&res.why, err, "%s: %s", client_node_name(op->c, g->stream.node),
+                transport_strerror(err));
+    }
+    g->done(g->arg, &res);
+    buf_fini(&res.body);
+    op_fini(op);
+    free(g);
+}
+
+static void on_data(struct stream *s, struct span bytes)
+{
+    struct get_op *g = container_of(s, struct get_op, stream);
+
+    if (bytes.len > BODY_LEN_MAX - g->body.len)
+        get_finish(&g->op, -EFBIG);
+    else
+        buf_add_span(&g->body, bytes);
+}
+
+static void on_ended(struct stream *s, int err)
+{
+    struct get_op *g = container_of(s, struct get_op, stream);
+
+    get_finish(&g->op, err < 0 ? err : g->body.err);
+}
+
+struct op *client_get(struct client *c, const struct get_args *args, get_done_fn *done, void *arg)
+{
+    struct transport *t = c->opts.transport;
+    struct get_op *g = calloc(1, sizeof(*g));
+    int err;
+
+    if (g == NULL || op_init(&g->op, c, (struct span){0}, OP_OF_NODE, args->timeout_ms, 0) < 0) {
+        free(g);
+        return NULL;
+    }
+    g->op.on_end = get_finish;
+    g->done = done;
+    g->arg = arg;
+    g->stream = (struct stream){
+        .node = args->node, .target = args->target, .data = on_data, .ended = on_ended};
+    err = t->ops->stream_open(t, &g->stream);
+    if (err < 0)
+        op_fail_soon(&g->op, err);
+    return &g->op;
 }

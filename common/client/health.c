@@ -17,6 +17,7 @@ struct health {
     struct health_about *about; /* separate: nodes[i] is copied for every message */
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
+    _Atomic uint64_t n_quorum_failures;
     _Atomic uint64_t cluster; /* changed under lock, like the next */
     bool pinned;
 };
@@ -346,4 +347,14 @@ uint64_t health_node_deadline_ms(const struct health *h, unsigned node, uint64_t
     /* Another thread may have heard from the node after the caller read the clock. */
     passed_us = now_us > info.node_clock_at_us ? now_us - info.node_clock_at_us : 0;
     return info.node_clock_ms + passed_us / 1000 + budget_ms;
+}
+
+void health_count_quorum_failure(struct health *h)
+{
+    h->n_quorum_failures++;
+}
+
+uint64_t health_quorum_failures(const struct health *h)
+{
+    return h->n_quorum_failures;
 }

@@ -122,4 +122,8 @@ uint64_t health_node_deadline_ms(const struct health *h, unsigned node, uint64_t
 /* how often to send HELLO to a node that is recovering, and from one that is to all others */
 #define HEALTH_PROBE_RECOVERING_US 100000u
 
+/* Counts the operations of this process that failed for lack of a quorum. */
+void health_count_quorum_failure(struct health *h);
+uint64_t health_quorum_failures(const struct health *h);
+
 #endif

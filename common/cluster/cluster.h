@@ -81,6 +81,7 @@ int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
                         void *arg);
 int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_fn *done, void *arg);
+int cluster_get_async(struct cluster *c, const struct get_args *args, get_done_fn *done, void *arg);
 int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
                        void *arg);
 
@@ -101,6 +102,8 @@ int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waite
                   struct fetch_result *out);
 int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
                   struct stage_result *out);
+int cluster_get(struct cluster *c, const struct get_args *args, struct waiter *w,
+                struct get_result *out);
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                  struct list_result *out);
 

@@ -31,6 +31,8 @@ static void task_ended(struct task *task, int *err, struct err *why)
 {
     task->op = NULL;
     list_remove(&task->link);
+    if (*err == -EHOSTDOWN && task->kind != TASK_ASK && task->kind != TASK_GET)
+        health_count_quorum_failure(task->io->c->health);
     if (*err == -EINTR && task->io->draining && !task->interrupted)
         *err = err_set(why, -EHOSTDOWN, "the connection to the cluster is being closed");
 }
@@ -50,6 +52,15 @@ static void on_ask(void *arg, struct ask_result *res)
 
     task_ended(task, &res->err, &res->why);
     task->done.ask(task->arg, res);
+    task_release(task);
+}
+
+static void on_get(void *arg, struct get_result *res)
+{
+    struct task *task = arg;
+
+    task_ended(task, &res->err, &res->why);
+    task->done.get(task->arg, res);
     task_release(task);
 }
 
@@ -118,6 +129,9 @@ static void task_fail(struct task *task)
     case TASK_ASK:
         on_ask(task, &(struct ask_result){.err = -ENOMEM});
         break;
+    case TASK_GET:
+        on_get(task, &(struct get_result){.err = -ENOMEM});
+        break;
     case TASK_READ:
         on_read(task, &read);
         break;
@@ -148,6 +162,9 @@ static void task_start(struct loop_job *job)
     switch (task->kind) {
     case TASK_ASK:
         task->op = client_ask(io->client, task->args, on_ask, task);
+        break;
+    case TASK_GET:
+        task->op = client_get(io->client, task->args, on_get, task);
         break;
     case TASK_READ:
         task->op = client_read(io->client, task->args, on_read, task);
@@ -230,6 +247,12 @@ int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_f
 {
     return task_submit_copy(
         c, &(struct task){.kind = TASK_ASK, .args = args, .done.ask = done, .arg = arg});
+}
+
+int cluster_get_async(struct cluster *c, const struct get_args *args, get_done_fn *done, void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_GET, .args = args, .done.get = done, .arg = arg});
 }
 
 int cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
@@ -481,6 +504,25 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
 
     if (err < 0) {
         *out = (struct list_result){.err = err};
+        explain_unsent(&out->why, err);
+    }
+    return out->err;
+}
+
+static void keep_get(void *arg, struct get_result *res)
+{
+    *(struct get_result *)arg = *res;
+    *res = (struct get_result){0};
+}
+
+int cluster_get(struct cluster *c, const struct get_args *args, struct waiter *w,
+                struct get_result *out)
+{
+    struct wait wait = {.task = {.kind = TASK_GET, .args = args, .done.get = keep_get, .arg = out}};
+    int err = wait_for(c, &wait, w);
+
+    if (err < 0) {
+        *out = (struct get_result){.err = err};
         explain_unsent(&out->why, err);
     }
     return out->err;

@@ -72,6 +72,7 @@ struct cluster {
 
 enum task_kind {
     TASK_ASK,
+    TASK_GET,
     TASK_READ,
     TASK_WRITE,
     TASK_WRITE_THEN,
@@ -85,6 +86,7 @@ struct task {
     const void *args;
     union {
         ask_done_fn *ask;
+        get_done_fn *get;
         read_done_fn *read;
         write_done_fn *write;
         write_then_done_fn *write_then;

@@ -140,6 +140,8 @@ void peers_metrics(struct buf *out, struct cluster *c, unsigned self)
 
     prom_gauge(out, "kvfs_cluster_format", "The format in which this process writes.",
                health_format(cluster_health(c)));
+    prom_counter(out, "kvfs_quorum_failures_total", "Operations that failed for lack of a quorum.",
+                 health_quorum_failures(cluster_health(c)));
     prom_head(out, "kvfs_peer_requests_total", "counter",
               "Requests sent to the node, without probes.");
     for (unsigned i = 0; i < cfg->n_nodes; i++) {

@@ -340,7 +340,11 @@ unsigned ring_n_points(const struct ring *r)
 
 const unsigned *ring_replicas(const struct ring *r, struct span key)
 {
-    uint64_t hash = place(r->hash, key);
+    return ring_replicas_at(r, place(r->hash, key));
+}
+
+const unsigned *ring_replicas_at(const struct ring *r, uint64_t hash)
+{
     uint32_t low = 0, high = r->n_points;
 
     /* Points before low are below the key's hash; those from high on are not. */

@@ -40,6 +40,7 @@ unsigned ring_n_points(const struct ring *r);
  * until ring_free(). Any thread; neither blocks nor allocates.
  */
 const unsigned *ring_replicas(const struct ring *r, struct span key);
+const unsigned *ring_replicas_at(const struct ring *r, uint64_t hash); /* the same by position */
 bool ring_is_replica(const struct ring *r, struct span key, unsigned node);
 
 /*
