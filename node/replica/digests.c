@@ -19,6 +19,7 @@ struct digests {
     const struct ring *ring;
     unsigned self;
     uint32_t *table_of; /* by node index: the number of its table */
+    _Atomic int64_t n_keys[N_KEY_STATES]; /* signed: a change may precede the walk */
     size_t n_words;
     _Atomic uint64_t words[]; /* tables of DIGEST_BUCKETS each */
 };
@@ -59,6 +60,8 @@ void digests_free(struct digests *d)
 void digests_copy(struct digests *to, const struct digests *from)
 {
     assert(to->n_words == from->n_words);
+    for (unsigned i = 0; i < N_KEY_STATES; i++)
+        to->n_keys[i] = from->n_keys[i];
     for (size_t i = 0; i < to->n_words; i++)
         atomic_store_explicit(&to->words[i],
                               atomic_load_explicit(&from->words[i], memory_order_relaxed),
@@ -97,6 +100,21 @@ void digests_change(struct digests *d, struct span key, struct ballot from, stru
             atomic_fetch_xor_explicit(&d->words[(size_t)table * DIGEST_BUCKETS + bucket], change,
                                       memory_order_relaxed);
     }
+}
+
+void digests_tally(struct digests *d, enum key_state from, enum key_state to)
+{
+    if (from == to)
+        return;
+    d->n_keys[from]--;
+    d->n_keys[to]++;
+}
+
+uint64_t digests_n_keys(const struct digests *d, enum key_state state)
+{
+    int64_t n = d->n_keys[state];
+
+    return n > 0 ? (uint64_t)n : 0;
 }
 
 static uint64_t xor_of(const struct digests *d, unsigned peer, unsigned first, unsigned n)

@@ -29,6 +29,11 @@ uint64_t digest_of(struct span key, struct ballot version);
 /* Counts a change of this node's record of the key; version none: it was, or is now, not there. */
 void digests_change(struct digests *d, struct span key, struct ballot from, struct ballot to);
 
+/* The keys by state. They are counted with the digests, and are exact when those are. */
+enum key_state { KEY_ABSENT, KEY_LIVE, KEY_TOMBSTONE, N_KEY_STATES };
+void digests_tally(struct digests *d, enum key_state from, enum key_state to);
+uint64_t digests_n_keys(const struct digests *d, enum key_state state);
+
 /* Both return 0 if nothing is shared with that node. */
 uint64_t digests_root(const struct digests *d, unsigned peer);
 uint64_t digests_group(const struct digests *d, unsigned peer, unsigned group);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/keypath.h"
 #include "node/replica/replica_impl.h"
 
 int present_load(struct replica *r, struct span key, bool want_value, struct present *out)
@@ -101,24 +102,41 @@ void present_damaged(struct replica *r, struct span key, struct ballot version)
 
 /* --- digests ------------------------------------------------------------------------- */
 
-/* Counts a change from what `before` holds to version `to`. The slot is locked. */
-static void count_locked(struct replica *r, struct span key, const struct present *before,
-                         struct ballot to)
+static const struct record absent;
+
+static enum key_state state_of(const struct record *rec)
 {
-    struct ballot from = before->rec.version;
+    if (ballot_is_none(rec->version))
+        return KEY_ABSENT;
+    return record_is_live(rec) ? KEY_LIVE : KEY_TOMBSTONE;
+}
+
+static void count_in(struct digests *d, struct span key, const struct record *from,
+                     const struct record *to)
+{
+    digests_change(d, key, from->version, to->version);
+    if (!key_is_internal(key))
+        digests_tally(d, state_of(from), state_of(to));
+}
+
+/* Counts a change from what `before` holds to `to`. The slot is locked. */
+static void count_locked(struct replica *r, struct span key, const struct present *before,
+                         const struct record *to)
+{
+    const struct record *from = &before->rec;
 
     if (r->fresh == NULL && !atomic_load(&r->indexed))
         return;
     if (damage_n(r->damage) > 0 && damage_uncounted(r->damage, key)) {
-        from = BALLOT_NONE;
+        from = &absent;
     } else if (before->state == PRESENT_DAMAGED_RECORD) {
         atomic_store(&r->index_needed, true); /* only a walk can tell how it was counted */
         return;
     }
     if (r->fresh != NULL)
-        digests_change(r->fresh, key, from, to);
+        count_in(r->fresh, key, from, to);
     if (atomic_load(&r->indexed))
-        digests_change(r->digests, key, from, to);
+        count_in(r->digests, key, from, to);
 }
 
 /*
@@ -134,7 +152,7 @@ static void doubt_locked(struct replica *r, struct span key, const struct presen
     atomic_fetch_add(&r->n_doubts, 1);
     err = present_load(r, key, false, &now);
     if (err == 0 && now.state != PRESENT_DAMAGED_RECORD) {
-        count_locked(r, key, before, now.rec.version);
+        count_locked(r, key, before, &now.rec);
         if (ballot_cmp(now.rec.version, to) == 0)
             damage_remove(r->damage, key); /* whole, and counted as it is */
     } else if (err < 0 || before->state != PRESENT_DAMAGED_RECORD) {
@@ -162,7 +180,7 @@ int present_put_locked(struct replica *r, struct span key, const struct present 
 {
     struct store *s = r->opts.store;
     struct block_ref old = before->rec.root;
-    bool retires = !block_is_hole(old) && !block_ref_eq(old, put->root);
+    bool retires = !block_is_hole(old) && !block_ref_eq(old, put->rec->root);
     struct pin pin;
     int err;
 
@@ -173,7 +191,7 @@ int present_put_locked(struct replica *r, struct span key, const struct present 
     if (err == -ENOSPC)
         collector_note_full(r->collector);
     if (err < 0)
-        doubt_locked(r, key, before, put->version);
+        doubt_locked(r, key, before, put->rec->version);
     if (retires) {
         leases_retire(r->leases, old);
         leases_unpin(r->leases, &pin);
@@ -182,7 +200,7 @@ int present_put_locked(struct replica *r, struct span key, const struct present 
         return err;
     if (before->state == PRESENT_DAMAGED_RECORD)
         leases_collect_later(r->leases); /* it may have named a tree */
-    count_locked(r, key, before, put->version);
+    count_locked(r, key, before, put->rec);
     damage_remove(r->damage, key);
     return 0;
 }
@@ -196,7 +214,7 @@ int present_drop_locked(struct replica *r, struct span key, const struct present
         doubt_locked(r, key, before, BALLOT_NONE);
         return err;
     }
-    count_locked(r, key, before, BALLOT_NONE);
+    count_locked(r, key, before, &absent);
     damage_remove(r->damage, key);
     return 0;
 }
@@ -229,6 +247,6 @@ int present_count(struct replica *r, struct span key, struct span record)
     if (err == -EBADMSG)
         return count_damaged(r, key);
     if (err == 0)
-        digests_change(r->fresh, key, BALLOT_NONE, rec.version);
+        count_in(r->fresh, key, &absent, &rec);
     return err == -EPROTO ? 0 : err; /* a newer program's, which nothing here can change */
 }

@@ -48,11 +48,10 @@ void present_damaged(struct replica *r, struct span key, struct ballot version);
  * replica_check_certain(). A large value that a put replaces gets a lease.
  */
 struct present_put {
-    struct ballot version;
-    struct span record, value;
+    const struct record *rec;  /* the caller has pinned its root, if it is a tree */
+    struct span record, value; /* record: rec, encoded */
     struct store_file *file; /* the store's on success */
     bool keep;
-    struct block_ref root; /* of a tree, pinned by the caller; else a hole */
 };
 int present_put_locked(struct replica *r, struct span key, const struct present *before,
                        const struct present_put *put);

@@ -156,27 +156,21 @@ const struct block_stats *replica_block_stats(const struct replica *r)
     return &r->blocks;
 }
 
-static void write_counter(struct buf *out, const char *name, const char *help, uint64_t value)
-{
-    prom_head(out, name, "counter", help);
-    buf_addf(out, "%s %llu\n", name, (unsigned long long)value);
-}
-
 void replica_write_metrics(struct replica *r, struct buf *out)
 {
     const struct block_stats *b = &r->blocks;
 
-    write_counter(out, "kvnode_blocks_stored_total", "Blocks written to the store.", b->n_stored);
-    write_counter(out, "kvnode_block_bytes_stored_total", "Bytes of blocks written to the store.",
-                  b->bytes_stored);
-    write_counter(out, "kvnode_block_bytes_served_total", "Bytes of blocks sent in responses.",
-                  b->bytes_served);
-    write_counter(out, "kvnode_blocks_collected_total", "Unreferenced blocks dropped.",
-                  b->n_collected);
-    write_counter(out, "kvnode_collections_total", "Completed block collection cycles.",
-                  b->n_cycles);
-    write_counter(out, "kvnode_collections_failed_total",
-                  "Collection cycles ended by damage or an error.", b->n_failed_cycles);
+    prom_counter(out, "kvnode_blocks_stored_total", "Blocks written to the store.", b->n_stored);
+    prom_counter(out, "kvnode_block_bytes_stored_total", "Bytes of blocks written to the store.",
+                 b->bytes_stored);
+    prom_counter(out, "kvnode_block_bytes_served_total", "Bytes of blocks sent in responses.",
+                 b->bytes_served);
+    prom_counter(out, "kvnode_blocks_collected_total", "Unreferenced blocks dropped.",
+                 b->n_collected);
+    prom_counter(out, "kvnode_collections_total", "Completed block collection cycles.",
+                 b->n_cycles);
+    prom_counter(out, "kvnode_collections_failed_total",
+                 "Collection cycles ended by damage or an error.", b->n_failed_cycles);
     prom_gauge(out, "kvnode_leases", "Staged, replaced or held values kept by a lease.",
                (double)(leases_count(r->leases) + retained_count(r->retained)));
 }

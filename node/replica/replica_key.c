@@ -224,7 +224,7 @@ static int put_locked(struct replica *r, const struct message *m, const struct p
     int err = present_put_locked(r, m->key, before, put);
 
     if (r->opts.changes != NULL)
-        changes_add(r->opts.changes, m->key, put->version, !record_is_live(&m->record));
+        changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
     return err;
 }
 
@@ -234,9 +234,8 @@ static int store_locked(struct replica_request *rq, unsigned slot, struct span r
 {
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
-    struct present_put put = {.version = m->record.version,
+    struct present_put put = {.rec = &m->record,
                               .record = record,
-                              .root = m->record.root,
                               .file = rq->file,
                               .keep = m->flags & MSG_SAME_VALUE};
     int err;
@@ -246,7 +245,7 @@ static int store_locked(struct replica_request *rq, unsigned slot, struct span r
     /* It is not as replica_foresee() saw it: only a damaged or dropped record can cause that. */
     if (rq->settled)
         return request_fail(rq, -EAGAIN, "the key changed meanwhile; the value was not kept");
-    err = promises_raise(r->promises, slot, put.version);
+    err = promises_raise(r->promises, slot, m->record.version);
     if (err == 0)
         err = put_locked(r, m, before, &put);
     if (err < 0)
