@@ -1,3 +1,5 @@
+subdir('page')
+
 node_lib = static_library('kvnodecore',
   'store/data_dir.c',
   'store/placement.c',
@@ -78,7 +80,10 @@ node_lib = static_library('kvnodecore',
   'routes/routes_admin.c',
   'routes/routes_kv.c',
   'routes/routes_list.c',
+  'routes/routes_metrics.c',
+  'routes/routes_page.c',
   'routes/routes_replica.c',
+  'routes/routes_status.c',
   'routes/routes_upgrade.c',
   'routes/routes_watch.c',
   'routes/routes_write.c',
@@ -86,6 +91,7 @@ node_lib = static_library('kvnodecore',
   'routes/upload.c',
   'routes/value_stream.c',
   'routes/watchers.c',
+  page_files,
   dependencies: [common, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, hiredis, microhttpd, rocksdb])
 

@@ -14,13 +14,13 @@ static const char *const route_names[N_ROUTES] = {
     [ROUTE_HEALTH] = "health",   [ROUTE_READY] = "ready",
     [ROUTE_STATUS] = "status",   [ROUTE_METRICS] = "metrics",
     [ROUTE_WATCH] = "watch",     [ROUTE_NONE] = "none",
-    [ROUTE_ADMIN] = "admin",
+    [ROUTE_ADMIN] = "admin",     [ROUTE_PAGE] = "page",
 };
 static const char *const methods[] = {"GET", "HEAD", "PUT", "DELETE", "POST", "other"};
 #define N_METHODS (sizeof(methods) / sizeof(methods[0]))
 /* 0: the connection was cut; the last one counts all others. */
-static const unsigned statuses[] = {0,   200, 201, 204, 206, 304, 400, 404, 405, 409, 411,
-                                    412, 413, 414, 415, 416, 421, 500, 503, 504, 507, 999};
+static const unsigned statuses[] = {0,   200, 201, 204, 206, 304, 400, 401, 403, 404, 405, 409,
+                                    411, 412, 413, 414, 415, 416, 421, 500, 503, 504, 507, 999};
 #define N_STATUSES (sizeof(statuses) / sizeof(statuses[0]))
 
 struct metrics {
@@ -102,4 +102,44 @@ void metrics_write(struct metrics *m, struct buf *out)
     for (unsigned r = 0; r < N_ROUTES; r++)
         buf_addf(out, "kvfs_http_sent_bytes_total{route=\"%s\"} %" PRIu64 "\n", route_names[r],
                  atomic_load(&m->bytes_out[r]));
+}
+
+static uint64_t count_server_errors(struct metrics *m, enum route route)
+{
+    uint64_t n = 0;
+
+    for (unsigned i = 0; i < N_METHODS; i++)
+        for (unsigned k = 0; k < N_STATUSES; k++)
+            if (statuses[k] / 100 == 5)
+                n += atomic_load(&m->requests[route][i][k]);
+    return n;
+}
+
+static void add_route(struct metrics *m, struct json *j, enum route route)
+{
+    json_key(j, route_names[route]);
+    json_begin(j, '{');
+    json_key(j, "errors");
+    json_u64(j, count_server_errors(m, route));
+    json_key(j, "buckets");
+    json_begin(j, '[');
+    for (unsigned b = 0; b <= PROM_N_BUCKETS; b++)
+        json_u64(j, atomic_load(&m->took[route].n[b]));
+    json_end(j, ']');
+    json_end(j, '}');
+}
+
+void metrics_json(struct metrics *m, struct json *j)
+{
+    json_key(j, "requests");
+    json_begin(j, '{');
+    json_key(j, "bounds_us");
+    json_begin(j, '[');
+    for (unsigned b = 0; b < PROM_N_BUCKETS; b++)
+        json_u64(j, prom_bounds_us[b]);
+    json_end(j, ']');
+    add_route(m, j, ROUTE_KV);
+    add_route(m, j, ROUTE_LIST);
+    add_route(m, j, ROUTE_REPLICA);
+    json_end(j, '}');
 }

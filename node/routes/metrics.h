@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "common/base/buf.h"
+#include "common/base/json.h"
 
 enum route {
     ROUTE_KV,
@@ -17,6 +17,7 @@ enum route {
     ROUTE_STATUS,
     ROUTE_METRICS,
     ROUTE_ADMIN,
+    ROUTE_PAGE,
     ROUTE_NONE,
     N_ROUTES
 };
@@ -32,5 +33,7 @@ void metrics_finished(struct metrics *m, enum route route, const char *method, u
 
 /* Appends all counters in the Prometheus text format. */
 void metrics_write(struct metrics *m, struct buf *out);
+/* Adds the member "requests" of /status to an open object. */
+void metrics_json(struct metrics *m, struct json *j);
 
 #endif

@@ -16,7 +16,13 @@ route_begin_fn watch_begin;
 /* routes_upgrade.c: POST /admin/upgrade */
 route_begin_fn upgrade_begin;
 /* routes_admin.c */
-route_begin_fn replicas_begin, health_begin, ready_begin, status_begin, metrics_begin;
+route_begin_fn replicas_begin, health_begin, ready_begin;
+/* routes_status.c: /status, /status/{id}, /ring */
+route_begin_fn status_begin, status_begin_relay, ring_begin;
+/* routes_metrics.c: /metrics */
+route_begin_fn metrics_begin;
+/* routes_page.c: /, /page/{file} */
+route_begin_fn page_begin_index, page_begin;
 
 /*
  * Decodes the key in a path and checks that this node serves it: with --no-forward it must store

@@ -17,7 +17,7 @@
 /* --- routing ---------------------------------------------------------------------------------- */
 
 struct route_entry {
-    const char *path; /* with a final '/', anything may follow: `rest` */
+    const char *path; /* with a final '/', except the root, anything may follow: `rest` */
     enum route route;
     bool reserved; /* served even when there are too many clients */
     route_begin_fn *begin;
@@ -33,6 +33,10 @@ static const struct route_entry routes[] = {
     {"/health", ROUTE_HEALTH, true, health_begin},
     {"/ready", ROUTE_READY, true, ready_begin},
     {"/status", ROUTE_STATUS, true, status_begin},
+    {"/status/", ROUTE_STATUS, false, status_begin_relay},
+    {"/ring", ROUTE_STATUS, true, ring_begin},
+    {"/", ROUTE_PAGE, true, page_begin_index},
+    {"/page/", ROUTE_PAGE, true, page_begin},
     {"/metrics", ROUTE_METRICS, true, metrics_begin},
     {"/admin/upgrade", ROUTE_ADMIN, false, upgrade_begin},
 };
@@ -69,7 +73,7 @@ static const struct route_entry *find_route(struct span path, struct span *rest)
 
         if (!span_has_prefix(path, name))
             continue;
-        if (name.data[name.len - 1] != '/' && path.len != name.len)
+        if ((name.len == 1 || name.data[name.len - 1] != '/') && path.len != name.len)
             continue;
         *rest = span_of(path.data + name.len, path.len - name.len);
         return &routes[i];
@@ -179,6 +183,21 @@ void *task_new(size_t size, const struct task_ops *ops, struct service *s, struc
     }
     *t = (struct task){ops, s, x};
     return t;
+}
+
+struct task *reply_json(struct exchange *x, struct buf *text)
+{
+    struct response r = {0};
+
+    buf_u8(text, '\n');
+    if (text->err != 0) {
+        buf_fini(text);
+        reply_problem(x, 503, "out of memory");
+    } else {
+        response_json(&r, 200, text);
+        exchange_reply(x, &r);
+    }
+    return NULL;
 }
 
 void reply_problem(struct exchange *x, unsigned status, const char *fmt, ...)

@@ -34,6 +34,7 @@ struct service {
     struct changes *changes;
     struct watchers *watchers;
     bool forward; /* also coordinate requests for keys that this node does not store */
+    bool exposed; /* listens beyond loopback without authentication */
     uint64_t started_us;
     struct budget memory; /* for request bodies and large answers */
     unsigned clients_max;
@@ -64,6 +65,8 @@ extern const struct server_handler service_handler;
  */
 void *task_new(size_t size, const struct task_ops *ops, struct service *s, struct exchange *x);
 
+/* Replies 200 with *text, which is JSON, and takes it. Returns NULL, for a begin function. */
+struct task *reply_json(struct exchange *x, struct buf *text);
 /* Replies with an error. */
 void reply_problem(struct exchange *x, unsigned status, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));

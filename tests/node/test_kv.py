@@ -309,7 +309,7 @@ def errors(t, c):
 
     with t.claim("an unknown path returns 404, an unknown query parameter 400 with its name"):
         problem(c.http("GET", "/nothing/here"), 404)
-        problem(c.http("GET", "/"), 404)
+        problem(c.http("GET", "/index.html"), 404)
         assert "colour" in problem(c.http("GET", "/kv?colour=red"), 400)["detail"]
         problem(c.http("GET", "/kv/x?y=1"), 400)
 

@@ -1,0 +1,56 @@
+// dom.js - builds and updates elements. Strings always become text, never markup.
+
+/** @typedef {Node | string} Child */
+
+/** @param {string} namespace */
+function builder(namespace) {
+  /** @param {string} tag @param {Record<string, string | number>} attrs @param {Child[]} content */
+  return (tag, attrs, ...content) => {
+    const element = document.createElementNS(namespace, tag);
+    for (const [name, value] of Object.entries(attrs)) element.setAttribute(name, String(value));
+    element.append(...content);
+    return element;
+  };
+}
+
+export const html = builder("http://www.w3.org/1999/xhtml");
+export const svg = builder("http://www.w3.org/2000/svg");
+
+/** @param {string} id */
+export function byId(id) {
+  return /** @type {HTMLElement} */ (document.getElementById(id));
+}
+
+/** @param {string} id */
+export function inputById(id) {
+  return /** @type {HTMLInputElement} */ (byId(id));
+}
+
+/** @param {string} id @param {() => void} action */
+export function onSubmit(id, action) {
+  byId(id).addEventListener("submit", (event) => {
+    event.preventDefault();
+    action();
+  });
+}
+
+/**
+ * Sets an element's content, replacing only what differs, so that a selection or a screen reader's
+ * position survives. Not for content with event listeners.
+ * @param {Node} parent @param {Child[]} content
+ */
+export function update(parent, ...content) {
+  content.forEach((child, i) => {
+    const next = typeof child === "string" ? new Text(child) : child;
+    const old = parent.childNodes[i];
+    if (!old) parent.appendChild(next);
+    else if (old.cloneNode().isEqualNode(next.cloneNode())) update(old, ...next.childNodes);
+    else old.replaceWith(next);
+  });
+  for (const extra of [...parent.childNodes].slice(content.length)) extra.remove();
+}
+
+/** Returns the CSS class that colours a node. @param {number} index */
+export function hue(index) {
+  return `hue-${index % 8}`;
+}

@@ -1,0 +1,36 @@
+// format.js - numbers for people.
+
+export const UNKNOWN = "–";
+
+/** @param {number} n */
+export function number(n) {
+  return n.toLocaleString("en", { maximumFractionDigits: n < 10 ? 1 : 0 });
+}
+
+/** @param {number} n @param {string} noun */
+export function count(n, noun) {
+  return `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
+}
+
+/** @param {number} n */
+export function bytes(n) {
+  const power = Math.floor(Math.log2(Math.max(n, 1)) / 10);
+  return `${number(n / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
+}
+
+/** @param {number} perSecond NaN if unknown */
+export function rate(perSecond) {
+  return Number.isNaN(perSecond) ? UNKNOWN : `${number(perSecond)}/s`;
+}
+
+/** @param {number} us NaN if unknown */
+export function latency(us) {
+  if (Number.isNaN(us)) return UNKNOWN;
+  if (us < 1e3) return `${number(us)} µs`;
+  return us < 1e6 ? `${number(us / 1e3)} ms` : `${number(us / 1e6)} s`;
+}
+
+/** @param {string} rfc3339 */
+export function date(rfc3339) {
+  return new Date(rfc3339).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
+}

@@ -1,0 +1,64 @@
+// health.js - decides what state a node is in, and what an operator should know.
+import * as format from "./format.js";
+
+/** @typedef {import("./api.js").Peer} Peer */
+/** @typedef {import("./api.js").Status} Status */
+/** @typedef {{level: "good" | "warn" | "bad" | "unknown", label: string}} State */
+/** @typedef {State & {detail: string}} Problem */
+
+// The same thresholds as in packaging/monitoring/alerts.yml.
+const DISK_FREE_MIN = 0.1;
+const CERTIFICATE_WARNING_MS = 30 * 86400e3;
+
+/** @param {Peer} peer @returns {State} */
+export function stateOf(peer) {
+  if (!peer.alive) return { level: "bad", label: "Down" };
+  if (peer.ring_agrees === false) return { level: "bad", label: "Misconfigured" };
+  if (peer.recovering) return { level: "warn", label: "Recovering" };
+  return { level: "good", label: "Healthy" };
+}
+
+/** @param {Peer} peer */
+export function isLowOnSpace({ disk_free: free = 0, disk_total: total = 0 }) {
+  return free < DISK_FREE_MIN * total;
+}
+
+/** Yields the problems that others can see. @param {Peer} peer @returns {Iterable<Problem>} */
+export function* peerProblems(peer) {
+  const { level, label } = stateOf(peer);
+  if (level === "bad") {
+    yield { level, label: `${peer.id} is ${label.toLowerCase()}`, detail: peer.last_error || "" };
+  } else if (isLowOnSpace(peer)) {
+    const detail = "It refuses writes once it is full. Delete data or add space.";
+    yield { level: "warn", label: `${peer.id} is low on space`, detail };
+  }
+}
+
+/** Yields the problems that a process reports. @param {Status} own @returns {Iterable<Problem>} */
+export function* ownProblems({ node, repair, exposed, certificate_expires: expires }) {
+  if (exposed) {
+    const detail = "Anyone who reaches its port can read and change all data. " +
+      "See docs/security.md.";
+    yield { level: "warn", label: `${node} is open without authentication`, detail };
+  }
+  if (expires && Date.parse(expires) - Date.now() < CERTIFICATE_WARNING_MS) {
+    const detail = `It is valid until ${format.date(expires)}. Renew it with kvctl cert.`;
+    yield { level: "warn", label: `${node} needs a new certificate`, detail };
+  }
+  if (repair && repair.recovering) {
+    const detail = repair.waits_for ? `Waiting: ${repair.waits_for}` : "It is copying its keys.";
+    yield { level: "warn", label: `${node} does not vote`, detail };
+  }
+  if (repair && repair.damaged > 0) {
+    const label = `${node} has ${format.count(repair.damaged, "corrupt key")}`;
+    yield { level: "warn", label, detail: "Repair is automatic, but check its disk." };
+  }
+}
+
+/** @param {Peer[]} peers @param {boolean} hasQuorum @returns {State} */
+export function verdict(peers, hasQuorum) {
+  if (!hasQuorum) return { level: "bad", label: "No quorum" };
+  return peers.every((peer) => stateOf(peer).level === "good")
+    ? { level: "good", label: "All nodes healthy" }
+    : { level: "warn", label: "Degraded, still serving" };
+}

@@ -1,0 +1,151 @@
+// main.js - the status page: signs in, polls the cluster, and renders it.
+//
+// Health comes from the /status of the origin, the process that served the page, which never waits
+// for peers. Each node's own figures are fetched separately, so a frozen node delays nothing else.
+import { explain, get, getToken, hasStatus, setToken } from "./api.js";
+import { byId, html, inputById, onSubmit, update } from "./dom.js";
+import { ownProblems, peerProblems, stateOf, verdict } from "./health.js";
+import { KeyBrowser } from "./keys.js";
+import { badge, renderNodes } from "./nodes.js";
+import { renderRing } from "./ring.js";
+import { renderTraffic } from "./traffic.js";
+
+/** @typedef {import("./api.js").Status} Status */
+/** @typedef {import("./health.js").State} State */
+/** @typedef {{status: Status, hasQuorum: boolean, samples: number[]}} Cluster */
+
+const POLL_MS = 1000;
+const POLL_TIMEOUT_MS = 3000;
+const HISTORY_LENGTH = 3; // rates are averaged over this many statuses
+const RELAYS_MAX = 3; // at a time; a browser has six connections to the origin
+
+/** @type {Map<string, Status[]>} of each process that responds, newest first */
+const histories = new Map();
+/** @type {Set<string>} the nodes whose status is to be fetched, in turn */
+const due = new Set();
+/** @type {Set<string>} those whose status is being fetched */
+const relaying = new Set();
+
+/** Adds a status to its history, which begins anew after a restart. @param {Status} status */
+function record(status) {
+  const earlier = histories.get(status.node) || [];
+  const restarted = earlier.some((old) => Number(old.uptime_s) >= Number(status.uptime_s));
+  histories.set(status.node, restarted ? [status] : [status, ...earlier].slice(0, HISTORY_LENGTH));
+}
+
+function startRelays() {
+  for (const id of [...due].slice(0, RELAYS_MAX - relaying.size)) {
+    due.delete(id);
+    relaying.add(id);
+    get(`status/${encodeURIComponent(id)}`).then(record, () => histories.delete(id)).then(() => {
+      relaying.delete(id);
+      startRelays();
+    });
+  }
+}
+
+/** @param {Status} status the origin's */
+function refreshHistories(status) {
+  record(status);
+  for (const { id, alive } of status.nodes.filter((peer) => peer.id !== status.node)) {
+    if (!alive) histories.delete(id);
+    else if (!relaying.has(id)) due.add(id);
+  }
+  startRelays();
+}
+
+/** @param {State} state @param {import("./health.js").Problem[]} problems */
+function renderSummary(state, problems) {
+  document.title = `${state.label} · kvfs`;
+  update(byId("verdict"), badge(state));
+  update(byId("problems"), ...problems.map(({ level, label, detail }) =>
+    html("li", { class: level }, html("strong", {}, `${label}.`), ` ${detail}`)));
+}
+
+/** @param {Cluster} cluster @param {State[]} states by node index */
+function renderDashboard({ status, samples }, states) {
+  update(byId("origin"), `Seen from ${status.node}`);
+  renderRing(status, states, samples);
+  renderTraffic([...histories.values()]);
+  renderNodes(status.nodes, states, histories);
+  byId("dashboard").hidden = false;
+}
+
+/** @param {Cluster} cluster */
+function render(cluster) {
+  const peers = cluster.status.nodes;
+  renderSummary(verdict(peers, cluster.hasQuorum), [
+    ...peers.flatMap((peer) => [...peerProblems(peer)]),
+    ...[...histories.values()].flatMap(([status]) => [...ownProblems(status)]),
+  ]);
+  renderDashboard(cluster, peers.map(stateOf));
+}
+
+/** Leaves nothing looking healthy. @param {unknown} error @param {Cluster} [last] */
+function renderDisconnected(error, last) {
+  const label = `Cannot read the status of ${location.host}: ${explain(error)}`;
+  const detail = "Retrying. Every node serves this page.";
+  renderSummary({ level: "bad", label: "Disconnected" }, [{ level: "bad", label, detail }]);
+  histories.clear();
+  if (!last) return;
+  renderDashboard(last, last.status.nodes.map(({ id }) => id === last.status.node
+    ? { level: "bad", label: "Unreachable" }
+    : { level: "unknown", label: "Unknown" }));
+}
+
+function askForToken() {
+  renderSummary({ level: "unknown", label: "Signed out" }, []);
+  update(byId("sign-in-error"), getToken() && "The token is wrong or has been revoked.");
+  setToken("");
+  byId("dashboard").remove();
+  byId("sign-out").hidden = true;
+  byId("sign-in").hidden = false;
+  byId("token").focus();
+}
+
+/** Reloads, so that nothing fetched with another token stays. @param {string} token */
+function switchToken(token) {
+  setToken(token);
+  location.reload();
+}
+
+/** @param {Cluster} [last] @returns {Promise<Cluster>} */
+async function fetchCluster(last) {
+  const [status, hasQuorum, { samples }] = await Promise.all([
+    get("status", POLL_TIMEOUT_MS),
+    get("ready", POLL_TIMEOUT_MS).then(
+      () => true,
+      (error) => hasStatus(error, 503) ? false : Promise.reject(error)),
+    last || get("ring"),
+  ]);
+  return { status, hasQuorum, samples };
+}
+
+/** @param {Status} status */
+async function startKeyBrowser({ nodes }) {
+  const scope = getToken() ? await get("token") : {};
+  new KeyBrowser(nodes.map(({ id }) => id), scope).start();
+}
+
+/** @param {Cluster} [last] the result of the last poll that succeeded */
+async function poll(last) {
+  try {
+    const cluster = await fetchCluster(last);
+    if (!last) await startKeyBrowser(cluster.status);
+    refreshHistories(cluster.status);
+    render(cluster);
+    setTimeout(poll, POLL_MS, cluster);
+  } catch (error) {
+    if (hasStatus(error, 401)) {
+      askForToken();
+      return;
+    }
+    renderDisconnected(error, last);
+    setTimeout(poll, POLL_MS, last);
+  }
+}
+
+onSubmit("sign-in", () => switchToken(inputById("token").value.trim()));
+byId("sign-out").addEventListener("click", () => switchToken(""));
+byId("sign-out").hidden = !getToken();
+poll();

@@ -1,0 +1,93 @@
+/* routes_metrics.c - /metrics: the state of this process, for Prometheus. */
+#include "common/base/prometheus.h"
+#include "common/cluster/peers.h"
+#include "common/io/spool.h"
+#include "node/routes/routes.h"
+
+static void write_store(struct service *s, struct buf *out)
+{
+    struct store_stats st;
+
+    prom_gauge(out, "kvfs_store_healthy", "Whether the store could last be written and synced.",
+               watch_state(s->watch) == 0);
+    if (s->store->ops->stats(s->store, &st) != 0)
+        return;
+    prom_gauge(out, "kvfs_store_keys", "Keys and tombstones in the store (an estimate).",
+               (double)st.n_keys);
+    prom_gauge(out, "kvfs_store_disk_free_bytes", "Free bytes of the file system below.",
+               (double)st.disk_free);
+    prom_gauge(out, "kvfs_store_disk_total_bytes", "Size of the file system below.",
+               (double)st.disk_total);
+}
+
+static void write_replica(struct replica *replica, struct buf *out)
+{
+    const struct digests *digests = replica_digests(replica);
+
+    prom_gauge(out, "kvfs_recovering", "Whether this node does not vote: recovering or superseded.",
+               !replica_votes(replica));
+    prom_gauge(out, "kvfs_damaged_keys", "Keys known to be corrupt on this node.",
+               (double)replica_n_damaged(replica));
+    if (digests != NULL) {
+        prom_gauge(out, "kvfs_live_keys", "Keys on this node, without tombstones.",
+                   (double)digests_n_keys(digests, KEY_LIVE));
+        prom_gauge(out, "kvfs_tombstones", "Deleted keys whose records this node still stores.",
+                   (double)digests_n_keys(digests, KEY_TOMBSTONE));
+    }
+    replica_write_metrics(replica, out);
+}
+
+static void write_repair(struct upkeep *upkeep, struct buf *out)
+{
+    struct repair_progress p;
+    struct scrub_progress scrub;
+
+    upkeep_get(upkeep, &p, &scrub);
+    prom_gauge(out, "kvfs_recovery_found_keys", "Keys found by the latest recovery.",
+               (double)p.n_found);
+    prom_gauge(out, "kvfs_recovery_done_keys", "Keys copied by the latest recovery.",
+               (double)p.n_done);
+    prom_gauge(out, "kvfs_repair_behind_keys", "Stale keys that this node has queued for repair.",
+               (double)p.n_behind);
+    prom_counter(out, "kvfs_repaired_keys_total", "Stale or corrupt keys repaired.",
+                 p.n_mended + p.n_healed);
+    prom_counter(out, "kvfs_repair_failures_total", "Repairs that failed and will be retried.",
+                 p.n_failed);
+}
+
+struct task *metrics_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    struct response r = {.status = 200};
+    struct buf *out = &r.text;
+
+    (void)rest;
+    if (!only_get(x) || !no_query(x))
+        return NULL;
+    metrics_write(s->metrics, out);
+    if (s->watchers != NULL)
+        prom_gauge(out, "kvfs_watchers", "Clients that watch this node's changes.",
+                   watchers_count(s->watchers));
+    prom_gauge(out, "kvfs_http_connections", "Open connections.", exchange_connections(x));
+    prom_gauge(out, "kvfs_memory_bytes", "Memory held by bodies and large values under way.",
+               (double)atomic_load(&s->memory.used));
+    prom_gauge(out, "kvfs_spool_bytes", "Temporary files that hold large bodies under way.",
+               (double)spool_bytes());
+    prom_gauge(out, "kvfs_uptime_seconds", "Since the process started.",
+               (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
+    prom_gauge(out, "kvfs_exposed", "Whether it listens beyond loopback without authentication.",
+               s->exposed);
+    if (s->replica != NULL) {
+        write_store(s, out);
+        write_replica(s->replica, out);
+        write_repair(s->upkeep, out);
+    }
+    peers_metrics(out, s->cluster, s->self);
+    if (out->err != 0) {
+        response_fini(&r);
+        reply_problem(x, 503, "out of memory");
+        return NULL;
+    }
+    response_header(&r, "Content-Type", "text/plain; version=0.0.4; charset=utf-8");
+    exchange_reply(x, &r);
+    return NULL;
+}

@@ -1,0 +1,236 @@
+/* routes_status.c - /status, /status/{id}, /ring: the cluster's state for kvctl and the page. */
+#include <stdlib.h>
+
+#include "common/cluster/peers.h"
+#include "common/proto/keypath.h"
+#include "node/routes/routes.h"
+
+#define RELAY_TIMEOUT_MS 2000U
+#define RING_SAMPLES 1024U /* a ring may have millions of points */
+
+static void add_number(struct json *j, const char *name, uint64_t n)
+{
+    json_key(j, name);
+    json_u64(j, n);
+}
+
+static void add_self(struct json *j, struct service *s)
+{
+    struct store_stats st;
+    struct err why;
+    int err = watch_explain(s->watch, &why);
+
+    json_key(j, "alive");
+    json_bool(j, err == 0);
+    json_key(j, "since");
+    peers_json_moment(j, watch_since_us(s->watch));
+    json_key(j, "self");
+    json_bool(j, true);
+    if (err != 0) {
+        json_key(j, "last_error");
+        json_text(j, why.msg);
+    }
+    json_key(j, "ring_agrees");
+    json_bool(j, !cluster_ring_differs(s->cluster, s->self, &why));
+    json_key(j, "store");
+    json_str(j, span_str(s->store->ops->kind));
+    peers_json_format(j, replica_cluster(s->replica));
+    add_number(j, "max_format", 2);
+    peers_json_hex(j, "incarnation", replica_incarnation(s->replica));
+    json_key(j, "recovering");
+    json_bool(j, !replica_votes(s->replica) ||
+                     health_get(cluster_health(s->cluster), s->self).recovering);
+    if (s->store->ops->stats(s->store, &st) != 0)
+        return;
+    json_key(j, "keys");
+    json_u64(j, st.n_keys);
+    json_key(j, "bytes");
+    json_u64(j, st.n_bytes);
+    json_key(j, "disk_free");
+    json_u64(j, st.disk_free);
+    json_key(j, "disk_total");
+    json_u64(j, st.disk_total);
+}
+
+/* Adds the state of the node's background work. */
+static void add_repair(struct json *j, struct service *s)
+{
+    struct repair_progress p;
+    struct scrub_progress scrub;
+
+    upkeep_get(s->upkeep, &p, &scrub);
+    json_key(j, "repair");
+    json_begin(j, '{');
+    json_key(j, "recovering");
+    json_bool(j, p.recovering);
+    add_number(j, "keys_found", p.n_found);
+    add_number(j, "keys_recovered", p.n_done);
+    json_key(j, "waits_for");
+    json_text(j, p.waits_for);
+    add_number(j, "compared", p.n_compared);
+    add_number(j, "behind", p.n_behind);
+    add_number(j, "mended", p.n_mended);
+    add_number(j, "healed", p.n_healed);
+    add_number(j, "failed", p.n_failed);
+    add_number(j, "tombstones_dropped", p.n_dropped);
+    add_number(j, "damaged", replica_n_damaged(s->replica));
+    if (p.last_same_us != 0) {
+        json_key(j, "last_same");
+        peers_json_wall(j, p.last_same_us);
+    }
+    json_key(j, "scrub");
+    json_begin(j, '{');
+    add_number(j, "passes", scrub.n_passes);
+    add_number(j, "keys", scrub.n_keys);
+    add_number(j, "bytes", scrub.n_bytes);
+    add_number(j, "damaged", scrub.n_damaged);
+    if (scrub.last_us != 0) {
+        json_key(j, "last");
+        peers_json_wall(j, scrub.last_us);
+    }
+    json_end(j, '}');
+    json_end(j, '}');
+}
+
+/* Adds what only this process knows about itself. */
+static void add_process(struct json *j, struct service *s)
+{
+    const struct digests *digests = s->replica != NULL ? replica_digests(s->replica) : NULL;
+
+    json_key(j, "uptime_s");
+    json_double(j, (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
+    json_key(j, "exposed");
+    json_bool(j, s->exposed);
+    if (digests != NULL) {
+        add_number(j, "live_keys", digests_n_keys(digests, KEY_LIVE));
+        add_number(j, "tombstones", digests_n_keys(digests, KEY_TOMBSTONE));
+    }
+    add_number(j, "quorum_failures", health_quorum_failures(cluster_health(s->cluster)));
+    metrics_json(s->metrics, j);
+}
+
+struct task *status_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    struct buf text = {0};
+    struct json j = {.out = &text};
+
+    (void)rest;
+    if (!only_get(x) || !no_query(x))
+        return NULL;
+    json_begin(&j, '{');
+    json_key(&j, "nodes");
+    json_begin(&j, '[');
+    for (unsigned i = 0; i < s->cfg->n_nodes; i++) {
+        json_begin(&j, '{');
+        peers_json_name(&j, s->cfg, i);
+        if (i == s->self)
+            add_self(&j, s);
+        else
+            peers_json_state(&j, s->cluster, i);
+        json_end(&j, '}');
+    }
+    json_end(&j, ']');
+    peers_json_ring(&j, s->cfg);
+    peers_json_format(&j, health_cluster(cluster_health(s->cluster)));
+    if (s->upkeep != NULL)
+        add_repair(&j, s);
+    add_process(&j, s);
+    json_key(&j, "node");
+    json_str(&j, span_str(s->name));
+    json_key(&j, "version");
+    json_str(&j, span_str(KVFS_VERSION));
+    json_end(&j, '}');
+    return reply_json(x, &text);
+}
+
+/* --- another node's status -------------------------------------------------------------------- */
+
+struct status_relay {
+    struct task task;
+    struct get_args args;
+};
+
+static void on_relayed(void *arg, struct get_result *res)
+{
+    struct task *t = arg;
+    struct response r = {0};
+
+    if (res->err == 0)
+        response_json(&r, 200, &res->body);
+    else
+        response_problem(&r, 503, "%s", res->why.msg);
+    exchange_reply(t->x, &r);
+}
+
+static void start_relay(struct task *t)
+{
+    struct status_relay *relay = container_of(t, struct status_relay, task);
+    int err = cluster_get_async(t->service->cluster, &relay->args, on_relayed, t);
+
+    if (err < 0)
+        reply_problem(t->x, 503, "%s", strerror(-err));
+}
+
+static void free_relay(struct task *t)
+{
+    free(t);
+}
+
+/* Returns the index of the node with this percent-encoded id, or -errno. */
+static int find_node(const struct config *cfg, struct span encoded)
+{
+    struct buf id = {0};
+    int ret = key_from_url(&id, encoded);
+
+    buf_u8(&id, 0);
+    if (ret == 0)
+        ret = id.err < 0 ? id.err : config_find(cfg, (const char *)id.data);
+    buf_fini(&id);
+    return ret;
+}
+
+struct task *status_begin_relay(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = start_relay, .free = free_relay};
+    struct status_relay *relay;
+    int node;
+
+    if (!only_get(x) || !no_query(x))
+        return NULL;
+    node = find_node(s->cfg, rest);
+    if (node == -ENOMEM) {
+        reply_problem(x, 503, "out of memory");
+        return NULL;
+    }
+    if (node < 0) {
+        reply_problem(x, 404, "no node has this id; /status lists them");
+        return NULL;
+    }
+    relay = task_new(sizeof(*relay), &ops, s, x);
+    if (relay == NULL)
+        return NULL;
+    relay->args = (struct get_args){
+        .node = (unsigned)node, .target = "/status", .timeout_ms = RELAY_TIMEOUT_MS};
+    return &relay->task;
+}
+
+/* --- the ring --------------------------------------------------------------------------------- */
+
+struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    const uint64_t step = UINT64_MAX / RING_SAMPLES + 1;
+    struct buf text = {0};
+    struct json j = {.out = &text};
+
+    (void)rest;
+    if (!only_get(x) || !no_query(x))
+        return NULL;
+    json_begin(&j, '{');
+    json_key(&j, "samples");
+    json_begin(&j, '[');
+    for (unsigned i = 0; i < RING_SAMPLES; i++)
+        json_u64(&j, ring_replicas_at(s->cfg->ring, i * step)[0]);
+    json_end(&j, ']');
+    json_end(&j, '}');
+    return reply_json(x, &text);
+}

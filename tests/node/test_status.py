@@ -1,0 +1,71 @@
+"""test_status.py - what /status, /status/{id}, /ring and /metrics report, and the page's static files."""
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvtest import ROOT, Claims, Cluster, Gateway, eq, soon  # noqa: E402
+
+BASE = 26610
+
+
+def key_counts(i):
+    status = c.http("GET", "/status", node=i).json()
+    return status.get("live_keys"), status.get("tombstones")
+
+
+with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
+    with t.claim("the page's files are served unchanged, and nothing else below /page/"):
+        page = ROOT / "node/page"
+        eq(c.http("GET", "/").body, (page / "index.html").read_bytes())
+        for file in [*page.glob("*.js"), page / "style.css", page / "icon.svg"]:
+            eq(c.http("GET", f"/page/{file.name}").body, file.read_bytes(), file.name)
+        for path in "/page/", "/page/embed.sh", "/page/../status", "//":
+            eq(c.http("GET", path).status, 404, path)
+        eq(c.http("PUT", "/", b"x").status, 405)
+
+    with t.claim("200 puts and 200 deletes leave no live key and 200 tombstones"):
+        for method, body, status, counts in ("PUT", b"v", 201, (200, 0)), ("DELETE", None, 204, (0, 200)):
+            for k in range(200):
+                eq(c.http(method, f"/kv/k{k}", body).status, status)
+            for i in c.nodes():
+                soon(lambda: key_counts(i), counts)
+                eq((c.metric(i, "kvfs_live_keys"), c.metric(i, "kvfs_tombstones")), counts)
+        soon(lambda: sum(c.http("GET", "/status").json()["requests"]["kv"]["buckets"]), 400)
+
+    with t.claim("the counts stay exact after a key is revived and overwritten, and after a restart"):
+        eq([c.http("PUT", "/kv/k0", b"v").status for _ in range(2)], [201, 200])
+        soon(lambda: key_counts(3), (1, 199))
+        c.kill9(3)
+        c.start(3)
+        soon(lambda: key_counts(3), (1, 199))
+
+    with t.claim("the ring's samples match each node's share"):
+        samples = c.http("GET", "/ring").json()["samples"]
+        for index, share in enumerate(c.http("GET", "/status").json()["ring"]["share"].values()):
+            assert abs(samples.count(index) / len(samples) - share) < 0.03, (index, share)
+
+    with t.claim("nodes and gateways relay the status of every node"):
+        with Gateway(c.config_path, BASE + 5, c.dir / "gateway.log") as gateway:
+            for origin in c, gateway.wait_ready():
+                for i in c.nodes():
+                    eq(origin.http("GET", f"/status/node%2D{i}").json()["node"], f"node-{i}")
+                for name in "", "node-4", "node-1%00", "%zz":
+                    eq(origin.http("GET", f"/status/{name}").status, 404, name)
+
+    with t.claim("the status of a frozen or dead node is a 503 that names it, and no quorum failure"):
+        for fault in c.sigstop, c.kill9:
+            fault(3)
+            response = c.http("GET", "/status/node-3")
+            eq((response.status, response.json()["detail"][:7]), (503, "node-3:"))
+        eq(c.metric(1, "kvfs_quorum_failures_total"), 0)
+
+    with t.claim("a recovering node and each failed operation show in the metrics"):
+        c.kill9(2)
+        c.wipe(3)
+        c.start(3, wait=False)
+        soon(lambda: c.http("GET", "/status/node-3").status, 200)
+        eq([c.metric(i, "kvfs_recovering") for i in (1, 3)], [0, 1])
+        eq([c.http("GET", "/kv/k0").status, c.http("PUT", "/kv/k0", b"v").status], [503, 503])
+        eq(c.metric(1, "kvfs_quorum_failures_total"), 2)
+        soon(lambda: c.http("GET", "/status").json()["requests"]["kv"]["errors"], 2)
