@@ -81,6 +81,8 @@ start() {
     fi
     cat <<END
 
+Status page: http://$(grep -o '"addr"[[:space:]]*:[[:space:]]*"[^"]*' cluster.json | sed 's/.*"//;q')/
+
 Try:
     echo hello > mnt/greeting; cat mnt/greeting; ls -la mnt
     curl localhost:8082/kv/greeting

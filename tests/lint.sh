@@ -13,11 +13,12 @@ else
 fi
 cd "$top" || exit 2
 
-c=() shell=() python=() typed=()
+c=() shell=() python=() typed=() js=()
 while read -r file; do
     IFS= LC_ALL=C read -r -n 80 first_line <"$file"
     case $first_line:$file in
     *.[ch]) c+=("$file") ;;
+    *.js) js+=("$file") ;;
     *.sh | '#!'*sh:*) shell+=("$file") ;;
     *.py | '#!'*python3:*)
         python+=("$file")
@@ -38,6 +39,9 @@ run_linter() {
         ;;
     shellcheck) "$@" --external-sources --source-path=SCRIPTDIR ;;
     flake8) "$@" ;;
+    # Only Debian's own Node.js finds Debian's modules by itself.
+    eslint) NODE_PATH=/usr/share/nodejs "$@" --format unix ;;
+    tsc) "$@" --allowJs --checkJs --strict --noEmit --skipLibCheck --target es2020 ;;
     mypy) "$@" --strict --scripts-are-modules --follow-imports=silent --cache-dir=/dev/null ;;
     esac
 }
@@ -61,4 +65,6 @@ check clang-tidy "${c[@]}"
 check shellcheck "${shell[@]}"
 check flake8 "${python[@]}"
 check mypy "${typed[@]}"
+check eslint "${js[@]}"
+check tsc "${js[@]}"
 [ "$failures" -eq 0 ]
