@@ -37,7 +37,8 @@ export function onSubmit(id, action) {
 /**
  * Sets an element's content, replacing only what differs, so that a selection or a screen reader's
  * position survives. Not for content with event listeners.
- * @param {Node} parent @param {Child[]} content
+ * @param {Node} parent
+ * @param {Child[]} content
  */
 export function update(parent, ...content) {
   content.forEach((child, i) => {
@@ -50,7 +51,10 @@ export function update(parent, ...content) {
   for (const extra of [...parent.childNodes].slice(content.length)) extra.remove();
 }
 
-/** Returns the CSS class that colours a node. @param {number} index */
+/**
+ * Returns the CSS class that colours a node.
+ * @param {number} index
+ */
 export function hue(index) {
   return `hue-${index % 8}`;
 }

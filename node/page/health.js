@@ -23,7 +23,11 @@ export function isLowOnSpace({ disk_free: free = 0, disk_total: total = 0 }) {
   return free < DISK_FREE_MIN * total;
 }
 
-/** Yields the problems that others can see. @param {Peer} peer @returns {Iterable<Problem>} */
+/**
+ * Yields the problems that others can see.
+ * @param {Peer} peer
+ * @returns {Iterable<Problem>}
+ */
 export function* peerProblems(peer) {
   const { level, label } = stateOf(peer);
   if (level === "bad") {
@@ -34,7 +38,11 @@ export function* peerProblems(peer) {
   }
 }
 
-/** Yields the problems that a process reports. @param {Status} own @returns {Iterable<Problem>} */
+/**
+ * Yields the problems that a process reports.
+ * @param {Status} own
+ * @returns {Iterable<Problem>}
+ */
 export function* ownProblems({ node, repair, exposed, certificate_expires: expires }) {
   if (exposed) {
     const detail = "Anyone who reaches its port can read and change all data. " +

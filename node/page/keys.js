@@ -21,7 +21,10 @@ const hex = (c) => Number(c.codePointAt(0)).toString(16).padStart(2, "0");
 /** @param {Bytes} bytes */
 const percentEncode = (bytes) => bytes.replace(/[^\w-]/g, (c) => `%${hex(c)}`);
 
-/** Escapes invisible characters, and bytes that are not UTF-8. @param {Bytes} bytes */
+/**
+ * Escapes invisible characters, and bytes that are not UTF-8.
+ * @param {Bytes} bytes
+ */
 function display(bytes) {
   try {
     const text = decodeURIComponent(percentEncode(bytes));
@@ -92,7 +95,10 @@ export class KeyBrowser {
     byId("keys-note").textContent = cursor || byId("keys").hasChildNodes() ? "" : "No keys here.";
   }
 
-  /** Strips the current directory, except from its own marker. @param {Bytes} key */
+  /**
+   * Strips the current directory, except from its own marker.
+   * @param {Bytes} key
+   */
   nameOf(key) {
     return key.slice(this.prefix.lastIndexOf("/") + 1) || key;
   }

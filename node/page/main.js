@@ -26,7 +26,10 @@ const due = new Set();
 /** @type {Set<string>} those whose status is being fetched */
 const relaying = new Set();
 
-/** Adds a status to its history, which begins anew after a restart. @param {Status} status */
+/**
+ * Adds a status to its history, which begins anew after a restart.
+ * @param {Status} status
+ */
 function record(status) {
   const earlier = histories.get(status.node) || [];
   const restarted = earlier.some((old) => Number(old.uptime_s) >= Number(status.uptime_s));
@@ -81,7 +84,11 @@ function render(cluster) {
   renderDashboard(cluster, peers.map(stateOf));
 }
 
-/** Leaves nothing looking healthy. @param {unknown} error @param {Cluster} [last] */
+/**
+ * Leaves nothing looking healthy.
+ * @param {unknown} error
+ * @param {Cluster} [last]
+ */
 function renderDisconnected(error, last) {
   const label = `Cannot read the status of ${location.host}: ${explain(error)}`;
   const detail = "Retrying. Every node serves this page.";
@@ -103,7 +110,10 @@ function askForToken() {
   byId("token").focus();
 }
 
-/** Reloads, so that nothing fetched with another token stays. @param {string} token */
+/**
+ * Reloads, so that nothing fetched with another token stays.
+ * @param {string} token
+ */
 function switchToken(token) {
   setToken(token);
   location.reload();

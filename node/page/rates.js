@@ -8,7 +8,9 @@ const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 
 /**
  * Interpolates within a bucket, like Prometheus's histogram_quantile().
- * @param {number} q @param {number[]} buckets @param {number[]} bounds one fewer than buckets
+ * @param {number} q
+ * @param {number[]} buckets
+ * @param {number[]} bounds one fewer than buckets
  */
 function quantile(q, buckets, bounds) {
   let rank = q * sum(buckets);

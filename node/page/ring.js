@@ -4,7 +4,8 @@ import * as format from "./format.js";
 
 /**
  * Draws arcs clockwise from the top, as the dashes of a circle.
- * @param {number} r @param {number} width
+ * @param {number} r
+ * @param {number} width
  * @param {number[]} edges where the arcs alternately start and end, ascending from 0 to 1
  */
 function arcs(r, width, edges) {
@@ -15,7 +16,11 @@ function arcs(r, width, edges) {
   });
 }
 
-/** Returns the edges of a node's runs of samples. @param {number[]} samples @param {number} node */
+/**
+ * Returns the edges of a node's runs of samples.
+ * @param {number[]} samples
+ * @param {number} node
+ */
 function edgesOf(samples, node) {
   return [...samples, -1].flatMap((owner, i) =>
     (owner === node) === (samples[i - 1] === node) ? [] : [i / samples.length]);

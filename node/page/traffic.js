@@ -10,7 +10,10 @@ const WINDOW_S = 60;
 /** @type {{time: number, client: Load, replica: Load}[]} newest first */
 let points = [];
 
-/** Draws from zero to the peak, with gaps for NaN. @param {number[]} values one for each point */
+/**
+ * Draws from zero to the peak, with gaps for NaN.
+ * @param {number[]} values one for each point
+ */
 function chart(values) {
   const peak = Math.max(...values.filter(Number.isFinite), 1);
   const runs = /** @type {number[][][]} */ ([[]]);
@@ -46,7 +49,10 @@ function figures(name, loads) {
   ];
 }
 
-/** Adds a point to each chart. @param {import("./api.js").Status[][]} histories see measure() */
+/**
+ * Adds a point to each chart.
+ * @param {import("./api.js").Status[][]} histories see measure()
+ */
 export function renderTraffic(histories) {
   const time = performance.now() / 1000;
   points = [

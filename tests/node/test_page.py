@@ -1,0 +1,136 @@
+"""test_page.py [DIR] - the status page in headless Chromium. Saves screenshots in DIR, if given."""
+import os
+import pathlib
+import re
+import sys
+import time
+import urllib.parse
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from browser import ENTER, LIMIT_S, TAB, chromium  # noqa: E402
+from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
+
+BASE = 26620
+NAMES, STATES = "#keys th", "#nodes .state"
+MARKUP = ['"><img src=x onerror=alert(1)>', "<script>"]
+
+
+def screenshot(name):
+    if len(sys.argv) > 1:
+        pathlib.Path(sys.argv[1], f"{name}.png").write_bytes(page.screenshot())
+
+
+def put(c, *keys):
+    for key in keys:
+        eq(c.http("PUT", "/kv/" + urllib.parse.quote(key), b"value").status, 201)
+
+
+def submit(selector, text=""):
+    page.focus(selector)
+    page.paste(text)
+    page.press(ENTER)
+
+
+def check_keys(c):
+    with t.claim("keys named like markup stay text, and odd bytes are escaped"):
+        page.expect(NAMES, ["a+b %/", "\\xff/", *MARKUP, "é\\u{202e}"])
+        eq(page.eval("document.querySelectorAll('main script, main img').length"), 0)
+
+    with t.claim("a key shows its replicas in ring order"):
+        replicas = c.http("GET", "/replicas/%3Cscript%3E").json()["replicas"]
+        page.expect("#keys tr:nth-child(4) .node", [replica["id"] for replica in replicas])
+
+    with t.claim("the keyboard opens a folder, returns, searches and loads more"):
+        page.press(TAB * 5 + ENTER)
+        page.expect(NAMES, ["inside"])
+        page.press(TAB + ENTER)
+        page.expect("#crumbs button", ["All"])
+        submit("#prefix", "a+b %/")
+        page.expect(NAMES, [f"{k:02}" for k in range(50)])
+        submit("#more")
+        page.expect(NAMES, [f"{k:02}" for k in range(51)])
+        eq(page.texts("#more"), [])
+        submit("#crumbs button")
+
+
+def check_figures(c):
+    with t.claim("each node shows its own key count"):
+        page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
+
+    with t.claim("the request rate and latency follow the traffic of another node"):
+        def shown():
+            c.http("GET", "/kv/absent", node=2)
+            return re.fullmatch(r"[\d.,]+/s [\d.,]+ .?s", " ".join(page.texts("#traffic strong")[:2]))
+
+        page.expect("figure:first-child strong", ["0/s"])
+        wait_until(shown, LIMIT_S, "a rate and a latency")
+
+    with t.claim("rates add up across nodes, and quantiles are interpolated"):
+        def status(uptime, errors, buckets):
+            counters = {"errors": errors, "buckets": buckets}
+            return {"uptime_s": uptime, "requests": {"bounds_us": [100, 500], "kv": counters}}
+
+        histories = [[status(12, 5, [57, 100, 0]), status(10, 1, [7, 0, 0])],
+                     [status(2, 0, [0, 0, 25]), status(1, 0, [0, 0, 0])], [{}, {}]]
+        load = page.eval("import('/page/rates.js').then(m => m.measure(arguments[0], ['kv']))", histories)
+        eq(load, {"rate": 100, "errors": 2, "p50": 300, "p99": 500})
+
+    with t.claim("the page is light or dark as preferred, and fits a phone"):
+        for name, width, height, scheme in [("phone", 360, 1800, "light"), ("dark", 1200, 950, "dark"),
+                                            ("light", 1200, 950, "light")]:
+            page.emulate(width, height, scheme)
+            eq(max(page.colour("body", "backgroundColor")) < 128, scheme == "dark", name)
+            eq(page.eval("document.documentElement.scrollWidth"), width, name)
+            screenshot(name)
+
+
+def check_faults(c):
+    with t.claim("a killed node turns red, in the table and on the ring"):
+        start = time.monotonic()
+        c.kill9(2)
+        page.expect(STATES, ["Healthy", "Down", "Healthy"])
+        print(f"# shown after {time.monotonic() - start:.1f} s")
+        for red, green, blue in page.colour("#nodes .bad"), page.colour("#ring g:nth-child(2) circle", "stroke"):
+            assert red > 2 * max(green, blue), (red, green, blue)
+        page.expect("#verdict", ["Degraded, still serving"])
+
+    with t.claim("a recovery shows its progress and what it waits for"):
+        c.kill9(3)
+        c.wipe(3)
+        c.start(3, wait=False)
+        page.expect(STATES, ["Healthy", "Down", "Recovering"])
+        page.expect("#verdict", ["No quorum"])
+        page.expect("#problems .bad strong", ["node-2 is down."])
+        page.expect("progress[aria-label=Recovery]", [""])
+        wait_until(lambda: "node-2" in page.texts("#problems li")[-1], LIMIT_S, "it names node-2")
+        screenshot("faults")
+        c.start(2)
+        page.expect("#verdict", ["All nodes healthy"])
+
+    with t.claim("nothing looks healthy while the page's own node is dead, and the page reconnects"):
+        c.kill9(1)
+        page.expect(STATES, ["Unreachable", "Unknown", "Unknown"])
+        c.start(1)
+        page.expect(STATES, ["Healthy"] * 3)
+
+
+with Claims() as t, chromium(BASE) as page:
+    with Cluster(base_port=BASE, fsync="never") as cluster:
+        put(cluster, *MARKUP, "é\u202e", b"\xff/inside", *(f"a+b %/{k:02}" for k in range(51)))
+        page.open(cluster.url(1))
+        check_keys(cluster)
+        check_figures(cluster)
+        check_faults(cluster)
+
+        with t.claim("a gateway serves the page too"):
+            with Gateway(cluster.config_path, BASE + 5, cluster.dir / "gateway.log") as gateway:
+                page.open(f"http://localhost:{gateway.wait_ready().port}/")
+                page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
+
+    with t.claim("the page raised no exception and kept to its policy"):
+        eq(page.errors(), [])
+
+    with t.claim("the policy forbids parsing a string as markup"):
+        attempt = "new Promise(done => done(document.body.innerHTML = '<b>')).catch(error => error.name)"
+        eq(page.eval(attempt), "TypeError")
