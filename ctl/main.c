@@ -5,6 +5,9 @@
  *   connection   cluster.json, the cluster client, requests to the HTTP API
  *   output       tables, JSON and messages
  *   progress     the progress bar
+ *
+ * status builds on survey and diagnosis. backup and restore keep a window of calls under way, and
+ * move values by download and upload; archive/ has the file format.
  */
 #include <errno.h>
 #include <locale.h>
@@ -17,11 +20,11 @@
 #include "ctl/connection.h"
 #include "ctl/output.h"
 
-extern const struct command upgrade_command;
+extern const struct command status_command, upgrade_command;
+extern const struct command backup_command, restore_command, verify_command;
 
 static const struct command *const commands[] = {
-    &upgrade_command,
-    NULL,
+    &status_command, &upgrade_command, &backup_command, &restore_command, &verify_command, NULL,
 };
 
 static int exit_code_of(int result)

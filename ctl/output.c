@@ -11,6 +11,7 @@
 
 #include "common/base/limits.h"
 
+#define KEY_SHOWN_MAX 200u /* leaves room for the reason in a struct err */
 #define TEXT_LEN_MAX (2u * KEY_LEN_MAX)
 
 /* Returns the width of the text on a terminal, and prints it unless `to` is NULL. */
@@ -121,6 +122,17 @@ int output_json(FILE *to, struct json *j)
         fwrite(j->out->data, 1, j->out->len, to);
     buf_fini(j->out);
     return rc;
+}
+
+int output_blame_key(struct err *err, int rc, struct span key)
+{
+    size_t shown = key.len < KEY_SHOWN_MAX ? key.len : KEY_SHOWN_MAX;
+
+    if (rc >= 0)
+        return rc;
+    if (err->msg[0] == '\0')
+        err_set(err, rc, "%s", strerror(-rc));
+    return err_wrap(err, rc, "key '%.*s%s'", (int)shown, key.data, shown < key.len ? "..." : "");
 }
 
 bool output_is_interactive(void)

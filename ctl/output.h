@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "common/base/err.h"
 #include "common/base/json.h"
 
 #define TABLE_COLUMNS_MAX 12u
@@ -31,6 +32,8 @@ void output_line(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 void output_warn(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 /* Prints the document and a newline, and frees j->out. 0 or -ENOMEM. */
 int output_json(FILE *to, struct json *j);
+/* Returns rc. If that is an error, puts the key in front of its message. */
+int output_blame_key(struct err *err, int rc, struct span key);
 /* True if stderr is a terminal on which a line can be redrawn. */
 bool output_is_interactive(void);
 

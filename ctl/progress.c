@@ -50,11 +50,26 @@ void progress_update(struct progress *p)
     fflush(stderr);
 }
 
-double progress_end(struct progress *p)
+void progress_end(struct progress *p)
 {
     if (p->visible) {
         fputs("\r\033[K", stderr);
         fflush(stderr);
     }
-    return elapsed_s(p);
+}
+
+void progress_print(const struct progress *p, FILE *to, const char *verb)
+{
+    fprintf(to, "%s %" PRIu64 " key%s, %s, in %.1f s.\n", verb, p->n_keys,
+            p->n_keys == 1 ? "" : "s", output_size(p->n_bytes).text, elapsed_s(p));
+}
+
+void progress_json(const struct progress *p, struct json *j)
+{
+    json_key(j, "keys");
+    json_u64(j, p->n_keys);
+    json_key(j, "bytes");
+    json_u64(j, p->n_bytes);
+    json_key(j, "seconds");
+    json_double(j, elapsed_s(p));
 }

@@ -2,8 +2,9 @@
 #ifndef KVFS_CTL_PROGRESS_H
 #define KVFS_CTL_PROGRESS_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include <stdio.h>
+
+#include "common/base/json.h"
 
 struct progress {
     /* The caller updates these. */
@@ -17,7 +18,11 @@ struct progress {
 void progress_start(struct progress *p);
 /* Redraws the bar, at most ten times a second. */
 void progress_update(struct progress *p);
-/* Erases the bar, and returns the seconds since the start. */
-double progress_end(struct progress *p);
+/* Erases the bar. */
+void progress_end(struct progress *p);
+/* Prints "VERB 3 keys, 1.5 MiB, in 0.2 s." */
+void progress_print(const struct progress *p, FILE *to, const char *verb);
+/* Adds keys, bytes and seconds to an open object. */
+void progress_json(const struct progress *p, struct json *j);
 
 #endif

@@ -1,0 +1,115 @@
+/* member.c - encodes and decodes what a backup adds to the pax format. */
+#include "ctl/archive/member.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "common/base/base64.h"
+#include "common/base/hash.h"
+#include "common/proto/keypath.h"
+
+#define FORMAT_VERSION 1u
+
+bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value)
+{
+    if (kind == ATTR_XATTR)
+        return span_has_prefix(name, span_str("user.")) && memchr(name.data, 0, name.len) == NULL;
+    for (size_t i = 0; i < value.len; i++)
+        if (iscntrl(value.data[i])) /* a content type ends up in an HTTP header */
+            return false;
+    return kind == ATTR_CONTENT_TYPE;
+}
+
+uint32_t member_device(const struct record *rec)
+{
+    return S_ISCHR(rec->mode) || S_ISBLK(rec->mode) ? (uint32_t)rec->rdev : 0;
+}
+
+int member_encode(struct buf *out, const struct member *m)
+{
+    struct buf bytes = {0};
+    struct span name, value;
+    enum attr_kind kind;
+    int rc;
+
+    buf_u8(&bytes, FORMAT_VERSION);
+    buf_bytes16(&bytes, m->key);
+    buf_u64(&bytes, m->rec.size);
+    buf_u32(&bytes, m->rec.mode);
+    buf_u32(&bytes, m->rec.uid);
+    buf_u32(&bytes, m->rec.gid);
+    buf_u32(&bytes, member_device(&m->rec));
+    buf_u64(&bytes, (uint64_t)m->rec.mtime_ns);
+    buf_u64(&bytes, (uint64_t)m->rec.ctime_ns);
+    buf_u64(&bytes, (uint64_t)m->rec.atime_ns);
+    buf_bytes16(&bytes, m->symlink);
+    for (size_t pos = 0; attr_next(m->rec.attrs, &pos, &kind, &name, &value) == 1;)
+        if (member_keeps_attr(kind, name, value))
+            attr_add(&bytes, kind, name, value);
+    buf_u64(&bytes, hash_xxh3(buf_span(&bytes)));
+    base64_encode(out, buf_span(&bytes));
+    rc = bytes.err != 0 ? bytes.err : out->err;
+    buf_fini(&bytes);
+    return rc;
+}
+
+static bool attrs_are_valid(struct span attrs)
+{
+    struct span name, value;
+    enum attr_kind kind;
+    size_t pos = 0;
+    int more;
+
+    do
+        more = attr_next(attrs, &pos, &kind, &name, &value);
+    while (more == 1 && member_keeps_attr(kind, name, value));
+    return more == 0 && attrs.len <= ATTRS_LEN_MAX;
+}
+
+static int decode_fields(struct span fields, struct member *out)
+{
+    struct cursor c = cursor_of(fields);
+    struct member m = {0};
+
+    if (cursor_u8(&c) != FORMAT_VERSION)
+        return -EPROTO;
+    m.key = cursor_bytes16(&c);
+    m.rec.size = cursor_u64(&c);
+    m.rec.mode = cursor_u32(&c);
+    m.rec.uid = cursor_u32(&c);
+    m.rec.gid = cursor_u32(&c);
+    m.rec.rdev = cursor_u32(&c);
+    m.rec.mtime_ns = (int64_t)cursor_u64(&c);
+    m.rec.ctime_ns = (int64_t)cursor_u64(&c);
+    m.rec.atime_ns = (int64_t)cursor_u64(&c);
+    m.symlink = cursor_bytes16(&c);
+    m.rec.attrs = cursor_bytes(&c, cursor_left(&c));
+    if (c.err != 0 || key_check(m.key) < 0 || !attrs_are_valid(m.rec.attrs) ||
+        m.rec.rdev != member_device(&m.rec) || (m.symlink.len > 0 && m.symlink.len != m.rec.size))
+        return -EBADMSG;
+    *out = m;
+    return 0;
+}
+
+int member_decode(struct span text, struct buf *storage, struct member *out)
+{
+    struct span fields;
+    struct cursor c;
+
+    buf_clear(storage);
+    if (base64_decode(storage, text) < 0 || storage->len <= sizeof(uint64_t))
+        return storage->err != 0 ? storage->err : -EBADMSG;
+    c = cursor_of(buf_span(storage));
+    fields = cursor_bytes(&c, storage->len - sizeof(uint64_t));
+    return cursor_u64(&c) == hash_xxh3(fields) ? decode_fields(fields, out) : -EBADMSG;
+}
+
+void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum)
+{
+    memset(block, 0, TAR_BLOCK_LEN);
+    snprintf(block, TAR_BLOCK_LEN, TRAILER_MAGIC "%016" PRIx64 "\n", checksum);
+}

@@ -1,0 +1,35 @@
+/*
+ * member.h - a key as a member of an archive (docs/kvctl.md). A tar header can express only some
+ * keys and attributes, so each member of a backup also carries them exactly, in MEMBER_XATTR.
+ */
+#ifndef KVFS_CTL_ARCHIVE_MEMBER_H
+#define KVFS_CTL_ARCHIVE_MEMBER_H
+
+#include "common/proto/record.h"
+
+#define MEMBER_XATTR "kvfs.record"
+#define TAR_BLOCK_LEN 512u
+#define TRAILER_MAGIC "kvfs backup xxh3="
+#define NS_PER_S 1000000000
+
+/* All bytes are borrowed. */
+struct member {
+    struct span key;
+    struct record rec;   /* only size, mode, owner, device number, times and attrs */
+    struct span symlink; /* unless empty, this is the value, and the member has no data */
+    struct span copy_of; /* of a hard link: the key of an earlier member, which has all the rest */
+};
+
+/* True for the attributes that users can set. Others are bookkeeping of one cluster. */
+bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value);
+/* Returns the device number without the inode number that shares its field. */
+uint32_t member_device(const struct record *rec);
+/* Appends the value of MEMBER_XATTR. 0 or -ENOMEM. */
+int member_encode(struct buf *out, const struct member *m);
+/* *out borrows from *storage, which is overwritten. -EBADMSG, -EPROTO (newer format), -ENOMEM. */
+int member_decode(struct span text, struct buf *storage, struct member *out);
+
+/* Makes the block that ends a backup, from the checksum of all bytes before it. */
+void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum);
+
+#endif

@@ -1,0 +1,296 @@
+/* writer.c - writes keys as a pax archive that tar unpacks safely, with the names of the mount. */
+#include "ctl/archive/writer.h"
+
+#include <archive.h>
+#include <archive_entry.h>
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/hash.h"
+#include "common/base/minmax.h"
+#include "common/proto/keypath.h"
+#include "ctl/archive/member.h"
+
+/* For keys without a usable path. In the root, this is the name of no key. */
+#define SPARE_DIR KEY_SHADOWED "/"
+
+struct writer {
+    FILE *file;
+    struct err *err;
+    struct archive *archive;
+    struct archive_entry *entry;
+    struct hash_stream *checksum;
+    enum { BETWEEN_KEYS, IN_KEY, ENDED } state;
+    uint64_t offset, size; /* of the current member's data */
+    uint64_t n_spare;
+    struct buf text;
+    struct buf last_key;
+    bool is_file[KEY_LEN_MAX + 1]; /* by length: that prefix of last_key unpacks as no directory */
+};
+
+static la_ssize_t on_write(struct archive *archive, void *arg, const void *data, size_t len)
+{
+    struct writer *w = arg;
+
+    if (w->state == ENDED)
+        return -1;
+    if (fwrite(data, 1, len, w->file) != len) {
+        archive_set_error(archive, errno, "%s", strerror(errno));
+        return -1;
+    }
+    hash_stream_add(w->checksum, span_of(data, len));
+    return (la_ssize_t)len;
+}
+
+static int fail(struct writer *w, const char *why)
+{
+    w->state = ENDED;
+    return err_set(w->err, -EIO, "cannot write the archive: %s", why != NULL ? why : "failed");
+}
+
+/* A warning says only that a name is not UTF-8, and was stored as it is. */
+static int check(struct writer *w, int status)
+{
+    return status >= ARCHIVE_WARN ? 0 : fail(w, archive_error_string(w->archive));
+}
+
+static int flush(struct writer *w)
+{
+    return fflush(w->file) == 0 ? 0 : fail(w, strerror(errno));
+}
+
+int writer_new(FILE *file, struct err *err, struct writer **out)
+{
+    struct writer *w = calloc(1, sizeof(*w));
+
+    if (w == NULL)
+        return -ENOMEM;
+    w->file = file;
+    w->err = err;
+    w->archive = archive_write_new();
+    w->entry = archive_entry_new();
+    w->checksum = hash_stream_new();
+    /* GNU tar warns about every LIBARCHIVE.xattr header, but knows SCHILY.xattr. */
+    if (w->archive == NULL || w->entry == NULL || w->checksum == NULL ||
+        archive_write_set_format_pax(w->archive) != ARCHIVE_OK ||
+        archive_write_set_options(w->archive, "xattrheader=SCHILY") != ARCHIVE_OK ||
+        archive_write_set_bytes_per_block(w->archive, 0) != ARCHIVE_OK ||
+        archive_write_open(w->archive, w, NULL, on_write, NULL) != ARCHIVE_OK) {
+        w->state = ENDED;
+        writer_free(w);
+        return -ENOMEM;
+    }
+    *out = w;
+    return 0;
+}
+
+/* --- headers ---------------------------------------------------------------------------------- */
+
+static bool is_marker(struct span key)
+{
+    return key.data[key.len - 1] == '/';
+}
+
+/* Whatever tar cannot create, or would create without its value, becomes a regular file. */
+static mode_t type_of(const struct writer_key *k)
+{
+    uint32_t mode = k->rec->mode;
+    uint64_t size = k->rec->size;
+
+    if (is_marker(k->key))
+        return size == 0 ? S_IFDIR : S_IFREG;
+    if (size == 0)
+        return S_ISCHR(mode) || S_ISBLK(mode) || S_ISFIFO(mode) ? mode & S_IFMT : S_IFREG;
+    if (S_ISLNK(mode) && size < PATH_MAX && size == k->head.len &&
+        memchr(k->head.data, 0, size) == NULL)
+        return S_IFLNK;
+    return S_IFREG;
+}
+
+/*
+ * Moves on to the key. True if its path leads through a file or symlink in the archive, as it does
+ * when that was replaced by a directory during the backup.
+ */
+static bool enter_key(struct writer *w, struct span key)
+{
+    size_t same = 0;
+    bool blocked = false;
+
+    while (same < min_u64(key.len, w->last_key.len) && key.data[same] == w->last_key.data[same])
+        same++;
+    memset(w->is_file + same + 1, 0, w->last_key.len - same);
+    for (size_t len = 1; len <= same && len < key.len; len++)
+        blocked |= w->is_file[len] && key.data[len] == '/';
+    buf_clear(&w->last_key);
+    buf_add_span(&w->last_key, key);
+    return blocked;
+}
+
+static int set_path(struct writer *w, const struct writer_key *k)
+{
+    bool blocked = enter_key(w, k->key), marker = is_marker(k->key);
+    struct buf *path = &w->text;
+
+    buf_clear(path);
+    key_to_path(path, k->key);
+    if (marker)
+        buf_u8(path, '/');
+    else if (k->shadowed)
+        buf_add_str(path, "/" KEY_SHADOWED);
+    else
+        w->is_file[k->key.len] = true;
+    if (blocked || path->len >= PATH_MAX || (marker && k->rec->size > 0)) {
+        buf_clear(path);
+        buf_addf(path, "%s%" PRIu64, SPARE_DIR, ++w->n_spare);
+    }
+    buf_u8(path, 0);
+    if (path->err != 0 || w->last_key.err != 0)
+        return -ENOMEM;
+    archive_entry_copy_pathname(w->entry, (const char *)path->data);
+    return 0;
+}
+
+static void set_stat(struct archive_entry *entry, const struct record *rec, mode_t type)
+{
+    mode_t default_mode = type == S_IFDIR ? 0755 : 0644;
+
+    archive_entry_set_mode(entry, type | (rec->mode != 0 ? rec->mode & 07777 : default_mode));
+    archive_entry_set_uid(entry, rec->uid);
+    archive_entry_set_gid(entry, rec->gid);
+    archive_entry_set_rdev(entry, member_device(rec));
+    /* libarchive and GNU tar disagree on the fraction of a time before 1970. */
+    archive_entry_set_mtime(entry, rec->mtime_ns / NS_PER_S,
+                            rec->mtime_ns > 0 ? rec->mtime_ns % NS_PER_S : 0);
+}
+
+/* libarchive escapes other names in a way that tar does not undo. */
+static bool is_portable(struct span name)
+{
+    for (size_t i = 0; i < name.len; i++)
+        if (!isgraph(name.data[i]) || name.data[i] == '%' || name.data[i] == '=')
+            return false;
+    return true;
+}
+
+static int set_xattrs(struct writer *w, const struct member *m)
+{
+    char text[ATTR_NAME_LEN_MAX + 1];
+    struct span name, value;
+    enum attr_kind kind;
+
+    for (size_t pos = 0; attr_next(m->rec.attrs, &pos, &kind, &name, &value) == 1;) {
+        if (kind == ATTR_XATTR && member_keeps_attr(kind, name, value) && is_portable(name)) {
+            snprintf(text, sizeof(text), "%.*s", (int)name.len, (const char *)name.data);
+            archive_entry_xattr_add_entry(w->entry, text, value.data, value.len);
+        }
+    }
+    buf_clear(&w->text);
+    if (member_encode(&w->text, m) < 0)
+        return -ENOMEM;
+    archive_entry_xattr_add_entry(w->entry, MEMBER_XATTR, w->text.data, w->text.len);
+    return 0;
+}
+
+static void set_sparse_map(struct archive_entry *entry, const struct writer_key *k)
+{
+    if (k->n_data == 0)
+        archive_entry_sparse_add_entry(entry, (int64_t)k->rec->size, 0);
+    else if (k->data[0].length < k->rec->size)
+        for (const struct extent *e = k->data; e < k->data + k->n_data; e++)
+            archive_entry_sparse_add_entry(entry, (int64_t)e->offset, (int64_t)e->length);
+}
+
+int writer_begin_key(struct writer *w, const struct writer_key *k)
+{
+    struct member m = {.key = k->key, .rec = *k->rec};
+    mode_t type = type_of(k);
+
+    w->offset = 0;
+    w->size = type == S_IFREG ? k->rec->size : 0;
+    archive_entry_clear(w->entry);
+    archive_entry_set_size(w->entry, (int64_t)w->size);
+    set_stat(w->entry, k->rec, type);
+    if (w->size > 0)
+        set_sparse_map(w->entry, k);
+    if (type == S_IFLNK) {
+        char target[PATH_MAX] = "";
+
+        m.symlink = k->head;
+        memcpy(target, k->head.data, k->head.len);
+        archive_entry_copy_symlink(w->entry, target);
+    }
+    if (set_path(w, k) < 0 || set_xattrs(w, &m) < 0)
+        return -ENOMEM;
+    w->state = IN_KEY;
+    return check(w, archive_write_header(w->archive, w->entry));
+}
+
+/* --- data ------------------------------------------------------------------------------------- */
+
+static int put(struct writer *w, struct span bytes)
+{
+    w->offset += bytes.len;
+    if (archive_write_data(w->archive, bytes.data, bytes.len) != (la_ssize_t)bytes.len)
+        return check(w, ARCHIVE_FATAL);
+    return 0;
+}
+
+/* libarchive must be given the bytes of a hole, though it neither reads nor stores them. */
+static int skip_to(struct writer *w, uint64_t offset)
+{
+    static uint8_t zeros[4u << 20];
+    int rc = 0;
+
+    while (rc == 0 && w->offset < offset)
+        rc = put(w, span_of(zeros, min_u64(offset - w->offset, sizeof(zeros))));
+    return rc;
+}
+
+int writer_data(struct writer *w, uint64_t offset, struct span bytes)
+{
+    if (w->size == 0) /* a symlink's value is in its header */
+        return 0;
+    return skip_to(w, offset) < 0 ? -EIO : put(w, bytes);
+}
+
+int writer_end_key(struct writer *w)
+{
+    w->state = BETWEEN_KEYS;
+    return skip_to(w, w->size) < 0 ? -EIO : check(w, archive_write_finish_entry(w->archive));
+}
+
+int writer_finish(struct writer *w)
+{
+    char trailer[TAR_BLOCK_LEN];
+
+    /* tar closes its pipe at the end marker, so marker and trailer must be one atomic write. */
+    if (flush(w) < 0 || check(w, archive_write_close(w->archive)) < 0)
+        return -EIO;
+    w->state = ENDED;
+    trailer_encode(trailer, hash_stream_sum(w->checksum));
+    return fwrite(trailer, sizeof(trailer), 1, w->file) == 1 ? flush(w) : fail(w, strerror(errno));
+}
+
+void writer_free(struct writer *w)
+{
+    if (w == NULL)
+        return;
+    if (w->state == BETWEEN_KEYS) { /* GNU tar notices truncation only inside a member */
+        archive_entry_clear(w->entry);
+        archive_entry_copy_pathname(w->entry, SPARE_DIR "backup-failed");
+        archive_entry_set_mode(w->entry, S_IFREG | 0600);
+        archive_entry_set_size(w->entry, TAR_BLOCK_LEN);
+        (void)archive_write_header(w->archive, w->entry);
+    }
+    w->state = ENDED; /* or libarchive would complete the archive with zeros */
+    archive_write_free(w->archive);
+    archive_entry_free(w->entry);
+    hash_stream_free(w->checksum);
+    buf_fini(&w->text);
+    buf_fini(&w->last_key);
+    free(w);
+}

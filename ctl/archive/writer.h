@@ -1,0 +1,32 @@
+/* writer.h - writes a backup. Calls block as the file does, and return 0 or -errno. */
+#ifndef KVFS_CTL_ARCHIVE_WRITER_H
+#define KVFS_CTL_ARCHIVE_WRITER_H
+
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/client/snapshot.h"
+#include "common/proto/record.h"
+
+struct writer;
+
+struct writer_key {
+    struct span key;
+    const struct record *rec;
+    struct span head;          /* the first bytes of the value; all of a small one */
+    const struct extent *data; /* offsets and lengths of all that is not a hole */
+    size_t n_data;
+    bool shadowed; /* keys that begin with key + "/" will follow */
+};
+
+/* `file` and `err`, which explains the failure of any call, must outlive the writer. */
+int writer_new(FILE *file, struct err *err, struct writer **out);
+/* Keys come in byte order, each with its data in order of offset, and then writer_end_key(). */
+int writer_begin_key(struct writer *w, const struct writer_key *k);
+int writer_data(struct writer *w, uint64_t offset, struct span bytes);
+int writer_end_key(struct writer *w);
+/* Ends the archive and flushes the file. Without this call, tar too finds it truncated. */
+int writer_finish(struct writer *w);
+void writer_free(struct writer *w);
+
+#endif
