@@ -5,6 +5,7 @@
 #include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -29,6 +30,21 @@ static unsigned n_options(const struct command *command)
     while (command != NULL && n < COMMAND_OPTIONS_MAX && command->options[n].name != NULL)
         n++;
     return n;
+}
+
+int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
+                      struct err *err)
+{
+    const char *text = ctl_option(ctl, name);
+    unsigned long n;
+
+    if (text == NULL)
+        return EXIT_OK;
+    n = strtoul(text, NULL, 10);
+    if (text[strspn(text, "0123456789")] != '\0' || n < 1 || n > max)
+        return err_set(err, EXIT_USAGE, "--%s: '%s' is not a number from 1 to %u", name, text, max);
+    *out = (unsigned)n;
+    return EXIT_OK;
 }
 
 const char *ctl_option(const struct ctl *ctl, const char *name)

@@ -50,6 +50,7 @@ struct ctl {
 
     /* NULL until connection.h opens them */
     struct config *cfg;
+    struct credentials *credentials;
     struct workers *workers;
     struct cluster *cluster;
 };
@@ -62,5 +63,8 @@ int command_parse(const struct command *const *commands, int argc, char **argv, 
                   struct err *err);
 /* Returns the value of one of the command's options: "" for a flag, NULL if it was not given. */
 const char *ctl_option(const struct ctl *ctl, const char *name);
+/* Reads an option from 1 to max into *out, if it was given. Returns EXIT_OK or EXIT_USAGE. */
+int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
+                      struct err *err);
 
 #endif

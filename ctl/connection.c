@@ -12,11 +12,16 @@
 
 int ctl_load_config(struct ctl *ctl, struct err *err)
 {
+    struct credentials_opts opts = {.token_file = ctl->token_file};
+    int rc;
+
     if (ctl->cfg != NULL)
         return 0;
     if (transport_http_setup() < 0)
         return -ENOMEM;
-    return config_load(ctl->config_path, &ctl->cfg, err);
+    rc = config_load(ctl->config_path, &ctl->cfg, err);
+    opts.cfg = ctl->cfg;
+    return rc < 0 ? rc : credentials_open(&opts, &ctl->credentials, err);
 }
 
 int ctl_connect(struct ctl *ctl, struct err *err)
@@ -31,6 +36,7 @@ int ctl_connect(struct ctl *ctl, struct err *err)
     process_raise_nofile();
     spool_set_workers(ctl->workers);
     opts.cfg = ctl->cfg;
+    opts.credentials = ctl->credentials;
     opts.workers = ctl->workers;
     rc = cluster_open(&opts, &ctl->cluster, err);
     return rc < 0 ? rc : cluster_wait_ready(ctl->cluster, TIMEOUT_DEFAULT_MS, err);
@@ -42,6 +48,7 @@ void ctl_close(struct ctl *ctl)
         cluster_close(ctl->cluster);
     workers_free(ctl->workers);
     spool_set_workers(NULL);
+    credentials_close(ctl->credentials);
     config_free(ctl->cfg);
 }
 
@@ -66,7 +73,7 @@ int ctl_request_node(const struct ctl *ctl, unsigned node, const struct http_req
     int status;
 
     buf_clear(body);
-    status = http_request(ctl->cfg, node, request, body, err);
+    status = http_request(ctl->cfg, ctl->credentials, node, request, body, err);
     return status < 0 ? status : check_status((unsigned)status, buf_span(body), err);
 }
 
@@ -80,7 +87,8 @@ int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf 
         return status;
     for (unsigned node = 0; node < ctl->cfg->n_nodes; node++) {
         buf_clear(body);
-        status = http_request(ctl->cfg, node, request, body, node == 0 ? &why : NULL);
+        status =
+            http_request(ctl->cfg, ctl->credentials, node, request, body, node == 0 ? &why : NULL);
         if (status >= 0)
             return check_status((unsigned)status, buf_span(body), err);
     }

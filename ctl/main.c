@@ -4,6 +4,8 @@
  *   command      the command line and its help
  *   connection   cluster.json, the cluster client, requests to the HTTP API
  *   output       tables, JSON and messages
+ *   authority    the CA, for init and cert
+ *   new_file     writing their files
  *   progress     the progress bar
  *
  * status builds on survey and diagnosis. backup and restore keep a window of calls under way, and
@@ -20,10 +22,13 @@
 #include "ctl/connection.h"
 #include "ctl/output.h"
 
+extern const struct command init_command, cert_command;
 extern const struct command status_command, upgrade_command;
 extern const struct command backup_command, restore_command, verify_command;
 
 static const struct command *const commands[] = {
+    &init_command,
+    &cert_command,
     &status_command, &upgrade_command, &backup_command, &restore_command, &verify_command, NULL,
 };
 

@@ -58,6 +58,7 @@
 struct program {
     struct options opts;
     struct config *cfg;
+    struct credentials *credentials;
     struct workers *workers; /* for work that waits long for the disk */
     struct cluster *cluster;
     struct feeding feeding;
@@ -299,6 +300,30 @@ static int start_workers(struct program *p)
     return 0;
 }
 
+/* True if the mount will cover this file; path may be NULL. */
+static bool is_covered(const struct program *p, const char *path)
+{
+    char *dir = path != NULL ? config_resolve_path(path, ".") : NULL;
+    char *real = dir != NULL ? realpath(dir, NULL) : NULL;
+    size_t len = strlen(p->opts.mountpoint);
+    bool covered = real != NULL && strncmp(real, p->opts.mountpoint, len) == 0 &&
+                   (real[len] == '/' || real[len] == '\0');
+
+    free(real);
+    free(dir);
+    return covered;
+}
+
+static int open_credentials(struct program *p, struct err *err)
+{
+    struct credentials_opts opts = {.cfg = p->cfg, .token_file = p->opts.token_file};
+
+    /* Otherwise they would be reloaded from the cluster, where any writer could replace them. */
+    opts.no_reload = is_covered(p, p->cfg->absolute_path) || is_covered(p, p->cfg->tls.ca_file) ||
+                     is_covered(p, p->cfg->auth.token_file) || is_covered(p, p->opts.token_file);
+    return credentials_open(&opts, &p->credentials, err);
+}
+
 /* Connects to the cluster and waits until it answers. */
 static int connect_cluster(struct program *p)
 {
@@ -313,6 +338,9 @@ static int connect_cluster(struct program *p)
 
     if (transport_http_setup() < 0)
         return fail("no memory", "");
+    if (open_credentials(p, &err) < 0)
+        return fail(err.msg, "");
+    opts.credentials = p->credentials;
     if (cluster_open(&opts, &p->cluster, &err) < 0)
         return fail(p->opts.config, err.msg);
     if (cluster_wait_ready(p->cluster, p->opts.timeout_ms, &err) < 0)
@@ -516,6 +544,7 @@ static int mount_and_serve(struct program *p)
     if (p->workers != NULL)
         workers_hurry(p->workers);
     cluster_close(p->cluster);
+    credentials_close(p->credentials);
     revisit_free(p->revisit); /* changes were reported until now */
     feeding_fini(&p->feeding);
     notifier_free(p->mount.notifier);

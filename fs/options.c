@@ -9,6 +9,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
+#include "common/ring/config.h"
 #include "fs/base/subtree.h"
 
 #define ATTR_TIMEOUT_DEFAULT_S 1.0
@@ -27,6 +28,7 @@ const char options_usage[] =
     "  -d                    the same, and log calls that fail with EHOSTDOWN, EIO or ENOMEM\n"
     "  -o ro                 read only\n"
     "  -o subdir=PATH        mount only this directory, which must exist\n"
+    "  -o token_file=FILE    the access token (the token_file of CONFIG)\n"
     "  -o allow_other        for all users; file modes decide (as with default_permissions)\n"
     "  -o allow_root         for root as well as the user who mounts\n"
     "  -o fsname=NAME        the source shown by mount and df (the path of CONFIG)\n"
@@ -163,6 +165,17 @@ static int set_subdir(struct options *o, const char *value, struct err *err)
     return 0;
 }
 
+static int set_token_file(struct options *o, const char *value, struct err *err)
+{
+    if (value == NULL || *value == 0)
+        return err_set(err, -EINVAL, "option token_file needs a value");
+    free(o->token_file);
+    o->token_file = config_resolve_path(NULL, value);
+    if (o->token_file == NULL)
+        return err_set(err, -EINVAL, "option token_file: %s", strerror(errno));
+    return 0;
+}
+
 static int set_allow_other(struct options *o, const char *value, struct err *err)
 {
     (void)value;
@@ -198,6 +211,7 @@ static const struct option_kind {
     {"read", set_read, false, true},
     {"max_threads", set_max_threads, false, true},
     {"subdir", set_subdir, false, true},
+    {"token_file", set_token_file, false, true},
     {"allow_other", set_allow_other, false, false},
     {"remount", refuse_remount, false, false},
     {"default_permissions", NULL, true, false},
@@ -423,6 +437,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
 
 void options_fini(struct options *o)
 {
+    free(o->token_file);
     buf_fini(&o->subdir);
     buf_fini(&o->fuse);
 }

@@ -18,6 +18,7 @@ struct options {
     bool overwrite_in_place;
     unsigned max_threads;
     bool read_one, sync, noatime, nosymfollow;
+    char *token_file;  /* absolute; NULL: the one that the configuration names */
     struct buf subdir; /* key prefix of the mount's root */
     struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
 };

@@ -16,6 +16,7 @@
  * kv-deadlines ends connections that are late, kv-watchers wakes watching clients, kv-store-watch
  * probes the store, kv-scrub walks over it. The cluster's I/O threads coordinate client requests
  * and reply to them; the first one also runs the repair. The store has threads of its own.
+ * kv-credentials reloads certificates and the token.
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
  * client requests finish, then those of other nodes and mounts (DRAIN_S at most) -> stop the scrub
@@ -67,6 +68,7 @@
 struct node {
     struct options opts;
     struct config *cfg;
+    char *cert_file, *key_file, *cert_host; /* lent to the credentials */
     struct buf bound; /* the numeric addresses of the listener */
     struct backing backing;
     struct listener *listener; /* NULL once the server or the lobby has taken it */
@@ -149,6 +151,39 @@ static const char *advertised_address(const struct node *n)
     return n->opts.gateway != NULL ? n->opts.gateway : n->cfg->nodes[n->service.self].addr;
 }
 
+/* Returns the path that an option gives, or else the default; malloced, or NULL. */
+static char *tls_path(const struct node *n, const char *option, const char *suffix)
+{
+    char name[NODE_ID_LEN_MAX + sizeof(".pem")];
+
+    if (option != NULL)
+        return strdup(option);
+    (void)snprintf(name, sizeof(name), "%s%s", n->opts.id != NULL ? n->opts.id : "gateway", suffix);
+    return config_resolve_path(n->cfg->path, name);
+}
+
+/* A gateway's clients may use any name and CA, so only a node's certificate is checked for them. */
+static int open_credentials(struct node *n, struct err *err)
+{
+    struct credentials_opts opts = {.cfg = n->cfg};
+    uint16_t port;
+
+    if ((n->opts.tls_cert != NULL || n->opts.tls_key != NULL) && n->cfg->tls.mode == TLS_OFF)
+        log_event(LOG_LEVEL_WARN, "tls-off",
+                  "reason=\"the configuration has no tls section\" "
+                  "effect=\"--tls-cert and --tls-key are not used\"");
+    opts.cert_file = n->cert_file = tls_path(n, n->opts.tls_cert, ".pem");
+    opts.key_file = n->key_file = tls_path(n, n->opts.tls_key, ".key");
+    if (n->cert_file == NULL || n->key_file == NULL ||
+        config_split_addr(advertised_address(n), &n->cert_host, &port, NULL) == -ENOMEM)
+        return err_set(err, -ENOMEM, "no memory");
+    if (n->opts.gateway == NULL) {
+        *strchrnul(n->cert_host, '%') = '\0'; /* an IPv6 zone is in no certificate */
+        opts.host = n->cert_host;
+    }
+    return credentials_open(&opts, &n->service.credentials, err);
+}
+
 static int bind_address(struct node *n, struct err *err)
 {
     return address_bind(&n->opts, advertised_address(n), &n->listener, &n->bound, err);
@@ -163,7 +198,8 @@ static void on_store_waits(void *arg, const char *why)
     struct node *n = arg;
     struct err err;
 
-    if (n->lobby == NULL && lobby_open(&n->listener, n->service.clock, &n->lobby, &err) == 0)
+    if (n->lobby == NULL &&
+        lobby_open(&n->listener, n->service.clock, n->service.credentials, &n->lobby, &err) == 0)
         process_notify("READY=1"); /* the rest is up to the store */
     if (n->lobby != NULL)
         lobby_say(n->lobby, why);
@@ -308,6 +344,7 @@ static int open_cluster(struct node *n, struct err *err)
     struct cluster_opts opts = {
         .cfg = n->cfg,
         .workers = n->service.workers,
+        .credentials = n->service.credentials,
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .self = n->service.self,
     };
@@ -351,6 +388,7 @@ static int open_server(struct node *n, struct err *err)
         .clock = n->service.clock,
         .listener = n->listener,
         .connections_max = connections_max(),
+        .credentials = n->service.credentials,
     };
     int r;
 
@@ -379,6 +417,8 @@ static int node_start(struct node *n, struct err *err)
     n->service.started_us = n->service.clock->mono_us(n->service.clock);
     n->service.forward = n->opts.forward;
     r = load_config(n, err);
+    if (r == 0)
+        r = open_credentials(n, err);
     if (r == 0) {
         r = workers_new(N_WORKERS, "kv-disk", &n->service.workers);
         if (r != 0)
@@ -442,6 +482,10 @@ static void node_stop(struct node *n)
     backing_fini(&n->backing);
     changes_free(s->changes);
     metrics_free(s->metrics);
+    credentials_close(s->credentials);
+    free(n->cert_file);
+    free(n->key_file);
+    free(n->cert_host);
     config_free(n->cfg);
     buf_fini(&n->placed_by);
     buf_fini(&n->bound);

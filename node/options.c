@@ -23,6 +23,9 @@ static const char usage[] =
     "  --id ID              which node of the cluster this is\n"
     "  --config FILE        the cluster (default: cluster.json)\n"
     "  --listen HOST:PORT   bind this address, such as 0.0.0.0:8081 (default: its addr in FILE)\n"
+    "  --tls-cert FILE      its certificate chain (default: ID.pem or gateway.pem, in the\n"
+    "                       directory of the configuration)\n"
+    "  --tls-key FILE       its private key (default: ID.key or gateway.key, likewise)\n"
     "  --data DIR           where it keeps its data (default: data-ID)\n"
     "  --store STORE        rocksdb (default); memory: gone when it stops; or\n"
     "                       redis://[USER@]HOST:PORT/DB: a Redis of this node's own\n"
@@ -62,6 +65,8 @@ enum {
     OPT_LISTEN,
     OPT_FORMAT,
     OPT_BLOCK_LEASE,
+    OPT_TLS_CERT,
+    OPT_TLS_KEY,
     OPT_HELP,
     OPT_VERSION
 };
@@ -83,6 +88,9 @@ static const struct option long_options[] = {
     {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
     {"format", required_argument, NULL, OPT_FORMAT},
     {"f", required_argument, NULL, OPT_FSYNC}, /* an abbreviation that --format must not break */
+    {"tls-cert", required_argument, NULL, OPT_TLS_CERT},
+    {"tls-key", required_argument, NULL, OPT_TLS_KEY},
+    {"t", required_argument, NULL, OPT_TOMBSTONE_AGE}, /* likewise */
     {"help", no_argument, NULL, OPT_HELP},
     {"version", no_argument, NULL, OPT_VERSION},
     {NULL, 0, NULL, 0},
@@ -189,6 +197,12 @@ static int take_option(int opt, struct options *o)
         if (strcmp(optarg, "1") != 0 && strcmp(optarg, "2") != 0)
             return complain("--format %s: it is 1 or 2", optarg);
         o->format = (unsigned)(optarg[0] - '0');
+        return -1;
+    case OPT_TLS_CERT:
+        o->tls_cert = optarg;
+        return -1;
+    case OPT_TLS_KEY:
+        o->tls_key = optarg;
         return -1;
     case OPT_HELP:
         fputs(usage, stdout);

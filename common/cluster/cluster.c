@@ -272,6 +272,7 @@ static int io_init(struct io *io, struct cluster *c)
         err = transport_http_new(c->opts.cfg, clock_real(), c->opts.workers, &io->transport);
     if (err < 0)
         return err;
+    transport_http_secure(io->transport, c->opts.credentials);
     opts.transport = io->transport;
     return client_new(&opts, &io->client);
 }

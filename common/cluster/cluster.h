@@ -10,6 +10,7 @@
 #include "common/io/loop.h"
 #include "common/io/workers.h"
 #include "common/ring/config.h"
+#include "common/transport/credentials.h"
 
 struct cluster;
 
@@ -17,6 +18,7 @@ struct cluster_opts {
     const struct config *cfg; /* borrowed */
     unsigned n_threads;       /* 0: a few, depending on the number of processors */
     struct workers *workers;  /* borrowed; for large answers (transport_http.h); may be NULL */
+    const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */
     uint32_t timeout_ms;
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     /* For nodes: what HELLO says about self; NULL for others. On an I/O thread; must not block. */

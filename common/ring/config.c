@@ -260,6 +260,11 @@ static int check_v6(const char *host, struct err *err)
     return err_set(err, -EINVAL, "host [%s] is no IPv6 address", host);
 }
 
+int config_check_host(const char *host, struct err *err)
+{
+    return strchr(host, ':') != NULL ? check_v6(host, err) : check_host(host, err);
+}
+
 int config_split_addr(const char *addr, char **host, uint16_t *port, struct err *err)
 {
     const char *colon = strrchr(addr, ':');

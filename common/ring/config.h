@@ -91,6 +91,8 @@ void config_ring_compare(const struct config *c, struct span theirs, struct err 
  */
 char *config_resolve_path(const char *beside, const char *path);
 const char *config_tls_mode_name(enum tls_mode mode); /* as in cluster.json, or "off" */
+/* Accepts a DNS name or an IP address, IPv6 without brackets. 0 or -EINVAL. */
+int config_check_host(const char *host, struct err *err);
 /* Splits HOST:PORT. *host is malloced. 0, -ENOMEM, or -EINVAL with the reason in err. */
 int config_split_addr(const char *addr, char **host, uint16_t *port, struct err *err);
 

@@ -5,12 +5,18 @@
 #include "common/transport/curl_loop.h"
 
 #include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #define CONNECT_TIMEOUT_MS 1000L
+#define TLS_CONNECT_TIMEOUT_MS 3000L /* it includes the handshake */
+
+/* Values of CURLINFO_SSL_VERIFYRESULT, which are OpenSSL's. */
+enum { VERIFY_NOT_REACHED = 1, VERIFY_NOT_YET_VALID = 9, VERIFY_EXPIRED = 10 };
 
 /* --- callbacks from curl ---------------------------------------------------------------------- */
 
@@ -116,7 +122,88 @@ static void on_event(void *arg, int fd, uint32_t events)
 
 /* --- transfers -------------------------------------------------------------------------------- */
 
-CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, const char *url)
+int origin_init(struct origin *origin, const struct config_node *node)
+{
+    bool v6 = strchr(node->host, ':') != NULL;
+    char *text;
+
+    *origin = (struct origin){0};
+    if (resolver_host(node->host, &origin->host) < 0 ||
+        asprintf(&text, v6 ? "[%s]:%u" : "%s:%u", node->host, (unsigned)node->port) < 0)
+        return -ENOMEM;
+    origin->name = origin->addr = text;
+    if (node->addr == NULL || strcmp(node->addr, origin->addr) == 0)
+        return 0;
+    origin->name = node->addr; /* a node with --listen reaches itself at another address */
+    if (asprintf(&text, "::%s", origin->addr) < 0)
+        return -ENOMEM;
+    origin->route = curl_slist_append(NULL, text);
+    free(text);
+    return origin->route != NULL ? 0 : -ENOMEM;
+}
+
+void origin_fini(struct origin *origin)
+{
+    free(origin->addr);
+    curl_slist_free_all(origin->route);
+}
+
+void transfer_fini(struct transfer *t)
+{
+    curl_slist_free_all(t->addresses);
+    curl_slist_free_all(t->headers);
+}
+
+CURLcode curl_set_url(CURL *easy, const struct credential_set *credentials, const char *host_port,
+                      const char *target)
+{
+    bool tls = credentials->mode >= TLS_PREFER;
+    CURLcode code;
+    char *url;
+
+    if (asprintf(&url, "%s://%s%s", tls ? "https" : "http", host_port, target) < 0)
+        return CURLE_OUT_OF_MEMORY;
+    code = curl_easy_setopt(easy, CURLOPT_URL, url);
+    free(url);
+    if (!tls)
+        return code;
+    code |= curl_easy_setopt(easy, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    code |= curl_easy_setopt(easy, CURLOPT_CAINFO, credentials->ca_path);
+    /* The default would also trust the system's CAs, and disable curl's cache of parsed ones. */
+    code |= curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
+    return code;
+}
+
+CURLcode curl_loop_target(CURL *easy, struct transfer *t, const struct origin *origin,
+                          const char *target)
+{
+    const struct credential_set *now = credentials_get(t->curl->credentials);
+    /* Those without a value suppress what curl would add by itself. */
+    const char *const lines[] = {"Expect:", "Accept:", "Content-Type:", now->authorization, NULL};
+    CURLcode code;
+
+    if (now == t->credentials)
+        return CURLE_OK;
+    curl_slist_free_all(t->headers);
+    t->headers = NULL;
+    for (const char *const *line = lines; *line != NULL; line++) {
+        struct curl_slist *more = curl_slist_append(t->headers, *line);
+
+        if (more == NULL)
+            return CURLE_OUT_OF_MEMORY;
+        t->headers = more;
+    }
+    code = curl_set_url(easy, now, origin->name, target);
+    code |= curl_easy_setopt(easy, CURLOPT_HTTPHEADER, t->headers);
+    code |= curl_easy_setopt(easy, CURLOPT_CONNECT_TO, origin->route);
+    code |= curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS,
+                             now->mode >= TLS_PREFER ? TLS_CONNECT_TIMEOUT_MS : CONNECT_TIMEOUT_MS);
+    if (code == CURLE_OK)
+        t->credentials = now;
+    return code;
+}
+
+CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t)
 {
     CURLcode code = CURLE_OK;
 
@@ -126,14 +213,12 @@ CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, 
     code |= curl_easy_setopt(easy, CURLOPT_OPENSOCKETDATA, t);
     code |= curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, on_close);
     code |= curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, c);
-    code |= curl_easy_setopt(easy, CURLOPT_URL, url);
-    code |= curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http");
+    code |= curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
     code |= curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
     code |= curl_easy_setopt(easy, CURLOPT_NOPROXY, "*"); /* ignore the environment's proxies */
     code |= curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     code |= curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     code |= curl_easy_setopt(easy, CURLOPT_TCP_NODELAY, 1L);
-    code |= curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_TIMEOUT_MS);
     code |= curl_easy_setopt(easy, CURLOPT_DNS_CACHE_TIMEOUT, RESOLVER_MAX_AGE_S);
     /* a name lookup that still runs at the deadline must not hold up the loop */
     code |= curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
@@ -143,7 +228,7 @@ CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, 
 CURLcode curl_loop_resolve(CURL *easy, struct transfer *t, const struct origin *origin,
                            uint64_t fresh_us)
 {
-    const char *host_port = origin->url + strlen("http://");
+    const char *host_port = origin->addr;
     struct host_addresses found;
     struct curl_slist *list = NULL;
     struct buf entry = {0};
@@ -182,8 +267,35 @@ static int connect_error(CURL *easy, const struct transfer *t)
     return transport_err_of_node(err) ? err : -EHOSTUNREACH; /* EACCES, EPROTONOSUPPORT, ... */
 }
 
+int curl_tls_error(CURL *easy, CURLcode code)
+{
+    long result = 0;
+
+    if (code == CURLE_SSL_CONNECT_ERROR)
+        return -ENOPROTOOPT;
+    if (code == CURLE_SSL_CACERT_BADFILE)
+        return -EKEYREJECTED;
+    if (code != CURLE_PEER_FAILED_VERIFICATION)
+        return 0;
+    curl_easy_getinfo(easy, CURLINFO_SSL_VERIFYRESULT, &result);
+    if (result == VERIFY_EXPIRED || result == VERIFY_NOT_YET_VALID)
+        return -EKEYEXPIRED;
+    return result <= VERIFY_NOT_REACHED ? -ENOTNAM : -EKEYREJECTED;
+}
+
 int curl_loop_error(CURL *easy, const struct transfer *t, CURLcode code, int own)
 {
+    int tls = curl_tls_error(easy, code);
+    long status = 0;
+
+    if (tls < 0)
+        return tls;
+    /* These refusals come before the node reads the body, so sending it may have failed, too. */
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
+    if (status == 401)
+        return -EACCES;
+    if (status == 426)
+        return -EPROTOTYPE;
     switch (code) {
     case CURLE_OK:
         return 0;

@@ -1,6 +1,6 @@
 /*
  * curl_loop.h - runs libcurl's multi handle on a loop: its sockets, its timer, and the options that
- * all transfers of the transport share. Only transport_http.c and streams.c use it.
+ * all transfers of the transport share. Private to common/transport.
  */
 #ifndef KVFS_COMMON_TRANSPORT_CURL_LOOP_H
 #define KVFS_COMMON_TRANSPORT_CURL_LOOP_H
@@ -9,12 +9,15 @@
 
 #include "common/io/loop.h"
 #include "common/io/sockets.h"
+#include "common/transport/credentials.h"
 #include "common/transport/resolver.h"
 #include "common/transport/transport.h"
 
 /* Where a node listens. */
 struct origin {
-    char *url;         /* "http://host:port" */
+    char *addr;        /* "host:port" to connect to */
+    const char *name;  /* "host:port" in URLs, for which its certificate must be valid */
+    struct curl_slist *route; /* for CURLOPT_CONNECT_TO; NULL if the two are the same */
     struct host *host; /* NULL: it needs no lookup */
 };
 
@@ -23,6 +26,7 @@ struct curl_loop {
     struct loop loop;
     struct sockets sockets;
     struct timer timer; /* curl's */
+    const struct credentials *credentials; /* may be NULL */
 };
 
 /* The owner of an easy handle. ended() is called on the loop when the transfer has ended. */
@@ -30,17 +34,35 @@ struct transfer {
     void (*ended)(struct transfer *t, CURLcode code);
     struct curl_loop *curl; /* set by curl_loop_prepare() */
     int open_err; /* why there was no socket, -EMFILE, ...; its owner clears it before each start */
-    struct curl_slist *addresses; /* for CURLOPT_RESOLVE; its owner frees it after the handle */
+    struct curl_slist *addresses; /* for CURLOPT_RESOLVE */
     uint64_t generation;          /* of these addresses */
+    const struct credential_set *credentials; /* that the handle was last set up with */
+    struct curl_slist *headers;
 };
+
+/* node must outlive it. 0 or -ENOMEM; origin_fini() is needed in either case. */
+int origin_init(struct origin *origin, const struct config_node *node);
+void origin_fini(struct origin *origin);
+void transfer_fini(struct transfer *t); /* after its handle */
 
 /* clock must outlive it. 0 or -errno; after a failure nothing is left to free. */
 int curl_loop_init(struct curl_loop *c, struct clock *clock, unsigned connections_kept);
 /* No easy handle may be left in it. */
 void curl_loop_fini(struct curl_loop *c);
 
-/* Sets the options that all transfers share; url is copied. */
-CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t, const char *url);
+/* Sets the options that all transfers share. */
+CURLcode curl_loop_prepare(struct curl_loop *c, CURL *easy, struct transfer *t);
+/*
+ * Before each start: sets the URL, headers and CAs, unless the credentials are still the same.
+ * A handle must always be given the same origin and target.
+ */
+CURLcode curl_loop_target(CURL *easy, struct transfer *t, const struct origin *origin,
+                          const char *target);
+/* Sets the URL and the TLS options of any handle, on a loop or not. */
+CURLcode curl_set_url(CURL *easy, const struct credential_set *credentials, const char *host_port,
+                      const char *target);
+/* Returns the error for transport_strerror() if any handle failed because of TLS, else 0. */
+int curl_tls_error(CURL *easy, CURLcode code);
 /*
  * Before each start: gives curl the cached addresses of the origin. While there are none, curl
  * looks the name up itself. fresh_us: as for resolver_poll().

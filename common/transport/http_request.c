@@ -1,9 +1,6 @@
 /* http_request.c - one blocking request to a node's HTTP API, on a connection of its own. */
 #include "common/transport/http_request.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "common/transport/curl_loop.h"
 
 #define RESPONSE_LEN_MAX (16u << 20)
@@ -17,12 +14,12 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
     return body->err == 0 && body->len <= RESPONSE_LEN_MAX ? size * n : 0;
 }
 
-static CURLcode prepare(CURL *easy, const char *url, const struct http_request *request,
-                        struct curl_slist *headers, struct buf *body)
+static CURLcode prepare(CURL *easy, const struct http_request *request, struct curl_slist *headers,
+                        struct buf *body)
 {
     CURLcode code = CURLE_OK;
 
-    code |= curl_easy_setopt(easy, CURLOPT_URL, url);
+    code |= curl_easy_setopt(easy, CURLOPT_HTTPHEADER, headers);
     code |= curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
     code |= curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     code |= curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
@@ -33,7 +30,6 @@ static CURLcode prepare(CURL *easy, const char *url, const struct http_request *
     code |= curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
     code |= curl_easy_setopt(easy, CURLOPT_WRITEDATA, body);
     if (request->json.len > 0) {
-        code |= curl_easy_setopt(easy, CURLOPT_HTTPHEADER, headers);
         code |= curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE, (long)request->json.len);
         code |= curl_easy_setopt(easy, CURLOPT_POSTFIELDS, (const char *)request->json.data);
     }
@@ -50,29 +46,31 @@ static int perform(CURL *easy, char reason[CURL_ERROR_SIZE], struct err *err)
     curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &os_error);
     if (code == CURLE_COULDNT_CONNECT && os_error > 0)
         return err_set(err, -EHOSTDOWN, "%s", strerror((int)os_error));
+    if (curl_tls_error(easy, code) < 0)
+        return err_set(err, -EHOSTDOWN, "%s", transport_strerror(curl_tls_error(easy, code)));
     if (code != CURLE_OK)
         return err_set(err, -EHOSTDOWN, "%s", reason[0] ? reason : curl_easy_strerror(code));
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
     return (int)status;
 }
 
-int http_request(const struct config *cfg, unsigned node, const struct http_request *request,
-                 struct buf *body, struct err *err)
+int http_request(const struct config *cfg, const struct credentials *credentials, unsigned node,
+                 const struct http_request *request, struct buf *body, struct err *err)
 {
     struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
     CURL *easy = curl_easy_init();
-    char *url, reason[CURL_ERROR_SIZE] = "";
+    const struct credential_set *set = credentials_get(credentials);
+    char reason[CURL_ERROR_SIZE] = "";
     int status;
 
-    if (asprintf(&url, "http://%s%s", cfg->nodes[node].addr, request->target) < 0)
-        url = NULL;
-    if (headers == NULL || easy == NULL || url == NULL ||
-        prepare(easy, url, request, headers, body) != CURLE_OK)
+    if (headers == NULL || easy == NULL ||
+        (set->authorization != NULL && curl_slist_append(headers, set->authorization) == NULL) ||
+        curl_set_url(easy, set, cfg->nodes[node].addr, request->target) != CURLE_OK ||
+        prepare(easy, request, headers, body) != CURLE_OK)
         status = err_set(err, -ENOMEM, "out of memory");
     else
         status = perform(easy, reason, err);
     curl_easy_cleanup(easy);
     curl_slist_free_all(headers);
-    free(url);
     return status;
 }

@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_TRANSPORT_HTTP_REQUEST_H
 #define KVFS_COMMON_TRANSPORT_HTTP_REQUEST_H
 
-#include "common/ring/config.h"
+#include "common/transport/credentials.h"
 
 struct http_request {
     const char *method;
@@ -15,7 +15,7 @@ struct http_request {
  * Appends the response body to *body and returns the HTTP status. Without a response it returns
  * -EHOSTDOWN or -ENOMEM, with the reason in err. Any thread, after transport_http_setup().
  */
-int http_request(const struct config *cfg, unsigned node, const struct http_request *request,
-                 struct buf *body, struct err *err);
+int http_request(const struct config *cfg, const struct credentials *credentials, unsigned node,
+                 const struct http_request *request, struct buf *body, struct err *err);
 
 #endif

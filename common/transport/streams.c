@@ -34,7 +34,7 @@ static void transfer_free(struct stream_transfer *st)
         curl_multi_remove_handle(st->streams->curl->multi, st->easy);
         curl_easy_cleanup(st->easy);
     }
-    curl_slist_free_all(st->transfer.addresses);
+    transfer_fini(&st->transfer);
     buf_fini(&st->in);
     free(st);
 }
@@ -127,10 +127,10 @@ static void on_came(struct timer *t)
     }
 }
 
-static CURLcode set_options(struct stream_transfer *st, const char *url)
+static CURLcode set_options(struct stream_transfer *st)
 {
     CURL *e = st->easy;
-    CURLcode code = curl_loop_prepare(st->streams->curl, e, &st->transfer, url);
+    CURLcode code = curl_loop_prepare(st->streams->curl, e, &st->transfer);
 
     code |= curl_easy_setopt(e, CURLOPT_HTTPGET, 1L);
     code |= curl_easy_setopt(e, CURLOPT_BUFFERSIZE, RECEIVE_BUFFER_SIZE);
@@ -144,22 +144,18 @@ static CURLcode set_options(struct stream_transfer *st, const char *url)
 int streams_open(struct streams *ss, struct stream *s, const struct origin *origin)
 {
     struct stream_transfer *st = calloc(1, sizeof(*st));
-    struct buf url = {0};
     bool ready = false;
 
     if (st == NULL)
         return -ENOMEM;
     *st = (struct stream_transfer){.transfer.ended = on_transfer, .streams = ss, .stream = s};
     list_insert(&ss->all, &st->link);
-    buf_add_str(&url, origin->url);
-    buf_add_str(&url, s->target);
-    buf_u8(&url, 0);
     st->easy = curl_easy_init();
-    if (url.err == 0 && st->easy != NULL)
-        ready = set_options(st, (const char *)url.data) == CURLE_OK &&
+    if (st->easy != NULL)
+        ready = set_options(st) == CURLE_OK &&
+                curl_loop_target(st->easy, &st->transfer, origin, s->target) == CURLE_OK &&
                 curl_loop_resolve(st->easy, &st->transfer, origin, 0) == CURLE_OK &&
                 curl_multi_add_handle(ss->curl->multi, st->easy) == CURLM_OK;
-    buf_fini(&url);
     if (!ready) {
         transfer_free(st);
         return -ENOMEM;

@@ -35,8 +35,8 @@ struct call {
     /*
      * Called exactly once. If err is 0, answer holds the whole body of the node's answer, whatever
      * the HTTP status, and done() owns that reference. Otherwise answer is NULL, and err is one of
-     * those that transport_err_of_node() names, -ECANCELED (the transport is closing), or a lack of
-     * resources in this process.
+     * those that transport_err_of_node() names, -ECANCELED (the transport is closing), -EACCES
+     * (status 401), or a lack of resources in this process.
      */
     void (*done)(struct call *c, int err, struct blob *answer);
     /*
@@ -107,6 +107,11 @@ static inline bool transport_err_of_node(int err)
     case -ENETRESET:
     case -EADDRNOTAVAIL: /* no local address can reach the node */
     case -EMEDIUMTYPE:   /* it has another cluster id */
+    case -EKEYEXPIRED:   /* this and the next four: see transport_strerror() */
+    case -EKEYREJECTED:
+    case -ENOTNAM:
+    case -ENOPROTOOPT:
+    case -EPROTOTYPE:
     case -EPROTO:        /* the response is not HTTP, or not an answer */
         return true;
     default:
@@ -126,6 +131,16 @@ static inline const char *transport_strerror(int err)
         return "its data belongs to another cluster: compare cluster_id in /status";
     case -EPROTO:
         return "what answers there is not ready, or no node of this version";
+    case -EKEYEXPIRED:
+        return "its certificate has expired or is not valid yet";
+    case -EKEYREJECTED:
+        return "its certificate is not trusted: check ca_file";
+    case -ENOTNAM:
+        return "its certificate is not valid for this host name or address";
+    case -ENOPROTOOPT:
+        return "the TLS handshake failed: it may not have TLS enabled";
+    case -EPROTOTYPE:
+        return "it requires TLS: check tls in cluster.json";
     default:
         return strerror(-err);
     }

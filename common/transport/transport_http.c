@@ -51,7 +51,6 @@ struct lane {
 struct peer {
     struct http *http;
     struct origin origin;
-    char *url;        /* of replica requests */
     struct list idle; /* handles, the most recently used first */
     struct lane small, bulk;
     uint64_t failed_us; /* when a call last failed: the node may have a new address */
@@ -84,7 +83,6 @@ struct http {
     struct transport base;
     struct curl_loop curl;
     struct streams streams;
-    struct curl_slist *headers;
     unsigned n_peers;
     struct peer *peers;
     struct workers *workers; /* NULL: the loop itself writes to the disk */
@@ -159,7 +157,7 @@ static void handle_free(struct handle *hd)
         return;
     if (hd->easy != NULL)
         curl_easy_cleanup(hd->easy);
-    curl_slist_free_all(hd->transfer.addresses);
+    transfer_fini(&hd->transfer);
     buf_fini(&hd->small);
     free(hd);
 }
@@ -181,10 +179,9 @@ static CURLcode set_callbacks(struct handle *hd)
 static CURLcode set_options(struct handle *hd, struct peer *p)
 {
     CURL *e = hd->easy;
-    CURLcode code = curl_loop_prepare(&p->http->curl, e, &hd->transfer, p->url);
+    CURLcode code = curl_loop_prepare(&p->http->curl, e, &hd->transfer);
 
     code |= curl_easy_setopt(e, CURLOPT_POST, 1L);
-    code |= curl_easy_setopt(e, CURLOPT_HTTPHEADER, p->http->headers);
     code |= curl_easy_setopt(e, CURLOPT_BUFFERSIZE, RECEIVE_BUFFER_SIZE);
     code |= curl_easy_setopt(e, CURLOPT_UPLOAD_BUFFERSIZE, SEND_BUFFER_SIZE);
     return code;
@@ -244,6 +241,7 @@ static int handle_load(struct handle *hd, struct request *rq)
     }
     code = curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDS, bytes);
     code |= curl_easy_setopt(hd->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)size);
+    code |= curl_loop_target(hd->easy, &hd->transfer, &rq->peer->origin, "/replica");
     code |= curl_loop_resolve(hd->easy, &hd->transfer, &rq->peer->origin, suspect_us);
     if (c->fresh_us != 0)
         code |= set_age(hd, rq->http, c->fresh_us);
@@ -571,7 +569,7 @@ void transport_http_post(struct transport *t, struct loop_job *job)
 
 int transport_http_setup(void)
 {
-    return curl_global_init(CURL_GLOBAL_NOTHING) == CURLE_OK ? 0 : -ENOMEM; /* nothing: no TLS */
+    return curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? 0 : -ENOMEM;
 }
 
 static void lane_init(struct lane *lane, unsigned n_max)
@@ -586,38 +584,16 @@ static int peers_init(struct http *h, const struct config *cfg)
     if (h->peers == NULL)
         return -ENOMEM;
     for (; h->n_peers < cfg->n_nodes; h->n_peers++) {
-        const struct config_node *n = &cfg->nodes[h->n_peers];
         struct peer *p = &h->peers[h->n_peers];
-        bool v6 = strchr(n->host, ':') != NULL;
 
-        if (resolver_host(n->host, &p->origin.host) < 0)
-            return -ENOMEM;
-        if (asprintf(&p->origin.url, "http://%s%s%s:%u", v6 ? "[" : "", n->host, v6 ? "]" : "",
-                     (unsigned)n->port) < 0)
-            p->origin.url = NULL;
-        if (p->origin.url == NULL || asprintf(&p->url, "%s/replica", p->origin.url) < 0) {
-            free(p->origin.url);
+        if (origin_init(&p->origin, &cfg->nodes[h->n_peers]) < 0) {
+            origin_fini(&p->origin);
             return -ENOMEM;
         }
         p->http = h;
         list_init(&p->idle);
         lane_init(&p->small, SMALL_CONNECTIONS_MAX);
         lane_init(&p->bulk, BULK_CONNECTIONS_MAX);
-    }
-    return 0;
-}
-
-static int headers_init(struct http *h)
-{
-    static const char *const unwanted[] = {
-        "Expect:", "Accept:", "Content-Type:"}; /* headers that curl would add by itself */
-
-    for (size_t i = 0; i < sizeof(unwanted) / sizeof(*unwanted); i++) {
-        struct curl_slist *more = curl_slist_append(h->headers, unwanted[i]);
-
-        if (more == NULL)
-            return -ENOMEM;
-        h->headers = more;
     }
     return 0;
 }
@@ -646,14 +622,17 @@ int transport_http_new(const struct config *cfg, struct clock *clock, struct wor
     }
     streams_init(&h->streams, &h->curl);
     err = peers_init(h, cfg);
-    if (err == 0)
-        err = headers_init(h);
     if (err < 0) {
         transport_http_free(&h->base);
         return err;
     }
     *out = &h->base;
     return 0;
+}
+
+void transport_http_secure(struct transport *t, const struct credentials *credentials)
+{
+    http_of(t)->curl.credentials = credentials;
 }
 
 static void end_all(struct list *calls)
@@ -673,8 +652,7 @@ static void peer_fini(struct peer *p)
         list_remove(&hd->link);
         handle_free(hd);
     }
-    free(p->origin.url);
-    free(p->url);
+    origin_fini(&p->origin);
 }
 
 void transport_http_free(struct transport *t)
@@ -699,7 +677,6 @@ void transport_http_free(struct transport *t)
     for (unsigned i = 0; i < h->n_peers; i++)
         peer_fini(&h->peers[i]);
     curl_loop_fini(&h->curl);
-    curl_slist_free_all(h->headers);
     free(h->peers);
     free(h);
 }

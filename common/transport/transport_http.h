@@ -8,6 +8,7 @@
 #include "common/io/loop.h"
 #include "common/io/workers.h"
 #include "common/ring/config.h"
+#include "common/transport/credentials.h"
 #include "common/transport/transport.h"
 
 /* Call it once per process, after any fork and before threads start. 0 or -ENOMEM. */
@@ -19,6 +20,8 @@ int transport_http_setup(void);
  */
 int transport_http_new(const struct config *cfg, struct clock *clock, struct workers *workers,
                        struct transport **out);
+/* Uses TLS and a token as the credentials say, which must outlive it. Before the first call. */
+void transport_http_secure(struct transport *t, const struct credentials *credentials);
 /*
  * Ends all calls with -ECANCELED (their done() runs here) and frees the transport. The loop must
  * not be running.

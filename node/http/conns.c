@@ -21,6 +21,7 @@
 #define HEAP_LOOK_US 5000000u
 #define HEAP_FREE_MAX (32u << 20)
 
+#define LAST_RESPONSE_US 5000000u /* for the owner of a TLS session to send it */
 #define INACTIVE_US (CONN_INACTIVE_S * UINT64_C(1000000))
 
 enum conn_state { WAITS, READS_HEADER, RECEIVES, WORKS, SENDS, EVICTED };
@@ -29,6 +30,8 @@ struct conn {
     struct conns *owner;
     struct list link; /* lock */
     int fd;
+    struct tls *tls;
+    struct buf last; /* lock; see conn_take_last() */
     _Atomic enum conn_state state; /* EVICTED is final, and set under lock */
     _Atomic bool linger, keep;
     _Atomic uint64_t since_us;    /* when it began to wait */
@@ -73,18 +76,36 @@ const char *conn_cut_text(enum conn_cut why)
     return texts[why];
 }
 
-static void send_timeout(struct conn *c, enum conn_cut why)
+/*
+ * Shuts an evicted connection down after a last response. With SHUT_WR alone, a client that is
+ * still sending would read it for certain. But libmicrohttpd would not notice, and keep the
+ * connection of a silent one.
+ */
+static void dismiss_locked(struct conn *c, struct span last)
+{
+    struct clock *clock = c->owner->clock;
+
+    conn_linger(c);
+    if (c->tls == NULL) {
+        (void)send(c->fd, last.data, last.len, MSG_DONTWAIT | MSG_NOSIGNAL);
+        shutdown(c->fd, SHUT_RDWR);
+        return;
+    }
+    buf_add_span(&c->last, last);
+    atomic_store(&c->deadline_us, clock->mono_us(clock) + LAST_RESPONSE_US);
+    shutdown(c->fd, SHUT_RD);
+}
+
+static void time_out_locked(struct conn *c, enum conn_cut why)
 {
     struct response r = {0};
     struct buf out = {0};
 
     response_problem(&r, 408, "nothing was stored: %s", conn_cut_text(why));
     response_write(&r, &out);
-    if (out.err == 0)
-        (void)send(c->fd, out.data, out.len, MSG_DONTWAIT | MSG_NOSIGNAL);
+    dismiss_locked(c, span_of(out.data, out.err == 0 ? out.len : 0));
     buf_fini(&out);
     response_fini(&r);
-    conn_linger(c);
 }
 
 /* Ends the request unless it has left `state`, so that one that got 408 is never carried out. */
@@ -95,8 +116,9 @@ static void cut_locked(struct conn *c, enum conn_state state, enum conn_cut why)
     c->owner->n_evicted++;
     atomic_store(&c->cut, why);
     if (state != SENDS)
-        send_timeout(c, why);
-    shutdown(c->fd, SHUT_RDWR);
+        time_out_locked(c, why);
+    else
+        shutdown(c->fd, SHUT_RDWR);
 }
 
 /*
@@ -191,16 +213,11 @@ static void make_room_locked(struct conns *cs)
         if (!is_waiting(state) || !atomic_compare_exchange_strong(&c->state, &state, EVICTED))
             continue; /* a request has just begun */
         cs->n_evicted++;
-        if (!atomic_load(&cs->closing) && !atomic_load(&c->keep)) {
-            /* Answers a request that may be on its way. Nodes and mounts send theirs again. */
-            (void)send(c->fd, cs->farewell.data, cs->farewell.len, MSG_DONTWAIT | MSG_NOSIGNAL);
-            conn_linger(c);
-        }
-        /*
-         * With SHUT_WR alone, a client that is still sending would read the farewell for certain.
-         * But libmicrohttpd would not notice, and keep the connection of a silent one.
-         */
-        shutdown(c->fd, SHUT_RDWR);
+        /* Answers a request that may be on its way. Nodes and mounts send theirs again. */
+        if (!atomic_load(&cs->closing) && !atomic_load(&c->keep))
+            dismiss_locked(c, cs->farewell);
+        else
+            shutdown(c->fd, SHUT_RDWR);
     }
 }
 
@@ -375,7 +392,7 @@ static bool become(struct conn *c, enum conn_state state, uint64_t deadline_us)
     return true;
 }
 
-struct conn *conn_add(struct conns *cs, int fd, uint64_t deadline_us)
+struct conn *conn_add(struct conns *cs, int fd, struct tls *tls, uint64_t deadline_us)
 {
     struct conn *c = calloc(1, sizeof(*c));
 
@@ -383,6 +400,7 @@ struct conn *conn_add(struct conns *cs, int fd, uint64_t deadline_us)
         return NULL;
     c->owner = cs;
     c->fd = fd;
+    c->tls = tls;
     atomic_init(&c->since_us, cs->clock->mono_us(cs->clock)); /* before other threads can see it */
     list_init(&c->link);
     pthread_mutex_lock(&cs->lock);
@@ -404,6 +422,7 @@ void conn_remove(struct conn *c)
     if (atomic_load(&c->state) == EVICTED)
         cs->n_evicted--;
     pthread_mutex_unlock(&cs->lock);
+    buf_fini(&c->last);
     free(c);
 }
 
@@ -466,6 +485,22 @@ void conn_keep(struct conn *c)
 int conn_fd(const struct conn *c)
 {
     return c->fd;
+}
+
+struct tls *conn_tls(const struct conn *c)
+{
+    return c->tls;
+}
+
+bool conn_take_last(struct conn *c, struct buf *out)
+{
+    if (atomic_load(&c->state) != EVICTED)
+        return false;
+    pthread_mutex_lock(&c->owner->lock);
+    *out = c->last;
+    c->last = (struct buf){0};
+    pthread_mutex_unlock(&c->owner->lock);
+    return out->data != NULL;
 }
 
 void conn_linger(struct conn *c)

@@ -21,6 +21,7 @@
 
 struct conns;
 struct conn;
+struct tls;
 
 /* A transfer times out when no byte has moved for this long. */
 #define CONN_INACTIVE_S 60u
@@ -49,9 +50,9 @@ void conns_close_waiting(struct conns *cs, bool kept);
 
 /*
  * Adds a connection that waits for its first request. Any thread. The caller keeps fd, and must
- * call conn_remove() before closing it. Returns NULL if out of memory.
+ * call conn_remove() before closing it. tls: its session, or NULL. Returns NULL if out of memory.
  */
-struct conn *conn_add(struct conns *cs, int fd, uint64_t deadline_us);
+struct conn *conn_add(struct conns *cs, int fd, struct tls *tls, uint64_t deadline_us);
 void conn_remove(struct conn *c); /* frees c */
 
 /*
@@ -79,6 +80,12 @@ const char *conn_cut_text(enum conn_cut why); /* static */
  */
 void conn_keep(struct conn *c);
 int conn_fd(const struct conn *c);
+struct tls *conn_tls(const struct conn *c);
+/*
+ * Only the owner may write to a TLS session, so an evicted connection is shut down just for reading
+ * and its 408 or farewell is left here. Returns true once; the caller then frees *out.
+ */
+bool conn_take_last(struct conn *c, struct buf *out);
 /*
  * Notes that the client may still be sending when the connection is closed, so it must be read to
  * its end (listener_linger()).

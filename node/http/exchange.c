@@ -32,6 +32,7 @@
 
 #include "common/base/log.h"
 #include "node/http/listener.h"
+#include "node/http/tls.h"
 
 /* libmicrohttpd's buffer for an answer that is read while it is sent. */
 #define BLOCK_SIZE (128u << 10)
@@ -49,8 +50,7 @@
 
 /* --- keeping libmicrohttpd from being stopped ------------------------------------------------- */
 
-/* Returns false if the server is closing: the connection must be cut. */
-static bool hold(struct server *s)
+bool server_hold(struct server *s)
 {
     bool may;
 
@@ -61,10 +61,7 @@ static bool hold(struct server *s)
     return may;
 }
 
-/*
- * Call it once per hold(): by the thread that took it, or by the one that resumes the connection.
- */
-static void release(struct server *s)
+void server_release(struct server *s)
 {
     pthread_mutex_lock(&s->lock);
     if (--s->n_held == 0)
@@ -129,6 +126,11 @@ static size_t header_cost(const struct exchange *x)
            (cookies == NULL ? 0 : strlen(cookies));
 }
 
+static bool lacks_tls(const struct exchange *x)
+{
+    return conn_tls(x->conn) == NULL && server_tls_mode(x->server) == TLS_REQUIRE;
+}
+
 /* --- answers ---------------------------------------------------------------------------------- */
 
 /* Reads an answer's body for libmicrohttpd. */
@@ -152,7 +154,7 @@ static int64_t source_ask(struct source *src, uint64_t pos, char *out, size_t ca
 
     if (src->read == NULL)
         return -EIO;
-    if (!hold(s))
+    if (!server_hold(s))
         return -ESHUTDOWN;
     atomic_store(&x->stream, STREAM_BUSY); /* before read, so that no later wake is lost */
     n = src->read(src->arg, pos, out, cap);
@@ -162,7 +164,7 @@ static int64_t source_ask(struct source *src, uint64_t pos, char *out, size_t ca
             return 0;
         MHD_resume_connection(x->connection);
     }
-    release(s);
+    server_release(s);
     return n;
 }
 
@@ -179,6 +181,8 @@ static ssize_t source_read_endless(void *cls, uint64_t pos, char *out, size_t ca
     struct exchange *x = src->x;
     int64_t n;
 
+    if (lacks_tls(x)) /* the mode has changed since the request */
+        return MHD_CONTENT_READER_END_OF_STREAM;
     if (!atomic_load(&x->hurried)) /* the socket has taken everything so far */
         (void)conn_sends(x->conn, server_now_us(x->server) + GRACE_US);
     n = source_ask(src, pos, out, cap);
@@ -290,9 +294,19 @@ static enum MHD_Result queue(struct exchange *x)
     }
     x->status = x->resp.status;
     x->queued = true;
+    if (conn_tls(x->conn) != NULL && x->resp.body_len == 0)
+        tls_coalesce(conn_tls(x->conn), x->bytes_out, x->kept);
     r = MHD_queue_response(x->connection, x->status, m);
     MHD_destroy_response(m);
     return r;
+}
+
+static bool send_directly(struct conn *c, struct span bytes)
+{
+    if (conn_tls(c) != NULL)
+        return tls_send(conn_tls(c), bytes);
+    return send(conn_fd(c), bytes.data, bytes.len, MSG_DONTWAIT | MSG_NOSIGNAL) ==
+           (ssize_t)bytes.len;
 }
 
 /*
@@ -305,8 +319,7 @@ static enum MHD_Result refuse_by_hand(struct exchange *x)
     struct buf out = {0};
 
     response_write(r, &out);
-    if (out.err == 0 &&
-        send(conn_fd(x->conn), out.data, out.len, MSG_DONTWAIT | MSG_NOSIGNAL) == (ssize_t)out.len)
+    if (out.err == 0 && send_directly(x->conn, buf_span(&out)))
         x->status = r->status;
     buf_fini(&out);
     conn_linger(x->conn);
@@ -328,7 +341,7 @@ void exchange_reply(struct exchange *x, struct response *r)
         x->answering = true;
         pthread_mutex_unlock(&s->lock);
         MHD_resume_connection(x->connection);
-        release(s);
+        server_release(s);
         break;
     case REPLIED:
         assert(!"one reply per exchange");
@@ -342,7 +355,7 @@ void exchange_wake(struct exchange *x)
     if (atomic_exchange(&x->stream, STREAM_WOKEN) != STREAM_ASLEEP)
         return;
     MHD_resume_connection(x->connection);
-    release(s);
+    server_release(s);
 }
 
 /* Returns when the body begins to count as slow. Time spent paused does not count. */
@@ -370,7 +383,7 @@ static void pause_body(struct exchange *x)
     atomic_store(&x->flow, FLOWING);
     (void)conn_receives(x->conn, body_slow_us(x));
     MHD_resume_connection(x->connection);
-    release(x->server);
+    server_release(x->server);
 }
 
 void exchange_go_on(struct exchange *x)
@@ -383,7 +396,7 @@ void exchange_go_on(struct exchange *x)
     x->paused_us += server_now_us(s) - x->paused_since;
     (void)conn_receives(x->conn, body_slow_us(x));
     MHD_resume_connection(x->connection);
-    release(s);
+    server_release(s);
 }
 
 void exchange_hurry(struct exchange *x, uint64_t within_us)
@@ -416,12 +429,14 @@ static void swallow(struct exchange *x)
 /*
  * True if the client has closed its side. libmicrohttpd learns this from an edge of epoll, and
  * misses it if it comes together with the last bytes; the connection would stay until its deadline.
+ * With TLS it reads until EAGAIN and misses nothing, and an empty socket may hide buffered bytes.
  */
 static bool has_ended(const struct exchange *x)
 {
     char byte;
 
-    return recv(conn_fd(x->conn), &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 0;
+    return conn_tls(x->conn) == NULL &&
+           recv(conn_fd(x->conn), &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 0;
 }
 
 /*
@@ -437,10 +452,10 @@ static bool is_cut(const struct exchange *x)
  * True until libmicrohttpd itself looks at the connection again. exchange_go_on() may still be at
  * work on x until then, so a further chunk must not be handled, whatever `flow` says.
  */
-static bool is_suspended(const struct exchange *x)
+bool server_is_suspended(struct MHD_Connection *connection)
 {
     const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CONNECTION_SUSPENDED);
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_SUSPENDED);
 
     return info != NULL && info->suspended != MHD_NO;
 }
@@ -466,6 +481,12 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
         struct response r = {.close = true};
 
         response_problem(&r, 400, "%s", why);
+        exchange_reply(x, &r);
+    } else if (lacks_tls(x)) {
+        struct response r = {.close = true};
+
+        response_problem(&r, 426, "this port requires TLS: use https://");
+        response_header(&r, "Upgrade", "TLS/1.2, HTTP/1.1");
         exchange_reply(x, &r);
     } else {
         pthread_mutex_lock(&s->lock);
@@ -497,14 +518,14 @@ static enum MHD_Result part(struct exchange *x, struct span data)
     x->bytes_in += data.len;
     if (x->swallow)
         return MHD_YES;
-    if (!conn_receives(x->conn, body_slow_us(x)) || !hold(s))
+    if (!conn_receives(x->conn, body_slow_us(x)) || !server_hold(s))
         return MHD_NO;
     s->opts.handler.part(s->opts.ctx, x, data);
     if (x->pausing) { /* nothing may end x before exchange_go_on() */
         pause_body(x);
         return MHD_YES;
     }
-    release(s);
+    server_release(s);
     if (!exchange_replied(x))
         return is_cut(x) ? MHD_NO : MHD_YES;
     if (may_swallow(x)) {
@@ -544,19 +565,19 @@ static enum MHD_Result finish(struct exchange *x)
         return MHD_YES;
     if (exchange_replied(x))
         return queue(x);
-    if (!conn_works(x->conn, 0) || !hold(s)) /* the operation has its own time limit */
+    if (!conn_works(x->conn, 0) || !server_hold(s)) /* the operation has its own time limit */
         return MHD_NO;
     assert(!x->ended);
     x->ended = true;
     s->opts.handler.end(s->opts.ctx, x);
     if (exchange_replied(x)) {
-        release(s);
+        server_release(s);
         return queue(x);
     }
     MHD_suspend_connection(x->connection);
     if (!atomic_compare_exchange_strong(&x->state, &running, WAITING)) {
         MHD_resume_connection(x->connection);
-        release(s);
+        server_release(s);
     }
     return MHD_YES;
 }
@@ -577,7 +598,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *connection
     }
     if (*data_len == 0)
         return finish(x);
-    if (is_suspended(x))
+    if (server_is_suspended(connection))
         return MHD_YES; /* a further chunk after the pause: it is delivered again later */
     piece = span_of(data, *data_len);
     *data_len = 0;
@@ -642,6 +663,8 @@ void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **
     if (x->queued && code != MHD_REQUEST_TERMINATED_COMPLETED_OK)
         x->status = 0;
     if (x->conn != NULL) {
+        if (conn_tls(x->conn) != NULL)
+            tls_flush(conn_tls(x->conn));
         conn_waits(x->conn, server_now_us(s) + IDLE_LIMIT_US);
         report_cut(x);
     }

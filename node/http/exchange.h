@@ -1,5 +1,5 @@
 /*
- * exchange.h - shared by server.c and exchange.c, the two users of libmicrohttpd; private to them.
+ * exchange.h - shared by server.c, exchange.c and tls.c, the users of libmicrohttpd; private.
  */
 #ifndef KVFS_NODE_HTTP_EXCHANGE_H
 #define KVFS_NODE_HTTP_EXCHANGE_H
@@ -62,6 +62,9 @@ struct server {
     struct conns *conns;
     struct buf farewell; /* the answer to connections that there is no room for */
     struct MHD_Daemon *daemon;
+    /* The listener's thread starts this one for the first TLS client, and keeps the count. */
+    struct MHD_Daemon *tls_daemon;
+    unsigned n_silent; /* accepted connections whose protocol is not known yet */
     pthread_mutex_t lock;
     pthread_cond_t drained;
     unsigned n_exchanges, n_kept; /* lock; begun and not gone; those of them that are kept */
@@ -71,7 +74,7 @@ struct server {
      */
     unsigned n_held;
     unsigned n_answering; /* lock; suspended, then answered, and not gone yet */
-    bool closing;         /* lock; hold() fails from now on */
+    bool closing;         /* lock; server_hold() fails from now on */
     pthread_cond_t released;
     _Atomic enum drain_state draining;
 };
@@ -80,6 +83,17 @@ static inline uint64_t server_now_us(const struct server *s)
 {
     return s->opts.clock->mono_us(s->opts.clock);
 }
+
+static inline enum tls_mode server_tls_mode(const struct server *s)
+{
+    return credentials_get(s->opts.credentials)->mode;
+}
+
+/* Counts in n_held. Returns false if the server is closing: the connection must be cut. */
+bool server_hold(struct server *s);
+/* Once per hold: by the thread that took it, or by the one that resumes the connection. */
+void server_release(struct server *s);
+bool server_is_suspended(struct MHD_Connection *connection);
 
 /* Callbacks of libmicrohttpd: for the request line; for the header and the body; at the end. */
 void *exchange_on_uri(void *cls, const char *uri, struct MHD_Connection *connection);

@@ -23,12 +23,14 @@
 #define BACKLOG 1024
 #define BACKOFF_MS 100 /* how long to stop accepting when out of descriptors */
 
-/* A socket in the epoll set: it either listens or lingers. */
+/* A socket in the epoll set: it listens, lingers, or is awaited. */
 struct source {
     struct list link;
     int fd;
     bool listens;
-    bool fresh; /* lingers, not in the epoll set yet */
+    bool fresh; /* not in the epoll set yet */
+    listener_ready_fn *ready; /* set if it is awaited */
+    void *arg;
     uint64_t due_us, end_us, n_read;
 };
 
@@ -269,6 +271,26 @@ static bool drain(struct source *s)
     return n > 0 && s->n_read <= LISTENER_LINGER_BYTES_MAX;
 }
 
+/* Ends the wait for a socket. Drops the lock meanwhile; only this thread removes sources. */
+static void end_wait_locked(struct listener *l, struct source *s)
+{
+    list_remove(&s->link);
+    pthread_mutex_unlock(&l->lock);
+    (void)epoll_ctl(l->epoll, EPOLL_CTL_DEL, s->fd, NULL);
+    s->ready(s->arg, s->fd);
+    free(s);
+    pthread_mutex_lock(&l->lock);
+}
+
+static bool is_over_locked(const struct listener *l, const struct source *s, uint64_t now,
+                           bool stopping)
+{
+    if (s->listens)
+        return stopping;
+    return s->due_us <= now ||
+           (s->ready != NULL ? stopping : l->n_lingering > LISTENER_LINGERING_MAX);
+}
+
 /*
  * Adds new sources to the epoll set, closes those that timed out or were stopped. Returns the
  * timeout for epoll_wait(), or -2 to end the thread.
@@ -276,16 +298,19 @@ static bool drain(struct source *s)
 static int tend(struct listener *l)
 {
     uint64_t now = clock_real()->mono_us(clock_real()), next = UINT64_MAX;
-    bool stop, deaf;
+    bool stop, deaf, stopping;
 
     pthread_mutex_lock(&l->lock);
+    stopping = l->stop_accepting;
     for (struct list *i = l->sources.next, *after; i != &l->sources; i = after) {
         struct source *s = container_of(i, struct source, link);
 
         after = i->next;
-        if (s->listens ? l->stop_accepting
-                       : s->due_us <= now || l->n_lingering > LISTENER_LINGERING_MAX) {
-            source_free(l, s);
+        if (is_over_locked(l, s, now, stopping)) {
+            if (s->ready != NULL)
+                end_wait_locked(l, s);
+            else
+                source_free(l, s);
             continue;
         }
         if (s->fresh) {
@@ -295,7 +320,7 @@ static int tend(struct listener *l)
         if (!s->listens && s->due_us < next)
             next = s->due_us;
     }
-    if (l->stop_accepting && !l->deaf) {
+    if (stopping && !l->deaf) {
         l->deaf = true;
         pthread_cond_broadcast(&l->on_deaf);
     }
@@ -328,6 +353,8 @@ static void *listener_thread(void *arg)
                 (void)!read(l->event, &count, sizeof(count));
             } else if (s->listens) {
                 accept_some(l, s);
+            } else if (s->ready != NULL) {
+                s->due_us = 0; /* tend() ends the wait */
             } else if (!drain(s)) {
                 pthread_mutex_lock(&l->lock);
                 source_free(l, s);
@@ -372,6 +399,27 @@ void listener_stop_accepting(struct listener *l)
     while (l->started && !l->deaf)
         pthread_cond_wait(&l->on_deaf, &l->lock);
     pthread_mutex_unlock(&l->lock);
+}
+
+int listener_await(struct listener *l, int fd, uint64_t within_us, listener_ready_fn *ready,
+                   void *arg)
+{
+    struct source *s = malloc(sizeof(*s));
+    uint64_t due_us = clock_real()->mono_us(clock_real()) + within_us;
+    bool stopping;
+
+    if (s == NULL)
+        return -ENOMEM;
+    *s = (struct source){.fd = fd, .fresh = true, .ready = ready, .arg = arg, .due_us = due_us};
+    pthread_mutex_lock(&l->lock);
+    stopping = l->stop_accepting;
+    if (stopping)
+        free(s);
+    else
+        list_insert(&l->sources, &s->link);
+    pthread_mutex_unlock(&l->lock);
+    wake(l);
+    return stopping ? -ESHUTDOWN : 0;
 }
 
 void listener_linger(struct listener *l, int fd)

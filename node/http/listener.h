@@ -39,6 +39,13 @@ int listener_start(struct listener *l, listener_accept_fn *accepted, void *arg, 
  */
 void listener_stop_accepting(struct listener *l);
 /*
+ * Calls ready() once, on the listener's thread: when fd is readable, after within_us, or before
+ * listener_stop_accepting() returns. Borrows fd until then. Any thread. 0, -ENOMEM or -ESHUTDOWN.
+ */
+typedef void listener_ready_fn(void *arg, int fd);
+int listener_await(struct listener *l, int fd, uint64_t within_us, listener_ready_fn *ready,
+                   void *arg);
+/*
  * Takes fd. Reads and drops what still arrives until the client closes its side, or until nothing
  * came for LISTENER_LINGER_US; at most for LISTENER_LINGER_END_US. If too many sockets linger, the
  * oldest are closed. Any thread.

@@ -1,6 +1,9 @@
 /*
  * server.c - the HTTP server as a whole: its threads and connections, open, drain and close.
- * exchange.c handles the requests; no other file uses libmicrohttpd.
+ * exchange.c handles the requests.
+ *
+ * A daemon of libmicrohttpd speaks either HTTP or HTTPS. To serve both on one port there are two,
+ * and the first byte of a connection decides which one gets it.
  */
 #include "node/http/exchange.h"
 
@@ -12,9 +15,12 @@
 
 #include "common/base/log.h"
 #include "node/http/listener.h"
+#include "node/http/tls.h"
 
 #define N_THREADS 8
 #define LAST_ANSWERS_S 1
+#define SILENT_MAX 64u
+#define TLS_HANDSHAKE_RECORD 22
 
 static void on_connection(void *cls, struct MHD_Connection *connection, void **context,
                           enum MHD_ConnectionNotificationCode code)
@@ -23,10 +29,12 @@ static void on_connection(void *cls, struct MHD_Connection *connection, void **c
     struct conn *c = *context;
 
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
-        const union MHD_ConnectionInfo *info =
-            MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD);
+        int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 
-        *context = conn_add(s->conns, info->connect_fd, server_now_us(s) + HEADER_LIMIT_US);
+        if (MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION) != NULL)
+            *context = tls_accept(s, connection, fd);
+        else
+            *context = conn_add(s->conns, fd, NULL, server_now_us(s) + HEADER_LIMIT_US);
         return;
     }
     if (c == NULL)
@@ -35,9 +43,11 @@ static void on_connection(void *cls, struct MHD_Connection *connection, void **c
     if (conn_lingers(c)) {
         int fd = dup(conn_fd(c));
 
+        shutdown(conn_fd(c), SHUT_WR); /* with TLS, libmicrohttpd has not */
         if (fd >= 0)
             listener_linger(s->opts.listener, fd);
     }
+    tls_free(conn_tls(c));
     conn_remove(c);
 }
 
@@ -51,22 +61,7 @@ static size_t keep_escapes(void *cls, struct MHD_Connection *connection, char *s
     return strlen(s);
 }
 
-/*
- * Enforces our own connection limit. When libmicrohttpd (0.9.75) reaches its own, it never releases
- * a lock, which stops one of its threads and all connections of that thread.
- */
-static void on_accepted(void *arg, int fd, const struct sockaddr *sa, unsigned len)
-{
-    struct server *s = arg;
-
-    if (!conns_have_room(s->conns, s->opts.connections_max))
-        listener_dismiss(s->opts.listener, fd, buf_span(&s->farewell));
-    else
-        /* MHD_add_connection() closes fd if it fails */
-        (void)MHD_add_connection(s->daemon, fd, sa, len);
-}
-
-static struct MHD_Daemon *start_daemon(struct server *s)
+static struct MHD_Daemon *start_daemon(struct server *s, bool tls)
 {
     /* The limit is split among the threads, and one of them may get most of the connections. */
     unsigned never_reached = 2 * s->opts.n_threads * s->opts.connections_max;
@@ -81,16 +76,68 @@ static struct MHD_Daemon *start_daemon(struct server *s)
 #endif
         {MHD_OPTION_END, 0, NULL},
     };
+    struct MHD_OptionItem security[TLS_N_OPTIONS] = {{MHD_OPTION_END, 0, NULL}};
 
+    if (tls)
+        tls_daemon_options(security);
     return MHD_start_daemon(
         MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ITC |
-            MHD_USE_NO_LISTEN_SOCKET,
+            MHD_USE_NO_LISTEN_SOCKET | (tls ? MHD_USE_TLS : 0),
         0, NULL, NULL, exchange_on_request, s, MHD_OPTION_URI_LOG_CALLBACK, exchange_on_uri, s,
         MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_NOTIFY_COMPLETED,
         exchange_on_completed, s, MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,
         MHD_OPTION_THREAD_POOL_SIZE, s->opts.n_threads, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)POOL_SIZE, MHD_OPTION_CONNECTION_LIMIT, never_reached,
-        MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, MHD_OPTION_ARRAY, parser, MHD_OPTION_END);
+        MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, MHD_OPTION_ARRAY, parser, MHD_OPTION_ARRAY, security,
+        MHD_OPTION_END);
+}
+
+/*
+ * Enforces our own connection limit. When libmicrohttpd (0.9.75) reaches its own, it never releases
+ * a lock, which stops one of its threads and all connections of that thread.
+ */
+static void admit(struct server *s, int fd, bool tls, const struct sockaddr *sa, unsigned len)
+{
+    struct MHD_Daemon *daemon;
+
+    if (tls && s->tls_daemon == NULL && (s->tls_daemon = start_daemon(s, true)) == NULL)
+        log_event(LOG_LEVEL_ERROR, "tls-failed", "reason=\"libmicrohttpd cannot start with TLS\"");
+    daemon = tls ? s->tls_daemon : s->daemon;
+    if (daemon != NULL && conns_have_room(s->conns, s->opts.connections_max))
+        (void)MHD_add_connection(daemon, fd, sa, len); /* it closes fd if it fails */
+    else if (tls)
+        close(fd); /* the farewell would take a handshake */
+    else
+        listener_dismiss(s->opts.listener, fd, buf_span(&s->farewell));
+}
+
+/* A client that has still sent nothing is taken to speak what the cluster's own processes do. */
+static void on_first_byte(void *arg, int fd)
+{
+    struct server *s = arg;
+    bool tls = server_tls_mode(s) >= TLS_PREFER;
+    struct sockaddr_storage sa;
+    socklen_t len = sizeof(sa);
+    uint8_t first;
+
+    s->n_silent--;
+    if (recv(fd, &first, 1, MSG_PEEK) == 1)
+        tls = first == TLS_HANDSHAKE_RECORD;
+    if (getpeername(fd, (struct sockaddr *)&sa, &len) == 0)
+        admit(s, fd, tls, (struct sockaddr *)&sa, len);
+    else
+        close(fd);
+}
+
+static void on_accepted(void *arg, int fd, const struct sockaddr *sa, unsigned len)
+{
+    struct server *s = arg;
+
+    if (server_tls_mode(s) == TLS_OFF)
+        admit(s, fd, false, sa, len);
+    else if (++s->n_silent > SILENT_MAX ||
+             listener_await(s->opts.listener, fd, HEADER_LIMIT_US, on_first_byte, s) < 0)
+        on_first_byte(s, fd);
 }
 
 static int make_farewell(struct server *s)
@@ -128,7 +175,7 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
         err_set(err, r, "cannot start the server: %s", strerror(-r));
         goto fail;
     }
-    s->daemon = start_daemon(s);
+    s->daemon = start_daemon(s, false);
     if (s->daemon == NULL) {
         r = err_set(err, -ENOMEM, "cannot start the server: %s", strerror(errno));
         goto fail;
@@ -202,6 +249,8 @@ void server_close(struct server *s)
         await_answers_locked(s);
         pthread_mutex_unlock(&s->lock);
         MHD_stop_daemon(s->daemon);
+        if (s->tls_daemon != NULL)
+            MHD_stop_daemon(s->tls_daemon);
     }
     listener_free(s->opts.listener);
     conns_free(s->conns);

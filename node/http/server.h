@@ -1,6 +1,6 @@
 /*
- * server.h - HTTP/1.1 requests in, answers out. Only server.c and exchange.c use libmicrohttpd, so
- * it could be replaced.
+ * server.h - HTTP/1.1 requests in, answers out. Only this folder uses libmicrohttpd, so it
+ * could be replaced.
  *
  * A few threads serve all connections, and handlers run on them. A handler may block for a small
  * disk access, but never for the network. If an answer must wait longer, end() returns without a
@@ -21,6 +21,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/transport/credentials.h"
 #include "node/http/framing.h"
 #include "node/http/response.h"
 
@@ -52,6 +53,7 @@ struct server_opts {
     struct listener *listener; /* listening but not started; taken on success */
     unsigned n_threads;        /* 0: the default, 8 */
     unsigned connections_max;
+    const struct credentials *credentials; /* of a server; borrowed; NULL: plain HTTP only */
 };
 
 int server_open(const struct server_opts *opts, struct server **out, struct err *err);

@@ -42,7 +42,8 @@ static void on_end(void *ctx, struct exchange *x)
     (void)x;
 }
 
-int lobby_open(struct listener **listener, struct clock *clock, struct lobby **out, struct err *err)
+int lobby_open(struct listener **listener, struct clock *clock,
+               const struct credentials *credentials, struct lobby **out, struct err *err)
 {
     struct lobby *l = calloc(1, sizeof(*l));
     struct server_opts opts = {
@@ -52,6 +53,7 @@ int lobby_open(struct listener **listener, struct clock *clock, struct lobby **o
         .listener = *listener,
         .n_threads = N_THREADS,
         .connections_max = N_CONNECTIONS,
+        .credentials = credentials,
     };
     int r;
 

@@ -8,6 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 
+struct credentials;
 struct listener;
 struct lobby;
 
@@ -15,8 +16,8 @@ struct lobby;
  * Starts to answer on *listener, which must be bound. On success takes *listener and sets it to
  * NULL.
  */
-int lobby_open(struct listener **listener, struct clock *clock, struct lobby **out,
-               struct err *err);
+int lobby_open(struct listener **listener, struct clock *clock,
+               const struct credentials *credentials, struct lobby **out, struct err *err);
 /* Sets the reason that clients are told from now on. Copies why. */
 void lobby_say(struct lobby *l, const char *why);
 void lobby_close(struct lobby *l); /* and its listener; accepts NULL */

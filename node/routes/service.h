@@ -21,6 +21,7 @@
 
 struct service {
     const struct config *cfg;
+    struct credentials *credentials;
     struct clock *clock;
     struct cluster *cluster;
     struct workers *workers; /* for long disk accesses */

@@ -380,7 +380,7 @@ class Cluster:
         awake = set(self.procs) - self.frozen
 
         def alive(i):
-            status = request(self.port(i), "GET", "/status", host=self.host(i)).json()
+            status = self.http("GET", "/status", node=i).json()
             seen = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"]}
             return {f"node-{k}" for k in awake} <= seen
 
@@ -394,7 +394,7 @@ class Cluster:
                 tail = self.log(i).rsplit("--- start\n", 1)[-1][-600:]
                 raise AssertionError(f"node-{i} ended with {code}: {tail}")
             with contextlib.suppress(OSError, http.client.HTTPException):
-                return request(self.port(i), "GET", "/health", timeout=2, host=self.host(i)).status == 200
+                return self.http("GET", "/health", node=i, timeout=2).status == 200
             return False
 
         wait_until(ready, START_LIMIT_S, f"node-{i} answers /health")
@@ -442,14 +442,14 @@ class Cluster:
 
     def repair(self, i):
         """What the node's /status says about its repair."""
-        return request(self.port(i), "GET", "/status", host=self.host(i)).json()["repair"]
+        return self.http("GET", "/status", node=i).json()["repair"]
 
     def metric(self, i, name):
         return metric(self.http("GET", "/metrics", node=i).body.decode(), name)
 
     def replica(self, i, key):
         """Returns (status, ETag, bytes) of this node's own copy. key: escaped as in a path."""
-        a = request(self.port(i), "GET", f"/replica/{key}", host=self.host(i))
+        a = self.http("GET", f"/replica/{key}", node=i)
         return a.status, a.headers["ETag"] if a.status == 200 else None, a.body if a.status == 200 else b""
 
     def wait_same(self, keys, limit_s, what):

@@ -1,0 +1,42 @@
+/*
+ * credentials.h - the TLS mode, CAs, certificate and token of a process, kept up to date.
+ *
+ * A thread checks cluster.json and the files that it names once a second. A file that cannot be
+ * used is logged, and its previous contents stay in effect.
+ */
+#ifndef KVFS_COMMON_TRANSPORT_CREDENTIALS_H
+#define KVFS_COMMON_TRANSPORT_CREDENTIALS_H
+
+#include <time.h>
+
+#include "common/ring/config.h"
+
+struct credentials;
+struct identity;
+
+/* Everything is borrowed until credentials_close(). */
+struct credentials_opts {
+    const struct config *cfg;
+    const char *token_file; /* NULL: the one that cluster.json names for a server, or a client */
+    const char *cert_file, *key_file; /* NULL: this process is not a server */
+    const char *host;                 /* as for identity_load() */
+    bool no_reload;
+};
+
+/* Immutable. A reload publishes a new one, so its address identifies its contents. */
+struct credential_set {
+    enum tls_mode mode;
+    char ca_path[32];          /* of a checked copy of ca_file; changes whenever that does */
+    char *authorization;       /* the header line; NULL without a token */
+    struct identity *identity; /* a server has one unless the mode is TLS_OFF */
+    time_t expires;            /* of the identity; 0 if none is in use */
+};
+
+/* Reads the files and starts the thread. 0 or -errno; err names the file. */
+int credentials_open(const struct credentials_opts *opts, struct credentials **out,
+                     struct err *err);
+void credentials_close(struct credentials *c); /* accepts NULL */
+/* Valid until credentials_close(). Any thread; lock-free. For NULL: no TLS and no token. */
+const struct credential_set *credentials_get(const struct credentials *c);
+
+#endif

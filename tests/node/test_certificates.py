@@ -1,0 +1,155 @@
+"""test_certificates.py - kvctl init and cert, operators' own certificates, and the errors for bad ones."""
+import contextlib
+import http.server
+import json
+import pathlib
+import shutil
+import ssl
+import subprocess
+import sys
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvctl import kvctl  # noqa: E402
+from kvtest import Claims, eq, wait_until  # noqa: E402
+from secured import SecuredCluster  # noqa: E402
+
+LOCALHOST = "subjectAltName=DNS:localhost"
+CA = "basicConstraints=critical,CA:TRUE"
+
+
+def has(text, part):
+    assert part in text, f"{part!r} is not in {text!r}"
+
+
+def contents(folder):
+    return {f.name: f.read_bytes() for f in folder.iterdir()}
+
+
+def openssl(c, words, data=None):
+    return subprocess.run(["openssl", *words.split()], cwd=c.dir, input=data, capture_output=True, check=True).stdout
+
+
+def make(c, name, issuer, extension, days=30, key="ec -pkeyopt ec_paramgen_curve:P-256"):
+    """Writes NAME.pem and NAME.key with OpenSSL. Without an issuer it is self-signed."""
+    usage = "keyCertSign" if extension == CA else "digitalSignature"
+    csr = openssl(c, f"req -new -nodes -newkey {key} -keyout {name}.key -subj /CN={name} "
+                     f"-addext {extension} -addext keyUsage=critical,{usage}")
+    signer = f"-CA {issuer}.pem -CAkey {issuer}.key" if issuer else f"-key {name}.key"
+    openssl(c, f"x509 -req {signer} -copy_extensions copy -days {days} -out {name}.pem", csr)
+
+
+def refusal(c, *args):
+    done = subprocess.run(c.command(1, args), cwd=c.dir, capture_output=True, text=True, timeout=30)
+    eq(done.returncode, 1)
+    return done.stderr
+
+
+@contextlib.contextmanager
+def stand_in(c, name):
+    """Serves this certificate at the address of node 1, since a node would refuse to."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(c.dir / f"{name}.pem", c.dir / f"{name}.key")
+    with http.server.HTTPServer(("127.0.0.1", c.port(1)), lambda *_: None) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def served(c):
+    with c.connect().sock as s:
+        return s.getpeercert()
+
+
+with Claims() as t, SecuredCluster(1, 23430, store="memory", start=False) as c:
+    new = c.dir / "new"
+
+    with t.claim("init refuses bad operands and writes nothing"):
+        for args in (["a"], ["a=h"], ["ca=h:1"], ["../a=h:1"], ["=h:1"], ['a=h":1'], ["a=h:1", "a=h:2"],
+                     ["a=h:1", "b=h:1"], ["a=h:1", "--replication-factor", "2"]):
+            kvctl(None, "init", new, *args, code=2)
+            assert not new.exists(), args
+
+    with t.claim("init writes every file, keeps secrets private, and says where they go"):
+        told = json.loads(kvctl(None, "--json", "init", new, "a=a.example:1", "b=[::1]:2").stdout)
+        eq(told["nodes"]["b"], ["cluster.json", "ca.pem", "node.token", "b.pem", "b.key"])
+        eq(set(contents(new)), {*told["nodes"]["a"], *told["nodes"]["b"], *told["administrator"]})
+        for f in new.iterdir():
+            eq(f.stat().st_mode & 0o777, 0o600 if f.suffix in (".key", ".token") else 0o644, f.name)
+        config = json.loads((new / "cluster.json").read_text())
+        eq([config[k] for k in ("hash", "query_plus", "replication_factor")], ["fnv1a-mix", "space", 2])
+        openssl(c, "verify -x509_strict -CAfile new/ca.pem -verify_hostname a.example new/a.pem")
+        openssl(c, "verify -x509_strict -CAfile new/ca.pem -verify_ip ::1 new/b.pem")
+
+    with t.claim("init overwrites nothing, even if only its last file exists"):
+        for f in list(new.iterdir()):
+            if f.name != "b.key":
+                f.unlink()
+        before = contents(new)
+        has(kvctl(None, "init", new, "a=h:1", "b=h:2", code=1).stderr, b"b.key: File exists")
+        eq(contents(new), before)
+
+    with t.claim("cert refuses bad operands"):
+        for args in [], ["nobody"], ["ca", "h"], ["node-1", "h:1"], ["node-1", "--days", "0"], ["node-1", "--new-ca"]:
+            kvctl(c, "cert", *args, code=2)
+
+    with t.claim("a wrong tls or auth section is refused by name"):
+        for section, message in (({"tls": True}, "tls: needs an object"), ({"tls": {}}, "tls: ca_file: missing"),
+                                 ({"tls": {"ca_file": "ca.pem", "mode": "on"}}, 'tls: mode: "on" is not'),
+                                 ({"tls": {"ca_file": "none.pem"}}, "none.pem: No such file"),
+                                 ({"tls": {"ca_file": "ca.key"}}, "ca.key: expected certificates"),
+                                 ({"auth": {"admin_sha256": "00"}}, "auth: admin_sha256: needs 64"),
+                                 ({"auth": {"allow_anonymous": 0}}, "allow_anonymous: needs a boolean")):
+            (c.dir / "wrong.json").write_text(json.dumps({**c.config, **section}))
+            has(refusal(c, "--config", "wrong.json"), message)
+
+    make(c, "expired", "ca", LOCALHOST, days=0)
+    make(c, "untrusted", None, LOCALHOST)
+    make(c, "misnamed", "ca", "subjectAltName=DNS:other.example,IP:127.0.0.1")
+    made = (c.dir / "expired.pem").stat().st_mtime
+    wait_until(lambda: time.time() > made + 1.1, 30, "the certificate expires")
+    for name, message in ("expired", "expired"), ("untrusted", "is not trusted"), ("misnamed", "is not valid for"):
+        with t.claim(f"a node and a client both explain a certificate that is {name}"):
+            has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), f"certificate {message}")
+            with stand_in(c, name):
+                has(kvctl(c, "upgrade", code=3).stderr.decode(), message)
+
+    with t.claim("an IP address is verified like a name"), stand_in(c, "node-1"):
+        by_ip = {**c.config, "nodes": [{"id": "node-1", "addr": f"127.0.0.1:{c.port(1)}"}]}
+        (c.dir / "ip.json").write_text(json.dumps(by_ip))
+        has(kvctl(None, "--config", c.dir / "ip.json", "upgrade", code=3).stderr, b"is not valid for")
+
+    with t.claim("a node refuses the key of another certificate"):
+        has(refusal(c, "--tls-key", "ca.key"), "does not match the key")
+
+    with t.claim("a running node ignores a bad certificate, and takes up a renewed one"):
+        c.start()
+        before = served(c)
+        shutil.copy(c.dir / "untrusted.pem", c.dir / "node-1.pem")
+        wait_until(lambda: "reload-failed" in c.log(1), 30, "it logs the problem")
+        eq(served(c), before)
+        (c.dir / "node-1.key").chmod(0o640)
+        kvctl(c, "cert", "node-1", "alias.example", "--days", "3")
+        wait_until(lambda: served(c) != before, 30, "it serves the new one")
+        eq(served(c)["subjectAltName"], (("DNS", "localhost"), ("DNS", "alias.example")))
+        eq((c.dir / "node-1.key").stat().st_mode & 0o777, 0o640)
+
+    with t.claim("status and metrics show when the certificate expires"):
+        expires = ssl.cert_time_to_seconds(served(c)["notAfter"])
+        eq(c.metric(1, "kvfs_certificate_expiry_timestamp_seconds"), expires)
+        has(c.http("GET", "/status").json()["certificate_expires"], time.strftime("%FT%T", time.gmtime(expires)))
+
+    with t.claim("an operator's RSA certificate works with its intermediate CA, and not without"):
+        eq(c.stop(), [0])
+        make(c, "ca", None, CA)
+        make(c, "middle", "ca", CA)
+        make(c, "node-1", "middle", LOCALHOST, key="rsa:2048")
+        has(refusal(c), "is not trusted")
+        with open(c.dir / "node-1.pem", "ab") as chain:
+            chain.write((c.dir / "middle.pem").read_bytes())
+        c.start()
+        assert c.http("PUT", "/kv/a", b"1").status < 300
