@@ -70,7 +70,7 @@ def build_kvfs(commit: str) -> Path:
             run("tar", "-C", source, "-xf", archive.name)
     if not (build / "build.ninja").exists():
         run("meson", "setup", "-Dtests=false", build, source)
-    run("ninja", "-C", build, "node/kvnode", "fs/kvfs")
+    run("ninja", "-C", build)
     return build
 
 

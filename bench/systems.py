@@ -61,6 +61,7 @@ def start_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
         node["alive"] for n in NODES for node in fetch(8080 + n, "/status")["nodes"]))
     box.spawn_mount(build / "fs/kvfs", config, box.mount, "-f",
                     *(word for option in options for word in ("-o", option)))
+    (box.dir / "kvctl").symlink_to(build / "ctl/kvctl")
     box.endpoint = ("kvnode", 8081)
 
 

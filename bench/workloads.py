@@ -228,6 +228,46 @@ def keys(t: Trial) -> None:
         t.record(f"peak memory of a node, {count:,} keys", "MiB", peak_mib(t, "node"))
 
 
+def kvctl(t: Trial, *args: object) -> tuple[object, ...]:
+    return t.box.dir / "kvctl", "--config", t.box.dir / "cluster.json", *args
+
+
+def backup(t: Trial) -> None:
+    count, mib = 5 * t.sizes.tree_files, t.sizes.large_mib[1]
+    for name, sizes, amount, unit in ((f"{count:,} files", [PAGE] * count, count, "files/s"),
+                                      (size_name(mib), [mib * MIB], mib, "MiB/s")):
+        source, saved = t.box.dir / "source.tar", t.box.dir / "saved.tar"
+        for n, size in enumerate(sizes):
+            path = t.box.dir / name / str(n // 100) / str(n)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(os.urandom(size))
+        run("tar", "-C", t.box.dir, "-cf", source, name)
+        for row, command in (
+            ("tar -x", ("tar", "-C", t.box.mkdir(f"mnt/untarred {name}"), "-xf", source)),
+            ("kvctl restore", kvctl(t, "restore", source)),
+            ("tar -c", ("sh", "-c", 'tar -cf "$0" "$1" && sync "$0"', saved, name)),
+            ("kvctl backup", kvctl(t, "backup", "--prefix", f"{name}/", saved)),
+        ):
+            run("sync", "--file-system", t.box.dir)
+            began = time.perf_counter()
+            run(*command, cwd=t.box.mount)
+            t.record(f"{row}, {name}", unit, amount / (time.perf_counter() - began))
+        unpacked = t.box.mkdir(f"unpacked {name}")
+        run("tar", "-C", unpacked, "-xf", saved)
+        run("diff", "-r", unpacked / name, t.box.dir / name)
+
+
+def backup_keys(t: Trial) -> None:
+    archive, peak = t.box.dir / "keys.tar", t.box.dir / "peak"
+    for count in t.sizes.keys:
+        t.fill(count)
+        for command in (["backup"], ["restore", "--overwrite"]):
+            report = run("time", "-f", "%M", "-o", peak, *kvctl(t, *command, archive))
+            expect(f" {count} keys" in report, f"the {command[0]}")
+            t.record(f"peak memory of kvctl {command[0]}, {count:,} keys", "MiB",
+                     int(peak.read_text()) / 1024)
+
+
 GROUPS = {
     "small": Group(small, Feature.MOUNT, rounds=3),
     "tree": Group(tree, Feature.MOUNT),
@@ -237,4 +277,6 @@ GROUPS = {
     "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
     "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
     "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),
+    "backup": Group(backup, Feature.KVFS, default=False),
+    "backup-keys": Group(backup_keys, Feature.KVFS, timeout_s=3600, default=False),
 }

@@ -11,7 +11,7 @@ foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().spl
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
   program = executable(name, name + '.c', link_with: fuzz_lib, link_args: link_args,
-    dependencies: fields[1] == 'fs' ? [fs_core, node_core] : node_core)
+    dependencies: fields[1] == 'fs' ? [fs_core, node_core] : [node_core, ctl_core])
   fuzz_targets += program
   # No timeout: libFuzzer limits both the run and each input.
   test(name, bash, args: [files('run'), meson.project_build_root(), name.substring(5)],

@@ -1,0 +1,115 @@
+"""kvctl's command line, status and upgrade."""
+import contextlib
+import datetime
+import http.server
+import json
+import pathlib
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvctl import KVCTL, kvctl  # noqa: E402
+from kvtest import Claims, Cluster, eq, soon  # noqa: E402
+
+BASE_PORT = 25600
+
+
+def diagnosis(cluster):
+    """Returns the exit code, the problems, and which nodes may stop."""
+    done = subprocess.run([KVCTL, "status", "--json", "--config", cluster.config_path], capture_output=True, timeout=60)
+    status = json.loads(done.stdout)
+    assert all(p["cause"] and p["next_step"] for p in status["problems"])
+    problems = [f"{p.get('node', 'cluster')} {p['kind']}" for p in status["problems"]]
+    return done.returncode, problems, [i for i, node in enumerate(status["nodes"], 1) if node["may_stop"]]
+
+
+@contextlib.contextmanager
+def replaying(cluster, documents):
+    """Serves documents[i] in place of the stopped node i. The member "status" sets the HTTP status."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            document = documents[self.server.server_port - cluster.base_port]
+            self.send_response_only(document.get("status", 200))
+            self.end_headers()
+            self.wfile.write(json.dumps(document).encode())
+
+    with contextlib.ExitStack() as stack:
+        for i in cluster.nodes():
+            server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", cluster.port(i)), Handler))
+            threading.Thread(target=server.serve_forever, args=[0.02]).start()
+            stack.callback(server.shutdown)
+        yield
+
+
+def expiring(days):
+    when = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days)
+    return lambda s: s.update(certificate_expires=f"{when:%Y-%m-%dT%H:%M:%S}.000Z")
+
+
+# A change to the status of node 1, the problem that it is, and the nodes that may then stop.
+FAULTS = [
+    (expiring(60), None, [1, 2, 3]),
+    (expiring(10), "node-1 certificate", [1, 2, 3]),
+    (lambda s: s.update(exposed=True), "node-1 exposed", [1, 2, 3]),
+    (lambda s: s.update(version="9.9"), "cluster mixed_versions", [1, 2, 3]),
+    (lambda s: s["nodes"][0].update(disk_free=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
+    (lambda s: s["repair"].update(damaged=2), "node-1 damaged", [1]),
+    (lambda s: s["nodes"][0].update(recovering=True), "node-1 recovering", [1]),
+    (lambda s: s["nodes"][0].update(alive=False), "node-1 unhealthy", [1]),
+    (lambda s: s["nodes"][1].update(alive=False), "node-1 partition", [1, 2]),
+    (lambda s: s.update(node="node-2"), "node-1 misconfigured", [1]),
+    (lambda s: s["ring"].update(fingerprint="1"), "node-1 misconfigured", [1]),
+    (lambda s: s.clear(), "node-1 misconfigured", [1]),
+    (lambda s: s.update(status=401), "node-1 denied", [1]),
+]
+
+with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format", "1"]) as c:
+    with t.claim("help and version need no cluster"):
+        assert b"restore FILE|-" in kvctl(None, "--help").stdout
+        assert b"not a snapshot" in kvctl(None, "backup", "--help").stdout
+        eq(kvctl(None, "--version").stdout.decode().split(), ["kvctl", c.http("GET", "/health").json()["version"]])
+
+    with t.claim("a wrong command line exits with 2 and names the mistake"):
+        for args, message in [
+            ([], "no command"), (["stauts"], "did you mean 'status'"), (["backup"], "needs FILE"),
+            (["status", "x"], "argument 'x'"), (["status", "--overwrite"], "unknown option --overwrite"),
+            (["backup", "-", "--prefix"], "needs a value"), (["backup", "-", "--prefix=a", "--prefix=b"], "twice"),
+            (["backup", "-", "--prefix", "p" * 4097], "4096"), (["\x1b[2J"], "'\\x1b[2J'"),
+        ]:
+            assert message in kvctl(c, *args, code=2).stderr.decode(), args
+        assert b"missing.json" in kvctl(None, "--config", c.dir / "missing.json", "status", code=1).stderr
+
+    with t.claim("status suggests the upgrade, which can be repeated"):
+        soon(lambda: diagnosis(c), (5, ["cluster old_format"], [1, 2, 3]))
+        kvctl(c, "upgrade")
+        eq(c.http("GET", "/status").json()["format"], 2)
+        eq(json.loads(kvctl(c, "--json", "upgrade").stdout)["format"], 2)
+        soon(lambda: diagnosis(c), (0, [], [1, 2, 3]))
+    healthy = {i: c.http("GET", "/status", node=i).body for i in c.nodes()}
+
+    with t.claim("with one node down, no other may stop"):
+        c.kill9(1)
+        soon(lambda: diagnosis(c), (5, ["node-1 down"], [1]))
+        text = kvctl(c, "status", code=5).stdout.decode()
+        eq([line.split()[2] for line in text.splitlines()[:4]], ["STATE", "down", "up", "up"])
+        assert "Do not stop" in text and "Connection refused" in text, text
+
+    with t.claim("without a quorum the exit code is 3"):
+        c.kill9(2)
+        eq(diagnosis(c), (3, ["cluster no_quorum", "node-1 down", "node-2 down"], []))
+        c.kill9(3)
+        assert b"no node responds" in kvctl(c, "upgrade", code=3).stderr
+
+    documents = {i: json.loads(text) for i, text in healthy.items()}
+    with replaying(c, documents):
+        with t.claim("status diagnoses each fault that a node reports"):
+            for change, problem, may_stop in FAULTS:
+                documents[1] = json.loads(healthy[1])
+                change(documents[1])
+                eq(diagnosis(c), (5, [problem], may_stop) if problem else (0, [], may_stop))
+
+        with t.claim("a refused token exits with 4, and is not called an outage"):
+            documents.update({i: {"status": 401, "detail": "unknown token"} for i in c.nodes()})
+            done = kvctl(c, "status", code=4)
+            eq((done.stdout, done.stderr), (b"", b"kvctl: node-1: unknown token\n"))
