@@ -27,6 +27,14 @@ struct tls {
 
 /* --- output ----------------------------------------------------------------------------------- */
 
+/* Disables Nagle's algorithm. Each call also sends what TCP_CORK holds back. */
+static void set_nodelay(int fd)
+{
+    int on = 1;
+
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+}
+
 bool tls_send(struct tls *t, struct span bytes)
 {
     return gnutls_record_send(t->session, bytes.data, bytes.len) == (ssize_t)bytes.len;
@@ -60,6 +68,8 @@ void tls_flush(struct tls *t)
 {
     if (t->corked && gnutls_record_uncork(t->session, 0) < 0)
         shutdown(conn_fd(t->conn), SHUT_RDWR);
+    else if (t->corked)
+        set_nodelay(conn_fd(t->conn)); /* libmicrohttpd leaves the socket corked */
     t->corked = false;
     (void)send_last(t);
 }
@@ -182,7 +192,6 @@ struct conn *tls_accept(struct server *s, struct MHD_Connection *connection, int
     struct tls *t = calloc(1, sizeof(*t));
     struct conn *conn =
         t != NULL ? conn_add(s->conns, fd, t, server_now_us(s) + HEADER_LIMIT_US) : NULL;
-    int on = 1;
 
     if (conn == NULL) {
         free(t);
@@ -199,7 +208,7 @@ struct conn *tls_accept(struct server *s, struct MHD_Connection *connection, int
     t->session = session;
     gnutls_handshake_set_hook_function(session, GNUTLS_HANDSHAKE_FINISHED, GNUTLS_HOOK_POST,
                                        on_finished);
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+    set_nodelay(fd);
     return conn;
 }
 
