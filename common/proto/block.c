@@ -32,13 +32,32 @@ struct block_series block_series_of(uint64_t random_a, uint64_t random_b)
     return series;
 }
 
+static uint32_t n_data_of(struct block_ref ref)
+{
+    struct cursor c = cursor_of(span_of(ref.index.n_data, sizeof(ref.index.n_data)));
+
+    return ref.level > 0 ? cursor_u32(&c) : !block_is_hole(ref);
+}
+
+static uint64_t n_data_below(struct span refs)
+{
+    uint64_t n = 0;
+
+    for (unsigned i = 0; i < block_n_refs(refs); i++)
+        n += n_data_of(block_ref_at(refs, i));
+    return n;
+}
+
 struct block_ref block_name(struct block_series *series, unsigned level, struct span bytes)
 {
     struct block_ref ref = {.level = (uint8_t)level};
 
     assert(level <= BLOCK_LEVEL_MAX && series->next < UINT32_MAX);
     memcpy(ref.series, series->id, sizeof(ref.series));
-    put_le(ref.number, sizeof(ref.number), __builtin_bswap32(series->next++));
+    put_le(level > 0 ? ref.index.number : ref.number, sizeof(ref.number),
+           __builtin_bswap32(series->next++));
+    if (level > 0)
+        put_le(ref.index.n_data, sizeof(ref.index.n_data), n_data_below(bytes));
     put_le(ref.sum, sizeof(ref.sum), hash_xxh3(bytes));
     return ref;
 }
@@ -87,6 +106,13 @@ unsigned block_root_level(uint64_t size)
     return level;
 }
 
+uint64_t block_hole_len(struct block_ref root, uint64_t size)
+{
+    uint64_t stored = (uint64_t)n_data_of(root) * BLOCK_LEN_MAX;
+
+    return stored < size ? size - stored : 0;
+}
+
 unsigned block_n_refs(struct span refs)
 {
     return (unsigned)(refs.len / sizeof(struct block_ref));
@@ -111,17 +137,17 @@ uint64_t block_refs_len_max(struct span refs)
     return len;
 }
 
-static bool index_is_well_formed(unsigned level, struct span bytes)
+static bool index_is_well_formed(struct block_ref ref, struct span bytes)
 {
     if (bytes.len % sizeof(struct block_ref) != 0 || block_n_refs(bytes) > BLOCK_FANOUT)
         return false;
     for (unsigned i = 0; i < block_n_refs(bytes); i++) {
         struct block_ref child = block_ref_at(bytes, i);
 
-        if (child.level != level - 1 && !block_is_hole(child))
+        if (child.level != ref.level - 1 && !block_is_hole(child))
             return false;
     }
-    return true;
+    return n_data_of(ref) == n_data_below(bytes);
 }
 
 int block_verify(struct block_ref ref, struct span bytes)
@@ -131,7 +157,7 @@ int block_verify(struct block_ref ref, struct span bytes)
     if (block_is_hole(ref) || ref.level > BLOCK_LEVEL_MAX || bytes.len == 0 ||
         bytes.len > BLOCK_LEN_MAX || hash_xxh3(bytes) != cursor_u64(&sum))
         return -EBADMSG;
-    return ref.level == 0 || index_is_well_formed(ref.level, bytes) ? 0 : -EBADMSG;
+    return ref.level == 0 || index_is_well_formed(ref, bytes) ? 0 : -EBADMSG;
 }
 
 void block_list_encode_table(struct buf *out, const struct block *blocks, unsigned n)

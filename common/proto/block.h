@@ -32,9 +32,18 @@
  */
 struct block_ref {
     uint8_t level;
-    uint8_t series[11]; /* random for each write, and not all zeros: names cannot be guessed */
-    uint8_t number[4];  /* within the series; big-endian */
-    uint8_t sum[8];     /* XXH3 of the block; little-endian */
+    union {
+        struct {
+            uint8_t series[11]; /* random for each write, not all zeros: names cannot be guessed */
+            uint8_t number[4];  /* within the series; big-endian */
+        };
+        /* Above level 0 a shorter series suffices, because the sum covers the children's names. */
+        struct {
+            uint8_t series[7], number[4];
+            uint8_t n_data[4]; /* data blocks in the subtree; little-endian */
+        } index;
+    };
+    uint8_t sum[8]; /* XXH3 of the block; little-endian */
 };
 
 #define BLOCK_HOLE ((struct block_ref){0})
@@ -72,8 +81,10 @@ struct block_ref block_ref_decode(struct cursor *c);
 uint64_t block_reach(unsigned level);
 /* Returns the level of the root of a value of this size, which is at most VALUE_SIZE_LIMIT. */
 unsigned block_root_level(uint64_t size);
+/* Returns how many bytes of a value of this size take no space. Short blocks count as whole. */
+uint64_t block_hole_len(struct block_ref root, uint64_t size);
 
-/* Checks length, checksum, and the levels of an index block's children. 0 or -EBADMSG. */
+/* Checks length, checksum, and an index block's child levels and n_data. 0 or -EBADMSG. */
 int block_verify(struct block_ref ref, struct span bytes);
 /* These two read an array of references, such as an index block. Beyond its end are holes. */
 unsigned block_n_refs(struct span refs);
