@@ -1,7 +1,7 @@
 // main.js - the status page: signs in, polls the cluster, and renders it.
 //
 // Health comes from the /status of the origin, the process that served the page, which never waits
-// for peers. Each node's own figures are fetched separately, so a frozen node delays nothing else.
+// for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
 import { explain, get, getToken, hasStatus, setToken } from "./api.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
 import { ownProblems, peerProblems, stateOf, verdict } from "./health.js";
@@ -17,6 +17,7 @@ import { renderTraffic } from "./traffic.js";
 const POLL_MS = 1000;
 const POLL_TIMEOUT_MS = 3000;
 const HISTORY_LENGTH = 3; // rates are averaged over this many statuses
+const RELAY_WAIT_MS = 250; // a slower node's figures are shown by the next poll
 const RELAYS_MAX = 3; // at a time; a browser has six connections to the origin
 
 /** @type {Map<string, Status[]>} of each process that responds, newest first */
@@ -36,25 +37,28 @@ function record(status) {
   histories.set(status.node, restarted ? [status] : [status, ...earlier].slice(0, HISTORY_LENGTH));
 }
 
-function startRelays() {
-  for (const id of [...due].slice(0, RELAYS_MAX - relaying.size)) {
+/** Fetches statuses one by one, until none is due or enough are being fetched. */
+async function relayDue() {
+  for (const id of due) {
+    if (relaying.size === RELAYS_MAX) return;
     due.delete(id);
     relaying.add(id);
-    get(`status/${encodeURIComponent(id)}`).then(record, () => histories.delete(id)).then(() => {
-      relaying.delete(id);
-      startRelays();
-    });
+    await get(`status/${encodeURIComponent(id)}`).then(record, () => histories.delete(id));
+    relaying.delete(id);
   }
 }
 
 /** @param {Status} status the origin's */
-function refreshHistories(status) {
+async function refreshHistories(status) {
   record(status);
   for (const { id, alive } of status.nodes.filter((peer) => peer.id !== status.node)) {
     if (!alive) histories.delete(id);
     else if (!relaying.has(id)) due.add(id);
   }
-  startRelays();
+  await Promise.race([
+    Promise.all(Array.from({ length: RELAYS_MAX }, relayDue)),
+    new Promise((resolve) => setTimeout(resolve, RELAY_WAIT_MS)),
+  ]);
 }
 
 /** @param {State} state @param {import("./health.js").Problem[]} problems */
@@ -142,7 +146,7 @@ async function poll(last) {
   try {
     const cluster = await fetchCluster(last);
     if (!last) await startKeyBrowser(cluster.status);
-    refreshHistories(cluster.status);
+    await refreshHistories(cluster.status);
     render(cluster);
     setTimeout(poll, POLL_MS, cluster);
   } catch (error) {

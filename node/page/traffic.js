@@ -11,15 +11,14 @@ const WINDOW_S = 60;
 let points = [];
 
 /**
- * Draws from zero to the peak, with gaps for NaN.
+ * Draws values from 0 to 1, with gaps for NaN.
  * @param {number[]} values one for each point
  */
 function chart(values) {
-  const peak = Math.max(...values.filter(Number.isFinite), 1);
   const runs = /** @type {number[][][]} */ ([[]]);
   values.forEach((value, i) => {
     if (Number.isNaN(value)) runs.unshift([]);
-    else runs[0].push([points[i].time - points[0].time, -0.9 * value / peak]);
+    else runs[0].push([points[i].time - points[0].time, -0.9 * value]);
   });
   const viewBox = `${-WINDOW_S} -1 ${WINDOW_S} 1`;
   return svg("svg", { viewBox, preserveAspectRatio: "none", "aria-hidden": "true" },
@@ -29,23 +28,30 @@ function chart(values) {
     ]));
 }
 
-/** @param {string} title @param {string} value @param {Element} note @param {number[]} values */
-function figure(title, value, note, values) {
+/**
+ * @param {string} title
+ * @param {number[]} values
+ * @param {(value: number) => string} unit
+ * @param {Element} note
+ */
+function figure(title, values, unit, note) {
+  const peak = Math.max(...values.filter(Number.isFinite), 0);
   return html("figure", {},
-    html("figcaption", {}, html("small", {}, title), html("strong", {}, value), note),
-    chart(values));
+    html("figcaption", {}, html("small", {}, title), html("strong", {}, unit(values[0])), note),
+    html("small", { class: "peak" }, peak > 0 ? `peak ${unit(peak)}` : ""),
+    chart(values.map((value) => value / (peak || 1))));
 }
 
 /** @param {string} name @param {Load[]} loads */
 function figures(name, loads) {
-  const { rate, errors, p50, p99 } = loads[0];
+  const { rate, errors, p50 } = loads[0];
   const failing = errors > 0
     ? html("span", { class: "error" }, `${format.rate(errors)} failing`)
     : html("span", { class: "muted" }, Number.isNaN(rate) ? "no data" : "no errors");
-  const median = html("span", { class: "muted" }, `median ${format.latency(p50)}`);
+  const median = html("span", { class: "muted" }, rate > 0 ? `median ${format.latency(p50)}` : "");
   return [
-    figure(`${name} requests`, format.rate(rate), failing, loads.map((load) => load.rate)),
-    figure(`${name} latency, p99`, format.latency(p99), median, loads.map((load) => load.p99)),
+    figure(`${name} requests`, loads.map((load) => load.rate), format.rate, failing),
+    figure(`${name} latency, p99`, loads.map((load) => load.p99), format.latency, median),
   ];
 }
 
