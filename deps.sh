@@ -1,5 +1,5 @@
 #!/bin/bash
-# deps.sh [build|test] - installs the Debian packages that building (and testing) needs and that are missing.
+# deps.sh [build|test|ci] - installs the Debian packages that building (and testing) needs and that are missing.
 # As root, or by sudo; where neither is possible it says what to install, and fails.
 # Without dpkg it installs nothing: it names the missing programs and libraries, if there are any.
 set -eu
@@ -14,13 +14,14 @@ libraries=(fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxha
 want=("${build[@]}")
 case ${1:-build} in
 build) ;;
-test)
+test | ci)
+    [ "$1" = test ] || want+=(prometheus) # for promtool; it also starts a server
     want+=("${test[@]}")
     programs+=(python3 clang git ip ed make patch redis-server rsync sqlite3 vim
                clang-format clang-tidy shellcheck flake8 mypy eslint tsc)
     libraries+=(cmocka)
     ;;
-*) echo "usage: deps.sh [build|test]" >&2; exit 2 ;;
+*) echo "usage: deps.sh [build|test|ci]" >&2; exit 2 ;;
 esac
 
 missing=()

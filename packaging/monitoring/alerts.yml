@@ -1,0 +1,78 @@
+# Prometheus alert rules for nodes, gateways and mounts. Job names must begin with "kvfs".
+groups:
+  - name: kvfs
+    rules:
+      - alert: KvfsTargetDown
+        expr: up{job=~"kvfs.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A kvfs process cannot be scraped. Check that it runs, and read its log.
+
+      - alert: KvfsNodeUnreachable
+        expr: min by (job, node) (kvfs_peer_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A node is down or unreachable. Run kvctl status before stopping another.
+
+      - alert: KvfsQuorumFailures
+        expr: increase(kvfs_quorum_failures_total[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Operations fail for lack of a quorum. kvctl status names the missing nodes.
+
+      - alert: KvfsStoreFailing
+        expr: kvfs_store_healthy == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A node cannot write to its store. Its /health gives the reason.
+
+      - alert: KvfsDiskLow
+        expr: kvfs_store_disk_free_bytes < 0.1 * kvfs_store_disk_total_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Less than 10% of a node's disk is free. Delete data or add space.
+
+      - alert: KvfsRecoveryStalled
+        expr: kvfs_recovering == 1 and changes(kvfs_recovery_done_keys[5m]) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A node neither votes nor makes progress. Its /health says what it waits for.
+
+      - alert: KvfsRepairBacklog
+        expr: kvfs_repair_behind_keys > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Stale copies have been queued for 30 minutes. Look for a full or slow disk.
+
+      - alert: KvfsDamagedKeys
+        expr: kvfs_damaged_keys > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Corrupt keys are not being repaired. Check the node's disk and the other replicas.
+
+      - alert: KvfsCertificateExpiring
+        expr: kvfs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate expires within 30 days. Renew it with kvctl cert.
+
+      - alert: KvfsExposed
+        expr: kvfs_exposed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A process listens beyond loopback without authentication. See docs/security.md.
+
+      - alert: KvfsWriteBackStuck
+        expr: kvfs_queued_files > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A mount cannot store closed files. Keep it mounted, and read its .kvfs/status.

@@ -1,0 +1,137 @@
+# For `promtool test rules`: each alert is silent just before its threshold, and fires after it.
+rule_files: [alerts.yml]
+
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="kvfs"}', values: 1 0x30}
+    alert_rule_test:
+      - {alertname: KvfsTargetDown, eval_time: 2m, exp_alerts: []}
+      - alertname: KvfsTargetDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A kvfs process cannot be scraped. Check that it runs, and read its log.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_peer_up{job="kvfs", node="node-2"}', values: 1 0x30}
+    alert_rule_test:
+      - {alertname: KvfsNodeUnreachable, eval_time: 2m, exp_alerts: []}
+      - alertname: KvfsNodeUnreachable
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {job: kvfs, node: node-2, severity: warning}
+            exp_annotations:
+              summary: A node is down or unreachable. Run kvctl status before stopping another.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_quorum_failures_total{job="kvfs"}', values: 7x5 8x30}
+    alert_rule_test:
+      - {alertname: KvfsQuorumFailures, eval_time: 5m, exp_alerts: []}
+      - alertname: KvfsQuorumFailures
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: critical}
+            exp_annotations:
+              summary: Operations fail for lack of a quorum. kvctl status names the missing nodes.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_store_healthy{job="kvfs"}', values: 1 0x30}
+    alert_rule_test:
+      - {alertname: KvfsStoreFailing, eval_time: 1m, exp_alerts: []}
+      - alertname: KvfsStoreFailing
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: critical}
+            exp_annotations:
+              summary: A node cannot write to its store. Its /health gives the reason.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_store_disk_free_bytes{job="kvfs"}', values: 11x10 9x30}
+      - {series: 'kvfs_store_disk_total_bytes{job="kvfs"}', values: 100x40}
+    alert_rule_test:
+      - {alertname: KvfsDiskLow, eval_time: 15m, exp_alerts: []}
+      - alertname: KvfsDiskLow
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: Less than 10% of a node's disk is free. Delete data or add space.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_recovering{job="kvfs"}', values: 1x40}
+      - {series: 'kvfs_recovery_done_keys{job="kvfs"}', values: 0+5x20 100x20}
+    alert_rule_test:
+      - {alertname: KvfsRecoveryStalled, eval_time: 30m, exp_alerts: []}
+      - alertname: KvfsRecoveryStalled
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A node neither votes nor makes progress. Its /health says what it waits for.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_repair_behind_keys{job="kvfs"}', values: 0 3x40}
+    alert_rule_test:
+      - {alertname: KvfsRepairBacklog, eval_time: 30m, exp_alerts: []}
+      - alertname: KvfsRepairBacklog
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: Stale copies have been queued for 30 minutes. Look for a full or slow disk.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_damaged_keys{job="kvfs"}', values: 0 1x30}
+    alert_rule_test:
+      - {alertname: KvfsDamagedKeys, eval_time: 10m, exp_alerts: []}
+      - alertname: KvfsDamagedKeys
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: critical}
+            exp_annotations:
+              summary: Corrupt keys are not being repaired. Check the node's disk and the other replicas.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_certificate_expiry_timestamp_seconds{job="kvfs"}', values: 2592600x30}
+    alert_rule_test:
+      - {alertname: KvfsCertificateExpiring, eval_time: 9m, exp_alerts: []}
+      - alertname: KvfsCertificateExpiring
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A certificate expires within 30 days. Renew it with kvctl cert.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_exposed{job="kvfs"}', values: 0 1x30}
+    alert_rule_test:
+      - {alertname: KvfsExposed, eval_time: 5m, exp_alerts: []}
+      - alertname: KvfsExposed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A process listens beyond loopback without authentication. See docs/security.md.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_queued_files{job="kvfs"}', values: 0 1x30}
+    alert_rule_test:
+      - {alertname: KvfsWriteBackStuck, eval_time: 5m, exp_alerts: []}
+      - alertname: KvfsWriteBackStuck
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: critical}
+            exp_annotations:
+              summary: A mount cannot store closed files. Keep it mounted, and read its .kvfs/status.
