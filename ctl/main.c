@@ -25,11 +25,20 @@
 extern const struct command init_command, cert_command;
 extern const struct command status_command, upgrade_command;
 extern const struct command backup_command, restore_command, verify_command;
+extern const struct command token_create_command, token_list_command, token_revoke_command;
 
 static const struct command *const commands[] = {
     &init_command,
     &cert_command,
-    &status_command, &upgrade_command, &backup_command, &restore_command, &verify_command, NULL,
+    &status_command,
+    &upgrade_command,
+    &token_create_command,
+    &token_list_command,
+    &token_revoke_command,
+    &backup_command,
+    &restore_command,
+    &verify_command,
+    NULL,
 };
 
 static int exit_code_of(int result)

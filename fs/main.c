@@ -256,6 +256,8 @@ static int session_new(struct program *p)
     buf_add_span(&list, buf_span(&p->opts.fuse));
     if (p->opts.nosymfollow && HAVE_LIBFUSE_3_17)
         buf_add_str(&list, "nosymfollow,");
+    if (cluster_is_read_only(p->cluster))
+        buf_add_str(&list, "ro,");
     buf_add_str(&list, "subtype=kvfs");
     buf_u8(&list, 0);
     free(source);
@@ -418,6 +420,8 @@ static int load_root(struct program *p)
     if (err == -ENOENT)
         return fail("option subdir: no such directory",
                     log_quote(p->opts.subdir.data, p->opts.subdir.len));
+    if (err == -EACCES)
+        return fail("option subdir must lie within the token's prefix", who.why.msg);
     return err < 0 ? fail("reading the root directory", who.why.msg) : 0;
 }
 

@@ -16,6 +16,7 @@
  * kv-deadlines ends connections that are late, kv-watchers wakes watching clients, kv-store-watch
  * probes the store, kv-scrub walks over it. The cluster's I/O threads coordinate client requests
  * and reply to them; the first one also runs the repair. The store has threads of its own.
+ * kv-keyring refreshes the accepted tokens.
  * kv-credentials reloads certificates and the token.
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
@@ -132,6 +133,8 @@ static int load_config(struct node *n, struct err *err)
 
     if (r != 0)
         return r;
+    if (n->cfg->auth.enabled && n->cfg->auth.node_token_file == NULL)
+        return err_set(err, -EINVAL, "%s: auth.node_token_file is missing", n->opts.config);
     n->service.cfg = n->cfg;
     if (n->opts.gateway != NULL) {
         n->service.self = MESSAGE_NODE_NONE;
@@ -380,6 +383,21 @@ static int check_ring(struct node *n, struct err *err)
     return r == 0 ? 0 : err_wrap(err, r, "%s", n->opts.config);
 }
 
+static int open_access(struct node *n, struct err *err)
+{
+    const struct config_auth *auth = &n->cfg->auth;
+    struct service *s = &n->service;
+
+    s->exposed =
+        (!auth->enabled || auth->allow_anonymous) && !address_is_loopback(buf_span(&n->bound));
+    if (s->exposed)
+        log_event(LOG_LEVEL_WARN, "no-authentication",
+                  "bound=%s effect=\"anyone who reaches this port can read and write all keys\" "
+                  "remedy=\"require tokens: see docs/security.md\"",
+                  log_quote(n->bound.data, n->bound.len));
+    return auth->enabled ? keyring_open(s->cluster, s->store, &s->keyring, err) : 0;
+}
+
 static int open_server(struct node *n, struct err *err)
 {
     struct server_opts opts = {
@@ -448,6 +466,8 @@ static int node_start(struct node *n, struct err *err)
         r = check_ring(n, err);
     }
     if (r == 0)
+        r = open_access(n, err);
+    if (r == 0)
         r = open_server(n, err);
     return r;
 }
@@ -469,6 +489,7 @@ static void node_stop(struct node *n)
         cluster_stop(s->cluster);
     server_close(n->server);
     watchers_free(s->watchers);
+    keyring_close(s->keyring);
     cluster_close(s->cluster);
     workers_free(s->workers);
     spool_set_workers(NULL);

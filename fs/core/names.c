@@ -309,7 +309,8 @@ int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum rea
 {
     struct read_args args = {.peek = true, .from = from};
 
-    if (beside(prefix, &args.key))
+    /* The key beside the mount's root may lie outside the token's prefix. */
+    if (!span_eq(prefix, fs->subdir) && beside(prefix, &args.key))
         return find_both(fs, who, &args, false, out);
     return find_by_listing(fs, who, prefix, out);
 }

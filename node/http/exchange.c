@@ -369,6 +369,17 @@ void exchange_pause(struct exchange *x)
     x->pausing = true;
 }
 
+bool exchange_defer(struct exchange *x)
+{
+    x->begins_again = server_hold(x->server);
+    return x->begins_again;
+}
+
+bool exchange_was_deferred(const struct exchange *x)
+{
+    return x->paused_since != 0;
+}
+
 /* Suspends the connection after part() paused the body, unless exchange_go_on() has been called. */
 static void pause_body(struct exchange *x)
 {
@@ -460,6 +471,32 @@ bool server_is_suspended(struct MHD_Connection *connection)
     return info != NULL && info->suspended != MHD_NO;
 }
 
+/* Passes the header to the handler. libmicrohttpd repeats a first call that suspends. */
+static enum MHD_Result dispatch(struct exchange *x)
+{
+    struct server *s = x->server;
+
+    x->begins_again = false;
+    s->opts.handler.begin(s->opts.ctx, x);
+    if (x->begins_again) {
+        pause_body(x);
+        return MHD_YES;
+    }
+    if (!exchange_replied(x))
+        return x->body_length == 0 || conn_receives(x->conn, body_slow_us(x)) ? MHD_YES : MHD_NO;
+    if (x->body_length == 0 && !x->resp.close) {
+        x->ended = true;
+        return MHD_YES; /* the last call follows at once */
+    }
+    if (may_swallow(x)) {
+        swallow(x);
+        return MHD_YES;
+    }
+    if (x->body_length > 0)
+        conn_linger(x->conn);
+    return queue(x);
+}
+
 static enum MHD_Result begin(struct exchange *x, const char *url, const char *method,
                              const char *version)
 {
@@ -488,27 +525,15 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
         response_problem(&r, 426, "this port requires TLS: use https://");
         response_header(&r, "Upgrade", "TLS/1.2, HTTP/1.1");
         exchange_reply(x, &r);
-    } else {
-        pthread_mutex_lock(&s->lock);
-        s->n_exchanges++;
-        pthread_mutex_unlock(&s->lock);
-        x->begun = true;
-        MHD_get_connection_values_n(x->connection, MHD_HEADER_KIND, trim_header, NULL);
-        s->opts.handler.begin(s->opts.ctx, x);
-    }
-    if (!exchange_replied(x))
-        return x->body_length == 0 || conn_receives(x->conn, body_slow_us(x)) ? MHD_YES : MHD_NO;
-    if (x->body_length == 0 && !x->resp.close) {
-        x->ended = true;
-        return MHD_YES; /* the last call follows at once */
-    }
-    if (may_swallow(x)) {
-        swallow(x);
-        return MHD_YES;
-    }
-    if (x->body_length > 0 || why != NULL)
         conn_linger(x->conn);
-    return queue(x);
+        return queue(x);
+    }
+    pthread_mutex_lock(&s->lock);
+    s->n_exchanges++;
+    pthread_mutex_unlock(&s->lock);
+    x->begun = true;
+    MHD_get_connection_values_n(x->connection, MHD_HEADER_KIND, trim_header, NULL);
+    return dispatch(x);
 }
 
 static enum MHD_Result part(struct exchange *x, struct span data)
@@ -596,6 +621,8 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *connection
         x->connection = connection;
         return begin(x, url, method, version);
     }
+    if (x->begins_again)
+        return dispatch(x);
     if (*data_len == 0)
         return finish(x);
     if (server_is_suspended(connection))

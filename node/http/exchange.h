@@ -41,6 +41,7 @@ struct exchange {
     uint64_t started_us, body_length, bytes_in, bytes_out;
     uint64_t paused_since, paused_us; /* when the last pause began; total of those before */
     bool begun, ended, has_length;
+    bool begins_again; /* after exchange_defer() */
     bool pausing; /* exchange_pause() was called in this part() */
     bool swallow; /* answered, but the rest of the body must be read first */
     bool queued;

@@ -109,6 +109,13 @@ void exchange_pause(struct exchange *x);
  */
 void exchange_go_on(struct exchange *x);
 
+/*
+ * Only in begin(), in place of a reply: pauses the request until exchange_go_on(), after which
+ * begin() is called again, or gone(). False: the server is closing, and nothing was deferred.
+ */
+bool exchange_defer(struct exchange *x);
+bool exchange_was_deferred(const struct exchange *x); /* only in begin() */
+
 /* A pointer of the handler's own. */
 void exchange_set_user(struct exchange *x, void *user);
 void *exchange_user(const struct exchange *x);

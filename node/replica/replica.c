@@ -14,6 +14,7 @@
 #include "common/base/json.h"
 #include "common/proto/keypath.h"
 #include "common/proto/status.h"
+#include "node/replica/guard.h"
 #include "node/replica/present.h"
 #include "node/replica/scan.h"
 
@@ -97,6 +98,7 @@ int replica_learn(struct replica *r, unsigned node, const struct answer *hello)
     bool votes = hello->recovering != NODE_RECOVERING, knows_us = false;
     int err = incarnations_learn(r->incarnations, node, hello->incarnation, votes);
 
+    guard_note_floor(r, hello->floor);
     for (uint32_t i = 0; err == 0 && i < hello->n_known; i++) {
         uint64_t incarnation;
         uint32_t index;
@@ -435,6 +437,7 @@ static int hello(struct replica_request *rq, struct reply *out)
      * now on go out with the name of that life, and all earlier ones are below this floor.
      */
     a.floor = promises_floor(r->promises);
+    a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;
     if (!replica_votes(r)) {
         a.recovering = NODE_RECOVERING;
         if (replica_superseded(r) && a.n_keys == 0)

@@ -12,6 +12,7 @@
 
 #include "common/base/clock.h"
 #include "common/proto/message.h"
+#include "common/proto/scope.h"
 #include "common/ring/config.h"
 #include "node/replica/changes.h"
 #include "node/replica/digests.h"
@@ -259,6 +260,15 @@ void replica_end(struct replica_request *rq, struct reply *out);
  * if it would have to. Then replica_end() is still to be called, perhaps on another thread.
  */
 bool replica_ask(struct replica_request *rq, struct reply *out);
+/* Limits the request, before its first bytes, to a scope that is borrowed until it ends. */
+void replica_restrict(struct replica_request *rq, const struct scope *scope);
+/*
+ * Returns the key of a valid READ with MSG_SETTLE, else nothing. The caller then reads it from a
+ * quorum, and passes the outcome to replica_end_settled() in place of replica_end().
+ */
+struct span replica_key_to_settle(const struct replica_request *rq);
+void replica_end_settled(struct replica_request *rq, int err, const struct record *rec,
+                         struct reply *out);
 /* Like replica_feed(), but takes only bytes of the head, and never blocks. Returns the others. */
 struct span replica_feed_head(struct replica_request *rq, struct span part);
 /* True once the head shows a large flat value: replica_feed() then blocks on the disk. */

@@ -22,6 +22,7 @@ struct replica {
     struct format *format;
     struct incarnations *incarnations;
     struct promises *promises;
+    _Atomic uint64_t ballot_lead_us;      /* see guard.c */
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;
     /*
@@ -49,6 +50,7 @@ struct replica {
  */
 struct replica_request {
     struct replica *r;
+    const struct scope *scope; /* NULL: unrestricted */
     uint64_t arrived_us;
     uint64_t total, got; /* bytes announced, bytes fed */
     int err;             /* the first failure, which end() answers; why.msg: for people */

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/replica/guard.h"
+
 /* Bytes to read before the length of the head is known; any surplus belongs to the value. */
 #define HEAD_FIRST 64u
 /* Handling up to so many bytes of blocks costs less than passing them to another thread. */
@@ -110,6 +112,8 @@ static int check_head(struct replica_request *rq)
                   m->kind == MSG_DROP || is_block_request(m);
     uint64_t value_len = rq->total - rq->head_len;
 
+    if (guard_check_head(rq) < 0)
+        return rq->err;
     if (m->ring != ring_fingerprint(opts->ring))
         return request_fail(
             rq, -EBADE, "another ring: the request's is %016" PRIx64 ", this node's %016" PRIx64,
@@ -271,6 +275,11 @@ int replica_begin(struct replica *r, uint64_t total, struct replica_request **ou
     return 0;
 }
 
+void replica_restrict(struct replica_request *rq, const struct scope *scope)
+{
+    rq->scope = scope;
+}
+
 struct span replica_feed_head(struct replica_request *rq, struct span part)
 {
     size_t len = part.len;
@@ -361,6 +370,25 @@ void replica_end(struct replica_request *rq, struct reply *out)
     *out = *reply;
     *reply = REPLY_NONE;
     replica_abort(rq);
+}
+
+struct span replica_key_to_settle(const struct replica_request *rq)
+{
+    return rq->err == 0 && (rq->m.flags & MSG_SETTLE) ? rq->m.key : (struct span){0};
+}
+
+void replica_end_settled(struct replica_request *rq, int err, const struct record *rec,
+                         struct reply *out)
+{
+    if (err < 0) {
+        (void)request_fail(rq, err, "cannot settle the key: %s", strerror(-err));
+    } else {
+        struct answer a = {.kind = ANS_STATE, .record = *rec};
+
+        (void)replica_answer(rq, rq->m.key, &a, &rq->reply);
+    }
+    rq->performed = true;
+    replica_end(rq, out);
 }
 
 void replica_abort(struct replica_request *rq)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/replica/guard.h"
 #include "node/replica/id_map.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
@@ -134,6 +135,8 @@ int staging_store(struct replica_request *rq, struct block_ref root)
     struct pin pin;
     int err = parse(&st, rq);
 
+    if (err == 0)
+        err = guard_check_blocks(rq, st.blocks, st.n);
     if (err < 0)
         goto out;
     leases_pin(st.r->leases, &pin, buf_span(&st.named));

@@ -15,6 +15,8 @@ route_begin_fn replica_begin_raw, replica_begin_peek;
 route_begin_fn watch_begin;
 /* routes_upgrade.c: POST /admin/upgrade */
 route_begin_fn upgrade_begin;
+/* access.c: GET /token */
+route_begin_fn token_begin;
 /* routes_admin.c */
 route_begin_fn replicas_begin, health_begin, ready_begin;
 /* routes_status.c: /status, /status/{id}, /ring */

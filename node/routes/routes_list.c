@@ -170,8 +170,13 @@ static void list_done(void *arg, struct list_result *res)
 static void list_end(struct task *t)
 {
     struct kv_list *l = container_of(t, struct kv_list, task);
-    int err = cluster_list_async(t->service->cluster, &l->args, list_done, l);
+    int err;
 
+    if (!scope_allows_list(&t->grant.scope, l->args.prefix)) {
+        access_deny(t->x, &t->grant.scope);
+        return;
+    }
+    err = cluster_list_async(t->service->cluster, &l->args, list_done, l);
     if (err != 0)
         reply_problem(t->x, 503, "cannot list: %s", strerror(-err));
 }

@@ -76,6 +76,8 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
                (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
     prom_gauge(out, "kvfs_exposed", "Whether it listens beyond loopback without authentication.",
                s->exposed);
+    prom_counter(out, "kvfs_anonymous_requests_total",
+                 "Requests without a token, except to public routes.", s->n_anonymous);
     if (s->replica != NULL) {
         write_store(s, out);
         write_replica(s->replica, out);

@@ -2,7 +2,7 @@
  * routes_replica.c - this node's part of the protocol over HTTP: POST /replica for nodes and
  * mounts, GET /replica/{key} for people.
  *
- * Both wait for the disk, but never for other nodes. Small accesses run on the server's thread.
+ * Only a READ with MSG_SETTLE waits for other nodes. Small accesses run on the server's thread.
  * Large values are written by the workers as they arrive (relay.h), and read by them as they are
  * sent. A long block list is gathered in memory, and a worker stores or loads it in one step.
  */
@@ -31,6 +31,7 @@ struct raw {
     struct relay *relay;        /* only for a large flat value */
     struct loop_job reading;    /* ends a request that takes long */
     uint64_t taken;             /* from the budget */
+    struct read_args settle;
 };
 
 /* Owned by the relay of a large request. */
@@ -235,6 +236,26 @@ static void on_reading(struct loop_job *job)
     send_reply(&w->task, &reply);
 }
 
+static void on_settled(void *arg, struct read_result *res)
+{
+    struct raw *w = arg;
+    struct reply reply;
+
+    replica_end_settled(w->rq, res->err, &res->rec.rec, &reply);
+    w->rq = NULL;
+    send_reply(&w->task, &reply);
+}
+
+static void raw_settle(struct raw *w)
+{
+    struct read_result res = {0};
+
+    w->settle.key = replica_key_to_settle(w->rq);
+    res.err = cluster_read_async(w->task.service->cluster, &w->settle, on_settled, w);
+    if (res.err < 0)
+        on_settled(w, &res);
+}
+
 static void raw_end(struct task *t)
 {
     struct raw *w = container_of(t, struct raw, task);
@@ -242,6 +263,8 @@ static void raw_end(struct task *t)
 
     if (w->relay != NULL) {
         relay_end(w->relay);
+    } else if (replica_key_to_settle(w->rq).len > 0) {
+        raw_settle(w);
     } else if (replica_ask(w->rq, &reply)) {
         w->rq = NULL;
         send_reply(t, &reply);
@@ -301,6 +324,8 @@ struct task *replica_begin_raw(struct service *s, struct exchange *x, struct spa
     err = replica_begin(s->replica, len, &w->rq);
     if (err != 0)
         reply_problem(x, status_from_errno(err), "%s", strerror(-err));
+    else
+        replica_restrict(w->rq, &w->task.grant.scope);
     return &w->task;
 }
 

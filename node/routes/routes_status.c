@@ -99,6 +99,8 @@ static void add_process(struct json *j, struct service *s)
 
     json_key(j, "uptime_s");
     json_double(j, (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
+    json_key(j, "auth");
+    json_text(j, access_mode(s->cfg));
     json_key(j, "exposed");
     json_bool(j, s->exposed);
     if (digests != NULL) {

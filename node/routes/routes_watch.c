@@ -154,7 +154,8 @@ static int fill_changes(struct watch_task *w)
         from = cursor_of(buf_span(&w->batch));
         while (changes_next(&from, &c)) {
             w->number = c.number;
-            if (span_has_prefix(c.key, w->prefix) &&
+            c.key = scope_watched_key(&w->task.grant.scope, c.key);
+            if (c.key.len > 0 && span_has_prefix(c.key, w->prefix) &&
                 key_is_internal(c.key) == key_is_internal(w->prefix))
                 add_change(w, &c);
         }
@@ -196,6 +197,8 @@ static int64_t watch_read(void *arg, uint64_t pos, void *out, size_t cap)
     if (watchers_stopped(w->task.service->watchers))
         return RESPONSE_END;
     if (w->sent == w->lines.len) {
+        if (access_is_revoked(w->task.service, &w->task.grant))
+            return RESPONSE_END;
         err = fill(w);
         if (err < 0)
             return err;
@@ -217,6 +220,10 @@ static void watch_end(struct task *t)
     struct response r = {.status = 200};
     int err;
 
+    if (!scope_allows_watch(&t->grant.scope, w->prefix)) {
+        access_deny(t->x, &t->grant.scope);
+        return;
+    }
     response_header(&r, "Content-Type", "application/x-ndjson");
     response_header(&r, "Cache-Control", "no-store");
     response_header(&r, "X-Accel-Buffering", "no"); /* or nginx holds lines back */

@@ -20,25 +20,27 @@ struct route_entry {
     const char *path; /* with a final '/', except the root, anything may follow: `rest` */
     enum route route;
     bool reserved; /* served even when there are too many clients */
+    enum access access;
     route_begin_fn *begin;
 };
 
 static const struct route_entry routes[] = {
-    {"/kv/", ROUTE_KV, false, kv_begin},
-    {"/replica", ROUTE_REPLICA, true, replica_begin_raw},
-    {"/kv", ROUTE_LIST, false, list_begin},
-    {"/replicas/", ROUTE_REPLICAS, true, replicas_begin},
-    {"/replica/", ROUTE_REPLICA, true, replica_begin_peek},
-    {"/watch", ROUTE_WATCH, true, watch_begin},
-    {"/health", ROUTE_HEALTH, true, health_begin},
-    {"/ready", ROUTE_READY, true, ready_begin},
-    {"/status", ROUTE_STATUS, true, status_begin},
-    {"/status/", ROUTE_STATUS, false, status_begin_relay},
-    {"/ring", ROUTE_STATUS, true, ring_begin},
-    {"/", ROUTE_PAGE, true, page_begin_index},
-    {"/page/", ROUTE_PAGE, true, page_begin},
-    {"/metrics", ROUTE_METRICS, true, metrics_begin},
-    {"/admin/upgrade", ROUTE_ADMIN, false, upgrade_begin},
+    {"/kv/", ROUTE_KV, false, ACCESS_KEY, kv_begin},
+    {"/replica", ROUTE_REPLICA, true, ACCESS_SCOPED, replica_begin_raw},
+    {"/kv", ROUTE_LIST, false, ACCESS_SCOPED, list_begin},
+    {"/replicas/", ROUTE_REPLICAS, true, ACCESS_KEY, replicas_begin},
+    {"/replica/", ROUTE_REPLICA, true, ACCESS_KEY, replica_begin_peek},
+    {"/watch", ROUTE_WATCH, true, ACCESS_SCOPED, watch_begin},
+    {"/health", ROUTE_HEALTH, true, ACCESS_PUBLIC, health_begin},
+    {"/ready", ROUTE_READY, true, ACCESS_PUBLIC, ready_begin},
+    {"/status", ROUTE_STATUS, true, ACCESS_MONITOR, status_begin},
+    {"/status/", ROUTE_STATUS, false, ACCESS_MONITOR, status_begin_relay},
+    {"/ring", ROUTE_STATUS, true, ACCESS_MONITOR, ring_begin},
+    {"/", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin_index},
+    {"/page/", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin},
+    {"/metrics", ROUTE_METRICS, true, ACCESS_MONITOR, metrics_begin},
+    {"/token", ROUTE_STATUS, true, ACCESS_SCOPED, token_begin},
+    {"/admin/upgrade", ROUTE_ADMIN, false, ACCESS_ADMIN, upgrade_begin},
 };
 
 static struct task *not_found(struct service *s, struct exchange *x, struct span rest)
@@ -49,7 +51,7 @@ static struct task *not_found(struct service *s, struct exchange *x, struct span
     return NULL;
 }
 
-static const struct route_entry nowhere = {"", ROUTE_NONE, true, not_found};
+static const struct route_entry nowhere = {"", ROUTE_NONE, true, ACCESS_MONITOR, not_found};
 
 /* Returns the path, also if a proxy sent "http://host/path". */
 static struct span path_of(const struct exchange *x)
@@ -107,27 +109,38 @@ static bool is_cross_origin_write(const struct exchange *x)
     return host == NULL || authority == NULL || strcasecmp(authority + 3, host) != 0;
 }
 
+/* Counts the request until on_gone(). Returns false if there are too many and it has replied. */
+static bool count_request(struct service *s, struct exchange *x, const struct route_entry *r)
+{
+    metrics_started(s->metrics, r->route);
+    if (r->reserved || atomic_fetch_add(&s->n_clients, 1) < s->clients_max)
+        return true;
+    exchange_shed_slow(x);
+    reply_problem(x, 503, "nothing was stored: %u requests are under way already", s->clients_max);
+    return false;
+}
+
 static void on_begin(void *ctx, struct exchange *x)
 {
     struct service *s = ctx;
     struct span rest;
     const struct route_entry *r = find_route(path_of(x), &rest);
     uint64_t body = exchange_body_length(x);
+    struct grant grant;
     struct task *t;
 
-    metrics_started(s->metrics, r->route);
-    if (!r->reserved && atomic_fetch_add(&s->n_clients, 1) >= s->clients_max) {
-        exchange_shed_slow(x);
-        reply_problem(x, 503, "nothing was stored: %u requests are under way already",
-                      s->clients_max);
+    if (!exchange_was_deferred(x) && !count_request(s, x, r))
         return;
-    }
+    if (!access_check(s, x, r->access, rest, &grant))
+        return;
     if (is_cross_origin_write(x)) {
         reply_problem(x, 403, "nothing was stored: cross-origin write from Origin %.200s",
                       exchange_header(x, "Origin"));
         return;
     }
     t = r->begin(s, x, rest);
+    if (t != NULL)
+        t->grant = grant;
     exchange_set_user(x, t);
     if (t != NULL && t->ops->part == NULL && body > UNWANTED_BODY_MAX &&
         body != BODY_LENGTH_UNKNOWN && !exchange_replied(x))
@@ -181,7 +194,7 @@ void *task_new(size_t size, const struct task_ops *ops, struct service *s, struc
         reply_problem(x, 503, "nothing was stored: out of memory");
         return NULL;
     }
-    *t = (struct task){ops, s, x};
+    *t = (struct task){.ops = ops, .service = s, .x = x};
     return t;
 }
 

@@ -15,6 +15,7 @@
 #include "node/http/server.h"
 #include "node/repair/upkeep.h"
 #include "node/replica/replica.h"
+#include "node/routes/access.h"
 #include "node/routes/metrics.h"
 #include "node/routes/watchers.h"
 #include "node/store/watch.h"
@@ -26,6 +27,8 @@ struct service {
     struct cluster *cluster;
     struct workers *workers; /* for long disk accesses */
     struct metrics *metrics;
+    struct keyring *keyring;      /* NULL: cluster.json has no "auth" */
+    _Atomic uint64_t n_anonymous; /* requests without a token, public routes aside */
     const char *name; /* the node's id or the gateway's address */
     uint32_t self;    /* MESSAGE_NODE_NONE: a gateway, which has none of these: */
     struct replica *replica;
@@ -46,6 +49,7 @@ struct task {
     const struct task_ops *ops;
     struct service *service;
     struct exchange *x;
+    struct grant grant; /* set once the route's begin function has returned */
 };
 
 struct task_ops {

@@ -1,0 +1,43 @@
+/*
+ * token_table.h - the cluster's tokens, as the value of one internal key (docs/formats.md).
+ *
+ * The first admin token, whose hash is in cluster.json, has a row only once it is revoked. Other
+ * tokens are revoked by deleting their rows.
+ */
+#ifndef KVFS_COMMON_CLUSTER_TOKEN_TABLE_H
+#define KVFS_COMMON_CLUSTER_TOKEN_TABLE_H
+
+#include "common/base/token.h"
+#include "common/proto/scope.h"
+
+#define TOKEN_TABLE_KEY span_of("\0tokens", 7)
+#define TOKEN_TABLE_ROWS_MAX 1000U
+/* A node or gateway that can reach a quorum admits no request by an older copy of the table. */
+#define TOKEN_TABLE_FRESH_MS 1000U
+#define TOKEN_NAME_MAX 64U
+
+struct token_row {
+    uint8_t hash[TOKEN_HASH_LEN];
+    char name[TOKEN_NAME_MAX + 1];
+    struct scope scope;
+    uint64_t created_s; /* since the epoch */
+};
+
+/* {0} is an empty table. */
+struct token_table {
+    struct token_row *rows; /* sorted by hash */
+    size_t n;
+};
+
+/* True for 1 to TOKEN_NAME_MAX letters, digits and characters of "._-@". */
+bool token_name_is_valid(struct span name);
+/* The encoded table is its rows, in any order. */
+void token_row_encode(struct buf *out, const struct token_row *row);
+/* 0, -EBADMSG or -ENOMEM. The caller finishes *out. */
+int token_table_decode(struct span bytes, struct token_table *out);
+void token_table_fini(struct token_table *t);
+/* Returns a borrowed row, or NULL. */
+const struct token_row *token_table_find(const struct token_table *t,
+                                         const uint8_t hash[TOKEN_HASH_LEN]);
+
+#endif

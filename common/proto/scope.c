@@ -1,0 +1,112 @@
+/*
+ * scope.c - the access rules.
+ *
+ * Blocks, locks and leases belong to no prefix. Their names are random and act as capabilities: a
+ * token learns them only from records that it may read.
+ */
+#include "common/proto/scope.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/proto/keypath.h"
+
+#define ID_DIGITS 16U
+#define ID_DIGITS_WATCHED 4U /* enough to wake a waiter, too few to name the lock */
+
+static const struct span locks = {(const uint8_t *)"\0lock/", 6};
+static const struct span leases = {(const uint8_t *)"\0lease/", 7};
+
+const char *role_name(enum role role)
+{
+    static const char *const names[] = {"revoked", "read-only", "read-write", "admin"};
+
+    return names[role];
+}
+
+int scope_init(struct scope *out, enum role role, struct span prefix)
+{
+    if (prefix.len > 0 &&
+        (role == ROLE_ADMIN || prefix.len > SCOPE_PREFIX_MAX || key_check(prefix) < 0))
+        return -EINVAL;
+    *out = (struct scope){.role = role, .prefix_len = (uint8_t)prefix.len};
+    if (prefix.len > 0)
+        memcpy(out->prefix, prefix.data, prefix.len);
+    return 0;
+}
+
+bool scope_allows_key(const struct scope *s, enum role needed, struct span key)
+{
+    if (key_is_internal(key))
+        return s->role == ROLE_ADMIN;
+    return s->role >= needed && span_has_prefix(key, scope_prefix(s));
+}
+
+bool scope_allows_list(const struct scope *s, struct span prefix)
+{
+    if (span_has_prefix(prefix, locks) || span_has_prefix(prefix, leases))
+        return s->role != ROLE_NONE && s->prefix_len == 0;
+    return scope_allows_key(s, ROLE_READ_ONLY, prefix);
+}
+
+bool scope_allows_watch(const struct scope *s, struct span prefix)
+{
+    if (prefix.len == 0 || span_eq(prefix, locks))
+        return s->role != ROLE_NONE;
+    return scope_allows_list(s, prefix);
+}
+
+static bool is_id_below(struct span key, struct span prefix)
+{
+    return span_has_prefix(key, prefix) && key.len == prefix.len + ID_DIGITS;
+}
+
+struct span scope_watched_key(const struct scope *s, struct span key)
+{
+    if (scope_allows_list(s, key))
+        return key;
+    return span_of(key.data, is_id_below(key, locks) ? locks.len + ID_DIGITS_WATCHED : 0);
+}
+
+/* Readers take locks too, so every role may write these. */
+static bool is_lock_register(struct span key)
+{
+    return is_id_below(key, locks) || is_id_below(key, leases);
+}
+
+static bool allows_accept(const struct scope *s, struct span key, const struct record *rec)
+{
+    if (is_lock_register(key))
+        return !record_is_tree(rec) && rec->size <= INLINE_VALUE_MAX && rec->attrs.len == 0;
+    return scope_allows_key(s, ROLE_READ_WRITE, key);
+}
+
+bool scope_allows_message(const struct scope *s, const struct message *m)
+{
+    if (s->role == ROLE_ADMIN)
+        return true;
+    if (s->role == ROLE_NONE || (m->flags & (MSG_RESTORE | MSG_UPGRADE)))
+        return false;
+    switch (m->kind) {
+    case MSG_HELLO:
+        return m->node == MESSAGE_NODE_NONE;
+    case MSG_READ:
+        return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_ONLY, m->key);
+    case MSG_PREPARE:
+        return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_WRITE, m->key);
+    case MSG_ACCEPT:
+        return allows_accept(s, m->key, &m->record);
+    case MSG_STAGE:
+        return scope_allows_key(s, ROLE_READ_WRITE, m->key);
+    case MSG_FETCH:
+    case MSG_HOLD:
+        return scope_allows_key(s, ROLE_READ_ONLY, m->key);
+    case MSG_LIST:
+        return scope_allows_list(s, m->key);
+    case MSG_DIGEST:
+    case MSG_KEYS:
+    case MSG_DROP:
+        break;
+    }
+    return false;
+}

@@ -1,0 +1,36 @@
+/* scope.h - what a token may do: the access rules for keys, listings and replica messages. Pure. */
+#ifndef KVFS_COMMON_PROTO_SCOPE_H
+#define KVFS_COMMON_PROTO_SCOPE_H
+
+#include "common/proto/message.h"
+
+#define SCOPE_PREFIX_MAX 255U
+
+/* Each role includes those before it. The numbers are stored. */
+enum role { ROLE_NONE, ROLE_READ_ONLY, ROLE_READ_WRITE, ROLE_ADMIN };
+
+/* {0} allows nothing. An admin has no prefix. */
+struct scope {
+    enum role role;
+    uint8_t prefix_len;
+    uint8_t prefix[SCOPE_PREFIX_MAX];
+};
+
+const char *role_name(enum role role);
+
+/* 0, or -EINVAL: the prefix is too long, has a NUL byte, or is given for an admin. */
+int scope_init(struct scope *out, enum role role, struct span prefix);
+
+static inline struct span scope_prefix(const struct scope *s)
+{
+    return span_of(s->prefix, s->prefix_len);
+}
+
+bool scope_allows_key(const struct scope *s, enum role needed, struct span key);
+bool scope_allows_list(const struct scope *s, struct span prefix);
+bool scope_allows_watch(const struct scope *s, struct span prefix);
+/* Returns how much of a changed key an allowed watch may show; empty: none of it. */
+struct span scope_watched_key(const struct scope *s, struct span key);
+bool scope_allows_message(const struct scope *s, const struct message *m);
+
+#endif

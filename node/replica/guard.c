@@ -1,0 +1,95 @@
+/*
+ * guard.c - the checks of requests from tokens other than admins.
+ *
+ * A high ballot spreads to other keys through shared promise slots and the clients that see it. It
+ * would delay the collection of their tombstones, or use up the counters. So a counter may lead the
+ * clock by LEAD_US, or by as much as some node's counters have led it. That ceiling rises with the
+ * clock and no faster: a ballot just below it can always be outbid.
+ */
+#include "node/replica/guard.h"
+
+#include <errno.h>
+
+#include "common/base/log.h"
+#include "common/base/minmax.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/stored_tree.h"
+
+#define LEAD_US (3600 * UINT64_C(1000000))
+
+static uint64_t lead_of(const struct replica *r, uint64_t counter)
+{
+    return counter - min_u64(counter, r->opts.clock->wall_us(r->opts.clock));
+}
+
+void guard_note_floor(struct replica *r, uint64_t floor)
+{
+    uint64_t lead = lead_of(r, floor - min_u64(floor, r->opts.floor_ahead_us));
+    uint64_t known = atomic_load(&r->ballot_lead_us);
+
+    while (lead > known && !atomic_compare_exchange_weak(&r->ballot_lead_us, &known, lead))
+        continue;
+}
+
+static int check_counter(struct replica_request *rq, uint64_t counter)
+{
+    struct replica *r = rq->r;
+
+    if (lead_of(r, counter) <= LEAD_US)
+        return 0;
+    guard_note_floor(r, promises_floor(r->promises));
+    if (lead_of(r, counter) <= atomic_load(&r->ballot_lead_us))
+        return 0;
+    return request_fail(rq, -EAGAIN, "the ballot is over an hour ahead of this node's clock");
+}
+
+int guard_check_head(struct replica_request *rq)
+{
+    const struct scope *scope = rq->scope;
+    const struct message *m = &rq->m;
+
+    if (scope == NULL || scope->role == ROLE_ADMIN)
+        return 0;
+    if (!scope_allows_message(scope, m))
+        return request_fail(rq, -EACCES, "not allowed for a %s token with the prefix %s",
+                            role_name(scope->role), log_quote(scope->prefix, scope->prefix_len));
+    return check_counter(rq, m->kind == MSG_ACCEPT ? m->record.version.counter : m->ballot.counter);
+}
+
+/* A copied file shares its blocks with the original, and XXH3 does not resist chosen collisions. */
+static int check_unchanged(struct replica_request *rq, const struct block *b)
+{
+    struct block_buffer stored;
+    uint8_t state = BLOCK_ABSENT;
+    int err = block_buffer_init(&stored, rq->r, 1);
+
+    if (err == 0)
+        err =
+            block_buffer_load(&stored, rq->r->opts.store, span_of(&b->ref, sizeof(b->ref)), &state);
+    if (err == 0 && state == BLOCK_PRESENT && !span_eq(stored.blocks[0].bytes, b->bytes))
+        err = request_fail(rq, -EACCES, "a stored block has this name and other contents");
+    block_buffer_fini(&stored);
+    return err;
+}
+
+int guard_check_blocks(struct replica_request *rq, const struct block *blocks, unsigned n)
+{
+    struct store *s = rq->r->opts.store;
+    int err = 0;
+
+    if (rq->scope == NULL || rq->scope->prefix_len == 0)
+        return 0;
+    for (unsigned at = 0; err == 0 && at < n; at += BLOCK_FANOUT) {
+        unsigned n_refs = (unsigned)min_u64(n - at, BLOCK_FANOUT);
+        struct block_ref refs[BLOCK_FANOUT];
+        bool has[BLOCK_FANOUT];
+
+        for (unsigned i = 0; i < n_refs; i++)
+            refs[i] = blocks[at + i].ref;
+        err = s->ops->blocks_has(s, refs, n_refs, has);
+        for (unsigned i = 0; err == 0 && i < n_refs; i++)
+            if (has[i])
+                err = check_unchanged(rq, &blocks[at + i]);
+    }
+    return err < 0 ? replica_fail_load(rq, err) : 0;
+}

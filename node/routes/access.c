@@ -1,0 +1,158 @@
+/* access.c - bearer authentication (RFC 6750), and GET /token. */
+#include "node/routes/access.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "common/base/log.h"
+#include "node/routes/routes.h"
+
+#define SCHEME "Bearer "
+
+const char *access_mode(const struct config *cfg)
+{
+    if (!cfg->auth.enabled)
+        return "off";
+    return cfg->auth.allow_anonymous ? "optional" : "required";
+}
+
+static void reply_unauthorized(struct exchange *x, bool has_token)
+{
+    struct response r = {0};
+
+    response_header(&r, "WWW-Authenticate", "Bearer realm=\"kvfs\"%s",
+                    has_token ? ", error=\"invalid_token\"" : "");
+    response_problem(&r, 401, "%s",
+                     has_token ? "the token is unknown or revoked"
+                               : "a token is required: send Authorization: Bearer TOKEN");
+    exchange_reply(x, &r);
+}
+
+void access_deny(struct exchange *x, const struct scope *scope)
+{
+    reply_problem(x, 403, "not allowed for a %s token%s%s", role_name(scope->role),
+                  scope->prefix_len > 0 ? " with the prefix " : "",
+                  scope->prefix_len > 0 ? log_quote(scope->prefix, scope->prefix_len) : "");
+}
+
+/* Returns false if the request has no bearer token. */
+static bool hash_bearer(const struct exchange *x, uint8_t hash[TOKEN_HASH_LEN])
+{
+    const char *value = exchange_header(x, "Authorization");
+
+    if (value == NULL || strncasecmp(value, SCHEME, strlen(SCHEME)) != 0)
+        return false;
+    value += strlen(SCHEME);
+    return token_hash(span_str(value + strspn(value, " ")), hash) == 0;
+}
+
+static bool admit_anonymous(struct service *s, struct exchange *x, struct grant *grant)
+{
+    atomic_fetch_add(&s->n_anonymous, 1);
+    if (s->keyring != NULL && !s->cfg->auth.allow_anonymous) {
+        reply_unauthorized(x, false);
+        return false;
+    }
+    grant->scope.role = ROLE_ADMIN; /* it may be a node that has no token yet */
+    return true;
+}
+
+static bool admit_token(struct service *s, struct exchange *x, enum access access,
+                        struct grant *grant)
+{
+    enum token_state state = keyring_find(s->keyring, grant->hash, &grant->scope);
+
+    /* The operator of a new cluster must be able to see why it has no quorum. */
+    if (state == TOKEN_VALID || (state == TOKEN_UNCONFIRMED && access == ACCESS_MONITOR))
+        return true;
+    if (!exchange_was_deferred(x)) {
+        if (keyring_await(s->keyring, x))
+            return false;
+    } else if (state == TOKEN_STALE) {
+        return true; /* the refresh was slow, but began after this request */
+    }
+    if (state == TOKEN_UNKNOWN)
+        reply_unauthorized(x, true);
+    else
+        reply_problem(x, 503, "nothing was stored: the token table cannot be read; see /ready");
+    return false;
+}
+
+static bool check_key(struct exchange *x, const struct scope *scope, struct span path)
+{
+    const char *method = exchange_method(x);
+    bool reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0, allowed;
+    struct buf key = {0};
+
+    if (!take_key(x, path, &key))
+        return false;
+    allowed = scope_allows_key(scope, reads ? ROLE_READ_ONLY : ROLE_READ_WRITE, buf_span(&key));
+    buf_fini(&key);
+    if (!allowed)
+        access_deny(x, scope);
+    return allowed;
+}
+
+bool access_check(struct service *s, struct exchange *x, enum access access, struct span rest,
+                  struct grant *out)
+{
+    *out = (struct grant){0};
+    if (access == ACCESS_PUBLIC)
+        return true;
+    out->has_token = s->keyring != NULL && hash_bearer(x, out->hash);
+    if (!(out->has_token ? admit_token(s, x, access, out) : admit_anonymous(s, x, out)))
+        return false;
+    if (out->scope.role == ROLE_ADMIN)
+        return true;
+    if (access == ACCESS_ADMIN) {
+        access_deny(x, &out->scope);
+        return false;
+    }
+    return access != ACCESS_KEY || check_key(x, &out->scope, rest);
+}
+
+bool access_is_revoked(struct service *s, const struct grant *grant)
+{
+    struct scope scope = {0};
+
+    if (!grant->has_token)
+        return false;
+    (void)keyring_find(s->keyring, grant->hash, &scope);
+    return scope.role == ROLE_NONE;
+}
+
+/* --- GET /token ------------------------------------------------------------------------------- */
+
+static void token_end(struct task *t)
+{
+    struct response r = {0};
+    struct buf text = {0};
+    struct json j = {.out = &text};
+
+    json_begin(&j, '{');
+    json_key(&j, "role");
+    json_text(&j, role_name(t->grant.scope.role));
+    json_field_key(&j, "prefix", scope_prefix(&t->grant.scope));
+    json_end(&j, '}');
+    buf_u8(&text, '\n');
+    if (text.err == 0)
+        response_json(&r, 200, &text);
+    else
+        response_problem(&r, 503, "out of memory");
+    buf_fini(&text);
+    exchange_reply(t->x, &r);
+}
+
+static void token_free(struct task *t)
+{
+    free(t);
+}
+
+struct task *token_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = token_end, .free = token_free};
+
+    (void)rest;
+    return only_get(x) && no_query(x) ? task_new(sizeof(struct task), &ops, s, x) : NULL;
+}

@@ -1,0 +1,35 @@
+/* access.h - authenticates a request and checks it against its route. Nothing here blocks. */
+#ifndef KVFS_NODE_ROUTES_ACCESS_H
+#define KVFS_NODE_ROUTES_ACCESS_H
+
+#include "node/routes/keyring.h"
+
+struct service;
+
+/* What a route requires. */
+enum access {
+    ACCESS_ADMIN,
+    ACCESS_KEY,     /* the rest of the path is a key in scope; read-only allows GET and HEAD */
+    ACCESS_SCOPED,  /* any token; the route's task checks its grant */
+    ACCESS_MONITOR, /* any token */
+    ACCESS_PUBLIC,
+};
+
+/* The rights of one request. */
+struct grant {
+    struct scope scope;
+    bool has_token;
+    uint8_t hash[TOKEN_HASH_LEN];
+};
+
+/* In the server's begin(). Returns false if it has replied, or has deferred the request. */
+bool access_check(struct service *s, struct exchange *x, enum access access, struct span rest,
+                  struct grant *out);
+/* For responses that stay open. */
+bool access_is_revoked(struct service *s, const struct grant *grant);
+/* Replies 403, naming the scope. */
+void access_deny(struct exchange *x, const struct scope *scope);
+/* Returns "required", "optional" or "off". */
+const char *access_mode(const struct config *cfg);
+
+#endif

@@ -1,0 +1,301 @@
+/* keyring.c - caches and refreshes the accepted token hashes. */
+#include "node/routes/keyring.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/log.h"
+
+#define STATE_TOKENS "tokens"
+#define REFRESH_US 400000U
+#define REFRESH_GAP_US 20000U /* bounds the reads that unknown tokens can cause */
+#define READ_TIMEOUT_MS 2000U
+#define WAITERS_MAX 256U
+
+struct keyring {
+    struct cluster *cluster;
+    struct store *store;
+    const struct config_auth *cfg;
+    pthread_t thread;
+
+    /* Only the thread uses these. */
+    struct read_result last; /* the source of `table`, if `has_last` */
+    bool has_last, unsaved;
+    int file_err;
+
+    pthread_mutex_t lock; /* guards the rest; taken before the server's */
+    pthread_cond_t wake;
+    struct buf node_hashes;
+    struct token_table table;
+    bool has_table;
+    uint64_t read_us; /* when the last refresh began */
+    int read_err;     /* and how it ended */
+    struct exchange *waiters[WAITERS_MAX];
+    unsigned n_waiters;
+    bool closing;
+};
+
+static uint64_t now_us(void)
+{
+    return clock_real()->mono_us(clock_real());
+}
+
+/* --- sources ---------------------------------------------------------------------------------- */
+
+static int hash_lines(struct span text, struct buf *out)
+{
+    for (struct span line; (line = token_next_line(&text)).len > 0;) {
+        uint8_t hash[TOKEN_HASH_LEN];
+
+        if (token_hash(line, hash) < 0)
+            return -EIO;
+        buf_add(out, hash, sizeof(hash));
+    }
+    return out->err;
+}
+
+static int load_node_tokens(struct keyring *k, struct err *err)
+{
+    struct buf text = {0}, hashes = {0};
+    int ret = token_file_read(k->cfg->node_token_file, &text, err);
+
+    if (ret == 0 && hash_lines(buf_span(&text), &hashes) < 0)
+        ret = err_set(err, -EIO, "cannot hash the tokens of %s", k->cfg->node_token_file);
+    buf_fini(&text);
+    if (ret < 0) {
+        buf_fini(&hashes);
+        return ret;
+    }
+    pthread_mutex_lock(&k->lock);
+    buf_fini(&k->node_hashes);
+    k->node_hashes = hashes;
+    pthread_mutex_unlock(&k->lock);
+    return 0;
+}
+
+static void reload_node_tokens(struct keyring *k)
+{
+    struct err why;
+    int err = load_node_tokens(k, &why);
+
+    if (err < 0 && err != k->file_err)
+        log_event(LOG_LEVEL_WARN, "node-token-unreadable",
+                  "reason=%s effect=\"the previous tokens stay valid\"",
+                  log_quote(why.msg, strlen(why.msg)));
+    k->file_err = err;
+}
+
+static int install_table(struct keyring *k, struct span bytes)
+{
+    struct token_table table;
+    int err = token_table_decode(bytes, &table);
+
+    if (err < 0)
+        return err;
+    pthread_mutex_lock(&k->lock);
+    token_table_fini(&k->table);
+    k->table = table;
+    k->has_table = true;
+    pthread_mutex_unlock(&k->lock);
+    return 0;
+}
+
+/* Fetches the value only if the record has changed. */
+static int read_table(struct keyring *k)
+{
+    struct read_args args = {.key = TOKEN_TABLE_KEY, .timeout_ms = READ_TIMEOUT_MS};
+    struct read_result res = {0};
+    int err = cluster_read(k->cluster, &args, NULL, &res);
+
+    if (err < 0 || (k->has_last && ballot_cmp(res.rec.rec.version, k->last.rec.rec.version) == 0))
+        goto out;
+    read_result_fini(&res);
+    args.want_value = true;
+    args.length = READ_ALL;
+    err = cluster_read(k->cluster, &args, NULL, &res);
+    if (err == 0)
+        err = install_table(k, value_span(res.value));
+    if (err < 0)
+        goto out;
+    read_result_fini(&k->last);
+    k->last = res;
+    res = (struct read_result){0};
+    k->has_last = true;
+    k->unsaved = k->store != NULL;
+out:
+    read_result_fini(&res);
+    return err;
+}
+
+static void save_table(struct keyring *k)
+{
+    if (k->unsaved)
+        k->unsaved =
+            k->store->ops->state_put(k->store, STATE_TOKENS, value_span(k->last.value)) < 0;
+}
+
+/* A missing or damaged copy only makes clients wait for a quorum. */
+static void load_saved_table(struct keyring *k)
+{
+    struct buf bytes = {0};
+
+    if (k->store != NULL && k->store->ops->state_get(k->store, STATE_TOKENS, &bytes) == 0)
+        (void)install_table(k, buf_span(&bytes));
+    buf_fini(&bytes);
+}
+
+/* --- the thread ------------------------------------------------------------------------------- */
+
+/* Requests that arrive during a successful read wait for the next: it may predate their token. */
+static void refresh(struct keyring *k, unsigned n_served)
+{
+    struct exchange *served[WAITERS_MAX];
+    uint64_t began_us = now_us();
+    int err;
+
+    reload_node_tokens(k);
+    err = read_table(k);
+
+    pthread_mutex_lock(&k->lock);
+    k->read_us = began_us;
+    k->read_err = err;
+    if (err < 0)
+        n_served = k->n_waiters;
+    k->n_waiters -= n_served;
+    memcpy(served, k->waiters, n_served * sizeof(served[0]));
+    memmove(k->waiters, k->waiters + n_served, k->n_waiters * sizeof(served[0]));
+    pthread_mutex_unlock(&k->lock);
+
+    for (unsigned i = 0; i < n_served; i++)
+        exchange_go_on(served[i]);
+    save_table(k);
+}
+
+/* Waits until the next refresh is due. False: the keyring closes. */
+static bool await_refresh(struct keyring *k, unsigned *n_waiters)
+{
+    struct timespec soon = clock_after_us(REFRESH_GAP_US), due = clock_after_us(REFRESH_US);
+    bool open;
+    int ret = 0;
+
+    pthread_mutex_lock(&k->lock);
+    while (!k->closing && ret == 0)
+        ret = pthread_cond_clockwait(&k->wake, &k->lock, CLOCK_MONOTONIC,
+                                     k->n_waiters > 0 ? &soon : &due);
+    *n_waiters = k->n_waiters;
+    open = !k->closing;
+    pthread_mutex_unlock(&k->lock);
+    return open;
+}
+
+static void *run(void *arg)
+{
+    unsigned n_waiters = 0;
+
+    (void)pthread_setname_np(pthread_self(), "kv-keyring");
+    do
+        refresh(arg, n_waiters);
+    while (await_refresh(arg, &n_waiters));
+    return NULL;
+}
+
+static void keyring_free(struct keyring *k)
+{
+    read_result_fini(&k->last);
+    token_table_fini(&k->table);
+    buf_fini(&k->node_hashes);
+    pthread_cond_destroy(&k->wake);
+    pthread_mutex_destroy(&k->lock);
+    free(k);
+}
+
+int keyring_open(struct cluster *cluster, struct store *store, struct keyring **out,
+                 struct err *err)
+{
+    struct keyring *k = calloc(1, sizeof(*k));
+    int ret;
+
+    if (k == NULL)
+        return err_set(err, -ENOMEM, "no memory for the tokens");
+    k->cluster = cluster;
+    k->store = store;
+    k->cfg = &cluster_config(cluster)->auth;
+    pthread_mutex_init(&k->lock, NULL);
+    pthread_cond_init(&k->wake, NULL);
+    load_saved_table(k);
+    ret = load_node_tokens(k, err);
+    if (ret == 0 && pthread_create(&k->thread, NULL, run, k) != 0)
+        ret = err_set(err, -EAGAIN, "cannot start the thread that refreshes tokens");
+    if (ret < 0)
+        keyring_free(k);
+    else
+        *out = k;
+    return ret;
+}
+
+void keyring_close(struct keyring *k)
+{
+    if (k == NULL)
+        return;
+    pthread_mutex_lock(&k->lock);
+    k->closing = true;
+    pthread_cond_signal(&k->wake);
+    pthread_mutex_unlock(&k->lock);
+    pthread_join(k->thread, NULL);
+    keyring_free(k);
+}
+
+/* --- lookups ---------------------------------------------------------------------------------- */
+
+/* Comparisons need not take constant time: part of a hash says nothing about its token. */
+static enum token_state find_locked(const struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
+                                    struct scope *out)
+{
+    static const struct scope admin = {.role = ROLE_ADMIN};
+    const struct token_row *row;
+
+    for (size_t at = 0; at < k->node_hashes.len; at += TOKEN_HASH_LEN) {
+        if (memcmp(hash, k->node_hashes.data + at, TOKEN_HASH_LEN) == 0) {
+            *out = admin;
+            return TOKEN_VALID;
+        }
+    }
+    row = token_table_find(&k->table, hash);
+    if (row == NULL && memcmp(hash, k->cfg->admin_sha256, TOKEN_HASH_LEN) != 0)
+        return k->has_table && k->read_err == 0 ? TOKEN_UNKNOWN : TOKEN_UNVERIFIABLE;
+    if (!k->has_table)
+        return TOKEN_UNCONFIRMED;
+    if (row != NULL && row->scope.role == ROLE_NONE)
+        return TOKEN_UNKNOWN;
+    *out = row != NULL ? row->scope : admin;
+    if (k->read_err == 0 && now_us() - k->read_us > TOKEN_TABLE_FRESH_MS * 1000)
+        return TOKEN_STALE;
+    return TOKEN_VALID;
+}
+
+enum token_state keyring_find(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
+                              struct scope *out)
+{
+    enum token_state state;
+
+    pthread_mutex_lock(&k->lock);
+    state = find_locked(k, hash, out);
+    pthread_mutex_unlock(&k->lock);
+    return state;
+}
+
+bool keyring_await(struct keyring *k, struct exchange *x)
+{
+    bool waits;
+
+    pthread_mutex_lock(&k->lock);
+    waits = k->n_waiters < WAITERS_MAX && exchange_defer(x);
+    if (waits) {
+        k->waiters[k->n_waiters++] = x;
+        pthread_cond_signal(&k->wake);
+    }
+    pthread_mutex_unlock(&k->lock);
+    return waits;
+}

@@ -1,0 +1,61 @@
+"""wire.py - encodes replica messages (docs/protocol.md), for requests that no client would send."""
+import ctypes
+import re
+import struct
+import time
+
+from kvtest import ROOT
+
+_xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+_xxh3.argtypes, _xxh3.restype = [ctypes.c_char_p, ctypes.c_size_t], ctypes.c_uint64
+_header = (ROOT / "common/proto/message.h").read_text()
+KINDS = re.findall(r"^ +MSG_(\w+)", re.search(r"enum message_kind {.*?};", _header, re.S)[0], re.M)
+FLAGS = {name: int(bit) for name, bit in re.findall(r"^ +MSG_(\w+) = (\d+)", _header, re.M) if name not in KINDS}
+NONE = 0xFFFFFFFF
+
+
+def checksum(data):
+    return struct.pack("<Q", _xxh3(data, len(data)))
+
+
+def sized(data, width="I"):
+    return struct.pack("<" + width, len(data)) + data
+
+
+def attribute(kind, name, value):
+    return bytes([kind]) + sized(name, "B") + sized(value)
+
+
+def block_ref(data):
+    return b"\0" + b"test-series" + bytes(4) + checksum(data)
+
+
+def record(key, counter, value, attrs, tree):
+    size = 1 << 20 if tree else len(value)
+    head = b"KVR\2" + struct.pack("<I4Q3I4QBQ", 2 * tree, counter, 7, 1, size, *[0] * 7, 1, counter)
+    head += sized(attrs) + sized(checksum(value) if value else b"") + struct.pack("<IQ", 0, 1) + bytes(24 * tree)
+    return head + checksum(checksum(key) + checksum(head))
+
+
+def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", attrs=b"", tree=False):
+    """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
+    counter = int((time.time() + ahead_s) * 1e6)
+    ballot = struct.pack("<IQQ", 0, counter, 7)
+    body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
+    fields = {
+        "PREPARE": ballot + bytes(8),
+        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, attrs, tree)) + bytes(4 * tree),
+        "READ": bytes(len(ballot) + 16),
+        "LIST": struct.pack("<HI", 0, 100),
+        "HELLO": struct.pack("<IQB", node, 0, 0),
+        "DIGEST": struct.pack("<IIQ", 1, NONE, 0),
+        "KEYS": struct.pack("<IHHI", 1, 0, 0, 100),
+        "DROP": ballot,
+        "STAGE": struct.pack("<I", len(body)),
+        "FETCH": sized(block_ref(b"x")),
+        "HOLD": sized(block_ref(b"x")),
+    }[kind]
+    head = struct.pack("<QIBIQIQ", 0, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
+    head += sized(key, "H") + fields
+    head = b"KVM\2" + struct.pack("<I", len(head) + 16) + head
+    return head + checksum(head) + body

@@ -1,0 +1,165 @@
+"""test_access.py - every route and replica message against every kind of token."""
+import contextlib
+import os
+import re
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+import wire  # noqa: E402
+from kvctl import kvctl  # noqa: E402
+from kvtest import ROOT, Claims, Gateway, connect, eq, soon  # noqa: E402
+from tokens import TokenCluster, bearer, new_token  # noqa: E402
+
+BASE = 26400
+CREATED = {
+    "second-admin": ["--role", "admin"],
+    "writer": [],
+    "reader": ["--role", "read-only"],
+    "team-writer": ["--prefix", "team/"],
+    "team-reader": ["--prefix", "team/", "--role", "read-only"],
+    "revoked": ["--role", "admin"],
+}
+ADMINS = {"node", "admin", "second-admin"}
+WRITERS = ADMINS | {"writer"}
+READERS = WRITERS | {"reader"}
+TEAM_WRITERS = WRITERS | {"team-writer"}
+VALID = READERS | {"team-writer", "team-reader"}
+ANYONE = VALID | {"nobody", "unknown", "revoked", "stored-hash"}
+LOCK, LEASE, TABLE = b"\0lock/" + b"a" * 16, b"\0lease/" + b"a" * 16, b"\0tokens"
+
+# Each row ends with those who succeed. Other valid tokens get 403, and the rest 401.
+REQUESTS = [
+    ("GET /health", ANYONE),
+    ("GET /ready", ANYONE),
+    ("GET /", ANYONE),
+    ("GET /page/index.html", ANYONE),
+    ("GET /status", VALID),
+    ("GET /status/node-2", VALID),
+    ("GET /ring", VALID),
+    ("GET /metrics", VALID),
+    ("GET /token", VALID),
+    ("POST /admin/upgrade", ADMINS),
+    ("GET /kv/team/a", VALID),
+    ("GET /kv/team%2Fa", VALID),
+    ("HEAD /kv/team/a", VALID),
+    ("GET /kv/team2", READERS),
+    ("GET /kv/team2?read=one", READERS),
+    ("HEAD /kv/team2", READERS),
+    ("PUT /kv/team/b", TEAM_WRITERS),
+    ("PUT /kv/other", WRITERS),
+    ("POST /kv/team/b?append", TEAM_WRITERS),
+    ("POST /kv/other?append", WRITERS),
+    ("DELETE /kv/team/b", TEAM_WRITERS),
+    ("DELETE /kv/other", WRITERS),
+    ("GET /kv?prefix=team/", VALID),
+    ("GET /kv?prefix=team", READERS),
+    ("GET /kv", READERS),
+    ("GET /kv?prefix_base64=AGxvY2sv", READERS),  # locks
+    ("GET /kv?prefix_base64=AA%3D%3D", ADMINS),  # all internal keys
+    ("GET /replicas/team/a", VALID),
+    ("GET /replicas/team2", READERS),
+]
+NODE_REQUESTS = [
+    ("GET /replica/team/a", VALID),
+    ("GET /replica/team2", READERS),
+    ("GET /watch", VALID),
+    ("GET /watch?prefix=team/", VALID),
+    ("GET /watch?prefix=team", READERS),
+    ("GET /watch?prefix_base64=AGxvY2sv", VALID),
+    ("GET /watch?prefix_base64=AGxvY2svYWFh", READERS),  # would reveal lock names digit by digit
+    ("GET /watch?prefix_base64=AA%3D%3D", ADMINS),
+]
+READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
+         ("LIST", None), ("LIST", "DELIMITER"), ("FETCH", None), ("HOLD", None)]
+WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
+          ("STAGE", {"value": b"x"})]
+MESSAGES = [
+    *((kind, key, {"flag": flag}, who) for kind, flag in READS
+      for key, who in [(b"team/a", VALID), (b"team", READERS), (TABLE, ADMINS)]),
+    *((kind, key, fields, who) for kind, fields in WRITES
+      for key, who in [(b"team/m", TEAM_WRITERS), (b"team", WRITERS), (b"\0other", ADMINS)]),
+    *((kind, key, {}, VALID) for kind in ("READ", "PREPARE", "ACCEPT") for key in (LOCK, LEASE)),
+    *((kind, b"team/m", {"flag": "RESTORE"}, ADMINS) for kind in ("ACCEPT", "FETCH", "HOLD")),
+    ("STAGE", b"team/m", {"flag": "RESTORE", "value": b"x"}, ADMINS),
+    ("STAGE", LOCK, {"value": b"x"}, ADMINS),
+    ("ACCEPT", LOCK, {"tree": True}, ADMINS),
+    ("READ", b"\0lock", {"flag": "PEEK"}, ADMINS),
+    ("PREPARE", TABLE, {}, ADMINS),
+    ("LIST", b"", {}, READERS),
+    ("LIST", b"\0lock/", {}, READERS),
+    ("HELLO", b"", {}, VALID),
+    ("HELLO", b"", {"node": 0}, ADMINS),
+    ("HELLO", b"", {"flag": "UPGRADE"}, ADMINS),
+    ("DIGEST", b"", {}, ADMINS),
+    ("KEYS", b"", {}, ADMINS),
+    ("DROP", b"team/gone", {}, ADMINS),
+]
+
+
+def route_of(line):
+    """The row of the node's route table that serves a request."""
+    path = line.split()[1].partition("?")[0]
+    return path if path in ROUTES else path[:path.index("/", 1) + 1]
+
+
+def status_of(port, name, line):
+    method, path = line.split()
+    if method == "DELETE":
+        c.call("node", "PUT", path, b"")
+    with contextlib.closing(connect(port)) as conn:
+        conn.request(method, path, headers=bearer(c.tokens[name]))
+        return conn.getresponse().status
+
+
+def check(row, allowed, status_for):
+    for name in sorted(ANYONE):
+        status = status_for(name)
+        want = 200 if name in allowed else 403 if name in VALID else 401
+        eq(200 if status // 100 == 2 else status, want, f"{row} by {name}")
+
+
+ROUTES = set(re.findall(r'\{"(/[^"]*)",', (ROOT / "node/routes/service.c").read_text()))
+
+with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
+    with t.claim("the table has every route, message kind and flag"):
+        eq({route_of(line) for line, _ in REQUESTS + NODE_REQUESTS} | {"/replica"}, ROUTES)
+        eq({kind for kind, *_ in MESSAGES}, set(wire.KINDS))
+        eq({fields.get("flag") for _, _, fields, _ in MESSAGES} - {None}, set(wire.FLAGS))
+
+    c.start()
+    for name, options in CREATED.items():
+        c.create(name, *options)
+    c.tokens.update({"unknown": new_token(), "stored-hash": c.config["auth"]["admin_sha256"]})
+    for key in ("team/a", "team2"):
+        eq(c.call("revoked", "PUT", f"/kv/{key}", b"x").status // 100, 2)
+        soon(lambda: c.call("node", "GET", f"/replica/{key}").status, 200)
+    kvctl(c, "token", "revoke", "revoked")
+
+    with t.claim("a node's routes admit exactly the listed tokens"):
+        for line, allowed in REQUESTS + NODE_REQUESTS:
+            check(line, allowed, lambda name: status_of(c.port(1), name, line))
+
+    with t.claim("so do a gateway's"), Gateway(c.config_path, BASE + 9, c.dir / "gateway.log") as gateway:
+        gateway.wait_ready()
+        for line, allowed in REQUESTS:
+            check(line, allowed, lambda name: status_of(gateway.port, name, line))
+
+    with t.claim("so do replica messages"):
+        for kind, key, fields, allowed in MESSAGES:
+            check((kind, key, fields), allowed, lambda name: c.send(name, kind, key, **fields).status)
+
+    with t.claim("an unknown path needs a token too, and 401 names the scheme"):
+        refusal = c.call("nobody", "GET", "/nothing")
+        eq((refusal.status, refusal.headers["WWW-Authenticate"]), (401, 'Bearer realm="kvfs"'))
+        eq(c.call("reader", "GET", "/nothing").status, 404)
+
+    with t.claim("a ballot far ahead of the clock is refused, unless an admin has led the cluster there"):
+        year = 365 * 86400
+        for kind in ("PREPARE", "ACCEPT"):
+            for name, key in (("team-writer", b"team/m"), ("reader", LOCK)):
+                assert b"over an hour ahead" in c.send(name, kind, key, ahead_s=year).body
+        eq(c.send("admin", "PREPARE", b"other", ahead_s=year + 60).status, 200)
+        for i in c.nodes():
+            soon(lambda: c.send("team-writer", "PREPARE", b"team/m", ahead_s=year, to=i).status, 200)
+            eq(c.send("team-writer", "PREPARE", b"team/m", ahead_s=year + 61, to=i).status, 503)
