@@ -44,6 +44,7 @@ subdir('common')
 subdir('node')
 subdir('fs')
 subdir('ctl')
+subdir('packaging')
 
 if get_option('tests') or get_option('fuzz')
   paths = import('fs')

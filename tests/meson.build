@@ -57,7 +57,8 @@ on_plain = ['articles', 'big', 'builds', 'data', 'dirs', 'disk', 'feed', 'full_d
   'interrupt', 'linear', 'overload', 'programs', 'read_one', 'recovery', 'rename_crash', 'rolling',
   'sqlite', 'two_mounts']
 python = find_program('python3')
-scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', check: true)
+scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', 'package/test_*',
+  check: true)
 defaults += {'depends': [kvnode, kvfs, kvctl, preloads]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
@@ -65,6 +66,8 @@ foreach entry : scripts.stdout().split()
   suite = paths.parent(script)
   if name == 'nemesis' # the fault run, on both builds
     how = {'suite': suite, 'priority': 4, 'timeout': 900}
+  elif suite == 'package' # may build the Debian package
+    how = {'suite': [suite, 'plain'], 'priority': 2, 'timeout': 3600}
   elif suite == 'compat' # builds the previous release
     how = {'suite': suite, 'priority': 3, 'timeout': 900}
   else

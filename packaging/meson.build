@@ -1,0 +1,18 @@
+datadir = get_option('datadir')
+
+install_man('man/kvctl.1', 'man/kvfs.1', 'man/kvnode.1')
+
+completions = datadir / 'bash-completion/completions'
+install_data('completion.sh', rename: 'kvfs', install_dir: completions)
+foreach program : ['kvctl', 'kvnode']
+  install_symlink(program, pointing_to: 'kvfs', install_dir: completions)
+endforeach
+
+configure_file(input: 'systemd/kvnode@.service.in', output: 'kvnode@.service',
+  configuration: {'bindir': get_option('prefix') / get_option('bindir')},
+  install_dir: get_option('unitdir'))
+install_data('systemd/sysusers.conf', rename: 'kvfs.conf', install_dir: 'lib/sysusers.d')
+install_data('systemd/mnt-kv.mount', install_dir: datadir / 'doc/kvfs/examples')
+
+install_subdir('monitoring', exclude_files: 'alerts_test.yml', install_dir: datadir / 'kvfs')
+install_subdir('../docs', strip_directory: true, install_dir: datadir / 'doc/kvfs')
