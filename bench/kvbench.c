@@ -3,9 +3,11 @@
  *
  * Each thread has one persistent connection. It uses a plain socket because the client shares its
  * processors with the servers. A value holds its key's number, which GET checks.
+ * With $KVBENCH_TOKEN it speaks TLS, trusting any certificate, and sends that token.
  */
 #include <arpa/inet.h>
 #include <err.h>
+#include <gnutls/gnutls.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -20,7 +22,33 @@ enum { TEXT_CAP = 256, MESSAGE_CAP = 4096 };
 static uint16_t port;
 static long n_keys;
 static bool writing;
+static char authorization[TEXT_CAP]; /* a header line, or empty */
 static _Thread_local int connection;
+static _Thread_local gnutls_session_t tls; /* NULL without a token */
+
+static void start_tls(void)
+{
+    gnutls_certificate_credentials_t credentials;
+
+    if (gnutls_certificate_allocate_credentials(&credentials) < 0 ||
+        gnutls_init(&tls, GNUTLS_CLIENT | GNUTLS_NO_TICKETS) < 0 ||
+        gnutls_set_default_priority(tls) < 0 ||
+        gnutls_credentials_set(tls, GNUTLS_CRD_CERTIFICATE, credentials) < 0)
+        errx(1, "cannot set up TLS");
+    gnutls_transport_set_int(tls, connection);
+    if (gnutls_handshake(tls) < 0)
+        errx(1, "TLS handshake with port %d failed", port);
+}
+
+static ssize_t transmit(const char *data, size_t len)
+{
+    return tls ? gnutls_record_send(tls, data, len) : send(connection, data, len, MSG_NOSIGNAL);
+}
+
+static ssize_t receive(char *out, size_t cap)
+{
+    return tls ? gnutls_record_recv(tls, out, cap) : recv(connection, out, cap, 0);
+}
 
 static void open_connection(void)
 {
@@ -33,6 +61,8 @@ static void open_connection(void)
     connection = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (connection < 0 || connect(connection, (struct sockaddr *)&addr, sizeof addr) != 0)
         err(1, "connect to port %d", port);
+    if (authorization[0] != '\0')
+        start_tls();
 }
 
 /* The body of a response, or NULL while some of it is missing. */
@@ -58,13 +88,13 @@ static void call(const char *method, const char *path, const char *content, cons
     char message[MESSAGE_CAP];
     const char *body = NULL;
     ssize_t n = snprintf(message, sizeof message,
-                         "%s %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %zu\r\n\r\n%s",
-                         method, path, strlen(content), content);
+                         "%s %s HTTP/1.1\r\nHost: localhost\r\n%sContent-Length: %zu\r\n\r\n%s",
+                         method, path, authorization, strlen(content), content);
 
-    if (send(connection, message, (size_t)n, MSG_NOSIGNAL) != n)
+    if (transmit(message, (size_t)n) != n)
         err(1, "%s %s", method, path);
     for (size_t len = 0; body == NULL; body = complete_body(message)) {
-        n = recv(connection, message + len, sizeof message - len - 1, 0);
+        n = receive(message + len, sizeof message - len - 1);
         if (n <= 0)
             errx(1, "%s %s: incomplete response", method, path);
         len += (size_t)n;
@@ -120,6 +150,10 @@ static bool choose(const char *arg, const char *first, const char *second)
 
 int main(int argc, char **argv)
 {
+    const char *token = getenv("KVBENCH_TOKEN");
+
+    if (token != NULL)
+        (void)snprintf(authorization, sizeof authorization, "Authorization: Bearer %s\r\n", token);
     if (argc != 8)
         errx(2, "usage: kvbench kvnode|etcd PORT PUT|GET KEYS " LOAD_USAGE);
     port = (uint16_t)load_number(argv[2], UINT16_MAX);

@@ -17,7 +17,7 @@ from trial import Outcome, launch
 from workloads import FULL, GROUPS, SHORT
 
 ROOT = Path(__file__).resolve().parent.parent
-KVFS_NAME = re.compile(r"kvfs(?:@(?P<commit>[^+]+))?(?P<options>(?:\+[^+]+)*)")
+KVFS_NAME = re.compile(r"kvfs(?P<secured>-secured)?(?:@(?P<commit>[^+]+))?(?P<options>(?:\+[^+]+)*)")
 
 
 def log(message: str) -> None:
@@ -35,8 +35,8 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--short", action="store_true", help="small sizes and one round")
     add("--systems", default="kvfs,peers", metavar="LIST",
-        help=f"of kvfs[@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all that are "
-        "installed; ratios refer to the first (default: %(default)s)")
+        help=f"of kvfs[-secured][@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all "
+        "that are installed; ratios refer to the first (default: %(default)s)")
     add("--groups", default=",".join(name for name, group in GROUPS.items() if group.default),
         metavar="LIST", help=f"of {', '.join(GROUPS)} (default: %(default)s)")
     add("--rounds", type=positive, metavar="N", help="rounds of every group")
@@ -82,7 +82,7 @@ def select_systems(names: list[str], prebuilt: list[str]) -> dict[str, System]:
         if match := KVFS_NAME.fullmatch(name):
             commit = match["commit"] or ""
             systems[name] = kvfs(builds.get(commit) or build_kvfs(commit),
-                                 match["options"].split("+")[1:])
+                                 match["options"].split("+")[1:], bool(match["secured"]))
         elif name in PEERS:
             systems[name] = PEERS[name]
         else:
@@ -124,7 +124,7 @@ def main() -> None:
         systems, shared = select_systems(args.systems, args.build), Path(directory)
         for program in ("fsbench", "kvbench"):
             run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
-                f"bench/{program}.c", "bench/load.c", cwd=ROOT)
+                f"bench/{program}.c", "bench/load.c", "-lgnutls", cwd=ROOT)
         results: Results = {name: measure(name, systems, args, shared) for name in args.groups}
     memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
     print(f"`{shlex.join(['bench/run.sh', *sys.argv[1:]])}` on {len(os.sched_getaffinity(0))} "

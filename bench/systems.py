@@ -47,15 +47,36 @@ def fetch(port: int, path: str, body: bytes | None = None) -> Any:
         return json.load(response)
 
 
+def start_nodes(build: Path, config: Path, box: Sandbox) -> None:
+    for n in NODES:
+        box.spawn(f"node-{n}", build / "node/kvnode", "--config", config, "--id", f"node-{n}",
+                  "--data", box.dir / f"node-{n}", "--fsync", "always")
+    box.endpoint = ("kvnode", 8081)
+
+
+def mount_kvfs(build: Path, config: Path, options: list[str], box: Sandbox) -> None:
+    box.spawn_mount(build / "fs/kvfs", config, box.mount, "-f",
+                    *(word for option in options for word in ("-o", option)))
+
+
+def start_secured_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
+    config = box.dir / "etc/cluster.json"
+    run(build / "ctl/kvctl", "init", config.parent,
+        *(f"node-{n}=127.0.0.1:{8080 + n}" for n in NODES))
+    start_nodes(build, config, box)
+    kvctl = partial(run, build / "ctl/kvctl", "--config", config)
+    box.wait_for("connected nodes", lambda: kvctl("upgrade"))
+    token = os.environ["KVBENCH_TOKEN"] = kvctl("token", "create", "bench").strip()
+    mount_kvfs(build, config, [f"token_file={box.write('bench.token', token)}", *options], box)
+
+
 def start_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
     config = box.write("cluster.json", json.dumps({
         "nodes": [{"id": f"node-{n}", "addr": f"127.0.0.1:{8080 + n}"} for n in NODES],
         "replication_factor": 3,
         "max_value_size": 16 << 30,
     }))
-    for n in NODES:
-        box.spawn(f"node-{n}", build / "node/kvnode", "--config", config, "--id", f"node-{n}",
-                  "--data", box.dir / f"node-{n}", "--fsync", "always")
+    start_nodes(build, config, box)
     box.wait_for("healthy nodes", lambda: all(fetch(8080 + n, "/health") for n in NODES))
     box.wait_for("connected nodes", lambda: all(
         node["alive"] for n in NODES for node in fetch(8080 + n, "/status")["nodes"]))
@@ -65,8 +86,8 @@ def start_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
     box.endpoint = ("kvnode", 8081)
 
 
-def kvfs(build: Path, mount_options: list[str]) -> System:
-    return System(partial(start_kvfs, build, mount_options),
+def kvfs(build: Path, mount_options: list[str], secured: bool) -> System:
+    return System(partial(start_secured_kvfs if secured else start_kvfs, build, mount_options),
                   "data and metadata, 3 copies", "every close, fsync and PUT, at a majority",
                   (str(build / "node/kvnode"), "--version"),
                   features=Feature.MOUNT | Feature.HTTP | Feature.KVFS)
