@@ -19,6 +19,7 @@ import tarfile
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import KVCTL, kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from secured import SecuredCluster  # noqa: E402
 
 BASE_PORT = 25610
 MIB = 1 << 20
@@ -288,6 +289,16 @@ with (Claims() as t,
         archive = backup(source, "tree/")
         source.kill9(1)
         eq(backup(source, "tree/"), archive)
+
+    with (t.claim("over TLS, a read-only token for a prefix can back that up, and nothing else"),
+          SecuredCluster(1, BASE_PORT + 30, store="memory") as secured):
+        kvctl(secured, "restore", file)
+        token = secured.dir / "reader.token"
+        token.write_bytes(kvctl(secured, "token", "create", "reader", "--role=read-only", "--prefix=tree/").stdout)
+        eq(kvctl(secured, "--token-file", token, "backup", "-", "--prefix=tree/").stdout, backup(source, "tree/"))
+        kvctl(secured, "--token-file", token, "backup", "-", code=4)
+        kvctl(secured, "--token-file", token, "restore", "--overwrite", file, code=4)
+        eq(backup(secured), file.read_bytes(), "a backup, which holds no tokens")
 
     if "--long" in sys.argv:
         with t.claim("a stream that loses its cluster looks truncated, to tar too"):
