@@ -51,6 +51,7 @@ def start_nodes(build: Path, config: Path, box: Sandbox) -> None:
     for n in NODES:
         box.spawn(f"node-{n}", build / "node/kvnode", "--config", config, "--id", f"node-{n}",
                   "--data", box.dir / f"node-{n}", "--fsync", "always")
+    (box.dir / "kvctl").symlink_to(build / "ctl/kvctl")
     box.endpoint = ("kvnode", 8081)
 
 
@@ -60,7 +61,7 @@ def mount_kvfs(build: Path, config: Path, options: list[str], box: Sandbox) -> N
 
 
 def start_secured_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
-    config = box.dir / "etc/cluster.json"
+    config = box.dir / "cluster.json"
     run(build / "ctl/kvctl", "init", config.parent,
         *(f"node-{n}=127.0.0.1:{8080 + n}" for n in NODES))
     start_nodes(build, config, box)
@@ -80,10 +81,7 @@ def start_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
     box.wait_for("healthy nodes", lambda: all(fetch(8080 + n, "/health") for n in NODES))
     box.wait_for("connected nodes", lambda: all(
         node["alive"] for n in NODES for node in fetch(8080 + n, "/status")["nodes"]))
-    box.spawn_mount(build / "fs/kvfs", config, box.mount, "-f",
-                    *(word for option in options for word in ("-o", option)))
-    (box.dir / "kvctl").symlink_to(build / "ctl/kvctl")
-    box.endpoint = ("kvnode", 8081)
+    mount_kvfs(build, config, options, box)
 
 
 def kvfs(build: Path, mount_options: list[str], secured: bool) -> System:
