@@ -2,6 +2,7 @@
 #include "common/base/prometheus.h"
 #include "common/cluster/peers.h"
 #include "common/io/spool.h"
+#include "common/transport/credentials.h"
 #include "node/routes/routes.h"
 
 static void write_store(struct service *s, struct buf *out)
@@ -57,6 +58,7 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
 
 struct task *metrics_begin(struct service *s, struct exchange *x, struct span rest)
 {
+    const struct credential_set *credentials = credentials_get(s->credentials);
     struct response r = {.status = 200};
     struct buf *out = &r.text;
 
@@ -78,6 +80,9 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
                s->exposed);
     prom_counter(out, "kvfs_anonymous_requests_total",
                  "Requests without a token, except to public routes.", s->n_anonymous);
+    if (credentials->expires != 0)
+        prom_gauge(out, "kvfs_certificate_expiry_timestamp_seconds",
+                   "When the certificate or its CA expires.", (double)credentials->expires);
     if (s->replica != NULL) {
         write_store(s, out);
         write_replica(s->replica, out);

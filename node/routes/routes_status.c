@@ -3,6 +3,7 @@
 
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
+#include "common/transport/credentials.h"
 #include "node/routes/routes.h"
 
 #define RELAY_TIMEOUT_MS 2000U
@@ -95,6 +96,7 @@ static void add_repair(struct json *j, struct service *s)
 /* Adds what only this process knows about itself. */
 static void add_process(struct json *j, struct service *s)
 {
+    const struct credential_set *credentials = credentials_get(s->credentials);
     const struct digests *digests = s->replica != NULL ? replica_digests(s->replica) : NULL;
 
     json_key(j, "uptime_s");
@@ -103,6 +105,12 @@ static void add_process(struct json *j, struct service *s)
     json_text(j, access_mode(s->cfg));
     json_key(j, "exposed");
     json_bool(j, s->exposed);
+    json_key(j, "tls");
+    json_text(j, config_tls_mode_name(credentials->mode));
+    if (credentials->expires != 0) {
+        json_key(j, "certificate_expires");
+        peers_json_wall(j, (uint64_t)credentials->expires * 1000000);
+    }
     if (digests != NULL) {
         add_number(j, "live_keys", digests_n_keys(digests, KEY_LIVE));
         add_number(j, "tombstones", digests_n_keys(digests, KEY_TOMBSTONE));
