@@ -14,6 +14,7 @@
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
  * (stop_on_signal() below). "kvfs-revisit" is a process of its own (revisit.h).
+ * The option metrics adds libmicrohttpd's (exporter.h).
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -41,6 +42,7 @@
 #include "common/transport/transport_http.h"
 #include "fs/cache/feeding.h"
 #include "fs/daemon.h"
+#include "fs/exporter.h"
 #include "fs/mountpoint.h"
 #include "fs/ops/revisit.h"
 #include "fs/options.h"
@@ -63,6 +65,7 @@ struct program {
     struct cluster *cluster;
     struct feeding feeding;
     struct revisit *revisit; /* NULL: nothing is cached */
+    struct exporter *exporter; /* NULL without the option metrics */
     struct mount mount;
     struct fuse_session *session;
     dev_t device; /* of the mounted file system */
@@ -425,6 +428,22 @@ static int load_root(struct program *p)
     return err < 0 ? fail("reading the root directory", who.why.msg) : 0;
 }
 
+static void write_metrics(void *control, struct buf *out)
+{
+    control_metrics(control, out);
+}
+
+static int start_exporter(struct program *p)
+{
+    const struct options *o = &p->opts;
+    struct exporter_source source = {write_metrics, p->mount.control};
+    struct err err;
+
+    if (exporter_open(o->metrics_host, o->metrics_port, source, &p->exporter, &err) < 0)
+        return fail("option metrics", err.msg);
+    return 0;
+}
+
 static int run_loop(struct program *p)
 {
     struct fuse_loop_config *loop = fuse_loop_cfg_create();
@@ -484,6 +503,8 @@ static int serve(struct program *p)
         code = make_core(p);
     if (code == 0)
         code = load_root(p);
+    if (code == 0 && p->opts.metrics_host != NULL)
+        code = start_exporter(p);
     if (code != 0)
         return code;
     err = session_new(p);
@@ -543,6 +564,7 @@ static int mount_and_serve(struct program *p)
         process_block_signals(&blocked);
         code = serve(p);
     }
+    exporter_close(p->exporter);
     if (p->session != NULL)
         fuse_session_destroy(p->session);
     if (p->workers != NULL)

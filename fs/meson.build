@@ -51,5 +51,6 @@ kvfs = executable('kvfs',
   'ops/ops_file.c',
   'ops/ops_init.c',
   'ops/ops_notify.c',
+  'exporter.c',
   'main.c',
-  dependencies: [fs_core, fuse3.as_system()], install: true)
+  dependencies: [fs_core, fuse3.as_system(), microhttpd], install: true)

@@ -45,6 +45,7 @@ const char options_usage[] =
     "cheaper:\n"
     "                        it may be old\n"
     "  -o max_threads=N      calls that may wait for nodes at a time (1024)\n"
+    "  -o metrics=HOST:PORT  serve /metrics for Prometheus, without TLS or authentication\n"
     "  -h, --help            this text\n"
     "  -V, --version         the version\n"
     "Exit codes are mount(8)'s: 1 for a wrong command line, 32 where mounting failed\n"
@@ -176,6 +177,19 @@ static int set_token_file(struct options *o, const char *value, struct err *err)
     return 0;
 }
 
+static int set_metrics(struct options *o, const char *value, struct err *err)
+{
+    char *host;
+
+    if (value == NULL)
+        return err_set(err, -EINVAL, "option metrics needs a value: HOST:PORT");
+    if (config_split_addr(value, &host, &o->metrics_port, err) < 0)
+        return err_wrap(err, -EINVAL, "option metrics");
+    free(o->metrics_host);
+    o->metrics_host = host;
+    return 0;
+}
+
 static int set_allow_other(struct options *o, const char *value, struct err *err)
 {
     (void)value;
@@ -210,6 +224,7 @@ static const struct option_kind {
     {"overwrite", set_overwrite, false, true},
     {"read", set_read, false, true},
     {"max_threads", set_max_threads, false, true},
+    {"metrics", set_metrics, false, true},
     {"subdir", set_subdir, false, true},
     {"token_file", set_token_file, false, true},
     {"allow_other", set_allow_other, false, false},
@@ -438,6 +453,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
 void options_fini(struct options *o)
 {
     free(o->token_file);
+    free(o->metrics_host);
     buf_fini(&o->subdir);
     buf_fini(&o->fuse);
 }

@@ -19,6 +19,8 @@ struct options {
     unsigned max_threads;
     bool read_one, sync, noatime, nosymfollow;
     char *token_file;  /* absolute; NULL: the one that the configuration names */
+    char *metrics_host; /* NULL: metrics are not served */
+    uint16_t metrics_port;
     struct buf subdir; /* key prefix of the mount's root */
     struct buf fuse; /* options to pass on to the kernel, each followed by a comma */
 };

@@ -30,7 +30,8 @@ claim "only config*.c, json.c, kvctl and tests include jansson" \
     "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|ctl/[a-z_]+\.c|tests/.*')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
-claim "microhttpd is private to node/http" "$(only_in 'microhttpd|MHD_' 'node/http/([a-z_]+\.c|exchange\.h)|tests/.*')"
+claim "microhttpd is private to node/http and the mount's exporter" \
+    "$(only_in 'microhttpd|MHD_' 'fs/exporter\.c|node/http/([a-z_]+\.c|exchange\.h)|tests/.*')"
 claim "exchange.h is private to node/http" "$(only_in 'node/http/exchange' 'node/http/[a-z_]+\.c')"
 claim "only redis_link.c includes hiredis" "$(only_in 'hiredis' 'node/store/redis/redis_link\.c')"
 claim "rocksdb is private to node/store/disk" "$(only_in 'rocksdb/' 'node/store/disk/[a-z_]+\.c')"

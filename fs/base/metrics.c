@@ -90,12 +90,6 @@ static void write_failed(struct metrics *m, struct buf *out)
         }
 }
 
-static void write_total(struct buf *out, const char *name, const char *help, uint64_t n)
-{
-    prom_head(out, name, "counter", help);
-    buf_addf(out, "%s %" PRIu64 "\n", name, n);
-}
-
 void metrics_write(struct metrics *m, struct buf *out)
 {
     prom_head(out, "kvfs_call_seconds", "histogram",
@@ -104,8 +98,8 @@ void metrics_write(struct metrics *m, struct buf *out)
         if (was_called(m, (enum fs_call)c))
             prom_times_write(out, "kvfs_call_seconds", "call", names[c], &m->took[c]);
     write_failed(m, out);
-    write_total(out, "kvfs_read_bytes_total", "Bytes that programs read.",
-                atomic_load(&m->read_bytes));
-    write_total(out, "kvfs_written_bytes_total", "Bytes that programs wrote.",
-                atomic_load(&m->written_bytes));
+    prom_counter(out, "kvfs_read_bytes_total", "Bytes that programs read.",
+                 atomic_load(&m->read_bytes));
+    prom_counter(out, "kvfs_written_bytes_total", "Bytes that programs wrote.",
+                 atomic_load(&m->written_bytes));
 }

@@ -129,15 +129,29 @@ static void item_fini(struct item *it)
     buf_fini(&it->path);
 }
 
-static int make_text(struct control *c, const struct item *it, struct buf *out)
+static struct report_source source_of(const struct control *c)
 {
-    const struct config *cfg = cluster_config(c->opts.cluster);
     struct report_source src = {.fs = c->opts.fs,
                                 .cluster = c->opts.cluster,
                                 .callers = c->opts.callers,
                                 .metrics = c->opts.metrics,
                                 .mountpoint = c->opts.mountpoint,
                                 .since_us = c->since_us};
+
+    return src;
+}
+
+void control_metrics(struct control *c, struct buf *out)
+{
+    struct report_source src = source_of(c);
+
+    report_metrics(&src, out);
+}
+
+static int make_text(struct control *c, const struct item *it, struct buf *out)
+{
+    const struct config *cfg = cluster_config(c->opts.cluster);
+    struct report_source src = source_of(c);
 
     if (!it->fixed_id)
         config_owners_json(cfg, buf_span(&it->path), out);

@@ -32,6 +32,8 @@ struct control_opts { /* all borrowed */
 };
 int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);
+/* Appends the text of the file `metrics`. Any thread. */
+void control_metrics(struct control *c, struct buf *out);
 
 /* These do what the functions of the same names in fs.h do. */
 int control_lookup(struct control *c, struct caller *who, uint64_t parent, const char *name,

@@ -1,0 +1,82 @@
+"""test_monitoring.py - the option metrics=, and the alert rules and dashboard against real processes."""
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvtest import KVFS, ROOT, Claims, Skip, eq, metric, request, soon  # noqa: E402
+from secured import SecuredCluster  # noqa: E402
+
+PORT = 26630
+MONITORING = ROOT / "packaging/monitoring"
+
+
+def promtool(*args, text=None):
+    if not shutil.which("promtool"):
+        raise Skip("needs promtool")
+    done = subprocess.run(["promtool", *args], input=text, capture_output=True, text=True, timeout=120)
+    eq(done.returncode, 0, done.stderr)
+
+
+def scrape_mount():
+    return request(PORT, "GET", "/metrics").body.decode()
+
+
+def scrape_node():
+    return c.http("GET", "/metrics").body.decode()
+
+
+with Claims() as t, SecuredCluster(base_port=PORT, fsync="never") as c:
+    m = c.mount(options=[f"metrics=localhost:{PORT}", "writeback=60", "timeout=30"])
+
+    with t.claim("a mount serves its dirty bytes at /metrics, and nothing else"):
+        with open(m.path / "file", "wb", buffering=0) as f:
+            f.write(b"x" * 1000)
+            eq(metric(scrape_mount(), "kvfs_dirty_bytes"), 1000)
+        soon(lambda: metric(scrape_mount(), "kvfs_dirty_bytes"), 0)
+        eq([request(PORT, "GET", "/status").status, request(PORT, "DELETE", "/metrics").status], [404, 405])
+
+    with t.claim("a malformed or busy address is refused by name"):
+        (c.dir / "other").mkdir()
+        cases = ("", 1, "value"), ("=localhost:70000", 1, "70000"), (f"=localhost:{PORT}", 32, "use")
+        for value, code, reason in cases:
+            done = subprocess.run([KVFS, c.config_path, c.dir / "other", "-f", "-o", f"metrics{value}"],
+                                  capture_output=True, text=True, timeout=60)
+            eq(done.returncode, code)
+            assert "option metrics" in done.stderr and reason in done.stderr, done.stderr
+
+    with t.claim("the expiry metric is that of the certificate served"):
+        with c.connect().sock as sock:
+            expires = ssl.cert_time_to_seconds(sock.getpeercert()["notAfter"])
+        eq(metric(scrape_node(), "kvfs_certificate_expiry_timestamp_seconds"), expires)
+
+    with t.claim("every metric that the alerts, the dashboard and the manual name is exported"):
+        for file in MONITORING / "alerts.yml", MONITORING / "dashboard.json", ROOT / "docs/monitoring.md":
+            named = set(re.findall(r"\bkv(?:fs|node)_\w+", file.read_text()))
+            assert named, file
+            soon(lambda: named - set(re.findall(r"^\w+", scrape_node() + scrape_mount(), re.M)), set())
+
+    with t.claim("promtool accepts the metrics of a node and a mount"):
+        for text in scrape_node(), scrape_mount():
+            promtool("check", "metrics", text=text)
+
+    with t.claim("each alert rule is valid and passes a unit test"):
+        rules, tests = MONITORING / "alerts.yml", MONITORING / "alerts_test.yml"
+        eq(re.findall(r"- alertname: (\w+)", tests.read_text()), re.findall(r"- alert: (\w+)", rules.read_text()))
+        promtool("check", "rules", rules)
+        promtool("test", "rules", tests)
+
+    with t.claim("the dashboard's queries are valid PromQL"):
+        panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
+        queries = [re.sub(r"\$__\w+", "5m", target["expr"]) for panel in panels for target in panel["targets"]]
+        group = {"name": "dashboard", "rules": [{"record": f"q{i}", "expr": q} for i, q in enumerate(queries)]}
+        (c.dir / "queries.yml").write_text(json.dumps({"groups": [group]}))
+        promtool("check", "rules", c.dir / "queries.yml")
+
+    with t.claim("a mount that serves metrics stops cleanly"):
+        eq(m.stop(), 0)
