@@ -9,7 +9,9 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from browser import ENTER, LIMIT_S, TAB, chromium  # noqa: E402
+from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
+from secured import SecuredCluster  # noqa: E402
 
 BASE = 26620
 NAMES, STATES = "#keys th", "#nodes .state"
@@ -76,6 +78,11 @@ def check_figures(c):
         load = page.eval("import('/page/rates.js').then(m => m.measure(arguments[0], ['kv']))", histories)
         eq(load, {"rate": 100, "errors": 2, "p50": 300, "p99": 500})
 
+    with t.claim("an exposed process and corrupt keys are warnings"):
+        labels = page.eval("import('/page/health.js').then(m => [...m.ownProblems(arguments[0])].map(p => p.label))",
+                           {"node": "n", "exposed": True, "repair": {"damaged": 2}})
+        eq(labels, ["n is open without authentication", "n has 2 corrupt keys"])
+
     with t.claim("the page is light or dark as preferred, and fits a phone"):
         for name, width, height, scheme in [("phone", 360, 1800, "light"), ("dark", 1200, 950, "dark"),
                                             ("light", 1200, 950, "light")]:
@@ -115,6 +122,34 @@ def check_faults(c):
         page.expect(STATES, ["Healthy"] * 3)
 
 
+def check_secured(c):
+    with t.claim("a secured cluster asks for a token, and says if it is wrong"):
+        page.open(c.url(1))
+        page.expect("main h2", ["This cluster requires a token"])
+        submit("#token", "kvfs_" + "0" * 64)
+        page.expect("#sign-in-error", ["The token is wrong or has been revoked."])
+        screenshot("sign-in")
+
+    with t.claim("a read-only token for a prefix shows all nodes and its own keys, and is in no URL"):
+        put(c, "team/plan", "secret")
+        created = kvctl(c, "token", "create", "viewer", "--role", "read-only", "--prefix", "team/")
+        token = created.stdout.decode().strip()
+        submit("#token", token)
+        page.expect(NAMES, ["plan"])
+        page.expect("[data-label='Live keys']", ["2\n0 tombstones"] * 3)
+        urls = page.eval("performance.getEntries().map(entry => entry.name)")
+        assert c.url(1, "/status") in urls and token not in str(urls), urls
+
+    with t.claim("another node's expiring certificate is a warning"):
+        kvctl(c, "cert", "node-2", "--days", "3")
+        wait_until(lambda: "node-2 needs a new certificate." in page.texts("#problems strong"), LIMIT_S, "a warning")
+
+    with t.claim("revoking the token signs the page out"):
+        kvctl(c, "token", "revoke", "viewer")
+        page.expect("main h2", ["This cluster requires a token"])
+        eq(page.eval("Object.values(sessionStorage).join()"), "")
+
+
 with Claims() as t, chromium(BASE) as page:
     with Cluster(base_port=BASE, fsync="never") as cluster:
         put(cluster, *MARKUP, "é\u202e", b"\xff/inside", *(f"a+b %/{k:02}" for k in range(51)))
@@ -127,6 +162,9 @@ with Claims() as t, chromium(BASE) as page:
             with Gateway(cluster.config_path, BASE + 5, cluster.dir / "gateway.log") as gateway:
                 page.open(f"http://localhost:{gateway.wait_ready().port}/")
                 page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
+
+    with SecuredCluster(base_port=BASE + 5, fsync="never") as cluster:
+        check_secured(cluster)
 
     with t.claim("the page raised no exception and kept to its policy"):
         eq(page.errors(), [])
