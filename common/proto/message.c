@@ -23,7 +23,7 @@
 #define FRAME_SUM_LEN 8u
 #define KNOWN_LEN 12u /* node index, incarnation */
 #define DIGEST_LEN 8u
-#define ENTRY_FORMAT_2 (1u << 30) /* in the encoded flags: epoch and generation follow */
+#define ENTRY_FORMAT_2 (1u << 30) /* in the encoded flags: epoch, generation, hole_len follow */
 
 static const uint8_t request_magic[FRAME_MAGIC_LEN] = {'K', 'V', 'M'};
 static const uint8_t answer_magic[FRAME_MAGIC_LEN] = {'K', 'V', 'A'};
@@ -674,6 +674,7 @@ void entry_encode(struct buf *out, const struct entry *e)
     if (e->generation != 0) {
         add_epoch(out);
         buf_u64(out, e->generation);
+        buf_u64(out, e->hole_len);
     }
     if (out->err == 0)
         buf_u32(out, (uint32_t)hash_xxh3(span_of(out->data + start, out->len - start)));
@@ -703,6 +704,7 @@ int entry_next(struct cursor *c, struct entry *out)
         get_epoch(c);
         e.flags &= ~ENTRY_FORMAT_2;
         e.generation = cursor_u64(c);
+        e.hole_len = cursor_u64(c);
         if (e.generation == 0)
             c->err = -EBADMSG;
     }
@@ -733,6 +735,7 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
         .atime_ns = r->atime_ns,
         .no_xattrs = record_is_live(r) && has_no_xattrs(r),
         .generation = r->generation,
+        .hole_len = record_is_tree(r) ? block_hole_len(r->root, r->size) : 0,
     };
 }
 

@@ -53,6 +53,7 @@ struct meta meta_of_record(const struct attr_defaults *d, const struct record *r
                      .gid = r->gid,
                      .rdev = r->rdev,
                      .size = r->size,
+                     .hole_len = record_is_tree(r) ? block_hole_len(r->root, r->size) : 0,
                      .value_id = record_value_id(r),
                      .generation = record_generation(r),
                      .mtime_ns = r->mtime_ns,
@@ -69,6 +70,7 @@ struct meta meta_of_entry(const struct attr_defaults *d, const struct entry *e, 
                      .gid = e->gid,
                      .rdev = e->rdev,
                      .size = e->size,
+                     .hole_len = e->hole_len,
                      .mtime_ns = e->mtime_ns,
                      .ctime_ns = e->ctime_ns,
                      .atime_ns = e->atime_ns};
@@ -133,6 +135,8 @@ static struct timespec ts_of_ns(int64_t ns)
 
 void meta_to_stat(const struct meta *m, uint64_t path_ino, unsigned nlink, struct stat *out)
 {
+    bool sparse = S_ISREG(m->mode) && m->hole_len <= m->size;
+
     *out = (struct stat){
         .st_ino = m->ino != 0 ? m->ino : path_ino,
         .st_mode = m->mode,
@@ -146,7 +150,7 @@ void meta_to_stat(const struct meta *m, uint64_t path_ino, unsigned nlink, struc
         .st_ctim = ts_of_ns(m->ctime_ns),
         .st_atim = ts_of_ns(m->atime_ns),
     };
-    out->st_blocks = (out->st_size + 511) / 512;
+    out->st_blocks = (out->st_size - (sparse ? (off_t)m->hole_len : 0) + 511) / 512;
 }
 
 uint32_t attr_drop_privileges(uint32_t mode)

@@ -27,6 +27,7 @@ struct attr_defaults {
 struct meta {
     uint32_t mode, uid, gid; /* mode includes the type */
     uint64_t rdev, size;
+    uint64_t hole_len; /* at least this many bytes of size take no space */
     uint64_t ino;      /* st_ino, kept through renames; 0: it has that of its path */
     uint64_t value_id; /* record_value_id(); 0: not known */
     uint64_t generation; /* record_generation(); 0: not known */

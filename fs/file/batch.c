@@ -92,6 +92,8 @@ int batch_put(struct batch *b, struct extent e)
 
     if (err == 0)
         b->size = MAX(b->size, extent_end(&e));
+    if (err == 0 && e.source != NULL)
+        b->filled += e.length;
     return err;
 }
 

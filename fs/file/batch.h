@@ -36,6 +36,7 @@ struct batch {
     uint64_t origin; /* APPEND: the expected `below`, at which the extents start */
     uint64_t keep;   /* the value below is truncated to this; UINT64_MAX: not at all */
     uint64_t size;   /* the result is at least this long */
+    uint64_t filled; /* at most this many bytes of the extents are data */
 
     struct snapshot *buffer; /* being filled; its last room_len bytes, at `room`, are free */
     uint8_t *room;

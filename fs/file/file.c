@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #define WAIT_STEP_US 100000u /* how soon a waiting caller notices that it was interrupted */
 
@@ -117,11 +118,23 @@ uint64_t file_size_locked(const struct file *f)
     return size;
 }
 
+/* An upper bound while the file is dirty: tar does not read a file that has no blocks. */
+static uint64_t data_len_locked(const struct file *f)
+{
+    const struct meta *base = &f->base.found.meta;
+    uint64_t len = base->hole_len <= base->size ? base->size - base->hole_len : base->size;
+
+    for (unsigned i = 0; i < f->n_batches; i++)
+        len = MIN(len, f->batches[i]->keep) + f->batches[i]->filled;
+    return len;
+}
+
 struct meta file_meta_locked(const struct file *f)
 {
     struct meta m = f->meta;
 
     m.size = file_size_locked(f);
+    m.hole_len = m.size - MIN(m.size, data_len_locked(f));
     m.generation = f->base.found.meta.generation;
     m.value_id = f->base.found.meta.value_id;
     return m;

@@ -13,6 +13,7 @@ from kvtest import Claims, Cluster, eq, wait_until
 LIMIT_S = 60
 MIB, TIB = 1 << 20, 1 << 40
 SIZE = 12 * MIB
+BLOCK = 32 << 10
 COST_MAX = 256 << 10
 
 
@@ -129,7 +130,19 @@ with Claims() as t, Cluster(base_port=28430) as c:
             for offset, data in marks.items():
                 os.pwrite(f.fileno(), data, offset)
 
-    with t.claim("another mount reads its data and holes, and cannot make it larger"):
+    with t.claim("st_blocks leaves out holes, after a listing as after a lookup"):
+        eq([e.stat().st_blocks * 512 for e in os.scandir(n) if e.name == "sparse"], [4 * BLOCK])
+        eq((m / "sparse").stat().st_blocks * 512, 4 * BLOCK)
+        eq((n / "third").stat().st_blocks * 512, SIZE)
+
+    with t.claim("st_blocks covers data that is not stored yet"), open(m / "holes", "wb", buffering=0) as f:
+        f.truncate(SIZE)
+        os.fsync(f)
+        eq(os.fstat(f.fileno()).st_blocks, 0)
+        f.write(b"x" * BLOCK)
+        eq(os.fstat(f.fileno()).st_blocks * 512, BLOCK)
+
+    with t.claim("another mount reads the sparse file, and cannot make it larger"):
         with open(n / "sparse", "r+b", buffering=0) as f:
             eq(os.fstat(f.fileno()).st_size, TIB)
             eq({offset: os.pread(f.fileno(), len(data), offset) for offset, data in marks.items()}, marks)

@@ -54,6 +54,23 @@ static void a_data_block_has_its_checksum_and_a_valid_length(void **state)
     assert_int_equal(block_verify(block_name(&series, 0, span_str("a")), span_str("b")), -EBADMSG);
 }
 
+static void a_reference_counts_the_data_blocks_below_it(void **state)
+{
+    struct block_series series = block_series_of(1, 2);
+    struct block_ref ref = block_name(&series, 0, span_str("data")), children[3] = {0};
+
+    (void)state;
+    for (unsigned level = 1; level <= 3; level++) {
+        children[0] = children[2] = ref;
+        ref = block_name(&series, level, span_of(children, sizeof(children)));
+    }
+    assert_int_equal(block_hole_len(ref, block_reach(3)), block_reach(3) - 8 * block_reach(0));
+    assert_int_equal(block_hole_len(BLOCK_HOLE, 5), 5);
+    assert_int_equal(block_verify(ref, span_of(children, sizeof(children))), 0);
+    ref.index.n_data[0]++;
+    assert_int_equal(block_verify(ref, span_of(children, sizeof(children))), -EBADMSG);
+}
+
 static void an_index_block_has_children_of_the_level_below(void **state)
 {
     const struct block_ref refs[BLOCK_FANOUT + 1] = {[1] = {.level = 1, .series = {1}}};
@@ -101,6 +118,7 @@ int main(void)
         cmocka_unit_test(names_sort_in_the_order_of_writing),
         cmocka_unit_test(the_root_level_follows_from_the_size),
         cmocka_unit_test(a_data_block_has_its_checksum_and_a_valid_length),
+        cmocka_unit_test(a_reference_counts_the_data_blocks_below_it),
         cmocka_unit_test(an_index_block_has_children_of_the_level_below),
         cmocka_unit_test(a_list_is_read_back_only_if_complete),
     };
