@@ -18,7 +18,8 @@
 /* Space that is left free for others: LEAVE_MAX or, on small disks, a fraction of their size. */
 #define LEAVE_MAX (128u << 20)
 #define LEAVE_PART 8u
-#define FALLBACK_MAX (64u << 20) /* memory of all blobs that should have been files */
+/* Memory of blobs that should have been files: the parts of a 256 MiB upload, and their join. */
+#define FALLBACK_MAX (512u << 20)
 #define PASS_ALIGN ((size_t)64 << 10) /* a multiple of any page */
 
 static const char *spool_dir;
@@ -97,7 +98,7 @@ static int allocate(int fd, size_t has, size_t cap)
     return -err;
 }
 
-static void spool_free_by(struct loop_job *job)
+void spool_post(struct loop_job *job)
 {
     if (spool_workers != NULL)
         workers_post(spool_workers, job);
@@ -131,7 +132,7 @@ static void give_back(void *arg, void *data, size_t len)
     (void)len;
     s->data = data;
     s->job.fn = on_give_back;
-    spool_free_by(&s->job);
+    spool_post(&s->job);
 }
 
 /* Returns the file behind a blob; NULL: it is in memory. */

@@ -24,6 +24,8 @@ const char *spool_get_dir(void);
  * time no thread may be dropping blobs. As the workers themselves drop blobs, end them first.
  */
 void spool_set_workers(struct workers *w);
+/* Runs a job that blocks on temporary files: on those workers, or at once if there are none. */
+void spool_post(struct loop_job *job);
 /* Logs a warning if there can be no temporary file. Small values need none, so the program can go on. */
 void spool_check(void);
 
