@@ -6,11 +6,16 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
+
 /*
  * The shortest interval between two wakes for changes. In a flood each watcher gets many changes at
- * once; a single change is not delayed.
+ * once; a single change is not delayed. A wake costs about as much as a request, so after a burst
+ * of them the interval grows to FLOOD_PACE_US.
  */
 #define PACE_US 1000u
+#define FLOOD_PACE_US UINT64_C(10000)
+#define BURST_WAKES 16u
 /* When to wake a watcher again that has not looked since it was woken. */
 #define AGAIN_US 100000u
 /* How long after watchers_stop() a client that reads nothing is cut. */
@@ -53,9 +58,19 @@ static uint64_t left_us(const struct watchers *ws, uint64_t since, uint64_t us)
     return passed < us ? us - passed : 0;
 }
 
+/* Counts a wake in a leaky bucket that is empty at *drained_us. Returns the pause after it. */
+static uint64_t pace_us(uint64_t *drained_us, uint64_t now)
+{
+    uint64_t full_us = now + BURST_WAKES * FLOOD_PACE_US;
+
+    *drained_us = min_u64(max_u64(*drained_us, now), full_us) + FLOOD_PACE_US;
+    return *drained_us > full_us + PACE_US ? *drained_us - full_us : PACE_US;
+}
+
 static void *watchers_thread(void *arg)
 {
     struct watchers *ws = arg;
+    uint64_t drained_us = 0;
 
     while (!atomic_load(&ws->end)) {
         uint64_t now = ws->clock->mono_us(ws->clock), latest = changes_latest(ws->changes), next;
@@ -67,7 +82,7 @@ static void *watchers_thread(void *arg)
         pthread_mutex_unlock(&ws->lock);
         changes_await(ws->changes, any ? latest : UINT64_MAX, next);
         if (any)
-            changes_await(ws->changes, UINT64_MAX, left_us(ws, now, PACE_US));
+            changes_await(ws->changes, UINT64_MAX, left_us(ws, now, pace_us(&drained_us, now)));
     }
     return NULL;
 }
