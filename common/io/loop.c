@@ -13,7 +13,7 @@
 
 int loop_init(struct loop *l, struct clock *clock, loop_event_fn *on_event, void *arg)
 {
-    struct epoll_event ev = {.events = EPOLLIN};
+    struct epoll_event ev = {.events = EPOLLIN | EPOLLET}; /* so wake_fd need not be read */
     int err;
 
     *l = (struct loop){.clock = clock, .on_event = on_event, .arg = arg};
@@ -47,7 +47,7 @@ static void wake(struct loop *l)
     uint64_t one = 1;
     ssize_t n = write(l->wake_fd, &one, sizeof(one));
 
-    (void)n; /* fails only when the counter is full, and then the loop wakes anyway */
+    (void)n; /* fails only when the counter is full, after 2^64 wakes */
 }
 
 void loop_stop(struct loop *l)
@@ -162,12 +162,8 @@ static void turn(struct loop *l)
     l->sleeping = false;
     pthread_mutex_unlock(&l->lock);
     for (int i = 0; i < n; i++) {
-        uint64_t count;
-
         if (events[i].data.fd != l->wake_fd)
             l->on_event(l->arg, events[i].data.fd, events[i].events);
-        else if (read(l->wake_fd, &count, sizeof(count)) < 0)
-            assert(errno == EAGAIN || errno == EINTR);
     }
     loop_run_jobs(l);
     run_timers(l);
