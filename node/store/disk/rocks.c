@@ -194,6 +194,9 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
     /* Detects the loss of a log between two others. The C API has no setter for it. */
     rocksdb_get_options_from_string(o, "track_and_verify_wals_in_manifest=true", o, &text);
     assert(text == NULL);
+    /* Lookups of new keys and blocks then skip the search of the memtable. */
+    rocksdb_options_set_memtable_prefix_bloom_size_ratio(o, 0.01);
+    rocksdb_options_set_memtable_whole_key_filtering(o, 1);
     rocksdb_options_set_block_based_table_factory(o, t);
     rocksdb_options_set_compression(o, rocksdb_no_compression);
     rocksdb_options_set_write_buffer_size(o,
