@@ -4,6 +4,9 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <xxhash.h>
+#if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
+#include <xxh_x86dispatch.h> /* makes XXH3 use AVX2 or AVX-512 where the CPU has it */
+#endif
 
 uint64_t hash_fnv1a(struct span s)
 {
