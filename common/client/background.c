@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/client/intent.h"
 #include "common/client/lease.h"
 #include "common/client/op.h"
 
@@ -213,6 +214,7 @@ void client_stop_background(struct client *c)
     struct background *b = &c->background;
 
     b->stopped = true;
+    intents_stop(c);
     renewer_stop(c->renewer);
     deliveries_stop(c);
     while (!list_empty(&b->mends)) {

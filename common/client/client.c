@@ -7,7 +7,7 @@
  * write_then.c, client_settle.c), client_mend.c, background.c, listing.h (listing.c, list_merge.c).
  *
  * Large values: snapshot.h and lease.h; without I/O, layout.h, block_pool.h, tree.h and
- * tree_builder.h; the operations on them, job.h; write_value.c; delivery.h.
+ * tree_builder.h; the operations on them, job.h; write_value.c; delivery.h. Renames: intent.h.
  */
 #include "common/client/client.h"
 
@@ -17,6 +17,7 @@
 
 #include "common/client/lease.h"
 #include "common/client/op.h"
+#include "common/client/outcomes.h"
 
 #define BACKOFF_MIN_US 500u
 #define BACKOFF_MAX_US 200000u
@@ -39,13 +40,16 @@ int client_new(const struct client_opts *opts, struct client **out)
     c->opts = *opts;
     c->rng = opts->seed;
     list_init(&c->waiting);
+    list_init(&c->clearings);
     turns_init(&c->turns);
     background_init(&c->background);
     deliveries_init(&c->deliveries);
     c->renewer = renewer_new(c);
     if (opts->cache == NULL)
         c->opts.cache = c->own_cache = tree_cache_new();
-    if (c->renewer == NULL || c->opts.cache == NULL) {
+    if (opts->outcomes == NULL)
+        c->opts.outcomes = c->own_outcomes = outcomes_new();
+    if (c->renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL) {
         client_free(c);
         return -ENOMEM;
     }
@@ -65,6 +69,7 @@ void client_free(struct client *c)
     assert(c->n_ops == 0 && c->n_rounds == 0);
     renewer_unref(c->renewer);
     tree_cache_free(c->own_cache);
+    outcomes_free(c->own_outcomes);
     free(c);
 }
 

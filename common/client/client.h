@@ -22,6 +22,7 @@
 #include "common/transport/transport.h"
 
 struct client;
+struct outcomes;
 
 struct client_opts {
     const struct ring *ring; /* borrowed, as are transport and health */
@@ -34,6 +35,7 @@ struct client_opts {
     const char *(*node_name)(void *arg, unsigned node); /* for error texts */
     void *node_name_arg;
     struct tree_cache *cache;            /* borrowed; NULL: the client has one of its own */
+    struct outcomes *outcomes;           /* likewise */
     int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
     uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
 };
@@ -92,6 +94,9 @@ struct read_args {
     enum read_from from;    /* ignored with a pin */
     struct ballot at_least; /* a single replica with an older version counts as having none */
     uint32_t timeout_ms;    /* 0: the client's */
+    bool raw;               /* return the record as stored, even with a rename intent */
+    /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
+    uint64_t file;
 };
 #define READ_ALL UINT64_MAX
 
@@ -116,6 +121,7 @@ struct read_result {
      */
     bool followed;
     bool lone; /* the word of a single replica: nothing may be decided by it */
+    struct buf moved_to; /* the key of rec, if a forward was followed */
 };
 /* The client frees what *res holds after done(). To keep a field, copy it and zero it in *res. */
 typedef void read_done_fn(void *arg, struct read_result *res);
@@ -138,6 +144,7 @@ struct draft {
      * rec.generation, which starts out as record_generation() of a live record; 0: a new one.
      */
     bool replaces;
+    struct buf *notes; /* empty; if filled, replaces the rename notes of the present record */
 };
 
 /*
@@ -161,6 +168,10 @@ struct write_args {
     uint32_t report_wait_ms;
     uint32_t timeout_ms; /* 0: the client's */
     uint64_t size_hint;  /* bytes of the new value; in format 1 they extend the deadline */
+    /* For the client's own writes: */
+    bool raw;         /* leave the intent of a pending rename in place */
+    bool out_of_turn; /* take no part in turns.h */
+    bool one_try;     /* fail instead of retrying */
 };
 
 enum report_state { REPORT_PENDING, REPORT_OK, REPORT_FAILED };
@@ -210,6 +221,26 @@ void write_result_fini(struct write_result *r);
 typedef void write_then_done_fn(void *arg, struct write_result res[2]);
 struct op *client_write_then(struct client *c, const struct write_args args[2],
                              write_then_done_fn *done, void *arg);
+
+/* --- renaming (intent.h) ---------------------------------------------------------------------- */
+
+/* The callbacks run once per try, like an edit_fn; an error from them ends the rename. */
+struct rename_args {
+    struct span from, to;                                 /* different keys */
+    int (*check)(void *ctx, const struct record *source); /* before it is claimed; may be NULL */
+    /* Decides whether `target` may be replaced. *next has the source's attributes, to adjust. */
+    int (*edit)(void *ctx, const struct record *source, const struct record *target,
+                struct record *next);
+    void *ctx;
+    uint32_t timeout_ms; /* of each write; 0: the client's */
+};
+/*
+ * Moves a value to another key atomically. args is borrowed until done(), which gets the result of
+ * writing the target. Further errors: -ENOENT, -EBUSY (other writers kept aborting it), -EOPNOTSUPP
+ * (the cluster is in format 1).
+ */
+struct op *client_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
+                         void *arg);
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 

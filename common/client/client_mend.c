@@ -14,7 +14,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/client/op.h"
+#include "common/client/intent.h"
 
 /* The key may change again and again meanwhile, but each writer brings its version to all. */
 #define ASK_TRIES_MAX 3u
@@ -44,6 +44,7 @@ struct mend_op {
 
     unsigned n_asks, n_settles;
     bool tried_damaged;
+    bool confirmed; /* the receipts of top */
     struct op *sub; /* a fetch or a settling under way */
     int ending;     /* the error to end with as soon as sub has ended; 0: none */
     struct mend_result res;
@@ -68,8 +69,29 @@ static bool is_old_tombstone(const struct mend_op *m)
     return (top->flags & RECORD_TOMBSTONE) && top->version.counter < m->old_counter;
 }
 
+static void mend_finish(struct mend_op *m, int err);
+
+static void on_confirmed(void *arg, int err, const struct err *why)
+{
+    struct mend_op *m = arg;
+
+    m->sub = NULL;
+    m->confirmed = true;
+    m->res.why = *why;
+    mend_finish(m, m->ending != 0 ? m->ending : err);
+}
+
 static void mend_finish(struct mend_op *m, int err)
 {
+    /* An old tombstone is about to be dropped, and its receipts with it. */
+    if (err == 0 && is_old_tombstone(m) && !m->confirmed && m->top.rec.notes.len > 0) {
+        round_drop(&m->op);
+        op_wake_at(&m->op, UINT64_MAX);
+        m->sub = receipts_confirm(&m->op, &m->top.rec, on_confirmed, m);
+        if (m->sub != NULL)
+            return;
+        err = -ENOMEM;
+    }
     m->res.err = err;
     if (err == 0)
         m->res.why.msg[0] = '\0';

@@ -85,6 +85,7 @@ void read_result_fini(struct read_result *r)
     record_copy_fini(&r->rec);
     value_fini(&r->value);
     buf_fini(&r->child_key);
+    buf_fini(&r->moved_to);
     snapshot_unref(r->snapshot);
     r->snapshot = NULL;
 }
@@ -270,6 +271,8 @@ void read_settled(struct read_op *rd)
 {
     const struct record *rec = &rd->res.rec.rec;
 
+    if (!read_resolve_intent(rd) || read_follow_forward(rd))
+        return;
     if (rd->want_snapshot && rec->size <= INLINE_VALUE_MAX &&
         rd->res.value.len < record_flat_size(rec)) {
         read_fetch(rd, 0, rec->size, read_peek); /* no lease keeps a small value */
@@ -320,8 +323,11 @@ static void on_nothing_written(void *arg, struct write_result *res)
 /* Called when a replica knows a newer ballot: only a WRITE of our own can settle what that left. */
 static void read_settle_by_write(struct read_op *rd)
 {
-    struct write_args args = {
-        .key = buf_span(&rd->op.key), .edit = edit_nothing, .timeout_ms = op_left_ms(&rd->op)};
+    struct write_args args = {.key = buf_span(&rd->op.key),
+                              .edit = edit_nothing,
+                              .raw = true,
+                              .out_of_turn = rd->raw, /* a write may be waiting for this read */
+                              .timeout_ms = op_left_ms(&rd->op)};
 
     round_drop(&rd->op);
     rd->sub = client_write(rd->op.c, &args, on_nothing_written, rd);
@@ -737,6 +743,8 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;
     rd->peek = args->peek;
+    rd->raw = args->raw || pinned;
+    rd->file = args->file;
     rd->pin = args->pin;
     rd->pin_value = args->pin_value;
     rd->from = pinned ? READ_MAJORITY : args->from;

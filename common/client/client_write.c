@@ -69,6 +69,7 @@ void write_finish(struct write_op *w, int err)
     value_fini(&w->cur_value);
     value_fini(&w->draft.value);
     write_value_fini(w);
+    buf_fini(&w->notes);
     free(w->nodes);
     free(w->reports);
     free(w);
@@ -169,7 +170,7 @@ void write_retry(struct write_op *w)
             return;
         }
     }
-    if (err != -EHOSTDOWN) {
+    if (err != -EHOSTDOWN || w->one_try) {
         write_finish(w, err);
         return;
     }
@@ -238,20 +239,14 @@ static void draft_complete(struct write_op *w)
     const struct record *cur = &w->cur.rec;
 
     rec->version = w->ballot;
+    rec->notes = w->notes.len > 0 ? buf_span(&w->notes) : cur->notes;
     rec->seq = cur->seq + 1;
     rec->recent[0] = w->id;
     rec->n_recent = 1;
     for (unsigned i = 0; i < cur->n_recent && rec->n_recent < RECENT_MAX; i++)
         rec->recent[rec->n_recent++] = cur->recent[i];
     if (rec->flags & RECORD_TOMBSTONE) {
-        struct record bare = {.version = rec->version,
-                              .flags = RECORD_TOMBSTONE,
-                              .seq = rec->seq,
-                              .n_recent = rec->n_recent,
-                              .mtime_ns = rec->mtime_ns};
-
-        memcpy(bare.recent, rec->recent, sizeof bare.recent);
-        *rec = bare;
+        *rec = record_tombstone(rec);
         w->draft.same_value = false;
         value_fini(&w->draft.value);
         write_accept(w);
@@ -286,12 +281,15 @@ static void write_judge(struct write_op *w)
         if (w->agreed && ballot_cmp(cur->version, w->sent_ballot) > 0)
             w->sent = false;
     }
+    if (!write_resolve_intent(w))
+        return;
     if (w->want_value && record_is_live(cur) && cur->size > 0 && !w->have_cur_value) {
         write_fetch(w, cur->version);
         return;
     }
     value_fini(&w->draft.value);
-    w->draft = (struct draft){.rec = *cur};
+    buf_clear(&w->notes);
+    w->draft = (struct draft){.rec = *cur, .notes = &w->notes};
     w->draft.rec.flags = 0;
     w->draft.rec.generation = record_generation(cur);
     if (!record_is_live(cur))
@@ -500,6 +498,7 @@ static void write_try(struct write_op *w)
     struct round *r;
 
     w->ballot = client_ballot(op->c);
+    w->resolved = BALLOT_NONE;
     w->began_us = transport_now_us(op->c->opts.transport);
     w->n_up = client_order(op->c, buf_span(&op->key), w->nodes);
     if (w->n_up < need)
@@ -555,7 +554,10 @@ void write_start(struct write_op *w)
     uint64_t now = transport_now_us(op->c->opts.transport), left = op->deadline_us - now;
     bool enough = client_order(op->c, key, w->nodes) >= ring_majority(op->c->opts.ring);
 
-    turns_join(&op->c->turns, &w->turn, key, enough);
+    if (w->out_of_turn)
+        list_init(&w->turn.link);
+    else
+        turns_join(&op->c->turns, &w->turn, key, enough);
     if (w->turn.waiting)
         op_wake_at(op, now + (left < op->timeout_us ? left : op->timeout_us) / 2);
     else
@@ -604,6 +606,9 @@ struct op *write_begin(struct client *c, const struct write_args *args, bool ahe
     w->ctx = args->ctx;
     w->want_value = args->want_value;
     w->patches = args->patches;
+    w->raw = args->raw;
+    w->out_of_turn = args->out_of_turn;
+    w->one_try = args->one_try;
     w->report_wait_ms = args->report_wait_ms;
     w->ahead = ahead;
     write_start(w);

@@ -57,7 +57,7 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
             n_top++;
     }
     *out = top;
-    if (n_top < ring_majority(ring) || (top->flags & ENTRY_DAMAGED))
+    if (n_top < ring_majority(ring) || (top->flags & (ENTRY_DAMAGED | ENTRY_INTENT)))
         return ITEM_DOUBTFUL;
     return top->flags & RECORD_TOMBSTONE ? ITEM_GONE : ITEM_SHOW;
 }
@@ -139,7 +139,7 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
     }
     if (confirmed) {
         *out = first;
-        return ITEM_SHOW;
+        return first->flags & ENTRY_INTENT ? ITEM_DOUBTFUL : ITEM_SHOW;
     }
     return group_is_dead(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
 }
@@ -187,6 +187,7 @@ static int add_item(struct list_op *l, struct span name, bool is_prefix)
         entry_encode(&item->bytes, e);
     else
         buf_add_span(&item->bytes, name);
+    item->renaming = e != NULL && (e->flags & ENTRY_INTENT);
     item->damaged = !is_prefix && is_damaged(l, name);
     l->n_items++;
     l->n_doubtful += state == ITEM_DOUBTFUL;

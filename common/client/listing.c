@@ -21,10 +21,12 @@
 #include <string.h>
 
 #define SETTLE_PARALLEL_MAX 16u
+#define REPEATS_MAX 2u
 #define ASK_GROWTH 4u /* the most by which more names are asked for, from page to page */
 #define ASK_LEAST 32u /* after the first page: a round trip costs more than some names */
 
 static void list_page_done(struct list_op *l);
+static bool list_repeat_if_overtaken(struct list_op *l);
 
 void list_result_fini(struct list_result *r)
 {
@@ -195,7 +197,7 @@ static void list_settle_next(struct list_op *l)
         }
         l->n_subs++;
     }
-    if (l->n_subs == 0)
+    if (l->n_subs == 0 && !list_repeat_if_overtaken(l))
         list_page_done(l);
 }
 
@@ -213,6 +215,24 @@ static void list_plan(struct list_op *l, unsigned n)
 
     ask = ASK_LEAST + (ask < most ? ask : most);
     l->ask = ask < LIST_LIMIT_MAX ? ask : LIST_LIMIT_MAX;
+}
+
+/* A key that was renamed after the nodes had listed it would show under neither name. */
+static bool list_repeat_if_overtaken(struct list_op *l)
+{
+    for (unsigned i = 0; i < l->n_items && l->n_repeats < REPEATS_MAX; i++) {
+        if (l->items[i].renaming && l->items[i].state == ITEM_GONE) {
+            struct buf start = l->merged; /* see list_decide() */
+
+            l->merged = l->after;
+            l->after = start;
+            l->n_repeats++;
+            items_clear(l);
+            list_ask(l);
+            return true;
+        }
+    }
+    return false;
 }
 
 /*

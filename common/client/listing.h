@@ -15,6 +15,7 @@ struct item {
     struct list_op *list;
     enum item_state state;
     bool is_prefix;
+    bool renaming;    /* listed with an intent */
     bool damaged;     /* too many replicas find it damaged for a READ to settle it now */
     struct buf bytes; /* ITEM_SHOW: the encoded entry; else the key or prefix */
     struct op *sub;   /* settles it, while under way */
@@ -44,6 +45,7 @@ struct list_op {
     unsigned *nodes;
     bool *answered; /* scratch, by node index */
     unsigned tries;
+    unsigned n_repeats; /* of pages that a rename overtook */
     bool merging; /* enough nodes have answered; late answers are ignored */
 
     struct source *sources;

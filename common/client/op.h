@@ -41,6 +41,8 @@ struct client {
     struct deliveries deliveries;
     struct renewer *renewer;
     struct tree_cache *own_cache; /* opts.cache, if the caller gave none */
+    struct outcomes *own_outcomes; /* likewise */
+    struct list clearings;         /* of intents, in the background (intent.c) */
 };
 
 uint64_t client_random(struct client *c);

@@ -43,6 +43,10 @@ struct read_op {
     uint64_t leave_until_us;
     struct layout range; /* of a tree, while it is being fetched */
     uint64_t lost_value; /* record_value_id() of a tree whose blocks were gone */
+    bool raw;
+    struct ballot unreceipted; /* an intent whose target had no receipt before this try */
+    uint64_t file;
+    unsigned n_hops;
     struct read_result res;
 };
 
@@ -54,6 +58,13 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry);
 void read_settled(struct read_op *rd);
 /* Tries again, perhaps after a pause, or ends the read if that is pointless. */
 void read_retry(struct read_op *rd);
+
+/* --- read_intent.c: a key that is being renamed, or was --------------------------------------- */
+
+/* Removes an intent from res.rec. False: the read goes on elsewhere, or has ended. */
+bool read_resolve_intent(struct read_op *rd);
+/* True if the read goes on under another key, or has ended. */
+bool read_follow_forward(struct read_op *rd);
 
 /* --- read_pinned.c: a version that is known --------------------------------------------------- */
 

@@ -167,10 +167,10 @@ int read_note_children(struct read_op *rd, const struct round *r)
             continue;
         any = true;
         cmp = first == NULL ? -1 : span_cmp(e->key, first->key);
-        if (e->flags != 0 || cmp > 0 || (cmp == 0 && confirmed))
+        if ((e->flags & ~ENTRY_INTENT) != 0 || cmp > 0 || (cmp == 0 && confirmed))
             continue;
         first = e;
-        confirmed = child_confirmed(rd, r, leg);
+        confirmed = e->flags == 0 && child_confirmed(rd, r, leg);
     }
     if (confirmed)
         return read_set_child(rd, first);

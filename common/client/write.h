@@ -31,7 +31,10 @@ struct write_op {
     bool settling; /* started by client_settle(): there is no edit */
     edit_fn *edit;
     void *ctx;
-    bool want_value, patches;
+    bool want_value, patches, raw, out_of_turn, one_try;
+    struct ballot rename;   /* the rename whose target this writes, if any */
+    struct ballot resolved; /* a committed rename whose intent this try removes, if any */
+    struct buf notes;       /* of the draft */
     bool bears_damage; /* tries build on a record even if the bytes of its value are damaged */
     bool bore_damage;  /* earlier ones did, but then needed the bytes in vain */
     uint32_t report_wait_ms;
@@ -87,11 +90,13 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
 /* Waits for the write's turn, then starts its first try. */
 void write_start(struct write_op *w);
 /*
- * Does what client_write() does. ahead: the write stops when it is prepared, until `ahead` is
- * cleared and the op is woken.
+ * Does what client_write() does. ahead: the write stops when it is prepared, until
+ * write_proceed().
  */
 struct op *write_begin(struct client *c, const struct write_args *args, bool ahead,
                        write_done_fn *done, void *arg);
+/* Lets a write that began ahead at since_us go on, with as much time left as it had then. */
+void write_proceed(struct op *op, uint64_t since_us);
 /* Ends the write's turn: its outcome is clear, and the next write of the key may begin. */
 void write_turn_over(struct write_op *w);
 void write_finish(struct write_op *w, int err);
@@ -106,6 +111,12 @@ void write_hedge_later(struct write_op *w);
 void write_plan(struct write_op *w, uint64_t size);
 /* Fetches the bytes of cur, which replicas hold under version pin, and goes on with them. */
 void write_fetch(struct write_op *w, struct ballot pin);
+
+/* --- write_intent.c: a key that is being renamed ---------------------------------------------- */
+
+/* Removes an intent from cur. False: another try follows, or the write has ended. */
+bool write_resolve_intent(struct write_op *w);
+void write_intent_chosen(struct write_op *w); /* call when a majority has stored the draft */
 
 /* --- write_value.c: from the draft to the value that is to be stored -------------------------- */
 

@@ -53,6 +53,7 @@ static void write_accepted(struct write_op *w, struct round *r)
 {
     struct op *op = &w->op;
 
+    write_intent_chosen(w);
     if (w->purpose == FOR_SETTLING) {
         settle_stored(w);
         return;

@@ -1,5 +1,5 @@
 /*
- * write_then.c - two WRITEs, the second only once the first is stored: this moves a key.
+ * write_then.c - two WRITEs, the second only once the first is stored: a rename in format 1.
  *
  * The second begins ahead: while the ACCEPTs of the first are on their way to the disks, it sends
  * its PREPARE. That changes nothing but promises. Its edit is called, and anything that could ever
@@ -63,13 +63,12 @@ static void begin_then(struct two *t, bool ahead)
     t->writes[THEN] = write_begin(t->op.c, &t->args[THEN], ahead, on_then, t);
 }
 
-/* The second's turn has come: lets it go on, with as much time left as when it began to wait. */
-static void go_on_then(struct two *t)
+void write_proceed(struct op *op, uint64_t since_us)
 {
-    struct write_op *w = container_of(t->writes[THEN], struct write_op, op);
+    struct write_op *w = container_of(op, struct write_op, op);
     uint64_t now = transport_now_us(w->op.c->opts.transport);
 
-    w->op.deadline_us += now - t->ahead_us;
+    w->op.deadline_us += now - since_us;
     w->ahead = false;
     if (w->prepared)
         op_wake_at(&w->op, now);
@@ -82,7 +81,7 @@ static void on_first(void *arg, struct write_result *res)
 
     keep(t, FIRST, res);
     if (go_on && ahead)
-        go_on_then(t);
+        write_proceed(t->writes[THEN], t->ahead_us);
     else if (go_on)
         begin_then(t, false);
     else if (ahead)

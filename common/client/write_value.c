@@ -152,7 +152,7 @@ static int build_new_value(struct write_op *w)
 
 static uint64_t generation_of_draft(const struct write_op *w)
 {
-    if (w->cur.rec.generation == 0 && format1_in_use(w->op.c))
+    if (w->cur.rec.generation == 0 && w->draft.rec.notes.len == 0 && format1_in_use(w->op.c))
         return 0;
     if (w->draft.replaces || w->draft.rec.generation == 0)
         return hash_fmix64(w->id) | 1; /* the same in every try */

@@ -255,6 +255,7 @@ static int io_init(struct io *io, struct cluster *c)
         .node_name = node_name,
         .node_name_arg = c,
         .cache = c->cache,
+        .outcomes = c->outcomes,
         .secure_random = random_u64,
         .flat_size_max = c->opts.cfg->flat_size_max,
     };
@@ -375,8 +376,9 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     c->logged_up = calloc(n_nodes, sizeof(*c->logged_up));
     c->went_down_us = calloc(n_nodes, sizeof(*c->went_down_us));
     c->cache = tree_cache_new();
+    c->outcomes = outcomes_new();
     if (c->answers == NULL || c->akin == NULL || c->signs == NULL || c->logged_up == NULL ||
-        c->went_down_us == NULL || c->cache == NULL)
+        c->went_down_us == NULL || c->cache == NULL || c->outcomes == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < n_nodes; i++)
         c->akin[i] = c->logged_up[i] = true; /* as in a new health */
@@ -519,6 +521,7 @@ void cluster_close(struct cluster *c)
     prober_free(c->prober);
     health_free(c->health);
     tree_cache_free(c->cache);
+    outcomes_free(c->outcomes);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);
     pthread_mutex_destroy(&c->log_lock);

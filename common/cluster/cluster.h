@@ -97,6 +97,8 @@ int cluster_read(struct cluster *c, const struct read_args *args, struct waiter 
                  struct read_result *out);
 int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
                   struct write_result *out);
+int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
+                   struct write_result *out);
 /* Runs both writes, see client_write_then(). Returns the first error. */
 int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
                        struct write_result out[2]);

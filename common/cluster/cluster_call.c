@@ -136,6 +136,7 @@ static void task_fail(struct task *task)
         on_read(task, &read);
         break;
     case TASK_WRITE:
+    case TASK_RENAME:
         on_write(task, &write);
         break;
     case TASK_WRITE_THEN:
@@ -175,6 +176,9 @@ static void task_start(struct loop_job *job)
     case TASK_WRITE_THEN:
         task->op = client_write_then(io->client, task->args, on_write_then, task);
         break;
+    case TASK_RENAME:
+        task->op = client_rename(io->client, task->args, on_write, task);
+        break;
     case TASK_FETCH:
         task->op = client_fetch(io->client, task->args, on_fetch, task);
         break;
@@ -197,6 +201,8 @@ static unsigned io_for(struct cluster *c, const struct task *task)
 {
     if (task->kind == TASK_WRITE || task->kind == TASK_WRITE_THEN)
         return (unsigned)(hash_fnv1a(((const struct write_args *)task->args)->key) % c->n_ios);
+    if (task->kind == TASK_RENAME)
+        return (unsigned)(hash_fnv1a(((const struct rename_args *)task->args)->to) % c->n_ios);
     if (task->kind == TASK_STAGE) /* its write must not overtake it: see delivery.h */
         return (unsigned)(hash_fnv1a(((const struct stage_args *)task->args)->key) % c->n_ios);
     return atomic_fetch_add(&c->next_io, 1) % c->n_ios;
@@ -412,11 +418,10 @@ static void keep_write(void *arg, struct write_result *res)
     *res = (struct write_result){0};
 }
 
-int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
-                  struct write_result *out)
+static int wait_for_write(struct cluster *c, enum task_kind kind, const void *args,
+                          struct waiter *w, struct write_result *out)
 {
-    struct wait wait = {
-        .task = {.kind = TASK_WRITE, .args = args, .done.write = keep_write, .arg = out}};
+    struct wait wait = {.task = {.kind = kind, .args = args, .done.write = keep_write, .arg = out}};
     int err = wait_for(c, &wait, w);
 
     if (err < 0) {
@@ -424,6 +429,18 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
         explain_unsent(&out->why, err);
     }
     return out->err;
+}
+
+int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
+                  struct write_result *out)
+{
+    return wait_for_write(c, TASK_WRITE, args, w, out);
+}
+
+int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
+                   struct write_result *out)
+{
+    return wait_for_write(c, TASK_RENAME, args, w, out);
 }
 
 static void keep_write_then(void *arg, struct write_result res[2])

@@ -20,6 +20,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "common/client/outcomes.h"
 #include "common/client/prober.h"
 #include "common/cluster/cluster.h"
 #include "common/io/loop.h"
@@ -52,6 +53,7 @@ struct cluster {
     struct cluster_opts opts;
     struct health *health;
     struct tree_cache *cache;
+    struct outcomes *outcomes;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
 
@@ -76,6 +78,7 @@ enum task_kind {
     TASK_READ,
     TASK_WRITE,
     TASK_WRITE_THEN,
+    TASK_RENAME,
     TASK_FETCH,
     TASK_STAGE,
     TASK_LIST,

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/rename_note.h"
 #include "common/proto/keypath.h"
 
 #define FRAME_LEGACY 1u
@@ -621,7 +622,8 @@ static bool entry_is_well_formed(const struct entry *e)
         return ballot_is_none(e->version) && e->size == 0 && e->rdev == 0;
     if (ballot_is_none(e->version))
         return false;
-    if (e->flags & ~(uint32_t)RECORD_TOMBSTONE || e->size > VALUE_SIZE_LIMIT)
+    if ((e->flags & ~(uint32_t)RECORD_TOMBSTONE && e->flags != ENTRY_INTENT) ||
+        e->size > VALUE_SIZE_LIMIT)
         return false;
     return !(e->flags & RECORD_TOMBSTONE) || e->size == 0;
 }
@@ -724,7 +726,7 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
     *out = (struct entry){
         .key = key,
         .version = r->version,
-        .flags = r->flags & RECORD_TOMBSTONE,
+        .flags = notes_count(r->notes, NOTE_INTENT) ? ENTRY_INTENT : r->flags & RECORD_TOMBSTONE,
         .size = r->size,
         .mode = r->mode,
         .uid = r->uid,

@@ -145,6 +145,8 @@ enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
  * and no version. It says nothing about the key, which the other replicas must settle.
  */
 #define ENTRY_DAMAGED (1u << 31)
+/* The record is live, but has a rename intent: only a READ can tell whether the key exists. */
+#define ENTRY_INTENT (1u << 29)
 
 /* One entry of a listing: a key, or all keys below a common prefix. */
 struct entry {

@@ -18,16 +18,18 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/rename_note.h"
 
 #define RECORD_FORMAT_MAX 2u
 #define RECORD_MAGIC_LEN 4u /* with the format version */
 #define RECORD_SUM_LEN 8u
 #define RECORD_FIXED_LEN 85u /* from the magic to n_recent */
 #define CHUNK_SUM_LEN 8u
+#define RECORD_HAS_NOTES 4u /* in the encoded flags of format 2 */
 
 static const uint8_t record_magic[] = {'K', 'V', 'R'};
 
-_Static_assert(RECORD_FIXED_LEN + 8u * RECENT_MAX + 4u + ATTRS_LEN_MAX + 4u +
+_Static_assert(RECORD_FIXED_LEN + 8u * RECENT_MAX + 4u + ATTRS_LEN_MAX + 4u + NOTES_LEN_MAX + 4u +
                        CHUNK_SUM_LEN * (VALUE_SIZE_LIMIT / CHUNK_SIZE) + RECORD_SUM_LEN <=
                    RECORD_LEN_MAX,
                "the largest record is within its limit");
@@ -53,6 +55,20 @@ uint64_t record_value_id(const struct record *r)
 uint64_t record_generation(const struct record *r)
 {
     return r->generation != 0 ? r->generation : (record_value_id(r) ^ hash_fmix64(r->rdev)) | 1;
+}
+
+struct record record_tombstone(const struct record *r)
+{
+    struct record dead = {.version = r->version,
+                          .flags = RECORD_TOMBSTONE,
+                          .seq = r->seq,
+                          .n_recent = r->n_recent,
+                          .mtime_ns = r->mtime_ns,
+                          .generation = r->notes.len > 0, /* selects format 2 */
+                          .notes = r->notes};
+
+    memcpy(dead.recent, r->recent, sizeof dead.recent);
+    return dead;
 }
 
 uint64_t record_n_chunks(uint64_t size)
@@ -113,6 +129,9 @@ static bool is_well_formed(const struct record *r)
         return false;
     if ((r->flags & RECORD_TOMBSTONE) && (r->size != 0 || r->attrs.len != 0))
         return false;
+    if (r->notes.len > 0 && (r->generation == 0 || !notes_are_well_formed(r->notes) ||
+                             (!record_is_live(r) && notes_count(r->notes, NOTE_INTENT) > 0)))
+        return false;
     return r->n_recent <= RECENT_MAX && value_is_well_formed(r) && attrs_are_well_formed(r->attrs);
 }
 
@@ -125,7 +144,7 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
                          RECORD_SUM_LEN);
     buf_add(out, record_magic, sizeof(record_magic));
     buf_u8(out, r->generation != 0 ? 2 : 1);
-    buf_u32(out, r->flags);
+    buf_u32(out, r->flags | (r->notes.len > 0 ? RECORD_HAS_NOTES : 0));
     buf_u64(out, r->version.counter);
     buf_u64(out, r->version.proposer);
     buf_u64(out, r->seq);
@@ -148,6 +167,8 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
     }
     if (record_is_tree(r))
         block_ref_encode(out, r->root);
+    if (r->notes.len > 0)
+        buf_bytes32(out, r->notes);
     if (out->err == 0)
         buf_u64(out, checksum(key, span_of(out->data + start, out->len - start)));
 }
@@ -211,6 +232,10 @@ int record_decode(struct span bytes, struct span key, struct record *out)
     }
     if (record_is_tree(&r))
         r.root = block_ref_decode(&c);
+    if (r.flags & RECORD_HAS_NOTES)
+        r.notes = cursor_bytes32(&c);
+    if (r.notes.len > 0)
+        r.flags &= ~RECORD_HAS_NOTES;
     if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r))
         return -EBADMSG;
     *out = r;
@@ -253,6 +278,7 @@ int record_copy(const struct record *r, struct record_copy *out)
 
     buf_add_span(&own, r->attrs);
     buf_add_span(&own, r->sums);
+    buf_add_span(&own, r->notes);
     if (own.err != 0) {
         buf_fini(&own);
         return -ENOMEM;
@@ -261,6 +287,8 @@ int record_copy(const struct record *r, struct record_copy *out)
     out->rec.attrs = span_of(own.data, r->attrs.len);
     out->rec.sums =
         r->sums.len > 0 ? span_of(own.data + r->attrs.len, r->sums.len) : span_of(NULL, 0);
+    if (r->notes.len > 0)
+        out->rec.notes.data = own.data + own.len - r->notes.len;
     out->own = own; /* the copy owns it now */
     return 0;
 }

@@ -48,6 +48,7 @@ struct record {
      */
     uint64_t generation;
     struct block_ref root; /* with RECORD_TREE; a hole if the whole value is zeros */
+    struct span notes;     /* see rename_note.h; borrowed like attrs; needs a generation */
 };
 
 static inline bool record_is_tree(const struct record *r)
@@ -80,6 +81,9 @@ bool record_same_write(const struct record *a, const struct record *b);
 /* True if both have the same value in the same form. */
 bool record_same_value(const struct record *a, const struct record *b);
 
+/* Returns r as a tombstone, which keeps its version, history, mtime and notes. */
+struct record record_tombstone(const struct record *r);
+
 /* Returns the number of chunks of a value of this size; an empty value has none. */
 uint64_t record_n_chunks(uint64_t size);
 
@@ -109,7 +113,7 @@ void record_sums(struct buf *out, struct span value);
  */
 int record_verify(const struct record *r, uint64_t offset, struct span data);
 
-/* A record that owns its memory: attrs and sums point into `own`. {0} is none. */
+/* A record that owns its memory: attrs, sums and notes point into `own`. {0} is none. */
 struct record_copy {
     struct record rec;
     struct buf own;

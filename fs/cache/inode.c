@@ -481,6 +481,21 @@ static int move_locked(struct inode_table *t, struct inode *in, struct span to)
     return 0;
 }
 
+int inode_relocate(struct inode_table *t, struct inode *in, struct span to)
+{
+    int err;
+
+    pthread_mutex_lock(&t->lock);
+    if (in->gone)
+        chain_key_locked(t, in);
+    in->gone = false;
+    in->ousted = false;
+    in->superseded = true;
+    err = move_locked(t, in, to);
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
 int inode_move(struct inode_table *t, struct span from, struct span to, enum inode_kind kind)
 {
     struct inode *in;

@@ -169,6 +169,11 @@ uint64_t inode_hash(struct inode_table *t, struct inode *in, uint64_t (*hash)(st
 void inode_drop(struct inode_table *t, struct span key, enum inode_kind kind);
 /* Makes the next lookup of the key create a new inode. */
 void inode_supersede(struct inode_table *t, struct inode *in);
+/*
+ * Another mount has renamed an open file, which may have seemed gone. The inode is superseded under
+ * its new key, since the kernel still knows it by the old name. 0 or -ENOMEM.
+ */
+int inode_relocate(struct inode_table *t, struct inode *in, struct span to);
 /* Like inode_drop(), for an inode that may be superseded. */
 void inode_unlink(struct inode_table *t, struct inode *in);
 /* `from` was renamed to `to`. The inode that had the new name, if any, is gone. */

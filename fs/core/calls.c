@@ -51,6 +51,15 @@ int core_write_then(struct fs *fs, struct caller *who, const struct write_args a
     return err < 0 ? err : wrote(fs, who, &args[1], &out[1]);
 }
 
+int core_rename(struct fs *fs, struct caller *who, const struct rename_args *args,
+                struct write_result *out)
+{
+    (void)cluster_rename(fs->cluster, args, who->waiter, out);
+    follow_wrote(fs->follow, args->from, BALLOT_NONE);
+    core_wrote(fs, args->to, out);
+    return keep_reason(who, out->err, &out->why);
+}
+
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out)
 {

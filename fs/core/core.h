@@ -136,6 +136,8 @@ int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
                struct write_result *out);
 int core_write_then(struct fs *fs, struct caller *who, const struct write_args args[2],
                     struct write_result out[2]);
+int core_rename(struct fs *fs, struct caller *who, const struct rename_args *args,
+                struct write_result *out);
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
 /* Tells follow.h of a write that did not go through core_write(), before it counts as done. Any

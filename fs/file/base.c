@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <sys/param.h>
 
+#include "common/proto/rename_note.h"
+
 #define REFRESH_TRIES_MAX 16u
 #define TAIL_END_READS 3u /* one returns the last bytes, one reports the end, one asks for more */
 #define TAIL_POLLS 3u
@@ -159,7 +161,8 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, struct
     mark = follow_mark(fs->follow, args.key, args.key);
     if (err == 0)
         err = read_record(fs, who, in, &args, &res);
-    *out = (struct base){.found.version = res.rec.rec.version};
+    *out = (struct base){.found.version = res.rec.rec.version,
+                         .has_forwards = notes_count(res.rec.rec.notes, NOTE_FORWARD) > 0};
     if (err == 0 && !record_is_live(&res.rec.rec))
         err = -ENOENT;
     if (err == 0 && !record_is_regular(&res.rec.rec))
@@ -233,6 +236,7 @@ static int try_refresh_locked(struct fs *fs, struct caller *who, struct file *f,
         f->latest = next.found;
     else
         err = advance_locked(fs, f, &next, flags);
+    f->base.has_forwards |= next.has_forwards;
     snapshot_unref(next.snapshot);
     return err;
 }
@@ -246,12 +250,24 @@ int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsig
     return err == -EAGAIN ? -ESTALE : err;
 }
 
+/* Refreshes for a handle, which stays with its file if another mount has renamed that. */
+static int refresh_following_locked(struct fs *fs, struct caller *who, struct file *f,
+                                    unsigned flags)
+{
+    int err = base_refresh_locked(fs, who, f, flags);
+
+    while ((err == -ENOENT || err == -ESTALE) && f->base.has_forwards &&
+           relocate_idle_locked(fs, who, f) == 0)
+        err = base_refresh_locked(fs, who, f, flags);
+    return err;
+}
+
 int file_revalidate(struct fs *fs, struct caller *who, struct file *f)
 {
     int err;
 
     pthread_mutex_lock(&f->lock);
-    err = file_is_local_locked(f) ? 0 : base_refresh_locked(fs, who, f, REFRESH_FORCE);
+    err = file_is_local_locked(f) ? 0 : refresh_following_locked(fs, who, f, REFRESH_FORCE);
     pthread_mutex_unlock(&f->lock);
     return err;
 }
@@ -339,7 +355,7 @@ static void catch_up_locked(struct fs *fs, struct caller *who, struct file *f)
         return;
     tailing = all_are_tailing_locked(fs, f);
     if (unseen || (tailing && may_advance_locked(f, &f->latest, REFRESH_FORCE)))
-        (void)base_refresh_locked(fs, who, f, tailing ? REFRESH_FORCE : 0);
+        (void)refresh_following_locked(fs, who, f, tailing ? REFRESH_FORCE : 0);
 }
 
 void file_poll(struct fs *fs, struct caller *who, struct file *f, struct handle *h)

@@ -5,6 +5,8 @@
  * A commit that fails may still take effect. Its batch then stays sealed, and the next commit looks
  * for the operation ids of the earlier attempts in the record. If too many writes have followed for
  * that, an append is recognized by its first bytes at the offset where it would have landed.
+ *
+ * If another mount has renamed the file, the commit follows it to its new key.
  */
 #include "fs/file/internal.h"
 
@@ -12,17 +14,21 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "common/proto/rename_note.h"
 #include "common/proto/roots.h"
 #include "fs/core/dirtime.h"
 
 /* Results of the edit that end the write without being failures. */
 #define NOTHING_TO_DO (-EALREADY)
 #define MUST_COMPARE (-EINPROGRESS)
+#define MUST_FOLLOW (-EXDEV)
 
 /* An element of batch->attempts. */
 struct attempt {
     uint64_t id;                    /* of the operation */
     uint64_t seq, size, generation; /* of the record that it patched */
+    /* What an earlier key of the file showed of it: */
+    bool applied, untraceable;
 };
 
 /* While COMMITTING, this and batch->attempts belong to the cluster's thread. */
@@ -47,6 +53,10 @@ struct commit {
     size_t n_earlier;      /* attempts of earlier operations */
     struct read_args read; /* compares the oldest of them, */
     bool recognized;       /* and has found its bytes */
+
+    uint64_t file_id;   /* whose forward is to be followed; 0: none */
+    struct record left; /* the history of the key that has the forward */
+    bool ousted;        /* only a forward can save the commit */
 };
 
 static void send_write(struct commit *c);
@@ -72,10 +82,18 @@ bool commit_has_sealed_locked(const struct file *f, const struct batch *b)
 static bool was_applied(const struct commit *c, const struct record *cur)
 {
     for (size_t i = 0; i < c->n_earlier; i++) {
-        if (record_is_recent(cur, attempts_of(c->batch)[i].id))
+        const struct attempt *a = &attempts_of(c->batch)[i];
+
+        if (a->applied || record_is_recent(cur, a->id))
             return true;
     }
     return c->recognized;
+}
+
+/* True if `cur` would not show that the attempt was applied. */
+static bool is_untraceable(const struct attempt *a, const struct record *cur)
+{
+    return a->untraceable || cur->seq > a->seq + RECENT_MAX;
 }
 
 /* True if the batch may be applied to `cur`. */
@@ -127,6 +145,10 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
                               .generation = regular ? record_generation(cur) : 0};
 
     (void)cur_value;
+    if (record_forward(cur, c->file_id, &(struct span){0}))
+        return MUST_FOLLOW;
+    if (c->ousted)
+        return -ESTALE;
     c->redundant = was_applied(c, cur) || (only_creates && record_is_live(cur));
     if (c->redundant) {
         if (!regular || (only_creates && c->asked.set == 0))
@@ -137,7 +159,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
             edit_attributes(c, cur, false, &next->rec);
         return 0;
     }
-    if (c->n_earlier > 0 && cur->seq > attempts_of(b)[0].seq + RECENT_MAX) {
+    if (c->n_earlier > 0 && is_untraceable(attempts_of(b), cur)) {
         if (b->kind == BATCH_APPEND)
             return MUST_COMPARE;
         if (b->keep != UINT64_MAX) /* truncating twice would undo what others wrote since */
@@ -280,6 +302,58 @@ static void compare_oldest_attempt(struct commit *c)
         finish(c, &(struct write_result){.err = err});
 }
 
+/* Keeps what the old key tells about earlier attempts, which the new one knows nothing of. */
+static void carry_attempts(struct batch *b, const struct record *left)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < n_attempts(b); i++) {
+        struct attempt a = attempts_of(b)[i];
+
+        a.applied |= record_is_recent(left, a.id);
+        a.untraceable = is_untraceable(&a, left);
+        if (a.applied || a.untraceable)
+            attempts_of(b)[n++] = a;
+    }
+    b->attempts.len = n * sizeof(struct attempt);
+}
+
+static void on_followed(void *arg, struct read_result *res)
+{
+    struct commit *c = arg;
+    int err = res->err;
+
+    pthread_mutex_lock(&c->file->lock);
+    if (err == 0)
+        err = relocate_locked(c->fs, c->file, c->file_id, res);
+    pthread_mutex_unlock(&c->file->lock);
+    if (err == 0) {
+        carry_attempts(c->batch, &c->left);
+        buf_fini(&c->key);
+        c->key = res->moved_to;
+        res->moved_to = (struct buf){0};
+        c->write.key = buf_span(&c->key);
+        c->ousted = false;
+    } else if (err != -ESTALE) {
+        finish(c, &(struct write_result){.err = err, .why = res->why});
+        return;
+    } else if (res->moved_to.len > 0) { /* else it was renamed back */
+        c->file_id = 0;                 /* deleted since, which counts as if it had happened here */
+    }
+    send_write(c);
+}
+
+static void follow_forward(struct commit *c, const struct record *left)
+{
+    int err;
+
+    c->left = *left;
+    c->read = (struct read_args){.key = c->write.key, .file = c->file_id};
+    err = cluster_read_async(c->fs->cluster, &c->read, on_followed, c);
+    if (err < 0)
+        finish(c, &(struct write_result){.err = err});
+}
+
 static void update_caches(struct commit *c, const struct write_result *res)
 {
     struct found found;
@@ -305,6 +379,8 @@ static void on_written(void *arg, struct write_result *res)
     update_caches(c, res);
     if (res->err == MUST_COMPARE)
         compare_oldest_attempt(c);
+    else if (res->err == MUST_FOLLOW)
+        follow_forward(c, &res->rec.rec);
     else
         finish(c, res);
 }
@@ -366,7 +442,9 @@ void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t tim
                          .pending = f->origin == ORIGIN_PENDING,
                          .queued = b->policy == BATCH_QUEUED,
                          .unprivileged = f->unprivileged};
-    err = inode_key(fs->inodes, f->entry.inode, &c->key);
+    c->file_id = file_id_of(&c->meta);
+    c->ousted = f->entry.inode->ousted;
+    err = (c->ousted ? inode_last_key : inode_key)(fs->inodes, f->entry.inode, &c->key);
     if (err == 0 && b->policy == BATCH_WITHHELD)
         err = b->write_err; /* a failed overwrite leaves the old value */
     c->write = (struct write_args){.key = buf_span(&c->key),

@@ -27,6 +27,7 @@ enum file_origin {
 struct base {
     struct found found;
     struct snapshot *snapshot; /* referenced; NULL: empty, or not needed so far */
+    bool has_forwards;         /* files have been renamed away from its key */
 };
 
 /* The latest failed commit. */
@@ -111,6 +112,13 @@ void base_before_read_locked(struct fs *fs, struct caller *who, struct handle *h
 bool base_is_loaded(const struct base *base);
 /* Identifies the bytes of a version; 0: not known. */
 uint64_t base_content_id(const struct found *found);
+
+/* relocate.c */
+uint64_t file_id_of(const struct meta *m); /* as record_file_id() */
+/* Moves the inode to where a read has followed file `id`. -ESTALE: the file is not there. */
+int relocate_locked(struct fs *fs, struct file *f, uint64_t id, const struct read_result *found);
+/* Does that read, and relocates the file between commits. Unlocks. */
+int relocate_idle_locked(struct fs *fs, struct caller *who, struct file *f);
 
 /* write.c */
 /* Puts a new batch on top, for which there must be room. NULL: out of memory. */

@@ -1,26 +1,9 @@
-/* move.c - one key moved to another name: copied, then deleted. */
+/* move.c - moves one key to another name. */
 #include "fs/vfs/move.h"
 
 #include <errno.h>
 
-#define TRIES_LIMIT_US 10000000u /* for one key that others keep writing */
-
-struct copy {
-    const struct record *rec; /* the record to be copied */
-    struct patch patch;       /* its value */
-    enum move_over over;
-    const struct record *mine; /* the copy that an earlier try stored; version none: none did */
-    bool dir;                  /* the key is the marker of a directory */
-    bool replaced;             /* the last try replaced something that is not mine */
-};
-
-/* What the tries so far have come to. */
-struct tries {
-    struct record_copy copied; /* the record that was read */
-    struct record_copy mine;   /* the copy that was stored */
-    struct snapshot *snapshot; /* of that */
-    bool replaced;             /* that replaced something else */
-};
+#include "common/proto/rename_note.h"
 
 /* True if b is a copy of a that nobody has changed since. (The times of a directory may differ:
  * they change when something is made in it.) */
@@ -36,140 +19,67 @@ static bool is_copy(const struct record *a, const struct record *b, bool dir)
            span_eq(a->attrs, b->attrs) && same_value;
 }
 
-static int copy_edit(void *ctx, const struct record *cur, struct value cur_value,
-                     struct draft *next)
+bool move_may_replace(const struct move *m, const struct record *source,
+                      const struct record *target)
 {
-    struct copy *c = (struct copy *)ctx;
-    bool live = record_is_live(cur);
-    bool other = live && !record_same_write(c->mine, cur);
-    bool same = live && is_copy(c->rec, cur, c->dir);
+    return m->over == MOVE_OVER_ANY ||
+           (m->over == MOVE_OVER_COPY && is_copy(source, target, prefix_is_marker(m->from)));
+}
 
-    (void)cur_value;
-    if (other && (c->over == MOVE_OVER_NOTHING || (c->over == MOVE_OVER_COPY && !same)))
+void move_set_times(const struct move *m, const struct record *target, struct record *moved)
+{
+    if (prefix_is_marker(m->from) && record_is_live(target) && is_copy(moved, target, true) &&
+        target->ctime_ns > moved->ctime_ns) {
+        moved->mtime_ns = target->mtime_ns;
+        moved->ctime_ns = target->ctime_ns;
+    } else if (m->over != MOVE_OVER_COPY) { /* moving a directory does not change what is in it */
+        moved->ctime_ns = attr_now_ns();
+    }
+}
+
+struct renaming {
+    const struct move *move;
+    struct moved result; /* of the last try */
+};
+
+static int check_source(void *ctx, const struct record *source)
+{
+    const struct move *m = ((struct renaming *)ctx)->move;
+
+    return m->only_version && ballot_cmp(source->version, m->version) != 0 ? -ECANCELED : 0;
+}
+
+static int edit_target(void *ctx, const struct record *source, const struct record *target,
+                       struct record *next)
+{
+    struct renaming *r = ctx;
+
+    r->result = (struct moved){.file.from_value_id = record_value_id(source),
+                               .replaced = record_is_live(target),
+                               .file_id = record_file_id(source)};
+    if (r->result.replaced && !move_may_replace(r->move, source, target))
         return -EEXIST;
-    c->replaced = other;
-    next->rec.generation = record_generation(c->rec);
-    next->rec.mode = c->rec->mode;
-    next->rec.uid = c->rec->uid;
-    next->rec.gid = c->rec->gid;
-    next->rec.rdev = c->rec->rdev;
-    next->rec.mtime_ns = c->rec->mtime_ns;
-    next->rec.atime_ns = c->rec->atime_ns;
-    /* Moving a directory does not change what is in it. */
-    next->rec.ctime_ns = c->over == MOVE_OVER_COPY ? c->rec->ctime_ns : attr_now_ns();
-    if (c->dir && same && cur->ctime_ns > c->rec->ctime_ns) {
-        next->rec.mtime_ns = cur->mtime_ns;
-        next->rec.ctime_ns = cur->ctime_ns;
-    }
-    next->rec.attrs = c->rec->attrs;
-    /* A copy that is already there is stored anew, too. That makes it ours, and whoever made it
-     * will not take it back, see give_up(). */
-    next->patch = &c->patch;
+    move_set_times(r->move, target, next);
     return 0;
-}
-
-/* Reads the key that is to be moved. again: the caller's knowledge of it is out of date. */
-static int read_source(struct fs *fs, struct caller *who, const struct move *m, bool again,
-                       struct read_result *out)
-{
-    struct read_args args = {.key = m->from,
-                             .want_value = true,
-                             .length = m->size <= INLINE_VALUE_MAX ? INLINE_VALUE_MAX : 0,
-                             .pin = again ? BALLOT_NONE : m->version};
-    int err;
-
-    if (!again && m->read != NULL && !ballot_is_none(m->read->rec.rec.version)) {
-        *out = *m->read;
-        *m->read = (struct read_result){0};
-        return 0;
-    }
-    err = core_read(fs, who, &args, out);
-    if (err == -ESTALE && !ballot_is_none(args.pin)) {
-        read_result_fini(out);
-        *out = (struct read_result){0};
-        args.pin = BALLOT_NONE;
-        err = core_read(fs, who, &args, out);
-    }
-    return err == 0 && !record_is_live(&out->rec.rec) ? -ENOENT : err;
-}
-
-/* Copies the key, then deletes the old one unless it has changed meanwhile: -ECANCELED. */
-static int try_move(struct fs *fs, struct caller *who, const struct move *m, bool again,
-                    struct tries *t)
-{
-    struct read_result got = {0};
-    struct write_result res[2] = {{0}};
-    int err = read_source(fs, who, m, again, &got);
-
-    if (err == 0) {
-        struct extent all = {.length = got.rec.rec.size, .source = got.snapshot};
-        struct copy c = {.rec = &got.rec.rec,
-                         .patch = {0, all.length, &all, all.length > 0},
-                         .over = m->over,
-                         .mine = &t->mine.rec,
-                         .dir = m->from.len > 0 && m->from.data[m->from.len - 1] == '/'};
-        struct deletion d = {.only = &got.rec.rec};
-        struct write_args writes[2] = {
-            {.key = m->to, .edit = copy_edit, .ctx = &c},
-            {.key = m->from, .edit = deletion_edit, .ctx = &d},
-        };
-
-        err = core_write_then(fs, who, writes, res);
-        if (res[0].err == 0) {
-            t->replaced = t->replaced || c.replaced;
-            snapshot_unref(t->snapshot);
-            t->snapshot = snapshot_ref(res[0].snapshot);
-            record_copy_fini(&t->copied);
-            record_copy_fini(&t->mine);
-            t->copied = got.rec;
-            got.rec = (struct record_copy){0};
-            if (res[0].rec_is != WRITE_SUPERSEDED) { /* else others have replaced it already */
-                t->mine = res[0].rec;
-                res[0].rec = (struct record_copy){0};
-            }
-        }
-    }
-    write_result_fini(&res[0]);
-    write_result_fini(&res[1]);
-    read_result_fini(&got);
-    return err == -ESTALE ? -ECANCELED : err; /* the value was replaced before it was copied */
-}
-
-/*
- * Somebody else moved or deleted the key while we copied it, so it is not ours to move. Deletes our
- * copy if it still is ours. But if it replaced something, that cannot be brought back: then it
- * stays, and both movers have the file.
- */
-static int give_up(struct fs *fs, struct caller *who, struct span to, const struct record *mine,
-                   bool replaced)
-{
-    int err = replaced ? -ECANCELED : key_delete(fs, who, to, mine);
-
-    if (err == -ECANCELED) /* the copy stays, or others have gone on with it */
-        return 0;
-    return err == 0 ? -ENOENT : err;
 }
 
 int key_move(struct fs *fs, struct caller *who, const struct move *m, struct moved *out)
 {
-    uint64_t until_us = core_now_us() + TRIES_LIMIT_US;
-    struct tries t = {0};
-    bool again = false;
+    struct renaming r = {.move = m};
+    struct rename_args args = {
+        .from = m->from, .to = m->to, .check = check_source, .edit = edit_target, .ctx = &r};
+    struct write_result res = {0};
     int err;
 
-    do {
-        err = try_move(fs, who, m, again, &t);
-        if (err == -ENOENT && !ballot_is_none(t.mine.rec.version))
-            err = give_up(fs, who, m->to, &t.mine.rec, t.replaced);
-        again = true;
-    } while (err == -ECANCELED && core_now_us() < until_us); /* written meanwhile: try again */
+    if (format1_moves(fs))
+        return format1_key_move(fs, who, m, out);
+    err = core_rename(fs, who, &args, &res);
+    if (err == 0 && res.rec_is != WRITE_SUPERSEDED) {
+        r.result.file.to = found_file(fs, &res.rec.rec);
+        r.result.file.snapshot = snapshot_ref(res.snapshot);
+    }
     if (err == 0)
-        *out = (struct moved){.file = {.from_value_id = record_value_id(&t.copied.rec),
-                                       .to = found_file(fs, &t.mine.rec),
-                                       .snapshot = snapshot_ref(t.snapshot)},
-                              .replaced = t.replaced};
-    snapshot_unref(t.snapshot);
-    record_copy_fini(&t.copied);
-    record_copy_fini(&t.mine);
-    return err == -ECANCELED ? -EBUSY : err;
+        *out = r.result;
+    write_result_fini(&res);
+    return err;
 }

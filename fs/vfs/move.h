@@ -1,8 +1,6 @@
 /*
- * move.h - moves one key to another name. The cluster cannot rename a key, so its record is copied,
- * and the old one deleted unless it has changed meanwhile; then it is copied again. Whenever this
- * stops, the key is whole under its old name, its new one, or both. The copy keeps the
- * generation, and shares the blocks on the replicas that the two keys have in common.
+ * move.h - moves one key to another name. It keeps its generation, and shares its blocks on the
+ * replicas that the two keys have in common.
  */
 #ifndef KVFS_FS_VFS_MOVE_H
 #define KVFS_FS_VFS_MOVE_H
@@ -13,12 +11,13 @@
 enum move_over {
     MOVE_OVER_ANY,
     MOVE_OVER_NOTHING,
-    MOVE_OVER_COPY, /* only a copy that an interrupted move of the same key left */
+    MOVE_OVER_COPY, /* only a copy that an interrupted move in format 1 left */
 };
 
 struct moved {
     struct file_move file; /* the caller unrefs its snapshot */
     bool replaced;         /* it replaced something */
+    uint64_t file_id;      /* record_file_id() of what has moved; 0: not known */
 };
 
 struct move {
@@ -28,6 +27,7 @@ struct move {
      * And the size of its value. */
     struct ballot version;
     uint64_t size;
+    bool only_version; /* fail with -ECANCELED if the key has another */
     /* The key, if the caller has just read it: the first try copies that, and takes it over. NULL,
      * or without a version: the caller has not. */
     struct read_result *read;
@@ -36,9 +36,27 @@ struct move {
 /*
  * Moves the key; blocks. *out is set only on success. -ENOENT: there is no such key, or another
  * client moved or deleted it meanwhile: of several, exactly one gets it. -EEXIST: `over` does not
- * allow replacing the new name. -EBUSY: others kept writing to the key for ten seconds. -EHOSTDOWN
+ * allow replacing the new name. -EBUSY: others kept writing to the key. -EHOSTDOWN
  * and other errors of the cluster.
  */
 int key_move(struct fs *fs, struct caller *who, const struct move *m, struct moved *out);
+
+/*
+ * True if f, held under the old name, is what has moved. If another mount had renamed or replaced
+ * it before, its inode is superseded, so that it stays behind and follows its own forward.
+ */
+bool fs_is_moved_file(struct fs *fs, struct file *f, const struct moved *result);
+
+/* True if m->over lets `source` replace this live target. */
+bool move_may_replace(const struct move *m, const struct record *source,
+                      const struct record *target);
+/* Adjusts the times of *moved, which is the source's record on its way to replace `target`. */
+void move_set_times(const struct move *m, const struct record *target, struct record *moved);
+
+/* move_format1.c. If format1_moves(), the others stand in for key_move(), dir_claim_and_move(). */
+bool format1_moves(struct fs *fs);
+int format1_key_move(struct fs *fs, struct caller *who, const struct move *m, struct moved *out);
+int format1_tree_move(struct fs *fs, struct caller *who, struct span from, struct span to,
+                      bool noreplace);
 
 #endif

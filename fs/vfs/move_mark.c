@@ -4,14 +4,13 @@
 #include <errno.h>
 
 #include "common/base/limits.h"
+#include "fs/vfs/dir_claim.h"
 
 #define TRIES_MAX 16
-#define ATTR_OVERHEAD 16u /* an attribute takes a few bytes beside its name and value */
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-static int read_marker(struct fs *fs, struct caller *who, struct span prefix,
-                       struct record_copy *out)
+int marker_read(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *out)
 {
     struct read_args args = {.key = prefix};
     struct read_result res = {0};
@@ -26,9 +25,7 @@ static int read_marker(struct fs *fs, struct caller *who, struct span prefix,
     return err;
 }
 
-/* Reads the number and the old prefix in the marker of a new directory. False: it has none. *from
- * borrows from the marker. */
-static bool moving_of(const struct record *marker, uint64_t *number, struct span *from)
+bool move_mark_of(const struct record *marker, uint64_t *number, struct span *from)
 {
     struct span value;
     struct cursor c;
@@ -39,7 +36,7 @@ static bool moving_of(const struct record *marker, uint64_t *number, struct span
     c = cursor_of(value);
     *number = cursor_u64(&c);
     *from = cursor_bytes(&c, cursor_left(&c));
-    return c.err == 0;
+    return c.err == 0 && prefix_is_marker(*from) && from->len <= KEY_LEN_MAX;
 }
 
 static bool is_rest_of(const struct record *marker, uint64_t number)
@@ -47,7 +44,7 @@ static bool is_rest_of(const struct record *marker, uint64_t number)
     struct span from;
     uint64_t told;
 
-    return moving_of(marker, &told, &from) && told == number;
+    return move_mark_of(marker, &told, &from) && told == number;
 }
 
 /* Returns 1 if another directory is still moving to the one that has this marker, else 0, or an
@@ -59,9 +56,9 @@ static int is_taken(struct fs *fs, struct caller *who, const struct record *mark
     uint64_t number;
     int err;
 
-    if (!moving_of(marker, &number, &from))
+    if (!move_mark_of(marker, &number, &from))
         return 0;
-    err = read_marker(fs, who, from, &source);
+    err = marker_read(fs, who, from, &source);
     if (err == 0)
         err = record_is_live(&source.rec) && source.rec.rdev == number;
     record_copy_fini(&source);
@@ -71,12 +68,12 @@ static int is_taken(struct fs *fs, struct caller *who, const struct record *mark
 int move_mark_is_rest(struct fs *fs, struct caller *who, struct span from, struct span to)
 {
     struct record_copy marker = {0}, source = {0};
-    int err = read_marker(fs, who, to, &marker);
+    int err = marker_read(fs, who, to, &marker);
     struct span told;
     uint64_t number;
 
-    if (err == 0 && moving_of(&marker.rec, &number, &told)) {
-        err = read_marker(fs, who, from, &source);
+    if (err == 0 && move_mark_of(&marker.rec, &number, &told)) {
+        err = marker_read(fs, who, from, &source);
         if (err == 0)
             err = record_is_live(&source.rec) && source.rec.rdev == number;
     }
@@ -87,16 +84,22 @@ int move_mark_is_rest(struct fs *fs, struct caller *who, struct span from, struc
 
 /* --- the old name ----------------------------------------------------------------------------- */
 
+struct numbering {
+    const struct fs *fs;
+    const struct record *seen;
+};
+
 static int number_edit(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
-    const struct fs *fs = (const struct fs *)ctx;
+    const struct numbering *n = ctx;
+    const struct fs *fs = n->fs;
     struct meta m = record_is_live(cur) ? meta_of_record(&fs->defaults, cur, true)
                                         : meta_of_implicit_dir(&fs->defaults, attr_now_ns());
     uint64_t number = meta_new(m.mode, 0, m.uid, m.gid, 0).ino;
 
     (void)cur_value;
-    if (record_is_live(cur) && cur->rdev != 0)
+    if (record_is_live(cur) ? cur->rdev != 0 : cur->seq != n->seen->seq)
         return -EALREADY;
     if (number == 0)
         return -EIO; /* no random numbers */
@@ -113,13 +116,18 @@ static int number_edit(void *ctx, const struct record *cur, struct value cur_val
 
 int move_mark_source(struct fs *fs, struct caller *who, struct span from, struct record_copy *out)
 {
-    struct write_args args = {.key = from, .edit = number_edit, .ctx = fs};
-    int err = read_marker(fs, who, from, out);
+    struct numbering n = {fs, &out->rec};
+    struct write_args args = {.key = from, .edit = number_edit, .ctx = &n};
+    int err = marker_read(fs, who, from, out);
 
     while (err == 0 && (!record_is_live(&out->rec) || out->rec.rdev == 0)) {
         struct write_result res = {0};
+        struct found found;
 
-        err = core_write(fs, who, &args, &res);
+        if (out->rec.flags & RECORD_TOMBSTONE) /* it may just have been moved */
+            err = key_find_dir(fs, who, from, READ_MAJORITY, &found);
+        if (err == 0)
+            err = core_write(fs, who, &args, &res);
         if (err == -EALREADY) /* another mount was faster: this is its marker */
             err = 0;
         if (err == 0) {
@@ -134,19 +142,21 @@ int move_mark_source(struct fs *fs, struct caller *who, struct span from, struct
 
 /* --- the new name ----------------------------------------------------------------------------- */
 
-/* Copies all attributes but MOVE_ATTR. */
-static int other_attrs(struct span list, struct buf *out)
+int marker_set_attr(struct span list, const char *which, struct span to, struct buf *out)
 {
     struct span name, value;
     enum attr_kind kind;
     size_t pos = 0;
     int err;
 
+    buf_clear(out);
     while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
-        if (kind != ATTR_XATTR || !span_eq(name, span_str(MOVE_ATTR)))
+        if (kind != ATTR_XATTR || !span_eq(name, span_str(which)))
             attr_add(out, kind, name, value);
     }
-    return err < 0 ? err : out->err;
+    if (to.len > 0)
+        attr_add(out, ATTR_XATTR, span_str(which), to);
+    return err < 0 ? err : out->len > ATTRS_LEN_MAX ? -ENOSPC : out->err;
 }
 
 struct claim {
@@ -182,18 +192,13 @@ static int claim(struct fs *fs, struct caller *who, struct span from, struct spa
     struct write_args args = {.key = to, .edit = claim_edit, .ctx = &c};
     struct buf attrs = {0}, told = {0};
     struct write_result res = {0};
-    int err = other_attrs(source->attrs, &attrs);
+    int err;
 
     buf_u64(&told, source->rdev);
     buf_add_span(&told, from);
+    err = told.err;
     if (err == 0)
-        err = told.err;
-    if (err == 0 && attrs.len + told.len + sizeof(MOVE_ATTR) + ATTR_OVERHEAD > ATTRS_LEN_MAX)
-        err = -ENOSPC;
-    if (err == 0) {
-        attr_add(&attrs, ATTR_XATTR, span_str(MOVE_ATTR), buf_span(&told));
-        err = attrs.err;
-    }
+        err = marker_set_attr(source->attrs, MOVE_ATTR, buf_span(&told), &attrs);
     c.attrs = buf_span(&attrs);
     if (err == 0)
         err = core_write(fs, who, &args, &res);
@@ -208,12 +213,12 @@ static int mark_target_once(struct fs *fs, struct caller *who, struct span from,
                             const struct record *source, bool noreplace)
 {
     struct record_copy there = {0};
-    int err = read_marker(fs, who, to, &there);
+    int err = marker_read(fs, who, to, &there);
 
     if (err == 0 && is_rest_of(&there.rec, source->rdev))
         goto out;
     if (err == 0)
-        err = is_taken(fs, who, &there.rec);
+        err = dir_claim_of(to, &there.rec).id != 0 ? -ENOTEMPTY : is_taken(fs, who, &there.rec);
     if (err > 0)
         err = -ENOTEMPTY;
     if (err == 0)
@@ -239,6 +244,7 @@ int move_mark_target(struct fs *fs, struct caller *who, struct span from, struct
 
 struct arrival {
     const struct record *source;
+    bool unmark;
     struct buf attrs; /* of the last try */
 };
 
@@ -250,23 +256,24 @@ static int arrival_edit(void *ctx, const struct record *cur, struct value cur_va
 
     (void)cur_value;
     if (!is_rest_of(cur, a->source->rdev))
-        return -EALREADY;
-    buf_clear(&a->attrs);
-    err = other_attrs(cur->attrs, &a->attrs);
-    next->rec.attrs = buf_span(&a->attrs);
+        return cur->rdev == a->source->rdev ? -EALREADY : -ENOENT;
+    err = marker_set_attr(cur->attrs, MOVE_ATTR, span_of(NULL, 0), &a->attrs);
+    if (a->unmark)
+        next->rec.attrs = buf_span(&a->attrs);
     next->rec.rdev = a->source->rdev;
     next->same_value = true;
     return err;
 }
 
-int move_mark_done(struct fs *fs, struct caller *who, struct span to, const struct record *source)
+int move_mark_done(struct fs *fs, struct caller *who, struct span to, const struct record *source,
+                   bool unmark)
 {
-    struct arrival a = {.source = source};
+    struct arrival a = {.source = source, .unmark = unmark};
     struct write_args args = {.key = to, .edit = arrival_edit, .ctx = &a};
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 
     write_result_fini(&res);
     buf_fini(&a.attrs);
-    return err == -EALREADY ? 0 : err;
+    return err;
 }

@@ -18,8 +18,16 @@
 /* Hidden: neither user.* nor anything else that programs know. */
 #define MOVE_ATTR "kvfs.moving"
 
+/* Replaces *out by the marker, which need not be live. Blocks; errors are those of the cluster. */
+int marker_read(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *out);
+/* Makes *out the list with one attribute set, or removed if `to` is empty. -ENOSPC, -ENOMEM. */
+int marker_set_attr(struct span list, const char *which, struct span to, struct buf *out);
+/* Reads the number and the old prefix in the marker of a new directory. False: it has none. *from
+ * borrows from the marker. */
+bool move_mark_of(const struct record *marker, uint64_t *number, struct span *from);
+
 /* Reads the marker of the directory that is to move, after storing one, or giving it a number, if
- * need be. *out: {0} before, for record_copy_fini() afterwards. Errors are those of the cluster. */
+ * need be. *out: {0} before, for record_copy_fini() afterwards. -ENOENT: it does not exist. */
 int move_mark_source(struct fs *fs, struct caller *who, struct span from, struct record_copy *out);
 /*
  * Makes `to` the directory that `from` moves to, or finds that it already is. source: the marker of
@@ -29,8 +37,10 @@ int move_mark_source(struct fs *fs, struct caller *who, struct span from, struct
  */
 int move_mark_target(struct fs *fs, struct caller *who, struct span from, struct span to,
                      const struct record *source, bool noreplace);
-/* Call when all keys have arrived and the old marker is gone. */
-int move_mark_done(struct fs *fs, struct caller *who, struct span to, const struct record *source);
+/* Call when all keys have arrived and the old marker is gone. unmark: also remove the attribute.
+ * -EALREADY: another caller has removed it. -ENOENT: the directory has left `to`. */
+int move_mark_done(struct fs *fs, struct caller *who, struct span to, const struct record *source,
+                   bool unmark);
 /* Returns 1 if `to` is the part of `from` that has arrived in an interrupted move, else 0, or an
  * error. */
 int move_mark_is_rest(struct fs *fs, struct caller *who, struct span from, struct span to);

@@ -35,6 +35,17 @@ static int hold_two(struct caller *who, struct file *a, struct file *b)
     return err;
 }
 
+bool fs_is_moved_file(struct fs *fs, struct file *f, const struct moved *result)
+{
+    struct file_status status = file_status(f);
+
+    if (!status.in_use || result->file_id == 0 || status.meta.ino == 0 ||
+        status.meta.ino == result->file_id)
+        return true;
+    inode_supersede(fs->inodes, file_inode(f));
+    return false;
+}
+
 /* m: all but the keys is set. */
 static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
                        const struct name *to, struct move *m)
@@ -42,6 +53,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
     struct span old = buf_span(&from->file), new = buf_span(&to->file);
     struct file *moved = NULL, *replaced = NULL;
     struct moved result = {0};
+    bool same;
     int err;
 
     if (span_eq(old, new)) /* one file: its plain name, and the one it had while hidden */
@@ -74,6 +86,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         err = file_retain(fs, who, replaced);
     if (err == 0)
         err = key_move(fs, who, m, &result);
+    same = err == 0 && fs_is_moved_file(fs, moved, &result);
     if (err == 0)
         err = inode_move(fs->inodes, old, new, INODE_FILE);
     /* Whoever looked the name up during the move may have taken this for the work of another mount,
@@ -82,7 +95,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         file_inode(replaced)->ousted = !result.replaced && !file_status(replaced).pending;
         inode_unlink(fs->inodes, file_inode(replaced));
     }
-    if (err == 0 && moved != NULL)
+    if (err == 0 && moved != NULL && same)
         file_moved(fs, moved, &result.file);
     snapshot_unref(result.file.snapshot);
     fs_unhold(fs, moved);

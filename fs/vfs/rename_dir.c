@@ -1,7 +1,7 @@
 /*
  * rename_dir.c - moves a directory. First its marker is copied, so that the new name is a directory
- * from then on; then all keys below it, several at a time, each copied before the old one is
- * deleted; and when nothing is left below, the old marker is deleted.
+ * from then on; then all keys below it, several at a time, and when nothing is left below, the old
+ * marker is deleted. dir_claim.h keeps the moves of other mounts out of the way.
  *
  * If the move is interrupted, there are two directories, whose markers tell that they belong
  * together (move_mark.h). Moving the old one to the new name once more moves the rest. So does
@@ -19,6 +19,7 @@
 
 #include "common/base/limits.h"
 #include "fs/file/file.h"
+#include "fs/vfs/dir_claim.h"
 #include "fs/vfs/move.h"
 #include "fs/vfs/move_mark.h"
 
@@ -31,6 +32,7 @@
 struct moving {
     struct fs *fs;
     struct caller *who;
+    const struct tree_move *tree;
     struct span from, to; /* prefixes */
     pthread_mutex_t lock; /* all below */
     pthread_cond_t changed;
@@ -101,6 +103,8 @@ static int move_held(struct fs *fs, struct caller *who, const struct move *m, st
     err = key_move(fs, who, &move, &result);
     if (err < 0)
         return err;
+    if (old_open && !fs_is_moved_file(fs, old, &result))
+        old = NULL;
     if (there_open)
         file_moved(fs, there, &result.file);
     if (old_open)
@@ -113,12 +117,25 @@ static int move_held(struct fs *fs, struct caller *who, const struct move *m, st
     return err;
 }
 
+/* Moves a key as another mount would: files that are open here follow it by themselves. */
+static int move_unheld(struct fs *fs, struct caller *who, const struct move *move)
+{
+    struct moved result = {0};
+    int err = key_move(fs, who, move, &result);
+
+    snapshot_unref(result.file.snapshot);
+    return err;
+}
+
 static int move_file(struct moving *m, struct caller *who, const struct move *move)
 {
     struct file *old = NULL, *there = NULL;
-    /* These waits end when the original caller is told to stop. */
-    int err = fs_hold_key(m->fs, m->who, move->from, &old);
+    int err;
 
+    if (m->tree->depth > 0)
+        return move_unheld(m->fs, who, move);
+    /* These waits end when the original caller is told to stop. */
+    err = fs_hold_key(m->fs, m->who, move->from, &old);
     if (err == 0)
         err = fs_hold_key(m->fs, m->who, move->to, &there);
     if (err == 0)
@@ -130,6 +147,11 @@ static int move_file(struct moving *m, struct caller *who, const struct move *mo
 
 static int move_below(struct moving *m, struct caller *who, const struct entry *e)
 {
+    struct move move = {.from = e->key,
+                        .over = MOVE_OVER_COPY,
+                        .version = e->version,
+                        .size = e->size,
+                        .only_version = m->tree->claim_id != 0};
     struct buf to = {0};
     int err;
 
@@ -138,13 +160,15 @@ static int move_below(struct moving *m, struct caller *who, const struct entry *
     err = to.err;
     if (err == 0 && to.len > KEY_LEN_MAX)
         err = -ENAMETOOLONG;
+    move.to = buf_span(&to);
     if (err == 0)
-        err = move_file(m, who,
-                        &(struct move){.from = e->key,
-                                       .to = buf_span(&to),
-                                       .over = MOVE_OVER_COPY,
-                                       .version = e->version,
-                                       .size = e->size});
+        err = move_file(m, who, &move);
+    if (err == -ECANCELED) { /* written since it was listed, perhaps after the move had ended */
+        move.only_version = false;
+        err = dir_claim_check(m->fs, who, m->tree);
+        if (err == 0)
+            err = move_file(m, who, &move);
+    }
     if (err == -ENOENT)
         err = 0; /* gone since it was listed */
     buf_fini(&to);
@@ -173,11 +197,28 @@ static void *move_some(void *arg)
     return NULL;
 }
 
+/* Checks that the page was listed under the claim, and ends the moves of its subdirectories. */
+static int check_claims(struct moving *m, const struct list_result *page)
+{
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    int err = dir_claim_check(m->fs, m->who, m->tree);
+    struct entry e;
+
+    while (err == 0 && entry_next(&c, &e) > 0) {
+        if (prefix_is_marker(e.key) && !e.no_xattrs && e.key.len > m->from.len)
+            err = dir_claim_settle(m->fs, m->who, e.key, m->tree->depth);
+    }
+    return err;
+}
+
 static int move_page(struct moving *m, const struct list_result *page)
 {
     pthread_t threads[MOVE_THREADS];
     unsigned n = 0, want = page->n < MOVE_THREADS ? page->n : MOVE_THREADS;
+    int err = m->tree->claim_id != 0 ? check_claims(m, page) : 0;
 
+    if (err < 0)
+        return err;
     m->entries = cursor_of(buf_span(&page->entries));
     while (n < want && pthread_create(&threads[n], NULL, move_some, m) == 0)
         n++;
@@ -235,6 +276,19 @@ static int move_all(struct moving *m)
     return err;
 }
 
+int move_keys(struct fs *fs, struct caller *who, const struct tree_move *tree)
+{
+    struct moving m = {.fs = fs, .who = who, .tree = tree, .from = tree->from, .to = tree->to};
+    int err;
+
+    pthread_mutex_init(&m.lock, NULL);
+    pthread_cond_init(&m.changed, NULL);
+    err = move_all(&m);
+    pthread_cond_destroy(&m.changed);
+    pthread_mutex_destroy(&m.lock);
+    return err;
+}
+
 static int check_page(struct moving *m, const struct list_result *page)
 {
     struct cursor c = cursor_of(buf_span(&page->entries));
@@ -258,30 +312,12 @@ static int move_tree(struct fs *fs, struct caller *who, struct span from, struct
                      bool noreplace)
 {
     struct moving m = {.fs = fs, .who = who, .from = from, .to = to};
-    struct record_copy source = {0};
     int err = check_lengths(&m);
 
-    if (err == 0)
-        err = move_mark_source(fs, who, from, &source);
-    if (err == 0)
-        err = move_mark_target(fs, who, from, to, &source.rec, noreplace);
-    if (err == 0) {
-        pthread_mutex_init(&m.lock, NULL);
-        pthread_cond_init(&m.changed, NULL);
-        err = move_all(&m);
-        pthread_cond_destroy(&m.changed);
-        pthread_mutex_destroy(&m.lock);
-    }
-    if (err == 0)
-        err = key_delete(fs, who, from, NULL);
-    if (err == 0 || err == -ENOENT) {
-        /* If this fails, the attribute stays; whoever reads it sees that the old marker is gone,
-         * and ignores it. */
-        (void)move_mark_done(fs, who, to, &source.rec);
-        err = 0;
-    }
-    record_copy_fini(&source);
-    return err;
+    if (err < 0)
+        return err;
+    return (format1_moves(fs) ? format1_tree_move : dir_claim_and_move)(fs, who, from, to,
+                                                                        noreplace);
 }
 
 /* --- open files ------------------------------------------------------------------------------- */

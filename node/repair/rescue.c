@@ -319,6 +319,7 @@ static struct op *ask_all(struct rescue *r)
     struct read_args args = {
         .key = buf_span(&r->key),
         .want_value = !r->search.is_tree,
+        .raw = true,
         .length = r->plan.size > CHUNK_SIZE ? r->plan.size : CHUNK_SIZE, /* it may be a tree */
         .timeout_ms = repair_timeout_ms(r->plan.size),
     };

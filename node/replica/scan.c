@@ -153,7 +153,7 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
         bool live;
 
         entry_here(r, it, true, &here);
-        live = here.flags == 0;
+        live = here.flags == 0 || here.flags == ENTRY_INTENT;
         if (err == 0 && (!any || live || (here.flags == ENTRY_DAMAGED && !damaged)))
             err = keep_entry(&here, own, e);
         if (err < 0)

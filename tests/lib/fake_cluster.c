@@ -527,6 +527,15 @@ int cluster_write_then(struct cluster *c, const struct write_args args[2], struc
                                                       : cluster_write(c, &args[1], w, &out[1]);
 }
 
+/* This cluster reports format 1, in which a mount copies and deletes. */
+int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
+                   struct write_result *out)
+{
+    (void)c, (void)args, (void)w;
+    *out = (struct write_result){.err = -EOPNOTSUPP, .certain = true};
+    return out->err;
+}
+
 void fake_cluster_hold(struct cluster *c)
 {
     c->holds = true;

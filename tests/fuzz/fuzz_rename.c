@@ -1,0 +1,73 @@
+/*
+ * fuzz_rename.c - the rename notes of a record, and the attributes of a directory that is moving.
+ *
+ * Input: an encoded list of notes, which also serves as the value of those attributes.
+ */
+#include "tests/fuzz/fuzz.h"
+
+#include "common/proto/rename_note.h"
+#include "fs/vfs/dir_claim.h"
+#include "fs/vfs/move_mark.h"
+
+static void check_round_trip(const struct record *rec)
+{
+    struct buf notes = {0}, bytes = {0};
+    struct record again;
+    struct note n;
+
+    for (struct cursor c = cursor_of(rec->notes); note_next(&c, &n);)
+        note_add(&notes, &n);
+    record_encode(&bytes, span_str("key"), rec);
+    CLAIM(record_decode(buf_span(&bytes), span_str("key"), &again) == 0);
+    CLAIM(again.flags == rec->flags && span_eq(again.notes, buf_span(&notes)));
+    buf_fini(&notes);
+    buf_fini(&bytes);
+}
+
+static void check_resolved(const struct record *rec, struct span target, bool moved)
+{
+    struct record_copy copy;
+    struct span to;
+
+    CLAIM(record_copy(rec, &copy) == 0 && record_resolve(&copy, moved) == 0);
+    CLAIM(record_is_live(&copy.rec) != moved && notes_count(copy.rec.notes, NOTE_INTENT) == 0);
+    CLAIM(notes_count(copy.rec.notes, NOTE_RECEIPT) == notes_count(rec->notes, NOTE_RECEIPT));
+    CLAIM(ballot_cmp(record_fence(&copy.rec), record_fence(rec)) == 0);
+    CLAIM(!moved || (record_forward(&copy.rec, record_file_id(rec), &to) && span_eq(to, target)));
+    check_round_trip(&copy.rec);
+    record_copy_fini(&copy);
+}
+
+static void check_marker(struct span value)
+{
+    struct record marker = {.version = {1, 1}};
+    struct span from = span_str("a/");
+    struct buf attrs = {0};
+    struct dir_claim claim;
+    uint64_t number;
+
+    attr_add(&attrs, ATTR_XATTR, span_str(CLAIM_ATTR), value);
+    attr_add(&attrs, ATTR_XATTR, span_str(MOVE_ATTR), value);
+    marker.attrs = buf_span(&attrs);
+    claim = dir_claim_of(from, &marker);
+    CLAIM(claim.id == 0 || (prefix_is_marker(claim.to) && !span_has_prefix(claim.to, from)));
+    CLAIM(!move_mark_of(&marker, &number, &from) || prefix_is_marker(from));
+    buf_fini(&attrs);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct record rec = {.version = {1, 1}, .generation = 1, .notes = span_of(data, size)};
+    struct note intent;
+
+    if (size <= ATTR_VALUE_LEN_MAX)
+        check_marker(span_of(data, size));
+    if (!notes_are_well_formed(rec.notes))
+        return 0;
+    check_round_trip(&rec);
+    if (record_intent(&rec, &intent)) {
+        check_resolved(&rec, intent.key, false);
+        check_resolved(&rec, intent.key, true);
+    }
+    return 0;
+}
