@@ -267,7 +267,7 @@ static void texts_are_cut_short_and_made_printable_in_messages(void **state)
     assert_int_equal(parse("", &err), -EINVAL);
     assert_int_equal(parse("{\"a\\n\\u00e4\": 1}", &err), -EINVAL);
     assert_string_equal(
-        err.msg, "c.json: unknown field \"a\\n\\u00E4\": 1, the nearest known one is \"hash\"");
+        err.msg, "c.json: unknown field \"a\\n\\u00E4\": 1, the nearest known one is \"auth\"");
     assert_int_equal(
         parse("{\"nodes\": \"0123456789012345678901234567890123456789012345678901234567890123456789"
               "0123456789\"}",
