@@ -16,7 +16,7 @@
  * kv-deadlines ends connections that are late, kv-watchers wakes watching clients, kv-store-watch
  * probes the store, kv-scrub walks over it. The cluster's I/O threads coordinate client requests
  * and reply to them; the first one also runs the repair. The store has threads of its own.
- * kv-keyring refreshes the accepted tokens.
+ * kv-collect frees unreferenced blocks. kv-keyring refreshes the accepted tokens.
  * kv-credentials reloads certificates and the token.
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
@@ -282,6 +282,16 @@ static int open_changes(struct service *s, struct err *err)
     return r == 0 ? 0 : err_set(err, r, "cannot keep changes: %s", strerror(-r));
 }
 
+/* Clients do not learn the lease time: they renew at a pace that suits the default. */
+static void warn_of_short_lease(uint64_t lease_s)
+{
+    if (lease_s != 0 && lease_s < BLOCK_LEASE_MS / 1000)
+        log_event(LOG_LEVEL_WARN, "short-block-lease",
+                  "effect=\"clients assume %u s: open files and uploads may fail with ESTALE\" "
+                  "remedy=\"omit --block-lease outside tests\"",
+                  BLOCK_LEASE_MS / 1000);
+}
+
 static int open_replica(struct node *n, struct err *err)
 {
     struct service *s = &n->service;
@@ -311,6 +321,7 @@ static int open_replica(struct node *n, struct err *err)
     };
     int r;
 
+    warn_of_short_lease(n->opts.block_lease_s);
     if (getrandom(&opts.seed, sizeof(opts.seed), 0) != (ssize_t)sizeof(opts.seed))
         return err_set(err, -EIO, "no randomness: %s", strerror(errno));
     r = upkeep_new(&upkeep, &s->upkeep);
