@@ -178,6 +178,13 @@ static int deliver(struct flattening *f)
     return 0;
 }
 
+/* A missing directory must not look like a missing key. */
+static int spool_failed(struct flattening *f, int err)
+{
+    return err_set(&f->job.why, err == -ENOENT ? -EIO : err, "temporary file in %s: %s",
+                   spool_get_dir(), strerror(-err));
+}
+
 static void start_batch(struct flattening *f)
 {
     struct output *o = f->out;
@@ -209,8 +216,7 @@ static void flatten_step(struct job *job)
     if (atomic_load(&o->refs) > 1)
         op_wake_at(&job->op, transport_now_us(job->op.c->opts.transport) + WORKER_POLL_US);
     else if (o->err < 0)
-        job_finish(job, err_set(&job->why, o->err, "temporary file in %s: %s", spool_get_dir(),
-                                strerror(-o->err)));
+        job_finish(job, spool_failed(f, o->err));
     else if (f->at < o->size)
         start_batch(f);
     else
