@@ -28,6 +28,7 @@ struct blob *buffer_pool_get(struct buffer_pool *p, size_t len)
     assert(len <= BLOCK_LIST_LEN_MAX);
     if (len < POOLED_LEN_MIN)
         return blob_new(len);
+    atomic_store(&p->used, true);
     for (unsigned i = 0; i < BUFFER_POOL_SPARES && data == NULL; i++)
         data = atomic_exchange(&p->spares[i], NULL);
     if (data == NULL)
@@ -42,4 +43,10 @@ void buffer_pool_trim(struct buffer_pool *p)
 {
     for (unsigned i = 0; i < BUFFER_POOL_SPARES; i++)
         free(atomic_exchange(&p->spares[i], NULL));
+}
+
+void buffer_pool_tick(struct buffer_pool *p)
+{
+    if (!atomic_exchange(&p->used, false))
+        buffer_pool_trim(p);
 }

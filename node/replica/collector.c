@@ -291,7 +291,7 @@ uint64_t replica_collect(struct replica *r)
     start_us = now_us(c);
     if (start_us >= c->next_tick_us) {
         c->next_tick_us = start_us + tick_us;
-        buffer_pool_trim(&r->buffers);
+        buffer_pool_tick(&r->buffers);
         expire_leases(c);
     }
     if (step_locked(c))
