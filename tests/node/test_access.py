@@ -154,6 +154,13 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
         eq((refusal.status, refusal.headers["WWW-Authenticate"]), (401, 'Bearer realm="kvfs"'))
         eq(c.call("reader", "GET", "/nothing").status, 404)
 
+    with t.claim("a prefix token may send a stored block again, but not other bytes with its checksum"):
+        # These first bytes zero a product in XXH3, which then ignores the next eight.
+        real, forged = (bytes.fromhex("b8fe6c3923a44bbe") + text + bytes(16) for text in (b"original", b"tampered"))
+        eq(wire.block_ref(real), wire.block_ref(forged))
+        eq(c.send("admin", "STAGE", b"other", value=real).status, 200)
+        eq([c.send("team-writer", "STAGE", b"team/m", value=v).status for v in (real, forged)], [200, 403])
+
     with t.claim("a ballot far ahead of the clock is refused, unless an admin has led the cluster there"):
         year = 365 * 86400
         for kind in ("PREPARE", "ACCEPT"):

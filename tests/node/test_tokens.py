@@ -1,12 +1,13 @@
 """test_tokens.py - the life of tokens: securing a cluster, creation, rotation, revocation, outages."""
 import json
 import os
+import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Gateway, Threads, connect, eq, meanwhile, soon  # noqa: E402
+from kvtest import Claims, Gateway, Threads, connect, eq, meanwhile, need_root, soon  # noqa: E402
 from tokens import TokenCluster, bearer, new_token  # noqa: E402
 
 BASE = 26410
@@ -35,6 +36,16 @@ def watch(name, query=""):
     stream = conn.getresponse()
     assert b"latest" in stream.readline()
     return stream
+
+
+def warns(address, **auth):
+    """Whether a node warns at its start, in a network namespace of its own."""
+    c.config_path.write_text(json.dumps({**c.config, "auth": {**c.config["auth"], **auth}}))
+    command = ["unshare", "--net", *c.command(1, ["--listen", f"{address}:{c.port(1)}"])]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as node:
+        line = next(s for s in node.stderr if " no-authentication " in s or " listening " in s)
+        node.kill()
+    return " no-authentication " in line
 
 
 def next_key(stream):
@@ -128,3 +139,8 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
         texts += [f.read_bytes() for f in c.dir.rglob("*") if f.is_file() and f.suffix != ".token"
                   and f.stat().st_size < 32 << 20]
         eq([name for name, token in c.tokens.items() if token and any(token.encode() in x for x in texts)], [])
+
+    with t.claim("a node warns if it admits anonymous requests beyond loopback"):
+        need_root()
+        assert " no-authentication " not in c.log(1)
+        eq((warns("0.0.0.0", allow_anonymous=True), warns("0.0.0.0")), (True, False))
