@@ -95,6 +95,7 @@ struct read_args {
     struct ballot at_least; /* a single replica with an older version counts as having none */
     uint32_t timeout_ms;    /* 0: the client's */
     bool raw;               /* return the record as stored, even with a rename intent */
+    bool resolve;           /* first finish the renames that the record names */
     /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
     uint64_t file;
 };

@@ -23,6 +23,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/client/delegate.h"
 
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
@@ -337,6 +338,30 @@ static void read_settle_by_write(struct read_op *rd)
         rd->sub->parent = &rd->op;
 }
 
+static void on_delegated(void *arg, int err, const struct err *why)
+{
+    struct read_op *rd = arg;
+
+    rd->sub = NULL;
+    rd->res.why = *why;
+    if (rd->ending != 0 || err < 0)
+        read_finish(rd, rd->ending != 0 ? rd->ending : err);
+    else
+        read_settled(rd);
+}
+
+/* Called when our token may not store the newest record. */
+static void read_settle_by_node(struct read_op *rd)
+{
+    round_drop(&rd->op);
+    op_wake_at(&rd->op, UINT64_MAX);
+    value_fini(&rd->res.value);
+    rd->res.followed = false; /* other replicas may decide */
+    rd->sub = delegate_settle(&rd->op, &rd->res.rec, on_delegated, rd);
+    if (rd->sub == NULL)
+        read_finish(rd, -ENOMEM);
+}
+
 /* Sends the newest record to the healthy replicas that the round left out. False: none. */
 static bool read_repair_rest(struct read_op *rd, struct round *r)
 {
@@ -355,7 +380,10 @@ static void on_mended(struct round *r, struct leg *leg)
     const struct tally *t = &r->tally;
     enum tally_state state = tally_state(t);
 
-    (void)leg;
+    if (leg->err == -EACCES) {
+        read_settle_by_node(rd);
+        return;
+    }
     if (state == TALLY_WAIT && tally_count(t, VOTE_YES) + tally_count(t, VOTE_ASKED) >= t->need)
         return;
     op_wake_at(&rd->op, UINT64_MAX);
@@ -743,6 +771,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;
     rd->peek = args->peek;
+    rd->resolve = args->resolve;
     rd->raw = args->raw || pinned;
     rd->file = args->file;
     rd->pin = args->pin;

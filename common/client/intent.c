@@ -1,6 +1,7 @@
 /* intent.c - removes the intents of renames. Any write does that, so this one changes nothing. */
 #include "common/client/intent.h"
 
+#include "common/client/delegate.h"
 #include "common/client/write.h"
 
 #define CLEAR_PAUSE_US 50000u
@@ -178,23 +179,48 @@ void intents_stop(struct client *c)
 struct confirmation {
     struct job job;
     struct cursor notes;
+    bool with_intent;
+    struct rename_ref ref; /* being cleared */
 };
+
+static void on_delegated(void *arg, int err, const struct err *why)
+{
+    struct confirmation *cf = arg;
+
+    if (err == 0)
+        intent_cleared(cf->job.op.c, cf->ref);
+    job_resume(cf, err, why);
+}
+
+static void on_cleared(void *arg, int err, const struct err *why)
+{
+    struct confirmation *cf = arg;
+
+    if (err == -EACCES && !cf->with_intent && !cf->job.ending)
+        job_await(&cf->job, delegate_resolve(&cf->job.op, on_delegated, cf));
+    else
+        job_resume(cf, err, why);
+}
 
 static void confirmation_step(struct job *job)
 {
+    struct confirmation *cf = (struct confirmation *)job;
+    struct span key = buf_span(&job->op.key);
     struct clearing *cl;
     struct note n;
 
     do {
-        if (!note_next(&((struct confirmation *)job)->notes, &n)) {
+        if (!note_next(&cf->notes, &n)) {
             job_finish(job, 0);
             return;
         }
-    } while (n.kind != NOTE_RECEIPT);
-    cl = clearing_new(job->op.c, (struct rename_ref){n.id, n.key, buf_span(&job->op.key)},
-                      RENAME_COMMITTED, CLEAR_CHECK);
+    } while (n.kind != NOTE_RECEIPT && !(n.kind == NOTE_INTENT && cf->with_intent));
+    cf->ref = n.kind == NOTE_RECEIPT ? (struct rename_ref){n.id, n.key, key}
+                                     : (struct rename_ref){n.id, key, n.key};
+    cl = clearing_new(job->op.c, cf->ref,
+                      n.kind == NOTE_RECEIPT ? RENAME_COMMITTED : RENAME_PENDING, CLEAR_CHECK);
     if (cl != NULL) {
-        cl->job.done = job_resume;
+        cl->job.done = on_cleared;
         cl->job.arg = job;
     }
     job_await(job, cl != NULL ? &cl->job.op : NULL);
@@ -216,4 +242,13 @@ struct op *receipts_confirm(struct op *parent, const struct record *target, job_
         return NULL;
     cf->notes = cursor_of(target->notes);
     return &cf->job.op;
+}
+
+struct op *notes_resolve(struct op *parent, const struct record *rec, job_done_fn *done, void *arg)
+{
+    struct op *op = receipts_confirm(parent, rec, done, arg);
+
+    if (op != NULL)
+        container_of(op, struct confirmation, job.op)->with_intent = true;
+    return op;
 }

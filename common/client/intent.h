@@ -30,5 +30,7 @@ void intents_stop(struct client *c);
 /* A job that clears the intents of the receipts under the parent's key, so that they may go. */
 struct op *receipts_confirm(struct op *parent, const struct record *target, job_done_fn *done,
                             void *arg);
+/* The same, which also removes the record's own intent, aborting a rename that stays pending. */
+struct op *notes_resolve(struct op *parent, const struct record *rec, job_done_fn *done, void *arg);
 
 #endif

@@ -2,6 +2,7 @@
  * read_intent.c - a READ that finds its key being renamed. It neither waits nor writes: the key is
  * gone if the target has the receipt, and otherwise still has its value.
  */
+#include "common/client/delegate.h"
 #include "common/client/intent.h"
 #include "common/client/read.h"
 
@@ -16,13 +17,36 @@ static void read_again(struct read_op *rd)
     op_wake_at(&rd->op, transport_now_us(rd->op.c->opts.transport));
 }
 
+static void on_resolved(void *arg, int err, const struct err *why)
+{
+    struct read_op *rd = arg;
+
+    rd->sub = NULL;
+    rd->res.why = *why;
+    if (rd->ending != 0 || err < 0)
+        read_finish(rd, rd->ending != 0 ? rd->ending : err);
+    else
+        read_again(rd);
+}
+
+static void await_resolution(struct read_op *rd, struct op *resolution)
+{
+    round_drop(&rd->op);
+    op_wake_at(&rd->op, UINT64_MAX);
+    rd->sub = resolution;
+    if (rd->sub == NULL)
+        read_finish(rd, -ENOMEM);
+}
+
 static void on_target_read(void *arg, struct read_result *target)
 {
     struct read_op *rd = arg;
     struct rename_ref intent = intent_in(&rd->op, &rd->res.rec.rec);
 
     rd->sub = NULL;
-    if (rd->ending != 0 || target->err < 0) {
+    if (rd->ending == 0 && target->err == -EACCES) {
+        await_resolution(rd, delegate_resolve(&rd->op, on_resolved, rd));
+    } else if (rd->ending != 0 || target->err < 0) {
         err_set(&rd->res.why, 0, "the key is being renamed; its new name: %s", target->why.msg);
         read_finish(rd, rd->ending != 0 ? rd->ending : target->err);
     } else if (record_outcome(&target->rec.rec, intent.id) == RENAME_COMMITTED) {
@@ -58,6 +82,11 @@ bool read_resolve_intent(struct read_op *rd)
     uint64_t age_us;
     bool moved;
 
+    if (rd->resolve) {
+        rd->resolve = false;
+        await_resolution(rd, notes_resolve(&rd->op, &rd->res.rec.rec, on_resolved, rd));
+        return false;
+    }
     if (rd->raw || ballot_is_none(intent.id))
         return true;
     moved = intent_meet(rd->op.c, intent, &age_us) == RENAME_COMMITTED;

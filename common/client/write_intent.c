@@ -4,6 +4,7 @@
  * builds on the resolved record, and so removes the intent in passing.
  */
 #include "common/base/minmax.h"
+#include "common/client/delegate.h"
 #include "common/client/intent.h"
 #include "common/client/write.h"
 
@@ -31,14 +32,30 @@ static void resume(struct write_op *w, int err, const struct err *why, const str
                now_us + (outcome == RENAME_PENDING ? op_backoff_us(&w->op, w->tries++) : 0));
 }
 
+static void on_delegated(void *arg, int err, const struct err *why)
+{
+    resume(arg, err, why, &(struct record){0}); /* the next try finds no intent */
+}
+
+static void on_target(struct write_op *w, int err, const struct err *why, const struct record *rec)
+{
+    if (err != -EACCES || w->ending != 0) {
+        resume(w, err, why, rec);
+        return;
+    }
+    w->sub = delegate_resolve(&w->op, on_delegated, w);
+    if (w->sub == NULL)
+        write_finish(w, -ENOMEM);
+}
+
 static void on_probed(void *arg, struct read_result *res)
 {
-    resume(arg, res->err, &res->why, &res->rec.rec);
+    on_target(arg, res->err, &res->why, &res->rec.rec);
 }
 
 static void on_fenced(void *arg, struct write_result *res)
 {
-    resume(arg, res->err == -EALREADY ? 0 : res->err, &res->why, &res->rec.rec);
+    on_target(arg, res->err == -EALREADY ? 0 : res->err, &res->why, &res->rec.rec);
 }
 
 static int fence_edit(void *ctx, const struct record *cur, struct value cur_value,

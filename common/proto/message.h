@@ -48,6 +48,7 @@ enum message_flags {
     MSG_UPGRADE = 64,
     /* READ, from a client that may not write: answer with the record of a quorum read. */
     MSG_SETTLE = 128,
+    MSG_RESOLVE = 256, /* with MSG_SETTLE: first finish the renames that the record names */
 };
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */

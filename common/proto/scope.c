@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/proto/keypath.h"
+#include "common/proto/rename_note.h"
 
 #define ID_DIGITS 16U
 #define ID_DIGITS_WATCHED 4U /* enough to wake a waiter, too few to name the lock */
@@ -76,8 +77,14 @@ static bool is_lock_register(struct span key)
 
 static bool allows_accept(const struct scope *s, struct span key, const struct record *rec)
 {
+    struct note intent;
+
+    /* Others would write the target with their own rights. */
+    if (record_intent(rec, &intent) && !scope_allows_key(s, ROLE_READ_WRITE, intent.key))
+        return false;
     if (is_lock_register(key))
-        return !record_is_tree(rec) && rec->size <= INLINE_VALUE_MAX && rec->attrs.len == 0;
+        return !record_is_tree(rec) && rec->size <= INLINE_VALUE_MAX && rec->attrs.len == 0 &&
+               rec->notes.len == 0;
     return scope_allows_key(s, ROLE_READ_WRITE, key);
 }
 

@@ -263,10 +263,10 @@ bool replica_ask(struct replica_request *rq, struct reply *out);
 /* Limits the request, before its first bytes, to a scope that is borrowed until it ends. */
 void replica_restrict(struct replica_request *rq, const struct scope *scope);
 /*
- * Returns the key of a valid READ with MSG_SETTLE, else nothing. The caller then reads it from a
+ * Returns the head of a valid READ with MSG_SETTLE, else NULL. The caller then reads the key from a
  * quorum, and passes the outcome to replica_end_settled() in place of replica_end().
  */
-struct span replica_key_to_settle(const struct replica_request *rq);
+const struct message *replica_to_settle(const struct replica_request *rq);
 void replica_end_settled(struct replica_request *rq, int err, const struct record *rec,
                          struct reply *out);
 /* Like replica_feed(), but takes only bytes of the head, and never blocks. Returns the others. */

@@ -372,9 +372,9 @@ void replica_end(struct replica_request *rq, struct reply *out)
     replica_abort(rq);
 }
 
-struct span replica_key_to_settle(const struct replica_request *rq)
+const struct message *replica_to_settle(const struct replica_request *rq)
 {
-    return rq->err == 0 && (rq->m.flags & MSG_SETTLE) ? rq->m.key : (struct span){0};
+    return rq->err == 0 && (rq->m.flags & MSG_SETTLE) ? &rq->m : NULL;
 }
 
 void replica_end_settled(struct replica_request *rq, int err, const struct record *rec,

@@ -248,9 +248,10 @@ static void on_settled(void *arg, struct read_result *res)
 
 static void raw_settle(struct raw *w)
 {
+    const struct message *m = replica_to_settle(w->rq);
     struct read_result res = {0};
 
-    w->settle.key = replica_key_to_settle(w->rq);
+    w->settle = (struct read_args){.key = m->key, .raw = true, .resolve = m->flags & MSG_RESOLVE};
     res.err = cluster_read_async(w->task.service->cluster, &w->settle, on_settled, w);
     if (res.err < 0)
         on_settled(w, &res);
@@ -263,7 +264,7 @@ static void raw_end(struct task *t)
 
     if (w->relay != NULL) {
         relay_end(w->relay);
-    } else if (replica_key_to_settle(w->rq).len > 0) {
+    } else if (replica_to_settle(w->rq) != NULL) {
         raw_settle(w);
     } else if (replica_ask(w->rq, &reply)) {
         w->rq = NULL;

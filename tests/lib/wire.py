@@ -22,29 +22,30 @@ def sized(data, width="I"):
     return struct.pack("<" + width, len(data)) + data
 
 
-def attribute(kind, name, value):
-    return bytes([kind]) + sized(name, "B") + sized(value)
+def note(kind, key, rename_id=1):
+    return struct.pack("<BQQ", {"intent": 1, "receipt": 2}[kind], rename_id, 7) + sized(key, "H")
 
 
 def block_ref(data):
     return b"\0" + b"test-series" + bytes(4) + checksum(data)
 
 
-def record(key, counter, value, attrs, tree):
+def record(key, counter, value, notes, tree):
     size = 1 << 20 if tree else len(value)
-    head = b"KVR\2" + struct.pack("<I4Q3I4QBQ", 2 * tree, counter, 7, 1, size, *[0] * 7, 1, counter)
-    head += sized(attrs) + sized(checksum(value) if value else b"") + struct.pack("<IQ", 0, 1) + bytes(24 * tree)
+    head = b"KVR\2" + struct.pack("<I4Q3I4QBQ", 2 * tree + 4 * bool(notes), counter, 7, 1, size, *[0] * 7, 1, counter)
+    head += sized(b"") + sized(checksum(value) if value else b"") + struct.pack("<IQ", 0, 1) + bytes(24 * tree)
+    head += sized(notes) if notes else b""
     return head + checksum(checksum(key) + checksum(head))
 
 
-def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", attrs=b"", tree=False):
+def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
     counter = int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
     fields = {
         "PREPARE": ballot + bytes(8),
-        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, attrs, tree)) + bytes(4 * tree),
+        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, notes, tree)) + bytes(4 * tree),
         "READ": bytes(len(ballot) + 16),
         "LIST": struct.pack("<HI", 0, 100),
         "HELLO": struct.pack("<IQB", node, 0, 0),

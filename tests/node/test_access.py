@@ -71,7 +71,7 @@ NODE_REQUESTS = [
     ("GET /watch?prefix_base64=AA%3D%3D", ADMINS),
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
-         ("LIST", None), ("LIST", "DELIMITER"), ("FETCH", None), ("HOLD", None)]
+         ("READ", "RESOLVE"), ("LIST", None), ("LIST", "DELIMITER"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("STAGE", {"value": b"x"})]
 MESSAGES = [
@@ -82,6 +82,9 @@ MESSAGES = [
     *((kind, key, {}, VALID) for kind in ("READ", "PREPARE", "ACCEPT") for key in (LOCK, LEASE)),
     *((kind, b"team/m", {"flag": "RESTORE"}, ADMINS) for kind in ("ACCEPT", "FETCH", "HOLD")),
     ("STAGE", b"team/m", {"flag": "RESTORE", "value": b"x"}, ADMINS),
+    ("ACCEPT", b"team/m", {"notes": wire.note("intent", b"team/n")}, TEAM_WRITERS),
+    ("ACCEPT", b"team/m", {"notes": wire.note("intent", b"other")}, WRITERS),
+    ("ACCEPT", LOCK, {"notes": wire.note("intent", b"team/n")}, ADMINS),
     ("STAGE", LOCK, {"value": b"x"}, ADMINS),
     ("ACCEPT", LOCK, {"tree": True}, ADMINS),
     ("READ", b"\0lock", {"flag": "PEEK"}, ADMINS),
