@@ -9,9 +9,9 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
 LAYERS = {
-    "common": ["base", "proto", "ring", "io", "transport", "client", "cluster"],
+    "common": ["base", "proto", "ring", "io", "transport", "client", "lock", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica", "repair", "http", "routes", ""],
-    "fs": ["base", "cache", "core", "file", "vfs", "ops", ""],
+    "fs": ["base", "cache", "core", "file", "vfs", "lock", "ops", ""],
     "ctl": ["archive", ""],
 }
 

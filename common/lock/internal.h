@@ -1,0 +1,178 @@
+/*
+ * internal.h - the state of the lock manager; private to this folder.
+ *
+ *   manager.c    lifetime, the index of registers, the change feed
+ *   actor.c      schedules the activities below
+ *   request.c    requests, and all that can be decided without the cluster
+ *   plan.c       what a register should hold next; no I/O
+ *   register.c   reads and writes a register until it agrees with the plan
+ *   lease.c      this mount's lease
+ *   peers.c      watches and revokes the leases of other mounts
+ *   sweep.c      finds what dead mounts left behind
+ *
+ * All functions here need the manager's mutex.
+ */
+#ifndef KVFS_COMMON_LOCK_INTERNAL_H
+#define KVFS_COMMON_LOCK_INTERNAL_H
+
+#include <pthread.h>
+
+#include "common/base/minmax.h"
+#include "common/lock/keys.h"
+#include "common/lock/manager.h"
+
+/* Periods in ticks. A tick is a fifteenth of the lease time: a second by default. */
+#define LEASE_TICKS 15u
+#define RENEW_TICKS 2u
+#define USABLE_TICKS 9u  /* the rest is for writes under way, and for differences in clock rate */
+#define REVOKE_TICKS 14u /* counted from when a renewal is seen, up to a tick after it */
+#define CACHE_TICKS 5u   /* until an unused register is given up */
+#define SWEEP_TICKS 60u
+
+#define RETRY_US 100000u
+#define BUCKET_BITS 10u
+#define NEVER UINT64_MAX
+
+/* An activity with one timer and at most one operation under way. */
+struct actor {
+    struct lock_manager *m;
+    void (*step)(struct actor *a); /* only while op is NULL; may free the actor */
+    struct op *op;
+    struct timer timer;
+    struct list link, ready_link;
+};
+
+/* What this mount knows and wants of one file's register. */
+struct lock_register {
+    struct actor actor;
+    struct list bucket_link;
+    uint64_t file;
+    struct buf key;         /* of the file; empty: known only from the table */
+    struct lock_table held; /* the truth about this mount's locks; their lease is 0 */
+    struct list requests;   /* oldest first */
+    uint64_t epoch;
+
+    struct lock_table seen; /* as last read or written */
+    struct ballot version;  /* of that */
+    struct ballot reported; /* by the feed since; none: nothing */
+    uint64_t planned_term;  /* of the write under way */
+
+    bool delegated;             /* requests are decided from `held` alone */
+    bool dirty;                 /* the register must be written */
+    bool stale;                 /* it must be read */
+    bool unsettled;             /* before either, the file must be settled */
+    uint64_t settling, settled; /* revocations up to this number; see peers_revocation() */
+
+    int err; /* of the last operation */
+    uint64_t retry_us, seen_us, used_us;
+    uint64_t contended_until_us; /* no delegation before then */
+};
+
+struct own_lease {
+    struct actor actor;
+    enum { LEASE_ABSENT, LEASE_CREATING, LEASE_HELD, LEASE_DELETING } state;
+    uint64_t id;
+    bool wanted;
+    int err; /* of the last write */
+    uint64_t sent_us, due_us;
+};
+
+struct sweep {
+    struct actor actor;
+    enum { SWEEP_TABLES, SWEEP_LEASES, N_SWEEPS } kind;
+    struct buf after[N_SWEEPS];
+    uint64_t due_us; /* 0: locks were never used */
+};
+
+struct lock_manager {
+    struct lock_manager_opts opts;
+    struct transport *transport;
+    pthread_mutex_t mutex; /* guards all below, and all that it leads to */
+    enum { MANAGER_RUNNING, MANAGER_DRAINING, MANAGER_STOPPED } state;
+    struct list actors, ready;
+    bool woken, feed_live;
+    unsigned n_ops;
+    void (*idle)(void *arg);
+    void *idle_arg;
+    uint64_t serial; /* the source of tickets, epochs and revocation numbers */
+    struct own_lease lease;
+    struct sweep sweep;
+    struct list peers;
+    size_t n_registers;
+    struct list buckets[1u << BUCKET_BITS]; /* by the leading bits of the file's id */
+};
+
+static inline uint64_t manager_now_us(const struct lock_manager *m)
+{
+    return transport_now_us(m->transport);
+}
+
+static inline uint64_t ticks_us(const struct lock_manager *m, unsigned n)
+{
+    return (uint64_t)m->opts.lease_ms * 1000 * n / LEASE_TICKS;
+}
+
+/* True in format 1, where locks do not leave the mount. */
+static inline bool manager_is_local(const struct lock_manager *m)
+{
+    return health_format(client_health(m->opts.client)) < 2;
+}
+
+static inline struct lock_request *request_at(struct list *link)
+{
+    return container_of(link, struct lock_request, link);
+}
+
+/* actor.c */
+void actor_init(struct actor *a, struct lock_manager *m, void (*step)(struct actor *a));
+void actor_fini(struct actor *a);
+void actor_wake(struct actor *a); /* any thread */
+void actor_sleep(struct actor *a, uint64_t until_us);
+/* Records a started operation. NULL, for lack of memory, leads to a later step. */
+void actor_await(struct actor *a, struct op *op);
+/* These enclose an operation's done(): they take the mutex, and step the actor and release it. */
+void actor_resume(struct actor *a);
+void actor_yield(struct actor *a);
+
+/* manager.c */
+struct lock_register *register_get(struct lock_manager *m, uint64_t file); /* NULL: no memory */
+void register_free(struct lock_register *r);
+/* Iterates over all registers, starting from NULL. */
+struct lock_register *register_next(struct lock_manager *m, struct lock_register *r);
+/* Forgets all locks, and fences the writes that were made under them. */
+void manager_end_term(struct lock_manager *m);
+
+/* request.c */
+void request_finish(struct lock_request *rq, int err);
+/* Acts on the verdicts of a plan that the register now agrees with. */
+void requests_conclude(struct lock_register *r);
+/* Decides what can be decided here, and ends overdue requests. Returns the next deadline. */
+uint64_t requests_serve(struct lock_register *r);
+
+/* plan.c */
+/*
+ * Turns the register's table into the next one, and gives the requests their verdicts. Returns 1 if
+ * it must be written for those to hold, 0 if not, or -ENOMEM.
+ */
+int plan_table(struct lock_register *r, struct lock_table *t);
+bool register_is_unused(const struct lock_register *r);
+
+/* register.c */
+void register_step(struct actor *a);
+
+/* lease.c */
+void own_lease_step(struct actor *a);
+uint64_t own_lease_id(const struct lock_manager *m); /* 0: there is none */
+bool own_lease_is_usable(const struct lock_manager *m);
+
+/* peers.c */
+/* Watches a lease until it is renewed, or else revokes it. If not urgent, that takes far longer. */
+void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent);
+/* Returns m->serial as of when the lease was found revoked, or 0. */
+uint64_t peers_revocation(struct lock_manager *m, uint64_t lease);
+void peers_free(struct lock_manager *m);
+
+/* sweep.c */
+void sweep_step(struct actor *a);
+
+#endif

@@ -1,0 +1,93 @@
+/*
+ * manager.h - one mount's side of the lock protocol (docs/locks.md): a state machine over a client.
+ *
+ * Network work runs on the client's loop. Other threads may call the functions marked so, which is
+ * how cached locks are granted without a thread switch. Nothing blocks. Callbacks run under the
+ * manager's mutex, and must not call it.
+ */
+#ifndef KVFS_COMMON_LOCK_MANAGER_H
+#define KVFS_COMMON_LOCK_MANAGER_H
+
+#include "common/client/feed.h"
+#include "common/lock/fence.h"
+#include "common/lock/table.h"
+
+#define LOCK_LEASE_DEFAULT_MS 15000u
+#define LOCKS_PER_FILE_MAX 500u /* keeps a table within INLINE_VALUE_MAX */
+
+struct lock_manager;
+
+struct lock_manager_opts {
+    struct client *client; /* borrowed, as are fence and host */
+    struct fence *fence;   /* maintained by the manager */
+    const char *host;
+    uint32_t lease_ms;
+    void (*wake)(void *arg); /* must cause a call of lock_manager_run(); any thread */
+    void *arg;
+};
+
+enum lock_op {
+    LOCK_OP_TEST,    /* would it be granted? */
+    LOCK_OP_TRY,     /* takes, converts or, with LOCK_NONE, releases */
+    LOCK_OP_WAIT,    /* the same, but waits for conflicting locks */
+    LOCK_OP_CLOSING, /* sets LOCK_CLOSING on the owner's locks */
+};
+
+struct lock_request {
+    enum lock_op op;
+    uint64_t file; /* the same on all mounts, and uniformly distributed */
+    /* Of the file; borrowed during the submission. A test without one revokes no lease. */
+    struct span key;
+    struct lock lock; /* the manager fills in lease, ticket and host */
+    bool unsettled;   /* a write to the file has failed, but may yet take effect */
+    void (*done)(struct lock_request *rq, int err);
+
+    /* Results: */
+    uint64_t term;        /* for fence_check() */
+    uint64_t epoch;       /* not 0; changes whenever another mount may have had a lock */
+    struct lock conflict; /* with -EAGAIN; lease 0: of this mount */
+
+    /* The manager's; zero at first: */
+    struct list link;
+    enum request_state {
+        REQUEST_IDLE,
+        REQUEST_CANCELLED,
+        REQUEST_NEW,     /* the register has not been read since it came */
+        REQUEST_ASKED,   /* is part of each plan */
+        REQUEST_BLOCKED, /* the same, and has been refused so far */
+        REQUEST_APPLIED, /* a release that is in effect here, but not published yet */
+    } state;
+    enum verdict { VERDICT_NONE, VERDICT_GRANT, VERDICT_CONFLICT, VERDICT_RECALL } verdict;
+    uint64_t deadline_us;
+    uint64_t visited; /* by the deadlock search */
+};
+
+/* Any thread. 0 or -ENOMEM. */
+int lock_manager_new(const struct lock_manager_opts *opts, struct lock_manager **out);
+void lock_manager_run(struct lock_manager *m);
+/* Interrupts all requests, ends the term, and starts to release everything. Any thread. */
+void lock_manager_drain(struct lock_manager *m);
+/* True if the manager has nothing stored in the cluster. Any thread. */
+bool lock_manager_is_drained(struct lock_manager *m);
+/* Cancels all work. The last callback is idle(arg), at once or later. */
+void lock_manager_stop(struct lock_manager *m, void (*idle)(void *arg), void *arg);
+void lock_manager_free(struct lock_manager *m); /* after idle(); accepts NULL */
+
+/*
+ * Returns the result, or -EINPROGRESS: done() will get it, and rq is borrowed until then. Results:
+ * 0, -EAGAIN (a conflict), -EDEADLK, -ENOLCK (too many), -EINTR, -ENOMEM, or an error of the
+ * cluster. A release succeeds even without a quorum, and is published later. Any thread.
+ */
+int lock_submit(struct lock_manager *m, struct lock_request *rq);
+/* Ends a request with -EINTR, unless it has ended. May precede its submission. Any thread. */
+void lock_cancel(struct lock_manager *m, struct lock_request *rq);
+
+/* Visits this mount's locks and waiters, and those of others that it last read. Any thread. */
+typedef void lock_visit_fn(void *arg, struct span key, const struct lock *l);
+void lock_manager_visit(struct lock_manager *m, lock_visit_fn *visit, void *arg);
+
+/* Callbacks for a feed with LOCK_FEED_QUERY; arg is the manager. Without a live feed it polls. */
+void lock_manager_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+void lock_manager_live(void *arg, bool live);
+
+#endif

@@ -1,0 +1,160 @@
+/*
+ * peers.c - watches the leases of other mounts, and revokes those that are not renewed.
+ *
+ * Time counts on this mount's clock, from when it first read the lease's latest write. The holder
+ * counts from before it sent that write, so it stops first.
+ */
+#include "common/lock/internal.h"
+
+#include <stdlib.h>
+
+#define PATIENCE 20u /* lease times until a lease that blocks nobody is revoked */
+
+struct peer {
+    struct actor actor;
+    struct list link;
+    uint64_t lease;
+    uint64_t seq;       /* of its record; 0: not known */
+    uint64_t since_us;  /* when that was first read */
+    uint64_t lease_us;  /* as its holder has chosen */
+    uint64_t read_us;   /* when the last operation ended */
+    uint64_t asked_us;  /* when it was last of interest */
+    uint64_t urgent_us; /* when it last blocked a request; 0: it has been renewed well after */
+    uint64_t revocation;
+    bool renewed;
+};
+
+static struct peer *find(struct lock_manager *m, uint64_t lease)
+{
+    for (struct list *l = m->peers.next; l != &m->peers; l = l->next) {
+        if (container_of(l, struct peer, link)->lease == lease)
+            return container_of(l, struct peer, link);
+    }
+    return NULL;
+}
+
+static void peer_free(struct peer *p)
+{
+    actor_fini(&p->actor);
+    list_remove(&p->link);
+    free(p);
+}
+
+static void note_revoked(struct peer *p)
+{
+    struct lock_manager *m = p->actor.m;
+
+    p->revocation = ++m->serial;
+    p->asked_us = manager_now_us(m);
+    for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
+        r->stale |= !r->delegated;
+        actor_wake(&r->actor);
+    }
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct peer *p = arg;
+    struct cursor value = cursor_of(value_span(res->value));
+
+    actor_resume(&p->actor);
+    p->read_us = manager_now_us(p->actor.m);
+    if (res->err < 0) {
+        p->seq = 0; /* the holder may have had no quorum either */
+    } else if (!record_is_live(&res->rec.rec)) {
+        note_revoked(p);
+    } else if (res->rec.rec.seq != p->seq) {
+        p->renewed = p->seq != 0;
+        p->seq = res->rec.rec.seq;
+        p->since_us = p->read_us;
+        p->lease_us = cursor_u32(&value) * UINT64_C(1000);
+        if (p->renewed && p->since_us > p->urgent_us + ticks_us(p->actor.m, LEASE_TICKS))
+            p->urgent_us = 0;
+    }
+    actor_yield(&p->actor);
+}
+
+static int edit_revoke(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    const struct peer *p = ctx;
+
+    (void)cur_value;
+    next->rec.flags = RECORD_TOMBSTONE;
+    return record_is_live(cur) && cur->seq != p->seq ? -ECANCELED : 0;
+}
+
+static void on_revoked(void *arg, struct write_result *res)
+{
+    struct peer *p = arg;
+
+    actor_resume(&p->actor);
+    p->seq = 0;
+    if (res->err == 0)
+        note_revoked(p);
+    actor_yield(&p->actor);
+}
+
+static void peer_step(struct actor *a)
+{
+    struct peer *p = container_of(a, struct peer, actor);
+    struct client *client = a->m->opts.client;
+    struct lock_key room;
+    struct span key = lock_key_make(LOCK_LEASE_PREFIX, p->lease, &room);
+    uint64_t now_us = manager_now_us(a->m), patience = p->urgent_us != 0 ? 1 : PATIENCE;
+    uint64_t forget_us = p->asked_us + ticks_us(a->m, LEASE_TICKS);
+    uint64_t read_us = p->read_us == 0 ? 0 : p->read_us + patience * ticks_us(a->m, 1) / 2;
+    uint64_t revoke_us =
+        p->seq == 0 ? NEVER : p->since_us + patience * p->lease_us * REVOKE_TICKS / LEASE_TICKS;
+
+    if (p->revocation != 0 ? now_us >= forget_us : p->renewed && p->since_us >= forget_us) {
+        peer_free(p);
+    } else if (p->revocation != 0) {
+        actor_sleep(a, forget_us);
+    } else if (now_us >= revoke_us) {
+        struct write_args args = {.key = key, .edit = edit_revoke, .ctx = p};
+
+        actor_await(a, client_write(client, &args, on_revoked, p));
+    } else if (now_us >= read_us) {
+        struct read_args args = {.key = key, .want_value = true, .length = READ_ALL};
+
+        actor_await(a, client_read(client, &args, on_read, p));
+    } else {
+        actor_sleep(a, min_u64(read_us, revoke_us));
+    }
+}
+
+void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent)
+{
+    struct peer *p = find(m, lease);
+
+    if (p == NULL) {
+        p = calloc(1, sizeof(*p));
+        if (p == NULL)
+            return; /* the next plan asks again */
+        p->lease = lease;
+        list_insert(&m->peers, &p->link);
+        actor_init(&p->actor, m, peer_step);
+        actor_wake(&p->actor);
+    }
+    p->asked_us = manager_now_us(m);
+    if (urgent && p->urgent_us == 0)
+        actor_wake(&p->actor);
+    if (urgent)
+        p->urgent_us = p->asked_us;
+}
+
+uint64_t peers_revocation(struct lock_manager *m, uint64_t lease)
+{
+    const struct peer *p = find(m, lease);
+
+    return p != NULL ? p->revocation : 0;
+}
+
+void peers_free(struct lock_manager *m)
+{
+    for (struct list *l = m->peers.next, *next; l != &m->peers; l = next) {
+        next = l->next;
+        peer_free(container_of(l, struct peer, link));
+    }
+}

@@ -1,0 +1,211 @@
+/*
+ * plan.c - what a register should hold next.
+ *
+ * A plan replaces all of this mount's entries by its present state. It is thus idempotent, and a
+ * write of unknown outcome needs only another write. The invariant: whichever writes take effect,
+ * the register covers all locks in `held`, by entries or by a delegation.
+ */
+#include "common/lock/internal.h"
+
+#define CONTENDED_US 1000000u /* how long another mount's interest prevents a delegation */
+
+struct plan {
+    struct lock_register *r;
+    struct lock_manager *m;
+    struct lock_table *t;
+    uint64_t self; /* this mount's lease */
+    bool changed;
+};
+
+bool register_is_unused(const struct lock_register *r)
+{
+    const struct lock_manager *m = r->actor.m;
+
+    return r->held.n == 0 && list_empty(&r->requests) &&
+           (m->state != MANAGER_RUNNING ||
+            manager_now_us(m) >= r->used_us + ticks_us(m, CACHE_TICKS));
+}
+
+/* True if another mount's entries can go: the file was settled after its lease was revoked. */
+static bool is_fenced(struct plan *p, uint64_t lease)
+{
+    uint64_t revocation = peers_revocation(p->m, lease);
+
+    if (revocation == 0) {
+        p->r->contended_until_us = manager_now_us(p->m) + CONTENDED_US;
+        peers_watch(p->m, lease, false);
+        return false;
+    }
+    if (revocation > p->r->settled) {
+        p->r->unsettled = true;
+        return false;
+    }
+    p->changed = true;
+    return true;
+}
+
+static bool is_waiting(struct lock_register *r, uint64_t ticket)
+{
+    for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+        if (request_at(l)->lock.ticket == ticket)
+            return true;
+    }
+    return false;
+}
+
+/* Removes the entries of fenced mounts, and ours except for waiters, which keep their places. */
+static void prune(struct plan *p)
+{
+    struct lock_table *t = p->t;
+
+    if (t->recalled && t->delegate == p->self)
+        p->r->contended_until_us = manager_now_us(p->m) + CONTENDED_US;
+    if (t->delegate != 0 && (t->delegate == p->self || is_fenced(p, t->delegate))) {
+        p->changed |= t->recalled;
+        t->delegate = 0;
+        t->recalled = false;
+    }
+    for (size_t i = t->n; i-- > 0;) {
+        const struct lock *l = &t->locks[i];
+
+        if (l->lease == p->self ? !is_waiting(p->r, l->ticket) : is_fenced(p, l->lease))
+            lock_table_remove(t, i);
+    }
+}
+
+static struct lock as_stored(const struct plan *p, const struct lock *l)
+{
+    struct lock stored = *l;
+
+    stored.lease = p->self;
+    return stored;
+}
+
+/* Returns the index of a waiter, or t->n. */
+static size_t find_waiter(const struct lock_table *t, const struct lock *l)
+{
+    size_t i = 0;
+
+    while (i < t->n && (t->locks[i].lease != l->lease || t->locks[i].ticket != l->ticket))
+        i++;
+    return i;
+}
+
+static enum verdict judge(struct plan *p, struct lock_request *rq, const struct lock *wanted)
+{
+    const struct lock *blocker = lock_table_blocker(p->t, wanted);
+
+    if (p->t->delegate != 0) {
+        p->changed |= !p->t->recalled;
+        p->t->recalled = true;
+        rq->conflict =
+            (struct lock){.lease = p->t->delegate, .type = LOCK_EXCLUSIVE, .end = LOCK_EOF};
+    } else if (blocker != NULL) {
+        rq->conflict = *blocker;
+    } else {
+        return VERDICT_GRANT;
+    }
+    if (rq->conflict.lease == p->self)
+        rq->conflict.lease = 0;
+    else
+        peers_watch(p->m, rq->conflict.lease, rq->key.len > 0);
+    /* Several mounts that block a request may have died together. */
+    for (size_t i = 0; i < p->t->n; i++) {
+        if (p->t->locks[i].lease != p->self && lock_conflicts(&p->t->locks[i], wanted))
+            peers_watch(p->m, p->t->locks[i].lease, rq->key.len > 0);
+    }
+    return p->t->delegate != 0 || p->r->unsettled ? VERDICT_RECALL : VERDICT_CONFLICT;
+}
+
+static int plan_request(struct plan *p, struct lock_request *rq)
+{
+    struct lock wanted = as_stored(p, &rq->lock);
+    size_t place = find_waiter(p->t, &wanted);
+
+    rq->verdict = judge(p, rq, &wanted);
+    if (rq->op == LOCK_OP_TEST)
+        return 0;
+    if (rq->verdict != VERDICT_GRANT) {
+        /* In a crowded table a request waits without a place in the queue. */
+        if (rq->op != LOCK_OP_WAIT || place < p->t->n || p->t->n >= LOCKS_PER_FILE_MAX / 2)
+            return 0;
+        p->changed = true;
+        return lock_table_append(p->t, &wanted);
+    }
+    if (place < p->t->n)
+        lock_table_remove(p->t, place);
+    p->changed = true;
+    wanted.ticket = 0;
+    /* The request may still fail, so it must not weaken what its owner holds. */
+    if (lock_table_strongest(p->t, &wanted) > wanted.type)
+        return lock_table_append(p->t, &wanted);
+    return lock_table_set(p->t, &wanted);
+}
+
+static bool takes_part(const struct plan *p, const struct lock_request *rq)
+{
+    return (rq->state == REQUEST_ASKED || rq->state == REQUEST_BLOCKED) &&
+           (rq->op == LOCK_OP_TEST || p->self != 0);
+}
+
+/*
+ * A lock that a write of unknown outcome has stored must not lose its turn to the waiters behind
+ * it. Puts such requests at the head of the queue.
+ */
+static int requeue_granted(struct plan *p)
+{
+    struct lock_table *t = p->t;
+
+    for (struct list *l = p->r->requests.next; l != &p->r->requests; l = l->next) {
+        struct lock_request *rq = request_at(l);
+        struct lock wanted = as_stored(p, &rq->lock);
+
+        if (rq->op != LOCK_OP_WAIT || !takes_part(p, rq) || !lock_table_covers(t, &wanted) ||
+            find_waiter(t, &wanted) < t->n)
+            continue;
+        if (lock_table_reserve(t, 1) < 0)
+            return -ENOMEM;
+        memmove(t->locks + 1, t->locks, t->n++ * sizeof(*t->locks));
+        t->locks[0] = wanted;
+    }
+    return 0;
+}
+
+static bool may_delegate(const struct plan *p)
+{
+    for (size_t i = 0; i < p->t->n; i++) {
+        if (p->t->locks[i].lease != p->self)
+            return false;
+    }
+    return p->t->n > 0 && p->t->delegate == 0 && manager_now_us(p->m) >= p->r->contended_until_us;
+}
+
+int plan_table(struct lock_register *r, struct lock_table *t)
+{
+    struct plan p = {.r = r, .m = r->actor.m, .t = t, .self = own_lease_id(r->actor.m)};
+    int err = requeue_granted(&p);
+
+    prune(&p);
+    for (size_t i = 0; err == 0 && p.self != 0 && i < r->held.n; i++) {
+        struct lock held = as_stored(&p, &r->held.locks[i]);
+
+        err = lock_table_append(t, &held);
+    }
+    /* Only locks from before the cluster's upgrade can meet another mount's delegation. */
+    t->recalled |= t->delegate != 0 && r->held.n > 0;
+    for (struct list *l = r->requests.next; err == 0 && l != &r->requests; l = l->next) {
+        struct lock_request *rq = request_at(l);
+
+        rq->verdict = rq->state == REQUEST_APPLIED ? VERDICT_GRANT : VERDICT_NONE;
+        if (takes_part(&p, rq))
+            err = plan_request(&p, rq);
+    }
+    if (may_delegate(&p))
+        t->delegate = p.self;
+    if (err == 0 && r->key.len > 0) {
+        buf_clear(&t->key);
+        buf_add_span(&t->key, buf_span(&r->key));
+        err = t->key.err;
+    }
+    return err < 0 ? err : p.changed;
+}

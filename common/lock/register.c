@@ -1,0 +1,250 @@
+/*
+ * register.c - reads and writes a file's register until it agrees with the plan.
+ *
+ * Each step does the first of these that is due: settle the file, write, read. A request starts
+ * with a read, because waiters and pollers that sent PREPAREs would spoil the holder's release.
+ */
+#include "common/lock/internal.h"
+
+#define POLL_US 250000u /* without a live change feed */
+
+static struct lock_register *resume(void *arg, int err)
+{
+    struct lock_register *r = arg;
+
+    actor_resume(&r->actor);
+    r->err = err;
+    return r;
+}
+
+static void yield(struct lock_register *r)
+{
+    if (r->err < 0)
+        r->retry_us = manager_now_us(r->actor.m) + RETRY_US;
+    actor_yield(&r->actor);
+}
+
+static void note_seen(struct lock_register *r, struct ballot version)
+{
+    r->version = version;
+    r->seen_us = manager_now_us(r->actor.m);
+}
+
+/* Call when an operation starts: its result is current for all that has come so far. */
+static void catch_up(struct lock_register *r)
+{
+    r->stale = false;
+    r->reported = BALLOT_NONE;
+    for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+        if (request_at(l)->state == REQUEST_NEW)
+            request_at(l)->state = REQUEST_ASKED;
+    }
+}
+
+/* --- settling the file --- */
+
+static void on_settled(void *arg, struct write_result *res)
+{
+    /* A mount that may only read the file has to rely on the deadlines of writes. */
+    struct lock_register *r = resume(arg, res->err == -EACCES ? 0 : res->err);
+
+    if (r->err == 0) {
+        r->settled = r->settling;
+        r->epoch = ++r->actor.m->serial;
+        r->stale = true;
+    } else {
+        r->unsettled = true;
+    }
+    yield(r);
+}
+
+static void start_settle(struct lock_register *r)
+{
+    struct lock_manager *m = r->actor.m;
+    struct settle_args args = {.key = buf_span(r->key.len > 0 ? &r->key : &r->seen.key)};
+
+    r->unsettled = false;
+    if (args.key.len == 0) { /* the table has gone meanwhile */
+        actor_wake(&r->actor);
+        return;
+    }
+    r->settling = m->serial;
+    r->dirty |= r->delegated;
+    r->delegated = false;
+    actor_await(&r->actor, client_settle(m->opts.client, &args, on_settled, r));
+    r->unsettled = r->actor.op == NULL;
+}
+
+/* --- writing --- */
+
+static int draft_table(const struct lock_table *t, struct draft *next)
+{
+    struct buf bytes = {0};
+    int err;
+
+    if (t->n == 0 && t->delegate == 0) {
+        next->rec.flags = RECORD_TOMBSTONE;
+        return 0;
+    }
+    lock_table_encode(&bytes, t);
+    err = bytes.err < 0 ? bytes.err : value_copy(buf_span(&bytes), &next->value);
+    buf_fini(&bytes);
+    return err;
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    struct lock_register *r = ctx;
+    struct lock_manager *m = r->actor.m;
+    int err;
+
+    (void)cur;
+    pthread_mutex_lock(&m->mutex);
+    r->dirty = false;
+    r->planned_term = m->opts.fence->term;
+    /* A release must not be published before the file is settled. */
+    err = r->unsettled ? -EBUSY : lock_table_decode(value_span(cur_value), &r->seen);
+    if (err == 0)
+        err = plan_table(r, &r->seen);
+    if (err >= 0)
+        err = draft_table(&r->seen, next);
+    pthread_mutex_unlock(&m->mutex);
+    return err;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct lock_register *r = resume(arg, res->err == -EBUSY ? 0 : res->err);
+    struct lock_manager *m = r->actor.m;
+
+    if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED &&
+        r->planned_term == m->opts.fence->term &&
+        (own_lease_is_usable(m) || own_lease_id(m) == 0)) {
+        note_seen(r, res->rec.rec.version);
+        r->epoch = ++m->serial;
+        requests_conclude(r);
+        r->delegated = r->seen.delegate != 0 && r->seen.delegate == own_lease_id(m);
+        if (r->delegated)
+            r->dirty = false;
+    } else {
+        r->dirty = true;
+    }
+    yield(r);
+}
+
+static void start_write(struct lock_register *r)
+{
+    struct lock_key key;
+    struct write_args args = {.key = lock_key_make(LOCK_TABLE_PREFIX, r->file, &key),
+                              .edit = edit,
+                              .ctx = r,
+                              .want_value = true};
+
+    r->delegated = false;
+    catch_up(r);
+    actor_await(&r->actor, client_write(r->actor.m->opts.client, &args, on_written, r));
+}
+
+/* --- reading --- */
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct lock_register *r = resume(arg, res->err);
+    int changed = 0;
+
+    if (r->err == 0)
+        r->err = lock_table_decode(value_span(res->value), &r->seen);
+    if (r->err == 0 && r->delegated)
+        changed = r->seen.recalled || r->seen.delegate != own_lease_id(r->actor.m);
+    else if (r->err == 0)
+        changed = plan_table(r, &r->seen);
+    if (r->err == 0)
+        note_seen(r, res->rec.rec.version);
+    r->stale |= r->err < 0;
+    r->dirty |= changed != 0;
+    if (r->err == 0 && !r->dirty && !r->delegated)
+        requests_conclude(r);
+    yield(r);
+}
+
+static void start_read(struct lock_register *r)
+{
+    struct lock_key key;
+    struct read_args args = {.key = lock_key_make(LOCK_TABLE_PREFIX, r->file, &key),
+                             .want_value = true,
+                             .length = READ_ALL};
+
+    catch_up(r);
+    actor_await(&r->actor, client_read(r->actor.m->opts.client, &args, on_read, r));
+    r->stale = r->actor.op == NULL;
+}
+
+/* --- choosing the step --- */
+
+static bool needs_lease(struct lock_register *r)
+{
+    for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+        if (request_at(l)->op != LOCK_OP_TEST)
+            return true;
+    }
+    return r->held.n > 0 || own_lease_id(r->actor.m) != 0;
+}
+
+static uint64_t read_due_us(struct lock_register *r)
+{
+    const struct lock_manager *m = r->actor.m;
+    bool has_requests = !list_empty(&r->requests);
+
+    for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+        if (request_at(l)->state == REQUEST_NEW)
+            return 0;
+    }
+    if (r->stale || ballot_cmp(r->reported, r->version) > 0)
+        return 0;
+    if (!m->feed_live && (has_requests || r->delegated))
+        return r->seen_us + POLL_US;
+    /* A waiter keeps the holder's lease under watch. */
+    return has_requests && !r->delegated ? r->seen_us + ticks_us(m, CACHE_TICKS) : NEVER;
+}
+
+/* Starts the operation that is due. Otherwise returns when one will be. */
+static uint64_t start_next(struct lock_register *r)
+{
+    struct lock_manager *m = r->actor.m;
+    uint64_t now_us = manager_now_us(m);
+
+    if (now_us < r->retry_us)
+        return r->retry_us;
+    if (needs_lease(r) && !own_lease_is_usable(m)) {
+        m->lease.wanted = true;
+        actor_wake(&m->lease.actor); /* which wakes all registers in turn */
+        return NEVER;
+    }
+    if (r->unsettled)
+        start_settle(r);
+    else if (r->dirty)
+        start_write(r);
+    else if (now_us >= read_due_us(r))
+        start_read(r);
+    else
+        return read_due_us(r);
+    return now_us + RETRY_US;
+}
+
+void register_step(struct actor *a)
+{
+    struct lock_register *r = container_of(a, struct lock_register, actor);
+    uint64_t due_us = min_u64(requests_serve(r), manager_now_us(a->m) + ticks_us(a->m, 1));
+    bool local = manager_is_local(a->m);
+
+    if (register_is_unused(r)) {
+        r->dirty |= r->delegated;
+        if (local || !r->dirty) {
+            register_free(r);
+            return;
+        }
+    }
+    if (!local && ballot_is_none(r->version) && r->held.n > 0)
+        r->dirty = true; /* taken before the cluster's upgrade */
+    actor_sleep(a, local ? due_us : min_u64(due_us, start_next(r)));
+}

@@ -1,0 +1,266 @@
+/* request.c - lock requests, and all that can be decided without the cluster. */
+#include "common/lock/internal.h"
+
+#include <stdio.h>
+
+/* How long a request that must not wait for locks still waits for: */
+#define RECALL_WAIT_US 2000000u /* a delegate to publish its locks */
+#define CLOSING_WAIT_US 100000u /* a release, which the kernel reports after close() returns */
+
+void request_finish(struct lock_request *rq, int err)
+{
+    list_remove(&rq->link);
+    rq->state = REQUEST_IDLE;
+    rq->done(rq, err);
+}
+
+static bool decides_alone(const struct lock_register *r)
+{
+    return r->delegated ? own_lease_is_usable(r->actor.m) && !r->unsettled
+                        : manager_is_local(r->actor.m);
+}
+
+static int grant(struct lock_register *r, struct lock_request *rq)
+{
+    rq->term = r->actor.m->opts.fence->term;
+    rq->epoch = r->epoch;
+    r->used_us = manager_now_us(r->actor.m);
+    return rq->op == LOCK_OP_TEST ? 0 : lock_table_set(&r->held, &rq->lock);
+}
+
+/* Handles rq->conflict. Returns -EAGAIN, or -EINPROGRESS if the request goes on waiting. */
+static int block(struct lock_register *r, struct lock_request *rq, bool recalling)
+{
+    uint64_t wait_us = recalling ? RECALL_WAIT_US : CLOSING_WAIT_US;
+
+    if (rq->op == LOCK_OP_WAIT)
+        rq->deadline_us = NEVER;
+    else if (recalling || (rq->conflict.flags & LOCK_CLOSING))
+        rq->deadline_us = min_u64(rq->deadline_us, manager_now_us(r->actor.m) + wait_us);
+    else
+        return -EAGAIN;
+    rq->state = REQUEST_BLOCKED;
+    return -EINPROGRESS;
+}
+
+static int decide(struct lock_register *r, struct lock_request *rq)
+{
+    const struct lock *blocker = lock_table_blocker(&r->held, &rq->lock);
+
+    if (blocker == NULL)
+        return grant(r, rq);
+    rq->conflict = *blocker;
+    return block(r, rq, false);
+}
+
+void requests_conclude(struct lock_register *r)
+{
+    for (struct list *l = r->requests.next, *next; l != &r->requests; l = next) {
+        struct lock_request *rq = request_at(l);
+        int err = 0;
+
+        next = l->next;
+        if (rq->verdict == VERDICT_NONE)
+            continue;
+        if (rq->verdict != VERDICT_GRANT) {
+            err = block(r, rq, rq->verdict == VERDICT_RECALL);
+        } else if (rq->state != REQUEST_APPLIED && rq->op != LOCK_OP_TEST) {
+            r->dirty |= lock_table_strongest(&r->held, &rq->lock) > rq->lock.type;
+            err = grant(r, rq);
+            r->dirty |= err < 0;
+        }
+        if (err != -EINPROGRESS)
+            request_finish(rq, err);
+    }
+}
+
+static int expire(struct lock_register *r, const struct lock_request *rq)
+{
+    int err = r->err != 0 ? r->err : r->actor.m->lease.err;
+
+    if (rq->state == REQUEST_APPLIED)
+        return 0;
+    if (rq->state == REQUEST_BLOCKED)
+        return -EAGAIN;
+    r->dirty |= rq->op != LOCK_OP_TEST && rq->state != REQUEST_NEW; /* withdraws it */
+    return err != 0 && err != -EAGAIN ? err : -EHOSTDOWN;
+}
+
+uint64_t requests_serve(struct lock_register *r)
+{
+    uint64_t due_us = NEVER;
+
+    for (struct list *l = r->requests.next, *next; l != &r->requests; l = next) {
+        struct lock_request *rq = request_at(l);
+        int err = -EINPROGRESS;
+
+        next = l->next;
+        if (decides_alone(r))
+            err = rq->state == REQUEST_APPLIED ? 0 : decide(r, rq);
+        if (err == 0) /* a conversion may have unblocked an earlier request */
+            actor_wake(&r->actor);
+        if (err == -EINPROGRESS && manager_now_us(r->actor.m) >= rq->deadline_us)
+            err = expire(r, rq);
+        if (err == -EINPROGRESS)
+            due_us = min_u64(due_us, rq->deadline_us);
+        else
+            request_finish(rq, err);
+    }
+    return due_us;
+}
+
+/* --- deadlocks among this mount's byte-range locks --- */
+
+/* Returns a lock that the holder's owner waits for. Each search follows a request only once. */
+static const struct lock *awaited_by(struct lock_manager *m, const struct lock *holder,
+                                     uint64_t search)
+{
+    for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
+        for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
+            struct lock_request *rq = request_at(l);
+
+            if (rq->op == LOCK_OP_WAIT && rq->state != REQUEST_APPLIED && rq->visited != search &&
+                lock_same_owner(&rq->lock, holder)) {
+                rq->visited = search;
+                return lock_table_blocker(&r->held, &rq->lock);
+            }
+        }
+    }
+    return NULL;
+}
+
+static bool would_deadlock(struct lock_register *r, const struct lock *wanted)
+{
+    const struct lock *holder = lock_table_blocker(&r->held, wanted);
+
+    while (holder != NULL && !lock_same_owner(holder, wanted))
+        holder = awaited_by(r->actor.m, holder, wanted->ticket);
+    return holder != NULL;
+}
+
+/* --- submission --- */
+
+static int publish(struct lock_register *r, struct lock_request *rq)
+{
+    if (r->delegated || manager_is_local(r->actor.m))
+        return 0;
+    r->dirty = true;
+    rq->state = REQUEST_APPLIED;
+    return -EINPROGRESS;
+}
+
+static int mark_closing(struct lock_register *r, struct lock_request *rq)
+{
+    bool changed = false;
+
+    for (size_t i = 0; i < r->held.n; i++) {
+        struct lock *l = &r->held.locks[i];
+
+        if (lock_same_owner(l, &rq->lock) && !(l->flags & LOCK_CLOSING)) {
+            l->flags |= LOCK_CLOSING;
+            changed = true;
+        }
+    }
+    for (size_t i = 0; i < r->seen.n; i++) {
+        if (r->seen.locks[i].ticket != 0)
+            return 0; /* the lock will go to a waiter, whom a write would only delay */
+    }
+    return changed ? publish(r, rq) : 0;
+}
+
+static bool overfills(struct lock_register *r, const struct lock *l)
+{
+    if (l->type == LOCK_NONE || manager_is_local(r->actor.m) ||
+        max_u64(r->held.n, r->delegated ? 0 : r->seen.n) < LOCKS_PER_FILE_MAX)
+        return false;
+    r->stale = true; /* others may have released theirs */
+    actor_wake(&r->actor);
+    return true;
+}
+
+static int begin(struct lock_register *r, struct lock_request *rq)
+{
+    if (rq->op == LOCK_OP_CLOSING)
+        return mark_closing(r, rq);
+    if (rq->op != LOCK_OP_TEST && overfills(r, &rq->lock))
+        return -ENOLCK;
+    if (rq->op != LOCK_OP_TEST && lock_table_covers(&r->held, &rq->lock)) {
+        bool weakens = lock_table_strongest(&r->held, &rq->lock) > rq->lock.type;
+        int err = grant(r, rq);
+
+        return err == 0 && weakens ? publish(r, rq) : err;
+    }
+    if (rq->op == LOCK_OP_WAIT && !(rq->lock.flags & LOCK_FLOCK) && would_deadlock(r, &rq->lock))
+        return -EDEADLK;
+    if (!decides_alone(r))
+        return -EINPROGRESS;
+    (void)requests_serve(r); /* earlier requests go first */
+    return decide(r, rq);
+}
+
+static int set_key(struct lock_register *r, struct span key)
+{
+    struct buf copy = {0};
+
+    if (key.len == 0 || span_eq(key, buf_span(&r->key)))
+        return 0;
+    buf_add_span(&copy, key);
+    if (copy.err < 0)
+        return copy.err;
+    buf_fini(&r->key);
+    r->key = copy;
+    return 0;
+}
+
+static int submit_locked(struct lock_manager *m, struct lock_request *rq)
+{
+    struct lock_register *r;
+    int err;
+
+    if (m->state != MANAGER_RUNNING || rq->state == REQUEST_CANCELLED)
+        return -EINTR;
+    r = register_get(m, rq->file);
+    if (r == NULL || set_key(r, rq->key) < 0)
+        return -ENOMEM;
+    r->used_us = manager_now_us(m);
+    r->unsettled |= rq->unsettled;
+    rq->lock.lease = 0;
+    rq->lock.ticket = ++m->serial;
+    (void)snprintf(rq->lock.host, sizeof(rq->lock.host), "%s", m->opts.host);
+    rq->state = REQUEST_NEW;
+    rq->verdict = VERDICT_NONE;
+    rq->deadline_us = r->used_us + client_options(m->opts.client)->timeout_ms * UINT64_C(1000);
+    err = begin(r, rq);
+    if (err == -EINPROGRESS)
+        list_insert(&r->requests, &rq->link);
+    else
+        rq->state = REQUEST_IDLE;
+    if (r->unsettled || !list_empty(&r->requests))
+        actor_wake(&r->actor);
+    return err;
+}
+
+int lock_submit(struct lock_manager *m, struct lock_request *rq)
+{
+    int err;
+
+    pthread_mutex_lock(&m->mutex);
+    err = submit_locked(m, rq);
+    pthread_mutex_unlock(&m->mutex);
+    return err;
+}
+
+void lock_cancel(struct lock_manager *m, struct lock_request *rq)
+{
+    pthread_mutex_lock(&m->mutex);
+    if (rq->state == REQUEST_IDLE) {
+        rq->state = REQUEST_CANCELLED;
+    } else if (rq->state != REQUEST_CANCELLED && rq->state != REQUEST_APPLIED) {
+        struct lock_register *r = register_get(m, rq->file);
+
+        r->dirty |= !r->delegated;
+        actor_wake(&r->actor);
+        request_finish(rq, -EINTR);
+    }
+    pthread_mutex_unlock(&m->mutex);
+}

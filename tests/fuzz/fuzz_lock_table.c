@@ -1,0 +1,41 @@
+/*
+ * fuzz_lock_table.c - a lock table or key that is accepted encodes to the same bytes, and such a
+ * table can be changed, however its entries overlap.
+ */
+#include "tests/fuzz/fuzz.h"
+
+#include "common/lock/keys.h"
+#include "common/lock/table.h"
+
+static void claim_changes(struct lock_table *t)
+{
+    struct lock l = t->locks[t->n - 1];
+
+    (void)lock_table_blocker(t, &l);
+    CLAIM(lock_table_set(t, &l) == 0);
+    CLAIM(lock_table_covers(t, &l) && lock_table_strongest(t, &l) == l.type);
+    l.type = LOCK_NONE;
+    CLAIM(lock_table_set(t, &l) == 0);
+    CLAIM(lock_table_strongest(t, &l) == LOCK_NONE);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct span input = span_of(data, size);
+    struct lock_table t = {0};
+    struct buf again = {0};
+    struct lock_key room;
+    uint64_t id;
+
+    if (lock_key_parse(LOCK_TABLE_PREFIX, input, &id) > 0)
+        CLAIM(span_has_prefix(lock_key_make(LOCK_TABLE_PREFIX, id, &room), input));
+    if (size > 0 && lock_table_decode(input, &t) == 0) {
+        lock_table_encode(&again, &t);
+        CLAIM(span_eq(buf_span(&again), input));
+    }
+    if (t.n > 0)
+        claim_changes(&t);
+    lock_table_fini(&t);
+    buf_fini(&again);
+    return 0;
+}

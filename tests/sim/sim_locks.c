@@ -1,0 +1,409 @@
+/*
+ * sim_locks.c - the lock manager under faults. Programs on several mounts lock ranges of one file;
+ * whoever has its first byte exclusively reads the file and writes it. The checkers:
+ *
+ *   exclusion   no two programs have conflicting locks that their fences vouch for
+ *   isolation   the file does not change between such a read and write
+ *   progress    once the faults end, each surviving program gets locks again
+ *   cleanup     in the end no register or lease is left, not even a killed mount's
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "common/lock/keys.h"
+#include "common/lock/manager.h"
+#include "tests/lib/chaos.h"
+#include "tests/lib/schedule.h"
+
+#define N_NODES 3u
+#define N_MOUNTS 3u
+#define N_PROGRAMS 6u
+#define LEASE_US UINT64_C(1500000)
+#define FILE_ID UINT64_C(0x123456789abcdef0)
+#define FILE_KEY span_str("file")
+
+enum planted { PLANT_NOTHING, PLANT_FAST_CLOCK, PLANT_NO_FENCE };
+
+struct mount {
+    struct sim_client *process;
+    struct lock_manager *manager;
+    struct fence fence;
+    struct timer wake, feed;
+    struct ballot reported[N_NODES];
+    bool stopped;
+};
+
+struct program {
+    struct run *run;
+    struct mount *mount;
+    enum { IDLE, LOCKING, LOCKED, HAS_READ, FINISHED, UNLOCKING, EXITED } state;
+    struct timer timer;
+    struct lock_request rq;
+    uint64_t seq_read;
+    unsigned n_grants;
+};
+
+struct findings {
+    unsigned n_grants, n_lost, n_overlaps, n_intrusions;
+};
+
+struct run {
+    struct sim *sim;
+    enum planted planted;
+    uint64_t think_us;
+    bool ending;
+    struct mount mounts[N_MOUNTS];
+    struct program programs[N_PROGRAMS];
+    struct findings *found;
+};
+
+/* --- mounts --- */
+
+static void schedule(struct mount *m, struct timer *t, uint64_t after_us)
+{
+    sim_timer_set(m->process->sim, t, m->process->sim->now_us + after_us, m->process);
+}
+
+static void on_wake(struct timer *t)
+{
+    lock_manager_run(container_of(t, struct mount, wake)->manager);
+}
+
+static void wake(void *arg)
+{
+    struct mount *m = arg;
+
+    schedule(m, &m->wake, 10);
+}
+
+/* The simulated network has no streams, so this reports what appears on the disks. */
+static void on_feed(struct timer *t)
+{
+    struct mount *m = container_of(t, struct mount, feed);
+    struct lock_key room;
+    struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
+
+    for (unsigned i = 0; i < N_NODES; i++) {
+        struct ballot version = sim_disk_version(m->process->sim->nodes[i].disk, key);
+
+        if (ballot_cmp(version, m->reported[i]) != 0)
+            lock_manager_changed(m->manager, key, version, FEED_PUT);
+        m->reported[i] = version;
+    }
+    schedule(m, t, 20000);
+}
+
+static void on_hello(void *arg, struct hello_result *res)
+{
+    (void)res;
+    *(bool *)arg = true;
+}
+
+/* Like a real mount, learns the cluster's format before it serves. */
+static void greet(struct sim_client *process)
+{
+    while (health_format(process->health) < 2) {
+        struct hello_args args = {.self = MESSAGE_NODE_NONE, .timeout_ms = 100};
+        bool done = false;
+
+        assert_non_null(client_hello(process->client, &args, on_hello, &done));
+        while (!done)
+            sim_step(process->sim);
+    }
+}
+
+static void mount_start(struct sim *s, struct mount *m)
+{
+    struct lock_manager_opts opts = {
+        .fence = &m->fence, .host = "host", .lease_ms = LEASE_US / 1000, .wake = wake, .arg = m};
+
+    m->process = sim_client_start(s, rng_chance(&s->rng, 500) ? 300 : 5000);
+    greet(m->process);
+    m->wake.fire = on_wake;
+    m->feed.fire = on_feed;
+    opts.client = m->process->client;
+    assert_int_equal(lock_manager_new(&opts, &m->manager), 0);
+    if (rng_chance(&s->rng, 700)) {
+        lock_manager_live(m->manager, true);
+        schedule(m, &m->feed, 0);
+    }
+}
+
+static void on_stopped(void *arg)
+{
+    ((struct mount *)arg)->stopped = true;
+}
+
+static void mount_stop(struct sim *s, struct mount *m)
+{
+    if (m->stopped)
+        return;
+    lock_manager_stop(m->manager, on_stopped, m);
+    while (!m->stopped)
+        sim_step(s);
+    sim_timer_clear(s, &m->wake);
+    sim_timer_clear(s, &m->feed);
+}
+
+/* --- programs --- */
+
+static void think(struct program *p)
+{
+    schedule(p->mount, &p->timer, rng_below(&p->run->sim->rng, p->run->think_us));
+}
+
+static int check_fence(struct program *p)
+{
+    return fence_check(&p->mount->fence, p->rq.term,
+                       transport_now_us(&p->mount->process->transport));
+}
+
+static bool holds(struct program *p)
+{
+    return p->state >= LOCKED && p->state <= FINISHED && check_fence(p) == 0;
+}
+
+static void check_exclusion(struct program *p)
+{
+    for (struct program *q = p->run->programs; q < p->run->programs + N_PROGRAMS; q++) {
+        const struct lock *a = &p->rq.lock, *b = &q->rq.lock;
+
+        if (q != p && holds(p) && holds(q) && a->start <= b->end && b->start <= a->end &&
+            (a->type == LOCK_EXCLUSIVE || b->type == LOCK_EXCLUSIVE))
+            p->run->found->n_overlaps++;
+    }
+}
+
+static void on_decided(struct lock_request *rq, int err)
+{
+    struct program *p = container_of(rq, struct program, rq);
+
+    if (p->state == LOCKING && err == 0) {
+        p->state = rq->lock.start == 0 && rq->lock.type == LOCK_EXCLUSIVE ? LOCKED : FINISHED;
+        p->n_grants++;
+        p->run->found->n_grants++;
+        check_exclusion(p);
+    } else {
+        p->state = IDLE;
+    }
+    think(p);
+}
+
+static void submit(struct program *p)
+{
+    int err = lock_submit(p->mount->manager, &p->rq);
+
+    if (err != -EINPROGRESS)
+        on_decided(&p->rq, err);
+}
+
+static void start_lock(struct program *p)
+{
+    struct rng *rng = &p->run->sim->rng;
+
+    p->rq = (struct lock_request){.file = FILE_ID, .key = FILE_KEY, .done = on_decided};
+    p->rq.op = rng_chance(rng, 700) ? LOCK_OP_WAIT : LOCK_OP_TRY;
+    p->rq.lock.owner = (uint64_t)(p - p->run->programs) / N_MOUNTS;
+    p->rq.lock.type = rng_chance(rng, 700) ? LOCK_EXCLUSIVE : LOCK_SHARED;
+    p->rq.lock.start = rng_below(rng, 2);
+    p->rq.lock.end = rng_between(rng, p->rq.lock.start, 1);
+    p->state = LOCKING;
+    if (rng_chance(rng, 150))
+        think(p); /* until a signal comes */
+    submit(p);
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct program *p = arg;
+
+    p->seq_read = res->rec.rec.seq;
+    p->state = res->err == 0 ? HAS_READ : FINISHED;
+    think(p);
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    struct program *p = ctx;
+    int err = p->run->planted == PLANT_NO_FENCE ? 0 : check_fence(p);
+
+    (void)cur_value;
+    (void)next;
+    p->run->found->n_intrusions += err == 0 && cur->seq != p->seq_read;
+    return err;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct program *p = arg;
+
+    p->rq.unsettled = res->err < 0 && !res->certain;
+    p->state = FINISHED;
+    think(p);
+}
+
+static void on_step(struct timer *t)
+{
+    struct program *p = container_of(t, struct program, timer);
+    struct client *client = p->mount->process->client;
+
+    check_exclusion(p);
+    if (p->state == LOCKING) {
+        lock_cancel(p->mount->manager, &p->rq);
+    } else if (p->mount->process->killed || (p->state == IDLE && p->run->ending)) {
+        p->state = EXITED;
+    } else if (p->state == IDLE) {
+        start_lock(p);
+    } else if (p->state == LOCKED) {
+        assert_non_null(client_read(client, &(struct read_args){.key = FILE_KEY}, on_read, p));
+    } else if (p->state == HAS_READ) {
+        struct write_args args = {.key = FILE_KEY, .edit = edit, .ctx = p};
+
+        assert_non_null(client_write(client, &args, on_written, p));
+    } else {
+        p->run->found->n_lost += check_fence(p) == -ENOLCK;
+        p->state = UNLOCKING;
+        p->rq.lock.type = LOCK_NONE;
+        submit(p);
+    }
+}
+
+/* --- a run --- */
+
+static void on_kill(struct chaos *c, struct sim_client *cl)
+{
+    (void)c;
+    (void)cl; /* its programs exit at their next step */
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    assert_int_equal(res->err, 0);
+    *(int *)arg = (int)res->n;
+}
+
+static int count_internal_keys(struct sim *s)
+{
+    struct list_args args = {.prefix = span_of("", 1), .limit = LIST_LIMIT_DEFAULT};
+    int n = -1;
+
+    assert_non_null(client_list(sim_client_start(s, 5000)->client, &args, on_listed, &n));
+    while (n < 0)
+        sim_step(s);
+    return n;
+}
+
+static void check_recovery(struct run *r, unsigned long long seed)
+{
+    for (unsigned i = 0; i < N_PROGRAMS; i++) {
+        r->programs[i].n_grants = 0;
+        if (r->programs[i].mount->process->killed)
+            mount_stop(r->sim, r->programs[i].mount);
+    }
+    r->think_us = LEASE_US / 3;
+    sim_run(r->sim, 20 * LEASE_US);
+    r->ending = true;
+    sim_run(r->sim, 20 * LEASE_US);
+    for (struct program *p = r->programs; p < r->programs + N_PROGRAMS; p++) {
+        if (p->state != EXITED || (p->n_grants == 0 && !p->mount->stopped))
+            fail_msg("seed %llu: a program is stuck in state %d", seed, p->state);
+    }
+    if (count_internal_keys(r->sim) != 0)
+        fail_msg("seed %llu: internal keys are left", seed);
+}
+
+static void run(uint64_t seed, enum planted planted, struct findings *found)
+{
+    struct sim_opts opts = {
+        .seed = seed,
+        .n_nodes = N_NODES,
+        .replication_factor = N_NODES,
+        .format = SIM_FORMAT_2,
+        .slow_nodes = seed % 2, /* then only ballots stop late writes */
+        .net = {.delay_us = 1000,
+                .lose = seed % 3 * 10,
+                .duplicate = 50,
+                .linger = 10,
+                .linger_us = 2 * LEASE_US,
+                .straggle = seed % 7 * 10},
+    };
+    struct chaos chaos = {.faults = CHAOS_WITHOUT_LOSS,
+                          .gap_us = LEASE_US,
+                          .length_us = 2 * LEASE_US,
+                          .only_node = CHAOS_ANY_NODE,
+                          .n_kills = 1,
+                          .on_kill = on_kill};
+    struct run r = {.planted = planted, .think_us = 20000u << seed % 5 * 2, .found = found};
+
+    assert_int_equal(sim_new(&opts, &r.sim), 0);
+    for (unsigned i = 0; i < N_MOUNTS; i++)
+        mount_start(r.sim, &r.mounts[i]);
+    for (unsigned i = 0; i < N_PROGRAMS; i++) {
+        r.programs[i] =
+            (struct program){.run = &r, .mount = &r.mounts[i % N_MOUNTS], .timer.fire = on_step};
+        think(&r.programs[i]);
+    }
+    chaos.sim = r.sim;
+    chaos_start(&chaos);
+    for (unsigned i = 0; i < 15; i++) {
+        sim_run(r.sim, LEASE_US);
+        if (planted == PLANT_FAST_CLOCK)
+            r.mounts[0].process->clock.mono_base += LEASE_US;
+    }
+    chaos_end(&chaos);
+    check_recovery(&r, seed);
+    for (unsigned i = 0; i < N_MOUNTS; i++) {
+        mount_stop(r.sim, &r.mounts[i]);
+        lock_manager_free(r.mounts[i].manager);
+    }
+    sim_free(r.sim);
+}
+
+static void locks_exclude_and_fence_under_faults(void **state)
+{
+    struct findings found = {0};
+    unsigned long long first = schedule_first_seed(1);
+
+    (void)state;
+    for (unsigned long long seed = first; seed < first + schedule_count(200); seed++) {
+        run(seed, PLANT_NOTHING, &found);
+        if (found.n_overlaps + found.n_intrusions > 0)
+            fail_msg("seed %llu: %u overlaps, %u intrusions", seed, found.n_overlaps,
+                     found.n_intrusions);
+    }
+    print_message("%u locks granted, %u lost\n", found.n_grants, found.n_lost);
+}
+
+static void a_waiter_with_a_fast_clock_is_caught(void **state)
+{
+    struct findings found = {0};
+
+    (void)state;
+    for (uint64_t seed = 1; seed <= 300 && found.n_overlaps == 0; seed++)
+        run(seed, PLANT_FAST_CLOCK, &found);
+    assert_true(found.n_overlaps > 0);
+}
+
+static void a_write_that_ignores_the_fence_is_caught(void **state)
+{
+    struct findings found = {0};
+
+    (void)state;
+    for (uint64_t seed = 1; seed <= 300 && found.n_intrusions == 0; seed++)
+        run(seed, PLANT_NO_FENCE, &found);
+    assert_true(found.n_intrusions > 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(locks_exclude_and_fence_under_faults),
+        cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),
+        cmocka_unit_test(a_write_that_ignores_the_fence_is_caught),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
