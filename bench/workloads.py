@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
+from locks import locks
 from sandbox import Failure, run
 from systems import NODES, Feature
 from trial import Group, Load, Sizes, Trial, reporting_failure
@@ -274,6 +275,7 @@ GROUPS = {
     "large": Group(large, Feature.MOUNT),
     "http": Group(http, Feature.HTTP, rounds=3),
     "degraded": Group(degraded, Feature.KVFS),
+    "locks": Group(locks, Feature.KVFS, rounds=3, default=False),
     "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
     "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
     "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),

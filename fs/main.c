@@ -7,14 +7,15 @@
  *   core/         mount state, name resolution, cluster calls, directory times
  *   file/         an open file: read, write, write-back
  *   vfs/          file system operations and .kvfs/; no FUSE types
+ *   lock/         flock and fcntl locks
  *   ops/          FUSE handlers and kernel notifications
  *   ./            start-up and shutdown
  *
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (stop_on_signal() below). "kvfs-revisit" is a process of its own (revisit.h).
- * The option metrics adds libmicrohttpd's (exporter.h).
+ * (stop_on_signal() below). "kvfs-revisit" is a process of its own (revisit.h). "kvfs-lock"
+ * threads finish lock calls. The option metrics adds libmicrohttpd's (exporter.h).
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -40,6 +41,7 @@
 #include "common/base/process.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
+#include "fs/base/subtree.h"
 #include "fs/cache/feeding.h"
 #include "fs/daemon.h"
 #include "fs/exporter.h"
@@ -64,6 +66,8 @@ struct program {
     struct workers *workers; /* for work that waits long for the disk */
     struct cluster *cluster;
     struct feeding feeding;
+    void (*guest_idle)(void *arg); /* see stop_guests() */
+    void *guest_idle_arg;
     struct revisit *revisit; /* NULL: nothing is cached */
     struct exporter *exporter; /* NULL without the option metrics */
     struct mount mount;
@@ -108,6 +112,7 @@ static void *stop_on_signal(void *arg)
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGHUP);
     sigwait(&set, &sig);
+    locks_leave_kernel(p->mount.locks);
     pthread_mutex_lock(&p->lock);
     if (!p->loop_ended)
         log_event(LOG_LEVEL_INFO, "stopping", "signal=SIG%s", sigabbrev_np(sig));
@@ -164,6 +169,7 @@ static int flush_and_join(struct program *p)
     pthread_mutex_unlock(&p->lock);
     pthread_join(p->stop_thread, NULL);
     caller_end(&who);
+    locks_drain(p->mount.locks);
     pthread_cond_destroy(&p->changed);
     pthread_mutex_destroy(&p->lock);
     return err;
@@ -329,6 +335,23 @@ static int open_credentials(struct program *p, struct err *err)
     return credentials_open(&opts, &p->credentials, err);
 }
 
+static void stop_feeding(void *arg)
+{
+    struct program *p = arg;
+
+    feeding_guest_stop(&p->feeding, p->guest_idle, p->guest_idle_arg);
+}
+
+/* The locks and the change feed share the cluster's guest thread, and stop in that order. */
+static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
+{
+    struct program *p = container_of(feeding, struct program, feeding);
+
+    p->guest_idle = idle;
+    p->guest_idle_arg = idle_arg;
+    locks_stop(p->mount.locks, stop_feeding, p);
+}
+
 /* Connects to the cluster and waits until it answers. */
 static int connect_cluster(struct program *p)
 {
@@ -337,7 +360,7 @@ static int connect_cluster(struct program *p)
                                 .timeout_ms = p->opts.timeout_ms,
                                 .self = MESSAGE_NODE_NONE,
                                 .guest_start = feeding_guest_start,
-                                .guest_stop = feeding_guest_stop,
+                                .guest_stop = stop_guests,
                                 .arg = &p->feeding};
     struct err err = {0};
 
@@ -370,6 +393,35 @@ static unsigned threads_max(unsigned wanted)
     return (unsigned)most;
 }
 
+static void drop_pages(void *arg, uint64_t inode, const struct file_end *end)
+{
+    struct program *p = arg;
+
+    ops_drop_pages(p->session, inode, end);
+}
+
+static void look_up_again(void *arg, struct span key)
+{
+    struct program *p = arg;
+    struct span relative = subtree_relative(buf_span(&p->opts.subdir), key);
+
+    if (p->revisit != NULL && relative.len > 0)
+        revisit_await(p->revisit, relative);
+}
+
+static int make_locks(struct program *p)
+{
+    struct locks_opts opts = {
+        .fs = p->mount.fs,
+        .client = p->feeding.client,
+        .lease_ms = p->opts.lock_lease_ms != 0 ? p->opts.lock_lease_ms : LOCK_LEASE_DEFAULT_MS,
+        .drop_pages = drop_pages,
+        .look_up_again = look_up_again,
+        .arg = p};
+
+    return p->opts.local_lock ? 0 : locks_new(&opts, &p->mount.locks);
+}
+
 static int make_control(struct program *p)
 {
     struct control_opts opts = {
@@ -378,6 +430,8 @@ static int make_control(struct program *p)
         .callers = p->mount.callers,
         .metrics = p->mount.metrics,
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask},
+        .report_locks = locks_report,
+        .locks = p->mount.locks,
         .mountpoint = p->opts.mountpoint};
 
     return control_new(&opts, &p->mount.control);
@@ -400,6 +454,8 @@ static int make_core(struct program *p)
         err = -ENOMEM;
     if (err == 0)
         err = fs_new(&opts, &p->mount.fs);
+    if (err == 0)
+        err = make_locks(p);
     if (err == 0)
         err = make_control(p);
     if (err < 0)
@@ -572,6 +628,7 @@ static int mount_and_serve(struct program *p)
     cluster_close(p->cluster);
     credentials_close(p->credentials);
     revisit_free(p->revisit); /* changes were reported until now */
+    locks_free(p->mount.locks);
     feeding_fini(&p->feeding);
     notifier_free(p->mount.notifier);
     control_free(p->mount.control);

@@ -41,6 +41,8 @@ const char options_usage[] =
     "  -o writeback=S        seconds within which written data is stored in the background (1)\n"
     "  -o overwrite=atomic|inplace  a truncating overwrite is published by its first fsync or\n"
     "                        close; or it is written back like any other change\n"
+    "  -o local_lock         flock and fcntl locks hold only within this mount\n"
+    "  -o lock_lease=S       seconds after which a silent mount can lose its locks (15)\n"
     "  -o read=quorum|one    who answers reads: a majority of the replicas; or the first live one, "
     "cheaper:\n"
     "                        it may be old\n"
@@ -125,6 +127,17 @@ static int set_writeback(struct options *o, const char *value, struct err *err)
 
     if (code == 0)
         o->writeback_ms = s < 0.001 ? 1 : (uint32_t)(s * 1000);
+    return code;
+}
+
+static int set_lock_lease(struct options *o, const char *value, struct err *err)
+{
+    double s = 0;
+    int code = parse_seconds("lock_lease", value, 3600, &s, err);
+
+    if (code == 0 && s < 1)
+        return err_set(err, -EINVAL, "option lock_lease: must be at least 1 second");
+    o->lock_lease_ms = (uint32_t)(s * 1000);
     return code;
 }
 
@@ -221,6 +234,9 @@ static const struct option_kind {
     {"attr_timeout", set_attr_timeout, false, true},
     {"timeout", set_timeout, false, true},
     {"writeback", set_writeback, false, true},
+    {"lock_lease", set_lock_lease, false, true},
+    {"local_lock", NULL, false, false},
+    {"nolocal_lock", NULL, false, false},
     {"overwrite", set_overwrite, false, true},
     {"read", set_read, false, true},
     {"max_threads", set_max_threads, false, true},
@@ -344,6 +360,7 @@ static int parse_option(struct options *o, char *text, struct err *err)
         if (kinds[i].value)
             return pass_value(o, text, value, err);
         set_toggle(&o->sync, text, "sync", "async");
+        set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
         set_toggle(&o->noatime, text, "noatime", "atime");
         set_toggle(&o->nosymfollow, text, "nosymfollow", "symfollow");
         if (kinds[i].pass)

@@ -14,8 +14,8 @@ struct options {
     bool foreground, debug;
     uint32_t uid, gid, umask;
     double attr_timeout_s;
-    uint32_t timeout_ms, writeback_ms;
-    bool overwrite_in_place;
+    uint32_t timeout_ms, writeback_ms, lock_lease_ms;
+    bool overwrite_in_place, local_lock;
     unsigned max_threads;
     bool read_one, sync, noatime, nosymfollow;
     char *token_file;  /* absolute; NULL: the one that the configuration names */

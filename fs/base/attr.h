@@ -16,6 +16,8 @@
  * HTTP and directories without a marker have no number, and show a hash of their path.
  */
 
+#define LOCK_ID_ATTR "kvfs.lock" /* hidden; identifies the locks of a file without a number */
+
 /* Attributes shown for keys that have none (stored over HTTP), and for directories that exist only
  * through keys. */
 struct attr_defaults {

@@ -196,6 +196,8 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     atomic_init(&who->stopped, false);
     who->moves = false;
     who->why.msg[0] = 0;
+    who->term = 0;
+    who->lineage.n = 0;
     who->callers = c;
     list_init(&who->watched);
     pthread_mutex_lock(&c->lock);
@@ -319,4 +321,20 @@ int caller_holds_open(const struct caller *who, uint64_t st_ino)
 int caller_has_reached(const struct caller *who, uint64_t st_ino, uint64_t offset)
 {
     return has_descriptor(who, st_ino, offset, false);
+}
+
+void caller_parentage(pid_t thread, pid_t *process, pid_t *parent)
+{
+    char path[32], text[512];
+    const char *tgid, *ppid;
+
+    (void)snprintf(path, sizeof(path), "/proc/%d/status", (int)thread);
+    if (!is_in_proc(thread) || !read_file(path, text, sizeof(text)))
+        return;
+    tgid = strstr(text, "\nTgid:");
+    ppid = strstr(text, "\nPPid:");
+    if (tgid != NULL && ppid != NULL) {
+        *process = (pid_t)strtol(strchr(tgid, ':') + 1, NULL, 10);
+        *parent = (pid_t)strtol(strchr(ppid, ':') + 1, NULL, 10);
+    }
 }

@@ -16,6 +16,7 @@
 
 #include "common/base/list.h"
 #include "common/cluster/cluster.h"
+#include "fs/base/lineage.h"
 #include "fs/base/metrics.h"
 
 struct callers; /* all calls under way, a pool of waiters, and the thread that watches */
@@ -30,6 +31,8 @@ struct caller {
     atomic_bool stopped;
     bool moves;     /* it moves a directory, so its own stores there do not wait for the move */
     struct err why; /* the cluster's last failure, for the log */
+    uint64_t term;  /* of the locks that guard its changes, see fence.h; 0: none do */
+    struct lineage lineage; /* set if an unlock must store its changes */
     struct callers *callers;
     struct list link, watched; /* in callers' lists: all, watched; under its lock */
 };
@@ -74,5 +77,7 @@ static inline bool caller_keeps_privileges(const struct caller *who)
 int caller_holds_open(const struct caller *who, uint64_t st_ino);
 /* The same for a descriptor whose position is at least `offset`. */
 int caller_has_reached(const struct caller *who, uint64_t st_ino, uint64_t offset);
+/* Finds a thread's process and the parent of that. Leaves both alone if it cannot. */
+void caller_parentage(pid_t thread, pid_t *process, pid_t *parent);
 
 #endif

@@ -25,7 +25,7 @@ static const char *const names[N_CALLS] = {
     [CALL_SYMLINK] = "symlink",   [CALL_UNLINK] = "unlink",
     [CALL_RMDIR] = "rmdir",       [CALL_RENAME] = "rename",
     [CALL_OPENDIR] = "opendir",   [CALL_READDIR] = "readdir",
-    [CALL_STATFS] = "statfs",
+    [CALL_STATFS] = "statfs",     [CALL_LOCK] = "lock",
 };
 
 struct metrics {

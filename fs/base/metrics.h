@@ -37,6 +37,7 @@ enum fs_call {
     CALL_OPENDIR,
     CALL_READDIR,
     CALL_STATFS,
+    CALL_LOCK,
     N_CALLS
 };
 /* Returns the call's name in lower case. Static. */

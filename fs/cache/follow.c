@@ -341,6 +341,14 @@ void follow_live(void *arg, bool live)
         f->kernel.forget_all(f->kernel.arg);
 }
 
+void follow_invalidate(struct follow *f)
+{
+    pthread_mutex_lock(&f->lock);
+    if (f->epoch != 0)
+        f->epoch = ++f->last_epoch;
+    pthread_mutex_unlock(&f->lock);
+}
+
 bool follow_is_live(struct follow *f)
 {
     bool live;

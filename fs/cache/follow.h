@@ -56,6 +56,7 @@ void follow_set_kernel(struct follow *f, const struct follow_kernel *kernel);
 /* The callbacks of the feed (feed_opts), whose arg is the struct follow. They do not block. */
 void follow_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind);
 void follow_live(void *arg, bool live);
+void follow_invalidate(struct follow *f); /* drops all cached attributes and listings */
 bool follow_is_live(struct follow *f); /* as the feed said last */
 
 /* Call after this mount has written the key. version: none if the outcome is unknown. Any

@@ -34,27 +34,86 @@ static int wrote(struct fs *fs, struct caller *who, const struct write_args *arg
     return keep_reason(who, res->err, &res->why);
 }
 
+/* A write that fails if the caller's locks are lost. */
+struct fenced_write {
+    struct fs *fs;
+    uint64_t term;
+    const struct write_args *args;
+};
+
+static int fenced_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    const struct fenced_write *w = ctx;
+    int err = core_fence(w->fs, w->term);
+
+    return err < 0 ? err : w->args->edit(w->args->ctx, cur, cur_value, next);
+}
+
+static struct write_args fenced(struct fenced_write *w)
+{
+    struct write_args args = *w->args;
+
+    args.edit = fenced_edit;
+    args.ctx = w;
+    return args;
+}
+
 int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
                struct write_result *out)
 {
-    (void)cluster_write(fs->cluster, args, who->waiter, out);
+    struct fenced_write w = {fs, who->term, args};
+    struct write_args checked = fenced(&w);
+
+    (void)cluster_write(fs->cluster, &checked, who->waiter, out);
     return wrote(fs, who, args, out);
 }
 
 int core_write_then(struct fs *fs, struct caller *who, const struct write_args args[2],
                     struct write_result out[2])
 {
+    struct fenced_write w = {fs, who->term, &args[0]};
+    struct write_args checked[2] = {fenced(&w), args[1]};
     int err;
 
-    (void)cluster_write_then(fs->cluster, args, who->waiter, out);
+    (void)cluster_write_then(fs->cluster, checked, who->waiter, out);
     err = wrote(fs, who, &args[0], &out[0]);
     return err < 0 ? err : wrote(fs, who, &args[1], &out[1]);
+}
+
+struct fenced_rename {
+    struct fs *fs;
+    uint64_t term;
+    const struct rename_args *args;
+};
+
+static int fenced_claim(void *ctx, const struct record *source)
+{
+    const struct fenced_rename *r = ctx;
+    int err = core_fence(r->fs, r->term);
+
+    return err < 0 || r->args->check == NULL ? err : r->args->check(r->args->ctx, source);
+}
+
+static int fenced_commit(void *ctx, const struct record *source, const struct record *target,
+                         struct record *next)
+{
+    const struct fenced_rename *r = ctx;
+    int err = core_fence(r->fs, r->term);
+
+    return err < 0 ? err : r->args->edit(r->args->ctx, source, target, next);
 }
 
 int core_rename(struct fs *fs, struct caller *who, const struct rename_args *args,
                 struct write_result *out)
 {
-    (void)cluster_rename(fs->cluster, args, who->waiter, out);
+    struct fenced_rename r = {fs, who->term, args};
+    struct rename_args checked = *args;
+
+    checked.check = fenced_claim;
+    checked.edit = fenced_commit;
+    checked.ctx = &r;
+    (void)cluster_rename(fs->cluster, &checked, who->waiter, out);
     follow_wrote(fs->follow, args->from, BALLOT_NONE);
     core_wrote(fs, args->to, out);
     return keep_reason(who, out->err, &out->why);

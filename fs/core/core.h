@@ -5,6 +5,7 @@
 
 #include <pthread.h>
 
+#include "common/lock/fence.h"
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
@@ -28,6 +29,7 @@ struct fs {
     uint64_t max_value_size;
     struct read_cache *read_cache;
     struct writeback *writeback;
+    struct fence fence;
     _Atomic uint64_t uncached_until_us; /* until then, lookups do not let the kernel cache files */
     struct dir_moves moves;   /* directories that this mount is moving */
     struct looked looked;
@@ -59,6 +61,11 @@ static inline enum read_from fs_from(const struct fs *fs, enum read_from one)
 static inline uint64_t core_now_us(void)
 {
     return clock_real()->mono_us(clock_real());
+}
+
+static inline int core_fence(const struct fs *fs, uint64_t term)
+{
+    return term != 0 ? fence_check(&fs->fence, term, core_now_us()) : 0;
 }
 
 /* A name in a directory, resolved to the keys that it can stand for. */

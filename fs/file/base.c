@@ -104,6 +104,7 @@ static int advance_locked(struct fs *fs, struct file *f, const struct base *next
         f->latest = *found;
         return -ESTALE;
     }
+    f->foreign_changes |= base_content_id(found) != base_content_id(&f->base.found);
     base_set_locked(fs, f, found, next->snapshot);
     return 0;
 }
@@ -250,25 +251,13 @@ int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsig
     return err == -EAGAIN ? -ESTALE : err;
 }
 
-/* Refreshes for a handle, which stays with its file if another mount has renamed that. */
-static int refresh_following_locked(struct fs *fs, struct caller *who, struct file *f,
-                                    unsigned flags)
+int base_follow_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags)
 {
     int err = base_refresh_locked(fs, who, f, flags);
 
     while ((err == -ENOENT || err == -ESTALE) && f->base.has_forwards &&
            relocate_idle_locked(fs, who, f) == 0)
         err = base_refresh_locked(fs, who, f, flags);
-    return err;
-}
-
-int file_revalidate(struct fs *fs, struct caller *who, struct file *f)
-{
-    int err;
-
-    pthread_mutex_lock(&f->lock);
-    err = file_is_local_locked(f) ? 0 : refresh_following_locked(fs, who, f, REFRESH_FORCE);
-    pthread_mutex_unlock(&f->lock);
     return err;
 }
 
@@ -355,7 +344,7 @@ static void catch_up_locked(struct fs *fs, struct caller *who, struct file *f)
         return;
     tailing = all_are_tailing_locked(fs, f);
     if (unseen || (tailing && may_advance_locked(f, &f->latest, REFRESH_FORCE)))
-        (void)refresh_following_locked(fs, who, f, tailing ? REFRESH_FORCE : 0);
+        (void)base_follow_locked(fs, who, f, tailing ? REFRESH_FORCE : 0);
 }
 
 void file_poll(struct fs *fs, struct caller *who, struct file *f, struct handle *h)
@@ -422,7 +411,7 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f)
 
     pthread_mutex_lock(&f->lock);
     if (!list_empty(&f->handles) && !file_is_local_locked(f))
-        kept = (struct base){f->base.found, snapshot_ref(f->base.snapshot)};
+        kept = (struct base){.found = f->base.found, .snapshot = snapshot_ref(f->base.snapshot)};
     pthread_mutex_unlock(&f->lock);
     if (!base_is_loaded(&kept))
         err = read_base(fs, who, f->entry.inode, (struct read_args){.want_value = true}, &kept);

@@ -8,6 +8,7 @@
 #ifndef KVFS_FS_FILE_BATCH_H
 #define KVFS_FS_FILE_BATCH_H
 
+#include "fs/base/lineage.h"
 #include "fs/file/extents.h"
 
 enum batch_kind {
@@ -44,6 +45,9 @@ struct batch {
     size_t memory; /* bytes of all buffers whose staging has not finished */
     struct unstaged unstaged;
     unsigned n_stages;
+
+    uint64_t term; /* of the locks under which it was written; 0: none */
+    struct lineage writer; /* whose unlock stores it */
 
     int write_err;       /* the latest write was refused, so the contents are incomplete */
     struct buf attempts; /* commits of unknown outcome, see commit.c */

@@ -36,6 +36,7 @@ struct commit {
     struct fs *fs;
     struct file *file; /* referenced */
     struct batch *batch;
+    uint64_t term; /* of the batch */
     bool flush;
     uint64_t sent_us;
     struct buf key;
@@ -176,6 +177,15 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     b->target_ino = next->rec.rdev;
     buf_add(&b->attempts, &attempt, sizeof(attempt));
     return b->attempts.err;
+}
+
+static int fenced_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    const struct commit *c = ctx;
+    int err = core_fence(c->fs, c->term);
+
+    return err < 0 ? err : edit(ctx, cur, cur_value, next);
 }
 
 /* --- the outcome --- */
@@ -436,6 +446,7 @@ void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t tim
     *c = (struct commit){.fs = fs,
                          .file = file_ref(fs, f),
                          .batch = b,
+                         .term = b->term,
                          .flush = flush,
                          .meta = file_meta_locked(f),
                          .asked = f->asked,
@@ -448,7 +459,7 @@ void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t tim
     if (err == 0 && b->policy == BATCH_WITHHELD)
         err = b->write_err; /* a failed overwrite leaves the old value */
     c->write = (struct write_args){.key = buf_span(&c->key),
-                                   .edit = edit,
+                                   .edit = fenced_edit,
                                    .ctx = c,
                                    .patches = b->kind != BATCH_REPLACE,
                                    .timeout_ms = timeout_ms};

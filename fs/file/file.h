@@ -42,6 +42,10 @@ struct handle {
     struct list link;       /* in fs->open_files */
     atomic_bool append_now; /* O_APPEND as of the latest write */
     atomic_bool flushed;    /* one of its descriptors has been closed */
+    pid_t opener; /* a thread */
+    _Atomic uint64_t lock_id; /* of the file; 0: not known */
+    _Atomic uint64_t lock_epoch; /* as of the last revalidation for a lock */
+    atomic_bool lost_data; /* discarded with its lock; the next flush reports that */
 
     /* Private to this folder: */
     struct list file_link;
@@ -99,12 +103,6 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h);
 /* --- other clients' changes (base.c) --- */
 
 /*
- * Advances the base to the current version, even past a truncating overwrite. Dirty data stays on
- * top of it. The kernel's pages are the caller's to invalidate. -ESTALE, -ENOENT: the file was
- * replaced or deleted.
- */
-int file_revalidate(struct fs *fs, struct caller *who, struct file *f);
-/*
  * Catches up with what was found under the file's key. -ESTALE: that needs an inode of its own.
  * -EAGAIN: it is from a listing, which cannot decide.
  */
@@ -159,5 +157,20 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
 int file_flush(struct fs *fs, struct caller *who, struct file *f);
 /* Waits for a commit under way, then drops all dirty data and logs the errno `why`. */
 int file_discard(struct fs *fs, struct caller *who, struct file *f, int why);
+
+/* --- locks (guard.c) --- */
+
+/* True if another client is known to have changed the file since file_catch_up(). */
+bool file_is_behind(struct fs *fs, struct file *f);
+/*
+ * Advances the base to the current version; with `force` even past a truncating overwrite. Dirty
+ * data stays on top of it. -ESTALE, -ENOENT: the file was replaced or deleted. Always sets
+ * *stale_pages: the caller must invalidate the kernel's.
+ */
+int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force, bool *stale_pages);
+/* True if the process has written dirty data under a lock. */
+bool file_is_written_by(struct file *f, pid_t process, bool descendants);
+/* Like file_flush(), but a failure discards what was written under locks. Blocks. */
+int file_flush_guarded(struct fs *fs, struct file *f);
 
 #endif

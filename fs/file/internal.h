@@ -49,6 +49,7 @@ struct file {
 
     struct base base;
     struct found latest; /* the newest version seen, which the base may have to stay behind */
+    bool foreign_changes; /* the base has advanced since file_catch_up() */
     unsigned n_moves;    /* versions under different keys are not comparable */
 
     struct meta meta;         /* of the view, except for size and value identity */
@@ -102,8 +103,10 @@ enum refresh_flags {
     REFRESH_ONE = 8,    /* one replica may answer, or the attribute cache */
     REFRESH_FORCE = 16, /* take readers along to a new generation of the same file */
 };
-/* Reads the current version and advances to it. Unlocks. Errors as file_revalidate(). */
+/* Reads the current version and advances to it. Unlocks. Errors as file_catch_up(). */
 int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags);
+/* The same for a handle, which stays with its file if another mount has renamed that. */
+int base_follow_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags);
 /* Replaces the base. The snapshot is borrowed, and may be NULL. */
 void base_set_locked(struct fs *fs, struct file *f, const struct found *found,
                      struct snapshot *snapshot);
@@ -149,7 +152,14 @@ void commit_resume_locked(struct file *f, int err, const struct err *why);
 /* True if the batch must not change, because it is or may have been committed. */
 bool commit_has_sealed_locked(const struct file *f, const struct batch *b);
 
+/* guard.c */
+/* Notes the caller's locks in the top batch, which it has just changed. */
+void guard_batch_locked(const struct caller *who, struct file *f);
+void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why);
+
 /* writeback.c */
+/* Drops n batches from index `first` on, and logs the errno `why`. */
+void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why);
 /* Call after any change of the batches: updates the budget, the timer and the queue. */
 void writeback_update_locked(struct fs *fs, struct file *f);
 /* Starts a background commit now, if one is allowed. Unlocks. */

@@ -151,6 +151,8 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h,
         err = create_locked(fs, h, created);
     else if (h->mode.truncate)
         err = file_empty_locked(fs, who, f);
+    if (err == 0 && f->n_batches > 0 && !h->mode.append)
+        guard_batch_locked(who, f);
     if (err == 0)
         add_handle_locked(fs, who, h);
     pthread_mutex_unlock(&f->lock);

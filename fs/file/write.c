@@ -15,6 +15,7 @@ static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
 
 static void changed_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
+    guard_batch_locked(who, f);
     inode_drop_seen(fs->inodes, f->entry.inode);
     follow_mix_pages(fs->follow, f->entry.inode);
     f->failure.reported = false;
@@ -60,7 +61,7 @@ static struct batch *top_locked(const struct file *f)
 static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, enum batch_kind kind,
                             struct batch **out)
 {
-    int err = 0;
+    int err = core_fence(fs, who->term);
 
     while (err == 0) {
         /* An unlinked file is never committed. The last slot is for all of its further changes. */
@@ -83,9 +84,13 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
 
 int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
-    struct batch *b = batch_new(BATCH_REPLACE, 0);
     unsigned n_busy = f->commit != NULL;
+    int err = core_fence(fs, who->term);
+    struct batch *b;
 
+    if (err < 0)
+        return err;
+    b = batch_new(BATCH_REPLACE, 0);
     if (b == NULL)
         return -ENOMEM;
     file_drop_batches_locked(fs, f, n_busy, f->n_batches - n_busy);

@@ -49,7 +49,7 @@ static bool is_permanent(int err)
     return err == -ESTALE || err == -EFBIG || err == -ENOSPC || err == -EBADMSG;
 }
 
-static void discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why)
+void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why)
 {
     struct buf key = {0};
 
@@ -75,7 +75,7 @@ int file_discard(struct fs *fs, struct caller *who, struct file *f, int why)
     pthread_mutex_lock(&f->lock);
     err = file_wait_idle_locked(who, f);
     if (err == 0)
-        discard_locked(fs, f, 0, f->n_batches, why);
+        writeback_discard_locked(fs, f, 0, f->n_batches, why);
     pthread_mutex_unlock(&f->lock);
     return err;
 }
@@ -131,7 +131,7 @@ void writeback_abandon_locked(struct fs *fs, struct file *f, int err)
     }
     if (n == 0 && f->commit != NULL)
         n = 1; /* left to writeback_ended_locked() */
-    discard_locked(fs, f, n, f->n_batches - n, err);
+    writeback_discard_locked(fs, f, n, f->n_batches - n, err);
     f->wb.due_tick = fs->writeback->now;
     writeback_update_locked(fs, f);
 }
@@ -186,8 +186,10 @@ void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t 
     if (err == 0) {
         /* In format 1 each commit rewrites the whole value. */
         f->wb.rest_tick = flush ? 0 : wb->now + REST_FACTOR * took_us / 1000 / wb->tick_ms;
+    } else if (err == -ENOLCK) {
+        guard_discard_locked(fs, f, 0, err);
     } else if (n_queued_locked(f) > 0 && is_permanent(err)) {
-        discard_locked(fs, f, 0, n_queued_locked(f), err);
+        writeback_discard_locked(fs, f, 0, n_queued_locked(f), err);
         if (f->n_batches > 0) /* a later writer's, which is not to blame */
             f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
     } else if (f->n_batches > 1 && f->batches[1]->kind == BATCH_REPLACE && !flush) {
@@ -209,7 +211,7 @@ static void visit(struct writeback *wb, struct file *f)
     pthread_mutex_lock(&f->lock);
     if (inode_is_gone(wb->fs->inodes, in)) {
         if (f->state == FILE_IDLE && in->ousted)
-            discard_locked(wb->fs, f, 0, n_queued_locked(f), -ESTALE);
+            writeback_discard_locked(wb->fs, f, 0, n_queued_locked(f), -ESTALE);
         else if (f->wb.queued_memory > 0 && !in->ousted) /* deleted by this mount */
             dequeue(wb, f);
     } else if (wants_timer_locked(f)) {

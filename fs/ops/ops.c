@@ -23,12 +23,22 @@ static void on_interrupt(fuse_req_t req, void *arg)
     caller_signalled(arg);
 }
 
+/* The handlers of calls that change an open file call locks_guard() themselves. */
+static bool changes_by_name(enum fs_call call)
+{
+    return call == CALL_CREATE || call == CALL_MKDIR || call == CALL_MKNOD ||
+           call == CALL_SYMLINK || call == CALL_UNLINK || call == CALL_RMDIR ||
+           call == CALL_RENAME || call == CALL_SETXATTR || call == CALL_REMOVEXATTR;
+}
+
 void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
 {
     const struct fuse_ctx *ctx = fuse_req_ctx(req);
 
     caller_begin(mount_of(req)->callers, call, ctx->uid, ctx->gid, ctx->pid, who);
     fuse_req_interrupt_func(req, on_interrupt, who);
+    if (changes_by_name(call))
+        locks_guard(mount_of(req)->locks, who, NULL);
 }
 
 /* The one place that turns our errors into the kernel's. Trouble in the cluster must never read as
@@ -38,6 +48,7 @@ static int errno_for_kernel(int err)
     switch (-err) {
     case EBADMSG: /* damaged on every replica */
     case EBADE:   /* the nodes hold another ring */
+    case ENOLCK:  /* the lock that guards the call is lost */
     case EPROTO:
     case EREMCHG:
         return EIO;
@@ -227,6 +238,8 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
     int err;
 
     request_begin(req, CALL_SETATTR, &who);
+    if (!control_has(ino))
+        locks_guard(mount_of(req)->locks, &who, handle_of(fi));
     err = control_has(ino)
               ? -EROFS
               : fs_setattr(mount_of(req)->fs, &who, ino, handle_of(fi), &ch, size, &st);
@@ -339,6 +352,9 @@ const struct fuse_lowlevel_ops ops_table = {
     .flush = on_flush,
     .fsync = on_fsync,
     .release = on_release,
+    .getlk = on_getlk,
+    .setlk = on_setlk,
+    .flock = on_flock,
     .fallocate = on_fallocate,
     .lseek = on_lseek,
     .copy_file_range = on_copy_file_range,

@@ -5,6 +5,7 @@
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
 
+#include "fs/lock/locks.h"
 #include "fs/ops/revisit.h"
 #include "fs/vfs/control.h"
 #include "fs/vfs/fs.h"
@@ -15,6 +16,7 @@
 struct mount {
     struct fs *fs;
     struct control *control;
+    struct locks *locks; /* NULL: the kernel keeps them, see local_lock */
     struct callers *callers;
     struct metrics *metrics;
     struct notifier *notifier;   /* NULL: nothing is cached */
@@ -84,6 +86,14 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
 void on_copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
                         struct fuse_file_info *fi_in, fuse_ino_t ino_out, off_t off_out,
                         struct fuse_file_info *fi_out, size_t len, int flags);
+
+/* ops_lock.c */
+void on_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl);
+void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl,
+              int wait);
+void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op);
+/* Invalidates the kernel's pages and size of a file. Waits for reads of it that are under way. */
+void ops_drop_pages(struct fuse_session *session, uint64_t inode, const struct file_end *end);
 
 /* ops_dir.c */
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode);

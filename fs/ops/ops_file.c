@@ -60,6 +60,8 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         return;
     }
     request_begin(req, CALL_OPEN, &who);
+    if (fi->flags & O_TRUNC)
+        locks_guard(m->locks, &who, NULL);
     err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h);
     if (err == 0 && who.pid == 0 && (fi->flags & O_ACCMODE) != O_WRONLY &&
         fs_must_reopen(m->fs, &who, h)) {
@@ -92,7 +94,9 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
         return;
     }
     request_begin(req, CALL_READ, &who);
-    err = fs_read(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
+    err = locks_check(mount_of(req)->locks, handle_of(fi));
+    if (err == 0)
+        err = fs_read(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
@@ -115,6 +119,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
     request_begin(req, CALL_WRITE, &who);
     if (!fi->writepage) /* page write-back carries no flags */
         handle_set_append(h, fi->flags & O_APPEND);
+    locks_guard(m->locks, &who, h);
     err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
     /* The kernel follows a synchronous write with FSYNC, except on a direct_io handle. */
     if (err == 0 && !fi->writepage && h->page_use == PAGES_BYPASS && (open_flags(m, fi) & O_DSYNC))
@@ -128,13 +133,21 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
     }
 }
 
+static int close_descriptor(struct mount *m, struct caller *who, const struct fuse_file_info *fi)
+{
+    int err = fs_flush(m->fs, who, handle_of(fi));
+    int unlock_err = locks_on_close(m->locks, handle_of(fi), fi->lock_owner);
+
+    return err < 0 ? err : unlock_err;
+}
+
 void on_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
     struct caller who;
     int err;
 
     request_begin(req, CALL_FLUSH, &who);
-    err = control_has(ino) ? 0 : fs_flush(mount_of(req)->fs, &who, handle_of(fi));
+    err = control_has(ino) ? 0 : close_descriptor(mount_of(req), &who, fi);
     fuse_reply_err(req, request_end(req, &who, err));
 }
 
@@ -159,6 +172,7 @@ void on_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         return;
     }
     request_begin(req, CALL_RELEASE, &who);
+    (void)locks_on_last_close(mount_of(req)->locks, handle_of(fi)); /* losses are logged */
     err = fs_release(mount_of(req)->fs, &who, handle_of(fi));
     fuse_reply_err(req, request_end(req, &who, err));
 }
@@ -171,6 +185,7 @@ void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len
 
     (void)ino;
     request_begin(req, CALL_FALLOCATE, &who);
+    locks_guard(mount_of(req)->locks, &who, handle_of(fi));
     err = fs_fallocate(mount_of(req)->fs, &who, handle_of(fi), mode, (uint64_t)off, (uint64_t)len);
     fuse_reply_err(req, request_end(req, &who, err));
 }
@@ -202,6 +217,7 @@ void on_copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 
     (void)ino_out;
     request_begin(req, CALL_COPY, &who);
+    locks_guard(mount_of(req)->locks, &who, handle_of(fi_out));
     if (control_has(ino_in)) /* the target cannot be in .kvfs */
         err = -EXDEV;        /* the kernel copies instead */
     else if (flags == 0)

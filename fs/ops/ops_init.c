@@ -30,6 +30,8 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
                               FUSE_CAP_READDIRPLUS_AUTO);
     conn->want |= conn->capable & FUSE_CAP_READDIRPLUS;
+    if (m->locks == NULL)
+        conn->want &= ~(unsigned)(FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
 #if HAVE_LIBFUSE_3_17
     conn->want |= conn->capable & (FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV_V2 |
                                    FUSE_CAP_DIRECT_IO_ALLOW_MMAP);

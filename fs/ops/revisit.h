@@ -24,6 +24,8 @@ int revisit_new(const char *mountpoint, const char *xattr, struct revisit **out)
 /* Has the name of a key looked at. Does not block. If too many wait already, or there is no memory,
  * the kernel believes the old name until its timeout ends. */
 void revisit_add(struct revisit *r, struct span key);
+/* The same, but waits until that is done, for a few seconds at most. */
+void revisit_await(struct revisit *r, struct span key);
 /* Ends the process, which may be waiting for the mount: so the mount must still answer or be gone.
  * Accepts NULL. */
 void revisit_free(struct revisit *r);

@@ -32,13 +32,22 @@
 #define ID_BIT (1ull << 63)
 #define FIXED_BIT (1ull << 62)
 
-enum fixed { FIXED_TOP, FIXED_VERSION, FIXED_STATUS, FIXED_METRICS, FIXED_CONFIG, N_FIXED };
+enum fixed {
+    FIXED_TOP,
+    FIXED_VERSION,
+    FIXED_STATUS,
+    FIXED_METRICS,
+    FIXED_CONFIG,
+    FIXED_LOCKS,
+    N_FIXED
+};
 
 static const char *const fixed_names[N_FIXED] = {
     [FIXED_VERSION] = "version",
     [FIXED_STATUS] = "status",
     [FIXED_METRICS] = "metrics",
     [FIXED_CONFIG] = "config",
+    [FIXED_LOCKS] = "locks",
 };
 #define REPLICAS "replicas"
 #define REPLICAS_ID (ID_BIT | INODE_ROOT)
@@ -161,6 +170,8 @@ static int make_text(struct control *c, const struct item *it, struct buf *out)
         report_status(&src, out);
     else if (it->fixed == FIXED_METRICS)
         report_metrics(&src, out);
+    else if (it->fixed == FIXED_LOCKS)
+        c->opts.report_locks(c->opts.locks, out);
     else
         config_json(cfg, out);
     return out->err;
@@ -168,7 +179,8 @@ static int make_text(struct control *c, const struct item *it, struct buf *out)
 
 static bool changes_always(const struct item *it)
 {
-    return it->fixed_id && (it->fixed == FIXED_STATUS || it->fixed == FIXED_METRICS);
+    return it->fixed_id &&
+           (it->fixed == FIXED_STATUS || it->fixed == FIXED_METRICS || it->fixed == FIXED_LOCKS);
 }
 
 /* A file that changes all the time is shown with size 0, as in /proc: a program that believed any

@@ -1,12 +1,13 @@
 /*
  * control.h - the directory .kvfs in the root, in which the mount reports on itself. No FUSE types;
- * 0 or -errno. Nothing here waits for the cluster except control_lookup() below replicas/, and that
- * only briefly.
+ * 0 or -errno. Nothing here waits for the cluster except control_lookup() below replicas/ and the
+ * opening of locks, and those only briefly.
  *
  *   version       of kvfs
  *   status        JSON: nodes, ring, open and dirty files, calls under way
  *   metrics       counters, in the Prometheus text format
  *   config        the cluster.json in force
+ *   locks         JSON: holders and waiters
  *   replicas/KEY  the same as GET /replicas/KEY at a node. KEY is written as the path of its file:
  *                 names mean what they mean in the mount. The key need not exist.
  *
@@ -29,6 +30,8 @@ struct control_opts { /* all borrowed */
     struct metrics *metrics;
     struct attr_defaults defaults;
     const char *mountpoint;
+    void (*report_locks)(void *locks, struct buf *out);
+    void *locks;
 };
 int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);

@@ -40,6 +40,7 @@ static int handle_new(struct fs *fs, struct caller *who, struct file *f,
 
     if (err == 0) {
         *h = (struct handle){.file = f, .mode = *mode, .append_now = mode->append};
+        h->opener = who->pid;
         err = fresh != NULL ? file_create(fs, who, h, fresh) : file_open(fs, who, h);
     }
     if (err < 0) {
@@ -359,12 +360,14 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
     /* A reader stores only a file that it has created itself, as flock(1) does. */
     if (!h->mode.write && (!status.pending || status.n_writers > 0))
         return 0;
-    return is_redirection(fs, who, h) ? 0 : file_flush(fs, who, h->file);
+    return is_redirection(fs, who, h) ? 0 : fs_fsync(fs, who, h);
 }
 
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
-    return file_flush(fs, who, h->file);
+    int err = file_flush(fs, who, h->file);
+
+    return atomic_exchange(&h->lost_data, false) ? -ENOLCK : err;
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)

@@ -195,6 +195,8 @@ int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out
         size_t pos = 0;
 
         while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
+            if (span_eq(name, span_str(LOCK_ID_ATTR)))
+                continue;
             if (kind != ATTR_XATTR || span_eq(name, span_str(MOVE_ATTR)))
                 continue;
             buf_add_span(out, name);

@@ -52,7 +52,7 @@ class World(Cluster):
             self.start(GATE)
             for k in range(1, n_clients + 1):
                 patience = MOUNT_TIMEOUTS[k % len(MOUNT_TIMEOUTS)]
-                self.mounts.append(Mount(self.config_path, self.dir / f"mnt-{k}", [f"timeout={patience}"],
+                self.mounts.append(Mount(self.config_path, self.dir / f"mnt-{k}", [f"timeout={patience}", "lock_lease=1.5"],
                                          prefix=machines[f"client-{k}"].prefix() + self.clocks.prefix(f"mnt-{k}")))
         except BaseException:
             self.close()

@@ -28,6 +28,7 @@ from clients import tokens_of
 from kvtest import Claims, eq, soon, wait_until
 from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
 from linear import Op
+from lockers import Lockers
 from machines import machines
 from nemesis import FAULTS, LOSSES, OF_MACHINES, Nemesis
 from world import REPAIRS, World
@@ -38,6 +39,7 @@ N_CLIENTS = int(os.environ.get("NEMESIS_CLIENTS", "3"))
 JUDGE_LIMIT_S = 300
 CALLS_LIMIT_S = 60
 SAME_LIMIT_S = 30
+COUNTER = "beside-counter"
 LARGE_KEYS = {RENAMED, OVERWRITTEN, SHARED}
 
 
@@ -278,10 +280,20 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     clients = Clients(world, judge)
     stack.callback(clients.close)
     run = Run(world, clients, judge, rng, kinds)
+    eq(world.http("PUT", f"/kv/{COUNTER}", b"0").status, 201)
+    lockers = Lockers([m.path / COUNTER for m in world.mounts])
+    stack.callback(lockers.close)
 
     with t.claim("the clients go on working during all faults, and see no impossible answer"):
         run.go()
         world.wait_alive()
+    with t.claim("no increment under a lock is lost"):
+        n_increments = len(lockers.values())
+        wait_until(lambda: len(lockers.values()) > n_increments, CALLS_LIMIT_S, "locks are granted after the faults")
+        lockers.stop()
+        print(f"# {n_increments} increments under a lock", flush=True)
+        eq(lockers.violations(), [], "values that two lock holders stored")
+        assert read_key(world, COUNTER, 1, int).value >= max(lockers.values())
     with t.claim("the mounts store or drop all queued data"):
         for m in world.mounts:
             soon(lambda: m.status()["files"]["dirty"], [], CALLS_LIMIT_S)

@@ -1,0 +1,84 @@
+/* guard.c - dirty data that was written under a lock, and must not be stored without it. */
+#include "fs/file/internal.h"
+
+void guard_batch_locked(const struct caller *who, struct file *f)
+{
+    struct batch *b = f->batches[f->n_batches - 1];
+
+    if (b->term == 0)
+        b->term = who->term;
+    /* An unlock must not publish half of an overwrite that began before the lock. */
+    if (who->lineage.n > 0 && (b->policy != BATCH_WITHHELD || batch_is_blank(b)))
+        b->writer = who->lineage;
+}
+
+void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why)
+{
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
+        struct handle *h = container_of(l, struct handle, file_link);
+
+        h->lock_epoch = 0; /* the kernel's pages still have the data */
+        h->lost_data = h->mode.write;
+    }
+    writeback_discard_locked(fs, f, index, 1, why);
+}
+
+bool file_is_written_by(struct file *f, pid_t process, bool descendants)
+{
+    bool written = false;
+
+    pthread_mutex_lock(&f->lock);
+    for (unsigned i = 0; i < f->n_batches; i++) {
+        const struct lineage *writer = &f->batches[i]->writer;
+
+        written |= lineage_has(writer, process) && (descendants || writer->pids[0] == process);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return written;
+}
+
+int file_flush_guarded(struct fs *fs, struct file *f)
+{
+    struct caller uninterruptible = {0};
+    int err;
+
+    pthread_mutex_lock(&f->lock);
+    err = file_flush_locked(fs, &uninterruptible, f);
+    if (err < 0)
+        (void)file_wait_idle_locked(&uninterruptible, f);
+    for (unsigned i = f->n_batches; err < 0 && i-- > 0;) {
+        if (f->batches[i]->term != 0)
+            guard_discard_locked(fs, f, i, err);
+    }
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}
+
+bool file_is_behind(struct fs *fs, struct file *f)
+{
+    bool behind;
+
+    pthread_mutex_lock(&f->lock);
+    behind =
+        f->foreign_changes ||
+        (f->n_batches == 0 && follow_is_behind(fs->follow, f->entry.inode, f->base.found.version));
+    pthread_mutex_unlock(&f->lock);
+    return behind;
+}
+
+int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force, bool *stale_pages)
+{
+    int err = 0;
+
+    pthread_mutex_lock(&f->lock);
+    if (f->n_batches > 0 && commit_has_sealed_locked(f, f->batches[0]))
+        err = file_flush_locked(fs, who, f); /* the base cannot advance until then */
+    if (err == 0 && !file_is_local_locked(f))
+        err = base_follow_locked(fs, who, f, force ? REFRESH_FORCE : 0);
+    *stale_pages =
+        base_content_id(&f->base.found) == 0 ||
+        base_content_id(&f->base.found) != follow_pages(fs->follow, f->entry.inode).content_id;
+    f->foreign_changes = false;
+    pthread_mutex_unlock(&f->lock);
+    return err;
+}

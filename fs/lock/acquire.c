@@ -1,0 +1,246 @@
+/* acquire.c - takes and tests locks, and revalidates what a new holder may read. */
+#include "fs/lock/internal.h"
+
+#include <stdlib.h>
+
+#include "common/base/hash.h"
+
+/* Each user of an SQLite WAL index keeps a shared lock on this byte. */
+#define WAL_USERS_OFFSET 128u
+
+/* --- revalidation --- */
+
+static int read_end(struct fs *fs, struct caller *who, struct file *f, struct file_end *out)
+{
+    uint64_t size = file_status(f).meta.size;
+    struct handle reader = {.file = f};
+
+    out->offset = size - 1;
+    if (size <= follow_size(fs->follow, file_inode(f)))
+        return 0;
+    return file_read(fs, who, &reader, out->offset, 1, &out->bytes);
+}
+
+/* locked: the handle that takes the lock, if f is its file. */
+static int revalidate_file(struct locks *ls, struct caller *who, struct file *f,
+                           const struct handle *locked)
+{
+    struct inode *in = file_inode(f);
+    struct buf key = {0};
+    struct file_end end = {0};
+    bool stale_pages;
+    bool named = follow_is_named(ls->fs->follow, in) && inode_key(ls->fs->inodes, in, &key) == 0;
+    int err = file_catch_up(ls->fs, who, f, locked != NULL, &stale_pages);
+    bool replaced = err == -ENOENT || err == -ESTALE;
+
+    if (err == 0 && stale_pages && (locked == NULL || locked->mode.read))
+        err = read_end(ls->fs, who, f, &end);
+    pthread_rwlock_rdlock(&ls->kernel_lock);
+    if (ls->kernel_left) {
+        err = -ENOTCONN;
+    } else {
+        if (stale_pages)
+            ls->opts.drop_pages(ls->opts.arg, in->id, &end);
+        /* Programs that delete or rename their lock file compare stat with fstat next. */
+        if (named &&
+            (replaced || inode_hash(ls->fs->inodes, in, hash_xxh3) != hash_xxh3(buf_span(&key))))
+            ls->opts.look_up_again(ls->opts.arg, buf_span(&key));
+    }
+    pthread_rwlock_unlock(&ls->kernel_lock);
+    buf_fini(&key);
+    value_fini(&end.bytes);
+    return replaced ? 0 : err;
+}
+
+/* Lists the other files that the caller or an ancestor has opened for reading, with references. */
+static int list_companions(struct lock_call *call, struct buf *out)
+{
+    struct locks *ls = call->locks;
+    struct fs *fs = ls->fs;
+    struct lineage lineage = locks_lineage(ls, call->who->pid);
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_files.next; l != &fs->open_files; l = l->next) {
+        const struct handle *h = container_of(l, struct handle, link);
+        struct file *f = h->file;
+
+        if (f != call->handle->file && h->mode.read &&
+            lineage_has(&lineage, locks_lineage(ls, h->opener).pids[0]) &&
+            buf_reserve(out, sizeof(f)) != NULL) {
+            f = inode_file(fs->inodes, file_inode(f));
+            buf_add(out, &f, sizeof(f));
+        }
+    }
+    pthread_mutex_unlock(&fs->open_lock);
+    return out->err;
+}
+
+static int revalidate(struct lock_call *call)
+{
+    struct locks *ls = call->locks;
+    struct buf companions = {0};
+    int err;
+
+    /* The previous holder's changes may still be on their way through the change feed. */
+    follow_invalidate(ls->fs->follow);
+    err = revalidate_file(ls, call->who, call->handle->file, call->handle);
+    if (err == 0)
+        err = list_companions(call, &companions);
+    for (size_t at = 0; at < companions.len; at += sizeof(struct file *)) {
+        struct file *f;
+
+        memcpy(&f, companions.data + at, sizeof(f));
+        if (err == 0)
+            err = revalidate_file(ls, call->who, f, NULL);
+        file_put(ls->fs, f);
+    }
+    buf_fini(&companions);
+    if (err == 0) {
+        call->handle->lock_epoch = call->request.epoch;
+        call->handle->lost_data = false;
+    }
+    return err;
+}
+
+static bool must_revalidate(const struct lock_call *call)
+{
+    struct fs *fs = call->locks->fs;
+
+    return health_format(cluster_health(fs->cluster)) >= 2 &&
+           (call->handle->lock_epoch != call->request.epoch ||
+            file_is_behind(fs, call->handle->file));
+}
+
+/* --- requests --- */
+
+/* Fills in what the manager needs. rq->key borrows from *key. */
+static int describe(struct locks *ls, struct caller *who, struct handle *h, struct buf *key,
+                    struct lock_request *rq)
+{
+    int err = lock_identify(ls, who, h, &rq->file);
+
+    if (err == 0)
+        err = inode_last_key(ls->fs->inodes, file_inode(h->file), key);
+    rq->key = buf_span(key);
+    rq->lock.pid = (uint32_t)locks_lineage(ls, who->pid).pids[0];
+    if (is_wal_index(rq->key) && rq->lock.start == WAL_USERS_OFFSET &&
+        rq->lock.end == WAL_USERS_OFFSET)
+        rq->lock.flags |= LOCK_ONE_MOUNT;
+    return err;
+}
+
+static int translate(const struct lock_request *rq, int err)
+{
+    if (err == -EAGAIN)
+        return (rq->lock.flags & LOCK_ONE_MOUNT) && rq->conflict.lease != 0 ? -EXDEV : -EBUSY;
+    return err == -ENOLCK ? -ENOBUFS : err;
+}
+
+int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l)
+{
+    struct awaited_request a = {.rq = {.op = LOCK_OP_TEST, .lock = *l}};
+    struct buf key = {0};
+    int err = describe(ls, who, h, &key, &a.rq);
+
+    if (err == 0) {
+        request_start(ls, &a);
+        err = translate(&a.rq, request_await(&a));
+    }
+    buf_fini(&key);
+    *l = err == -EBUSY ? a.rq.conflict : (struct lock){.type = LOCK_NONE};
+    return err == -EBUSY ? 0 : err;
+}
+
+/* Records a granted lock, or gives it back if the call has failed with err after all. */
+static int keep(struct lock_call *call, int err)
+{
+    struct locks *ls = call->locks;
+    struct awaited_request undo = {
+        .rq = {.op = LOCK_OP_TRY, .file = call->request.file, .lock = call->lock}};
+    struct holding held;
+    /* Unlocking would also drop what the owner had before, so a failed conversion stays. */
+    bool converts = err < 0 && holders_find(ls, call->handle, &call->lock, &held) &&
+                    held.strongest != LOCK_NONE;
+
+    if (err == 0 || converts) {
+        int add_err = holders_add(ls, call->handle, &call->request);
+
+        if (add_err == 0)
+            return err;
+        err = add_err;
+    }
+    undo.rq.lock.type = LOCK_NONE;
+    request_start(ls, &undo);
+    (void)request_await(&undo);
+    return err;
+}
+
+static void finish(struct lock_call *call, int err)
+{
+    call->done(call, err < 0 ? err : call->flush_err);
+}
+
+static void finish_on_worker(struct loop_job *job)
+{
+    struct lock_call *call = container_of(job, struct lock_call, job);
+
+    if (call->err < 0)
+        finish(call, translate(&call->request, call->err));
+    else
+        finish(call, keep(call, must_revalidate(call) ? revalidate(call) : 0));
+}
+
+static void on_decided(struct lock_request *rq, int err)
+{
+    struct lock_call *call = container_of(rq, struct lock_call, request);
+
+    call->err = err;
+    call->job.fn = finish_on_worker;
+    workers_post(call->locks->workers, &call->job);
+}
+
+/* Prepares for changing the type of a lock that the owner may hold already. */
+static int begin_conversion(struct locks *ls, struct lock_call *call)
+{
+    struct holding held;
+
+    if (!holders_find(ls, call->handle, &call->lock, &held))
+        return 0;
+    if (held.term != ls->fs->fence.term)
+        return -ENOLCK;
+    if (held.strongest > call->lock.type) {
+        call->flush_err = flush_guarded(ls, call->handle, call->request.key, &held);
+        call->request.unsettled = call->flush_err < 0;
+    }
+    /* As on Linux, flock releases first, so that two upgrades cannot deadlock. */
+    if (held.strongest < call->lock.type && (call->lock.flags & LOCK_FLOCK))
+        return locks_release(ls, call->handle, &call->lock);
+    return 0;
+}
+
+void locks_acquire(struct locks *ls, struct lock_call *call)
+{
+    struct lock_request *rq = &call->request;
+    struct buf key = {0};
+    int err;
+
+    call->locks = ls;
+    rq->op = call->wait ? LOCK_OP_WAIT : LOCK_OP_TRY;
+    rq->lock = call->lock;
+    rq->done = on_decided;
+    err = describe(ls, call->who, call->handle, &key, rq);
+    if (err == 0)
+        err = begin_conversion(ls, call);
+    if (err == 0)
+        err = translate(rq, lock_submit(ls->manager, rq));
+    buf_fini(&key);
+    if (err == 0 && must_revalidate(call))
+        on_decided(rq, 0); /* this thread may be needed to serve the kernel meanwhile */
+    else if (err != -EINPROGRESS)
+        finish(call, err == 0 ? keep(call, 0) : err);
+}
+
+void locks_interrupt(struct locks *ls, struct lock_call *call)
+{
+    lock_cancel(ls->manager, &call->request);
+}

@@ -1,0 +1,201 @@
+/*
+ * holders.c - which processes believe that they hold locks, and so which changes are guarded.
+ *
+ * A lock guards its holder's changes to the locked file. An exclusive one also guards its changes
+ * to other files, such as a journal; for flock, which children inherit, also those of descendants.
+ */
+#include "fs/lock/internal.h"
+
+#include <stdlib.h>
+
+#define RENEWAL_WAIT_US 1000000u
+#define RENEWAL_STEP_NS 5000000
+
+struct holder {
+    struct list link;
+    struct holding is;     /* over the whole file */
+    struct handle *handle; /* of its latest lock; closing that ends the holder */
+    struct lock_table ranges;
+};
+
+static struct holder *holder_at(struct list *link)
+{
+    return container_of(link, struct holder, link);
+}
+
+static void holder_free(struct locks *ls, struct holder *o)
+{
+    list_remove(&o->link);
+    ls->n_holders--;
+    lock_table_fini(&o->ranges);
+    free(o);
+}
+
+void holders_free(struct locks *ls)
+{
+    for (struct list *l = ls->holders.next, *next; l != &ls->holders; l = next) {
+        next = l->next;
+        holder_free(ls, holder_at(l));
+    }
+}
+
+struct lineage locks_lineage(struct locks *ls, pid_t thread)
+{
+    struct lineage lineage;
+
+    pthread_mutex_lock(&ls->mutex);
+    lineage = lineage_of(&ls->lineages, thread);
+    pthread_mutex_unlock(&ls->mutex);
+    return lineage;
+}
+
+/* --- changes --- */
+
+static struct holder *find_locked(struct locks *ls, uint64_t file, const struct lock *owner)
+{
+    for (struct list *l = ls->holders.next; l != &ls->holders; l = l->next) {
+        if (holder_at(l)->is.file == file && lock_same_owner(&holder_at(l)->is.whole, owner))
+            return holder_at(l);
+    }
+    return NULL;
+}
+
+static int set_locked(struct locks *ls, struct holder *o, const struct lock *range)
+{
+    int err = lock_table_set(&o->ranges, range);
+
+    o->is.strongest = lock_table_strongest(&o->ranges, &o->is.whole);
+    if (o->ranges.n == 0)
+        holder_free(ls, o);
+    return err;
+}
+
+static int add_locked(struct locks *ls, struct handle *h, const struct lock_request *rq)
+{
+    struct holder *o = find_locked(ls, rq->file, &rq->lock);
+
+    if (o == NULL) {
+        o = calloc(1, sizeof(*o));
+        if (o == NULL)
+            return -ENOMEM;
+        o->is.file = rq->file;
+        o->is.whole =
+            (struct lock){.owner = rq->lock.owner, .flags = rq->lock.flags, .end = LOCK_EOF};
+        o->is.term = rq->term;
+        list_insert(&ls->holders, &o->link);
+        ls->n_holders++;
+    }
+    if (o->is.term != rq->term)
+        return -ENOLCK;
+    o->handle = h;
+    o->is.process = o->is.opener = (pid_t)rq->lock.pid;
+    if (rq->lock.flags & LOCK_FLOCK) /* as in `exec 9>file; flock 9` */
+        o->is.opener = lineage_of(&ls->lineages, h->opener).pids[0];
+    return set_locked(ls, o, &rq->lock);
+}
+
+int holders_add(struct locks *ls, struct handle *h, const struct lock_request *rq)
+{
+    int err;
+
+    pthread_mutex_lock(&ls->mutex);
+    err = add_locked(ls, h, rq);
+    pthread_mutex_unlock(&ls->mutex);
+    return err;
+}
+
+int holders_remove(struct locks *ls, uint64_t file, const struct lock *range)
+{
+    struct holder *o;
+    int err;
+
+    pthread_mutex_lock(&ls->mutex);
+    o = find_locked(ls, file, range);
+    err = o != NULL ? set_locked(ls, o, range) : 0;
+    pthread_mutex_unlock(&ls->mutex);
+    return err;
+}
+
+/* --- queries --- */
+
+bool holders_find(struct locks *ls, struct handle *h, const struct lock *range, struct holding *out)
+{
+    uint64_t st_ino = file_status(h->file).meta.ino;
+    bool found = false;
+
+    pthread_mutex_lock(&ls->mutex);
+    for (struct list *l = ls->holders.next; !found && l != &ls->holders; l = l->next) {
+        const struct holder *o = holder_at(l);
+
+        found = (o->handle->file == h->file || (st_ino != 0 && o->is.file == st_ino)) &&
+                (range == NULL || lock_same_owner(&o->is.whole, range));
+        if (found)
+            *out = o->is;
+        if (found && range != NULL)
+            out->strongest = lock_table_strongest(&o->ranges, range);
+    }
+    pthread_mutex_unlock(&ls->mutex);
+    return found;
+}
+
+bool holders_of_handle(struct locks *ls, const struct handle *h, size_t n, struct holding *out)
+{
+    bool found = false;
+
+    if (ls == NULL || ls->n_holders == 0)
+        return false;
+    pthread_mutex_lock(&ls->mutex);
+    for (struct list *l = ls->holders.next; !found && l != &ls->holders; l = l->next) {
+        found = holder_at(l)->handle == h && n-- == 0;
+        if (found)
+            *out = holder_at(l)->is;
+    }
+    pthread_mutex_unlock(&ls->mutex);
+    return found;
+}
+
+int locks_check(struct locks *ls, const struct handle *h)
+{
+    struct holding oldest;
+
+    return holders_of_handle(ls, h, 0, &oldest) && oldest.term != ls->fs->fence.term ? -ENOLCK : 0;
+}
+
+/* --- guarding changes --- */
+
+static bool acts_for(const struct lineage *lineage, const struct holding *held)
+{
+    if (held->whole.flags & LOCK_FLOCK)
+        return lineage_has(lineage, held->process) || lineage_has(lineage, held->opener);
+    return lineage->pids[0] == held->process;
+}
+
+static void guard_locked(struct locks *ls, struct caller *who, const struct handle *h)
+{
+    struct lineage lineage = lineage_of(&ls->lineages, who->pid);
+
+    for (struct list *l = ls->holders.next; l != &ls->holders; l = l->next) {
+        const struct holder *o = holder_at(l);
+        bool locked = h != NULL && (o->handle->file == h->file || o->is.file == h->lock_id);
+
+        if (o->handle != h &&
+            !(acts_for(&lineage, &o->is) && (locked || o->is.strongest == LOCK_EXCLUSIVE)))
+            continue;
+        who->lineage = lineage;
+        /* Appends destroy nothing, and a program that has lost its lock can still log that. */
+        if ((locked || h == NULL || !h->append_now) && (who->term == 0 || o->is.term < who->term))
+            who->term = o->is.term;
+    }
+}
+
+void locks_guard(struct locks *ls, struct caller *who, const struct handle *h)
+{
+    if (ls == NULL || ls->n_holders == 0)
+        return;
+    pthread_mutex_lock(&ls->mutex);
+    guard_locked(ls, who, h);
+    pthread_mutex_unlock(&ls->mutex);
+    /* After a pause of the mount, the overdue renewal soon tells whether the lock is lost. */
+    while (core_fence(ls->fs, who->term) == -EHOSTDOWN && caller_age_us(who) < RENEWAL_WAIT_US)
+        (void)nanosleep(&(struct timespec){.tv_nsec = RENEWAL_STEP_NS}, NULL);
+}

@@ -1,0 +1,104 @@
+/*
+ * identity.c - the id under which a file is locked: its stored st_ino, which survives renames and
+ * truncation.
+ *
+ * A key stored over HTTP has none, and cannot get one, as programs would take it for another file.
+ * Its first lock stores an id in a hidden attribute instead. That id derives from the record, so a
+ * mount that may not write arrives at the same one.
+ */
+#include "fs/lock/internal.h"
+
+#include "fs/vfs/change.h"
+
+struct stamp {
+    struct record_change change;
+    uint64_t path_ino, id;
+    struct buf attrs;
+};
+
+/* Sets s->id. True: the record stores it. */
+static bool read_id(struct stamp *s, const struct record *rec)
+{
+    struct span value = {0};
+    bool stored = attr_find(rec->attrs, ATTR_XATTR, span_str(LOCK_ID_ATTR), &value) == 0;
+    struct cursor c = cursor_of(value);
+
+    s->id = stored ? cursor_u64(&c) : s->path_ino ^ record_generation(rec);
+    return stored;
+}
+
+static int edit_stamp(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    struct stamp *s = ctx;
+    uint8_t bytes[8];
+    struct buf value = {.data = bytes, .cap = sizeof(bytes)};
+    int err = change_begin(&s->change, cur, next);
+
+    (void)cur_value;
+    if (err < 0)
+        return err;
+    if (read_id(s, cur))
+        return -EALREADY;
+    buf_u64(&value, s->id);
+    buf_clear(&s->attrs);
+    buf_add_span(&s->attrs, cur->attrs);
+    attr_add(&s->attrs, ATTR_XATTR, span_str(LOCK_ID_ATTR), buf_span(&value));
+    next->rec.attrs = buf_span(&s->attrs);
+    return s->attrs.len > ATTRS_LEN_MAX ? -ENOSPC : s->attrs.err;
+}
+
+static int stamp(struct fs *fs, struct caller *who, struct inode *in, uint64_t *id)
+{
+    struct stamp s = {.change = {.fs = fs, .in = in}, .path_ino = *id, .id = *id};
+    struct read_result res = {0};
+    struct buf key = {0};
+    struct found found;
+    int err = inode_key(fs->inodes, in, &key);
+
+    if (err == 0)
+        err = core_read(fs, who, &(struct read_args){.key = buf_span(&key)}, &res);
+    if (err == 0 && record_is_live(&res.rec.rec) && !read_id(&s, &res.rec.rec))
+        err = change_store(&s.change, who, edit_stamp, &s, &(struct attr_change){0}, &found);
+    *id = s.id;
+    read_result_fini(&res);
+    buf_fini(&s.attrs);
+    buf_fini(&key);
+    return err == -EALREADY || err == -ENOENT || err == -EACCES ? 0 : err;
+}
+
+int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64_t *out)
+{
+    struct fs *fs = ls->fs;
+    struct inode *in = file_inode(h->file);
+    bool shared = health_format(cluster_health(fs->cluster)) >= 2;
+    struct holding held;
+    int err = 0;
+
+    if (holders_find(ls, h, NULL, &held)) {
+        *out = held.file;
+        return 0;
+    }
+    /* Of several mounts that have created the file, the first to store it sets its number. */
+    if (shared && file_status(h->file).pending) {
+        err = file_flush(fs, who, h->file);
+    }
+    *out = file_status(h->file).meta.ino;
+    if (*out == 0)
+        *out = h->lock_id;
+    if (*out == 0 && err == 0) {
+        *out = inode_hash(fs->inodes, in, attr_st_ino);
+        err = shared ? stamp(fs, who, in, out) : 0;
+    }
+    if (err == 0 && shared)
+        h->lock_id = *out;
+    return err;
+}
+
+bool is_wal_index(struct span key)
+{
+    struct span suffix = span_str("-shm");
+
+    return key.len > suffix.len &&
+           span_eq(span_of(key.data + key.len - suffix.len, suffix.len), suffix);
+}

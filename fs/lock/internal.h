@@ -1,0 +1,70 @@
+/* internal.h - the state of a mount's locks; private to this folder. */
+#ifndef KVFS_FS_LOCK_INTERNAL_H
+#define KVFS_FS_LOCK_INTERNAL_H
+
+#include <semaphore.h>
+
+#include "fs/core/core.h"
+#include "fs/lock/locks.h"
+
+struct locks {
+    struct locks_opts opts;
+    struct fs *fs;
+    struct lock_manager *manager;
+    struct workers *workers; /* finish the calls that had to wait */
+    char host[LOCK_HOST_LEN_MAX + 1];
+
+    struct loop_job run;
+    struct feed *feed; /* on the guest thread, as is stopped; NULL until locks are used */
+    bool stopped;
+
+    pthread_rwlock_t kernel_lock; /* read-locked during callbacks */
+    atomic_bool kernel_left;
+
+    pthread_mutex_t mutex; /* guards all below; innermost */
+    struct list holders;
+    atomic_size_t n_holders; /* also read without it */
+    struct lineage_cache lineages;
+};
+
+/* What an owner believes that it holds of a file. That outlasts the loss of the lease. */
+struct holding {
+    uint64_t file;
+    struct lock whole; /* the owner, over the whole file */
+    uint64_t term;
+    pid_t process, opener;    /* that took the lock, and that opened a flock's descriptor */
+    enum lock_type strongest; /* within the range asked about */
+};
+
+/* holders.c */
+struct lineage locks_lineage(struct locks *ls, pid_t thread);
+/* Records a granted request. -ENOLCK: the owner's earlier locks are lost. -ENOMEM. */
+int holders_add(struct locks *ls, struct handle *h, const struct lock_request *rq);
+int holders_remove(struct locks *ls, uint64_t file, const struct lock *range); /* or -ENOMEM */
+/* Finds the holding of the range's owner, or with NULL of any, on h's file. */
+bool holders_find(struct locks *ls, struct handle *h, const struct lock *range,
+                  struct holding *out);
+/* Finds the n-th holding that was taken through h. */
+bool holders_of_handle(struct locks *ls, const struct handle *h, size_t n, struct holding *out);
+void holders_free(struct locks *ls);
+
+/* identity.c */
+/* Finds the id that all mounts use for the file's locks. Stores a file that is new. */
+int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64_t *out);
+/* True for the key of an SQLite WAL index, whose users share memory. */
+bool is_wal_index(struct span key);
+
+/* release.c */
+/* Stores what was written under the holding, or discards it and returns why. */
+int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held);
+
+/* service.c */
+struct awaited_request {
+    struct lock_request rq;
+    sem_t done;
+    int err;
+};
+void request_start(struct locks *ls, struct awaited_request *a);
+int request_await(struct awaited_request *a);
+
+#endif

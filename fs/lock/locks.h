@@ -1,0 +1,78 @@
+/*
+ * locks.h - flock and fcntl locks of a mount (docs/locks.md): joins the lock manager to open files
+ * and processes. No FUSE types. Any thread may call; functions that take a caller may block.
+ */
+#ifndef KVFS_FS_LOCK_LOCKS_H
+#define KVFS_FS_LOCK_LOCKS_H
+
+#include "common/lock/manager.h"
+#include "fs/vfs/fs.h"
+
+struct locks;
+
+/* The last bytes of a file that is longer than the kernel knows; otherwise none. */
+struct file_end {
+    uint64_t offset;
+    struct value bytes;
+};
+
+struct locks_opts {
+    struct fs *fs;         /* borrowed, as is client */
+    struct client *client; /* of the cluster's guest thread */
+    uint32_t lease_ms;
+    /* Both wait for the kernel, which may need this mount to serve requests meanwhile. */
+    void (*drop_pages)(void *arg, uint64_t inode, const struct file_end *end);
+    void (*look_up_again)(void *arg, struct span key);
+    void *arg;
+};
+
+/* The steps of its life, in order. All but the first accept NULL. */
+int locks_new(const struct locks_opts *opts, struct locks **out);
+/* Ends the use of the callbacks, while requests are still served. */
+void locks_leave_kernel(struct locks *ls);
+/* Ends all calls and releases all locks, after dirty data was stored. Waits briefly. */
+void locks_drain(struct locks *ls);
+/* On the guest thread, as cluster_opts.guest_stop. */
+void locks_stop(struct locks *ls, void (*idle)(void *arg), void *arg);
+void locks_free(struct locks *ls);
+
+/* A call that takes a lock. The caller sets the first part and zeroes the rest. */
+struct lock_call {
+    struct caller *who;
+    struct handle *handle;
+    struct lock lock; /* owner, range, type and LOCK_FLOCK */
+    bool wait;
+    void (*done)(struct lock_call *call, int err);
+
+    struct locks *locks;
+    struct lock_request request;
+    struct loop_job job;
+    int err, flush_err;
+};
+
+/*
+ * Calls done() once, at once or from another thread; waiting for the lock occupies no thread.
+ * -EBUSY: a conflict. -ENOLCK: the owner has lost its locks. -ENOBUFS: the file has too many.
+ * -EXDEV: it is the shared memory of an SQLite database that another mount has open.
+ */
+void locks_acquire(struct locks *ls, struct lock_call *call);
+/* Ends the wait with -EINTR. Does not call done() itself. */
+void locks_interrupt(struct locks *ls, struct lock_call *call);
+/* Replaces *l by a conflicting lock, or sets its type to LOCK_NONE. */
+int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l);
+/* Blocks. An error means that guarded data was discarded; the range is released all the same. */
+int locks_release(struct locks *ls, struct handle *h, const struct lock *range);
+
+/* The rest accept NULL for ls, which is a mount with local_lock. */
+
+/* `owner` has closed a descriptor of h; or the last one is closed. Both as locks_release(). */
+int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner);
+int locks_on_last_close(struct locks *ls, struct handle *h);
+/* Notes in *who the locks that guard a change, which is made through h unless that is NULL. */
+void locks_guard(struct locks *ls, struct caller *who, const struct handle *h);
+/* -ENOLCK: a lock that was taken through h is lost. */
+int locks_check(struct locks *ls, const struct handle *h);
+/* Appends the text of .kvfs/locks. Blocks for a few seconds at most. */
+void locks_report(void *locks, struct buf *out);
+
+#endif

@@ -1,0 +1,96 @@
+/* release.c - gives up locks, after storing what was written under them. */
+#include "fs/lock/internal.h"
+
+#include <stdlib.h>
+
+static bool is_written_under(struct file *f, const struct holding *held)
+{
+    bool inherited = held->whole.flags & LOCK_FLOCK;
+
+    return file_is_written_by(f, held->process, inherited) ||
+           (held->opener != held->process && file_is_written_by(f, held->opener, inherited));
+}
+
+int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held)
+{
+    bool exclusive = held->strongest == LOCK_EXCLUSIVE;
+    struct file **files = NULL;
+    size_t n = 0;
+    int result = 0, err;
+
+    if (is_wal_index(key)) /* no other mount can take these locks */
+        return 0;
+    if (exclusive)
+        result = inode_files(ls->fs->inodes, &files, &n);
+    /* Other files go first: they may be journals of the locked one. */
+    for (size_t i = 0; i < n; i++) {
+        err = files[i] != h->file && is_written_under(files[i], held)
+                  ? file_flush_guarded(ls->fs, files[i])
+                  : 0;
+        result = result < 0 ? result : err;
+        file_put(ls->fs, files[i]);
+    }
+    free(files);
+    err = exclusive || is_written_under(h->file, held) ? file_flush_guarded(ls->fs, h->file) : 0;
+    return result < 0 ? result : err;
+}
+
+static int release(struct locks *ls, struct handle *h, const struct holding *held,
+                   const struct lock *range)
+{
+    struct awaited_request a = {.rq = {.op = LOCK_OP_TRY, .file = held->file, .lock = *range}};
+    struct buf key = {0};
+    int flush_err, err;
+
+    (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key); /* or the manager's serves */
+    a.rq.key = buf_span(&key);
+    a.rq.lock.type = LOCK_NONE;
+    flush_err = flush_guarded(ls, h, a.rq.key, held);
+    a.rq.unsettled = flush_err < 0;
+    err = holders_remove(ls, held->file, &a.rq.lock);
+    if (err == 0) {
+        request_start(ls, &a);
+        err = request_await(&a);
+    }
+    buf_fini(&key);
+    return flush_err < 0 ? flush_err : err;
+}
+
+int locks_release(struct locks *ls, struct handle *h, const struct lock *range)
+{
+    struct holding held;
+
+    return holders_find(ls, h, range, &held) ? release(ls, h, &held, range) : 0;
+}
+
+int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner)
+{
+    struct holding held;
+    int err;
+
+    if (ls == NULL || ls->n_holders == 0)
+        return 0;
+    err = locks_release(ls, h, &(struct lock){.owner = owner, .end = LOCK_EOF});
+    /* flock and OFD locks end with the last descriptor, but close() does not wait for that. */
+    for (size_t i = 0; holders_of_handle(ls, h, i, &held); i++) {
+        struct awaited_request a = {
+            .rq = {.op = LOCK_OP_CLOSING, .file = held.file, .lock = held.whole}};
+
+        request_start(ls, &a);
+        (void)request_await(&a);
+    }
+    return err;
+}
+
+int locks_on_last_close(struct locks *ls, struct handle *h)
+{
+    struct holding held;
+    int result = 0;
+
+    while (holders_of_handle(ls, h, 0, &held)) {
+        int err = release(ls, h, &held, &held.whole);
+
+        result = result < 0 ? result : err;
+    }
+    return result;
+}

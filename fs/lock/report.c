@@ -1,0 +1,97 @@
+/* report.c - .kvfs/locks: the holders and waiters of all mounts, as JSON. */
+#include "fs/lock/internal.h"
+
+#include <stdlib.h>
+
+#include "common/base/json.h"
+#include "common/lock/keys.h"
+
+#define LIST_TIMEOUT_MS 1000u
+
+struct listing {
+    struct json json;
+    struct span subdir;
+};
+
+/* Has the manager read all registers, which recalls cached locks. False: some are missing. */
+static bool read_registers(struct locks *ls)
+{
+    struct list_args args = {
+        .prefix = LOCK_TABLE_PREFIX, .limit = LIST_LIMIT_DEFAULT, .timeout_ms = LIST_TIMEOUT_MS};
+    struct list_result page = {0};
+    bool complete = cluster_list(ls->fs->cluster, &args, NULL, &page) == 0 && !page.more;
+    struct awaited_request *tests = calloc(page.n + 1, sizeof(*tests));
+    struct cursor entries = cursor_of(buf_span(&page.entries));
+    struct entry e;
+    size_t n = 0;
+
+    complete = complete && tests != NULL;
+    while (tests != NULL && n < page.n && entry_next(&entries, &e) > 0) {
+        tests[n].rq = (struct lock_request){.op = LOCK_OP_TEST, .lock.type = LOCK_SHARED};
+        if (lock_key_parse(LOCK_TABLE_PREFIX, e.key, &tests[n].rq.file) == 64)
+            request_start(ls, &tests[n++]);
+    }
+    for (size_t i = 0; i < n; i++) {
+        int err = request_await(&tests[i]);
+
+        complete =
+            complete && (err == 0 || (err == -EAGAIN && tests[i].rq.verdict != VERDICT_RECALL));
+    }
+    free(tests);
+    list_result_fini(&page);
+    return complete;
+}
+
+static void add_text(struct json *j, const char *name, const char *text)
+{
+    json_key(j, name);
+    json_text(j, text);
+}
+
+static void add_lock(void *arg, struct span key, const struct lock *l)
+{
+    struct listing *listing = arg;
+    struct span relative = subtree_relative(listing->subdir, key);
+    struct json *j = &listing->json;
+    struct buf path = {0};
+
+    if (relative.len == 0)
+        return;
+    key_to_path(&path, relative);
+    json_begin(j, '{');
+    json_field_key(j, "path", buf_span(&path));
+    add_text(j, "state", l->ticket == 0 ? "held" : "waiting");
+    add_text(j, "host", l->host);
+    json_key(j, "pid");
+    json_u64(j, l->pid);
+    add_text(j, "kind", l->flags & LOCK_FLOCK ? "flock" : "fcntl");
+    add_text(j, "type", l->type == LOCK_SHARED ? "shared" : "exclusive");
+    json_key(j, "start");
+    json_u64(j, l->start);
+    json_key(j, "length");
+    json_u64(j, l->end == LOCK_EOF ? 0 : l->end - l->start + 1);
+    json_end(j, '}');
+    buf_fini(&path);
+}
+
+void locks_report(void *locks, struct buf *out)
+{
+    struct locks *ls = locks;
+    struct listing listing = {.json.out = out};
+    struct json *j = &listing.json;
+    bool shared = ls != NULL && health_format(cluster_health(ls->fs->cluster)) >= 2;
+
+    json_begin(j, '{');
+    add_text(j, "scope", shared ? "cluster" : "mount");
+    json_key(j, "complete");
+    json_bool(j, shared ? read_registers(ls) : ls != NULL);
+    json_key(j, "locks");
+    json_begin(j, '[');
+    if (ls != NULL) {
+        listing.subdir = ls->fs->subdir;
+        lock_manager_visit(ls->manager, add_lock, &listing);
+    }
+    json_end(j, ']');
+    json_end(j, '}');
+    buf_u8(out, '\n');
+}

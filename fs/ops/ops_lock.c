@@ -1,0 +1,130 @@
+/* ops_lock.c - the handlers of flock and fcntl locks. */
+#include "fs/ops/ops.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+
+/* Outlives its handler while the lock is awaited. */
+struct pending_lock {
+    struct lock_call call;
+    struct caller who;
+    fuse_req_t req;
+};
+
+static struct lock lock_of(const struct fuse_file_info *fi, const struct flock *fl)
+{
+    return (struct lock){
+        .owner = fi->lock_owner,
+        .type = fl->l_type == F_WRLCK   ? LOCK_EXCLUSIVE
+                : fl->l_type == F_RDLCK ? LOCK_SHARED
+                                        : LOCK_NONE,
+        .start = (uint64_t)fl->l_start,
+        .end = fl->l_len == 0 ? LOCK_EOF : (uint64_t)fl->l_start + (uint64_t)fl->l_len - 1,
+    };
+}
+
+/* EAGAIN and ENOLCK have other meanings within the mount. */
+static int lock_request_end(fuse_req_t req, struct caller *who, int err)
+{
+    int code = request_end(req, who, err == -EBUSY ? 0 : err);
+
+    if (err == -EBUSY)
+        return EAGAIN;
+    return err == -ENOBUFS || err == -EXDEV ? ENOLCK : code;
+}
+
+static void on_acquired(struct lock_call *call, int err)
+{
+    struct pending_lock *p = container_of(call, struct pending_lock, call);
+
+    fuse_reply_err(p->req, lock_request_end(p->req, &p->who, err));
+    free(p);
+}
+
+/* Any signal ends the wait. The kernel restarts the call unless a handler is to see EINTR. */
+static void on_signal(fuse_req_t req, void *arg)
+{
+    locks_interrupt(mount_of(req)->locks, arg);
+}
+
+static void acquire(fuse_req_t req, struct handle *h, struct lock lock, bool wait)
+{
+    struct pending_lock *p = calloc(1, sizeof(*p));
+
+    if (p == NULL) {
+        fuse_reply_err(req, ENOLCK);
+        return;
+    }
+    p->req = req;
+    p->call = (struct lock_call){
+        .who = &p->who, .handle = h, .lock = lock, .wait = wait, .done = on_acquired};
+    request_begin(req, CALL_LOCK, &p->who);
+    if (wait)
+        fuse_req_interrupt_func(req, on_signal, &p->call);
+    locks_acquire(mount_of(req)->locks, &p->call);
+}
+
+static void set_lock(fuse_req_t req, fuse_ino_t ino, struct handle *h, struct lock lock, bool wait)
+{
+    struct caller who;
+
+    if (control_has(ino)) { /* each open has a private copy of the text */
+        fuse_reply_err(req, 0);
+    } else if (lock.type != LOCK_NONE) {
+        acquire(req, h, lock, wait);
+    } else {
+        request_begin(req, CALL_LOCK, &who);
+        fuse_reply_err(req, request_end(req, &who, locks_release(mount_of(req)->locks, h, &lock)));
+    }
+}
+
+void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl, int wait)
+{
+    set_lock(req, ino, handle_of(fi), lock_of(fi, fl), wait);
+}
+
+void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op)
+{
+    struct lock lock = {.owner = fi->lock_owner, .flags = LOCK_FLOCK, .end = LOCK_EOF};
+
+    if (!(op & LOCK_UN))
+        lock.type = op & LOCK_EX ? LOCK_EXCLUSIVE : LOCK_SHARED;
+    set_lock(req, ino, handle_of(fi), lock, !(op & LOCK_NB));
+}
+
+void on_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl)
+{
+    static const short types[] = {
+        [LOCK_NONE] = F_UNLCK, [LOCK_SHARED] = F_RDLCK, [LOCK_EXCLUSIVE] = F_WRLCK};
+    struct lock lock = lock_of(fi, fl);
+    struct caller who;
+    int err = 0;
+
+    request_begin(req, CALL_LOCK, &who);
+    if (control_has(ino))
+        lock.type = LOCK_NONE;
+    else
+        err = locks_test(mount_of(req)->locks, &who, handle_of(fi), &lock);
+    err = lock_request_end(req, &who, err);
+    if (err != 0) {
+        fuse_reply_err(req, err);
+        return;
+    }
+    fl->l_type = types[lock.type];
+    fl->l_start = (off_t)lock.start;
+    fl->l_len = lock.end == LOCK_EOF ? 0 : (off_t)(lock.end - lock.start + 1);
+    fl->l_pid = lock.lease == 0 ? (pid_t)lock.pid : 0; /* another machine's would mislead */
+    fuse_reply_lock(req, fl);
+}
+
+void ops_drop_pages(struct fuse_session *session, uint64_t inode, const struct file_end *end)
+{
+    struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(end->bytes.len);
+
+    /* A store at the end raises the kernel's size, which sendfile uses without asking. */
+    bytes.buf[0].mem = (void *)(uintptr_t)end->bytes.data;
+    if (end->bytes.len > 0)
+        (void)fuse_lowlevel_notify_store(session, inode, (off_t)end->offset, &bytes, 0);
+    (void)fuse_lowlevel_notify_inval_inode(session, inode, 0, 0);
+}

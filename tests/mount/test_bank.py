@@ -1,0 +1,106 @@
+"""Three mounts make sqlite bank transfers while nodes and mounts are killed and frozen.
+
+    BANK_SECONDS=600   how long (default: each fault once)
+    BANK_SEED=7        repeats the choice of faults
+"""
+import contextlib
+import itertools
+import os
+import pathlib
+import random
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import bank
+from kvtest import Claims, Cluster, eq, wait_until
+
+SECONDS = float(os.environ.get("BANK_SECONDS", "0"))
+SEED = int(os.environ.get("BANK_SEED", random.randrange(1 << 30)))
+LEASE_S = 2
+LIMIT_S = 120
+
+
+class Run:
+    def __init__(self, cluster):
+        self.c, self.rng, self.serial = cluster, random.Random(SEED), itertools.count()
+        self.mounts = [cluster.mount(f"m{i}", [f"lock_lease={LEASE_S}", "timeout=1"]) for i in range(3)]
+        self.ledger, self.tellers = cluster.dir / "committed", {}
+        self.auditor = cluster.mount("auditor")
+        bank.create(self.auditor.path / "bank")
+
+    def hire(self, mount):
+        with open(self.ledger, "a") as out:
+            command = [sys.executable, bank.__file__, mount.path / "bank", str(next(self.serial))]
+            self.tellers[mount] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out)
+
+    def dismiss(self, mount):
+        self.tellers[mount].stdin.close()
+        eq(self.tellers[mount].wait(LIMIT_S), 0, "a teller's exit code")
+
+    def close(self):
+        for teller in self.tellers.values():
+            teller.kill()
+
+    def committed(self):
+        return self.ledger.read_text().split()
+
+    def await_progress(self):
+        goal = len(self.committed()) + self.rng.randrange(10, 30)
+        wait_until(lambda: len(self.committed()) >= goal, LIMIT_S, "more transfers are committed")
+
+    def kill_node(self, i):
+        self.c.kill9(i + 1)
+        self.await_progress()
+        self.c.start(i + 1)
+
+    def freeze_node(self, i):
+        self.c.sigstop(i + 1)
+        self.await_progress()
+        self.c.sigcont(i + 1)
+
+    def freeze_quorum(self, i):
+        others = set(self.c.nodes()) - {i + 1}
+        for node in others:
+            self.c.sigstop(node)
+        time.sleep(self.rng.uniform(0.5, 1.5) * LEASE_S)
+        for node in others:
+            self.c.sigcont(node)
+
+    def kill_mount(self, i):
+        self.mounts[i].kill9()
+        self.dismiss(self.mounts[i])
+        self.mounts[i].start()
+        self.hire(self.mounts[i])
+
+    def freeze_mount(self, i):
+        self.mounts[i].sigstop()
+        self.await_progress()  # if it holds a lock, that outlasts its lease
+        self.mounts[i].sigcont()
+
+    def each_fault_once(self):
+        faults = [self.kill_node, self.freeze_node, self.freeze_quorum, self.kill_mount] + [self.freeze_mount] * 3
+        for fault in self.rng.sample(faults, len(faults)):
+            self.await_progress()
+            fault(self.rng.randrange(3))
+        return len(faults)
+
+
+with Claims() as t, Cluster(base_port=28420) as c, contextlib.closing(Run(c)) as run:
+    print(f"# seed {SEED}", flush=True)
+    with t.claim("transfers go on through all faults, and each sees the same total"):
+        end = time.monotonic() + SECONDS
+        for m in run.mounts:
+            run.hire(m)
+        n_faults = run.each_fault_once()
+        while time.monotonic() < end:
+            n_faults += run.each_fault_once()
+        for m in run.mounts:
+            run.dismiss(m)
+        print(f"# {len(run.committed())} transfers, {n_faults} faults", flush=True)
+    with t.claim("no committed transfer is missing, the balances match, and integrity_check is ok"):
+        bank.audit(run.auditor.path / "bank", run.committed())
+    with t.claim("the mounts stop cleanly"):
+        eq([m.stop() for m in run.mounts], [0] * 3)

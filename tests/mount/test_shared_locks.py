@@ -1,0 +1,290 @@
+"""flock, POSIX and OFD locks across mounts. Each mount has its own lock owners, so one process can play all."""
+import contextlib
+import errno
+import fcntl
+import json
+import os
+import pathlib
+import signal
+import socket
+import sqlite3
+import struct
+import subprocess
+import sys
+from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock, lockf
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
+from lockers import Lockers
+
+PORT = 28410
+LIMIT_S = 60
+FLOCK = struct.Struct("hhqqi4x")
+stack = contextlib.ExitStack()  # of the current test
+
+
+def opened(mount, name, flags=os.O_RDWR | os.O_CREAT):
+    return stack.enter_context(open(os.open(mount.path / name, flags, 0o644), "r+b", buffering=0))
+
+
+def error_of(call, *args):
+    try:
+        call(*args)
+    except OSError as e:
+        return e.errno
+    return 0
+
+
+def gets(f, how=LOCK_EX):
+    return {0: True, errno.EAGAIN: False}[error_of(flock, f, how | LOCK_NB)]
+
+
+def control(f, command, kind, start=0, length=0):
+    kind, _, start, length, pid = FLOCK.unpack(fcntl.fcntl(f, command, FLOCK.pack(kind, 0, start, length, 0)))
+    return kind, start, length, pid
+
+
+def spawn(mount, name, code):
+    """Runs code with the file as f in another process, which then prints a line and stays."""
+    program = f"from fcntl import *; import sys; f = open(sys.argv[1], 'a+'); {code}; print(flush=True); input()"
+    p = stack.enter_context(subprocess.Popen([sys.executable, "-c", program, mount.path / name],
+                                             stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+    stack.callback(p.kill)
+    return p
+
+
+def listed(mount, name, state):
+    locks = json.loads((mount.path / ".kvfs/locks").read_text())["locks"]
+    return [(x["host"], x["pid"]) for x in locks if (x["path"], x["state"]) == (name, state)]
+
+
+def await_waiters(mount, name, count):
+    soon(lambda: len(listed(mount, name, "waiting")), count)
+
+
+def increment(f):
+    value = int(os.pread(f.fileno(), 20, 0) or 0)
+    os.pwrite(f.fileno(), b"%d" % (value + 1), 0)
+
+
+def internal_keys(c):
+    return c.http("GET", "/kv?prefix_base64=AGw").json()["keys"]
+
+
+def sql(path, statement, times=1):
+    program = ("import sqlite3, sys; db = sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None)\n"
+               f"for _ in range({times}): rows = db.execute(sys.argv[2]).fetchall()\nprint(rows)")
+    done = subprocess.run([sys.executable, "-c", program, path, statement], capture_output=True, text=True, check=False)
+    return (done.stdout + done.stderr).splitlines()[-1]
+
+
+def data(t, c, m, n):
+    for name, lock, take in (("a", "a", flock), ("b", "b", lockf), ("c", "c.lock", flock)):
+        with t.claim(f"two mounts each increment {name} 100 times under {take.__name__} of {lock}"), stack:
+            (m.path / name).touch()
+            files = [(opened(x, lock), opened(x, name)) for x in (m, n)]
+
+            def count(i):
+                for _ in range(100):
+                    take(files[i][0], LOCK_EX)
+                    increment(files[i][1])
+                    take(files[i][0], LOCK_UN)
+
+            Threads(2, count).join()
+            eq(c.http("GET", f"/kv/{name}").body, b"200")
+    with t.claim("shell commands that rewrite the file that flock(1) locks take turns"):
+        loop = "for i in $(seq 15); do flock sh sh -c 'n=$(cat sh); echo $((n + 1)) > sh' || exit; done"
+        Threads(2, lambda i: subprocess.run(["sh", "-c", loop], cwd=(m, n)[i].path, check=True)).join()
+        eq(c.http("GET", "/kv/sh").body, b"30\n")
+    with t.claim("two mounts each insert 40 rows into one sqlite database"):
+        sql(m.path / "db", "create table t(x)")
+        eq(Threads(2, lambda i: sql((m, n)[i].path / "db", "insert into t values(1)", 40)).join(), ["[]"] * 2)
+        eq(sql(n.path / "db", "select count(*) from t"), "[(80,)]")
+    with t.claim("a WAL database serves one mount at a time, and fails on another"):
+        with contextlib.closing(sqlite3.connect(m.path / "wal", isolation_level=None)) as db:
+            db.executescript("pragma journal_mode=wal; create table t(x); insert into t values(1)")
+            eq(sql(n.path / "wal", "insert into t values(2)"), "sqlite3.OperationalError: disk I/O error")
+            eq(sql(m.path / "wal", "insert into t values(3)"), "[]")
+        eq(sql(n.path / "wal", "select x from t"), "[(1,), (3,)]")
+    with t.claim("a lock refreshes the kernel's pages and size, also after a truncating overwrite"), stack:
+        (m.path / "grown").write_bytes(b"old")
+        f = opened(n, "grown", os.O_RDONLY)
+        eq(f.read(), b"old")
+        (m.path / "grown").write_bytes(b"new" * 5000)
+        flock(f, LOCK_SH)
+        with open(c.dir / "copy", "wb") as copy:
+            os.sendfile(copy.fileno(), f.fileno(), 0, 20000)
+        eq((c.dir / "copy").read_bytes(), b"new" * 5000)
+
+
+def semantics(t, m, n, third):
+    with t.claim("shared locks coexist, exclude an exclusive one, and ignore fcntl locks"), stack:
+        a, b, x = (opened(mount, "shared") for mount in (m, n, third))
+        eq([gets(a, LOCK_SH), gets(b, LOCK_SH), gets(x)], [True, True, False])
+        lockf(x, LOCK_EX | LOCK_NB)
+        flock(b, LOCK_UN)
+        eq([gets(a), gets(b, LOCK_SH), gets(a, LOCK_SH), gets(b, LOCK_SH)], [True, False, True, True])
+    with t.claim("ranges split, F_GETLK reports them, and closing any descriptor releases them"), stack:
+        a, b = opened(m, "ranges"), opened(n, "ranges")
+        lockf(a, LOCK_EX, 30, 10)
+        lockf(a, LOCK_UN, 10, 20)
+        eq(control(b, fcntl.F_GETLK, F_RDLCK, 25), (F_WRLCK, 30, 10, 0))
+        eq(control(a, fcntl.F_GETLK, F_RDLCK, 25)[0], F_UNLCK)
+        eq([error_of(lockf, b, LOCK_EX | LOCK_NB, length, 20) for length in (10, 11)], [0, errno.EAGAIN])
+        opened(m, "ranges").close()
+        eq(control(b, fcntl.F_GETLK, F_WRLCK)[0], F_UNLCK)
+    with t.claim("an OFD lock lasts until its last descriptor is closed"), stack:
+        a, b = opened(m, "ofd"), opened(n, "ofd")
+        control(a, fcntl.F_OFD_SETLK, F_WRLCK)
+        os.close(os.dup(a.fileno()))
+        eq(control(a, fcntl.F_GETLK, F_RDLCK), (F_WRLCK, 0, 0, os.getpid()))
+        eq(error_of(control, b, fcntl.F_OFD_SETLK, F_RDLCK), errno.EAGAIN)
+        a.close()
+        control(b, fcntl.F_OFD_SETLKW, F_RDLCK)
+    with t.claim("a deadlock within a mount is refused"), stack:
+        a = opened(m, "deadlock")
+        lockf(a, LOCK_EX, 1, 0)
+        spawn(m, "deadlock", "lockf(f, LOCK_EX, 1, 1); lockf(f, LOCK_EX, 1, 0)")
+        await_waiters(m, "deadlock", 1)
+        eq(error_of(lockf, a, LOCK_EX, 1, 1), errno.EDEADLK)
+    with t.claim("a lock beyond the limit of a file is refused"), stack:
+        a = opened(m, "many")
+        eq([error_of(lockf, a, LOCK_EX, 1, 2 * i) for i in range(501)], [0] * 500 + [errno.ENOLCK])
+    with t.claim(".kvfs/locks lists holders and waiters, who are served in order as holders are killed"), stack:
+        queue = [spawn(m, "queue", "flock(f, LOCK_EX)")]
+        queue[0].stdout.readline()
+        for mount in (n, m, n):
+            queue.append(spawn(mount, "queue", "flock(f, LOCK_EX)"))
+            await_waiters(third, "queue", len(queue) - 1)
+        for p in queue:
+            soon(lambda: listed(third, "queue", "held"), [(socket.gethostname(), p.pid)])
+            p.kill()
+    with t.claim("a handled signal interrupts a wait, which leaves no trace"), stack:
+        def interrupt(*_):
+            raise InterruptedError(errno.EINTR, "")
+
+        a, b = opened(m, "signal"), opened(n, "signal")
+        flock(a, LOCK_EX)
+        signal.signal(signal.SIGUSR1, interrupt)
+        Threads(1, lambda _: (await_waiters(third, "signal", 1), os.kill(os.getpid(), signal.SIGUSR1)))
+        eq(error_of(flock, b, LOCK_EX), errno.EINTR)
+        await_waiters(third, "signal", 0)
+    with t.claim("a mount serves calls while more programs wait than it has threads"), stack:
+        a = opened(m, "crowd")
+        flock(a, LOCK_EX)
+        files = [opened(third, "crowd") for _ in range(20)]
+        crowd = Threads(20, lambda i: (flock(files[i], LOCK_EX), increment(files[i]), files[i].close()))
+        await_waiters(third, "crowd", 20)
+        a.close()
+        crowd.join()
+        eq((m.path / "crowd").read_text(), "20")
+
+
+def identity(t, c, m, n):
+    with t.claim("two mounts that both create a lock file lock the same file"), stack:
+        eq([gets(f) for f in [opened(x, "both", os.O_WRONLY | os.O_CREAT | os.O_TRUNC) for x in (m, n)]], [True, False])
+    c.http("PUT", "/kv/put", b"x")
+    for name in ("created", "put"):
+        with t.claim(f"the lock of a file that was {name} survives truncation and renaming"), stack:
+            flock(opened(m, name), LOCK_EX)
+            (n.path / name).write_text("other")
+            (n.path / name).rename(n.path / f"{name}.1")
+            eq([gets(opened(n, f"{name}.1")), gets(opened(n, name))], [False, True])
+            eq(os.listxattr(n.path / f"{name}.1"), [])
+    with t.claim("the next holder sees that the lock file was deleted or renamed"), stack:
+        for remove in (os.unlink, lambda path: path.rename(f"{path}.1")) * 3:
+            a = opened(m, "deleted")
+            flock(a, LOCK_EX)
+            b = opened(n, "deleted")
+            remove(m.path / "deleted")
+            a.close()
+            flock(b, LOCK_EX)
+            eq(error_of(os.stat, n.path / "deleted"), errno.ENOENT)
+    with t.claim("local_lock keeps locks within the mount, which the fault run's checker catches"), stack:
+        local = stack.enter_context(c.mount("local", ["local_lock"]))
+        (m.path / "counter").write_text("0")
+        with contextlib.closing(Lockers([x.path / "counter" for x in (m, local)])) as lockers:
+            wait_until(lockers.violations, LIMIT_S, "two processes hold the lock at once")
+        eq([gets(opened(x, "local")) for x in (m, local, local)], [True, True, False])
+
+
+def faults(t, c, m, n):
+    brief = c.mount("brief", ["lock_lease=1.5", "writeback=600"])
+    with t.claim("a holder that was frozen past its lease changes neither the file nor its journal"), stack:
+        for name in ("frozen", "journal"):
+            (m.path / name).write_text("0")
+        a, journal, b = opened(brief, "frozen"), opened(brief, "journal"), opened(n, "frozen")
+        flock(a, LOCK_EX)
+        a.write(b"late")
+        journal.write(b"late")
+        brief.sigstop()
+        stack.callback(brief.sigcont)
+        wait_until(lambda: is_frozen(brief.proc.pid), LIMIT_S, "the mount is frozen")
+        flock(b, LOCK_EX)
+        increment(b)
+        b.close()
+        brief.sigcont()
+        soon(lambda: error_of(a.write, b"x"), errno.EIO)
+        eq([error_of(os.fsync, a), error_of(os.fsync, journal), error_of(os.unlink, brief.path / "journal")],
+           [errno.EIO] * 3)
+        eq(error_of(os.rename, brief.path / "journal", brief.path / "frozen"), errno.EIO)
+        flock(a, LOCK_UN)
+        eq([c.http("GET", f"/kv/{key}").body for key in ("frozen", "journal")], [b"1", b"0"])
+        flock(a, LOCK_EX)
+        eq(os.pread(a.fileno(), 10, 0), b"1")
+    with t.claim("a killed mount's lock goes to a waiter"), stack:
+        spawn(brief, "killed", "flock(f, LOCK_EX)").stdout.readline()
+        brief.kill9()
+        flock(opened(n, "killed"), LOCK_EX)
+    with t.claim("losing a node costs no lock"), stack:
+        a, b = opened(m, "node"), opened(n, "node")
+        flock(a, LOCK_EX)
+        c.kill9(1)
+        eq(gets(b), False)
+        increment(a)
+        flock(a, LOCK_UN)
+        eq((gets(b), b.read()), (True, b"1"))
+
+
+def footprint(t, c):
+    with t.claim("locks show neither in listings nor in /watch, and an unmount leaves none"):
+        with c.mount("once") as m, contextlib.closing(connect(c.port(1))) as conn, stack:
+            conn.request("GET", "/watch")
+            changes = (x for x in map(json.loads, conn.getresponse()) if "version" in x)
+            flock(opened(m, "f"), LOCK_EX)
+            eq(len(internal_keys(c)), 2)
+            eq([x["key"] for x in c.http("GET", "/kv").json()["keys"]], ["f"])
+            c.http("PUT", "/kv/last", b"")
+            while (key := next(changes).get("key")) != "last":
+                assert key is not None
+        eq(internal_keys(c), [])
+    with t.claim("a cached lock costs no request"), c.mount("cached", ["lock_lease=3600"]) as m, stack:
+        f = opened(m, "f")
+        requests = cost(m.path, lambda: (lockf(f, LOCK_SH), lockf(f, LOCK_EX), lockf(f, LOCK_UN)), 500)
+        assert requests < 0.1, requests  # the change feed starts meanwhile
+
+
+with Claims() as t:
+    with Cluster(base_port=PORT, fsync="never") as c:
+        footprint(t, c)
+        m, n = c.mount("m"), c.mount("n")
+        data(t, c, m, n)
+        semantics(t, m, n, c.mount("third", ["max_threads=4", "attr_timeout=0"]))
+        identity(t, c, m, n)
+        faults(t, c, m, n)
+        with t.claim("a mount with a waiter stops cleanly"), stack:
+            spawn(m, "end", "flock(f, LOCK_EX)").stdout.readline()
+            spawn(n, "end", "sys.stderr = None; flock(f, LOCK_EX)")
+            await_waiters(m, "end", 1)
+            eq([n.stop(), m.stop()], [0, 0])
+    with t.claim("locks are local in format 1, and hold across mounts from the upgrade on"):
+        with Cluster(base_port=PORT, store="memory", args=["--format", "1"]) as c, stack:
+            m, n = c.mount("m"), c.mount("n")
+            (m.path / "f").touch()
+            b = opened(n, "f")
+            eq([gets(opened(m, "f")), gets(opened(m, "f")), gets(b)], [True, False, True])
+            flock(b, LOCK_UN)
+            eq(internal_keys(c), [])
+            eq(c.http("POST", "/admin/upgrade", b"").status, 200)
+            soon(lambda: len(listed(n, "f", "held")), 1)
+            eq(gets(b), False)
