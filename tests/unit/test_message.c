@@ -498,7 +498,7 @@ static void flags_of_another_kind_are_refused(void **state)
     struct world *w = *state;
     static const uint32_t allowed[] = {
         [MSG_PREPARE] = MSG_WANT_VALUE | MSG_RECORD_ONLY,
-        [MSG_READ] = MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY,
+        [MSG_READ] = MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE,
         [MSG_LIST] = MSG_DELIMITER,
         [MSG_HELLO] = MSG_UPGRADE,
         [MSG_DIGEST] = 0,
@@ -528,11 +528,11 @@ static void invalid_keys_are_refused(void **state)
     struct buf b = {0};
 
     message_encode(&b, &w->requests[0]);
-    b.data[AT_KEY] = 0;
+    b.data[AT_KEY + 1] = 0;
     assert_int_equal(decode_resealed(&b, decode_request), -EBADMSG);
 
     /* The key loses its last byte until it is empty. */
-    b.data[AT_KEY] = KEY[0];
+    b.data[AT_KEY + 1] = KEY[1];
     for (size_t len = strlen(KEY); len-- > 0;) {
         uint8_t *last = b.data + AT_KEY + len;
 
@@ -839,7 +839,7 @@ static void impossible_entries_are_refused(void **state)
         size_t at;
         uint8_t byte;
     } bad[] = {
-        {2, 0},        /* a NUL in the key */
+        {3, 0},        /* a NUL in the key */
         {7, 6},        /* a prefix longer than the key */
         {27, 2},       /* an unknown flag */
         {27, 1},       /* a tombstone that has a size */
