@@ -15,6 +15,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/limits.h"
+#include "common/proto/keypath.h"
 
 /* number, version, deleted, length of the key */
 #define CHANGE_HEAD_LEN (8u + 16u + 1u + 2u)
@@ -36,6 +37,7 @@ struct changes {
     uint8_t *ring;
     uint64_t awaited; /* a change above this number wakes the waiting thread; UINT64_MAX: none */
     bool kicked;
+    bool urgent; /* an internal key has changed since the last pause */
 };
 
 int changes_new(uint64_t life, unsigned n_max, size_t bytes_max, struct changes **out)
@@ -131,7 +133,8 @@ void changes_add(struct changes *c, struct span key, struct ballot version, bool
     c->at[c->latest % c->n_max] = c->end;
     put_locked(c, head, sizeof(head));
     put_locked(c, key.data, key.len);
-    if (c->latest > c->awaited) {
+    c->urgent |= key_is_internal(key);
+    if (c->latest > c->awaited || key_is_internal(key)) {
         c->awaited = UINT64_MAX;
         pthread_cond_signal(&c->wake);
     }
@@ -198,7 +201,7 @@ void changes_await(struct changes *c, uint64_t seen, uint64_t for_us)
     int err = 0;
 
     pthread_mutex_lock(&c->lock);
-    while (!c->kicked && c->latest <= seen && err == 0) {
+    while (!c->kicked && !(c->urgent && seen == UINT64_MAX) && c->latest <= seen && err == 0) {
         c->awaited = seen;
         if (for_us == UINT64_MAX)
             err = pthread_cond_wait(&c->wake, &c->lock);
@@ -207,6 +210,7 @@ void changes_await(struct changes *c, uint64_t seen, uint64_t for_us)
     }
     c->awaited = UINT64_MAX;
     c->kicked = false;
+    c->urgent &= seen != UINT64_MAX;
     pthread_mutex_unlock(&c->lock);
 }
 

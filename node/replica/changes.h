@@ -51,6 +51,7 @@ bool changes_next(struct cursor *from, struct change *out);
 /*
  * Waits for a change with a number above `seen`, for changes_kick(), or until for_us have passed
  * (UINT64_MAX: no limit). Only one thread may wait. A kick while nobody waits ends the next wait.
+ * A change of an internal key also ends a pause (seen: UINT64_MAX), as lock waiters depend on it.
  */
 void changes_await(struct changes *c, uint64_t seen, uint64_t for_us);
 void changes_kick(struct changes *c);
