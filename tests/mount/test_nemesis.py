@@ -24,6 +24,7 @@ import time
 sys.dont_write_bytecode = True
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
+import moving_files
 from clients import tokens_of
 from kvtest import Claims, eq, soon, wait_until
 from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
@@ -154,6 +155,8 @@ class Run:
         for key in LARGE_KEYS:
             value = bytes(shared_size(N_CLIENTS)) if key == SHARED else version_bytes(FIRST_VERSION, 100_000)
             eq(self.world.http("PUT", f"/kv/{key}", value).status, 201)
+        for name, value in {"": b"", **moving_files.FILES}.items():
+            eq(self.world.http("PUT", f"/kv/{moving_files.FOLDER}{name}", value).status, 201)
         self.clients.start()
         end = time.monotonic() + SECONDS
         try:
@@ -323,6 +326,11 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     if REPAIRS:
         with t.claim("every replica of every key, asked one by one, holds the same bytes and version"):
             all_the_same(world, [key for _, keys in clients.rounds for key in keys] + sorted(LARGE_KEYS), there)
+    with t.claim("each file that all mounts renamed has exactly one name, and each rename had one winner"):
+        folder, *files = (key for key in listed(world, 1) if key.startswith(moving_files.FOLDER))
+        there |= {folder, *files}
+        moving_files.check(clients.summary["moved"],
+                           {key.removeprefix(folder): read_key(world, key, 1, bytes).value for key in files})
     with t.claim("a listing contains exactly the keys that exist"):
         names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
