@@ -1,0 +1,163 @@
+"""test_deploy.py - builds the Debian package, and runs the commands of docs/deploy.md on three fresh machines.
+
+KVTEST_DEPLOY=1 builds a clone of HEAD; KVTEST_DEPLOY=FILE.deb uses that package. See docs/testing.md.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from containers import Container, base_image, download, run
+from kvtest import EXIT_SKIPPED, ROOT, Claims, eq, need_root, soon
+from machines import Machines
+
+PAGE = (ROOT / "docs/deploy.md").read_text()
+ADDRESSES = {"kv1": "10.0.0.1", "kv2": "10.0.0.2", "kv3": "10.0.0.3"}
+BACKUP = "var/backups/kvfs.tar"
+# Covers names, contents, owners, modes, modification times and extended attributes.
+DIGEST = "tar -c --sort=name --xattrs --pax-option=delete=atime,delete=ctime -C {} tree | sha256sum"
+
+
+def build_package(work):
+    run("git", "clone", ROOT, work / "kvfs")
+    run("sh", "-c", re.search(r".*dpkg-buildpackage.*", PAGE)[0], cwd=work / "kvfs", timeout=3600)
+    return next(work.glob("kvfs_*.deb"))
+
+
+def follow(heading, machines):
+    """Runs each sh block of the section on the machines that its first line names."""
+    section, = (s for s in PAGE.split("\n## ") if s.startswith(heading))
+    blocks = re.findall(r"```sh\n# on (.*?)\n(.*?)```", section, re.S)
+    assert 0 < len(blocks) == section.count("```sh"), heading
+    for where, script in blocks:
+        chosen = list(machines.values()) if where == "every machine" else [machines[where]]
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda machine: machine.sh(script), chosen))
+
+
+@contextlib.contextmanager
+def deployment(network, image, package, work):
+    with contextlib.ExitStack() as stack:
+        machines = {name: stack.enter_context(Container(network[name], image, work / name)) for name in ADDRESSES}
+        for name, machine in machines.items():
+            # As Debian's installer writes it, a machine's own name is a loopback address.
+            hosts = {"localhost": "127.0.0.1", **ADDRESSES, name: "127.0.1.1"}
+            (machine.root / "etc/hosts").write_text("".join(f"{ip} {host}\n" for host, ip in hosts.items()))
+            shutil.copy(package, machine.root / "root")
+            machine.boot()
+        try:
+            for step in ("1.", "2.", "3.", "4.", "5."):
+                follow(step, machines)
+            yield machines
+        except Exception:
+            print(machines["kv1"].sh("journalctl -n 40 | sed 's/^/# /'"))
+            raise
+
+
+def make_tree(tree):
+    shutil.copytree(ROOT / "common", tree)
+    (tree / "empty").mkdir(0o700)
+    (tree / "link").symlink_to("large")
+    (tree / "naïve + 100%\n").touch()
+    with open(tree / "large", "wb") as f:
+        f.seek(20 << 20)
+        f.write(random.Random(1).randbytes(10 << 20))
+    os.chown(tree / "large", 1234, 5678)
+    os.setxattr(tree / "large", "user.colour", b"blue")
+
+
+def prometheus(machine, path):
+    return json.loads(machine.sh(f"curl -sf --retry 9 --retry-connrefused 127.0.0.1:9090/api/v1/{path}"))["data"]
+
+
+def check_security(t, kv2):
+    with t.claim("a machine has only its own credentials, and other users cannot read them"):
+        eq(kv2.sh("ls /etc/kvfs").split(), "ca.pem cluster.json kv2.key kv2.pem mount.token node.token".split())
+        eq(kv2.sh("cd /etc/kvfs; stat -c %a:%G kv2.key node.token mount.token").split(),
+           ["640:kvfs", "640:kvfs", "600:root"])
+    with t.claim("the node runs as its own user, in its sandbox"):
+        process = "/proc/" + kv2.sh("systemctl show -P MainPID kvnode@kv2").strip()
+        eq(kv2.sh(f"stat -c %U {process}"), "kvfs\n")
+        kv2.sh(f"grep -P '^CapBnd:\\t0+$' {process}/status; grep ' / / ro,' {process}/mountinfo")
+    with t.claim("the status page is served, and keys need TLS and a token"):
+        for url, status in {"https://10.0.0.1:8081/": "200", "https://10.0.0.1:8081/kv": "401",
+                            "http://10.0.0.1:8081/kv": "426"}.items():
+            eq(kv2.sh("curl -so /dev/null -w '%{http_code}' --cacert /etc/kvfs/ca.pem " + url), status, url)
+
+
+def check_maintenance(t, kv3, digest):
+    with t.claim("the node and the mount return after a reboot, which stores the data of an open file"):
+        kv3.sh("""echo old >/mnt/kv/log; systemd-run sh -c 'exec >/mnt/kv/log; echo new; exec sleep infinity'
+                  until grep -q new /mnt/kv/log; do sleep 0.1; done""")
+        kv3.power_off()
+        kv3.boot()
+        eq(kv3.sh("systemctl is-active kvnode@kv3; cat /mnt/kv/log"), "active\nnew\n")
+    with t.claim("the example unit mounts"):
+        kv3.sh("""systemctl stop /mnt/kv; sed -i /kvfs/d /etc/fstab
+                  cp /usr/share/doc/kvfs/examples/mnt-kv.mount /etc/systemd/system; systemctl daemon-reload
+                  systemctl enable --now mnt-kv.mount""")
+        eq(kv3.sh(DIGEST.format("/mnt/kv")), digest)
+    pid = "systemctl show -P MainPID kvnode@kv3"
+    with t.claim("a node takes options from its .env file"):
+        kv3.sh("echo KVNODE_OPTIONS=--fsync everysec >/etc/kvfs/kv3.env; systemctl restart kvnode@kv3")
+        assert kv3.sh(f"cat /proc/$({pid})/cmdline").endswith("\0--fsync\0everysec\0")
+    with t.claim("an update leaves the node running; a purge stops it and keeps its data"):
+        before = kv3.sh(pid)
+        kv3.sh("dpkg -i kvfs_*.deb")
+        eq(kv3.sh(pid), before)
+        kv3.sh("umount /mnt/kv; apt-get purge -y kvfs; ls /var/lib/kvfs/kv3/node-id /etc/kvfs/kv3.key")
+        eq(kv3.sh(pid), "0\n")
+
+
+mode = os.environ.get("KVTEST_DEPLOY")
+if not mode:
+    print("# skipped: all tests: needs KVTEST_DEPLOY=1")
+    sys.exit(EXIT_SKIPPED)
+
+with Claims() as t, tempfile.TemporaryDirectory() as tmp:
+    work = pathlib.Path(tmp)
+    package = build_package(work) if mode == "1" else pathlib.Path(mode)
+    with t.claim("lintian finds no errors or warnings"):
+        run("lintian", "--fail-on", "error,warning", package)
+
+    need_root()
+    image = base_image()
+    download(image, [run("dpkg-deb", "--field", package, "Depends").strip()])
+    download(image, ["--no-install-recommends", "prometheus"])
+    network = Machines(ADDRESSES)
+    for name, address in ADDRESSES.items():
+        network[name].ip(f"addr add {address}/24 dev eth0")
+
+    with deployment(network, image, package, work) as machines:
+        kv1, kv2, kv3 = machines.values()
+        check_security(t, kv2)
+        make_tree(kv2.root / "root/tree")
+        digest = kv2.sh(DIGEST.format("/root"))
+        with t.claim("a tree copied on one machine is the same on another"):
+            kv2.sh("cp -a tree /mnt/kv/")
+            soon(lambda: kv3.sh(DIGEST.format("/mnt/kv")), digest)
+        with t.claim("Prometheus scrapes all nodes, and has the alert rules"):
+            soon(lambda: [s["value"][1] for s in prometheus(kv1, "query?query=kvfs_store_healthy")["result"]],
+                 ["1"] * 3, 120)
+            assert "kvfs" in [group["name"] for group in prometheus(kv1, "rules")["groups"]]
+        follow("6.", machines)
+        with t.claim("only root can read the backup"):
+            eq((kv1.root / BACKUP).stat().st_mode & 0o077, 0)
+        shutil.copy(kv1.root / BACKUP, work / "backup")
+
+    with deployment(network, image, package, work) as machines:
+        kv1, kv2, kv3 = machines.values()
+        with t.claim("after all machines are destroyed, the backup alone restores the tree"):
+            eq(kv2.sh("ls -A /mnt/kv"), "")
+            shutil.copy(work / "backup", kv1.root / BACKUP)
+            follow("Restore", machines)
+            soon(lambda: kv2.sh(DIGEST.format("/mnt/kv")), digest)
+        check_maintenance(t, kv3, digest)

@@ -1,0 +1,116 @@
+"""test_install.py - what `meson install` puts in place: programs, man pages, completion and units."""
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvtest import KVNODE, ROOT, Claims, Cluster, eq, need_root
+
+BASE = 26740
+PROGRAMS = ["kvctl", "kvfs", "kvnode"]
+COMPLETE = """
+. /usr/share/bash-completion/bash_completion
+. "$1"
+compopt() { :; }  # works only under readline
+COMP_LINE=$2 COMP_POINT=${#2} COMP_WORDS=("${@:3}") COMP_CWORD=$(($# - 3))
+$(complete -p "$3" | cut -d' ' -f3) "$3"
+echo "${COMPREPLY[@]}"
+"""
+
+
+def run(*command):
+    """Returns the output of a command that must succeed without a warning."""
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0 and not done.stderr, f"{command[0]}: {done.returncode} {done.stderr or done.stdout}"
+    return done.stdout
+
+
+def usage(command):
+    return run(*command.split(), "--help")
+
+
+def flags(text):
+    return set(re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", text))
+
+
+def complete(line):
+    words = line.replace("=", " = ").split(" ")
+    return set(run("bash", "-c", COMPLETE, "-", prefix / "share/bash-completion/completions" / words[0], line,
+                   *words).split())
+
+
+def man_entries(program):
+    """Returns the headings of a page's entries, so that a mention in passing does not count."""
+    source = (prefix / f"share/man/man1/{program}.1").read_text()
+    return re.findall(r"^\.TP\n(.*)", re.sub(r"\\f.|\\", "", source), re.M)
+
+
+with Claims() as t, tempfile.TemporaryDirectory() as tmp:
+    stage = pathlib.Path(tmp)
+    run("meson", "install", "-C", pathlib.Path(KVNODE).parents[1], "--no-rebuild", "--destdir", stage)
+    prefix = next(stage.rglob("bin/kvnode")).parents[1]
+    os.environ.update(PATH=f"{prefix}/bin:{os.environ['PATH']}", MANPATH=f"{prefix}/share/man", LC_ALL="C.UTF-8")
+
+    with t.claim("the three programs have the version of the Debian package"):
+        version = re.search(r"\((.*?)\)", (ROOT / "debian/changelog").read_text())[1]
+        for program in PROGRAMS:
+            eq(run(prefix / "bin" / program, "--version").split()[:2], [program, version])
+
+    with t.claim("the manual, the alert rules and the dashboard are installed"):
+        for path in ("doc/kvfs/deploy.md", "kvfs/monitoring/alerts.yml", "kvfs/monitoring/dashboard.json"):
+            assert (prefix / "share" / path).is_file(), path
+
+    for program in PROGRAMS:
+        with t.claim(f"{program}: the man page renders, and it and completion have exactly the flags of --help"):
+            assert "SYNOPSIS" in run("man", "--warnings", program)
+            eq(flags(" ".join(e for e in man_entries(program) if e.startswith("-"))) ^ flags(usage(program)), set())
+            eq(complete(f"{program} -") ^ flags(usage(program)), set())
+
+    with t.claim("the man page and completion have every mount option"):
+        options = set(re.findall(r"(?:^|,)(\w+=?)", ",".join(re.findall(r"^ +-o (\S+)", usage("kvfs"), re.M))))
+        assert {"ro", "umask="} < options, options
+        eq(options - set(re.findall(r"\w+=?", " ".join(man_entries("kvfs")))), set())
+        eq(options ^ complete("kvfs a b -o "), set())
+
+    with t.claim("the man page and completion have every command of kvctl, with its flags"):
+        commands = re.findall(r"^  ([a-z][\w-]*(?: [a-z][\w-]*)?)", usage("kvctl"), re.M)
+        assert {"status", "token create"} < set(commands), commands
+        common = flags(usage("kvctl"))
+        for command in commands:
+            entries = [e for e in man_entries("kvctl") if f"{e} ".startswith(f"{command} ")]
+            assert entries, f"kvctl.1 lacks {command}"
+            own = flags(usage(f"kvctl {command}")) - common
+            eq(flags(" ".join(entries)), own, command)
+            eq(complete(f"kvctl {command} -") - common, own, command)
+            before, last = f"kvctl {command}".rsplit(" ", 1)
+            assert last in complete(before + " "), command
+
+    with t.claim("completion offers values and files, and follows lists of options"):
+        for line, want in {"kvnode --fsync e": "everysec", "kvnode --store=m": "memory",
+                           "kvfs -o ro,subd": "ro,subdir=", "kvfs -o uid=1,gi": "1,gid=", "kvfs -o ro,read=o": "one",
+                           "kvctl --config status --json token cr": "create",
+                           f"kvctl backup {prefix}/bi": f"{prefix}/bin"}.items():
+            eq(complete(line), {want}, line)
+
+    service = stage / "kvnode@a.service"
+    service.write_text(next(stage.rglob("kvnode@.service")).read_text().replace("ExecStart=", f"ExecStart={stage}"))
+    with t.claim("systemd-analyze verifies the units"):
+        run("systemd-analyze", "verify", "--recursive-errors=no", service,
+            prefix / "share/doc/kvfs/examples/mnt-kv.mount")
+    with t.claim("the service is hardened, and has a user of its own"):
+        run("systemd-analyze", "security", "--offline=yes", "--threshold=20", service)
+        user = re.search(r"^User=(.+)", service.read_text(), re.M)[1]
+        eq((prefix / "lib/sysusers.d/kvfs.conf").read_text().split()[:2], ["u", user])
+
+    with t.claim("mount -t fuse.kvfs finds the installed program"):
+        need_root()
+        with Cluster(1, BASE, rf=1, store="memory") as c:
+            (stage / "mnt").mkdir()
+            run("unshare", "--mount", "--pid", "--kill-child", "--mount-proc", "sh", "-ec",
+                'mount --bind "$1" /usr/local/bin; mount -t fuse.kvfs "$2" "$3"; echo hello >"$3/f"; umount "$3"',
+                "-", prefix / "bin", c.config_path, stage / "mnt")
+            eq(c.http("GET", "/kv/f").body, b"hello\n")
