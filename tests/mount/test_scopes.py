@@ -1,0 +1,125 @@
+"""test_scopes.py - mounts with prefix and read-only tokens."""
+import errno
+import fcntl
+import os
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+import wire  # noqa: E402
+from kvctl import kvctl  # noqa: E402
+from kvtest import KVFS, Claims, cost, eq, soon  # noqa: E402
+from tokens import TokenCluster  # noqa: E402
+
+
+def error_of(call, *args):
+    try:
+        call(*args)
+    except OSError as e:
+        return errno.errorcode[e.errno]
+    return None
+
+
+def mount(name):
+    return c.mount(name, ["subdir=team", "writeback=60", f"token_file={c.file(name)}"])
+
+
+def plant(key, *notes):
+    for i in c.nodes():
+        eq(c.send("admin", "ACCEPT", key.encode(), value=b"v", notes=b"".join(notes), to=i).status, 200)
+
+
+def refusal(options):
+    (c.dir / "refused").mkdir(exist_ok=True)
+    done = subprocess.run([KVFS, c.config_path, c.dir / "refused", "-f", "-o", options],
+                          capture_output=True, timeout=60)
+    eq(done.returncode, 32)
+    return done.stderr.decode()
+
+
+with Claims() as t, TokenCluster(base_port=26420, store="memory") as c:
+    c.start()
+    everything = c.mount().path
+    (everything / "team").mkdir()
+    c.create("writer", "--prefix", "team/")
+    c.create("reader", "--prefix", "team/", "--role", "read-only")
+    writer = mount("writer")
+    rw, ro = writer.path, mount("reader").path
+    large = os.urandom(3 << 20)
+
+    with t.claim("a prefix token writes, patches, renames and removes in its directory"):
+        rw.chmod(0o775)
+        (rw / "d").mkdir()
+        (rw / "d/a").write_bytes(large)
+        with open(rw / "d/a", "r+b") as f:
+            f.write(b"patch")
+        (rw / "d").rename(rw / "e")
+        (rw / "e/a").rename(rw / "large")
+        (rw / "e").rmdir()
+        eq(os.listdir(rw), ["large"])
+        eq((ro / "large").read_bytes(), b"patch" + large[5:])
+
+    with t.claim("it changes what an admin has moved in"):
+        (everything / "dir").mkdir()
+        for name in ("gift", "dir/f"):
+            (everything / name).write_text("a")
+        for name in ("gift", "dir"):
+            (everything / name).rename(everything / "team" / name)
+            (rw / name).rename(rw / f"my-{name}")
+        eq((rw / "my-gift").read_text() + (rw / "my-dir/f").read_text(), "aa")
+
+    with t.claim("interrupted renames within and out of the prefix are resolved for both tokens"):
+        for name, root, target in (("r1", ro, "team/to"), ("r2", ro, "out"), ("w", rw, "out")):
+            moved, pending = f"team/{name}-moved", f"team/{name}-pending"
+            plant(f"{target}-{name}", wire.note("receipt", moved.encode()))
+            plant(moved, wire.note("intent", f"{target}-{name}".encode()))
+            plant(pending, wire.note("intent", f"{target}-never-{name}".encode()))
+            eq(error_of((root / f"{name}-moved").read_text), "ENOENT")
+            eq((root / f"{name}-pending").read_text(), "v")
+
+    with t.claim("a write to an open file gets past an intent that leads out of the prefix"):
+        plant("team/open")
+        with open(rw / "open", "a") as f:
+            f.write("w")
+            f.flush()
+            plant("team/open", wire.note("intent", b"never"))
+        eq((ro / "open").read_text(), "vw")
+
+    with t.claim("a rename replaces a file that is full of receipts from outside the prefix"):
+        plant("team/full", *(wire.note("receipt", b"from%d" % i, i) for i in range(8, 0, -1)))
+        (rw / "my-gift").rename(rw / "full")
+        eq((ro / "full").read_text(), "a")
+
+    with t.claim("its mount caches"):
+        soon(lambda: cost(rw, (rw / "large").stat, 10), 0)
+
+    with t.claim("a read-only token mounts read-only, and can lock"):
+        eq(error_of((ro / "new").write_text, "x"), "EROFS")
+        with open(ro / "large") as shared, open(rw / "large") as exclusive:
+            fcntl.flock(shared, fcntl.LOCK_SH)
+            eq(error_of(fcntl.flock, exclusive, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+
+    with t.claim("a mount beyond the prefix is refused with the reason"):
+        for options in ("rw", "subdir=other"):
+            said = refusal(f"{options},token_file={c.file('writer')}")
+            assert "subdir" in said and "team/" in said, said
+
+    with t.claim("a read-only mount has a node settle a write that reached one replica"):
+        c.kill9(3)
+        for i in range(5):
+            eq(c.send("admin", "ACCEPT", b"team/half%d" % i, value=b"done").status, 200)
+            eq((ro / f"half{i}").read_text(), "done")
+            eq(c.call("admin", "GET", f"/replica/team/half{i}", node=2).body, b"done")
+
+    with t.claim("a revoked token gives EACCES until its file has a new one"):
+        kvctl(c, "token", "revoke", "writer")
+        eq(error_of((rw / "large").read_bytes), "EACCES")
+        eq(error_of((rw / "denied").mkdir), "EACCES")
+        assert "revoked" in refusal(f"token_file={c.file('writer')}")
+        c.create("writer", "--prefix", "team/")
+        soon(lambda: error_of((rw / "allowed").mkdir), None)
+
+    with t.claim("the token is neither in .kvfs nor in the log"):
+        texts = [(rw / ".kvfs" / name).read_text() for name in ("config", "status", "metrics")]
+        assert not any(c.tokens["writer"] in text for text in [*texts, writer.log()])
