@@ -29,6 +29,9 @@
 #define CACHE_TICKS 5u   /* until an unused register is given up */
 #define SWEEP_TICKS 60u
 
+/* After so many recalls a non-blocking request joins the queue, which prevents delegations. */
+#define RECALLS_MAX 6u
+
 #define RETRY_US 100000u
 #define BUCKET_BITS 10u
 #define NEVER UINT64_MAX
@@ -65,7 +68,9 @@ struct lock_register {
 
     int err; /* of the last operation */
     uint64_t retry_us, seen_us, used_us;
-    uint64_t contended_until_us; /* no delegation before then */
+    uint64_t contended_until_us; /* no delegation before then, except for a turn */
+    uint64_t turn_until_us;      /* of a recalled delegation; 0: it is not recalled */
+    uint64_t sent_us, write_us;  /* when the last write began, and how long it took */
 };
 
 struct own_lease {

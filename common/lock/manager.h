@@ -59,7 +59,9 @@ struct lock_request {
     } state;
     enum verdict { VERDICT_NONE, VERDICT_GRANT, VERDICT_CONFLICT, VERDICT_RECALL } verdict;
     uint64_t deadline_us;
-    uint64_t visited; /* by the deadlock search */
+    unsigned n_recalls;  /* delegations that it has waited for */
+    uint64_t delegation; /* identifies the last of them */
+    uint64_t visited;    /* by the deadlock search */
 };
 
 /* Any thread. 0 or -ENOMEM. */

@@ -15,6 +15,7 @@ struct plan {
     struct lock_table *t;
     uint64_t self; /* this mount's lease */
     bool changed;
+    bool begins_turn; /* it grants a first lock to a program that polls for byte ranges */
 };
 
 bool register_is_unused(const struct lock_register *r)
@@ -117,6 +118,11 @@ static enum verdict judge(struct plan *p, struct lock_request *rq, const struct 
     return p->t->delegate != 0 || p->r->unsettled ? VERDICT_RECALL : VERDICT_CONFLICT;
 }
 
+static bool joins_queue(const struct lock_request *rq)
+{
+    return rq->op == LOCK_OP_WAIT || rq->n_recalls >= RECALLS_MAX;
+}
+
 static int plan_request(struct plan *p, struct lock_request *rq)
 {
     struct lock wanted = as_stored(p, &rq->lock);
@@ -127,7 +133,7 @@ static int plan_request(struct plan *p, struct lock_request *rq)
         return 0;
     if (rq->verdict != VERDICT_GRANT) {
         /* In a crowded table a request waits without a place in the queue. */
-        if (rq->op != LOCK_OP_WAIT || place < p->t->n || p->t->n >= LOCKS_PER_FILE_MAX / 2)
+        if (!joins_queue(rq) || place < p->t->n || p->t->n >= LOCKS_PER_FILE_MAX / 2)
             return 0;
         p->changed = true;
         return lock_table_append(p->t, &wanted);
@@ -135,6 +141,7 @@ static int plan_request(struct plan *p, struct lock_request *rq)
     if (place < p->t->n)
         lock_table_remove(p->t, place);
     p->changed = true;
+    p->begins_turn |= rq->op == LOCK_OP_TRY && !(wanted.flags & LOCK_FLOCK) && p->r->held.n == 0;
     wanted.ticket = 0;
     /* The request may still fail, so it must not weaken what its owner holds. */
     if (lock_table_strongest(p->t, &wanted) > wanted.type)
@@ -177,7 +184,8 @@ static bool may_delegate(const struct plan *p)
         if (p->t->locks[i].lease != p->self)
             return false;
     }
-    return p->t->n > 0 && p->t->delegate == 0 && manager_now_us(p->m) >= p->r->contended_until_us;
+    return p->t->n > 0 && p->t->delegate == 0 &&
+           (p->begins_turn || manager_now_us(p->m) >= p->r->contended_until_us);
 }
 
 int plan_table(struct lock_register *r, struct lock_table *t)
@@ -200,8 +208,10 @@ int plan_table(struct lock_register *r, struct lock_table *t)
         if (takes_part(&p, rq))
             err = plan_request(&p, rq);
     }
-    if (may_delegate(&p))
+    if (may_delegate(&p)) {
         t->delegate = p.self;
+        t->delegation = p.self + ++p.m->serial;
+    }
     if (err == 0 && r->key.len > 0) {
         buf_clear(&t->key);
         buf_add_span(&t->key, buf_span(&r->key));

@@ -3,10 +3,19 @@
  *
  * Each step does the first of these that is due: settle the file, write, read. A request starts
  * with a read, because waiters and pollers that sent PREPAREs would spoil the holder's release.
+ *
+ * A program like SQLite makes a dozen non-blocking lock calls for one transaction, and publishing
+ * each would cost far more than the transaction. Such programs take turns at the delegation: a
+ * recalled delegate waits briefly for its locks to be released, and then lets others go first.
  */
 #include "common/lock/internal.h"
 
 #define POLL_US 250000u /* without a live change feed */
+#define TURN_WRITES 30u /* the length of a turn, in writes, within these bounds: */
+#define TURN_MIN_US 50000u
+#define TURN_MAX_US 1000000u
+#define YIELD_WRITES 2u
+#define YIELD_MAX_US 100000u
 
 static struct lock_register *resume(void *arg, int err)
 {
@@ -117,6 +126,10 @@ static void on_written(void *arg, struct write_result *res)
     struct lock_register *r = resume(arg, res->err == -EBUSY ? 0 : res->err);
     struct lock_manager *m = r->actor.m;
 
+    r->write_us = manager_now_us(m) - r->sent_us;
+    if (r->turn_until_us != 0 && r->seen.n == 0)
+        r->retry_us = manager_now_us(m) + min_u64(YIELD_WRITES * r->write_us, YIELD_MAX_US);
+    r->turn_until_us = 0;
     if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED &&
         r->planned_term == m->opts.fence->term &&
         (own_lease_is_usable(m) || own_lease_id(m) == 0)) {
@@ -141,11 +154,20 @@ static void start_write(struct lock_register *r)
                               .want_value = true};
 
     r->delegated = false;
-    catch_up(r);
+    r->sent_us = manager_now_us(r->actor.m);
+    if (r->turn_until_us == 0) /* otherwise new requests belong to a later turn */
+        catch_up(r);
     actor_await(&r->actor, client_write(r->actor.m->opts.client, &args, on_written, r));
 }
 
 /* --- reading --- */
+
+static uint64_t turn_us(const struct lock_register *r)
+{
+    if (r->held.n == 0 || (r->held.locks[0].flags & LOCK_FLOCK))
+        return 1;
+    return min_u64(max_u64(TURN_WRITES * r->write_us, TURN_MIN_US), TURN_MAX_US);
+}
 
 static void on_read(void *arg, struct read_result *res)
 {
@@ -154,8 +176,10 @@ static void on_read(void *arg, struct read_result *res)
 
     if (r->err == 0)
         r->err = lock_table_decode(value_span(res->value), &r->seen);
+    if (r->err == 0 && r->delegated && r->seen.recalled && r->turn_until_us == 0)
+        r->turn_until_us = r->used_us + turn_us(r);
     if (r->err == 0 && r->delegated)
-        changed = r->seen.recalled || r->seen.delegate != own_lease_id(r->actor.m);
+        changed = r->seen.delegate != own_lease_id(r->actor.m);
     else if (r->err == 0)
         changed = plan_table(r, &r->seen);
     if (r->err == 0)
@@ -220,10 +244,13 @@ static uint64_t start_next(struct lock_register *r)
         actor_wake(&m->lease.actor); /* which wakes all registers in turn */
         return NEVER;
     }
+    r->dirty |= r->turn_until_us != 0 && (r->held.n == 0 || now_us >= r->turn_until_us);
     if (r->unsettled)
         start_settle(r);
     else if (r->dirty)
         start_write(r);
+    else if (r->turn_until_us != 0)
+        return r->turn_until_us;
     else if (now_us >= read_due_us(r))
         start_read(r);
     else

@@ -14,8 +14,16 @@ void request_finish(struct lock_request *rq, int err)
     rq->done(rq, err);
 }
 
+static void conclude(struct lock_register *r, struct lock_request *rq, int err)
+{
+    r->dirty |= err < 0 && rq->n_recalls >= RECALLS_MAX; /* leaves the queue */
+    request_finish(rq, err);
+}
+
 static bool decides_alone(const struct lock_register *r)
 {
+    if (r->turn_until_us != 0 && r->held.n == 0)
+        return false;
     return r->delegated ? own_lease_is_usable(r->actor.m) && !r->unsettled
                         : manager_is_local(r->actor.m);
 }
@@ -33,6 +41,11 @@ static int block(struct lock_register *r, struct lock_request *rq, bool recallin
 {
     uint64_t wait_us = recalling ? RECALL_WAIT_US : CLOSING_WAIT_US;
 
+    if (recalling && rq->delegation != r->seen.delegation) { /* the last delegate did respond */
+        rq->delegation = r->seen.delegation;
+        rq->deadline_us = NEVER;
+        r->dirty |= ++rq->n_recalls == RECALLS_MAX;
+    }
     if (rq->op == LOCK_OP_WAIT)
         rq->deadline_us = NEVER;
     else if (recalling || (rq->conflict.flags & LOCK_CLOSING))
@@ -70,7 +83,7 @@ void requests_conclude(struct lock_register *r)
             r->dirty |= err < 0;
         }
         if (err != -EINPROGRESS)
-            request_finish(rq, err);
+            conclude(r, rq, err);
     }
 }
 
@@ -104,7 +117,7 @@ uint64_t requests_serve(struct lock_register *r)
         if (err == -EINPROGRESS)
             due_us = min_u64(due_us, rq->deadline_us);
         else
-            request_finish(rq, err);
+            conclude(r, rq, err);
     }
     return due_us;
 }
@@ -235,7 +248,7 @@ static int submit_locked(struct lock_manager *m, struct lock_request *rq)
         list_insert(&r->requests, &rq->link);
     else
         rq->state = REQUEST_IDLE;
-    if (r->unsettled || !list_empty(&r->requests))
+    if (r->unsettled || r->turn_until_us != 0 || !list_empty(&r->requests))
         actor_wake(&r->actor);
     return err;
 }

@@ -174,6 +174,7 @@ void lock_table_encode(struct buf *out, const struct lock_table *t)
 {
     buf_u8(out, TABLE_VERSION);
     buf_u64(out, t->delegate);
+    buf_u64(out, t->delegation);
     buf_u8(out, t->recalled);
     buf_bytes16(out, buf_span(&t->key));
     for (size_t i = 0; i < t->n; i++) {
@@ -222,6 +223,7 @@ static int decode_head(struct cursor *c, struct lock_table *t)
     if (cursor_u8(c) != TABLE_VERSION)
         return -EPROTO;
     t->delegate = cursor_u64(c);
+    t->delegation = cursor_u64(c);
     recalled = cursor_u8(c);
     key = cursor_bytes16(c);
     if (c->err < 0 || recalled > 1 || key_check(key) < 0)

@@ -30,9 +30,10 @@ struct lock {
 struct lock_table {
     struct lock *locks; /* waiters are in order of arrival */
     size_t n, cap;
-    uint64_t delegate; /* the lease that grants all locks from its own memory; 0: none */
-    bool recalled;     /* the delegate is asked to publish them */
-    struct buf key;    /* of the file */
+    uint64_t delegate;   /* the lease that grants all locks from its own memory; 0: none */
+    uint64_t delegation; /* differs from one delegation to the next */
+    bool recalled;       /* the delegate is asked to publish them */
+    struct buf key;      /* of the file */
 };
 
 bool lock_same_owner(const struct lock *a, const struct lock *b);

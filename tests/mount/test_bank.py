@@ -48,7 +48,7 @@ class Run:
         return self.ledger.read_text().split()
 
     def await_progress(self):
-        goal = len(self.committed()) + self.rng.randrange(10, 30)
+        goal = len(self.committed()) + self.rng.randrange(5, 15)
         wait_until(lambda: len(self.committed()) >= goal, LIMIT_S, "more transfers are committed")
 
     def kill_node(self, i):

@@ -16,6 +16,7 @@ from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN,
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
 from lockers import Lockers
+from tokens import TokenCluster
 
 PORT = 28410
 LIMIT_S = 60
@@ -288,3 +289,15 @@ with Claims() as t:
             eq(c.http("POST", "/admin/upgrade", b"").status, 200)
             soon(lambda: len(listed(n, "f", "held")), 1)
             eq(gets(b), False)
+    with t.claim("subdir mounts with prefix tokens share locks with a mount of the root"):
+        with TokenCluster(base_port=PORT, store="memory") as c, stack:
+            c.start()
+            m = c.mount("m")
+            (m.path / "team").mkdir()
+            c.create("team", "--prefix", "team/")
+            n = c.mount("n", ["subdir=team", f"token_file={c.file('team')}"])
+            a, b = opened(m, "team/f"), opened(n, "f")
+            eq([gets(b), gets(a)], [True, False])
+            b.close()
+            flock(a, LOCK_EX)
+            eq(gets(opened(n, "f")), False)
