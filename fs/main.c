@@ -41,11 +41,11 @@
 #include "common/base/process.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
+#include "fs/base/mountpoint.h"
 #include "fs/base/subtree.h"
 #include "fs/cache/feeding.h"
 #include "fs/daemon.h"
 #include "fs/exporter.h"
-#include "fs/mountpoint.h"
 #include "fs/ops/revisit.h"
 #include "fs/options.h"
 
@@ -534,6 +534,7 @@ static int serve_mounted(struct program *p)
     int err;
 
     p->device = mountpoint_device(p->opts.mountpoint);
+    fs_set_device(p->mount.fs, p->device);
     if (p->opts.nosymfollow && !HAVE_LIBFUSE_3_17) {
         err = mountpoint_set_nosymfollow(p->opts.mountpoint);
         if (err < 0)

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "fs/base/mountpoint.h"
 
 #define WATCH_US 100000u
 #define POOL_MAX 64u
@@ -288,7 +289,8 @@ static bool is_match(const char *text, uint64_t st_ino, uint64_t offset, bool wr
            (!writer || (strtoul(flags + 6, NULL, 8) & O_ACCMODE) != O_RDONLY);
 }
 
-static int has_descriptor(const struct caller *who, uint64_t st_ino, uint64_t offset, bool writer)
+static int has_descriptor(const struct caller *who, dev_t device, uint64_t st_ino, uint64_t offset,
+                          bool writer)
 {
     char path[320], text[512];
     bool found = false;
@@ -308,19 +310,23 @@ static int has_descriptor(const struct caller *who, uint64_t st_ino, uint64_t of
         n++;
         snprintf(path, sizeof(path), "/proc/%ld/fdinfo/%s", (long)who->pid, e->d_name);
         found = read_file(path, text, sizeof(text)) && is_match(text, st_ino, offset, writer);
+        if (found && device != 0) {
+            snprintf(path, sizeof(path), "/proc/%ld/fd/%s", (long)who->pid, e->d_name);
+            found = mountpoint_device(path) == device;
+        }
     }
     closedir(d);
     return found;
 }
 
-int caller_holds_open(const struct caller *who, uint64_t st_ino)
+int caller_holds_open(const struct caller *who, dev_t device, uint64_t st_ino)
 {
-    return has_descriptor(who, st_ino, 0, true);
+    return has_descriptor(who, device, st_ino, 0, true);
 }
 
-int caller_has_reached(const struct caller *who, uint64_t st_ino, uint64_t offset)
+int caller_has_reached(const struct caller *who, dev_t device, uint64_t st_ino, uint64_t offset)
 {
-    return has_descriptor(who, st_ino, offset, false);
+    return has_descriptor(who, device, st_ino, offset, false);
 }
 
 void caller_parentage(pid_t thread, pid_t *process, pid_t *parent)

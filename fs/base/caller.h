@@ -72,11 +72,12 @@ static inline bool caller_keeps_privileges(const struct caller *who)
 
 /*
  * Returns 1 if the caller's process has another descriptor that can write to the file with this
- * st_ino, 0 if none was found, or -errno if the process cannot be inspected.
+ * st_ino, 0 if none was found, or -errno if the process cannot be inspected. A file has the same
+ * st_ino on all mounts, so only descriptors on `device` count, unless that is 0.
  */
-int caller_holds_open(const struct caller *who, uint64_t st_ino);
+int caller_holds_open(const struct caller *who, dev_t device, uint64_t st_ino);
 /* The same for a descriptor whose position is at least `offset`. */
-int caller_has_reached(const struct caller *who, uint64_t st_ino, uint64_t offset);
+int caller_has_reached(const struct caller *who, dev_t device, uint64_t st_ino, uint64_t offset);
 /* Finds a thread's process and the parent of that. Leaves both alone if it cannot. */
 void caller_parentage(pid_t thread, pid_t *process, pid_t *parent);
 

@@ -26,6 +26,7 @@ struct fs {
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     bool read_one; /* see fs_opts */
+    dev_t device; /* st_dev of the mount; 0: not known */
     uint64_t max_value_size;
     struct read_cache *read_cache;
     struct writeback *writeback;

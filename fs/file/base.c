@@ -35,11 +35,9 @@ void base_set_locked(struct fs *fs, struct file *f, const struct found *found,
         snapshot_unref(f->base.snapshot);
         f->base.snapshot = snapshot_ref(snapshot);
     }
-    for (struct list *l = f->handles.next; changed && l != &f->handles; l = l->next) {
-        struct tailing *t = &container_of(l, struct handle, file_link)->tailing;
-
-        t->n_end_reads = MIN(t->n_end_reads, 1); /* there is a new end to reach */
-    }
+    /* There is a new end to reach, and a read under way may stop short of it. */
+    for (struct list *l = f->handles.next; changed && l != &f->handles; l = l->next)
+        container_of(l, struct handle, file_link)->tailing.n_end_reads = 0;
     f->base.found = f->latest = *found;
     f->meta = found->meta;
     if (f->n_batches == 0)
@@ -310,7 +308,7 @@ static bool all_are_tailing_locked(struct fs *fs, const struct file *f)
         if (h->mode.write || h->tailing.n_end_reads >= TAIL_END_READS)
             continue;
         if (h->tailing.n_polls < TAIL_POLLS ||
-            caller_has_reached(&(struct caller){.pid = h->tailing.pid}, st_ino,
+            caller_has_reached(&(struct caller){.pid = h->tailing.pid}, fs->device, st_ino,
                                f->base.found.meta.size) == 0)
             return false;
     }
@@ -350,10 +348,10 @@ static void catch_up_locked(struct fs *fs, struct caller *who, struct file *f)
 void file_poll(struct fs *fs, struct caller *who, struct file *f, struct handle *h)
 {
     pthread_mutex_lock(&f->lock);
-    if (h != NULL)
-        h->tailing.n_end_reads++;
-    else
+    if (h == NULL)
         count_poll_locked(f, who->pid);
+    else if (follow_size(fs->follow, f->entry.inode) >= file_size_locked(f))
+        h->tailing.n_end_reads++; /* otherwise the read has only passed an earlier end */
     catch_up_locked(fs, who, f);
     pthread_mutex_unlock(&f->lock);
 }

@@ -100,6 +100,11 @@ void fs_free(struct fs *fs)
     free(fs);
 }
 
+void fs_set_device(struct fs *fs, dev_t device)
+{
+    fs->device = device;
+}
+
 struct follow *fs_follow(struct fs *fs)
 {
     return fs->follow;

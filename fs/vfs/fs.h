@@ -57,6 +57,8 @@ void fs_free(struct fs *fs);
 
 /* Returns the argument for the callbacks of the change feed. */
 struct follow *fs_follow(struct fs *fs);
+/* Tells the core the st_dev of its mount, before the first request. */
+void fs_set_device(struct fs *fs, dev_t device);
 /* Returns the ids of all directories that the kernel may know. The caller frees *out. 0 or
  * -ENOMEM. */
 int fs_dir_ids(struct fs *fs, uint64_t **out, size_t *n);

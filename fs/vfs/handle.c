@@ -348,7 +348,7 @@ static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
 
     if (!status.blank || status.n_writers != 1)
         return false;
-    held = caller_holds_open(who, handle_st_ino(fs, h));
+    held = caller_holds_open(who, fs->device, handle_st_ino(fs, h));
     return held >= 0 ? held : first && !h->mode.sync && !status.pending;
 }
 

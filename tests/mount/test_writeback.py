@@ -82,8 +82,21 @@ with Claims() as t, Cluster(base_port=28420) as c:
             log.write(b"before\n")
             os.fsync(log.fileno())
             (n / "rotated").write_bytes(b"")
+            eq(stored("rotated"), b"")
             log.write(b"after\n")
         eq(stored("rotated"), b"after\n")
+
+    with t.claim("a reader that has followed an append ends there, and does not go on in an overwrite"):
+        (m / "grown").write_bytes(b"AAAA")
+        with open(n / "grown", "rb", buffering=0) as reader:
+            eq(reader.read(100), b"AAAA")
+            with open(m / "grown", "ab") as f:
+                f.write(b"aaaa")
+            soon(lambda: reader.read(1), b"a")
+            eq(reader.read(100), b"aaa")
+            (m / "grown").write_bytes(b"B" * 20)
+            eq((n / "grown").read_bytes(), b"B" * 20)
+            eq(reader.read(100), b"")
 
     with t.claim("O_SYNC and O_DSYNC writes are stored when they return"):
         for flag in os.O_SYNC, os.O_DSYNC:

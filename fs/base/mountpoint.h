@@ -1,6 +1,6 @@
 /* mountpoint.h - inspects and configures the mount at a path, without sending it a request. */
-#ifndef KVFS_FS_MOUNTPOINT_H
-#define KVFS_FS_MOUNTPOINT_H
+#ifndef KVFS_FS_BASE_MOUNTPOINT_H
+#define KVFS_FS_BASE_MOUNTPOINT_H
 
 #include <sys/types.h>
 

@@ -1,5 +1,5 @@
 /* mountpoint.c - inspects and configures the mount at a path, see mountpoint.h. */
-#include "fs/mountpoint.h"
+#include "fs/base/mountpoint.h"
 
 #include <errno.h>
 #include <fcntl.h>
