@@ -26,7 +26,7 @@ const char *spool_get_dir(void);
 void spool_set_workers(struct workers *w);
 /* Runs a job that blocks on temporary files: on those workers, or at once if there are none. */
 void spool_post(struct loop_job *job);
-/* Logs a warning if there can be no temporary file. Small values need none, so the program can go on. */
+/* Logs a warning if there can be no temporary file, which small values do not need. */
 void spool_check(void);
 
 /*

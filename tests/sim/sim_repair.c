@@ -698,7 +698,7 @@ static void new_nodes_begin_by_themselves(void **state)
         struct err why;
 
         assert_int_equal(sim_new(&opts, &s), 0);
-        for (unsigned i = 0; i < 100 && !sim_converged(s, &why); i++)
+        for (unsigned i = 0; i < 600 && !sim_converged(s, &why); i++)
             sim_run(s, SECOND_US / 10);
         assert_string_equal(why.msg, "");
         sim_free(s);

@@ -393,6 +393,7 @@ static void what_a_node_missed_is_mended_at_its_pace(void **state)
     /* As fast as one node mends: two that mend would be faster. */
     assert_in_range(us, (uint64_t)N * SECOND_US / REPAIR_KEYS_PER_S * 9 / 10,
                     (uint64_t)N * SECOND_US / REPAIR_KEYS_PER_S * 2);
+    sim_run(s, SECOND_US); /* a repair is counted when its response arrives */
     sim_repaired(s, &sum);
     assert_in_range(sum.n_mended, N, N + N / 10);
     assert_int_equal(sum.n_failed, 0);

@@ -29,11 +29,11 @@ static struct asked asked[ASKED_MAX];
 static unsigned n_asked, n_more;
 static int refuse; /* if negative, what cluster_fetch_async() returns */
 
-int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
-                               void *arg);
+int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args,
+                               fetch_done_fn *done, void *arg);
 
-int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
-                               void *arg)
+int __wrap_cluster_fetch_async(struct cluster *c, const struct fetch_args *args,
+                               fetch_done_fn *done, void *arg)
 {
     (void)c;
     if (refuse < 0)
