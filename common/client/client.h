@@ -173,6 +173,7 @@ struct write_args {
     bool raw;         /* leave the intent of a pending rename in place */
     bool out_of_turn; /* take no part in turns.h */
     bool one_try;     /* fail instead of retrying */
+    bool thrifty;     /* send the first PREPARE to a majority; to the others only in need */
 };
 
 enum report_state { REPORT_PENDING, REPORT_OK, REPORT_FAILED };

@@ -4,8 +4,8 @@
  *
  * One try, with a fresh ballot b:
  *
- *   prepare  sends b to all replicas, and waits for a majority of promises. cur is the newest
- *            record that they name.
+ *   prepare  sends b to all replicas (if thrifty, to a majority at first), and waits for a majority
+ *            of promises. cur is the newest record that they name.
  *   judge    finds out whether an earlier try of this write was stored after all, and whether the
  *            condition holds on cur.
  *   fetch    gets cur's value, if the edit or the settling needs its bytes and they are not at
@@ -435,6 +435,8 @@ static void write_promised(struct write_op *w, struct round *r)
     round_drop(&w->op);
     op_wake_at(&w->op, UINT64_MAX);
     w->preparing = false;
+    if (w->n_up < w->n_accept)
+        w->n_up = w->n_accept;
     w->avoid = 0;
     w->prepared = w->ahead;
     if (!w->prepared)
@@ -473,7 +475,7 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
     /* Any majority will do, also one without the replicas whose newer value cannot be read. */
     if (w->avoid != 0 && leg->err == 0 && record_is_recent(&leg->ans.record, w->avoid))
         r->tally.votes[leg - r->legs] = VOTE_FAILED;
-    /* Replicas thought to be down are asked after all if the others do not suffice. */
+    /* Replicas that were left out are asked after all if the others do not suffice. */
     while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < r->tally.need &&
            w->n_up < w->n)
         prepare_send(w, r, w->n_up++);
@@ -500,9 +502,12 @@ static void write_try(struct write_op *w)
     w->ballot = client_ballot(op->c);
     w->resolved = BALLOT_NONE;
     w->began_us = transport_now_us(op->c->opts.transport);
-    w->n_up = client_order(op->c, buf_span(&op->key), w->nodes);
+    w->n_up = w->n_accept = client_order(op->c, buf_span(&op->key), w->nodes);
     if (w->n_up < need)
         w->n_up = w->n;
+    else if (w->thrifty)
+        w->n_up = need;
+    w->thrifty = false; /* a retry asks all */
     r = round_new(op, buf_span(&op->key), w->nodes, w->n, w->n, need, on_prepare_answer);
     if (r == NULL) {
         op_fail_soon(op, -ENOMEM);
@@ -609,6 +614,7 @@ struct op *write_begin(struct client *c, const struct write_args *args, bool ahe
     w->raw = args->raw;
     w->out_of_turn = args->out_of_turn;
     w->one_try = args->one_try;
+    w->thrifty = args->thrifty;
     w->report_wait_ms = args->report_wait_ms;
     w->ahead = ahead;
     write_start(w);

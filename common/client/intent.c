@@ -89,6 +89,7 @@ static void clearing_step(struct job *job)
                                .edit = refuse,
                                .raw = cl->outcome != RENAME_PENDING,
                                .out_of_turn = true,
+                               .thrifty = true,
                                .one_try = cl->phase == CLEAR_TRY};
 
     switch (outcomes_get(c->opts.outcomes, cl->ref).cleared ? CLEAR_DONE : cl->phase) {

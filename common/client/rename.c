@@ -86,6 +86,7 @@ static void claim(struct rename *r)
                               .edit = claim_edit,
                               .ctx = r,
                               .patches = true,
+                              .thrifty = true,
                               .timeout_ms = r->args->timeout_ms};
 
     r->phase = PHASE_CLAIM;
@@ -155,8 +156,11 @@ static void on_published(void *arg, struct write_result *res)
 
 static struct op *publish_begin(struct rename *r, bool ahead)
 {
-    struct write_args args = {
-        .key = r->args->to, .edit = publish_edit, .ctx = r, .timeout_ms = r->args->timeout_ms};
+    struct write_args args = {.key = r->args->to,
+                              .edit = publish_edit,
+                              .ctx = r,
+                              .thrifty = true,
+                              .timeout_ms = r->args->timeout_ms};
     struct op *op = write_begin(r->job.op.c, &args, ahead, on_published, r);
 
     if (op != NULL)

@@ -31,7 +31,7 @@ struct write_op {
     bool settling; /* started by client_settle(): there is no edit */
     edit_fn *edit;
     void *ctx;
-    bool want_value, patches, raw, out_of_turn, one_try;
+    bool want_value, patches, raw, out_of_turn, one_try, thrifty;
     struct ballot rename;   /* the rename whose target this writes, if any */
     struct ballot resolved; /* a committed rename whose intent this try removes, if any */
     struct buf notes;       /* of the draft */
@@ -44,6 +44,7 @@ struct write_op {
     unsigned n;             /* replicas */
     unsigned *nodes;        /* in the order in which this try asks them */
     unsigned n_up;          /* nodes[0..n_up) have been asked in this try */
+    unsigned n_accept;      /* nodes[0..n_accept) get its ACCEPT even if they got no PREPARE */
     struct report *reports; /* in ring order */
 
     struct turn turn; /* held until the outcome is clear; nothing was sent while it waits */

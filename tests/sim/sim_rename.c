@@ -482,10 +482,30 @@ static void a_rename_takes_three_rounds_and_delays_no_successor(void **state)
     assert_null(run.violation);
 }
 
+static void a_frozen_replica_delays_each_prepare_by_one_hedge_at_most(void **state)
+{
+    (void)state;
+    planted = HONEST;
+    for (unsigned node = 0; node < 3; node++) {
+        struct run run;
+        struct actor *a = &run.actors[0];
+
+        run_init(&run, 1, 5000);
+        perform(a, CREATE, 0, 0);
+        sim_node_freeze(&run.sim->nodes[node], run.sim->now_us + 1000000);
+        perform(a, RENAME, 0, 1);
+        assert_int_equal(run.n_renamed, 1);
+        assert_in_range((run.sim->now_us - a->began_us) / HEALTH_HEDGE_MAX_US, 0, 2);
+        run_end(&run);
+        assert_null(run.violation);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_rename_takes_three_rounds_and_delays_no_successor),
+        cmocka_unit_test(a_frozen_replica_delays_each_prepare_by_one_hedge_at_most),
         cmocka_unit_test(an_intent_does_not_outlive_its_receipt),
         cmocka_unit_test(crossing_renames_and_chains_all_complete),
         cmocka_unit_test(each_file_has_exactly_one_name_after_faults),
