@@ -299,8 +299,8 @@ int file_reconcile(struct fs *fs, struct caller *who, struct file *f, const stru
  */
 static bool all_are_tailing_locked(struct fs *fs, const struct file *f)
 {
-    uint64_t st_ino =
-        f->meta.ino != 0 ? f->meta.ino : inode_hash(fs->inodes, f->entry.inode, attr_st_ino);
+    uint64_t shown = file_shown_ino_locked(f);
+    uint64_t st_ino = shown != 0 ? shown : inode_hash(fs->inodes, f->entry.inode, attr_st_ino);
 
     for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
         const struct handle *h = container_of(l, struct handle, file_link);

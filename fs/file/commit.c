@@ -218,6 +218,10 @@ static void succeed_locked(struct commit *c, const struct write_result *res)
         next.meta.size = batch_size(c->batch, f->base.found.meta.size);
         next.meta.value_id = 0;
     }
+    if (c->pending && !list_empty(&f->handles)) {
+        f->ino_alias.shown = c->meta.ino;
+        f->ino_alias.stored = next.meta.ino;
+    }
     f->committed_serial = c->batch->serial;
     f->origin = ORIGIN_STORED;
     f->asked.set = 0;

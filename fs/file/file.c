@@ -129,6 +129,11 @@ static uint64_t data_len_locked(const struct file *f)
     return len;
 }
 
+uint64_t file_shown_ino_locked(const struct file *f)
+{
+    return f->meta.ino == f->ino_alias.stored ? f->ino_alias.shown : f->meta.ino;
+}
+
 struct meta file_meta_locked(const struct file *f)
 {
     struct meta m = f->meta;
@@ -161,6 +166,7 @@ struct file_status file_status(struct file *f)
     s.n_writers = file_users_locked(f).n_writers;
     s.last_err = s.dirty ? f->failure.err : 0;
     s.meta = file_meta_locked(f);
+    s.shown_ino = file_shown_ino_locked(f);
     pthread_mutex_unlock(&f->lock);
     return s;
 }

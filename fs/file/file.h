@@ -73,8 +73,9 @@ struct file_status {
     bool fresh;   /* created here, and its attributes go with the next commit */
     bool queued;  /* its last close failed, and it is being retried */
     unsigned n_writers;
-    int last_err;     /* of the latest commit of what is dirty */
-    struct meta meta; /* of the view */
+    int last_err;       /* of the latest commit of what is dirty */
+    struct meta meta;   /* of the view */
+    uint64_t shown_ino; /* replaces meta.ino in stat */
 };
 struct file_status file_status(struct file *f); /* NULL is not in use */
 

@@ -66,13 +66,22 @@ bool file_is_behind(struct fs *fs, struct file *f)
     return behind;
 }
 
+/* True if the base cannot advance before a commit. A new file may exist elsewhere by now. */
+static bool needs_commit_locked(const struct file *f)
+{
+    if (f->n_batches == 0)
+        return false;
+    return commit_has_sealed_locked(f, f->batches[0]) ||
+           (file_is_local_locked(f) && f->batches[f->n_batches - 1]->kind != BATCH_REPLACE);
+}
+
 int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force, bool *stale_pages)
 {
     int err = 0;
 
     pthread_mutex_lock(&f->lock);
-    if (f->n_batches > 0 && commit_has_sealed_locked(f, f->batches[0]))
-        err = file_flush_locked(fs, who, f); /* the base cannot advance until then */
+    if (needs_commit_locked(f))
+        err = file_flush_locked(fs, who, f);
     if (err == 0 && !file_is_local_locked(f))
         err = base_follow_locked(fs, who, f, force ? REFRESH_FORCE : 0);
     *stale_pages =

@@ -56,6 +56,10 @@ struct file {
     struct attr_change asked; /* of a fresh file; applies even if another mount created it first */
     bool unprivileged;        /* a dirty change clears set-user-ID */
 
+    struct {
+        uint64_t shown, stored;
+    } ino_alias; /* see file_shown_ino_locked(); zeros: none */
+
     struct batch *batches[BATCHES_MAX]; /* oldest first */
     unsigned n_batches;
     uint64_t last_serial, committed_serial;
@@ -89,6 +93,11 @@ bool file_in_use_locked(const struct file *f);
 bool file_is_local_locked(const struct file *f);
 uint64_t file_size_locked(const struct file *f);
 struct meta file_meta_locked(const struct file *f);
+/*
+ * The number for stat; 0: that of the path. If another mount created the file first, it keeps the
+ * number that it got here while it is open: SQLite stops writing to a file whose number changes.
+ */
+uint64_t file_shown_ino_locked(const struct file *f);
 /* Frees n batches from index `first` on. The caller holds a reference to f. */
 void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, unsigned n);
 /* Wait briefly for f->changed, and for FILE_IDLE. Both unlock. 0 or -EINTR. */

@@ -191,6 +191,8 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h)
 
     pthread_mutex_lock(&f->lock);
     list_remove(&h->file_link);
+    if (list_empty(&f->handles))
+        f->ino_alias.shown = f->ino_alias.stored = 0;
     if (is_last_locked(h))
         err = f->failure.reported ? f->failure.err : file_flush_locked(fs, who, f);
     if (err < 0 && is_last_locked(h))

@@ -132,8 +132,10 @@ static void overlay(struct fs *fs, struct inode *in, const struct found *found, 
         return;
     }
     status = status_of(fs, in);
-    if (status.in_use)
+    if (status.in_use) {
         *m = status.meta;
+        m->ino = status.shown_ino;
+    }
 }
 
 /* Call before `found` is shown as this inode. Errors as file_reconcile(). */
@@ -310,6 +312,7 @@ static int getattr_gone(struct fs *fs, struct caller *who, struct inode *in, str
 
     if (status.in_use) {
         found.meta = status.meta;
+        found.meta.ino = status.shown_ino;
     } else if (in->kind == INODE_FILE) {
         err = fs_find_inode(fs, who, in, fs_from(fs, READ_ONE_IN_NEED), &found);
         if (err == 0) {

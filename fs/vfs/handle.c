@@ -327,9 +327,9 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
 
 static uint64_t handle_st_ino(struct fs *fs, struct handle *h)
 {
-    struct meta m = file_status(h->file).meta;
+    uint64_t shown = file_status(h->file).shown_ino;
 
-    return m.ino != 0 ? m.ino : inode_hash(fs->inodes, file_inode(h->file), attr_st_ino);
+    return shown != 0 ? shown : inode_hash(fs->inodes, file_inode(h->file), attr_st_ino);
 }
 
 /*

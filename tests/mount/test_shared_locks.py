@@ -82,7 +82,6 @@ def sql(path, statement, times=1):
 def data(t, c, m, n):
     for name, lock, take in (("a", "a", flock), ("b", "b", lockf), ("c", "c.lock", flock)):
         with t.claim(f"two mounts each increment {name} 100 times under {take.__name__} of {lock}"), stack:
-            (m.path / name).touch()
             files = [(opened(x, lock), opened(x, name)) for x in (m, n)]
 
             def count(i):
@@ -101,6 +100,13 @@ def data(t, c, m, n):
         sql(m.path / "db", "create table t(x)")
         eq(Threads(2, lambda i: sql((m, n)[i].path / "db", "insert into t values(1)", 40)).join(), ["[]"] * 2)
         eq(sql(n.path / "db", "select count(*) from t"), "[(80,)]")
+    with t.claim("two mounts that both create a database can both write to it"):
+        with stack:
+            for db in [sqlite3.connect(x.path / "new.db", timeout=LIMIT_S) for x in (m, n)] * 2:
+                stack.callback(db.close)
+                db.executescript("create table if not exists t(x); insert into t values(1)")
+        eq(sql(m.path / "new.db", "select count(*) from t"), "[(4,)]")
+        soon(lambda: len({(x.path / "new.db").stat().st_ino for x in (m, n)}), 1)
     with t.claim("a WAL database serves one mount at a time, and fails on another"):
         with contextlib.closing(sqlite3.connect(m.path / "wal", isolation_level=None)) as db:
             db.executescript("pragma journal_mode=wal; create table t(x); insert into t values(1)")
