@@ -164,6 +164,22 @@ int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
     return reload_err < 0 ? reload_err : err;
 }
 
+/* Returns the offset of the next hole or data, or `end`. Whole blocks of zeros are holes. */
+static uint64_t seek_in_bytes(struct value bytes, uint64_t at, uint64_t end, bool hole)
+{
+    while (at < end) {
+        uint64_t start = at - at % BLOCK_LEN_MAX;
+        const uint8_t *block = bytes.data + start;
+        bool zeros = start + BLOCK_LEN_MAX <= bytes.len && block[0] == 0 &&
+                     memcmp(block, block + 1, BLOCK_LEN_MAX - 1) == 0;
+
+        if (zeros == hole)
+            return at;
+        at = start + BLOCK_LEN_MAX;
+    }
+    return end;
+}
+
 /* Counts the bytes of the range that precede its first hole, or its first data. */
 static int seek_in(struct fs *fs, struct caller *who, const struct extent *range, bool hole,
                    uint64_t *out)
@@ -175,8 +191,12 @@ static int seek_in(struct fs *fs, struct caller *who, const struct extent *range
     struct value bytes;
     int err;
 
-    if (range->source == NULL || snapshot_bytes(range->source, &bytes)) {
-        *out = hole == (range->source == NULL) ? 0 : range->length;
+    if (range->source == NULL) {
+        *out = hole ? 0 : range->length;
+        return 0;
+    }
+    if (snapshot_bytes(range->source, &bytes)) {
+        *out = seek_in_bytes(bytes, args.offset, args.offset + range->length, hole) - args.offset;
         return 0;
     }
     err = cluster_fetch(fs->cluster, &args, who->waiter, &res);

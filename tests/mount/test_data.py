@@ -114,6 +114,13 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
                 eq(os.lseek(fd, 0, os.SEEK_END), end)
                 eq(os.lseek(fd, 0, os.SEEK_HOLE) in (0, end), True)
 
+    with t.claim("SEEK_HOLE and SEEK_DATA find the hole in a small stored file"):
+        block, end = 32 << 10, 512 << 10
+        with opened(put("holed", b"a" + bytes(end - 2) + b"z"), os.O_RDONLY) as fd:
+            starts = (1, block + 1, end - 1)
+            eq([os.lseek(fd, at, os.SEEK_HOLE) for at in starts], [block, block + 1, end])
+            eq([os.lseek(fd, at, os.SEEK_DATA) for at in starts], [1, end - block, end - 1])
+
     with t.claim("fallocate refuses sizes above max_value_size, and to collapse or insert ranges"):
         with opened(put("fr", b"abc"), os.O_RDWR) as fd:
             fails(errno.EFBIG, fallocate, fd, 0, MAX, 1)
