@@ -409,12 +409,26 @@ static void look_up_again(void *arg, struct span key)
         revisit_await(p->revisit, relative);
 }
 
+static uint32_t choose_lease_ms(const struct options *o)
+{
+    uint32_t safe_ms = LOCK_LEASE_TIMEOUTS * o->timeout_ms;
+
+    if (o->lock_lease_ms == 0)
+        return safe_ms > LOCK_LEASE_DEFAULT_MS ? safe_ms : LOCK_LEASE_DEFAULT_MS;
+    if (o->lock_lease_ms < safe_ms && !o->local_lock)
+        log_event(LOG_LEVEL_WARN, "short-lock-lease",
+                  "effect=\"a delayed write may be stored after its lock is lost\" "
+                  "remedy=\"lock_lease=%g or more, or a lower timeout\"",
+                  safe_ms / 1000.0);
+    return o->lock_lease_ms;
+}
+
 static int make_locks(struct program *p)
 {
     struct locks_opts opts = {
         .fs = p->mount.fs,
         .client = p->feeding.client,
-        .lease_ms = p->opts.lock_lease_ms != 0 ? p->opts.lock_lease_ms : LOCK_LEASE_DEFAULT_MS,
+        .lease_ms = choose_lease_ms(&p->opts),
         .drop_pages = drop_pages,
         .look_up_again = look_up_again,
         .arg = p};

@@ -13,6 +13,7 @@
 #include "common/lock/table.h"
 
 #define LOCK_LEASE_DEFAULT_MS 15000u
+#define LOCK_LEASE_TIMEOUTS 3u /* in a lease, so that guarded writes end before it is revoked */
 #define LOCKS_PER_FILE_MAX 500u /* keeps a table within INLINE_VALUE_MAX */
 
 struct lock_manager;

@@ -83,6 +83,10 @@ void locks_report(void *locks, struct buf *out)
 
     json_begin(j, '{');
     add_text(j, "scope", shared ? "cluster" : "mount");
+    if (shared) {
+        json_key(j, "lease_ms");
+        json_u64(j, ls->opts.lease_ms);
+    }
     json_key(j, "complete");
     json_bool(j, shared ? read_registers(ls) : ls != NULL);
     json_key(j, "locks");

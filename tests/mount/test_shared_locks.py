@@ -265,6 +265,11 @@ def footprint(t, c):
             while (key := next(changes).get("key")) != "last":
                 assert key is not None
         eq(internal_keys(c), [])
+    for option, lease_ms, warns in (("timeout=4", 15_000, False), ("timeout=600", 1_800_000, False),
+                                    ("lock_lease=14", 14_000, True)):
+        with t.claim(f"{option} gives a lease of {lease_ms} ms"), c.mount(f"lease{lease_ms}", [option]) as m:
+            eq(json.loads((m.path / ".kvfs/locks").read_text())["lease_ms"], lease_ms)
+            eq("short-lock-lease" in m.log(), warns)
     with t.claim("a cached lock costs no request"), c.mount("cached", ["lock_lease=3600"]) as m, stack:
         f = opened(m, "f")
         requests = cost(m.path, lambda: (lockf(f, LOCK_SH), lockf(f, LOCK_EX), lockf(f, LOCK_UN)), 500)
