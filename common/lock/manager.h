@@ -13,7 +13,8 @@
 #include "common/lock/table.h"
 
 #define LOCK_LEASE_DEFAULT_MS 15000u
-#define LOCK_LEASE_TIMEOUTS 3u /* in a lease, so that guarded writes end before it is revoked */
+/* In a lease of this many timeouts, guarded writes end before it can be revoked. */
+#define LOCK_LEASE_TIMEOUTS 3u
 #define LOCKS_PER_FILE_MAX 500u /* keeps a table within INLINE_VALUE_MAX */
 
 struct lock_manager;

@@ -37,7 +37,6 @@ struct commit {
     struct file *file; /* referenced */
     struct batch *batch;
     uint64_t term; /* of the batch */
-    bool flush;
     uint64_t sent_us;
     struct buf key;
     struct follow_mark mark;
@@ -45,7 +44,7 @@ struct commit {
     /* The file as of the start: */
     struct meta meta;
     struct attr_change asked;
-    bool pending, queued, unprivileged;
+    bool flush, pending, queued, unprivileged;
 
     struct write_args write;
     struct patch patch;

@@ -39,13 +39,13 @@ struct handle {
     struct file *file; /* referenced */
     struct open_mode mode;
     enum page_use page_use;
-    struct list link;       /* in fs->open_files */
-    atomic_bool append_now; /* O_APPEND as of the latest write */
-    atomic_bool flushed;    /* one of its descriptors has been closed */
-    pid_t opener; /* a thread */
-    _Atomic uint64_t lock_id; /* of the file; 0: not known */
+    struct list link;            /* in fs->open_files */
+    atomic_bool append_now;      /* O_APPEND as of the latest write */
+    atomic_bool flushed;         /* one of its descriptors has been closed */
+    pid_t opener;                /* a thread */
+    _Atomic uint64_t lock_id;    /* of the file; 0: not known */
     _Atomic uint64_t lock_epoch; /* as of the last revalidation for a lock */
-    atomic_bool lost_data; /* discarded with its lock; the next flush reports that */
+    atomic_bool lost_data;       /* discarded with its lock; the next flush reports that */
 
     /* Private to this folder: */
     struct list file_link;

@@ -48,9 +48,9 @@ struct file {
     struct list handles;
 
     struct base base;
-    struct found latest; /* the newest version seen, which the base may have to stay behind */
+    struct found latest;  /* the newest version seen, which the base may have to stay behind */
     bool foreign_changes; /* the base has advanced since file_catch_up() */
-    unsigned n_moves;    /* versions under different keys are not comparable */
+    unsigned n_moves;     /* versions under different keys are not comparable */
 
     struct meta meta;         /* of the view, except for size and value identity */
     struct attr_change asked; /* of a fresh file; applies even if another mount created it first */
