@@ -252,7 +252,7 @@ static bool sweep_patches_once(unsigned n, struct snapshot *byte)
     assert_true(least >= 2);
     assert_in_range(got.value.len, least * STRIDE, most * STRIDE);
     for (size_t at = 0; at < got.value.len; at += STRIDE)
-        assert_string_equal(got.value.data + at, "x");
+        assert_string_equal((const char *)got.value.data + at, "x");
     value_fini(&got.value);
     world_close(&w);
     return n_failures == 1;
