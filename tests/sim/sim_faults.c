@@ -310,7 +310,7 @@ static void recovering_by_copies_of_what_one_node_has_is_noticed(void **state)
 
     (void)state;
     recovery_copies = true;
-    sc.seed = 3080; /* one in a thousand reveals it, and one comes soon after this seed */
+    sc.seed = 2250; /* one in some thousand reveals it, and one comes soon after this seed */
     assert_caught(sc, 3000);
 }
 
@@ -320,7 +320,7 @@ static void recovering_without_the_floors_of_others_is_noticed(void **state)
 
     (void)state;
     recovery_ignores_floors = true;
-    sc.seed = 2545; /* as above */
+    sc.seed = 2655; /* as above */
     assert_caught(sc, 3000);
 }
 
@@ -338,7 +338,7 @@ static void counting_answers_of_a_life_that_is_over_is_noticed(void **state)
         repairing((struct sim_lies){.hide_incarnations = true}, CHAOS_WIPE, SHAPE_LATE);
 
     (void)state;
-    sc.seed = 275; /* one in some hundred reveals it */
+    sc.seed = 380; /* one in some hundred reveals it */
     assert_caught(sc, 3000);
 }
 
@@ -406,7 +406,7 @@ static void dropping_a_tombstone_too_early_is_noticed(void **state)
 
     (void)state;
     sc.drop_early = true;
-    sc.seed = 342; /* one in some hundred reveals it */
+    sc.seed = 475; /* one in some hundred reveals it */
     assert_caught(sc, 3000);
 }
 
