@@ -525,6 +525,8 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
         response_problem(&r, 426, "this port requires TLS: use https://");
         response_header(&r, "Upgrade", "TLS/1.2, HTTP/1.1");
         exchange_reply(x, &r);
+    }
+    if (exchange_replied(x)) {
         conn_linger(x->conn);
         return queue(x);
     }
