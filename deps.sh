@@ -6,7 +6,7 @@ set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
-test=(libcmocka-dev python3 clang libclang-rt-dev git iproute2 ed make openssl patch redis-server rsync sqlite3 vim-tiny
+test=(libcmocka-dev python3 clang libclang-rt-dev git iproute2 ed make openssl patch redis-server rsync sqlite3 vim-tiny xz-utils
       clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
       bash-completion man-db systemd)
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
@@ -18,7 +18,7 @@ build) ;;
 test | ci)
     [ "$1" = test ] || want+=(prometheus) # for promtool; it also starts a server
     want+=("${test[@]}")
-    programs+=(python3 clang git ip ed make openssl patch redis-server rsync sqlite3 vim
+    programs+=(python3 clang git ip ed make openssl patch redis-server rsync sqlite3 vim xz
                clang-format clang-tidy shellcheck flake8 mypy eslint tsc man systemd-analyze)
     libraries+=(cmocka)
     ;;
