@@ -107,8 +107,8 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
         eq((b / "log").read_bytes(), b"")
         os.close(fd)
 
-    with t.claim("if another mount renames a file away, appends go to the new file of that name, or create one"):
-        for replace, want in ((True, b"new+more"), (False, b"+more")):
+    with t.claim("if another mount renames a file away, appends follow it, whatever takes its name"):
+        for replace in True, False:
             (a / "rot").write_bytes(b"old")
             fd = os.open(a / "rot", APPEND)
             os.write(fd, b"+more")
@@ -116,8 +116,8 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
             if replace:
                 (b / "rot").write_bytes(b"new")
             os.close(fd)
-            eq(((b / "rot").read_bytes(), (b / "rot.1").read_bytes()), (want, b"old"))
-            os.unlink(b / "rot")
+            eq((b / "rot.1").read_bytes(), b"old+more")
+            eq((b / "rot").exists() and (b / "rot").read_bytes(), replace and b"new")
 
     with t.claim("an append beyond max_value_size fails with EFBIG: in write, or in fsync and close if others filled the file"):
         (a / "full").write_bytes(b"x" * (8 << 20))
@@ -133,7 +133,7 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
         eq((b / "full").read_bytes()[-5:], b"xxyyy"[-5:])
         eq((b / "full").stat().st_size, (8 << 20) - 1)
 
-    with t.claim("storing a change to a file that another mount deleted, moved or replaced fails with ESTALE"):
+    with t.claim("storing a change to a file that another mount deleted or replaced fails with ESTALE; it follows a move"):
         for how in ("deleted", "moved away", "replaced"):
             (a / "f").write_bytes(b"old")
             fd = os.open(a / "f", os.O_RDWR)
@@ -145,10 +145,11 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
             else:
                 (b / "f.new").write_bytes(b"other")
                 os.rename(b / "f.new", b / "f")
-            eq((code_of(os.fsync, fd), os.pread(fd, 9, 0)), ("ESTALE", b"Nld"), how)
-            eq(code_of(os.close, fd), "ESTALE", how)
+            code = 0 if how == "moved away" else "ESTALE"
+            eq((code_of(os.fsync, fd), os.pread(fd, 9, 0)), (code, b"Nld"), how)
+            eq(code_of(os.close, fd), code, how)
             left = {name: (b / name).read_bytes() for name in ("f", "g") if (b / name).exists()}
-            eq(left, {"deleted": {}, "moved away": {"g": b"old"}, "replaced": {"f": b"other"}}[how], how)
+            eq(left, {"deleted": {}, "moved away": {"g": b"Nld"}, "replaced": {"f": b"other"}}[how], how)
             for name in left:
                 os.unlink(b / name)
 
