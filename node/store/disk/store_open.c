@@ -193,6 +193,8 @@ static int check_high_water(struct disk *s, const char *db, bool lossy, struct e
         ret = high_water_clear(s->high_water);
     if (ret == 0)
         ret = high_water_read(s->high_water, &reached);
+    if (ret == 0 && wal_tail_find_gap(db, reached.oldest_log) == -EBADMSG)
+        return err_set(err, -EBADMSG, "%s: part of a write-ahead log is zeroed", db);
     if (ret == 0)
         return rocks_verify(db, reached, err);
     if (ret == -EBADMSG)

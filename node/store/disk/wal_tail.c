@@ -29,6 +29,7 @@
 #define TYPE_LAST 4
 /* So many zeros in a row are a missing sector, or the rest of one, and not part of a value. */
 #define ZEROS_MIN 64u
+#define EMPTY_LOG_LEN (HEAD + 12u) /* recovery starts a new log with an empty batch */
 
 static uint32_t crc_table[256];
 
@@ -220,5 +221,38 @@ int wal_tail_check(const char *db, bool *torn)
     buf_fini(&numbers);
     if (err == 0)
         *torn = verdict == TORN;
+    return err;
+}
+
+/* True if zeros replace a header. A write that the end of the disk cut short leaves none. */
+static bool has_zeroed_header(struct span log)
+{
+    for (size_t at = first_bad(log); at + HEAD <= log.len; at += BLOCK - at % BLOCK) {
+        if (all_zero(log.data + at, HEAD))
+            return true;
+    }
+    return false;
+}
+
+int wal_tail_find_gap(const char *db, uint64_t oldest)
+{
+    struct buf numbers = {0};
+    bool zeroed = false;
+    int err = list_logs(db, &numbers);
+
+    for (size_t at = 0; err == 0 && at < numbers.len; at += sizeof(uint64_t)) {
+        struct buf log = {0};
+        uint64_t number;
+
+        memcpy(&number, numbers.data + at, sizeof(number));
+        if (number >= oldest)
+            err = read_log(db, number, &log);
+        if (zeroed && log.len > EMPTY_LOG_LEN)
+            err = -EBADMSG;
+        else if (at + sizeof(number) < numbers.len)
+            zeroed |= has_zeroed_header(buf_span(&log));
+        buf_fini(&log);
+    }
+    buf_fini(&numbers);
     return err;
 }

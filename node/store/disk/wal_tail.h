@@ -13,11 +13,17 @@
 #define KVFS_NODE_STORE_DISK_WAL_TAIL_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 /*
  * Reads the logs in the directory of a database. *torn: all of them are whole, but for the last
  * record of the last one, which lacks sectors. 0 or -errno.
  */
 int wal_tail_check(const char *db, bool *torn);
+/*
+ * -EBADMSG if part of a log numbered `oldest` or higher is zeroed, and later logs have writes.
+ * RocksDB skips zeros as preallocated space, and still reaches the high-water mark. 0 or -errno.
+ */
+int wal_tail_find_gap(const char *db, uint64_t oldest);
 
 #endif
