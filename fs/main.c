@@ -135,11 +135,7 @@ static void *stop_on_signal(void *arg)
 static int stop_start(struct program *p)
 {
     struct sigaction wake = {.sa_handler = on_wake}; /* no SA_RESTART */
-    sigset_t set;
 
-    sigemptyset(&set);
-    sigaddset(&set, SIGUSR1);
-    pthread_sigmask(SIG_UNBLOCK, &set, NULL);
     sigaction(SIGUSR1, &wake, NULL);
     p->main_thread = pthread_self();
     pthread_mutex_init(&p->lock, NULL);
@@ -517,6 +513,7 @@ static int start_exporter(struct program *p)
 static int run_loop(struct program *p)
 {
     struct fuse_loop_config *loop = fuse_loop_cfg_create();
+    sigset_t wake;
     int err;
 
     if (loop == NULL)
@@ -525,6 +522,10 @@ static int run_loop(struct program *p)
     fuse_loop_cfg_set_max_threads(loop, p->mount.max_threads);
     fuse_loop_cfg_set_idle_threads(loop, p->mount.max_threads < IDLE_THREADS ? p->mount.max_threads
                                                                              : IDLE_THREADS);
+    /* Not earlier: libfuse fails the mount if its wait for mount(8) is interrupted. */
+    sigemptyset(&wake);
+    sigaddset(&wake, SIGUSR1);
+    pthread_sigmask(SIG_UNBLOCK, &wake, NULL);
     err = fuse_session_loop_mt(p->session, loop);
     fuse_loop_cfg_destroy(loop);
     return err;
