@@ -665,6 +665,7 @@ int main(int argc, char **argv)
     struct err err = {0};
     int code = 0;
 
+    setlinebuf(stderr); /* one write per message, or log lines of other threads split it */
     log_open_std();
     /* Otherwise memory that one thread allocates and another frees is scattered over many arenas
      * and never returned. */

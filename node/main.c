@@ -620,6 +620,7 @@ int main(int argc, char **argv)
     sigset_t signals;
     int code, r;
 
+    setlinebuf(stderr); /* one write per message, or log lines of other threads split it */
     log_open_std();
     code = options_parse(argc, argv, &n.opts);
     if (code >= 0)
