@@ -88,7 +88,7 @@ class Run:
         return len(faults)
 
 
-with Claims() as t, Cluster(base_port=28420) as c, contextlib.closing(Run(c)) as run:
+with Claims() as t, Cluster(base_port=28540) as c, contextlib.closing(Run(c)) as run:
     print(f"# seed {SEED}", flush=True)
     with t.claim("transfers go on through all faults, and each sees the same total"):
         end = time.monotonic() + SECONDS

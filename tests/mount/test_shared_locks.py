@@ -18,7 +18,7 @@ from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon,
 from lockers import Lockers
 from tokens import TokenCluster
 
-PORT = 28410
+PORT = 28500
 LIMIT_S = 60
 FLOCK = struct.Struct("hhqqi4x")
 stack = contextlib.ExitStack()  # of the current test
