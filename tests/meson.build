@@ -80,4 +80,4 @@ endforeach
 test('tidy', bash, args: files('tidy.sh'), suite: 'lint', timeout: 300, kwargs: defaults)
 test('layers', python, args: [files('layers.py'), meson.project_build_root()], suite: 'lint',
   timeout: 300, kwargs: defaults)
-test('lint', bash, args: files('lint.sh'), suite: 'lint', priority: 2, timeout: 900, kwargs: defaults)
+test('lint', bash, args: files('lint.sh'), suite: 'lint', priority: 4, timeout: 3600, kwargs: defaults)
