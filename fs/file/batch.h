@@ -46,7 +46,7 @@ struct batch {
     struct unstaged unstaged;
     unsigned n_stages;
 
-    uint64_t term; /* of the locks under which it was written; 0: none */
+    uint64_t term;         /* of the locks under which it was written; 0: none */
     struct lineage writer; /* whose unlock stores it */
 
     int write_err;       /* the latest write was refused, so the contents are incomplete */
