@@ -36,7 +36,7 @@ void homes_add(struct buf *homes, struct span key)
     buf_bytes16(homes, key);
 }
 
-int homes_of_layout(struct buf *homes, const struct layout *l, struct span key)
+int homes_of_overlay(struct buf *homes, const struct overlay *l, struct span key)
 {
     for (size_t i = 0; i < l->n; i++)
         if (l->extents[i].source->kind == SNAPSHOT_TREE)

@@ -6,7 +6,7 @@
  * (client_read.c, read_pinned.c, read_one.c, read_peek.c), write.h (client_write.c, write_accept.c,
  * write_then.c, client_settle.c), client_mend.c, background.c, listing.h (listing.c, list_merge.c).
  *
- * Large values: snapshot.h and lease.h; without I/O, layout.h, block_pool.h, tree.h and
+ * Large values: snapshot.h and lease.h; without I/O, overlay.h, block_pool.h, tree.h and
  * tree_builder.h; the operations on them, job.h; write_value.c; delivery.h. Renames: intent.h.
  */
 #include "common/client/client.h"

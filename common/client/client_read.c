@@ -36,7 +36,7 @@ static void on_read_answer(struct round *r, struct leg *leg);
 
 static void read_free(struct read_op *rd)
 {
-    layout_fini(&rd->range);
+    overlay_fini(&rd->range);
     free(rd->nodes);
     free(rd->told);
     free(rd->left);
@@ -211,7 +211,7 @@ static void on_tree_fetched(void *arg, int err, const struct err *why)
     uint64_t value_id = record_value_id(&rd->res.rec.rec);
 
     rd->sub = NULL;
-    layout_fini(&rd->range);
+    overlay_fini(&rd->range);
     if (err < 0)
         rd->res.why = *why;
     if (rd->ending != 0) {
@@ -237,14 +237,14 @@ static void read_fetch_tree(struct read_op *rd)
     uint64_t n_chunks = record_n_chunks(rd->offset + min_u64(rd->length, rec->size - rd->offset));
     struct extent e = {0, min_u64(n_chunks * CHUNK_SIZE, rec->size) - from, NULL, from};
     struct patch range = {.size = e.length, .extents = &e, .n_extents = 1};
-    struct flatten_args args = {.layout = &rd->range, .value = &rd->res.value};
+    struct flatten_args args = {.overlay = &rd->range, .value = &rd->res.value};
 
     round_drop(&rd->op);
     op_wake_at(&rd->op, UINT64_MAX);
     value_fini(&rd->res.value);
     rd->res.value_offset = from;
     if (snapshot_of_tree(rd->op.c, buf_span(&rd->op.key), rec->root, rec->size, &e.source) == 0 &&
-        layout_init(&rd->range, &range, NULL) == 0)
+        overlay_init(&rd->range, &range, NULL) == 0)
         rd->sub = flatten(&rd->op, &args, on_tree_fetched, rd);
     snapshot_unref(e.source);
     if (rd->sub == NULL)

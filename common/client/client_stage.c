@@ -150,10 +150,10 @@ static int deliver(struct staging *s)
 
     /* Without a new block nothing was sent, and the tree is only where its source is. */
     if (b->series.next == 0 && !block_is_hole(b->root))
-        home = &b->layout->extents[0].source->key;
+        home = &b->overlay->extents[0].source->key;
     s->out->unsent = b->batch;
     b->batch = (struct block_batch){0};
-    return snapshot_of_tree(s->job.op.c, buf_span(home), b->root, b->layout->size,
+    return snapshot_of_tree(s->job.op.c, buf_span(home), b->root, b->overlay->size,
                             &s->out->snapshot);
 }
 
@@ -227,7 +227,7 @@ static int new_series(struct client *c, struct block_series *out)
     return 0;
 }
 
-static struct op *staging_start(struct op *parent, const struct layout *l, bool may_keep,
+static struct op *staging_start(struct op *parent, const struct overlay *l, bool may_keep,
                                 struct built_tree *out, job_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct staging), OP_OF_KEY, staging_step,
@@ -237,12 +237,12 @@ static struct op *staging_start(struct op *parent, const struct layout *l, bool 
 
     if (s == NULL)
         return NULL;
-    s->builder.layout = l;
+    s->builder.overlay = l;
     s->builder.pool.cache = parent->c->opts.cache;
     s->may_keep = may_keep;
     s->out = out;
     s->nodes = calloc(ring_n_replicas(parent->c->opts.ring), sizeof(*s->nodes));
-    err = s->nodes == NULL ? -ENOMEM : homes_of_layout(&s->homes, l, buf_span(&parent->key));
+    err = s->nodes == NULL ? -ENOMEM : homes_of_overlay(&s->homes, l, buf_span(&parent->key));
     if (err == 0)
         err = new_series(parent->c, &s->builder.series);
     if (err < 0)
@@ -250,7 +250,7 @@ static struct op *staging_start(struct op *parent, const struct layout *l, bool 
     return &s->job.op;
 }
 
-struct op *stage_for_write(struct op *parent, const struct layout *l, struct built_tree *out,
+struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
                            job_done_fn *done, void *arg)
 {
     return staging_start(parent, l, true, out, done, arg);
@@ -260,7 +260,7 @@ struct op *stage_for_write(struct op *parent, const struct layout *l, struct bui
 
 struct stage_call {
     struct job job;
-    struct layout layout;
+    struct overlay overlay;
     struct built_tree tree;
     struct value expanded; /* instead of the tree, in format 1 */
     stage_done_fn *done;
@@ -276,16 +276,16 @@ void stage_result_fini(struct stage_result *r)
 static void call_step(struct job *job)
 {
     struct stage_call *s = container_of(job, struct stage_call, job);
-    struct flatten_args expand = {.layout = &s->layout, .to_file = true, .value = &s->expanded};
+    struct flatten_args expand = {.overlay = &s->overlay, .to_file = true, .value = &s->expanded};
 
-    if (s->layout.size > VALUE_SIZE_LIMIT)
+    if (s->overlay.size > VALUE_SIZE_LIMIT)
         job_finish(job, err_set(&job->why, -EFBIG, "the value is larger than 1 TiB"));
-    else if (s->layout.size == 0 || s->tree.snapshot != NULL || s->expanded.len > 0)
+    else if (s->overlay.size == 0 || s->tree.snapshot != NULL || s->expanded.len > 0)
         job_finish(job, 0);
-    else if (format1_in_use(job->op.c) && layout_bytes_from(&s->layout, SNAPSHOT_TREE) == 0)
+    else if (format1_in_use(job->op.c) && overlay_bytes_from(&s->overlay, SNAPSHOT_TREE) == 0)
         job_await(job, format1_expand(&job->op, &expand, job_resume, job));
     else
-        job_await(job, staging_start(&job->op, &s->layout, false, &s->tree, job_resume, job));
+        job_await(job, staging_start(&job->op, &s->overlay, false, &s->tree, job_resume, job));
 }
 
 static void call_finish(struct job *job, int err)
@@ -298,7 +298,7 @@ static void call_finish(struct job *job, int err)
         res.err = res.snapshot != NULL ? 0 : -ENOMEM;
     }
     value_fini(&s->expanded);
-    layout_fini(&s->layout);
+    overlay_fini(&s->overlay);
     s->done(s->arg, &res);
     stage_result_fini(&res);
 }
@@ -315,7 +315,7 @@ struct op *client_stage(struct client *c, const struct stage_args *args, stage_d
         return NULL;
     s->done = done;
     s->arg = arg;
-    if (layout_init(&s->layout, &args->patch, NULL) < 0)
+    if (overlay_init(&s->overlay, &args->patch, NULL) < 0)
         op_fail_soon(&s->job.op, -ENOMEM);
     return &s->job.op;
 }

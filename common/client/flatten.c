@@ -1,5 +1,5 @@
 /*
- * flatten.c - gathers the bytes of a layout into one value, a batch of pieces at a time. A large
+ * flatten.c - gathers the bytes of an overlay into one value, a batch of pieces at a time. A large
  * value goes to a temporary file (spool.h), which a worker writes: the loop never waits for a disk.
  */
 #include <stdatomic.h>
@@ -40,9 +40,9 @@ struct flattening {
 
 static bool is_in_one_piece(const struct flatten_args *args)
 {
-    const struct layout *l = args->layout;
+    const struct overlay *l = args->overlay;
 
-    return !args->to_file && l->n == 1 && layout_bytes_from(l, SNAPSHOT_LOCAL) == l->size;
+    return !args->to_file && l->n == 1 && overlay_bytes_from(l, SNAPSHOT_LOCAL) == l->size;
 }
 
 static struct output *output_new(const struct flatten_args *args)
@@ -52,7 +52,7 @@ static struct output *output_new(const struct flatten_args *args)
     if (o == NULL)
         return NULL;
     atomic_init(&o->refs, 1);
-    o->size = args->layout->size;
+    o->size = args->overlay->size;
     o->to_file = args->to_file || o->size > MEMORY_BLOB_MAX;
     o->needs_copy = !is_in_one_piece(args);
     o->sums = args->sums != NULL ? sums_new() : NULL;
@@ -118,8 +118,8 @@ static void on_window(void *arg, struct fetch_result *res)
 
 static void fetch_window(struct flattening *f)
 {
-    const struct layout *l = f->args.layout;
-    const struct extent *e = &l->extents[layout_find(l, f->at)];
+    const struct overlay *l = f->args.overlay;
+    const struct extent *e = &l->extents[overlay_find(l, f->at)];
     uint64_t from = extent_source_at(e, f->at);
     struct fetch_args args = {
         .from = e->source,
@@ -137,8 +137,8 @@ static void fetch_window(struct flattening *f)
 /* Appends some bytes, up to the offset `end`. -EAGAIN: they must be fetched first. */
 static int append_next(struct flattening *f, uint64_t end)
 {
-    const struct layout *l = f->args.layout;
-    size_t i = layout_find(l, f->at), from, n;
+    const struct overlay *l = f->args.overlay;
+    size_t i = overlay_find(l, f->at), from, n;
     const struct extent *e = &l->extents[i];
     uint64_t zeros_end = i < l->n ? min_u64(e->offset, end) : end;
     struct value bytes;
@@ -172,7 +172,7 @@ static int deliver(struct flattening *f)
             return -ENOMEM;
     }
     if (f->out->blob == NULL)
-        return layout_join(f->args.layout, f->args.value);
+        return overlay_join(f->args.overlay, f->args.value);
     spool_seal(f->out->blob);
     *f->args.value = (struct value){blob_ref(f->out->blob), f->out->blob->data, f->at};
     return 0;

@@ -14,7 +14,7 @@ bool format1_in_use(const struct client *c)
 struct op *format1_expand(struct op *parent, const struct flatten_args *args, job_done_fn *done,
                           void *arg)
 {
-    uint64_t size = args->layout->size, size_max = parent->c->opts.flat_size_max;
+    uint64_t size = args->overlay->size, size_max = parent->c->opts.flat_size_max;
     struct op *op = flatten(parent, args, done, arg);
 
     if (op != NULL && size_max != 0 && size > size_max)

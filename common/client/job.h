@@ -10,7 +10,7 @@
 
 #include "common/client/block_batch.h"
 #include "common/client/block_pool.h"
-#include "common/client/layout.h"
+#include "common/client/overlay.h"
 #include "common/client/op.h"
 
 typedef void job_done_fn(void *arg, int err, const struct err *why);
@@ -51,8 +51,8 @@ void job_resume(void *arg, int err, const struct err *why);
 
 /* "Homes" are a list of keys whose replicas may have certain blocks. This adds one, once. */
 void homes_add(struct buf *homes, struct span key);
-/* Adds the keys of the layout's trees, and then `key`. 0 or -ENOMEM. */
-int homes_of_layout(struct buf *homes, const struct layout *l, struct span key);
+/* Adds the keys of the overlay's trees, and then `key`. 0 or -ENOMEM. */
+int homes_of_overlay(struct buf *homes, const struct overlay *l, struct span key);
 /*
  * Loads what the pool is missing. lacking: a node that need not be asked, or MESSAGE_NODE_NONE.
  * -ESTALE: a block is gone. -EBADMSG: every copy of one is damaged.
@@ -72,19 +72,19 @@ struct built_tree {
     struct snapshot *snapshot;
     struct block_batch unsent; /* all new blocks if they are few; otherwise they are staged */
 };
-/* Builds the tree of a layout for a write. The caller finishes *out, also after an error. */
-struct op *stage_for_write(struct op *parent, const struct layout *l, struct built_tree *out,
+/* Builds the tree of an overlay for a write. The caller finishes *out, also after an error. */
+struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
                            job_done_fn *done, void *arg);
 
 /* --- flatten.c -------------------------------------------------------------------------------- */
 
 struct flatten_args {
-    const struct layout *layout;
+    const struct overlay *overlay;
     bool to_file; /* use a temporary file even if the value is small enough for memory */
     struct value *value;
     struct buf *sums; /* receives record_sums(); may be NULL */
 };
-/* Gathers the bytes of a layout, which is not empty, into one value in this process. */
+/* Gathers the bytes of an overlay, which is not empty, into one value in this process. */
 struct op *flatten(struct op *parent, const struct flatten_args *args, job_done_fn *done,
                    void *arg);
 

@@ -42,7 +42,7 @@ struct read_op {
      * yet
      */
     uint64_t leave_until_us;
-    struct layout range; /* of a tree, while it is being fetched */
+    struct overlay range; /* of a tree, while it is being fetched */
     uint64_t lost_value; /* record_value_id() of a tree whose blocks were gone */
     bool raw;
     struct ballot unreceipted; /* an intent whose target had no receipt before this try */

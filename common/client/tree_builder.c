@@ -37,9 +37,9 @@ struct unit {
 /* Finds out whether the subtree of u->level at this offset exists already. */
 static int find_existing(struct tree_builder *b, uint64_t at, struct unit *u)
 {
-    const struct layout *l = b->layout;
+    const struct overlay *l = b->overlay;
     uint64_t reach = block_reach(u->level), end = at + reach, from;
-    size_t i = layout_find(l, at);
+    size_t i = overlay_find(l, at);
     const struct extent *e = &l->extents[i];
     int err;
 
@@ -62,7 +62,7 @@ static int find_existing(struct tree_builder *b, uint64_t at, struct unit *u)
 /* Chooses the unit that starts at this offset. Its level is set after -EAGAIN, too. */
 static int plan(struct tree_builder *b, uint64_t at, struct unit *u)
 {
-    u->level = block_root_level(b->layout->size);
+    u->level = block_root_level(b->overlay->size);
     while (at % block_reach(u->level) != 0)
         u->level--;
     for (;; u->level--) {
@@ -76,10 +76,10 @@ static int plan(struct tree_builder *b, uint64_t at, struct unit *u)
 /* Lists the blocks that are missing for the data block at this offset. */
 static void request_sources(struct tree_builder *b, uint64_t at)
 {
-    const struct layout *l = b->layout;
+    const struct overlay *l = b->overlay;
     uint64_t end = at + BLOCK_LEN_MAX;
 
-    for (size_t i = layout_find(l, at); i < l->n && l->extents[i].offset < end; i++) {
+    for (size_t i = overlay_find(l, at); i < l->n && l->extents[i].offset < end; i++) {
         const struct extent *e = &l->extents[i];
         uint64_t from = max_u64(at, e->offset);
 
@@ -96,7 +96,7 @@ static void look_ahead(struct tree_builder *b)
     unsigned n_data = 0;
     struct unit u;
 
-    for (unsigned i = 0; i < LOOK_AHEAD_UNITS && at < b->layout->size; i++) {
+    for (unsigned i = 0; i < LOOK_AHEAD_UNITS && at < b->overlay->size; i++) {
         if (plan(b, at, &u) == 0 && !u.exists) {
             request_sources(b, at);
             n_data++;
@@ -153,7 +153,7 @@ static int fill_from(struct tree_builder *b, const struct extent *e, uint64_t en
 /* Assembles the block from its extents. After an error it continues where it stopped. */
 static int assemble(struct tree_builder *b, size_t len, struct value *out)
 {
-    const struct layout *l = b->layout;
+    const struct overlay *l = b->overlay;
     uint64_t end = b->at + len;
 
     if (b->partial == NULL) {
@@ -163,7 +163,7 @@ static int assemble(struct tree_builder *b, size_t len, struct value *out)
         memset(b->partial->data, 0, len);
         b->filled = b->at;
     }
-    for (size_t i = layout_find(l, b->filled); i < l->n && l->extents[i].offset < end; i++) {
+    for (size_t i = overlay_find(l, b->filled); i < l->n && l->extents[i].offset < end; i++) {
         const struct extent *e = &l->extents[i];
         int err;
 
@@ -199,8 +199,8 @@ static int emit(struct tree_builder *b, unsigned level, struct block_ref origin,
 
 static int make_data_block(struct tree_builder *b, struct block_ref *out)
 {
-    const struct extent *e = &b->layout->extents[layout_find(b->layout, b->at)];
-    size_t len = min_u64(BLOCK_LEN_MAX, b->layout->size - b->at);
+    const struct extent *e = &b->overlay->extents[overlay_find(b->overlay, b->at)];
+    size_t len = min_u64(BLOCK_LEN_MAX, b->overlay->size - b->at);
     struct value bytes = {0};
     int err = 0;
 
@@ -223,7 +223,7 @@ static struct block_ref origin_of(struct tree_builder *b, unsigned level)
 {
     struct block_ref ref = BLOCK_HOLE;
 
-    (void)tree_find(&b->pool, b->layout->base, level, b->at, &ref);
+    (void)tree_find(&b->pool, b->overlay->base, level, b->at, &ref);
     b->pool.n_missing = 0;
     return ref.level == level ? ref : BLOCK_HOLE;
 }
@@ -245,7 +245,7 @@ static int close_index_block(struct tree_builder *b, unsigned level, struct bloc
 /* Adds the unit at b->at to the tree, and moves past it. */
 static int advance(struct tree_builder *b, struct unit u)
 {
-    uint64_t size = b->layout->size, end = b->at + block_reach(u.level);
+    uint64_t size = b->overlay->size, end = b->at + block_reach(u.level);
     unsigned top = block_root_level(size);
     int err = 0;
 
@@ -263,7 +263,7 @@ static int advance(struct tree_builder *b, struct unit u)
 
 int tree_builder_run(struct tree_builder *b)
 {
-    while (b->at < b->layout->size) {
+    while (b->at < b->overlay->size) {
         struct unit u = {0};
         int err;
 

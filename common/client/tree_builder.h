@@ -1,5 +1,5 @@
 /*
- * tree_builder.h - makes the block tree of a layout, sharing every block that it can.
+ * tree_builder.h - makes the block tree of an overlay, sharing every block that it can.
  *
  * No I/O. It goes through the value once, in bounded memory, and stops whenever it needs input or
  * has a message's worth of output. Its work is proportional to the new blocks, not to the size.
@@ -9,7 +9,7 @@
 
 #include "common/client/block_batch.h"
 #include "common/client/block_pool.h"
-#include "common/client/layout.h"
+#include "common/client/overlay.h"
 
 enum builder_status {
     BUILDER_DONE,        /* root is set, and batch has the last blocks */
@@ -18,13 +18,13 @@ enum builder_status {
     BUILDER_NEED_WINDOW, /* set window.bytes to some bytes of window.source from window.offset on */
 };
 
-/* The caller zeroes it, and sets layout, series and pool.cache. */
+/* The caller zeroes it, and sets overlay, series and pool.cache. */
 struct tree_builder {
-    const struct layout *layout; /* borrowed */
+    const struct overlay *overlay; /* borrowed */
     struct block_series series;
     struct block_pool pool;
     struct {
-        struct snapshot *source; /* a flat one, borrowed from the layout */
+        struct snapshot *source; /* a flat one, borrowed from the overlay */
         uint64_t offset;
         struct value bytes; /* owned */
     } window;

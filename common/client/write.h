@@ -17,8 +17,8 @@ enum accept_for {
 
 /* The value of a draft, in the form in which it is stored. */
 struct new_value {
-    struct layout layout;
-    struct layout reduced; /* the same bytes, reusing what an earlier try has staged */
+    struct overlay overlay;
+    struct overlay reduced; /* the same bytes, reusing what an earlier try has staged */
     bool format1;
     bool complete; /* as one of these two: */
     struct built_tree tree;

@@ -12,8 +12,8 @@
 
 static void new_value_discard(struct new_value *v)
 {
-    layout_fini(&v->layout);
-    layout_fini(&v->reduced);
+    overlay_fini(&v->overlay);
+    overlay_fini(&v->reduced);
     value_fini(&v->flat);
     buf_fini(&v->sums);
     snapshot_unref(v->tree.snapshot);
@@ -58,7 +58,7 @@ static void accept_new_value(struct write_op *w)
     struct new_value *v = &w->next;
 
     v->complete = true;
-    rec->size = v->layout.size;
+    rec->size = v->overlay.size;
     rec->sums = buf_span(&v->sums);
     if (v->tree.snapshot != NULL) {
         rec->flags |= RECORD_TREE;
@@ -86,7 +86,7 @@ static void on_built(void *arg, int err, const struct err *why)
         write_finish(w, err);
 }
 
-static int layout_of_draft(struct write_op *w, struct layout *out)
+static int overlay_of_draft(struct write_op *w, struct overlay *out)
 {
     const struct draft *d = &w->draft;
     struct patch whole = {.keep = d->value.len, .size = d->value.len};
@@ -102,7 +102,7 @@ static int layout_of_draft(struct write_op *w, struct layout *out)
         err = snapshot_of_record(w->op.c, buf_span(&w->op.key), &w->cur.rec, w->cur_value, &base);
     }
     if (err == 0)
-        err = layout_init(out, d->patch != NULL ? d->patch : &whole, base);
+        err = overlay_init(out, d->patch != NULL ? d->patch : &whole, base);
     snapshot_unref(base);
     return err;
 }
@@ -112,11 +112,12 @@ static int plan_new_value(struct write_op *w)
 {
     struct new_value *old = &w->next, v = {.format1 = w->draft.rec.generation == 0};
     struct snapshot *staged = old->tree.unsent.n == 0 ? old->tree.snapshot : NULL;
-    int err = layout_of_draft(w, &v.layout);
-    bool same = old->complete && old->format1 == v.format1 && layout_same(&old->layout, &v.layout);
+    int err = overlay_of_draft(w, &v.overlay);
+    bool same =
+        old->complete && old->format1 == v.format1 && overlay_same(&old->overlay, &v.overlay);
 
-    if (err == 0 && !same && v.layout.size > INLINE_VALUE_MAX)
-        err = layout_reuse(&v.layout, &old->layout, staged, &v.reduced);
+    if (err == 0 && !same && v.overlay.size > INLINE_VALUE_MAX)
+        err = overlay_reuse(&v.overlay, &old->overlay, staged, &v.reduced);
     if (err < 0 || same) {
         new_value_discard(&v);
         return err;
@@ -130,12 +131,12 @@ static int plan_new_value(struct write_op *w)
 static int build_new_value(struct write_op *w)
 {
     struct new_value *v = &w->next;
-    const struct layout *l = &v->layout;
-    struct flatten_args flat = {.layout = l, .value = &v->flat, .sums = &v->sums};
-    bool local = layout_bytes_from(l, SNAPSHOT_TREE) + layout_bytes_from(l, SNAPSHOT_FLAT) == 0;
+    const struct overlay *l = &v->overlay;
+    struct flatten_args flat = {.overlay = l, .value = &v->flat, .sums = &v->sums};
+    bool local = overlay_bytes_from(l, SNAPSHOT_TREE) + overlay_bytes_from(l, SNAPSHOT_FLAT) == 0;
 
     if (local && l->size <= (v->format1 ? CHUNK_SIZE : INLINE_VALUE_MAX)) {
-        if (layout_join(l, &v->flat) < 0)
+        if (overlay_join(l, &v->flat) < 0)
             return -ENOMEM;
         record_sums(&v->sums, value_span(v->flat));
         return v->sums.err;
@@ -200,7 +201,7 @@ int write_value_attach(struct write_op *w, struct round *r)
 
     if (!record_is_tree(rec) || w->draft.same_value)
         return delivery_attach_record(r, rec, w->draft.value);
-    err = homes_of_layout(&homes, &w->next.layout, buf_span(&w->op.key));
+    err = homes_of_overlay(&homes, &w->next.overlay, buf_span(&w->op.key));
     if (err == 0)
         err = delivery_attach(r, &w->next.tree.unsent, rec->root, buf_span(&homes));
     buf_fini(&homes);

@@ -1,5 +1,5 @@
-/* layout.c - resolves patches. */
-#include "common/client/layout.h"
+/* overlay.c - resolves patches. */
+#include "common/client/overlay.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -11,13 +11,13 @@
 /* A shorter extent is cheaper to send again than its first and last block are to load. */
 #define REUSE_LEN_MIN (4ull * BLOCK_LEN_MAX)
 
-static int layout_reserve(struct layout *l, uint64_t size, size_t n)
+static int overlay_reserve(struct overlay *l, uint64_t size, size_t n)
 {
-    *l = (struct layout){.size = size, .extents = calloc(n + 1, sizeof(*l->extents))};
+    *l = (struct overlay){.size = size, .extents = calloc(n + 1, sizeof(*l->extents))};
     return l->extents != NULL ? 0 : -ENOMEM;
 }
 
-static void append(struct layout *l, struct extent e)
+static void append(struct overlay *l, struct extent e)
 {
     struct extent *last = l->n > 0 ? &l->extents[l->n - 1] : NULL;
 
@@ -33,17 +33,17 @@ static void append(struct layout *l, struct extent e)
     }
 }
 
-static void append_kept(struct layout *l, struct snapshot *base, uint64_t from, uint64_t to)
+static void append_kept(struct overlay *l, struct snapshot *base, uint64_t from, uint64_t to)
 {
     if (from < to)
         append(l, (struct extent){from, to - from, base, from});
 }
 
-int layout_init(struct layout *l, const struct patch *patch, struct snapshot *base)
+int overlay_init(struct overlay *l, const struct patch *patch, struct snapshot *base)
 {
     uint64_t keep = min_u64(min_u64(patch->keep, patch->size), snapshot_size(base)), at = 0;
 
-    if (layout_reserve(l, patch->size, 2 * patch->n_extents) < 0)
+    if (overlay_reserve(l, patch->size, 2 * patch->n_extents) < 0)
         return -ENOMEM;
     if (base != NULL)
         l->base = base->root;
@@ -59,15 +59,15 @@ int layout_init(struct layout *l, const struct patch *patch, struct snapshot *ba
     return 0;
 }
 
-void layout_fini(struct layout *l)
+void overlay_fini(struct overlay *l)
 {
     for (size_t i = 0; i < l->n; i++)
         snapshot_unref(l->extents[i].source);
     free(l->extents);
-    *l = (struct layout){0};
+    *l = (struct overlay){0};
 }
 
-size_t layout_find(const struct layout *l, uint64_t offset)
+size_t overlay_find(const struct overlay *l, uint64_t offset)
 {
     size_t low = 0, high = l->n;
 
@@ -82,7 +82,7 @@ size_t layout_find(const struct layout *l, uint64_t offset)
     return low;
 }
 
-uint64_t layout_bytes_from(const struct layout *l, enum snapshot_kind kind)
+uint64_t overlay_bytes_from(const struct overlay *l, enum snapshot_kind kind)
 {
     uint64_t n = 0;
 
@@ -92,7 +92,7 @@ uint64_t layout_bytes_from(const struct layout *l, enum snapshot_kind kind)
     return n;
 }
 
-int layout_join(const struct layout *l, struct value *out)
+int overlay_join(const struct overlay *l, struct value *out)
 {
     const struct extent *e = l->extents;
     struct blob *joined;
@@ -111,7 +111,7 @@ int layout_join(const struct layout *l, struct value *out)
     return 0;
 }
 
-bool layout_same(const struct layout *a, const struct layout *b)
+bool overlay_same(const struct overlay *a, const struct overlay *b)
 {
     if (a->size != b->size || a->n != b->n)
         return false;
@@ -130,7 +130,7 @@ static bool shares_blocks(const struct extent *e)
     return e->source->kind == SNAPSHOT_TREE && (e->offset - e->source_offset) % BLOCK_LEN_MAX == 0;
 }
 
-static struct extent reuse_extent(struct extent e, const struct layout *earlier,
+static struct extent reuse_extent(struct extent e, const struct overlay *earlier,
                                   struct snapshot *built)
 {
     if (built == NULL || e.length < REUSE_LEN_MIN || shares_blocks(&e))
@@ -147,10 +147,10 @@ static struct extent reuse_extent(struct extent e, const struct layout *earlier,
     return e;
 }
 
-int layout_reuse(const struct layout *l, const struct layout *earlier, struct snapshot *built,
-                 struct layout *out)
+int overlay_reuse(const struct overlay *l, const struct overlay *earlier, struct snapshot *built,
+                  struct overlay *out)
 {
-    if (layout_reserve(out, l->size, l->n) < 0)
+    if (overlay_reserve(out, l->size, l->n) < 0)
         return -ENOMEM;
     out->base = l->base;
     for (size_t i = 0; i < l->n; i++)
