@@ -1,0 +1,42 @@
+/*
+ * layout_change.h - derives the layout of the next epoch. No I/O: the result counts only once the
+ * cluster has chosen it (client_propose()).
+ *
+ * The caller owns *out. Each function returns 0, -ENOMEM, or another error with its reason in why.
+ */
+#ifndef KVFS_COMMON_RING_LAYOUT_CHANGE_H
+#define KVFS_COMMON_RING_LAYOUT_CHANGE_H
+
+#include "common/ring/layout.h"
+
+enum node_action { NODE_ADD, NODE_REMOVE, NODE_UPDATE };
+
+/* Fields that are NULL or 0 keep their value, or get the default. */
+struct node_change {
+    enum node_action action;
+    const char *id, *addr;
+    const char *zone; /* "": none */
+    double weight;
+};
+
+struct layout_change {
+    uint64_t cluster; /* required: a layout of epoch 0 does not know it */
+    const struct node_change *nodes;
+    unsigned n_nodes;
+    unsigned replication_factor, virtual_nodes;
+    const enum ring_hash *hash;
+    const uint64_t *copy_rate;
+};
+
+/*
+ * A change of addresses or the rate alone keeps the phase, and is always allowed. Any other leads
+ * to JOINING. -EBUSY: a change is under way; -EALREADY: nothing would change; -EINVAL.
+ */
+int layout_begin(const struct layout *l, const struct layout_change *change, struct layout **out,
+                 struct err *why);
+/* Goes to the next phase. -EALREADY: l is stable. */
+int layout_advance(const struct layout *l, struct layout **out, struct err *why);
+/* Returns to the old ring. -EALREADY: l has no target. */
+int layout_abort(const struct layout *l, struct layout **out, struct err *why);
+
+#endif

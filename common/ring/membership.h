@@ -1,0 +1,37 @@
+/*
+ * membership.h - the newest layout that this process knows. Any thread; no I/O.
+ *
+ * Every layout stays valid until membership_free(), so a round or request simply borrows the one
+ * in which it began. Changes are rare, and layouts share their equal rings.
+ */
+#ifndef KVFS_COMMON_RING_MEMBERSHIP_H
+#define KVFS_COMMON_RING_MEMBERSHIP_H
+
+#include "common/base/list.h"
+#include "common/ring/layout.h"
+
+struct membership;
+
+/* Borrows the first layout. 0 or -ENOMEM. */
+int membership_new(const struct layout *first, struct membership **out);
+void membership_free(struct membership *m); /* NULL is allowed */
+
+const struct layout *membership_layout(const struct membership *m); /* takes no lock */
+/*
+ * Takes an encoded layout that the cluster has chosen. Returns 1 if it is now the newest, 0 if it
+ * is not newer, -EMEDIUMTYPE if it is of another cluster, or an error of layout_decode().
+ *
+ * A hand-written cluster.json may number the nodes differently from the cluster. State that is
+ * indexed by number must therefore be reset where the id or the address changes.
+ */
+int membership_adopt(struct membership *m, struct span encoded);
+
+struct membership_watcher {
+    /* Called after each adoption, on its thread and under a lock: it may only wake a loop. */
+    void (*changed)(struct membership_watcher *w);
+    struct list link;
+};
+void membership_watch(struct membership *m, struct membership_watcher *w);
+void membership_unwatch(struct membership *m, struct membership_watcher *w);
+
+#endif
