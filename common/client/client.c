@@ -96,7 +96,7 @@ struct ballot client_ballot(struct client *c)
     uint64_t now = clock->wall_us(clock);
 
     c->seen = ballot_next_counter(c->seen, now);
-    return (struct ballot){c->seen, c->opts.proposer};
+    return (struct ballot){c->seen, c->opts.proposer, 0};
 }
 
 void client_saw(struct client *c, struct ballot b)

@@ -96,7 +96,7 @@ struct op *client_settle(struct client *c, const struct settle_args *args, write
 
     if (w == NULL)
         return NULL;
-    client_saw(c, (struct ballot){args->above, 0});
+    client_saw(c, (struct ballot){args->above, 0, 0});
     w->settling = true;
     write_start(w);
     return &w->op;

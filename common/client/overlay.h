@@ -1,5 +1,5 @@
 /*
- * overlay.h - a patch resolved against the value that it applies to: for each byte of the new value,
+ * overlay.h - a patch resolved against the value it applies to: for each byte of the new value,
  * where it comes from. No I/O.
  */
 #ifndef KVFS_COMMON_CLIENT_OVERLAY_H

@@ -37,7 +37,7 @@ static int hex16(const char *s, uint64_t *out)
 
 int ballot_parse(const char *s, struct ballot *out)
 {
-    struct ballot b;
+    struct ballot b = BALLOT_NONE;
 
     if (strlen(s) != BALLOT_TEXT_LEN - 1 || s[HEX_DIGITS] != '-')
         return -EINVAL;

@@ -11,9 +11,10 @@
 struct ballot {
     uint64_t counter;
     uint64_t proposer;
+    uint32_t epoch; /* of the layout in which it was proposed */
 };
 
-#define BALLOT_NONE ((struct ballot){0, 0}) /* the version of a key never written */
+#define BALLOT_NONE ((struct ballot){0})    /* the version of a key never written */
 #define BALLOT_PROPOSER_MAX UINT64_MAX      /* no client uses it: a floor is (counter, this) */
 /*
  * Nodes refuse higher counters and clients ignore them. No clock produces one (in microseconds,
@@ -22,9 +23,11 @@ struct ballot {
 #define BALLOT_COUNTER_MAX (UINT64_C(1) << 63)
 #define BALLOT_TEXT_LEN 34 /* "%016x-%016x" and NUL */
 
-/* Orders by counter, then by proposer: <0, 0, >0. */
+/* Orders by epoch, then by counter, then by proposer: <0, 0, >0. */
 static inline int ballot_cmp(struct ballot a, struct ballot b)
 {
+    if (a.epoch != b.epoch)
+        return a.epoch < b.epoch ? -1 : 1;
     if (a.counter != b.counter)
         return a.counter < b.counter ? -1 : 1;
     return a.proposer < b.proposer ? -1 : a.proposer > b.proposer;
@@ -59,10 +62,10 @@ static inline bool ballot_is_from_clock(struct ballot b)
 
 /*
  * Writes the text used in ETags, logs and JSON: counter and proposer as 16 hex digits each, joined
- * by '-'.
+ * by '-'. These two identify a ballot, but do not order it against one of another epoch.
  */
 void ballot_text(struct ballot b, char out[BALLOT_TEXT_LEN]);
-/* Parses exactly that text; 0 or -EINVAL. */
+/* Parses exactly that text, as a ballot of epoch 0; 0 or -EINVAL. */
 int ballot_parse(const char *s, struct ballot *out);
 
 #endif

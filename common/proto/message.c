@@ -41,20 +41,8 @@ static void patch_u32(struct buf *out, size_t at, size_t v)
         out->data[at + i] = (uint8_t)(v >> (8 * i));
 }
 
-/* Layouts and ballots have room for an epoch, which is 0 as long as the ring cannot change. */
-static void add_epoch(struct buf *out)
-{
-    buf_u32(out, 0);
-}
-
-static void get_epoch(struct cursor *c)
-{
-    if (cursor_u32(c) != 0)
-        c->err = -EBADMSG;
-}
-
 static size_t frame_begin(struct buf *out, const uint8_t magic[FRAME_MAGIC_LEN], bool legacy,
-                          uint64_t cluster)
+                          uint64_t cluster, uint32_t epoch)
 {
     size_t start = out->len;
 
@@ -63,7 +51,7 @@ static size_t frame_begin(struct buf *out, const uint8_t magic[FRAME_MAGIC_LEN],
     buf_u32(out, 0);
     if (!legacy) {
         buf_u64(out, cluster);
-        add_epoch(out);
+        buf_u32(out, epoch);
     }
     return start;
 }
@@ -86,7 +74,7 @@ static void frame_end(struct buf *out, size_t start)
  * the checksum.
  */
 static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], struct cursor *out,
-                      size_t *head_len, bool *legacy, uint64_t *cluster)
+                      size_t *head_len, bool *legacy, uint64_t *cluster, uint32_t *epoch)
 {
     size_t n_magic = bytes.len < FRAME_MAGIC_LEN ? bytes.len : FRAME_MAGIC_LEN, len;
     struct cursor c = cursor_of(bytes), end;
@@ -118,7 +106,7 @@ static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], s
     *legacy = format == FRAME_LEGACY;
     if (!*legacy) {
         *cluster = cursor_u64(out);
-        get_epoch(out);
+        *epoch = cursor_u32(out);
     }
     *head_len = len;
     return 0;
@@ -132,9 +120,9 @@ static void add_ballot(struct buf *out, struct ballot b)
     buf_u64(out, b.proposer);
 }
 
-static struct ballot get_ballot(struct cursor *c)
+static struct ballot get_ballot(struct cursor *c, uint32_t epoch)
 {
-    struct ballot b;
+    struct ballot b = {.epoch = epoch};
 
     b.counter = cursor_u64(c);
     b.proposer = cursor_u64(c);
@@ -144,15 +132,13 @@ static struct ballot get_ballot(struct cursor *c)
 static void add_head_ballot(struct buf *out, struct ballot b, bool legacy)
 {
     if (!legacy)
-        add_epoch(out);
+        buf_u32(out, b.epoch);
     add_ballot(out, b);
 }
 
 static struct ballot get_head_ballot(struct cursor *c, bool legacy)
 {
-    if (!legacy)
-        get_epoch(c);
-    return get_ballot(c);
+    return get_ballot(c, legacy ? 0 : cursor_u32(c));
 }
 
 static bool get_bool(struct cursor *c)
@@ -266,7 +252,7 @@ void message_encode(struct buf *out, const struct message *m)
     size_t start;
 
     assert(message_is_well_formed(m));
-    start = frame_begin(out, request_magic, m->legacy, m->cluster);
+    start = frame_begin(out, request_magic, m->legacy, m->cluster, m->epoch);
     buf_u8(out, (uint8_t)m->kind);
     buf_u32(out, m->flags);
     buf_u64(out, m->ring);
@@ -305,6 +291,8 @@ void message_encode(struct buf *out, const struct message *m)
         buf_u32(out, m->node);
         buf_u64(out, m->incarnation);
         buf_u8(out, m->recovering);
+        if (!m->legacy)
+            buf_bytes32(out, m->layout);
         break;
     case MSG_DIGEST:
         buf_u32(out, m->node);
@@ -364,6 +352,8 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->node = cursor_u32(c);
         m->incarnation = cursor_u64(c);
         m->recovering = cursor_u8(c);
+        if (!m->legacy)
+            m->layout = cursor_bytes32(c);
         break;
     case MSG_DIGEST:
         m->node = cursor_u32(c);
@@ -389,7 +379,7 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
     size_t len;
     int err;
 
-    err = frame_open(bytes, request_magic, &c, &len, &m.legacy, &m.cluster);
+    err = frame_open(bytes, request_magic, &c, &len, &m.legacy, &m.cluster, &m.epoch);
     if (err == -EAGAIN)
         *head_len = len;
     if (err < 0)
@@ -409,7 +399,7 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
 static bool answer_is_well_formed(const struct answer *a)
 {
     if (a->known.len != (size_t)KNOWN_LEN * a->n_known || a->kind < ANS_PROMISE ||
-        a->kind > ANS_BLOCKS || a->states.len > BLOCK_REFS_MAX)
+        a->kind > ANS_LAYOUT || a->states.len > BLOCK_REFS_MAX)
         return false;
     for (size_t i = 0; i < a->states.len; i++)
         if (a->states.data[i] > BLOCK_DAMAGED)
@@ -450,12 +440,34 @@ static void get_state(struct cursor *c, struct span key, struct answer *a)
         c->err = -EBADMSG;
 }
 
+static void add_hello_extension(struct buf *out, const struct answer *a)
+{
+    buf_u8(out, a->undecided);
+    buf_u8(out, a->read_only);
+    buf_u8(out, a->phase_done);
+    buf_u64(out, a->progress.keys_done);
+    buf_u64(out, a->progress.bytes_done);
+    buf_u64(out, a->progress.keys_found);
+    buf_u64(out, a->progress.bytes_found);
+}
+
+static void get_hello_extension(struct cursor *c, struct answer *a)
+{
+    a->undecided = get_bool(c);
+    a->read_only = get_bool(c);
+    a->phase_done = get_bool(c);
+    a->progress.keys_done = cursor_u64(c);
+    a->progress.bytes_done = cursor_u64(c);
+    a->progress.keys_found = cursor_u64(c);
+    a->progress.bytes_found = cursor_u64(c);
+}
+
 void answer_encode(struct buf *out, struct span key, const struct answer *a)
 {
     size_t start;
 
     assert(answer_is_well_formed(a));
-    start = frame_begin(out, answer_magic, a->legacy, a->cluster);
+    start = frame_begin(out, answer_magic, a->legacy, a->cluster, a->epoch);
     buf_u8(out, (uint8_t)a->kind);
     buf_u64(out, a->clock_ms);
     buf_u64(out, a->incarnation);
@@ -485,10 +497,8 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_u8(out, a->recovering);
         buf_bytes16(out, a->store);
         buf_bytes16(out, a->ailment);
-        if (!a->legacy) {
-            buf_u8(out, a->undecided);
-            buf_u8(out, a->read_only);
-        }
+        if (!a->legacy)
+            add_hello_extension(out, a);
         break;
     case ANS_ERROR:
         buf_u32(out, a->status);
@@ -501,6 +511,9 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         break;
     case ANS_BLOCKS:
         buf_bytes16(out, a->states);
+        break;
+    case ANS_LAYOUT:
+        buf_bytes32(out, a->layout);
         break;
     case ANS_KEYS:
         buf_u8(out, a->more);
@@ -542,8 +555,8 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->recovering = cursor_u8(c);
         a->store = cursor_bytes16(c);
         a->ailment = cursor_bytes16(c);
-        a->undecided = !a->legacy && get_bool(c);
-        a->read_only = !a->legacy && get_bool(c);
+        if (!a->legacy)
+            get_hello_extension(c, a);
         break;
     case ANS_ERROR:
         a->status = cursor_u32(c);
@@ -556,6 +569,9 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         break;
     case ANS_BLOCKS:
         a->states = cursor_bytes16(c);
+        break;
+    case ANS_LAYOUT:
+        a->layout = cursor_bytes32(c);
         break;
     case ANS_KEYS:
         a->more = get_bool(c);
@@ -572,7 +588,7 @@ int answer_decode(struct span bytes, struct span key, struct answer *out, size_t
     size_t len;
     int err;
 
-    err = frame_open(bytes, answer_magic, &c, &len, &a.legacy, &a.cluster);
+    err = frame_open(bytes, answer_magic, &c, &len, &a.legacy, &a.cluster, &a.epoch);
     if (err == -EAGAIN)
         *head_len = len;
     if (err < 0)
@@ -653,6 +669,11 @@ static bool has_no_xattrs(const struct record *r)
     return got == 0;
 }
 
+static bool entry_needs_format_2(const struct entry *e)
+{
+    return e->generation != 0 || e->version.epoch != 0;
+}
+
 void entry_encode(struct buf *out, const struct entry *e)
 {
     size_t start = out->len;
@@ -664,7 +685,7 @@ void entry_encode(struct buf *out, const struct entry *e)
     buf_bytes16(out, e->key);
     buf_u32(out, e->prefix_len);
     add_ballot(out, e->version);
-    buf_u32(out, e->flags | (e->generation != 0 ? ENTRY_FORMAT_2 : 0));
+    buf_u32(out, e->flags | (entry_needs_format_2(e) ? ENTRY_FORMAT_2 : 0));
     buf_u64(out, e->size);
     buf_u32(out, wire.mode);
     buf_u32(out, wire.uid);
@@ -673,8 +694,8 @@ void entry_encode(struct buf *out, const struct entry *e)
     buf_u64(out, (uint64_t)e->mtime_ns);
     buf_u64(out, (uint64_t)e->ctime_ns);
     buf_u64(out, (uint64_t)e->atime_ns);
-    if (e->generation != 0) {
-        add_epoch(out);
+    if (entry_needs_format_2(e)) {
+        buf_u32(out, e->version.epoch);
         buf_u64(out, e->generation);
         buf_u64(out, e->hole_len);
     }
@@ -692,7 +713,7 @@ int entry_next(struct cursor *c, struct entry *out)
         return 0;
     e.key = cursor_bytes16(c);
     e.prefix_len = cursor_u32(c);
-    e.version = get_ballot(c);
+    e.version = get_ballot(c, 0);
     e.flags = cursor_u32(c);
     e.size = cursor_u64(c);
     e.mode = cursor_u32(c);
@@ -703,11 +724,11 @@ int entry_next(struct cursor *c, struct entry *out)
     e.ctime_ns = (int64_t)cursor_u64(c);
     e.atime_ns = (int64_t)cursor_u64(c);
     if (e.flags & ENTRY_FORMAT_2) {
-        get_epoch(c);
+        e.version.epoch = cursor_u32(c);
         e.flags &= ~ENTRY_FORMAT_2;
         e.generation = cursor_u64(c);
         e.hole_len = cursor_u64(c);
-        if (e.generation == 0)
+        if (!entry_needs_format_2(&e))
             c->err = -EBADMSG;
     }
     len = (size_t)(c->pos - start);

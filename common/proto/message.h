@@ -94,6 +94,7 @@ struct message {
     uint32_t flags;
     bool legacy;        /* in the frame of version 0.1.0, which has no cluster id */
     uint64_t cluster;   /* the id of the sender's cluster; 0: it knows of none */
+    uint32_t epoch;     /* of the sender's layout */
     uint64_t ring;      /* fingerprint of the sender's ring */
     uint32_t budget_ms; /* dropped if not begun within this time of its arrival */
     /* in the receiver's own clock, from its last answer; 0: the sender has none yet */
@@ -119,6 +120,7 @@ struct message {
     uint32_t node;
     uint64_t incarnation; /* HELLO of a node: its incarnation */
     uint8_t recovering;   /* HELLO of a node: enum node_state */
+    struct span layout;   /* HELLO: the sender's, encoded, if the receiver may lack it */
     uint32_t group;       /* DIGEST: which group, or MESSAGE_GROUP_NONE for all of them */
     uint64_t digest;      /* DIGEST: the sender's own digest of it */
     struct span buckets;  /* KEYS: a bitmap of DIGEST_BUCKETS bits, lowest first; empty: all */
@@ -136,6 +138,7 @@ enum answer_kind {
     ANS_DIGEST,     /* same; else n_digests: of the groups, or of one group's buckets */
     ANS_KEYS,       /* entries follow the head, as in LIST; more, next */
     ANS_BLOCKS,     /* FETCH, HOLD: states; for FETCH a list of the present blocks follows */
+    ANS_LAYOUT,     /* to a request of an earlier epoch, which was not carried out: layout */
 };
 
 enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
@@ -169,10 +172,17 @@ struct entry {
     bool no_xattrs; /* the record has no extended attributes; false: it has, or that is unknown */
 };
 
+/* A node's work in the phase of its layout: copying keys, or erasing them. */
+struct phase_progress {
+    uint64_t keys_done, bytes_done;
+    uint64_t keys_found, bytes_found; /* so far, the finished ones included */
+};
+
 struct answer {
     enum answer_kind kind;
     bool legacy;          /* as in a request */
     uint64_t cluster;     /* the id of the node's cluster; 0: the node is in format 1 */
+    uint32_t epoch;       /* of the node's layout */
     uint64_t clock_ms;    /* the node's own clock, in which deadline_ms of later messages counts */
     uint64_t incarnation; /* of the node that answers */
     uint32_t n_known;     /* pairs in known: what it knows of other nodes */
@@ -204,6 +214,9 @@ struct answer {
     struct span states;  /* BLOCKS: one byte for each of the request's refs: enum block_state */
     uint32_t status;     /* ERROR: the HTTP status */
     struct span text;    /* ERROR: for people; with 421 the replicas, with 409 its ring, as JSON */
+    struct span layout;  /* LAYOUT: for layout_decode() */
+    bool phase_done;     /* HELLO: the node has done its part in this epoch */
+    struct phase_progress progress; /* HELLO */
 };
 
 /* Encodes the head of a request; the caller sends the value bytes after it. */

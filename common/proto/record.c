@@ -107,7 +107,12 @@ static bool is_bare(const struct record *r)
 {
     return r->flags == 0 && r->seq == 0 && r->n_recent == 0 && r->size == 0 && r->mode == 0 &&
            r->uid == 0 && r->gid == 0 && r->rdev == 0 && r->mtime_ns == 0 && r->ctime_ns == 0 &&
-           r->atime_ns == 0 && r->attrs.len == 0 && r->generation == 0;
+           r->atime_ns == 0 && r->attrs.len == 0 && r->generation == 0 && r->version.epoch == 0;
+}
+
+static bool needs_format_2(const struct record *r)
+{
+    return r->generation != 0 || r->version.epoch != 0;
 }
 
 static bool value_is_well_formed(const struct record *r)
@@ -143,7 +148,7 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
     buf_reserve(out, RECORD_FIXED_LEN + 8u * r->n_recent + 4 + r->attrs.len + 4 + r->sums.len +
                          RECORD_SUM_LEN);
     buf_add(out, record_magic, sizeof(record_magic));
-    buf_u8(out, r->generation != 0 ? 2 : 1);
+    buf_u8(out, needs_format_2(r) ? 2 : 1);
     buf_u32(out, r->flags | (r->notes.len > 0 ? RECORD_HAS_NOTES : 0));
     buf_u64(out, r->version.counter);
     buf_u64(out, r->version.proposer);
@@ -161,8 +166,8 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
         buf_u64(out, r->recent[i]);
     buf_bytes32(out, r->attrs);
     buf_bytes32(out, r->sums);
-    if (r->generation != 0) {
-        buf_u32(out, 0); /* the epoch of the version */
+    if (needs_format_2(r)) {
+        buf_u32(out, r->version.epoch);
         buf_u64(out, r->generation);
     }
     if (record_is_tree(r))
@@ -224,10 +229,9 @@ int record_decode(struct span bytes, struct span key, struct record *out)
     r.attrs = cursor_bytes32(&c);
     r.sums = cursor_bytes32(&c);
     if (format == 2) {
-        uint32_t epoch = cursor_u32(&c);
-
+        r.version.epoch = cursor_u32(&c);
         r.generation = cursor_u64(&c);
-        if (epoch != 0 || r.generation == 0)
+        if (!needs_format_2(&r))
             return -EBADMSG;
     }
     if (record_is_tree(&r))

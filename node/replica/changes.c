@@ -18,7 +18,7 @@
 #include "common/proto/keypath.h"
 
 /* number, version, deleted, length of the key */
-#define CHANGE_HEAD_LEN (8u + 16u + 1u + 2u)
+#define CHANGE_HEAD_LEN (8u + 20u + 1u + 2u)
 #define CHANGE_LEN_MAX (CHANGE_HEAD_LEN + KEY_LEN_MAX)
 
 _Static_assert(KEY_LEN_MAX <= UINT16_MAX, "the length of a key fits");
@@ -124,6 +124,7 @@ void changes_add(struct changes *c, struct span key, struct ballot version, bool
     buf_u64(&b, c->latest + 1); /* fits into head: allocates nothing */
     buf_u64(&b, version.counter);
     buf_u64(&b, version.proposer);
+    buf_u32(&b, version.epoch);
     buf_u8(&b, deleted);
     buf_u16(&b, (uint16_t)key.len);
     assert(b.data == head && b.len == sizeof(head));
@@ -187,6 +188,7 @@ bool changes_next(struct cursor *from, struct change *out)
     out->number = cursor_u64(from);
     out->version.counter = cursor_u64(from);
     out->version.proposer = cursor_u64(from);
+    out->version.epoch = cursor_u32(from);
     out->deleted = cursor_u8(from);
     out->key = cursor_bytes16(from);
     assert(from->err == 0);

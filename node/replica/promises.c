@@ -66,7 +66,7 @@ int promises_open(struct store *store, uint64_t ahead_us, struct promises **out,
     p->store = store;
     p->ahead_us = ahead_us;
     p->floor = floor;
-    p->base = (struct ballot){floor, BALLOT_PROPOSER_MAX};
+    p->base = (struct ballot){floor, BALLOT_PROPOSER_MAX, 0};
     pthread_mutex_init(&p->floor_lock, NULL);
     for (unsigned i = 0; i < N_STRIPES; i++)
         pthread_mutex_init(&p->stripes[i], NULL);
@@ -178,7 +178,7 @@ int promises_raise_all(struct promises *p, uint64_t counter)
         err = floor_write_locked(p, counter);
     pthread_mutex_unlock(&p->floor_lock);
     if (err == 0)
-        p->base = ballot_max(p->base, (struct ballot){counter, BALLOT_PROPOSER_MAX});
+        p->base = ballot_max(p->base, (struct ballot){counter, BALLOT_PROPOSER_MAX, 0});
     return err;
 }
 

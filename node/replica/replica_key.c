@@ -406,7 +406,7 @@ static int drop_locked(struct replica_request *rq, unsigned slot, struct answer 
         a->ballot = ballot_max(promises_get(r->promises, slot), p.rec.version);
         goto out;
     }
-    err = promises_raise(r->promises, slot, (struct ballot){b.counter, BALLOT_PROPOSER_MAX});
+    err = promises_raise(r->promises, slot, (struct ballot){b.counter, BALLOT_PROPOSER_MAX, 0});
     if (err == 0 && here)
         err = present_drop_locked(r, rq->m.key, &p);
     if (err < 0)

@@ -93,7 +93,7 @@ int block_buffer_attach(const struct block_buffer *b, struct reply *out)
 /* --- chunks ----------------------------------------------------------------------------------- */
 
 /* Where the data blocks of a chunk belong. */
-struct layout {
+struct chunk_map {
     unsigned n;
     struct block_ref refs[CHUNK_BLOCKS];
     size_t offsets[CHUNK_BLOCKS]; /* within the chunk */
@@ -112,12 +112,12 @@ static int load_all(struct block_buffer *b, struct store *s, const struct block_
 
 /* Loads the index blocks above a chunk. */
 static int descend(struct store *s, const struct record *rec, uint64_t offset,
-                   struct block_buffer *b, struct layout *out)
+                   struct block_buffer *b, struct chunk_map *out)
 {
     struct span refs = span_of(&rec->root, sizeof(rec->root));
     unsigned first = offset / BLOCK_LEN_MAX % BLOCK_FANOUT;
 
-    *out = (struct layout){.end = offset + CHUNK_SIZE};
+    *out = (struct chunk_map){.end = offset + CHUNK_SIZE};
     for (unsigned level = block_root_level(rec->size); level > 0; level--) {
         uint64_t reach = block_reach(level);
         struct block_ref ref = block_ref_at(refs, offset / reach % BLOCK_FANOUT);
@@ -141,7 +141,7 @@ static int descend(struct store *s, const struct record *rec, uint64_t offset,
 }
 
 static int load_chunk(struct replica *r, struct span key, const struct record *rec, uint64_t offset,
-                      struct block_buffer *b, struct layout *layout)
+                      struct block_buffer *b, struct chunk_map *map)
 {
     uint64_t left = rec->size - offset;
     unsigned n_data = left < CHUNK_SIZE ? (unsigned)left / BLOCK_LEN_MAX + 1 : CHUNK_BLOCKS;
@@ -149,9 +149,9 @@ static int load_chunk(struct replica *r, struct span key, const struct record *r
 
     assert(offset % CHUNK_SIZE == 0 && offset < rec->size);
     if (err == 0)
-        err = descend(r->opts.store, rec, offset, b, layout);
+        err = descend(r->opts.store, rec, offset, b, map);
     if (err == 0)
-        err = load_all(b, r->opts.store, layout->refs, layout->n);
+        err = load_all(b, r->opts.store, map->refs, map->n);
     /* On a full disk, a value may be replaced and collected while it is being read. */
     if (err == -EBADMSG && present_has_root(r, key, rec->root))
         replica_report_tree(r, key);
@@ -161,20 +161,20 @@ static int load_chunk(struct replica *r, struct span key, const struct record *r
 int stored_tree_load_chunk(struct replica *r, struct span key, const struct record *rec,
                            uint64_t offset, struct block_buffer *out)
 {
-    struct layout layout;
+    struct chunk_map map;
 
-    return load_chunk(r, key, rec, offset, out, &layout);
+    return load_chunk(r, key, rec, offset, out, &map);
 }
 
 int stored_tree_verify(struct replica *r, struct span key, const struct record *rec,
                        uint64_t *offset, uint64_t *n_bytes)
 {
     struct block_buffer buffer;
-    struct layout layout;
-    int err = load_chunk(r, key, rec, *offset, &buffer, &layout);
+    struct chunk_map map;
+    int err = load_chunk(r, key, rec, *offset, &buffer, &map);
 
     if (err == 0)
-        *offset = layout.end;
+        *offset = map.end;
     *n_bytes += buffer.len;
     block_buffer_fini(&buffer);
     return err;
@@ -194,18 +194,18 @@ static int reader_read(struct store_reader *base, void *out, size_t len, uint64_
 {
     struct tree_reader *t = container_of(base, struct tree_reader, base);
     struct block_buffer buffer;
-    struct layout layout;
+    struct chunk_map map;
     int err;
 
     leases_hold(t->r->leases, t->rec.root);
-    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, &buffer, &layout);
+    err = load_chunk(t->r, span_of(t->key, t->key_len), &t->rec, offset, &buffer, &map);
     memset(out, 0, len);
-    for (unsigned i = 0; err == 0 && i < layout.n && layout.offsets[i] < len; i++) {
-        struct span bytes = buffer.blocks[buffer.n - layout.n + i].bytes;
-        size_t room = len - layout.offsets[i];
+    for (unsigned i = 0; err == 0 && i < map.n && map.offsets[i] < len; i++) {
+        struct span bytes = buffer.blocks[buffer.n - map.n + i].bytes;
+        size_t room = len - map.offsets[i];
 
         assert(bytes.data != NULL);
-        memcpy((uint8_t *)out + layout.offsets[i], bytes.data, bytes.len < room ? bytes.len : room);
+        memcpy((uint8_t *)out + map.offsets[i], bytes.data, bytes.len < room ? bytes.len : room);
     }
     block_buffer_fini(&buffer);
     return err;

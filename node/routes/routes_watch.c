@@ -46,7 +46,7 @@ static void json_position(struct json *j, const char *name, uint64_t life, uint6
 {
     char text[BALLOT_TEXT_LEN];
 
-    ballot_text((struct ballot){life, number}, text);
+    ballot_text((struct ballot){life, number, 0}, text);
     json_key(j, name);
     json_str(j, span_str(text));
 }

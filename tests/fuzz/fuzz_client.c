@@ -137,7 +137,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 {
     struct run *r = ctx;
     struct buf sums = {0};
-    struct record made = {.version = {1, 1}};
+    struct record made = {.version = {1, 1, 0}};
     bool live = record_is_live(cur);
     uint64_t from = id_of(cur), to;
 

@@ -87,7 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct input in = {data, size};
     unsigned what = input_u8(&in);
-    struct record rec = {.version = {7, 9}};
+    struct record rec = {.version = {7, 9, 0}};
     struct conditions c = {0};
     char *range;
     int err;

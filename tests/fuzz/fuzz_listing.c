@@ -31,7 +31,7 @@ struct run {
 /* At least a majority has version 2, live or deleted. One node may have nothing, or version 1. */
 static void put_key(struct run *r, unsigned key, unsigned what)
 {
-    struct record old = {.version = {1, 1}}, rec = {.version = {2, 1}};
+    struct record old = {.version = {1, 1, 0}}, rec = {.version = {2, 1, 0}};
     unsigned odd = what / 8 % 4; /* the node that is behind; 3: none */
 
     if (what % 8 == 7) /* nobody ever wrote it */

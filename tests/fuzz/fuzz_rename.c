@@ -40,7 +40,7 @@ static void check_resolved(const struct record *rec, struct span target, bool mo
 
 static void check_marker(struct span value)
 {
-    struct record marker = {.version = {1, 1}};
+    struct record marker = {.version = {1, 1, 0}};
     struct span from = span_str("a/");
     struct buf attrs = {0};
     struct dir_claim claim;
@@ -57,7 +57,7 @@ static void check_marker(struct span value)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct record rec = {.version = {1, 1}, .generation = 1, .notes = span_of(data, size)};
+    struct record rec = {.version = {1, 1, 0}, .generation = 1, .notes = span_of(data, size)};
     struct note intent;
 
     if (size <= ATTR_VALUE_LEN_MAX)

@@ -466,7 +466,7 @@ static void claim_digest(struct world *w, const struct message *m, const struct 
 static void claim_drop(struct world *w, struct model *k, const struct message *m,
                        const struct got *got)
 {
-    struct ballot floor = {m->ballot.counter, BALLOT_PROPOSER_MAX};
+    struct ballot floor = {m->ballot.counter, BALLOT_PROPOSER_MAX, 0};
 
     if (is_present(k) && (record_is_live(&k->rec) || ballot_cmp(k->rec.version, m->ballot) != 0)) {
         CLAIM(got->a.kind == ANS_REFUSE);
@@ -584,7 +584,7 @@ static bool is_of_model(struct world *w, struct span bytes)
 /* Ends the recovery. From then on the replica promises nothing up to the floor. */
 static void recovered(struct world *w, uint64_t floor)
 {
-    struct ballot b = {floor, BALLOT_PROPOSER_MAX};
+    struct ballot b = {floor, BALLOT_PROPOSER_MAX, 0};
 
     CLAIM((replica_recovered(w->r, floor) == 0) == (floor <= BALLOT_COUNTER_MAX));
     if (floor > BALLOT_COUNTER_MAX)

@@ -151,8 +151,8 @@ struct ballot grammar_ballot(struct input *in)
     unsigned v = input_u8(in);
 
     if (v == 0xff)
-        return (struct ballot){pick_number(in) | 1, pick_number(in)};
-    return (struct ballot){1 + v / 4, 1 + v % 4};
+        return (struct ballot){pick_number(in) | 1, pick_number(in), 0};
+    return (struct ballot){1 + v / 4, 1 + v % 4, 0};
 }
 
 static void pick_value(struct input *in, struct buf *out)

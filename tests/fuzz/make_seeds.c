@@ -48,7 +48,7 @@ static void make_records(void)
         struct buf out = {0};
         struct record r;
 
-        grammar_record(&in, (struct ballot){i, i & 1}, &made, &r);
+        grammar_record(&in, (struct ballot){i, i & 1, 0}, &made, &r);
         buf_u8(&out, i & 1);
         buf_u8(&out, (uint8_t)key.len);
         buf_add_span(&out, key);

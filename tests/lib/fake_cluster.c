@@ -138,7 +138,7 @@ static uint64_t store(struct cluster *c, struct span key, struct draft *d, struc
     struct item *it = find_or_add(c, key);
 
     record_sums(&sums, value_span(value));
-    rec.version = (struct ballot){++c->counter, 1};
+    rec.version = (struct ballot){++c->counter, 1, 0};
     if (record_is_live(&rec) && (d->replaces || rec.generation == 0))
         rec.generation = c->counter;
     rec.seq = it->rec.rec.seq + 1;

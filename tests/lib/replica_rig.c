@@ -182,7 +182,7 @@ void rig_send(struct rig *f, const struct message *m, struct span value, struct 
 
 struct ballot rig_ballot(uint64_t counter)
 {
-    return (struct ballot){counter, 1};
+    return (struct ballot){counter, 1, 0};
 }
 
 enum answer_kind rig_prepare(struct rig *f, const char *key, uint64_t counter, struct got *g)

@@ -24,7 +24,7 @@ struct fixture {
     bool seemed_fit;    /* at one of them */
 };
 
-static const struct record rec = {.version = {10, 7}, .seq = 1};
+static const struct record rec = {.version = {10, 7, 0}, .seq = 1};
 
 static int setup(void **state)
 {
@@ -90,10 +90,10 @@ static void a_message_goes_to_that_node_with_its_bytes_and_the_answer_comes_back
 static void a_refusal_is_an_answer_and_raises_what_the_client_has_seen(void **state)
 {
     struct fixture *f = *state;
-    struct ballot high = {HAND_START_US * 3, 9};
+    struct ballot high = {HAND_START_US * 3, 9, 0};
     struct settle_args settle = {.key = span_str("k")};
 
-    ask(f, 1, (struct message){.kind = MSG_DROP, .key = span_str("k"), .ballot = {4, 4}},
+    ask(f, 1, (struct message){.kind = MSG_DROP, .key = span_str("k"), .ballot = {4, 4, 0}},
         (struct value){0});
     hand_refuse(&f->h, 0, high);
     assert_true(f->done && f->err == 0);

@@ -13,7 +13,7 @@ static const struct attr_defaults defaults = {.uid = 7, .gid = 8, .umask = 022};
 
 static void a_key_without_attributes_is_a_plain_file_of_the_mounts_owner(void **state)
 {
-    struct record r = {.version = {1, 1}, .size = 5, .mtime_ns = 1500000000};
+    struct record r = {.version = {1, 1, 0}, .size = 5, .mtime_ns = 1500000000};
     struct meta m = meta_of_record(&defaults, &r, false);
     struct stat st;
 
@@ -33,7 +33,7 @@ static void a_key_without_attributes_is_a_plain_file_of_the_mounts_owner(void **
 static void what_was_set_is_shown_and_goes_back_into_a_record(void **state)
 {
     struct meta m = meta_new(S_IFCHR | 04640, 259, 1, 2, -1);
-    struct record r = {.version = {1, 1}};
+    struct record r = {.version = {1, 1, 0}};
     struct stat st;
 
     (void)state;
@@ -48,7 +48,7 @@ static void what_was_set_is_shown_and_goes_back_into_a_record(void **state)
 
 static void a_marker_is_a_directory_whatever_its_mode_says(void **state)
 {
-    struct record r = {.version = {1, 1}, .mode = S_IFREG | 0700};
+    struct record r = {.version = {1, 1, 0}, .mode = S_IFREG | 0700};
     struct meta m;
 
     (void)state;
@@ -163,7 +163,7 @@ static void an_inode_number_goes_with_the_record(void **state)
     for (unsigned i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         struct meta a = meta_new(types[i] | 0600, 259, 1, 2, 3),
                     b = meta_new(types[i], 259, 1, 2, 3);
-        struct record r = {.version = {1, 1}};
+        struct record r = {.version = {1, 1, 0}};
         struct stat before, after;
 
         meta_to_stat(&a, 77, 1, &before);

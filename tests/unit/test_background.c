@@ -22,9 +22,9 @@ struct fixture {
     int err;
 };
 
-static const struct record newer = {.version = {10, 7}, .flags = RECORD_TOMBSTONE, .seq = 3};
+static const struct record newer = {.version = {10, 7, 0}, .flags = RECORD_TOMBSTONE, .seq = 3};
 static const struct record none;
-static const struct record older = {.version = {5, 7}, .seq = 1};
+static const struct record older = {.version = {5, 7, 0}, .seq = 1};
 
 static int setup(void **state)
 {
@@ -120,7 +120,7 @@ static void a_replica_has_time_to_store_a_large_value_before_it_is_mended(void *
 {
     struct fixture *f = *state_;
     struct read_args args = {.key = span_str("k")};
-    struct record large = {.version = {10, 7}, .seq = 3, .size = 64u << 20};
+    struct record large = {.version = {10, 7, 0}, .seq = 3, .size = 64u << 20};
     struct buf sums = {0};
 
     for (unsigned i = 0; i < 64; i++)

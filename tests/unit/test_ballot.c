@@ -14,9 +14,9 @@ static void the_counter_decides_then_the_proposer(void **state)
     /* clang-format off */
     /* Ascending. Signed or 32-bit comparisons would get some neighbours wrong. */
     static const struct ballot ascending[] = {
-        {0, 0}, {0, 1}, {0, UINT64_MAX},
-        {1, 0}, {1, 1}, {1, 1ull << 32}, {1, 1ull << 63}, {1, BALLOT_PROPOSER_MAX},
-        {2, 0}, {1ull << 32, 0}, {1ull << 63, 0}, {UINT64_MAX, 0}, {UINT64_MAX, UINT64_MAX},
+        {0, 0, 0}, {0, 1, 0}, {0, UINT64_MAX, 0},
+        {1, 0, 0}, {1, 1, 0}, {1, 1ull << 32, 0}, {1, 1ull << 63, 0}, {1, BALLOT_PROPOSER_MAX, 0},
+        {2, 0, 0}, {1ull << 32, 0, 0}, {1ull << 63, 0, 0}, {UINT64_MAX, 0, 0}, {UINT64_MAX, UINT64_MAX, 0},
     };
     /* clang-format on */
     size_t n = sizeof(ascending) / sizeof(ascending[0]);
@@ -38,8 +38,8 @@ static void only_zero_and_zero_is_no_ballot(void **state)
 {
     (void)state;
     assert_true(ballot_is_none(BALLOT_NONE));
-    assert_false(ballot_is_none((struct ballot){0, 1}));
-    assert_false(ballot_is_none((struct ballot){1, 0}));
+    assert_false(ballot_is_none((struct ballot){0, 1, 0}));
+    assert_false(ballot_is_none((struct ballot){1, 0, 0}));
 }
 
 static void text_is_two_numbers_of_sixteen_digits(void **state)
@@ -49,19 +49,21 @@ static void text_is_two_numbers_of_sixteen_digits(void **state)
     (void)state;
     ballot_text(BALLOT_NONE, text);
     assert_string_equal(text, "0000000000000000-0000000000000000");
-    ballot_text((struct ballot){0x0123456789abcdef, UINT64_MAX}, text);
+    ballot_text((struct ballot){0x0123456789abcdef, UINT64_MAX, 0}, text);
     assert_string_equal(text, "0123456789abcdef-ffffffffffffffff");
 }
 
 static void text_reads_back_as_the_same_ballot(void **state)
 {
-    static const struct ballot ballots[] = {
-        {0, 0}, {1, 2}, {UINT64_MAX, 1ull << 63}, {0xfedcba9876543210, 0x0f1e2d3c4b5a6978}};
+    static const struct ballot ballots[] = {{0, 0, 0},
+                                            {1, 2, 0},
+                                            {UINT64_MAX, 1ull << 63, 0},
+                                            {0xfedcba9876543210, 0x0f1e2d3c4b5a6978, 0}};
 
     (void)state;
     for (size_t i = 0; i < sizeof(ballots) / sizeof(ballots[0]); i++) {
         char text[BALLOT_TEXT_LEN];
-        struct ballot back = {1, 1};
+        struct ballot back = {1, 1, 0};
 
         ballot_text(ballots[i], text);
         assert_int_equal(ballot_parse(text, &back), 0);
@@ -93,11 +95,11 @@ static void any_other_text_is_refused_and_leaves_the_output_alone(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
-        struct ballot out = {7, 8};
+        struct ballot out = {7, 8, 0};
 
         if (ballot_parse(wrong[i], &out) != -EINVAL)
             fail_msg("\"%s\" was accepted", wrong[i]);
-        assert_int_equal(ballot_cmp(out, (struct ballot){7, 8}), 0);
+        assert_int_equal(ballot_cmp(out, (struct ballot){7, 8, 0}), 0);
     }
 }
 

@@ -14,7 +14,7 @@
 #define DATE_NS 784111777000000000 /* Sun, 06 Nov 1994 08:49:37 GMT */
 #define CHANGED_US (DATE_NS / 1000 + 500000)
 
-static const struct ballot own = {CHANGED_US, 0xb};
+static const struct ballot own = {CHANGED_US, 0xb, 0};
 
 static struct record live(void)
 {
@@ -59,7 +59,7 @@ static void the_newest_version_in_any_header_is_found(void **state)
     static char mine[] = "\"" OWN "\"", both[] = "W/\"" OTHER "\", \"" OWN "\"", any[] = "*",
                 date[] = "Sun, 06 Nov 1994 08:49:37 GMT",
                 text[] = "\"x\", \"" OWN "0\", \"" OWN "\"";
-    const struct ballot other = {CHANGED_US, 0xc};
+    const struct ballot other = {CHANGED_US, 0xc, 0};
     struct conditions c = {.if_none_match = any, .if_modified_since = date, .if_range = date};
 
     (void)state;

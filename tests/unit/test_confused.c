@@ -81,7 +81,7 @@ static void on_listed(void *arg, struct list_result *res)
 /* A record of version 10 with this value; its checksums are in sums. */
 static struct record record_with(struct span value, struct buf *sums)
 {
-    struct record rec = {.version = {10, 7}, .seq = 1, .size = value.len};
+    struct record rec = {.version = {10, 7, 0}, .seq = 1, .size = value.len};
 
     record_sums(sums, value);
     rec.sums = buf_span(sums);
@@ -155,7 +155,7 @@ static void answer_page(struct fixture *f, unsigned call, const char *const *key
     struct buf entries = {0};
 
     for (unsigned i = 0; i < n; i++) {
-        struct entry e = {.key = span_str(keys[i]), .version = {10, 7}};
+        struct entry e = {.key = span_str(keys[i]), .version = {10, 7, 0}};
 
         entry_encode(&entries, &e);
     }

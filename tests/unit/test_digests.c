@@ -51,7 +51,7 @@ static struct span key_of(unsigned i, char text[16])
 
 static struct ballot version_of(unsigned i)
 {
-    return (struct ballot){1000 + i, i % 7 + 1};
+    return (struct ballot){1000 + i, i % 7 + 1, 0};
 }
 
 static void assert_pairs_same(struct world *w)
@@ -157,13 +157,13 @@ static void a_copy_is_equal_and_goes_its_own_way(void **state)
 
 static void every_part_of_a_version_and_of_a_key_counts(void **state)
 {
-    uint64_t plain = digest_of(span_str("k"), (struct ballot){1, 2});
+    uint64_t plain = digest_of(span_str("k"), (struct ballot){1, 2, 0});
 
     (void)state;
-    assert_true(plain != digest_of(span_str("l"), (struct ballot){1, 2}));
-    assert_true(plain != digest_of(span_str("k"), (struct ballot){2, 2}));
-    assert_true(plain != digest_of(span_str("k"), (struct ballot){1, 3}));
-    assert_true(plain != digest_of(span_str("k"), (struct ballot){2, 1}));
+    assert_true(plain != digest_of(span_str("l"), (struct ballot){1, 2, 0}));
+    assert_true(plain != digest_of(span_str("k"), (struct ballot){2, 2, 0}));
+    assert_true(plain != digest_of(span_str("k"), (struct ballot){1, 3, 0}));
+    assert_true(plain != digest_of(span_str("k"), (struct ballot){2, 1, 0}));
     assert_true(digest_of(span_str("k"), BALLOT_NONE) == 0);
 }
 

@@ -331,7 +331,7 @@ static void a_deleted_key_stays_deleted(void **state)
 static void version(struct history_op *op, uint64_t counter, uint32_t mark)
 {
     op->version_known = true;
-    op->version = (struct ballot){counter, 1};
+    op->version = (struct ballot){counter, 1, 0};
     op->version_mark = mark;
 }
 

@@ -78,7 +78,7 @@ static void answer_page(struct fixture *f, unsigned node, const char *keys, cons
     struct buf entries = {0};
 
     for (const char *p = keys; *p != '\0'; p += p[2] == ' ' ? 3 : 2) {
-        struct entry e = {.key = span_of(p, 1), .version = {(uint64_t)(p[1] - '0'), 1}};
+        struct entry e = {.key = span_of(p, 1), .version = {(uint64_t)(p[1] - '0'), 1, 0}};
 
         entry_encode(&entries, &e);
         a.n_entries++;

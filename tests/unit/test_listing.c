@@ -33,8 +33,8 @@ struct fixture {
     char next[16]; /* where the next page starts; "": there is none */
 };
 
-static const struct record live = {.version = {10, 7}, .seq = 3};
-static const struct record tombstone = {.version = {11, 7}, .flags = RECORD_TOMBSTONE, .seq = 4};
+static const struct record live = {.version = {10, 7, 0}, .seq = 3};
+static const struct record tombstone = {.version = {11, 7, 0}, .flags = RECORD_TOMBSTONE, .seq = 4};
 
 static int setup_with(void **state, unsigned replication_factor)
 {

@@ -20,9 +20,9 @@ struct fixture {
     struct record newer; /* with a value */
 };
 
-static const struct record older = {.version = {5, 7}, .seq = 1};
+static const struct record older = {.version = {5, 7, 0}, .seq = 1};
 static const struct record none;
-static const struct record tombstone = {.version = {8, 7}, .flags = RECORD_TOMBSTONE, .seq = 2};
+static const struct record tombstone = {.version = {8, 7, 0}, .flags = RECORD_TOMBSTONE, .seq = 2};
 
 static int setup(void **state)
 {
@@ -32,7 +32,7 @@ static int setup(void **state)
     hand_init(&f->h, 3, 3, TIMEOUT_MS);
     record_sums(&f->sums, span_str("value"));
     f->newer = (struct record){
-        .version = {10, 7}, .seq = 3, .size = 5, .sums = buf_span(&f->sums), .mode = 0100644};
+        .version = {10, 7, 0}, .seq = 3, .size = 5, .sums = buf_span(&f->sums), .mode = 0100644};
     *state = f;
     return 0;
 }
@@ -272,7 +272,7 @@ static void a_record_below_what_a_replica_promised_gets_a_fresh_ballot(void **st
     state(f, 0, &tombstone);
     state(f, 1, &tombstone);
     state(f, 2, &none);
-    hand_refuse(&f->h, 3, (struct ballot){floor, BALLOT_PROPOSER_MAX});
+    hand_refuse(&f->h, 3, (struct ballot){floor, BALLOT_PROPOSER_MAX, 0});
     assert_false(f->done);
     assert_true(hand_message(&f->h, 4).ballot.counter > floor);
     at = promise_all(f, 4, &tombstone);
@@ -316,7 +316,7 @@ static void a_damaged_record_is_replaced_with_as_high_a_ballot_as_it_takes(void 
     state(f, 1, &tombstone);
     damaged = f->h.calls[2]->node;
     hand_damaged(&f->h, 2);
-    hand_refuse(&f->h, 3, (struct ballot){high, 9});
+    hand_refuse(&f->h, 3, (struct ballot){high, 9, 0});
     assert_int_equal(f->h.n_calls, 7);
     assert_true(hand_message(&f->h, 4).ballot.counter > high);
     hand_answer(&f->h, 4, (struct answer){.kind = ANS_PROMISE, .record = tombstone}, 5);
@@ -325,7 +325,7 @@ static void a_damaged_record_is_replaced_with_as_high_a_ballot_as_it_takes(void 
     hand_say(&f->h, 7, ANS_ACCEPTED);
     hand_say(&f->h, 8, ANS_ACCEPTED);
     assert_int_equal(f->h.calls[9]->node, damaged);
-    hand_refuse(&f->h, 9, (struct ballot){higher, 9});
+    hand_refuse(&f->h, 9, (struct ballot){higher, 9, 0});
     hand_run(&f->h); /* the next attempt begins */
     assert_false(f->done);
     assert_true(hand_message(&f->h, 10).ballot.counter > higher);
@@ -343,7 +343,7 @@ static void without_a_majority_a_damaged_record_is_not_settled(void **state_)
     state(f, 0, &tombstone);
     hand_damaged(&f->h, 1);
     hand_fail(&f->h, 2, -ECONNREFUSED);
-    hand_refuse(&f->h, 3, (struct ballot){HAND_START_US * 9, 9});
+    hand_refuse(&f->h, 3, (struct ballot){HAND_START_US * 9, 9, 0});
     assert_mended(f, -EHOSTDOWN, 0);
 }
 
@@ -356,7 +356,7 @@ static void of_two_damaged_replicas_the_one_that_can_be_mended_is_mended(void **
     hand_damaged(&f->h, 1);
     state(f, 2, &tombstone);
     hand_say(&f->h, 3, ANS_ACCEPTED);                             /* only its value was damaged */
-    hand_refuse(&f->h, 4, (struct ballot){HAND_START_US * 9, 9}); /* here the record was, too */
+    hand_refuse(&f->h, 4, (struct ballot){HAND_START_US * 9, 9, 0}); /* here the record was, too */
     assert_false(f->done);
     hand_run_out(&f->h);
     assert_true(f->done && f->res.err == -EHOSTDOWN && f->res.n_mended == 1);
@@ -370,8 +370,8 @@ static void what_two_of_three_find_damaged_cannot_be_settled(void **state_)
     hand_damaged(&f->h, 0);
     hand_damaged(&f->h, 1);
     state(f, 2, &tombstone);
-    hand_refuse(&f->h, 3, (struct ballot){HAND_START_US * 9, 9});
-    hand_refuse(&f->h, 4, (struct ballot){HAND_START_US * 9, 9});
+    hand_refuse(&f->h, 3, (struct ballot){HAND_START_US * 9, 9, 0});
+    hand_refuse(&f->h, 4, (struct ballot){HAND_START_US * 9, 9, 0});
     assert_mended(f, -EBADMSG, 0);
 }
 

@@ -21,7 +21,6 @@
 /* Offsets of fields in the frame, as in the tables of docs/protocol.md. */
 #define AT_FORMAT 3u
 #define AT_LEN 4u
-#define AT_EPOCH 16u
 #define AT_KIND 20u
 #define AT_FLAGS 21u /* of a request */
 #define AT_KEY 47u   /* of a request: the bytes of the key */
@@ -47,7 +46,7 @@ static void make_requests(struct world *w)
         m[i].key = span_str(KEY);
     }
     m[0].kind = MSG_PREPARE;
-    m[0].ballot = (struct ballot){7, 8};
+    m[0].ballot = (struct ballot){7, 8, 0};
     m[0].length = INLINE_VALUE_MAX;
     m[1] = m[0];
     m[1].flags = MSG_WANT_VALUE;
@@ -55,11 +54,11 @@ static void make_requests(struct world *w)
     m[2].record = w->rec;
     m[3] = m[2];
     m[3].flags = MSG_SAME_VALUE;
-    m[3].pin = (struct ballot){5, 6};
+    m[3].pin = (struct ballot){5, 6, 0};
     m[4].kind = MSG_READ;
     m[5] = m[4];
     m[5].flags = MSG_WANT_VALUE | MSG_PEEK;
-    m[5].pin = (struct ballot){5, 6};
+    m[5].pin = (struct ballot){5, 6, 0};
     m[5].offset = CHUNK_SIZE;
     m[5].length = UINT64_MAX;
     m[6].kind = MSG_LIST;
@@ -93,7 +92,7 @@ static void make_requests(struct world *w)
     m[13].start_after = span_of("dir/\0\xff", 6);
     m[13].limit = LIST_LIMIT_MAX;
     m[14].kind = MSG_DROP;
-    m[14].ballot = (struct ballot){7, 8};
+    m[14].ballot = (struct ballot){7, 8, 0};
 }
 
 static void make_answers(struct world *w)
@@ -110,7 +109,7 @@ static void make_answers(struct world *w)
     a[1].has_value = true;
     a[2].kind = ANS_PROMISE; /* of a key never written */
     a[3].kind = ANS_REFUSE;
-    a[3].ballot = (struct ballot){9, UINT64_MAX};
+    a[3].ballot = (struct ballot){9, UINT64_MAX, 0};
     a[4].kind = ANS_ACCEPTED;
     a[4].n_known = 0;
     a[4].known = span_str("");
@@ -164,7 +163,7 @@ static int setup(void **state)
     answer_add_known(&w->known, 0, 0xaaaa);
     answer_add_known(&w->known, 7, UINT64_MAX);
     w->rec = (struct record){
-        .version = {1000, 2000},
+        .version = {1000, 2000, 0},
         .seq = 1,
         .n_recent = 1,
         .recent = {99},
@@ -455,9 +454,6 @@ static void a_message_from_the_future_is_not_damage(void **state)
     decode_fn *decode;
 
     for (unsigned i = 0; encode_nth(*state, i, &b, &decode); i++) {
-        b.data[AT_EPOCH] = 1;
-        assert_int_equal(decode_resealed(&b, decode), -EBADMSG);
-        b.data[AT_EPOCH] = 0;
         b.data[AT_FORMAT] = 3;
         assert_int_equal(decode_resealed(&b, decode), -EPROTO);
         b.data[AT_FORMAT] = 0;

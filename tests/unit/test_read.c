@@ -68,8 +68,8 @@ static void on_read(void *arg, struct read_result *res)
     f->explained = strstr(res->why.msg, "no answer yet") != NULL;
 }
 
-static const struct record newer = {.version = {10, 7}, .seq = 1, .n_recent = 1, .recent = {3}};
-static const struct record older = {.version = {5, 7}, .seq = 0};
+static const struct record newer = {.version = {10, 7, 0}, .seq = 1, .n_recent = 1, .recent = {3}};
+static const struct record older = {.version = {5, 7, 0}, .seq = 0};
 
 static void hand_state(struct hand *h, unsigned i, const struct record *rec, uint64_t incarnation)
 {

@@ -52,10 +52,10 @@ static void on_read(void *arg, struct read_result *res)
     f->followed = res->followed;
 }
 
-static const struct record newer = {.version = {10, 7}, .seq = 1, .n_recent = 1, .recent = {3}};
-static const struct record older = {.version = {5, 7}, .seq = 0};
+static const struct record newer = {.version = {10, 7, 0}, .seq = 1, .n_recent = 1, .recent = {3}};
+static const struct record older = {.version = {5, 7, 0}, .seq = 0};
 static const struct record nothing = {0};
-static const struct record deleted = {.version = {8, 7}, .seq = 1, .flags = RECORD_TOMBSTONE};
+static const struct record deleted = {.version = {8, 7, 0}, .seq = 1, .flags = RECORD_TOMBSTONE};
 
 static void says(struct fixture *f, unsigned i, const struct record *rec)
 {

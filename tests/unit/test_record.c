@@ -39,7 +39,7 @@ static int setup(void **state)
     attr_add(&s->attrs, ATTR_XATTR, span_str("user.bytes"), span_of("\0\xff/%", 4));
     record_sums(&s->sums, span_str("hello, world\n"));
     s->rec = (struct record){
-        .version = {0x0102030405060708, 0x1112131415161718},
+        .version = {0x0102030405060708, 0x1112131415161718, 0},
         .seq = 3,
         .n_recent = 3,
         .recent = {0xa1, 0xa2, 0xffffffffffffffff},
@@ -171,7 +171,7 @@ static void a_key_never_written_has_a_record_too(void **state)
 
 static void a_tombstone_is_not_live(void **state)
 {
-    struct record dead = {.version = {7, 1},
+    struct record dead = {.version = {7, 1, 0},
                           .flags = RECORD_TOMBSTONE,
                           .seq = 2,
                           .n_recent = 2,
@@ -198,7 +198,8 @@ static void any_record_comes_back_whatever_bytes_precede_it(void **state)
         struct buf attrs = {0}, sums = {0}, b = {0};
         uint8_t key[40], value[64];
         struct span k = span_of(key, rng_between(&rng, 1, sizeof(key)));
-        struct record r = {.version = {rng_next(&rng), rng_next(&rng)}, .seq = rng_next(&rng)}, got;
+        struct record r = {.version = {rng_next(&rng), rng_next(&rng), 0}, .seq = rng_next(&rng)},
+                      got;
         size_t before = rng_below(&rng, 20);
 
         for (size_t i = 0; i < k.len; i++)
@@ -363,7 +364,7 @@ static void a_value_is_verified_in_whole_chunks(void **state)
     for (size_t i = 0; i < 2 * CHUNK_SIZE + 77; i++)
         value[i] = (uint8_t)(i * 31 + i / 977);
     for (unsigned i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
-        struct record r = {.version = {1, 1}, .size = sizes[i]};
+        struct record r = {.version = {1, 1, 0}, .size = sizes[i]};
         size_t last = sizes[i] / CHUNK_SIZE * CHUNK_SIZE;
         struct buf sums = {0};
 
@@ -392,7 +393,7 @@ static void a_value_is_verified_in_whole_chunks(void **state)
 static void chunks_in_each_others_place_are_found(void **state)
 {
     uint8_t *value = calloc(2, CHUNK_SIZE);
-    struct record r = {.version = {1, 1}, .size = 2 * CHUNK_SIZE};
+    struct record r = {.version = {1, 1, 0}, .size = 2 * CHUNK_SIZE};
     struct buf sums = {0};
 
     (void)state;
@@ -409,7 +410,8 @@ static void the_largest_value_has_a_record_and_a_larger_one_has_none(void **stat
 {
     const size_t n = 8 * (VALUE_SIZE_LIMIT / CHUNK_SIZE);
     uint8_t *sums = calloc(1, n + 8);
-    struct record r = {.version = {1, 1}, .size = VALUE_SIZE_LIMIT, .sums = span_of(sums, n)}, got;
+    struct record r = {.version = {1, 1, 0}, .size = VALUE_SIZE_LIMIT, .sums = span_of(sums, n)},
+                  got;
     struct buf b = {0};
 
     (void)state;
@@ -467,7 +469,7 @@ static void attributes_of_the_largest_size_fit_and_larger_lists_are_refused(void
 {
     uint8_t *zeros = calloc(1, ATTR_VALUE_LEN_MAX);
     char name[ATTR_NAME_LEN_MAX];
-    struct record r = {.version = {1, 1}}, got;
+    struct record r = {.version = {1, 1, 0}}, got;
     struct buf list = {0}, b = {0};
 
     (void)state;

@@ -435,7 +435,7 @@ static void while_a_replica_is_down_nobody_looks_after_old_tombstones(void **sta
     sim_run(s, 10 * SECOND_US);
     for (unsigned i = 0; i < 100000; i++) {
         (void)snprintf(key, sizeof(key), "%u", i);
-        repair_tombstone(rp, span_str(key), (struct ballot){1, 1});
+        repair_tombstone(rp, span_str(key), (struct ballot){1, 1, 0});
     }
     assert_true(repair_has_room(rp));
     sim_free(s);
@@ -454,7 +454,7 @@ static void while_there_is_room_no_old_tombstone_is_turned_away(void **state)
     key[KEY_LEN_MAX] = '\0';
     for (unsigned i = 0; repair_has_room(rp); i++) {
         (void)snprintf(key + KEY_LEN_MAX - 6, 7, "%06u", i);
-        repair_tombstone(rp, span_str(key), (struct ballot){1, 1});
+        repair_tombstone(rp, span_str(key), (struct ballot){1, 1, 0});
         len += KEY_LEN_MAX;
         assert_true(len <= 16u << 20); /* repair keeps no more in memory */
     }

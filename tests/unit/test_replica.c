@@ -156,13 +156,13 @@ static void counters_that_no_clock_makes_are_refused_and_leave_no_trace(void **s
     struct message m = rig_message(f, MSG_PREPARE, "k");
     struct got g = {0};
 
-    m.ballot = (struct ballot){BALLOT_COUNTER_MAX + 1, 1};
+    m.ballot = (struct ballot){BALLOT_COUNTER_MAX + 1, 1, 0};
     rig_send(f, &m, (struct span){0}, &g);
     assert_int_equal(g.status, 400);
-    m.ballot = (struct ballot){UINT64_MAX, 1};
+    m.ballot = (struct ballot){UINT64_MAX, 1, 0};
     rig_send(f, &m, (struct span){0}, &g);
     assert_int_equal(g.status, 400);
-    m.ballot = (struct ballot){5, BALLOT_PROPOSER_MAX};
+    m.ballot = (struct ballot){5, BALLOT_PROPOSER_MAX, 0};
     rig_send(f, &m, (struct span){0}, &g);
     assert_int_equal(g.status, 400);
     assert_int_equal(rig_accept_value(f, "k", UINT64_MAX, "x", &g), ANS_ERROR);

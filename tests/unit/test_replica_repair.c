@@ -327,7 +327,7 @@ static void *writer_main(void *arg)
         char name[16];
 
         m.key = span_str(name_of((unsigned)(counter % 64), name));
-        m.record = (struct record){.version = {counter++, w->number}, .flags = RECORD_TOMBSTONE};
+        m.record = (struct record){.version = {counter++, w->number, 0}, .flags = RECORD_TOMBSTONE};
         message_encode(&bytes, &m);
         if (replica_begin(w->f->r, bytes.len, &rq) == 0) {
             (void)replica_feed(rq, buf_span(&bytes));

@@ -24,7 +24,7 @@ struct fixture {
     uint64_t at_us;
 };
 
-static const struct record found = {.version = {10, 7}, .seq = 3, .n_recent = 1, .recent = {3}};
+static const struct record found = {.version = {10, 7, 0}, .seq = 3, .n_recent = 1, .recent = {3}};
 
 static int setup(void **state)
 {
@@ -102,8 +102,8 @@ static void a_refusal_leads_to_a_higher_ballot(void **state)
     uint64_t high = HAND_START_US * 5;
 
     settle(f, 0);
-    hand_refuse(&f->h, 0, (struct ballot){high, 9});
-    hand_refuse(&f->h, 1, (struct ballot){high, 9});
+    hand_refuse(&f->h, 0, (struct ballot){high, 9, 0});
+    hand_refuse(&f->h, 1, (struct ballot){high, 9, 0});
     hand_run_until(&f->h, HAND_START_US + 10000);
     assert_int_equal(f->h.n_calls, 6);
     assert_true(hand_message(&f->h, 3).ballot.counter > high);
@@ -123,7 +123,7 @@ static void it_waits_for_all_replicas_that_are_up_and_reports_which_stored_it(vo
     hand_say(&f->h, 3, ANS_ACCEPTED);
     hand_say(&f->h, 4, ANS_ACCEPTED);
     assert_false(f->done);
-    hand_refuse(&f->h, 5, (struct ballot){HAND_START_US * 2, 9});
+    hand_refuse(&f->h, 5, (struct ballot){HAND_START_US * 2, 9, 0});
     assert_true(f->done && f->err == 0);
     assert_int_equal(f->states[0], REPORT_OK);
     assert_int_equal(f->states[1], REPORT_OK);

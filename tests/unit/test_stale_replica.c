@@ -109,8 +109,9 @@ static void cluster_start(unsigned n)
     tap_init(&user);
     sim_run(sim, REST_US);
     clock = &user.process->clock.clock;
-    value = (struct record){.version = {clock->wall_us(clock), 7}};
-    tombstone = (struct record){.version = {value.version.counter, 8}, .flags = RECORD_TOMBSTONE};
+    value = (struct record){.version = {clock->wall_us(clock), 7, 0}};
+    tombstone =
+        (struct record){.version = {value.version.counter, 8, 0}, .flags = RECORD_TOMBSTONE};
 }
 
 static void await(const struct outcome *outcome)

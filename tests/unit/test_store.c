@@ -1143,7 +1143,7 @@ static uint32_t n_deleted(struct store *s, uint32_t n)
 /* Puts a real record, as the replica does, without a value. */
 static int put_record(struct store *s, const char *key, uint32_t flags, size_t attr_len)
 {
-    struct record rec = {.version = {1, 1}, .flags = flags};
+    struct record rec = {.version = {1, 1, 0}, .flags = flags};
     struct span attr = bytes_of(1, attr_len);
     struct buf attrs = {0}, bytes = {0};
     int err;

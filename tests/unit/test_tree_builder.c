@@ -65,12 +65,13 @@ static struct value read_range(struct run *run, const struct snapshot *s, uint64
 
 static struct snapshot *build(struct run *run, const struct patch *patch, struct snapshot *base)
 {
-    struct layout layout;
-    struct tree_builder b = {.layout = &layout, .series = block_series_of(rng_next(&run->rng), 0)};
+    struct overlay overlay;
+    struct tree_builder b = {.overlay = &overlay,
+                             .series = block_series_of(rng_next(&run->rng), 0)};
     struct snapshot *s = snapshot_of_value((struct value){0});
     int status;
 
-    assert_int_equal(layout_init(&layout, patch, base), 0);
+    assert_int_equal(overlay_init(&overlay, patch, base), 0);
     do {
         status = tree_builder_run(&b);
         assert_true(status >= 0);
@@ -87,7 +88,7 @@ static struct snapshot *build(struct run *run, const struct patch *patch, struct
     s->kind =
         s->size <= FLAT_SIZE_MAX && rng_chance(&run->rng, 200) ? SNAPSHOT_FLAT : SNAPSHOT_TREE;
     tree_builder_fini(&b);
-    layout_fini(&layout);
+    overlay_fini(&overlay);
     return s;
 }
 

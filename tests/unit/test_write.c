@@ -91,7 +91,7 @@ static void a_counter_that_no_clock_can_reach_is_not_believed(void **state)
     start(h, &first, "k", 0, 0);
     before = hand_message(h, 0).ballot.counter;
     for (unsigned i = 0; i < 3; i++)
-        hand_refuse(h, i, (struct ballot){UINT64_MAX, 1});
+        hand_refuse(h, i, (struct ballot){UINT64_MAX, 1, 0});
     hand_run_until(h, START_US + 1000 * TIMEOUT_MS / 2);
     assert_true(h->n_calls >= 6);
     after = hand_message(h, 3).ballot.counter;
@@ -247,7 +247,7 @@ static void the_present_value_is_not_fetched_again_for_the_next_try(void **state
         .key = span_str("k"), .edit = edit_append, .ctx = &seen, .want_value = true};
     struct answer a = {
         .kind = ANS_PROMISE,
-        .record = {.version = {5, 1}, .seq = 1, .n_recent = 1, .recent = {77}, .size = 3}};
+        .record = {.version = {5, 1, 0}, .seq = 1, .n_recent = 1, .recent = {77}, .size = 3}};
     struct outcome o = {.h = h};
     struct buf sums = {0};
     const uint8_t *first;
@@ -260,8 +260,8 @@ static void the_present_value_is_not_fetched_again_for_the_next_try(void **state
     hand_answer_value(h, 0, a, span_str("old"));
     assert_int_equal(seen.n, 1);
     first = seen.data;
-    hand_refuse(h, 3, (struct ballot){6, 1});
-    hand_refuse(h, 4, (struct ballot){6, 1});
+    hand_refuse(h, 3, (struct ballot){6, 1, 0});
+    hand_refuse(h, 4, (struct ballot){6, 1, 0});
     hand_run_until(h, START_US + 1000 * TIMEOUT_MS / 2);
     a.has_value = false;
     hand_answer(h, 6, a, 0);
@@ -280,7 +280,7 @@ static void start_long_append(struct hand *h, struct outcome *o)
     struct write_args args = {.key = span_str("k"), .edit = edit, .want_value = true};
     uint64_t sums[2] = {0};
     struct answer a = {.kind = ANS_PROMISE,
-                       .record = {.version = {5, 1},
+                       .record = {.version = {5, 1, 0},
                                   .seq = 1,
                                   .size = CHUNK_SIZE + 1,
                                   .sums = span_of(sums, sizeof sums)}};
@@ -342,7 +342,7 @@ static void a_write_of_unknown_outcome_does_not_hammer_nodes_that_are_gone(void 
 /* --- damaged values --------------------------------------------------------------------------- */
 
 static const struct record damaged = {
-    .version = {5, 1}, .seq = 1, .n_recent = 1, .recent = {77}, .size = 3};
+    .version = {5, 1, 0}, .seq = 1, .n_recent = 1, .recent = {77}, .size = 3};
 
 /* Answers the first PREPAREs of a write of "k" with damage. The next ones follow at once. */
 static void find_damage(struct hand *h, uint32_t next_flags)
@@ -517,7 +517,7 @@ static void a_client_whose_large_value_was_refused_leaves_the_other_time(void **
         hand_run_until(h, h->now_us + TOOK_US);
         refused_us = h->now_us;
         for (unsigned k = 0; k < 3; k++)
-            hand_refuse(h, accept + k, (struct ballot){refused_us, 1});
+            hand_refuse(h, accept + k, (struct ballot){refused_us, 1, 0});
         while (h->n_calls == accept + 3 && !o.done)
             hand_run_until(h, h->now_us + 100);
         assert_false(o.done);
@@ -539,7 +539,7 @@ static void a_refusal_does_not_end_a_large_value_that_others_are_still_storing(v
     assert_non_null(client_write(h->client, &args, on_write, &o));
     for (unsigned i = 0; i < 3; i++)
         hand_say(h, i, ANS_PROMISE);
-    hand_refuse(h, 3, (struct ballot){START_US, 9});
+    hand_refuse(h, 3, (struct ballot){START_US, 9, 0});
     hand_run_until(h, START_US + HEALTH_SLOW_MIN_US);
     assert_int_equal(h->n_calls, 6);
     hand_say(h, 4, ANS_ACCEPTED);
@@ -571,7 +571,7 @@ static void a_large_value_that_one_has_refused_is_sent_again_if_another_is_down(
     for (unsigned i = 0; i < 3; i++)
         hand_say(h, i, ANS_PROMISE);
     hand_run(h); /* the checksums are computed in steps */
-    hand_refuse(h, 3, (struct ballot){START_US, 9});
+    hand_refuse(h, 3, (struct ballot){START_US, 9, 0});
     hand_say(h, 4, ANS_ACCEPTED);
     hand_run_until(h, START_US + HEALTH_PROBE_US);
     health_failed(h->health, h->calls[5]->node, h->now_us, -ETIMEDOUT);

@@ -129,8 +129,8 @@ static void the_second_tries_again_when_others_wrote_its_key_meanwhile(void **st
 
     prepare_both(h, &b);
     majority_says(h, 3, MSG_ACCEPT, "new", ANS_ACCEPTED);
-    hand_refuse(h, 9, (struct ballot){HAND_START_US + 5000, 9});
-    hand_refuse(h, 10, (struct ballot){HAND_START_US + 5000, 9});
+    hand_refuse(h, 9, (struct ballot){HAND_START_US + 5000, 9, 0});
+    hand_refuse(h, 10, (struct ballot){HAND_START_US + 5000, 9, 0});
     hand_run_until(h, HAND_START_US + 1000 * TIMEOUT_MS / 2);
     majority_says(h, 12, MSG_PREPARE, "old", ANS_PROMISE);
     assert_int_equal(b.of[1].n_edits, 2);
