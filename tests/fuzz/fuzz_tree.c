@@ -158,6 +158,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         step(&r, (enum what)input_pick(&in, N_WHATS));
 
     in.len = 0; /* all further messages get through */
+    /* A lost message holds up its successors until it counts as slow: a whole timeout here. */
+    net_drain(&r.net);
     r.must_work = !r.net.lies;
     step(&r, READ);
     for (unsigned i = 0; i < 4; i++)

@@ -340,6 +340,12 @@ void net_run(struct net *n, const bool *done, uint64_t until_us)
     }
 }
 
+void net_drain(struct net *n)
+{
+    while (!list_empty(&n->flights))
+        net_step(n);
+}
+
 /* --- making and ending ------------------------------------------------------------------------ */
 
 static const char cluster[] =
@@ -389,8 +395,7 @@ void net_upgrade(struct net *n)
 void net_fini(struct net *n)
 {
     client_stop_background(n->client);
-    while (!list_empty(&n->flights))
-        net_step(n);
+    net_drain(n);
     client_free(n->client);
     health_free(n->health);
     for (unsigned i = 0; i < NET_NODES; i++) {

@@ -44,6 +44,7 @@ void net_upgrade(struct net *n); /* moves all nodes to format 2 */
 void net_fini(struct net *n);
 /* Goes from event to event until *done. Fails after until_us, or after too many steps. */
 void net_run(struct net *n, const bool *done, uint64_t until_us);
+void net_drain(struct net *n); /* runs until every call has ended */
 /* Has one node handle a request at once, and appends its answer. */
 void net_serve(struct net *n, unsigned node, struct span head, struct span body, struct buf *out);
 /* Stores a record on one node directly. */

@@ -588,10 +588,10 @@ static void impossible_requests_of_repair_are_refused(void **state)
     assert_int_equal(decode_resealed(&b, decode_request), -EBADMSG);
     buf_clear(&b);
     message_encode(&b, &w->requests[8]); /* HELLO: only answers say COFOUNDER */
-    assert_int_equal(decode_with(&b, b.len - 9, NODE_WHOLE, 1, decode_request), 0);
-    assert_int_equal(decode_with(&b, b.len - 9, NODE_ANNOUNCING, 1, decode_request), 0);
-    assert_int_equal(decode_with(&b, b.len - 9, NODE_COFOUNDER, 1, decode_request), -EBADMSG);
-    assert_int_equal(decode_with(&b, b.len - 9, NODE_ANNOUNCING + 1, 1, decode_request), -EBADMSG);
+    assert_int_equal(decode_with(&b, b.len - 13, NODE_WHOLE, 1, decode_request), 0);
+    assert_int_equal(decode_with(&b, b.len - 13, NODE_ANNOUNCING, 1, decode_request), 0);
+    assert_int_equal(decode_with(&b, b.len - 13, NODE_COFOUNDER, 1, decode_request), -EBADMSG);
+    assert_int_equal(decode_with(&b, b.len - 13, NODE_ANNOUNCING + 1, 1, decode_request), -EBADMSG);
     buf_fini(&b);
 }
 
