@@ -1,5 +1,6 @@
 /*
  * kvbench: PUT or GET of 100-byte values at a kvnode, or at etcd's JSON gateway, on loopback.
+ * At a kvnode also DELETE.
  *
  * Each thread has one persistent connection. It uses a plain socket because the client shares its
  * processors with the servers. A value holds its key's number, which GET checks.
@@ -124,6 +125,14 @@ static void op_kvnode(long index)
         call("GET", path, "", value);
 }
 
+static void op_delete(long index)
+{
+    char path[TEXT_CAP];
+
+    (void)snprintf(path, sizeof path, "/kv/%09ld", key_of(index));
+    call("DELETE", path, "", "");
+}
+
 /* Digits are valid base64: these keys decode to 9 bytes, and the values to 100. */
 static void op_etcd(long index)
 {
@@ -151,14 +160,19 @@ static bool choose(const char *arg, const char *first, const char *second)
 int main(int argc, char **argv)
 {
     const char *token = getenv("KVBENCH_TOKEN");
+    load_op *op;
 
     if (token != NULL)
         (void)snprintf(authorization, sizeof authorization, "Authorization: Bearer %s\r\n", token);
     if (argc != 8)
-        errx(2, "usage: kvbench kvnode|etcd PORT PUT|GET KEYS " LOAD_USAGE);
+        errx(2, "usage: kvbench kvnode|etcd PORT PUT|GET|DELETE KEYS " LOAD_USAGE);
     port = (uint16_t)load_number(argv[2], UINT16_MAX);
-    writing = choose(argv[3], "PUT", "GET");
+    op = choose(argv[1], "kvnode", "etcd") ? op_kvnode : op_etcd;
+    if (op == op_kvnode && strcmp(argv[3], "DELETE") == 0)
+        op = op_delete;
+    else
+        writing = choose(argv[3], "PUT", "GET");
     n_keys = load_number(argv[4], 1000000000);
-    load_run(argv + 5, open_connection, choose(argv[1], "kvnode", "etcd") ? op_kvnode : op_etcd);
+    load_run(argv + 5, open_connection, op);
     return 0;
 }

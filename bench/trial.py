@@ -75,10 +75,10 @@ class Trial:
         assert self.box.endpoint
         return self._load("kvbench", *self.box.endpoint, method, keys, connections, 10_000_000)
 
-    def fill(self, keys: int) -> None:
-        """Stores the keys that kvbench uses, however long that takes."""
+    def fill(self, keys: int, method: str = "PUT") -> None:
+        """Stores or deletes the keys that kvbench uses, however long that takes."""
         assert self.box.endpoint
-        self._load("kvbench", *self.box.endpoint, "PUT", keys, 16, keys, seconds=UNLIMITED_S)
+        self._load("kvbench", *self.box.endpoint, method, keys, 128, keys, seconds=UNLIMITED_S)
 
     def _load(self, program: str, *args: object, seconds: float | None = None) -> Load:
         limit_ms = round((seconds or self.sizes.seconds) * 1000)

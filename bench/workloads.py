@@ -12,7 +12,7 @@ from pathlib import Path
 
 from locks import locks
 from sandbox import Failure, run
-from systems import NODES, Feature
+from systems import NODES, Feature, fetch
 from trial import Group, Load, Sizes, Trial, reporting_failure
 
 PAGE = 4096
@@ -221,12 +221,25 @@ def disk(t: Trial) -> None:
 
 
 def keys(t: Trial) -> None:
+    def listing(_: int) -> None:
+        """What ls asks for, without the mount's cache."""
+        assert t.box.endpoint
+        page = fetch(t.box.endpoint[1], "/kv?delimiter=/")
+        expect(len(page["keys"]) >= len(names), "the listing")
+
+    names = [t.box.write(f"mnt/kept-{n:02}", "").name for n in range(100)]
+    t.time("list 100 keys", listing)
     for count in t.sizes.keys:
         t.fill(count)
-        for method in ("PUT", "GET"):
+        for method in ("GET", "PUT"):  # the other order would read what is cached
             load = t.kvbench(method, 8, count)
             t.record(f"{method}, 8 connections, {count:,} keys", "ops/s", load.rate)
         t.record(f"peak memory of a node, {count:,} keys", "MiB", peak_mib(t, "node"))
+    t.fill(count, "DELETE")
+    t.time(f"list 100 keys among {count:,} deleted ones, at once", listing, repeats=1)
+    time.sleep(t.sizes.quiet_s / 9)
+    t.time(f"the same, {t.sizes.quiet_s / 9:.0f} s later", listing)
+    expect(run("ls", t.box.mount).split() == names, "ls")
 
 
 def kvctl(t: Trial, *args: object) -> tuple[object, ...]:
