@@ -347,6 +347,13 @@ void follow_invalidate(struct follow *f)
     if (f->epoch != 0)
         f->epoch = ++f->last_epoch;
     pthread_mutex_unlock(&f->lock);
+    if (f->below_all != NULL)
+        f->below_all(f->below_arg);
+}
+
+void follow_invalidate_key(struct follow *f, struct span key)
+{
+    follow_wrote(f, key, BALLOT_NONE);
 }
 
 bool follow_is_live(struct follow *f)

@@ -57,6 +57,8 @@ void follow_set_kernel(struct follow *f, const struct follow_kernel *kernel);
 void follow_changed(void *arg, struct span key, struct ballot version, enum feed_kind kind);
 void follow_live(void *arg, bool live);
 void follow_invalidate(struct follow *f); /* drops all cached attributes and listings */
+/* Drops what a change of the key would; for a marker, also the directory's listing. */
+void follow_invalidate_key(struct follow *f, struct span key);
 bool follow_is_live(struct follow *f); /* as the feed said last */
 
 /* Call after this mount has written the key. version: none if the outcome is unknown. Any

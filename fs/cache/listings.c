@@ -157,6 +157,39 @@ bool listings_get(struct listings *l, const struct list_args *args, struct list_
     return there;
 }
 
+static bool page_covers(const struct page *p, struct span key)
+{
+    return span_cmp(buf_span(&p->start_after), key) < 0 &&
+           (!p->res.more || span_cmp(key, buf_span(&p->res.next)) <= 0);
+}
+
+static bool page_has(const struct page *p, struct span key)
+{
+    struct cursor c = cursor_of(buf_span(&p->res.entries));
+    struct entry e;
+    int order = -1;
+
+    while (order < 0 && entry_next(&c, &e) > 0)
+        order = span_cmp(e.prefix_len > 0 ? span_of(e.key.data, e.prefix_len) : e.key, key);
+    return order == 0;
+}
+
+bool listings_contradict(struct listings *l, struct span key, bool exists)
+{
+    struct span parent = span_of(key.data, key.len - 1);
+    const struct listing *d;
+    bool differs = false;
+
+    while (parent.len > 0 && parent.data[parent.len - 1] != '/')
+        parent.len--;
+    pthread_mutex_lock(&l->lock);
+    d = *place_locked(l, parent);
+    for (const struct page *p = d != NULL ? d->pages : NULL; p != NULL && !differs; p = p->next)
+        differs = page_covers(p, key) && page_has(p, key) != exists;
+    pthread_mutex_unlock(&l->lock);
+    return differs;
+}
+
 static struct page *page_new(const struct list_args *args, const struct list_result *res)
 {
     struct page *p = calloc(1, sizeof(*p));

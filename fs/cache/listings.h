@@ -28,5 +28,8 @@ bool listings_get(struct listings *l, const struct list_args *args, struct list_
  */
 void listings_put(struct listings *l, const struct list_args *args, const struct list_result *page,
                   const struct follow_mark *mark);
+/* True if a cached page of the parent directory disagrees on whether the key exists. A key that
+ * ends in '/' stands for a subdirectory. */
+bool listings_contradict(struct listings *l, struct span key, bool exists);
 
 #endif

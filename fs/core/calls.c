@@ -1,6 +1,10 @@
 /* calls.c - the core's calls of the cluster, which note the reason of a failure in who->why. */
 #include "fs/core/core.h"
 
+#include <errno.h>
+
+#include "fs/core/stale.h"
+
 struct ballot write_version(const struct write_result *res)
 {
     return res->rec_is == WRITE_SUPERSEDED ? BALLOT_NONE : res->rec.rec.version;
@@ -16,15 +20,24 @@ static int keep_reason(struct caller *who, int err, const struct err *why)
 int core_read(struct fs *fs, struct caller *who, const struct read_args *args,
               struct read_result *out)
 {
-    return keep_reason(who, cluster_read(fs->cluster, args, who->waiter, out), &out->why);
+    int err = cluster_read(fs->cluster, args, who->waiter, out);
+
+    stale_check_read(fs, args, out);
+    return keep_reason(who, err, &out->why);
+}
+
+/* True if a write failed on a record that the caller, and so perhaps the cache, did not expect. */
+static bool is_conflict(int err)
+{
+    return err == -EEXIST || err == -ENOENT || err == -ESTALE;
 }
 
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
 {
     if (res->err == 0)
         follow_wrote(fs->follow, key, write_version(res));
-    else if (!res->certain)
-        follow_wrote(fs->follow, key, BALLOT_NONE);
+    else if (!res->certain || is_conflict(res->err))
+        follow_invalidate_key(fs->follow, key);
 }
 
 static int wrote(struct fs *fs, struct caller *who, const struct write_args *args,

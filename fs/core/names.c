@@ -541,6 +541,7 @@ int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
     buf_fini(&position);
     if (err < 0)
         return err;
+    follow_invalidate_key(fs->follow, prefix); /* the cached listing may be older than this one */
     if (n == 0)
         return -ENOENT;
     return n > 1 || !marker ? -ENOTEMPTY : 0;

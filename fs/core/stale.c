@@ -1,0 +1,41 @@
+/* stale.c - invalidates what a quorum has contradicted, see stale.h. */
+#include "fs/core/stale.h"
+
+#include "common/base/limits.h"
+
+static bool has_cached_attributes(struct fs *fs, struct span key, enum inode_kind kind)
+{
+    struct inode *in = inode_find(fs->inodes, key, kind);
+    struct found found;
+    bool cached = in != NULL && follow_recall(fs->follow, in, &found);
+
+    inode_put(fs->inodes, in);
+    return cached;
+}
+
+static void check_name(struct fs *fs, struct span key, enum inode_kind kind, bool exists)
+{
+    /* Cached attributes came from the listing or were checked against it, which saves the scan. */
+    bool stale = has_cached_attributes(fs, key, kind)
+                     ? !exists
+                     : listings_contradict(fs->listings, key, exists);
+
+    if (stale)
+        follow_invalidate_key(fs->follow, key);
+}
+
+void stale_check_read(struct fs *fs, const struct read_args *args, const struct read_result *res)
+{
+    struct span key = args->key;
+    uint8_t prefix[KEY_LEN_MAX];
+
+    if (res->err < 0 || res->lone || !ballot_is_none(args->pin) || res->moved_to.len > 0 ||
+        key_is_internal(key) || prefix_is_marker(key))
+        return;
+    check_name(fs, key, INODE_FILE, record_is_live(&res->rec.rec));
+    if (args->peek && key.len < KEY_LEN_MAX) {
+        memcpy(prefix, key.data, key.len);
+        prefix[key.len] = '/';
+        check_name(fs, span_of(prefix, key.len + 1), INODE_DIR, res->has_child);
+    }
+}

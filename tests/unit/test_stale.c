@@ -1,0 +1,128 @@
+/* test_stale.c - what a mount shows while the change feed is live, but has not reported yet. */
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#include "tests/lib/mounts.h"
+
+static uint64_t dir, file; /* the inodes of d and d/old on mount a */
+
+static unsigned n_listed(struct mounted *m)
+{
+    struct fs_dirent e = {0};
+    struct dir_handle *d;
+    unsigned n = 0;
+
+    assert_int_equal(fs_opendir(m->fs, &m->root, dir, &d), 0);
+    while (fs_readdir(m->fs, &m->root, d, e.next_off, true, &e) > 0)
+        n += !e.dots;
+    fs_releasedir(m->fs, d);
+    return n;
+}
+
+static int look_up(struct mounted *m, const char *name)
+{
+    return fs_lookup(m->fs, &m->root, dir, name, &(struct fs_entry){0});
+}
+
+static int setup(void **state)
+{
+    struct fs_entry e;
+    struct world *w;
+
+    (void)mounts_setup(state);
+    w = *state;
+    fake_cluster_follow(w->cluster);
+    follow_live(fs_follow(w->a.fs), true);
+    assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, INODE_ROOT, "d", 0755, &e), 0);
+    dir = e.id;
+    fake_cluster_put(w->cluster, "d/old", "1");
+    fake_cluster_put(w->cluster, "d/sub/f", "1");
+    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir, "old", &e), 0);
+    file = e.id;
+    assert_int_equal(n_listed(&w->a), 2);
+    return 0;
+}
+
+static void lookups_that_agree_keep_the_listing(void **state)
+{
+    struct world *w = *state;
+
+    fake_cluster_put(w->cluster, "d/new", "");
+    assert_int_equal(look_up(&w->a, "old"), 0);
+    assert_int_equal(look_up(&w->a, "sub"), 0);
+    assert_int_equal(look_up(&w->a, "other"), -ENOENT);
+    assert_int_equal(n_listed(&w->a), 2);
+}
+
+static void listings_follow_lookups(void **state)
+{
+    struct world *w = *state;
+
+    fake_cluster_put(w->cluster, "d/new", "");
+    assert_int_equal(look_up(&w->a, "new"), 0);
+    assert_int_equal(n_listed(&w->a), 3);
+    fake_cluster_put(w->cluster, "d/tree/f", "");
+    assert_int_equal(look_up(&w->a, "tree"), 0);
+    assert_int_equal(n_listed(&w->a), 4);
+    fake_cluster_delete(w->cluster, "d/sub/f");
+    assert_int_equal(look_up(&w->a, "sub"), -ENOENT);
+    assert_int_equal(n_listed(&w->a), 3);
+}
+
+static void listings_follow_failed_changes(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+
+    fake_cluster_put(w->cluster, "d/new", "");
+    assert_int_equal(fs_rmdir(m->fs, &m->root, INODE_ROOT, "d"), -ENOTEMPTY);
+    assert_int_equal(n_listed(m), 3);
+    fake_cluster_put(w->cluster, "d/taken", "");
+    assert_int_equal(fs_symlink(m->fs, &m->root, "x", dir, "taken", &(struct fs_entry){0}),
+                     -EEXIST);
+    assert_int_equal(n_listed(m), 4);
+    fake_cluster_delete(w->cluster, "d/old");
+    assert_int_equal(fs_unlink(m->fs, &m->root, dir, "old"), -ENOENT);
+    assert_int_equal(n_listed(m), 3);
+}
+
+static void stat_and_listings_follow_a_failed_open(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct handle *h;
+    struct stat st;
+
+    fake_cluster_delete(w->cluster, "d/old");
+    assert_int_equal(fs_open(m->fs, &m->root, file, O_RDONLY, &h), -ESTALE);
+    assert_int_equal(fs_getattr(m->fs, &m->root, file, NULL, &st), -ESTALE);
+    assert_int_equal(n_listed(m), 1);
+}
+
+static void invalidation_for_a_lock_drops_listings(void **state)
+{
+    struct world *w = *state;
+
+    fake_cluster_put(w->cluster, "d/new", "");
+    follow_invalidate(fs_follow(w->a.fs));
+    assert_int_equal(n_listed(&w->a), 3);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, mounts_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(lookups_that_agree_keep_the_listing),
+        TEST(listings_follow_lookups),
+        TEST(listings_follow_failed_changes),
+        TEST(stat_and_listings_follow_a_failed_open),
+        TEST(invalidation_for_a_lock_drops_listings),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
