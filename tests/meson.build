@@ -41,7 +41,7 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   fields = entry.split(',')
   name = paths.stem(fields[0])
   suite = paths.parent(fields[0])
-  link_args = suite == 'sim' ? ['-Wl,--wrap=log_event'] : [] # defined in lib/sim.c
+  link_args = suite == 'sim' ? ['-Wl,--wrap=log_event'] : [] # defined in lib/sim_trace.c
   foreach i : range(2, fields.length())
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach

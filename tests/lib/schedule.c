@@ -34,8 +34,8 @@ static void draw_repair(const struct schedule *sc, struct rng *rng, uint32_t tim
     o->sync_us = sc->everysec ? PICK(rng, 1000, 30000, 300000) : 0;
     o->scrub_us = PICK(rng, 100000, 500000);
     o->repair_timeout_ms = PICK(rng, 300, 1000, 5000);
-    /* Must exceed the life of messages and operations; drop_early is a lie. */
-    o->tombstone_age_us = sc->drop_early ? 50000 : longest_us;
+    /* Must exceed the life of messages and operations. */
+    o->tombstone_age_us = longest_us;
 }
 
 static uint32_t draw_timeout_ms(const struct schedule *sc, struct rng *rng)

@@ -37,7 +37,6 @@ struct schedule {
     bool repair;         /* nodes repair, and all replicas must be equal in the end */
     bool everysec;       /* stores sync only now and then, so that a power loss loses something */
     enum schedule_shape shape;
-    bool drop_early; /* a lie: drops tombstones that late messages still need */
     size_t padding;  /* bytes, of each value */
     bool then;       /* each write follows one of another key */
     struct sim_lies lies;

@@ -8,18 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/log.h"
-
-/* Drops what nodes log, which says nothing new here. The linker puts this in place (--wrap). */
-void __wrap_log_event(enum log_level level, const char *event, const char *fmt, ...);
-
-void __wrap_log_event(enum log_level level, const char *event, const char *fmt, ...)
-{
-    (void)level;
-    (void)event;
-    (void)fmt;
-}
-
 #define DAY_US (24 * 3600 * 1000000ull)
 #define EPOCH_US (20000 * DAY_US) /* some day in 2024 */
 

@@ -104,9 +104,23 @@ struct sim_client;
 struct sim_node;
 struct sim_armed;
 
+/* SIM_HOLD: until sim_client_release(). SIM_RESET: the sender of the request gets an error. */
+enum sim_fate { SIM_DELIVER, SIM_HOLD, SIM_RESET };
+
+/* Lets a test watch and steer the network. */
+struct sim_tap {
+    /* Decides on a request, or the answer to it, as it is sent. */
+    enum sim_fate (*route)(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                           const struct message *m, bool is_answer);
+    /* If set, replaces sim_node_serve(). */
+    int (*serve)(struct sim_tap *tap, struct sim_node *n, const struct sim_client *from,
+                 struct span request, struct blob **out);
+};
+
 struct sim {
     struct sim_opts opts;
     struct sim_net net; /* as it is now */
+    struct sim_tap *tap; /* or NULL */
     struct rng rng;
     uint64_t now_us;
     uint64_t trace;         /* hash of all events */
@@ -166,6 +180,7 @@ struct sim_client {
     uint64_t *cut_to, *cut_from; /* by node: nothing gets through until then */
     struct list flights;         /* calls that have not ended */
     struct list packets;         /* under way, from it or to it */
+    unsigned n_held;             /* packets that the tap has ever held */
     struct timer probe;          /* in a client process only; nodes have a prober */
     struct list link;            /* in sim.buried */
 };
@@ -179,6 +194,8 @@ struct sim_client *sim_client_of_node(struct sim *s, unsigned node, uint32_t tim
  * it sent still arrive.
  */
 void sim_client_hang_up(struct sim_client *cl);
+/* Decides again on the packets that are held between the client and a node. */
+void sim_client_release(const struct sim_client *cl, unsigned node, enum sim_fate fate);
 /* Ends its process. The sim frees it later. */
 void sim_client_bury(struct sim_client *cl);
 void sim_client_free_buried(struct sim *s);
@@ -269,6 +286,13 @@ struct blob *sim_lies_after(struct sim_node *n, const struct sim_client *from, s
 /* A node found an old tombstone. True: the lie has dealt with it. */
 bool sim_lies_tombstone(struct sim_node *n, struct span key, struct ballot version);
 void sim_lies_free(struct sim *s);
+
+/* --- tracing (sim_trace.c) ------------------------------------------------------------------- */
+
+void sim_trace(const struct sim_node *n, const char *event);
+/* answer is NULL if the node gave none. */
+void sim_trace_exchange(const struct sim_node *n, const struct sim_client *from,
+                        struct span request, const struct blob *answer);
 
 /* --- all replicas (sim_check.c) -------------------------------------------------------------- */
 

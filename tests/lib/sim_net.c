@@ -15,6 +15,7 @@ struct flight {
     struct sim_client *from;
     unsigned node;
     struct call *call; /* NULL: has ended */
+    struct blob *request;
     struct timer deadline;
     struct list link; /* in from->flights while call is set */
     unsigned refs;    /* one for the call, one for each packet */
@@ -31,8 +32,10 @@ struct packet {
 
 static void flight_unref(struct flight *f)
 {
-    if (--f->refs == 0)
-        free(f);
+    if (--f->refs > 0)
+        return;
+    blob_unref(f->request);
+    free(f);
 }
 
 /* Takes over the reference to answer. */
@@ -72,6 +75,44 @@ static bool is_local(const struct flight *f)
     return f->from->node == f->node;
 }
 
+static enum sim_fate ask_tap(const struct flight *f, bool is_answer)
+{
+    struct sim_tap *tap = f->from->sim->tap;
+    struct message m;
+    size_t head_len;
+
+    if (tap == NULL ||
+        message_decode(span_of(f->request->data, f->request->len), &m, &head_len) < 0)
+        return SIM_DELIVER;
+    return tap->route(tap, f->from, f->node, &m, is_answer);
+}
+
+static void packet_route(struct packet *p, enum sim_fate fate, uint64_t delay_us)
+{
+    struct sim_client *cl = p->flight->from;
+
+    if (fate == SIM_RESET) {
+        blob_unref(p->bytes);
+        p->bytes = NULL;
+        p->is_answer = true;
+        p->err = -ECONNRESET;
+    }
+    if (fate == SIM_HOLD)
+        cl->n_held++;
+    else
+        sim_timer_set(cl->sim, &p->arrive, cl->sim->now_us + delay_us, NULL);
+}
+
+void sim_client_release(const struct sim_client *cl, unsigned node, enum sim_fate fate)
+{
+    for (struct list *at = cl->packets.next; at != &cl->packets; at = at->next) {
+        struct packet *p = container_of(at, struct packet, link);
+
+        if (p->arrive.slot == 0 && p->flight->node == node)
+            packet_route(p, fate, 0);
+    }
+}
+
 static void packet_send(struct flight *f, bool is_answer, int err, struct blob *bytes, bool late)
 {
     struct sim *s = f->from->sim;
@@ -88,7 +129,7 @@ static void packet_send(struct flight *f, bool is_answer, int err, struct blob *
     p->is_answer = is_answer;
     p->err = err;
     p->bytes = bytes != NULL ? blob_ref(bytes) : NULL;
-    sim_timer_set(s, &p->arrive, s->now_us + delay, NULL);
+    packet_route(p, ask_tap(f, is_answer), delay);
 }
 
 /* Returns a node that the ballot chooses; n_nodes: none. */
@@ -139,14 +180,19 @@ static void arrive_at_node(struct packet *p)
     struct flight *f = p->flight;
     struct sim *s = f->from->sim;
     struct sim_node *node = &s->nodes[f->node];
+    struct span request = span_of(p->bytes->data, p->bytes->len);
     struct blob *answer = NULL;
     int err;
 
     if (f->from->cut_to[f->node] > s->now_us)
         return;
-    err = node->replica == NULL
-              ? -ECONNREFUSED
-              : sim_node_serve(node, f->from, span_of(p->bytes->data, p->bytes->len), &answer);
+    if (node->replica == NULL)
+        err = -ECONNREFUSED;
+    else if (s->tap != NULL && s->tap->serve != NULL)
+        err = s->tap->serve(s->tap, node, f->from, request, &answer);
+    else
+        err = sim_node_serve(node, f->from, request, &answer);
+    sim_trace_exchange(node, f->from, request, answer);
     if (!is_local(f) &&
         rng_chance(&s->rng, s->net.lose / 4)) { /* the connection breaks, at an unknown moment */
         blob_unref(answer);
@@ -205,6 +251,7 @@ static void net_send(struct transport *t, struct call *call)
     f->from = cl;
     f->node = call->node;
     f->call = call;
+    f->request = bytes;
     f->refs = 1;
     f->deadline.fire = on_deadline;
     call->priv = f;
@@ -212,7 +259,6 @@ static void net_send(struct transport *t, struct call *call)
     sim_timer_set(cl->sim, &f->deadline, sim_deadline, cl);
     if (!cl->killed)
         post(f, false, 0, bytes);
-    blob_unref(bytes);
 }
 
 static void net_timer_set(struct transport *t, struct timer *timer, uint64_t due_us)

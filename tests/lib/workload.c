@@ -296,13 +296,12 @@ static enum history_kind draw_kind(struct workload_actor *a)
     return kind == HISTORY_CAS && !a->met[a->key].known ? HISTORY_READ : (enum history_kind)kind;
 }
 
-static void op_start(struct workload_actor *a)
+static void op_start(struct workload_actor *a, enum history_kind kind)
 {
     struct workload *w = a->w;
     struct client *c = a->cl->client;
-    enum history_kind kind = draw_kind(a);
-    bool want_value =
-        kind == HISTORY_APPEND || rng_chance(&w->sim->rng, kind == HISTORY_READ ? 750 : 250);
+    bool want_value = kind == HISTORY_APPEND || w->opts.n_ops == 0 ||
+                      rng_chance(&w->sim->rng, kind == HISTORY_READ ? 750 : 250);
     struct op *op;
 
     if (w->histories[a->key].n >= HISTORY_OPS_MAX - OPS_RESERVED) {
@@ -346,7 +345,18 @@ static void on_next(struct timer *t)
     }
     a->n_left--;
     a->key = (unsigned)rng_below(&a->w->sim->rng, a->w->opts.n_keys);
-    op_start(a);
+    op_start(a, draw_kind(a));
+}
+
+void workload_begin(struct workload *w, unsigned actor, enum history_kind kind)
+{
+    w->n_running++;
+    op_start(&w->actors[actor], kind);
+}
+
+bool workload_is_busy(const struct workload *w, unsigned actor)
+{
+    return w->actors[actor].op != NULL;
 }
 
 void workload_killed(struct workload *w, const struct sim_client *cl)

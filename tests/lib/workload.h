@@ -41,6 +41,9 @@ struct workload {
 
 /* Starts the clients, which belong to the sim, and the actors. */
 void workload_start(struct workload *w, struct sim *s, const struct workload_opts *opts);
+/* For scripts, whose n_ops is 0: has an idle actor start one operation on key 0. */
+void workload_begin(struct workload *w, unsigned actor, enum history_kind kind);
+bool workload_is_busy(const struct workload *w, unsigned actor);
 /* Steps the sim until every actor has finished. */
 void workload_finish(struct workload *w);
 /* This client was killed: what its actors were doing has an unknown outcome. */

@@ -3,8 +3,8 @@
  * cluster loses, doubles or invents writes, and the checks of the simulation notice.
  *
  * Rules for replicas and the network are broken in the sim (struct sim_lies), those for the client
- * and for repair by functions that the linker puts in place of the real ones. Each lie comes with
- * the kind of schedule that reveals it. Honest schedules of the same kind must all be good.
+ * and for repair by functions that the linker puts in place of the real ones. Random schedules
+ * reveal the crude lies. Each of the others has a script, which must pass without the lie.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,9 +14,9 @@
 
 #include <cmocka.h>
 
-#include "common/client/op.h"
 #include "node/replica/incarnations.h"
 #include "tests/lib/schedule.h"
+#include "tests/lib/script.h"
 
 /* --- what the linker replaces (--wrap) ------------------------------------------------------- */
 
@@ -28,74 +28,6 @@ unsigned __wrap_ring_majority(const struct ring *r);
 unsigned __wrap_ring_majority(const struct ring *r)
 {
     return minority_is_enough ? 1 : __real_ring_majority(r);
-}
-
-static bool recovery_copies; /* a recovering node takes the newest record of any one node */
-
-struct op *__real_client_read(struct client *c, const struct read_args *args, read_done_fn *done,
-                              void *arg);
-struct op *__wrap_client_read(struct client *c, const struct read_args *args, read_done_fn *done,
-                              void *arg);
-
-/* A copy that takes the place of a read. */
-struct copying {
-    read_done_fn *done;
-    void *arg;
-};
-
-static void copied(void *arg, struct ask_result *got)
-{
-    struct copying *c = arg;
-    struct read_result res = {.err = got->err, .why = got->why};
-
-    if (res.err == 0)
-        res.err = record_copy(&got->answer->record, &res.rec);
-    if (res.err == 0)
-        res.value = value_ref(got->value);
-    c->done(c->arg, &res);
-    read_result_fini(&res);
-    free(c);
-}
-
-/* The whole node with the newest record of the key, or SIM_NO_NODE. */
-static unsigned newest_at(struct sim *s, unsigned self, struct span key)
-{
-    const unsigned *replicas = ring_replicas(s->ring, key);
-    struct ballot top = BALLOT_NONE;
-    unsigned at = SIM_NO_NODE;
-
-    for (unsigned i = 0; i < ring_n_replicas(s->ring); i++) {
-        struct sim_node *n = &s->nodes[replicas[i]];
-        struct ballot version = sim_disk_version(n->disk, key);
-
-        if (replicas[i] == self || n->replica == NULL || sim_node_recovering(n) ||
-            ballot_cmp(version, top) <= 0)
-            continue;
-        at = replicas[i];
-        top = version;
-    }
-    return at;
-}
-
-struct op *__wrap_client_read(struct client *c, const struct read_args *args, read_done_fn *done,
-                              void *arg)
-{
-    struct sim_client *cl = container_of(c->opts.transport, struct sim_client, transport);
-    struct message m = {
-        .kind = MSG_READ, .flags = MSG_WANT_VALUE, .key = args->key, .length = READ_ALL};
-    struct ask_args ask = {.m = &m, .timeout_ms = args->timeout_ms};
-    struct copying *copying;
-
-    if (recovery_copies && cl->node != SIM_NO_NODE && ballot_is_none(args->pin) &&
-        sim_node_recovering(&cl->sim->nodes[cl->node])) {
-        ask.node = newest_at(cl->sim, cl->node, args->key);
-        if (ask.node != SIM_NO_NODE) {
-            copying = sim_alloc(sizeof *copying);
-            *copying = (struct copying){done, arg};
-            return client_ask(c, &ask, copied, copying);
-        }
-    }
-    return __real_client_read(c, args, done, arg);
 }
 
 static bool recovery_ignores_floors;
@@ -187,7 +119,7 @@ static unsigned first_caught(struct schedule sc, unsigned most)
 
         sc.seed++;
         schedule_run(&sc, nowhere, &r);
-        if (r.n_broken > 0 || (any_life_counts && r.n_superseded > 0))
+        if (r.n_broken > 0)
             caught = n;
     }
     fclose(nowhere);
@@ -198,7 +130,6 @@ static unsigned first_caught(struct schedule sc, unsigned most)
 static void assert_honest(struct schedule sc, unsigned count)
 {
     memset(&sc.lies, 0, sizeof sc.lies);
-    sc.drop_early = false;
     for (sc.seed = 1; sc.seed <= count; sc.seed++) {
         struct schedule_result r;
 
@@ -208,7 +139,6 @@ static void assert_honest(struct schedule sc, unsigned count)
 }
 
 #define HONEST_LEAST 20u
-#define HONEST_MOST 300u
 
 /* The lie in sc must be noticed within so many schedules. Honest ones must all be good. */
 static void assert_caught(struct schedule sc, unsigned within)
@@ -217,10 +147,7 @@ static void assert_caught(struct schedule sc, unsigned within)
 
     print_message("the first schedule that reveals it: %u (0: none)\n", caught);
     assert_true(caught > 0);
-    minority_is_enough = recovery_copies = recovery_ignores_floors = false;
-    any_life_counts = announced_are_given_up = false;
-    if (caught > HONEST_MOST)
-        caught = HONEST_MOST;
+    minority_is_enough = false;
     assert_honest(sc, schedule_count(caught > HONEST_LEAST ? caught : HONEST_LEAST));
 }
 
@@ -241,15 +168,6 @@ static struct schedule repairing(struct sim_lies lies, unsigned faults, enum sch
 
 /* --- rules for replicas and clients ---------------------------------------------------------- */
 
-static void promises_forgotten_at_a_restart_are_noticed(void **state)
-{
-    struct schedule sc = lying((struct sim_lies){.forget_floor = true}, CHAOS_CRASH_NODE);
-
-    (void)state;
-    sc.shape = SHAPE_LATE;
-    assert_caught(sc, 3000);
-}
-
 static void acknowledging_without_storing_is_noticed(void **state)
 {
     (void)state;
@@ -268,13 +186,6 @@ static void reporting_what_was_not_settled_is_noticed(void **state)
     assert_caught(lying((struct sim_lies){.ignore_settling = true}, CHAOS_WITHOUT_LOSS), 300);
 }
 
-static void leaving_a_write_of_one_s_own_unsettled_is_noticed(void **state)
-{
-    (void)state;
-    assert_caught(
-        repairing((struct sim_lies){.settle_lazily = true}, CHAOS_WITHOUT_LOSS, SHAPE_LATE), 3000);
-}
-
 static void not_knowing_one_s_own_write_again_is_noticed(void **state)
 {
     (void)state;
@@ -288,41 +199,7 @@ static void counting_a_minority_is_noticed(void **state)
     assert_caught(lying((struct sim_lies){0}, CHAOS_WITHOUT_LOSS), 300);
 }
 
-static void acknowledging_what_was_superseded_is_noticed(void **state)
-{
-    (void)state;
-    assert_caught(lying((struct sim_lies){.accept_superseded = true}, CHAOS_WITHOUT_LOSS), 3000);
-}
-
 /* --- rules for nodes that repair ------------------------------------------------------------- */
-
-static void voting_before_it_has_recovered_is_noticed(void **state)
-{
-    (void)state;
-    assert_caught(repairing((struct sim_lies){.vote_while_recovering = true},
-                            CHAOS_WIPE | CHAOS_CUT | CHAOS_CRASH_NODE, SHAPE_LATE),
-                  3000);
-}
-
-static void recovering_by_copies_of_what_one_node_has_is_noticed(void **state)
-{
-    struct schedule sc = repairing((struct sim_lies){0}, CHAOS_WIPE, SHAPE_LATE);
-
-    (void)state;
-    recovery_copies = true;
-    sc.seed = 2250; /* one in some thousand reveals it, and one comes soon after this seed */
-    assert_caught(sc, 3000);
-}
-
-static void recovering_without_the_floors_of_others_is_noticed(void **state)
-{
-    struct schedule sc = repairing((struct sim_lies){0}, CHAOS_WIPE, SHAPE_LATE);
-
-    (void)state;
-    recovery_ignores_floors = true;
-    sc.seed = 2655; /* as above */
-    assert_caught(sc, 3000);
-}
 
 static void taking_damage_for_absence_is_noticed(void **state)
 {
@@ -330,34 +207,6 @@ static void taking_damage_for_absence_is_noticed(void **state)
     assert_caught(repairing((struct sim_lies){.hide_damage = true}, CHAOS_DAMAGE | CHAOS_CRASH_NODE,
                             SHAPE_LATE),
                   300);
-}
-
-static void counting_answers_of_a_life_that_is_over_is_noticed(void **state)
-{
-    struct schedule sc =
-        repairing((struct sim_lies){.hide_incarnations = true}, CHAOS_WIPE, SHAPE_LATE);
-
-    (void)state;
-    sc.seed = 380; /* one in some hundred reveals it */
-    assert_caught(sc, 3000);
-}
-
-static void taking_every_life_for_one_that_votes_is_noticed(void **state)
-{
-    struct schedule sc = repairing((struct sim_lies){0},
-                                   CHAOS_WIPE | CHAOS_SET_CLOCK | CHAOS_CRASH_NODE, SHAPE_LIVES);
-
-    (void)state;
-    any_life_counts = true;
-    sc.seed = 950; /* one in two hundred reveals it */
-    assert_caught(sc, 3000);
-}
-
-static void giving_up_a_life_that_announced_is_noticed(void **state)
-{
-    (void)state;
-    announced_are_given_up = true;
-    assert_caught(repairing((struct sim_lies){0}, CHAOS_WIPE, SHAPE_LATE), 3000);
 }
 
 static void a_node_may_give_up_lives_at_once(void **state)
@@ -373,66 +222,267 @@ static void a_node_may_give_up_lives_at_once(void **state)
     impatient = false;
 }
 
-static void copies_that_ignore_promises_are_noticed(void **state)
-{
-    struct schedule sc =
-        repairing((struct sim_lies){.copy_blindly = true}, CHAOS_CRASH_NODE, SHAPE_LATE);
-
-    (void)state;
-    sc.seed = 580; /* one in some hundred reveals it */
-    assert_caught(sc, 3000);
-}
-
-static void dropping_a_tombstone_that_not_all_hold_is_noticed(void **state)
+static void writers_may_retry_around_a_drop(void **state)
 {
     (void)state;
-    assert_caught(repairing((struct sim_lies){.drop_some = true}, CHAOS_WITHOUT_LOSS, SHAPE_DROPS),
-                  3000);
+    assert_honest(repairing((struct sim_lies){0}, CHAOS_CUT, SHAPE_DEAF_WRITERS),
+                  schedule_count(100));
 }
 
-static void dropping_promises_with_a_tombstone_is_noticed(void **state)
+/* --- scripts --------------------------------------------------------------------------------- */
+
+static void promise_meets(struct script *sc, void (*fault)(struct script *sc, char node))
 {
-    struct schedule sc =
-        repairing((struct sim_lies){.drop_promises = true}, CHAOS_WITHOUT_LOSS, SHAPE_DROPS);
+    struct sim_client *low = script_prepare(sc, HISTORY_APPEND, "AB");
+    struct sim_client *high = script_prepare(sc, HISTORY_APPEND, "BC");
 
-    (void)state;
-    sc.seed = 5780; /* only one in a thousand or two reveals it */
-    assert_caught(sc, 3000);
+    fault(sc, 'B');
+    script_await_voting(sc, 'B');
+    script_finish(sc, low, "AB");
+    script_finish(sc, high, "BC");
+    script_do(sc, HISTORY_READ, "BC");
 }
 
-static void dropping_a_tombstone_too_early_is_noticed(void **state)
+static void restart_after_a_promise(struct script *sc)
 {
-    struct schedule sc = repairing((struct sim_lies){0}, CHAOS_CUT, SHAPE_DEAF_WRITERS);
-
-    (void)state;
-    sc.drop_early = true;
-    sc.seed = 475; /* one in some hundred reveals it */
-    assert_caught(sc, 3000);
+    promise_meets(sc, script_restart);
 }
+
+static void lost_disk_after_a_promise(struct script *sc)
+{
+    promise_meets(sc, script_wipe);
+}
+
+static void lost_disk_after_a_write(struct script *sc)
+{
+    script_do(sc, HISTORY_SET, "AB");
+    script_wipe(sc, 'B');
+    script_await_voting(sc, 'B');
+    script_do(sc, HISTORY_READ, "BC");
+}
+
+static void lost_disk_during_a_prepare(struct script *sc)
+{
+    struct sim_client *low = script_client(sc), *high = script_client(sc);
+
+    script_rule(sc, (struct rule){.client = high, .to = "AC", .fate = SIM_HOLD});
+    script_begin(sc, high, HISTORY_APPEND);
+    script_wipe(sc, 'B');
+    script_await_voting(sc, 'B');
+    script_reach(sc, low, "AB");
+    script_begin(sc, low, HISTORY_APPEND);
+    script_finish(sc, low, "AB");
+    script_finish(sc, high, "BC");
+    script_do(sc, HISTORY_READ, "BC");
+}
+
+static void overtaken_write(struct script *sc)
+{
+    struct sim_client *slow = script_prepare(sc, HISTORY_APPEND, "ABC");
+
+    script_do(sc, HISTORY_APPEND, "ABC");
+    script_finish(sc, slow, "ABC");
+    script_do(sc, HISTORY_READ, "ABC");
+}
+
+static void condition_fails_on_the_retry(struct script *sc)
+{
+    struct sim_client *creator;
+
+    script_do(sc, HISTORY_SET, "ABC");
+    script_abandon(sc, script_prepare(sc, HISTORY_DELETE, "AB"), "A");
+    creator = script_prepare(sc, HISTORY_CREATE, "AB");
+    sim_client_release(creator, 0, SIM_DELIVER);
+    script_abandon(sc, script_prepare(sc, HISTORY_TOUCH, "BC"), "");
+    script_finish(sc, creator, "BC");
+    script_do(sc, HISTORY_READ, "AB");
+}
+
+/* Leaves a record on A alone, and returns a writer with a higher ballot that has not seen it. */
+static struct sim_client *beat_a_record(struct script *sc)
+{
+    script_abandon(sc, script_prepare(sc, HISTORY_APPEND, "AB"), "A");
+    return script_prepare(sc, HISTORY_APPEND, "BC");
+}
+
+static void read_around(struct script *sc, struct sim_client *writer)
+{
+    script_do(sc, HISTORY_READ, "AB");
+    script_abandon(sc, writer, "C");
+    script_do(sc, HISTORY_READ, "BC");
+}
+
+static void recovery_meets_a_beaten_record(struct script *sc)
+{
+    struct sim_client *writer = beat_a_record(sc);
+
+    script_wipe(sc, 'B');
+    script_await_voting(sc, 'B');
+    read_around(sc, writer);
+}
+
+static void on_repaired(void *arg, struct mend_result *res)
+{
+    (void)res;
+    *(bool *)arg = true;
+}
+
+static void repair_meets_a_beaten_record(struct script *sc)
+{
+    struct sim_client *writer = beat_a_record(sc);
+    struct mend_args args = {.key = sc->key, .timeout_ms = 1000};
+    bool done = false;
+
+    assert_non_null(client_mend(script_node(sc, 'A')->agent->client, &args, on_repaired, &done));
+    while (!done)
+        script_settle(sc);
+    read_around(sc, writer);
+}
+
+static void late_hello_of_a_lost_disk(struct script *sc)
+{
+    struct rule *mute = script_rule(sc, (struct rule){.from = "B", .fate = SIM_HOLD});
+    struct sim_node *b = script_node(sc, 'B');
+    struct sim_client *lost;
+
+    script_rule(sc, (struct rule){.from = "AC", .to = "B", .fate = SIM_RESET});
+    b->clock.wall_base += 10 * SCRIPT_TIMEOUT_US;
+    script_wipe(sc, 'B');
+    lost = b->agent;
+    sim_run(sc->sim, HEALTH_PROBE_US);
+    mute->fate = SIM_DELIVER;
+    b->clock.wall_base -= 5 * SCRIPT_TIMEOUT_US;
+    script_wipe(sc, 'B');
+    script_await_voting(sc, 'B');
+    sim_client_release(lost, 0, SIM_DELIVER);
+    sim_run(sc->sim, SCRIPT_TIMEOUT_US);
+}
+
+static void replica_misses_a_deletion(struct script *sc)
+{
+    script_rule(sc, (struct rule){.from = "AB", .to = "C", .fate = SIM_RESET});
+    script_do(sc, HISTORY_SET, "ABC");
+    script_do(sc, HISTORY_DELETE, "AB");
+    (void)script_await_drop(sc, 'B');
+    script_do(sc, HISTORY_READ, "BC");
+}
+
+static void replica_misses_a_drop(struct script *sc)
+{
+    struct sim_client *low = script_client(sc);
+
+    script_rule(sc, (struct rule){.to = "C", .kinds = KIND(DROP), .fate = SIM_RESET});
+    script_do(sc, HISTORY_SET, "ABC");
+    script_do(sc, HISTORY_DELETE, "ABC");
+    assert_true(script_await_drop(sc, 'B'));
+    sim_run(sc->sim, HEALTH_PROBE_US);
+    script_reach(sc, low, "AB");
+    script_begin(sc, low, HISTORY_SET);
+    script_finish(sc, low, "AB");
+    script_do(sc, HISTORY_READ, "BC");
+}
+
+static void retry_after_a_deletion(struct script *sc)
+{
+    struct sim_client *deaf = script_prepare(sc, HISTORY_CREATE, "ABC");
+
+    script_rule(sc, (struct rule){.client = deaf, .answers = true, .fate = SIM_HOLD});
+    for (unsigned i = 0; i < 3; i++)
+        sim_client_release(deaf, i, SIM_DELIVER);
+    script_settle(sc);
+    script_do(sc, HISTORY_DELETE, "ABC");
+    assert_true(script_await_drop(sc, 'A'));
+    for (unsigned i = 0; i < 3; i++)
+        sim_client_release(deaf, i, SIM_RESET);
+    script_finish(sc, deaf, "ABC");
+    script_do(sc, HISTORY_READ, "ABC");
+}
+
+/* C shows A's records to other nodes, so a recovery copies what only one node has. */
+static void echo_one_node(struct exchange *x)
+{
+    struct answer own;
+
+    exchange_serve(x, x->node);
+    own = x->answer;
+    if (x->node != script_node(x->script, 'C') || x->from->node == SIM_NO_NODE ||
+        (own.kind != ANS_KEYS && own.kind != ANS_STATE))
+        return;
+    x->request.deadline_ms = 0;
+    exchange_serve(x, script_node(x->script, 'A'));
+    x->answer.clock_ms = own.clock_ms;
+    x->answer.incarnation = own.incarnation;
+    x->answer.n_known = own.n_known;
+    x->answer.known = own.known;
+}
+
+struct planted {
+    void (*script)(struct script *sc);
+    /* One of these is the fault: */
+    struct sim_opts opts;
+    void (*lie)(struct exchange *x);
+    bool *flag;
+};
+
+static bool passes(struct planted p, uint64_t seed, FILE *out)
+{
+    struct script sc;
+    bool superseded;
+
+    p.opts.seed = seed;
+    p.opts.n_nodes = 3;
+    p.opts.slow_nodes = true;
+    if (p.flag != NULL)
+        *p.flag = true;
+    script_init(&sc, p.opts);
+    sc.lie = p.lie;
+    p.script(&sc);
+    if (p.flag != NULL)
+        *p.flag = false;
+    superseded = replica_superseded(script_node(&sc, 'B')->replica);
+    return script_fini(&sc, out) && !superseded;
+}
+
+static void only_the_fault_fails(void **state)
+{
+    const struct planted *p = *state;
+
+    for (unsigned i = 0; i < schedule_count(10); i++) {
+        uint64_t seed = schedule_first_seed(1) + i;
+
+        assert_true(passes((struct planted){.script = p->script}, seed, stderr));
+        assert_false(passes(*p, seed, NULL));
+    }
+}
+
+#define SCRIPTED(name, fault)                                                                      \
+    {#name " with " #fault, only_the_fault_fails, NULL, NULL,                                      \
+     &(struct planted){.script = name, fault}}
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(promises_forgotten_at_a_restart_are_noticed),
         cmocka_unit_test(acknowledging_without_storing_is_noticed),
         cmocka_unit_test(a_node_that_goes_on_without_its_disk_is_noticed),
         cmocka_unit_test(reporting_what_was_not_settled_is_noticed),
-        cmocka_unit_test(leaving_a_write_of_one_s_own_unsettled_is_noticed),
         cmocka_unit_test(not_knowing_one_s_own_write_again_is_noticed),
         cmocka_unit_test(counting_a_minority_is_noticed),
-        cmocka_unit_test(acknowledging_what_was_superseded_is_noticed),
-        cmocka_unit_test(voting_before_it_has_recovered_is_noticed),
-        cmocka_unit_test(recovering_by_copies_of_what_one_node_has_is_noticed),
-        cmocka_unit_test(recovering_without_the_floors_of_others_is_noticed),
         cmocka_unit_test(taking_damage_for_absence_is_noticed),
-        cmocka_unit_test(counting_answers_of_a_life_that_is_over_is_noticed),
-        cmocka_unit_test(taking_every_life_for_one_that_votes_is_noticed),
-        cmocka_unit_test(giving_up_a_life_that_announced_is_noticed),
         cmocka_unit_test(a_node_may_give_up_lives_at_once),
-        cmocka_unit_test(copies_that_ignore_promises_are_noticed),
-        cmocka_unit_test(dropping_a_tombstone_that_not_all_hold_is_noticed),
-        cmocka_unit_test(dropping_promises_with_a_tombstone_is_noticed),
-        cmocka_unit_test(dropping_a_tombstone_too_early_is_noticed),
+        cmocka_unit_test(writers_may_retry_around_a_drop),
+        SCRIPTED(restart_after_a_promise, .opts.lies.forget_floor = true),
+        SCRIPTED(lost_disk_after_a_promise, .flag = &recovery_ignores_floors),
+        SCRIPTED(lost_disk_after_a_write, .opts.lies.vote_while_recovering = true),
+        SCRIPTED(lost_disk_during_a_prepare, .opts.lies.hide_incarnations = true),
+        SCRIPTED(lost_disk_during_a_prepare, .flag = &announced_are_given_up),
+        SCRIPTED(overtaken_write, .opts.lies.accept_superseded = true),
+        SCRIPTED(condition_fails_on_the_retry, .opts.lies.settle_lazily = true),
+        SCRIPTED(recovery_meets_a_beaten_record, .lie = echo_one_node),
+        SCRIPTED(repair_meets_a_beaten_record, .opts.lies.copy_blindly = true),
+        SCRIPTED(late_hello_of_a_lost_disk, .flag = &any_life_counts),
+        SCRIPTED(replica_misses_a_deletion, .opts.lies.drop_some = true),
+        SCRIPTED(replica_misses_a_drop, .opts.lies.drop_promises = true),
+        SCRIPTED(retry_after_a_deletion, .opts.tombstone_age_us = 50000),
     };
 
     if (argc > 1)
