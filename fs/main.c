@@ -453,6 +453,7 @@ static int make_core(struct program *p)
         .cluster = p->cluster,
         .subdir = buf_span(&p->opts.subdir),
         .read_one = p->opts.read_one,
+        .nocto = p->opts.nocto,
         .writeback = {.delay_ms = p->opts.writeback_ms,
                       .timeout_ms = p->opts.timeout_ms,
                       .in_place = p->opts.overwrite_in_place},

@@ -41,6 +41,7 @@ const char options_usage[] =
     "  -o writeback=S        seconds within which written data is stored in the background (1)\n"
     "  -o overwrite=atomic|inplace  a truncating overwrite is published by its first fsync or\n"
     "                        close; or it is written back like any other change\n"
+    "  -o nocto              opening a cached file for reading trusts the change feed\n"
     "  -o local_lock         flock and fcntl locks hold only within this mount\n"
     "  -o lock_lease=S       seconds after which a silent mount can lose its locks\n"
     "                        (3 x timeout, at least 15)\n"
@@ -236,6 +237,8 @@ static const struct option_kind {
     {"timeout", set_timeout, false, true},
     {"writeback", set_writeback, false, true},
     {"lock_lease", set_lock_lease, false, true},
+    {"cto", NULL, false, false},
+    {"nocto", NULL, false, false},
     {"local_lock", NULL, false, false},
     {"nolocal_lock", NULL, false, false},
     {"overwrite", set_overwrite, false, true},
@@ -362,6 +365,7 @@ static int parse_option(struct options *o, char *text, struct err *err)
             return pass_value(o, text, value, err);
         set_toggle(&o->sync, text, "sync", "async");
         set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
+        set_toggle(&o->nocto, text, "nocto", "cto");
         set_toggle(&o->noatime, text, "noatime", "atime");
         set_toggle(&o->nosymfollow, text, "nosymfollow", "symfollow");
         if (kinds[i].pass)

@@ -13,6 +13,7 @@
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
 #include "fs/cache/looked.h"
+#include "fs/cache/value_cache.h"
 
 struct read_cache;
 struct dirtimes;
@@ -23,6 +24,7 @@ struct fs {
     struct inode_table *inodes;
     struct follow *follow;
     struct listings *listings;
+    struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     bool read_one; /* see fs_opts */

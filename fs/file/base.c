@@ -124,6 +124,16 @@ static bool recall(struct fs *fs, struct caller *who, struct inode *in, unsigned
     return known;
 }
 
+/* Finds the contents of the version that the change feed vouches for. */
+static bool recall_value(struct fs *fs, struct inode *in, struct base *out)
+{
+    struct found cached;
+
+    if (!inode_is_gone(fs->inodes, in) && follow_recall(fs->follow, in, &cached))
+        out->snapshot = value_cache_get(fs->values, in->id, cached.version, &out->found);
+    return out->snapshot != NULL;
+}
+
 /* Reads the version args->pin, which takes one replica, or else the current one. */
 static int read_record(struct fs *fs, struct caller *who, struct inode *in, struct read_args *args,
                        struct read_result *out)
@@ -191,6 +201,8 @@ static int find_current_locked(struct fs *fs, struct caller *who, struct file *f
     struct read_args args = {.from = flags & REFRESH_ONE ? READ_ONE : READ_MAJORITY};
     int err;
 
+    if ((flags & REFRESH_CACHED) && recall_value(fs, in, out))
+        return 0;
     args.want_value = (flags & REFRESH_VALUE) || file_users_locked(f).n_readers > 0;
     if ((flags & REFRESH_OPEN) && recall(fs, who, in, flags, &out->found)) {
         if (ballot_cmp(out->found.version, f->base.found.version) == 0)
@@ -210,6 +222,8 @@ static int find_current_locked(struct fs *fs, struct caller *who, struct file *f
         args.length = CHUNK_SIZE;
         err = read_base(fs, who, in, args, out);
     }
+    if (err == 0 && (flags & REFRESH_CACHED))
+        value_cache_put(fs->values, in->id, &out->found, out->snapshot);
     pthread_mutex_lock(&f->lock);
     return err;
 }
@@ -245,7 +259,7 @@ int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsig
     int err = try_refresh_locked(fs, who, f, flags);
 
     for (unsigned i = 1; err == -EAGAIN && i < REFRESH_TRIES_MAX; i++)
-        err = try_refresh_locked(fs, who, f, flags & ~(unsigned)REFRESH_OPEN);
+        err = try_refresh_locked(fs, who, f, flags & ~(unsigned)(REFRESH_OPEN | REFRESH_CACHED));
     return err == -EAGAIN ? -ESTALE : err;
 }
 

@@ -111,6 +111,7 @@ enum refresh_flags {
     REFRESH_AGAIN = 4,  /* however long ago that was */
     REFRESH_ONE = 8,    /* one replica may answer, or the attribute cache */
     REFRESH_FORCE = 16, /* take readers along to a new generation of the same file */
+    REFRESH_CACHED = 32, /* the value cache may answer */
 };
 /* Reads the current version and advances to it. Unlocks. Errors as file_catch_up(). */
 int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags);

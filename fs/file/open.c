@@ -22,6 +22,8 @@ static unsigned refresh_flags_locked(const struct fs *fs, const struct handle *h
         flags |= REFRESH_AGAIN;
     if (fs->read_one && !h->mode.write && file_users_locked(h->file).n_writers == 0)
         flags |= REFRESH_ONE;
+    if (fs->values != NULL && !h->mode.write)
+        flags |= REFRESH_CACHED;
     return flags;
 }
 

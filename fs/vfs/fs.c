@@ -40,13 +40,15 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         err = listings_new(fs->follow, LISTINGS_BYTES_MAX, &fs->listings);
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
-    if (fs->read_cache == NULL || fs->writeback == NULL)
+    fs->values = opts->nocto ? value_cache_new(VALUE_CACHE_BYTES_MAX) : NULL;
+    if (fs->read_cache == NULL || fs->writeback == NULL || (opts->nocto && fs->values == NULL))
         err = -ENOMEM;
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
     if (err < 0) {
         writeback_free(fs->writeback);
         read_cache_free(fs->read_cache);
+        value_cache_free(fs->values);
         listings_free(fs->listings);
         follow_free(fs->follow);
         inode_table_free(fs->inodes);
@@ -90,6 +92,7 @@ void fs_free(struct fs *fs)
     writeback_free(fs->writeback);
     read_cache_free(fs->read_cache);
     dirtimes_free(fs->dirtimes);
+    value_cache_free(fs->values);
     listings_free(fs->listings);
     follow_free(fs->follow);
     inode_table_free(fs->inodes);

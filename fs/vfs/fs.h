@@ -46,6 +46,7 @@ struct fs_opts {
      * at any replica that answers.
      */
     bool read_one;
+    bool nocto; /* an open for reading trusts the change feed */
     struct writeback_opts writeback;
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
