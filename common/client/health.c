@@ -10,56 +10,98 @@
 #define HEDGE_FACTOR 4u
 #define SLOW_FACTOR 8u
 
+struct row {
+    struct health_info info;
+    struct health_about about;
+};
+
+struct table {
+    pthread_mutex_t lock;        /* guards the rest */
+    const struct layout *layout; /* the one that rows is indexed by */
+    struct row *rows;
+    struct row spare; /* stands in for a number that has no row */
+};
+
 struct health {
-    unsigned n_nodes;
-    pthread_mutex_t *lock;      /* a pointer, so that a const health can be read */
-    struct health_info *nodes;  /* guarded by lock, like the next */
-    struct health_about *about; /* separate: nodes[i] is copied for every message */
+    struct membership *membership;
+    struct table *table;        /* a pointer, so that a const health can be read */
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
-    _Atomic uint64_t cluster; /* changed under lock, like the next */
-    bool pinned;
+    _Atomic uint64_t commonest_cluster; /* changed under the table's lock */
 };
 
-int health_new(unsigned n_nodes, struct health **out)
+static int table_follow(struct table *t, const struct layout *l)
+{
+    struct row *rows = calloc(l->n_nodes, sizeof(*rows));
+
+    if (rows == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (t->layout != NULL && layout_same_node(t->layout, l, i))
+            rows[i] = t->rows[i];
+        else
+            rows[i].info.up = true;
+    }
+    free(t->rows);
+    t->rows = rows;
+    t->layout = l;
+    return 0;
+}
+
+/* Locks the table, and returns the node's row, which is valid until unlock(). */
+static struct row *lock_row(const struct health *h, unsigned node)
+{
+    struct table *t = h->table;
+
+    pthread_mutex_lock(&t->lock);
+    if ((t->layout == health_layout(h) || table_follow(t, health_layout(h)) == 0) &&
+        node < t->layout->n_nodes)
+        return &t->rows[node];
+    t->spare = (struct row){.info.up = true};
+    return &t->spare;
+}
+
+static void unlock(const struct health *h)
+{
+    pthread_mutex_unlock(&h->table->lock);
+}
+
+int health_new(struct membership *membership, struct health **out)
 {
     struct health *h = calloc(1, sizeof(*h));
-    int err = -ENOMEM;
+    struct table *t = calloc(1, sizeof(*t));
 
-    if (h == NULL)
-        goto out;
-    h->n_nodes = n_nodes;
-    h->nodes = calloc(n_nodes, sizeof(*h->nodes));
-    h->about = calloc(n_nodes, sizeof(*h->about));
-    h->lock = malloc(sizeof(*h->lock));
-    if (h->nodes == NULL || h->about == NULL || h->lock == NULL)
-        goto out;
-    if (pthread_mutex_init(h->lock, NULL) != 0) {
-        free(h->lock);
-        h->lock = NULL;
-        goto out;
+    if (h == NULL || t == NULL || table_follow(t, membership_layout(membership)) < 0) {
+        free(t);
+        free(h);
+        return -ENOMEM;
     }
-    for (unsigned i = 0; i < n_nodes; i++)
-        h->nodes[i].up = true;
+    pthread_mutex_init(&t->lock, NULL);
+    h->membership = membership;
+    h->table = t;
     *out = h;
-    h = NULL;
-    err = 0;
-out:
-    health_free(h);
-    return err;
+    return 0;
 }
 
 void health_free(struct health *h)
 {
     if (h == NULL)
         return;
-    if (h->lock != NULL)
-        pthread_mutex_destroy(h->lock);
-    free(h->lock);
-    free(h->nodes);
-    free(h->about);
+    pthread_mutex_destroy(&h->table->lock);
+    free(h->table->rows);
+    free(h->table);
     free(h);
+}
+
+struct membership *health_membership(const struct health *h)
+{
+    return h->membership;
+}
+
+const struct layout *health_layout(const struct health *h)
+{
+    return membership_layout(h->membership);
 }
 
 void health_watch(struct health *h, health_changed_fn *changed, void *arg)
@@ -90,10 +132,9 @@ static void announce(struct health *h, unsigned node)
 void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t latency_us,
                      bool large, uint64_t node_clock_ms, uint64_t incarnation)
 {
-    struct health_info *n = &h->nodes[node];
+    struct health_info *n = &lock_row(h, node)->info;
     bool changed;
 
-    pthread_mutex_lock(h->lock);
     changed = set_locked(n, true, n->ailing, now_us);
     if (n->since_us == 0)
         n->since_us = now_us;
@@ -109,7 +150,7 @@ void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t 
     else if (!large)
         n->latency_us =
             (n->latency_us * (LATENCY_SHARE - 1) + latency_us + LATENCY_SHARE - 1) / LATENCY_SHARE;
-    pthread_mutex_unlock(h->lock);
+    unlock(h);
     if (changed)
         announce(h, node);
 }
@@ -123,10 +164,9 @@ static uint64_t slow_after_us(const struct health_info *n)
 
 static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
 {
-    struct health_info *n = &h->nodes[node];
+    struct health_info *n = &lock_row(h, node)->info;
     bool changed = false;
 
-    pthread_mutex_lock(h->lock);
     /* One call that hangs does not make the node dead, if it answers others. */
     if (err == -ETIMEDOUT && n->seen_us != 0 && now_us < n->seen_us + slow_after_us(n))
         goto out;
@@ -138,7 +178,7 @@ static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
     if (err == -ECONNREFUSED || err == -ECONNRESET)
         n->node_clock_ms = 0;
 out:
-    pthread_mutex_unlock(h->lock);
+    unlock(h);
     if (changed)
         announce(h, node);
 }
@@ -156,15 +196,14 @@ void health_slow(struct health *h, unsigned node, uint64_t now_us)
 void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t disk_total,
                   uint64_t n_keys, bool recovering)
 {
-    struct health_info *n = &h->nodes[node];
+    struct health_info *n = &lock_row(h, node)->info;
 
-    pthread_mutex_lock(h->lock);
     n->disk_free = disk_free;
     n->disk_total = disk_total;
     n->n_keys = n_keys;
     n->recovering = recovering;
     n->doubtful = false;
-    pthread_mutex_unlock(h->lock);
+    unlock(h);
 }
 
 /* The text came from another process, and goes into logs, terminals and JSON. */
@@ -180,39 +219,36 @@ static void keep_text(char *out, size_t cap, struct span text)
 void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_bytes,
                   struct span kind, struct span ailment)
 {
-    struct health_info *n = &h->nodes[node];
-    struct health_about *about = &h->about[node];
+    struct row *row = lock_row(h, node);
+    struct health_info *n = &row->info;
+    struct health_about *about = &row->about;
     bool changed;
 
-    pthread_mutex_lock(h->lock);
     n->n_bytes = n_bytes;
     keep_text(about->store, sizeof(about->store), kind);
     keep_text(about->ailment, sizeof(about->ailment), ailment);
     changed = set_locked(n, n->up, ailment.len > 0, now_us);
-    pthread_mutex_unlock(h->lock);
+    unlock(h);
     if (changed)
         announce(h, node);
 }
 
 void health_refused(struct health *h, unsigned node)
 {
-    pthread_mutex_lock(h->lock);
-    h->nodes[node].doubtful = true;
-    pthread_mutex_unlock(h->lock);
+    lock_row(h, node)->info.doubtful = true;
+    unlock(h);
 }
 
 void health_sent(struct health *h, unsigned node)
 {
-    pthread_mutex_lock(h->lock);
-    h->nodes[node].n_requests++;
-    pthread_mutex_unlock(h->lock);
+    lock_row(h, node)->info.n_requests++;
+    unlock(h);
 }
 
 void health_follow(struct health *h, unsigned node, uint64_t since_us)
 {
-    pthread_mutex_lock(h->lock);
-    h->nodes[node].followed_us = since_us;
-    pthread_mutex_unlock(h->lock);
+    lock_row(h, node)->info.followed_us = since_us;
+    unlock(h);
 }
 
 unsigned health_format(struct health *h)
@@ -222,25 +258,22 @@ unsigned health_format(struct health *h)
 
 uint64_t health_cluster(const struct health *h)
 {
-    return atomic_load(&h->cluster);
+    uint64_t fixed = membership_cluster(h->membership);
+
+    return fixed != 0 ? fixed : atomic_load(&h->commonest_cluster);
 }
 
 void health_pin_cluster(struct health *h, uint64_t cluster)
 {
-    if (cluster == 0)
-        return;
-    pthread_mutex_lock(h->lock);
-    h->pinned = true;
-    atomic_store(&h->cluster, cluster);
-    pthread_mutex_unlock(h->lock);
+    membership_pin(h->membership, cluster);
 }
 
 static unsigned count_members_locked(const struct health *h, uint64_t cluster)
 {
     unsigned n = 0;
 
-    for (unsigned i = 0; i < h->n_nodes && cluster != 0; i++)
-        n += h->nodes[i].cluster == cluster;
+    for (unsigned i = 0; i < h->table->layout->n_nodes && cluster != 0; i++)
+        n += h->table->rows[i].info.cluster == cluster;
     return n;
 }
 
@@ -250,8 +283,8 @@ static uint64_t commonest_cluster_locked(const struct health *h)
     uint64_t best = health_cluster(h);
     unsigned most = count_members_locked(h, best);
 
-    for (unsigned i = 0; i < h->n_nodes; i++) {
-        uint64_t id = h->nodes[i].cluster;
+    for (unsigned i = 0; i < h->table->layout->n_nodes; i++) {
+        uint64_t id = h->table->rows[i].info.cluster;
         unsigned n = id == best ? most : count_members_locked(h, id);
 
         if (n > most) {
@@ -262,31 +295,53 @@ static uint64_t commonest_cluster_locked(const struct health *h)
     return most > 0 ? best : 0;
 }
 
+static void elect_cluster_locked(struct health *h)
+{
+    uint64_t cluster = commonest_cluster_locked(h);
+    bool majority = count_members_locked(h, cluster) > h->table->layout->n_nodes / 2;
+
+    atomic_store(&h->commonest_cluster, cluster);
+    membership_vouch(h->membership, majority ? cluster : 0);
+}
+
+/* Answers may overtake each other, but the epoch of one store never goes back. */
+static void note_epoch(struct health_info *n, const struct answer *a)
+{
+    if (a->epoch > n->epoch || a->incarnation != n->cluster_incarnation) {
+        n->epoch = a->epoch;
+        n->phase_done = false;
+        n->progress = (struct phase_progress){0};
+    }
+    if (a->kind == ANS_HELLO && a->epoch == n->epoch) {
+        n->phase_done = a->phase_done;
+        n->progress = a->progress;
+    }
+}
+
 void health_note_frame(struct health *h, unsigned node, const struct answer *a)
 {
-    struct health_info *n = &h->nodes[node];
+    struct health_info *n = &lock_row(h, node)->info;
 
-    pthread_mutex_lock(h->lock);
     n->legacy = a->legacy && a->status != STATUS_FRAME_TOO_OLD;
+    note_epoch(n, a);
     /* A store never loses its id, so an answer without it was sent before the upgrade. */
     if (a->cluster != 0 || a->incarnation != n->cluster_incarnation) {
         bool changed = n->cluster != a->cluster;
 
         n->cluster = a->cluster;
         n->cluster_incarnation = a->incarnation;
-        if (changed && !h->pinned)
-            atomic_store(&h->cluster, commonest_cluster_locked(h));
+        if (changed && membership_cluster(h->membership) == 0)
+            elect_cluster_locked(h);
     }
-    pthread_mutex_unlock(h->lock);
+    unlock(h);
 }
 
 struct health_info health_get(const struct health *h, unsigned node)
 {
     struct health_info info;
 
-    pthread_mutex_lock(h->lock);
-    info = h->nodes[node];
-    pthread_mutex_unlock(h->lock);
+    info = lock_row(h, node)->info;
+    unlock(h);
     return info;
 }
 
@@ -294,9 +349,8 @@ struct health_about health_get_about(const struct health *h, unsigned node)
 {
     struct health_about about;
 
-    pthread_mutex_lock(h->lock);
-    about = h->about[node];
-    pthread_mutex_unlock(h->lock);
+    about = lock_row(h, node)->about;
+    unlock(h);
     return about;
 }
 
@@ -304,19 +358,17 @@ bool health_up(const struct health *h, unsigned node)
 {
     bool up;
 
-    pthread_mutex_lock(h->lock);
-    up = h->nodes[node].up;
-    pthread_mutex_unlock(h->lock);
+    up = lock_row(h, node)->info.up;
+    unlock(h);
     return up;
 }
 
 bool health_fit(const struct health *h, unsigned node)
 {
-    bool fit;
+    const struct health_info *n = &lock_row(h, node)->info;
+    bool fit = health_alive(n) && !n->recovering;
 
-    pthread_mutex_lock(h->lock);
-    fit = health_alive(&h->nodes[node]) && !h->nodes[node].recovering;
-    pthread_mutex_unlock(h->lock);
+    unlock(h);
     return fit;
 }
 

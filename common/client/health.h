@@ -11,6 +11,7 @@
 
 #include "common/base/buf.h"
 #include "common/proto/message.h"
+#include "common/ring/membership.h"
 
 struct health;
 
@@ -32,10 +33,20 @@ struct health_info {
     bool ailing;     /* its store does not work (health_get_about() tells why): asked last, too */
     bool doubtful;   /* it has failed a request since the last HELLO; the next one tells why */
     uint64_t followed_us; /* monotonic: the feed has followed it ever since (feed.h); 0: no */
+    uint32_t epoch;       /* of its layout, by its answers */
+    bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
+    struct phase_progress progress;
 };
 
-int health_new(unsigned n_nodes, struct health **out); /* all nodes start as up, never seen */
+/*
+ * Borrows the membership, and follows it. A node starts as up and never seen, and does so again
+ * when its id or address changes. 0 or -ENOMEM.
+ */
+int health_new(struct membership *membership, struct health **out);
 void health_free(struct health *h);
+struct membership *health_membership(const struct health *h);
+const struct layout *health_layout(const struct health *h); /* the newest */
+
 /* What a node says about itself, as text. */
 struct health_about {
     char store[32];    /* kind of its store; empty: not known yet */
@@ -93,7 +104,7 @@ unsigned health_format(struct health *h);
 uint64_t health_cluster(const struct health *h);
 /* Fixes the id, as a node does with that of its store. 0 changes nothing. */
 void health_pin_cluster(struct health *h, uint64_t cluster);
-/* Notes the frame and the cluster id of an answer. */
+/* Notes the frame, cluster id and epoch of an answer, and the progress in an ANS_HELLO. */
 void health_note_frame(struct health *h, unsigned node, const struct answer *a);
 
 bool health_up(const struct health *h, unsigned node);

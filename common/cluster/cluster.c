@@ -382,7 +382,13 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
         return -ENOMEM;
     for (unsigned i = 0; i < n_nodes; i++)
         c->akin[i] = c->logged_up[i] = true; /* as in a new health */
-    err = health_new(n_nodes, &c->health);
+    if (c->opts.membership == NULL) {
+        if (membership_new(c->opts.cfg->layout, &c->own_membership) < 0)
+            return -ENOMEM;
+        c->opts.membership = c->own_membership;
+        membership_pin(c->own_membership, c->opts.cfg->cluster_id);
+    }
+    err = health_new(c->opts.membership, &c->health);
     if (err < 0)
         return err;
     health_watch(c->health, on_health_changed, c);
@@ -530,6 +536,7 @@ void cluster_close(struct cluster *c)
     free(c->signs);
     free(c->logged_up);
     free(c->went_down_us);
+    membership_free(c->own_membership);
     free(c);
 }
 
@@ -546,6 +553,11 @@ uint64_t cluster_value_size_max(struct cluster *c)
         if (health_get(c->health, i).seen_us != 0 && health_fit(c->health, i))
             return cfg->flat_size_max;
     return cfg->max_value_size;
+}
+
+const struct layout *cluster_layout(const struct cluster *c)
+{
+    return health_layout(c->health);
 }
 
 const struct config *cluster_config(const struct cluster *c)

@@ -16,6 +16,7 @@ struct cluster;
 
 struct cluster_opts {
     const struct config *cfg; /* borrowed */
+    struct membership *membership; /* borrowed; NULL: its own, which starts from cfg */
     unsigned n_threads;       /* 0: a few, depending on the number of processors */
     struct workers *workers;  /* borrowed; for large answers (transport_http.h); may be NULL */
     const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */
@@ -47,6 +48,8 @@ struct health *cluster_health(struct cluster *c);
 /* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */
 bool cluster_is_read_only(struct cluster *c);
 const struct config *cluster_config(const struct cluster *c);
+/* Returns the newest layout. It stays valid until cluster_close(). */
+const struct layout *cluster_layout(const struct cluster *c);
 /* Returns the largest value that the cluster takes, as far as its format is known. */
 uint64_t cluster_value_size_max(struct cluster *c);
 /*

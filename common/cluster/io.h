@@ -51,6 +51,7 @@ struct sign {
 
 struct cluster {
     struct cluster_opts opts;
+    struct membership *own_membership; /* unless the caller gave one */
     struct health *health;
     struct tree_cache *cache;
     struct outcomes *outcomes;

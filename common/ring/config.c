@@ -7,7 +7,6 @@
  */
 #include "common/ring/config.h"
 
-#include <arpa/inet.h>
 #include <assert.h>
 #include <ctype.h>
 #include <errno.h>
@@ -20,19 +19,19 @@
 
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
+#include "common/ring/layout_draft.h"
 
 #define FILE_LEN_MAX (16u << 20) /* some 200,000 nodes */
 #define FIELD_LEN_MAX 64u        /* "nodes[123].addr" */
 #define SHOWN_LEN_MAX 80u        /* of a value in a message */
-#define HOST_LEN_MAX 253u        /* of a DNS name */
 
 static const char *const top_fields[] = {"nodes", "replication_factor", "virtual_nodes",
                                          "hash",  "max_value_size",     "query_plus",
-                                         "tls",   "auth"};
+                                         "tls",   "auth",               "cluster_id"};
 static const char *const tls_fields[] = {"ca_file", "mode"};
 static const char *const auth_fields[] = {"admin_sha256", "node_token_file", "token_file",
                                           "allow_anonymous"};
-static const char *const node_fields[] = {"id", "addr"};
+static const char *const node_fields[] = {"id", "addr", "zone", "weight"};
 
 #define N_ELEMENTS(a) (sizeof(a) / sizeof((a)[0]))
 
@@ -167,6 +166,21 @@ static int get_choice(json_t *top, const char *field, const char *usual, const c
     return 0;
 }
 
+/* Reads an optional string, borrowed from object. *out keeps its default if it is missing. */
+static int get_text(json_t *object, const char *field, const char **out, struct err *err)
+{
+    json_t *value = json_object_get(object, field);
+
+    if (value == NULL)
+        return 0;
+    if (!json_is_string(value))
+        return check_type(field, value, JSON_STRING, err);
+    if (json_string_length(value) == 0)
+        return err_set(err, -EINVAL, "%s: \"\" is empty", field);
+    *out = json_string_value(value);
+    return 0;
+}
+
 /* Reads a string that node i must have. *out borrows from node. */
 static int get_string(json_t *node, size_t i, const char *name, const char **out, struct err *err)
 {
@@ -183,121 +197,6 @@ static int get_string(json_t *node, size_t i, const char *name, const char **out
     if (json_string_length(value) == 0)
         return err_set(err, -EINVAL, "%s: \"\" is empty", field);
     *out = json_string_value(value);
-    return 0;
-}
-
-/* --- addresses -------------------------------------------------------------------------------- */
-
-static int parse_port(const char *s, uint16_t *out, struct err *err)
-{
-    unsigned long port = 0;
-
-    for (const char *p = s; *p != '\0'; p++) {
-        if (!isdigit((unsigned char)*p))
-            return err_set(err, -EINVAL, "port %s is not a number", s);
-        if (port <= UINT16_MAX)
-            port = port * 10 + (unsigned long)(*p - '0');
-    }
-    if (*s == '\0')
-        return err_set(err, -EINVAL, "no port behind the ':'");
-    if (port > UINT16_MAX)
-        return err_set(err, -EINVAL, "port %s is above %u", s, UINT16_MAX);
-    if (port == 0)
-        return err_set(err, -EINVAL, "port %s is below 1", s);
-    *out = (uint16_t)port;
-    return 0;
-}
-
-static bool is_host_byte(char c)
-{
-    return isalnum((unsigned char)c) || c == '.' || c == '-' || c == '_';
-}
-
-/*
- * Accepts a DNS name or an IPv4 address. What looks like an IPv4 address must be a valid one,
- * because resolvers disagree on "1.2.3" and "010.0.0.1".
- */
-static int check_host(const char *host, struct err *err)
-{
-    struct in_addr v4;
-
-    if (host[0] == '\0')
-        return err_set(err, -EINVAL, "no host before the ':'");
-    if (strlen(host) > HOST_LEN_MAX)
-        return err_set(err, -EINVAL, "host of %zu bytes is over %u", strlen(host), HOST_LEN_MAX);
-    if (strchr(host, ':') != NULL && strspn(host, "0123456789abcdefABCDEF:.") == strlen(host))
-        return err_set(err, -EINVAL, "an IPv6 address stands in brackets, as in [::1]:8081");
-    for (const char *p = host; *p != '\0'; p++) {
-        if (!is_host_byte(*p))
-            return err_set(err, -EINVAL,
-                           "host \"%s\" has a byte that is no letter, digit, '.', '-' or '_'",
-                           host);
-    }
-    if (strspn(host, "0123456789.") == strlen(host) && inet_pton(AF_INET, host, &v4) != 1)
-        return err_set(err, -EINVAL, "host %s is no IPv4 address", host);
-    return 0;
-}
-
-/* Accepts an IPv6 address, perhaps with a zone ("fe80::1%eth0"). */
-static int check_v6(const char *host, struct err *err)
-{
-    char addr[INET6_ADDRSTRLEN];
-    size_t len = strcspn(host, "%"), zone_len = strlen(host) - len;
-    struct in6_addr v6;
-
-    for (const char *p = host + len; *p != '\0'; p++) {
-        if (p != host + len && !is_host_byte(*p))
-            return err_set(
-                err, -EINVAL,
-                "host [%s] has a zone with a byte that is no letter, digit, '.', '-' or '_'", host);
-    }
-    if (len < sizeof(addr)) {
-        memcpy(addr, host, len);
-        addr[len] = '\0';
-        if (inet_pton(AF_INET6, addr, &v6) == 1 && zone_len != 1 && zone_len <= HOST_LEN_MAX)
-            return 0;
-    }
-    return err_set(err, -EINVAL, "host [%s] is no IPv6 address", host);
-}
-
-int config_check_host(const char *host, struct err *err)
-{
-    return strchr(host, ':') != NULL ? check_v6(host, err) : check_host(host, err);
-}
-
-int config_split_addr(const char *addr, char **host, uint16_t *port, struct err *err)
-{
-    const char *colon = strrchr(addr, ':');
-    bool bracketed = addr[0] == '[';
-    uint16_t port_found = 0;
-    char *copy;
-    int e;
-
-    if (strstr(addr, "://") != NULL)
-        return err_set(err, -EINVAL, "%s is a URL: write HOST:PORT, without \"%.*s://\"", addr,
-                       (int)strcspn(addr, ":"), addr);
-    if (bracketed) {
-        const char *end = strchr(addr, ']');
-
-        if (end == NULL || end[1] != ':')
-            return err_set(err, -EINVAL, "%s is not [IPV6]:PORT", addr);
-        colon = end + 1;
-    } else if (colon == NULL) {
-        return err_set(err, -EINVAL, "%s is not HOST:PORT", addr);
-    }
-    copy = bracketed ? strndup(addr + 1, (size_t)(colon - addr) - 2)
-                     : strndup(addr, (size_t)(colon - addr));
-    if (copy == NULL)
-        return -ENOMEM;
-    e = bracketed ? check_v6(copy, err) : check_host(copy, err);
-    if (e == 0)
-        e = parse_port(colon + 1, &port_found, err);
-    if (e < 0) {
-        free(copy);
-        return e;
-    }
-    *host = copy;
-    *port = port_found;
     return 0;
 }
 
@@ -323,16 +222,29 @@ static int remember(json_t *seen, const char *what, const char *name, size_t i, 
 /* Compares addresses in one spelling: letters in lower case, IPv6 in its shortest form. */
 static int remember_addr(json_t *seen, size_t i, const struct config_node *node, struct err *err)
 {
-    char host[HOST_LEN_MAX + INET6_ADDRSTRLEN + 1], name[sizeof(host) + 8];
-    struct in6_addr v6;
+    char name[17];
 
-    (void)snprintf(host, sizeof(host), "%s", node->host);
-    if (inet_pton(AF_INET6, host, &v6) == 1)
-        (void)inet_ntop(AF_INET6, &v6, host, sizeof(host));
-    (void)snprintf(name, sizeof(name), "%s %u", host, node->port);
-    for (char *p = name; *p != '\0'; p++)
-        *p = (char)tolower((unsigned char)*p);
+    (void)snprintf(name, sizeof(name), "%llx",
+                   (unsigned long long)address_hash(node->host, node->port));
     return remember(seen, "addr", name, i, node->addr, err);
+}
+
+static int get_placement(json_t *node, struct config_node *out, struct err *err)
+{
+    json_t *weight = json_object_get(node, "weight");
+    char shown[SHOWN_LEN_MAX];
+    const char *zone = NULL;
+    int e = get_text(node, "zone", &zone, err);
+
+    out->weight = RING_WEIGHT_ONE;
+    if (weight != NULL && ring_weight(json_number_value(weight), &out->weight) < 0)
+        return err_set(err, -EINVAL, "weight: %s is not " RING_WEIGHT_RANGE, show(weight, shown));
+    if (zone == NULL)
+        return e;
+    if (strlen(zone) > NODE_ID_LEN_MAX)
+        return err_set(err, -EINVAL, "zone: %zu bytes are over %u", strlen(zone), NODE_ID_LEN_MAX);
+    out->zone = strdup(zone);
+    return out->zone != NULL ? 0 : err_set(err, -ENOMEM, "zone: no memory");
 }
 
 static int get_node(json_t *value, size_t i, struct seen *seen, struct config_node *out,
@@ -364,6 +276,9 @@ static int get_node(json_t *value, size_t i, struct seen *seen, struct config_no
     e = config_split_addr(addr, &out->host, &out->port, err);
     if (e < 0)
         return err_wrap(err, e, "nodes[%zu].addr", i);
+    e = get_placement(value, out, err);
+    if (e < 0)
+        return err_wrap(err, e, "nodes[%zu]", i);
     e = remember(seen->ids, "id", id, i, id, err);
     return e < 0 ? e : remember_addr(seen->addrs, i, out, err);
 }
@@ -420,21 +335,6 @@ char *config_resolve_path(const char *beside, const char *path)
         out = NULL;
     free(cwd);
     return out;
-}
-
-/* Reads an optional string, borrowed from object. *out keeps its default if it is missing. */
-static int get_text(json_t *object, const char *field, const char **out, struct err *err)
-{
-    json_t *value = json_object_get(object, field);
-
-    if (value == NULL)
-        return 0;
-    if (!json_is_string(value))
-        return check_type(field, value, JSON_STRING, err);
-    if (json_string_length(value) == 0)
-        return err_set(err, -EINVAL, "%s: \"\" is empty", field);
-    *out = json_string_value(value);
-    return 0;
 }
 
 static int get_path(json_t *object, const char *field, const struct config *c, char **out,
@@ -528,21 +428,44 @@ static int get_section(json_t *top, const char *field,
 
 /* --- the whole file --------------------------------------------------------------------------- */
 
-static int make_ring(struct config *c, struct err *err)
+static int get_cluster_id(json_t *top, struct config *c, struct err *err)
 {
-    const char **ids = calloc(c->n_nodes, sizeof(*ids));
-    int e = -ENOMEM;
+    const char *hex = NULL;
+    char shown[SHOWN_LEN_MAX];
+    int e = get_text(top, "cluster_id", &hex, err);
 
-    for (unsigned i = 0; ids != NULL && i < c->n_nodes; i++)
-        ids[i] = c->nodes[i].id;
-    if (ids != NULL)
-        e = ring_new(ids, c->n_nodes, c->virtual_nodes, c->hash, c->replication_factor, &c->ring);
-    free(ids);
-    if (e < 0)
+    if (hex == NULL)
+        return e;
+    c->cluster_id = strtoull(hex, NULL, 16);
+    if (strlen(hex) != 16 || strspn(hex, "0123456789abcdefABCDEF") != 16 || c->cluster_id == 0)
+        return err_set(err, -EINVAL, "cluster_id: %s needs 16 hexadecimal digits, not all 0",
+                       show(json_object_get(top, "cluster_id"), shown));
+    return 0;
+}
+
+static int make_layout(struct config *c, struct err *err)
+{
+    struct member *members = calloc(c->n_nodes, sizeof(*members));
+    struct ring_node *nodes = calloc(c->n_nodes, sizeof(*nodes));
+    struct ring_spec spec = {nodes, c->n_nodes, c->virtual_nodes, c->hash, c->replication_factor};
+    struct layout_draft d = {.fields = {.n_nodes = c->n_nodes, .nodes = members}, .ring = &spec};
+    int e = members != NULL && nodes != NULL ? 0 : -ENOMEM;
+
+    for (unsigned i = 0; e == 0 && i < c->n_nodes; i++) {
+        members[i] = (struct member){.id = c->nodes[i].id, .addr = c->nodes[i].addr};
+        nodes[i] = (struct ring_node){c->nodes[i].id, c->nodes[i].zone, c->nodes[i].weight};
+    }
+    if (e == 0)
+        e = layout_build(&d, &c->layout, err);
+    if (e == 0)
+        c->ring = c->layout->ring;
+    free(members);
+    free(nodes);
+    if (e == -ENOMEM)
         return err_set(err, e,
                        "virtual_nodes: no memory for a ring of %u nodes with %u points each",
                        c->n_nodes, c->virtual_nodes);
-    return 0;
+    return e;
 }
 
 static int get_top(json_t *top, struct config *c, struct err *err)
@@ -567,6 +490,8 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     if (e == 0)
         e = get_integer(top, "max_value_size", 1, VALUE_SIZE_LIMIT, &size_max, err);
     if (e == 0)
+        e = get_cluster_id(top, c, err);
+    if (e == 0)
         e = get_section(top, "tls", get_tls, c, err);
     if (e == 0)
         e = get_section(top, "auth", get_auth, c, err);
@@ -577,7 +502,7 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     c->replication_factor = (unsigned)replication_factor;
     c->virtual_nodes = (unsigned)virtual_nodes;
     c->hash = mix ? RING_FNV1A_MIX : RING_FNV1A;
-    return make_ring(c, err);
+    return make_layout(c, err);
 }
 
 /* True if the token that ends at byte `end` is a closing bracket that follows a comma. */
@@ -709,9 +634,10 @@ void config_free(struct config *c)
         free(c->nodes[i].id);
         free(c->nodes[i].addr);
         free(c->nodes[i].host);
+        free(c->nodes[i].zone);
     }
     free(c->nodes);
-    ring_free(c->ring);
+    layout_free(c->layout);
     free(c->tls.ca_file);
     free(c->auth.node_token_file);
     free(c->auth.token_file);

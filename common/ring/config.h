@@ -6,13 +6,16 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/ring/ring.h"
+#include "common/ring/address.h"
+#include "common/ring/layout.h"
 
 struct config_node {
     char *id;
     char *addr; /* as written: HOST:PORT or [V6]:PORT */
     char *host; /* without brackets */
     uint16_t port;
+    char *zone;      /* NULL: none */
+    uint32_t weight; /* as in struct ring_node */
 };
 
 /* Processes in neighbouring modes work together, so a running cluster can step through them. */
@@ -36,8 +39,8 @@ struct config_auth {
 };
 
 /*
- * Immutable after config_load(). Nodes are sorted by id; their index here is the node index
- * everywhere (ring.h).
+ * Immutable after config_load(). Nodes are sorted by id; their index here is their number in epoch
+ * 0. Nodes and ring are only the starting point: the cluster may have changed since (membership.h).
  */
 struct config {
     char *path;
@@ -51,7 +54,9 @@ struct config {
     bool plus_is_space;     /* "query_plus": "space" */
     struct config_tls tls;
     struct config_auth auth;
-    struct ring *ring;
+    uint64_t cluster_id;     /* 0: not given, so empty nodes may found a cluster */
+    struct layout *layout;   /* of epoch 0 */
+    const struct ring *ring; /* of that layout */
 };
 
 /*
@@ -91,9 +96,5 @@ void config_ring_compare(const struct config *c, struct span theirs, struct err 
  */
 char *config_resolve_path(const char *beside, const char *path);
 const char *config_tls_mode_name(enum tls_mode mode); /* as in cluster.json, or "off" */
-/* Accepts a DNS name or an IP address, IPv6 without brackets. 0 or -EINVAL. */
-int config_check_host(const char *host, struct err *err);
-/* Splits HOST:PORT. *host is malloced. 0, -ENOMEM, or -EINVAL with the reason in err. */
-int config_split_addr(const char *addr, char **host, uint16_t *port, struct err *err);
 
 #endif

@@ -17,7 +17,9 @@
 
 /* The internal key whose value is the newest chosen layout. Absent in epoch 0. */
 #define LAYOUT_KEY span_of("\0layout", 7)
-#define LAYOUT_LEN_MAX (4u << 20) /* encoded */
+#define LAYOUT_LEN_MAX (8U << 20) /* encoded; enough for the most nodes with the longest names */
+#define LAYOUT_NODES_MAX 4096U    /* removed ones included */
+#define LAYOUT_FORMER_ADDRS_MAX 255U
 
 enum layout_phase {
     LAYOUT_STABLE,  /* each node has only its own keys, so tombstones may be dropped */
@@ -29,7 +31,7 @@ enum layout_phase {
 enum member_state {
     MEMBER_ACTIVE,
     MEMBER_JOINING, /* only in the target ring */
-    MEMBER_LEAVING, /* not in the target ring; in CLEANUP, not in the ring */
+    MEMBER_LEAVING, /* not in the target ring; from CLEANUP on, in no ring */
     MEMBER_REMOVED, /* nobody contacts it, and another node may have its id or address */
 };
 
@@ -38,6 +40,7 @@ struct member {
     const char *addr; /* HOST:PORT or [V6]:PORT */
     const char *host; /* without brackets */
     uint16_t port;
+    uint64_t addr_hash; /* address_hash() */
     const char *zone; /* NULL: none. In the target ring if there is one, as is the weight */
     double weight;
     enum member_state state;
@@ -54,6 +57,9 @@ struct layout {
     const struct ring *target; /* in JOINING and MOVING; else NULL */
     const struct ring *next;   /* the target in MOVING; else NULL */
     uint64_t copy_rate;        /* bytes a second that each node may copy in bulk; 0: the default */
+    /* addr_hash of the addresses that nodes have moved away from, to recognise stale files */
+    const uint64_t *former_addrs;
+    unsigned n_former_addrs;
 };
 
 void layout_free(struct layout *l); /* NULL is allowed */
@@ -61,11 +67,15 @@ void layout_encode(struct buf *out, const struct layout *l);
 /* The caller owns *out. 0, -ENOMEM, or -EBADMSG with the reason in why. */
 int layout_decode(struct span bytes, struct layout **out, struct err *why);
 const char *layout_phase_name(enum layout_phase phase);
+const char *member_state_name(enum member_state state);
 
 /* Returns the number of the member with this id, or -ENOENT. */
 int layout_find(const struct layout *l, const char *id);
 /* False for a removed node, and for a number beyond n_nodes. */
 bool layout_is_member(const struct layout *l, unsigned node);
+unsigned layout_n_members(const struct layout *l);
+/* True if both layouts have this number, with the same id and address. */
+bool layout_same_node(const struct layout *a, const struct layout *b, unsigned node);
 
 /* The rest is about `ring` and `next` together. */
 
@@ -73,6 +83,7 @@ bool layout_is_member(const struct layout *l, unsigned node);
 unsigned layout_replicas(const struct layout *l, struct span key, unsigned *nodes);
 unsigned layout_replicas_max(const struct layout *l);
 bool layout_is_replica(const struct layout *l, struct span key, unsigned node);
+bool layout_has_keys(const struct layout *l, unsigned node); /* it is in one of them */
 /* True if the nodes with answered[i] set are a majority of every replica set of each ring. */
 bool layout_covered(const struct layout *l, const bool *answered);
 /* False only if no key has both nodes among its replicas. */

@@ -26,6 +26,18 @@ const struct layout *membership_layout(const struct membership *m); /* takes no 
  */
 int membership_adopt(struct membership *m, struct span encoded);
 
+/*
+ * Which cluster is ours? The first of these that exists decides, so that one wrong address in a
+ * cluster.json never leads into another cluster:
+ *
+ *   1. the id of an adopted layout, or a pinned one: that of the node's store or of the file;
+ *   2. the id that a majority of the file's nodes vouch for in their answers;
+ *   3. any whose layout has, or once had, a majority of the file's addresses.
+ */
+uint64_t membership_cluster(const struct membership *m);       /* by 1; else 0 */
+void membership_pin(struct membership *m, uint64_t cluster);   /* 0 changes nothing */
+void membership_vouch(struct membership *m, uint64_t cluster); /* 0: there is no majority */
+
 struct membership_watcher {
     /* Called after each adoption, on its thread and under a lock: it may only wake a loop. */
     void (*changed)(struct membership_watcher *w);

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <limits.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,6 +17,9 @@
  *
  *        hash  0 ----A----B---A----C-----------B---- 2^64 -> 0
  *                       ^ key           replicas, in ring order: B A C
+ *
+ * With zones, the walk skips nodes whose zone has a replica already. If it finds too few, a second
+ * walk allows two in each zone, and so on.
  *
  * All of this is computed in advance: every point knows its list of replicas, so a lookup is one
  * binary search. Lists repeat (three nodes have only six), so each distinct list is stored once.
@@ -41,8 +45,11 @@ struct rows {
 };
 
 struct ring {
-    unsigned n_nodes, n_replicas;
-    enum ring_hash hash;
+    _Atomic unsigned refs;
+    struct ring_spec spec;
+    struct ring_node *nodes; /* of spec, followed by their strings */
+    unsigned n_members, n_replicas;
+    bool zoned, weighted;
     uint32_t n_points;
     struct point *points; /* by hash, ties by node */
     struct rows lists;    /* replicas in ring order */
@@ -124,6 +131,110 @@ static void rows_seal(struct rows *rows)
     rows->slots = NULL;
 }
 
+/* --- specs --------------------------------------------------------------------------------- */
+
+bool ring_spec_has(const struct ring_spec *spec, unsigned node)
+{
+    return node < spec->n_nodes && spec->nodes[node].id != NULL;
+}
+
+static uint64_t points_of(const struct ring_spec *spec, unsigned node)
+{
+    uint64_t scaled = (uint64_t)spec->virtual_nodes * spec->nodes[node].weight;
+
+    if (!ring_spec_has(spec, node))
+        return 0;
+    return scaled < RING_WEIGHT_ONE ? 1 : (scaled + RING_WEIGHT_ONE / 2) / RING_WEIGHT_ONE;
+}
+
+uint64_t ring_spec_points(const struct ring_spec *spec)
+{
+    uint64_t n = 0;
+
+    for (unsigned i = 0; i < spec->n_nodes; i++)
+        n += points_of(spec, i);
+    return n;
+}
+
+int ring_weight(double weight, uint32_t *out)
+{
+    double rounded = weight * RING_WEIGHT_ONE + 0.5;
+
+    if (!(rounded >= 1 && rounded < RING_WEIGHT_MAX + 1) ||
+        (double)(uint32_t)rounded / RING_WEIGHT_ONE != weight)
+        return -EINVAL;
+    *out = (uint32_t)rounded;
+    return 0;
+}
+
+const char *ring_hash_name(enum ring_hash hash)
+{
+    return hash == RING_FNV1A_MIX ? "fnv1a-mix" : "fnv1a";
+}
+
+static struct span text_of(const char *s)
+{
+    return span_str(s != NULL ? s : "");
+}
+
+static bool same_node(const struct ring_node *a, const struct ring_node *b)
+{
+    return strcmp(a->id, b->id) == 0 && a->weight == b->weight &&
+           span_eq(text_of(a->zone), text_of(b->zone));
+}
+
+bool ring_matches(const struct ring *r, const struct ring_spec *spec)
+{
+    for (unsigned i = 0; i < spec->n_nodes || i < r->spec.n_nodes; i++) {
+        if (ring_has(r, i) != ring_spec_has(spec, i) ||
+            (ring_has(r, i) && !same_node(&r->nodes[i], &spec->nodes[i])))
+            return false;
+    }
+    return r->spec.hash == spec->hash && r->spec.virtual_nodes == spec->virtual_nodes &&
+           r->spec.replication_factor == spec->replication_factor;
+}
+
+static const char *copy_text(char **room, const char *s)
+{
+    const char *copy = *room;
+
+    if (s == NULL)
+        return NULL;
+    *room = stpcpy(*room, s) + 1;
+    return copy;
+}
+
+static int copy_spec(struct ring *r, const struct ring_spec *spec)
+{
+    unsigned n = spec->n_nodes;
+    size_t size = 0;
+    char *room;
+
+    while (n > 0 && !ring_spec_has(spec, n - 1))
+        n--;
+    assert(n > 0 && spec->virtual_nodes > 0 && spec->replication_factor > 0);
+    for (unsigned i = 0; i < n; i++)
+        size += text_of(spec->nodes[i].id).len + text_of(spec->nodes[i].zone).len + 2;
+    r->nodes = calloc(1, n * sizeof(*r->nodes) + size);
+    if (r->nodes == NULL)
+        return -ENOMEM;
+    room = (char *)(r->nodes + n);
+    for (unsigned i = 0; i < n; i++) {
+        if (!ring_spec_has(spec, i))
+            continue;
+        r->nodes[i].id = copy_text(&room, spec->nodes[i].id);
+        r->nodes[i].zone = copy_text(&room, spec->nodes[i].zone);
+        r->nodes[i].weight = spec->nodes[i].weight;
+        r->zoned |= r->nodes[i].zone != NULL;
+        r->weighted |= r->nodes[i].weight != RING_WEIGHT_ONE;
+        r->n_members++;
+    }
+    r->spec = *spec;
+    r->spec.nodes = r->nodes;
+    r->spec.n_nodes = n;
+    return 0;
+}
+
 /* --- building ------------------------------------------------------------------------------ */
 
 static uint64_t place(enum ring_hash hash, struct span s)
@@ -142,19 +253,19 @@ static int point_cmp(const void *a, const void *b)
     return x->node < y->node ? -1 : x->node > y->node;
 }
 
-static int build_points(struct ring *r, const char *const *ids, unsigned virtual_nodes)
+static int build_points(struct ring *r)
 {
     struct buf name = {0};
     struct point *p = r->points;
     int err;
 
-    for (unsigned node = 0; node < r->n_nodes; node++) {
-        for (unsigned i = 0; i < virtual_nodes; i++, p++) {
+    for (unsigned node = 0; node < r->spec.n_nodes; node++) {
+        for (unsigned i = 0; i < points_of(&r->spec, node); i++, p++) {
             buf_clear(&name);
-            buf_addf(&name, "%s#%u", ids[node], i);
+            buf_addf(&name, "%s#%u", r->nodes[node].id, i);
             if (name.err != 0)
                 goto out;
-            p->hash = place(r->hash, buf_span(&name));
+            p->hash = place(r->spec.hash, buf_span(&name));
             p->node = node;
         }
     }
@@ -190,28 +301,56 @@ static int node_cmp(const void *a, const void *b)
     return *x < *y ? -1 : *x > *y;
 }
 
+/* Names each node's zone by the lowest node in it. */
+static void number_zones(const struct ring *r, unsigned *zones)
+{
+    for (unsigned i = 0; i < r->spec.n_nodes; i++) {
+        zones[i] = r->nodes[i].zone != NULL ? 0 : i;
+        while (!span_eq(text_of(r->nodes[zones[i]].zone), text_of(r->nodes[i].zone)))
+            zones[i]++;
+    }
+}
+
+/* Picks from all nodes in ring order the first of each zone, then the second of each, and so on. */
+static void spread(const struct ring *r, const unsigned *order, const unsigned *zones,
+                   unsigned *seen, unsigned *list)
+{
+    for (unsigned rank = 0, n = 0; n < r->n_replicas; rank++) {
+        memset(seen, 0, r->spec.n_nodes * sizeof(*seen));
+        for (unsigned i = 0; i < r->n_members && n < r->n_replicas; i++)
+            if (seen[zones[order[i]]]++ == rank)
+                list[n++] = order[i];
+    }
+}
+
 /*
- * The list of a point is its own node, followed by the next point's list without that node. So walk
- * backwards and move each node to the front. The last point builds on the list of the first one,
- * which an extra lap before the one that counts finds.
+ * The order at a point is its own node, followed by the next point's order without that node. So
+ * walk backwards and move each node to the front. The last point builds on the order of the first
+ * one, which an extra lap before the one that counts finds.
  */
 static int build_lists(struct ring *r)
 {
-    unsigned n = 0;
+    unsigned n = r->n_replicas, n_order = 0, cap = r->zoned ? r->n_members : n;
     uint32_t set;
-    unsigned *list = calloc(2 * (size_t)r->n_replicas, sizeof(*list)), *sorted;
-    int err = list != NULL ? 0 : -ENOMEM;
+    unsigned *order = calloc(r->spec.n_nodes, 5 * sizeof(*order)), *sorted, *zones, *seen, *list;
+    int err = order != NULL ? 0 : -ENOMEM;
 
     if (err != 0)
         goto out;
-    sorted = list + r->n_replicas;
+    sorted = order + r->spec.n_nodes;
+    zones = sorted + r->spec.n_nodes;
+    seen = zones + r->spec.n_nodes;
+    list = r->zoned ? seen + r->spec.n_nodes : order;
+    number_zones(r, zones);
     for (uint32_t i = r->n_points; i-- > 0;)
-        list_move_to_front(list, &n, r->n_replicas, r->points[i].node);
-    assert(n == r->n_replicas);
+        list_move_to_front(order, &n_order, cap, r->points[i].node);
+    assert(n_order == cap);
     for (uint32_t i = r->n_points; err == 0 && i-- > 0;) {
         uint32_t n_before = r->lists.n;
 
-        list_move_to_front(list, &n, r->n_replicas, r->points[i].node);
+        list_move_to_front(order, &n_order, cap, r->points[i].node);
+        if (r->zoned)
+            spread(r, order, zones, seen, list);
         err = rows_intern(&r->lists, list, &r->points[i].list);
         if (err != 0 || r->lists.n == n_before)
             continue;
@@ -222,7 +361,7 @@ static int build_lists(struct ring *r)
     rows_seal(&r->lists);
     rows_seal(&r->sets);
 out:
-    free(list);
+    free(order);
     return err;
 }
 
@@ -249,20 +388,24 @@ static void build_shares(struct ring *r)
 
 /*
  * The fingerprint is the hash of: u32 number of ids, u16 length and bytes of each, u32
- * virtual_nodes, u32 hash (0 fnv1a, 1 fnv1a-mix), u32 replication_factor.
+ * virtual_nodes, u32 hash (0 fnv1a, 1 fnv1a-mix), u32 replication_factor. A gap has an empty id.
+ * If any node has a zone or a weight, each node's u32 weight, u16 length and zone follow.
  */
-static int build_fingerprint(struct ring *r, const char *const *ids, unsigned virtual_nodes,
-                             unsigned replication_factor)
+static int build_fingerprint(struct ring *r)
 {
     struct buf b = {0};
     int err;
 
-    buf_u32(&b, r->n_nodes);
-    for (unsigned i = 0; i < r->n_nodes; i++)
-        buf_bytes16(&b, span_str(ids[i]));
-    buf_u32(&b, virtual_nodes);
-    buf_u32(&b, r->hash);
-    buf_u32(&b, replication_factor);
+    buf_u32(&b, r->spec.n_nodes);
+    for (unsigned i = 0; i < r->spec.n_nodes; i++)
+        buf_bytes16(&b, text_of(r->nodes[i].id));
+    buf_u32(&b, r->spec.virtual_nodes);
+    buf_u32(&b, r->spec.hash);
+    buf_u32(&b, r->spec.replication_factor);
+    for (unsigned i = 0; i < r->spec.n_nodes && (r->zoned || r->weighted); i++) {
+        buf_u32(&b, r->nodes[i].weight);
+        buf_bytes16(&b, text_of(r->nodes[i].zone));
+    }
     r->fingerprint = hash_xxh3(buf_span(&b));
     err = b.err;
     buf_fini(&b);
@@ -272,31 +415,42 @@ static int build_fingerprint(struct ring *r, const char *const *ids, unsigned vi
 int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes, enum ring_hash hash,
              unsigned replication_factor, struct ring **out)
 {
-    struct ring *r;
+    struct ring_node *nodes = calloc(n, sizeof(*nodes));
+    int err;
+
+    if (nodes == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < n; i++)
+        nodes[i] = (struct ring_node){.id = ids[i], .weight = RING_WEIGHT_ONE};
+    err = ring_build(&(struct ring_spec){nodes, n, virtual_nodes, hash, replication_factor}, out);
+    free(nodes);
+    return err;
+}
+
+int ring_build(const struct ring_spec *spec, struct ring **out)
+{
+    struct ring *r = calloc(1, sizeof(*r));
+    unsigned factor = spec->replication_factor;
     int err = -ENOMEM;
 
-    assert(n > 0 && virtual_nodes > 0 && replication_factor > 0);
-    for (unsigned i = 0; i < n; i++)
-        assert(ids[i][0] != '\0' && (i == 0 || strcmp(ids[i - 1], ids[i]) < 0));
-
-    r = calloc(1, sizeof(*r));
-    if (r == NULL || virtual_nodes > INT32_MAX / n)
+    if (r == NULL)
+        return err;
+    r->refs = 1;
+    if (ring_spec_points(spec) > INT32_MAX || copy_spec(r, spec) != 0)
         goto out;
-    r->n_nodes = n;
-    r->n_replicas = replication_factor < n ? replication_factor : n;
-    r->hash = hash;
-    r->n_points = n * virtual_nodes;
+    r->n_replicas = factor < r->n_members ? factor : r->n_members;
+    r->n_points = (uint32_t)ring_spec_points(spec);
     r->points = calloc(r->n_points, sizeof(*r->points));
-    r->shares = calloc(n, sizeof(*r->shares));
+    r->shares = calloc(r->spec.n_nodes, sizeof(*r->shares));
     if (r->points == NULL || r->shares == NULL)
         goto out;
     if (rows_init(&r->lists, r->n_replicas, r->n_points) != 0 ||
         rows_init(&r->sets, r->n_replicas, r->n_points) != 0)
         goto out;
-    if (build_points(r, ids, virtual_nodes) != 0 || build_lists(r) != 0)
+    if (build_points(r) != 0 || build_lists(r) != 0)
         goto out;
     build_shares(r);
-    err = build_fingerprint(r, ids, virtual_nodes, replication_factor);
+    err = build_fingerprint(r);
 out:
     if (err == 0)
         *out = r;
@@ -305,10 +459,17 @@ out:
     return err;
 }
 
+struct ring *ring_ref(struct ring *r)
+{
+    atomic_fetch_add(&r->refs, 1);
+    return r;
+}
+
 void ring_free(struct ring *r)
 {
-    if (r == NULL)
+    if (r == NULL || atomic_fetch_sub(&r->refs, 1) > 1)
         return;
+    free(r->nodes);
     rows_fini(&r->lists);
     rows_fini(&r->sets);
     free(r->points);
@@ -317,6 +478,36 @@ void ring_free(struct ring *r)
 }
 
 /* --- lookups ------------------------------------------------------------------------------- */
+
+const struct ring_spec *ring_spec(const struct ring *r)
+{
+    return &r->spec;
+}
+
+bool ring_has(const struct ring *r, unsigned node)
+{
+    return ring_spec_has(&r->spec, node);
+}
+
+enum ring_hash ring_hash(const struct ring *r)
+{
+    return r->spec.hash;
+}
+
+unsigned ring_virtual_nodes(const struct ring *r)
+{
+    return r->spec.virtual_nodes;
+}
+
+unsigned ring_replication_factor(const struct ring *r)
+{
+    return r->spec.replication_factor;
+}
+
+unsigned ring_n_members(const struct ring *r)
+{
+    return r->n_members;
+}
 
 unsigned ring_n_replicas(const struct ring *r)
 {
@@ -330,7 +521,7 @@ unsigned ring_majority(const struct ring *r)
 
 unsigned ring_n_nodes(const struct ring *r)
 {
-    return r->n_nodes;
+    return r->spec.n_nodes;
 }
 
 unsigned ring_n_points(const struct ring *r)
@@ -340,7 +531,7 @@ unsigned ring_n_points(const struct ring *r)
 
 const unsigned *ring_replicas(const struct ring *r, struct span key)
 {
-    return ring_replicas_at(r, place(r->hash, key));
+    return ring_replicas_at(r, place(r->spec.hash, key));
 }
 
 const unsigned *ring_replicas_at(const struct ring *r, uint64_t hash)
@@ -418,6 +609,5 @@ uint64_t ring_fingerprint(const struct ring *r)
 
 double ring_share(const struct ring *r, unsigned node)
 {
-    assert(node < r->n_nodes);
-    return r->shares[node];
+    return ring_has(r, node) ? r->shares[node] : 0;
 }

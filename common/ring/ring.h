@@ -3,8 +3,7 @@
  * Dynamo, 2007).
  *
  * A ring is immutable and uses no I/O, locks or clock: build it, share it between threads, free it.
- * A node is known by its index in the list of ids sorted by bytes. This index is the same on every
- * machine, whatever the order in the file.
+ * A node is known by its number (layout.h). A ring may leave numbers out.
  */
 #ifndef KVFS_COMMON_RING_RING_H
 #define KVFS_COMMON_RING_RING_H
@@ -20,19 +19,53 @@ enum ring_hash {
 
 struct ring;
 
+#define RING_WEIGHT_ONE 1000u
+#define RING_WEIGHT_MAX (100 * RING_WEIGHT_ONE)
+#define RING_WEIGHT_RANGE "a multiple of 0.001 between 0.001 and 100"
+
+struct ring_node {
+    const char *id;   /* NULL: the ring leaves this number out */
+    const char *zone; /* NULL: a zone of its own */
+    uint32_t weight;  /* in thousandths: scales virtual_nodes */
+};
+
+/* Everything that placement depends on. */
+struct ring_spec {
+    const struct ring_node *nodes; /* by number; at least one has an id */
+    unsigned n_nodes, virtual_nodes;
+    enum ring_hash hash;
+    unsigned replication_factor;
+};
+
+bool ring_spec_has(const struct ring_spec *spec, unsigned node);
+uint64_t ring_spec_points(const struct ring_spec *spec);
+int ring_weight(double weight, uint32_t *out); /* -EINVAL unless it is RING_WEIGHT_RANGE */
+const char *ring_hash_name(enum ring_hash hash); /* as in cluster.json */
+
+/* Builds a ring from a copy of spec. 0 or -ENOMEM; the caller owns *out. */
+int ring_build(const struct ring_spec *spec, struct ring **out);
 /*
- * Builds a ring. ids: n distinct, non-empty strings, sorted by bytes (asserted); not kept.
+ * The same without gaps, zones and weights. ids: n distinct, non-empty strings.
  * replication_factor is at least 1 and may exceed n: every key then has n replicas. 0 or -ENOMEM;
  * the caller owns *out.
  */
 int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes, enum ring_hash hash,
              unsigned replication_factor, struct ring **out);
+struct ring *ring_ref(struct ring *r); /* takes one more ring_free(); any thread */
 void ring_free(struct ring *r);
+
+const struct ring_spec *ring_spec(const struct ring *r);
+bool ring_matches(const struct ring *r, const struct ring_spec *spec);
+bool ring_has(const struct ring *r, unsigned node); /* any number is allowed */
+enum ring_hash ring_hash(const struct ring *r);
+unsigned ring_virtual_nodes(const struct ring *r);
+unsigned ring_replication_factor(const struct ring *r);
 
 /* Replicas of each key: min(replication_factor, nodes). */
 unsigned ring_n_replicas(const struct ring *r);
 unsigned ring_majority(const struct ring *r); /* ring_n_replicas / 2 + 1 */
-unsigned ring_n_nodes(const struct ring *r);
+unsigned ring_n_nodes(const struct ring *r);  /* its highest number + 1 */
+unsigned ring_n_members(const struct ring *r); /* the numbers that it has */
 unsigned ring_n_points(const struct ring *r);
 
 /*
@@ -60,8 +93,8 @@ const unsigned *ring_set(const struct ring *r, uint32_t i);
 bool ring_shares(const struct ring *r, unsigned a, unsigned b);
 
 /*
- * Identifies the placement: a hash of ids, virtual_nodes, hash and replication_factor. Rings with
- * equal fingerprints place every key alike.
+ * Identifies the placement: a hash of the spec. Rings with equal fingerprints
+ * place every key alike.
  */
 uint64_t ring_fingerprint(const struct ring *r);
 

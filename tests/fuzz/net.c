@@ -378,7 +378,8 @@ void net_init(struct net *n, struct input *in)
     list_init(&n->flights);
     for (unsigned i = 0; i < NET_NODES; i++)
         open_node(n, i);
-    CLAIM(health_new(NET_NODES, &n->health) == 0);
+    CLAIM(membership_new(cfg->layout, &n->membership) == 0);
+    CLAIM(health_new(n->membership, &n->health) == 0);
     opts.ring = cfg->ring;
     opts.transport = &n->transport;
     opts.health = n->health;
@@ -398,6 +399,7 @@ void net_fini(struct net *n)
     net_drain(n);
     client_free(n->client);
     health_free(n->health);
+    membership_free(n->membership);
     for (unsigned i = 0; i < NET_NODES; i++) {
         replica_close(n->replicas[i]);
         n->stores[i]->ops->close(n->stores[i]);

@@ -21,6 +21,7 @@ struct net {
     uint64_t now_us;
     struct input *in;
     struct config *cfg;
+    struct membership *membership;
     struct health *health;
     struct client *client;
     struct store *stores[NET_NODES];

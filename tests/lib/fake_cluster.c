@@ -25,6 +25,7 @@ struct waiter {
 struct cluster {
     pthread_mutex_t lock; /* all but `delayed`: a rename uses several threads */
     struct config *cfg;
+    struct membership *membership;
     struct health *health;
     struct item *items; /* in key order, with tombstones */
     size_t n, cap;
@@ -65,7 +66,8 @@ struct cluster *fake_cluster_new(uint64_t max_value_size)
              "\"max_value_size\":%llu}",
              (unsigned long long)max_value_size);
     assert(config_parse("fake.json", buf_span(&text), &c->cfg, &err) == 0);
-    assert(health_new(1, &c->health) == 0);
+    assert(membership_new(c->cfg->layout, &c->membership) == 0);
+    assert(health_new(c->membership, &c->health) == 0);
     buf_fini(&text);
     pthread_mutex_init(&c->lock, NULL);
     pthread_mutex_init(&c->delayed_lock, NULL);
@@ -84,6 +86,7 @@ void fake_cluster_free(struct cluster *c)
     free(c->items);
     config_free(c->cfg);
     health_free(c->health);
+    membership_free(c->membership);
     pthread_mutex_destroy(&c->delayed_lock);
     pthread_mutex_destroy(&c->lock);
     free(c);
@@ -340,6 +343,11 @@ void fake_cluster_after_read(struct cluster *c, void (*after)(void *arg), void *
 struct health *cluster_health(struct cluster *c)
 {
     return c->health;
+}
+
+const struct layout *cluster_layout(const struct cluster *c)
+{
+    return health_layout(c->health);
 }
 
 const struct config *cluster_config(const struct cluster *c)

@@ -124,7 +124,8 @@ void hand_init(struct hand *h, unsigned n_nodes, unsigned replication_factor, ui
     buf_addf(&json, "],\"replication_factor\":%u}", replication_factor);
     assert_int_equal(config_parse("test", buf_span(&json), &h->cfg, &err), 0);
     buf_fini(&json);
-    assert_int_equal(health_new(n_nodes, &h->health), 0);
+    assert_int_equal(membership_new(h->cfg->layout, &h->membership), 0);
+    assert_int_equal(health_new(h->membership, &h->health), 0);
     opts.ring = h->cfg->ring;
     opts.transport = &h->transport;
     opts.health = h->health;
@@ -139,6 +140,7 @@ void hand_fini(struct hand *h)
     client_stop_background(h->client);
     client_free(h->client);
     health_free(h->health);
+    membership_free(h->membership);
     config_free(h->cfg);
 }
 

@@ -18,6 +18,7 @@ struct hand {
     struct clock clock;
     uint64_t now_us;
     struct config *cfg;
+    struct membership *membership;
     struct health *health;
     struct client *client;
     struct call *calls[HAND_CALLS_MAX]; /* in the order sent; NULL: has ended */

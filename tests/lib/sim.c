@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/lib/layouts.h"
+
 #define DAY_US (24 * 3600 * 1000000ull)
 #define EPOCH_US (20000 * DAY_US) /* some day in 2024 */
 
@@ -155,16 +157,16 @@ static int make_ring(struct sim *s)
     unsigned n = s->opts.n_nodes;
     char(*names)[16] = sim_alloc(n * sizeof *names);
     const char **ids = sim_alloc(n * sizeof *ids);
-    int err;
 
     for (unsigned i = 0; i < n; i++) {
         snprintf(names[i], sizeof names[i], "node-%02u", i + 1);
         ids[i] = names[i];
     }
-    err = ring_new(ids, n, 20, RING_FNV1A_MIX, s->opts.replication_factor, &s->ring);
+    s->layout = test_layout(ids, n, 20, RING_FNV1A_MIX, s->opts.replication_factor);
+    s->ring = s->layout->ring;
     free(ids);
     free(names);
-    return err;
+    return 0;
 }
 
 /* Tells each node of the others, as if they had announced that they vote. */
@@ -242,6 +244,6 @@ void sim_free(struct sim *s)
     sim_client_free_buried(s);
     sim_lies_free(s);
     free(s->heap);
-    ring_free(s->ring);
+    layout_free(s->layout);
     free(s);
 }

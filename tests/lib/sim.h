@@ -126,7 +126,8 @@ struct sim {
     uint64_t trace;         /* hash of all events */
     struct sim_armed *heap; /* the timer of heap[i] has slot i + 1 */
     size_t n_armed, heap_cap;
-    struct ring *ring;
+    struct layout *layout;
+    const struct ring *ring;
     struct sim_node *nodes; /* opts.n_nodes */
     unsigned n_clients;
     struct sim_client **clients;
@@ -173,6 +174,7 @@ struct sim_client {
     unsigned node; /* the node that it is in, or SIM_NO_NODE */
     uint64_t proposer;
     struct sim_clock clock;
+    struct membership *membership;
     struct health *health;
     struct client *client;
     uint64_t thaw_us;            /* frozen until then, in the sim's time */

@@ -316,7 +316,9 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
     cl->cut_from = cl->cut_to + s->opts.n_nodes;
     sim_clock_init(&cl->clock, s);
     cl->transport = (struct transport){&net_ops, &cl->clock.clock};
-    err = health_new(s->opts.n_nodes, &cl->health);
+    err = membership_new(s->layout, &cl->membership);
+    assert(err == 0);
+    err = health_new(cl->membership, &cl->health);
     assert(err == 0);
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
@@ -378,6 +380,7 @@ static void process_end(struct sim_client *cl)
     sim_client_hang_up(cl);
     client_free(cl->client);
     health_free(cl->health);
+    membership_free(cl->membership);
 }
 
 static void remains_free(struct sim_client *cl)

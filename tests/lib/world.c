@@ -10,6 +10,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "tests/lib/layouts.h"
 
 #define CLUSTER_ID 7u
 
@@ -166,8 +167,10 @@ void world_open(struct world *w, unsigned n_nodes, unsigned format)
     log_open("world", LOG_LEVEL_WARN);
     *w = (struct world){.clock = {now_us, now_us}, .now_us = 1000000};
     w->transport = (struct transport){&ops, &w->clock};
-    assert_int_equal(ring_new(ids, n_nodes, 8, RING_FNV1A_MIX, 3, &w->ring), 0);
-    assert_int_equal(health_new(n_nodes, &w->health), 0);
+    w->layout = test_layout(ids, n_nodes, 8, RING_FNV1A_MIX, 3);
+    w->ring = w->layout->ring;
+    assert_int_equal(membership_new(w->layout, &w->membership), 0);
+    assert_int_equal(health_new(w->membership, &w->health), 0);
     for (unsigned i = 0; i < n_nodes; i++) {
         struct replica_opts ro = {.ring = w->ring, .self = i, .clock = &w->clock, .seed = i};
         struct world_node *node = &w->nodes[i];
@@ -193,9 +196,10 @@ void world_close(struct world *w)
         continue;
     client_free(w->client);
     health_free(w->health);
+    membership_free(w->membership);
     for (unsigned i = 0; i < ring_n_nodes(w->ring); i++) {
         replica_close(w->nodes[i].replica);
         w->nodes[i].store->ops->close(w->nodes[i].store);
     }
-    ring_free(w->ring);
+    layout_free(w->layout);
 }

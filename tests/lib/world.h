@@ -25,7 +25,9 @@ struct world {
     struct transport transport;
     struct clock clock;
     uint64_t now_us;
-    struct ring *ring;
+    struct layout *layout;
+    const struct ring *ring;
+    struct membership *membership;
     struct health *health;
     struct client *client;
     struct world_node nodes[WORLD_NODES_MAX];

@@ -8,11 +8,15 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/layouts.h"
+
 #define N_NODES 3
 
 /* --- fixture ---------------------------------------------------------------------------------- */
 
 struct world {
+    struct layout *layout;
+    struct membership *membership;
     struct health *h;
     unsigned n_changes, last_changed;
 };
@@ -30,7 +34,8 @@ static int setup(void **state)
     static struct world w;
 
     w = (struct world){0};
-    if (health_new(N_NODES, &w.h) < 0)
+    w.layout = test_layout((const char *[]){"a", "b", "c"}, N_NODES, 1, RING_FNV1A, 3);
+    if (membership_new(w.layout, &w.membership) < 0 || health_new(w.membership, &w.h) < 0)
         return -1;
     health_watch(w.h, on_changed, &w);
     *state = &w;
@@ -42,6 +47,8 @@ static int teardown(void **state)
     struct world *w = *state;
 
     health_free(w->h);
+    membership_free(w->membership);
+    layout_free(w->layout);
     return 0;
 }
 
@@ -309,10 +316,8 @@ static uint64_t cluster_after(struct health *h, unsigned node, uint64_t incarnat
 
 static void the_cluster_id_is_that_of_most_nodes_unless_pinned(void **state)
 {
-    struct health *h;
+    struct health *h = ((struct world *)*state)->h;
 
-    (void)state;
-    assert_int_equal(health_new(3, &h), 0);
     assert_int_equal(health_format(h), 1);
     assert_int_equal(cluster_after(h, 0, 1, 7), 7);
     assert_int_equal(cluster_after(h, 1, 1, 0), 7); /* not upgraded yet */
@@ -324,7 +329,6 @@ static void the_cluster_id_is_that_of_most_nodes_unless_pinned(void **state)
     assert_int_equal(cluster_after(h, 1, 2, 8), 8);
     health_pin_cluster(h, 7);
     assert_int_equal(cluster_after(h, 2, 3, 8), 7);
-    health_free(h);
 }
 
 int main(void)
@@ -336,7 +340,7 @@ int main(void)
         T(a_failure_takes_one_node_down_until_it_answers),
         T(a_slow_node_is_down_as_if_it_had_timed_out),
         T(one_call_that_hangs_does_not_take_down_a_node_that_answers_others),
-        cmocka_unit_test(the_cluster_id_is_that_of_most_nodes_unless_pinned),
+        T(the_cluster_id_is_that_of_most_nodes_unless_pinned),
         T(each_change_is_reported_once),
         T(what_hello_tells_is_kept_per_node),
         T(a_node_whose_store_fails_is_up_and_not_alive),
