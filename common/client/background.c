@@ -71,7 +71,7 @@ static void on_mended(void *arg, struct mend_result *res)
 static void mending_begin(struct timer *t)
 {
     struct mending *m = container_of(t, struct mending, delay);
-    struct mend_args args = {.key = buf_span(&m->key)};
+    struct mend_args args = {.key = buf_span(&m->key), .unprivileged = true};
 
     m->op = client_mend(m->c, &args, on_mended, m);
     if (m->op == NULL)
@@ -144,8 +144,12 @@ static void check_end(struct op *op, int err)
 
 bool background_is_behind(const struct leg *leg, struct ballot version)
 {
+    const struct round *r = leg->round;
+
     if (leg->err != 0)
         return is_damage(leg->err);
+    if (version.epoch < r->layout->epoch && round_weight(r, (unsigned)(leg - r->legs)).ring == 0)
+        return false; /* the migration brings it, at its own rate */
     return leg->ans.kind == ANS_STATE && ballot_cmp(leg->ans.record.version, version) < 0;
 }
 

@@ -4,9 +4,10 @@
  * It asks one replica at a time, for what is still missing: the next one when that lacks a block,
  * fails or is slow. A pass tries the replicas of each home. Another pass follows, after a pause,
  * while a replica that did not respond may change the outcome.
+ *
+ * The migration leaves behind trees that no record names. So once the ring has changed, a pass ends
+ * with the other nodes.
  */
-#include <stdlib.h>
-
 #include "common/client/job.h"
 
 /* Time for the bytes of a response is added to a node's usual latency at this rate. */
@@ -17,10 +18,12 @@ struct load {
     struct block_pool *pool;
     struct span homes;
     unsigned lacking;
-    unsigned *nodes;
+    struct lineup to;
     unsigned n_passes;
     /* of this pass: */
     struct cursor homes_left;
+    bool elsewhere;   /* it has come to the other nodes */
+    bool node_ahead;  /* some node has a newer layout, which a probe will bring */
     bool damaged;     /* some copy is damaged */
     bool silent;      /* some replica did not respond */
     bool no_majority; /* so many did not that the blocks may well exist */
@@ -62,28 +65,47 @@ static void end_pass(struct load *l)
 {
     struct op *op = &l->job.op;
     struct err *why = &l->job.why;
+    bool final = !op_is_outdated(op) && !l->node_ahead;
 
-    if (l->damaged && !l->silent) {
+    if (final && l->damaged && !l->silent) {
         job_finish(&l->job, err_set(why, -EBADMSG, "every copy of a block is damaged"));
-    } else if (!l->damaged && !l->no_majority) {
+    } else if (final && !l->damaged && !l->no_majority) {
         job_finish(&l->job, err_set(why, -ESTALE, "the replicas no longer have this value"));
     } else {
+        op->layout = client_layout(op->c);
         l->homes_left = cursor_of(l->homes);
-        l->damaged = l->silent = l->no_majority = false;
+        l->node_ahead = l->elsewhere = l->damaged = l->silent = l->no_majority = false;
         op_wake_at(op, transport_now_us(op->c->opts.transport) + op_backoff_us(op, l->n_passes++));
     }
 }
 
+static bool has_responded(const struct leg *leg)
+{
+    return leg->ended && (leg->err == 0 || is_damage(leg->err));
+}
+
+/* True if a quorum of the home's replicas have told what they have, or need not. */
+static bool has_heard_quorum(const struct load *l, const struct round *r)
+{
+    struct headcount heard = placement_weight(r->layout, buf_span(&r->key), l->lacking);
+
+    for (unsigned i = 0; i < r->n; i++)
+        if (has_responded(&r->legs[i]))
+            headcount_add(&heard, round_weight(r, i));
+    return l->elsewhere || headcount_meets(heard, placement_quorum(r->layout, buf_span(&r->key)));
+}
+
 static void end_round(struct load *l, struct round *r)
 {
-    const struct ring *ring = r->c->opts.ring;
-    unsigned n_silent = 0;
     int err = round_verdict(r);
 
-    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
-        n_silent += !leg->ended || (leg->err < 0 && !is_damage(leg->err));
-    l->silent |= n_silent > 0;
-    l->no_majority |= ring_n_replicas(ring) - n_silent < ring_majority(ring);
+    if (l->elsewhere) {
+        (void)op_restart(&l->job.op);
+        return;
+    }
+    for (unsigned i = 0; i < r->n; i++)
+        l->silent |= !has_responded(&r->legs[i]);
+    l->no_majority |= !has_heard_quorum(l, r);
     round_explain(r, &l->job.why);
     round_drop(&l->job.op);
     if (err == -EHOSTDOWN || err == -EBADMSG)
@@ -95,11 +117,8 @@ static void end_round(struct load *l, struct round *r)
 /* True if a majority has responded, and the others are down or too slow to wait for. */
 static bool is_decided(const struct load *l, const struct round *r)
 {
-    const struct ring *ring = r->c->opts.ring;
-    unsigned n_lacking = ring_n_replicas(ring) - r->n + tally_count(&r->tally, VOTE_YES);
-
-    return !round_awaits(r) && ((n_lacking >= ring_majority(ring) && !l->damaged) ||
-                                tally_count(&r->tally, VOTE_FAILED) > 0);
+    return !round_awaits(r) &&
+           ((has_heard_quorum(l, r) && !l->damaged) || tally_count(&r->tally, VOTE_FAILED) > 0);
 }
 
 static void continue_round(struct load *l, struct round *r)
@@ -117,6 +136,7 @@ static void on_blocks(struct round *r, struct leg *leg)
     struct load *l = container_of(r->op, struct load, job.op);
     int err = leg->err < 0 ? leg->err : block_pool_add_list(l->pool, leg->value);
 
+    l->node_ahead |= leg->ans.epoch > r->layout->epoch;
     l->damaged |= is_damage(err);
     for (size_t i = 0; i < leg->ans.states.len; i++)
         l->damaged |= leg->ans.states.data[i] == BLOCK_DAMAGED;
@@ -133,16 +153,29 @@ static void begin_round(struct load *l, struct span key)
     struct op *op = &l->job.op;
     unsigned n = 0;
 
-    client_order(op->c, key, l->nodes);
-    for (unsigned i = 0; i < ring_n_replicas(op->c->opts.ring); i++)
-        if (l->nodes[i] != l->lacking)
-            l->nodes[n++] = l->nodes[i];
+    if (lineup_replicas(&l->to, op->layout, key, op->c->opts.health) < 0) {
+        job_finish(&l->job, -ENOMEM);
+        return;
+    }
+    if (l->elsewhere)
+        lineup_add_others(&l->to, op->layout, layout_is_member);
+    for (unsigned i = l->elsewhere ? l->to.n_replicas : 0; i < l->to.n; i++)
+        if (l->to.nodes[i] != l->lacking)
+            l->to.nodes[n++] = l->to.nodes[i];
     if (n == 0)
         job_yield(&l->job);
-    else if (round_new(op, key, l->nodes, n, n, 1, on_blocks) != NULL)
+    else if (round_new(op, key, l->to.nodes, n, n, 1, on_blocks) != NULL)
         ask_next(l, op->round);
     else
         job_finish(&l->job, -ENOMEM);
+}
+
+static void look_elsewhere(struct load *l)
+{
+    struct cursor homes = cursor_of(l->homes);
+
+    l->elsewhere = true;
+    begin_round(l, cursor_bytes16(&homes));
 }
 
 static void load_step(struct job *job)
@@ -153,6 +186,8 @@ static void load_step(struct job *job)
         continue_round(l, job->op.round);
     else if (cursor_left(&l->homes_left) > 0)
         begin_round(l, cursor_bytes16(&l->homes_left));
+    else if (!l->elsewhere && job->op.layout->epoch > 0)
+        look_elsewhere(l);
     else
         end_pass(l);
 }
@@ -160,7 +195,7 @@ static void load_step(struct job *job)
 static void load_finish(struct job *job, int err)
 {
     (void)err;
-    free(container_of(job, struct load, job)->nodes);
+    lineup_fini(&container_of(job, struct load, job)->to);
 }
 
 struct op *block_load(struct job *parent, struct span homes, unsigned lacking,
@@ -175,9 +210,7 @@ struct op *block_load(struct job *parent, struct span homes, unsigned lacking,
     l->homes = homes;
     l->homes_left = cursor_of(homes);
     l->lacking = lacking;
-    l->nodes = calloc(ring_n_replicas(parent->op.c->opts.ring), sizeof(*l->nodes));
-    if (l->nodes == NULL)
-        op_fail_soon(&l->job.op, -ENOMEM);
+    l->job.op.on_outdated = NULL; /* FETCH is served in any epoch */
     op_progress(&l->job.op, (uint64_t)pool->n_missing * BLOCK_LEN_MAX);
     return &l->job.op;
 }

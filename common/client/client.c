@@ -2,7 +2,7 @@
  * client.c - what all operations of the client share: ballots, the order in which replicas are
  * asked, deadlines.
  *
- * The parts, in reading order: op.h (op, round, leg), round.c, this file, client_ask.c, read.h
+ * The parts, in reading order: placement.h, op.h, round*.c, this file, client_ask.c, read.h
  * (client_read.c, read_pinned.c, read_one.c, read_peek.c), write.h (client_write.c, write_accept.c,
  * write_then.c, client_settle.c), client_mend.c, background.c, listing.h (listing.c, list_merge.c).
  *
@@ -90,13 +90,13 @@ uint64_t client_random(struct client *c)
  * The clock only makes it likely that the ballot is above all others. That none is used twice is
  * due to `seen`, which every ballot raises.
  */
-struct ballot client_ballot(struct client *c)
+struct ballot client_ballot(struct client *c, uint32_t epoch)
 {
     struct clock *clock = c->opts.transport->clock;
     uint64_t now = clock->wall_us(clock);
 
     c->seen = ballot_next_counter(c->seen, now);
-    return (struct ballot){c->seen, c->opts.proposer, 0};
+    return (struct ballot){.epoch = epoch, .counter = c->seen, .proposer = c->opts.proposer};
 }
 
 void client_saw(struct client *c, struct ballot b)
@@ -110,29 +110,21 @@ struct health *client_health(const struct client *c)
     return c->opts.health;
 }
 
-const char *client_node_name(const struct client *c, unsigned node)
+const struct layout *client_layout(const struct client *c)
 {
-    return c->opts.node_name != NULL ? c->opts.node_name(c->opts.node_name_arg, node) : "node";
+    return health_layout(c->opts.health);
 }
 
-unsigned client_order(const struct client *c, struct span key, unsigned *nodes)
+const char *client_node_name(const struct client *c, unsigned node)
 {
-    const unsigned *replicas = ring_replicas(c->opts.ring, key);
-    unsigned n = ring_n_replicas(c->opts.ring), up = 0, at = 0;
+    const struct layout *l = client_layout(c);
 
-    for (unsigned i = 0; i < n; i++)
-        if (health_fit(c->opts.health, replicas[i]))
-            nodes[up++] = replicas[i];
-    at = up;
-    for (unsigned i = 0; i < n && at < n; i++) {
-        bool listed = false;
+    return node < l->n_nodes ? l->nodes[node].id : "node";
+}
 
-        for (unsigned k = 0; k < up && !listed; k++)
-            listed = nodes[k] == replicas[i];
-        if (!listed)
-            nodes[at++] = replicas[i];
-    }
-    return up;
+bool client_quorum_is_fit(const struct client *c, struct span key)
+{
+    return placement_has_quorum(client_layout(c), key, c->opts.health, health_fit);
 }
 
 /* --- op --------------------------------------------------------------------------------------- */
@@ -150,19 +142,18 @@ static void op_rearm(struct op *op)
         t->ops->timer_set(t, &op->timer, due);
 }
 
-/* True if enough replicas are up for this scope. up NULL: ask health (not for OP_OF_RING). */
-static bool suffices(const struct client *c, struct span key, enum op_scope scope, const bool *up)
+/* True if the nodes with up[i] set are enough for this scope. */
+static bool suffices(const struct layout *l, struct span key, enum op_scope scope, const bool *up)
 {
-    const struct ring *ring = c->opts.ring;
-    const unsigned *replicas;
-    unsigned n = 0;
+    struct headcount have = {0};
 
     if (scope == OP_OF_RING)
-        return ring_covered(ring, up);
-    replicas = ring_replicas(ring, key);
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
-        n += up != NULL ? up[replicas[i]] : health_up(c->opts.health, replicas[i]);
-    return n >= (scope == OP_OF_REPLICA ? 1 : ring_majority(ring));
+        return layout_covered(l, up);
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (up[i])
+            headcount_add(&have, placement_weight(l, key, i));
+    return scope == OP_OF_REPLICA ? have.ring + have.next > 0
+                                  : headcount_meets(have, placement_quorum(l, key));
 }
 
 /*
@@ -172,11 +163,13 @@ static bool suffices(const struct client *c, struct span key, enum op_scope scop
 static uint64_t silent_us(const struct client *c, struct span key, enum op_scope scope,
                           uint64_t now)
 {
-    unsigned n = ring_n_nodes(c->opts.ring);
+    const struct layout *l = client_layout(c);
+    unsigned n = l->n_nodes;
     uint64_t *since, silent = 0;
     bool *up;
 
-    if (scope == OP_OF_NODE || (scope != OP_OF_RING && suffices(c, key, scope, NULL)))
+    if (scope == OP_OF_NODE ||
+        (scope != OP_OF_RING && placement_has_quorum(l, key, c->opts.health, health_up)))
         return 0;
     since = calloc(n, sizeof *since);
     up = calloc(n, sizeof *up);
@@ -200,7 +193,7 @@ static uint64_t silent_us(const struct client *c, struct span key, enum op_scope
         if (next == n)
             goto out; /* all others are up */
         up[next] = false;
-        if (!suffices(c, key, scope, up))
+        if (!suffices(l, key, scope, up))
             silent = now - since[next];
     }
 out:
@@ -263,6 +256,7 @@ int op_init(struct op *op, struct client *c, struct span key, enum op_scope scop
     uint64_t timeout_us = 1000ull * (timeout_ms != 0 ? timeout_ms : c->opts.timeout_ms);
 
     op->c = c;
+    op->layout = client_layout(c);
     op->scope = scope;
     op->timeout_us = timeout_us;
     op->wake_us = UINT64_MAX;
@@ -276,6 +270,24 @@ int op_init(struct op *op, struct client *c, struct span key, enum op_scope scop
     c->n_ops++;
     op_rearm(op);
     return 0;
+}
+
+int op_line_up(struct op *op, struct lineup *out)
+{
+    op->layout = client_layout(op->c);
+    return lineup_replicas(out, op->layout, buf_span(&op->key), op->c->opts.health);
+}
+
+bool op_is_outdated(const struct op *op)
+{
+    return op->layout->epoch < client_layout(op->c)->epoch;
+}
+
+bool op_restart(struct op *op)
+{
+    round_drop(op);
+    op_wake_at(op, transport_now_us(op->c->opts.transport));
+    return true;
 }
 
 void op_needs(struct op *op, enum op_scope scope)

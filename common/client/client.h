@@ -18,7 +18,7 @@
 #include "common/client/tree_cache.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
-#include "common/ring/ring.h"
+#include "common/ring/layout.h"
 #include "common/transport/transport.h"
 
 struct client;
@@ -42,6 +42,8 @@ struct client_opts {
 
 int client_new(const struct client_opts *opts, struct client **out);
 const struct client_opts *client_options(const struct client *c); /* borrowed */
+/* Returns the newest layout that the process knows. It stays valid as long as the client. */
+const struct layout *client_layout(const struct client *c);
 /*
  * In the background the client repairs stale replicas and renews leases. This stops that
  * work for good, at once. Must not be called from inside a done().
@@ -98,6 +100,8 @@ struct read_args {
     bool resolve;           /* first finish the renames that the record names */
     /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
     uint64_t file;
+    /* A write of the key through this client is about to follow, and should take one round. */
+    bool prepare;
 };
 #define READ_ALL UINT64_MAX
 
@@ -356,6 +360,8 @@ struct ask_args {
     /* of an ACCEPT or STAGE; borrowed during the call (the client references its blob) */
     struct value body;
     uint32_t timeout_ms;
+    /* If set, only an answer in this layout will do: -ECHRNG once the node has a newer one. */
+    const struct layout *layout;
 };
 struct ask_result {
     /* 0, or what the node's status or the transport says: -EHOSTDOWN, -EBADMSG, -EAGAIN, ... */
@@ -399,14 +405,15 @@ struct op *client_settle(struct client *c, const struct settle_args *args, write
 
 /*
  * Asks every replica of the key what it has, and brings stale ones up to the newest record by
- * ACCEPT under the record's own ballot: the original message, arriving late. If a replica refuses
- * that (it has promised a higher ballot), or its record is damaged, client_settle() follows. A
- * tombstone with a counter below old_counter is not sent to a replica that has nothing: it is about
- * to be dropped.
+ * ACCEPT under the record's own ballot, with MSG_RESTORE if a majority has it. If a replica refuses
+ * that, or its record is damaged, client_settle() follows. Except during a migration, a tombstone
+ * with a counter below old_counter is not sent to a replica that has nothing: it is about to be
+ * dropped.
  */
 struct mend_args {
     struct span key;
     uint64_t old_counter;
+    bool unprivileged; /* RESTORE may be denied: try it only for a record of an earlier epoch */
     uint32_t timeout_ms;
 };
 struct mend_result {
@@ -419,7 +426,8 @@ struct mend_result {
     uint64_t n_bytes;   /* of the value that were sent to replicas */
     unsigned n_mended;  /* replicas that were brought up to date */
     unsigned n_empty;   /* replicas that hold nothing, because the tombstone is old */
-    bool old_tombstone; /* each replica holds this tombstone or nothing */
+    bool old_tombstone; /* each replica holds this tombstone or nothing, and the layout is stable */
+    const struct layout *layout; /* in which all this was found */
 };
 typedef void mend_done_fn(void *arg, struct mend_result *res);
 struct op *client_mend(struct client *c, const struct mend_args *args, mend_done_fn *done,

@@ -48,11 +48,45 @@ static void ask_end(struct op *op, int err)
     ask_finish(container_of(op, struct ask_op, op), &res);
 }
 
+static void ask_send(struct op *op, unsigned node, struct message *m, struct value body)
+{
+    struct round *r = round_new(op, buf_span(&op->key), &node, 1, 1, 1, on_asked);
+
+    if (r == NULL) {
+        op_fail_soon(op, -ENOMEM);
+        return;
+    }
+    if (body.len > 0)
+        r->body = value_ref(body);
+    round_send(r, 0, m);
+}
+
+/* Repeats a request that the node has refused for its epoch. */
+static bool ask_again(struct op *op)
+{
+    struct leg *leg = &op->round->legs[0];
+    struct buf head = leg->head;
+    struct message m;
+    struct value body;
+    size_t head_len;
+
+    if (leg->err != -ECHRNG || !layout_is_member(client_layout(op->c), leg->node) ||
+        message_decode(buf_span(&head), &m, &head_len) < 0)
+        return false;
+    leg->head = (struct buf){0};
+    body = value_ref(op->round->body);
+    op->layout = client_layout(op->c);
+    m.layout = (struct span){0};
+    ask_send(op, leg->node, &m, body);
+    value_fini(&body);
+    buf_fini(&head);
+    return true;
+}
+
 struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn *done, void *arg)
 {
     struct ask_op *a = calloc(1, sizeof *a);
     struct message m = *args->m;
-    struct round *r;
     uint64_t size = args->body.len;
 
     if (m.kind == MSG_READ && (m.flags & MSG_WANT_VALUE) && m.length != READ_ALL)
@@ -64,14 +98,11 @@ struct op *client_ask(struct client *c, const struct ask_args *args, ask_done_fn
     a->done = done;
     a->arg = arg;
     a->op.on_end = ask_end;
-    r = round_new(&a->op, m.key, &args->node, 1, 1, 1, on_asked);
-    if (r == NULL) {
-        op_fail_soon(&a->op, -ENOMEM);
-        return &a->op;
-    }
-    if (args->body.len > 0)
-        r->body = value_ref(args->body);
-    round_send(r, 0, &m);
+    if (args->layout != NULL)
+        a->op.layout = args->layout;
+    else
+        a->op.on_outdated = ask_again;
+    ask_send(&a->op, args->node, &m, args->body);
     return &a->op;
 }
 

@@ -6,7 +6,7 @@
  *            Of a tree each replica gets just the blocks that it lacks (delivery.h).
  *   bring    the record to the stale replicas, by ACCEPT under its own ballot: the original
  *            message, arriving late. That is right at any time, even while other replicas are
- *            missing.
+ *            missing. A record that a majority has goes as RESTORE, which no promise stops.
  *   settle   if a replica refuses that, because it has promised a higher ballot or has lost its own
  *            record to damage: a fresh ballot (client_settle.c). This takes a majority.
  */
@@ -36,13 +36,14 @@ struct mend_op {
     mend_done_fn *done;
     void *arg;
 
-    unsigned n; /* replicas, in ring order */
-    unsigned *nodes;
+    struct lineup to; /* in ring order */
     enum holding *holds;
     struct record_copy top; /* the newest record */
     struct value value;     /* its bytes, once they were needed */
 
     unsigned n_asks, n_settles;
+    bool unprivileged;
+    bool restores; /* top is sent with MSG_RESTORE */
     bool tried_damaged;
     bool confirmed; /* the receipts of top */
     struct op *sub; /* a fetch or a settling under way */
@@ -57,7 +58,7 @@ static unsigned mend_count(const struct mend_op *m, enum holding holding)
 {
     unsigned n = 0;
 
-    for (unsigned i = 0; i < m->n; i++)
+    for (unsigned i = 0; i < m->to.n; i++)
         n += m->holds[i] == holding;
     return n;
 }
@@ -66,7 +67,8 @@ static bool is_old_tombstone(const struct mend_op *m)
 {
     const struct record *top = &m->top.rec;
 
-    return (top->flags & RECORD_TOMBSTONE) && top->version.counter < m->old_counter;
+    return (top->flags & RECORD_TOMBSTONE) && top->version.counter < m->old_counter &&
+           m->op.layout->next == NULL;
 }
 
 static void mend_finish(struct mend_op *m, int err);
@@ -100,12 +102,13 @@ static void mend_finish(struct mend_op *m, int err)
     m->res.size = m->top.rec.size;
     m->res.n_bytes = m->op.n_sent;
     m->res.n_empty = mend_count(m, HOLDS_NOTHING);
-    m->res.old_tombstone = err == 0 && is_old_tombstone(m);
+    m->res.old_tombstone = err == 0 && is_old_tombstone(m) && m->op.layout->phase == LAYOUT_STABLE;
+    m->res.layout = m->op.layout;
     m->done(m->arg, &m->res);
     op_fini(&m->op);
     record_copy_fini(&m->top);
     value_fini(&m->value);
-    free(m->nodes);
+    lineup_fini(&m->to);
     free(m->holds);
     free(m);
 }
@@ -154,14 +157,19 @@ static void on_settled(void *arg, struct write_result *res)
         mend_finish(m, -ENOMEM); /* it is stored, but there was no memory for its record */
         return;
     }
+    if (op_is_outdated(&m->op)) { /* its reports may be of other replicas */
+        mend_ask(m);
+        return;
+    }
+    m->restores = false;
     record_copy_fini(&m->top);
     m->top = res->rec;
     res->rec = (struct record_copy){0};
     m->res.why = res->why;
-    for (unsigned i = 0; i < m->n; i++) {
+    for (unsigned i = 0; i < m->to.n; i++) {
         const struct report *rep = &res->reports[i]; /* in ring order, too */
 
-        assert(rep->node == m->nodes[i]);
+        assert(rep->node == m->to.nodes[i]);
         if (rep->state == REPORT_OK) {
             m->res.n_mended += m->holds[i] != HOLDS_NEWEST;
             m->holds[i] = HOLDS_NEWEST;
@@ -211,14 +219,15 @@ static bool is_behind(const struct mend_op *m, unsigned i)
 
 static void mend_brought(struct mend_op *m, const struct round *r)
 {
+    bool expired = m->restores && transport_now_us(r->c->opts.transport) >= r->restore_until_us;
     unsigned leg = 0;
 
     if (tally_count(&r->tally, VOTE_YES) < r->n)
         round_explain(r, &m->res.why);
-    for (unsigned i = 0; i < m->n; i++) {
+    for (unsigned i = 0; i < m->to.n; i++) {
         if (!is_behind(m, i))
             continue;
-        assert(r->legs[leg].node == m->nodes[i]);
+        assert(r->legs[leg].node == m->to.nodes[i]);
         if (tally_of(&r->tally, leg) == VOTE_YES) {
             m->holds[i] = HOLDS_NEWEST;
             m->res.n_mended++;
@@ -235,7 +244,10 @@ static void mend_brought(struct mend_op *m, const struct round *r)
     m->tried_damaged = true;
     op_wake_at(&m->op, UINT64_MAX);
     round_drop(&m->op);
-    mend_next(m);
+    if (expired && mend_count(m, HOLDS_REFUSED) > 0 && m->n_asks < ASK_TRIES_MAX)
+        mend_ask(m); /* the blocks are there now, so the next RESTORE is in time */
+    else
+        mend_next(m);
 }
 
 static void on_brought(struct round *r, struct leg *leg)
@@ -250,12 +262,12 @@ static void on_brought(struct round *r, struct leg *leg)
 static void mend_bring(struct mend_op *m)
 {
     struct message accept = {.kind = MSG_ACCEPT, .record = m->top.rec};
-    unsigned *behind = calloc(m->n, sizeof *behind), n = 0;
+    unsigned *behind = calloc(m->to.n, sizeof *behind), n = 0;
     struct round *r = NULL;
 
-    for (unsigned i = 0; i < m->n && behind != NULL; i++)
+    for (unsigned i = 0; i < m->to.n && behind != NULL; i++)
         if (is_behind(m, i))
-            behind[n++] = m->nodes[i];
+            behind[n++] = m->to.nodes[i];
     if (behind != NULL)
         r = round_new(&m->op, buf_span(&m->op.key), behind, n, n, n, on_brought);
     free(behind);
@@ -263,8 +275,11 @@ static void mend_bring(struct mend_op *m)
         mend_finish(m, -ENOMEM);
         return;
     }
-    for (unsigned i = 0; i < n; i++)
-        round_send(r, i, &accept);
+    for (unsigned i = 0; i < m->to.n; i++) {
+        accept.flags = m->restores && m->holds[i] != HOLDS_DAMAGED ? MSG_RESTORE : 0;
+        if (is_behind(m, i))
+            round_send(r, round_next(r), &accept);
+    }
     op_wake_at(&m->op, round_slow_us(r));
 }
 
@@ -308,10 +323,14 @@ static void mend_fetch(struct mend_op *m)
 static bool wants_settling(const struct mend_op *m)
 {
     unsigned damaged = mend_count(m, HOLDS_DAMAGED), refused = mend_count(m, HOLDS_REFUSED);
-    unsigned votes = m->n - damaged - mend_count(m, HOLDS_UNKNOWN);
+    const struct layout *l = m->op.layout;
+    struct headcount votes = {0};
 
+    for (unsigned i = 0; i < m->to.n; i++)
+        if (m->holds[i] != HOLDS_DAMAGED && m->holds[i] != HOLDS_UNKNOWN)
+            headcount_add(&votes, placement_weight(l, buf_span(&m->op.key), m->to.nodes[i]));
     return damaged + refused > 0 && m->n_settles < SETTLE_TRIES_MAX &&
-           votes >= ring_majority(m->op.c->opts.ring);
+           headcount_meets(votes, placement_quorum(l, buf_span(&m->op.key)));
 }
 
 /* Takes the next step, now that it is known as far as possible what each replica holds. */
@@ -319,7 +338,7 @@ static void mend_next(struct mend_op *m)
 {
     bool behind = false;
 
-    for (unsigned i = 0; i < m->n; i++)
+    for (unsigned i = 0; i < m->to.n; i++)
         behind |= is_behind(m, i);
     if (behind && record_flat_size(&m->top.rec) > 0 && m->value.data == NULL)
         mend_fetch(m);
@@ -346,23 +365,23 @@ static enum holding holding_of(const struct round *r, unsigned i, struct ballot 
     return ballot_is_none(leg->ans.record.version) ? HOLDS_NOTHING : HOLDS_OLDER;
 }
 
+static bool may_restore(const struct mend_op *m, const struct round *r, struct ballot version)
+{
+    if (format1_in_use(r->c) || (m->unprivileged && version.epoch == r->layout->epoch))
+        return false;
+    return round_holders(r, version).ring >= ring_majority(r->layout->ring);
+}
+
 static void mend_decide(struct mend_op *m, const struct round *r)
 {
     static const struct record none;
-    const struct record *top = &none;
+    const struct leg *newest = round_newest(r);
+    const struct record *top = newest != NULL ? &newest->ans.record : &none;
     int err;
 
     op_wake_at(&m->op, UINT64_MAX);
     round_explain(r, &m->res.why);
-    for (unsigned i = 0; i < r->n; i++) {
-        const struct record *rec = &r->legs[i].ans.record;
-
-        if (tally_of(&r->tally, i) != VOTE_YES)
-            continue;
-        client_saw(m->op.c, rec->version);
-        if (ballot_cmp(rec->version, top->version) > 0)
-            top = rec;
-    }
+    m->restores = may_restore(m, r, top->version);
     for (unsigned i = 0; i < r->n; i++)
         m->holds[i] = holding_of(r, i, top->version);
     record_copy_fini(&m->top);
@@ -388,14 +407,21 @@ static void on_state(struct round *r, struct leg *leg)
 static void mend_ask(struct mend_op *m)
 {
     struct message read = {.kind = MSG_READ};
-    struct round *r = round_new(&m->op, buf_span(&m->op.key), m->nodes, m->n, m->n, m->n, on_state);
+    struct span key = buf_span(&m->op.key);
+    struct round *r = NULL;
 
     m->n_asks++;
+    m->op.layout = client_layout(m->op.c);
+    free(m->holds);
+    m->holds = calloc(layout_replicas_max(m->op.layout), sizeof *m->holds);
+    m->to.n = 0;
+    if (m->holds != NULL && lineup_replicas(&m->to, m->op.layout, key, NULL) == 0)
+        r = round_new(&m->op, key, m->to.nodes, m->to.n, m->to.n, m->to.n, on_state);
     if (r == NULL) {
         op_fail_soon(&m->op, -ENOMEM);
         return;
     }
-    for (unsigned i = 0; i < m->n; i++)
+    for (unsigned i = 0; i < m->to.n; i++)
         round_send(r, i, &read);
     op_wake_at(&m->op, round_slow_us(r));
 }
@@ -405,7 +431,9 @@ static void mend_wake(struct op *op)
     struct mend_op *m = container_of(op, struct mend_op, op);
     struct round *r = op->round;
 
-    if (round_has_time(r))
+    if (r == NULL)
+        mend_ask(m);
+    else if (round_has_time(r))
         op_wake_at(op, round_slow_us(r));
     else if (r->on_answer == on_state)
         mend_decide(m, r); /* there is time left to mend the others */
@@ -417,28 +445,18 @@ struct op *client_mend(struct client *c, const struct mend_args *args, mend_done
                        void *arg)
 {
     struct mend_op *m = calloc(1, sizeof *m);
-    unsigned n = ring_n_replicas(c->opts.ring);
-    const unsigned *replicas = ring_replicas(c->opts.ring, args->key);
 
-    if (m == NULL)
-        return NULL;
-    m->nodes = calloc(n, sizeof *m->nodes);
-    m->holds = calloc(n, sizeof *m->holds);
-    if (m->nodes == NULL || m->holds == NULL ||
-        op_init(&m->op, c, args->key, OP_OF_KEY, args->timeout_ms, 0) < 0) {
-        free(m->nodes);
-        free(m->holds);
+    if (m == NULL || op_init(&m->op, c, args->key, OP_OF_KEY, args->timeout_ms, 0) < 0) {
         free(m);
         return NULL;
     }
-    for (unsigned i = 0; i < n; i++)
-        m->nodes[i] = replicas[i];
-    m->n = n;
     m->old_counter = args->old_counter;
+    m->unprivileged = args->unprivileged;
     m->done = done;
     m->arg = arg;
     m->op.on_end = mend_end;
     m->op.on_wake = mend_wake;
+    m->op.on_outdated = op_restart;
     mend_ask(m);
     return &m->op;
 }

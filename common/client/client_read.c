@@ -34,14 +34,18 @@
 static void read_try(struct read_op *rd);
 static void on_read_answer(struct round *r, struct leg *leg);
 
+static void read_free_arrays(struct read_op *rd)
+{
+    free(rd->holds);
+    free(rd->left);
+    free(rd->answered);
+}
+
 static void read_free(struct read_op *rd)
 {
     overlay_fini(&rd->range);
-    free(rd->nodes);
-    free(rd->told);
-    free(rd->left);
-    free(rd->lives);
-    free(rd->answered);
+    lineup_fini(&rd->to);
+    read_free_arrays(rd);
     free(rd);
 }
 
@@ -52,7 +56,7 @@ static void read_repair(struct read_op *rd, struct ballot version, uint64_t size
 
     if (rd->mend)
         background_mend(rd->op.c, key, size);
-    else if (rd->n_left > 0)
+    else if (rd->n_left > 0 && !op_is_outdated(&rd->op))
         background_check(rd->op.c, key, version, size, rd->left, rd->n_left);
 }
 
@@ -146,7 +150,7 @@ void read_retry(struct read_op *rd)
         read_finish(rd, err);
         return;
     }
-    if (rd->from == READ_ONE_IN_NEED && !read_majority_is_fit(rd->op.c, buf_span(&rd->op.key))) {
+    if (rd->from == READ_ONE_IN_NEED && !client_quorum_is_fit(rd->op.c, buf_span(&rd->op.key))) {
         read_one(rd);
         return;
     }
@@ -362,15 +366,21 @@ static void read_settle_by_node(struct read_op *rd)
         read_finish(rd, -ENOMEM);
 }
 
+static void send_newest(struct read_op *rd, struct round *r, unsigned i)
+{
+    struct message m = {.kind = MSG_ACCEPT, .record = rd->res.rec.rec};
+
+    round_send(r, i, &m);
+}
+
 /* Sends the newest record to the healthy replicas that the round left out. False: none. */
 static bool read_repair_rest(struct read_op *rd, struct round *r)
 {
-    struct message m = {.kind = MSG_ACCEPT, .record = rd->res.rec.rec};
     unsigned n_before = round_pending(r);
 
     for (unsigned i = 0; i < r->n; i++)
         if (!r->legs[i].sent && health_fit(r->c->opts.health, r->legs[i].node))
-            round_send(r, i, &m);
+            send_newest(rd, r, i);
     return round_pending(r) > n_before;
 }
 
@@ -384,7 +394,7 @@ static void on_mended(struct round *r, struct leg *leg)
         read_settle_by_node(rd);
         return;
     }
-    if (state == TALLY_WAIT && tally_count(t, VOTE_YES) + tally_count(t, VOTE_ASKED) >= t->need)
+    if (state == TALLY_WAIT && !tally_is_short(t))
         return;
     op_wake_at(&rd->op, UINT64_MAX);
     if (state == TALLY_MET)
@@ -422,8 +432,6 @@ static void read_mend(struct read_op *rd)
 {
     const struct record *rec = &rd->res.rec.rec;
     struct op *op = &rd->op;
-    struct message m = {.kind = MSG_ACCEPT, .record = *rec};
-    unsigned n = rd->n_behind + rd->n_agree;
     struct round *r;
 
     if (record_flat_size(rec) > 0 && rd->res.value.len != rec->size) {
@@ -433,50 +441,38 @@ static void read_mend(struct read_op *rd)
         read_fetch(rd, 0, rec->size, read_mend);
         return;
     }
-    r = round_new(op, buf_span(&op->key), rd->told, rd->n_replicas, rd->n_replicas,
-                  ring_majority(op->c->opts.ring), on_mended);
+    rd->to.n = rd->to.n_replicas;
+    r = round_of_quorum(op, &rd->to, on_mended);
     if (r == NULL || delivery_attach_record(r, rec, rd->res.value) < 0) {
         read_finish(rd, -ENOMEM);
         return;
     }
-    for (unsigned i = 0; i < rd->n_behind; i++)
-        round_send(r, i, &m);
-    /* They count, unless it turns out now that one has lost its disk since. */
-    for (unsigned i = rd->n_behind; i < n; i++)
-        round_agreed(r, i, rd->lives[i]);
+    for (unsigned i = 0; i < r->n; i++) {
+        if (rd->holds[i].stale)
+            send_newest(rd, r, i);
+        else if (rd->holds[i].agrees) /* it counts, unless it turns out to have lost its disk */
+            round_agreed(r, i, rd->holds[i].incarnation);
+    }
     op_wake_at(&rd->op, round_slow_us(r));
 }
 
 /* --- ask -------------------------------------------------------------------------------------- */
 
-/* Sorts the replicas into told. Returns a leg with the newest value, or NULL. */
+/* Notes what each replica holds. Returns a leg with the newest value, or NULL. */
 static const struct leg *read_sort_answers(struct read_op *rd, const struct round *r,
                                            struct ballot newest)
 {
     const struct leg *with_value = NULL;
 
-    rd->n_behind = rd->n_agree = 0;
     for (unsigned i = 0; i < r->n_votes; i++) {
         const struct leg *leg = &r->legs[i];
+        bool counts = tally_of(&r->tally, i) == VOTE_YES;
+        bool same = ballot_cmp(leg->ans.record.version, newest) == 0;
 
-        if (tally_of(&r->tally, i) == VOTE_YES && ballot_cmp(leg->ans.record.version, newest) != 0)
-            rd->told[rd->n_behind++] = leg->node;
-    }
-    for (unsigned i = 0; i < r->n_votes; i++) {
-        const struct leg *leg = &r->legs[i];
-        unsigned at = rd->n_behind + rd->n_agree;
-
-        if (tally_of(&r->tally, i) != VOTE_YES || ballot_cmp(leg->ans.record.version, newest) != 0)
-            continue;
-        rd->told[at] = leg->node;
-        rd->lives[at] = leg->ans.incarnation;
-        rd->n_agree++;
-        if (leg->ans.has_value)
+        rd->holds[i] = (struct holder){counts && !same, counts && same, leg->ans.incarnation};
+        if (rd->holds[i].agrees && leg->ans.has_value)
             with_value = leg;
     }
-    for (unsigned i = 0, at = rd->n_behind + rd->n_agree; i < r->n_votes; i++)
-        if (tally_of(&r->tally, i) != VOTE_YES)
-            rd->told[at++] = r->legs[i].node;
     return with_value;
 }
 
@@ -491,15 +487,17 @@ static void on_late_answer(struct round *r, struct leg *leg)
 /* Notes replicas that lack the newest version, or may, beyond those that this READ mends itself. */
 static void read_note_others(struct read_op *rd, struct round *r, const struct record *newest)
 {
+    bool settled = round_is_settled(r, newest->version);
+
     rd->n_left = 0;
-    rd->mend = rd->apart || (rd->n_behind > 0 && rd->n_agree >= r->tally.need);
+    rd->mend = rd->apart;
     for (unsigned i = 0; i < r->n_votes; i++) {
         const struct leg *leg = &r->legs[i];
 
         if (!leg->sent)
             rd->left[rd->n_left++] = leg->node;
-        else if (leg->ended && is_damage(leg->err))
-            rd->mend = true;
+        else if (leg->ended && (leg->err < 0 || (settled && rd->holds[i].stale)))
+            rd->mend |= background_is_behind(leg, newest->version);
     }
     r->late_version = newest->version;
     r->late_size = record_flat_size(newest);
@@ -514,13 +512,8 @@ static void read_note_others(struct read_op *rd, struct round *r, const struct r
 static const struct leg *read_agreed(const struct round *r, const struct leg *top)
 {
     for (unsigned i = 0; i < r->n_votes; i++) {
-        struct ballot version = r->legs[i].ans.record.version;
-        unsigned n = 0;
-
-        for (unsigned k = 0; k < r->n_votes; k++)
-            n += tally_of(&r->tally, k) == VOTE_YES &&
-                 ballot_cmp(r->legs[k].ans.record.version, version) == 0;
-        if (tally_of(&r->tally, i) == VOTE_YES && n >= r->tally.need)
+        if (tally_of(&r->tally, i) == VOTE_YES &&
+            round_is_settled(r, r->legs[i].ans.record.version))
             return &r->legs[i];
     }
     return top;
@@ -529,18 +522,9 @@ static const struct leg *read_agreed(const struct round *r, const struct leg *to
 /* Called when enough have answered: finds the newest version, and whether a majority holds it. */
 static void read_decide(struct read_op *rd, struct round *r)
 {
-    const struct leg *top = NULL, *with_value = NULL;
+    const struct leg *top = round_newest(r), *with_value = NULL;
     int err;
 
-    for (unsigned i = 0; i < r->n_votes; i++) {
-        const struct leg *leg = &r->legs[i];
-
-        if (tally_of(&r->tally, i) != VOTE_YES)
-            continue;
-        client_saw(rd->op.c, leg->ans.record.version);
-        if (top == NULL || ballot_cmp(leg->ans.record.version, top->ans.record.version) > 0)
-            top = leg;
-    }
     if (rd->apart)
         top = read_agreed(r, top);
     op_wake_at(&rd->op, UINT64_MAX); /* no more hedging */
@@ -560,7 +544,7 @@ static void read_decide(struct read_op *rd, struct round *r)
         rd->res.value = value_ref(with_value->value);
         rd->res.value_offset = with_value->ans.value_offset;
     }
-    if (ballot_is_none(rd->res.rec.rec.version) || rd->n_agree >= r->tally.need) {
+    if (round_is_settled(r, rd->res.rec.rec.version)) {
         read_settled(rd);
     } else if (rd->apart) { /* perhaps nobody has the bytes that it takes to mend the others */
         rd->apart = false;
@@ -610,7 +594,7 @@ static bool read_top_up(struct read_op *rd, struct round *r)
 {
     unsigned i;
 
-    while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < r->tally.need) {
+    while (tally_is_short(&r->tally)) {
         i = round_next(r);
         if (i >= r->n_votes)
             return false;
@@ -625,28 +609,6 @@ static bool read_top_up(struct read_op *rd, struct round *r)
     return true;
 }
 
-/* Returns how many of the answers name the newest version. */
-static unsigned count_newest(const struct round *r)
-{
-    struct ballot newest = {0};
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < r->n_votes; i++) {
-        int cmp;
-
-        if (tally_of(&r->tally, i) != VOTE_YES)
-            continue;
-        cmp = ballot_cmp(r->legs[i].ans.record.version, newest);
-        if (cmp > 0) {
-            newest = r->legs[i].ans.record.version;
-            n = 1;
-        } else if (cmp == 0) {
-            n++;
-        }
-    }
-    return n;
-}
-
 /*
  * Called when a majority has answered, but does not agree on the newest version. Asks the other
  * replicas. True: wait as long as is usual for them; they may complete a majority that holds it.
@@ -654,11 +616,15 @@ static unsigned count_newest(const struct round *r)
 static bool read_ask_rest(struct read_op *rd, struct round *r)
 {
     struct health *health = rd->op.c->opts.health;
-    unsigned n = count_newest(r), n_may = 0;
+    struct ballot newest = round_newest(r)->ans.record.version;
+    struct headcount may_hold = round_holders(r, newest);
 
+    if (placement_is_settled(r->layout, buf_span(&r->key), may_hold, newest))
+        return false;
     for (unsigned i = 0; i < r->n_votes; i++)
-        n_may += !r->legs[i].ended && health_fit(health, r->legs[i].node);
-    if (n >= r->tally.need || n + n_may < r->tally.need)
+        if (!r->legs[i].ended && health_fit(health, r->legs[i].node))
+            headcount_add(&may_hold, round_weight(r, i));
+    if (!placement_is_settled(r->layout, buf_span(&r->key), may_hold, newest))
         return false;
     for (unsigned i = 0; i < r->n_votes; i++)
         if (!r->legs[i].sent && health_fit(health, r->legs[i].node))
@@ -686,19 +652,35 @@ static void on_read_answer(struct round *r, struct leg *leg)
     }
 }
 
+/* Takes the newest layout for a try, and begins its round. NULL: out of memory. */
+static struct round *read_line_up(struct read_op *rd)
+{
+    struct op *op = &rd->op;
+    struct lineup *to = &rd->to;
+
+    if (op_line_up(op, to) < 0)
+        return NULL;
+    if (rd->peek)
+        lineup_add_others(to, op->layout, layout_has_keys);
+    read_free_arrays(rd);
+    rd->holds = calloc(to->n_replicas, sizeof *rd->holds);
+    rd->left = calloc(to->n_replicas, sizeof *rd->left);
+    rd->answered = calloc(op->layout->n_nodes, sizeof *rd->answered);
+    if (rd->holds == NULL || rd->left == NULL || rd->answered == NULL)
+        return NULL;
+    if (ballot_is_none(rd->pin))
+        return round_of_quorum(op, to, on_read_answer);
+    return round_new(op, buf_span(&op->key), to->nodes, to->n, to->n_replicas, 1,
+                     read_on_pinned_answer);
+}
+
 static void read_try(struct read_op *rd)
 {
     struct op *op = &rd->op;
-    const struct ring *ring = op->c->opts.ring;
-    bool pinned = !ballot_is_none(rd->pin);
-    struct round *r;
+    struct round *r = read_line_up(rd);
 
-    client_order(op->c, buf_span(&op->key), rd->nodes);
-    rd->value_leg = 0;
+    rd->value_leg = rd->n_left = 0;
     rd->res.lone = false;
-    r = round_new(op, buf_span(&op->key), rd->nodes, rd->n_nodes, rd->n_replicas,
-                  pinned ? 1 : ring_majority(ring),
-                  pinned ? read_on_pinned_answer : on_read_answer);
     if (r == NULL) {
         op_fail_soon(op, -ENOMEM);
         return;
@@ -719,7 +701,7 @@ static void read_wake(struct op *op)
         read_try(rd);
     } else if (r->on_answer == on_read_answer && read_is_met(rd, r)) {
         read_decide(rd, r);
-    } else if (rd->from == READ_ONE_IN_NEED && !read_majority_is_fit(op->c, buf_span(&op->key))) {
+    } else if (rd->from == READ_ONE_IN_NEED && !client_quorum_is_fit(op->c, buf_span(&op->key))) {
         read_one(rd);
     } else if (r->on_answer != on_mended && round_next(r) < r->n) {
         if (!round_is_coming(r))
@@ -731,36 +713,37 @@ static void read_wake(struct op *op)
         op_wake_at(op, round_slow_us(r));
     } else if (r->on_answer == on_mended) {
         read_retry(rd);
-    } else if (r->on_answer == read_on_pinned_answer &&
-               tally_count(&r->tally, VOTE_YES) >= ring_majority(op->c->opts.ring)) {
+    } else if (r->on_answer == read_on_pinned_answer && round_heard_quorum(r)) {
         read_finish(rd, -ESTALE); /* a majority does not have it, and the others are silent */
     } else {
         read_hedge_later(rd, r);
     }
 }
 
+static bool read_outdated(struct op *op)
+{
+    struct read_op *rd = container_of(op, struct read_op, op);
+
+    if (rd->from != READ_ONE)
+        return op_restart(op);
+    round_drop(op);
+    read_one(rd);
+    return true;
+}
+
 struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
                        void *arg)
 {
-    const struct ring *ring = c->opts.ring;
     struct read_op *rd = calloc(1, sizeof *rd);
-    unsigned n = ring_n_replicas(ring), all = ring_n_nodes(ring);
     bool pinned = !ballot_is_none(args->pin);
     uint64_t known = args->length != READ_ALL ? args->length : 0;
     bool one = args->from != READ_MAJORITY && !pinned &&
-               (args->from == READ_ONE || !read_majority_is_fit(c, args->key)),
+               (args->from == READ_ONE || !client_quorum_is_fit(c, args->key)),
          alone = one || pinned;
 
     if (rd == NULL)
         return NULL;
-    rd->nodes = calloc(all, sizeof *rd->nodes);
-    rd->told = calloc(n, sizeof *rd->told);
-    rd->left = calloc(n, sizeof *rd->left);
-    rd->lives = calloc(n, sizeof *rd->lives);
-    rd->answered = calloc(all, sizeof *rd->answered);
-    if (rd->nodes == NULL || rd->told == NULL || rd->left == NULL || rd->lives == NULL ||
-        rd->answered == NULL ||
-        op_init(&rd->op, c, args->key, alone ? OP_OF_REPLICA : OP_OF_KEY, args->timeout_ms,
+    if (op_init(&rd->op, c, args->key, alone ? OP_OF_REPLICA : OP_OF_KEY, args->timeout_ms,
                 args->want_value ? known : 0) < 0) {
         read_free(rd);
         return NULL;
@@ -782,12 +765,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     rd->arg = arg;
     rd->op.on_end = read_end;
     rd->op.on_wake = read_wake;
-    rd->n_replicas = rd->n_nodes = n;
-    if (rd->peek) {
-        for (unsigned i = 0; i < all; i++)
-            if (!ring_is_replica(ring, args->key, i))
-                rd->nodes[rd->n_nodes++] = i;
-    }
+    rd->op.on_outdated = read_outdated;
     if (one)
         read_one(rd);
     else

@@ -51,7 +51,7 @@ void settle_stored(struct write_op *w)
     }
     if (settle_waits(w))
         return;
-    for (unsigned i = 0; i < w->n; i++)
+    for (unsigned i = 0; i < w->to.n; i++)
         lacking |= report_lacks_value(&w->reports[i]);
     if (lacking && w->same_value)
         write_fetch(w, w->ballot);
@@ -75,10 +75,10 @@ void settle_bring_value(struct write_op *w)
     struct round *r;
 
     w->same_value = false; /* once is enough */
-    for (unsigned i = 0; i < w->n; i++)
+    for (unsigned i = 0; i < w->to.n; i++)
         if (report_lacks_value(&w->reports[i]))
-            w->nodes[n++] = w->reports[i].node;
-    r = round_new(&w->op, buf_span(&w->op.key), w->nodes, n, n, n, on_value_brought);
+            w->to.nodes[n++] = w->reports[i].node;
+    r = round_new(&w->op, buf_span(&w->op.key), w->to.nodes, n, n, n, on_value_brought);
     if (r == NULL) {
         write_finish(w, 0);
         return;

@@ -23,7 +23,8 @@ struct staging {
     struct lease *orphans; /* staged subtrees that wait for their parent */
     bool may_keep;         /* the batch may be left to an ACCEPT */
     struct built_tree *out;
-    unsigned *nodes;
+    struct lineup to;
+    const struct layout *first_layout;
     /* while the builder's batch is being stored: */
     bool storing;
     uint64_t since_us;
@@ -32,13 +33,12 @@ struct staging {
 
 /* --- storing a batch -------------------------------------------------------------------------- */
 
-/* Sends to the replicas that were left out, until `wanted` have stored it or may yet. */
-static void top_up(struct round *r, unsigned wanted)
+/* Sends to the replicas that were left out, all or as many as a quorum takes. */
+static void top_up(struct round *r, bool all)
 {
     struct message m = {.kind = MSG_STAGE};
 
-    while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < wanted &&
-           round_next(r) < r->n)
+    while ((all || tally_is_short(&r->tally)) && round_next(r) < r->n)
         round_send(r, round_next(r), &m);
 }
 
@@ -46,7 +46,7 @@ static int batch_stored(struct staging *s)
 {
     struct op *op = &s->job.op;
     const struct rope *sent = &s->builder.batch.bytes;
-    struct lease_args lease = {.key = buf_span(&op->key), .aged = true};
+    struct lease_args lease = {.key = buf_span(&op->key), .placed = s->first_layout, .aged = true};
     struct buf refs = {0};
 
     for (size_t i = 0; i < sent->n; i++)
@@ -69,7 +69,7 @@ static void on_stage_answer(struct round *r, struct leg *leg)
     int err;
 
     (void)leg;
-    top_up(r, r->tally.need);
+    top_up(r, false);
     if (tally_state(&r->tally) == TALLY_WAIT)
         return;
     if (tally_state(&r->tally) == TALLY_MET) {
@@ -92,23 +92,25 @@ static void store_batch(struct staging *s)
     struct op *op = &s->job.op;
     struct client *c = op->c;
     struct message m = {.kind = MSG_STAGE};
-    unsigned n = ring_n_replicas(c->opts.ring), need = ring_majority(c->opts.ring);
-    unsigned n_fit = client_order(c, buf_span(&op->key), s->nodes);
     struct round *r;
 
-    if (delivery_should_throttle(c, s->nodes, n_fit, s->since_us)) {
+    if (op_line_up(op, &s->to) < 0) {
+        job_finish(&s->job, -ENOMEM);
+        return;
+    }
+    if (delivery_should_throttle(c, s->to.nodes, s->to.n_fit, s->since_us)) {
         op_wake_at(op, transport_now_us(c->opts.transport) + THROTTLE_POLL_US);
         return;
     }
-    r = round_new(op, buf_span(&op->key), s->nodes, n, n, need, on_stage_answer);
+    r = round_of_quorum(op, &s->to, on_stage_answer);
     if (r == NULL || delivery_attach(r, &s->builder.batch, BLOCK_HOLE, buf_span(&s->homes)) < 0) {
         job_finish(&s->job, -ENOMEM);
         return;
     }
-    for (unsigned i = 0; i < n_fit; i++)
-        if (!delivery_is_congested(c, s->nodes[i]))
+    for (unsigned i = 0; i < s->to.n_fit; i++)
+        if (!delivery_is_congested(c, s->to.nodes[i]))
             round_send(r, i, &m);
-    top_up(r, n_fit < need ? n : need);
+    top_up(r, !client_quorum_is_fit(c, buf_span(&op->key)));
     op_wake_at(op, round_slow_us(r));
 }
 
@@ -146,15 +148,20 @@ static struct op *fetch_window(struct staging *s)
 static int deliver(struct staging *s)
 {
     struct tree_builder *b = &s->builder;
-    const struct buf *home = &s->job.op.key;
+    const struct snapshot *source = NULL;
+    int err;
 
     /* Without a new block nothing was sent, and the tree is only where its source is. */
     if (b->series.next == 0 && !block_is_hole(b->root))
-        home = &b->overlay->extents[0].source->key;
+        source = b->overlay->extents[0].source;
     s->out->unsent = b->batch;
     b->batch = (struct block_batch){0};
-    return snapshot_of_tree(s->job.op.c, buf_span(home), b->root, b->overlay->size,
-                            &s->out->snapshot);
+    err = snapshot_of_tree(s->job.op.c, buf_span(source != NULL ? &source->key : &s->job.op.key),
+                           b->root, b->overlay->size, &s->out->snapshot);
+    if (err == 0 && !block_is_hole(b->root))
+        lease_set_placed(s->out->snapshot->lease,
+                         source != NULL ? lease_placed(source->lease) : s->job.op.layout);
+    return err;
 }
 
 static void flush(struct staging *s, bool last)
@@ -194,7 +201,7 @@ static void staging_step(struct job *job)
     struct staging *s = container_of(job, struct staging, job);
 
     if (job->op.round != NULL)
-        top_up(job->op.round, job->op.round->n); /* those that were asked are slow */
+        top_up(job->op.round, true); /* those that were asked are slow */
     else if (s->storing)
         store_batch(s);
     else
@@ -209,7 +216,7 @@ static void staging_finish(struct job *job, int err)
     tree_builder_fini(&s->builder);
     lease_free(s->orphans);
     buf_fini(&s->homes);
-    free(s->nodes);
+    lineup_fini(&s->to);
 }
 
 /* client_random() can be predicted from the operation ids in records; block names must not be. */
@@ -241,8 +248,8 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, bool
     s->builder.pool.cache = parent->c->opts.cache;
     s->may_keep = may_keep;
     s->out = out;
-    s->nodes = calloc(ring_n_replicas(parent->c->opts.ring), sizeof(*s->nodes));
-    err = s->nodes == NULL ? -ENOMEM : homes_of_overlay(&s->homes, l, buf_span(&parent->key));
+    s->first_layout = s->job.op.layout;
+    err = homes_of_overlay(&s->homes, l, buf_span(&parent->key));
     if (err == 0)
         err = new_series(parent->c, &s->builder.series);
     if (err < 0)

@@ -116,6 +116,9 @@ static int request(struct transfer *t, struct message m)
     struct op *op = &t->job.op;
     struct round *r;
 
+    op->layout = client_layout(op->c);
+    if (!layout_is_replica(op->layout, buf_span(&op->key), t->node))
+        return err_set(&t->job.why, -ECHRNG, "the node is no longer a replica of the key");
     op_progress(op, (uint64_t)top(t)->group.n * BLOCK_LEN_MAX);
     r = round_new(op, buf_span(&op->key), &t->node, 1, 1, 1, on_answer);
     if (r == NULL || block_batch_encode(&top(t)->group, &r->blocks) < 0)

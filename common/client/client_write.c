@@ -60,7 +60,7 @@ void write_finish(struct write_op *w, int err)
      * message whose first copy was stored, and has led to what is there now.
      */
     w->res.certain = err < 0 && !w->sent;
-    w->res.n_reports = w->n;
+    w->res.n_reports = w->to.n;
     w->res.reports = w->reports;
     w->done(w->arg, &w->res);
     write_result_fini(&w->res);
@@ -70,7 +70,7 @@ void write_finish(struct write_op *w, int err)
     value_fini(&w->draft.value);
     write_value_fini(w);
     buf_fini(&w->notes);
-    free(w->nodes);
+    lineup_fini(&w->to);
     free(w->reports);
     free(w);
 }
@@ -138,7 +138,7 @@ static uint64_t write_pause_us(struct write_op *w, bool gone)
 /* True if so many replicas failed to answer that the others are no majority. */
 static bool are_gone(const struct round *r)
 {
-    return r->n_votes - tally_count(&r->tally, VOTE_FAILED) < r->tally.need;
+    return !tally_suffices(&r->tally, ~VOTES(VOTE_FAILED));
 }
 
 /*
@@ -201,18 +201,18 @@ void write_hedge_later(struct write_op *w)
     bool lost = tally_count(&r->tally, VOTE_NO) > 0;
     uint64_t now = transport_now_us(c->opts.transport), wait = 0;
 
-    if (w->n_up == w->n && lost && is_arriving(w)) {
+    if (w->n_up == w->to.n && lost && is_arriving(w)) {
         uint64_t slow_us = round_slow_us(r);
 
         op_wake_at(&w->op, slow_us < now + HEALTH_PROBE_US ? slow_us : now + HEALTH_PROBE_US);
         return;
     }
     for (unsigned i = 0; i < w->n_up; i++) {
-        uint64_t usual = health_hedge_us(c->opts.health, w->nodes[i]);
+        uint64_t usual = health_hedge_us(c->opts.health, w->to.nodes[i]);
 
         wait = usual > wait ? usual : wait;
     }
-    op_wake_at(&w->op, w->n_up < w->n || lost ? now + wait : UINT64_MAX);
+    op_wake_at(&w->op, w->n_up < w->to.n || lost ? now + wait : UINT64_MAX);
 }
 
 /* --- judge ------------------------------------------------------------------------------------ */
@@ -397,18 +397,8 @@ static bool keeps_cur_value(const struct write_op *w, const struct record *now)
 /* Called when a majority has promised. */
 static void write_promised(struct write_op *w, struct round *r)
 {
-    const struct leg *top = NULL;
-    unsigned n_agree = 0;
+    const struct leg *top = round_newest(r);
 
-    for (unsigned i = 0; i < r->n; i++) {
-        const struct leg *leg = &r->legs[i];
-
-        if (tally_of(&r->tally, i) != VOTE_YES)
-            continue;
-        client_saw(w->op.c, leg->ans.record.version);
-        if (top == NULL || ballot_cmp(leg->ans.record.version, top->ans.record.version) > 0)
-            top = leg;
-    }
     if (!keeps_cur_value(w, &top->ans.record)) {
         value_fini(&w->cur_value);
         w->have_cur_value = false;
@@ -419,14 +409,13 @@ static void write_promised(struct write_op *w, struct round *r)
         if (tally_of(&r->tally, i) != VOTE_YES ||
             ballot_cmp(leg->ans.record.version, top->ans.record.version) != 0)
             continue;
-        n_agree++;
         if (leg->ans.has_value && leg->value.len == leg->ans.record.size && !w->have_cur_value &&
             record_same_value(&leg->ans.record, &top->ans.record)) {
             w->cur_value = value_ref(leg->value);
             w->have_cur_value = true;
         }
     }
-    w->agreed = n_agree >= r->tally.need;
+    w->agreed = round_is_settled(r, top->ans.record.version);
     record_copy_fini(&w->cur);
     if (record_copy(&top->ans.record, &w->cur) < 0) {
         write_finish(w, -ENOMEM);
@@ -435,8 +424,8 @@ static void write_promised(struct write_op *w, struct round *r)
     round_drop(&w->op);
     op_wake_at(&w->op, UINT64_MAX);
     w->preparing = false;
-    if (w->n_up < w->n_accept)
-        w->n_up = w->n_accept;
+    if (w->n_up < w->to.n_fit)
+        w->n_up = w->to.n_fit;
     w->avoid = 0;
     w->prepared = w->ahead;
     if (!w->prepared)
@@ -464,7 +453,7 @@ static void prepare_send(struct write_op *w, struct round *r, unsigned i)
 /* Also asks the replicas that were not asked yet. */
 static void prepare_others(struct write_op *w)
 {
-    while (w->n_up < w->n)
+    while (w->n_up < w->to.n)
         prepare_send(w, w->op.round, w->n_up++);
 }
 
@@ -476,8 +465,7 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
     if (w->avoid != 0 && leg->err == 0 && record_is_recent(&leg->ans.record, w->avoid))
         r->tally.votes[leg - r->legs] = VOTE_FAILED;
     /* Replicas that were left out are asked after all if the others do not suffice. */
-    while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < r->tally.need &&
-           w->n_up < w->n)
+    while (tally_is_short(&r->tally) && w->n_up < w->to.n)
         prepare_send(w, r, w->n_up++);
     switch (tally_state(&r->tally)) {
     case TALLY_MET:
@@ -493,30 +481,50 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
     }
 }
 
+/* Takes the newest layout for a try. 0 or -ENOMEM. */
+static int write_line_up(struct write_op *w)
+{
+    struct op *op = &w->op;
+    struct span key = buf_span(&op->key);
+
+    if (w->reports == NULL || op_is_outdated(op)) {
+        op->layout = client_layout(op->c);
+        free(w->reports);
+        w->reports = calloc(layout_replicas_max(op->layout), sizeof *w->reports);
+        w->to.n = 0;
+        if (w->reports == NULL || lineup_replicas(&w->to, op->layout, key, NULL) < 0)
+            return -ENOMEM;
+        for (unsigned i = 0; i < w->to.n; i++)
+            w->reports[i].node = w->to.nodes[i];
+    }
+    return lineup_replicas(&w->to, op->layout, key, op->c->opts.health);
+}
+
 static void write_try(struct write_op *w)
 {
     struct op *op = &w->op;
-    unsigned need = ring_majority(op->c->opts.ring);
-    struct round *r;
+    struct round *r = write_line_up(w) == 0 ? round_of_quorum(op, &w->to, on_prepare_answer) : NULL;
 
-    w->ballot = client_ballot(op->c);
-    w->resolved = BALLOT_NONE;
-    w->began_us = transport_now_us(op->c->opts.transport);
-    w->n_up = w->n_accept = client_order(op->c, buf_span(&op->key), w->nodes);
-    if (w->n_up < need)
-        w->n_up = w->n;
-    else if (w->thrifty)
-        w->n_up = need;
-    w->thrifty = false; /* a retry asks all */
-    r = round_new(op, buf_span(&op->key), w->nodes, w->n, w->n, need, on_prepare_answer);
     if (r == NULL) {
         op_fail_soon(op, -ENOMEM);
         return;
     }
+    w->ballot = client_ballot(op->c, op->layout->epoch);
+    w->resolved = BALLOT_NONE;
+    w->began_us = transport_now_us(op->c->opts.transport);
     w->preparing = true;
-    for (unsigned i = 0; i < w->n_up; i++)
-        prepare_send(w, r, i);
+    w->n_up = 0;
+    while (w->n_up < w->to.n_fit && (!w->thrifty || tally_is_short(&r->tally)))
+        prepare_send(w, r, w->n_up++);
+    if (tally_is_short(&r->tally))
+        prepare_others(w);
+    w->thrifty = false; /* a retry asks all */
     write_hedge_later(w);
+}
+
+static bool write_outdated(struct op *op)
+{
+    return !container_of(op, struct write_op, op)->stored && op_restart(op);
 }
 
 static void write_wake(struct op *op)
@@ -533,7 +541,7 @@ static void write_wake(struct op *op)
     } else if (op->round == NULL) {
         w->turn.waiting = false;
         write_try(w);
-    } else if (w->n_up < w->n) {
+    } else if (w->n_up < w->to.n) {
         if (w->preparing)
             prepare_others(w);
         else
@@ -557,7 +565,7 @@ void write_start(struct write_op *w)
     struct op *op = &w->op;
     struct span key = buf_span(&op->key);
     uint64_t now = transport_now_us(op->c->opts.transport), left = op->deadline_us - now;
-    bool enough = client_order(op->c, key, w->nodes) >= ring_majority(op->c->opts.ring);
+    bool enough = client_quorum_is_fit(op->c, key);
 
     if (w->out_of_turn)
         list_init(&w->turn.link);
@@ -573,29 +581,18 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
                            write_done_fn *done, void *arg)
 {
     struct write_op *w = calloc(1, sizeof *w);
-    unsigned n = ring_n_replicas(c->opts.ring);
-    const unsigned *replicas = ring_replicas(c->opts.ring, key);
 
-    if (w == NULL)
-        return NULL;
-    w->nodes = calloc(n, sizeof *w->nodes);
-    w->reports = calloc(n, sizeof *w->reports);
-    if (w->nodes == NULL || w->reports == NULL ||
-        op_init(&w->op, c, key, OP_OF_KEY, timeout_ms, size) < 0) {
-        free(w->nodes);
-        free(w->reports);
+    if (w == NULL || op_init(&w->op, c, key, OP_OF_KEY, timeout_ms, size) < 0) {
         free(w);
         return NULL;
     }
-    for (unsigned i = 0; i < n; i++)
-        w->reports[i].node = replicas[i];
-    w->n = n;
     w->planned = size;
     w->done = done;
     w->arg = arg;
     w->id = client_random(c);
     w->op.on_end = write_end;
     w->op.on_wake = write_wake;
+    w->op.on_outdated = write_outdated;
     return w;
 }
 

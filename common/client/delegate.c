@@ -17,7 +17,7 @@ static void on_answer(void *arg, struct ask_result *res)
     int err = res->err == -EACCES ? -EACCES : 0;
 
     d->settled = res->err == 0;
-    d->backs_off = true;
+    d->backs_off = res->err != -ECHRNG;
     d->job.why = res->why;
     if (d->settled && d->out != NULL) {
         record_copy_fini(d->out);
@@ -30,13 +30,14 @@ static void ask_next(struct delegation *d)
 {
     struct op *op = &d->job.op;
     const struct client_opts *opts = &op->c->opts;
+    const struct layout *l = client_layout(op->c);
     struct message m = {.kind = MSG_READ, .flags = d->flags, .key = buf_span(&op->key)};
     /* Half of the time is left for another node, should this one hang. */
-    struct ask_args args = {.m = &m, .timeout_ms = op_left_ms(op) / 2 + 1};
-    unsigned n = ring_n_replicas(opts->ring);
+    struct ask_args args = {.m = &m, .timeout_ms = op_left_ms(op) / 2 + 1, .layout = l};
+    unsigned n = ring_n_replicas(l->ring);
 
     for (unsigned i = 0; i < n && (i == 0 || !health_fit(opts->health, args.node)); i++)
-        args.node = ring_replicas(opts->ring, m.key)[d->next++ % n];
+        args.node = ring_replicas(l->ring, m.key)[d->next++ % n];
     job_await(&d->job, client_ask(op->c, &args, on_answer, d));
 }
 

@@ -73,7 +73,7 @@ static bool is_waiting(const struct delivery *d)
 
 static bool is_stored(const struct round *r)
 {
-    return tally_count(&r->tally, VOTE_YES) >= r->tally.need;
+    return tally_state(&r->tally) == TALLY_MET;
 }
 
 static bool is_abandoned(const struct round *r)

@@ -66,6 +66,15 @@ struct op *block_load(struct job *parent, struct span homes, unsigned lacking,
 struct op *transfer_start(struct client *c, const struct transfer_args *args, struct span roots,
                           struct span homes, transfer_done_fn *done, void *arg);
 
+/* --- relocate.c ------------------------------------------------------------------------------- */
+
+/*
+ * Copies trees to the key's replicas in the ring of op->layout, from wherever they are. Succeeds if
+ * a majority has them. Copies key and roots.
+ */
+struct op *relocate(struct client *c, struct span key, struct span roots, job_done_fn *done,
+                    void *arg);
+
 /* --- client_stage.c --------------------------------------------------------------------------- */
 
 struct built_tree {

@@ -3,12 +3,16 @@
  *
  * A replica grants BLOCK_LEASE_MS by itself when a block is staged or a value replaced, so a lease
  * that is freed within a fifth of that time costs no request. The others are renewed together.
+ *
+ * A migration copies only what records name. After it, leased trees are copied to their new
+ * replicas, and are renewed on the old ones until that is done.
  */
 #ifndef KVFS_COMMON_CLIENT_LEASE_H
 #define KVFS_COMMON_CLIENT_LEASE_H
 
 #include "common/proto/ballot.h"
 #include "common/proto/block.h"
+#include "common/ring/layout.h"
 
 struct client;
 struct lease;
@@ -25,9 +29,13 @@ struct lease_args {
     bool aged;         /* it succeeds another lease, so the first renewal cannot wait */
     bool restore;      /* `node` recovers: see MSG_RESTORE */
     unsigned node;
+    const struct layout *placed; /* whose ring has the trees; NULL: they need not follow a change */
 };
 /* Copies args. On the client's thread. NULL: out of memory. */
 struct lease *lease_new(struct renewer *rn, const struct lease_args *args);
+/* Read and change args.placed. Any thread. */
+const struct layout *lease_placed(const struct lease *l);
+void lease_set_placed(struct lease *l, const struct layout *placed);
 /* Any thread, also after the client is gone. NULL is allowed. */
 void lease_free(struct lease *l);
 

@@ -28,6 +28,21 @@ int list_source_next(struct source *s)
     return 0;
 }
 
+/* True if enough replicas of this key name its version, alone or as the first of its group. */
+static bool is_confirmed(const struct list_op *l, const struct entry *e)
+{
+    struct headcount holders = {0};
+
+    for (unsigned i = 0; i < l->n_sources; i++) {
+        const struct source *o = &l->sources[i];
+
+        if (o->have && span_eq(o->entry.key, e->key) &&
+            ballot_cmp(o->entry.version, e->version) == 0)
+            headcount_add(&holders, placement_weight(l->op.layout, e->key, o->node));
+    }
+    return placement_is_settled(l->op.layout, e->key, holders, e->version);
+}
+
 /*
  * Judges a key by what its answering replicas have. It is settled if a majority has the same newest
  * version. A replica that finds its record damaged says nothing, not even that it has none.
@@ -35,29 +50,20 @@ int list_source_next(struct source *s)
 static enum item_state judge_key(const struct list_op *l, struct span name,
                                  const struct entry **out)
 {
-    const struct ring *ring = l->op.c->opts.ring;
     const struct entry *top = NULL; /* a damaged one has version none */
-    unsigned n_top = 0;
 
     for (unsigned i = 0; i < l->n_sources; i++) {
         const struct source *s = &l->sources[i];
 
         if (s->have && span_eq(list_entry_name(&s->entry), name) &&
-            ring_is_replica(ring, name, s->node) &&
+            layout_is_replica(l->op.layout, name, s->node) &&
             (top == NULL || ballot_cmp(s->entry.version, top->version) > 0))
             top = &s->entry;
     }
     if (top == NULL)
         return ITEM_GONE; /* held only by nodes that are not its replicas */
-    for (unsigned i = 0; i < l->n_sources; i++) {
-        const struct source *s = &l->sources[i];
-
-        if (s->have && span_eq(list_entry_name(&s->entry), name) &&
-            ring_is_replica(ring, name, s->node) && ballot_cmp(s->entry.version, top->version) == 0)
-            n_top++;
-    }
     *out = top;
-    if (n_top < ring_majority(ring) || (top->flags & (ENTRY_DAMAGED | ENTRY_INTENT)))
+    if (!is_confirmed(l, top) || (top->flags & (ENTRY_DAMAGED | ENTRY_INTENT)))
         return ITEM_DOUBTFUL;
     return top->flags & RECORD_TOMBSTONE ? ITEM_GONE : ITEM_SHOW;
 }
@@ -68,10 +74,10 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
  */
 static bool group_is_dead(const struct list_op *l, struct span name)
 {
-    const struct ring *ring = l->op.c->opts.ring;
+    const struct ring *ring = l->op.layout->ring;
     bool dead = false;
 
-    if (ring_n_replicas(ring) < ring_n_nodes(ring))
+    if (!placement_is_full(l->op.layout))
         return false;
     for (unsigned i = 0; i < l->n_sources; i++) {
         const struct source *s = &l->sources[i];
@@ -92,22 +98,6 @@ static bool group_is_dead(const struct list_op *l, struct span name)
     return dead;
 }
 
-/* True if a majority of the replicas of this live key name it as the first of its group. */
-static bool is_confirmed(const struct list_op *l, const struct entry *e)
-{
-    const struct ring *ring = l->op.c->opts.ring;
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < l->n_sources; i++) {
-        const struct source *o = &l->sources[i];
-
-        n += o->have && span_eq(o->entry.key, e->key) &&
-             ballot_cmp(o->entry.version, e->version) == 0 &&
-             ring_is_replica(ring, e->key, o->node);
-    }
-    return n >= ring_majority(ring);
-}
-
 /*
  * Judges a prefix. It is shown if the first live key below it that any node names is confirmed.
  * Where there are more nodes than replicas, others may agree on a later key, but the first may be
@@ -117,7 +107,6 @@ static bool is_confirmed(const struct list_op *l, const struct entry *e)
 static enum item_state judge_prefix(const struct list_op *l, struct span name,
                                     const struct entry **out)
 {
-    const struct ring *ring = l->op.c->opts.ring;
     const struct entry *first = NULL;
     bool confirmed = false;
 
@@ -129,7 +118,7 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
             s->entry.flags & (RECORD_TOMBSTONE | ENTRY_DAMAGED))
             continue;
         /* If each node holds all keys, a majority that agrees overrules a stale node. */
-        if (ring_n_replicas(ring) == ring_n_nodes(ring) && !is_confirmed(l, &s->entry))
+        if (placement_is_full(l->op.layout) && !is_confirmed(l, &s->entry))
             continue;
         cmp = first == NULL ? -1 : span_cmp(s->entry.key, first->key);
         if (cmp > 0 || (cmp == 0 && confirmed))
@@ -144,11 +133,12 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
     return group_is_dead(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
 }
 
-static bool is_damaged(const struct list_op *l, struct span name)
+static bool is_damaged(const struct list_op *l, const struct ring *ring, struct span name)
 {
-    const struct ring *ring = l->op.c->opts.ring;
     unsigned n = 0;
 
+    if (ring == NULL)
+        return false;
     for (unsigned i = 0; i < l->n_sources; i++) {
         const struct source *s = &l->sources[i];
 
@@ -188,7 +178,8 @@ static int add_item(struct list_op *l, struct span name, bool is_prefix)
     else
         buf_add_span(&item->bytes, name);
     item->renaming = e != NULL && (e->flags & ENTRY_INTENT);
-    item->damaged = !is_prefix && is_damaged(l, name);
+    item->damaged = !is_prefix && (is_damaged(l, l->op.layout->ring, name) ||
+                                   is_damaged(l, l->op.layout->next, name));
     l->n_items++;
     l->n_doubtful += state == ITEM_DOUBTFUL;
     return item->bytes.err;

@@ -2,7 +2,7 @@
  * listing.c - listings merged from the nodes: complete and settled, or an error.
  *
  * Every node lists what it holds. It is enough to hear from nodes that hold a majority of every
- * replica set (ring_covered()). Each lists its keys in order, up to some point. Up to the first of
+ * replica set (layout_covered()). Each lists its keys in order, up to some point. Up to the first of
  * these points, the horizon, the merge knows for every key what each of its answering replicas has,
  * even if that is nothing, or damaged. A key on which a majority of its replicas agree is shown or
  * left out at once. All else is settled first: a key by a READ, and a common prefix by a small
@@ -41,6 +41,13 @@ static void items_clear(struct list_op *l)
     l->n_items = l->next_item = l->n_doubtful = 0;
 }
 
+static void list_free_arrays(struct list_op *l)
+{
+    free(l->sources);
+    free(l->nodes);
+    free(l->answered);
+}
+
 static void list_finish(struct list_op *l, int err)
 {
     l->res.err = err;
@@ -51,9 +58,7 @@ static void list_finish(struct list_op *l, int err)
     buf_fini(&l->after);
     buf_fini(&l->merged);
     free(l->items);
-    free(l->sources);
-    free(l->nodes);
-    free(l->answered);
+    list_free_arrays(l);
     free(l);
 }
 
@@ -325,11 +330,11 @@ static bool leg_lists(const struct round *r, unsigned i)
 
 static bool list_covered(struct list_op *l, const struct round *r, bool pending)
 {
-    memset(l->answered, 0, l->n_nodes * sizeof *l->answered);
+    memset(l->answered, 0, r->layout->n_nodes * sizeof *l->answered);
     for (unsigned i = 0; i < r->n; i++)
         l->answered[r->legs[i].node] =
             leg_lists(r, i) || (pending && r->legs[i].sent && !r->legs[i].ended);
-    return ring_covered(l->op.c->opts.ring, l->answered);
+    return layout_covered(r->layout, l->answered);
 }
 
 static void list_send(struct list_op *l, struct round *r, unsigned i)
@@ -425,32 +430,43 @@ static void on_list_answer(struct round *r, struct leg *leg)
 }
 
 /*
- * Orders the nodes: those thought to be up and whole first, each group from a random one on, so
- * that the work is shared.
+ * Takes the newest layout for a page, and orders its nodes: those thought to be up and whole first,
+ * each group from a random one on, so that the work is shared. 0 or -ENOMEM.
  */
-static void list_order(struct list_op *l)
+static int list_line_up(struct list_op *l)
 {
-    unsigned start = (unsigned)(client_random(l->op.c) % l->n_nodes), at = 0;
-    bool *up = l->answered; /* sampled once: other threads change it meanwhile */
+    const struct layout *layout = client_layout(l->op.c);
+    unsigned n = layout->n_nodes, start = (unsigned)(client_random(l->op.c) % n);
+    bool *up; /* sampled once: other threads change it meanwhile */
 
-    for (unsigned i = 0; i < l->n_nodes; i++)
+    l->op.layout = layout;
+    list_free_arrays(l);
+    l->nodes = calloc(n, sizeof *l->nodes);
+    l->answered = up = calloc(n, sizeof *l->answered);
+    l->sources = calloc(n, sizeof *l->sources);
+    if (l->nodes == NULL || up == NULL || l->sources == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < n; i++)
         up[i] = health_fit(l->op.c->opts.health, i);
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        if (up[(start + i) % l->n_nodes])
-            l->nodes[at++] = (start + i) % l->n_nodes;
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        if (!up[(start + i) % l->n_nodes])
-            l->nodes[at++] = (start + i) % l->n_nodes;
+    l->n_nodes = 0;
+    for (unsigned i = 0; i < 2 * n; i++) {
+        unsigned node = (start + i) % n;
+
+        if (up[node] == (i < n) && layout_has_keys(layout, node))
+            l->nodes[l->n_nodes++] = node;
+    }
+    return 0;
 }
 
 static void list_ask(struct list_op *l)
 {
     struct op *op = &l->op;
-    struct round *r;
+    struct round *r = NULL;
 
-    list_order(l);
-    r = round_new(op, buf_span(&op->key), l->nodes, l->n_nodes, l->n_nodes,
-                  ring_majority(op->c->opts.ring), on_list_answer);
+    round_drop(op);
+    if (list_line_up(l) == 0)
+        r = round_new(op, buf_span(&op->key), l->nodes, l->n_nodes, l->n_nodes,
+                      ring_majority(op->layout->ring), on_list_answer);
     if (r == NULL) {
         op_fail_soon(op, -ENOMEM);
         return;
@@ -476,32 +492,28 @@ static void list_wake(struct op *op)
     }
 }
 
+static bool list_outdated(struct op *op)
+{
+    return !container_of(op, struct list_op, op)->merging && op_restart(op);
+}
+
 struct op *client_list(struct client *c, const struct list_args *args, list_done_fn *done,
                        void *arg)
 {
     struct list_op *l = calloc(1, sizeof *l);
-    unsigned n = ring_n_nodes(c->opts.ring);
 
     assert(args->limit >= 1 && args->limit <= LIST_LIMIT_MAX);
     if (l == NULL)
         return NULL;
-    l->nodes = calloc(n, sizeof *l->nodes);
-    l->answered = calloc(n, sizeof *l->answered);
-    l->sources = calloc(n, sizeof *l->sources);
     l->items = calloc(args->limit + 1, sizeof *l->items);
     buf_add_span(&l->after, args->start_after);
-    if (l->nodes == NULL || l->answered == NULL || l->sources == NULL || l->items == NULL ||
-        l->after.err != 0 ||
+    if (l->items == NULL || l->after.err != 0 ||
         op_init(&l->op, c, args->prefix, OP_OF_RING, args->timeout_ms, 0) < 0) {
-        free(l->nodes);
-        free(l->answered);
-        free(l->sources);
         free(l->items);
         buf_fini(&l->after);
         free(l);
         return NULL;
     }
-    l->n_nodes = n;
     l->pause_us = args->may_pause ? l->op.deadline_us - op_left_ms(&l->op) * 500ull : UINT64_MAX;
     l->delimiter = args->delimiter;
     l->limit = args->limit;
@@ -511,6 +523,7 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
     l->res.followed = true;
     l->op.on_end = list_end;
     l->op.on_wake = list_wake;
+    l->op.on_outdated = list_outdated;
     list_ask(l);
     return &l->op;
 }

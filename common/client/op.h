@@ -8,6 +8,9 @@
  *           When it has heard enough it drops the round, which lives on until the last of its calls
  *           has ended: a write still reaches the replicas that the quorum did not need.
  *   leg     one node's part of a round.
+ *
+ * Each try of an op takes the newest layout, and all its rounds stay in that. A node that is ahead
+ * ends the try; one that is behind is asked again shortly.
  */
 #ifndef KVFS_COMMON_CLIENT_OP_H
 #define KVFS_COMMON_CLIENT_OP_H
@@ -16,6 +19,7 @@
 
 #include "common/client/client.h"
 #include "common/client/delivery.h"
+#include "common/client/placement.h"
 #include "common/client/turns.h"
 #include "common/proto/quorum.h"
 
@@ -46,14 +50,11 @@ struct client {
 };
 
 uint64_t client_random(struct client *c);
-struct ballot client_ballot(struct client *c); /* fresh: never used before by this client */
+struct ballot client_ballot(struct client *c, uint32_t epoch); /* never used before */
 void client_saw(struct client *c, struct ballot b);
 const char *client_node_name(const struct client *c, unsigned node);
-/*
- * Orders the key's replicas: those thought to be up and whole first, each group in ring order.
- * Writes ring_n_replicas() node indexes, and returns the size of the first group.
- */
-unsigned client_order(const struct client *c, struct span key, unsigned *nodes);
+/* True if a quorum of the key's replicas are thought to be up and whole. */
+bool client_quorum_is_fit(const struct client *c, struct span key);
 
 /* --- op --------------------------------------------------------------------------------------- */
 
@@ -68,6 +69,7 @@ enum op_scope {
 struct op {
     struct client *c;
     struct buf key;
+    const struct layout *layout; /* of the present try */
     uint64_t deadline_us;
     /*
      * Large values extend the deadline beyond the timeout. From check_us on, the op checks now and
@@ -87,6 +89,8 @@ struct op {
     void (*on_wake)(struct op *op);
     /* called at the deadline (-ETIMEDOUT), after a cancel (-EINTR), or with op->failed */
     void (*on_end)(struct op *op, int err);
+    /* Begins a try in the newest layout, which its round is not in. False or NULL: that goes on. */
+    bool (*on_outdated)(struct op *op);
 };
 
 /*
@@ -96,6 +100,11 @@ struct op {
 int op_init(struct op *op, struct client *c, struct span key, enum op_scope scope,
             uint32_t timeout_ms, uint64_t size);
 void op_fini(struct op *op);
+/* Begins a try: takes the newest layout, and lists the key's replicas in it. 0 or -ENOMEM. */
+int op_line_up(struct op *op, struct lineup *out);
+bool op_is_outdated(const struct op *op);
+/* An on_outdated for ops that begin a try when they are woken without a round. */
+bool op_restart(struct op *op);
 /* Changes what the op needs. The deadline comes closer if that was out of reach for a while. */
 void op_needs(struct op *op, enum op_scope scope);
 /* Calls on_wake at that time; replaces an earlier request. */
@@ -149,6 +158,8 @@ struct leg {
     uint64_t came_us;
     /* of a large value on its way: how many bytes are verified, and the length at which to go on */
     size_t verified, verify_at;
+    struct timer pause; /* until a node that lacks the layout is asked again */
+    unsigned n_pauses;
 };
 
 /* Legs 0..n_votes-1 are replicas of the key and vote; the others only answer. */
@@ -160,7 +171,9 @@ struct round {
     struct ballot late_version;                        /* for on_late: what the others hold */
     uint64_t late_size;
     struct buf key;
+    const struct layout *layout;
     uint64_t deadline_us;
+    uint64_t restore_until_us; /* a later ACCEPT loses MSG_RESTORE, or it could undo a DROP */
     unsigned in_flight;
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
@@ -178,6 +191,19 @@ struct round {
 struct round *round_new(struct op *op, struct span key, const unsigned *nodes, unsigned n,
                         unsigned n_votes, unsigned need,
                         void (*on_answer)(struct round *, struct leg *));
+/* The same for the op's key, decided by a quorum of its replicas. */
+struct round *round_of_quorum(struct op *op, const struct lineup *u,
+                              void (*on_answer)(struct round *, struct leg *));
+/* Returns what leg i, which votes, counts for in the round's layout. */
+struct headcount round_weight(const struct round *r, unsigned i);
+/* Counts the replicas that said yes and named this version. */
+struct headcount round_holders(const struct round *r, struct ballot version);
+/* See placement_is_settled(). */
+bool round_is_settled(const struct round *r, struct ballot version);
+/* True if a quorum said yes, whatever the round itself needs. */
+bool round_heard_quorum(const struct round *r);
+/* Returns the first leg that said yes and named the newest version, or NULL. */
+const struct leg *round_newest(const struct round *r);
 /*
  * Sends m to one leg; fills in m's ring, key and deadlines. Never calls back from inside. Without
  * memory for the message the op ends with -ENOMEM, from the loop.

@@ -4,6 +4,11 @@
 
 #include "common/client/job.h"
 
+struct holder {
+    bool stale, agrees;   /* it named an older version, or the newest ... */
+    uint64_t incarnation; /* ... in this incarnation */
+};
+
 struct read_op {
     struct op op;
     bool want_value, want_snapshot, peek;
@@ -16,17 +21,9 @@ struct read_op {
     read_done_fn *done;
     void *arg;
 
-    /* nodes[0..n_replicas) are the key's replicas; the others follow up to n_nodes, for peek */
-    unsigned n_replicas, n_nodes;
-    unsigned *nodes;
-    /*
-     * replicas that answered: n_behind stale ones, then n_agree that hold the newest version, in
-     * the incarnations that stand in `lives` at the same indexes; then those that did not answer
-     */
-    unsigned *told;
-    uint64_t *lives;
-    unsigned n_behind, n_agree;
-    bool *answered; /* scratch, by node index: for ring_covered() */
+    struct lineup to;     /* with peek, all nodes that have keys */
+    struct holder *holds; /* by replica in `to`: what it answered */
+    bool *answered;       /* scratch, by node index: for layout_covered() */
     unsigned tries;
     void (*after_fetch)(struct read_op *rd); /* continues once the value has come */
     struct op *sub;     /* started by this op: a fetch, a settling write or a listing */
@@ -73,8 +70,6 @@ void read_on_pinned_answer(struct round *r, struct leg *leg);
 
 /* --- read_one.c: one replica's word ----------------------------------------------------------- */
 
-/* True if a majority of the key's replicas are thought to be up and whole. */
-bool read_majority_is_fit(const struct client *c, struct span key);
 /*
  * Wakes the op when the next node is to be asked as well. If none is left, a READ that may take one
  * replica's word is woken when those that were asked count as slow, and again while they do.

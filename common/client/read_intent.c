@@ -72,8 +72,8 @@ static void ask_target(struct read_op *rd, struct span target)
 /* True if the read may return a stale value, and could not do better. */
 static bool lacks_quorum(const struct read_op *rd, struct span target)
 {
-    return rd->res.lone && !(read_majority_is_fit(rd->op.c, target) &&
-                             read_majority_is_fit(rd->op.c, buf_span(&rd->op.key)));
+    return rd->res.lone && !(client_quorum_is_fit(rd->op.c, target) &&
+                             client_quorum_is_fit(rd->op.c, buf_span(&rd->op.key)));
 }
 
 bool read_resolve_intent(struct read_op *rd)

@@ -12,19 +12,8 @@
  *   decide   if no replica has the key, only a majority can say that there is none.
  */
 #include <errno.h>
-#include <stdlib.h>
 
 #include "common/client/read.h"
-
-bool read_majority_is_fit(const struct client *c, struct span key)
-{
-    const unsigned *replicas = ring_replicas(c->opts.ring, key);
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < ring_n_replicas(c->opts.ring); i++)
-        n += health_fit(c->opts.health, replicas[i]);
-    return n >= ring_majority(c->opts.ring);
-}
 
 /* --- decide ----------------------------------------------------------------------------------- */
 
@@ -99,7 +88,6 @@ static int take_record(struct read_op *rd, const struct leg *leg)
         rd->res.value = value_ref(leg->value);
         rd->res.value_offset = leg->ans.value_offset;
     }
-    client_saw(rd->op.c, leg->ans.record.version);
     return err;
 }
 
@@ -192,7 +180,7 @@ bool read_one_wake(struct read_op *rd)
         read_hedge_later(rd, r);
     } else if (take_any(rd, r)) { /* with peek: without the slow ones */
         return true;
-    } else if (round_pending(r) > 0 && !read_majority_is_fit(rd->op.c, buf_span(&rd->op.key))) {
+    } else if (round_pending(r) > 0 && !client_quorum_is_fit(rd->op.c, buf_span(&rd->op.key))) {
         read_hedge_later(rd, r); /* there is no one else to ask */
     } else {
         ask_majority(rd);
@@ -209,32 +197,40 @@ static bool is_ailing(const struct client *c, unsigned node)
 }
 
 /*
- * Lists the nodes to ask, and returns how many. First *n_votes replicas of the key in ring order,
- * with those whose store does not work at the end. With peek, which waits for all, the latter are
- * left out unless there are no others, and all other nodes that are up and whole follow.
+ * Narrows the lineup to the nodes to ask. First the key's replicas in ring order, with those whose
+ * store does not work at the end; during a migration only the old ones. With peek, which waits for
+ * all, the ailing are left out unless there are no others, and all other fit nodes follow.
  */
-static unsigned order(const struct read_op *rd, unsigned *nodes, unsigned *n_votes)
+static void narrow(struct read_op *rd)
 {
     const struct client *c = rd->op.c;
-    const struct ring *ring = c->opts.ring;
+    const struct ring *ring = rd->op.layout->ring;
     struct span key = buf_span(&rd->op.key);
-    unsigned n = client_order(c, key, nodes);
-    bool ailing = n == 0 || !rd->peek;
+    const unsigned *replicas = ring_replicas(ring, key);
+    struct lineup *to = &rd->to;
 
-    for (unsigned i = n; ailing && i < ring_n_replicas(ring); i++)
-        if (is_ailing(c, nodes[i]))
-            nodes[n++] = nodes[i];
-    *n_votes = n;
-    for (unsigned i = 0; rd->peek && i < ring_n_nodes(ring); i++)
-        if (!ring_is_replica(ring, key, i) && health_fit(c->opts.health, i))
-            nodes[n++] = i;
-    return n;
+    to->n = 0;
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        if (health_fit(c->opts.health, replicas[i]))
+            to->nodes[to->n++] = replicas[i];
+    to->n_fit = to->n;
+    for (unsigned i = 0, fit = 0; (to->n_fit == 0 || !rd->peek) && i < ring_n_replicas(ring); i++) {
+        if (fit < to->n_fit && to->nodes[fit] == replicas[i])
+            fit++;
+        else if (is_ailing(c, replicas[i]))
+            to->nodes[to->n++] = replicas[i];
+    }
+    to->n_replicas = to->n;
+    for (unsigned i = 0; rd->peek && i < rd->op.layout->n_nodes; i++)
+        if (layout_has_keys(rd->op.layout, i) && !ring_is_replica(ring, key, i) &&
+            health_fit(c->opts.health, i))
+            to->nodes[to->n++] = i;
 }
 
 void read_one(struct read_op *rd)
 {
     struct op *op = &rd->op;
-    unsigned *nodes = calloc(ring_n_nodes(op->c->opts.ring), sizeof *nodes), n, n_votes;
+    struct lineup *to = &rd->to;
     struct round *r = NULL;
 
     rd->from = READ_ONE;
@@ -242,15 +238,13 @@ void read_one(struct read_op *rd)
     rd->apart = rd->mend = rd->res.followed = rd->res.has_child = false;
     record_copy_fini(&rd->res.rec); /* of a majority's round that led to nothing */
     value_fini(&rd->res.value);
-    if (nodes != NULL) {
-        n = order(rd, nodes, &n_votes);
-        if (n_votes == 0) {
-            free(nodes);
+    if (op_line_up(op, to) == 0) {
+        narrow(rd);
+        if (to->n_replicas == 0) {
             ask_majority(rd);
             return;
         }
-        r = round_new(op, buf_span(&op->key), nodes, n, n_votes, 1, on_one_answer);
-        free(nodes);
+        r = round_new(op, buf_span(&op->key), to->nodes, to->n, to->n_replicas, 1, on_one_answer);
     }
     if (r == NULL) {
         op_fail_soon(op, -ENOMEM);

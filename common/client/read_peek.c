@@ -18,15 +18,13 @@ bool read_leg_counts(const struct round *r, unsigned i)
 
 bool read_covered(struct read_op *rd, const struct round *r, bool pending)
 {
-    const struct ring *ring = rd->op.c->opts.ring;
-
     if (!rd->peek)
         return true;
-    memset(rd->answered, 0, ring_n_nodes(ring) * sizeof *rd->answered);
+    memset(rd->answered, 0, r->layout->n_nodes * sizeof *rd->answered);
     for (unsigned i = 0; i < r->n; i++)
         rd->answered[r->legs[i].node] =
             read_leg_counts(r, i) || (pending && r->legs[i].sent && !r->legs[i].ended);
-    return ring_covered(ring, rd->answered);
+    return layout_covered(r->layout, rd->answered);
 }
 
 unsigned read_next_below(const struct round *r)
@@ -40,33 +38,31 @@ unsigned read_next_below(const struct round *r)
 }
 
 /* True if a majority of the replicas of this leg's child name the very same child. */
-static bool child_confirmed(const struct read_op *rd, const struct round *r, const struct leg *leg)
+static bool child_confirmed(const struct round *r, const struct leg *leg)
 {
-    const struct ring *ring = rd->op.c->opts.ring;
-    unsigned n = 0;
+    struct headcount holders = {0};
 
     for (unsigned i = 0; i < r->n; i++) {
         const struct leg *other = &r->legs[i];
 
         if (read_leg_counts(r, i) && other->ans.has_peek &&
-            ring_is_replica(ring, leg->ans.peek.key, other->node) &&
             span_eq(other->ans.peek.key, leg->ans.peek.key) &&
             ballot_cmp(other->ans.peek.version, leg->ans.peek.version) == 0)
-            n++;
+            headcount_add(&holders, placement_weight(r->layout, leg->ans.peek.key, other->node));
     }
-    return n >= ring_majority(ring);
+    return placement_is_settled(r->layout, leg->ans.peek.key, holders, leg->ans.peek.version);
 }
 
 /*
  * True if there is surely no child, and no need for a listing: each node holds all keys, a majority
  * know exactly the same deletions below the key, and no node knows of anything else.
  */
-static bool children_are_dead(const struct read_op *rd, const struct round *r)
+static bool children_are_dead(const struct round *r)
 {
-    const struct ring *ring = rd->op.c->opts.ring;
+    const struct ring *ring = r->layout->ring;
     bool dead = false;
 
-    if (ring_n_replicas(ring) < ring_n_nodes(ring))
+    if (!placement_is_full(r->layout))
         return false;
     for (unsigned i = 0; i < r->n; i++) {
         const struct entry *e = &r->legs[i].ans.peek;
@@ -170,11 +166,11 @@ int read_note_children(struct read_op *rd, const struct round *r)
         if ((e->flags & ~ENTRY_INTENT) != 0 || cmp > 0 || (cmp == 0 && confirmed))
             continue;
         first = e;
-        confirmed = e->flags == 0 && child_confirmed(rd, r, leg);
+        confirmed = e->flags == 0 && child_confirmed(r, leg);
     }
     if (confirmed)
         return read_set_child(rd, first);
     /* child_key stays empty: read_peek() lets a listing decide */
-    rd->res.has_child = any && !children_are_dead(rd, r);
+    rd->res.has_child = any && !children_are_dead(r);
     return 0;
 }

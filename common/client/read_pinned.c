@@ -43,7 +43,7 @@ static int pinned_verdict(const struct read_op *rd, const struct round *r)
         newer |=
             tally_of(&r->tally, i) == VOTE_YES && ballot_cmp(leg->ans.record.version, rd->pin) > 0;
     }
-    if (n_others >= ring_majority(rd->op.c->opts.ring))
+    if (round_heard_quorum(r))
         return -ESTALE;
     if (n_damaged + n_others < r->n_votes)
         return 0;

@@ -90,7 +90,7 @@ static void claim(struct rename *r)
                               .timeout_ms = r->args->timeout_ms};
 
     r->phase = PHASE_CLAIM;
-    r->ref.id = client_ballot(r->job.op.c);
+    r->ref.id = client_ballot(r->job.op.c, 0); /* fences order ids across epochs */
     job_await(&r->job, client_write(r->job.op.c, &args, on_claimed, r));
 }
 

@@ -12,6 +12,7 @@
 #include "common/client/tree.h"
 #include "common/io/spool.h"
 #include "common/proto/status.h"
+#include "common/ring/membership.h"
 
 /* A call that carries this much says nothing about a node's usual latency. */
 #define LARGE_CALL (64u << 10)
@@ -26,6 +27,11 @@
 /* This long after a call has become slow, its timer has told health. */
 #define SLOW_TOLD_US 1000u
 
+/* A node that lacks the layout is asked again after pauses that double: half a second in all. */
+#define BEHIND_PAUSE_US 2000u
+#define BEHIND_PAUSES_MAX 8u
+
+static void leg_resume(struct timer *pause);
 static void leg_done(struct call *call, int err, struct blob *answer);
 static void leg_arrived(struct call *call, struct blob *answer, size_t len);
 static void leg_end(struct leg *leg);
@@ -52,7 +58,8 @@ struct round *round_new(struct op *op, struct span key, const unsigned *nodes, u
     r->c = op->c;
     r->op = op;
     r->on_answer = on_answer;
-    r->deadline_us = op->deadline_us;
+    r->layout = op->layout;
+    r->deadline_us = r->restore_until_us = op->deadline_us;
     r->n = n;
     r->n_votes = n_votes;
     for (unsigned i = 0; i < n; i++) {
@@ -63,6 +70,20 @@ struct round *round_new(struct op *op, struct span key, const unsigned *nodes, u
     op->c->n_rounds++;
     round_drop(op);
     op->round = r;
+    return r;
+}
+
+struct round *round_of_quorum(struct op *op, const struct lineup *u,
+                              void (*on_answer)(struct round *, struct leg *))
+{
+    struct round *r =
+        round_new(op, buf_span(&op->key), u->nodes, u->n, u->n_replicas, 1, on_answer);
+
+    if (r == NULL)
+        return NULL;
+    r->tally.need = placement_quorum(r->layout, buf_span(&r->key));
+    for (unsigned i = 0; i < r->n_votes; i++)
+        r->tally.weights[i] = round_weight(r, i);
     return r;
 }
 
@@ -90,6 +111,9 @@ void round_drop(struct op *op)
         return;
     op->round = NULL;
     r->op = NULL;
+    for (unsigned i = 0; i < r->n; i++)
+        if (r->legs[i].pause.slot != 0)
+            leg_resume(&r->legs[i].pause); /* only calls outlive an op, not timers */
     if (r->shipment != NULL) {
         r->in_flight++; /* the legs that end here must not free it */
         delivery_detach(r);
@@ -97,6 +121,14 @@ void round_drop(struct op *op)
     }
     if (r->in_flight == 0)
         round_free(r);
+}
+
+/* True if the round's op has left it for a newer layout. The round may be freed then. */
+static bool round_abandon_if_outdated(struct round *r)
+{
+    struct op *op = r->op;
+
+    return op != NULL && op->on_outdated != NULL && op_is_outdated(op) && op->on_outdated(op);
 }
 
 /* --- slow nodes ------------------------------------------------------------------------------- */
@@ -140,10 +172,12 @@ static void on_slow(struct timer *timer)
             break;
         list_remove(&leg->waiting);
         leg_begun(leg, now);
-        if (leg->slow_us > now)
+        if (leg->slow_us > now) {
             slow_watch(leg);
-        else
+        } else {
             health_slow(c->opts.health, leg->node, now);
+            (void)round_abandon_if_outdated(leg->round); /* the node may be gone for good */
+        }
     }
     slow_rearm(c);
 }
@@ -170,13 +204,21 @@ static int leg_encode(struct leg *leg, struct message *m)
     struct round *r = leg->round;
     struct client *c = r->c;
     uint64_t now = transport_now_us(c->opts.transport);
-    uint64_t left_ms = r->deadline_us > now ? (r->deadline_us - now + 999) / 1000 : 1;
+    uint64_t deadline_us = r->deadline_us, left_ms;
     struct buf head = {0}; /* m may borrow from the old one */
 
+    if (m->kind == MSG_ACCEPT && (m->flags & MSG_RESTORE)) {
+        if (now >= r->restore_until_us)
+            m->flags &= ~(uint32_t)MSG_RESTORE;
+        else if (r->restore_until_us < deadline_us)
+            deadline_us = r->restore_until_us;
+    }
+    left_ms = deadline_us > now ? (deadline_us - now + 999) / 1000 : 1;
     /* probes notice that a node was updated */
     m->legacy = health_get(c->opts.health, leg->node).legacy && m->kind != MSG_HELLO;
     m->cluster = health_cluster(c->opts.health);
-    m->ring = ring_fingerprint(c->opts.ring);
+    m->ring = ring_fingerprint(r->layout->ring);
+    m->epoch = r->layout->epoch;
     m->budget_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms;
     m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
     m->key = buf_span(&r->key);
@@ -268,7 +310,7 @@ void round_agreed(struct round *r, unsigned i, uint64_t incarnation)
 /* True if an answer of this kind fits the request. Any other must not be counted. */
 static bool answers(enum answer_kind kind, enum message_kind asked)
 {
-    if (kind == ANS_ERROR)
+    if (kind == ANS_ERROR || kind == ANS_LAYOUT)
         return true;
     switch (asked) {
     case MSG_PREPARE:
@@ -351,8 +393,12 @@ static int verify_rest(const struct leg *leg)
  */
 static bool is_of_another(const struct leg *leg)
 {
+    const struct round *r = leg->round;
+
+    if (leg->ans.kind == ANS_LAYOUT)
+        return false; /* our cluster.json may number the nodes differently */
     if (leg->ans.kind == ANS_ERROR && status_to_errno(leg->ans.status) == -EREMCHG)
-        return true;
+        return layout_is_replica(r->layout, buf_span(&r->key), leg->node);
     for (uint32_t i = 0; i < leg->ans.n_known; i++) {
         uint64_t incarnation;
         uint32_t node;
@@ -377,6 +423,24 @@ static bool is_of_another_cluster(const struct leg *leg)
     return leg->ans.cluster != health_cluster(r->c->opts.health);
 }
 
+/* Takes the layout of a node that is ahead. -ECHRNG, or -EPROTO if it is no newer one. */
+static int leg_adopt(struct leg *leg)
+{
+    const struct round *r = leg->round;
+    int err = membership_adopt(health_membership(r->c->opts.health), leg->ans.layout);
+
+    leg->ans = (struct answer){0};
+    if (client_layout(r->c)->epoch > r->layout->epoch)
+        return -ECHRNG;
+    return err == -ENOMEM || err == -EMEDIUMTYPE ? err : -EPROTO;
+}
+
+static bool is_behind(const struct leg *leg)
+{
+    return leg->ans.kind == ANS_ERROR && leg->err == -EHOSTDOWN &&
+           leg->ans.epoch < leg->round->layout->epoch;
+}
+
 /* Decodes and verifies what came back: fills leg->ans and value, or returns why it is of no use. */
 static int leg_decode(struct leg *leg, struct blob *body)
 {
@@ -399,6 +463,8 @@ static int leg_decode(struct leg *leg, struct blob *body)
         leg->ans = (struct answer){0};
         return -EMEDIUMTYPE;
     }
+    if (leg->ans.kind == ANS_LAYOUT)
+        return leg_adopt(leg);
     leg->body = blob_ref(body);
     if (leg->ans.kind == ANS_ERROR) {
         err = status_to_errno(leg->ans.status);
@@ -468,12 +534,12 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
                          leg->ans.n_keys, leg->ans.recovering == NODE_RECOVERING);
             health_store(c->opts.health, leg->node, now, leg->ans.n_bytes, leg->ans.store,
                          leg->ans.ailment);
-        } else if (leg->ans.kind == ANS_ERROR && leg->ans.status >= 500) {
+        } else if (leg->ans.kind == ANS_ERROR && leg->ans.status >= 500 && !is_behind(leg)) {
             health_refused(c->opts.health, leg->node);
         }
         health_answered(c->opts.health, leg->node, now, now - leg->sent_us, large,
                         leg->ans.clock_ms, leg->ans.incarnation);
-    } else if (transport_err_of_node(leg->err) &&
+    } else if (leg->err != -ECHRNG && transport_err_of_node(leg->err) &&
                (leg->err != -ETIMEDOUT || timeout_tells(leg, now))) {
         health_failed(c->opts.health, leg->node, now, leg->err);
     }
@@ -519,6 +585,33 @@ static bool leg_resend(struct leg *leg)
     return true;
 }
 
+static void leg_resume(struct timer *pause)
+{
+    struct leg *leg = container_of(pause, struct leg, pause);
+    struct transport *t = leg->round->c->opts.transport;
+
+    t->ops->timer_clear(t, pause);
+    leg_transmit(leg);
+}
+
+/* A node that is behind is fetching the layout from its peers. True: it will be asked again. */
+static bool leg_pause(struct leg *leg)
+{
+    const struct round *r = leg->round;
+    struct transport *t = r->c->opts.transport;
+    uint64_t due_us;
+
+    if (!is_behind(leg) || r->op == NULL || leg->asked == MSG_HELLO ||
+        leg->n_pauses == BEHIND_PAUSES_MAX)
+        return false;
+    due_us = transport_now_us(t) + (BEHIND_PAUSE_US << leg->n_pauses++);
+    if (due_us >= r->deadline_us)
+        return false;
+    leg->pause.fire = leg_resume;
+    t->ops->timer_set(t, &leg->pause, due_us);
+    return true;
+}
+
 static void leg_done(struct call *call, int err, struct blob *answer)
 {
     struct leg *leg = container_of(call, struct leg, call);
@@ -538,9 +631,9 @@ static void leg_done(struct call *call, int err, struct blob *answer)
     }
     leg_tell_health(leg, answer != NULL ? answer->len : 0);
     blob_unref(answer);
-    if (leg->err == 0 && leg->ans.kind == ANS_REFUSE)
-        client_saw(r->c, leg->ans.ballot); /* even if nobody listens any more */
-    if (r->shipment != NULL && delivery_continues(leg))
+    if (leg->err == 0) /* even if nobody listens any more */
+        client_saw(r->c, leg->ans.kind == ANS_REFUSE ? leg->ans.ballot : leg->ans.record.version);
+    if (leg_pause(leg) || (r->shipment != NULL && delivery_continues(leg)))
         leg_reopen(leg);
     else
         leg_end(leg);
@@ -559,6 +652,8 @@ static void leg_end(struct leg *leg)
 
     leg_count(r, leg);
     r->in_flight--;
+    if (leg->err < 0 && round_abandon_if_outdated(r))
+        return;
     if (r->op != NULL) {
         r->on_answer(r, leg); /* may drop the round, which is freed then if this was the last leg */
         return;
@@ -655,173 +750,4 @@ bool round_followed(const struct round *r)
             return false;
     }
     return true;
-}
-
-/* --- explaining failures ---------------------------------------------------------------------- */
-
-/* Returns what the node said, if that is meant for people, else the text of the error. */
-static struct span leg_reason(const struct leg *leg)
-{
-    if (leg->body == NULL || leg->ans.kind != ANS_ERROR || leg->ans.text.len == 0)
-        return span_str(transport_strerror(leg->err));
-    if (leg->err == -EBADE)
-        return span_str("it holds another ring");
-    return span_of(leg->ans.text.data, leg->ans.text.len > 120 ? 120 : leg->ans.text.len);
-}
-
-static void explain_leg(const struct round *r, unsigned i, struct buf *text)
-{
-    const struct leg *leg = &r->legs[i];
-
-    if (!leg->sent)
-        buf_addf(text, "down");
-    else if (delivery_is_deferred(leg))
-        buf_addf(text, "catching up");
-    else if (!leg->ended)
-        buf_addf(text, "no answer yet");
-    else if (leg->err != 0)
-        buf_add_span(text, leg_reason(leg));
-    else if (i < r->n_votes && tally_of(&r->tally, i) == VOTE_NO)
-        buf_addf(text, "refused");
-}
-
-static bool set_contains(const struct ring *ring, const unsigned *set, unsigned node)
-{
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
-        if (set[i] == node)
-            return true;
-    return false;
-}
-
-struct set_state {
-    const unsigned *nodes;
-    unsigned n_answered;
-    bool lost; /* so many have failed that the rest are no majority */
-};
-
-static struct set_state set_state_of(const struct round *r, const unsigned *set)
-{
-    const struct ring *ring = r->c->opts.ring;
-    struct set_state state = {.nodes = set};
-    unsigned n_failed = 0;
-
-    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
-        if (!leg->ended || !set_contains(ring, set, leg->node))
-            continue;
-        if (leg->err == 0 && leg->ans.incarnation >= leg->newest)
-            state.n_answered++;
-        else
-            n_failed++;
-    }
-    state.lost = ring_n_replicas(ring) - n_failed < ring_majority(ring);
-    return state;
-}
-
-/* Names the replica set that is furthest from a quorum, and returns its nodes. */
-static const unsigned *explain_worst_set(const struct round *r, struct buf *text)
-{
-    const struct ring *ring = r->c->opts.ring;
-    struct set_state worst = set_state_of(r, ring_set(ring, 0));
-
-    for (uint32_t i = 1; i < ring_n_sets(ring); i++) {
-        struct set_state set = set_state_of(r, ring_set(ring, i));
-
-        if (set.lost != worst.lost ? set.lost : set.n_answered < worst.n_answered)
-            worst = set;
-    }
-    buf_addf(text, "%u of %u replicas needed, %u answered in replica set {", ring_majority(ring),
-             ring_n_replicas(ring), worst.n_answered);
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
-        buf_addf(text, "%s%s", i > 0 ? ", " : "", client_node_name(r->c, worst.nodes[i]));
-    buf_add_str(text, "}");
-    return worst.nodes;
-}
-
-void round_explain(const struct round *r, struct err *why)
-{
-    const struct ring *ring = r->c->opts.ring;
-    const unsigned *set = NULL;
-    struct buf text = {0}, of_leg = {0};
-
-    if (r->whole_ring && r->n > ring_n_replicas(ring))
-        set = explain_worst_set(r, &text);
-    else if (r->n > 1)
-        buf_addf(&text, "%u of %u replicas needed, %u answered", r->tally.need, r->n_votes,
-                 tally_count(&r->tally, VOTE_YES));
-    for (unsigned i = 0; i < r->n; i++) {
-        if (set != NULL && !set_contains(ring, set, r->legs[i].node))
-            continue;
-        buf_clear(&of_leg);
-        explain_leg(r, i, &of_leg);
-        if (of_leg.len > 0)
-            buf_addf(&text, "%s%s: %.*s", text.len > 0 ? "; " : "",
-                     client_node_name(r->c, r->legs[i].node), (int)of_leg.len,
-                     (const char *)of_leg.data);
-    }
-    err_set(why, 0, "%.*s", (int)text.len, text.data != NULL ? (const char *)text.data : "");
-    buf_fini(&text);
-    buf_fini(&of_leg);
-}
-
-static bool leg_damaged(const struct leg *leg)
-{
-    return leg->ended && is_damage(leg->err);
-}
-
-bool round_found_damage(const struct round *r)
-{
-    for (unsigned i = 0; i < r->n_votes; i++)
-        if (leg_damaged(&r->legs[i]))
-            return true;
-    return false;
-}
-
-bool round_damage_awaited(const struct round *r)
-{
-    for (unsigned i = 0; i < r->n_votes; i++)
-        if (!r->legs[i].sent || (r->legs[i].ended && !leg_damaged(&r->legs[i])))
-            return false;
-    return r->in_flight > 0;
-}
-
-/* Returns the error of leg i if asking it again cannot cure that, else 0. */
-static int lasting_err(const struct round *r, unsigned i)
-{
-    static const int lasting[] = {-ENOSPC, -EBADE, -EFBIG, -EINVAL, -ENAMETOOLONG, -EACCES};
-    const struct leg *leg = &r->legs[i];
-
-    for (size_t k = 0; k < sizeof lasting / sizeof lasting[0]; k++)
-        if (leg->ended && leg->err == lasting[k])
-            return leg->err;
-    return 0;
-}
-
-int round_verdict(const struct round *r)
-{
-    unsigned n_lasting = 0, n_damaged = 0;
-    int first = -EHOSTDOWN;
-
-    for (unsigned i = 0; i < r->n_votes; i++) {
-        int err = lasting_err(r, i);
-
-        n_damaged += leg_damaged(&r->legs[i]);
-        if (err != 0 && n_lasting++ == 0)
-            first = err;
-    }
-    if (n_damaged == r->n_votes)
-        return -EBADMSG;
-    return r->n_votes - n_lasting < r->tally.need ? first : -EHOSTDOWN;
-}
-
-int round_ring_verdict(const struct round *r, bool *usable)
-{
-    int first = 0;
-
-    for (unsigned i = 0; i < r->n; i++) {
-        int err = lasting_err(r, i);
-
-        usable[r->legs[i].node] = err == 0;
-        first = first != 0 ? first : err;
-    }
-    return ring_covered(r->c->opts.ring, usable) ? -EHOSTDOWN : first;
 }

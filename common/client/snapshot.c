@@ -46,7 +46,8 @@ static int place(struct client *c, struct snapshot *s, const struct lease_args *
 int snapshot_of_tree(struct client *c, struct span key, struct block_ref root, uint64_t size,
                      struct snapshot **out)
 {
-    struct lease_args at = {.key = key, .roots = span_of(&root, sizeof(root))};
+    struct lease_args at = {
+        .key = key, .roots = span_of(&root, sizeof(root)), .placed = client_layout(c)};
     struct snapshot *s = snapshot_new(SNAPSHOT_TREE, size);
 
     if (s == NULL)

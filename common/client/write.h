@@ -41,10 +41,8 @@ struct write_op {
     write_done_fn *done;
     void *arg;
 
-    unsigned n;             /* replicas */
-    unsigned *nodes;        /* in the order in which this try asks them */
-    unsigned n_up;          /* nodes[0..n_up) have been asked in this try */
-    unsigned n_accept;      /* nodes[0..n_accept) get its ACCEPT even if they got no PREPARE */
+    struct lineup to;       /* the replicas of this try ... */
+    unsigned n_up;          /* ... of which so many have been asked */
     struct report *reports; /* in ring order */
 
     struct turn turn; /* held until the outcome is clear; nothing was sent while it waits */

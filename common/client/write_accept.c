@@ -9,7 +9,7 @@
 
 static struct report *report_of(struct write_op *w, unsigned node)
 {
-    for (unsigned i = 0; i < w->n; i++)
+    for (unsigned i = 0; i < w->to.n; i++)
         if (w->reports[i].node == node)
             return &w->reports[i];
     assert(!"a leg of the round is a replica of the key");
@@ -23,7 +23,7 @@ void write_report_leg(struct write_op *w, const struct leg *leg)
     if (leg->err == 0 && leg->ans.kind == ANS_ACCEPTED) {
         bool first = true;
 
-        for (unsigned i = 0; i < w->n; i++)
+        for (unsigned i = 0; i < w->to.n; i++)
             first &= w->reports[i].state != REPORT_OK;
         if (first)
             w->res.primary = leg->node;
@@ -122,8 +122,7 @@ static void on_accept_answer(struct round *r, struct leg *leg)
     struct write_op *w = container_of(r->op, struct write_op, op);
 
     write_report_leg(w, leg);
-    while (tally_count(&r->tally, VOTE_YES) + tally_count(&r->tally, VOTE_ASKED) < r->tally.need &&
-           w->n_up < w->n)
+    while (tally_is_short(&r->tally) && w->n_up < w->to.n)
         accept_send(w, r, w->n_up++);
     if (w->stored && w->settling) {
         settle_stored(w);
@@ -144,7 +143,7 @@ static void on_accept_answer(struct round *r, struct leg *leg)
 
 void write_accept_others(struct write_op *w)
 {
-    while (w->n_up < w->n)
+    while (w->n_up < w->to.n)
         accept_send(w, w->op.round, w->n_up++);
 }
 
@@ -181,13 +180,12 @@ void write_accept(struct write_op *w)
     }
     if (!w->same_value)
         write_plan(w, flat_size);
-    r = round_new(op, buf_span(&op->key), w->nodes, w->n, w->n, ring_majority(op->c->opts.ring),
-                  on_accept_answer);
+    r = round_of_quorum(op, &w->to, on_accept_answer);
     if (r == NULL || (!w->same_value && write_value_attach(w, r) < 0)) {
         write_finish(w, -ENOMEM);
         return;
     }
-    for (unsigned i = 0; i < w->n; i++) {
+    for (unsigned i = 0; i < w->to.n; i++) {
         w->reports[i].state = REPORT_FAILED;
         w->reports[i].err = -EHOSTDOWN; /* until it is asked */
     }

@@ -44,6 +44,17 @@ static inline bool ballot_is_none(struct ballot b)
 }
 
 /*
+ * The low bits of a proposer are its step, 0 in a ballot that is prepared. No ballot lies between
+ * two steps, so whoever has stored a write under one may use the next without a PREPARE.
+ */
+#define BALLOT_STEP_MAX UINT64_C(0xff)
+
+static inline uint64_t ballot_owner(struct ballot b)
+{
+    return b.proposer & ~BALLOT_STEP_MAX;
+}
+
+/*
  * Returns a counter above `seen`: the wall clock if that is far enough. It is even in that case and
  * odd otherwise, so a version tells whether it is the time of its write. Records of format 1 may
  * come from writers that do not follow this rule.

@@ -12,14 +12,17 @@ int tally_init(struct tally *t, unsigned n, unsigned need)
 
     assert(n > 0 && need > 0 && need <= n);
     /* One block, with the widest type first. */
-    mem = calloc(n, 2 * sizeof(uint64_t) + sizeof(enum vote));
+    mem = calloc(n, 2 * sizeof(uint64_t) + sizeof(struct headcount) + sizeof(enum vote));
     if (mem == NULL)
         return -ENOMEM;
     t->n = n;
-    t->need = need;
+    t->need = (struct headcount){.ring = need};
     t->incarnations = mem;
     t->newest = t->incarnations + n;
-    t->votes = (enum vote *)(void *)(t->newest + n);
+    t->weights = (struct headcount *)(void *)(t->newest + n);
+    t->votes = (enum vote *)(void *)(t->weights + n);
+    for (unsigned i = 0; i < n; i++)
+        t->weights[i].ring = 1;
     tally_reset(t);
     return 0;
 }
@@ -82,13 +85,24 @@ unsigned tally_count(const struct tally *t, enum vote v)
     return count;
 }
 
+bool tally_suffices(const struct tally *t, unsigned votes)
+{
+    struct headcount have = {0};
+
+    for (unsigned i = 0; i < t->n; i++)
+        if (votes & VOTES(tally_of(t, i)))
+            headcount_add(&have, t->weights[i]);
+    return headcount_meets(have, t->need);
+}
+
+bool tally_is_short(const struct tally *t)
+{
+    return !tally_suffices(t, VOTES(VOTE_YES) | VOTES(VOTE_ASKED));
+}
+
 enum tally_state tally_state(const struct tally *t)
 {
-    unsigned yes = tally_count(t, VOTE_YES);
-
-    if (yes >= t->need)
+    if (tally_suffices(t, VOTES(VOTE_YES)))
         return TALLY_MET;
-    if (yes + tally_count(t, VOTE_IDLE) + tally_count(t, VOTE_ASKED) < t->need)
-        return TALLY_LOST;
-    return TALLY_WAIT;
+    return tally_suffices(t, ~(VOTES(VOTE_NO) | VOTES(VOTE_FAILED))) ? TALLY_WAIT : TALLY_LOST;
 }

@@ -25,14 +25,32 @@ enum tally_state {
     TALLY_LOST, /* those asked or idle can no longer make up a majority of yes */
 };
 
+/* A number of replicas in each ring of a layout. A node may count in both. */
+struct headcount {
+    unsigned ring, next;
+};
+
+static inline void headcount_add(struct headcount *to, struct headcount more)
+{
+    to->ring += more.ring;
+    to->next += more.next;
+}
+
+static inline bool headcount_meets(struct headcount have, struct headcount need)
+{
+    return have.ring >= need.ring && have.next >= need.next;
+}
+
 struct tally {
-    unsigned n, need;
+    unsigned n;
+    struct headcount need;
+    struct headcount *weights; /* n: what each replica counts for */
     enum vote *votes;       /* n */
     uint64_t *incarnations; /* n: of the node that answered; 0: no answer yet */
     uint64_t *newest;       /* n: the newest that any answer named */
 };
 
-/* n replicas, of which `need` are a majority. 0 or -ENOMEM. */
+/* n replicas, of which `need` decide. For two rings, set need and weights. 0 or -ENOMEM. */
 int tally_init(struct tally *t, unsigned n, unsigned need);
 void tally_fini(struct tally *t);
 void tally_reset(struct tally *t); /* all idle, incarnations forgotten */
@@ -47,6 +65,11 @@ void tally_known(struct tally *t, unsigned i, uint64_t incarnation);
 /* Returns the vote of i as it counts now: VOTE_FAILED if its incarnation is known to be over. */
 enum vote tally_of(const struct tally *t, unsigned i);
 unsigned tally_count(const struct tally *t, enum vote v);
+/* True if the replicas with any of these votes are a quorum. votes: a union of VOTES(). */
+#define VOTES(v) (1u << (v))
+bool tally_suffices(const struct tally *t, unsigned votes);
+/* True if a quorum takes more replicas than have said yes or were asked and still may. */
+bool tally_is_short(const struct tally *t);
 enum tally_state tally_state(const struct tally *t);
 
 #endif

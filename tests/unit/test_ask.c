@@ -117,7 +117,7 @@ static void the_reason_that_a_node_gives_for_an_error_is_passed_on(void **state)
     assert_int_equal(f->err, -EHOSTDOWN);
     assert_true(f->answered);
     assert_int_equal(f->answer.status, 503);
-    assert_string_equal(f->why, "node: recovering");
+    assert_string_equal(f->why, "n0: recovering");
 }
 
 static void entries_come_along(void **state)

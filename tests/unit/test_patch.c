@@ -92,7 +92,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->replaces = f->patch.keep == 0;
     if (f->n_rivals > 0) {
         f->n_rivals--;
-        m.ballot = client_ballot(f->w.client);
+        m.ballot = client_ballot(f->w.client, 0);
         for (unsigned i = 0; i < 3; i++)
             client_ask(f->w.client, &(struct ask_args){.node = i, .m = &m}, ignore_answer, NULL);
     }
@@ -192,7 +192,7 @@ static unsigned n_calls(const struct fixture *f)
 static void revive(struct fixture *f, unsigned node)
 {
     struct ask_args probe = {
-        node, &(struct message){.kind = MSG_READ, .key = span_str(f->key)}, {0}, 0};
+        .node = node, .m = &(struct message){.kind = MSG_READ, .key = span_str(f->key)}};
 
     f->w.nodes[node].dead = false;
     client_ask(f->w.client, &probe, ignore_answer, NULL);
