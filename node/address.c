@@ -60,18 +60,3 @@ int address_bind(const struct options *opts, const char *advertised, struct list
         warn_if_unreachable(advertised, buf_span(bound));
     return 0;
 }
-
-int address_route_self(const struct options *opts, struct config_node *self, struct err *err)
-{
-    char *host;
-    int ret;
-
-    if (opts->listen == NULL)
-        return 0;
-    ret = config_split_addr(opts->listen, &host, &self->port, err);
-    if (ret < 0)
-        return err_wrap(err, ret, "--listen %s", opts->listen);
-    free(self->host);
-    self->host = host; /* Linux connects a wildcard address to loopback */
-    return 0;
-}

@@ -13,11 +13,6 @@
  */
 int address_bind(const struct options *opts, const char *advertised, struct listener **out,
                  struct buf *bound, struct err *err);
-/*
- * Makes a node send its requests to itself to --listen, if that was given: behind NAT it may not
- * reach its advertised address. self->addr, which others are shown, stays. Errors as above.
- */
-int address_route_self(const struct options *opts, struct config_node *self, struct err *err);
 /* True if the `bound` of address_bind() has only loopback addresses. */
 bool address_is_loopback(struct span bound);
 

@@ -146,7 +146,7 @@ static int load_config(struct node *n, struct err *err)
         return err_set(err, self, "%s: there is no node \"%s\"", n->opts.config, n->opts.id);
     n->service.self = (uint32_t)self;
     n->service.name = n->opts.id;
-    return address_route_self(&n->opts, &n->cfg->nodes[self], err);
+    return 0;
 }
 
 static const char *advertised_address(const struct node *n)
@@ -361,6 +361,7 @@ static int open_cluster(struct node *n, struct err *err)
         .credentials = n->service.credentials,
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .self = n->service.self,
+        .self_addr = n->opts.listen, /* Linux connects a wildcard address to loopback */
     };
     struct service *s = &n->service;
     int r = transport_http_setup();

@@ -230,6 +230,17 @@ static struct json_member *find(struct json_member *members, unsigned n, const c
     return NULL;
 }
 
+static int take_number(struct json_member *m, const json_t *value)
+{
+    json_int_t n = json_integer_value(value);
+
+    if (!json_is_integer(value) || n < 0 || n > UINT32_MAX)
+        return -EBADMSG;
+    m->given = true;
+    *m->number = (uint32_t)n;
+    return 0;
+}
+
 static int take(struct json_member *m, const json_t *value, bool coded)
 {
     struct span text;
@@ -253,6 +264,8 @@ int json_read(struct span text, struct json_member *members, unsigned n)
 
     for (unsigned i = 0; i < n; i++) {
         members[i].given = false;
+        if (members[i].number != NULL)
+            *members[i].number = 0;
         buf_clear(&members[i].value);
     }
     if (text.len == 0)
@@ -266,7 +279,7 @@ int json_read(struct span text, struct json_member *members, unsigned n)
         struct json_member *m = find(members, n, name, &coded);
 
         if (err == 0 && m != NULL)
-            err = take(m, value, coded);
+            err = m->number != NULL ? take_number(m, value) : take(m, value, coded);
         if (err == 0 && (json_is_object(value) || json_is_array(value)))
             err = -EBADMSG;
     }

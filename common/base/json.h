@@ -43,6 +43,7 @@ struct json_member {
     bool coded;
     bool given;
     struct buf value;
+    uint32_t *number; /* if set at first, the member is an integer and goes here; 0: not given */
 };
 
 /*

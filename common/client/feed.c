@@ -7,6 +7,9 @@
  * its process, or after a silence. A connection that merely broke is resumed after the last change
  * that came. If that succeeds before the silence has lasted too long, nothing was missed, and the
  * node has counted all the time.
+ *
+ * All nodes that count are in the feed's epoch. A node reports its next one as a gap, and counts
+ * again when the feed is there too. The feed starts over whenever the process adopts a layout.
  */
 #include "common/client/feed.h"
 
@@ -30,7 +33,7 @@
 /* Every byte of a key as \u0000, plus the rest of the line. */
 #define LINE_LEN_MAX (6u * KEY_LEN_MAX + 1024u)
 
-enum { POSITION, LATEST, NODE, RING, GAP, KEY, VERSION, KIND, N_MEMBERS };
+enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, N_MEMBERS };
 
 struct follow {
     struct feed *feed;
@@ -52,13 +55,15 @@ struct follow {
 
 struct feed {
     struct feed_opts opts;
-    const struct ring *ring;
+    const struct layout *layout;
+    struct timer restart; /* goes on to the newest layout */
     struct health *health;
     bool live, stopped;
     struct json_member members[N_MEMBERS]; /* scratch: of the line being read */
+    uint32_t line_epoch;                   /* likewise */
     bool *counting;                        /* scratch */
     unsigned n;
-    struct follow nodes[];
+    struct follow *nodes; /* by number; those without keys stay idle */
 };
 
 static uint64_t now_us(const struct feed *f)
@@ -72,7 +77,7 @@ static bool covered(struct feed *f)
 {
     for (unsigned i = 0; i < f->n; i++)
         f->counting[i] = f->nodes[i].counts;
-    return ring_covered(f->ring, f->counting);
+    return layout_covered(f->layout, f->counting);
 }
 
 static void set_live(struct feed *f, bool live)
@@ -113,6 +118,13 @@ static void gain(struct follow *fl)
 
 /* --- streams ---------------------------------------------------------------------------------- */
 
+/* Called whenever a stream has data or is opened, one of which always happens soon. */
+static void notice_layout(struct feed *f)
+{
+    if (f->layout != health_layout(f->health))
+        f->opts.transport->ops->timer_set(f->opts.transport, &f->restart, 0);
+}
+
 static void watch_silence(struct follow *fl)
 {
     struct transport *t = fl->feed->opts.transport;
@@ -133,7 +145,8 @@ static void open_again(struct follow *fl, int err)
     struct transport *t = fl->feed->opts.transport;
     uint64_t pause = 0;
 
-    if (err != 0 && err != -ECONNRESET && err != -ECONNREFUSED && err != -ETIMEDOUT)
+    if (err != 0 && err != -ECONNRESET && err != -ECONNREFUSED && err != -ETIMEDOUT &&
+        err != -ECHRNG)
         pause = AGAIN_REFUSED_US;
     else if (fl->n_failed > 0)
         pause = fl->n_failed > N_DOUBLED ? AGAIN_MAX_US : AGAIN_MIN_US << (fl->n_failed - 1);
@@ -199,17 +212,23 @@ static bool is_text(const struct json_member *m, const char *text)
     return m->given && span_eq(buf_span(&m->value), span_str(text));
 }
 
+static bool is_hex(const struct json_member *m, uint64_t value)
+{
+    char hex[17];
+
+    (void)snprintf(hex, sizeof(hex), "%016" PRIx64, value);
+    return is_text(m, hex);
+}
+
 /* True if the greeting comes from the node that we mean, and that places keys as we do. */
 static bool is_node(const struct follow *fl)
 {
-    const struct client_opts *c = client_options(fl->feed->opts.client);
+    const struct layout *l = fl->feed->layout;
     const struct json_member *m = fl->feed->members;
-    char ring[17];
 
-    (void)snprintf(ring, sizeof(ring), "%016" PRIx64, ring_fingerprint(fl->feed->ring));
-    if (!is_text(&m[RING], ring))
-        return false;
-    return c->node_name == NULL || is_text(&m[NODE], c->node_name(c->node_name_arg, fl->node));
+    return is_hex(&m[RING], ring_fingerprint(l->ring)) &&
+           is_text(&m[NODE], l->nodes[fl->node].id) &&
+           (l->cluster == 0 || is_hex(&m[CLUSTER], l->cluster));
 }
 
 static int take_greeting(struct follow *fl, struct ballot position)
@@ -217,6 +236,8 @@ static int take_greeting(struct follow *fl, struct ballot position)
     struct ballot latest;
     int err = read_ballot(&fl->feed->members[LATEST], &latest);
 
+    if (err == 0 && fl->feed->line_epoch != fl->feed->layout->epoch)
+        err = -ECHRNG;
     if (err == 0 && !is_node(fl))
         err = -EBADE;
     if (err == 0 && (latest.counter != position.counter || latest.proposer < position.proposer))
@@ -246,6 +267,7 @@ static int take_change(struct follow *fl, struct ballot position)
     if (err < 0)
         return err;
     fl->position = position;
+    version.epoch = f->line_epoch;
     f->opts.changed(f->opts.arg, key, version, is_text(&m[KIND], "put") ? FEED_PUT : FEED_DELETE);
     return 0;
 }
@@ -265,7 +287,7 @@ static int take_line(struct follow *fl, struct span line)
     if (m[GAP].given) {
         lose(fl);
         fl->position = position;
-        return 0;
+        return fl->feed->line_epoch > fl->feed->layout->epoch ? -ECHRNG : 0;
     }
     if (position.counter != fl->position.counter || position.proposer < fl->position.proposer)
         return -EBADMSG;
@@ -308,6 +330,7 @@ static void on_data(struct stream *s, struct span bytes)
     uint64_t now = now_us(fl->feed);
     int err;
 
+    notice_layout(fl->feed);
     buf_add_span(&fl->in, bytes);
     err = take_lines(fl);
     if (err < 0) {
@@ -338,6 +361,7 @@ static void on_again(struct timer *timer)
                        FEED_QUERY_LEN_MAX, query != NULL ? query : "");
     int err;
 
+    notice_layout(fl->feed);
     ballot_text(fl->position, after);
     if (!ballot_is_none(fl->position))
         (void)snprintf(target + len, sizeof(target) - (size_t)len, "%cafter=%s",
@@ -355,19 +379,73 @@ static void on_again(struct timer *timer)
 
 /* --- start and stop --------------------------------------------------------------------------- */
 
+static void stop_streams(struct feed *f)
+{
+    struct transport *t = f->opts.transport;
+
+    for (unsigned i = 0; i < f->n; i++) {
+        struct follow *fl = &f->nodes[i];
+
+        t->ops->timer_clear(t, &fl->again);
+        t->ops->timer_clear(t, &fl->silence);
+        if (fl->open)
+            t->ops->stream_close(t, &fl->stream);
+        fl->open = false;
+        buf_fini(&fl->in);
+        set_followed(f, i, 0);
+    }
+}
+
+/* Follows the nodes of the newest layout. Streams resume, so that changed() misses nothing. */
+static int start_streams(struct feed *f)
+{
+    struct transport *t = f->opts.transport;
+    const struct layout *l = health_layout(f->health);
+    struct follow *nodes = calloc(l->n_nodes, sizeof(*nodes) + sizeof(bool));
+
+    if (nodes == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        nodes[i] = (struct follow){
+            .feed = f,
+            .node = i,
+            .stream = {.node = i, .data = on_data, .ended = on_ended},
+            .again.fire = on_again,
+            .silence.fire = on_silence,
+        };
+        if (i < f->n && layout_same_node(f->layout, l, i))
+            nodes[i].position = f->nodes[i].position;
+        if (layout_has_keys(l, i))
+            t->ops->timer_set(t, &nodes[i].again, 0);
+    }
+    free(f->nodes);
+    f->nodes = nodes;
+    f->counting = (bool *)(nodes + l->n_nodes);
+    f->n = l->n_nodes;
+    f->layout = l;
+    return 0;
+}
+
+static void on_restart(struct timer *timer)
+{
+    struct feed *f = container_of(timer, struct feed, restart);
+
+    stop_streams(f);
+    set_live(f, false);
+    if (start_streams(f) < 0)
+        f->opts.transport->ops->timer_set(f->opts.transport, timer, now_us(f) + AGAIN_MAX_US);
+}
+
 int feed_new(const struct feed_opts *opts, struct feed **out)
 {
-    const struct client_opts *c = client_options(opts->client);
-    unsigned n = ring_n_nodes(c->ring);
-    struct feed *f = calloc(1, sizeof(*f) + n * sizeof(f->nodes[0]));
+    struct feed *f = calloc(1, sizeof(*f));
 
     if (f == NULL)
         return -ENOMEM;
     f->opts = *opts;
-    f->ring = c->ring;
-    f->health = c->health;
-    f->counting = calloc(n, sizeof(*f->counting));
-    if (f->counting == NULL) {
+    f->health = client_options(opts->client)->health;
+    f->restart.fire = on_restart;
+    if (start_streams(f) < 0) {
         free(f);
         return -ENOMEM;
     }
@@ -379,17 +457,8 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->members[KEY] = (struct json_member){.name = "key", .coded = true};
     f->members[VERSION].name = "version";
     f->members[KIND].name = "kind";
-    f->n = n;
-    for (unsigned i = 0; i < n; i++) {
-        f->nodes[i] = (struct follow){
-            .feed = f,
-            .node = i,
-            .stream = {.node = i, .data = on_data, .ended = on_ended},
-            .again.fire = on_again,
-            .silence.fire = on_silence,
-        };
-        opts->transport->ops->timer_set(opts->transport, &f->nodes[i].again, 0);
-    }
+    f->members[CLUSTER].name = "cluster_id";
+    f->members[EPOCH] = (struct json_member){.name = "epoch", .number = &f->line_epoch};
     *out = f;
     return 0;
 }
@@ -400,16 +469,8 @@ void feed_stop(struct feed *f, void (*idle)(void *idle_arg), void *idle_arg)
 
     assert(!f->stopped);
     f->stopped = true;
-    for (unsigned i = 0; i < f->n; i++) {
-        struct follow *fl = &f->nodes[i];
-
-        t->ops->timer_clear(t, &fl->again);
-        t->ops->timer_clear(t, &fl->silence);
-        if (fl->open)
-            t->ops->stream_close(t, &fl->stream);
-        fl->open = false;
-        set_followed(f, i, 0);
-    }
+    t->ops->timer_clear(t, &f->restart);
+    stop_streams(f);
     idle(idle_arg);
 }
 
@@ -420,6 +481,6 @@ void feed_free(struct feed *f)
     for (unsigned i = 0; i < f->n; i++)
         buf_fini(&f->nodes[i].in);
     json_members_fini(f->members, N_MEMBERS);
-    free(f->counting);
+    free(f->nodes);
     free(f);
 }

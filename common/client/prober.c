@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
+
 /*
  * Longer than the interval, so that a node that answers slowly does not look dead. One that has
  * come back refuses or answers at once.
@@ -14,13 +16,20 @@
 /* Other traffic shows that a node is there, but not its ring, state and disk: HELLO does. */
 #define REFRESH_US 2000000u
 
-/* One node: waiting for its timer, or for the answer. */
+#define WAKE_GAP_US 50000u
+/* Most phases of a change are short, so nodes ask for progress more often when one begins. */
+#define PHASE_START_US 2000000u
+
+/* One node: waiting for its timer, or for the answer. Neither, if it is no member. */
 struct probe {
     struct prober *prober;
     unsigned node;
     struct timer timer;
-    struct op *op;     /* under way, else NULL */
-    uint64_t heard_us; /* when its last HELLO was answered; 0: never */
+    struct op *op;               /* under way, else NULL */
+    const struct layout *layout; /* in which that began */
+    bool pushed;                 /* it carries the layout */
+    bool forced;                 /* the next one is due at once */
+    uint64_t heard_us;           /* when its last HELLO was answered; 0: never */
 };
 
 struct prober {
@@ -30,7 +39,13 @@ struct prober {
     void (*on_idle)(void *arg); /* after prober_stop() */
     void *on_idle_arg;
     unsigned n_under_way;
-    struct probe probes[];
+    const struct layout *layout; /* that the probes were set up for */
+    uint64_t layout_us;          /* since when */
+    uint64_t quiet_us;           /* how long a healthy node may go unheard */
+    struct timer wake;
+    uint64_t woken_us;
+    unsigned n_probes;
+    struct probe **probes; /* by node */
 };
 
 static void probe_again_at(struct probe *pr, uint64_t due_us)
@@ -50,39 +65,111 @@ static bool self_state(const struct prober *p, uint64_t *incarnation, uint8_t *s
     return *state != NODE_WHOLE || p->undecided;
 }
 
+static bool is_probed(const struct prober *p, unsigned node)
+{
+    return node == p->opts.self || layout_is_member(health_layout(p->opts.health), node);
+}
+
+/* Only nodes may pass a layout on. */
+static bool needs_layout(const struct prober *p, const struct health_info *info)
+{
+    return p->opts.self != MESSAGE_NODE_NONE && info->epoch < health_layout(p->opts.health)->epoch;
+}
+
+static bool is_progress_awaited(const struct prober *p, const struct health_info *info)
+{
+    return p->opts.self != MESSAGE_NODE_NONE && p->layout->phase != LAYOUT_STABLE &&
+           !info->phase_done;
+}
+
+/* In a large cluster all probes share the same ticks, so that the loop wakes no more often. */
+static uint64_t next_tick_us(const struct prober *p, uint64_t now)
+{
+    return now + HEALTH_PROBE_US - (p->quiet_us > HEALTH_PROBE_US ? now % HEALTH_PROBE_US : 0);
+}
+
 /*
- * Returns the interval between probes. It is short if this process or the node is recovering: each
- * of them soon has news for the other.
+ * Returns when to consider the next probe. That is soon if this process or the node is recovering:
+ * each of them soon has news for the other.
  */
-static uint64_t probe_every_us(const struct probe *pr)
+static uint64_t next_probe_us(const struct probe *pr, uint64_t now)
 {
     struct prober *p = pr->prober;
+    struct health_info info = health_get(p->opts.health, pr->node);
     uint64_t incarnation;
     uint8_t state;
 
-    return self_state(p, &incarnation, &state) || health_get(p->opts.health, pr->node).recovering
-               ? HEALTH_PROBE_RECOVERING_US
-               : HEALTH_PROBE_US;
+    if (pr->forced || (needs_layout(p, &info) && !pr->pushed))
+        return now;
+    if (self_state(p, &incarnation, &state) || info.recovering ||
+        (is_progress_awaited(p, &info) && now < p->layout_us + PHASE_START_US))
+        return now + HEALTH_PROBE_RECOVERING_US;
+    return next_tick_us(p, now);
 }
 
-static void on_hello(void *arg, struct hello_result *res)
+/* Returns until when the node needs no probe, as things stand. */
+static uint64_t spared_until_us(const struct probe *pr, const struct health_info *info)
+{
+    const struct prober *p = pr->prober;
+
+    if (pr->forced || !health_alive(info) || info->recovering || info->doubtful ||
+        info->seen_us == 0 || needs_layout(p, info) || is_progress_awaited(p, info))
+        return 0;
+    return min_u64(info->seen_us + p->quiet_us, pr->heard_us + max_u64(REFRESH_US, p->quiet_us));
+}
+
+static void notice_layout(struct prober *p)
+{
+    if (p->layout != health_layout(p->opts.health))
+        prober_wake(p);
+}
+
+static void on_hello(void *arg, struct ask_result *asked)
 {
     struct probe *pr = arg;
     struct prober *p = pr->prober;
+    struct hello_result res = {.err = asked->err};
     uint64_t now = transport_now_us(p->opts.transport);
 
     pr->op = NULL;
     p->n_under_way--;
-    if (res->err == 0)
-        pr->heard_us = now;
-    if (res->err == 0 && pr->node == p->opts.self)
-        p->undecided = res->answer.undecided;
-    if (!p->stopped) {
-        probe_again_at(pr, now + probe_every_us(pr));
-        p->opts.on_result(p->opts.arg, pr->node, res);
-    } else if (p->n_under_way == 0) {
-        p->on_idle(p->on_idle_arg);
+    if (p->stopped) {
+        if (p->n_under_way == 0)
+            p->on_idle(p->on_idle_arg);
+        return;
     }
+    if (asked->answer != NULL)
+        res.answer = *asked->answer;
+    if (res.err == 0)
+        pr->heard_us = now;
+    if (res.err == 0 && pr->node == p->opts.self)
+        p->undecided = res.answer.undecided;
+    notice_layout(p);
+    probe_again_at(pr, next_probe_us(pr, now));
+    if (is_probed(p, pr->node) &&
+        layout_same_node(pr->layout, health_layout(p->opts.health), pr->node))
+        p->opts.on_result(p->opts.arg, pr->node, &res);
+}
+
+static void send_hello(struct probe *pr, struct message m, bool push)
+{
+    struct prober *p = pr->prober;
+    struct ask_args args = {.node = pr->node, .m = &m, .timeout_ms = PROBE_TIMEOUT_MS};
+    struct buf encoded = {0};
+
+    pr->layout = health_layout(p->opts.health);
+    pr->pushed = push;
+    pr->forced = false;
+    if (push)
+        layout_encode(&encoded, pr->layout);
+    m.layout = buf_span(&encoded);
+    if (encoded.err == 0)
+        pr->op = client_ask(p->opts.client, &args, on_hello, pr);
+    buf_fini(&encoded);
+    if (pr->op == NULL) /* out of memory: try later */
+        probe_again_at(pr, transport_now_us(p->opts.transport) + HEALTH_PROBE_US);
+    else
+        p->n_under_way++;
 }
 
 static void on_timer(struct timer *t)
@@ -90,38 +177,85 @@ static void on_timer(struct timer *t)
     struct probe *pr = container_of(t, struct probe, timer);
     struct prober *p = pr->prober;
     struct health_info info = health_get(p->opts.health, pr->node);
-    uint64_t now = transport_now_us(p->opts.transport);
-    struct hello_args args = {
-        .node = pr->node,
-        .self = p->opts.self,
-        .timeout_ms = PROBE_TIMEOUT_MS,
-    };
-    bool urgent = self_state(p, &args.incarnation, &args.state);
+    uint64_t now = transport_now_us(p->opts.transport), until = spared_until_us(pr, &info);
+    struct message m = {.kind = MSG_HELLO, .node = p->opts.self};
+    bool urgent = self_state(p, &m.incarnation, &m.recovering);
 
-    if (!urgent && health_alive(&info) && !info.recovering && !info.doubtful && info.seen_us != 0 &&
-        now < info.seen_us + HEALTH_PROBE_US && now < pr->heard_us + REFRESH_US) {
-        uint64_t refresh_us = pr->heard_us + REFRESH_US, probe_us = info.seen_us + HEALTH_PROBE_US;
-
-        probe_again_at(pr, refresh_us < probe_us ? refresh_us : probe_us);
+    notice_layout(p);
+    if (!is_probed(p, pr->node))
         return;
+    if (urgent || now >= until)
+        send_hello(pr, m, needs_layout(p, &info));
+    else /* at each tick, in case other traffic finds the node failing */
+        probe_again_at(pr, p->quiet_us > HEALTH_PROBE_US ? next_tick_us(p, now) : until);
+}
+
+static int add_probes(struct prober *p, unsigned n)
+{
+    struct probe **probes = reallocarray(p->probes, n, sizeof(*probes));
+
+    if (probes == NULL)
+        return -ENOMEM;
+    for (p->probes = probes; p->n_probes < n; p->n_probes++) {
+        struct probe *pr = malloc(sizeof(*pr));
+
+        if (pr == NULL)
+            return -ENOMEM;
+        *pr = (struct probe){.prober = p, .node = p->n_probes, .timer.fire = on_timer};
+        probes[p->n_probes] = pr;
     }
-    pr->op = client_hello(p->opts.client, &args, on_hello, pr);
-    if (pr->op == NULL)
-        probe_again_at(pr, now + probe_every_us(pr)); /* out of memory: try later */
-    else
-        p->n_under_way++;
+    return 0;
+}
+
+static int probe_all(struct prober *p)
+{
+    const struct layout *l = health_layout(p->opts.health);
+    uint64_t n = layout_n_members(l);
+
+    if (l->n_nodes > p->n_probes && add_probes(p, l->n_nodes) < 0)
+        return -ENOMEM;
+    p->woken_us = transport_now_us(p->opts.transport);
+    if (l != p->layout)
+        p->layout_us = p->woken_us;
+    p->layout = l;
+    p->quiet_us = n > PROBER_SMALL_CLUSTER ? HEALTH_PROBE_US * n / 3 : HEALTH_PROBE_US;
+    for (unsigned i = 0; i < p->n_probes; i++) {
+        p->probes[i]->forced = true;
+        if (p->probes[i]->op == NULL)
+            probe_again_at(p->probes[i], 0);
+    }
+    return 0;
+}
+
+static void on_wake(struct timer *timer)
+{
+    struct prober *p = container_of(timer, struct prober, wake);
+    struct transport *t = p->opts.transport;
+
+    if (probe_all(p) < 0)
+        t->ops->timer_set(t, timer, transport_now_us(t) + HEALTH_PROBE_US);
+}
+
+void prober_wake(struct prober *p)
+{
+    struct transport *t = p->opts.transport;
+    bool is_new = p->layout != health_layout(p->opts.health);
+
+    if (!p->stopped)
+        t->ops->timer_set(t, &p->wake, is_new ? 0 : p->woken_us + WAKE_GAP_US);
 }
 
 int prober_new(const struct prober_opts *opts, struct prober **out)
 {
-    struct prober *p = calloc(1, sizeof(*p) + opts->n_nodes * sizeof(p->probes[0]));
+    struct prober *p = calloc(1, sizeof(*p));
 
     if (p == NULL)
         return -ENOMEM;
     p->opts = *opts;
-    for (unsigned i = 0; i < opts->n_nodes; i++) {
-        p->probes[i] = (struct probe){.prober = p, .node = i, .timer.fire = on_timer};
-        probe_again_at(&p->probes[i], 0);
+    p->wake.fire = on_wake;
+    if (probe_all(p) < 0) {
+        prober_free(p);
+        return -ENOMEM;
     }
     *out = p;
     return 0;
@@ -135,10 +269,11 @@ void prober_stop(struct prober *p, void (*on_idle)(void *arg), void *arg)
     p->stopped = true;
     p->on_idle = on_idle;
     p->on_idle_arg = arg;
-    for (unsigned i = 0; i < p->opts.n_nodes; i++) {
-        t->ops->timer_clear(t, &p->probes[i].timer);
-        if (p->probes[i].op != NULL)
-            op_cancel(p->probes[i].op);
+    t->ops->timer_clear(t, &p->wake);
+    for (unsigned i = 0; i < p->n_probes; i++) {
+        t->ops->timer_clear(t, &p->probes[i]->timer);
+        if (p->probes[i]->op != NULL)
+            op_cancel(p->probes[i]->op);
     }
 }
 
@@ -149,5 +284,10 @@ bool prober_idle(const struct prober *p)
 
 void prober_free(struct prober *p)
 {
+    if (p == NULL)
+        return;
+    for (unsigned i = 0; i < p->n_probes; i++)
+        free(p->probes[i]);
+    free(p->probes);
     free(p);
 }

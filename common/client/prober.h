@@ -6,11 +6,17 @@
  *
  * A recovering node gets a HELLO every HEALTH_PROBE_RECOVERING_US. While this process is a
  * recovering node itself, every node does: the recovery waits for their answers.
+ *
+ * Above PROBER_SMALL_CLUSTER members, healthy nodes are probed less often, so that the total rate
+ * stays that of three nodes. The prober follows the layout of its health table; that of a node also
+ * sends the layout to peers that are behind.
  */
 #ifndef KVFS_COMMON_CLIENT_PROBER_H
 #define KVFS_COMMON_CLIENT_PROBER_H
 
 #include "common/client/client.h"
+
+#define PROBER_SMALL_CLUSTER 5u
 
 struct prober;
 
@@ -18,7 +24,6 @@ struct prober_opts {
     struct client *client;       /* borrowed, as are the next two */
     struct transport *transport; /* the client's */
     struct health *health;
-    unsigned n_nodes;
     uint32_t self; /* as in hello_args */
     /* Tells what the next HELLO says about self; NULL if self is no node. */
     void (*self_state)(void *arg, uint64_t *incarnation, uint8_t *state);
@@ -29,6 +34,11 @@ struct prober_opts {
 
 /* Creates a prober. It probes every node as soon as the loop runs. Returns 0 or -ENOMEM. */
 int prober_new(const struct prober_opts *opts, struct prober **out);
+/*
+ * Probes every member now: there is a new layout, here or at some peer. Only sets a timer, and
+ * calls in quick succession share their probes.
+ */
+void prober_wake(struct prober *p);
 /*
  * Sends no more, and cancels what is under way. on_idle(arg) is called when that has ended; not if
  * prober_idle() is true already.

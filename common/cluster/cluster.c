@@ -22,14 +22,37 @@
 
 /* --- which nodes answer ----------------------------------------------------------------------- */
 
-static const struct config_node *node_of(const struct cluster *c, unsigned node)
+/* Indexes the signs by the newest layout. Without memory they stay with the previous one. */
+static void follow_layout_locked(struct cluster *c)
 {
-    return &c->opts.cfg->nodes[node];
+    const struct layout *l = cluster_layout(c);
+    struct sign *signs = l != c->layout ? calloc(l->n_nodes, sizeof(*signs) + sizeof(bool)) : NULL;
+
+    if (signs == NULL)
+        return;
+    for (unsigned i = 0; i < l->n_nodes && c->layout != NULL; i++) {
+        if (layout_is_member(l, i) && layout_same_node(l, c->layout, i))
+            signs[i] = c->signs[i];
+        signs[i].ring_differs = false;
+    }
+    free(c->signs);
+    c->signs = signs;
+    c->scratch = (bool *)(signs + l->n_nodes);
+    c->layout = l;
 }
 
-static const char *node_name(void *arg, unsigned node)
+/* Takes ready_lock. Returns NULL if the node is no member. */
+static struct sign *lock_sign(struct cluster *c, unsigned node)
 {
-    return node_of(arg, node)->id;
+    pthread_mutex_lock(&c->ready_lock);
+    follow_layout_locked(c);
+    return layout_is_member(c->layout, node) ? &c->signs[node] : NULL;
+}
+
+/* Under ready_lock. */
+static const struct member *node_of(const struct cluster *c, unsigned node)
+{
+    return &c->layout->nodes[node];
 }
 
 static const char *quoted_id(const struct cluster *c, unsigned node)
@@ -43,31 +66,31 @@ static void log_change_locked(struct cluster *c, unsigned node, const struct hea
     uint64_t now_us = clock_real()->mono_us(clock_real());
     const char *id = quoted_id(c, node);
     const char *why = info->up ? about.ailment : transport_strerror(info->last_err);
+    struct sign *sign = &c->signs[node];
 
-    c->logged_up[node] = health_alive(info);
-    if (c->logged_up[node])
+    sign->logged_down = !health_alive(info);
+    if (!sign->logged_down)
         log_event(LOG_LEVEL_INFO, "node-up", "node=%s addr=%s after_ms=%llu", id,
                   node_of(c, node)->addr,
-                  (unsigned long long)(now_us - c->went_down_us[node]) / 1000);
+                  (unsigned long long)(now_us - sign->went_down_us) / 1000);
     else
         log_event(LOG_LEVEL_WARN, "node-down", "node=%s addr=%s reason=%s%s", id,
                   node_of(c, node)->addr, log_quote(why, strlen(why)),
                   info->up ? " effect=\"its store does not work: it is asked last\"" : "");
-    if (!c->logged_up[node])
-        c->went_down_us[node] = info->since_us;
+    if (sign->logged_down)
+        sign->went_down_us = info->since_us;
 }
 
 /* Logs one line per change, and none that is out of date by the time it is written. */
 static void on_health_changed(void *arg, unsigned node)
 {
     struct cluster *c = arg;
-    struct health_info info;
+    const struct sign *sign = lock_sign(c, node);
+    struct health_info info = health_get(c->health, node);
 
-    pthread_mutex_lock(&c->log_lock);
-    info = health_get(c->health, node);
-    if (health_alive(&info) != c->logged_up[node])
+    if (sign != NULL && health_alive(&info) == sign->logged_down)
         log_change_locked(c, node, &info);
-    pthread_mutex_unlock(&c->log_lock);
+    pthread_mutex_unlock(&c->ready_lock);
 }
 
 /* The text may come from another process, and goes into logs, terminals and JSON. */
@@ -100,56 +123,76 @@ static void explain_probe(const struct cluster *c, const struct hello_result *re
     make_printable(why);
 }
 
+static void note_probe_locked(struct cluster *c, unsigned node, const struct hello_result *res,
+                              const struct err *why)
+{
+    struct sign *sign = &c->signs[node];
+
+    if (res->err == -EBADE && (!sign->ring_differs || strcmp(why->msg, sign->why.msg) != 0))
+        log_event(LOG_LEVEL_ERROR, "ring-differs", "node=%s addr=%s reason=%s", quoted_id(c, node),
+                  node_of(c, node)->addr, log_quote(why->msg, strlen(why->msg)));
+    else if (res->err == 0 && sign->ring_differs)
+        log_event(LOG_LEVEL_INFO, "ring-agrees", "node=%s addr=%s", quoted_id(c, node),
+                  node_of(c, node)->addr);
+    if (res->err == 0 || res->err == -EBADE) /* other results do not tell */
+        sign->ring_differs = res->err == -EBADE;
+    sign->why = *why;
+    sign->denied = res->err == -EACCES;
+    sign->read_only = res->answer.read_only;
+    sign->answers = why->msg[0] == '\0';
+}
+
 static void on_probed(void *arg, unsigned node, const struct hello_result *res)
 {
     struct cluster *c = arg;
-    struct sign *sign = &c->signs[node];
-    bool akin = res->err != -EBADE, was_akin, is_news;
     struct err why;
 
     explain_probe(c, res, &why);
     if (c->opts.on_hello != NULL)
         c->opts.on_hello(c->opts.arg, node, res);
-
-    pthread_mutex_lock(&c->ready_lock);
-    was_akin = c->akin[node];
-    if (res->err != 0 && akin)
-        akin = was_akin; /* this result does not tell */
-    is_news = !akin && (was_akin || (res->err == -EBADE && strcmp(why.msg, sign->why.msg) != 0));
-    c->akin[node] = akin;
-    sign->why = why;
-    sign->denied = res->err == -EACCES;
-    sign->read_only = res->answer.read_only;
-    c->answers[node] = why.msg[0] == '\0';
+    if (lock_sign(c, node) != NULL)
+        note_probe_locked(c, node, res, &why);
     pthread_cond_broadcast(&c->ready_changed);
     pthread_mutex_unlock(&c->ready_lock);
-    if (is_news)
-        log_event(LOG_LEVEL_ERROR, "ring-differs", "node=%s addr=%s reason=%s", quoted_id(c, node),
-                  node_of(c, node)->addr, log_quote(why.msg, strlen(why.msg)));
-    else if (akin && !was_akin)
-        log_event(LOG_LEVEL_INFO, "ring-agrees", "node=%s addr=%s", quoted_id(c, node),
-                  node_of(c, node)->addr);
 }
 
 bool cluster_ring_differs(struct cluster *c, unsigned node, struct err *why)
 {
-    bool differs;
+    const struct sign *sign = lock_sign(c, node);
+    bool differs = sign != NULL && sign->ring_differs;
 
-    pthread_mutex_lock(&c->ready_lock);
-    differs = !c->akin[node];
     if (differs)
-        *why = c->signs[node].why;
+        *why = sign->why;
     pthread_mutex_unlock(&c->ready_lock);
     return differs;
+}
+
+static void on_wake(struct loop_job *job)
+{
+    struct cluster *c = container_of(job, struct cluster, wake);
+
+    atomic_store(&c->wake_posted, false);
+    prober_wake(c->prober);
+}
+
+void cluster_wake(struct cluster *c)
+{
+    if (!atomic_exchange(&c->wake_posted, true) && !cluster_post(c, &c->wake))
+        atomic_store(&c->wake_posted, false);
+}
+
+static void on_layout_changed(struct membership_watcher *w)
+{
+    cluster_wake(container_of(w, struct cluster, watcher));
 }
 
 /* Names the first node that holds another ring; usually all others say the same. */
 static int explain_strange_locked(const struct cluster *c, struct err *err)
 {
-    unsigned first = c->opts.cfg->n_nodes, n = 0;
+    unsigned first = c->layout->n_nodes, n = 0;
 
-    for (unsigned i = 0; i < c->opts.cfg->n_nodes; i++) {
-        if (c->akin[i])
+    for (unsigned i = 0; i < c->layout->n_nodes; i++) {
+        if (!c->signs[i].ring_differs)
             continue;
         if (n++ == 0)
             first = i;
@@ -167,8 +210,8 @@ static int explain_not_ready_locked(const struct cluster *c, struct err *err)
     struct buf text = {0};
     int code;
 
-    for (unsigned i = 0; i < c->opts.cfg->n_nodes; i++) {
-        if (c->answers[i])
+    for (unsigned i = 0; i < c->layout->n_nodes; i++) {
+        if (c->signs[i].answers || !layout_has_keys(c->layout, i))
             continue;
         buf_addf(&text, "%s%s at %s: %s", text.len == 0 ? "" : "; ", node_of(c, i)->id,
                  node_of(c, i)->addr,
@@ -185,7 +228,7 @@ bool cluster_is_read_only(struct cluster *c)
     bool read_only = false;
 
     pthread_mutex_lock(&c->ready_lock);
-    for (unsigned i = 0; i < c->opts.cfg->n_nodes; i++)
+    for (unsigned i = 0; i < c->layout->n_nodes; i++)
         read_only |= c->signs[i].read_only;
     pthread_mutex_unlock(&c->ready_lock);
     return read_only;
@@ -195,9 +238,23 @@ static bool is_denied_locked(const struct cluster *c)
 {
     unsigned n = 0;
 
-    for (unsigned i = 0; i < c->opts.cfg->n_nodes; i++)
+    for (unsigned i = 0; i < c->layout->n_nodes; i++)
         n += c->signs[i].denied;
-    return n > c->opts.cfg->n_nodes / 2;
+    return n > layout_n_members(c->layout) / 2;
+}
+
+static bool enough_answer_locked(struct cluster *c)
+{
+    for (unsigned i = 0; i < c->layout->n_nodes; i++)
+        c->scratch[i] = c->signs[i].answers;
+    return layout_covered(c->layout, c->scratch);
+}
+
+static bool enough_agree_locked(struct cluster *c)
+{
+    for (unsigned i = 0; i < c->layout->n_nodes; i++)
+        c->scratch[i] = !c->signs[i].ring_differs;
+    return layout_covered(c->layout, c->scratch);
 }
 
 int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
@@ -206,16 +263,16 @@ int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
     int code = 0;
 
     pthread_mutex_lock(&c->ready_lock);
-    while (!c->closing && !ring_covered(c->opts.cfg->ring, c->answers) &&
-           ring_covered(c->opts.cfg->ring, c->akin) && !is_denied_locked(c) && code == 0)
+    while (!c->closing && !enough_answer_locked(c) &&
+           enough_agree_locked(c) && !is_denied_locked(c) && code == 0)
         code = -pthread_cond_timedwait(&c->ready_changed, &c->ready_lock, &limit);
     if (c->closing)
         code = err_set(err, -EHOSTDOWN, "the connection to the cluster is being closed");
-    else if (ring_covered(c->opts.cfg->ring, c->answers))
+    else if (enough_answer_locked(c))
         code = 0;
     else if (is_denied_locked(c))
         code = err_set(err, -EACCES, "access denied: the token is missing, unknown or revoked");
-    else if (!ring_covered(c->opts.cfg->ring, c->akin))
+    else if (!enough_agree_locked(c))
         code = explain_strange_locked(c, err);
     else
         code = explain_not_ready_locked(c, err);
@@ -249,11 +306,8 @@ static int random_proposer(uint64_t *out)
 static int io_init(struct io *io, struct cluster *c)
 {
     struct client_opts opts = {
-        .ring = c->opts.cfg->ring,
         .health = c->health,
         .timeout_ms = c->opts.timeout_ms,
-        .node_name = node_name,
-        .node_name_arg = c,
         .cache = c->cache,
         .outcomes = c->outcomes,
         .secure_random = random_u64,
@@ -271,8 +325,11 @@ static int io_init(struct io *io, struct cluster *c)
         err = random_u64(&opts.seed);
     if (err == 0)
         err = transport_http_new(c->opts.cfg, clock_real(), c->opts.workers, &io->transport);
+    if (err == 0 && c->opts.self_addr != NULL)
+        err = transport_http_reroute(io->transport, c->opts.self, c->opts.self_addr);
     if (err < 0)
         return err;
+    transport_http_follow(io->transport, c->opts.membership);
     transport_http_secure(io->transport, c->opts.credentials);
     opts.transport = io->transport;
     return client_new(&opts, &io->client);
@@ -321,7 +378,6 @@ static int prober_start(struct cluster *c)
         .client = c->ios[0].client,
         .transport = c->ios[0].transport,
         .health = c->health,
-        .n_nodes = c->opts.cfg->n_nodes,
         .self = c->opts.self,
         .self_state = c->opts.self_state != NULL ? say_self : NULL,
         .on_result = on_probed,
@@ -360,28 +416,18 @@ static unsigned threads_default(void)
 /* Sets up everything but the threads. After a failure c is left for cluster_close(). */
 static int cluster_init(struct cluster *c, unsigned n_threads)
 {
-    unsigned n_nodes = c->opts.cfg->n_nodes;
     pthread_condattr_t attr;
     int err;
 
     pthread_mutex_init(&c->ready_lock, NULL);
-    pthread_mutex_init(&c->log_lock, NULL);
     pthread_condattr_init(&attr);
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
     pthread_cond_init(&c->ready_changed, &attr);
     pthread_condattr_destroy(&attr);
-    c->answers = calloc(n_nodes, sizeof(*c->answers));
-    c->akin = calloc(n_nodes, sizeof(*c->akin));
-    c->signs = calloc(n_nodes, sizeof(*c->signs));
-    c->logged_up = calloc(n_nodes, sizeof(*c->logged_up));
-    c->went_down_us = calloc(n_nodes, sizeof(*c->went_down_us));
     c->cache = tree_cache_new();
     c->outcomes = outcomes_new();
-    if (c->answers == NULL || c->akin == NULL || c->signs == NULL || c->logged_up == NULL ||
-        c->went_down_us == NULL || c->cache == NULL || c->outcomes == NULL)
+    if (c->cache == NULL || c->outcomes == NULL)
         return -ENOMEM;
-    for (unsigned i = 0; i < n_nodes; i++)
-        c->akin[i] = c->logged_up[i] = true; /* as in a new health */
     if (c->opts.membership == NULL) {
         if (membership_new(c->opts.cfg->layout, &c->own_membership) < 0)
             return -ENOMEM;
@@ -391,6 +437,10 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     err = health_new(c->opts.membership, &c->health);
     if (err < 0)
         return err;
+    follow_layout_locked(c);
+    if (c->layout == NULL)
+        return -ENOMEM;
+    c->wake.fn = on_wake;
     health_watch(c->health, on_health_changed, c);
     for (unsigned i = 0; i < n_threads && err == 0; i++)
         err = io_init(&c->ios[i], c);
@@ -417,6 +467,8 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
         cluster_close(c);
         return err_set(err, code, "starting the cluster's client: %s", strerror(-code));
     }
+    c->watcher.changed = on_layout_changed;
+    membership_watch(c->opts.membership, &c->watcher);
     *out = c;
     return 0;
 }
@@ -521,6 +573,8 @@ void cluster_close(struct cluster *c)
 {
     if (c == NULL)
         return;
+    if (c->watcher.changed != NULL)
+        membership_unwatch(c->opts.membership, &c->watcher);
     cluster_stop(c);
     for (unsigned i = 0; i < c->n_ios; i++)
         io_fini(&c->ios[i]);
@@ -530,12 +584,7 @@ void cluster_close(struct cluster *c)
     outcomes_free(c->outcomes);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);
-    pthread_mutex_destroy(&c->log_lock);
-    free(c->answers);
-    free(c->akin);
     free(c->signs);
-    free(c->logged_up);
-    free(c->went_down_us);
     membership_free(c->own_membership);
     free(c);
 }

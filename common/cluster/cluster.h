@@ -22,6 +22,8 @@ struct cluster_opts {
     const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */
     uint32_t timeout_ms;
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
+    /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
+    const char *self_addr;
     /* For nodes: what HELLO says about self; NULL for others. On an I/O thread; must not block. */
     void (*self_state)(void *arg, uint64_t *incarnation, uint8_t *state);
     /* called with every result of the prober, on the guest's thread; may be NULL */
@@ -50,6 +52,8 @@ bool cluster_is_read_only(struct cluster *c);
 const struct config *cluster_config(const struct cluster *c);
 /* Returns the newest layout. It stays valid until cluster_close(). */
 const struct layout *cluster_layout(const struct cluster *c);
+/* Probes all nodes now, because one of them has a newer layout. Any thread; does not block. */
+void cluster_wake(struct cluster *c);
 /* Returns the largest value that the cluster takes, as far as its format is known. */
 uint64_t cluster_value_size_max(struct cluster *c);
 /*

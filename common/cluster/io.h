@@ -11,7 +11,7 @@
  *   3. The threads are joined.
  *   4. The transports end requests that outlived their operations; then everything is freed.
  *
- * Lock order: waiter, io, the loop's own; ready and log are leaves. None is held while a thread
+ * Lock order: waiter or membership, io, the loop's own; ready, health. None is held while a thread
  * waits for the network.
  */
 #ifndef KVFS_COMMON_CLUSTER_IO_H
@@ -47,6 +47,10 @@ struct sign {
     struct err why; /* why it cannot be counted on; empty: it can, or was not heard from yet */
     bool denied;    /* it refused our token */
     bool read_only; /* it allows our token only to read */
+    bool answers;
+    bool ring_differs;
+    bool logged_down;
+    uint64_t went_down_us; /* monotonic */
 };
 
 struct cluster {
@@ -60,14 +64,14 @@ struct cluster {
 
     pthread_mutex_t ready_lock;
     pthread_cond_t ready_changed;
-    bool *answers; /* by node; ready_lock guards these four */
-    bool *akin;    /* by node: not known to hold another ring */
+    const struct layout *layout; /* that signs are indexed by; ready_lock guards these four */
     struct sign *signs;
+    bool *scratch; /* by node */
     bool closing;
 
-    pthread_mutex_t log_lock;
-    bool *logged_up;        /* by node; log_lock guards both */
-    uint64_t *went_down_us; /* monotonic time */
+    struct membership_watcher watcher;
+    struct loop_job wake;
+    _Atomic bool wake_posted;
 
     unsigned n_ios;
     struct io ios[];

@@ -48,12 +48,25 @@ static void add_number(struct json *j, const char *name, uint64_t n)
 
 /* --- nodes and ring --------------------------------------------------------------------------- */
 
-void peers_json_name(struct json *j, const struct config *cfg, unsigned node)
+void peers_json_member(struct json *j, const struct layout *l, unsigned node)
 {
     json_key(j, "id");
-    json_str(j, span_str(cfg->nodes[node].id));
+    json_str(j, span_str(l->nodes[node].id));
     json_key(j, "addr");
-    json_str(j, span_str(cfg->nodes[node].addr));
+    json_str(j, span_str(l->nodes[node].addr));
+    json_key(j, "membership");
+    json_str(j, span_str(member_state_name(l->nodes[node].state)));
+    json_key(j, "weight");
+    json_double(j, l->nodes[node].weight);
+    if (l->nodes[node].zone != NULL) {
+        json_key(j, "zone");
+        json_str(j, span_str(l->nodes[node].zone));
+    }
+}
+
+void peers_json_name(struct json *j, const struct config *cfg, unsigned node)
+{
+    peers_json_member(j, cfg->layout, node);
 }
 
 void peers_json_format(struct json *j, uint64_t cluster)
@@ -97,6 +110,8 @@ void peers_json_state(struct json *j, struct cluster *c, unsigned node)
     }
     if (h.seen_us == 0)
         return;
+    json_key(j, "last_heard");
+    peers_json_moment(j, h.seen_us);
     json_key(j, "ring_agrees");
     json_bool(j, !cluster_ring_differs(c, node, &why));
     if (about.store[0] != '\0') {
@@ -115,20 +130,25 @@ void peers_json_state(struct json *j, struct cluster *c, unsigned node)
     add_number(j, "disk_total", h.disk_total);
 }
 
-void peers_json_ring(struct json *j, const struct config *cfg)
+void peers_json_ring(struct json *j, const struct layout *l)
 {
     json_key(j, "ring");
     json_begin(j, '{');
-    add_number(j, "total_vnodes", ring_n_points(cfg->ring));
+    add_number(j, "total_vnodes", ring_n_points(l->ring));
     json_key(j, "hash");
-    json_str(j, span_str(config_hash_name(cfg)));
-    add_number(j, "replication_factor", cfg->replication_factor);
-    peers_json_hex(j, "fingerprint", ring_fingerprint(cfg->ring));
+    json_str(j, span_str(ring_hash_name(ring_hash(l->ring))));
+    add_number(j, "replication_factor", ring_replication_factor(l->ring));
+    peers_json_hex(j, "fingerprint", ring_fingerprint(l->ring));
+    add_number(j, "epoch", l->epoch);
+    json_key(j, "phase");
+    json_str(j, span_str(layout_phase_name(l->phase)));
     json_key(j, "share");
     json_begin(j, '{');
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
-        json_key(j, cfg->nodes[i].id);
-        json_double(j, ring_share(cfg->ring, i));
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
+        json_key(j, l->nodes[i].id);
+        json_double(j, ring_share(l->ring, i));
     }
     json_end(j, '}');
     json_end(j, '}');
@@ -136,7 +156,7 @@ void peers_json_ring(struct json *j, const struct config *cfg)
 
 void peers_metrics(struct buf *out, struct cluster *c, unsigned self)
 {
-    const struct config *cfg = cluster_config(c);
+    const struct layout *l = cluster_layout(c);
 
     prom_gauge(out, "kvfs_cluster_format", "The format in which this process writes.",
                health_format(cluster_health(c)));
@@ -144,19 +164,21 @@ void peers_metrics(struct buf *out, struct cluster *c, unsigned self)
                  health_quorum_failures(cluster_health(c)));
     prom_head(out, "kvfs_peer_requests_total", "counter",
               "Requests sent to the node, without probes.");
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
         buf_add_str(out, "kvfs_peer_requests_total{node=\"");
-        prom_label(out, cfg->nodes[i].id);
+        prom_label(out, l->nodes[i].id);
         buf_addf(out, "\"} %" PRIu64 "\n", health_get(cluster_health(c), i).n_requests);
     }
     prom_head(out, "kvfs_peer_up", "gauge", "Whether this process reaches the node.");
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+    for (unsigned i = 0; i < l->n_nodes; i++) {
         struct health_info h = health_get(cluster_health(c), i);
 
-        if (i == self)
+        if (i == self || !layout_is_member(l, i))
             continue;
         buf_add_str(out, "kvfs_peer_up{node=\"");
-        prom_label(out, cfg->nodes[i].id);
+        prom_label(out, l->nodes[i].id);
         buf_addf(out, "\"} %d\n", health_alive(&h) && h.seen_us != 0);
     }
 }

@@ -5,7 +5,8 @@
 #include "common/base/json.h"
 #include "common/cluster/cluster.h"
 
-/* Adds the members id and addr to an open object. */
+/* Adds id, addr, membership, weight and any zone to an open object. */
+void peers_json_member(struct json *j, const struct layout *l, unsigned node);
 void peers_json_name(struct json *j, const struct config *cfg, unsigned node);
 /* Adds "format" and, unless it is 0, "cluster_id". */
 void peers_json_format(struct json *j, uint64_t cluster);
@@ -13,8 +14,8 @@ void peers_json_format(struct json *j, uint64_t cluster);
 void peers_json_state(struct json *j, struct cluster *c, unsigned node);
 /* True if something is wrong with the node, as last heard; *out then describes it. */
 bool peers_error(struct cluster *c, unsigned node, struct err *out);
-/* Adds the member "ring". */
-void peers_json_ring(struct json *j, const struct config *cfg);
+/* Adds the member "ring", which includes the epoch and phase. */
+void peers_json_ring(struct json *j, const struct layout *l);
 /* Add a value, a time in RFC 3339: of the wall clock, or of the monotonic clock, both in us. */
 void peers_json_wall(struct json *j, uint64_t us);
 void peers_json_moment(struct json *j, uint64_t mono_us);

@@ -539,6 +539,9 @@ static int parse(struct span text, struct config *c, struct err *err)
 
     if (span_has_prefix(text, bom))
         text = span_of(text.data + bom.len, text.len - bom.len);
+    buf_add_span(&c->text, text);
+    if (c->text.err != 0)
+        return c->text.err;
     top = json_loadb(text.len > 0 ? (const char *)text.data : "", text.len,
                      JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &where);
     if (top == NULL) {
@@ -642,6 +645,7 @@ void config_free(struct config *c)
     free(c->auth.node_token_file);
     free(c->auth.token_file);
     free(c->absolute_path);
+    buf_fini(&c->text);
     free(c->path);
     free(c);
 }

@@ -45,6 +45,7 @@ struct config_auth {
 struct config {
     char *path;
     char *absolute_path; /* NULL if it was parsed from memory */
+    struct buf text;     /* as it was read, without a byte order mark */
     unsigned n_nodes;
     struct config_node *nodes;
     unsigned replication_factor, virtual_nodes;
@@ -76,15 +77,22 @@ int config_check_client(const struct config *c, struct err *err);
  * replication_factor, n_nodes and, unless they are too long, the ids as `nodes`. out->err: out of
  * memory.
  */
-void config_ring_json(const struct config *c, struct buf *out);
-const char *config_hash_name(const struct config *c); /* as in cluster.json */
+void layout_ring_json(const struct layout *l, struct buf *out);
+void config_ring_json(const struct config *c, struct buf *out); /* of c->layout */
 /*
- * config_json() appends the configuration as a cluster.json: with defaults, without tls and auth.
- * config_owners_json() appends the replicas of a key: the JSON of GET /replicas/{key}, and of the
- * text of a 421. Both end in a newline. out->err: out of memory.
+ * config_json() appends the configuration, with the nodes and ring of l, as a cluster.json: with
+ * defaults, without tls and auth. layout_owners_json() appends the replicas of a key in l->ring: the
+ * JSON of GET /replicas/{key}, and of the text of a 421. Both end in a newline. out->err: no memory.
  */
-void config_json(const struct config *c, struct buf *out);
+void config_json(const struct config *c, const struct layout *l, struct buf *out);
+void layout_owners_json(const struct layout *l, struct span key, struct buf *out);
 void config_owners_json(const struct config *c, struct span key, struct buf *out);
+/*
+ * Appends the file, indented, with the nodes and ring of l and with cluster_id unless that is 0.
+ * All other settings stay as written, relative paths included. out->err: out of memory.
+ */
+void config_current_json(const struct config *c, const struct layout *l, uint64_t cluster_id,
+                         struct buf *out);
 /*
  * Compares the ring JSON of another node (any bytes) with ours. why names every field that differs:
  * "another ring: replication_factor: 2 there, 3 in cluster.json".

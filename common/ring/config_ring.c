@@ -4,7 +4,11 @@
  */
 #include "common/ring/config.h"
 
+#include <errno.h>
+#include <inttypes.h>
 #include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/json.h"
@@ -13,59 +17,116 @@
 #define IDS_LEN_MAX (64u << 10)
 #define SHOWN_IDS_MAX 3u
 
-const char *config_hash_name(const struct config *c)
+static void add_placement(struct json *j, const struct member *m)
 {
-    return c->hash == RING_FNV1A_MIX ? "fnv1a-mix" : "fnv1a";
+    if (m->zone != NULL) {
+        json_key(j, "zone");
+        json_str(j, span_str(m->zone));
+    }
+    if (m->weight != 1) {
+        json_key(j, "weight");
+        json_double(j, m->weight);
+    }
 }
 
-void config_ring_json(const struct config *c, struct buf *out)
+void layout_ring_json(const struct layout *l, struct buf *out)
 {
     struct json j = {.out = out};
     size_t ids_len = 0;
 
-    for (unsigned i = 0; i < c->n_nodes; i++)
-        ids_len += strlen(c->nodes[i].id) + 3;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        ids_len += ring_has(l->ring, i) ? strlen(l->nodes[i].id) + 3 : 0;
     json_begin(&j, '{');
     json_key(&j, "hash");
-    json_str(&j, span_str(config_hash_name(c)));
+    json_str(&j, span_str(ring_hash_name(ring_hash(l->ring))));
     json_key(&j, "virtual_nodes");
-    json_u64(&j, c->virtual_nodes);
+    json_u64(&j, ring_virtual_nodes(l->ring));
     json_key(&j, "replication_factor");
-    json_u64(&j, c->replication_factor);
+    json_u64(&j, ring_replication_factor(l->ring));
     json_key(&j, "n_nodes");
-    json_u64(&j, c->n_nodes);
+    json_u64(&j, ring_n_members(l->ring));
     if (ids_len <= IDS_LEN_MAX) {
         json_key(&j, "nodes");
         json_begin(&j, '[');
-        for (unsigned i = 0; i < c->n_nodes; i++)
-            json_str(&j, span_str(c->nodes[i].id));
+        for (unsigned i = 0; i < l->n_nodes; i++)
+            if (ring_has(l->ring, i))
+                json_str(&j, span_str(l->nodes[i].id));
         json_end(&j, ']');
+    }
+    if (!ring_is_uniform(l->ring)) {
+        json_key(&j, "zones_or_weights");
+        json_bool(&j, true);
     }
     json_end(&j, '}');
 }
 
-void config_json(const struct config *c, struct buf *out)
+void config_ring_json(const struct config *c, struct buf *out)
+{
+    layout_ring_json(c->layout, out);
+}
+
+/* During a change it lists the nodes of both rings: either may be the one that remains. */
+static void add_layout(struct json *j, const struct layout *l, uint64_t cluster_id)
+{
+    char hex[17];
+
+    json_key(j, "nodes");
+    json_begin(j, '[');
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!ring_has(l->ring, i) && l->nodes[i].state != MEMBER_JOINING)
+            continue;
+        json_begin(j, '{');
+        json_key(j, "id");
+        json_str(j, span_str(l->nodes[i].id));
+        json_key(j, "addr");
+        json_str(j, span_str(l->nodes[i].addr));
+        add_placement(j, &l->nodes[i]);
+        json_end(j, '}');
+    }
+    json_end(j, ']');
+    json_key(j, "replication_factor");
+    json_u64(j, ring_replication_factor(l->ring));
+    json_key(j, "virtual_nodes");
+    json_u64(j, ring_virtual_nodes(l->ring));
+    json_key(j, "hash");
+    json_str(j, span_str(ring_hash_name(ring_hash(l->ring))));
+    if (cluster_id != 0) {
+        (void)snprintf(hex, sizeof(hex), "%016" PRIx64, cluster_id);
+        json_key(j, "cluster_id");
+        json_str(j, span_str(hex));
+    }
+}
+
+void config_current_json(const struct config *c, const struct layout *l, uint64_t cluster_id,
+                         struct buf *out)
+{
+    json_t *file = json_loadb((const char *)c->text.data, c->text.len, 0, NULL), *current;
+    struct buf fields = {0};
+    struct json j = {.out = &fields};
+    char *text = NULL;
+
+    json_begin(&j, '{');
+    add_layout(&j, l, cluster_id);
+    json_end(&j, '}');
+    current = json_loadb((const char *)fields.data, fields.len, 0, NULL);
+    if (json_object_update_missing(current, file) == 0)
+        text = json_dumps(current, JSON_INDENT(2) | JSON_REAL_PRECISION(6));
+    if (text != NULL)
+        buf_addf(out, "%s\n", text);
+    else
+        out->err = -ENOMEM;
+    free(text);
+    json_decref(current);
+    json_decref(file);
+    buf_fini(&fields);
+}
+
+void config_json(const struct config *c, const struct layout *l, struct buf *out)
 {
     struct json j = {.out = out};
 
     json_begin(&j, '{');
-    json_key(&j, "nodes");
-    json_begin(&j, '[');
-    for (unsigned i = 0; i < c->n_nodes; i++) {
-        json_begin(&j, '{');
-        json_key(&j, "id");
-        json_str(&j, span_str(c->nodes[i].id));
-        json_key(&j, "addr");
-        json_str(&j, span_str(c->nodes[i].addr));
-        json_end(&j, '}');
-    }
-    json_end(&j, ']');
-    json_key(&j, "replication_factor");
-    json_u64(&j, c->replication_factor);
-    json_key(&j, "virtual_nodes");
-    json_u64(&j, c->virtual_nodes);
-    json_key(&j, "hash");
-    json_str(&j, span_str(config_hash_name(c)));
+    add_layout(&j, l, l->cluster != 0 ? l->cluster : c->cluster_id);
     json_key(&j, "max_value_size");
     json_u64(&j, c->max_value_size);
     if (c->plus_is_space) { /* omitted by default: older versions refuse the field */
@@ -76,21 +137,26 @@ void config_json(const struct config *c, struct buf *out)
     buf_u8(out, '\n');
 }
 
-void config_owners_json(const struct config *cfg, struct span key, struct buf *out)
+void config_owners_json(const struct config *c, struct span key, struct buf *out)
 {
-    const unsigned *nodes = ring_replicas(cfg->ring, key);
+    layout_owners_json(c->layout, key, out);
+}
+
+void layout_owners_json(const struct layout *l, struct span key, struct buf *out)
+{
+    const unsigned *nodes = ring_replicas(l->ring, key);
     struct json j = {.out = out};
 
     json_begin(&j, '{');
     json_field_key(&j, "key", key);
     json_key(&j, "replicas");
     json_begin(&j, '[');
-    for (unsigned i = 0; i < ring_n_replicas(cfg->ring); i++) {
+    for (unsigned i = 0; i < ring_n_replicas(l->ring); i++) {
         json_begin(&j, '{');
         json_key(&j, "id");
-        json_str(&j, span_str(cfg->nodes[nodes[i]].id));
+        json_str(&j, span_str(l->nodes[nodes[i]].id));
         json_key(&j, "addr");
-        json_str(&j, span_str(cfg->nodes[nodes[i]].addr));
+        json_str(&j, span_str(l->nodes[nodes[i]].addr));
         json_end(&j, '}');
     }
     json_end(&j, ']');
@@ -177,8 +243,12 @@ void config_ring_compare(const struct config *c, struct span theirs, struct err 
     add_number(&out, c, "replication_factor", json_object_get(top, "replication_factor"),
                c->replication_factor);
     add_number(&out, c, "virtual_nodes", json_object_get(top, "virtual_nodes"), c->virtual_nodes);
-    if (hash != NULL && strcmp(hash, config_hash_name(c)) != 0)
-        buf_addf(&out, "; hash: %.40s there, %s in %s", hash, config_hash_name(c), file_name(c));
+    if (hash != NULL && strcmp(hash, ring_hash_name(c->hash)) != 0)
+        buf_addf(&out, "; hash: %.40s there, %s in %s", hash, ring_hash_name(c->hash),
+                 file_name(c));
+    if (out.len == 0 && json_is_array(nodes) &&
+        (!ring_is_uniform(c->ring) || json_is_true(json_object_get(top, "zones_or_weights"))))
+        buf_addf(&out, "; a zone or weight differs from %s", file_name(c));
     /* No difference was found: the JSON is from another program, or the ids were left out of it. */
     if (out.err == 0 && out.len > 2)
         err_set(why, 0, "another ring: %.*s", (int)out.len - 2, (const char *)out.data + 2);

@@ -19,6 +19,8 @@ struct membership {
     pthread_mutex_t lock;             /* orders adoptions, and guards the rest */
     struct adopted *adopted;
     struct list watchers;
+    membership_check_fn *check;
+    void *check_arg;
 };
 
 int membership_new(const struct layout *first, struct membership **out)
@@ -83,29 +85,46 @@ static bool ever_had_address(const struct layout *l, uint64_t addr_hash)
     return false;
 }
 
-static bool is_ours(const struct membership *m, const struct layout *offered)
+bool layout_descends_from(const struct layout *offered, const struct layout *file)
 {
-    const struct layout *file = membership_layout(m);
-    uint64_t cluster = membership_cluster(m);
     unsigned n = 0;
 
-    if (cluster == 0)
-        cluster = atomic_load(&m->vouched);
-    if (cluster != 0)
-        return offered->cluster == cluster;
     for (unsigned i = 0; i < file->n_nodes; i++)
         n += ever_had_address(offered, file->nodes[i].addr_hash);
     return n > file->n_nodes / 2;
 }
 
+static bool is_ours(const struct membership *m, const struct layout *offered)
+{
+    uint64_t cluster = membership_cluster(m);
+
+    if (cluster == 0)
+        cluster = atomic_load(&m->vouched);
+    if (cluster != 0)
+        return offered->cluster == cluster;
+    return layout_descends_from(offered, membership_layout(m));
+}
+
+void membership_set_check(struct membership *m, membership_check_fn *check, void *arg)
+{
+    pthread_mutex_lock(&m->lock);
+    m->check = check;
+    m->check_arg = arg;
+    pthread_mutex_unlock(&m->lock);
+}
+
 /* Takes over l if it returns 1. */
 static int adopt_locked(struct membership *m, struct layout *l)
 {
+    bool newer = l->epoch > membership_layout(m)->epoch, ours = is_ours(m, l);
+    int err = newer && m->check != NULL ? m->check(m->check_arg, l, ours) : 0;
     struct adopted *a;
 
-    if (l->epoch != 0 && !is_ours(m, l))
+    if (err < 0)
+        return err;
+    if (l->epoch != 0 && !ours)
         return -EMEDIUMTYPE;
-    if (l->epoch <= membership_layout(m)->epoch)
+    if (!newer)
         return 0;
     a = malloc(sizeof(*a));
     if (a == NULL)

@@ -38,6 +38,15 @@ uint64_t membership_cluster(const struct membership *m);       /* by 1; else 0 *
 void membership_pin(struct membership *m, uint64_t cluster);   /* 0 changes nothing */
 void membership_vouch(struct membership *m, uint64_t cluster); /* 0: there is no majority */
 
+/*
+ * Lets a node veto layouts. The check runs under the lock, for each newer layout, even one that is
+ * refused as not ours. Its error is returned by membership_adopt(). NULL: no check.
+ */
+typedef int membership_check_fn(void *arg, const struct layout *l, bool ours);
+void membership_set_check(struct membership *m, membership_check_fn *check, void *arg);
+/* True if `offered` has, or once had, a majority of the addresses of `file`: rule 3 above. */
+bool layout_descends_from(const struct layout *offered, const struct layout *file);
+
 struct membership_watcher {
     /* Called after each adoption, on its thread and under a lock: it may only wake a loop. */
     void (*changed)(struct membership_watcher *w);

@@ -402,7 +402,7 @@ static int build_fingerprint(struct ring *r)
     buf_u32(&b, r->spec.virtual_nodes);
     buf_u32(&b, r->spec.hash);
     buf_u32(&b, r->spec.replication_factor);
-    for (unsigned i = 0; i < r->spec.n_nodes && (r->zoned || r->weighted); i++) {
+    for (unsigned i = 0; i < r->spec.n_nodes && !ring_is_uniform(r); i++) {
         buf_u32(&b, r->nodes[i].weight);
         buf_bytes16(&b, text_of(r->nodes[i].zone));
     }
@@ -487,6 +487,11 @@ const struct ring_spec *ring_spec(const struct ring *r)
 bool ring_has(const struct ring *r, unsigned node)
 {
     return ring_spec_has(&r->spec, node);
+}
+
+bool ring_is_uniform(const struct ring *r)
+{
+    return !r->zoned && !r->weighted;
 }
 
 enum ring_hash ring_hash(const struct ring *r)

@@ -57,6 +57,7 @@ void ring_free(struct ring *r);
 const struct ring_spec *ring_spec(const struct ring *r);
 bool ring_matches(const struct ring *r, const struct ring_spec *spec);
 bool ring_has(const struct ring *r, unsigned node); /* any number is allowed */
+bool ring_is_uniform(const struct ring *r);        /* no node has a zone or a weight */
 enum ring_hash ring_hash(const struct ring *r);
 unsigned ring_virtual_nodes(const struct ring *r);
 unsigned ring_replication_factor(const struct ring *r);

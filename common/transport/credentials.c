@@ -21,6 +21,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/token.h"
+#include "common/ring/membership.h"
 
 #define RELOAD_PERIOD_US 1000000U
 
@@ -75,6 +76,15 @@ static const struct config *latest_config(const struct credentials *c)
     return c->reloaded != NULL ? c->reloaded : c->opts.cfg;
 }
 
+/* A file that names its cluster, as `kvctl config` prints it, may have any nodes. */
+static bool is_same_cluster(const struct config *was, const struct config *now)
+{
+    if (now->cluster_id != 0)
+        return was->cluster_id == 0 || was->cluster_id == now->cluster_id;
+    return ring_fingerprint(now->ring) == ring_fingerprint(was->ring) ||
+           layout_descends_from(now->layout, was->layout);
+}
+
 static int load_config(struct credentials *c, struct err *err)
 {
     const char *path = c->opts.cfg->absolute_path;
@@ -88,9 +98,9 @@ static int load_config(struct credentials *c, struct err *err)
     if (ret < 0)
         return ret;
     c->config = now;
-    if (ring_fingerprint(cfg->ring) != ring_fingerprint(c->opts.cfg->ring)) {
+    if (!is_same_cluster(latest_config(c), cfg)) {
         config_free(cfg);
-        return err_set(err, -EINVAL, "%s now describes another ring", path);
+        return err_set(err, -EINVAL, "%s now describes another cluster", path);
     }
     config_free(c->reloaded);
     c->reloaded = cfg;

@@ -122,7 +122,7 @@ static void on_event(void *arg, int fd, uint32_t events)
 
 /* --- transfers -------------------------------------------------------------------------------- */
 
-int origin_init(struct origin *origin, const struct config_node *node)
+int origin_init(struct origin *origin, const struct member *node)
 {
     bool v6 = strchr(node->host, ':') != NULL;
     char *text;

@@ -40,8 +40,8 @@ struct transfer {
     struct curl_slist *headers;
 };
 
-/* node must outlive it. 0 or -ENOMEM; origin_fini() is needed in either case. */
-int origin_init(struct origin *origin, const struct config_node *node);
+/* node->addr must outlive it. 0 or -ENOMEM; origin_fini() is needed in either case. */
+int origin_init(struct origin *origin, const struct member *node);
 void origin_fini(struct origin *origin);
 void transfer_fini(struct transfer *t); /* after its handle */
 

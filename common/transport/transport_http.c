@@ -30,6 +30,7 @@
 /* Connections of one loop to one node; further calls wait. */
 #define SMALL_CONNECTIONS_MAX 32u
 #define BULK_CONNECTIONS_MAX 16u
+#define PEER_CONNECTIONS_MAX (SMALL_CONNECTIONS_MAX + BULK_CONNECTIONS_MAX + 1)
 #define SMALL_BODY_MAX (64u << 10) /* curl sends smaller bodies in one piece with the HTTP head */
 #define SMALL_BODY_KEEP_MAX (8u << 10) /* memory that an idle handle may keep */
 #define RECEIVE_BUFFER_SIZE (128L << 10)
@@ -48,8 +49,11 @@ struct lane {
     struct list waiting; /* calls, the oldest first */
 };
 
+/* A node at one address. It stays after the node has moved, for the calls under way. */
 struct peer {
     struct http *http;
+    struct peer *older;
+    uint64_t addr_hash;
     struct origin origin;
     struct list idle; /* handles, the most recently used first */
     struct lane small, bulk;
@@ -83,8 +87,16 @@ struct http {
     struct transport base;
     struct curl_loop curl;
     struct streams streams;
+    const struct layout *first_layout;
+    const struct membership *membership; /* NULL: the first layout stays */
     unsigned n_peers;
-    struct peer *peers;
+    struct peer **peers;      /* by node; NULL until its first call */
+    struct peer *newest_peer; /* heads the list of all */
+    struct {
+        unsigned node;
+        char *host; /* NULL: none */
+        uint16_t port;
+    } reroute;
     struct workers *workers; /* NULL: the loop itself writes to the disk */
     uint64_t answer_len_max;
     struct list running, failed; /* calls; priv of a failed one is its error */
@@ -444,6 +456,68 @@ static int gather_begin(struct request *rq, size_t len)
     return gather_new(&opts, &rq->gather);
 }
 
+/* --- peers ------------------------------------------------------------------------------------ */
+
+static void lane_init(struct lane *lane, unsigned n_max)
+{
+    *lane = (struct lane){.n_max = n_max};
+    list_init(&lane->waiting);
+}
+
+static struct peer *peer_new(struct http *h, unsigned node, struct member at)
+{
+    struct peer *p = calloc(1, sizeof(*p));
+
+    if (p == NULL)
+        return NULL;
+    if (h->reroute.host != NULL && h->reroute.node == node) {
+        at.host = h->reroute.host;
+        at.port = h->reroute.port;
+    }
+    if (origin_init(&p->origin, &at) < 0) {
+        origin_fini(&p->origin);
+        free(p);
+        return NULL;
+    }
+    p->http = h;
+    p->addr_hash = at.addr_hash;
+    list_init(&p->idle);
+    lane_init(&p->small, SMALL_CONNECTIONS_MAX);
+    lane_init(&p->bulk, BULK_CONNECTIONS_MAX);
+    p->older = h->newest_peer;
+    h->newest_peer = p;
+    return p;
+}
+
+static int peers_grow(struct http *h, unsigned n)
+{
+    struct peer **peers = reallocarray(h->peers, n, sizeof(*peers));
+
+    if (peers == NULL)
+        return -ENOMEM;
+    h->peers = peers;
+    while (h->n_peers < n)
+        peers[h->n_peers++] = NULL;
+    curl_multi_setopt(h->curl.multi, CURLMOPT_MAXCONNECTS, (long)n * PEER_CONNECTIONS_MAX);
+    return 0;
+}
+
+/* Finds the node at its present address. -EHOSTDOWN: the layout has no such number. */
+static int peer_of(struct http *h, unsigned node, struct peer **out)
+{
+    const struct layout *l =
+        h->membership != NULL ? membership_layout(h->membership) : h->first_layout;
+
+    if (node >= l->n_nodes)
+        return -EHOSTDOWN;
+    if (node >= h->n_peers && peers_grow(h, l->n_nodes) < 0)
+        return -ENOMEM;
+    if (h->peers[node] == NULL || h->peers[node]->addr_hash != l->nodes[node].addr_hash)
+        h->peers[node] = peer_new(h, node, l->nodes[node]);
+    *out = h->peers[node];
+    return *out != NULL ? 0 : -ENOMEM;
+}
+
 /* --- calls ------------------------------------------------------------------------------------ */
 
 static void end_failed(struct http *h)
@@ -484,21 +558,21 @@ static void http_send(struct transport *t, struct call *c)
 {
     struct http *h = http_of(t);
     struct request *rq = NULL;
-    int err = 0;
+    struct peer *peer = NULL;
+    int err = peer_of(h, c->node, &peer);
 
-    assert(c->node < h->n_peers);
     if (h->closing)
         err = -ECANCELED;
     else if (c->deadline_us <= transport_now_us(t))
         err = -ETIMEDOUT;
-    else if ((rq = calloc(1, sizeof(*rq))) == NULL)
+    else if (err == 0 && (rq = calloc(1, sizeof(*rq))) == NULL)
         err = -ENOMEM;
     if (err < 0) {
         fail_soon(h, c, err);
         return;
     }
     rq->http = h;
-    rq->peer = &h->peers[c->node];
+    rq->peer = peer;
     rq->lane = c->bulk ? &rq->peer->bulk : &rq->peer->small;
     rq->call = c;
     rq->payload = (struct payload){
@@ -522,9 +596,10 @@ static void http_send(struct transport *t, struct call *c)
 static int http_stream_open(struct transport *t, struct stream *s)
 {
     struct http *h = http_of(t);
+    struct peer *peer;
+    int err = h->closing ? -ENOMEM : peer_of(h, s->node, &peer);
 
-    assert(s->node < h->n_peers);
-    return h->closing ? -ENOMEM : streams_open(&h->streams, s, &h->peers[s->node].origin);
+    return err < 0 ? err : streams_open(&h->streams, s, &peer->origin);
 }
 
 static void http_stream_close(struct transport *t, struct stream *s)
@@ -572,32 +647,6 @@ int transport_http_setup(void)
     return curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? 0 : -ENOMEM;
 }
 
-static void lane_init(struct lane *lane, unsigned n_max)
-{
-    *lane = (struct lane){.n_max = n_max};
-    list_init(&lane->waiting);
-}
-
-static int peers_init(struct http *h, const struct config *cfg)
-{
-    h->peers = calloc(cfg->n_nodes, sizeof(*h->peers));
-    if (h->peers == NULL)
-        return -ENOMEM;
-    for (; h->n_peers < cfg->n_nodes; h->n_peers++) {
-        struct peer *p = &h->peers[h->n_peers];
-
-        if (origin_init(&p->origin, &cfg->nodes[h->n_peers]) < 0) {
-            origin_fini(&p->origin);
-            return -ENOMEM;
-        }
-        p->http = h;
-        list_init(&p->idle);
-        lane_init(&p->small, SMALL_CONNECTIONS_MAX);
-        lane_init(&p->bulk, BULK_CONNECTIONS_MAX);
-    }
-    return 0;
-}
-
 int transport_http_new(const struct config *cfg, struct clock *clock, struct workers *workers,
                        struct transport **out)
 {
@@ -614,20 +663,28 @@ int transport_http_new(const struct config *cfg, struct clock *clock, struct wor
     list_init(&h->running);
     list_init(&h->failed);
     h->failed_timer.fire = on_failed;
-    err = curl_loop_init(&h->curl, clock,
-                         cfg->n_nodes * (SMALL_CONNECTIONS_MAX + BULK_CONNECTIONS_MAX + 1));
+    h->first_layout = cfg->layout;
+    err = curl_loop_init(&h->curl, clock, PEER_CONNECTIONS_MAX);
     if (err < 0) {
         free(h);
         return err;
     }
     streams_init(&h->streams, &h->curl);
-    err = peers_init(h, cfg);
-    if (err < 0) {
-        transport_http_free(&h->base);
-        return err;
-    }
     *out = &h->base;
     return 0;
+}
+
+void transport_http_follow(struct transport *t, const struct membership *membership)
+{
+    http_of(t)->membership = membership;
+}
+
+int transport_http_reroute(struct transport *t, unsigned node, const char *addr)
+{
+    struct http *h = http_of(t);
+
+    h->reroute.node = node;
+    return config_split_addr(addr, &h->reroute.host, &h->reroute.port, NULL);
 }
 
 void transport_http_secure(struct transport *t, const struct credentials *credentials)
@@ -667,16 +724,22 @@ void transport_http_free(struct transport *t)
     do {
         loop_run_jobs(&h->curl.loop);
         end_all(&h->running);
-        for (unsigned i = 0; i < h->n_peers; i++) {
-            end_all(&h->peers[i].small.waiting);
-            end_all(&h->peers[i].bulk.waiting);
+        for (struct peer *p = h->newest_peer; p != NULL; p = p->older) {
+            end_all(&p->small.waiting);
+            end_all(&p->bulk.waiting);
         }
         end_failed(h);
         streams_fini(&h->streams);
     } while (!list_empty(&h->failed) || !list_empty(&h->curl.loop.jobs));
-    for (unsigned i = 0; i < h->n_peers; i++)
-        peer_fini(&h->peers[i]);
+    while (h->newest_peer != NULL) {
+        struct peer *p = h->newest_peer;
+
+        h->newest_peer = p->older;
+        peer_fini(p);
+        free(p);
+    }
     curl_loop_fini(&h->curl);
+    free(h->reroute.host);
     free(h->peers);
     free(h);
 }

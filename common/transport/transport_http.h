@@ -8,6 +8,7 @@
 #include "common/io/loop.h"
 #include "common/io/workers.h"
 #include "common/ring/config.h"
+#include "common/ring/membership.h"
 #include "common/transport/credentials.h"
 #include "common/transport/transport.h"
 
@@ -20,6 +21,16 @@ int transport_http_setup(void);
  */
 int transport_http_new(const struct config *cfg, struct clock *clock, struct workers *workers,
                        struct transport **out);
+/*
+ * Takes addresses from the newest layout of the membership, which must outlive the transport,
+ * instead of from cfg. Before the first call.
+ */
+void transport_http_follow(struct transport *t, const struct membership *membership);
+/*
+ * Reaches this node at HOST:PORT, whatever its address in the layout; that remains the name for
+ * TLS. Once, before the first call. 0, -EINVAL or -ENOMEM.
+ */
+int transport_http_reroute(struct transport *t, unsigned node, const char *addr);
 /* Uses TLS and a token as the credentials say, which must outlive it. Before the first call. */
 void transport_http_secure(struct transport *t, const struct credentials *credentials);
 /*

@@ -318,14 +318,14 @@ int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum rea
 /* True if enough nodes are up to answer a read that asks them all. */
 static bool all_are_reachable(struct fs *fs)
 {
-    const struct config *cfg = cluster_config(fs->cluster);
-    bool *up = calloc(cfg->n_nodes, sizeof(*up)), covered;
+    const struct layout *l = cluster_layout(fs->cluster);
+    bool *up = calloc(l->n_nodes, sizeof(*up)), covered;
 
     if (up == NULL)
         return false;
-    for (unsigned i = 0; i < cfg->n_nodes; i++)
+    for (unsigned i = 0; i < l->n_nodes; i++)
         up[i] = health_fit(cluster_health(fs->cluster), i);
-    covered = ring_covered(cfg->ring, up);
+    covered = layout_covered(l, up);
     free(up);
     return covered;
 }

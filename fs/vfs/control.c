@@ -159,11 +159,11 @@ void control_metrics(struct control *c, struct buf *out)
 
 static int make_text(struct control *c, const struct item *it, struct buf *out)
 {
-    const struct config *cfg = cluster_config(c->opts.cluster);
+    const struct layout *l = cluster_layout(c->opts.cluster);
     struct report_source src = source_of(c);
 
     if (!it->fixed_id)
-        config_owners_json(cfg, buf_span(&it->path), out);
+        layout_owners_json(l, buf_span(&it->path), out);
     else if (it->fixed == FIXED_VERSION)
         buf_add_str(out, KVFS_VERSION "\n");
     else if (it->fixed == FIXED_STATUS)
@@ -173,7 +173,7 @@ static int make_text(struct control *c, const struct item *it, struct buf *out)
     else if (it->fixed == FIXED_LOCKS)
         c->opts.report_locks(c->opts.locks, out);
     else
-        config_json(cfg, out);
+        config_json(cluster_config(c->opts.cluster), l, out);
     return out->err;
 }
 

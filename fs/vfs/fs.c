@@ -593,13 +593,15 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
 
 int fs_statfs(struct fs *fs, struct statvfs *out)
 {
-    const struct config *cfg = cluster_config(fs->cluster);
+    const struct layout *l = cluster_layout(fs->cluster);
     uint64_t free_bytes = 0, total_bytes = 0;
-    unsigned copies = ring_n_replicas(cfg->ring);
+    unsigned copies = ring_n_replicas(l->ring);
 
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+    for (unsigned i = 0; i < l->n_nodes; i++) {
         struct health_info info = health_get(cluster_health(fs->cluster), i);
 
+        if (!ring_has(l->ring, i))
+            continue;
         free_bytes += info.disk_free;
         total_bytes += info.disk_total;
     }

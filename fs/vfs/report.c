@@ -90,20 +90,22 @@ static void add_calls(struct json *j, struct callers *callers)
 
 void report_status(const struct report_source *src, struct buf *out)
 {
-    const struct config *cfg = cluster_config(src->cluster);
+    const struct layout *l = cluster_layout(src->cluster);
     struct json j = {.out = out};
 
     json_begin(&j, '{');
     json_key(&j, "nodes");
     json_begin(&j, '[');
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
         json_begin(&j, '{');
-        peers_json_name(&j, cfg, i);
+        peers_json_member(&j, l, i);
         peers_json_state(&j, src->cluster, i);
         json_end(&j, '}');
     }
     json_end(&j, ']');
-    peers_json_ring(&j, cfg);
+    peers_json_ring(&j, l);
     add_files(&j, src->fs);
     add_calls(&j, src->callers);
     if (json_is_utf8(span_str(src->mountpoint))) {

@@ -99,7 +99,7 @@ static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
     if (err == 0 && key.len == 0)
         err = -ENODATA; /* the root */
     if (err == 0) {
-        config_owners_json(cluster_config(fs->cluster), buf_span(&key), &json);
+        layout_owners_json(cluster_layout(fs->cluster), buf_span(&key), &json);
         err = json.err;
     }
     if (err == 0) {

@@ -36,6 +36,7 @@ struct changes {
     uint64_t *at;       /* position of a change, by number % n_max */
     uint8_t *ring;
     uint64_t awaited; /* a change above this number wakes the waiting thread; UINT64_MAX: none */
+    const struct layout *layout;
     bool kicked;
     bool urgent; /* an internal key has changed since the last pause */
 };
@@ -114,13 +115,12 @@ static void make_room_locked(struct changes *c, size_t len)
         c->n--;
 }
 
-void changes_add(struct changes *c, struct span key, struct ballot version, bool deleted)
+static void add_locked(struct changes *c, struct span key, struct ballot version, bool deleted)
 {
     uint8_t head[CHANGE_HEAD_LEN];
     struct buf b = {.data = head, .cap = sizeof(head)};
 
     assert(key.len <= KEY_LEN_MAX);
-    pthread_mutex_lock(&c->lock);
     buf_u64(&b, c->latest + 1); /* fits into head: allocates nothing */
     buf_u64(&b, version.counter);
     buf_u64(&b, version.proposer);
@@ -139,7 +139,34 @@ void changes_add(struct changes *c, struct span key, struct ballot version, bool
         c->awaited = UINT64_MAX;
         pthread_cond_signal(&c->wake);
     }
+}
+
+void changes_add(struct changes *c, struct span key, struct ballot version, bool deleted)
+{
+    pthread_mutex_lock(&c->lock);
+    add_locked(c, key, version, deleted);
     pthread_mutex_unlock(&c->lock);
+}
+
+void changes_gap(struct changes *c, const struct layout *installed)
+{
+    if (installed->epoch == 0)
+        return;
+    pthread_mutex_lock(&c->lock);
+    c->layout = installed;
+    add_locked(c, span_str(""), (struct ballot){.epoch = installed->epoch}, false);
+    pthread_mutex_unlock(&c->lock);
+}
+
+const struct layout *changes_layout(struct changes *c, uint64_t *latest)
+{
+    const struct layout *l;
+
+    pthread_mutex_lock(&c->lock);
+    l = c->layout;
+    *latest = c->latest;
+    pthread_mutex_unlock(&c->lock);
+    return l;
 }
 
 uint64_t changes_latest(struct changes *c)

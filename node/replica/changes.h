@@ -12,6 +12,7 @@
 
 #include "common/base/buf.h"
 #include "common/proto/ballot.h"
+#include "common/ring/layout.h"
 
 struct changes;
 
@@ -19,7 +20,7 @@ struct change {
     uint64_t number;
     struct ballot version;
     bool deleted;
-    struct span key;
+    struct span key; /* empty: the layout of version.epoch was installed */
 };
 
 #define CHANGES_MAX 65536u           /* how many changes a node keeps at most */
@@ -35,6 +36,13 @@ uint64_t changes_life(const struct changes *c);
  * changes_await(). Does not block.
  */
 void changes_add(struct changes *c, struct span key, struct ballot version, bool deleted);
+/*
+ * Tells watchers of a gap, before the node answers any request in this layout, which must outlive
+ * them. Does nothing in epoch 0. Does not block.
+ */
+void changes_gap(struct changes *c, const struct layout *installed);
+/* Returns that layout (NULL: epoch 0), and changes_latest() of the same moment. */
+const struct layout *changes_layout(struct changes *c, uint64_t *latest);
 /* Returns the number of the last change, 0 if there is none yet. */
 uint64_t changes_latest(struct changes *c);
 

@@ -121,6 +121,7 @@ static void add_process(struct json *j, struct service *s)
 
 struct task *status_begin(struct service *s, struct exchange *x, struct span rest)
 {
+    const struct layout *l = cluster_layout(s->cluster);
     struct buf text = {0};
     struct json j = {.out = &text};
 
@@ -130,9 +131,11 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     json_begin(&j, '{');
     json_key(&j, "nodes");
     json_begin(&j, '[');
-    for (unsigned i = 0; i < s->cfg->n_nodes; i++) {
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i) && i != s->self)
+            continue;
         json_begin(&j, '{');
-        peers_json_name(&j, s->cfg, i);
+        peers_json_member(&j, l, i);
         if (i == s->self)
             add_self(&j, s);
         else
@@ -140,7 +143,7 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
         json_end(&j, '}');
     }
     json_end(&j, ']');
-    peers_json_ring(&j, s->cfg);
+    peers_json_ring(&j, l);
     peers_json_format(&j, health_cluster(cluster_health(s->cluster)));
     if (s->upkeep != NULL)
         add_repair(&j, s);

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/json.h"
+#include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
 #include "node/http/query.h"
 
@@ -63,32 +64,48 @@ static void line_end(struct json *j)
     buf_u8(j->out, '\n');
 }
 
+static void json_epoch(struct json *j, uint32_t epoch)
+{
+    if (epoch == 0)
+        return;
+    json_key(j, "epoch");
+    json_u64(j, epoch);
+}
+
+static const struct layout *installed_layout(const struct watch_task *w, uint64_t *latest)
+{
+    const struct layout *l = changes_layout(w->task.service->changes, latest);
+
+    return l != NULL ? l : w->task.service->cfg->layout;
+}
+
 /* Adds the first line: this node, the starting position and the latest change so far. */
-static void add_greeting(struct watch_task *w, uint64_t latest)
+static void add_greeting(struct watch_task *w, const struct layout *l, uint64_t latest)
 {
     struct service *s = w->task.service;
     struct json j = {.out = &w->lines};
-    char ring[17];
 
-    snprintf(ring, sizeof(ring), "%016" PRIx64, ring_fingerprint(s->cfg->ring));
     line_begin(&j, w);
     json_key(&j, "node");
     json_str(&j, span_str(s->name));
-    json_key(&j, "ring");
-    json_str(&j, span_str(ring));
+    peers_json_hex(&j, "ring", ring_fingerprint(l->ring));
+    json_epoch(&j, l->epoch);
+    if (l->cluster != 0)
+        peers_json_hex(&j, "cluster_id", l->cluster);
     json_position(&j, "latest", changes_life(s->changes), latest);
     add_plus_warning(&j, &w->task);
     line_end(&j);
 }
 
 /* Adds a line that says that changes were missed. Those after the new position will be told. */
-static void add_gap(struct watch_task *w, const char *why)
+static void add_gap(struct watch_task *w, uint32_t epoch, const char *why)
 {
     struct json j = {.out = &w->lines};
 
     line_begin(&j, w);
     json_key(&j, "gap");
     json_str(&j, span_str(why));
+    json_epoch(&j, epoch);
     line_end(&j);
 }
 
@@ -102,6 +119,7 @@ static void add_change(struct watch_task *w, const struct change *c)
     json_field_key(&j, "key", c->key);
     json_key(&j, "version");
     json_str(&j, span_str(version));
+    json_epoch(&j, c->version.epoch);
     json_key(&j, "kind");
     json_str(&j, span_str(c->deleted ? "delete" : "put"));
     line_end(&j);
@@ -120,16 +138,17 @@ static void add_heartbeat(struct watch_task *w)
 static void greet(struct watch_task *w)
 {
     struct changes *changes = w->task.service->changes;
-    uint64_t latest = changes_latest(changes);
+    uint64_t latest;
+    const struct layout *l = installed_layout(w, &latest);
     bool same_life = w->resumes && w->after.counter == changes_life(changes);
 
     w->greeted = true;
     w->number = same_life && w->after.proposer <= latest ? w->after.proposer : latest;
-    add_greeting(w, latest);
+    add_greeting(w, l, latest);
     if (w->resumes && !same_life)
-        add_gap(w, "the position is of another life of the node");
+        add_gap(w, l->epoch, "the position is of another life of the node");
     else if (w->resumes && w->after.proposer > latest)
-        add_gap(w, "the position has not been reached yet");
+        add_gap(w, l->epoch, "the position has not been reached yet");
 }
 
 /* Adds lines for the next changes, if there are any. Returns 0 or -ENOMEM. */
@@ -145,8 +164,9 @@ static int fill_changes(struct watch_task *w)
         buf_clear(&w->batch);
         err = changes_read(changes, w->number, BATCH_LEN, &w->batch, &upto);
         if (err == -ENODATA) {
-            w->number = changes_latest(changes);
-            add_gap(w, "changes came faster than they were fetched");
+            const struct layout *l = installed_layout(w, &w->number);
+
+            add_gap(w, l->epoch, "changes came faster than they were fetched");
             return 0;
         }
         if (err < 0)
@@ -154,6 +174,10 @@ static int fill_changes(struct watch_task *w)
         from = cursor_of(buf_span(&w->batch));
         while (changes_next(&from, &c)) {
             w->number = c.number;
+            if (c.key.len == 0) {
+                add_gap(w, c.version.epoch, "the layout of the cluster has changed");
+                continue;
+            }
             c.key = scope_watched_key(&w->task.grant.scope, c.key);
             if (c.key.len > 0 && span_has_prefix(c.key, w->prefix) &&
                 key_is_internal(c.key) == key_is_internal(w->prefix))

@@ -150,7 +150,6 @@ static void agent_start(struct sim_node *n)
         .client = agent->client,
         .transport = &agent->transport,
         .health = agent->health,
-        .n_nodes = opts->n_nodes,
         .self = n->index,
         .self_state = self_state,
         .on_result = on_hello,

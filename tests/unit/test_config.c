@@ -469,7 +469,7 @@ static void a_config_is_written_as_it_was_read(void **state)
 
     (void)state;
     assert_int_equal(config_parse("x.json", span_str(text), &c, &err), 0);
-    config_json(c, &told);
+    config_json(c, c->layout, &told);
     assert_int_equal(told.err, 0);
     assert_int_equal(told.len, strlen(text));
     assert_memory_equal(told.data, text, told.len);
@@ -492,7 +492,7 @@ static void the_replicas_of_a_key_are_told_in_ring_order(void **state)
 
     (void)state;
     assert_int_equal(config_parse("x.json", span_str(text), &c, &err), 0);
-    config_owners_json(c, span_str("user:42"), &told);
+    layout_owners_json(c->layout, span_str("user:42"), &told);
     assert_int_equal(told.len, strlen(want));
     assert_memory_equal(told.data, want, told.len);
     buf_fini(&told);

@@ -54,21 +54,13 @@ static void on_idle(void *arg)
     ((struct fixture *)arg)->n_idle++;
 }
 
-static const char *node_name(void *arg, unsigned node)
-{
-    return ((const char *const *)arg)[node];
-}
-
 static int setup(void **state)
 {
-    static const char *names[N_NODES] = {"n0", "n1", "n2"};
     struct fixture *f = calloc(1, sizeof *f);
     struct feed_opts opts = {.changed = on_changed, .live = on_live, .arg = f};
 
     assert_non_null(f);
     hand_init(&f->h, N_NODES, N_NODES, 1000);
-    f->h.client->opts.node_name = node_name;
-    f->h.client->opts.node_name_arg = names;
     opts.client = f->h.client;
     opts.transport = &f->h.transport;
     assert_int_equal(feed_new(&opts, &f->feed), 0);
@@ -198,10 +190,8 @@ static void a_node_with_another_ring_does_not_count(void **state)
 
 static void a_node_that_gives_another_name_does_not_count(void **state)
 {
-    static const char *names[N_NODES] = {"n0", "n2", "n1"};
     struct fixture *f = *state;
 
-    f->h.client->opts.node_name_arg = names; /* as if two addresses had been swapped */
     greet_all(f);
     assert_false(f->live);
     assert_int_not_equal(followed_us(f, 0), 0);

@@ -58,7 +58,8 @@ static bool answer(void *arg, struct tiny_conn *c)
 
 struct world {
     struct tiny_http srv;
-    struct config_node node;
+    struct member node;
+    struct layout layout;
     struct config cfg;
     struct workers *workers;
     struct transport *t;
@@ -84,8 +85,9 @@ static int setup(void **state)
     for (size_t i = 0; i < sizeof(period); i++)
         period[i] = (uint8_t)(i % PERIOD * 31 + (i % PERIOD >> 7));
     tiny_http_start(&w->srv, 0, answer, NULL);
-    w->node = (struct config_node){.host = loopback, .port = w->srv.port};
-    w->cfg = (struct config){.n_nodes = 1, .nodes = &w->node, .max_value_size = LARGE};
+    w->node = (struct member){.host = loopback, .port = w->srv.port};
+    w->layout = (struct layout){.n_nodes = 1, .nodes = &w->node};
+    w->cfg = (struct config){.layout = &w->layout, .max_value_size = LARGE};
     sem_init(&w->kept, 0, 0);
     sem_init(&w->gate, 0, 0);
     assert_int_equal(workers_new(1, "kv-test", &w->workers), 0);

@@ -48,8 +48,7 @@ static void on_idle(void *arg)
 static int setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof *f);
-    struct prober_opts opts = {.n_nodes = N_NODES,
-                               .self = SELF,
+    struct prober_opts opts = {.self = SELF,
                                .self_state = self_state,
                                .on_result = on_result,
                                .arg = f};

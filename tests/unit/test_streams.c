@@ -25,7 +25,8 @@ enum { NODE_SERVER, NODE_REFUSING, N_NODES };
 struct world {
     struct tiny_http srv;
     sem_t go; /* lets the server continue */
-    struct config_node nodes[N_NODES];
+    struct member nodes[N_NODES];
+    struct layout layout;
     struct config cfg;
     struct transport *t;
     pthread_t thread;
@@ -101,9 +102,10 @@ static int setup(void **state)
     assert_non_null(w);
     assert_int_equal(sem_init(&w->go, 0, 0), 0);
     tiny_http_start(&w->srv, 0, answer, w);
-    w->nodes[NODE_SERVER] = (struct config_node){.host = loopback, .port = w->srv.port};
-    w->nodes[NODE_REFUSING] = (struct config_node){.host = loopback, .port = tiny_refusing_port()};
-    w->cfg = (struct config){.n_nodes = N_NODES, .nodes = w->nodes, .max_value_size = 1 << 20};
+    w->nodes[NODE_SERVER] = (struct member){.host = loopback, .port = w->srv.port};
+    w->nodes[NODE_REFUSING] = (struct member){.host = loopback, .port = tiny_refusing_port()};
+    w->layout = (struct layout){.n_nodes = N_NODES, .nodes = w->nodes};
+    w->cfg = (struct config){.layout = &w->layout, .max_value_size = 1 << 20};
     assert_int_equal(transport_http_new(&w->cfg, clock_real(), NULL, &w->t), 0);
     assert_int_equal(pthread_create(&w->thread, NULL, run, w->t), 0);
     w->runs = true;

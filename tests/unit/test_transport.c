@@ -89,7 +89,8 @@ enum { NODE_SERVER, NODE_REFUSING, NODE_NAMELESS, N_NODES };
 struct world {
     struct clock clock;
     struct tiny_http srv;
-    struct config_node nodes[N_NODES];
+    struct member nodes[N_NODES];
+    struct layout layout;
     struct config cfg;
     struct transport *t;
     pthread_t thread;
@@ -151,10 +152,11 @@ static int setup(void **state)
 
     assert_non_null(w);
     tiny_http_start(&w->srv, 0, answer, NULL);
-    w->nodes[NODE_SERVER] = (struct config_node){.host = loopback, .port = w->srv.port};
-    w->nodes[NODE_REFUSING] = (struct config_node){.host = loopback, .port = tiny_refusing_port()};
-    w->nodes[NODE_NAMELESS] = (struct config_node){.host = nameless, .port = 18149};
-    w->cfg = (struct config){.n_nodes = N_NODES, .nodes = w->nodes, .max_value_size = LARGE_SIZE};
+    w->nodes[NODE_SERVER] = (struct member){.host = loopback, .port = w->srv.port};
+    w->nodes[NODE_REFUSING] = (struct member){.host = loopback, .port = tiny_refusing_port()};
+    w->nodes[NODE_NAMELESS] = (struct member){.host = nameless, .port = 18149};
+    w->layout = (struct layout){.n_nodes = N_NODES, .nodes = w->nodes};
+    w->cfg = (struct config){.layout = &w->layout, .max_value_size = LARGE_SIZE};
     rng = (struct rng){7};
     buf_add_str(&w->large, "echo ");
     while (w->large.len < LARGE_SIZE)
