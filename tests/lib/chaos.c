@@ -19,11 +19,14 @@ static bool is_frail(struct chaos *c, unsigned node, struct span key)
 {
     struct sim_node *n = &c->sim->nodes[node];
 
-    return sim_node_recovering(n) || sim_disk_trap_tears(n->disk) || !sim_disk_intact(n->disk, key);
+    return n->dead || sim_node_recovering(n) || sim_disk_trap_tears(n->disk) ||
+           !sim_disk_intact(n->disk, key);
 }
 
 static unsigned minority(const struct sim *s)
 {
+    if (s->opts.least_factor > 0)
+        return (s->opts.least_factor - 1) / 2;
     return ring_n_replicas(s->ring) - ring_majority(s->ring);
 }
 
@@ -34,17 +37,25 @@ static unsigned minority(const struct sim *s)
  */
 static unsigned losable(const struct sim *s)
 {
+    const struct ring *target = s->layout->target;
+
+    if (s->opts.least_factor > 0 && minority(s) == 0)
+        return ring_n_replicas(s->ring) > 1 && (target == NULL || ring_n_replicas(target) > 1);
     return ring_n_replicas(s->ring) == 2 ? 1 : minority(s);
 }
 
 /* True if the node may lose the key: at most `most` of its replicas will then lack it. */
 static bool may_lose_key(struct chaos *c, unsigned node, struct span key, unsigned most)
 {
-    const unsigned *replicas = ring_replicas(c->sim->ring, key);
+    const struct sim *s = c->sim;
     unsigned n_lost = 1;
 
-    for (unsigned i = 0; i < ring_n_replicas(c->sim->ring); i++)
-        n_lost += replicas[i] != node && is_frail(c, replicas[i], key);
+    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
+        /* A change may make any member a replica. */
+        if (s->opts.least_factor > 0 ? layout_is_member(s->layout, i)
+                                     : ring_is_replica(s->ring, key, i))
+            n_lost += i != node && is_frail(c, i, key);
+    }
     return n_lost <= most;
 }
 
@@ -66,11 +77,11 @@ static bool may_lose_all(struct chaos *c, unsigned node)
             return false;
     }
     for (unsigned i = 0; i < s->n_keys; i++) {
-        if (ring_is_replica(s->ring, s->keys[i], node) &&
+        if ((s->opts.least_factor > 0 || ring_is_replica(s->ring, s->keys[i], node)) &&
             !may_lose_key(c, node, s->keys[i], losable(s)))
             return false;
     }
-    return true;
+    return s->opts.least_factor == 0 || may_lose_key(c, node, LAYOUT_KEY, losable(s));
 }
 
 /* --- faults ---------------------------------------------------------------------------------- */
@@ -186,11 +197,12 @@ static void damage(struct chaos *c, struct sim_node *node)
     if (s->n_keys == 0)
         return;
     key = s->keys[rng_below(&s->rng, s->n_keys)];
-    if (!ring_is_replica(s->ring, key, node->index) ||
+    if (!layout_is_replica(s->layout, key, node->index) ||
         !may_lose_key(c, node->index, key, minority(s)))
         return;
     if (!sim_disk_intact(node->disk, key))
         return; /* flipping the same bit again would mend the key behind the node's back */
+    sim_trace(node, "is damaged");
     sim_disk_damage(node->disk, key);
     c->n_damaged++;
 }
@@ -283,6 +295,7 @@ void chaos_end(struct chaos *c)
     sim_timer_clear(s, &c->tick);
     s->net.lose = s->net.duplicate = s->net.linger = s->net.straggle = s->net.lose_drop = 0;
     s->opts.fail_put = 0;
+    s->opts.slow_nodes = false;
     for (unsigned i = 0; i < s->opts.n_nodes; i++) {
         struct sim_node *n = &s->nodes[i];
 

@@ -10,6 +10,7 @@
 
 #include "tests/lib/layouts.h"
 
+#define ADDED_NODES_MAX 24u
 #define DAY_US (24 * 3600 * 1000000ull)
 #define EPOCH_US (20000 * DAY_US) /* some day in 2024 */
 
@@ -159,14 +160,15 @@ static int make_ring(struct sim *s)
     const char **ids = sim_alloc(n * sizeof *ids);
 
     for (unsigned i = 0; i < n; i++) {
-        snprintf(names[i], sizeof names[i], "node-%02u", i + 1);
+        snprintf(names[i], sizeof names[i], "node-%0*u", n < 100 ? 2 : 4, i + 1);
         ids[i] = names[i];
     }
-    s->layout = test_layout(ids, n, 20, RING_FNV1A_MIX, s->opts.replication_factor);
+    s->first = test_layout(ids, n, 20, RING_FNV1A_MIX, s->opts.replication_factor);
+    s->layout = s->first;
     s->ring = s->layout->ring;
     free(ids);
     free(names);
-    return 0;
+    return membership_new(s->first, &s->newest);
 }
 
 /* Tells each node of the others, as if they had announced that they vote. */
@@ -204,9 +206,12 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
         free(s);
         return err;
     }
-    s->nodes = sim_alloc(opts->n_nodes * sizeof *s->nodes);
-    for (unsigned i = 0; i < opts->n_nodes; i++)
+    s->n_nodes_max = opts->n_nodes + ADDED_NODES_MAX;
+    s->nodes = sim_alloc(s->n_nodes_max * sizeof *s->nodes);
+    for (unsigned i = 0; i < opts->n_nodes; i++) {
         sim_node_init(&s->nodes[i], s, i);
+        sim_node_start(&s->nodes[i]);
+    }
     if (!opts->new_cluster)
         introduce(s);
     *out = s;
@@ -244,6 +249,9 @@ void sim_free(struct sim *s)
     sim_client_free_buried(s);
     sim_lies_free(s);
     free(s->heap);
-    layout_free(s->layout);
+    for (unsigned i = 0; i < SIM_EPOCHS_MAX; i++)
+        buf_fini(&s->chosen[i]);
+    membership_free(s->newest);
+    layout_free(s->first);
     free(s);
 }

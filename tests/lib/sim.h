@@ -11,10 +11,14 @@
  *   sim_net.c    client processes, and the packets between them and the nodes
  *   sim_disk.c   what a node stores, and how it is lost
  *   sim_node.c   nodes: a replica with its repair, which come and go over a disk that stays
+ *   sim_layout.c the layouts that were chosen, and what each process knows of them
+ *   sim_trace.c  prints the messages of a schedule
  *   sim_lies.c   what a test may have them do wrong
  *   sim_check.c  whether all replicas are equal
  *   sim_trees.c  the block trees on a disk
  *   chaos.c      faults at random times
+ *   admin.c      membership changes at random times
+ *   script.c     fixed schedules
  *   cold.c       keys that are written once
  *   workload.c   random operations on a few keys, their histories, and the verdict on them
  *
@@ -27,9 +31,13 @@
 
 #include "common/client/client.h"
 #include "common/client/prober.h"
+#include "common/ring/layout_change.h"
 #include "node/repair/repair.h"
 #include "node/replica/replica.h"
 #include "tests/lib/rng.h"
+
+#define SIM_CLUSTER_ID 0x51u
+#define SIM_EPOCHS_MAX 256u
 
 struct sim;
 
@@ -76,7 +84,8 @@ static inline enum sim_format sim_format_of_seed(uint64_t seed)
 
 struct sim_opts {
     uint64_t seed;
-    unsigned n_nodes, replication_factor;
+    unsigned n_nodes, replication_factor; /* n_nodes grows with each node that is added */
+    unsigned least_factor; /* no change leaves fewer replicas; 0: the layout is fixed */
     enum sim_format format;
     uint64_t lease_us; /* of blocks; 0: what clients expect */
     struct sim_net net;
@@ -117,6 +126,11 @@ struct sim_tap {
                  struct span request, struct blob **out);
 };
 
+/* Counts of layout changes. Overlapped: begun in CLEANUP. Skips: of epochs, by a process. */
+struct sim_steps {
+    unsigned n_epochs, n_finished, n_aborted, n_overlapped, n_skips;
+};
+
 struct sim {
     struct sim_opts opts;
     struct sim_net net; /* as it is now */
@@ -126,9 +140,15 @@ struct sim {
     uint64_t trace;         /* hash of all events */
     struct sim_armed *heap; /* the timer of heap[i] has slot i + 1 */
     size_t n_armed, heap_cap;
-    struct layout *layout;
-    const struct ring *ring;
-    struct sim_node *nodes; /* opts.n_nodes */
+    struct layout *first;
+    struct membership *newest;
+    const struct layout *layout;       /* the newest that any process has adopted */
+    const struct ring *ring;           /* of that layout */
+    struct buf chosen[SIM_EPOCHS_MAX]; /* encoded layouts, from epoch 1 on */
+    struct sim_steps steps;
+    struct err unsound;     /* see sim_layouts_sound() */
+    struct sim_node *nodes; /* opts.n_nodes, by number */
+    unsigned n_nodes_max;
     unsigned n_clients;
     struct sim_client **clients;
     struct list buried; /* clients of nodes that have ended; their messages may be under way */
@@ -162,6 +182,38 @@ void sim_clock_mend(struct sim_clock *c);         /* mono runs at its usual spee
 void *sim_alloc(size_t size);                     /* zeroed, never NULL */
 void sim_use_key(struct sim *s, struct span key); /* copies it */
 
+/* --- layouts (sim_layout.c) ------------------------------------------------------------------ */
+
+/* The membership of one process. */
+struct sim_view {
+    struct sim *sim;
+    struct membership *membership;
+    struct membership_watcher watcher;
+    uint32_t epoch;
+};
+
+void sim_view_init(struct sim_view *v, struct sim *s, uint32_t epoch);
+void sim_view_fini(struct sim_view *v); /* {0} is allowed */
+
+#define SIM_CHANGE_NODES_MAX 16u
+
+/* Starts as {0}. Nodes must be added in the order of their numbers. */
+struct sim_change {
+    struct layout_change change;
+    struct node_change nodes[SIM_CHANGE_NODES_MAX];
+    char ids[SIM_CHANGE_NODES_MAX][16], addrs[SIM_CHANGE_NODES_MAX][24];
+};
+
+struct node_change *sim_change_node(struct sim_change *c, enum node_action action, unsigned node);
+/* Returns the successor of the newest layout, which the caller owns; NULL if it is refused. */
+struct layout *sim_change_apply(const struct sim *s, struct sim_change *c);
+bool sim_was_chosen(const struct sim *s, const struct layout *l);
+/* True if the layout is stable, and every member knows it and stores no proposal. */
+bool sim_layout_settled(struct sim *s);
+/* False if an epoch had two layouts, or a member had a key of others in a stable one. */
+bool sim_layouts_sound(struct sim *s, struct err *why);
+bool sim_node_has_foreign_keys(struct sim_node *n);
+
 /* --- clients (sim_net.c) --------------------------------------------------------------------- */
 
 #define SIM_NO_NODE UINT_MAX
@@ -174,7 +226,7 @@ struct sim_client {
     unsigned node; /* the node that it is in, or SIM_NO_NODE */
     uint64_t proposer;
     struct sim_clock clock;
-    struct membership *membership;
+    struct sim_view view; /* in a client process only; a node has its own */
     struct health *health;
     struct client *client;
     uint64_t thaw_us;            /* frozen until then, in the sim's time */
@@ -240,6 +292,9 @@ struct sim_node {
     struct sim_clock clock;
     struct sim_disk *disk;   /* survives crashes */
     struct replica *replica; /* NULL: down */
+    struct sim_view view;    /* while it is up */
+    uint32_t first_epoch;    /* of the layout that it starts with: the one that added it */
+    bool dead;               /* it never starts again */
     uint64_t thaw_us;        /* frozen until then */
     bool power_lost;         /* since it ran last */
     bool accept_data_loss;   /* from its next start on */
@@ -257,11 +312,12 @@ struct sim_node {
     unsigned n_damaged;
 };
 
-void sim_node_init(struct sim_node *n, struct sim *s, unsigned index);
+void sim_node_init(struct sim_node *n, struct sim *s, unsigned index); /* leaves it down */
 void sim_node_fini(struct sim_node *n);
 /* Stops the node for down_us. Does nothing if it is down. */
 void sim_node_crash(struct sim_node *n, uint64_t down_us);
-void sim_node_start(struct sim_node *n); /* does nothing if it is up */
+void sim_node_start(struct sim_node *n); /* does nothing if it is up, or dead */
+void sim_node_kill(struct sim_node *n);
 /* With SIM_UPGRADE: the nodes enter format 2 one by one, from a random time on. */
 void sim_upgrade_within(struct sim *s, uint64_t within_us);
 /* Freezes the client in it, too. */
@@ -292,6 +348,7 @@ void sim_lies_free(struct sim *s);
 /* --- tracing (sim_trace.c) ------------------------------------------------------------------- */
 
 void sim_trace(const struct sim_node *n, const char *event);
+void sim_trace_layout(const struct sim *s);
 /* answer is NULL if the node gave none. */
 void sim_trace_exchange(const struct sim_node *n, const struct sim_client *from,
                         struct span request, const struct blob *answer);

@@ -49,7 +49,7 @@ bool sim_converged(struct sim *s, struct err *why)
     for (unsigned i = 0; i < s->opts.n_nodes; i++) {
         struct sim_node *n = &s->nodes[i];
 
-        if (n->replica == NULL || sim_node_recovering(n)) {
+        if (ring_has(s->ring, i) && (n->replica == NULL || sim_node_recovering(n))) {
             struct repair_progress p = {.recovering = false};
 
             if (n->repair != NULL)
@@ -95,7 +95,8 @@ bool sim_digests_right(struct sim *s, struct err *why)
             s->nodes[i].replica == NULL ? NULL : replica_digests(s->nodes[i].replica);
 
         for (unsigned peer = 0; peer < s->opts.n_nodes; peer++) {
-            if (peer == i || !ring_shares(s->ring, i, peer))
+            if (peer == i || !ring_has(s->ring, i) || !ring_has(s->ring, peer) ||
+                !ring_shares(s->ring, i, peer))
                 continue;
             if (d == NULL || digests_root(d, peer) != recount(s, i, peer)) {
                 err_set(why, 0, "node %u: %s about node %u", i,

@@ -291,11 +291,12 @@ static void on_probe(struct timer *t)
 {
     struct sim_client *cl = container_of(t, struct sim_client, probe);
     struct hello_args args = {.self = MESSAGE_NODE_NONE, .timeout_ms = 400};
+    const struct layout *l = health_layout(cl->health);
 
-    for (args.node = 0; args.node < cl->sim->opts.n_nodes; args.node++) {
+    for (args.node = 0; args.node < l->n_nodes; args.node++) {
         struct health_info info = health_get(cl->health, args.node);
 
-        if (!info.up || info.recovering || info.doubtful)
+        if (layout_is_member(l, args.node) && (!info.up || info.recovering || info.doubtful))
             client_hello(cl->client, &args, probed, NULL);
     }
     sim_timer_set(cl->sim, t, cl->sim->now_us + HEALTH_PROBE_US, cl);
@@ -312,13 +313,14 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
     cl->node = node;
     list_init(&cl->flights);
     list_init(&cl->packets);
-    cl->cut_to = sim_alloc(2 * s->opts.n_nodes * sizeof *cl->cut_to);
-    cl->cut_from = cl->cut_to + s->opts.n_nodes;
+    cl->cut_to = sim_alloc(2 * s->n_nodes_max * sizeof *cl->cut_to);
+    cl->cut_from = cl->cut_to + s->n_nodes_max;
     sim_clock_init(&cl->clock, s);
     cl->transport = (struct transport){&net_ops, &cl->clock.clock};
-    err = membership_new(s->layout, &cl->membership);
-    assert(err == 0);
-    err = health_new(cl->membership, &cl->health);
+    if (node == SIM_NO_NODE)
+        sim_view_init(&cl->view, s, s->layout->epoch);
+    err = health_new(node == SIM_NO_NODE ? cl->view.membership : s->nodes[node].view.membership,
+                     &cl->health);
     assert(err == 0);
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
@@ -380,7 +382,7 @@ static void process_end(struct sim_client *cl)
     sim_client_hang_up(cl);
     client_free(cl->client);
     health_free(cl->health);
-    membership_free(cl->membership);
+    sim_view_fini(&cl->view);
 }
 
 static void remains_free(struct sim_client *cl)

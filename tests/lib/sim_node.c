@@ -10,7 +10,6 @@
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
 #define UPGRADE_STEP_US 20000u
 #define COLLECT_STEP_US 2000u /* the longest that a step of the collector takes */
-#define CLUSTER_ID 0x51u
 
 /* --- what a node does by itself -------------------------------------------------------------- */
 
@@ -227,7 +226,7 @@ static void on_upgrade(struct timer *t)
 
     for (unsigned i = 1; n->index == 0 && i < n->sim->opts.n_nodes; i++)
         (void)try_upgrade(&n->sim->nodes[i], 0); /* announces it, as POST /admin/upgrade does */
-    if (!try_upgrade(n, CLUSTER_ID) && !n->sim->opts.repair)
+    if (!try_upgrade(n, SIM_CLUSTER_ID) && !n->sim->opts.repair)
         sim_timer_set(n->sim, t, n->sim->now_us + UPGRADE_STEP_US, NULL);
 }
 
@@ -260,7 +259,8 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
     if (s->opts.nodes_ahead)
         n->clock.wall_base += s->opts.clocks_apart_us;
     n->clock.slow = s->opts.slow_nodes ? 10 : 0;
-    sim_node_start(n);
+    n->first_epoch = s->layout->epoch;
+    n->outdated = true;
 }
 
 static void process_end(struct sim_node *n)
@@ -276,6 +276,8 @@ static void process_end(struct sim_node *n)
         agent_end(n);
     n->replica = NULL;
     replica_close(r);
+    sim_view_fini(&n->view);
+    sim_trace(n, "stops");
     n->thaw_us = 0;
 }
 
@@ -295,7 +297,7 @@ static bool is_trusted(const struct sim_node *n)
     const struct sim_opts *opts = &n->sim->opts;
 
     if (n->n_starts == 1)
-        return !opts->repair || !opts->new_cluster;
+        return n->first_epoch == 0 && (!opts->repair || !opts->new_cluster);
     return opts->lies.forget_disk || opts->lies.vote_while_recovering;
 }
 
@@ -317,8 +319,10 @@ void sim_node_start(struct sim_node *n)
     int err;
 
     sim_timer_clear(n->sim, &n->restart);
-    if (n->replica != NULL)
+    if (n->replica != NULL || n->dead)
         return;
+    sim_trace(n, "starts");
+    sim_view_init(&n->view, n->sim, n->first_epoch);
     if ((n->n_starts++ > 0 && n->sim->opts.lies.forget_floor) || n->forgets_once)
         sim_disk_forget_floor(n->disk);
     n->forgets_once = false;
@@ -327,7 +331,7 @@ void sim_node_start(struct sim_node *n)
     n->power_lost = false;
     err = replica_open(&opts, &n->replica, &why);
     if (err == 0 && format == SIM_FORMAT_2 && is_trusted(n))
-        err = replica_upgrade(n->replica, CLUSTER_ID);
+        err = replica_upgrade(n->replica, SIM_CLUSTER_ID);
     if (err == 0 && replica_recovering(n->replica) && is_trusted(n))
         err = replica_found(n->replica, NULL, 0);
     if (err < 0) {
@@ -350,6 +354,12 @@ void sim_node_crash(struct sim_node *n, uint64_t down_us)
     sim_timer_set(n->sim, &n->restart, n->sim->now_us + down_us, NULL);
 }
 
+void sim_node_kill(struct sim_node *n)
+{
+    n->dead = true;
+    sim_node_crash(n, 0);
+}
+
 void sim_node_freeze(struct sim_node *n, uint64_t until_us)
 {
     n->thaw_us = until_us;
@@ -360,6 +370,7 @@ void sim_node_freeze(struct sim_node *n, uint64_t until_us)
 void sim_node_wipe(struct sim_node *n)
 {
     assert(n->replica == NULL);
+    sim_trace(n, "loses its disk");
     sim_disk_wipe(n->disk);
     n->outdated = true;
     n->power_lost = false;
@@ -368,6 +379,7 @@ void sim_node_wipe(struct sim_node *n)
 void sim_node_lose_power(struct sim_node *n)
 {
     assert(n->replica == NULL);
+    sim_trace(n, "loses power");
     sim_disk_lose_power(n->disk);
     if (n->sim->opts.sync_us == 0)
         return; /* everything acknowledged was synced */

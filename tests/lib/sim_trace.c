@@ -40,10 +40,31 @@ void sim_trace(const struct sim_node *n, const char *event)
         printf("%" PRIu64 " n%u %s\n", n->sim->now_us, n->index, event);
 }
 
+static void print_ring(const struct ring *r)
+{
+    printf(" | %u of", ring_n_replicas(r));
+    for (unsigned i = 0; i < ring_n_nodes(r); i++) {
+        if (ring_has(r, i))
+            printf(" n%u", i);
+    }
+}
+
+void sim_trace_layout(const struct sim *s)
+{
+    if (!is_on())
+        return;
+    printf("%" PRIu64 " chosen e%u %s", s->now_us, s->layout->epoch,
+           layout_phase_name(s->layout->phase));
+    print_ring(s->ring);
+    if (s->layout->target != NULL)
+        print_ring(s->layout->target);
+    putchar('\n');
+}
+
 static void print_ballot(struct ballot b)
 {
     if (!ballot_is_none(b))
-        printf(" %u.%" PRIu64 ".%02x", b.epoch, b.counter, (uint8_t)b.proposer);
+        printf(" %u.%" PRIu64 ".%05x", b.epoch, b.counter, (unsigned)b.proposer & 0xfffff);
 }
 
 static void print_record(const struct record *r)
