@@ -95,7 +95,7 @@ static void on_written(void *arg, struct write_result *res)
 }
 
 /* Takes *extents. */
-static void start_write(struct restore *r, const struct member *m, struct buf *extents,
+static void start_write(struct restore *r, const struct tar_member *m, struct buf *extents,
                         uint64_t n_bytes)
 {
     unsigned slot = window_push(&r->window);
@@ -158,7 +158,7 @@ static int read_key(struct restore *r, struct span key, struct read_result *out)
 }
 
 /* kvfs has no hard links, so the member becomes a copy. */
-static int restore_link(struct restore *r, struct member m, struct buf *extents)
+static int restore_link(struct restore *r, struct tar_member m, struct buf *extents)
 {
     struct read_result target = {0};
     int rc = span_has_prefix(m.copy_of, r->prefix) ? read_key(r, m.copy_of, &target) : 0;
@@ -177,7 +177,7 @@ static int restore_link(struct restore *r, struct member m, struct buf *extents)
     return rc;
 }
 
-static int restore_value(struct restore *r, const struct member *m, struct buf *extents)
+static int restore_value(struct restore *r, const struct tar_member *m, struct buf *extents)
 {
     uint64_t size_max = cluster_value_size_max(r->from.cluster);
     uint64_t n_bytes_before = r->from.progress->n_bytes;
@@ -201,7 +201,7 @@ static int restore_value(struct restore *r, const struct member *m, struct buf *
     return rc;
 }
 
-static int restore_member(struct restore *r, const struct member *m)
+static int restore_member(struct restore *r, const struct tar_member *m)
 {
     struct buf extents = {0};
     int rc = 0;
@@ -218,7 +218,7 @@ static int restore_member(struct restore *r, const struct member *m)
     return output_blame_key(r->from.err, rc, m->key);
 }
 
-static int verify_member(struct restore *r, const struct member *m)
+static int verify_member(struct restore *r, const struct tar_member *m)
 {
     struct progress *progress = r->from.progress;
     struct span bytes;
@@ -243,10 +243,10 @@ static uint64_t file_size(int fd)
 }
 
 static int each_member(struct restore *r, int fd,
-                       int (*visit)(struct restore *r, const struct member *m))
+                       int (*visit)(struct restore *r, const struct tar_member *m))
 {
     struct progress *progress = r->from.progress;
-    struct member m;
+    struct tar_member m;
     int rc;
 
     progress_start(progress);

@@ -17,7 +17,7 @@ struct stage {
 
 struct staging {
     const struct upload *u;
-    const struct member *member;
+    const struct tar_member *member;
     struct buf *extents;
     struct value part; /* being filled, up to the length of its blob */
     uint64_t part_offset;
@@ -151,7 +151,7 @@ static int add_bytes(struct staging *s, uint64_t offset, struct span bytes)
     return 0;
 }
 
-int upload_value(const struct upload *u, const struct member *m, struct buf *extents)
+int upload_value(const struct upload *u, const struct tar_member *m, struct buf *extents)
 {
     struct staging s = {.u = u, .member = m, .extents = extents};
     struct span bytes;

@@ -19,7 +19,7 @@ struct upload {
  * Reads the value of the reader's current member, and appends its parts to *extents, an array of
  * struct extent. The last part stays in memory. Blocks; 0 or -errno.
  */
-int upload_value(const struct upload *u, const struct member *m, struct buf *extents);
+int upload_value(const struct upload *u, const struct tar_member *m, struct buf *extents);
 
 /* Appends all of `source` at this offset, and takes its reference. 0 or -ENOMEM. */
 int extents_add(struct buf *extents, uint64_t offset, struct snapshot *source);

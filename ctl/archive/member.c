@@ -29,7 +29,7 @@ uint32_t member_device(const struct record *rec)
     return S_ISCHR(rec->mode) || S_ISBLK(rec->mode) ? (uint32_t)rec->rdev : 0;
 }
 
-int member_encode(struct buf *out, const struct member *m)
+int member_encode(struct buf *out, const struct tar_member *m)
 {
     struct buf bytes = {0};
     struct span name, value;
@@ -70,10 +70,10 @@ static bool attrs_are_valid(struct span attrs)
     return more == 0 && attrs.len <= ATTRS_LEN_MAX;
 }
 
-static int decode_fields(struct span fields, struct member *out)
+static int decode_fields(struct span fields, struct tar_member *out)
 {
     struct cursor c = cursor_of(fields);
-    struct member m = {0};
+    struct tar_member m = {0};
 
     if (cursor_u8(&c) != FORMAT_VERSION)
         return -EPROTO;
@@ -95,7 +95,7 @@ static int decode_fields(struct span fields, struct member *out)
     return 0;
 }
 
-int member_decode(struct span text, struct buf *storage, struct member *out)
+int member_decode(struct span text, struct buf *storage, struct tar_member *out)
 {
     struct span fields;
     struct cursor c;

@@ -13,7 +13,7 @@
 #define NS_PER_S 1000000000
 
 /* All bytes are borrowed. */
-struct member {
+struct tar_member {
     struct span key;
     struct record rec;   /* only size, mode, owner, device number, times and attrs */
     struct span symlink; /* unless empty, this is the value, and the member has no data */
@@ -25,9 +25,9 @@ bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value)
 /* Returns the device number without the inode number that shares its field. */
 uint32_t member_device(const struct record *rec);
 /* Appends the value of MEMBER_XATTR. 0 or -ENOMEM. */
-int member_encode(struct buf *out, const struct member *m);
+int member_encode(struct buf *out, const struct tar_member *m);
 /* *out borrows from *storage, which is overwritten. -EBADMSG, -EPROTO (newer format), -ENOMEM. */
-int member_decode(struct span text, struct buf *storage, struct member *out);
+int member_decode(struct span text, struct buf *storage, struct tar_member *out);
 
 /* Makes the block that ends a backup, from the checksum of all bytes before it. */
 void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum);

@@ -30,7 +30,7 @@ struct reader {
     locale_t bytes_locale; /* in a UTF-8 locale libarchive would normalize names */
     bool is_backup;        /* a member had MEMBER_XATTR, so there must be a trailer */
 
-    struct member member;
+    struct tar_member member;
     struct buf storage, key, copy_of; /* what the member borrows */
     uint64_t offset;                  /* in its value */
 
@@ -253,7 +253,7 @@ static int import_member(struct reader *r, struct archive_entry *entry)
 {
     const char *path = archive_entry_pathname(entry), *hardlink = archive_entry_hardlink(entry);
     const char *target = archive_entry_symlink(entry);
-    struct member *m = &r->member;
+    struct tar_member *m = &r->member;
     int rc;
 
     if (path == NULL)
@@ -282,7 +282,7 @@ static int import_member(struct reader *r, struct archive_entry *entry)
 
 static int decode_member(struct reader *r, struct archive_entry *entry, struct span text)
 {
-    struct member *m = &r->member;
+    struct tar_member *m = &r->member;
     int rc = member_decode(text, &r->storage, m);
 
     r->is_backup = true;
@@ -300,7 +300,7 @@ static int take_header(struct reader *r, struct archive_entry *entry)
 {
     struct span name, value;
 
-    r->member = (struct member){0};
+    r->member = (struct tar_member){0};
     r->offset = 0;
     for (archive_entry_xattr_reset(entry); next_xattr(entry, &name, &value);)
         if (span_eq(name, span_str(MEMBER_XATTR)))
@@ -321,7 +321,7 @@ static int read_header(struct reader *r, struct archive_entry **out)
     return status;
 }
 
-int reader_next(struct reader *r, struct member *out)
+int reader_next(struct reader *r, struct tar_member *out)
 {
     int rc = 0;
 

@@ -14,7 +14,7 @@ struct reader;
 int reader_new(int fd, struct err *err, struct reader **out);
 void reader_free(struct reader *r);
 /* 1: *out is valid until the next member. 0: the archive has ended, and was intact. Or -errno. */
-int reader_next(struct reader *r, struct member *out);
+int reader_next(struct reader *r, struct tar_member *out);
 /*
  * 1: the next bytes of the value, valid until the next call; offsets ascend, and gaps are holes.
  * 0: the value is complete. Or -errno.

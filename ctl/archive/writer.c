@@ -176,7 +176,7 @@ static bool is_portable(struct span name)
     return true;
 }
 
-static int set_xattrs(struct writer *w, const struct member *m)
+static int set_xattrs(struct writer *w, const struct tar_member *m)
 {
     char text[ATTR_NAME_LEN_MAX + 1];
     struct span name, value;
@@ -206,7 +206,7 @@ static void set_sparse_map(struct archive_entry *entry, const struct writer_key 
 
 int writer_begin_key(struct writer *w, const struct writer_key *k)
 {
-    struct member m = {.key = k->key, .rec = *k->rec};
+    struct tar_member m = {.key = k->key, .rec = *k->rec};
     mode_t type = type_of(k);
 
     w->offset = 0;

@@ -20,7 +20,7 @@ enum { USTAR_SUM = 148, USTAR_TYPE = 156, USTAR_LINK = 157, USTAR_MAGIC = 257 };
 static void decode_record(struct span fields)
 {
     struct buf bytes = {0}, text = {0}, again = {0};
-    struct member m;
+    struct tar_member m;
 
     (void)member_decode(fields, &bytes, &m);
     buf_clear(&bytes);
@@ -39,7 +39,7 @@ static int read_archive(FILE *file, const struct writer_key *want)
 {
     struct reader *reader = NULL;
     struct err err = {0};
-    struct member m;
+    struct tar_member m;
     int rc, n = 0;
 
     CLAIM(fflush(file) == 0 && lseek(fileno(file), 0, SEEK_SET) == 0);
