@@ -24,6 +24,9 @@ struct cluster_opts {
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
+    /* The same for a client, and a node whose new address is not in the layout yet. */
+    const char *moved_addr;
+    unsigned moved_node;
     /* For nodes: what HELLO says about self; NULL for others. On an I/O thread; must not block. */
     void (*self_state)(void *arg, uint64_t *incarnation, uint8_t *state);
     /* called with every result of the prober, on the guest's thread; may be NULL */
