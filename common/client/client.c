@@ -8,6 +8,7 @@
  *
  * Large values: snapshot.h and lease.h; without I/O, overlay.h, block_pool.h, tree.h and
  * tree_builder.h; the operations on them, job.h; write_value.c; delivery.h. Renames: intent.h.
+ * One-round writes: reservations.h, one_round.c. Layouts: propose.h.
  */
 #include "common/client/client.h"
 
@@ -35,6 +36,7 @@ int client_new(const struct client_opts *opts, struct client **out)
     struct client *c = calloc(1, sizeof *c);
 
     assert(opts->proposer != 0 && opts->proposer != BALLOT_PROPOSER_MAX);
+    assert(opts->reservations == NULL || (opts->proposer & BALLOT_STEP_MAX) == 0);
     if (c == NULL)
         return -ENOMEM;
     c->opts = *opts;

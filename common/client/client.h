@@ -23,6 +23,7 @@
 
 struct client;
 struct outcomes;
+struct reservations;
 
 struct client_opts {
     const struct ring *ring; /* borrowed, as are transport and health */
@@ -38,6 +39,10 @@ struct client_opts {
     struct outcomes *outcomes;           /* likewise */
     int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
     uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
+    /* For one-round writes, which need a proposer with step 0. Borrowed; NULL: there are none. */
+    struct reservations *reservations;
+    bool thrifty;        /* every write is: see write_args */
+    const char *self_id; /* of the node in this process, which is asked first; or NULL */
 };
 
 int client_new(const struct client_opts *opts, struct client **out);
@@ -100,7 +105,7 @@ struct read_args {
     bool resolve;           /* first finish the renames that the record names */
     /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
     uint64_t file;
-    /* A write of the key through this client is about to follow, and should take one round. */
+    /* A hint: this process is about to write the key, which can then take one round. */
     bool prepare;
 };
 #define READ_ALL UINT64_MAX
@@ -156,9 +161,10 @@ struct draft {
  * Decides on the present record. Returns 0 to have *next stored, or a negative error if the
  * condition fails: the write then ends with that error, and is certain to have no effect. Called
  * once per try, each time with the record that this try would replace, so it must not remember
- * anything from earlier calls. cur->version is none for a key never written. cur_value is the whole
- * value with want_value, else empty. *next starts out live, with cur's attributes (attrs borrowed
- * from it) and an empty value.
+ * anything from earlier calls. The first may be outdated; its draft is then refused, and an error
+ * ignored. cur->version is none for a key never written. cur_value is the whole value with
+ * want_value, else empty. *next starts out live, with cur's attributes (attrs borrowed from it) and
+ * an empty value.
  */
 typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
                     struct draft *next);
@@ -173,6 +179,7 @@ struct write_args {
     uint32_t report_wait_ms;
     uint32_t timeout_ms; /* 0: the client's */
     uint64_t size_hint;  /* bytes of the new value; in format 1 they extend the deadline */
+    bool reserve;        /* a hint like read_args.prepare: another write is about to follow */
     /* For the client's own writes: */
     bool raw;         /* leave the intent of a pending rename in place */
     bool out_of_turn; /* take no part in turns.h */

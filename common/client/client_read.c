@@ -545,6 +545,7 @@ static void read_decide(struct read_op *rd, struct round *r)
         rd->res.value_offset = with_value->ans.value_offset;
     }
     if (round_is_settled(r, rd->res.rec.rec.version)) {
+        read_reserve(rd, r);
         read_settled(rd);
     } else if (rd->apart) { /* perhaps nobody has the bytes that it takes to mend the others */
         rd->apart = false;
@@ -583,6 +584,10 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
         m.offset = rd->offset;
         m.length = rd->first_length;
         rd->value_leg = i;
+    }
+    if (r->on_answer == on_read_answer && i < r->n_votes && !ballot_is_none(rd->ballot)) {
+        m.flags |= MSG_PROMISE;
+        m.ballot = rd->ballot;
     }
     if (rd->peek)
         m.flags |= MSG_PEEK;
@@ -660,6 +665,7 @@ static struct round *read_line_up(struct read_op *rd)
 
     if (op_line_up(op, to) < 0)
         return NULL;
+    lineup_prefer(to, op->layout, buf_span(&op->key), op->c->opts.self_id);
     if (rd->peek)
         lineup_add_others(to, op->layout, layout_has_keys);
     read_free_arrays(rd);
@@ -686,6 +692,7 @@ static void read_try(struct read_op *rd)
         return;
     }
     r->whole_ring = rd->peek;
+    read_prepare(rd);
     (void)read_top_up(rd, r);
     read_hedge_later(rd, r);
 }
@@ -754,6 +761,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;
     rd->peek = args->peek;
+    rd->prepare = args->prepare && !alone;
     rd->resolve = args->resolve;
     rd->raw = args->raw || pinned;
     rd->file = args->file;

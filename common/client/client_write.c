@@ -18,7 +18,7 @@
  *
  * A refusal (another client's ballot is higher) leads to the next try, after a random pause.
  *
- * Writes of one key take turns: turns.h.
+ * Writes of one key take turns: turns.h. The first try may skip its PREPARE: one_round.c.
  */
 #include "common/client/write.h"
 
@@ -240,11 +240,7 @@ static void draft_complete(struct write_op *w)
 
     rec->version = w->ballot;
     rec->notes = w->notes.len > 0 ? buf_span(&w->notes) : cur->notes;
-    rec->seq = cur->seq + 1;
-    rec->recent[0] = w->id;
-    rec->n_recent = 1;
-    for (unsigned i = 0; i < cur->n_recent && rec->n_recent < RECENT_MAX; i++)
-        rec->recent[rec->n_recent++] = cur->recent[i];
+    record_succeed(rec, cur, w->id, w->last_id);
     if (rec->flags & RECORD_TOMBSTONE) {
         *rec = record_tombstone(rec);
         w->draft.same_value = false;
@@ -297,7 +293,9 @@ static void write_judge(struct write_op *w)
     err = w->edit(w->ctx, cur, w->want_value ? w->cur_value : (struct value){0}, &w->draft);
     if (err < 0) {
         w->condition = err;
-        if (w->agreed && !w->sent) /* otherwise a minority may hold something newer */
+        if (w->agreed && w->reserved) /* cur may have been replaced before the write began */
+            write_try(w);
+        else if (w->agreed && !w->sent) /* otherwise a minority may hold something newer */
             write_finish_with(w, err, cur);
         else
             draft_settle(w, FOR_CONDITION);
@@ -500,18 +498,17 @@ static int write_line_up(struct write_op *w)
     return lineup_replicas(&w->to, op->layout, key, op->c->opts.health);
 }
 
-static void write_try(struct write_op *w)
+static void write_prepare(struct write_op *w)
 {
     struct op *op = &w->op;
-    struct round *r = write_line_up(w) == 0 ? round_of_quorum(op, &w->to, on_prepare_answer) : NULL;
+    struct round *r = round_of_quorum(op, &w->to, on_prepare_answer);
 
     if (r == NULL) {
         op_fail_soon(op, -ENOMEM);
         return;
     }
     w->ballot = client_ballot(op->c, op->layout->epoch);
-    w->resolved = BALLOT_NONE;
-    w->began_us = transport_now_us(op->c->opts.transport);
+    w->prepared_us = w->began_us;
     w->preparing = true;
     w->n_up = 0;
     while (w->n_up < w->to.n_fit && (!w->thrifty || tally_is_short(&r->tally)))
@@ -520,6 +517,26 @@ static void write_try(struct write_op *w)
         prepare_others(w);
     w->thrifty = false; /* a retry asks all */
     write_hedge_later(w);
+}
+
+static void write_try(struct write_op *w)
+{
+    struct op *op = &w->op;
+
+    if (write_line_up(w) < 0) {
+        op_fail_soon(op, -ENOMEM);
+        return;
+    }
+    lineup_prefer(&w->to, op->layout, buf_span(&op->key), op->c->opts.self_id);
+    w->resolved = BALLOT_NONE;
+    w->began_us = transport_now_us(op->c->opts.transport);
+    if (!write_take_reservation(w)) {
+        write_prepare(w);
+        return;
+    }
+    w->n_up = w->to.n_fit;
+    w->prepared = true;
+    op_wake_at(op, w->ahead ? UINT64_MAX : w->began_us);
 }
 
 static bool write_outdated(struct op *op)
@@ -611,7 +628,8 @@ struct op *write_begin(struct client *c, const struct write_args *args, bool ahe
     w->raw = args->raw;
     w->out_of_turn = args->out_of_turn;
     w->one_try = args->one_try;
-    w->thrifty = args->thrifty;
+    w->thrifty = args->thrifty || c->opts.thrifty;
+    w->reserve = args->reserve;
     w->report_wait_ms = args->report_wait_ms;
     w->ahead = ahead;
     write_start(w);

@@ -77,6 +77,13 @@ int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
     return 0;
 }
 
+void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id)
+{
+    for (unsigned i = 1; id != NULL && i < u->n_fit; i++)
+        if (strcmp(l->nodes[u->nodes[i]].id, id) == 0 && ring_is_replica(l->ring, key, u->nodes[i]))
+            move_forward(u, i, 0);
+}
+
 void lineup_add_others(struct lineup *u, const struct layout *l,
                        bool (*test)(const struct layout *l, unsigned node))
 {

@@ -36,6 +36,8 @@ struct lineup {
 /* Lists the key's replicas, each group in ring order. h NULL: all are fit. 0 or -ENOMEM. */
 int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
                     const struct health *h);
+/* Moves a node to the front if it is a fit replica in the old ring. id NULL: none. */
+void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id);
 /* Appends the other nodes that pass the test. */
 void lineup_add_others(struct lineup *u, const struct layout *l,
                        bool (*test)(const struct layout *l, unsigned node));

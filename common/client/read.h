@@ -41,6 +41,9 @@ struct read_op {
     uint64_t leave_until_us;
     struct overlay range; /* of a tree, while it is being fetched */
     uint64_t lost_value; /* record_value_id() of a tree whose blocks were gone */
+    bool prepare;         /* read_args.prepare, until the first try */
+    struct ballot ballot; /* that this try asks the replicas to promise; or none */
+    uint64_t prepared_us;
     bool raw;
     struct ballot unreceipted; /* an intent whose target had no receipt before this try */
     uint64_t file;
@@ -56,6 +59,12 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry);
 void read_settled(struct read_op *rd);
 /* Tries again, perhaps after a pause, or ends the read if that is pointless. */
 void read_retry(struct read_op *rd);
+
+/* --- one_round.c: a read that doubles as a PREPARE -------------------------------------------- */
+
+void read_prepare(struct read_op *rd); /* sets the ballot of a try */
+/* Reserves the key if a quorum has promised. res.rec is the newest in the round, and settled. */
+void read_reserve(struct read_op *rd, const struct round *r);
 
 /* --- read_intent.c: a key that is being renamed, or was --------------------------------------- */
 

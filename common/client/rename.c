@@ -4,7 +4,9 @@
  *
  *   claim     PREPARE  ACCEPT                            the source gets an intent
  *   publish            PREPARE  ACCEPT                   the target gets the value and a receipt
- *   clear                               PREPARE  ACCEPT  the source becomes a tombstone
+ *   clear                               ACCEPT           the source becomes a tombstone
+ *
+ * Reservations save the other PREPAREs too.
  */
 #include <assert.h>
 
@@ -86,6 +88,7 @@ static void claim(struct rename *r)
                               .edit = claim_edit,
                               .ctx = r,
                               .patches = true,
+                              .reserve = true,
                               .thrifty = true,
                               .timeout_ms = r->args->timeout_ms};
 

@@ -28,6 +28,11 @@ void turns_init(struct turns *ts)
         list_init(&ts->buckets[i]);
 }
 
+bool turns_has(struct turns *ts, struct span key)
+{
+    return first_of(ts, key) != NULL;
+}
+
 void turns_join(struct turns *ts, struct turn *t, struct span key, bool willing)
 {
     t->key = key;

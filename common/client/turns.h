@@ -28,6 +28,7 @@ void turns_init(struct turns *ts);
  * to wait for it.
  */
 void turns_join(struct turns *ts, struct turn *t, struct span key, bool willing);
+bool turns_has(struct turns *ts, struct span key); /* a write of it is under way */
 /* Leaves the queue. Returns the next turn if that is waiting, else NULL. May be called twice. */
 struct turn *turns_leave(struct turns *ts, struct turn *t);
 

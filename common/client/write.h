@@ -31,7 +31,7 @@ struct write_op {
     bool settling; /* started by client_settle(): there is no edit */
     edit_fn *edit;
     void *ctx;
-    bool want_value, patches, raw, out_of_turn, one_try, thrifty;
+    bool want_value, patches, raw, out_of_turn, one_try, thrifty, reserve;
     struct ballot rename;   /* the rename whose target this writes, if any */
     struct ballot resolved; /* a committed rename whose intent this try removes, if any */
     struct buf notes;       /* of the draft */
@@ -50,7 +50,10 @@ struct write_op {
     bool prepared;    /* has been prepared, and waits */
 
     uint64_t id; /* of the operation: appears in `recent` of the record that it leads to */
+    uint64_t last_id; /* of this process's previous write of the key; 0: not known */
     unsigned tries;
+    bool reserved;          /* the present try uses a reservation */
+    uint64_t prepared_us;   /* when the PREPARE of its ballot began */
     uint64_t began_us;      /* the present try */
     bool preparing;         /* the present round is the first of the two */
     struct ballot ballot;   /* of this try */
@@ -110,6 +113,14 @@ void write_hedge_later(struct write_op *w);
 void write_plan(struct write_op *w, uint64_t size);
 /* Fetches the bytes of cur, which replicas hold under version pin, and goes on with them. */
 void write_fetch(struct write_op *w, struct ballot pin);
+
+/* --- one_round.c: a write without a PREPARE of its own ---------------------------------------- */
+
+/* Call at the start of each try. True: it has its ballot and cur, as if it had been prepared. */
+bool write_take_reservation(struct write_op *w);
+/* Call with each response to an ACCEPT, whose ballot is r->late_version. */
+void write_note_refusal(struct round *r, struct leg *leg);
+void write_reserve_next(struct write_op *w); /* call once, when a quorum has stored the draft */
 
 /* --- write_intent.c: a key that is being renamed ---------------------------------------------- */
 

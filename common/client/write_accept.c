@@ -54,6 +54,8 @@ static void write_accepted(struct write_op *w, struct round *r)
     struct op *op = &w->op;
 
     write_intent_chosen(w);
+    if (!w->stored)
+        write_reserve_next(w);
     if (w->purpose == FOR_SETTLING) {
         settle_stored(w);
         return;
@@ -122,13 +124,14 @@ static void on_accept_answer(struct round *r, struct leg *leg)
     struct write_op *w = container_of(r->op, struct write_op, op);
 
     write_report_leg(w, leg);
+    write_note_refusal(r, leg);
     while (tally_is_short(&r->tally) && w->n_up < w->to.n)
         accept_send(w, r, w->n_up++);
     if (w->stored && w->settling) {
         settle_stored(w);
         return;
     }
-    switch (tally_state(&r->tally)) {
+    switch (w->stored ? TALLY_MET : tally_state(&r->tally)) {
     case TALLY_MET:
         write_accepted(w, r);
         break;
@@ -185,6 +188,10 @@ void write_accept(struct write_op *w)
         write_finish(w, -ENOMEM);
         return;
     }
+    r->late_version = w->ballot;
+    r->on_late = write_note_refusal;
+    if (w->began_us > w->prepared_us) /* dropping tombstones counts on a timeout from the PREPARE */
+        r->deadline_us -= w->began_us - w->prepared_us;
     for (unsigned i = 0; i < w->to.n; i++) {
         w->reports[i].state = REPORT_FAILED;
         w->reports[i].err = -EHOSTDOWN; /* until it is asked */

@@ -187,7 +187,9 @@ void write_value(struct write_op *w)
     err = plan_new_value(w);
     if (err == 0 && !w->next.complete)
         err = build_new_value(w);
-    if (err < 0)
+    if (err == -EFBIG && w->reserved) /* the value may have shrunk since */
+        write_retry(w);
+    else if (err < 0)
         write_finish(w, err);
     else if (w->sub == NULL)
         accept_new_value(w);

@@ -181,7 +181,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_ACCEPT:
         return MSG_SAME_VALUE | MSG_RESTORE;
     case MSG_READ:
-        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE;
+        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE | MSG_PROMISE;
     case MSG_LIST:
         return MSG_DELIMITER;
     case MSG_HELLO:
@@ -282,6 +282,8 @@ void message_encode(struct buf *out, const struct message *m)
         add_head_ballot(out, m->pin, m->legacy);
         buf_u64(out, m->offset);
         buf_u64(out, m->length);
+        if (m->flags & MSG_PROMISE)
+            add_head_ballot(out, m->ballot, m->legacy);
         break;
     case MSG_LIST:
         buf_bytes16(out, m->start_after);
@@ -343,6 +345,8 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->pin = get_head_ballot(c, m->legacy);
         m->offset = cursor_u64(c);
         m->length = cursor_u64(c);
+        if (m->flags & MSG_PROMISE)
+            m->ballot = get_head_ballot(c, m->legacy);
         break;
     case MSG_LIST:
         m->start_after = cursor_bytes16(c);
@@ -412,7 +416,7 @@ static bool answer_is_well_formed(const struct answer *a)
         return false;
     if (a->kind == ANS_KEYS && (a->more != (a->next.len > 0) || a->next.len > KEY_LEN_MAX))
         return false;
-    if (a->has_peek && a->kind != ANS_STATE)
+    if ((a->has_peek || a->promised) && a->kind != ANS_STATE)
         return false;
     if (a->has_value && a->kind != ANS_PROMISE && a->kind != ANS_STATE)
         return false;
@@ -420,22 +424,30 @@ static bool answer_is_well_formed(const struct answer *a)
                         : a->value_offset == 0;
 }
 
+enum { STATE_PEEK = 1, STATE_PROMISED = 2 };
+
 static void add_state(struct buf *out, struct span key, const struct answer *a)
 {
     add_record(out, key, &a->record);
     buf_u8(out, a->has_value);
     buf_u64(out, a->value_offset);
-    buf_u8(out, a->has_peek);
+    buf_u8(out, (a->has_peek ? STATE_PEEK : 0) | (a->promised ? STATE_PROMISED : 0));
     if (a->has_peek)
         entry_encode(out, &a->peek);
 }
 
 static void get_state(struct cursor *c, struct span key, struct answer *a)
 {
+    uint8_t flags;
+
     get_record(c, key, &a->record);
     a->has_value = get_bool(c);
     a->value_offset = cursor_u64(c);
-    a->has_peek = get_bool(c);
+    flags = cursor_u8(c);
+    a->has_peek = flags & STATE_PEEK;
+    a->promised = flags & STATE_PROMISED;
+    if (flags & ~(STATE_PEEK | STATE_PROMISED))
+        c->err = -EBADMSG;
     if (c->err == 0 && a->has_peek && entry_next(c, &a->peek) != 1)
         c->err = -EBADMSG;
 }

@@ -49,6 +49,7 @@ enum message_flags {
     /* READ, from a client that may not write: answer with the record of a quorum read. */
     MSG_SETTLE = 128,
     MSG_RESOLVE = 256, /* with MSG_SETTLE: first finish the renames that the record names */
+    MSG_PROMISE = 512, /* READ: first promise `ballot`, if a PREPARE of it would succeed */
 };
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */
@@ -100,7 +101,7 @@ struct message {
     /* in the receiver's own clock, from its last answer; 0: the sender has none yet */
     uint64_t deadline_ms;
     struct span key;
-    struct ballot ballot; /* PREPARE; DROP: the tombstone's version */
+    struct ballot ballot; /* PREPARE, MSG_PROMISE; DROP: the tombstone's version */
     /* READ: return the value only if it has this version (none: any). ACCEPT: see MSG_SAME_VALUE */
     struct ballot pin;
     struct record record; /* ACCEPT */
@@ -195,6 +196,7 @@ struct answer {
      */
     bool has_value;
     uint64_t value_offset;
+    bool promised; /* STATE: see MSG_PROMISE */
     bool has_peek; /* peek is a live key below key + "/" */
     struct entry peek;
     uint32_t n_entries; /* LIST, KEYS */

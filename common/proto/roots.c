@@ -11,6 +11,16 @@ bool record_is_recent(const struct record *r, uint64_t id)
     return false;
 }
 
+void record_succeed(struct record *next, const struct record *cur, uint64_t id, uint64_t finished)
+{
+    next->seq = cur->seq + 1;
+    next->recent[0] = id;
+    next->n_recent = 1;
+    for (unsigned i = 0; i < cur->n_recent && next->n_recent < RECENT_MAX; i++)
+        if (finished == 0 || cur->recent[i] != finished)
+            next->recent[next->n_recent++] = cur->recent[i];
+}
+
 void roots_begin(struct roots *roots, const struct record *first)
 {
     memcpy(roots->ids, first->recent, first->n_recent * sizeof roots->ids[0]);
@@ -30,10 +40,10 @@ void roots_narrow(struct roots *roots, const struct record *next)
 bool roots_reach(const struct roots *roots, const struct record *cur)
 {
     /*
-     * `recent` lists every write so far. seq begins anew when a tombstone is dropped, but that
-     * happens only long after the op has ended.
+     * The list never shrinks, so nothing has dropped off its end. It begins anew when a tombstone
+     * is dropped, but that happens only long after the op has ended.
      */
-    if (cur->seq == cur->n_recent)
+    if (cur->n_recent < RECENT_MAX || cur->seq == cur->n_recent)
         return true;
     for (unsigned i = 0; i < roots->n; i++)
         if (record_is_recent(cur, roots->ids[i]))

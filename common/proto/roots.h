@@ -15,13 +15,18 @@ struct roots {
 };
 
 bool record_is_recent(const struct record *r, uint64_t id);
+/*
+ * Sets seq and `recent` of the record with which write `id` replaces cur. finished: a write whose
+ * success is known, so that nobody looks for it any more; it gives up its place. 0: none.
+ */
+void record_succeed(struct record *next, const struct record *cur, uint64_t id, uint64_t finished);
 /* Starts with the first record that the operation tries to replace. */
 void roots_begin(struct roots *roots, const struct record *first);
 /* Adds another record that it tries to replace. */
 void roots_narrow(struct roots *roots, const struct record *next);
 /*
  * True if cur would list the operation in `recent`, had the operation led to it. That is certain if
- * cur lists everything that led to it. Otherwise it is if cur still lists one of the roots: the
+ * the list has never overflowed. Otherwise it is if cur still lists one of the roots: the
  * operation is newer than they are, so it would drop off the list after them.
  */
 bool roots_reach(const struct roots *roots, const struct record *cur);
