@@ -314,6 +314,11 @@ struct transfer_args {
     unsigned node;
     bool restore;        /* the node recovers: see MSG_RESTORE */
     uint32_t timeout_ms; /* without progress; 0: the client's */
+    /*
+     * If set, called with done()'s arg after each batch of blocks. Returns the monotonic time until
+     * which the transfer pauses; that does not count against the timeout.
+     */
+    uint64_t (*on_sent)(void *arg, uint64_t n_bytes);
 };
 struct transfer_result {
     int err; /* as in stage_result */

@@ -32,6 +32,7 @@ struct transfer {
     struct block_pool pool;
     struct frame frames[BLOCK_LEVEL_MAX + 1];
     unsigned depth; /* frames in use */
+    uint64_t (*on_sent)(void *arg, uint64_t n_bytes);
     transfer_done_fn *done;
     void *arg;
 };
@@ -93,6 +94,7 @@ static int probed(struct transfer *t, struct span states)
 static void on_answer(struct round *r, struct leg *leg)
 {
     struct transfer *t = container_of(r->op, struct transfer, job.op);
+    uint64_t now_us = transport_now_us(r->c->opts.transport), resume_us = now_us;
     int err = 0;
 
     if (leg->err < 0 || leg->ans.kind == ANS_NEED_VALUE) {
@@ -102,12 +104,15 @@ static void on_answer(struct round *r, struct leg *leg)
         err = probed(t, leg->ans.states);
     } else {
         block_batch_fini(&top(t)->group);
+        if (t->on_sent != NULL)
+            resume_us = max_u64(now_us, t->on_sent(t->arg, r->blocks.len));
+        r->op->deadline_us += resume_us - now_us;
     }
     round_drop(r->op);
     if (err < 0)
         job_finish(&t->job, err);
     else
-        job_yield(&t->job);
+        op_wake_at(&t->job.op, resume_us);
 }
 
 /* Sends the node a message, with the frame's group if it has one. */
@@ -215,6 +220,7 @@ struct op *transfer_start(struct client *c, const struct transfer_args *args, st
     t->node = args->node;
     t->restore = args->restore;
     t->pool.cache = c->opts.cache;
+    t->on_sent = args->on_sent;
     t->done = done;
     t->arg = arg;
     buf_add_span(&t->homes, homes);
