@@ -73,6 +73,17 @@ int store_reader_of_fd(int fd, struct store_reader **out)
     return 0;
 }
 
+int store_drop_many(struct store *s, const struct span *keys, unsigned n)
+{
+    int err = 0;
+
+    if (s->ops->drop_many != NULL)
+        return s->ops->drop_many(s, keys, n);
+    for (unsigned i = 0; err == 0 && i < n; i++)
+        err = s->ops->drop(s, keys[i]);
+    return err;
+}
+
 void store_reader_close(struct store_reader *r)
 {
     if (r != NULL)

@@ -58,6 +58,8 @@ struct store_stats {
     uint64_t n_bytes; /* roughly what keys, records and values take */
 };
 
+#define STORE_DROP_MAX 255U
+
 struct store_ops {
     /* 0, also for an absent key; -EBADMSG: what is stored is damaged; -EIO, -EHOSTDOWN, ... */
     int (*get)(struct store *s, struct span key, bool want_value, struct store_item *out);
@@ -76,6 +78,10 @@ struct store_ops {
                struct store_file *file, bool keep);
     /* Removes a key and its record altogether. */
     int (*drop)(struct store *s, struct span key);
+    /* Drops up to STORE_DROP_MAX distinct keys with one sync. NULL: see store_drop_many(). */
+    int (*drop_many)(struct store *s, const struct span *keys, unsigned n);
+    /* Starts to give back the space of many dropped keys. NULL: dropping does that. */
+    void (*compact)(struct store *s);
 
     /*
      * A large value on its way in: written piece by piece, made durable by put(). One thread at a
@@ -171,6 +177,8 @@ extern const char *const store_fsync_names[]; /* as --fsync names them; ends wit
 int store_memory_open(struct store **out);
 
 void store_item_fini(struct store_item *item);
+/* Calls drop_many(), or else drop() for each. After an error any of the keys may be left. */
+int store_drop_many(struct store *s, const struct span *keys, unsigned n);
 void store_reader_close(struct store_reader *r); /* NULL is allowed */
 /* Makes a reader of an open file. Takes over fd, and closes it on failure. 0 or -errno. */
 int store_reader_of_fd(int fd, struct store_reader **out);

@@ -287,27 +287,48 @@ static int disk_put(struct store *base, struct span key, struct span record, str
     return 0;
 }
 
-static int disk_drop(struct store *base, struct span key)
+static int disk_drop_many(struct store *base, const struct span *keys, unsigned n)
 {
     struct disk *s = disk_of(base);
-    struct where old = {0};
+    struct where old[STORE_DROP_MAX] = {{0}};
     struct rocks_batch *batch;
     size_t old_len;
-    int err = get_place(s, key, &old, &old_len);
+    int err;
 
-    if (err < 0 && err != -EBADMSG)
-        return err;
+    assert(n <= STORE_DROP_MAX);
+    for (unsigned i = 0; i < n; i++) {
+        err = get_place(s, keys[i], &old[i], &old_len);
+        if (err < 0 && err != -EBADMSG)
+            return err;
+    }
     reserve_yield(s->reserve);
     batch = rocks_batch_new(s->rocks);
     if (batch == NULL)
         return -ENOMEM;
-    rocks_batch_delete(batch, ROCKS_META, key);
-    rocks_batch_delete(batch, ROCKS_DATA, key);
+    for (unsigned i = 0; i < n; i++) {
+        rocks_batch_delete(batch, ROCKS_META, keys[i]);
+        rocks_batch_delete(batch, ROCKS_DATA, keys[i]);
+    }
     err = disk_write(s, batch);
     rocks_batch_free(batch);
-    if (err == 0 && old.place == PLACE_FILE)
-        forget_file(s, old.id);
+    for (unsigned i = 0; err == 0 && i < n; i++)
+        if (old[i].place == PLACE_FILE)
+            forget_file(s, old[i].id);
     return err;
+}
+
+static int disk_drop(struct store *base, struct span key)
+{
+    return disk_drop_many(base, &key, 1);
+}
+
+/* A flush frees the logs, and RocksDB compacts tables with many deletions in the background. */
+static void disk_compact(struct store *base)
+{
+    struct disk *s = disk_of(base);
+
+    if (!reserve_has_room(s->reserve) || rocks_flush(s->rocks) < 0)
+        atomic_store(&s->has_waste, true);
 }
 
 /* On a full disk, first waits for the room of values that were deleted a moment ago. */
@@ -572,6 +593,8 @@ const struct store_ops disk_ops = {
     .get = disk_get,
     .put = disk_put,
     .drop = disk_drop,
+    .drop_many = disk_drop_many,
+    .compact = disk_compact,
     .file_begin = disk_file_begin,
     .file_write = value_file_write,
     .file_finish = value_file_finish,

@@ -42,15 +42,21 @@ static const char put[] =
           "if old and ARGV[8] ~= '1' then old = string.sub(old, 1, 49) end\n"
           "return {" COUNTED ", added, old}\n";
 
-static const char drop[] = GUARD "local r = 'kvfs:r:' .. ARGV[3]\n"
-                                 "local old = redis.call('GET', r)\n"
-                                 "redis.call('DEL', r, 'kvfs:v:' .. ARGV[3])\n"
-                                 "local removed = redis.call('ZREM', 'kvfs:keys', ARGV[3])\n"
-                                 "if old and string.byte(old) == 2 and #old >= 49 then\n"
-                                 "  redis.call('SADD', 'kvfs:loose', string.sub(old, 2, 49))\n"
-                                 "end\n"
-                                 "if old and ARGV[4] ~= '1' then old = string.sub(old, 1, 49) end\n"
-                                 "return {" COUNTED ", removed, old}\n";
+static const char drop[] =
+    GUARD "local out = {0, 0}\n"
+          "for i = 3, #ARGV - 1 do\n"
+          "  local r = 'kvfs:r:' .. ARGV[i]\n"
+          "  local old = redis.call('GET', r)\n"
+          "  redis.call('DEL', r, 'kvfs:v:' .. ARGV[i])\n"
+          "  out[2] = out[2] + redis.call('ZREM', 'kvfs:keys', ARGV[i])\n"
+          "  if old and string.byte(old) == 2 and #old >= 49 then\n"
+          "    redis.call('SADD', 'kvfs:loose', string.sub(old, 2, 49))\n"
+          "  end\n"
+          "  if old and ARGV[#ARGV] ~= '1' then old = string.sub(old, 1, 49) end\n"
+          "  out[i] = old\n"
+          "end\n"
+          "out[1] = " COUNTED "\n"
+          "return out\n";
 
 static const char piece[] =
     GUARD "redis.call('SET', 'kvfs:f:' .. string.sub(ARGV[3], 1, 32) .. ':' .. ARGV[4], ARGV[5])\n"

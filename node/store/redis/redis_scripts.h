@@ -38,7 +38,7 @@ enum redis_script {
      * can take.
      */
     REDIS_PUT,
-    REDIS_DROP,        /* key, "1" as of PUT. Answers as PUT: keys removed, the old record */
+    REDIS_DROP,        /* keys, "1" as of PUT. Answers as PUT: keys removed, the old records */
     REDIS_PIECE,       /* (ID, size), number, bytes */
     REDIS_FORGET,      /* (ID, size), first piece, one past the last, "1": these are the last */
     REDIS_PAGE,        /* "[KEY" or "(KEY", how many, bytes; answers "1" if more, key, record ... */

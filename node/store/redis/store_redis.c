@@ -222,35 +222,40 @@ static int redis_get(struct store *base, struct span key, bool want_value, struc
 /* --- writing -------------------------------------------------------------------------------- */
 
 /*
- * Changes one key by a script, and tells the open views what was there. The script answers how many
- * keys it added (sign is 1) or removed (-1). keep: the value stays.
+ * Changes keys, the first n_keys of args, by a script, and tells the open views what was there. The
+ * script answers how many keys it added (sign is 1) or removed (-1). keep: the value stays.
  */
-static int change_key(struct redis *s, enum redis_script script, struct span key,
-                      const struct span *args, size_t n, int sign, bool keep)
+static int change_keys(struct redis *s, enum redis_script script, size_t n_keys,
+                       const struct span *args, size_t n, int sign, bool keep)
 {
-    struct views_change change;
-    bool wanted = views_begin(s->views, key, &change);
+    struct views_change changes[STORE_DROP_MAX];
+    struct span words[STORE_DROP_MAX + 1];
     struct redis_reply *r = NULL;
-    struct span words[8], old = {0};
+    bool wanted = false;
     uint64_t session;
     int err;
 
-    assert(n < sizeof(words) / sizeof(words[0]));
+    _Static_assert(STORE_DROP_MAX < REDIS_ARGS_MAX, "the keys and one flag");
+    assert(n_keys <= n && n <= STORE_DROP_MAX);
+    for (size_t i = 0; i < n_keys; i++)
+        wanted |= views_begin(s->views, args[i], &changes[i]);
     memcpy(words, args, n * sizeof(words[0]));
     words[n] = span_str(wanted ? "1" : "0");
     err = redis_values_run(s->values, script, words, n + 1, &r, &session);
-    if (err == 0) {
-        old = redis_reply_bytes(redis_reply_at(r, 2));
+    if (err == 0)
         count(s, session, sign * redis_reply_number(redis_reply_at(r, 1)));
+    for (size_t i = 0; i < n_keys; i++) {
+        struct span old = err == 0 ? redis_reply_bytes(redis_reply_at(r, 2 + i)) : (struct span){0};
+
+        views_end(s->views, &changes[i],
+                  err == 0            ? VIEWS_CHANGED
+                  : err == -EHOSTDOWN ? VIEWS_UNKNOWN
+                                      : VIEWS_UNCHANGED,
+                  old);
+        /* The probe removes it: others wait for this key's lock. */
+        if (!keep && old.len >= REDIS_WHERE_MAX && old.data[0] == REDIS_PIECES)
+            redis_values_forget(s->values, span_of(old.data + 1, REDIS_WHERE_MAX - 1));
     }
-    views_end(s->views, &change,
-              err == 0            ? VIEWS_CHANGED
-              : err == -EHOSTDOWN ? VIEWS_UNKNOWN
-                                  : VIEWS_UNCHANGED,
-              old);
-    /* The probe removes it: others wait for this key's lock. */
-    if (err == 0 && !keep && old.len >= REDIS_WHERE_MAX && old.data[0] == REDIS_PIECES)
-        redis_values_forget(s->values, span_of(old.data + 1, REDIS_WHERE_MAX - 1));
     redis_reply_free(r);
     return err;
 }
@@ -271,18 +276,23 @@ static int redis_put(struct store *base, struct span key, struct span record, st
         buf_add_span(&where, redis_file_name(file));
     err = where.err;
     if (err == 0)
-        err = change_key(s, REDIS_PUT, key,
-                         (struct span[]){key, buf_span(&where), record, span_str(mode), value}, 5,
-                         1, keep);
+        err = change_keys(s, REDIS_PUT, 1,
+                          (struct span[]){key, buf_span(&where), record, span_str(mode), value}, 5,
+                          1, keep);
     buf_fini(&where);
     if (err == 0 && file != NULL)
         redis_file_keep(file);
     return err;
 }
 
+static int redis_drop_many(struct store *base, const struct span *keys, unsigned n)
+{
+    return change_keys(redis_of(base), REDIS_DROP, n, keys, n, -1, false);
+}
+
 static int redis_drop(struct store *base, struct span key)
 {
-    return change_key(redis_of(base), REDIS_DROP, key, &key, 1, -1, false);
+    return redis_drop_many(base, &key, 1);
 }
 
 static int redis_file_begin(struct store *base, uint64_t size, struct store_file **out)
@@ -497,6 +507,7 @@ static const struct store_ops redis_ops = {
     .get = redis_get,
     .put = redis_put,
     .drop = redis_drop,
+    .drop_many = redis_drop_many,
     .file_begin = redis_file_begin,
     .file_write = redis_file_write,
     .file_finish = redis_file_finish,
