@@ -296,9 +296,8 @@ static int open_replica(struct node *n, struct err *err)
 {
     struct service *s = &n->service;
     struct replica_opts opts = {
-        .ring = n->cfg->ring,
+        .layout = n->cfg->layout,
         .self = s->self,
-        .cfg = n->cfg,
         .store = s->store,
         .placed_by = buf_span(&n->placed_by),
         .watch = s->watch,

@@ -18,6 +18,7 @@ _Static_assert(BUCKETS_PER_GROUP == DIGEST_GROUPS, "each level has the same numb
 struct digests {
     const struct ring *ring;
     unsigned self;
+    struct digests *older; /* of an earlier ring; other threads may still read them */
     uint32_t *table_of; /* by node index: the number of its table */
     _Atomic int64_t n_keys[N_KEY_STATES]; /* signed: a change may precede the walk */
     size_t n_words;
@@ -34,7 +35,8 @@ int digests_new(const struct ring *ring, unsigned self, struct digests **out)
     if (table_of == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < n_nodes; i++)
-        table_of[i] = i != self && ring_shares(ring, i, self) ? n_tables++ : NO_TABLE;
+        table_of[i] =
+            i != self && self < n_nodes && ring_shares(ring, i, self) ? n_tables++ : NO_TABLE;
     n_words = (size_t)n_tables * DIGEST_BUCKETS;
     d = calloc(1, sizeof(*d) + n_words * sizeof(d->words[0]));
     if (d == NULL) {
@@ -51,10 +53,29 @@ int digests_new(const struct ring *ring, unsigned self, struct digests **out)
 
 void digests_free(struct digests *d)
 {
-    if (d == NULL)
-        return;
-    free(d->table_of);
-    free(d);
+    while (d != NULL) {
+        struct digests *older = d->older;
+
+        free(d->table_of);
+        free(d);
+        d = older;
+    }
+}
+
+const struct ring *digests_ring(const struct digests *d)
+{
+    return d->ring;
+}
+
+struct digests *digests_replace(struct digests *old, struct digests *fresh)
+{
+    if (old == NULL || old->ring != fresh->ring) {
+        fresh->older = old;
+        return fresh;
+    }
+    digests_copy(old, fresh);
+    digests_free(fresh);
+    return old;
 }
 
 void digests_copy(struct digests *to, const struct digests *from)
@@ -122,8 +143,8 @@ static uint64_t xor_of(const struct digests *d, unsigned peer, unsigned first, u
     uint64_t sum = 0;
     const _Atomic uint64_t *words;
 
-    assert(peer < ring_n_nodes(d->ring) && first + n <= DIGEST_BUCKETS);
-    if (d->table_of[peer] == NO_TABLE)
+    assert(first + n <= DIGEST_BUCKETS);
+    if (peer >= ring_n_nodes(d->ring) || d->table_of[peer] == NO_TABLE)
         return 0;
     words = d->words + (size_t)d->table_of[peer] * DIGEST_BUCKETS + first;
     for (unsigned i = 0; i < n; i++)

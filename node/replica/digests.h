@@ -21,6 +21,9 @@ int digests_new(const struct ring *ring, unsigned self, struct digests **out); /
 void digests_free(struct digests *d);
 /* Both must be of the same ring and node, and nobody may change them meanwhile. */
 void digests_copy(struct digests *to, const struct digests *from);
+/* Takes both, and returns digests equal to fresh. old, or NULL, stays readable while they live. */
+struct digests *digests_replace(struct digests *old, struct digests *fresh);
+const struct ring *digests_ring(const struct digests *d);
 
 unsigned digest_bucket(struct span key);
 /* Returns 0 for version none: a key that is not there. */

@@ -18,6 +18,7 @@
 
 struct format {
     const struct replica_opts *opts;
+    const struct layout *first; /* the replica's, when it was opened */
     pthread_mutex_t lock; /* for changes */
     _Atomic uint64_t cluster;
     _Atomic bool undecided;
@@ -33,7 +34,7 @@ static int save(struct format *f, uint64_t cluster, bool undecided)
 
     buf_u64(&state, cluster);
     buf_u8(&state, undecided);
-    buf_u64(&state, ring_fingerprint(f->opts->ring));
+    buf_u64(&state, ring_fingerprint(f->first->ring));
     err = state.err != 0 ? state.err : s->ops->state_put(s, STATE_CLUSTER, buf_span(&state));
     buf_fini(&state);
     if (err < 0)
@@ -50,16 +51,20 @@ static int load(struct format *f)
     struct buf state = {0};
     int err = s->ops->state_get(s, STATE_CLUSTER, &state);
     struct cursor c = cursor_of(buf_span(&state));
-    bool same_ring;
+    bool same_ring, leaves;
 
     f->cluster = cursor_u64(&c);
     f->undecided = cursor_u8(&c) != 0;
-    same_ring = cursor_u64(&c) == ring_fingerprint(f->opts->ring);
+    same_ring = cursor_u64(&c) == ring_fingerprint(f->first->ring);
     if (err == 0 && (c.err != 0 || cursor_left(&c) > 0))
         err = -EBADMSG;
     buf_fini(&state);
     /* A store without keys takes a new ring (placement.h), and so leaves its cluster. */
-    if (err == 0 && f->cluster != 0 && !same_ring && f->opts->placed_by.len == 0)
+    if (f->first->epoch == 0)
+        leaves = !same_ring && f->opts->placed_by.len == 0;
+    else
+        leaves = f->opts->rejoins && f->cluster != f->first->cluster;
+    if (err == 0 && f->cluster != 0 && leaves)
         err = save(f, 0, true);
     return err;
 }
@@ -83,11 +88,21 @@ static int choose_id(struct format *f)
     return enter_format_2(f, hash_fmix64(~f->opts->seed) | 1);
 }
 
+static bool may_found(const struct format *f)
+{
+    return f->opts->cluster == 0 && membership_layout(f->opts->membership)->epoch == 0;
+}
+
+static bool is_unexpected(const struct format *f, uint64_t cluster)
+{
+    return cluster != 0 && f->opts->cluster != 0 && cluster != f->opts->cluster;
+}
+
 static int found_if_all_undecided(struct format *f)
 {
     if (f->opts->self != 0)
         return 0;
-    for (unsigned i = 1; i < ring_n_nodes(f->opts->ring); i++)
+    for (unsigned i = 1; i < f->first->n_nodes; i++)
         if (!f->peer_undecided[i])
             return 0;
     return choose_id(f);
@@ -107,24 +122,33 @@ static int init_state(struct format *f)
     return err == 0 && empty ? save(f, 0, true) : err;
 }
 
-int format_open(const struct replica_opts *opts, struct format **out, struct err *err)
+int format_open(const struct replica_opts *opts, const struct layout *first, struct format **out,
+                struct err *err)
 {
-    struct format *f = calloc(1, sizeof(*f) + ring_n_nodes(opts->ring) * sizeof(bool));
+    struct format *f = calloc(1, sizeof(*f) + first->n_nodes * sizeof(bool));
     int ret;
 
     if (f == NULL)
         return err_set(err, -ENOMEM, "no memory for the replica");
     f->opts = opts;
+    f->first = first;
     pthread_mutex_init(&f->lock, NULL);
     ret = load(f);
     if (ret == -ENOENT)
         ret = init_state(f);
-    if (ret == 0 && format_undecided(f))
+    if (ret == 0 && format_undecided(f) && may_found(f))
         ret = opts->format == 1 ? save(f, 0, false) : found_if_all_undecided(f);
     if (ret < 0) {
         format_close(f);
         return err_set(err, ret, "cannot read or write this store's cluster id: %s",
                        strerror(-ret));
+    }
+    if (is_unexpected(f, f->cluster)) {
+        ret = err_set(err, -EMEDIUMTYPE,
+                      "this store is of cluster %016" PRIx64 ", but cluster_id is %016" PRIx64,
+                      format_cluster(f), opts->cluster);
+        format_close(f);
+        return ret;
     }
     *out = f;
     return 0;
@@ -165,6 +189,8 @@ int format_learn(struct format *f, unsigned node, const struct answer *hello, bo
 {
     int err = 0;
 
+    if (is_unexpected(f, hello->cluster) || (hello->cluster == 0 && !may_found(f)))
+        return 0;
     if (hello->cluster != 0)
         return knows_us || format_undecided(f) ? format_upgrade(f, hello->cluster) : 0;
     pthread_mutex_lock(&f->lock);
@@ -185,6 +211,8 @@ int format_admit(struct format *f, const struct message *m, struct err *why)
 {
     uint64_t own = format_cluster(f);
 
+    if (own == 0 && is_unexpected(f, m->cluster))
+        own = f->opts->cluster;
     if (own == 0 && m->cluster != 0 && atomic_load(&f->expects_id) &&
         format_upgrade(f, m->cluster) == 0)
         own = format_cluster(f);

@@ -21,8 +21,12 @@
 
 struct format;
 
-/* Borrows opts. Call it before a new store gets its incarnation. -EBADMSG: damaged state. */
-int format_open(const struct replica_opts *opts, struct format **out, struct err *err);
+/*
+ * Borrows opts and first. Call it before a new store gets its incarnation. -EBADMSG: damaged state;
+ * -EMEDIUMTYPE: the store is not of opts->cluster.
+ */
+int format_open(const struct replica_opts *opts, const struct layout *first, struct format **out,
+                struct err *err);
 void format_close(struct format *f); /* NULL is allowed */
 
 uint64_t format_cluster(const struct format *f); /* the id; 0: not in format 2 */

@@ -1,5 +1,5 @@
 /*
- * guard.c - the checks of requests from tokens other than admins.
+ * guard.c - the checks of requests from tokens other than admins, and of proposed layouts.
  *
  * A high ballot spreads to other keys through shared promise slots and the clients that see it. It
  * would delay the collection of their tombstones, or use up the counters. So a counter may lead the
@@ -50,7 +50,7 @@ int guard_check_head(struct replica_request *rq)
 
     if (scope == NULL || scope->role == ROLE_ADMIN)
         return 0;
-    if (!scope_allows_message(scope, m))
+    if (!scope_allows_message(scope, m) || m->layout.len > 0)
         return request_fail(rq, -EACCES, "not allowed for a %s token with the prefix %s",
                             role_name(scope->role), log_quote(scope->prefix, scope->prefix_len));
     return check_counter(rq, m->kind == MSG_ACCEPT ? m->record.version.counter : m->ballot.counter);
@@ -92,4 +92,23 @@ int guard_check_blocks(struct replica_request *rq, const struct block *blocks, u
                 err = check_unchanged(rq, &blocks[at + i]);
     }
     return err < 0 ? replica_fail_load(rq, err) : 0;
+}
+
+int guard_check_layout(struct replica_request *rq)
+{
+    struct layout *l = NULL;
+    struct err why;
+    int err;
+
+    if (rq->value_got == 0 || !span_eq(rq->m.key, LAYOUT_KEY))
+        return 0;
+    err = layout_decode(request_body(rq), &l, &why);
+    if (err == -ENOMEM)
+        return request_fail(rq, err, "no memory for the layout");
+    if (err < 0)
+        return request_fail(rq, -EINVAL, "not a layout: %s", why.msg);
+    if (l->cluster != replica_cluster(rq->r) || l->epoch - 1 > rq->m.epoch)
+        err = request_fail(rq, -EINVAL, "the layout is of another cluster, or skips an epoch");
+    layout_free(l);
+    return err;
 }

@@ -5,7 +5,6 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,72 +21,131 @@ enum wholeness {
     RENEWING = 2, /* to get a new incarnation, and to recover then */
 };
 
+/* What is known of each node; 0: nothing. All but the last are stored, as lists. */
+enum column { NEWEST, OVER, FOUNDERS, VOTING, HEARD_US, N_COLUMNS };
+static const char *const state_names[] = {"known", "over", "founders", "whole"};
+
+/* The nodes that one layout has added. Rows never move, so readers need no lock. */
+struct segment {
+    struct segment *older;
+    unsigned first, end;
+    _Atomic uint64_t rows[][N_COLUMNS];
+};
+
 struct incarnations {
     struct incarnations_opts opts;
     _Atomic bool recovering, superseded;
-    pthread_mutex_t lock; /* for changes */
-    /* By node index, 0: none. Stored as "known", "whole", "over" and "founders". */
-    _Atomic uint64_t *newest, *whole, *over, *founders;
-    _Atomic uint64_t *heard_us; /* when the newest last said HELLO; 0: not yet */
+    pthread_mutex_t lock; /* for changes, and opts.layout */
+    _Atomic(struct segment *) nodes;
     _Atomic uint64_t own;       /* stored as "incarnation" */
     _Atomic uint64_t basis;     /* stored as "basis"; see incarnations_outdated() */
-    _Atomic uint64_t words[];
 };
 
 /* --- lists of nodes ------------------------------------------------------------------ */
 
-/*
- * The name under which a node is stored: in a ring with more nodes the indexes change, not the ids.
- */
-static struct span node_name(const struct incarnations *in, unsigned node, char text[16])
+static unsigned n_nodes(const struct incarnations *in)
 {
-    if (in->opts.cfg != NULL)
-        return span_str(in->opts.cfg->nodes[node].id);
-    snprintf(text, 16, "#%u", node);
-    return span_str(text);
+    const struct segment *s = atomic_load(&in->nodes);
+
+    return s != NULL ? s->end : 0;
+}
+
+static _Atomic uint64_t *cell(const struct incarnations *in, enum column column, unsigned node)
+{
+    struct segment *s = atomic_load(&in->nodes);
+
+    while (node < s->first)
+        s = s->older;
+    return &s->rows[node - s->first][column];
+}
+
+int incarnations_follow(struct incarnations *in, const struct layout *l)
+{
+    unsigned first = n_nodes(in);
+
+    if (l->n_nodes > first) {
+        struct segment *s = calloc(1, sizeof(*s) + (l->n_nodes - first) * sizeof(s->rows[0]));
+
+        if (s == NULL)
+            return -ENOMEM;
+        s->older = in->nodes;
+        s->first = first;
+        s->end = l->n_nodes;
+        in->nodes = s;
+    }
+    pthread_mutex_lock(&in->lock);
+    in->opts.layout = l;
+    pthread_mutex_unlock(&in->lock);
+    return 0;
+}
+
+/*
+ * In epoch 0 a node is stored under its id, since another file would number it differently. Later
+ * an id may be reused, so the name is a NUL and the u32 number.
+ */
+#define NUMBER_NAME_LEN 5u
+#define NODE_NONE UINT_MAX
+
+static void add_name(struct buf *out, const struct layout *l, unsigned node)
+{
+    if (l->epoch == 0) {
+        buf_bytes16(out, span_str(l->nodes[node].id));
+        return;
+    }
+    buf_u16(out, NUMBER_NAME_LEN);
+    buf_u8(out, 0);
+    buf_u32(out, node);
+}
+
+static unsigned node_named(const struct layout *l, struct span name)
+{
+    struct cursor c = cursor_of(name);
+
+    if (name.len == NUMBER_NAME_LEN && cursor_u8(&c) == 0)
+        return cursor_u32(&c);
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (span_eq(name, span_str(l->nodes[i].id)))
+            return i;
+    return NODE_NONE;
 }
 
 /* Stores a list, with `incarnation` in place of the entry of `node` (NODE_NONE: as it is). */
-#define NODE_NONE UINT_MAX
-static int write_list(struct incarnations *in, const char *state, const _Atomic uint64_t *list,
-                      unsigned node, uint64_t incarnation)
+static int write_list(struct incarnations *in, enum column list, unsigned node,
+                      uint64_t incarnation)
 {
+    const struct layout *l = in->opts.layout;
     struct buf text = {0};
-    char name[16];
     int err;
 
-    for (unsigned i = 0; i < in->opts.n_nodes; i++) {
-        uint64_t v = i == node ? incarnation : atomic_load(&list[i]);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        uint64_t v = i == node ? incarnation : atomic_load(cell(in, list, i));
 
-        if (i == in->opts.self || v == 0)
+        if (i == in->opts.self || v == 0 || !layout_is_member(l, i))
             continue;
-        buf_bytes16(&text, node_name(in, i, name));
+        add_name(&text, l, i);
         buf_u64(&text, v);
     }
     err = text.err;
     if (err == 0)
-        err = in->opts.store->ops->state_put(in->opts.store, state, buf_span(&text));
+        err = in->opts.store->ops->state_put(in->opts.store, state_names[list], buf_span(&text));
     buf_fini(&text);
     return err;
 }
 
 /* -ENOENT: the store has no such list. */
-static int read_list(struct incarnations *in, const char *state, _Atomic uint64_t *list)
+static int read_list(struct incarnations *in, enum column list)
 {
     struct buf text = {0};
-    int err = in->opts.store->ops->state_get(in->opts.store, state, &text);
+    int err = in->opts.store->ops->state_get(in->opts.store, state_names[list], &text);
     struct cursor c = cursor_of(buf_span(&text));
-    char name[16];
 
     while (err == 0 && cursor_left(&c) > 0) {
-        struct span id = cursor_bytes16(&c);
+        unsigned node = node_named(in->opts.layout, cursor_bytes16(&c));
         uint64_t v = cursor_u64(&c);
 
         err = c.err;
-        for (unsigned i = 0; err == 0 && i < in->opts.n_nodes; i++) {
-            if (span_eq(id, node_name(in, i, name)))
-                list[i] = v;
-        }
+        if (err == 0 && node < n_nodes(in))
+            atomic_store(cell(in, list, node), v);
     }
     buf_fini(&text);
     return err;
@@ -95,18 +153,14 @@ static int read_list(struct incarnations *in, const char *state, _Atomic uint64_
 
 static int read_lists(struct incarnations *in)
 {
-    const struct {
-        const char *state;
-        _Atomic uint64_t *list;
-    } lists[] = {{"known", in->newest}, {"over", in->over}, {"founders", in->founders}};
     int err = 0;
 
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]) && err == 0; i++) {
-        err = read_list(in, lists[i].state, lists[i].list);
+    for (enum column list = NEWEST; list < VOTING && err == 0; list++) {
+        err = read_list(in, list);
         err = err == -ENOENT ? 0 : err;
     }
     if (err == 0)
-        err = read_list(in, "whole", in->whole);
+        err = read_list(in, VOTING);
     if (err != -ENOENT)
         return err;
     /*
@@ -114,9 +168,9 @@ static int read_lists(struct incarnations *in)
      * the store is new, and knows none. What it hears of from now on is not whole by itself, so the
      * list must be there at the next start.
      */
-    for (unsigned i = 0; i < in->opts.n_nodes; i++)
-        atomic_store(&in->whole[i], atomic_load(&in->newest[i]));
-    return write_list(in, "whole", in->whole, NODE_NONE, 0);
+    for (unsigned i = 0; i < n_nodes(in); i++)
+        atomic_store(cell(in, VOTING, i), atomic_load(cell(in, NEWEST, i)));
+    return write_list(in, VOTING, NODE_NONE, 0);
 }
 
 /* --- one's own ----------------------------------------------------------------------- */
@@ -236,19 +290,16 @@ static int open_own(struct incarnations *in)
 int incarnations_open(const struct incarnations_opts *opts, struct incarnations **out,
                       struct err *err)
 {
-    struct incarnations *in = calloc(1, sizeof(*in) + 5 * opts->n_nodes * sizeof(in->words[0]));
+    struct incarnations *in = calloc(1, sizeof(*in));
     int ret;
 
     if (in == NULL)
-        return err_set(err, -ENOMEM, "no memory for %u nodes", opts->n_nodes);
+        return err_set(err, -ENOMEM, "no memory for the incarnations");
     in->opts = *opts;
-    in->newest = in->words;
-    in->whole = in->newest + opts->n_nodes;
-    in->over = in->whole + opts->n_nodes;
-    in->founders = in->over + opts->n_nodes;
-    in->heard_us = in->founders + opts->n_nodes;
     pthread_mutex_init(&in->lock, NULL);
-    ret = read_lists(in);
+    ret = incarnations_follow(in, opts->layout);
+    if (ret == 0)
+        ret = read_lists(in);
     if (ret == 0)
         ret = open_own(in);
     if (ret < 0) {
@@ -264,6 +315,10 @@ void incarnations_close(struct incarnations *in)
 {
     if (in == NULL)
         return;
+    for (struct segment *s = in->nodes, *older; s != NULL; s = older) {
+        older = s->older;
+        free(s);
+    }
     pthread_mutex_destroy(&in->lock);
     free(in);
 }
@@ -339,13 +394,13 @@ int incarnations_found(struct incarnations *in, const struct founder *others, un
         return -EINVAL;
     pthread_mutex_lock(&in->lock);
     for (unsigned i = 0; i < n && err == 0; i++) {
-        if (others[i].node >= in->opts.n_nodes)
+        if (others[i].node >= n_nodes(in))
             err = -EINVAL;
         else
-            atomic_store(&in->founders[others[i].node], others[i].incarnation);
+            atomic_store(cell(in, FOUNDERS, others[i].node), others[i].incarnation);
     }
     if (err == 0)
-        err = write_list(in, "founders", in->founders, NODE_NONE, 0);
+        err = write_list(in, FOUNDERS, NODE_NONE, 0);
     pthread_mutex_unlock(&in->lock);
     return err < 0 ? err : incarnations_recovered(in);
 }
@@ -363,37 +418,36 @@ uint64_t incarnations_get(const struct incarnations *in, unsigned node)
 
     if (node == in->opts.self)
         return atomic_load(&in->own);
-    newest = atomic_load(&in->newest[node]);
-    if (newest <= atomic_load(&in->over[node]))
+    newest = atomic_load(cell(in, NEWEST, node));
+    if (newest <= atomic_load(cell(in, OVER, node)))
         newest = 0;
     return larger(newest, incarnations_whole(in, node));
 }
 
 uint64_t incarnations_whole(const struct incarnations *in, unsigned node)
 {
-    return atomic_load(&in->whole[node]);
+    return atomic_load(cell(in, VOTING, node));
 }
 
 uint64_t incarnations_highest(const struct incarnations *in, unsigned node)
 {
-    return larger(larger(atomic_load(&in->newest[node]), atomic_load(&in->over[node])),
+    return larger(larger(atomic_load(cell(in, NEWEST, node)), atomic_load(cell(in, OVER, node))),
                   incarnations_whole(in, node));
 }
 
 bool incarnations_cofounder(const struct incarnations *in, unsigned node, uint64_t incarnation)
 {
-    return incarnation != 0 && atomic_load(&in->founders[node]) == incarnation &&
+    return incarnation != 0 && atomic_load(cell(in, FOUNDERS, node)) == incarnation &&
            incarnations_get(in, node) <= incarnation;
 }
 
 /* Stores an incarnation in a list, durably. The lock is held. */
-static int note(struct incarnations *in, const char *state, _Atomic uint64_t *list, unsigned node,
-                uint64_t incarnation)
+static int note(struct incarnations *in, enum column list, unsigned node, uint64_t incarnation)
 {
-    int err = write_list(in, state, list, node, incarnation);
+    int err = write_list(in, list, node, incarnation);
 
     if (err == 0)
-        atomic_store(&list[node], incarnation);
+        atomic_store(cell(in, list, node), incarnation);
     return err;
 }
 
@@ -401,18 +455,18 @@ int incarnations_learn(struct incarnations *in, unsigned node, uint64_t incarnat
 {
     int err = 0;
 
-    if (node >= in->opts.n_nodes || node == in->opts.self)
+    if (node >= n_nodes(in) || node == in->opts.self)
         return -EINVAL;
     if (incarnation <= (is_whole ? incarnations_whole(in, node) : incarnations_highest(in, node)))
         return 0;
     pthread_mutex_lock(&in->lock);
     if (incarnation > incarnations_highest(in, node)) {
-        err = note(in, "known", in->newest, node, incarnation);
+        err = note(in, NEWEST, node, incarnation);
         if (err == 0)
-            atomic_store(&in->heard_us[node], 0);
+            atomic_store(cell(in, HEARD_US, node), 0);
     }
     if (err == 0 && is_whole && incarnation > incarnations_whole(in, node))
-        err = note(in, "whole", in->whole, node, incarnation);
+        err = note(in, VOTING, node, incarnation);
     pthread_mutex_unlock(&in->lock);
     return err;
 }
@@ -428,13 +482,13 @@ static void give_up(struct incarnations *in, unsigned node, uint64_t now_us)
     uint64_t newest, heard_us;
 
     pthread_mutex_lock(&in->lock);
-    newest = atomic_load(&in->newest[node]);
-    heard_us = atomic_load(&in->heard_us[node]);
-    if (newest > larger(atomic_load(&in->over[node]), incarnations_whole(in, node))) {
+    newest = atomic_load(cell(in, NEWEST, node));
+    heard_us = atomic_load(cell(in, HEARD_US, node));
+    if (newest > larger(atomic_load(cell(in, OVER, node)), incarnations_whole(in, node))) {
         if (heard_us == 0)
-            atomic_store(&in->heard_us[node], now_us);
+            atomic_store(cell(in, HEARD_US, node), now_us);
         else if (now_us >= heard_us + INCARNATION_SILENT_US && newest < UINT64_MAX)
-            (void)note(in, "over", in->over, node, newest + 1);
+            (void)note(in, OVER, node, newest + 1);
     }
     pthread_mutex_unlock(&in->lock);
 }
@@ -444,8 +498,8 @@ int incarnations_on_hello(struct incarnations *in, unsigned node, uint64_t incar
 {
     int err = incarnations_learn(in, node, incarnation, state == NODE_WHOLE);
 
-    if (err == 0 && incarnation == atomic_load(&in->newest[node]))
-        atomic_store(&in->heard_us[node], now_us);
+    if (err == 0 && incarnation == atomic_load(cell(in, NEWEST, node)))
+        atomic_store(cell(in, HEARD_US, node), now_us);
     if (err == 0 && state == NODE_ANNOUNCING && incarnation == incarnations_highest(in, node))
         err = incarnations_learn(in, node, incarnation, true);
     if (err == 0 && state == NODE_WHOLE && incarnation < incarnations_get(in, node))

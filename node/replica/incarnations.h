@@ -9,15 +9,15 @@
 #define KVFS_NODE_REPLICA_INCARNATIONS_H
 
 #include "common/proto/message.h"
-#include "common/ring/config.h"
+#include "common/ring/layout.h"
 #include "node/store/store.h"
 
 struct incarnations;
 
 struct incarnations_opts {
     struct store *store;
-    const struct config *cfg; /* stored by its node ids; NULL: by ring index */
-    unsigned n_nodes, self;
+    const struct layout *layout;
+    unsigned self;
     uint64_t born_us, seed; /* for a new incarnation: wall clock, and randomness */
     bool distrusted;        /* see replica_opts */
 };
@@ -30,6 +30,8 @@ struct incarnations_opts {
 int incarnations_open(const struct incarnations_opts *opts, struct incarnations **out,
                       struct err *err);
 void incarnations_close(struct incarnations *in);
+/* Makes room for the nodes of a later layout, which is durable and borrowed. 0 or -ENOMEM. */
+int incarnations_follow(struct incarnations *in, const struct layout *l);
 
 /* These three return 0 when nothing is known of the node. Any thread, never block. */
 /* What answers name: the newest, unless that one was given up. */

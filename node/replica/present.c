@@ -68,7 +68,7 @@ void present_damaged_locked(struct replica *r, struct span key)
     struct clock *clock = r->opts.clock;
     int ret;
 
-    if (!ring_is_replica(r->opts.ring, key, r->opts.self))
+    if (!replica_owns(r, key))
         return; /* left from another ring: nobody needs it */
     ret = damage_add(r->damage, key, clock->mono_us(clock));
     if (ret == -ENOSPC)
@@ -205,18 +205,25 @@ int present_put_locked(struct replica *r, struct span key, const struct present 
     return 0;
 }
 
-int present_drop_locked(struct replica *r, struct span key, const struct present *before)
+void present_dropped_locked(struct replica *r, struct span key, const struct present *before,
+                            int err)
 {
-    struct store *s = r->opts.store;
-    int err = s->ops->drop(s, key);
-
     if (err < 0) {
         doubt_locked(r, key, before, BALLOT_NONE);
-        return err;
+        return;
     }
+    if (before->state == PRESENT_DAMAGED_RECORD)
+        leases_collect_later(r->leases); /* it may have named a tree */
     count_locked(r, key, before, &absent);
     damage_remove(r->damage, key);
-    return 0;
+}
+
+int present_drop_locked(struct replica *r, struct span key, const struct present *before)
+{
+    int err = r->opts.store->ops->drop(r->opts.store, key);
+
+    present_dropped_locked(r, key, before, err);
+    return err;
 }
 
 /* The walk has found a damaged record, of which the digests hold nothing. */

@@ -56,6 +56,9 @@ struct present_put {
 int present_put_locked(struct replica *r, struct span key, const struct present *before,
                        const struct present_put *put);
 int present_drop_locked(struct replica *r, struct span key, const struct present *before);
+/* Counts a drop that the caller has made itself, and that ended with err. */
+void present_dropped_locked(struct replica *r, struct span key, const struct present *before,
+                            int err);
 
 /*
  * Counts a key that the walk for the digests has come to. record: as the walk's view of the store

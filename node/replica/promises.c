@@ -109,9 +109,16 @@ void promises_unlock_all(struct promises *p)
         pthread_mutex_unlock(&p->stripes[i]);
 }
 
+/* A promise carries over into later epochs: HTTP dates need the counters of a key to rise. */
+static struct ballot in_current_epoch(const struct promises *p, struct ballot b)
+{
+    b.epoch = p->base.epoch;
+    return b;
+}
+
 struct ballot promises_get(const struct promises *p, unsigned slot)
 {
-    return ballot_max(p->slots[slot], p->base);
+    return ballot_max(in_current_epoch(p, p->slots[slot]), p->base);
 }
 
 static int floor_write_locked(struct promises *p, uint64_t floor)
@@ -164,7 +171,7 @@ int promises_raise(struct promises *p, unsigned slot, struct ballot b)
     assert(b.counter <= BALLOT_COUNTER_MAX);
     err = floor_cover(p, b.counter);
     if (err == 0)
-        p->slots[slot] = ballot_max(p->slots[slot], b);
+        p->slots[slot] = ballot_max(promises_get(p, slot), in_current_epoch(p, b));
     return err;
 }
 
@@ -177,9 +184,14 @@ int promises_raise_all(struct promises *p, uint64_t counter)
     if (counter > atomic_load(&p->floor))
         err = floor_write_locked(p, counter);
     pthread_mutex_unlock(&p->floor_lock);
-    if (err == 0)
-        p->base = ballot_max(p->base, (struct ballot){counter, BALLOT_PROPOSER_MAX, 0});
+    if (err == 0 && counter > p->base.counter)
+        p->base.counter = counter;
     return err;
+}
+
+void promises_enter_epoch(struct promises *p, uint32_t epoch)
+{
+    p->base.epoch = epoch;
 }
 
 uint64_t promises_floor(const struct promises *p)

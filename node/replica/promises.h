@@ -39,6 +39,8 @@ int promises_raise(struct promises *p, unsigned slot, struct ballot b);
 
 /* Raises the promise of every key to this counter, durably. All slots must be locked. */
 int promises_raise_all(struct promises *p, uint64_t counter);
+/* Refuses all ballots of earlier epochs. All slots must be locked, and the layout durable. */
+void promises_enter_epoch(struct promises *p, uint32_t epoch);
 
 /* Returns a counter at or above all that this node has promised or accepted. */
 uint64_t promises_floor(const struct promises *p);

@@ -14,7 +14,9 @@
 #include "common/base/json.h"
 #include "common/proto/keypath.h"
 #include "common/proto/status.h"
+#include "node/replica/epoch.h"
 #include "node/replica/guard.h"
+#include "node/replica/identity.h"
 #include "node/replica/present.h"
 #include "node/replica/scan.h"
 
@@ -22,40 +24,66 @@
 
 /* --- opening ------------------------------------------------------------------------- */
 
-int replica_open(const struct replica_opts *opts, struct replica **out, struct err *err)
+/* The layout is stored last: by then a store that rejoins is durably recovering. */
+static int open_state(struct replica *r, struct err *err)
 {
+    const struct replica_opts *opts = &r->opts;
+    const struct layout *l = replica_layout(r);
     struct incarnations_opts io = {.store = opts->store,
-                                   .cfg = opts->cfg,
-                                   .n_nodes = ring_n_nodes(opts->ring),
+                                   .layout = l,
                                    .self = opts->self,
                                    .born_us = opts->clock->wall_us(opts->clock),
                                    .seed = opts->seed,
                                    .distrusted = opts->distrusted};
+    int ret = format_open(opts, l, &r->format, err);
+
+    if (ret == 0)
+        ret = incarnations_open(&io, &r->incarnations, err);
+    if (ret == 0)
+        ret = promises_open(opts->store, opts->floor_ahead_us, &r->promises, err);
+    if (ret < 0 || l->epoch == 0)
+        return ret;
+    promises_enter_epoch(r->promises, l->epoch);
+    if (opts->changes != NULL)
+        changes_gap(opts->changes, l);
+    ret = format_upgrade(r->format, l->cluster);
+    if (ret == 0)
+        ret = epoch_save(r);
+    return ret < 0 ? err_set(err, ret, "cannot store the layout: %s", strerror(-ret)) : 0;
+}
+
+int replica_open(const struct replica_opts *opts, struct replica **out, struct err *err)
+{
     struct replica *r = calloc(1, sizeof(*r));
     int ret;
 
     if (r == NULL)
         return err_set(err, -ENOMEM, "no memory for the replica");
     r->opts = *opts;
+    r->opts.replaces |= opts->cluster != 0;
+    pthread_mutex_init(&r->install_lock, NULL);
+    pthread_mutex_init(&r->report_lock, NULL);
     if (r->opts.floor_ahead_us == 0)
         r->opts.floor_ahead_us = FLOOR_AHEAD_US;
     ret = damage_new(&r->damage);
-    if (ret == 0)
-        ret = digests_new(opts->ring, opts->self, &r->digests);
+    if (ret == 0 && opts->membership == NULL) {
+        ret = membership_new(opts->layout, &r->own_membership);
+        r->opts.membership = r->own_membership;
+    }
     if (ret == 0)
         ret = replica_blocks_open(r);
     if (ret < 0)
         err_set(err, ret, "no memory for the replica");
     if (ret == 0)
-        ret = format_open(&r->opts, &r->format, err);
+        ret = epoch_load(r, err);
     if (ret == 0)
-        ret = incarnations_open(&io, &r->incarnations, err);
-    if (ret == 0)
-        ret = promises_open(opts->store, r->opts.floor_ahead_us, &r->promises, err);
+        ret = open_state(r, err);
     if (ret < 0) {
         replica_close(r);
         return ret;
     }
+    membership_pin(r->opts.membership, opts->cluster != 0 ? opts->cluster : replica_cluster(r));
+    membership_set_check(r->opts.membership, identity_check, r);
     *out = r;
     return 0;
 }
@@ -64,12 +92,17 @@ void replica_close(struct replica *r)
 {
     if (r == NULL)
         return;
+    if (r->opts.membership != NULL)
+        membership_set_check(r->opts.membership, NULL, NULL);
     promises_close(r->promises);
     incarnations_close(r->incarnations);
     replica_blocks_close(r);
     format_close(r->format);
     digests_free(r->digests);
     damage_free(r->damage);
+    membership_free(r->own_membership);
+    pthread_mutex_destroy(&r->install_lock);
+    pthread_mutex_destroy(&r->report_lock);
     free(r);
 }
 
@@ -93,11 +126,21 @@ int replica_upgrade(struct replica *r, uint64_t cluster)
     return format_upgrade(r->format, cluster);
 }
 
+static bool is_peer(const struct replica *r, const struct layout *l, uint32_t node)
+{
+    return node != r->opts.self && layout_is_member(l, node);
+}
+
 int replica_learn(struct replica *r, unsigned node, const struct answer *hello)
 {
     bool votes = hello->recovering != NODE_RECOVERING, knows_us = false;
-    int err = incarnations_learn(r->incarnations, node, hello->incarnation, votes);
+    int err = replica_install(r);
+    const struct layout *l = replica_layout(r);
 
+    if (err == -EAGAIN)
+        err = 0; /* this answer may bring the cluster id */
+    if (err == 0 && is_peer(r, l, node))
+        err = incarnations_learn(r->incarnations, node, hello->incarnation, votes);
     guard_note_floor(r, hello->floor);
     for (uint32_t i = 0; err == 0 && i < hello->n_known; i++) {
         uint64_t incarnation;
@@ -107,11 +150,12 @@ int replica_learn(struct replica *r, unsigned node, const struct answer *hello)
         answer_known(hello, i, &index, &incarnation);
         is_whole = index & KNOWN_WHOLE;
         index &= ~KNOWN_WHOLE;
-        if (index < ring_n_nodes(r->opts.ring) && index != r->opts.self)
+        if (is_peer(r, l, index))
             err = incarnations_learn(r->incarnations, index, incarnation, is_whole);
         knows_us |= index == r->opts.self && is_whole && incarnation == replica_incarnation(r);
     }
-    if (err == 0 && hello->incarnation >= incarnations_get(r->incarnations, node))
+    if (err == 0 &&
+        (node >= l->n_nodes || hello->incarnation >= incarnations_get(r->incarnations, node)))
         err = format_learn(r->format, node, hello, knows_us);
     return err;
 }
@@ -196,36 +240,45 @@ int replica_found(struct replica *r, const struct founder *others, unsigned n)
 
 /* --- answers ------------------------------------------------------------------------- */
 
+/*
+ * From epoch 1 on, a peer is named even if nothing is known of it, as may be so of a new one: that
+ * tells a client who meant to ask that peer that the address is wrong.
+ */
 static void add_known(uint32_t node, uint64_t incarnation, struct answer *a, struct buf *known)
 {
-    if (incarnation == 0)
+    if (incarnation == 0 && (a->epoch == 0 || (node & KNOWN_WHOLE)))
         return;
     answer_add_known(known, node, incarnation);
     a->n_known++;
 }
 
 /* Adds what is known of the key's other replicas or, without a key, of all other nodes. */
-static void add_all_known(const struct replica *r, struct span key, struct answer *a,
-                          struct buf *known)
+static void add_all_known(const struct replica *r, const struct layout *l, struct span key,
+                          struct answer *a, struct buf *known)
 {
-    const unsigned *nodes = key.len > 0 ? ring_replicas(r->opts.ring, key) : NULL;
-    unsigned n = nodes != NULL ? ring_n_replicas(r->opts.ring) : ring_n_nodes(r->opts.ring);
+    const unsigned *nodes = key.len > 0 ? ring_replicas(l->ring, key) : NULL;
+    const unsigned *next = key.len > 0 && l->next != NULL ? ring_replicas(l->next, key) : NULL;
+    unsigned n = nodes != NULL ? ring_n_replicas(l->ring) : l->n_nodes;
 
     for (unsigned i = 0; i < n; i++) {
         unsigned node = nodes != NULL ? nodes[i] : i;
 
-        if (node != r->opts.self)
+        if (is_peer(r, l, node))
             add_known(node, incarnations_get(r->incarnations, node), a, known);
     }
+    for (unsigned i = 0; next != NULL && i < ring_n_replicas(l->next); i++)
+        if (next[i] != r->opts.self && !ring_is_replica(l->ring, key, next[i]))
+            add_known(next[i], incarnations_get(r->incarnations, next[i]), a, known);
 }
 
 /* The same for an answer to HELLO, which also names the incarnations that are whole. */
-static void add_lives(const struct replica *r, uint32_t asker, struct answer *a, struct buf *known)
+static void add_lives(const struct replica *r, const struct layout *l, uint32_t asker,
+                      struct answer *a, struct buf *known)
 {
     const struct incarnations *in = r->incarnations;
 
-    for (unsigned i = 0; i < ring_n_nodes(r->opts.ring); i++) {
-        if (i == r->opts.self)
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!is_peer(r, l, i))
             continue;
         add_known(i, i == asker ? incarnations_highest(in, i) : incarnations_get(in, i), a, known);
         add_known(i | KNOWN_WHOLE, incarnations_whole(in, i), a, known);
@@ -247,10 +300,11 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
     a->legacy = rq->m.legacy;
     a->undecided = replica_undecided(r);
     a->cluster = replica_cluster(r);
+    a->epoch = rq->layout->epoch;
     if (a->kind == ANS_HELLO)
-        add_lives(r, rq->m.node, a, &known);
-    else if (a->kind != ANS_ERROR)
-        add_all_known(r, about, a, &known);
+        add_lives(r, rq->layout, rq->m.node, a, &known);
+    else if (a->kind != ANS_ERROR && a->epoch == rq->m.epoch)
+        add_all_known(r, rq->layout, about, a, &known);
     a->known = buf_span(&known);
     err = known.err;
     if (err == 0) {
@@ -262,10 +316,20 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
     return err;
 }
 
+/* True if the request reads without a lock, and so may have seen a later epoch's changes. */
+static bool reads_unlocked(const struct message *m)
+{
+    return m->kind == MSG_READ || m->kind == MSG_LIST || m->kind == MSG_KEYS ||
+           m->kind == MSG_DIGEST || m->kind == MSG_HELLO;
+}
+
 int replica_answer(struct replica_request *rq, struct span key, struct answer *a, struct reply *out)
 {
-    int err = encode_answer(rq, key, a, out);
+    int err;
 
+    if (reads_unlocked(&rq->m) && epoch_check(rq) < 0)
+        return rq->err;
+    err = encode_answer(rq, key, a, out);
     return err < 0 ? request_fail(rq, err, "no memory for the answer") : 0;
 }
 
@@ -307,22 +371,37 @@ void replica_note_damage(struct replica *r, int err)
         r->opts.on_store_damage(r->opts.on_damage_arg);
 }
 
+static int answer_layout(struct replica_request *rq, struct reply *out)
+{
+    struct answer a = {.kind = ANS_LAYOUT};
+    struct buf encoded = {0};
+    int err;
+
+    rq->layout = replica_layout(rq->r);
+    layout_encode(&encoded, rq->layout);
+    a.layout = buf_span(&encoded);
+    err = encoded.err < 0 ? encoded.err : encode_answer(rq, (struct span){0}, &a, out);
+    buf_fini(&encoded);
+    return err;
+}
+
 void replica_answer_error(struct replica_request *rq, struct reply *out)
 {
     struct answer a = {
         .kind = ANS_ERROR, .status = status_from_errno(rq->err), .text = span_str(rq->why.msg)};
-    const struct config *cfg = rq->r->opts.cfg;
     struct buf json = {0};
 
-    if (rq->err == -EREMCHG && cfg != NULL)
-        config_owners_json(cfg, rq->m.key, &json);
-    else if (rq->err == -EBADE && rq->m.ring == ring_fingerprint(rq->r->opts.ring))
+    *out = REPLY_NONE;
+    if (rq->err == -ECHRNG && !rq->m.legacy && answer_layout(rq, out) == 0)
+        return;
+    if (rq->err == -EREMCHG && rq->m.key.len > 0)
+        layout_owners_json(rq->layout, rq->m.key, &json);
+    else if (rq->err == -EBADE && rq->m.ring == ring_fingerprint(rq->layout->ring))
         buf_add_span(&json, rq->r->opts.placed_by);
-    else if (rq->err == -EBADE && cfg != NULL)
-        config_ring_json(cfg, &json);
+    else if (rq->err == -EBADE)
+        layout_ring_json(rq->layout, &json);
     if (json.err == 0 && json.len > 0)
         a.text = buf_span(&json);
-    *out = REPLY_NONE;
     out->status = a.status;
     if (encode_answer(rq, (struct span){0}, &a, out) < 0)
         /* Out of memory: send the status alone, which no client takes for an answer. */
@@ -414,7 +493,7 @@ static int hello(struct replica_request *rq, struct reply *out)
 {
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
-    bool of_peer = m->node != MESSAGE_NODE_NONE && m->node != r->opts.self;
+    bool of_peer = is_peer(r, rq->layout, m->node);
     struct answer a = {.kind = ANS_HELLO};
     struct err ailment;
     int err = 0;
@@ -423,7 +502,7 @@ static int hello(struct replica_request *rq, struct reply *out)
         return refuse_legacy_hello(rq, out);
     if ((m->flags & MSG_UPGRADE) && upgrade(rq) < 0)
         return rq->err;
-    if (of_peer && m->node >= ring_n_nodes(r->opts.ring))
+    if (m->node != MESSAGE_NODE_NONE && m->node >= rq->layout->n_nodes)
         return request_fail(rq, -EINVAL, "no node has the index %" PRIu32, m->node);
     if (of_peer)
         err = incarnations_on_hello(r->incarnations, m->node, m->incarnation, m->recovering,
@@ -437,6 +516,7 @@ static int hello(struct replica_request *rq, struct reply *out)
      * now on go out with the name of that life, and all earlier ones are below this floor.
      */
     a.floor = promises_floor(r->promises);
+    a.phase_done = replica_reported(r, m->epoch, &a.progress) && replica_votes(r);
     a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;
     if (!replica_votes(r)) {
         a.recovering = NODE_RECOVERING;
@@ -489,7 +569,7 @@ int replica_peek(struct replica *r, struct span key, struct record_copy *rec, st
 
     if (err == 0 && r->opts.placed_by.len > 0)
         err = -EBADE;
-    if (err == 0 && !ring_is_replica(r->opts.ring, key, r->opts.self))
+    if (err == 0 && !replica_owns(r, key))
         err = -EREMCHG;
     if (err == 0 && !replica_votes(r))
         err = -EAGAIN;

@@ -14,6 +14,7 @@
 #include "common/proto/message.h"
 #include "common/proto/scope.h"
 #include "common/ring/config.h"
+#include "common/ring/membership.h"
 #include "node/replica/changes.h"
 #include "node/replica/digests.h"
 #include "node/replica/incarnations.h"
@@ -22,10 +23,25 @@
 
 struct replica;
 
+enum layout_event {
+    LAYOUT_INSTALLED, /* replica_layout() has changed, and perhaps replica_index_needed() */
+    LAYOUT_PROPOSED,  /* a version of LAYOUT_KEY was stored here; it may have been chosen */
+    LAYOUT_MISSED,    /* a request came from a later epoch than this process knows */
+};
+
+/* How to open the replica again, when its first layout turns out not to be the cluster's. */
+struct rejoin {
+    const struct layout *layout; /* for the new membership; valid during the call */
+    uint32_t self;               /* MESSAGE_NODE_NONE: the node has yet to be added */
+    bool distrusted;
+};
+
 struct replica_opts {
-    const struct ring *ring;  /* borrowed, like every pointer below */
-    unsigned self;            /* index of this node */
-    const struct config *cfg; /* for the addresses in the text of a 421; may be NULL (tests) */
+    struct membership *membership; /* borrowed, like every pointer below */
+    const struct layout *layout;   /* without a membership: the first of one of its own */
+    unsigned self;                 /* this node's number, in the stored layout if there is one */
+    uint64_t cluster;              /* not 0: a new store founds no cluster, and joins only this */
+    bool rejoins;                  /* opened as on_rejoin() asked: ignores the stored layout */
     struct store *store;
     /*
      * The JSON of the ring that the store's data was placed by, if it is not this ring
@@ -62,12 +78,20 @@ struct replica_opts {
      * of damage, and healing single keys will not help. On any thread, without a lock; may be NULL.
      */
     void (*on_store_damage)(void *arg);
-    void *on_damage_arg; /* for both callbacks */
+    /* On any thread, perhaps under a lock; must not block or call back. May be NULL. */
+    void (*on_layout)(void *arg, enum layout_event event);
+    void *on_damage_arg; /* for these three callbacks */
+    /*
+     * The membership was refused a layout, because this node has another number in it or began to
+     * vote without knowing the cluster. Called like on_layout(), each time; may be NULL.
+     */
+    void (*on_rejoin)(void *arg, const struct rejoin *how);
+    void *on_rejoin_arg;
 };
 
 /*
  * Reads incarnation and floor from the store, or creates them. Every key then counts as promised up
- * to the floor.
+ * to the floor. The membership adopts the stored layout, and its newest is installed.
  *
  * A new store has forgotten whatever this node promised and stored before. The replica is then
  * *recovering*, durably: until replica_found() or replica_recovered() it answers 503 to everything
@@ -81,6 +105,36 @@ uint64_t replica_incarnation(const struct replica *r);
 uint64_t replica_cluster(const struct replica *r);
 bool replica_undecided(const struct replica *r);
 int replica_upgrade(struct replica *r, uint64_t cluster);
+
+/* --- layouts ------------------------------------------------------------------------- */
+
+/* Returns the installed layout, in which requests are answered. Never blocks. */
+const struct layout *replica_layout(const struct replica *r);
+/*
+ * Installs the membership's layout, as every request and replica_learn() do. If it is new, this
+ * waits for stores in flight and syncs. 0; -EAGAIN: the store is still in format 1; or its error.
+ */
+int replica_install(struct replica *r);
+/* Sets what HELLO reports while this epoch is installed. Not durable. Never blocks. */
+void replica_report(struct replica *r, uint32_t epoch, bool done,
+                    const struct phase_progress *progress);
+/* Returns `done` and the progress that were reported for this epoch; else false and zeros. */
+bool replica_reported(struct replica *r, uint32_t epoch, struct phase_progress *progress);
+
+/* A pass over the store. It starts as {0}; the caller finishes pos. */
+struct erasure {
+    uint32_t epoch; /* the pass starts again when another one is installed */
+    bool done;      /* no key of other nodes is left in that epoch, durably */
+    struct phase_progress progress;
+    struct buf pos;
+};
+/*
+ * Erases some hundred keys, damaged ones too, that are not this node's in the installed layout.
+ * Blocks on the disk; the last step also compacts it. After an error, call it again.
+ */
+int replica_erase(struct replica *r, struct erasure *e);
+/* Returns when blocks of a key of other nodes were last fetched or held (monotonic); 0: never. */
+uint64_t replica_foreign_use_us(const struct replica *r);
 
 /* --- recovery: blocks on the disk, but only a few times in the life of a store ------- */
 
@@ -143,7 +197,7 @@ int replica_index(struct replica *r, const _Atomic bool *stop);
 bool replica_index_needed(const struct replica *r);
 /*
  * Returns the digests, for the repair engine of the same node; NULL until replica_index() has
- * succeeded once. Valid until replica_close().
+ * succeeded for the installed layout's `ring`. They ignore `next`. Valid until replica_close().
  */
 const struct digests *replica_digests(const struct replica *r);
 
@@ -194,6 +248,7 @@ void replica_abandon_tree(struct replica *r, struct span key, struct block_ref r
  * microseconds to wait before the next call; may be 0. Blocks on the disk.
  */
 uint64_t replica_collect(struct replica *r);
+size_t replica_n_leases(struct replica *r); /* of trees: staged, replaced, erased or held */
 
 /* Counted since replica_open(). */
 struct block_stats {

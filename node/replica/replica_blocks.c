@@ -125,7 +125,7 @@ void replica_report_tree(struct replica *r, struct span key)
 {
     const struct replica_opts *o = &r->opts;
 
-    if (ring_is_replica(o->ring, key, o->self) &&
+    if (replica_owns(r, key) &&
         damage_add(r->damaged_trees, key, o->clock->mono_us(o->clock)) > 0 && o->on_damage != NULL)
         o->on_damage(o->on_damage_arg, key);
 }
@@ -150,6 +150,11 @@ void replica_abandon_tree(struct replica *r, struct span key, struct block_ref r
 }
 
 /* --- metrics ---------------------------------------------------------------------------------- */
+
+size_t replica_n_leases(struct replica *r)
+{
+    return leases_count(r->leases);
+}
 
 const struct block_stats *replica_block_stats(const struct replica *r)
 {

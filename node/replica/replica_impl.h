@@ -4,6 +4,7 @@
 #ifndef KVFS_NODE_REPLICA_REPLICA_IMPL_H
 #define KVFS_NODE_REPLICA_REPLICA_IMPL_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #include "common/base/hash.h"
@@ -17,8 +18,19 @@
 #include "node/replica/replica.h"
 #include "node/replica/retained.h"
 
+struct phase_report {
+    uint32_t epoch;
+    bool done;
+    struct phase_progress progress;
+};
+
 struct replica {
     struct replica_opts opts;
+    struct membership *own_membership;     /* unless the caller gave one */
+    _Atomic(const struct layout *) layout; /* changes under install_lock and all slots */
+    pthread_mutex_t install_lock, report_lock;
+    struct phase_report report;
+    _Atomic uint64_t foreign_use_us;
     struct format *format;
     struct incarnations *incarnations;
     struct promises *promises;
@@ -26,11 +38,12 @@ struct replica {
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;
     /*
-     * digests: kept exact since the first replica_index(). fresh: being counted by a
+     * digests: exact while `indexed`. fresh: being counted by a
      * replica_index() that is running, else NULL. Writes update both under the key's slot;
-     * `indexed` and the pointer `fresh` change under all slots.
+     * `indexed` and both pointers change under install_lock and all slots.
      */
-    struct digests *digests, *fresh;
+    _Atomic(struct digests *) digests;
+    struct digests *fresh;
     _Atomic bool indexed, index_needed;
     _Atomic bool overfull; /* too much damage to remember; see replica_note_damage() */
     _Atomic bool announcing;
@@ -43,6 +56,11 @@ struct replica {
     struct block_stats blocks;
 };
 
+static inline bool replica_owns(const struct replica *r, struct span key)
+{
+    return layout_is_replica(replica_layout(r), key, r->opts.self);
+}
+
 /*
  * A request on its way in. Its head is in memory, and so is the value behind it, unless that is
  * large: then it goes into a file of the store, verified chunk by chunk as it arrives. A block
@@ -51,6 +69,7 @@ struct replica {
 struct replica_request {
     struct replica *r;
     const struct scope *scope; /* NULL: unrestricted */
+    const struct layout *layout; /* in which it is answered */
     uint64_t arrived_us;
     uint64_t total, got; /* bytes announced, bytes fed */
     int err;             /* the first failure, which end() answers; why.msg: for people */

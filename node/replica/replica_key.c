@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "node/replica/epoch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
@@ -113,6 +114,12 @@ static int load_good_locked(struct replica_request *rq, bool want_value, struct 
     return err < 0 ? replica_fail_load(rq, err) : 0;
 }
 
+/* Fails a request whose epoch or time ended while it arrived, or waited for the key's lock. */
+static int check_current_locked(struct replica_request *rq)
+{
+    return epoch_check(rq) < 0 ? rq->err : request_check_late(rq);
+}
+
 /* --- PREPARE ------------------------------------------------------------------------- */
 
 static int prepare_locked(struct replica_request *rq, unsigned slot, struct present *p,
@@ -121,7 +128,7 @@ static int prepare_locked(struct replica_request *rq, unsigned slot, struct pres
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
     struct ballot top;
-    int err = request_check_late(rq);
+    int err = check_current_locked(rq);
 
     if (err == 0)
         err = replica_check_certain(rq);
@@ -171,13 +178,15 @@ int replica_prepare(struct replica_request *rq, struct reply *out)
  * is not below the version of a damaged record either, whatever that was. A damaged value may be
  * stored again under its own version: that changes nothing that was ever said.
  *
- * Promises of a recovering node do not count: it restores what the others have settled, unless what
- * it has is newer.
+ * A RESTORE brings a chosen record, which every later write builds on anyway. So it ignores the
+ * promise, unless that is all that a voting node knows of an unreadable record's version.
  */
 static int judge_accept_locked(struct replica *r, unsigned slot, const struct message *m,
                                const struct present *p, struct ballot *top)
 {
-    bool restore = (m->flags & MSG_RESTORE) && replica_recovering(r);
+    bool restore =
+        (m->flags & MSG_RESTORE) &&
+        (replica_recovering(r) || (replica_cluster(r) != 0 && p->state != PRESENT_DAMAGED_RECORD));
     struct ballot b = m->record.version;
 
     if (ballot_cmp(b, p->rec.version) == 0)
@@ -225,6 +234,8 @@ static int put_locked(struct replica *r, const struct message *m, const struct p
 
     if (r->opts.changes != NULL)
         changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
+    if (span_eq(m->key, LAYOUT_KEY))
+        epoch_notify(r, LAYOUT_PROPOSED);
     return err;
 }
 
@@ -262,7 +273,7 @@ static int accept_locked(struct replica_request *rq, unsigned slot, struct span 
     const struct message *m = &rq->m;
     struct present p = PRESENT_NONE;
     struct ballot top;
-    int err = request_check_late(rq), verdict;
+    int err = check_current_locked(rq), verdict;
 
     if (err < 0)
         return err;
@@ -392,7 +403,7 @@ static int drop_locked(struct replica_request *rq, unsigned slot, struct answer 
     struct ballot b = rq->m.ballot;
     struct present p = PRESENT_NONE;
     bool here;
-    int err = request_check_late(rq);
+    int err = check_current_locked(rq);
 
     if (err == 0)
         err = replica_check_certain(rq);
@@ -406,7 +417,8 @@ static int drop_locked(struct replica_request *rq, unsigned slot, struct answer 
         a->ballot = ballot_max(promises_get(r->promises, slot), p.rec.version);
         goto out;
     }
-    err = promises_raise(r->promises, slot, (struct ballot){b.counter, BALLOT_PROPOSER_MAX, 0});
+    b.proposer = BALLOT_PROPOSER_MAX;
+    err = promises_raise(r->promises, slot, b);
     if (err == 0 && here)
         err = present_drop_locked(r, rq->m.key, &p);
     if (err < 0)

@@ -19,7 +19,7 @@
 
 static int check_peer(struct replica_request *rq)
 {
-    if (rq->m.node >= ring_n_nodes(rq->r->opts.ring))
+    if (rq->m.node >= rq->layout->n_nodes)
         return request_fail(rq, -EINVAL, "no node has the index %u", rq->m.node);
     return 0;
 }
@@ -107,10 +107,11 @@ static int index_begin(struct replica *r, struct store_iter **out)
 {
     struct store *s = r->opts.store;
     struct digests *fresh;
-    int err = digests_new(r->opts.ring, r->opts.self, &fresh);
+    int err = digests_new(replica_layout(r)->ring, r->opts.self, &fresh);
 
     if (err < 0)
         return err;
+    pthread_mutex_lock(&r->install_lock);
     promises_lock_all(r->promises);
     err = s->ops->iter_new(s, out);
     if (err == 0) {
@@ -119,28 +120,36 @@ static int index_begin(struct replica *r, struct store_iter **out)
         r->fresh = fresh;
     }
     promises_unlock_all(r->promises);
+    pthread_mutex_unlock(&r->install_lock);
     if (err < 0)
         digests_free(fresh);
     return err;
 }
 
-static void index_end(struct replica *r, bool done)
+/* Returns false if the count is void: incomplete, or of a ring that was replaced meanwhile. */
+static bool index_end(struct replica *r, bool done)
 {
     struct digests *fresh = r->fresh;
 
+    pthread_mutex_lock(&r->install_lock);
     promises_lock_all(r->promises);
     r->fresh = NULL;
+    done = done && digests_ring(fresh) == replica_layout(r)->ring;
     if (done) {
-        digests_copy(r->digests, fresh);
+        r->digests = digests_replace(r->digests, fresh);
+        fresh = NULL;
         atomic_store(&r->indexed, true);
     } else {
         atomic_store(&r->index_needed, true);
     }
     promises_unlock_all(r->promises);
+    pthread_mutex_unlock(&r->install_lock);
     digests_free(fresh);
+    return done;
 }
 
-int replica_index(struct replica *r, const _Atomic bool *stop)
+/* -ECHRNG: the ring changed during the walk. */
+static int index_once(struct replica *r, const _Atomic bool *stop)
 {
     struct store *s = r->opts.store;
     struct store_iter *it;
@@ -162,7 +171,15 @@ int replica_index(struct replica *r, const _Atomic bool *stop)
         replica_note_damage(r, err);
     }
     s->ops->iter_free(it);
-    index_end(r, err == 0);
+    return index_end(r, err == 0) || err < 0 ? err : -ECHRNG;
+}
+
+int replica_index(struct replica *r, const _Atomic bool *stop)
+{
+    int err = -ECHRNG;
+
+    while (err == -ECHRNG)
+        err = index_once(r, stop);
     return err;
 }
 
@@ -265,8 +282,10 @@ static int scrub_seek(struct store *s, struct store_iter *it, struct span pos, u
 static bool is_old_tombstone(const struct replica *r, struct span key, const struct record *rec,
                              uint64_t old_counter)
 {
+    const struct layout *l = replica_layout(r);
+
     return (rec->flags & RECORD_TOMBSTONE) && rec->version.counter < old_counter &&
-           ring_replicas(r->opts.ring, key)[0] == r->opts.self;
+           l->phase == LAYOUT_STABLE && ring_replicas(l->ring, key)[0] == r->opts.self;
 }
 
 int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
@@ -317,7 +336,7 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
         struct span key = s->ops->iter_key(it), record = s->ops->iter_record(it);
         bool is_tree;
 
-        err = record_decode(record, key, &rec);
+        err = scan_is_left_over(r, key) ? -EREMCHG : record_decode(record, key, &rec);
         if (err == 0 && is_old_tombstone(r, key, &rec, old_counter))
             on_tombstone(arg, key, rec.version);
         is_tree = err == 0 && record_is_tree(&rec);
@@ -327,8 +346,8 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
             err = scrub_tree(r, key, &rec, bytes, &offset, &res);
         else
             offset = 0;
-        if (err == -EPROTO)
-            err = 0; /* from a newer program, which alone can judge it */
+        if (err == -EPROTO || err == -EREMCHG)
+            err = 0; /* from a newer program, which alone can judge it, or about to be erased */
         res.n_keys += offset == 0;
         res.n_bytes += key.len + record.len;
         buf_clear(pos);

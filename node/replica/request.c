@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/replica/epoch.h"
 #include "node/replica/guard.h"
 
 /* Bytes to read before the length of the head is known; any surplus belongs to the value. */
@@ -58,6 +59,8 @@ static int check_ballot(struct replica_request *rq, struct ballot b)
     if (b.counter > BALLOT_COUNTER_MAX || b.proposer == BALLOT_PROPOSER_MAX)
         return request_fail(rq, -EINVAL, "no client has the ballot %" PRIu64 "/%" PRIu64, b.counter,
                             b.proposer);
+    if (b.epoch > rq->m.epoch)
+        return request_fail(rq, -EINVAL, "the ballot is of a later epoch than its request");
     return 0;
 }
 
@@ -103,31 +106,39 @@ static bool is_for_recovering(const struct replica_request *rq)
            (m->kind == MSG_KEYS && m->node == rq->r->opts.self);
 }
 
+static int check_owner(struct replica_request *rq)
+{
+    struct replica *r = rq->r;
+
+    if (layout_is_replica(rq->layout, rq->m.key, r->opts.self))
+        return 0;
+    if (!epoch_exempts(rq))
+        return request_fail(rq, -EREMCHG, "this node is no replica of the key");
+    atomic_store(&r->foreign_use_us, rq->arrived_us);
+    return 0;
+}
+
+uint64_t replica_foreign_use_us(const struct replica *r)
+{
+    return atomic_load(&r->foreign_use_us);
+}
+
 /* Checks everything that can be told from the head alone. */
 static int check_head(struct replica_request *rq)
 {
-    const struct replica_opts *opts = &rq->r->opts;
     const struct message *m = &rq->m;
     bool of_key = m->kind == MSG_PREPARE || m->kind == MSG_ACCEPT || m->kind == MSG_READ ||
                   m->kind == MSG_DROP || is_block_request(m);
     uint64_t value_len = rq->total - rq->head_len;
 
-    if (guard_check_head(rq) < 0)
-        return rq->err;
-    if (m->ring != ring_fingerprint(opts->ring))
-        return request_fail(
-            rq, -EBADE, "another ring: the request's is %016" PRIx64 ", this node's %016" PRIx64,
-            m->ring, ring_fingerprint(opts->ring));
-    if (opts->placed_by.len > 0)
-        return request_fail(rq, -EBADE, "this node's data was placed by another ring");
-    rq->err = format_admit(rq->r->format, m, &rq->why);
-    if (rq->err < 0)
-        return rq->err;
-    if (request_check_late(rq) < 0)
+    if (guard_check_head(rq) < 0 || epoch_admit(rq) < 0 || request_check_late(rq) < 0)
         return rq->err;
     /* A peek asks every node what is below the key, even one that is no replica of it. */
-    if (of_key && !(m->flags & MSG_PEEK) && !ring_is_replica(opts->ring, m->key, opts->self))
-        return request_fail(rq, -EREMCHG, "this node is no replica of the key");
+    if (of_key && !(m->flags & MSG_PEEK) && check_owner(rq) < 0)
+        return rq->err;
+    /* Until then, a former or future replica may hold the deleted value. */
+    if (m->kind == MSG_DROP && rq->layout->phase != LAYOUT_STABLE)
+        return request_fail(rq, -EINVAL, "tombstones stay until the ring change is complete");
     if (replica_superseded(rq->r) && m->kind != MSG_HELLO)
         return request_fail(rq, -EAGAIN, "superseded: there is a newer store of this node");
     if (replica_recovering(rq->r) && !is_for_recovering(rq))
@@ -266,6 +277,7 @@ int replica_begin(struct replica *r, uint64_t total, struct replica_request **ou
     if (rq == NULL)
         return -ENOMEM;
     rq->r = r;
+    rq->layout = replica_layout(r);
     rq->reply = REPLY_NONE;
     rq->total = total;
     rq->arrived_us = r->opts.clock->mono_us(r->opts.clock);
@@ -328,7 +340,7 @@ static int finish_value(struct replica_request *rq)
     if (rq->value_got > 0 && record_verify(&rq->m.record, 0, request_body(rq)) < 0)
         return request_fail(rq, -EINVAL,
                             "the value was damaged on its way: it does not match its checksum");
-    return 0;
+    return guard_check_layout(rq);
 }
 
 /* Prepares the answer, except for the first chunk of a file. */

@@ -4,7 +4,6 @@
  */
 #include "node/replica/scan.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <string.h>
 
@@ -55,6 +54,11 @@ static int seek_past_group(struct store *s, struct store_iter *it, struct span g
         s->ops->iter_seek(it, buf_span(&next));
     buf_fini(&next);
     return err;
+}
+
+bool scan_is_left_over(const struct replica *r, struct span key)
+{
+    return replica_layout(r)->epoch > 0 && !replica_owns(r, key);
 }
 
 int scan_seek_above(struct store *s, struct store_iter *it, struct span key)
@@ -152,6 +156,10 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
         struct entry here;
         bool live;
 
+        if (err == 0 && scan_is_left_over(r, s->ops->iter_key(it))) {
+            s->ops->iter_next(it);
+            continue;
+        }
         entry_here(r, it, true, &here);
         live = here.flags == 0 || here.flags == ENTRY_INTENT;
         if (err == 0 && (!any || live || (here.flags == ENTRY_DAMAGED && !damaged)))
@@ -182,9 +190,8 @@ static int list_group(struct replica_request *rq, struct store_iter *it, struct 
     err = name.err;
     if (err == 0)
         err = walk_group(rq, it, buf_span(&name), &own, &e);
-    if (err < 0)
+    if (err <= 0) /* 0: a new layout has taken the key away, and epoch_check() will fail */
         goto out;
-    assert(err == 1);
     e.prefix_len = (uint32_t)name.len;
     entry_encode(entries, &e);
     err = seek_past_group(rq->r->opts.store, it, buf_span(&name));
@@ -214,7 +221,7 @@ int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entri
 {
     const struct message *m = &rq->m;
     struct store *s = rq->r->opts.store;
-    uint32_t limit = m->limit == 0 ? LIST_LIMIT_DEFAULT : m->limit, n = 0;
+    uint32_t limit = m->limit == 0 ? LIST_LIMIT_DEFAULT : m->limit, n = 0, n_skipped = 0;
     struct store_iter *it;
     bool full = false;
     int err = s->ops->iter_new(s, &it);
@@ -226,6 +233,11 @@ int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entri
     err = seek_start(s, it, m);
     while (err == 0 && !full && s->ops->iter_valid(it) &&
            span_has_prefix(s->ops->iter_key(it), m->key)) {
+        if (scan_is_left_over(rq->r, s->ops->iter_key(it))) {
+            err = ++n_skipped % GROUP_STEP == 0 ? request_check_late(rq) : 0;
+            s->ops->iter_next(it);
+            continue;
+        }
         if (n == limit || entries->len >= PAGE_LEN_MAX) {
             full = true;
             break;
@@ -253,8 +265,7 @@ static bool is_wanted(const struct replica *r, const struct message *m, struct s
 
     if (m->buckets.len > 0 && !(m->buckets.data[bucket / 8] >> bucket % 8 & 1))
         return false;
-    return ring_is_replica(r->opts.ring, key, m->node) &&
-           ring_is_replica(r->opts.ring, key, r->opts.self);
+    return layout_is_replica(replica_layout(r), key, m->node) && replica_owns(r, key);
 }
 
 /* Adds the key under the iterator if it is wanted, and moves on. */

@@ -9,6 +9,8 @@
 
 struct replica_request;
 
+/* True for a key that was this node's only in an earlier layout. All walks skip those. */
+bool scan_is_left_over(const struct replica *r, struct span key);
 /* Seeks to the first key above `key` (empty: to the first of all). 0 or -ENOMEM. */
 int scan_seek_above(struct store *s, struct store_iter *it, struct span key);
 

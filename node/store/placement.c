@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define STATE "ring"
+#define STATE_LAYOUT "layout" /* u32 this node's number, then the encoded layout */
 
 static int take(struct store *s, const struct config *cfg)
 {
@@ -55,4 +56,39 @@ int placement_check(struct store *s, const struct config *cfg, struct buf *forei
 out:
     buf_fini(&text);
     return ret < 0 ? err_set(err, ret, "the ring of its data: %s", strerror(-ret)) : 0;
+}
+
+int placement_load(struct store *s, struct membership *m, unsigned *self)
+{
+    struct buf state = {0};
+    int err = s->ops->state_get(s, STATE_LAYOUT, &state);
+    struct cursor c = cursor_of(buf_span(&state));
+    uint32_t number = cursor_u32(&c);
+    struct span encoded = cursor_bytes(&c, cursor_left(&c));
+    struct layout *l = NULL;
+
+    if (err == 0)
+        err = layout_decode(encoded, &l, NULL);
+    if (err == 0 && number >= l->n_nodes)
+        err = -EBADMSG;
+    if (err == 0) {
+        *self = number;
+        membership_pin(m, l->cluster);
+        err = membership_adopt(m, encoded);
+    }
+    layout_free(l);
+    buf_fini(&state);
+    return err == -ENOENT || err > 0 ? 0 : err;
+}
+
+int placement_save(struct store *s, unsigned self, const struct layout *l)
+{
+    struct buf state = {0};
+    int err;
+
+    buf_u32(&state, self);
+    layout_encode(&state, l);
+    err = state.err != 0 ? state.err : s->ops->state_put(s, STATE_LAYOUT, buf_span(&state));
+    buf_fini(&state);
+    return err;
 }

@@ -9,6 +9,7 @@
 #define KVFS_NODE_STORE_PLACEMENT_H
 
 #include "common/ring/config.h"
+#include "common/ring/membership.h"
 #include "node/store/store.h"
 
 /*
@@ -19,5 +20,13 @@
  */
 int placement_check(struct store *s, const struct config *cfg, struct buf *foreign,
                     struct err *err);
+
+/*
+ * From epoch 1 on the store has a layout, with this node's number in it, and cfg's ring no longer
+ * matters. placement_load() has m adopt it; without one it changes nothing. Both block on
+ * the disk. Errors as above.
+ */
+int placement_load(struct store *s, struct membership *m, unsigned *self);
+int placement_save(struct store *s, unsigned self, const struct layout *l); /* syncs */
 
 #endif

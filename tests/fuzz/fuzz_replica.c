@@ -58,8 +58,7 @@ static const char cluster[] =
 
 static void world_open(struct world *w)
 {
-    struct replica_opts opts = {.ring = w->cfg->ring,
-                                .cfg = w->cfg,
+    struct replica_opts opts = {.layout = w->cfg->layout,
                                 .store = w->store,
                                 .clock = &w->clock,
                                 .seed = 1,
@@ -194,7 +193,7 @@ static bool same_value(const struct model *k, const struct message *m)
 
 static bool is_restore(const struct world *w, const struct message *m)
 {
-    return w->recovering && (m->flags & MSG_RESTORE);
+    return (w->recovering || w->upgraded) && (m->flags & MSG_RESTORE);
 }
 
 static bool accept_is_wrong(const struct world *w, const struct model *k, const struct message *m,

@@ -355,7 +355,7 @@ static const char cluster[] =
 static void open_node(struct net *n, unsigned node)
 {
     struct replica_opts opts = {
-        .ring = n->cfg->ring, .self = node, .cfg = n->cfg, .clock = &n->clock, .seed = node};
+        .layout = n->cfg->layout, .self = node, .clock = &n->clock, .seed = node};
     struct err err = {""};
 
     opts.collect_batch = 2;

@@ -87,8 +87,7 @@ void live_node_open_new(struct live *w, unsigned i, unsigned replication_factor)
     struct err err;
 
     n->cfg = make_config(w, replication_factor);
-    opts.ring = n->cfg->ring;
-    opts.cfg = n->cfg;
+    opts.layout = n->cfg->layout;
     assert_int_equal(store_memory_open(&n->store), 0);
     opts.store = n->store;
     assert_int_equal(replica_open(&opts, &n->replica, &err), 0);

@@ -38,9 +38,8 @@ static void note_store_damage(void *arg)
 
 void rig_open_replica(struct rig *f)
 {
-    struct replica_opts opts = {.ring = f->cfg->ring,
+    struct replica_opts opts = {.layout = f->cfg->layout,
                                 .self = 0,
-                                .cfg = f->cfg,
                                 .store = f->store,
                                 .clock = &f->clock,
                                 .seed = 7,

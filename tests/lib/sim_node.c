@@ -305,7 +305,6 @@ void sim_node_start(struct sim_node *n)
 {
     enum sim_format format = n->sim->opts.format;
     struct replica_opts opts = {
-        .ring = n->sim->ring,
         .self = n->index,
         .clock = &n->clock.clock,
         .distrusted = n->power_lost,
@@ -326,6 +325,7 @@ void sim_node_start(struct sim_node *n)
     if ((n->n_starts++ > 0 && n->sim->opts.lies.forget_floor) || n->forgets_once)
         sim_disk_forget_floor(n->disk);
     n->forgets_once = false;
+    opts.membership = n->view.membership;
     opts.store = sim_disk_open(n->disk);
     opts.seed = rng_next(&n->sim->rng);
     n->power_lost = false;

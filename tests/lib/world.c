@@ -172,7 +172,7 @@ void world_open(struct world *w, unsigned n_nodes, unsigned format)
     assert_int_equal(membership_new(w->layout, &w->membership), 0);
     assert_int_equal(health_new(w->membership, &w->health), 0);
     for (unsigned i = 0; i < n_nodes; i++) {
-        struct replica_opts ro = {.ring = w->ring, .self = i, .clock = &w->clock, .seed = i};
+        struct replica_opts ro = {.layout = w->layout, .self = i, .clock = &w->clock, .seed = i};
         struct world_node *node = &w->nodes[i];
 
         node->delay_us = 100;

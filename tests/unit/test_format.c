@@ -7,6 +7,8 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/layouts.h"
+
 static void only_an_expected_id_is_taken_from_a_request(void **state)
 {
     const char *const ids[] = {"a", "b", "c"};
@@ -16,14 +18,13 @@ static void only_an_expected_id_is_taken_from_a_request(void **state)
     const struct message foreign = {.kind = MSG_HELLO, .cluster = 8};
     struct replica_opts opts = {.self = 1, .format = 1};
     struct format *f;
-    struct ring *ring;
+    struct layout *layout = test_layout(ids, 3, 1, RING_FNV1A_MIX, 3);
     struct err why;
 
     (void)state;
-    assert_int_equal(ring_new(ids, 3, 1, RING_FNV1A_MIX, 3, &ring), 0);
-    opts.ring = ring;
+    assert_int_equal(membership_new(layout, &opts.membership), 0);
     assert_int_equal(store_memory_open(&opts.store), 0);
-    assert_int_equal(format_open(&opts, &f, &why), 0);
+    assert_int_equal(format_open(&opts, layout, &f, &why), 0);
     assert_int_equal(format_admit(f, &stage, &why), -EAGAIN);
     assert_int_equal(format_admit(f, &accept, &why), -EAGAIN);
 
@@ -33,12 +34,13 @@ static void only_an_expected_id_is_taken_from_a_request(void **state)
     assert_int_equal(format_admit(f, &foreign, &why), -EMEDIUMTYPE);
 
     format_close(f);
-    assert_int_equal(format_open(&opts, &f, &why), 0);
+    assert_int_equal(format_open(&opts, layout, &f, &why), 0);
     assert_int_equal(format_cluster(f), 7);
     assert_int_equal(format_admit(f, &legacy, &why), -EOPNOTSUPP);
     format_close(f);
     opts.store->ops->close(opts.store);
-    ring_free(ring);
+    membership_free(opts.membership);
+    layout_free(layout);
 }
 
 int main(void)

@@ -143,8 +143,7 @@ static void a_store_from_before_there_was_recovery_is_whole(void **state)
 static int open_interrupted(struct rig *f, unsigned n)
 {
     struct store_ops bad_ops = *plain_ops;
-    struct replica_opts opts = {.ring = f->cfg->ring,
-                                .cfg = f->cfg,
+    struct replica_opts opts = {.layout = f->cfg->layout,
                                 .store = f->store,
                                 .clock = &f->clock,
                                 .distrusted = f->distrusted};

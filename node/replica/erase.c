@@ -1,0 +1,140 @@
+/*
+ * erase.c - erases the keys that are no longer this node's.
+ *
+ * No request can change such a key while the layout stays installed. So a step holds install_lock
+ * instead of the keys' locks, and no request waits for its sync.
+ */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "node/replica/epoch.h"
+#include "node/replica/present.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/scan.h"
+
+#define WALK_MAX 8192U /* keys that one step looks at */
+
+struct step {
+    unsigned n;
+    bool at_end;
+    struct buf names, last;
+    struct span keys[STORE_DROP_MAX]; /* in names */
+    struct present before[STORE_DROP_MAX];
+    struct block_ref roots[STORE_DROP_MAX];
+};
+
+static int find_keys(struct replica *r, struct span after, struct step *st)
+{
+    struct store *s = r->opts.store;
+    struct store_iter *it;
+    int err = s->ops->iter_new(s, &it);
+
+    if (err < 0)
+        return err;
+    err = scan_seek_above(s, it, after);
+    for (unsigned i = 0;
+         err == 0 && i < WALK_MAX && st->n < STORE_DROP_MAX && s->ops->iter_valid(it); i++) {
+        struct span key = s->ops->iter_key(it);
+
+        if (!replica_owns(r, key)) {
+            buf_bytes16(&st->names, key);
+            st->n++;
+        }
+        buf_clear(&st->last);
+        buf_add_span(&st->last, key);
+        err = st->names.err < 0 ? st->names.err : st->last.err;
+        s->ops->iter_next(it);
+    }
+    st->at_end = !s->ops->iter_valid(it);
+    if (err == 0)
+        err = s->ops->iter_err(it);
+    s->ops->iter_free(it);
+    return err;
+}
+
+static int load_keys(struct replica *r, struct step *st)
+{
+    struct cursor names = cursor_of(buf_span(&st->names));
+    int err = 0;
+
+    for (unsigned i = 0; err == 0 && i < st->n; i++) {
+        st->keys[i] = cursor_bytes16(&names);
+        err = present_load(r, st->keys[i], false, &st->before[i]);
+        st->roots[i] = st->before[i].rec.root;
+    }
+    return err;
+}
+
+/* An erased tree gets a lease like a replaced one, for those who still read it. */
+static int drop_keys(struct replica *r, struct step *st, struct phase_progress *progress)
+{
+    struct pin pin;
+    int err;
+
+    leases_pin(r->leases, &pin, span_of(st->roots, st->n * sizeof(st->roots[0])));
+    err = store_drop_many(r->opts.store, st->keys, st->n);
+    for (unsigned i = 0; i < st->n; i++) {
+        unsigned slot = promises_lock(r->promises, st->keys[i]);
+
+        present_dropped_locked(r, st->keys[i], &st->before[i], err);
+        promises_unlock(r->promises, slot);
+        replica_tree_repaired(r, st->keys[i]);
+        if (!block_is_hole(st->roots[i]))
+            leases_retire(r->leases, st->roots[i]);
+        if (err == 0) {
+            progress->keys_found = ++progress->keys_done;
+            progress->bytes_found = progress->bytes_done += st->before[i].rec.size;
+        }
+    }
+    leases_unpin(r->leases, &pin);
+    return err;
+}
+
+static int step_locked(struct replica *r, struct erasure *e, struct step *st)
+{
+    int err = replica_settle_doubts(r); /* or a failed put could appear behind the walk */
+
+    if (err == 0)
+        err = find_keys(r, buf_span(&e->pos), st);
+    if (err == 0)
+        err = load_keys(r, st);
+    if (err == 0 && st->n > 0)
+        err = drop_keys(r, st, &e->progress);
+    if (err == 0 && st->at_end)
+        err = epoch_save(r); /* syncs whatever the fsync mode */
+    if (err < 0)
+        return err;
+    buf_fini(&e->pos);
+    e->pos = st->last;
+    st->last = (struct buf){0};
+    e->done = st->at_end;
+    return 0;
+}
+
+int replica_erase(struct replica *r, struct erasure *e)
+{
+    struct store *s = r->opts.store;
+    struct step *st = calloc(1, sizeof(*st));
+    int err = 0;
+
+    if (st == NULL)
+        return -ENOMEM;
+    pthread_mutex_lock(&r->install_lock);
+    if (e->epoch != replica_layout(r)->epoch) {
+        buf_fini(&e->pos);
+        *e = (struct erasure){.epoch = replica_layout(r)->epoch};
+    }
+    e->done |= e->epoch == 0; /* that ring is only the file's, which may be wrong */
+    if (!e->done)
+        err = step_locked(r, e, st);
+    pthread_mutex_unlock(&r->install_lock);
+    replica_note_damage(r, err);
+    if (err == 0 && st->at_end && e->progress.keys_done > 0 && s->ops->compact != NULL)
+        s->ops->compact(s);
+    for (unsigned i = 0; i < st->n; i++)
+        present_fini(&st->before[i]);
+    buf_fini(&st->names);
+    buf_fini(&st->last);
+    free(st);
+    return err;
+}
