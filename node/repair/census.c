@@ -7,15 +7,18 @@
 
 #include "common/transport/transport.h"
 
-int census_init(struct census *c, const struct ring *ring, unsigned self)
+int census_set_layout(struct census *c, const struct layout *l, unsigned self)
 {
-    struct citizen *citizens = calloc(ring_n_nodes(ring), sizeof(*citizens));
+    struct citizen *citizens = calloc(l->n_nodes, sizeof(*citizens));
 
     if (citizens == NULL)
         return -ENOMEM;
-    for (unsigned i = 0; i < ring_n_nodes(ring); i++)
-        citizens[i].shares = i != self && ring_shares(ring, self, i);
-    *c = (struct census){.ring = ring, .self = self, .citizens = citizens};
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        citizens[i].shares = i != self && layout_shares(l, self, i);
+    free(c->citizens);
+    c->citizens = citizens;
+    c->layout = l;
+    c->self = self;
     return 0;
 }
 
@@ -30,7 +33,7 @@ void census_fini(struct census *c)
 void census_begin(struct census *c, bool announcing)
 {
     c->announcing = announcing;
-    for (unsigned i = 0; i < ring_n_nodes(c->ring); i++)
+    for (unsigned i = 0; i < c->layout->n_nodes; i++)
         c->citizens[i].heard = false;
 }
 
@@ -47,18 +50,19 @@ uint64_t census_known_as(const struct census *c, const struct answer *a, uint32_
     return 0;
 }
 
-bool census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own)
+void census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own)
 {
     struct citizen *z = &c->citizens[node];
 
     z->asked = true;
     z->err = 0;
-    z->heard = census_known_as(c, a, 0) == own &&
+    z->heard = a->epoch == c->layout->epoch && census_known_as(c, a, 0) == own &&
                (!c->announcing || census_known_as(c, a, KNOWN_WHOLE) == own);
     z->state = a->recovering;
     z->incarnation = a->incarnation;
     z->n_keys = a->n_keys;
-    return z->heard;
+    if (z->heard && a->floor > c->floor)
+        c->floor = a->floor;
 }
 
 void census_failed(struct census *c, unsigned node, int err)
@@ -93,32 +97,52 @@ static bool set_has(const unsigned *nodes, unsigned n, unsigned node)
     return false;
 }
 
-struct verdict census_verdict(const struct census *c)
+/*
+ * Returns how many others of a replica set must know this incarnation. Sets without this node count
+ * too: its lost store may have voted for their keys in a layout that it has forgotten.
+ */
+static unsigned peers_needed(const struct census *c, const struct ring *ring, const unsigned *set)
 {
-    unsigned n = ring_n_replicas(c->ring), majority = ring_majority(c->ring);
-    unsigned needed = majority < n - 1 ? majority : n - 1;
-    struct verdict v = {true, true};
+    unsigned n = ring_n_replicas(ring), majority = ring_majority(ring);
 
-    for (uint32_t s = 0; s < ring_n_sets(c->ring); s++) {
-        const unsigned *nodes = ring_set(c->ring, s);
+    if (set_has(set, n, c->self))
+        return majority < n - 1 ? majority : n - 1;
+    if (c->layout->next != NULL || !ring_has(ring, c->self))
+        return majority;
+    /*
+     * Its own sets order its incarnations, so one member of each quorum will do. Sole replicas
+     * survive no lost store anyway, and must not wait for each other.
+     */
+    return n == 1 ? 0 : n - majority + 1;
+}
+
+static bool is_enough(const struct census *c, const struct ring *ring)
+{
+    for (uint32_t s = 0; ring != NULL && s < ring_n_sets(ring); s++) {
+        const unsigned *nodes = ring_set(ring, s);
         unsigned n_whole = 0;
 
-        if (!set_has(nodes, n, c->self))
-            continue;
-        for (unsigned i = 0; i < n; i++) {
-            if (nodes[i] == c->self)
-                continue;
-            n_whole += census_is_whole(c, nodes[i]);
-            v.all_blank &= is_blank(&c->citizens[nodes[i]]);
-        }
-        v.enough &= n_whole >= needed;
+        for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+            n_whole += nodes[i] != c->self && census_is_whole(c, nodes[i]);
+        if (n_whole < ring_majority(ring) && n_whole < peers_needed(c, ring, nodes))
+            return false;
     }
+    return true;
+}
+
+struct verdict census_verdict(const struct census *c)
+{
+    const struct layout *l = c->layout;
+    struct verdict v = {l->epoch == 0, is_enough(c, l->ring) && is_enough(c, l->next)};
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        v.all_blank &= !c->citizens[i].shares || is_blank(&c->citizens[i]);
     return v;
 }
 
 bool census_all_heard(const struct census *c)
 {
-    for (unsigned i = 0; i < ring_n_nodes(c->ring); i++) {
+    for (unsigned i = 0; i < c->layout->n_nodes; i++) {
         const struct citizen *z = &c->citizens[i];
 
         if (z->shares && (z->err != 0 || !z->heard))
@@ -129,10 +153,10 @@ bool census_all_heard(const struct census *c)
 
 unsigned census_count_whole(const struct census *c, struct span key, unsigned *first)
 {
-    const unsigned *replicas = ring_replicas(c->ring, key);
+    const unsigned *replicas = ring_replicas(c->layout->ring, key);
     unsigned n = 0;
 
-    for (unsigned i = 0; i < ring_n_replicas(c->ring); i++) {
+    for (unsigned i = 0; i < ring_n_replicas(c->layout->ring); i++) {
         if (replicas[i] == c->self || !census_is_whole(c, replicas[i]))
             continue;
         if (n++ == 0)

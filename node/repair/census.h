@@ -17,13 +17,15 @@ struct citizen {
 
 /* citizens: by node index; the entry of this node itself (self) has no meaning. */
 struct census {
-    const struct ring *ring; /* borrowed */
+    const struct layout *layout; /* borrowed; only answers of its epoch count */
     unsigned self;
     struct citizen *citizens;
     bool announcing; /* the others are asked to store that this life will vote */
+    uint64_t floor;  /* the highest that others reported */
 };
 
-int census_init(struct census *c, const struct ring *ring, unsigned self);
+/* Begins a census that is {0}, or moves it to a new layout, in which all are asked anew. */
+int census_set_layout(struct census *c, const struct layout *l, unsigned self);
 void census_fini(struct census *c); /* {0} is allowed */
 
 /* Asks all anew: they must learn of this life, or (announcing) that it is about to vote. */
@@ -33,21 +35,21 @@ void census_begin(struct census *c, bool announcing);
  * highest that is whole (KNOWN_WHOLE). 0: none.
  */
 uint64_t census_known_as(const struct census *c, const struct answer *a, uint32_t flag);
-/* Takes an answer to HELLO. own: this node's present incarnation. Returns citizen.heard. */
-bool census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own);
+/* Takes an answer to HELLO. own: this node's present incarnation. */
+void census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own);
 void census_failed(struct census *c, unsigned node, int err); /* no answer to HELLO */
 
 /* True if the node votes, and knows this node's present incarnation. */
 bool census_is_whole(const struct census *c, unsigned node);
 
 struct verdict {
-    bool all_blank; /* in every set with this node, all others are as new as it is */
-    bool enough;    /* in every such set a majority is whole, or all others if fewer */
+    bool all_blank; /* epoch 0, and in every set with this node all others are as new as it is */
+    bool enough;    /* in every set of both rings, enough others are whole */
 };
 struct verdict census_verdict(const struct census *c);
 /* True if every node that shares keys with this one knows its incarnation, voting or not. */
 bool census_all_heard(const struct census *c);
-/* Counts the other replicas of this key that are whole; *first: one of them. */
+/* Counts the other replicas of this key in layout->ring that are whole; *first: one of them. */
 unsigned census_count_whole(const struct census *c, struct span key, unsigned *first);
 /* Returns why that node does not count, for people. */
 const char *census_explain(const struct census *c, unsigned node);

@@ -7,6 +7,7 @@
  *             other, but a replica that is behind stays behind. Only buckets that differ both times
  *             count. A peer that has just come back gets no second look: it did miss something.
  *   keys      The keys of the buckets that differ, from both nodes, side by side.
+ *   pull      If this node is behind, it pulls those buckets from the replicas of such keys.
  *
  * A peer that is down, recovering or not ready yet is quietly tried again.
  */
@@ -16,19 +17,20 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "node/repair/key_merge.h"
 
-#define PERIOD_US 5000000u
+#define PERIOD_US 5000000u /* for each two peers: the cost does not grow with their number */
 #define PERIOD_MAX_US 60000000u /* while there is a difference that is never mended */
 #define SECOND_LOOK_US 500000u
 #define HURRY_AGAIN_US 250000u
 #define WORDS (DIGEST_BUCKETS / 64)
-/* This node mends as well after the one in charge has got nothing done so often. */
+/* This node mends a peer that is behind after that one has got nothing done so often. */
 #define LEFT_MAX 2u
 
 _Static_assert(DIGEST_GROUPS == 64 && DIGEST_BUCKETS == 64 * 64, "a group is one word of bits");
 
-enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS };
+enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS, PULL, CLOSED };
 
 struct comparison {
     const struct repair_part *part;
@@ -41,7 +43,7 @@ struct comparison {
     bool second;      /* this is the second look */
     /*
      * Comparisons in a row that failed; that found nothing mended since the one before; that left
-     * no fewer keys to another node than the one before.
+     * no fewer keys to the peer than the one before.
      */
     unsigned n_failed, n_in_vain, n_left;
     uint64_t mended; /* keys mended in all, when the last comparison ended */
@@ -52,16 +54,24 @@ struct comparison {
     struct key_merge *merge;
     struct merged_key next; /* taken from the merge, but there was no room */
     bool has_next;
-    uint64_t n_differing, n_skipped; /* keys; those left to another node */
-    uint64_t before_skipped;         /* by the last comparison */
+    uint64_t n_behind, n_skipped; /* keys that this node must pull, and that the peer must */
+    uint64_t before_skipped;      /* by the last comparison */
+    uint8_t buckets[DIGEST_BUCKETS / 8]; /* `differ`, as in a message */
+    struct pull *pull;
 
-    uint64_t n_done, same_us;
+    uint64_t same_us;
+    bool sources[]; /* by node: a replica of a key that this node must pull */
 };
 
 static void comparison_groups(struct comparison *c);
 static void comparison_pump(struct comparison *c);
 
 /* --- the end of a comparison ------------------------------------------------------------------ */
+
+static uint64_t period_us(const struct comparison *c)
+{
+    return max_u64(c->opts.all->n, 2) * PERIOD_US / 2;
+}
 
 static void comparison_rest(struct comparison *c, uint64_t us)
 {
@@ -77,8 +87,8 @@ static void comparison_rest(struct comparison *c, uint64_t us)
 /* The peer could not be asked, or this node has no digests yet: tries again later. */
 static void comparison_fail(struct comparison *c)
 {
-    comparison_rest(c, c->hurry ? repair_backoff_us(c->n_failed, HURRY_AGAIN_US, PERIOD_US)
-                                : PERIOD_US);
+    comparison_rest(c, c->hurry ? repair_backoff_us(c->n_failed, HURRY_AGAIN_US, period_us(c))
+                                : period_us(c));
     c->n_failed++;
 }
 
@@ -87,15 +97,15 @@ static void comparison_done(struct comparison *c)
     uint64_t mended = c->opts.n_mended(c->opts.arg);
 
     c->n_failed = 0;
-    c->n_in_vain = c->step == KEYS && mended == c->mended ? c->n_in_vain + 1 : 0;
-    c->mended = mended;
-    /* While there are fewer each time, the node in charge is at work. */
+    /* While there are fewer each time, the peer is at work. */
     c->n_left = c->n_skipped > 0 && c->n_skipped >= c->before_skipped ? c->n_left + 1 : 0;
     c->before_skipped = c->n_skipped;
-    c->n_done++;
+    c->n_in_vain = c->step >= KEYS && mended == c->mended ? c->n_in_vain + 1 : 0;
+    c->mended = mended;
+    c->opts.all->n_done++;
     c->hurry = false;
-    comparison_rest(
-        c, repair_backoff_us(c->n_in_vain > 0 ? c->n_in_vain - 1 : 0, PERIOD_US, PERIOD_MAX_US));
+    comparison_rest(c, repair_backoff_us(c->n_in_vain > 0 ? c->n_in_vain - 1 : 0, period_us(c),
+                                         max_u64(PERIOD_MAX_US, period_us(c))));
     c->part->changed(c->part->arg);
 }
 
@@ -104,8 +114,78 @@ static void comparison_same(struct comparison *c)
     struct clock *clock = c->part->opts->clock;
 
     c->same_us = clock->wall_us(clock);
-    c->n_differing = c->n_skipped = 0;
+    c->n_skipped = 0;
     comparison_done(c);
+}
+
+/* --- catching up ------------------------------------------------------------------------------ */
+
+static void stop_pulling(struct comparison *c)
+{
+    if (c->pull == NULL)
+        return;
+    pull_close(c->pull);
+    c->pull = NULL;
+    c->opts.all->pulling = NULL;
+}
+
+static bool is_source(void *arg, unsigned node)
+{
+    const struct comparison *c = arg;
+
+    return c->sources[node] && health_fit(client_health(c->part->opts->client), node);
+}
+
+static void on_pulled(void *arg)
+{
+    stop_pulling(arg);
+    comparison_done(arg);
+}
+
+/* Goes on without a third node. Keys that then lack a majority are mended. */
+static void on_interrupted(void *arg, unsigned node, const struct err *why)
+{
+    struct comparison *c = arg;
+
+    (void)why;
+    c->sources[node] = false;
+    if (node != c->opts.peer && node != c->part->opts->self) {
+        pull_from(c->pull, is_source);
+        return;
+    }
+    stop_pulling(c);
+    comparison_fail(c);
+}
+
+static bool on_undecided(void *arg, struct span key, uint64_t size)
+{
+    struct comparison *c = arg;
+
+    return c->opts.found(c->opts.arg, key, size);
+}
+
+static void comparison_pull(struct comparison *c)
+{
+    struct pull_opts opts = {
+        .part = c->part,
+        .layout = c->opts.layout,
+        .purpose = COPY_CATCH_UP,
+        .counts = &c->opts.all->pulled,
+        .on_done = on_pulled,
+        .on_interrupted = on_interrupted,
+        .arg = c,
+        .buckets = span_of(c->buckets, sizeof(c->buckets)),
+        .peer = c->opts.peer,
+        .on_undecided = on_undecided,
+    };
+
+    if (c->opts.all->pulling != NULL || pull_new(&opts, &c->pull) < 0) {
+        comparison_fail(c);
+        return;
+    }
+    c->step = PULL;
+    c->opts.all->pulling = c;
+    pull_from(c->pull, is_source);
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
@@ -131,23 +211,37 @@ static bool entries_differ(const struct entry e[2])
            ballot_cmp(e[0].version, e[1].version) != 0;
 }
 
-/* Hands over a key in which the two differ. False: there was no room. */
+/* Version 0.1.0 compares only with peers that have a higher number. */
+static bool peer_catches_up(const struct comparison *c)
+{
+    const struct repair_opts *o = c->part->opts;
+
+    return c->n_left < LEFT_MAX &&
+           (c->opts.peer < o->self || !health_get(client_health(o->client), c->opts.peer).legacy);
+}
+
+/* Decides who repairs a key. False: it is to be mended, but there was no room. */
 static bool comparison_take(struct comparison *c, const struct merged_key *k)
 {
-    uint64_t size = repair_planned_size(&k->entries[0]);
+    const struct entry *own = &k->entries[0], *theirs = &k->entries[1];
+    const struct ring *ring = c->opts.layout->ring;
 
     if (!entries_differ(k->entries))
         return true;
-    if (c->n_left < LEFT_MAX && c->opts.left_to_other(c->opts.arg, k->key)) {
+    if (repair_is_behind(c->part, own, theirs)) {
+        const unsigned *replicas = ring_replicas(ring, k->key);
+
+        for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+            c->sources[replicas[i]] = true;
+        c->n_behind++;
+        return true;
+    }
+    if (repair_is_behind(c->part, theirs, own) && peer_catches_up(c)) {
         c->n_skipped++;
         return true;
     }
-    if (repair_planned_size(&k->entries[1]) > size)
-        size = repair_planned_size(&k->entries[1]);
-    if (!c->opts.found(c->opts.arg, k->key, size))
-        return false;
-    c->n_differing++;
-    return true;
+    return c->opts.found(c->opts.arg, k->key,
+                         max_u64(repair_planned_size(own), repair_planned_size(theirs)));
 }
 
 static void comparison_pump(struct comparison *c)
@@ -164,7 +258,9 @@ static void comparison_pump(struct comparison *c)
     if (r == -EAGAIN)
         return;
     merge_close(c);
-    if (r == 0)
+    if (r == 0 && c->n_behind > 0)
+        comparison_pull(c);
+    else if (r == 0)
         comparison_done(c);
     else
         comparison_fail(c);
@@ -177,7 +273,9 @@ static void on_merge_ready(void *arg)
 
 void comparison_go_on(struct comparison *c)
 {
-    if (c->has_next)
+    if (c->pull != NULL)
+        pull_wake(c->pull);
+    else if (c->has_next)
         comparison_pump(c);
 }
 
@@ -185,20 +283,21 @@ static void comparison_keys(struct comparison *c)
 {
     unsigned self = c->part->opts->self;
     struct key_source sources[2] = {{self, c->opts.peer}, {c->opts.peer, self}};
-    uint8_t bits[DIGEST_BUCKETS / 8] = {0};
     struct key_merge_opts opts = {
         .client = c->part->opts->client,
+        .layout = c->opts.layout,
         .sources = sources,
         .n_sources = 2,
-        .buckets = span_of(bits, sizeof(bits)),
+        .buckets = span_of(c->buckets, sizeof(c->buckets)),
         .timeout_ms = REPAIR_TIMEOUT_MS,
         .on_ready = on_merge_ready,
         .arg = c,
     };
 
-    for (unsigned i = 0; i < sizeof(bits); i++)
-        bits[i] = (uint8_t)(c->differ[i / 8] >> (i % 8 * 8));
-    c->n_differing = c->n_skipped = 0;
+    for (unsigned i = 0; i < sizeof(c->buckets); i++)
+        c->buckets[i] = (uint8_t)(c->differ[i / 8] >> (i % 8 * 8));
+    memset(c->sources, 0, c->opts.layout->n_nodes * sizeof(c->sources[0]));
+    c->n_behind = c->n_skipped = 0;
     if (key_merge_new(&opts, &c->merge) < 0) {
         comparison_fail(c);
         return;
@@ -250,10 +349,13 @@ static void on_digest(void *arg, struct ask_result *res)
     uint64_t own[DIGEST_GROUPS], bits = 0;
 
     c->op = NULL;
-    if (work->stopped) {
+    if (c->step == CLOSED) {
+        free(c);
         work_end(work);
         return;
     }
+    if (d == NULL)
+        res->err = -EAGAIN;
     if (res->err == 0 && !res->answer->same && res->answer->n_digests == DIGEST_GROUPS) {
         digests_get(d, c->opts.peer, c->step == ROOT ? MESSAGE_GROUP_NONE : c->group, own);
         bits = differing_bits(own, res->answer);
@@ -278,7 +380,8 @@ static void comparison_ask(struct comparison *c, uint32_t group, uint64_t digest
         .group = group,
         .digest = digest,
     };
-    struct ask_args args = {.node = c->opts.peer, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
+    struct ask_args args = {
+        .node = c->opts.peer, .m = &m, .layout = c->opts.layout, .timeout_ms = REPAIR_TIMEOUT_MS};
 
     c->op = client_ask(c->part->opts->client, &args, on_digest, c);
     if (c->op == NULL)
@@ -294,6 +397,10 @@ static void comparison_groups(struct comparison *c)
     uint64_t own[DIGEST_GROUPS];
 
     c->step = GROUPS;
+    if (d == NULL) {
+        comparison_fail(c);
+        return;
+    }
     if (c->groups == 0) {
         comparison_looked(c);
         return;
@@ -309,7 +416,7 @@ static void comparison_begin(struct comparison *c)
     const struct digests *d = replica_digests(c->part->opts->replica);
 
     repair_reindex(c->part);
-    if (d == NULL || !replica_votes(c->part->opts->replica)) {
+    if (d == NULL || c->opts.all->pulling != NULL) {
         comparison_fail(c);
         return;
     }
@@ -343,8 +450,6 @@ static void on_timer(struct timer *t)
 
 void comparison_hurry(struct comparison *c)
 {
-    if (c->part->work->stopped)
-        return;
     c->n_failed = c->n_in_vain = 0;
     if (c->step == IDLE || c->step == PAUSE) {
         c->hurry = true;
@@ -358,33 +463,36 @@ void comparison_hurry(struct comparison *c)
 
 int comparison_new(const struct comparison_opts *opts, struct comparison **out)
 {
-    struct comparison *c = calloc(1, sizeof(*c));
+    struct comparison *c = calloc(1, sizeof(*c) + opts->layout->n_nodes * sizeof(c->sources[0]));
 
     if (c == NULL)
         return -ENOMEM;
     c->opts = *opts;
     c->part = opts->part;
     c->timer.fire = on_timer;
+    opts->all->n++;
     *out = c;
     return 0;
 }
 
-void comparison_free(struct comparison *c)
+void comparison_close(struct comparison *c)
 {
-    free(c);
-}
-
-void comparison_stop(struct comparison *c)
-{
+    if (c == NULL)
+        return;
     repair_timer_clear(c->part, &c->timer);
     merge_close(c);
+    stop_pulling(c);
+    c->opts.all->n--;
+    c->step = CLOSED;
     if (c->op != NULL)
         op_cancel(c->op);
+    else
+        free(c);
 }
 
-uint64_t comparison_count(const struct comparison *c)
+uint64_t comparison_n_behind(const struct comparison *c)
 {
-    return c->n_done;
+    return c->n_behind - min_u64(c->n_behind, c->opts.all->pulled.copied.keys_done);
 }
 
 uint64_t comparison_same_us(const struct comparison *c)

@@ -1,32 +1,38 @@
 /*
  * comparison.h - compares this node with one peer: do they hold the same of the keys that they
- * share? Digests come first, then the keys of what differs, which are handed over to be mended
- * (docs/protocol.md, Repair).
+ * share? Digests come first, then the keys of what differs (docs/protocol.md, Anti-entropy).
  *
- * Of each pair, the node with the lower index compares.
+ * Both nodes of a pair compare, and each pulls what it lacks. A comparison belongs to one layout.
  */
 #ifndef KVFS_NODE_REPAIR_COMPARISON_H
 #define KVFS_NODE_REPAIR_COMPARISON_H
 
-#include "node/repair/repair_impl.h"
+#include "node/repair/pull.h"
 
 struct comparison;
 
+/* Shared by all comparisons of a node. */
+struct comparisons {
+    unsigned n;
+    uint64_t n_done;
+    struct comparison *pulling; /* one at a time, or a key would be copied from each peer */
+    struct pull_counts pulled;  /* by that one */
+};
+
 struct comparison_opts {
     const struct repair_part *part;
+    const struct layout *layout;
+    struct comparisons *all;
     unsigned peer;
-    /* A key differs. False: there is no room; the key comes again after comparison_go_on(). */
+    /* A key must be mended. False: there is no room; it comes again after comparison_go_on(). */
     bool (*found)(void *arg, struct span key, uint64_t size);
-    /* True if mending this key, in which the two nodes differ, is another node's task. */
-    bool (*left_to_other)(void *arg, struct span key);
     /* Returns how many keys were mended since the start: does anything come of what is found? */
     uint64_t (*n_mended)(void *arg);
     void *arg;
 };
 
 int comparison_new(const struct comparison_opts *opts, struct comparison **out);
-void comparison_free(struct comparison *c); /* NULL is allowed */
-void comparison_stop(struct comparison *c); /* cancels; the work ends soon */
+void comparison_close(struct comparison *c); /* cancels and frees it; NULL is allowed */
 
 /*
  * The peer has come (back), or this node has: compares at once, and takes any difference for real
@@ -36,7 +42,8 @@ void comparison_hurry(struct comparison *c);
 /* found() has room again. */
 void comparison_go_on(struct comparison *c);
 
-uint64_t comparison_count(const struct comparison *c);   /* completed ones */
+/* Of the comparison that is pulling: about how many keys are left. */
+uint64_t comparison_n_behind(const struct comparison *c);
 uint64_t comparison_same_us(const struct comparison *c); /* wall clock: last found the same; 0 */
 
 #endif

@@ -17,10 +17,12 @@ struct source {
     bool has_entry;
     bool more;        /* there is more behind this page */
     struct buf after; /* where the next page begins */
+    uint64_t incarnation, newest; /* the lowest of its pages; the highest that any names */
 };
 
 struct key_merge {
     struct client *client;
+    const struct layout *layout;
     uint32_t timeout_ms;
     void (*on_ready)(void *arg);
     void *arg;
@@ -60,6 +62,7 @@ int key_merge_new(const struct key_merge_opts *opts, struct key_merge **out)
     if (m == NULL)
         return -ENOMEM;
     m->client = opts->client;
+    m->layout = opts->layout;
     m->timeout_ms = opts->timeout_ms;
     m->on_ready = opts->on_ready;
     m->arg = opts->arg;
@@ -137,6 +140,34 @@ static void source_step(struct source *s)
         source_fail(s, r, NULL);
 }
 
+static void source_note_incarnation(struct source *s, uint64_t incarnation)
+{
+    struct err why;
+
+    if (incarnation > s->newest)
+        s->newest = incarnation;
+    if (s->incarnation != 0 && s->incarnation < s->newest)
+        source_fail(s, err_set(&why, -ESTALE, "a listed node has a newer store"), &why);
+}
+
+static void source_check_incarnations(struct source *s, const struct answer *a)
+{
+    struct key_merge *m = s->merge;
+
+    if (s->incarnation == 0 || a->incarnation < s->incarnation)
+        s->incarnation = a->incarnation;
+    source_note_incarnation(s, a->incarnation);
+    for (uint32_t k = 0; k < a->n_known; k++) {
+        uint64_t incarnation;
+        uint32_t node;
+
+        answer_known(a, k, &node, &incarnation);
+        for (unsigned i = 0; i < m->n_sources; i++)
+            if (m->sources[i].node == node)
+                source_note_incarnation(&m->sources[i], incarnation);
+    }
+}
+
 static void source_take_page(struct source *s, const struct ask_result *res)
 {
     const struct answer *a = res->answer;
@@ -146,6 +177,7 @@ static void source_take_page(struct source *s, const struct ask_result *res)
         source_fail(s, -EPROTO, NULL);
         return;
     }
+    source_check_incarnations(s, a);
     buf_clear(&s->page);
     buf_add_span(&s->page, res->entries);
     buf_clear(&s->after);
@@ -191,7 +223,8 @@ static void source_fetch(struct source *s)
         .limit = PAGE_KEYS,
         .buckets = buf_span(&m->buckets),
     };
-    struct ask_args args = {.node = s->node, .m = &msg, .timeout_ms = m->timeout_ms};
+    struct ask_args args = {
+        .node = s->node, .m = &msg, .layout = m->layout, .timeout_ms = m->timeout_ms};
 
     s->op = client_ask(m->client, &args, on_page, s);
     if (s->op == NULL)

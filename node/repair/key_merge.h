@@ -3,6 +3,7 @@
  * by page, so that what each of them has of a key stands side by side.
  *
  * Runs on one event loop. The reader pulls, so nothing is requested before it can be taken.
+ * For incarnations a merge is one round: a source fails once any page names a newer one of it.
  */
 #ifndef KVFS_NODE_REPAIR_KEY_MERGE_H
 #define KVFS_NODE_REPAIR_KEY_MERGE_H
@@ -18,6 +19,7 @@ struct key_source {
 
 struct key_merge_opts {
     struct client *client; /* borrowed */
+    const struct layout *layout; /* as in ask_args */
     const struct key_source *sources;
     unsigned n_sources;
     struct span buckets;     /* as in struct message */

@@ -223,6 +223,14 @@ static void job_rest(struct job *j)
     list_insert(at, &j->link);
 }
 
+/* A key that has moved to other nodes is erased here, not repaired. */
+static bool is_owned(const struct job *j)
+{
+    const struct repair_part *part = j->mending->part;
+
+    return layout_is_replica(repair_layout(part), buf_span(&j->key), part->opts->self);
+}
+
 static bool has_bad_blocks(const struct job *j)
 {
     return replica_tree_is_damaged(j->mending->part->opts->replica, buf_span(&j->key));
@@ -234,7 +242,7 @@ static void job_healed(struct job *j, bool healed)
     struct mending *m = j->mending;
 
     job_leave(j);
-    if (m->part->work->stopped) {
+    if (m->part->work->stopped || !is_owned(j)) {
         job_free(j);
     } else if (!healed || has_bad_blocks(j)) {
         job_rest(j);
@@ -371,6 +379,10 @@ static void mending_pump(struct mending *m)
     while (!list_empty(&m->waiting) && m->n_active < REPAIR_PARALLEL && !m->large) {
         struct job *j = job_of(m->waiting.next);
 
+        if (j->heals && !is_owned(j)) {
+            job_free(j);
+            continue;
+        }
         if (j->size > REPAIR_LARGE && m->n_active > 0)
             break;
         if (part->pace->next_us > now) {

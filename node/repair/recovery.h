@@ -15,6 +15,8 @@ int recovery_new(const struct repair_part *part, void (*done)(void *arg), void *
 void recovery_free(struct recovery *rc); /* NULL is allowed */
 void recovery_stop(struct recovery *rc); /* cancels; the work ends soon */
 
+/* Starts over in a new layout; what was copied stays. 0, or -ENOMEM: try again. */
+int recovery_set_layout(struct recovery *rc, const struct layout *l);
 /*
  * Takes a result of the prober, also about this node itself. Once the recovery is done, this only
  * watches for incarnations: a node that hears of a later store of its own stops voting, and

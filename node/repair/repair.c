@@ -1,13 +1,15 @@
 /*
  * repair.c - the engine of repair: its parts, which peers are back, and its progress.
  *
- *   recovery.[ch]     until this node votes; rescue.[ch]: one key of it
- *   comparison.[ch]   one for each peer with a higher index
+ *   recovery.[ch]     until this node votes
+ *   migration.[ch]    its part of a move; driver.[ch]: from one layout to the next
+ *   comparison.[ch]   one for each peer, except during a move
+ *   pull.[ch]         the bulk copy of those three; rescue.[ch]: one key of it
  *   mending.[ch]      keys that differ, and those that are damaged here
  *   tree_repair.[ch]  the blocks of one value, for a rescue or a heal
  *   tombstones.[ch]   old ones that may be dropped
  *
- * Comparing, mending and dropping begin when the node votes.
+ * All but the recovery begin when the node votes.
  */
 #include "node/repair/repair.h"
 
@@ -18,17 +20,13 @@
 #include <string.h>
 
 #include "node/repair/comparison.h"
+#include "node/repair/driver.h"
 #include "node/repair/mending.h"
+#include "node/repair/migration.h"
 #include "node/repair/recovery.h"
 #include "node/repair/tombstones.h"
 
 #define TOMBSTONE_AGE_DEFAULT_US 86400000000u
-
-struct peer {
-    bool whole; /* it answered its last HELLO, and votes */
-    uint64_t incarnation;
-    struct comparison *comparison; /* NULL: the peer compares, or nothing is shared */
-};
 
 struct repair {
     struct repair_opts opts;
@@ -42,7 +40,14 @@ struct repair {
     struct op *greeting; /* HELLO to this node itself, under way */
     struct mending *mending;
     struct tombstones *tombstones;
-    struct peer *peers; /* by node */
+    struct copy_totals copied;
+
+    /* These belong to one layout, as do the comparisons in part.peers. */
+    const struct layout *layout; /* NULL before the first probe */
+    unsigned n_peers;
+    struct driver *driver; /* NULL: none of them has begun */
+    struct migration *migration;
+    struct comparisons comparisons;
 
     pthread_mutex_t lock;
     struct repair_progress progress; /* lock; for other threads */
@@ -55,8 +60,8 @@ static uint64_t all_same_us(const struct repair *rp)
 {
     uint64_t least = UINT64_MAX;
 
-    for (unsigned i = 0; i < ring_n_nodes(rp->opts.ring); i++) {
-        const struct comparison *c = rp->peers[i].comparison;
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        const struct comparison *c = rp->part.peers[i].comparison;
 
         if (c != NULL && comparison_same_us(c) < least)
             least = comparison_same_us(c);
@@ -70,7 +75,10 @@ static void publish(void *arg)
     struct mending_counts m = mending_get(rp->mending);
     struct repair_progress p = {
         .n_behind = m.n_behind,
-        .n_mended = m.n_mended,
+        .n_mended = m.n_mended + rp->copied.n_caught_up,
+        .keys_copied = rp->copied.n_keys,
+        .bytes_copied = rp->copied.n_bytes,
+        .n_compared = rp->comparisons.n_done,
         .n_healed = m.n_healed,
         .n_failed = m.n_failed,
         .n_dropped = tombstones_n_dropped(rp->tombstones),
@@ -78,10 +86,10 @@ static void publish(void *arg)
     };
 
     recovery_progress(rp->recovery, &p);
-    for (unsigned i = 0; i < ring_n_nodes(rp->opts.ring); i++) {
-        if (rp->peers[i].comparison != NULL)
-            p.n_compared += comparison_count(rp->peers[i].comparison);
-    }
+    if (rp->migration != NULL)
+        migration_report(rp->migration, &p);
+    if (rp->comparisons.pulling != NULL)
+        p.n_behind += comparison_n_behind(rp->comparisons.pulling);
     pthread_mutex_lock(&rp->lock);
     rp->progress = p;
     pthread_mutex_unlock(&rp->lock);
@@ -103,9 +111,9 @@ uint64_t repair_old_counter(const struct repair *rp)
 
 static void compare_all(struct repair *rp)
 {
-    for (unsigned i = 0; i < ring_n_nodes(rp->opts.ring); i++) {
-        if (rp->peers[i].comparison != NULL && rp->peers[i].whole)
-            comparison_hurry(rp->peers[i].comparison);
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        if (rp->part.peers[i].comparison != NULL && rp->part.peers[i].whole)
+            comparison_hurry(rp->part.peers[i].comparison);
     }
 }
 
@@ -135,22 +143,13 @@ static void greet_self(struct repair *rp)
         work_begin(&rp->work);
 }
 
-static void on_recovered(void *arg)
-{
-    struct repair *rp = arg;
-
-    greet_self(rp);
-    mending_begin(rp->mending);
-    compare_all(rp);
-}
-
 static void on_room(void *arg)
 {
     struct repair *rp = arg;
 
-    for (unsigned i = 0; i < ring_n_nodes(rp->opts.ring); i++) {
-        if (rp->peers[i].comparison != NULL)
-            comparison_go_on(rp->peers[i].comparison);
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        if (rp->part.peers[i].comparison != NULL)
+            comparison_go_on(rp->part.peers[i].comparison);
     }
 }
 
@@ -168,52 +167,141 @@ static bool on_difference(void *arg, struct span key, uint64_t size)
     return mending_add(rp->mending, key, size);
 }
 
-/*
- * True if another replica is in charge of the key: the one with the lowest index of those that are
- * whole. Wherever two replicas differ, at least one of them differs from that one, too, which will
- * find it.
- */
-static bool another_in_charge(void *arg, struct span key)
-{
-    const struct repair *rp = arg;
-    const unsigned *replicas = ring_replicas(rp->opts.ring, key);
-
-    for (unsigned i = 0; i < ring_n_replicas(rp->opts.ring); i++) {
-        if (replicas[i] < rp->opts.self && rp->peers[replicas[i]].whole)
-            return true;
-    }
-    return false;
-}
-
 static uint64_t count_mended(void *arg)
 {
     const struct repair *rp = arg;
 
-    return mending_get(rp->mending).n_mended;
+    return mending_get(rp->mending).n_mended + rp->copied.n_caught_up;
+}
+
+/* --- layouts ---------------------------------------------------------------------------------- */
+
+static void end_epoch(struct repair *rp)
+{
+    driver_close(rp->driver);
+    rp->driver = NULL;
+    migration_close(rp->migration);
+    rp->migration = NULL;
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        comparison_close(rp->part.peers[i].comparison);
+        rp->part.peers[i].comparison = NULL;
+    }
+}
+
+static int make_comparisons(struct repair *rp)
+{
+    struct comparison_opts opts = {
+        .part = &rp->part,
+        .layout = rp->layout,
+        .all = &rp->comparisons,
+        .found = on_difference,
+        .n_mended = count_mended,
+        .arg = rp,
+    };
+    int err = 0;
+
+    for (opts.peer = 0; opts.peer < rp->n_peers && err == 0; opts.peer++) {
+        if (opts.peer != rp->opts.self && layout_shares(rp->layout, rp->opts.self, opts.peer))
+            err = comparison_new(&opts, &rp->part.peers[opts.peer].comparison);
+    }
+    return err;
+}
+
+/* Begins what a voting member does in the layout. Without memory, the next probe tries again. */
+static void begin_epoch(struct repair *rp)
+{
+    const struct layout *l = rp->layout;
+    int err = driver_new(&rp->part, l, &rp->driver);
+
+    /* During a move, anti-entropy would copy what the migration does a second time. */
+    if (err == 0)
+        err = l->next != NULL ? migration_new(&rp->part, l, &rp->migration) : make_comparisons(rp);
+    if (err < 0)
+        end_epoch(rp);
+    compare_all(rp);
+    publish(rp);
+}
+
+static void update_epoch(struct repair *rp)
+{
+    if (!recovery_is_done(rp->recovery) || !layout_is_member(rp->layout, rp->opts.self))
+        end_epoch(rp);
+    else if (rp->driver == NULL)
+        begin_epoch(rp);
+    if (rp->migration != NULL)
+        migration_poll(rp->migration);
+}
+
+static int follow_layout(struct repair *rp)
+{
+    const struct layout *l = repair_layout(&rp->part);
+    struct repair_peer *peers;
+
+    if (l == rp->layout)
+        return 0;
+    end_epoch(rp);
+    peers = calloc(l->n_nodes, sizeof(*peers));
+    if (peers == NULL || recovery_set_layout(rp->recovery, l) < 0) {
+        free(peers);
+        return -ENOMEM;
+    }
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (i < rp->n_peers)
+            peers[i] = rp->part.peers[i];
+        else
+            peers[i].voted_us = repair_now_us(&rp->part); /* for all that is known */
+    }
+    free(rp->part.peers);
+    rp->part.peers = peers;
+    rp->n_peers = l->n_nodes;
+    rp->layout = l;
+    return 0;
 }
 
 /* --- events ----------------------------------------------------------------------------------- */
 
+static void on_recovered(void *arg)
+{
+    struct repair *rp = arg;
+
+    greet_self(rp);
+    mending_begin(rp->mending);
+    update_epoch(rp);
+}
+
+static void note_peer(struct repair *rp, struct repair_peer *p, const struct hello_result *res)
+{
+    bool was_whole = p->whole;
+
+    p->whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
+    if (!p->whole)
+        return;
+    if (p->comparison != NULL && (!was_whole || p->incarnation != res->answer.incarnation))
+        comparison_hurry(p->comparison);
+    p->epoch = res->answer.epoch;
+    p->incarnation = res->answer.incarnation;
+    p->voted_us = repair_now_us(&rp->part);
+}
+
 void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result *res)
 {
-    struct peer *p = &rp->peers[node];
-    bool whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
-    bool is_back = whole && (!p->whole || p->incarnation != res->answer.incarnation);
-
-    if (rp->work.stopped)
+    if (rp->work.stopped || follow_layout(rp) < 0 || node >= rp->n_peers ||
+        !layout_is_member(rp->layout, rp->opts.self))
         return;
-    p->whole = whole;
-    if (whole)
-        p->incarnation = res->answer.incarnation;
+    note_peer(rp, &rp->part.peers[node], res);
     recovery_on_hello(rp->recovery, node, res);
-    if (is_back && p->comparison != NULL && recovery_is_done(rp->recovery))
-        comparison_hurry(p->comparison);
+    update_epoch(rp);
 }
 
 void repair_indexed(struct repair *rp)
 {
-    if (!rp->work.stopped && recovery_is_done(rp->recovery))
-        compare_all(rp);
+    compare_all(rp);
+}
+
+void repair_layout_proposed(struct repair *rp)
+{
+    if (rp->driver != NULL)
+        driver_check(rp->driver);
 }
 
 void repair_damaged(struct repair *rp, struct span key)
@@ -224,14 +312,16 @@ void repair_damaged(struct repair *rp, struct span key)
 /* A tombstone can only be dropped while all replicas are there. */
 void repair_tombstone(struct repair *rp, struct span key, struct ballot version)
 {
-    const unsigned *replicas = ring_replicas(rp->opts.ring, key);
+    const unsigned *replicas;
 
-    for (unsigned i = 0; i < ring_n_replicas(rp->opts.ring); i++) {
-        if (replicas[i] != rp->opts.self && !rp->peers[replicas[i]].whole)
+    if (rp->driver == NULL)
+        return;
+    replicas = ring_replicas(rp->layout->ring, key);
+    for (unsigned i = 0; i < ring_n_replicas(rp->layout->ring); i++) {
+        if (replicas[i] != rp->opts.self && !rp->part.peers[replicas[i]].whole)
             return;
     }
-    if (recovery_is_done(rp->recovery))
-        tombstones_add(rp->tombstones, key, version);
+    tombstones_add(rp->tombstones, key, version);
 }
 
 bool repair_has_room(const struct repair *rp)
@@ -241,43 +331,17 @@ bool repair_has_room(const struct repair *rp)
 
 /* --- life ------------------------------------------------------------------------------------- */
 
-static int make_comparisons(struct repair *rp)
-{
-    const struct ring *ring = rp->opts.ring;
-    int err = 0;
-
-    for (unsigned i = rp->opts.self + 1; i < ring_n_nodes(ring) && err == 0; i++) {
-        struct comparison_opts opts = {
-            .part = &rp->part,
-            .peer = i,
-            .found = on_difference,
-            .left_to_other = another_in_charge,
-            .n_mended = count_mended,
-            .arg = rp,
-        };
-
-        if (ring_shares(ring, rp->opts.self, i))
-            err = comparison_new(&opts, &rp->peers[i].comparison);
-    }
-    return err;
-}
-
 static int make_parts(struct repair *rp)
 {
     struct mending_opts mending = {
         .part = &rp->part, .on_room = on_room, .on_old_tombstone = on_old_tombstone, .arg = rp};
     int err;
 
-    rp->peers = calloc(ring_n_nodes(rp->opts.ring), sizeof(*rp->peers));
-    if (rp->peers == NULL)
-        return -ENOMEM;
     err = recovery_new(&rp->part, on_recovered, rp, &rp->recovery);
     if (err == 0)
         err = mending_new(&mending, &rp->mending);
     if (err == 0)
         err = tombstones_new(&rp->part, &rp->tombstones);
-    if (err == 0)
-        err = make_comparisons(rp);
     return err;
 }
 
@@ -294,6 +358,7 @@ int repair_new(const struct repair_opts *opts, struct repair **out)
         rp->opts.tombstone_age_us = TOMBSTONE_AGE_DEFAULT_US;
     rp->part = (struct repair_part){
         .opts = &rp->opts, .work = &rp->work, .pace = &rp->pace, .changed = publish, .arg = rp};
+    rp->part.copied = &rp->copied;
     err = make_parts(rp);
     if (err < 0) {
         repair_free(rp);
@@ -327,10 +392,7 @@ void repair_stop(struct repair *rp, void (*on_idle)(void *arg), void *arg)
         op_cancel(rp->greeting);
     mending_stop(rp->mending);
     tombstones_stop(rp->tombstones);
-    for (unsigned i = 0; i < ring_n_nodes(rp->opts.ring); i++) {
-        if (rp->peers[i].comparison != NULL)
-            comparison_stop(rp->peers[i].comparison);
-    }
+    end_epoch(rp);
     rp->work.n--; /* if it is idle now, nobody needs to be told */
 }
 
@@ -344,9 +406,7 @@ void repair_free(struct repair *rp)
     if (rp == NULL)
         return;
     assert(rp->work.n == 0);
-    for (unsigned i = 0; rp->peers != NULL && i < ring_n_nodes(rp->opts.ring); i++)
-        comparison_free(rp->peers[i].comparison);
-    free(rp->peers);
+    free(rp->part.peers);
     tombstones_free(rp->tombstones);
     mending_free(rp->mending);
     recovery_free(rp->recovery);

@@ -1,7 +1,7 @@
 /*
  * repair.h - what a node does of its own accord so that all replicas come to hold the same: it
  * recovers from a lost disk, compares itself with its peers and copies what is behind, heals what
- * is damaged, and drops old tombstones (docs/protocol.md, Repair).
+ * is damaged, drops old tombstones (docs/protocol.md, Repair), and carries out changes of the ring.
  *
  * Asynchronous, on one event loop, over a client. It changes stores, even its own, only by sending
  * messages, so the simulation runs the same code. Call on the loop's thread, unless a comment
@@ -34,6 +34,7 @@ struct repair_opts {
     /* More than a minority lost their disks: go on without the records that only they had. */
     bool accept_data_loss;
     bool reinstate; /* recover on this store although a newer one has superseded it */
+    bool joins;     /* the cluster is known to exist: never found a new one */
 };
 
 int repair_new(const struct repair_opts *opts, struct repair **out);
@@ -45,10 +46,15 @@ void repair_stop(struct repair *rp, void (*on_idle)(void *arg), void *arg);
 bool repair_idle(const struct repair *rp);
 void repair_free(struct repair *rp); /* idle after repair_stop(), or its loop never ran */
 
-/* Takes a result of the prober: it shows whether a peer is back, and drives a recovery. */
+/*
+ * Takes a result of the prober: it shows whether a peer is back, and drives a recovery. This is
+ * also when repair notices a new client_layout(), which makes the prober greet all nodes.
+ */
 void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result *res);
 /* replica_index() has succeeded: compares with all peers at once. */
 void repair_indexed(struct repair *rp);
+/* The replica has reported LAYOUT_PROPOSED. */
+void repair_layout_proposed(struct repair *rp);
 /* Has this key healed: its record or value is damaged on this node. Copies the key. */
 void repair_damaged(struct repair *rp, struct span key);
 /* An old tombstone, of whose key this node is the first replica, may be dropped. Copies the key. */
@@ -58,11 +64,16 @@ bool repair_has_room(const struct repair *rp);
 /* Tombstones with a lower counter are old (see mend_args); for replica_scrub(). Any thread. */
 uint64_t repair_old_counter(const struct repair *rp);
 
+#define WAITS_FOR_LEN 400
+
 /* For /status. Any thread. */
 struct repair_progress {
     bool recovering;          /* or superseded: it does not vote */
     uint64_t n_found, n_done; /* keys of the recovery under way, or of the last one */
-    char waits_for[400];      /* recovering: for whom, and why; superseded: what to do; or empty */
+    /* recovering: for whom, and why; superseded: what to do; or empty */
+    char waits_for[WAITS_FOR_LEN];
+    char move_waits_for[WAITS_FOR_LEN]; /* what holds up this node's migration, or empty */
+    uint64_t keys_copied, bytes_copied; /* to this node in bulk, since the start */
     uint64_t n_compared;      /* completed comparisons with peers */
     uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
     uint64_t n_mended, n_healed, n_dropped; /* since the start */

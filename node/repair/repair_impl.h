@@ -1,24 +1,18 @@
-/*
- * repair_impl.h - what the parts of repair share (repair.c, recovery.c, rescue.c, comparison.c,
- * mending.c, tree_repair.c, tombstones.c only).
- */
+/* repair_impl.h - what the parts of repair share. */
 #ifndef KVFS_NODE_REPAIR_REPAIR_IMPL_H
 #define KVFS_NODE_REPAIR_REPAIR_IMPL_H
 
 #include "node/repair/repair.h"
 
 /*
- * The pace of all repair, in one place. Measured on a busy cluster of three nodes that share two
- * processors: the 99th percentile of requests stays within three times of what
- * it is without any repair.
+ * The pace of repair key by key; for bulk copies see throttle.h. Measured on a busy cluster of
+ * three nodes that share two processors: the 99th percentile of requests stays within three times
+ * of what it is without any repair.
  */
 #define REPAIR_KEYS_PER_S 500u
 #define REPAIR_BYTES_PER_S (16u << 20)
 #define REPAIR_PARALLEL 4u
 #define REPAIR_LARGE (1u << 20) /* values over this travel alone */
-/* A recovery goes faster: nothing is safe while it lasts. */
-#define RECOVERY_PARALLEL 16u
-#define RECOVERY_BYTES_MAX (32u << 20) /* of values on their way; a single one may be larger */
 
 #define REPAIR_TIMEOUT_MS 5000u
 
@@ -61,6 +55,20 @@ static inline void pace_take(struct pace *p, uint64_t now_us, uint64_t size)
     p->next_us += cost;
 }
 
+/* A node, by its last probe. */
+struct repair_peer {
+    bool whole; /* it answered, and votes. The next three are from when it last did: */
+    uint32_t epoch;
+    uint64_t incarnation, voted_us;
+    struct comparison *comparison; /* NULL: none in this layout */
+};
+
+/* What pulls have stored on this node. */
+struct copy_totals {
+    uint64_t n_keys, n_bytes;
+    uint64_t n_caught_up; /* of n_keys */
+};
+
 /* What each part is given. All borrowed. */
 struct repair_part {
     const struct repair_opts *opts;
@@ -68,7 +76,14 @@ struct repair_part {
     struct pace *pace;
     void (*changed)(void *arg); /* numbers for /status have changed */
     void *arg;
+    struct repair_peer *peers; /* by node; moves when the layout changes */
+    struct copy_totals *copied;
 };
+
+static inline const struct layout *repair_layout(const struct repair_part *p)
+{
+    return client_layout(p->opts->client);
+}
 
 static inline uint64_t repair_now_us(const struct repair_part *p)
 {
@@ -118,6 +133,19 @@ static inline uint64_t repair_planned_size(const struct entry *e)
     return entry_may_be_tree(e) && e->size > REPAIR_LARGE ? REPAIR_LARGE : e->size;
 }
 
+/*
+ * True if a replica that lists `own` should copy `other`. Damage is not repaired by copying, and an
+ * old tombstone is about to be dropped.
+ */
+static inline bool repair_is_behind(const struct repair_part *p, const struct entry *own,
+                                    const struct entry *other)
+{
+    if ((own->flags & ENTRY_DAMAGED) || ballot_cmp(other->version, own->version) <= 0)
+        return false;
+    return !ballot_is_none(own->version) || !(other->flags & RECORD_TOMBSTONE) ||
+           other->version.counter >= repair_old_counter_of(p->opts);
+}
+
 /* Returns the timeout of an operation that moves so many bytes. */
 static inline uint32_t repair_timeout_ms(uint64_t size)
 {
@@ -133,7 +161,7 @@ static inline void repair_reindex(const struct repair_part *p)
 
 static inline const char *repair_node_name(const struct repair_part *p, unsigned node)
 {
-    return p->opts->node_name(p->opts->node_name_arg, node);
+    return node < repair_layout(p)->n_nodes ? repair_layout(p)->nodes[node].id : "?";
 }
 
 #endif

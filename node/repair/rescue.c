@@ -1,12 +1,14 @@
 /*
  * rescue.c - brings one key from the others to this node.
  *
- *   fetch   READ of one replica, or a READ that the others settle, which always brings the value.
+ *   fetch   READ of one replica, or a READ that the others settle.
  *   store   ACCEPT with RESTORE to this node itself, which stores it whatever it has promised. A
- *           large value may be here already: a single replica is asked for it only once this node
+ *           large value may be here already: it is fetched only once this node
  *           has said that it is not. Of a tree, only the blocks that it lacks are transferred.
  *   verify  A tree may share blocks with what a store kept that lost writes. So a parent proves
  *           nothing here, and all blocks are read back (tree_repair.h).
+ *   inspect A migration could not store the record. Unless this node has a write of the present
+ *           epoch, what it holds instead is overwritten under a fresh ballot.
  *   search  Only with accept_data_loss, for a key that does not come: asks each of the others for
  *           its version. If too few answer for a READ to settle the key, the newest is fetched, or
  *           the key is given up.
@@ -27,7 +29,8 @@
 
 struct search {
     unsigned next;   /* of the key's replicas: the next to be asked */
-    unsigned n_told; /* answered, and named their version */
+    unsigned n_told, n_told_next; /* named their version: of the ring, and of the next one */
+    bool fenced;     /* the next one has refused the fence */
     bool must_wait;  /* a node did not answer that may yet do so */
     struct ballot newest;
     unsigned source; /* which node has it */
@@ -46,13 +49,15 @@ struct rescue {
     unsigned tries;
     struct err why; /* the last try failed */
     struct search search;
-    bool gave_up;
+    bool stopped, stored, gave_up;
+    uint64_t fetched_us; /* when the record was asked for */
     struct timer timer;
     struct op *op;
     struct tree_repair *verifying; /* under way in place of op */
     bool transferred;              /* in this try */
     struct record_copy rec;
     struct value value;
+    unsigned *replicas, n_replicas; /* for a search; behind missing_since_us */
     /* By place among the key's replicas: since when a search lacks that node; 0: it does not. */
     uint64_t missing_since_us[];
 };
@@ -77,7 +82,7 @@ static void rescue_end(struct rescue *r)
 
 static void rescue_rest(struct rescue *r)
 {
-    if (r->part->work->stopped) {
+    if (r->stopped || (r->opts.purpose == COPY_CATCH_UP && r->tries > 0)) {
         rescue_end(r);
         return;
     }
@@ -96,17 +101,97 @@ static void rescue_fail(struct rescue *r, int err, const struct err *why)
     rescue_rest(r);
 }
 
+static void rescue_try(struct rescue *r)
+{
+    r->transferred = false;
+    if (r->plan.way == RESCUE_NOBODY)
+        rescue_rest(r);
+    else if (r->plan.way == RESCUE_SEARCH || r->plan.way == RESCUE_FENCE)
+        rescue_search(r);
+    else
+        rescue_fetch(r);
+}
+
 static void on_rested(struct timer *t)
 {
     struct rescue *r = container_of(t, struct rescue, timer);
 
     r->opts.again(r->opts.arg, r, r->tries, &r->plan);
-    if (r->plan.way == RESCUE_NOBODY)
-        rescue_rest(r);
-    else if (r->plan.way == RESCUE_SEARCH)
-        rescue_search(r);
+    rescue_try(r);
+}
+
+static void rescue_await(struct rescue *r, struct op *op)
+{
+    r->op = op;
+    if (op == NULL)
+        rescue_fail(r, -ENOMEM, NULL);
+}
+
+static void rescue_ask(struct rescue *r, struct ask_args args, ask_done_fn *done)
+{
+    args.layout = r->opts.layout;
+    rescue_await(r, client_ask(r->part->opts->client, &args, done, r));
+}
+
+static uint64_t count_bytes(void *arg, uint64_t n)
+{
+    struct rescue *r = arg;
+
+    return r->opts.on_bytes != NULL ? r->opts.on_bytes(r->opts.arg, n) : 0;
+}
+
+/* --- inspecting ------------------------------------------------------------------------------- */
+
+/*
+ * True if the answer says that the replica cannot read its copy. Its status is the same for damage
+ * and for a disk that fails.
+ */
+static bool cannot_read(int err)
+{
+    return err == -EIO || err == -EBADMSG;
+}
+
+static void on_overwritten(void *arg, struct write_result *res)
+{
+    struct rescue *r = arg;
+
+    r->op = NULL;
+    if (res->err < 0)
+        rescue_fail(r, res->err, &res->why);
     else
-        rescue_fetch(r);
+        rescue_end(r);
+}
+
+static bool is_migrated(const struct rescue *r, struct ballot own)
+{
+    return own.epoch == r->opts.layout->epoch || ballot_cmp(own, r->rec.rec.version) == 0;
+}
+
+static void on_inspected(void *arg, struct ask_result *res)
+{
+    struct rescue *r = arg;
+    struct settle_args args = {.key = buf_span(&r->key),
+                               .timeout_ms = repair_timeout_ms(r->plan.size)};
+
+    r->op = NULL;
+    if (r->stopped || (res->err == 0 && is_migrated(r, res->answer->record.version)))
+        rescue_end(r);
+    else if (res->err < 0 && !cannot_read(res->err))
+        rescue_fail(r, res->err, &res->why);
+    else
+        rescue_await(r, client_settle(r->part->opts->client, &args, on_overwritten, r));
+}
+
+/* There is no record to store, or this node has refused it. */
+static void rescue_inspect(struct rescue *r)
+{
+    struct message m = {.kind = MSG_READ, .key = buf_span(&r->key)};
+    struct ask_args args = {.node = r->part->opts->self, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
+
+    if (r->opts.purpose == COPY_MIGRATION)
+        rescue_ask(r, args, on_inspected);
+    else
+        rescue_end(r);
 }
 
 /* --- trees ------------------------------------------------------------------------------------ */
@@ -114,7 +199,8 @@ static void on_rested(struct timer *t)
 /* True if a search has heard all that may still answer, and found no newer record. */
 static bool is_last_resort(const struct rescue *r)
 {
-    return !r->search.must_wait && ballot_cmp(r->search.newest, r->rec.rec.version) == 0;
+    return r->part->opts->accept_data_loss && !r->search.must_wait &&
+           ballot_cmp(r->search.newest, r->rec.rec.version) == 0;
 }
 
 /*
@@ -146,11 +232,14 @@ static void on_transferred(void *arg, struct transfer_result *res)
     struct rescue *r = arg;
 
     r->op = NULL;
-    if (r->part->work->stopped) {
+    if (r->stopped) {
         rescue_end(r);
     } else if (res->err == 0) {
         r->transferred = true;
-        rescue_store(r);
+        if (r->opts.purpose == COPY_CATCH_UP)
+            rescue_fetch(r); /* see store_timeout_ms() */
+        else
+            rescue_store(r);
     } else if ((res->err == -EBADMSG || res->err == -ESTALE) && is_last_resort(r)) {
         r->why = res->why;
         r->gave_up = true;
@@ -167,16 +256,14 @@ static void rescue_transfer(struct rescue *r)
         .root = r->rec.rec.root,
         .node = r->part->opts->self,
         .restore = true,
+        .on_sent = count_bytes,
         .timeout_ms = REPAIR_TIMEOUT_MS,
     };
 
-    if (r->transferred) {
+    if (!r->transferred)
+        rescue_await(r, client_transfer(r->part->opts->client, &args, on_transferred, r));
+    else
         rescue_fail(r, -ESTALE, NULL);
-        return;
-    }
-    r->op = client_transfer(r->part->opts->client, &args, on_transferred, r);
-    if (r->op == NULL)
-        rescue_fail(r, -ENOMEM, NULL);
 }
 
 /* --- storing ---------------------------------------------------------------------------------- */
@@ -197,22 +284,38 @@ static void on_stored(void *arg, struct ask_result *res)
     struct rescue *r = arg;
 
     r->op = NULL;
-    if (r->part->work->stopped) {
+    r->stored = res->err == 0 && res->answer->kind == ANS_ACCEPTED;
+    if (r->stopped) {
         rescue_end(r);
     } else if (res->err < 0) {
         rescue_fail(r, res->err, &res->why);
-    } else if (!block_is_hole(r->rec.rec.root)) {
-        if (res->answer->kind == ANS_NEED_VALUE)
-            rescue_transfer(r);
-        else
-            rescue_verify(r);
+    } else if (res->answer->kind == ANS_NEED_VALUE && record_is_tree(&r->rec.rec)) {
+        rescue_transfer(r);
     } else if (res->answer->kind == ANS_NEED_VALUE && !value_is_here(r)) {
         r->with_value = true;
         r->plan.size = r->rec.rec.size;
         rescue_fetch(r);
-    } else { /* a refusal: something newer is here already */
+    } else if (r->opts.purpose == COPY_RECOVERY && !block_is_hole(r->rec.rec.root)) {
+        rescue_verify(r);
+    } else if (!r->stored) {
+        rescue_inspect(r);
+    } else {
         rescue_end(r);
     }
+}
+
+/*
+ * While this node catches up, the key may be deleted and its tombstone dropped. So the deadline of
+ * the RESTORE counts from the READ. 0: it has passed.
+ */
+static uint32_t store_timeout_ms(const struct rescue *r)
+{
+    uint64_t spent_ms = (repair_now_us(r->part) - r->fetched_us) / 1000;
+    uint32_t timeout_ms = repair_timeout_ms(r->value.len);
+
+    if (r->opts.purpose != COPY_CATCH_UP)
+        return timeout_ms;
+    return spent_ms < timeout_ms ? timeout_ms - (uint32_t)spent_ms : 0;
 }
 
 static void rescue_store(struct rescue *r)
@@ -222,7 +325,7 @@ static void rescue_store(struct rescue *r)
         .node = r->part->opts->self,
         .m = &m,
         .body = r->value,
-        .timeout_ms = repair_timeout_ms(r->value.len),
+        .timeout_ms = store_timeout_ms(r),
     };
 
     m.key = buf_span(&r->key);
@@ -231,9 +334,10 @@ static void rescue_store(struct rescue *r)
         m.pin = r->rec.rec.version;
         args.body = (struct value){0};
     }
-    r->op = client_ask(r->part->opts->client, &args, on_stored, r);
-    if (r->op == NULL)
-        rescue_fail(r, -ENOMEM, NULL);
+    if (args.timeout_ms > 0)
+        rescue_ask(r, args, on_stored);
+    else
+        rescue_fail(r, -ETIMEDOUT, NULL);
 }
 
 /* --- fetching --------------------------------------------------------------------------------- */
@@ -250,13 +354,13 @@ static void rescue_take(struct rescue *r, const struct record *rec, struct value
         rescue_fail(r, err, NULL);
         return;
     }
-    r->transferred = false;
+    (void)count_bytes(r, value->len);
     if (!record_is_tree(rec)) {
         r->value = *value;
         *value = (struct value){0};
     }
     if (ballot_is_none(rec->version)) {
-        rescue_end(r); /* nobody has the key any more */
+        rescue_inspect(r);
     } else if (r->with_value && !value_is_here(r)) {
         /* The value has grown: what was asked for is only a part of it. */
         r->plan.size = rec->size;
@@ -272,7 +376,7 @@ static void on_fetched(void *arg, struct ask_result *res)
     struct value value;
 
     r->op = NULL;
-    if (r->part->work->stopped) {
+    if (r->stopped) {
         rescue_end(r);
     } else if (res->err < 0) {
         rescue_fail(r, res->err, &res->why);
@@ -291,7 +395,7 @@ static void on_settled(void *arg, struct read_result *res)
     struct rescue *r = arg;
 
     r->op = NULL;
-    if (r->part->work->stopped)
+    if (r->stopped)
         rescue_end(r);
     else if (res->err < 0)
         rescue_fail(r, res->err, &res->why);
@@ -299,52 +403,45 @@ static void on_settled(void *arg, struct read_result *res)
         rescue_take(r, &res->rec.rec, &res->value);
 }
 
-static struct op *ask_source(struct rescue *r)
+static void ask_source(struct rescue *r)
 {
     struct message m = {.kind = MSG_READ, .key = buf_span(&r->key)};
     struct ask_args args = {.node = r->plan.source, .m = &m};
 
-    if (r->plan.way == RESCUE_PINNED)
+    /* A pin would also be served from a replaced value that a reader keeps open. */
+    if (r->plan.way == RESCUE_PINNED && r->opts.purpose != COPY_CATCH_UP)
         m.pin = r->plan.version;
     if (r->with_value) {
         m.flags = MSG_WANT_VALUE;
         m.length = r->plan.size > 0 ? r->plan.size : READ_ALL;
     }
     args.timeout_ms = repair_timeout_ms(r->with_value ? r->plan.size : 0);
-    return client_ask(r->part->opts->client, &args, on_fetched, r);
+    rescue_ask(r, args, on_fetched);
 }
 
-static struct op *ask_all(struct rescue *r)
+static void ask_all(struct rescue *r)
 {
     struct read_args args = {
         .key = buf_span(&r->key),
-        .want_value = !r->search.is_tree,
+        .want_value = r->with_value && !r->search.is_tree,
         .raw = true,
         .length = r->plan.size > CHUNK_SIZE ? r->plan.size : CHUNK_SIZE, /* it may be a tree */
         .timeout_ms = repair_timeout_ms(r->plan.size),
     };
 
-    r->with_value = true;
-    return client_read(r->part->opts->client, &args, on_settled, r);
+    rescue_await(r, client_read(r->part->opts->client, &args, on_settled, r));
 }
 
 static void rescue_fetch(struct rescue *r)
 {
-    r->op = r->plan.way == RESCUE_SETTLE ? ask_all(r) : ask_source(r);
-    if (r->op == NULL)
-        rescue_fail(r, -ENOMEM, NULL);
+    r->fetched_us = repair_now_us(r->part);
+    if (r->plan.way == RESCUE_SETTLE)
+        ask_all(r);
+    else
+        ask_source(r);
 }
 
 /* --- searching -------------------------------------------------------------------------------- */
-
-/*
- * True if the answer says that the replica cannot read its copy. Its status is the same for damage
- * and for a disk that fails.
- */
-static bool cannot_read(int err)
-{
-    return err == -EIO || err == -EBADMSG;
-}
 
 /*
  * The node that was asked last did not answer. True if it may yet do so: it is whole, and may be
@@ -366,11 +463,11 @@ static bool may_yet_answer(struct rescue *r, int err)
 /* All were asked. Nothing may be given up that a majority of the replicas can still settle. */
 static void search_end(struct rescue *r)
 {
-    const struct ring *ring = r->part->opts->ring;
+    const struct layout *l = r->opts.layout;
     const struct search *s = &r->search;
-    unsigned n = ring_n_replicas(ring);
 
-    if (n > 2 && s->n_told >= ring_majority(ring)) {
+    if (s->n_told >= ring_majority(l->ring) &&
+        (l->next == NULL || s->n_told_next >= ring_majority(l->next))) {
         r->plan.way = RESCUE_SETTLE;
         rescue_fetch(r);
     } else if (s->must_wait) {
@@ -379,7 +476,7 @@ static void search_end(struct rescue *r)
         r->plan = (struct rescue_plan){.way = RESCUE_NEWEST, .source = s->source, .size = s->size};
         rescue_fetch(r);
     } else {
-        r->gave_up = true;
+        r->gave_up = r->plan.way == RESCUE_SEARCH;
         rescue_end(r);
     }
 }
@@ -389,19 +486,25 @@ static void search_next(struct rescue *r);
 static void on_told(void *arg, struct ask_result *res)
 {
     struct rescue *r = arg;
+    const struct layout *l = r->opts.layout;
     struct search *s = &r->search;
 
     r->op = NULL;
-    if (r->part->work->stopped) {
+    if (r->stopped) {
         rescue_end(r);
         return;
     }
     if (res->err < 0) {
         r->why = res->why;
-        s->must_wait |= may_yet_answer(r, res->err);
+        s->must_wait |= r->plan.way == RESCUE_FENCE || may_yet_answer(r, res->err);
+    } else if (res->answer->kind == ANS_REFUSE) {
+        s->fenced = true; /* by an earlier promise; its record takes a READ */
+        s->next--;
     } else {
         r->missing_since_us[s->next - 1] = 0;
-        s->n_told++;
+        s->n_told += ring_is_replica(l->ring, rescue_key(r), r->plan.source);
+        if (l->next != NULL)
+            s->n_told_next += ring_is_replica(l->next, rescue_key(r), r->plan.source);
         if (ballot_cmp(res->answer->record.version, s->newest) > 0) {
             s->newest = res->answer->record.version;
             s->source = r->plan.source;
@@ -415,27 +518,30 @@ static void on_told(void *arg, struct ask_result *res)
 /* Asks the next of the others for its version. */
 static void search_next(struct rescue *r)
 {
-    const struct repair_opts *opts = r->part->opts;
-    const unsigned *replicas = ring_replicas(opts->ring, buf_span(&r->key));
     struct message m = {.kind = MSG_READ, .key = buf_span(&r->key)};
     struct ask_args args = {.m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
     struct search *s = &r->search;
 
-    if (s->next < ring_n_replicas(opts->ring) && replicas[s->next] == opts->self)
+    if (s->next < r->n_replicas && r->replicas[s->next] == r->part->opts->self)
         s->next++;
-    if (s->next == ring_n_replicas(opts->ring)) {
+    if (s->next == r->n_replicas) {
         search_end(r);
         return;
     }
-    args.node = r->plan.source = replicas[s->next++];
-    r->op = client_ask(opts->client, &args, on_told, r);
-    if (r->op == NULL)
-        rescue_fail(r, -ENOMEM, NULL);
+    if (r->plan.way == RESCUE_FENCE && !s->fenced) {
+        /* Whatever the lost store helped to prepare is below the floor. */
+        m.kind = MSG_PREPARE;
+        m.ballot = (struct ballot){r->opts.census->floor + 1, 1, r->opts.layout->epoch};
+    }
+    s->fenced = false;
+    args.node = r->plan.source = r->replicas[s->next++];
+    rescue_ask(r, args, on_told);
 }
 
 static void rescue_search(struct rescue *r)
 {
     r->search = (struct search){0};
+    r->n_replicas = layout_replicas(r->opts.layout, rescue_key(r), r->replicas);
     search_next(r);
 }
 
@@ -443,11 +549,12 @@ static void rescue_search(struct rescue *r)
 
 int rescue_start(const struct rescue_opts *opts, struct rescue **out)
 {
-    unsigned n = ring_n_replicas(opts->part->opts->ring);
-    struct rescue *r = calloc(1, sizeof(*r) + n * sizeof(r->missing_since_us[0]));
+    unsigned n = layout_replicas_max(opts->layout);
+    struct rescue *r = calloc(1, sizeof(*r) + n * (sizeof(uint64_t) + sizeof(unsigned)));
 
     if (r == NULL)
         return -ENOMEM;
+    r->replicas = (unsigned *)(r->missing_since_us + n);
     r->part = opts->part;
     r->opts = *opts;
     r->plan = opts->plan;
@@ -463,12 +570,13 @@ int rescue_start(const struct rescue_opts *opts, struct rescue **out)
     r->opts.key = buf_span(&r->key);
     work_begin(r->part->work);
     *out = r;
-    rescue_fetch(r);
+    rescue_try(r);
     return 0;
 }
 
 void rescue_stop(struct rescue *r)
 {
+    r->stopped = true;
     if (r->verifying != NULL) {
         tree_repair_cancel(r->verifying);
         return;
@@ -489,6 +597,16 @@ struct span rescue_key(const struct rescue *r)
 const char *rescue_why(const struct rescue *r)
 {
     return r->why.msg;
+}
+
+unsigned rescue_tries(const struct rescue *r)
+{
+    return r->tries;
+}
+
+bool rescue_stored(const struct rescue *r)
+{
+    return r->stored;
 }
 
 bool rescue_gave_up(const struct rescue *r)

@@ -1,6 +1,6 @@
 /*
- * rescue.h - brings back one key of a lost store: fetches it from the others and stores it here,
- * and tries until that succeeds (docs/protocol.md, Repair).
+ * rescue.h - copies one key of a pull: fetches it from the others and stores it here
+ * (docs/protocol.md, Repair).
  */
 #ifndef KVFS_NODE_REPAIR_RESCUE_H
 #define KVFS_NODE_REPAIR_RESCUE_H
@@ -8,10 +8,16 @@
 #include "node/repair/census.h"
 #include "node/repair/repair_impl.h"
 
+enum copy_purpose {
+    COPY_RECOVERY,  /* this node does not vote, and its store may have lost blocks */
+    COPY_MIGRATION, /* an unchosen or damaged copy on this node must be overwritten, too */
+    COPY_CATCH_UP,  /* the only one that gives up after a retry: anti-entropy comes again */
+};
+
 /* Where its record comes from. */
 enum rescue_way {
     RESCUE_PINNED, /* enough others hold this very version: from one of them */
-    RESCUE_SETTLE, /* the others settle what it is: a READ, in which this node has no part */
+    RESCUE_SETTLE, /* a quorum READ settles what it is */
     RESCUE_NEWEST, /* as `source` has it: the only other there is, or that is left */
     /*
      * Other ways failed, and data loss is accepted: asks each of the others what it has. Settles
@@ -19,6 +25,11 @@ enum rescue_way {
      * can read it.
      */
     RESCUE_SEARCH,
+    /*
+     * No quorum does without this node. Makes every other replica refuse the writes that are still
+     * in flight, so that nothing newer can appear, and takes the newest.
+     */
+    RESCUE_FENCE,
     RESCUE_NOBODY, /* nobody can be asked now: plan again after a pause */
 };
 
@@ -33,11 +44,15 @@ struct rescue;
 
 struct rescue_opts {
     const struct repair_part *part;
+    const struct layout *layout;
+    enum copy_purpose purpose;
     struct span key; /* copied */
     struct rescue_plan plan;
-    const struct census *census; /* borrowed: which of the others count */
+    const struct census *census; /* borrowed: which of the others count in a recovery */
     /* Called after try number `tries` has failed: changes *plan for the next one. */
     void (*again)(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan);
+    /* Bytes of the value have arrived. Returns the time before which no more may. Optional. */
+    uint64_t (*on_bytes)(void *arg, uint64_t n);
     /*
      * Called when the key is here, there is nothing to bring, it was given up, or all is stopped. r
      * is freed afterwards.
@@ -52,6 +67,8 @@ void rescue_stop(struct rescue *r); /* cancels; done() is called soon, perhaps f
 
 struct span rescue_key(const struct rescue *r);
 const char *rescue_why(const struct rescue *r); /* the last try failed */
+unsigned rescue_tries(const struct rescue *r);  /* that have failed */
+bool rescue_stored(const struct rescue *r);     /* this node has accepted the record */
 bool rescue_gave_up(const struct rescue *r);    /* no copy of the key can be had any more */
 uint64_t rescue_size(const struct rescue *r);   /* of its value, by the first plan */
 /* For a list that the caller keeps. */

@@ -10,6 +10,9 @@
  *   4. DROP goes to all replicas. Each promises, durably, to accept nothing up to the tombstone's
  *      version, and then forgets it.
  *
+ * All steps lie in one stable epoch: at other times a node outside the key's replicas may hold an
+ * older value.
+ *
  * If anything goes wrong the candidate is discarded; a later scrub or comparison finds it again.
  */
 #include "node/repair/tombstones.h"
@@ -31,6 +34,7 @@ struct candidate {
     struct tombstones *all;
     struct list link;   /* in fresh, resting or active */
     struct list bucket; /* by hash of the key */
+    const struct layout *layout;
     struct ballot version;
     uint64_t due_us; /* while it rests */
     bool rested;
@@ -118,7 +122,7 @@ static void on_response(void *arg, struct ask_result *res)
     c->n_confirmed += res->err == 0 && (!c->rested || res->answer->kind == ANS_ACCEPTED);
     if (--c->n_asked > 0)
         return;
-    all = c->n_confirmed == ring_n_replicas(t->part->opts->ring);
+    all = c->n_confirmed == ring_n_replicas(c->layout->ring);
     free(c->asks);
     c->asks = NULL;
     t->n_dropped += all && c->rested;
@@ -129,7 +133,8 @@ static void candidate_ask(struct candidate *c, unsigned i, unsigned node)
 {
     struct message m = {
         .kind = c->rested ? MSG_DROP : MSG_PREPARE, .key = key_of(c), .ballot = c->version};
-    struct ask_args args = {.node = node, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
+    struct ask_args args = {
+        .node = node, .m = &m, .layout = c->layout, .timeout_ms = REPAIR_TIMEOUT_MS};
     struct drop_leg *leg = malloc(sizeof(*leg));
 
     if (leg == NULL)
@@ -145,7 +150,7 @@ static void candidate_ask(struct candidate *c, unsigned i, unsigned node)
 /* Sends the fence to all replicas, or DROP after the rest. False: nobody could be asked. */
 static bool candidate_ask_all(struct candidate *c)
 {
-    const struct ring *ring = c->all->part->opts->ring;
+    const struct ring *ring = c->layout->ring;
     const unsigned *replicas = ring_replicas(ring, key_of(c));
 
     c->n_confirmed = 0;
@@ -162,7 +167,8 @@ static bool candidate_ask_all(struct candidate *c)
 static void on_seen(void *arg, struct mend_result *res)
 {
     struct candidate *c = arg;
-    bool held = res->err == 0 && res->old_tombstone && ballot_cmp(res->version, c->version) == 0;
+    bool held = res->err == 0 && res->old_tombstone && ballot_cmp(res->version, c->version) == 0 &&
+                c->layout == repair_layout(c->all->part);
 
     c->op = NULL;
     if (held && !c->rested && res->n_empty == 0)
@@ -211,7 +217,7 @@ static void tombstones_pump(struct tombstones *t)
             repair_timer_set(part, &t->timer, part->pace->next_us);
             return;
         }
-        if (!candidate_see(c)) {
+        if (c->layout != repair_layout(part) || !candidate_see(c)) {
             candidate_free(c);
             continue;
         }
@@ -233,9 +239,10 @@ static void on_timer(struct timer *timer)
 void tombstones_add(struct tombstones *t, struct span key, struct ballot version)
 {
     struct list *bucket = &t->buckets[hash_xxh3(key) % BUCKETS];
+    const struct layout *l = repair_layout(t->part);
     struct candidate *c;
 
-    if (t->part->work->stopped || t->n >= CANDIDATES_MAX ||
+    if (t->part->work->stopped || l->phase != LAYOUT_STABLE || t->n >= CANDIDATES_MAX ||
         t->keys_len + key.len > CANDIDATES_LEN_MAX)
         return;
     for (struct list *at = bucket->next; at != bucket; at = at->next) {
@@ -246,6 +253,7 @@ void tombstones_add(struct tombstones *t, struct span key, struct ballot version
     if (c == NULL)
         return;
     c->all = t;
+    c->layout = l;
     c->version = version;
     c->key_len = key.len;
     memcpy(c->key, key.data, key.len);
@@ -310,7 +318,7 @@ void tombstones_stop(struct tombstones *t)
 
         if (c->op != NULL)
             op_cancel(c->op);
-        for (unsigned i = 0; c->asks != NULL && i < ring_n_replicas(t->part->opts->ring); i++)
+        for (unsigned i = 0; c->asks != NULL && i < ring_n_replicas(c->layout->ring); i++)
             if (c->asks[i] != NULL)
                 op_cancel(c->asks[i]);
     }

@@ -43,7 +43,11 @@ struct tree_repair {
     struct block_ref wanted[RUN_MAX]; /* not found yet */
     unsigned n_wanted;
     unsigned n_asked, n_lacking; /* peers that were asked; that answered without all of them */
-    unsigned peer;               /* place among the replicas; stays with one that delivers */
+    unsigned peer;               /* place among the peers; stays with one that delivers */
+
+    const struct layout *layout;
+    unsigned n_peers;
+    unsigned peers[]; /* the key's other replicas */
 };
 
 /* Each step returns 0 once it has sent a request, WALK_DONE, or an error that ends the walk. */
@@ -97,20 +101,14 @@ static int fetch(struct tree_repair *t, unsigned node, response_fn *on_response)
 
 static bool all_peers_asked(const struct tree_repair *t)
 {
-    return t->n_asked + 1 >= ring_n_replicas(t->args.opts->ring);
+    return t->n_asked >= t->n_peers;
 }
 
 static unsigned next_peer(struct tree_repair *t)
 {
-    const struct repair_opts *o = t->args.opts;
-    const unsigned *replicas = ring_replicas(o->ring, t->args.key);
-    unsigned n = ring_n_replicas(o->ring);
-
     if (t->n_asked++ > 0)
-        t->peer = (t->peer + 1) % n;
-    if (replicas[t->peer] == o->self)
-        t->peer = (t->peer + 1) % n;
-    return replicas[t->peer];
+        t->peer = (t->peer + 1) % t->n_peers;
+    return t->peers[t->peer];
 }
 
 /* --- finding and storing the wanted blocks ---------------------------------------------------- */
@@ -208,9 +206,11 @@ static int poll_next(struct tree_repair *t);
 
 static int on_polled(struct tree_repair *t, const struct ask_result *res)
 {
-    t->n_lacking += res->err == 0 && res->answer->states.len == 1 &&
+    /* A new owner may just not have copied it yet. */
+    t->n_lacking += ring_is_replica(t->layout->ring, t->args.key, t->peers[t->peer]) &&
+                    res->err == 0 && res->answer->states.len == 1 &&
                     res->answer->states.data[0] == BLOCK_ABSENT;
-    t->res.minority = t->n_lacking >= ring_majority(t->args.opts->ring);
+    t->res.minority = t->n_lacking >= ring_majority(t->layout->ring);
     return poll_next(t);
 }
 
@@ -276,12 +276,17 @@ static int on_record(struct tree_repair *t, const struct ask_result *res)
 struct tree_repair *tree_repair_start(const struct tree_repair_args *args,
                                       tree_repair_done_fn *done, void *arg)
 {
-    struct tree_repair *t = calloc(1, sizeof(*t));
+    const struct layout *l = client_layout(args->opts->client);
+    struct tree_repair *t = calloc(1, sizeof(*t) + layout_replicas_max(l) * sizeof(t->peers[0]));
     struct message read = {.kind = MSG_READ};
     int ret;
 
     if (t == NULL)
         return NULL;
+    for (unsigned i = 0, n = layout_replicas(l, args->key, t->peers); i < n; i++)
+        if (t->peers[i] != args->opts->self)
+            t->peers[t->n_peers++] = t->peers[i];
+    t->layout = l;
     t->args = *args;
     t->done = done;
     t->arg = arg;

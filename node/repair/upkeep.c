@@ -3,11 +3,13 @@
 
 #include <errno.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/log.h"
-#include "node/repair/collection.h"
+#include "node/repair/cleanup.h"
+#include "node/repair/stepper.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
 #define NOTES_MAX 65536u
@@ -16,17 +18,20 @@
 struct upkeep {
     struct upkeep_opts opts;
     struct replica *replica;
+    struct client *client;
     struct repair *repair;
-    struct collection *collection;
+    struct stepper *collector;
+    struct cleanup cleanup;
     /* Set by upkeep_start(), while other threads run already: */
     _Atomic(struct cluster *) cluster;
     _Atomic(struct scrub *) scrub;
+    _Atomic(struct stepper *) cleaner;
     _Atomic unsigned n_notes;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
 
-enum note_kind { NOTE_INDEXED, NOTE_DAMAGED, NOTE_TOMBSTONE };
+enum note_kind { NOTE_INDEXED, NOTE_DAMAGED, NOTE_TOMBSTONE, NOTE_LAYOUT };
 
 struct note {
     struct loop_job job;
@@ -57,6 +62,9 @@ static void take_note(struct loop_job *job)
         break;
     case NOTE_TOMBSTONE:
         repair_tombstone(n->up->repair, key, n->version);
+        break;
+    case NOTE_LAYOUT:
+        repair_layout_proposed(n->up->repair);
         break;
     }
     note_free(n);
@@ -126,7 +134,8 @@ static void self_state(void *arg, uint64_t *incarnation, uint8_t *state)
 static void on_hello(void *arg, unsigned node, const struct hello_result *res)
 {
     struct upkeep *up = arg;
-    const char *id = up->opts.cfg->nodes[node].id;
+    const struct layout *l = client_layout(up->client);
+    const char *id = node < l->n_nodes ? l->nodes[node].id : "?";
     int err = 0;
 
     if (res->err == 0 && node != up->opts.self)
@@ -135,13 +144,6 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
         log_event(LOG_LEVEL_ERROR, "cannot-store-incarnation", "node=%s error=%s",
                   log_quote(id, strlen(id)), log_quote(strerror(-err), strlen(strerror(-err))));
     repair_on_hello(up->repair, node, res);
-}
-
-static const char *node_name(void *arg, unsigned node)
-{
-    const struct upkeep *up = arg;
-
-    return up->opts.cfg->nodes[node].id;
 }
 
 static void reindex(void *arg)
@@ -153,25 +155,46 @@ static void reindex(void *arg)
         scrub_reindex(scrub);
 }
 
+void upkeep_layout(void *arg, enum layout_event event)
+{
+    struct upkeep *up = arg;
+    struct cluster *cluster = atomic_load(&up->cluster);
+
+    if (cluster == NULL)
+        return;
+    switch (event) {
+    case LAYOUT_INSTALLED:
+        stepper_wake(atomic_load(&up->cleaner));
+        if (replica_index_needed(up->replica))
+            reindex(up);
+        break;
+    case LAYOUT_PROPOSED:
+        post_note(up, NOTE_LAYOUT, span_of(NULL, 0), BALLOT_NONE);
+        break;
+    case LAYOUT_MISSED:
+        cluster_wake(cluster);
+        break;
+    }
+}
+
 static int guest_start(void *arg, struct client *client, struct transport *transport)
 {
     struct upkeep *up = arg;
     struct repair_opts opts = {
-        .ring = up->opts.cfg->ring,
         .self = up->opts.self,
         .client = client,
         .transport = transport,
         .clock = up->opts.clock,
         .replica = up->replica,
-        .node_name = node_name,
-        .node_name_arg = up,
         .reindex = reindex,
         .reindex_arg = up,
         .tombstone_age_us = up->opts.tombstone_age_us,
         .accept_data_loss = up->opts.accept_data_loss,
         .reinstate = up->opts.reinstate,
+        .joins = up->opts.cfg->cluster_id != 0,
     };
 
+    up->client = client;
     return repair_new(&opts, &up->repair);
 }
 
@@ -187,6 +210,8 @@ static void guest_stop(void *arg, void (*idle)(void *idle_arg), void *idle_arg)
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out)
 {
     up->replica = replica;
+    up->cleanup =
+        (struct cleanup){.replica = replica, .clock = up->opts.clock, .self = up->opts.self};
     out->self_state = self_state;
     out->on_hello = on_hello;
     out->guest_start = guest_start;
@@ -205,6 +230,28 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
     up->opts = *opts;
     *out = up;
     return 0;
+}
+
+static uint64_t collect(void *replica)
+{
+    return replica_collect(replica);
+}
+
+static uint64_t clean_up(void *cleanup)
+{
+    return cleanup_step(cleanup);
+}
+
+static int start_steppers(struct upkeep *up)
+{
+    struct stepper *cleaner;
+    int err = stepper_start("kv-cleanup", clean_up, &up->cleanup, &cleaner);
+
+    if (err < 0)
+        return err;
+    atomic_store(&up->cleaner, cleaner);
+    stepper_wake(cleaner); /* for a layout that was installed just now */
+    return stepper_start("kv-collect", collect, up->replica, &up->collector);
 }
 
 int upkeep_start(struct upkeep *up, struct cluster *cluster)
@@ -228,7 +275,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     err = scrub_new(&opts, &scrub);
     if (err == 0)
         atomic_store(&up->scrub, scrub);
-    return err < 0 ? err : collection_start(up->replica, &up->collection);
+    return err < 0 ? err : start_steppers(up);
 }
 
 void upkeep_stop(struct upkeep *up)
@@ -238,7 +285,8 @@ void upkeep_stop(struct upkeep *up)
     if (scrub == NULL)
         return;
     scrub_stop(scrub);
-    collection_stop(up->collection);
+    stepper_stop(atomic_load(&up->cleaner));
+    stepper_stop(up->collector);
 }
 
 void upkeep_free(struct upkeep *up)
@@ -246,6 +294,9 @@ void upkeep_free(struct upkeep *up)
     if (up == NULL)
         return;
     scrub_free(atomic_load(&up->scrub));
+    stepper_free(atomic_load(&up->cleaner));
+    stepper_free(up->collector);
+    cleanup_fini(&up->cleanup);
     repair_free(up->repair);
     free(up);
 }
@@ -253,8 +304,12 @@ void upkeep_free(struct upkeep *up)
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub)
 {
     struct scrub *s = atomic_load(&up->scrub);
+    int err = up->cleanup.err;
 
     repair_get_progress(up->repair, repair);
+    if (err < 0)
+        (void)snprintf(repair->move_waits_for, sizeof(repair->move_waits_for),
+                       "cannot erase moved keys: %s", strerror(-err));
     *scrub = (struct scrub_progress){0};
     if (s != NULL)
         scrub_get_progress(s, scrub);

@@ -1,6 +1,6 @@
 /*
- * upkeep.h - runs repair.h, scrub.h and collection.h in a node: starts and stops them, and brings
- * what other threads find out to the engine's loop.
+ * upkeep.h - runs repair.h, scrub.h, cleanup.h and block collection in a node: starts and stops
+ * them, and brings what other threads find out to the engine's loop.
  */
 #ifndef KVFS_NODE_REPAIR_UPKEEP_H
 #define KVFS_NODE_REPAIR_UPKEEP_H
@@ -20,13 +20,14 @@ struct upkeep_opts {
 };
 
 /*
- * Call them in this order. At the start: upkeep_new(); replica_open(), with upkeep_damaged() as its
- * on_damage and the upkeep as the arg; upkeep_guest(); cluster_open(), with the options that it
- * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
- * upkeep_free(), after it is closed.
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with upkeep_damaged() and
+ * upkeep_layout() as its callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(),
+ * with the options that it filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster
+ * is stopped; upkeep_free(), after it is closed.
  */
 int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
 void upkeep_damaged(void *arg, struct span key);
+void upkeep_layout(void *arg, enum layout_event event);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
 int upkeep_start(struct upkeep *up, struct cluster *cluster);
 void upkeep_stop(struct upkeep *up); /* NULL is allowed, as below */

@@ -9,7 +9,6 @@
 
 #include <cmocka.h>
 
-#include "node/repair/repair_impl.h"
 #include "tests/lib/sim.h"
 
 #define SECOND_US 1000000u
@@ -374,13 +373,13 @@ static void with_data_loss_accepted_a_key_that_nobody_can_read_is_given_up(void 
 
 /* --- comparing and mending ----------------------------------------------------------------- */
 
-static void what_a_node_missed_is_mended_at_its_pace(void **state)
+static void what_a_node_missed_is_copied_once_and_keeps_its_version(void **state)
 {
     enum { N = 1500 };
     struct sim *s = cluster_new(3, 3);
     struct sim_client *cl = sim_client_start(s, 5000);
     struct repair_progress sum;
-    uint64_t us;
+    struct ballot version;
 
     (void)state;
     run_until_same(s, 10 * SECOND_US);
@@ -389,13 +388,14 @@ static void what_a_node_missed_is_mended_at_its_pace(void **state)
     sim_node_crash(&s->nodes[2], 1000 * SECOND_US);
     write_keys(s, cl, N, "b");
     sim_node_start(&s->nodes[2]);
-    us = run_until_same(s, 60 * SECOND_US);
-    /* As fast as one node mends: two that mend would be faster. */
-    assert_in_range(us, (uint64_t)N * SECOND_US / REPAIR_KEYS_PER_S * 9 / 10,
-                    (uint64_t)N * SECOND_US / REPAIR_KEYS_PER_S * 2);
+    version = sim_disk_version(s->nodes[0].disk, s->keys[0]);
+    run_until_same(s, 60 * SECOND_US);
+    assert_int_equal(ballot_cmp(sim_disk_version(s->nodes[2].disk, s->keys[0]), version), 0);
     sim_run(s, SECOND_US); /* a repair is counted when its response arrives */
     sim_repaired(s, &sum);
-    assert_in_range(sum.n_mended, N, N + N / 10);
+    assert_int_equal(sum.n_mended, N);
+    assert_int_equal(progress_of(s, 2).keys_copied, N);
+    assert_int_equal(progress_of(s, 2).bytes_copied, N);
     assert_int_equal(sum.n_failed, 0);
     sim_free(s);
 }
@@ -414,7 +414,7 @@ static void a_quiet_cluster_compares_but_mends_nothing(void **state)
     sim_repaired(s, &before);
     sim_run(s, 60 * SECOND_US);
     sim_repaired(s, &after);
-    assert_in_range(after.n_compared - before.n_compared, 3 * 11, 3 * 13); /* 3 pairs, every 5 s */
+    assert_in_range(after.n_compared - before.n_compared, 6 * 11, 6 * 13); /* 2 each, every 5 s */
     assert_int_equal(after.n_mended, before.n_mended);
     assert_true(progress_of(s, 0).last_same_us > 0);
     sim_free(s);
@@ -475,7 +475,7 @@ int main(void)
         cmocka_unit_test(a_key_that_too_few_others_can_read_holds_a_recovery_up_and_is_named),
         cmocka_unit_test(with_data_loss_accepted_the_one_good_copy_of_a_damaged_key_is_taken),
         cmocka_unit_test(with_data_loss_accepted_a_key_that_nobody_can_read_is_given_up),
-        cmocka_unit_test(what_a_node_missed_is_mended_at_its_pace),
+        cmocka_unit_test(what_a_node_missed_is_copied_once_and_keeps_its_version),
         cmocka_unit_test(a_quiet_cluster_compares_but_mends_nothing),
         cmocka_unit_test(while_a_replica_is_down_nobody_looks_after_old_tombstones),
         cmocka_unit_test(while_there_is_room_no_old_tombstone_is_turned_away),

@@ -28,10 +28,9 @@ struct fixture {
 static void begin(struct fixture *f, unsigned n_nodes)
 {
     hand_init(&f->h, n_nodes, n_nodes, 1000);
-    f->opts = (struct repair_opts){
-        .ring = f->h.cfg->ring, .client = f->h.client, .transport = &f->h.transport};
+    f->opts = (struct repair_opts){.client = f->h.client, .transport = &f->h.transport};
     f->part = (struct repair_part){.opts = &f->opts, .work = &f->work};
-    assert_int_equal(census_init(&f->census, f->opts.ring, 0), 0);
+    assert_int_equal(census_set_layout(&f->census, client_layout(f->h.client), 0), 0);
     for (unsigned i = 1; i < n_nodes; i++)
         f->census.citizens[i].heard = true;
 }
@@ -71,6 +70,7 @@ static void on_done(void *arg, struct rescue *r)
 static void search(struct fixture *f)
 {
     struct rescue_opts opts = {.part = &f->part,
+                               .layout = client_layout(f->h.client),
                                .key = span_str("k"),
                                .plan = {.way = RESCUE_NEWEST, .source = 1},
                                .census = &f->census,

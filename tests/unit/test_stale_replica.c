@@ -280,14 +280,14 @@ static void late_repairs_cannot_relay_a_deleted_value_past_the_drop(void **state
     struct repair_opts opts = {.tombstone_age_us = REST_US};
     struct work work = {0};
     struct pace pace = {0};
-    struct repair_part part = {&opts, &work, &pace, ignore_progress, NULL};
+    struct repair_part part = {
+        .opts = &opts, .work = &work, .pace = &pace, .changed = ignore_progress};
     struct tombstones *collector;
     struct tap first, second;
     struct outcome outcome;
 
     (void)state;
     cluster_start(5);
-    opts.ring = sim->ring;
     opts.client = user.process->client;
     opts.transport = &user.process->transport;
     opts.clock = opts.transport->clock;

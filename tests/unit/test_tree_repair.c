@@ -71,13 +71,13 @@ static int setup(void **state)
         f->nodes[i] = rig;
         assert_int_equal(replica_upgrade(f->nodes[i]->r, 1), 0);
     }
-    f->opts = (struct repair_opts){.ring = f->h.cfg->ring,
-                                   .client = f->h.client,
+    f->opts = (struct repair_opts){.client = f->h.client,
                                    .transport = &f->h.transport,
                                    .clock = &f->h.clock,
                                    .replica = f->nodes[0]->r};
     f->work.on_idle = ignore;
-    f->part = (struct repair_part){&f->opts, &f->work, &f->pace, ignore, NULL};
+    f->part = (struct repair_part){
+        .opts = &f->opts, .work = &f->work, .pace = &f->pace, .changed = ignore};
     assert_int_equal(mending_new(&(struct mending_opts){.part = &f->part}, &f->mending), 0);
     mending_begin(f->mending);
     make_tree(f);
@@ -200,6 +200,7 @@ static void on_rescued(void *arg, struct rescue *r)
 static void recover(struct fixture *f, enum rescue_way way)
 {
     struct rescue_opts opts = {.part = &f->part,
+                               .layout = client_layout(f->h.client),
                                .key = KEY,
                                .plan = {way, 1, rig_ballot(2), REPAIR_LARGE},
                                .again = on_failed,

@@ -1,0 +1,161 @@
+/* migration.c - runs one pull from a majority of every replica set of the old ring. */
+#include "node/repair/migration.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "node/repair/pull.h"
+
+#define RETRY_US 250000U
+
+enum migration_state { MIGRATION_WAITING, MIGRATION_PAUSED, MIGRATION_COPYING, MIGRATION_DONE };
+
+struct migration {
+    const struct repair_part *part;
+    const struct layout *layout;
+    enum migration_state state;
+    struct timer pause;
+    struct pull *pull;
+    struct pull_counts counts;
+    struct err interruption; /* the last one */
+    uint64_t interrupted_at; /* n_listed() then */
+    bool *failed, *usable;   /* by node; both point into flags */
+    bool flags[];
+};
+
+static uint64_t n_listed(const struct migration *m)
+{
+    return m->counts.n_kept + m->counts.copied.keys_found;
+}
+
+static bool is_source(void *arg, unsigned node)
+{
+    const struct migration *m = arg;
+
+    return m->part->peers[node].whole && !m->failed[node] &&
+           ring_has(m->layout->ring, node);
+}
+
+/*
+ * Only peers that were probed in this epoch count. Their responses have told this node of every
+ * incarnation that was announced to the old ring alone.
+ */
+static bool sources_suffice(struct migration *m)
+{
+    for (unsigned i = 0; i < m->layout->n_nodes; i++)
+        m->usable[i] = i == m->part->opts->self ||
+                       (is_source(m, i) && m->part->peers[i].epoch == m->layout->epoch);
+    return ring_covered(m->layout->ring, m->usable);
+}
+
+void migration_poll(struct migration *m)
+{
+    if (m->state != MIGRATION_WAITING)
+        return;
+    if (!sources_suffice(m))
+        memset(m->failed, 0, m->layout->n_nodes * sizeof(*m->failed));
+    if (sources_suffice(m)) {
+        m->state = MIGRATION_COPYING;
+        pull_from(m->pull, is_source);
+    }
+    m->part->changed(m->part->arg);
+}
+
+static void on_paused(struct timer *t)
+{
+    struct migration *m = container_of(t, struct migration, pause);
+
+    m->state = MIGRATION_WAITING;
+    migration_poll(m);
+}
+
+static void on_interrupted(void *arg, unsigned node, const struct err *why)
+{
+    struct migration *m = arg;
+
+    if (strcmp(why->msg, m->interruption.msg) != 0 && repair_layout(m->part) == m->layout)
+        log_event(LOG_LEVEL_WARN, "migration-interrupted", "error=%s",
+                  log_quote(why->msg, strlen(why->msg)));
+    m->interruption = *why;
+    m->interrupted_at = n_listed(m);
+    m->failed[node] = true;
+    m->state = MIGRATION_PAUSED;
+    repair_timer_set(m->part, &m->pause, repair_now_us(m->part) + RETRY_US);
+    m->part->changed(m->part->arg);
+}
+
+static void on_done(void *arg)
+{
+    struct migration *m = arg;
+    struct phase_progress *copied = &m->counts.copied;
+
+    m->state = MIGRATION_DONE;
+    copied->bytes_found = copied->bytes_done;
+    log_event(LOG_LEVEL_INFO, "migrated", "epoch=%" PRIu32 " keys=%" PRIu64 " bytes=%" PRIu64,
+              m->layout->epoch, copied->keys_done, copied->bytes_done);
+    m->part->changed(m->part->arg);
+}
+
+static void name_missing_nodes(const struct migration *m, char text[WAITS_FOR_LEN])
+{
+    int len = snprintf(text, WAITS_FOR_LEN, "a quorum of the old ring; unavailable:");
+
+    for (unsigned i = 0; i < m->layout->n_nodes && len < WAITS_FOR_LEN; i++)
+        if (!m->usable[i] && ring_has(m->layout->ring, i))
+            len += snprintf(text + len, WAITS_FOR_LEN - len, " %s", m->layout->nodes[i].id);
+}
+
+void migration_report(const struct migration *m, struct repair_progress *out)
+{
+    replica_report(m->part->opts->replica, m->layout->epoch, m->state == MIGRATION_DONE,
+                         &m->counts.copied);
+    if (m->state == MIGRATION_WAITING) {
+        name_missing_nodes(m, out->move_waits_for);
+    } else if (m->state != MIGRATION_DONE) {
+        if (m->interrupted_at == n_listed(m))
+            (void)snprintf(out->move_waits_for, WAITS_FOR_LEN, "%.*s", WAITS_FOR_LEN - 1,
+                           m->interruption.msg);
+        pull_explain(m->pull, out->move_waits_for);
+    }
+}
+
+int migration_new(const struct repair_part *part, const struct layout *l, struct migration **out)
+{
+    struct migration *m = calloc(1, sizeof(*m) + sizeof(m->flags[0]) * l->n_nodes * 2);
+    struct pull_opts pull = {.part = part,
+                             .layout = l,
+                             .purpose = COPY_MIGRATION,
+                             .on_done = on_done,
+                             .on_interrupted = on_interrupted,
+                             .arg = m};
+
+    if (m == NULL)
+        return -ENOMEM;
+    pull.counts = &m->counts;
+    if (pull_new(&pull, &m->pull) < 0) {
+        free(m);
+        return -ENOMEM;
+    }
+    m->part = part;
+    m->layout = l;
+    m->pause.fire = on_paused;
+    m->failed = m->flags;
+    m->usable = m->flags + l->n_nodes;
+    if (!ring_has(l->next, part->opts->self))
+        m->state = MIGRATION_DONE;
+    *out = m;
+    return 0;
+}
+
+void migration_close(struct migration *m)
+{
+    if (m == NULL)
+        return;
+    repair_timer_clear(m->part, &m->pause);
+    pull_close(m->pull);
+    free(m);
+}

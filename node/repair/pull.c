@@ -1,0 +1,305 @@
+/* pull.c - lists keys, has each planned (pull_plan.h), and runs the rescues within the throttle. */
+#include "node/repair/pull.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "common/base/minmax.h"
+#include "node/repair/pull_plan.h"
+#include "node/repair/throttle.h"
+
+#define KEY_SHOWN_MAX 64U
+
+enum pull_state { PULL_IDLE, PULL_LISTING, PULL_DRAINING, PULL_CLOSED };
+
+struct pull {
+    struct pull_opts opts;
+    enum pull_state state;
+    struct timer timer; /* the next step */
+    struct throttle throttle;
+
+    struct key_merge *merge;
+    struct merged_key next; /* taken from the merge, but not begun */
+    bool has_next;
+    struct buf position; /* the last key begun */
+
+    struct list rescues; /* oldest first */
+    unsigned n_rescues;
+    uint64_t bytes_in_flight;
+
+    unsigned n_peers;
+    struct key_source sources[]; /* the peers, then this node */
+};
+
+void pull_wake(struct pull *p)
+{
+    repair_timer_set(p->opts.part, &p->timer, repair_now_us(p->opts.part));
+}
+
+static void pull_free(struct pull *p)
+{
+    buf_fini(&p->position);
+    free(p);
+}
+
+/* --- rescues ---------------------------------------------------------------------------------- */
+
+static void log_key(enum log_level level, const char *event, const struct rescue *r)
+{
+    struct span key = rescue_key(r);
+
+    log_event(level, event, "key=%s reason=%s", log_quote(key.data, key.len),
+              log_quote(rescue_why(r), strlen(rescue_why(r))));
+}
+
+static void on_failed(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan)
+{
+    struct pull *p = arg;
+
+    pull_plan_retry(&p->opts, rescue_key(r), tries, plan);
+    if (tries == STUCK_TRIES && plan->way != RESCUE_NOBODY)
+        log_key(LOG_LEVEL_WARN, "key-waits", r);
+    p->opts.part->changed(p->opts.part->arg);
+}
+
+static uint64_t on_bytes(void *arg, uint64_t n)
+{
+    struct pull *p = arg;
+    struct phase_progress *copied;
+
+    p->opts.part->copied->n_bytes += n;
+    if (p->state == PULL_CLOSED)
+        return 0;
+    copied = &p->opts.counts->copied;
+    copied->bytes_done += n;
+    copied->bytes_found = max_u64(copied->bytes_found, copied->bytes_done);
+    pull_wake(p);
+    return throttle_charge(&p->throttle, n);
+}
+
+static void on_rescued(void *arg, struct rescue *r)
+{
+    struct pull *p = arg;
+
+    list_remove(rescue_link(r));
+    p->n_rescues--;
+    p->bytes_in_flight -= rescue_size(r);
+    p->opts.part->copied->n_keys += rescue_stored(r);
+    p->opts.part->copied->n_caught_up += rescue_stored(r) && p->opts.purpose == COPY_CATCH_UP;
+    if (p->state == PULL_CLOSED) {
+        if (p->n_rescues == 0)
+            pull_free(p);
+        return;
+    }
+    p->opts.counts->copied.keys_done++;
+    if (rescue_gave_up(r)) {
+        p->opts.counts->n_lost++;
+        log_key(LOG_LEVEL_ERROR, "key-lost", r);
+    }
+    pull_wake(p);
+}
+
+/* 0, -ENOMEM, or -EAGAIN: the pull is woken when it may go on. */
+static int start_rescue(struct pull *p, const struct key_plan *plan)
+{
+    struct rescue_opts opts = {
+        .part = p->opts.part,
+        .layout = p->opts.layout,
+        .purpose = p->opts.purpose,
+        .key = p->next.key,
+        .plan = plan->rescue,
+        .census = p->opts.census,
+        .again = on_failed,
+        .on_bytes = on_bytes,
+        .done = on_rescued,
+        .arg = p,
+    };
+    struct rescue *r;
+
+    if (!throttle_has_room(&p->throttle, p->n_rescues, p->bytes_in_flight + opts.plan.size))
+        return -EAGAIN;
+    if (rescue_start(&opts, &r) < 0)
+        return -ENOMEM;
+    list_insert(&p->rescues, rescue_link(r));
+    p->n_rescues++;
+    p->bytes_in_flight += opts.plan.size;
+    p->opts.counts->copied.keys_found++;
+    p->opts.counts->copied.bytes_found += plan->n_bytes;
+    throttle_charge_key(&p->throttle);
+    return 0;
+}
+
+void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN])
+{
+    for (struct list *at = p->rescues.next; at != &p->rescues; at = at->next) {
+        const struct rescue *r = rescue_of(at);
+        struct span key = rescue_key(r);
+
+        if (rescue_tries(r) < STUCK_TRIES)
+            continue;
+        (void)snprintf(text, WAITS_FOR_LEN, "key %s: %s",
+                       log_quote(key.data, min_u64(key.len, KEY_SHOWN_MAX)), rescue_why(r));
+        return;
+    }
+}
+
+/* --- listing ---------------------------------------------------------------------------------- */
+
+static void on_merge_ready(void *arg)
+{
+    pull_wake(arg);
+}
+
+static int merge_open(struct pull *p)
+{
+    struct key_merge_opts opts = {
+        .client = p->opts.part->opts->client,
+        .layout = p->opts.layout,
+        .sources = p->sources,
+        .n_sources = p->n_peers + 1,
+        .buckets = p->opts.buckets,
+        .start_after = buf_span(&p->position),
+        .timeout_ms = REPAIR_TIMEOUT_MS,
+        .on_ready = on_merge_ready,
+        .arg = p,
+    };
+    int err = key_merge_new(&opts, &p->merge);
+
+    if (err == 0)
+        work_begin(p->opts.part->work);
+    return err;
+}
+
+static void on_merge_closed(void *arg)
+{
+    work_end(arg);
+}
+
+static void end_listing(struct pull *p, enum pull_state state)
+{
+    if (p->merge != NULL)
+        key_merge_close(p->merge, on_merge_closed, p->opts.part->work);
+    p->merge = NULL;
+    p->has_next = false;
+    p->state = state;
+}
+
+/* Deals with p->next. Returns as start_rescue(). */
+static int take_key(struct pull *p)
+{
+    struct listed_key listed = {p->next.key, p->next.entries, p->sources, p->n_peers};
+    struct key_plan plan = pull_plan(&p->opts, &listed);
+
+    if (plan.action == KEY_COPY)
+        return start_rescue(p, &plan);
+    if (plan.action == KEY_UNDECIDED)
+        return p->opts.on_undecided(p->opts.arg, listed.key, plan.rescue.size) ? 0 : -EAGAIN;
+    p->opts.counts->n_kept++;
+    return 0;
+}
+
+/* 0: all keys are begun. -EAGAIN; -ENOMEM; -EHOSTDOWN: the merge has failed. */
+static int take_keys(struct pull *p)
+{
+    int err = p->merge == NULL ? merge_open(p) : 0;
+
+    while (err == 0) {
+        int found = p->has_next ? 1 : key_merge_next(p->merge, &p->next);
+
+        if (found != 1)
+            return found == 0 || found == -EAGAIN ? found : -EHOSTDOWN;
+        err = take_key(p);
+        p->has_next = err < 0;
+        if (err == 0) {
+            /* Without memory the position is empty, and a resumed listing starts over. */
+            buf_clear(&p->position);
+            buf_add_span(&p->position, p->next.key);
+        }
+    }
+    return err;
+}
+
+static void interrupt(struct pull *p, int err)
+{
+    unsigned node = p->opts.part->opts->self;
+    const struct err *cause;
+    struct err why;
+
+    if (err == -ENOMEM) {
+        err_set(&why, err, "out of memory");
+    } else {
+        node = key_merge_failed(p->merge, &cause);
+        why = *cause;
+    }
+    end_listing(p, PULL_IDLE);
+    p->opts.on_interrupted(p->opts.arg, node, &why);
+}
+
+static void step(struct timer *t)
+{
+    struct pull *p = container_of(t, struct pull, timer);
+    const struct repair_part *part = p->opts.part;
+    int err = -EAGAIN;
+
+    throttle_update(&p->throttle);
+    if (p->state == PULL_LISTING && p->throttle.next_us > repair_now_us(part))
+        repair_timer_set(part, t, p->throttle.next_us);
+    else if (p->state == PULL_LISTING)
+        err = take_keys(p);
+    part->changed(part->arg);
+    if (err == 0)
+        end_listing(p, PULL_DRAINING);
+    if (err < 0 && err != -EAGAIN)
+        interrupt(p, err);
+    else if (p->state == PULL_DRAINING && p->n_rescues == 0)
+        p->opts.on_done(p->opts.arg);
+}
+
+void pull_from(struct pull *p, bool (*is_source)(void *arg, unsigned node))
+{
+    const struct layout *l = p->opts.layout;
+    unsigned self = p->opts.part->opts->self;
+
+    end_listing(p, PULL_LISTING);
+    p->n_peers = 0;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (i != self && layout_shares(l, self, i) && is_source(p->opts.arg, i))
+            p->sources[p->n_peers++] = (struct key_source){i, self};
+    p->sources[p->n_peers] = (struct key_source){self, self};
+    pull_wake(p);
+}
+
+/* --- life cycle ------------------------------------------------------------------------------- */
+
+int pull_new(const struct pull_opts *opts, struct pull **out)
+{
+    struct pull *p = calloc(1, sizeof(*p) + (opts->layout->n_nodes + 1) * sizeof(p->sources[0]));
+
+    if (p == NULL)
+        return -ENOMEM;
+    p->opts = *opts;
+    p->timer.fire = step;
+    p->throttle = (struct throttle){.part = opts->part};
+    list_init(&p->rescues);
+    *opts->counts = (struct pull_counts){0};
+    *out = p;
+    return 0;
+}
+
+void pull_close(struct pull *p)
+{
+    if (p == NULL)
+        return;
+    repair_timer_clear(p->opts.part, &p->timer);
+    end_listing(p, PULL_CLOSED);
+    p->n_rescues++; /* a rescue that ends in this loop must not free p */
+    for (struct list *at = p->rescues.next, *next; at != &p->rescues; at = next) {
+        next = at->next;
+        rescue_stop(rescue_of(at));
+    }
+    if (--p->n_rescues == 0)
+        pull_free(p);
+}

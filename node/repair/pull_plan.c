@@ -1,0 +1,178 @@
+/*
+ * pull_plan.c - RESTORE ignores promises, so only a chosen version may be copied: one that a
+ * majority of the key's replicas names. During a move these are the replicas in the old ring.
+ */
+#include "node/repair/pull_plan.h"
+
+#include "common/base/minmax.h"
+
+#define NO_SOURCE UINT32_MAX
+
+static const struct key_plan keep = {.action = KEY_KEEP};
+
+static bool is_damaged(const struct entry *e)
+{
+    return e->flags & ENTRY_DAMAGED;
+}
+
+static bool is_newer(const struct entry *a, const struct entry *b)
+{
+    return ballot_cmp(a->version, b->version) > 0;
+}
+
+/* Counts the key's replicas among the first n sources; with `like`, those with that version. */
+static unsigned count_replicas(const struct ring *ring, const struct listed_key *k, unsigned n,
+                               const struct entry *like)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        const struct entry *e = &k->entries[i];
+
+        if (like == NULL || (!is_damaged(e) && ballot_cmp(e->version, like->version) == 0))
+            count += ring_is_replica(ring, k->key, k->sources[i].node);
+    }
+    return count;
+}
+
+/* Returns the peer with the newest record, or NO_SOURCE if none lists the key. */
+static unsigned newest_source(const struct listed_key *k)
+{
+    unsigned best = NO_SOURCE;
+
+    for (unsigned i = 0; i < k->n_peers; i++)
+        if (k->entries[i].key.len > 0 &&
+            (best == NO_SOURCE || is_newer(&k->entries[i], &k->entries[best])))
+            best = i;
+    return best;
+}
+
+/* Returns a source with a chosen record, or NO_SOURCE. Different nodes prefer different sources. */
+static unsigned chosen_source(const struct pull_opts *o, const struct listed_key *k)
+{
+    const struct ring *ring = o->layout->ring;
+    unsigned n = k->n_peers + 1;
+
+    for (unsigned turn = 0; turn < n; turn++) {
+        unsigned i = (o->part->opts->self + turn) % n;
+
+        if (!ballot_is_none(k->entries[i].version) &&
+            count_replicas(ring, k, n, &k->entries[i]) >= ring_majority(ring))
+            return i;
+    }
+    return NO_SOURCE;
+}
+
+static struct key_plan copy(const struct listed_key *k, unsigned source, enum rescue_way way)
+{
+    const struct entry *e = &k->entries[source];
+
+    return (struct key_plan){
+        .action = KEY_COPY,
+        .rescue = {way, k->sources[source].node, e->version, repair_planned_size(e)},
+        .n_bytes = e->size - min_u64(e->hole_len, e->size),
+    };
+}
+
+/* --- recovery --------------------------------------------------------------------------------- */
+
+/* Returns how many other replicas stand in for a majority while this node does not vote. */
+static unsigned peers_needed(const struct pull_opts *o, const struct ring *ring, struct span key)
+{
+    unsigned n_peers = ring_n_replicas(ring) - ring_is_replica(ring, key, o->part->opts->self);
+
+    return (unsigned)min_u64(ring_majority(ring), n_peers);
+}
+
+static bool quorum_needs_self(const struct pull_opts *o, const struct ring *ring, struct span key)
+{
+    return ring != NULL && peers_needed(o, ring, key) < ring_majority(ring);
+}
+
+static enum rescue_way recovery_way(const struct pull_opts *o, struct span key, unsigned *source)
+{
+    unsigned needed = peers_needed(o, o->layout->ring, key);
+    unsigned n_voting = census_count_whole(o->census, key, source);
+
+    if (n_voting < needed)
+        return n_voting > 0 && o->part->opts->reinstate ? RESCUE_NEWEST : RESCUE_NOBODY;
+    if (quorum_needs_self(o, o->layout->ring, key))
+        return needed > 0 ? RESCUE_NEWEST : RESCUE_FENCE;
+    return quorum_needs_self(o, o->layout->next, key) ? RESCUE_FENCE : RESCUE_SETTLE;
+}
+
+static struct key_plan plan_recovery(const struct pull_opts *o, const struct listed_key *k)
+{
+    const struct ring *ring = o->layout->ring;
+    const struct entry *own = &k->entries[k->n_peers], *top;
+    unsigned best = newest_source(k), needed = peers_needed(o, ring, k->key);
+    struct key_plan plan;
+
+    if (best == NO_SOURCE)
+        return keep;
+    top = &k->entries[best];
+    if (needed > 0 && !is_damaged(top) && count_replicas(ring, k, k->n_peers, top) >= needed) {
+        /* The record of a tree may have outlived some of its blocks. */
+        bool here = ballot_cmp(own->version, top->version) == 0 && !entry_may_be_tree(own);
+
+        return here ? keep : copy(k, best, RESCUE_PINNED);
+    }
+    /* Too few peers are listed only if the operator has accepted that. */
+    plan = copy(k, best, RESCUE_NEWEST);
+    if (count_replicas(ring, k, k->n_peers, NULL) >= needed)
+        plan.rescue.way = recovery_way(o, k->key, &plan.rescue.source);
+    return plan;
+}
+
+/* --- voting nodes ----------------------------------------------------------------------------- */
+
+static struct key_plan plan_migration(const struct pull_opts *o, const struct listed_key *k)
+{
+    const struct entry *own = &k->entries[k->n_peers];
+    unsigned source;
+
+    if (!ring_is_replica(o->layout->next, k->key, o->part->opts->self))
+        return keep;
+    source = chosen_source(o, k);
+    if (source != NO_SOURCE && is_newer(&k->entries[source], own))
+        return copy(k, source, RESCUE_PINNED);
+    if (source != NO_SOURCE && !is_newer(own, &k->entries[source]))
+        return keep;
+    /* A write of this epoch was prepared in both rings, so it builds on all earlier ones. */
+    if (own->version.epoch == o->layout->epoch)
+        return keep;
+    source = newest_source(k);
+    return copy(k, source != NO_SOURCE ? source : k->n_peers, RESCUE_SETTLE);
+}
+
+static struct key_plan plan_catch_up(const struct pull_opts *o, const struct listed_key *k)
+{
+    const struct entry *own = &k->entries[k->n_peers];
+    unsigned source = chosen_source(o, k);
+
+    if (source != NO_SOURCE && repair_is_behind(o->part, own, &k->entries[source]))
+        return copy(k, source, RESCUE_PINNED);
+    for (unsigned i = 0; i < k->n_peers; i++)
+        if (k->sources[i].node == o->peer && repair_is_behind(o->part, own, &k->entries[i]))
+            return (struct key_plan){.action = KEY_UNDECIDED,
+                                     .rescue.size = repair_planned_size(&k->entries[i])};
+    return keep;
+}
+
+struct key_plan pull_plan(const struct pull_opts *o, const struct listed_key *k)
+{
+    if (o->purpose == COPY_RECOVERY)
+        return plan_recovery(o, k);
+    return o->purpose == COPY_MIGRATION ? plan_migration(o, k) : plan_catch_up(o, k);
+}
+
+void pull_plan_retry(const struct pull_opts *o, struct span key, unsigned tries,
+                     struct rescue_plan *plan)
+{
+    if (o->purpose != COPY_RECOVERY)
+        plan->way = RESCUE_SETTLE;
+    else if (tries >= STUCK_TRIES && o->part->opts->accept_data_loss)
+        plan->way = RESCUE_SEARCH;
+    else
+        plan->way = recovery_way(o, key, &plan->source);
+}

@@ -1,0 +1,30 @@
+/* pull_plan.h - decides what a pull does about one key. No I/O. */
+#ifndef KVFS_NODE_REPAIR_PULL_PLAN_H
+#define KVFS_NODE_REPAIR_PULL_PLAN_H
+
+#include "node/repair/key_merge.h"
+#include "node/repair/pull.h"
+
+#define STUCK_TRIES 3U /* failures of one key before it is reported */
+
+struct listed_key {
+    struct span key;
+    const struct entry *entries; /* by source: n_peers of them, then this node's */
+    const struct key_source *sources;
+    unsigned n_peers;
+};
+
+enum key_action { KEY_KEEP, KEY_COPY, KEY_UNDECIDED };
+
+struct key_plan {
+    enum key_action action;
+    struct rescue_plan rescue;
+    uint64_t n_bytes; /* of the value, without holes */
+};
+
+struct key_plan pull_plan(const struct pull_opts *o, const struct listed_key *k);
+/* Changes the plan of a key whose rescue has failed so many times. */
+void pull_plan_retry(const struct pull_opts *o, struct span key, unsigned tries,
+                     struct rescue_plan *plan);
+
+#endif

@@ -1,0 +1,39 @@
+/* throttle.c - a window and a leaky bucket. */
+#include "node/repair/throttle.h"
+
+#define WINDOW_KEYS 256U
+#define WINDOW_BYTES (8U << 20) /* a tree counts as 1 MiB, and holds up to 4 MiB at a time */
+#define WINDOWS_PER_S 50U       /* under a rate, a window holds this fraction of a second */
+#define RECORD_COST 256U
+
+void throttle_update(struct throttle *t)
+{
+    t->rate = repair_layout(t->part)->copy_rate;
+    t->key_cost = RECORD_COST;
+}
+
+bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_bytes)
+{
+    if (n_keys == 0)
+        return true;
+    if (t->rate > 0 && n_bytes + n_keys * t->key_cost > t->rate / WINDOWS_PER_S)
+        return false;
+    return n_keys < WINDOW_KEYS && n_bytes <= WINDOW_BYTES;
+}
+
+uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
+{
+    uint64_t now = repair_now_us(t->part);
+
+    if (t->rate == 0)
+        return t->next_us;
+    if (t->next_us + PACE_SLACK_US < now)
+        t->next_us = now - PACE_SLACK_US;
+    t->next_us += n_bytes * 1000000 / t->rate;
+    return t->next_us;
+}
+
+void throttle_charge_key(struct throttle *t)
+{
+    (void)throttle_charge(t, t->key_cost);
+}
