@@ -141,7 +141,7 @@ static void count(struct follow *f, const struct change *c, uint64_t hash)
 {
     pthread_mutex_lock(&f->lock);
     f->changed[hash % SLOTS] = ++f->n_changes;
-    if (!c->own && c->version.proposer != f->self)
+    if (!c->own && ballot_owner(c->version) != f->self)
         f->others[hash % SLOTS] = f->n_changes;
     pthread_mutex_unlock(&f->lock);
 }
@@ -184,7 +184,7 @@ static bool is_by_others(struct follow *f, const struct change *c)
     bool is;
 
     pthread_mutex_lock(&f->lock);
-    is = !c->own && c->version.proposer != f->self;
+    is = !c->own && ballot_owner(c->version) != f->self;
     pthread_mutex_unlock(&f->lock);
     return is;
 }
@@ -320,7 +320,7 @@ void follow_wrote(struct follow *f, struct span key, struct ballot version)
     apply(f, &c, hash);
     pthread_mutex_lock(&f->lock);
     if (!ballot_is_none(version))
-        f->self = version.proposer;
+        f->self = ballot_owner(version);
     if (!ballot_is_none(version) && (own->hash != hash || ballot_cmp(own->version, version) < 0))
         *own = (struct own){.hash = hash, .version = version};
     pthread_mutex_unlock(&f->lock);
