@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
+from idle import idle
 from locks import locks
 from sandbox import Failure, run
 from systems import NODES, Feature, fetch
@@ -290,6 +291,7 @@ GROUPS = {
     "degraded": Group(degraded, Feature.KVFS),
     "locks": Group(locks, Feature.KVFS, rounds=3, default=False),
     "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
+    "idle": Group(idle, Feature.KVFS, timeout_s=300, default=False),
     "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
     "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),
     "backup": Group(backup, Feature.KVFS, default=False),

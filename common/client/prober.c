@@ -207,10 +207,16 @@ static int add_probes(struct prober *p, unsigned n)
     return 0;
 }
 
+uint64_t prober_idle_interval_us(const struct layout *l, uint64_t small_us)
+{
+    unsigned n = layout_n_members(l);
+
+    return n > PROBER_SMALL_CLUSTER ? small_us * n / 3 : small_us;
+}
+
 static int probe_all(struct prober *p)
 {
     const struct layout *l = health_layout(p->opts.health);
-    uint64_t n = layout_n_members(l);
 
     if (l->n_nodes > p->n_probes && add_probes(p, l->n_nodes) < 0)
         return -ENOMEM;
@@ -218,7 +224,7 @@ static int probe_all(struct prober *p)
     if (l != p->layout)
         p->layout_us = p->woken_us;
     p->layout = l;
-    p->quiet_us = n > PROBER_SMALL_CLUSTER ? HEALTH_PROBE_US * n / 3 : HEALTH_PROBE_US;
+    p->quiet_us = prober_idle_interval_us(l, HEALTH_PROBE_US);
     for (unsigned i = 0; i < p->n_probes; i++) {
         p->probes[i]->forced = true;
         if (p->probes[i]->op == NULL)

@@ -20,6 +20,9 @@
 
 struct prober;
 
+/* Returns an idle polling interval, stretched so that its cost does not grow with the cluster. */
+uint64_t prober_idle_interval_us(const struct layout *l, uint64_t small_us);
+
 struct prober_opts {
     struct client *client;       /* borrowed, as are the next two */
     struct transport *transport; /* the client's */

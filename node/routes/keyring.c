@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/client/prober.h"
 
 #define STATE_TOKENS "tokens"
 #define REFRESH_US 400000U
@@ -30,6 +31,7 @@ struct keyring {
     struct buf node_hashes;
     struct token_table table;
     bool has_table;
+    bool consulted;   /* since the last refresh ended */
     uint64_t read_us; /* when the last refresh began */
     int read_err;     /* and how it ended */
     struct exchange *waiters[WAITERS_MAX];
@@ -148,6 +150,22 @@ static void load_saved_table(struct keyring *k)
 
 /* --- the thread ------------------------------------------------------------------------------- */
 
+/*
+ * Every process reads the same few replicas, so in a large cluster those without clients read less
+ * often. The first request that finds the copy stale waits for a new one.
+ */
+static bool may_skip_read(struct keyring *k)
+{
+    uint64_t every_us = prober_idle_interval_us(cluster_layout(k->cluster), REFRESH_US);
+    bool skip;
+
+    pthread_mutex_lock(&k->lock);
+    skip = k->has_last && k->read_err == 0 && !k->consulted && k->n_waiters == 0 &&
+           now_us() < k->read_us + every_us;
+    pthread_mutex_unlock(&k->lock);
+    return skip;
+}
+
 /* Requests that arrive during a successful read wait for the next: it may predate their token. */
 static void refresh(struct keyring *k, unsigned n_served)
 {
@@ -156,11 +174,14 @@ static void refresh(struct keyring *k, unsigned n_served)
     int err;
 
     reload_node_tokens(k);
+    if (may_skip_read(k))
+        return;
     err = read_table(k);
 
     pthread_mutex_lock(&k->lock);
     k->read_us = began_us;
     k->read_err = err;
+    k->consulted = false;
     if (err < 0)
         n_served = k->n_waiters;
     k->n_waiters -= n_served;
@@ -250,7 +271,7 @@ void keyring_close(struct keyring *k)
 /* --- lookups ---------------------------------------------------------------------------------- */
 
 /* Comparisons need not take constant time: part of a hash says nothing about its token. */
-static enum token_state find_locked(const struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
+static enum token_state find_locked(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
                                     struct scope *out)
 {
     static const struct scope admin = {.role = ROLE_ADMIN};
@@ -262,6 +283,7 @@ static enum token_state find_locked(const struct keyring *k, const uint8_t hash[
             return TOKEN_VALID;
         }
     }
+    k->consulted = true;
     row = token_table_find(&k->table, hash);
     if (row == NULL && memcmp(hash, k->cfg->admin_sha256, TOKEN_HASH_LEN) != 0)
         return k->has_table && k->read_err == 0 ? TOKEN_UNKNOWN : TOKEN_UNVERIFIABLE;
