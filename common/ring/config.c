@@ -668,6 +668,14 @@ int config_find(const struct config *c, const char *id)
     return -ENOENT;
 }
 
+const struct member *config_locate(const struct config *c, const struct layout *l, unsigned node)
+{
+    const struct member *m = &l->nodes[node];
+    int own = l == c->layout || m->addr_assigned || c->cluster_id != 0 ? -1 : config_find(c, m->id);
+
+    return own >= 0 ? &c->layout->nodes[own] : m;
+}
+
 int config_check_client(const struct config *c, struct err *err)
 {
     if (c->replication_factor <= c->n_nodes)

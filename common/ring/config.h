@@ -70,6 +70,11 @@ int config_parse(const char *path, struct span text, struct config **out, struct
 void config_free(struct config *c);
 /* Returns the index of the node with this id, or -ENOENT. */
 int config_find(const struct config *c, const char *id);
+/*
+ * Returns the entry with the address at which this process reaches a node of l. Files may differ in
+ * their addresses, as behind NAT, so one without cluster_id decides for founders that never moved.
+ */
+const struct member *config_locate(const struct config *c, const struct layout *l, unsigned node);
 /* For mounts and gateways: refuses a replication_factor above the number of nodes. 0 or -EINVAL. */
 int config_check_client(const struct config *c, struct err *err);
 /*

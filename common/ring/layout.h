@@ -41,7 +41,8 @@ struct member {
     const char *host; /* without brackets */
     uint16_t port;
     uint64_t addr_hash; /* address_hash() */
-    const char *zone; /* NULL: none. In the target ring if there is one, as is the weight */
+    bool addr_assigned; /* by a change, rather than by the founders' cluster.json */
+    const char *zone;   /* NULL: none. In the target ring if there is one, as is the weight */
     double weight;
     enum member_state state;
 };

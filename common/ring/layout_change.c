@@ -101,6 +101,7 @@ static int set_address(struct edit *e, unsigned node, const char *addr, struct e
         e->moved = true;
     }
     m->addr = addr;
+    m->addr_assigned = true;
     m->addr_hash = address_hash(host, m->port);
     free(host);
     for (unsigned i = 0; i < e->from->n_nodes; i++) {

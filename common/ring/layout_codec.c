@@ -7,6 +7,7 @@
 
 #define VERSION 1U
 #define FLAG_ABORTED 1U
+#define STATE_ADDR_ASSIGNED 0x80U
 
 static void encode_ring(struct buf *out, const struct ring *ring, unsigned n_nodes)
 {
@@ -34,7 +35,8 @@ void layout_encode(struct buf *out, const struct layout *l)
     for (unsigned i = 0; i < l->n_nodes; i++) {
         buf_bytes16(out, span_str(l->nodes[i].id));
         buf_bytes16(out, span_str(l->nodes[i].addr));
-        buf_u8(out, (uint8_t)l->nodes[i].state);
+        buf_u8(out, (uint8_t)(l->nodes[i].state |
+                              (l->nodes[i].addr_assigned ? STATE_ADDR_ASSIGNED : 0)));
     }
     encode_ring(out, l->ring, l->n_nodes);
     if (l->target != NULL)
@@ -122,9 +124,13 @@ static int decode_body(struct decoder *d, struct err *why)
     if (d->strings == NULL || d->members == NULL || d->ring_nodes == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < l->n_nodes; i++) {
+        unsigned state;
+
         d->members[i].id = decode_string(d);
         d->members[i].addr = decode_string(d);
-        d->members[i].state = cursor_u8(&d->in);
+        state = cursor_u8(&d->in);
+        d->members[i].state = state & ~STATE_ADDR_ASSIGNED;
+        d->members[i].addr_assigned = (state & STATE_ADDR_ASSIGNED) != 0;
     }
     d->draft.ring = decode_ring(d, 0);
     if (l->phase == LAYOUT_JOINING || l->phase == LAYOUT_MOVING)

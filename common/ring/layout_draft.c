@@ -165,6 +165,7 @@ static int copy_member(struct owned_layout *o, unsigned node, const struct membe
     err = config_split_addr(s->addr, &s->host, &m->port, why);
     if (err < 0)
         return err == -EINVAL ? err_wrap(why, err, "%s", s->id) : err;
+    m->addr_assigned = from->addr_assigned;
     m->host = s->host;
     m->addr_hash = address_hash(m->host, m->port);
     if (ring_has(ring, node)) {

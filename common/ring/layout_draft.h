@@ -6,7 +6,7 @@
 
 /* Everything is borrowed. */
 struct layout_draft {
-    struct layout fields; /* without the rings; of each member only id, addr and state */
+    struct layout fields; /* without the rings; of each member id, addr, addr_assigned, state */
     const struct ring_spec *ring, *target; /* their ids are those of the members */
     const struct layout *like;             /* equal rings are shared with it; may be NULL */
 };

@@ -87,8 +87,8 @@ struct http {
     struct transport base;
     struct curl_loop curl;
     struct streams streams;
-    const struct layout *first_layout;
-    const struct membership *membership; /* NULL: the first layout stays */
+    const struct config *cfg;
+    const struct membership *membership; /* NULL: the layout of cfg stays */
     unsigned n_peers;
     struct peer **peers;      /* by node; NULL until its first call */
     struct peer *newest_peer; /* heads the list of all */
@@ -506,14 +506,16 @@ static int peers_grow(struct http *h, unsigned n)
 static int peer_of(struct http *h, unsigned node, struct peer **out)
 {
     const struct layout *l =
-        h->membership != NULL ? membership_layout(h->membership) : h->first_layout;
+        h->membership != NULL ? membership_layout(h->membership) : h->cfg->layout;
+    const struct member *at;
 
     if (node >= l->n_nodes)
         return -EHOSTDOWN;
     if (node >= h->n_peers && peers_grow(h, l->n_nodes) < 0)
         return -ENOMEM;
-    if (h->peers[node] == NULL || h->peers[node]->addr_hash != l->nodes[node].addr_hash)
-        h->peers[node] = peer_new(h, node, l->nodes[node]);
+    at = config_locate(h->cfg, l, node);
+    if (h->peers[node] == NULL || h->peers[node]->addr_hash != at->addr_hash)
+        h->peers[node] = peer_new(h, node, *at);
     *out = h->peers[node];
     return *out != NULL ? 0 : -ENOMEM;
 }
@@ -663,7 +665,7 @@ int transport_http_new(const struct config *cfg, struct clock *clock, struct wor
     list_init(&h->running);
     list_init(&h->failed);
     h->failed_timer.fire = on_failed;
-    h->first_layout = cfg->layout;
+    h->cfg = cfg;
     err = curl_loop_init(&h->curl, clock, PEER_CONNECTIONS_MAX);
     if (err < 0) {
         free(h);
