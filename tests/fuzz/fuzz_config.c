@@ -66,6 +66,12 @@ static void add_node(struct json *j, const struct config_node *n)
     json_str(j, span_str(n->id));
     json_key(j, "addr");
     json_str(j, span_str(n->addr));
+    json_key(j, "weight");
+    json_double(j, (double)n->weight / RING_WEIGHT_ONE);
+    if (n->zone != NULL) {
+        json_key(j, "zone");
+        json_str(j, span_str(n->zone));
+    }
     json_end(j, '}');
 }
 

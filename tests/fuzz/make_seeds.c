@@ -12,6 +12,7 @@
 
 #include "common/proto/message.h"
 #include "tests/fuzz/grammar.h"
+#include "tests/lib/layouts.h"
 
 static const char *dir;
 
@@ -173,6 +174,25 @@ static const struct {
     TEXT("listing", "\2\1\30\30\30\31\31\0\12\24\7\11\1\3\200\200\200\200\5\0\0\2\0\0\3\4"),
 };
 
+static void make_layouts(void)
+{
+    struct layout *first = test_layout((const char *[]){"a", "b"}, 2, 2, RING_FNV1A, 2);
+
+    for (unsigned phase = LAYOUT_STABLE; phase <= LAYOUT_CLEANUP; phase++) {
+        struct membership *m;
+        struct buf bytes = {0};
+
+        CLAIM(membership_new(first, &m) == 0);
+        test_change_node(m, (struct node_change){NODE_ADD, "c", "[::1]:1", "x", 2}, LAYOUT_STABLE);
+        test_change_node(m, (struct node_change){NODE_REMOVE, .id = "a"}, phase);
+        layout_encode(&bytes, membership_layout(m));
+        save("layout", phase, buf_span(&bytes));
+        buf_fini(&bytes);
+        membership_free(m);
+    }
+    layout_free(first);
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2) {
@@ -184,6 +204,7 @@ int main(int argc, char **argv)
     make_records();
     make_messages();
     make_entries();
+    make_layouts();
     for (unsigned i = 0; i < sizeof texts / sizeof texts[0]; i++)
         save(texts[i].target, 50 + i, span_of(texts[i].bytes, texts[i].len));
     return 0;

@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/ring/layout_change.h"
 #include "common/ring/layout_draft.h"
 #include "common/ring/membership.h"
 
+#define TEST_LAYOUT_CLUSTER 0xc1U
 #define TEST_ADDR_LEN 32
 
 /* Returns a layout of epoch 0 with the ring of ring_new(). Node i is at "h<i>:1". */
@@ -46,6 +48,23 @@ static inline int test_adopt(struct membership *m, const struct layout *l)
     result = membership_adopt(m, buf_span(&bytes));
     buf_fini(&bytes);
     return result;
+}
+
+/* Makes m adopt each layout of a change to one node, up to this phase. */
+static inline void test_change_node(struct membership *m, struct node_change node,
+                                    enum layout_phase until)
+{
+    struct layout_change change = {.cluster = TEST_LAYOUT_CLUSTER, .nodes = &node, .n_nodes = 1};
+    struct layout *l;
+    int err = layout_begin(membership_layout(m), &change, &l, NULL);
+
+    while (err == 0 && test_adopt(m, l) == 1) {
+        layout_free(l);
+        if (membership_layout(m)->phase == until)
+            return;
+        err = layout_advance(membership_layout(m), &l, NULL);
+    }
+    abort();
 }
 
 #endif

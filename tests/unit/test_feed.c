@@ -15,6 +15,7 @@
 
 #include "common/client/op.h"
 #include "tests/lib/hand.h"
+#include "tests/lib/layouts.h"
 
 #define N_NODES 3u
 #define LIFE 0xabcu
@@ -25,7 +26,9 @@ struct fixture {
     struct feed *feed;
     bool live;
     unsigned n_true, n_false, n_idle;
+    bool swapped; /* nodes 1 and 2 answer at each other's address */
     unsigned n_changes;
+    struct ballot last_version;
     char changes[SEEN_MAX][64]; /* "put KEY COUNTER" */
 };
 
@@ -34,6 +37,7 @@ static void on_changed(void *arg, struct span key, struct ballot version, enum f
     struct fixture *f = arg;
 
     assert_true(f->n_changes < SEEN_MAX);
+    f->last_version = version;
     (void)snprintf(f->changes[f->n_changes++], sizeof(f->changes[0]), "%s %.*s %" PRIu64,
                    kind == FEED_PUT ? "put" : "delete", (int)key.len, (const char *)key.data,
                    version.counter);
@@ -93,7 +97,7 @@ static void greet_as(struct fixture *f, unsigned node, uint64_t life, uint64_t n
     (void)snprintf(line, sizeof(line),
                    "{\"position\":\"%016" PRIx64 "-%016" PRIx64 "\",\"node\":\"n%u\","
                    "\"ring\":\"%016" PRIx64 "\",\"latest\":\"%016" PRIx64 "-%016" PRIx64 "\"}\n",
-                   life, number, node, ring, life, latest);
+                   life, number, f->swapped && node > 0 ? 3 - node : node, ring, life, latest);
     hand_stream_text(&f->h, node, line);
 }
 
@@ -192,6 +196,7 @@ static void a_node_that_gives_another_name_does_not_count(void **state)
 {
     struct fixture *f = *state;
 
+    f->swapped = true;
     greet_all(f);
     assert_false(f->live);
     assert_int_not_equal(followed_us(f, 0), 0);
@@ -397,6 +402,53 @@ static void a_line_without_end_is_not_kept(void **state)
     assert_in_range(i, 2, 10);
 }
 
+static void greet_in_epoch(struct fixture *f, unsigned node, uint32_t epoch, unsigned cluster)
+{
+    char members[200];
+
+    (void)snprintf(members, sizeof(members),
+                   ",\"node\":\"n%u\",\"ring\":\"%016" PRIx64 "\",\"epoch\":%u,"
+                   "\"cluster_id\":\"%016x\",\"latest\":\"%016x-%016x\"",
+                   node, ring_fingerprint(f->h.cfg->ring), epoch, cluster, LIFE + node, 6);
+    say(f, node, 6, members);
+}
+
+static void a_node_in_a_later_epoch_does_not_count(void **state)
+{
+    struct fixture *f = *state;
+
+    greet(f, 0, 5);
+    greet(f, 1, 5);
+    say(f, 0, 6, ",\"gap\":\"layout\",\"epoch\":1");
+    assert_false(f->live);
+    greet_in_epoch(f, 2, 1, TEST_LAYOUT_CLUSTER);
+    assert_false(f->live);
+}
+
+static void during_a_migration_both_rings_must_be_followed(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    test_change_node(f->h.membership, (struct node_change){NODE_ADD, "n3", .addr = "new:1"},
+                     LAYOUT_MOVING);
+    say(f, 0, 5, "");
+    hand_run(&f->h);
+    assert_int_equal(followed_us(f, 1), 0);
+    greet_in_epoch(f, 0, 2, TEST_LAYOUT_CLUSTER);
+    greet_in_epoch(f, 1, 2, TEST_LAYOUT_CLUSTER);
+    greet_in_epoch(f, 2, 2, TEST_LAYOUT_CLUSTER + 1);
+    greet_in_epoch(f, 3, 1, TEST_LAYOUT_CLUSTER);
+    assert_false(f->live);
+    hand_run(&f->h);
+    greet_in_epoch(f, 3, 2, TEST_LAYOUT_CLUSTER);
+    assert_true(f->live);
+    say(f, 3, 7,
+        ",\"key\":\"k\",\"version\":\"0000000000000001-0000000000000001\",\"epoch\":2,"
+        "\"kind\":\"put\"");
+    assert_int_equal(f->last_version.epoch, 2);
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -416,6 +468,8 @@ int main(void)
         TEST(lines_come_in_any_pieces),
         TEST(what_makes_no_sense_ends_the_stream),
         TEST(a_line_without_end_is_not_kept),
+        TEST(a_node_in_a_later_epoch_does_not_count),
+        TEST(during_a_migration_both_rings_must_be_followed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

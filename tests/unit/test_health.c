@@ -331,6 +331,35 @@ static void the_cluster_id_is_that_of_most_nodes_unless_pinned(void **state)
     assert_int_equal(cluster_after(h, 2, 3, 8), 7);
 }
 
+static void the_table_grows_and_forgets_a_node_that_moves(void **state)
+{
+    struct world *w = *state;
+
+    health_failed(w->h, 0, 1, -ECONNREFUSED);
+    health_failed(w->h, 1, 1, -ECONNREFUSED);
+    test_change_node(w->membership, (struct node_change){NODE_ADD, "d", .addr = "new:1"},
+                     LAYOUT_STABLE);
+    test_change_node(w->membership, (struct node_change){NODE_UPDATE, "b", .addr = "moved:1"},
+                     LAYOUT_STABLE);
+    health_sent(w->h, 3);
+    assert_false(health_up(w->h, 0));
+    assert_true(health_up(w->h, 1));
+    assert_int_equal(health_get(w->h, 3).n_requests, 1);
+}
+
+static void progress_counts_only_in_its_epoch(void **state)
+{
+    struct world *w = *state;
+    struct answer done = {.kind = ANS_HELLO, .epoch = 2, .phase_done = true};
+
+    health_note_frame(w->h, 0, &done);
+    assert_true(health_get(w->h, 0).phase_done);
+    health_note_frame(w->h, 0, &(struct answer){.kind = ANS_ERROR, .epoch = 3});
+    health_note_frame(w->h, 0, &done); /* late */
+    assert_int_equal(health_get(w->h, 0).epoch, 3);
+    assert_false(health_get(w->h, 0).phase_done);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -354,6 +383,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_node_that_recovers_is_up_and_not_fit, setup, teardown),
         cmocka_unit_test_setup_teardown(a_node_that_cannot_answer_is_doubtful_until_its_next_hello,
                                         setup, teardown),
+        T(the_table_grows_and_forgets_a_node_that_moves),
+        T(progress_counts_only_in_its_epoch),
     };
 #undef T
 

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "tests/lib/hand.h"
+#include "tests/lib/layouts.h"
 
 #define N_NODES 3u
 #define SELF 2u
@@ -80,7 +81,11 @@ static int teardown(void **state)
 
 static void hello(struct fixture *f, unsigned i, uint8_t node_state)
 {
-    hand_answer(&f->h, i, (struct answer){.kind = ANS_HELLO, .recovering = node_state}, 5);
+    struct message m = hand_message(&f->h, i);
+    struct answer a = {
+        .kind = ANS_HELLO, .recovering = node_state, .cluster = m.cluster, .epoch = m.epoch};
+
+    hand_answer(&f->h, i, a, 5);
 }
 
 /* Answers the HELLOs that are under way; returns how many there were. */
@@ -233,6 +238,63 @@ static void after_the_stop_nothing_is_reported_but_that_it_is_idle(void **state)
     assert_int_equal(f->h.n_calls, N_NODES);
 }
 
+static void grow_to(struct fixture *f, unsigned n)
+{
+    for (unsigned i = N_NODES; i < n; i++) {
+        char name[TEST_ADDR_LEN];
+
+        (void)snprintf(name, sizeof(name), "h%u:1", i);
+        test_change_node(f->h.membership, (struct node_change){NODE_ADD, name, .addr = name},
+                         LAYOUT_STABLE);
+    }
+}
+
+/* Returns how many HELLOs were sent, and answered, in this many intervals. */
+static unsigned run_ticks(struct fixture *f, unsigned ticks)
+{
+    unsigned n = 0;
+
+    while (ticks-- > 0) {
+        hand_run_until(&f->h, f->h.now_us + HEALTH_PROBE_US);
+        n += hello_all(f);
+    }
+    return n;
+}
+
+static void a_new_layout_goes_to_its_members_at_once_and_only_once(void **state)
+{
+    struct fixture *f = *state;
+
+    hand_run(&f->h);
+    hello_all(f);
+    grow_to(f, 4);
+    test_change_node(f->h.membership, (struct node_change){NODE_REMOVE, .id = "n0"}, LAYOUT_STABLE);
+    prober_wake(f->p);
+    hand_run(&f->h);
+    for (unsigned node = 1; node <= 3; node++)
+        assert_true(hand_message(&f->h, hand_find(&f->h, MSG_HELLO, node)).layout.len > 0);
+    assert_int_equal(hello_all(f), 3);
+    hand_run_until(&f->h, f->h.now_us + HEALTH_PROBE_US);
+    assert_int_equal(hand_message(&f->h, hand_find(&f->h, MSG_HELLO, 3)).layout.len, 0);
+}
+
+static void thirty_nodes_take_as_many_probes_as_three_until_one_fails(void **state)
+{
+    struct fixture *f = *state;
+
+    hand_run(&f->h);
+    hello_all(f);
+    assert_int_equal(run_ticks(f, 20), 60);
+    grow_to(f, 30);
+    prober_wake(f->p);
+    hand_run(&f->h);
+    assert_int_equal(hello_all(f), 30);
+    assert_int_equal(run_ticks(f, 20), 60);
+    health_failed(f->h.health, 17, f->h.now_us, -ECONNREFUSED);
+    assert_int_equal(run_ticks(f, 1), 1);
+    assert_true(health_up(f->h.health, 17));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -245,6 +307,8 @@ int main(void)
         TEST(a_probe_that_fails_is_reported_and_repeated),
         TEST(a_slow_node_that_falls_silent_is_down_soon),
         TEST(after_the_stop_nothing_is_reported_but_that_it_is_idle),
+        TEST(a_new_layout_goes_to_its_members_at_once_and_only_once),
+        TEST(thirty_nodes_take_as_many_probes_as_three_until_one_fails),
     };
 
     return cmocka_run_group_tests_name("prober", tests, NULL, NULL);
