@@ -28,6 +28,8 @@
  * were lost. Even a late call still asks, for this long.
  */
 #define PATIENCE_MIN_US 50000u
+/* In a large cluster a node may not be asked for longer than this, which is no silence. */
+#define UNHEARD_MAX_US 2000000u
 #define CHECK_EVERY_US 250000u
 #define BYTES_PER_SECOND_PLANNED (10u << 20)
 
@@ -183,6 +185,8 @@ static uint64_t silent_us(const struct client *c, struct span key, enum op_scope
         /* silent since its last answer; a node never heard from, since it was first missed */
         uint64_t from = info.seen_us != 0 ? info.seen_us : info.since_us;
 
+        if (info.since_us > from + UNHEARD_MAX_US)
+            from = info.since_us - UNHEARD_MAX_US;
         up[i] = true;
         since[i] = info.up || from > now ? now : from;
     }

@@ -24,6 +24,7 @@
 
 #include "common/base/minmax.h"
 #include "common/client/delegate.h"
+#include "common/client/reservations.h"
 
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
@@ -74,6 +75,8 @@ void read_finish(struct read_op *rd, int err)
     if (err == 0 && rd->want_snapshot && rd->res.snapshot == NULL)
         err = snapshot_of_record(rd->op.c, buf_span(&rd->op.key), rec, rd->res.value,
                                  &rd->res.snapshot);
+    if (rd->op.c->opts.reservations != NULL)
+        reservations_note_read(rd->op.c->opts.reservations, buf_span(&rd->op.key), version);
     rd->res.err = err;
     if (err < 0 || !wants_bytes(rd))
         value_fini(&rd->res.value);

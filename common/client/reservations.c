@@ -19,6 +19,7 @@ struct key_entry {
 };
 
 struct reservations {
+    uint64_t contended_us;
     pthread_mutex_t lock; /* guards the rest */
     struct reservation_counts counts;
     size_t n, n_bytes;
@@ -62,20 +63,34 @@ static void trim(struct reservations *t, size_t n_max)
     }
 }
 
+static struct list *bucket_of(struct reservations *t, struct span key)
+{
+    return &t->buckets[hash_fmix64(hash_fnv1a(key)) % N_BUCKETS];
+}
+
+static struct key_entry *find(struct list *bucket, struct span key)
+{
+    for (struct list *at = bucket->next; at != bucket; at = at->next) {
+        struct key_entry *e = container_of(at, struct key_entry, in_bucket);
+
+        if (span_eq(span_of(e->key, e->key_len), key))
+            return e;
+    }
+    return NULL;
+}
+
 /* Locks the table, and makes the key's entry the newest. NULL: out of memory. */
 static struct key_entry *enter(struct reservations *t, struct span key)
 {
-    struct list *bucket = &t->buckets[hash_fmix64(hash_fnv1a(key)) % N_BUCKETS];
+    struct list *bucket = bucket_of(t, key);
     struct key_entry *e;
 
     pthread_mutex_lock(&t->lock);
-    for (struct list *at = bucket->next; at != bucket; at = at->next) {
-        e = container_of(at, struct key_entry, in_bucket);
-        if (span_eq(span_of(e->key, e->key_len), key)) {
-            list_remove(&e->by_age);
-            list_insert(&t->by_age, &e->by_age);
-            return e;
-        }
+    e = find(bucket, key);
+    if (e != NULL) {
+        list_remove(&e->by_age);
+        list_insert(&t->by_age, &e->by_age);
+        return e;
     }
     e = calloc(1, sizeof(*e) + key.len);
     if (e == NULL)
@@ -95,12 +110,13 @@ static void leave(struct reservations *t)
     pthread_mutex_unlock(&t->lock);
 }
 
-struct reservations *reservations_new(void)
+struct reservations *reservations_new(uint64_t contended_us)
 {
     struct reservations *t = calloc(1, sizeof(*t));
 
     if (t == NULL)
         return NULL;
+    t->contended_us = contended_us;
     pthread_mutex_init(&t->lock, NULL);
     list_init(&t->by_age);
     for (unsigned i = 0; i < N_BUCKETS; i++)
@@ -154,6 +170,19 @@ struct key_history reservations_take(struct reservations *t, struct span key, ui
     return history;
 }
 
+void reservations_note_read(struct reservations *t, struct span key, struct ballot version)
+{
+    struct reservation overtaken = {0};
+    struct key_entry *e;
+
+    pthread_mutex_lock(&t->lock);
+    e = find(bucket_of(t, key), key);
+    if (e != NULL && ballot_cmp(version, e->reservation.ballot) > 0)
+        exchange(t, e, &overtaken);
+    pthread_mutex_unlock(&t->lock);
+    reservation_fini(&overtaken);
+}
+
 void reservations_note_stored(struct reservations *t, struct span key, uint64_t id, uint64_t now_us)
 {
     struct key_entry *e = enter(t, key);
@@ -170,7 +199,7 @@ void reservations_note_rival(struct reservations *t, struct span key, uint64_t n
     struct key_entry *e = enter(t, key);
 
     if (e != NULL)
-        e->contended_until_us = now_us + CONTENDED_US;
+        e->contended_until_us = now_us + t->contended_us;
     leave(t);
 }
 

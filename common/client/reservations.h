@@ -34,7 +34,8 @@ struct reservation_counts {
     uint64_t n_refused;             /* attempts at that */
 };
 
-struct reservations *reservations_new(void);    /* NULL: out of memory */
+/* contended_us: usually CONTENDED_US; it affects only speed. NULL: out of memory. */
+struct reservations *reservations_new(uint64_t contended_us);
 void reservations_free(struct reservations *t); /* accepts NULL */
 
 /* Copies r, unless the key is contended. */
@@ -44,6 +45,8 @@ void reservations_put(struct reservations *t, struct span key, const struct rese
 struct key_history reservations_take(struct reservations *t, struct span key, uint64_t now_us,
                                      struct reservation *out);
 void reservation_fini(struct reservation *r);
+/* Drops a reservation that this version has overtaken. */
+void reservations_note_read(struct reservations *t, struct span key, struct ballot version);
 void reservations_note_stored(struct reservations *t, struct span key, uint64_t id,
                               uint64_t now_us);
 void reservations_note_rival(struct reservations *t, struct span key, uint64_t now_us);

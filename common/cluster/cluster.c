@@ -292,14 +292,15 @@ static int random_u64(uint64_t *out)
     return n == (ssize_t)sizeof(*out) ? 0 : -EIO;
 }
 
-/* Draws a proposer that no other client has: 64 random bits. */
+/* Draws a proposer that no other client has: 56 random bits, and step 0. */
 static int random_proposer(uint64_t *out)
 {
     int err;
 
     do {
         err = random_u64(out);
-    } while (err == 0 && (*out == 0 || *out == BALLOT_PROPOSER_MAX));
+        *out &= ~BALLOT_STEP_MAX;
+    } while (err == 0 && *out == 0);
     return err;
 }
 
@@ -310,11 +311,15 @@ static int io_init(struct io *io, struct cluster *c)
         .timeout_ms = c->opts.timeout_ms,
         .cache = c->cache,
         .outcomes = c->outcomes,
+        .reservations = c->reservations,
+        .thrifty = true,
         .secure_random = random_u64,
         .flat_size_max = c->opts.cfg->flat_size_max,
     };
     int err;
 
+    if (c->opts.self < cluster_layout(c)->n_nodes)
+        opts.self_id = cluster_layout(c)->nodes[c->opts.self].id;
     io->c = c;
     io->guest_idle = true;
     list_init(&io->active);
@@ -428,7 +433,8 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     pthread_condattr_destroy(&attr);
     c->cache = tree_cache_new();
     c->outcomes = outcomes_new();
-    if (c->cache == NULL || c->outcomes == NULL)
+    c->reservations = reservations_new(CONTENDED_US);
+    if (c->cache == NULL || c->outcomes == NULL || c->reservations == NULL)
         return -ENOMEM;
     if (c->opts.membership == NULL) {
         if (membership_new(c->opts.cfg->layout, &c->own_membership) < 0)
@@ -584,6 +590,7 @@ void cluster_close(struct cluster *c)
     health_free(c->health);
     tree_cache_free(c->cache);
     outcomes_free(c->outcomes);
+    reservations_free(c->reservations);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);
     free(c->signs);

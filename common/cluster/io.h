@@ -22,6 +22,7 @@
 
 #include "common/client/outcomes.h"
 #include "common/client/prober.h"
+#include "common/client/reservations.h"
 #include "common/cluster/cluster.h"
 #include "common/io/loop.h"
 
@@ -59,6 +60,7 @@ struct cluster {
     struct health *health;
     struct tree_cache *cache;
     struct outcomes *outcomes;
+    struct reservations *reservations;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
 

@@ -346,11 +346,35 @@ out:
 
 /* --- READ ---------------------------------------------------------------------------- */
 
+/* MSG_PROMISE is a hint: where a PREPARE would fail, the request is a plain READ. */
+static bool may_promise(struct replica_request *rq)
+{
+    struct message prepare = {.kind = MSG_PREPARE, .key = rq->m.key};
+    struct ballot b = rq->m.ballot;
+
+    return (rq->m.flags & MSG_PROMISE) && b.epoch == rq->m.epoch &&
+           b.counter <= BALLOT_COUNTER_MAX && b.proposer != BALLOT_PROPOSER_MAX &&
+           (rq->scope == NULL || scope_allows_message(rq->scope, &prepare)) &&
+           layout_is_replica(rq->layout, rq->m.key, rq->r->opts.self);
+}
+
+/* Call before loading the record. A deferred request promises its ballot twice. */
+static bool try_promise(struct replica *r, struct span key, struct ballot b)
+{
+    unsigned slot = promises_lock(r->promises, key);
+    bool promised = ballot_cmp(b, promises_get(r->promises, slot)) >= 0 &&
+                    replica_settle_doubts(r) == 0 && promises_raise(r->promises, slot, b) == 0;
+
+    promises_unlock(r->promises, slot);
+    return promised;
+}
+
 int replica_read(struct replica_request *rq, struct reply *out)
 {
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
-    struct answer a = {.kind = ANS_STATE};
+    struct answer a = {.kind = ANS_STATE,
+                       .promised = may_promise(rq) && try_promise(r, m->key, m->ballot)};
     struct present p = PRESENT_NONE;
     struct buf below = {0};
     int err = present_load(r, m->key, m->flags & MSG_WANT_VALUE, &p);

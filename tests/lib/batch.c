@@ -26,6 +26,9 @@ static void add(struct totals *t, const struct schedule_result *r)
     t->repaired.n_mended += r->repaired.n_mended;
     t->repaired.n_healed += r->repaired.n_healed;
     t->repaired.n_dropped += r->repaired.n_dropped;
+    t->one_round.n_stepped += r->one_round.n_stepped;
+    t->one_round.n_prepared += r->one_round.n_prepared;
+    t->one_round.n_refused += r->one_round.n_refused;
     t->converge_us += r->converge_us;
     if (r->converge_us > t->converge_most_us)
         t->converge_most_us = r->converge_us;
@@ -38,6 +41,9 @@ static void tell(const struct totals *t, const struct schedule *sc, unsigned cou
         "%u certainly not done, %u unknown; %u reads answered, %u failed\n",
         count, t->n_faults, t->n_outcomes[HISTORY_OK], t->n_outcomes[HISTORY_FAILED],
         t->n_outcomes[HISTORY_NONE], t->n_outcomes[HISTORY_UNKNOWN], t->n_reads, t->n_reads_failed);
+    print_message("  in one round: %" PRIu64 " after a write, %" PRIu64 " after a read; %" PRIu64
+                  " attempts refused\n",
+                  t->one_round.n_stepped, t->one_round.n_prepared, t->one_round.n_refused);
     if (!sc->repair)
         return;
     print_message("  %u disks lost (%u at once), %u power losses, %u bits flipped; %" PRIu64

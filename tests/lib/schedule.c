@@ -334,6 +334,9 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     if (!result->good)
         fprintf(out, "the seed was %" PRIu64 ", with %u nodes and replication factor %u\n",
                 sc->seed, sc->n_nodes, sc->replication_factor);
+    for (unsigned i = 0; i < s->n_clients; i++)
+        if (s->clients[i]->reservations != NULL)
+            result->one_round = reservations_count(s->clients[i]->reservations, result->one_round);
     note_result(&w, &k.chaos, result);
     sim_free(s);
     workload_fini(&w);

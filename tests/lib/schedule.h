@@ -50,6 +50,7 @@ struct schedule_result {
     unsigned most_wiped;   /* see chaos.h */
     unsigned n_superseded; /* nodes that stopped voting because of an earlier incarnation */
     struct repair_progress repaired; /* sums over all nodes and all their starts */
+    struct reservation_counts one_round;
     uint64_t converge_us;            /* from the end of all faults until all replicas were equal */
     uint64_t trace;                  /* of struct sim */
 };

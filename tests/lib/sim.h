@@ -31,6 +31,7 @@
 
 #include "common/client/client.h"
 #include "common/client/prober.h"
+#include "common/client/reservations.h"
 #include "common/ring/layout_change.h"
 #include "node/repair/repair.h"
 #include "node/replica/replica.h"
@@ -228,6 +229,7 @@ struct sim_client {
     struct sim_clock clock;
     struct sim_view view; /* in a client process only; a node has its own */
     struct health *health;
+    struct reservations *reservations; /* NULL on half of the seeds: it writes in two rounds */
     struct client *client;
     uint64_t thaw_us;            /* frozen until then, in the sim's time */
     bool was_frozen, killed;     /* killed: it sends and receives nothing more */

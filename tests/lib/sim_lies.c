@@ -194,7 +194,7 @@ bool sim_lies_before(struct sim_node *n, const struct sim_client *from, struct s
     if (!is_settling(n->sim, &m, from))
         return false;
     if (!lies->ignore_settling &&
-        !(lies->settle_lazily && m.record.version.proposer == from->proposer &&
+        !(lies->settle_lazily && ballot_owner(m.record.version) == from->proposer &&
           is_needless(n->sim, &m)))
         return false;
     *out = accepted(n);
@@ -230,7 +230,7 @@ struct blob *sim_lies_after(struct sim_node *n, const struct sim_client *from, s
     } else if (lies->accept_superseded && m.kind == MSG_ACCEPT && a.kind == ANS_REFUSE && !newer) {
         out = accepted(n);
     } else if (lies->copy_blindly && newer && from->node != SIM_NO_NODE &&
-               m.record.version.proposer != from->proposer) {
+               ballot_owner(m.record.version) != from->proposer) {
         store_blindly(n, &m, span_of(request.data + request_len, request.len - request_len));
         out = accepted(n);
     } else if (lies->deny_blocks && m.kind == MSG_HOLD && a.kind == ANS_BLOCKS) {

@@ -305,8 +305,7 @@ static void on_probe(struct timer *t)
 static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t timeout_ms)
 {
     struct sim_client *cl = sim_alloc(sizeof *cl);
-    struct client_opts opts = {
-        .ring = s->ring, .transport = &cl->transport, .timeout_ms = timeout_ms};
+    struct client_opts opts = {.transport = &cl->transport, .timeout_ms = timeout_ms};
     int err;
 
     cl->sim = s;
@@ -324,7 +323,10 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
     assert(err == 0);
     opts.health = cl->health;
     opts.seed = rng_next(&s->rng);
-    opts.proposer = cl->proposer = rng_next(&s->rng) | 1;
+    opts.proposer = cl->proposer = (rng_next(&s->rng) & ~BALLOT_STEP_MAX) | (BALLOT_STEP_MAX + 1);
+    opts.thrifty = s->opts.seed & 2;
+    if (opts.thrifty)
+        opts.reservations = cl->reservations = reservations_new(0); /* also among rivals */
     err = client_new(&opts, &cl->client);
     assert(err == 0);
     return cl;
@@ -381,6 +383,7 @@ static void process_end(struct sim_client *cl)
     client_stop_background(cl->client);
     sim_client_hang_up(cl);
     client_free(cl->client);
+    reservations_free(cl->reservations);
     health_free(cl->health);
     sim_view_fini(&cl->view);
 }

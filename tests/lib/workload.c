@@ -302,6 +302,7 @@ static void op_start(struct workload_actor *a, enum history_kind kind)
     struct client *c = a->cl->client;
     bool want_value = kind == HISTORY_APPEND || w->opts.n_ops == 0 ||
                       rng_chance(&w->sim->rng, kind == HISTORY_READ ? 750 : 250);
+    bool hint = a->cl->reservations != NULL && rng_chance(&w->sim->rng, 500);
     struct op *op;
 
     if (w->histories[a->key].n >= HISTORY_OPS_MAX - OPS_RESERVED) {
@@ -319,11 +320,13 @@ static void op_start(struct workload_actor *a, enum history_kind kind)
         struct read_args args = {
             .key = workload_key(w, a->key), .want_value = want_value, .length = READ_ALL};
 
+        args.prepare = hint;
         op = client_read(c, &args, read_done, a);
     } else {
         struct write_args args = {
             .key = workload_key(w, a->key), .edit = edit, .ctx = a, .want_value = want_value};
 
+        args.reserve = hint;
         a->writes[0] = (struct write_args){.key = span_str(a->before), .edit = edit_before};
         a->writes[1] = args;
         a->writes[1].key = span_of(a->name, args.key.len);

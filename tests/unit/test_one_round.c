@@ -1,0 +1,465 @@
+/* test_one_round.c - the rules of one-round writes, with two processes and real replicas. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "common/client/reservations.h"
+#include "tests/lib/world.h"
+
+#define SETTLE_US 1000U
+#define ANY_SIZE UINT64_MAX
+
+struct fixture {
+    struct world w;
+    struct client *us, *rival;
+    bool done;
+    int err;
+    bool certain;
+    struct record rec; /* of the last operation; without its spans */
+};
+
+static struct client *process_new(struct fixture *f, uint64_t number, const char *self_id)
+{
+    struct client_opts opts = *client_options(f->w.client);
+    struct client *c;
+
+    opts.seed = number;
+    opts.proposer = number * (BALLOT_STEP_MAX + 1);
+    opts.timeout_ms = 10000;
+    opts.outcomes = NULL;
+    opts.reservations = reservations_new(CONTENDED_US);
+    opts.thrifty = true;
+    opts.self_id = self_id;
+    assert_int_equal(client_new(&opts, &c), 0);
+    return c;
+}
+
+static void process_free(struct fixture *f, struct client *c)
+{
+    struct reservations *table = client_options(c)->reservations;
+
+    client_stop_background(c);
+    world_run(&f->w, 20000000);
+    client_free(c);
+    reservations_free(table);
+}
+
+static int setup_format(void **state, unsigned format)
+{
+    struct fixture *f = test_calloc(1, sizeof(*f));
+
+    world_open(&f->w, 3, format);
+    f->us = process_new(f, 1, NULL);
+    f->rival = process_new(f, 2, NULL);
+    *state = f;
+    return 0;
+}
+
+static int setup(void **state)
+{
+    return setup_format(state, 2);
+}
+
+static int setup_format1(void **state)
+{
+    return setup_format(state, 1);
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+
+    process_free(f, f->us);
+    process_free(f, f->rival);
+    world_close(&f->w);
+    test_free(f);
+    return 0;
+}
+
+/* --- operations on the key "k" ---------------------------------------------------------------- */
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct fixture *f = arg;
+
+    f->done = true;
+    f->err = res->err;
+    f->certain = res->certain;
+    f->rec = res->rec.rec;
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    on_written(arg, &(struct write_result){.err = res->err, .rec = res->rec});
+}
+
+static void on_asked(void *arg, struct ask_result *res)
+{
+    on_written(arg, &(struct write_result){.err = res->err});
+}
+
+static int await(struct fixture *f, const struct op *op)
+{
+    assert_non_null(op);
+    for (f->done = false; !f->done;)
+        assert_true(world_step(&f->w));
+    world_run(&f->w, 0);
+    return f->err;
+}
+
+/* Appends a byte, if the value has the size in *ctx. */
+static int append_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    static const uint8_t zeros[1024];
+    const uint64_t *size = ctx;
+
+    if (*size != ANY_SIZE && *size != cur->size)
+        return -ECANCELED;
+    return value_copy(span_of(zeros, cur_value.len + 1), &next->value);
+}
+
+static int write_key(struct fixture *f, struct client *c, uint64_t if_size, bool reserve)
+{
+    struct write_args args = {.key = span_str("k"),
+                              .edit = append_edit,
+                              .ctx = &if_size,
+                              .want_value = true,
+                              .reserve = reserve};
+
+    world_reset_counts(&f->w);
+    return await(f, client_write(c, &args, on_written, f));
+}
+
+static unsigned n_calls(const struct fixture *f, enum message_kind kind)
+{
+    return f->w.nodes[0].n_calls[kind] + f->w.nodes[1].n_calls[kind] + f->w.nodes[2].n_calls[kind];
+}
+
+/* Returns how many PREPAREs it took. */
+static unsigned append(struct fixture *f, struct client *c)
+{
+    assert_int_equal(write_key(f, c, ANY_SIZE, true), 0);
+    return n_calls(f, MSG_PREPARE);
+}
+
+static void read_key(struct fixture *f, struct client *c, bool prepare)
+{
+    struct read_args args = {.key = span_str("k"),
+                             .want_value = true,
+                             .length = READ_ALL,
+                             .peek = true,
+                             .prepare = prepare};
+
+    assert_int_equal(await(f, client_read(c, &args, on_read, f)), 0);
+}
+
+static unsigned replica_at(const struct fixture *f, unsigned place)
+{
+    return ring_replicas(f->w.ring, span_str("k"))[place];
+}
+
+static void promise(struct fixture *f, unsigned place, uint64_t counter)
+{
+    struct message m = {.kind = MSG_PREPARE, .key = span_str("k"), .ballot = {counter, 1, 0}};
+    struct ask_args args = {.node = replica_at(f, place), .m = &m};
+
+    assert_int_equal(await(f, client_ask(f->w.client, &args, on_asked, f)), 0);
+}
+
+/* --- what is saved ---------------------------------------------------------------------------- */
+
+static void a_second_write_changes_only_the_step(void **state)
+{
+    struct fixture *f = *state;
+    struct ballot expected;
+
+    assert_int_equal(append(f, f->us), 2);
+    expected = f->rec.version;
+    expected.proposer++;
+    assert_int_equal(append(f, f->us), 0);
+    assert_int_equal(n_calls(f, MSG_ACCEPT), 3);
+    assert_int_equal(n_calls(f, MSG_READ), 0);
+    assert_int_equal(ballot_cmp(f->rec.version, expected), 0);
+}
+
+static void without_a_hint_the_third_write_takes_one_round(void **state)
+{
+    struct fixture *f = *state;
+
+    for (unsigned i = 0; i < 4; i++) {
+        assert_int_equal(write_key(f, f->us, i, false), 0);
+        assert_int_equal(n_calls(f, MSG_PREPARE), i < 2 ? 2 : 0);
+    }
+}
+
+static void a_read_prepares_an_absent_key_and_a_present_one(void **state)
+{
+    struct fixture *f = *state;
+
+    read_key(f, f->rival, true);
+    assert_int_equal(append(f, f->rival), 0);
+    read_key(f, f->us, true);
+    assert_int_equal(append(f, f->us), 0);
+    assert_int_equal(f->rec.size, 2);
+}
+
+static int allow_rename(void *ctx, const struct record *source, const struct record *target,
+                        struct record *next)
+{
+    (void)ctx, (void)source, (void)target, (void)next;
+    return 0;
+}
+
+static void a_rename_after_a_write_prepares_only_its_target(void **state)
+{
+    struct fixture *f = *state;
+    struct rename_args args = {.from = span_str("k"), .to = span_str("to"), .edit = allow_rename};
+
+    append(f, f->us);
+    world_reset_counts(&f->w);
+    assert_int_equal(await(f, client_rename(f->us, &args, on_written, f)), 0);
+    world_run(&f->w, SETTLE_US);
+    assert_int_equal(n_calls(f, MSG_PREPARE), 2);
+    assert_int_equal(n_calls(f, MSG_ACCEPT), 9);
+    read_key(f, f->rival, false);
+    assert_false(record_is_live(&f->rec));
+}
+
+static void a_node_asks_itself_first(void **state)
+{
+    struct fixture *f = *state;
+    unsigned self = replica_at(f, 2);
+    struct client *c = process_new(f, 3, f->w.layout->nodes[self].id);
+
+    assert_int_equal(append(f, c), 2);
+    assert_int_equal(f->w.nodes[self].n_calls[MSG_PREPARE], 1);
+    client_stop_background(c);
+    read_key(f, c, false);
+    assert_int_equal(n_calls(f, MSG_READ), 2);
+    assert_int_equal(f->w.nodes[self].n_calls[MSG_READ], 1);
+    process_free(f, c);
+}
+
+/* --- the rules -------------------------------------------------------------------------------- */
+
+static void the_step_never_wraps(void **state)
+{
+    struct fixture *f = *state;
+    unsigned n_prepares = 0;
+
+    for (unsigned i = 0; i < BALLOT_STEP_MAX + 10; i++) {
+        n_prepares += append(f, f->us);
+        assert_int_equal(ballot_owner(f->rec.version), client_options(f->us)->proposer);
+    }
+    assert_int_equal(n_prepares, 4);
+}
+
+static void only_the_owner_steps(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->rival);
+    read_key(f, f->us, false);
+    assert_int_equal(append(f, f->us), 2);
+}
+
+/* Leaves a one-round write of ours on the first replica, and cancels it. */
+static void write_to_a_minority(struct fixture *f)
+{
+    uint64_t any = ANY_SIZE;
+    struct write_args args = {
+        .key = span_str("k"), .edit = append_edit, .ctx = &any, .want_value = true};
+    struct op *op = client_write(f->us, &args, on_written, f);
+
+    for (unsigned place = 1; place < 3; place++)
+        f->w.nodes[replica_at(f, place)].delay_us = 5000000;
+    world_run(&f->w, SETTLE_US);
+    op_cancel(op);
+    assert_int_equal(await(f, op), -EINTR);
+    for (unsigned place = 1; place < 3; place++)
+        f->w.nodes[replica_at(f, place)].delay_us = 100;
+}
+
+static void a_step_is_tried_once(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    write_to_a_minority(f);
+    assert_false(f->certain);
+    assert_int_equal(append(f, f->us), 2);
+    assert_int_equal(f->rec.size, 3);
+}
+
+static void a_condition_that_fails_on_the_kept_record_proves_nothing(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    append(f, f->rival);
+    assert_int_equal(write_key(f, f->us, 2, true), 0);
+    assert_int_equal(f->rec.size, 3);
+}
+
+static void a_condition_that_holds_only_on_the_kept_record_fails(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    append(f, f->rival);
+    assert_int_equal(write_key(f, f->us, 1, true), -ECANCELED);
+    assert_true(f->certain);
+    assert_int_equal(f->rec.size, 2);
+}
+
+static void a_refused_write_that_a_minority_stored_applies_once(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    promise(f, 1, f->w.now_us);
+    promise(f, 2, f->w.now_us);
+    assert_true(append(f, f->us) > 0);
+    assert_int_equal(f->rec.size, 2);
+}
+
+static void a_busy_rival_does_not_hide_the_outcome(void **state)
+{
+    struct fixture *f = *state;
+
+    read_key(f, f->us, true);
+    for (unsigned i = 0; i < 3 * RECENT_MAX; i++)
+        append(f, f->rival);
+    append(f, f->us);
+    assert_int_equal(n_calls(f, MSG_ACCEPT), 6);
+    assert_int_equal(f->rec.size, 3 * RECENT_MAX + 1);
+}
+
+static void a_contended_key_takes_two_rounds_for_a_while(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    append(f, f->rival);
+    append(f, f->us);
+    assert_int_equal(append(f, f->us), 2);
+    world_run(&f->w, CONTENDED_US);
+    append(f, f->us);
+    assert_int_equal(append(f, f->us), 0);
+}
+
+static void a_read_that_a_minority_promised_reserves_nothing(void **state)
+{
+    struct fixture *f = *state;
+
+    promise(f, 1, f->w.now_us + SETTLE_US);
+    read_key(f, f->us, true);
+    assert_true(append(f, f->us) > 0);
+}
+
+static void a_reservation_expires_counting_from_its_prepare(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    world_run(&f->w, RESERVATION_US / 2);
+    assert_int_equal(append(f, f->us), 0);
+    world_run(&f->w, RESERVATION_US / 2);
+    assert_int_equal(append(f, f->us), 2);
+}
+
+static void a_version_tells_the_second_of_its_write(void **state)
+{
+    struct fixture *f = *state;
+
+    world_run(&f->w, 1000000 - SETTLE_US);
+    append(f, f->us);
+    world_run(&f->w, SETTLE_US);
+    append(f, f->us);
+    assert_int_equal(f->rec.version.counter / 1000000, f->w.now_us / 1000000);
+}
+
+static void without_a_quorum_nothing_is_stored(void **state)
+{
+    struct fixture *f = *state;
+
+    append(f, f->us);
+    for (unsigned node = 0; node < 2; node++) {
+        f->w.nodes[node].dead = true;
+        health_failed(f->w.health, node, f->w.now_us, -ECONNREFUSED);
+    }
+    assert_int_equal(write_key(f, f->us, ANY_SIZE, true), -EHOSTDOWN);
+    assert_true(f->certain);
+}
+
+static void format_1_has_neither_steps_nor_gaps(void **state)
+{
+    struct fixture *f = *state;
+
+    for (unsigned i = 0; i < 3; i++) {
+        read_key(f, f->us, true);
+        assert_int_equal(append(f, f->us), 2);
+    }
+    assert_int_equal(f->rec.n_recent, 3);
+}
+
+/* Reserves n keys, and returns how many of the last ones are kept. */
+static unsigned count_kept(unsigned n, size_t value_len)
+{
+    static uint8_t bytes[INLINE_VALUE_MAX];
+    struct reservations *t = reservations_new(CONTENDED_US);
+    struct reservation r = {.ballot.counter = 1, .value = {.data = bytes, .len = value_len}};
+    unsigned n_kept = 0;
+
+    for (unsigned i = 0; i < n; i++)
+        reservations_put(t, span_of(&i, sizeof(i)), &r, 0);
+    for (unsigned i = n; i-- > 0;) {
+        (void)reservations_take(t, span_of(&i, sizeof(i)), 0, &r);
+        n_kept += !ballot_is_none(r.ballot);
+        reservation_fini(&r);
+    }
+    reservations_free(t);
+    return n_kept;
+}
+
+static void the_table_is_bounded(void **state)
+{
+    (void)state;
+    assert_int_equal(count_kept(2 * RESERVATIONS_MAX, 0), RESERVATIONS_MAX);
+    assert_in_range(count_kept(300, INLINE_VALUE_MAX), 100, RESERVED_BYTES_MAX / INLINE_VALUE_MAX);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(a_second_write_changes_only_the_step),
+        TEST(without_a_hint_the_third_write_takes_one_round),
+        TEST(a_read_prepares_an_absent_key_and_a_present_one),
+        TEST(a_rename_after_a_write_prepares_only_its_target),
+        TEST(a_node_asks_itself_first),
+        TEST(the_step_never_wraps),
+        TEST(only_the_owner_steps),
+        TEST(a_step_is_tried_once),
+        TEST(a_condition_that_fails_on_the_kept_record_proves_nothing),
+        TEST(a_condition_that_holds_only_on_the_kept_record_fails),
+        TEST(a_refused_write_that_a_minority_stored_applies_once),
+        TEST(a_busy_rival_does_not_hide_the_outcome),
+        TEST(a_contended_key_takes_two_rounds_for_a_while),
+        TEST(a_read_that_a_minority_promised_reserves_nothing),
+        TEST(a_reservation_expires_counting_from_its_prepare),
+        TEST(a_version_tells_the_second_of_its_write),
+        TEST(without_a_quorum_nothing_is_stored),
+        cmocka_unit_test_setup_teardown(format_1_has_neither_steps_nor_gaps, setup_format1,
+                                        teardown),
+        cmocka_unit_test(the_table_is_bounded),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
