@@ -8,6 +8,7 @@
 
 #include "common/base/log.h"
 #include "common/io/spool.h"
+#include "node/store/data_dir.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/redis/store_redis.h"
 #include "node/store/set_aside.h"
@@ -20,8 +21,14 @@ static int name_dir(struct backing *b, struct err *err)
 
     if (n < 0 || (size_t)n >= sizeof(b->dir))
         return err_set(err, -ENAMETOOLONG, "the name of the data directory is too long");
-    spool_set_dir(b->dir);
     return 0;
+}
+
+bool backing_exists(const struct options *opts)
+{
+    struct backing b = {.opts = opts};
+
+    return opts->store != STORE_KIND_MEMORY && name_dir(&b, NULL) == 0 && data_dir_is_bound(b.dir);
 }
 
 /* Signals are blocked until the node serves. True if one that ends it is pending. */
@@ -96,6 +103,8 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
         return ret == 0 ? 0 : err_set(err, ret, "cannot open the store: %s", strerror(-ret));
     }
     ret = name_dir(b, err);
+    if (ret == 0)
+        spool_set_dir(b->dir);
     if (ret == 0 && opts->store == STORE_KIND_REDIS)
         ret = open_redis(b, waits, arg, &fresh, err);
     else if (ret == 0)

@@ -16,6 +16,8 @@ struct backing {
     bool replaces;       /* it took the place of a damaged one */
 };
 
+bool backing_exists(const struct options *opts); /* a node has used its directory before */
+
 /* The store is not there yet, for this reason; the node waits for it. */
 typedef void backing_waits_fn(void *arg, const char *why);
 /*

@@ -45,8 +45,9 @@
 #include "common/base/process.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
-#include "node/address.h"
 #include "node/backing.h"
+#include "node/endpoint.h"
+#include "node/enrollment.h"
 #include "node/options.h"
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
@@ -69,11 +70,10 @@
 struct node {
     struct options opts;
     struct config *cfg;
-    char *cert_file, *key_file, *cert_host; /* lent to the credentials */
-    struct buf bound; /* the numeric addresses of the listener */
+    struct endpoint endpoint;
     struct backing backing;
-    struct listener *listener; /* NULL once the server or the lobby has taken it */
-    struct lobby *lobby;       /* only while the store is not available */
+    struct lobby *lobby; /* only while the store is not available */
+    struct enrollment enrollment;
     struct service service;
     struct server *server;
     struct buf placed_by; /* the ring of the stored data if it is not ours; else empty */
@@ -129,67 +129,34 @@ static void warn_about(const struct config *cfg)
 static int load_config(struct node *n, struct err *err)
 {
     int r = config_load(n->opts.config, &n->cfg, err);
-    int self;
 
     if (r != 0)
         return r;
     if (n->cfg->auth.enabled && n->cfg->auth.node_token_file == NULL)
         return err_set(err, -EINVAL, "%s: auth.node_token_file is missing", n->opts.config);
-    n->service.cfg = n->cfg;
-    if (n->opts.gateway != NULL) {
-        n->service.self = MESSAGE_NODE_NONE;
-        n->service.name = n->opts.gateway;
-        return config_check_client(n->cfg, err);
-    }
-    self = config_find(n->cfg, n->opts.id);
-    if (self < 0)
-        return err_set(err, self, "%s: there is no node \"%s\"", n->opts.config, n->opts.id);
-    n->service.self = (uint32_t)self;
-    n->service.name = n->opts.id;
-    return 0;
+    return n->opts.gateway != NULL ? config_check_client(n->cfg, err) : 0;
 }
 
-static const char *advertised_address(const struct node *n)
+static int open_given_address(struct node *n, struct err *err)
 {
-    return n->opts.gateway != NULL ? n->opts.gateway : n->cfg->nodes[n->service.self].addr;
+    const char *addr =
+        n->opts.gateway != NULL ? n->opts.gateway : enrollment_given_address(&n->opts, n->cfg, err);
+
+    return addr != NULL ? endpoint_open(&n->endpoint, &n->opts, n->cfg, addr, err) : -ENOENT;
 }
 
-/* Returns the path that an option gives, or else the default; malloced, or NULL. */
-static char *tls_path(const struct node *n, const char *option, const char *suffix)
+/* The layout's address wins, unless it cannot be used: the node may have moved since. */
+static int open_own_address(struct node *n, struct err *err)
 {
-    char name[NODE_ID_LEN_MAX + sizeof(".pem")];
+    const char *addr = enrollment_address(&n->enrollment);
+    struct err why;
+    int r;
 
-    if (option != NULL)
-        return strdup(option);
-    (void)snprintf(name, sizeof(name), "%s%s", n->opts.id != NULL ? n->opts.id : "gateway", suffix);
-    return config_resolve_path(n->cfg->path, name);
-}
-
-/* A gateway's clients may use any name and CA, so only a node's certificate is checked for them. */
-static int open_credentials(struct node *n, struct err *err)
-{
-    struct credentials_opts opts = {.cfg = n->cfg};
-    uint16_t port;
-
-    if ((n->opts.tls_cert != NULL || n->opts.tls_key != NULL) && n->cfg->tls.mode == TLS_OFF)
-        log_event(LOG_LEVEL_WARN, "tls-off",
-                  "reason=\"the configuration has no tls section\" "
-                  "effect=\"--tls-cert and --tls-key are not used\"");
-    opts.cert_file = n->cert_file = tls_path(n, n->opts.tls_cert, ".pem");
-    opts.key_file = n->key_file = tls_path(n, n->opts.tls_key, ".key");
-    if (n->cert_file == NULL || n->key_file == NULL ||
-        config_split_addr(advertised_address(n), &n->cert_host, &port, NULL) == -ENOMEM)
-        return err_set(err, -ENOMEM, "no memory");
-    if (n->opts.gateway == NULL) {
-        *strchrnul(n->cert_host, '%') = '\0'; /* an IPv6 zone is in no certificate */
-        opts.host = n->cert_host;
-    }
-    return credentials_open(&opts, &n->service.credentials, err);
-}
-
-static int bind_address(struct node *n, struct err *err)
-{
-    return address_bind(&n->opts, advertised_address(n), &n->listener, &n->bound, err);
+    if (n->endpoint.addr != NULL && strcmp(n->endpoint.addr, addr) == 0)
+        return 0;
+    endpoint_close(&n->endpoint);
+    r = endpoint_open(&n->endpoint, &n->opts, n->cfg, addr, err);
+    return r == 0 || open_given_address(n, &why) == 0 ? 0 : r;
 }
 
 /*
@@ -199,10 +166,11 @@ static int bind_address(struct node *n, struct err *err)
 static void on_store_waits(void *arg, const char *why)
 {
     struct node *n = arg;
+    struct endpoint *e = &n->endpoint;
     struct err err;
 
-    if (n->lobby == NULL &&
-        lobby_open(&n->listener, n->service.clock, n->service.credentials, &n->lobby, &err) == 0)
+    if (n->lobby == NULL && e->listener != NULL &&
+        lobby_open(&e->listener, clock_real(), e->credentials, &n->lobby, &err) == 0)
         process_notify("READY=1"); /* the rest is up to the store */
     if (n->lobby != NULL)
         lobby_say(n->lobby, why);
@@ -211,23 +179,22 @@ static void on_store_waits(void *arg, const char *why)
 /* True if no other node has what is in this node's directory. */
 static bool has_only_copy(const struct node *n)
 {
-    return n->opts.store == STORE_KIND_ROCKSDB && ring_n_replicas(n->cfg->ring) == 1;
+    const struct membership *m = n->enrollment.membership;
+    const struct layout *l = m != NULL ? membership_layout(m) : n->cfg->layout;
+
+    return n->opts.store == STORE_KIND_ROCKSDB && ring_n_replicas(l->ring) == 1;
 }
 
 static int open_backing(struct node *n, struct err *err)
 {
-    bool has_waited;
     int r;
 
     if (has_only_copy(n))
         set_aside_forbid();
     r = backing_open(&n->backing, &n->opts, on_store_waits, n, err);
-    has_waited = n->lobby != NULL;
-
     lobby_close(n->lobby);
     n->lobby = NULL;
-    n->service.store = n->backing.store;
-    return r == 0 && has_waited ? bind_address(n, err) : r;
+    return r;
 }
 
 /* Notes whether the node may start over with a new store, as this one's contents make no sense. */
@@ -248,7 +215,7 @@ static int check_placement(struct node *n, struct err *err)
         config_ring_compare(n->cfg, buf_span(&n->placed_by), &why);
         log_event(LOG_LEVEL_ERROR, "ring-changed",
                   "dir=%s reason=%s effect=\"all requests get 409\" remedy=\"start it with the "
-                  "cluster.json that its data was placed by\"",
+                  "cluster.json that its data was placed by, and change the ring with kvctl\"",
                   log_quote(backing_name(&n->backing), strlen(backing_name(&n->backing))),
                   log_quote(why.msg, strlen(why.msg)));
     }
@@ -296,18 +263,22 @@ static int open_replica(struct node *n, struct err *err)
 {
     struct service *s = &n->service;
     struct replica_opts opts = {
-        .layout = n->cfg->layout,
+        .membership = n->enrollment.membership,
+        .cluster = n->cfg->cluster_id,
+        .rejoins = n->enrollment.rejoins,
         .self = s->self,
         .store = s->store,
         .placed_by = buf_span(&n->placed_by),
         .watch = s->watch,
         .clock = s->clock,
-        .distrusted = n->backing.distrusted || n->opts.reinstate,
+        .distrusted = n->backing.distrusted || n->opts.reinstate || n->enrollment.distrusted,
         .replaces = n->backing.replaces,
         .format = n->opts.format,
         .lease_us = n->opts.block_lease_s * 1000000,
         .changes = s->changes,
         .on_store_damage = on_store_unfit,
+        .on_rejoin = enrollment_on_rejoin,
+        .on_rejoin_arg = &n->enrollment,
     };
     struct upkeep_opts upkeep = {
         .cfg = n->cfg,
@@ -327,12 +298,15 @@ static int open_replica(struct node *n, struct err *err)
     if (r != 0)
         return err_set(err, r, "no memory");
     opts.on_damage = upkeep_damaged;
+    opts.on_layout = upkeep_layout;
     opts.on_damage_arg = s->upkeep;
     r = replica_open(&opts, &s->replica, err);
     note_damaged(n, r, err);
     if (r != 0)
         return r;
+    n->enrollment.rejoins = n->enrollment.distrusted = false;
     if (n->backing.distrusted) {
+        n->backing.distrusted = false;
         r = backing_trust(&n->backing); /* the replica has recorded it durably */
         if (r != 0)
             return err_set(err, r, "%s: cannot be marked: %s", n->backing.dir, strerror(-r));
@@ -356,20 +330,22 @@ static int open_cluster(struct node *n, struct err *err)
 {
     struct cluster_opts opts = {
         .cfg = n->cfg,
+        .membership = n->enrollment.membership,
         .workers = n->service.workers,
         .credentials = n->service.credentials,
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .self = n->service.self,
-        .self_addr = n->opts.listen, /* Linux connects a wildcard address to loopback */
     };
     struct service *s = &n->service;
     int r = transport_http_setup();
 
     if (r != 0)
         return err_set(err, r, "cannot start libcurl");
-    r = listener_listen(n->listener, err);
+    r = listener_listen(n->endpoint.listener, err);
     if (r != 0)
         return r;
+    if (s->replica != NULL) /* Linux connects a wildcard address to loopback */
+        opts.self_addr = n->opts.listen != NULL ? n->opts.listen : s->addr;
     if (s->upkeep != NULL)
         upkeep_guest(s->upkeep, s->replica, &opts);
     r = cluster_open(&opts, &s->cluster, err);
@@ -399,13 +375,13 @@ static int open_access(struct node *n, struct err *err)
     const struct config_auth *auth = &n->cfg->auth;
     struct service *s = &n->service;
 
-    s->exposed =
-        (!auth->enabled || auth->allow_anonymous) && !address_is_loopback(buf_span(&n->bound));
+    s->exposed = (!auth->enabled || auth->allow_anonymous) &&
+                 !address_is_loopback(buf_span(&n->endpoint.bound));
     if (s->exposed)
         log_event(LOG_LEVEL_WARN, "no-authentication",
                   "bound=%s effect=\"anyone who reaches this port can read and write all keys\" "
                   "remedy=\"require tokens: see docs/security.md\"",
-                  log_quote(n->bound.data, n->bound.len));
+                  log_quote(n->endpoint.bound.data, n->endpoint.bound.len));
     return auth->enabled ? keyring_open(s->cluster, s->store, &s->keyring, err) : 0;
 }
 
@@ -415,7 +391,7 @@ static int open_server(struct node *n, struct err *err)
         .handler = service_handler,
         .ctx = &n->service,
         .clock = n->service.clock,
-        .listener = n->listener,
+        .listener = n->endpoint.listener,
         .connections_max = connections_max(),
         .credentials = n->service.credentials,
     };
@@ -434,42 +410,53 @@ static int open_server(struct node *n, struct err *err)
     n->service.memory.max = BODY_MEMORY;
     r = server_open(&opts, &n->server, err);
     if (r == 0)
-        n->listener = NULL;
+        n->endpoint.listener = NULL;
     return r;
 }
 
-static int node_start(struct node *n, struct err *err)
+static int open_member(struct node *n, struct err *err)
 {
+    int r = 0;
+
+    if (membership_layout(n->enrollment.membership)->epoch == 0) {
+        warn_about(n->cfg);
+        r = check_placement(n, err);
+    }
+    if (r == 0)
+        r = open_changes(&n->service, err);
+    if (r == 0)
+        r = open_replica(n, err);
+    if (r == 0)
+        warn_about_loss(n);
+    return r;
+}
+
+/* Starts all that depends on the node's number or address. */
+static int services_start(struct node *n, struct err *err)
+{
+    struct service *s = &n->service;
     int r;
 
-    n->service.clock = clock_real();
-    n->service.started_us = n->service.clock->mono_us(n->service.clock);
-    n->service.forward = n->opts.forward;
-    r = load_config(n, err);
-    if (r == 0)
-        r = open_credentials(n, err);
-    if (r == 0) {
-        r = workers_new(N_WORKERS, "kv-disk", &n->service.workers);
-        if (r != 0)
-            err_set(err, r, "cannot start threads: %s", strerror(-r));
-    }
-    spool_set_workers(n->service.workers);
-    if (r == 0)
-        r = bind_address(n, err);
-    if (r == 0 && n->opts.gateway == NULL) {
-        warn_about(n->cfg);
-        r = open_backing(n, err);
-        if (r == 0)
-            r = check_placement(n, err);
-        if (r == 0)
-            r = open_watch(&n->service, err);
-        if (r == 0)
-            r = open_changes(&n->service, err);
-        if (r == 0)
-            r = open_replica(n, err);
-        if (r == 0)
-            warn_about_loss(n);
-    }
+    *s = (struct service){
+        .cfg = n->cfg,
+        .credentials = n->endpoint.credentials,
+        .clock = clock_real(),
+        .name = n->opts.gateway != NULL ? n->opts.gateway : n->opts.id,
+        .addr = n->endpoint.addr,
+        .self = n->opts.gateway != NULL ? MESSAGE_NODE_NONE : n->enrollment.self,
+        .store = n->backing.store,
+        .forward = n->opts.forward,
+    };
+    s->started_us = s->clock->mono_us(s->clock);
+    r = workers_new(N_WORKERS, "kv-disk", &s->workers);
+    if (r != 0)
+        return err_set(err, r, "cannot start threads: %s", strerror(-r));
+    spool_set_workers(s->workers);
+    r = endpoint_bind(&n->endpoint, &n->opts, err);
+    if (r == 0 && s->store != NULL)
+        r = open_watch(s, err);
+    if (r == 0 && s->self != MESSAGE_NODE_NONE)
+        r = open_member(n, err);
     if (r == 0)
         r = open_cluster(n, err);
     if (r == 0 && n->opts.gateway != NULL) {
@@ -480,12 +467,42 @@ static int node_start(struct node *n, struct err *err)
         r = open_access(n, err);
     if (r == 0)
         r = open_server(n, err);
+    if (r == 0)
+        log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s bound=%s",
+                  log_quote(s->name, strlen(s->name)), s->addr,
+                  n->opts.gateway != NULL ? " gateway=yes" : "",
+                  log_quote(n->endpoint.bound.data, n->endpoint.bound.len));
     return r;
+}
+
+/* A used store may know a better address than the given one, whose error therefore waits. */
+static int open_store(struct node *n, struct err *err)
+{
+    int given = open_given_address(n, err), r;
+    struct err later;
+
+    if (given != 0 && !backing_exists(&n->opts))
+        return given;
+    r = open_backing(n, given != 0 && given != -ENOENT ? &later : err);
+    if (r != 0)
+        return r;
+    r = enrollment_init(&n->enrollment, &n->opts, n->cfg, n->backing.store, err);
+    note_damaged(n, r, err);
+    return r == 0 ? open_own_address(n, err) : r;
+}
+
+static int node_start(struct node *n, struct err *err)
+{
+    int r = load_config(n, err);
+
+    if (r == 0)
+        r = n->opts.gateway != NULL ? open_given_address(n, err) : open_store(n, err);
+    return r == 0 ? services_start(n, err) : r;
 }
 
 /* --- stop ------------------------------------------------------------------------------------- */
 
-static void node_stop(struct node *n)
+static void services_stop(struct node *n)
 {
     struct service *s = &n->service;
 
@@ -505,22 +522,76 @@ static void node_stop(struct node *n)
     workers_free(s->workers);
     spool_set_workers(NULL);
     upkeep_free(s->upkeep);
-    listener_free(n->listener);
     watch_free(s->watch);
     if (s->replica != NULL)
         replica_close(s->replica);
-    if (s->store != NULL)
-        s->store->ops->close(s->store);
-    backing_fini(&n->backing);
     changes_free(s->changes);
     metrics_free(s->metrics);
-    credentials_close(s->credentials);
-    free(n->cert_file);
-    free(n->key_file);
-    free(n->cert_host);
-    config_free(n->cfg);
     buf_fini(&n->placed_by);
-    buf_fini(&n->bound);
+    *s = (struct service){0};
+    n->server = NULL;
+}
+
+static void node_stop(struct node *n)
+{
+    services_stop(n);
+    enrollment_fini(&n->enrollment);
+    endpoint_close(&n->endpoint);
+    if (n->backing.store != NULL)
+        n->backing.store->ops->close(n->backing.store);
+    backing_fini(&n->backing);
+    config_free(n->cfg);
+}
+
+/* --- following the layout --------------------------------------------------------------------- */
+
+static int take_new_number(struct node *n, struct err *err)
+{
+    int r;
+
+    services_stop(n);
+    r = enrollment_renumber(&n->enrollment, err);
+    if (r == 0)
+        r = open_own_address(n, err);
+    return r == 0 ? services_start(n, err) : r;
+}
+
+static int take_new_address(struct node *n, struct err *err)
+{
+    const char *addr = enrollment_address(&n->enrollment);
+    struct endpoint next;
+
+    if (n->opts.listen != NULL || strcmp(addr, n->endpoint.addr) == 0)
+        return 0;
+    if (endpoint_open(&next, &n->opts, n->cfg, addr, err) < 0) {
+        log_event(LOG_LEVEL_WARN, "address-differs",
+                  "expected=%s reason=%s remedy=\"restart it there, or use kvctl node move\"", addr,
+                  log_quote(err->msg, strlen(err->msg)));
+        return 0;
+    }
+    if (!replica_recovering(n->service.replica))
+        n->opts.accept_data_loss = n->opts.reinstate = false;
+    services_stop(n);
+    endpoint_close(&n->endpoint);
+    n->endpoint = next;
+    return services_start(n, err);
+}
+
+/* The store stays open while the services restart, since it may be in memory. */
+static int follow_layout(struct node *n, struct err *err)
+{
+    int r = 0;
+
+    while (r == 0 && n->opts.gateway == NULL) {
+        enum enrollment_news news = enrollment_poll(&n->enrollment);
+
+        if (n->service.replica != NULL)
+            (void)replica_install(n->service.replica); /* requests retry it, and report errors */
+        if (news == NEWS_NONE)
+            break;
+        r = news == NEWS_NUMBER ? take_new_number(n, err) : take_new_address(n, err);
+    }
+    return r;
 }
 
 /* --- restarting because of the store ---------------------------------------------------------- */
@@ -590,6 +661,11 @@ static int serve(struct node *n, char **argv, const sigset_t *signals)
     int sig;
 
     for (;;) {
+        if (follow_layout(n, &why) < 0) {
+            fprintf(stderr, "kvnode: %s\n", why.msg);
+            node_stop(n);
+            return 1;
+        }
         if (sigwait(signals, &sig) != 0)
             sig = SIGTERM;
         if (sig != SIGUSR1)
@@ -647,9 +723,6 @@ int main(int argc, char **argv)
         node_stop(&n);
         return r == -ECANCELED ? 0 : 1;
     }
-    log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s bound=%s",
-              log_quote(n.service.name, strlen(n.service.name)), advertised_address(&n),
-              n.opts.gateway != NULL ? " gateway=yes" : "", log_quote(n.bound.data, n.bound.len));
     process_notify("READY=1");
     return serve(&n, argv, &signals);
 }

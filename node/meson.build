@@ -91,6 +91,7 @@ node_lib = static_library('kvnodecore',
   'routes/lobby.c',
   'routes/metrics.c',
   'routes/routes_admin.c',
+  'routes/routes_join.c',
   'routes/routes_kv.c',
   'routes/routes_list.c',
   'routes/routes_metrics.c',
@@ -108,4 +109,5 @@ node_lib = static_library('kvnodecore',
   dependencies: [common, hiredis, microhttpd, rocksdb])
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, hiredis, microhttpd, rocksdb])
 
-kvnode = executable('kvnode', 'address.c', 'backing.c', 'main.c', 'options.c', dependencies: node_core, install: true)
+kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c', 'options.c',
+  dependencies: node_core, install: true)

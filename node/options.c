@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/ring/address.h"
+
 #define SECONDS_MAX 315360000u /* ten years */
 
 static const char usage[] =
@@ -16,13 +18,15 @@ static const char usage[] =
     "[--no-forward]\n"
     "              [--scrub-period SECONDS] [--tombstone-age SECONDS] [--accept-data-loss]\n"
     "              [--listen HOST:PORT] [--reinstate] [--format N] [--block-lease SECONDS]\n"
+    "              [--join HOST:PORT]\n"
     "       kvnode --gateway HOST:PORT [--config FILE]\n"
     "\n"
     "A storage node of a kvfs cluster, or a gateway: a router without storage.\n"
     "\n"
     "  --id ID              which node of the cluster this is\n"
     "  --config FILE        the cluster (default: cluster.json)\n"
-    "  --listen HOST:PORT   bind this address, such as 0.0.0.0:8081 (default: its addr in FILE)\n"
+    "  --join HOST:PORT     the address of this node, which is new: it waits for kvctl node add\n"
+    "  --listen HOST:PORT   bind this address, such as 0.0.0.0:8081 (default: its own address)\n"
     "  --tls-cert FILE      its certificate chain (default: ID.pem or gateway.pem, in the\n"
     "                       directory of the configuration)\n"
     "  --tls-key FILE       its private key (default: ID.key or gateway.key, likewise)\n"
@@ -63,6 +67,7 @@ enum {
     OPT_ACCEPT_DATA_LOSS,
     OPT_REINSTATE,
     OPT_LISTEN,
+    OPT_JOIN,
     OPT_FORMAT,
     OPT_BLOCK_LEASE,
     OPT_TLS_CERT,
@@ -85,6 +90,7 @@ static const struct option long_options[] = {
     {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
     {"reinstate", no_argument, NULL, OPT_REINSTATE},
     {"listen", required_argument, NULL, OPT_LISTEN},
+    {"join", required_argument, NULL, OPT_JOIN},
     {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
     {"format", required_argument, NULL, OPT_FORMAT},
     {"f", required_argument, NULL, OPT_FSYNC}, /* an abbreviation that --format must not break */
@@ -153,6 +159,19 @@ static int take_seconds(const char *name, const char *arg, uint64_t *out)
     return -1;
 }
 
+static int take_join(const char *arg, struct options *o)
+{
+    struct err err;
+    uint16_t port;
+    char *host;
+
+    if (config_split_addr(arg, &host, &port, &err) < 0)
+        return complain("--join %s: %s", arg, err.msg);
+    free(host);
+    o->join = arg;
+    return -1;
+}
+
 static int take_option(int opt, struct options *o)
 {
     switch (opt) {
@@ -191,6 +210,8 @@ static int take_option(int opt, struct options *o)
     case OPT_LISTEN:
         o->listen = optarg;
         return -1;
+    case OPT_JOIN:
+        return take_join(optarg, o);
     case OPT_BLOCK_LEASE:
         return take_seconds("block-lease", optarg, &o->block_lease_s);
     case OPT_FORMAT:
@@ -245,6 +266,8 @@ int options_parse(int argc, char **argv, struct options *out)
                         "--tombstone-age and --accept-data-loss");
     if (o.gateway != NULL && (o.format != 0 || o.block_lease_s != 0))
         return complain("a gateway has no --format and --block-lease");
+    if (o.join != NULL && (o.gateway != NULL || o.format == 1))
+        return complain("--join excludes --gateway and --format 1");
     if (o.gateway != NULL && o.reinstate)
         return complain("a gateway keeps nothing to --reinstate");
     if (o.reinstate && o.store == STORE_KIND_MEMORY)

@@ -13,6 +13,7 @@ struct options {
     const char *config, *id, *gateway; /* id or gateway, not both */
     const char *data;                  /* NULL: "data-" and the id */
     const char *listen;                /* NULL: the node's address in the cluster */
+    const char *join;                  /* a valid HOST:PORT, or NULL */
     const char *tls_cert, *tls_key;    /* NULL: beside the configuration */
     enum store_kind store;
     const char *redis;               /* STORE_KIND_REDIS: its URL, already validated */

@@ -11,6 +11,8 @@ route_begin_fn kv_begin, kv_write_begin;
 route_begin_fn list_begin;
 /* routes_replica.c: POST /replica, GET /replica/{key} */
 route_begin_fn replica_begin_raw, replica_begin_peek;
+/* routes_join.c: POST /replica on a waiting node */
+route_begin_fn join_begin;
 /* routes_watch.c: /watch */
 route_begin_fn watch_begin;
 /* routes_upgrade.c: POST /admin/upgrade */
@@ -19,8 +21,8 @@ route_begin_fn upgrade_begin;
 route_begin_fn token_begin;
 /* routes_admin.c */
 route_begin_fn replicas_begin, health_begin, ready_begin;
-/* routes_status.c: /status, /status/{id}, /ring */
-route_begin_fn status_begin, status_begin_relay, ring_begin;
+/* routes_status.c: /status, /status/{id}, /ring, /layout */
+route_begin_fn status_begin, status_begin_relay, ring_begin, ring_begin_layout;
 /* routes_metrics.c: /metrics */
 route_begin_fn metrics_begin;
 /* routes_page.c: /, /page/{file} */

@@ -17,7 +17,7 @@ struct task *replicas_begin(struct service *s, struct exchange *x, struct span r
 
     if (!only_get(x) || !no_query(x) || !take_key(x, rest, &key))
         return NULL;
-    config_owners_json(s->cfg, buf_span(&key), &text);
+    layout_owners_json(cluster_layout(s->cluster), buf_span(&key), &text);
     buf_fini(&key);
     if (text.err != 0) {
         buf_fini(&text);
@@ -75,6 +75,10 @@ static struct task *reply_ok(struct service *s, struct exchange *x)
     json_str(&j, span_str("ok"));
     json_key(&j, "node");
     json_str(&j, span_str(s->name));
+    if (s->store != NULL && !service_is_member(s)) {
+        json_key(&j, "state");
+        json_text(&j, service_state(s, cluster_layout(s->cluster)));
+    }
     json_key(&j, "version");
     json_str(&j, span_str(KVFS_VERSION));
     json_end(&j, '}');
@@ -92,7 +96,7 @@ struct task *health_begin(struct service *s, struct exchange *x, struct span res
         reply_problem(x, 503, "the store does not work: %s", why.msg);
         return NULL;
     }
-    if (s->replica != NULL && !replica_votes(s->replica)) {
+    if (service_is_member(s) && !replica_votes(s->replica)) {
         reply_no_vote(s, x);
         return NULL;
     }
@@ -109,13 +113,13 @@ static bool is_voting(struct service *s, unsigned node)
            !cluster_ring_differs(s->cluster, node, &why);
 }
 
-static void reply_not_ready(struct service *s, struct exchange *x, const bool *voting)
+static void reply_not_ready(const struct layout *l, struct exchange *x, const bool *voting)
 {
     struct buf names = {0};
 
-    for (unsigned i = 0; i < s->cfg->n_nodes; i++)
-        if (!voting[i])
-            buf_addf(&names, "%s%s", names.len > 0 ? ", " : "", s->cfg->nodes[i].id);
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (!voting[i] && layout_has_keys(l, i))
+            buf_addf(&names, "%s%s", names.len > 0 ? ", " : "", l->nodes[i].id);
     buf_u8(&names, 0);
     reply_problem(x, 503, "no quorum for some keys; unreachable or not voting: %s",
                   names.err == 0 ? (const char *)names.data : "see /status");
@@ -124,22 +128,27 @@ static void reply_not_ready(struct service *s, struct exchange *x, const bool *v
 
 struct task *ready_begin(struct service *s, struct exchange *x, struct span rest)
 {
+    const struct layout *l = cluster_layout(s->cluster);
     bool *voting;
 
     (void)rest;
     if (!only_get(x) || !no_query(x))
         return NULL;
-    voting = calloc(s->cfg->n_nodes, sizeof(*voting));
+    if (service_is_waiting(s)) {
+        reply_problem(x, 503, WAITING_TEXT " %s=%s", s->name, s->addr);
+        return NULL;
+    }
+    voting = calloc(l->n_nodes, sizeof(*voting));
     if (voting == NULL) {
         reply_problem(x, 503, "out of memory");
         return NULL;
     }
-    for (unsigned i = 0; i < s->cfg->n_nodes; i++)
+    for (unsigned i = 0; i < l->n_nodes; i++)
         voting[i] = is_voting(s, i);
-    if (ring_covered(s->cfg->ring, voting))
+    if (layout_covered(l, voting))
         (void)reply_ok(s, x);
     else
-        reply_not_ready(s, x, voting);
+        reply_not_ready(l, x, voting);
     free(voting);
     return NULL;
 }

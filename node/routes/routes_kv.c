@@ -44,7 +44,7 @@ void reply_not_here(struct service *s, struct exchange *x, struct span key)
     struct response r = {0};
     struct buf json = {0};
 
-    config_owners_json(s->cfg, key, &json);
+    layout_owners_json(cluster_layout(s->cluster), key, &json);
     if (json.err != 0) {
         buf_fini(&json);
         reply_problem(x, 503, "out of memory");
@@ -82,7 +82,7 @@ bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct
     if (!take_key(x, path, key))
         return false;
     if (s->forward || s->self == MESSAGE_NODE_NONE ||
-        ring_is_replica(s->cfg->ring, buf_span(key), s->self))
+        layout_is_replica(cluster_layout(s->cluster), buf_span(key), s->self))
         return true;
     reply_not_here(s, x, buf_span(key));
     buf_fini(key);

@@ -38,6 +38,22 @@ static void write_replica(struct replica *replica, struct buf *out)
     replica_write_metrics(replica, out);
 }
 
+static void write_layout(struct service *s, struct buf *out)
+{
+    const struct layout *l = cluster_layout(s->cluster);
+    struct phase_progress p;
+
+    prom_gauge(out, "kvfs_layout_epoch", "The newest epoch that this process knows.", l->epoch);
+    prom_gauge(out, "kvfs_layout_phase", "0 stable, 1 joining, 2 moving, 3 cleanup.", l->phase);
+    if (s->replica == NULL)
+        return;
+    (void)replica_reported(s->replica, l->epoch, &p);
+    prom_gauge(out, "kvfs_layout_done_keys", "Keys copied or erased in this phase.",
+               (double)p.keys_done);
+    prom_gauge(out, "kvfs_layout_done_bytes", "Bytes copied or erased in this phase.",
+               (double)p.bytes_done);
+}
+
 static void write_repair(struct upkeep *upkeep, struct buf *out)
 {
     struct repair_progress p;
@@ -52,6 +68,10 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                (double)p.n_behind);
     prom_counter(out, "kvfs_repaired_keys_total", "Stale or corrupt keys repaired.",
                  p.n_mended + p.n_healed);
+    prom_counter(out, "kvfs_repair_copied_keys_total",
+                 "Keys copied here by migration, recovery and catching up.", p.keys_copied);
+    prom_counter(out, "kvfs_repair_copied_bytes_total", "Value bytes of the copied keys.",
+                 p.bytes_copied);
     prom_counter(out, "kvfs_repair_failures_total", "Repairs that failed and will be retried.",
                  p.n_failed);
 }
@@ -83,8 +103,10 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
     if (credentials->expires != 0)
         prom_gauge(out, "kvfs_certificate_expiry_timestamp_seconds",
                    "When the certificate or its CA expires.", (double)credentials->expires);
-    if (s->replica != NULL) {
+    write_layout(s, out);
+    if (s->store != NULL)
         write_store(s, out);
+    if (s->replica != NULL) {
         write_replica(s->replica, out);
         write_repair(s->upkeep, out);
     }

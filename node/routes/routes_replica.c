@@ -293,7 +293,7 @@ static bool has_replica(struct service *s, struct exchange *x)
 {
     if (s->replica != NULL)
         return true;
-    reply_problem(x, 404, "a gateway keeps no replicas");
+    reply_problem(x, 404, service_is_waiting(s) ? WAITING_TEXT : "a gateway keeps no replicas");
     return false;
 }
 
@@ -303,11 +303,12 @@ struct task *replica_begin_raw(struct service *s, struct exchange *x, struct spa
     struct raw *w;
     int err;
 
-    (void)rest;
     if (strcmp(exchange_method(x), "POST") != 0) {
         reply_not_allowed(x, "POST");
         return NULL;
     }
+    if (service_is_waiting(s))
+        return join_begin(s, x, rest);
     if (!has_replica(s, x))
         return NULL;
     if (len == 0 || len == BODY_LENGTH_UNKNOWN) {
@@ -404,7 +405,7 @@ struct task *replica_begin_peek(struct service *s, struct exchange *x, struct sp
         return NULL;
     }
     p->key = key;
-    snprintf(own, sizeof(own), "%016" PRIx64, ring_fingerprint(s->cfg->ring));
+    snprintf(own, sizeof(own), "%016" PRIx64, ring_fingerprint(replica_layout(s->replica)->ring));
     if (ring != NULL && strcmp(ring, own) != 0)
         reply_problem(x, 409, "this node's ring is %s", own);
     return &p->task;

@@ -1,4 +1,4 @@
-/* routes_status.c - /status, /status/{id}, /ring: the cluster's state for kvctl and the page. */
+/* routes_status.c - /status, /ring, /layout: the cluster's state for kvctl and the page. */
 #include <stdlib.h>
 
 #include "common/cluster/peers.h"
@@ -15,9 +15,26 @@ static void add_number(struct json *j, const char *name, uint64_t n)
     json_u64(j, n);
 }
 
-static void add_self(struct json *j, struct service *s)
+static void add_store(struct json *j, struct service *s)
 {
     struct store_stats st;
+
+    json_key(j, "store");
+    json_str(j, span_str(s->store->ops->kind));
+    if (s->store->ops->stats(s->store, &st) != 0)
+        return;
+    json_key(j, "keys");
+    json_u64(j, st.n_keys);
+    json_key(j, "bytes");
+    json_u64(j, st.n_bytes);
+    json_key(j, "disk_free");
+    json_u64(j, st.disk_free);
+    json_key(j, "disk_total");
+    json_u64(j, st.disk_total);
+}
+
+static void add_self(struct json *j, struct service *s)
+{
     struct err why;
     int err = watch_explain(s->watch, &why);
 
@@ -33,24 +50,13 @@ static void add_self(struct json *j, struct service *s)
     }
     json_key(j, "ring_agrees");
     json_bool(j, !cluster_ring_differs(s->cluster, s->self, &why));
-    json_key(j, "store");
-    json_str(j, span_str(s->store->ops->kind));
     peers_json_format(j, replica_cluster(s->replica));
     add_number(j, "max_format", 2);
     peers_json_hex(j, "incarnation", replica_incarnation(s->replica));
     json_key(j, "recovering");
     json_bool(j, !replica_votes(s->replica) ||
                      health_get(cluster_health(s->cluster), s->self).recovering);
-    if (s->store->ops->stats(s->store, &st) != 0)
-        return;
-    json_key(j, "keys");
-    json_u64(j, st.n_keys);
-    json_key(j, "bytes");
-    json_u64(j, st.n_bytes);
-    json_key(j, "disk_free");
-    json_u64(j, st.disk_free);
-    json_key(j, "disk_total");
-    json_u64(j, st.disk_total);
+    add_store(j, s);
 }
 
 /* Adds the state of the node's background work. */
@@ -68,6 +74,10 @@ static void add_repair(struct json *j, struct service *s)
     add_number(j, "keys_recovered", p.n_done);
     json_key(j, "waits_for");
     json_text(j, p.waits_for);
+    add_number(j, "keys_copied", p.keys_copied);
+    add_number(j, "bytes_copied", p.bytes_copied);
+    json_key(j, "move_waits_for");
+    json_text(j, p.move_waits_for);
     add_number(j, "compared", p.n_compared);
     add_number(j, "behind", p.n_behind);
     add_number(j, "mended", p.n_mended);
@@ -90,6 +100,37 @@ static void add_repair(struct json *j, struct service *s)
         peers_json_wall(j, scrub.last_us);
     }
     json_end(j, '}');
+    json_end(j, '}');
+}
+
+static void add_phase(struct json *j, const struct layout *l)
+{
+    add_number(j, "epoch", l->epoch);
+    json_key(j, "phase");
+    json_text(j, layout_phase_name(l->phase));
+    json_key(j, "aborted");
+    json_bool(j, l->aborted);
+}
+
+static void add_member(struct json *j, struct service *s, const struct layout *l, unsigned node)
+{
+    struct health_info h = health_get(cluster_health(s->cluster), node);
+
+    peers_json_member(j, l, node);
+    if (l->phase == LAYOUT_STABLE)
+        return;
+    if (node == s->self)
+        h.phase_done = replica_reported(s->replica, l->epoch, &h.progress);
+    else if (h.epoch != l->epoch)
+        h = (struct health_info){0};
+    json_key(j, "phase_done");
+    json_bool(j, h.phase_done);
+    json_key(j, "progress");
+    json_begin(j, '{');
+    add_number(j, "keys_done", h.progress.keys_done);
+    add_number(j, "keys_found", h.progress.keys_found);
+    add_number(j, "bytes_done", h.progress.bytes_done);
+    add_number(j, "bytes_found", h.progress.bytes_found);
     json_end(j, '}');
 }
 
@@ -132,10 +173,10 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     json_key(&j, "nodes");
     json_begin(&j, '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
-        if (!layout_is_member(l, i) && i != s->self)
+        if (!layout_is_member(l, i))
             continue;
         json_begin(&j, '{');
-        peers_json_member(&j, l, i);
+        add_member(&j, s, l, i);
         if (i == s->self)
             add_self(&j, s);
         else
@@ -145,6 +186,15 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     json_end(&j, ']');
     peers_json_ring(&j, l);
     peers_json_format(&j, health_cluster(cluster_health(s->cluster)));
+    add_phase(&j, l);
+    json_key(&j, "state");
+    json_text(&j, service_state(s, l));
+    json_key(&j, "addr");
+    json_text(&j, s->addr);
+    if (s->store != NULL && !layout_is_member(l, s->self))
+        add_store(&j, s);
+    if (s->replica != NULL)
+        add_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
     if (s->upkeep != NULL)
         add_repair(&j, s);
     add_process(&j, s);
@@ -190,14 +240,14 @@ static void free_relay(struct task *t)
 }
 
 /* Returns the index of the node with this percent-encoded id, or -errno. */
-static int find_node(const struct config *cfg, struct span encoded)
+static int find_node(const struct layout *l, struct span encoded)
 {
     struct buf id = {0};
     int ret = key_from_url(&id, encoded);
 
     buf_u8(&id, 0);
     if (ret == 0)
-        ret = id.err < 0 ? id.err : config_find(cfg, (const char *)id.data);
+        ret = id.err < 0 ? id.err : layout_find(l, (const char *)id.data);
     buf_fini(&id);
     return ret;
 }
@@ -210,7 +260,7 @@ struct task *status_begin_relay(struct service *s, struct exchange *x, struct sp
 
     if (!only_get(x) || !no_query(x))
         return NULL;
-    node = find_node(s->cfg, rest);
+    node = find_node(cluster_layout(s->cluster), rest);
     if (node == -ENOMEM) {
         reply_problem(x, 503, "out of memory");
         return NULL;
@@ -229,9 +279,27 @@ struct task *status_begin_relay(struct service *s, struct exchange *x, struct sp
 
 /* --- the ring --------------------------------------------------------------------------------- */
 
-struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
+/* A sample is an index into "nodes", which leaves out removed ones. */
+static void add_samples(struct json *j, const char *name, const struct layout *l,
+                        const struct ring *ring)
 {
     const uint64_t step = UINT64_MAX / RING_SAMPLES + 1;
+
+    json_key(j, name);
+    json_begin(j, '[');
+    for (unsigned i = 0; i < RING_SAMPLES; i++) {
+        unsigned owner = ring_replicas_at(ring, i * step)[0], index = 0;
+
+        for (unsigned node = 0; node < owner; node++)
+            index += layout_is_member(l, node);
+        json_u64(j, index);
+    }
+    json_end(j, ']');
+}
+
+struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    const struct layout *l = cluster_layout(s->cluster);
     struct buf text = {0};
     struct json j = {.out = &text};
 
@@ -239,11 +307,38 @@ struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
     if (!only_get(x) || !no_query(x))
         return NULL;
     json_begin(&j, '{');
-    json_key(&j, "samples");
+    add_phase(&j, l);
+    json_key(&j, "nodes");
     json_begin(&j, '[');
-    for (unsigned i = 0; i < RING_SAMPLES; i++)
-        json_u64(&j, ring_replicas_at(s->cfg->ring, i * step)[0]);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
+        json_begin(&j, '{');
+        add_member(&j, s, l, i);
+        json_end(&j, '}');
+    }
     json_end(&j, ']');
+    add_samples(&j, "samples", l, l->ring);
+    if (l->target != NULL)
+        add_samples(&j, "target_samples", l, l->target);
     json_end(&j, '}');
     return reply_json(x, &text);
+}
+
+struct task *ring_begin_layout(struct service *s, struct exchange *x, struct span rest)
+{
+    struct response r = {.status = 200};
+
+    (void)rest;
+    if (!only_get(x) || !no_query(x))
+        return NULL;
+    layout_encode(&r.text, cluster_layout(s->cluster));
+    if (r.text.err != 0) {
+        response_fini(&r);
+        reply_problem(x, 503, "out of memory");
+        return NULL;
+    }
+    response_header(&r, "Content-Type", "application/octet-stream");
+    exchange_reply(x, &r);
+    return NULL;
 }

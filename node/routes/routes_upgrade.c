@@ -19,6 +19,7 @@ enum pass {
 
 struct upgrade {
     struct task task;
+    const struct layout *layout;
     enum pass pass;
     struct message hello;
     struct ask_args ask;
@@ -57,7 +58,7 @@ static const char *outcome(const struct upgrade *u)
 /* Replies and returns false if the node's answer ends the request. */
 static bool check_answer(const struct upgrade *u, const struct ask_result *res)
 {
-    const char *id = u->task.service->cfg->nodes[u->ask.node].id;
+    const char *id = u->layout->nodes[u->ask.node].id;
     const struct answer *a = res->answer;
     struct exchange *x = u->task.x;
 
@@ -76,8 +77,14 @@ static bool check_answer(const struct upgrade *u, const struct ask_result *res)
 static void ask_node(struct task *t)
 {
     struct upgrade *u = container_of(t, struct upgrade, task);
-    int err = cluster_ask_async(t->service->cluster, &u->ask, on_answer, u);
+    const struct layout *newest = cluster_layout(t->service->cluster);
+    int err;
 
+    if (newest->epoch > 0) { /* only format 2 has layouts */
+        reply_upgraded(u, newest->cluster);
+        return;
+    }
+    err = cluster_ask_async(t->service->cluster, &u->ask, on_answer, u);
     if (err < 0)
         reply_problem(t->x, 503, "%s: %s", outcome(u), strerror(-err));
 }
@@ -94,7 +101,7 @@ static void on_answer(void *arg, struct ask_result *res)
             return;
         }
         u->hello.flags = MSG_UPGRADE;
-        u->ask.node = u->task.service->cfg->n_nodes;
+        u->ask.node = u->layout->n_nodes;
     }
     u->ask.node--;
     ask_node(&u->task);
@@ -121,6 +128,7 @@ struct task *upgrade_begin(struct service *s, struct exchange *x, struct span re
     if (u == NULL)
         return NULL;
     u->hello = (struct message){.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
-    u->ask = (struct ask_args){.node = s->cfg->n_nodes - 1, .m = &u->hello};
+    u->layout = cluster_layout(s->cluster);
+    u->ask = (struct ask_args){.node = u->layout->n_nodes - 1, .m = &u->hello};
     return &u->task;
 }

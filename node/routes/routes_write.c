@@ -131,13 +131,12 @@ static void report_error(struct service *s, const struct report *rep, struct err
 
 static void add_report(struct json *j, struct service *s, const struct report *rep)
 {
-    const struct config *cfg = s->cfg;
     static const char *const states[] = {
         [REPORT_PENDING] = "pending", [REPORT_OK] = "ok", [REPORT_FAILED] = "failed"};
 
     json_begin(j, '{');
     json_key(j, "node");
-    json_str(j, span_str(cfg->nodes[rep->node].id));
+    json_str(j, span_str(cluster_layout(s->cluster)->nodes[rep->node].id));
     json_key(j, "status");
     json_str(j, span_str(states[rep->state]));
     if (rep->state == REPORT_FAILED) {
@@ -152,7 +151,6 @@ static void add_report(struct json *j, struct service *s, const struct report *r
 
 static void reply_stored(struct kv_write *w, const struct write_result *res)
 {
-    const struct config *cfg = w->task.service->cfg;
     struct response r = {0};
     struct buf text = {0};
     struct json j = {.out = &text};
@@ -169,7 +167,7 @@ static void reply_stored(struct kv_write *w, const struct write_result *res)
         kv_add_version(&r, &res->rec.rec);
     }
     json_key(&j, "primary_node");
-    json_str(&j, span_str(cfg->nodes[res->primary].id));
+    json_str(&j, span_str(cluster_layout(w->task.service->cluster)->nodes[res->primary].id));
     json_key(&j, "replications");
     json_begin(&j, '[');
     for (unsigned i = 0; i < res->n_reports; i++)
@@ -382,7 +380,7 @@ static bool take_type(struct exchange *x, struct kv_write *w)
  */
 static bool may_fit(const struct service *s, struct span key, uint64_t len)
 {
-    const struct ring *ring = s->cfg->ring;
+    const struct ring *ring = cluster_layout(s->cluster)->ring;
     const unsigned *replicas = ring_replicas(ring, key);
     unsigned n = 0;
 

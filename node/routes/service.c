@@ -36,6 +36,7 @@ static const struct route_entry routes[] = {
     {"/status", ROUTE_STATUS, true, ACCESS_MONITOR, status_begin},
     {"/status/", ROUTE_STATUS, false, ACCESS_MONITOR, status_begin_relay},
     {"/ring", ROUTE_STATUS, true, ACCESS_MONITOR, ring_begin},
+    {"/layout", ROUTE_STATUS, true, ACCESS_MONITOR, ring_begin_layout},
     {"/", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin_index},
     {"/page/", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin},
     {"/metrics", ROUTE_METRICS, true, ACCESS_MONITOR, metrics_begin},
@@ -185,6 +186,13 @@ static void on_gone(void *ctx, struct exchange *x)
 const struct server_handler service_handler = {on_begin, on_part, on_end, on_gone};
 
 /* --- for the routes --------------------------------------------------------------------------- */
+
+const char *service_state(const struct service *s, const struct layout *l)
+{
+    if (s->self != MESSAGE_NODE_NONE)
+        return member_state_name(l->nodes[s->self].state);
+    return service_is_waiting(s) ? "waiting" : "gateway";
+}
 
 void *task_new(size_t size, const struct task_ops *ops, struct service *s, struct exchange *x)
 {

@@ -30,10 +30,11 @@ struct service {
     struct keyring *keyring;      /* NULL: cluster.json has no "auth" */
     _Atomic uint64_t n_anonymous; /* requests without a token, public routes aside */
     const char *name; /* the node's id or the gateway's address */
-    uint32_t self;    /* MESSAGE_NODE_NONE: a gateway, which has none of these: */
-    struct replica *replica;
-    struct store *store;
+    const char *addr;
+    struct store *store; /* NULL in a gateway, like the next */
     struct watch *watch;
+    uint32_t self; /* MESSAGE_NODE_NONE: a gateway or a waiting node, which have none of these: */
+    struct replica *replica;
     struct upkeep *upkeep;
     struct changes *changes;
     struct watchers *watchers;
@@ -44,6 +45,21 @@ struct service {
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
 };
+
+#define WAITING_TEXT "this node waits for kvctl node add"
+
+static inline bool service_is_waiting(const struct service *s)
+{
+    return s->store != NULL && s->self == MESSAGE_NODE_NONE;
+}
+
+static inline bool service_is_member(const struct service *s)
+{
+    return layout_is_member(cluster_layout(s->cluster), s->self);
+}
+
+/* Returns "gateway", "waiting", or this node's member_state_name() in l. */
+const char *service_state(const struct service *s, const struct layout *l);
 
 struct task {
     const struct task_ops *ops;

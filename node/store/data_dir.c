@@ -207,3 +207,13 @@ int data_dir_open(const char *dir, const char *node_id, int *lock_fd, struct err
     *lock_fd = fd;
     return 0;
 }
+
+bool data_dir_is_bound(const char *dir)
+{
+    int fd = data_dir_fd(dir);
+    bool bound = fd >= 0 && faccessat(fd, ID_NAME, F_OK, 0) == 0;
+
+    if (fd >= 0)
+        close(fd);
+    return bound;
+}

@@ -16,6 +16,7 @@
  * of the call that failed.
  */
 int data_dir_open(const char *dir, const char *node_id, int *lock_fd, struct err *err);
+bool data_dir_is_bound(const char *dir); /* true if some node has opened it before */
 
 /* Returns a descriptor of the directory, which the caller closes, or -errno. */
 int data_dir_fd(const char *dir);

@@ -58,6 +58,15 @@ out:
     return ret < 0 ? err_set(err, ret, "the ring of its data: %s", strerror(-ret)) : 0;
 }
 
+bool placement_exists(struct store *s)
+{
+    struct buf text = {0};
+    int err = s->ops->state_get(s, STATE, &text);
+
+    buf_fini(&text);
+    return err != -ENOENT;
+}
+
 int placement_load(struct store *s, struct membership *m, unsigned *self)
 {
     struct buf state = {0};

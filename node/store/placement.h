@@ -20,6 +20,7 @@
  */
 int placement_check(struct store *s, const struct config *cfg, struct buf *foreign,
                     struct err *err);
+bool placement_exists(struct store *s); /* false if that was never called for this store */
 
 /*
  * From epoch 1 on the store has a layout, with this node's number in it, and cfg's ring no longer

@@ -1,0 +1,179 @@
+/* enrollment.c - which member of the cluster this process is, if any yet. */
+#include "node/enrollment.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "common/base/log.h"
+#include "node/store/placement.h"
+
+static void wake_main_thread(struct membership_watcher *w)
+{
+    (void)w;
+    (void)kill(getpid(), SIGUSR1);
+}
+
+static int open_membership(struct enrollment *e, const struct layout *first, struct err *err)
+{
+    if (membership_new(first, &e->membership) < 0)
+        return err_set(err, -ENOMEM, "no memory");
+    membership_pin(e->membership, e->cfg->cluster_id);
+    membership_watch(e->membership, &e->watcher);
+    return 0;
+}
+
+static void close_membership(struct enrollment *e)
+{
+    membership_free(e->membership);
+    layout_free(e->first);
+    e->membership = NULL;
+    e->seen = e->first = NULL;
+}
+
+const char *enrollment_given_address(const struct options *opts, const struct config *cfg,
+                                     struct err *err)
+{
+    int number = layout_find(cfg->layout, opts->id);
+
+    if (opts->join != NULL)
+        return opts->join;
+    if (number >= 0)
+        return cfg->layout->nodes[number].addr;
+    err_set(err, number, "%s: there is no node \"%s\"; a new node starts with --join HOST:PORT",
+            opts->config, opts->id);
+    return NULL;
+}
+
+/* For a store without a layout. */
+static int enroll_by_file(struct enrollment *e, struct store *store, struct err *err)
+{
+    int number = layout_find(e->cfg->layout, e->opts->id);
+    bool empty = false;
+    int ret = e->opts->join != NULL ? store_is_empty(store, &empty) : 0;
+
+    if (ret < 0)
+        return err_set(err, ret, "--join: cannot read the store: %s", strerror(-ret));
+    if (enrollment_given_address(e->opts, e->cfg, err) == NULL)
+        return -ENOENT;
+    if (empty)
+        return 0;
+    if (number < 0)
+        return err_set(err, -EINVAL, "--join: the store has keys; a new node needs an empty one");
+    /* With no peer to recover from, a new store would vote that the cluster has no keys. */
+    if (e->cfg->cluster_id != 0 && e->cfg->layout->n_nodes == 1 && !placement_exists(store))
+        log_event(LOG_LEVEL_WARN, "empty-store",
+                  "reason=\"the configuration names an existing cluster\" remedy=\"mount the "
+                  "node's volume, or remove cluster_id to start a new cluster\"");
+    else
+        e->self = (uint32_t)number;
+    return 0;
+}
+
+int enrollment_init(struct enrollment *e, const struct options *opts, const struct config *cfg,
+                    struct store *store, struct err *err)
+{
+    int ret;
+
+    *e = (struct enrollment){.opts = opts, .cfg = cfg, .self = MESSAGE_NODE_NONE};
+    e->watcher.changed = wake_main_thread;
+    pthread_mutex_init(&e->lock, NULL);
+    ret = open_membership(e, cfg->layout, err);
+    if (ret < 0)
+        return ret;
+    ret = placement_load(store, e->membership, &e->self);
+    if (ret < 0)
+        return err_set(err, ret, "cannot read this store's layout: %s", strerror(-ret));
+    return e->self == MESSAGE_NODE_NONE ? enroll_by_file(e, store, err) : 0;
+}
+
+void enrollment_fini(struct enrollment *e)
+{
+    if (e->opts == NULL)
+        return;
+    close_membership(e);
+    buf_fini(&e->next_layout);
+    pthread_mutex_destroy(&e->lock);
+}
+
+const char *enrollment_address(const struct enrollment *e)
+{
+    if (e->self == MESSAGE_NODE_NONE)
+        return enrollment_given_address(e->opts, e->cfg, NULL);
+    return config_locate(e->cfg, membership_layout(e->membership), e->self)->addr;
+}
+
+void enrollment_on_rejoin(void *arg, const struct rejoin *how)
+{
+    struct enrollment *e = arg;
+
+    pthread_mutex_lock(&e->lock);
+    if (e->next_layout.len == 0) {
+        layout_encode(&e->next_layout, how->layout);
+        e->next_self = how->self;
+        e->next_distrusted = how->distrusted;
+    }
+    pthread_mutex_unlock(&e->lock);
+    wake_main_thread(NULL);
+}
+
+/* The address must match too, or a second process with this id would replace a live member. */
+static void join_if_named(struct enrollment *e, const struct layout *l)
+{
+    const char *id = e->opts->id, *addr = enrollment_address(e);
+    int number = l->epoch > 0 ? layout_find(l, id) : -ENOENT;
+    struct err remedy;
+
+    if (number >= 0 && strcasecmp(l->nodes[number].addr, addr) == 0) {
+        enrollment_on_rejoin(e, &(struct rejoin){l, (uint32_t)number, true});
+        return;
+    }
+    if (number >= 0)
+        err_set(&remedy, 0, "%s is a member at %s: use another --id, or kvctl node move %s=%s", id,
+                l->nodes[number].addr, id, addr);
+    else
+        err_set(&remedy, 0, "kvctl node add %s=%s", id, addr);
+    log_event(LOG_LEVEL_INFO, "waiting-to-join", "remedy=%s",
+              log_quote(remedy.msg, strlen(remedy.msg)));
+}
+
+static enum enrollment_news compare(struct enrollment *e, const struct layout *old,
+                                    const struct layout *l)
+{
+    if (e->self == MESSAGE_NODE_NONE)
+        join_if_named(e, l);
+    else if (layout_is_member(l, e->self))
+        return NEWS_ADDRESS;
+    else if (old == NULL || layout_is_member(old, e->self))
+        log_event(LOG_LEVEL_WARN, "removed",
+                  "effect=\"this node only forwards requests\" remedy=\"switch it off; to add it "
+                  "again, start it with --join on an empty store\"");
+    return NEWS_NONE;
+}
+
+enum enrollment_news enrollment_poll(struct enrollment *e)
+{
+    const struct layout *l = membership_layout(e->membership);
+    enum enrollment_news news = l != e->seen ? compare(e, e->seen, l) : NEWS_NONE;
+
+    e->seen = l;
+    pthread_mutex_lock(&e->lock);
+    if (e->next_layout.len > 0 || e->next_layout.err < 0)
+        news = NEWS_NUMBER;
+    pthread_mutex_unlock(&e->lock);
+    return news;
+}
+
+int enrollment_renumber(struct enrollment *e, struct err *err)
+{
+    close_membership(e);
+    if (e->next_layout.err < 0 || layout_decode(buf_span(&e->next_layout), &e->first, NULL) < 0)
+        return err_set(err, -ENOMEM, "no memory for the layout");
+    buf_fini(&e->next_layout);
+    e->self = e->next_self;
+    e->distrusted = e->next_distrusted;
+    e->rejoins = true;
+    return open_membership(e, e->first, err);
+}
