@@ -456,6 +456,7 @@ static void add_hello_extension(struct buf *out, const struct answer *a)
 {
     buf_u8(out, a->undecided);
     buf_u8(out, a->read_only);
+    buf_u8(out, a->busy);
     buf_u8(out, a->phase_done);
     buf_u64(out, a->progress.keys_done);
     buf_u64(out, a->progress.bytes_done);
@@ -467,6 +468,7 @@ static void get_hello_extension(struct cursor *c, struct answer *a)
 {
     a->undecided = get_bool(c);
     a->read_only = get_bool(c);
+    a->busy = get_bool(c);
     a->phase_done = get_bool(c);
     a->progress.keys_done = cursor_u64(c);
     a->progress.bytes_done = cursor_u64(c);

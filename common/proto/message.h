@@ -217,6 +217,7 @@ struct answer {
     uint32_t status;     /* ERROR: the HTTP status */
     struct span text;    /* ERROR: for people; with 421 the replicas, with 409 its ring, as JSON */
     struct span layout;  /* LAYOUT: for layout_decode() */
+    bool busy;           /* HELLO: clients are using the node, so bulk copies should yield */
     bool phase_done;     /* HELLO: the node has done its part in this epoch */
     struct phase_progress progress; /* HELLO */
 };

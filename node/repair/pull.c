@@ -282,7 +282,7 @@ int pull_new(const struct pull_opts *opts, struct pull **out)
         return -ENOMEM;
     p->opts = *opts;
     p->timer.fire = step;
-    p->throttle = (struct throttle){.part = opts->part};
+    p->throttle = (struct throttle){.part = opts->part, .layout = opts->layout};
     list_init(&p->rescues);
     *opts->counts = (struct pull_counts){0};
     *out = p;

@@ -274,6 +274,7 @@ static void note_peer(struct repair *rp, struct repair_peer *p, const struct hel
     bool was_whole = p->whole;
 
     p->whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
+    p->busy = p->whole && res->answer.busy;
     if (!p->whole)
         return;
     if (p->comparison != NULL && (!was_whole || p->incarnation != res->answer.incarnation))

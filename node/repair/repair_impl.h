@@ -57,6 +57,7 @@ static inline void pace_take(struct pace *p, uint64_t now_us, uint64_t size)
 
 /* A node, by its last probe. */
 struct repair_peer {
+    bool busy;  /* with clients */
     bool whole; /* it answered, and votes. The next three are from when it last did: */
     uint32_t epoch;
     uint64_t incarnation, voted_us;

@@ -7,8 +7,9 @@
  *           has said that it is not. Of a tree, only the blocks that it lacks are transferred.
  *   verify  A tree may share blocks with what a store kept that lost writes. So a parent proves
  *           nothing here, and all blocks are read back (tree_repair.h).
- *   inspect A migration could not store the record. Unless this node has a write of the present
- *           epoch, what it holds instead is overwritten under a fresh ballot.
+ *   inspect A voting node did not store the record. What it holds instead is overwritten under a
+ *           fresh ballot if it is damaged, if it is older (in format 1 a promise stops RESTORE), or
+ *           if a migration finds an unchosen write of an earlier epoch.
  *   search  Only with accept_data_loss, for a key that does not come: asks each of the others for
  *           its version. If too few answer for a READ to settle the key, the newest is fetched, or
  *           the key is given up.
@@ -156,14 +157,19 @@ static void on_overwritten(void *arg, struct write_result *res)
     struct rescue *r = arg;
 
     r->op = NULL;
+    for (unsigned i = 0; res->err == 0 && i < res->n_reports; i++)
+        if (res->reports[i].node == r->part->opts->self)
+            r->stored = res->reports[i].state == REPORT_OK;
     if (res->err < 0)
         rescue_fail(r, res->err, &res->why);
     else
         rescue_end(r);
 }
 
-static bool is_migrated(const struct rescue *r, struct ballot own)
+static bool may_stay(const struct rescue *r, struct ballot own)
 {
+    if (r->opts.purpose == COPY_CATCH_UP)
+        return ballot_cmp(own, r->rec.rec.version) >= 0;
     return own.epoch == r->opts.layout->epoch || ballot_cmp(own, r->rec.rec.version) == 0;
 }
 
@@ -174,7 +180,7 @@ static void on_inspected(void *arg, struct ask_result *res)
                                .timeout_ms = repair_timeout_ms(r->plan.size)};
 
     r->op = NULL;
-    if (r->stopped || (res->err == 0 && is_migrated(r, res->answer->record.version)))
+    if (r->stopped || (res->err == 0 && may_stay(r, res->answer->record.version)))
         rescue_end(r);
     else if (res->err < 0 && !cannot_read(res->err))
         rescue_fail(r, res->err, &res->why);
@@ -188,7 +194,7 @@ static void rescue_inspect(struct rescue *r)
     struct message m = {.kind = MSG_READ, .key = buf_span(&r->key)};
     struct ask_args args = {.node = r->part->opts->self, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
 
-    if (r->opts.purpose == COPY_MIGRATION)
+    if (r->opts.purpose != COPY_RECOVERY)
         rescue_ask(r, args, on_inspected);
     else
         rescue_end(r);
@@ -405,11 +411,12 @@ static void on_settled(void *arg, struct read_result *res)
 
 static void ask_source(struct rescue *r)
 {
-    struct message m = {.kind = MSG_READ, .key = buf_span(&r->key)};
+    struct message m = {.kind = MSG_READ, .flags = MSG_RECORD_ONLY, .key = buf_span(&r->key)};
     struct ask_args args = {.node = r->plan.source, .m = &m};
 
-    /* A pin would also be served from a replaced value that a reader keeps open. */
-    if (r->plan.way == RESCUE_PINNED && r->opts.purpose != COPY_CATCH_UP)
+    /* A pin would also be served from a replaced large value that a reader keeps open. */
+    if (r->plan.way == RESCUE_PINNED &&
+        (r->opts.purpose != COPY_CATCH_UP || r->plan.size <= INLINE_VALUE_MAX))
         m.pin = r->plan.version;
     if (r->with_value) {
         m.flags = MSG_WANT_VALUE;

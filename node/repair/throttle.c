@@ -3,13 +3,25 @@
 
 #define WINDOW_KEYS 256U
 #define WINDOW_BYTES (8U << 20) /* a tree counts as 1 MiB, and holds up to 4 MiB at a time */
-#define WINDOWS_PER_S 50U       /* under a rate, a window holds this fraction of a second */
+#define WINDOWS_PER_S 100U      /* under a rate, a window holds this fraction of a second */
 #define RECORD_COST 256U
+#define YIELD_BYTES_PER_S (32U << 20)
+#define YIELD_KEYS_PER_S 3000U
+
+static bool any_is_busy(const struct throttle *t)
+{
+    for (unsigned i = 0; i < t->layout->n_nodes; i++)
+        if (t->part->peers[i].busy && layout_is_member(t->layout, i))
+            return true;
+    return false;
+}
 
 void throttle_update(struct throttle *t)
 {
-    t->rate = repair_layout(t->part)->copy_rate;
-    t->key_cost = RECORD_COST;
+    bool yields = t->layout->copy_rate == 0 && any_is_busy(t);
+
+    t->rate = yields ? YIELD_BYTES_PER_S : t->layout->copy_rate;
+    t->key_cost = yields ? YIELD_BYTES_PER_S / YIELD_KEYS_PER_S : RECORD_COST;
 }
 
 bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_bytes)

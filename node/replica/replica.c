@@ -516,6 +516,7 @@ static int hello(struct replica_request *rq, struct reply *out)
      * now on go out with the name of that life, and all earlier ones are below this floor.
      */
     a.floor = promises_floor(r->promises);
+    a.busy = load_is_busy(&r->load, r->opts.clock);
     a.phase_done = replica_reported(r, m->epoch, &a.progress) && replica_votes(r);
     a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;
     if (!replica_votes(r)) {
@@ -530,6 +531,7 @@ static int hello(struct replica_request *rq, struct reply *out)
 
 int replica_perform(struct replica_request *rq, struct reply *out)
 {
+    load_note(&rq->r->load, rq->r->opts.clock, &rq->m);
     switch (rq->m.kind) {
     case MSG_PREPARE:
         return replica_prepare(rq, out);

@@ -14,6 +14,7 @@
 #include "node/replica/format.h"
 #include "node/replica/incarnations.h"
 #include "node/replica/leases.h"
+#include "node/replica/load.h"
 #include "node/replica/promises.h"
 #include "node/replica/replica.h"
 #include "node/replica/retained.h"
@@ -35,6 +36,7 @@ struct replica {
     struct incarnations *incarnations;
     struct promises *promises;
     _Atomic uint64_t ballot_lead_us;      /* see guard.c */
+    struct load load;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;
     /*
