@@ -62,7 +62,8 @@ struct server {
     struct server_opts opts;
     struct conns *conns;
     struct buf farewell; /* the answer to connections that there is no room for */
-    struct MHD_Daemon *daemon;
+    struct MHD_Daemon *daemon, *front;
+    _Atomic int n_front; /* connections */
     /* The listener's thread starts this one for the first TLS client, and keeps the count. */
     struct MHD_Daemon *tls_daemon;
     unsigned n_silent; /* accepted connections whose protocol is not known yet */

@@ -231,16 +231,13 @@ static void bound_unsent(int fd)
 
 static void accept_some(struct listener *l, struct source *s)
 {
-    struct sockaddr_storage sa;
-
     /* Limited, so that lingering sockets get their turn in a storm of new connections. */
     for (int i = 0; i < 64; i++) {
-        socklen_t len = sizeof(sa);
-        int fd = accept4(s->fd, (struct sockaddr *)&sa, &len, SOCK_NONBLOCK | SOCK_CLOEXEC), err;
+        int fd = accept4(s->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC), err;
 
         if (fd >= 0) {
             bound_unsent(fd);
-            l->accepted(l->arg, fd, (struct sockaddr *)&sa, len);
+            l->accepted(l->arg, fd);
             continue;
         }
         err = errno;

@@ -15,7 +15,6 @@
 #include "common/base/err.h"
 
 struct listener;
-struct sockaddr;
 
 /*
  * Binds host:port on every address of this machine that host resolves to, but does not listen yet.
@@ -30,7 +29,7 @@ void listener_addresses(const struct listener *l, struct buf *out);
  */
 int listener_listen(struct listener *l, struct err *err);
 /* Takes fd, a new connection: non-blocking, close-on-exec. Runs on the listener's thread. */
-typedef void listener_accept_fn(void *arg, int fd, const struct sockaddr *sa, unsigned len);
+typedef void listener_accept_fn(void *arg, int fd);
 /* Starts the thread that accepts. */
 int listener_start(struct listener *l, listener_accept_fn *accepted, void *arg, struct err *err);
 /*

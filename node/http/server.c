@@ -4,6 +4,9 @@
  *
  * A daemon of libmicrohttpd speaks either HTTP or HTTPS. To serve both on one port there are two,
  * and the first byte of a connection decides which one gets it.
+ *
+ * A third, the front, takes plain connections that begin with a request for a key. Their handlers
+ * never wait for a disk, so few threads suffice, and each wake-up serves many of them.
  */
 #include "node/http/exchange.h"
 
@@ -21,6 +24,14 @@
 #define LAST_ANSWERS_S 1
 #define SILENT_MAX 64u
 #define TLS_HANDSHAKE_RECORD 22
+#define FIRST_BYTES_WAIT_US 20000u /* without TLS, they matter only for speed */
+/*
+ * Further connections go to the main daemon. A thread of libmicrohttpd that gets exactly 128 events
+ * from epoll waits for more before it handles them.
+ */
+#define FRONT_CONNECTIONS_MAX 100
+
+enum daemon_kind { DAEMON_MAIN, DAEMON_TLS, DAEMON_FRONT };
 
 static void on_connection(void *cls, struct MHD_Connection *connection, void **context,
                           enum MHD_ConnectionNotificationCode code)
@@ -51,6 +62,16 @@ static void on_connection(void *cls, struct MHD_Connection *connection, void **c
     conn_remove(c);
 }
 
+static void on_front_connection(void *cls, struct MHD_Connection *connection, void **context,
+                                enum MHD_ConnectionNotificationCode code)
+{
+    struct server *s = cls;
+
+    if (code == MHD_CONNECTION_NOTIFY_CLOSED)
+        atomic_fetch_sub(&s->n_front, 1);
+    on_connection(s, connection, context, code);
+}
+
 /* --- open, drain, close ----------------------------------------------------------------------- */
 
 /* Keeps escapes in place, as we decode keys ourselves: libmicrohttpd would cut them at %00. */
@@ -61,10 +82,20 @@ static size_t keep_escapes(void *cls, struct MHD_Connection *connection, char *s
     return strlen(s);
 }
 
-static struct MHD_Daemon *start_daemon(struct server *s, bool tls)
+static unsigned front_threads(void)
 {
+    long n = sysconf(_SC_NPROCESSORS_ONLN) / 2;
+
+    return n < 1 ? 1 : n < N_THREADS ? (unsigned)n : N_THREADS;
+}
+
+static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind)
+{
+    bool tls = kind == DAEMON_TLS, front = kind == DAEMON_FRONT;
+    MHD_NotifyConnectionCallback notify = front ? on_front_connection : on_connection;
+    unsigned n_threads = front ? front_threads() : s->opts.n_threads;
     /* The limit is split among the threads, and one of them may get most of the connections. */
-    unsigned never_reached = 2 * s->opts.n_threads * s->opts.connections_max;
+    unsigned never_reached = 2 * n_threads * s->opts.connections_max;
     struct MHD_OptionItem parser[] = {
 #if MHD_VERSION >= 0x01000000
         /*
@@ -85,11 +116,29 @@ static struct MHD_Daemon *start_daemon(struct server *s, bool tls)
             MHD_USE_NO_LISTEN_SOCKET | (tls ? MHD_USE_TLS : 0),
         0, NULL, NULL, exchange_on_request, s, MHD_OPTION_URI_LOG_CALLBACK, exchange_on_uri, s,
         MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_NOTIFY_COMPLETED,
-        exchange_on_completed, s, MHD_OPTION_NOTIFY_CONNECTION, on_connection, s,
-        MHD_OPTION_THREAD_POOL_SIZE, s->opts.n_threads, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+        exchange_on_completed, s, MHD_OPTION_NOTIFY_CONNECTION, notify, s,
+        MHD_OPTION_THREAD_POOL_SIZE, n_threads, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)POOL_SIZE, MHD_OPTION_CONNECTION_LIMIT, never_reached,
         MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1, MHD_OPTION_ARRAY, parser, MHD_OPTION_ARRAY, security,
         MHD_OPTION_END);
+}
+
+static struct MHD_Daemon *plain_daemon_for(struct server *s, int fd)
+{
+    char start[sizeof("DELETE /kv/")] = "";
+
+    if (atomic_load(&s->n_front) < FRONT_CONNECTIONS_MAX &&
+        recv(fd, start, sizeof(start) - 1, MSG_PEEK) > 0 && strstr(start, " /kv/") != NULL)
+        return s->front;
+    return s->daemon;
+}
+
+/* Takes fd. */
+static void hand_over(struct server *s, struct MHD_Daemon *daemon, int fd,
+                      const struct sockaddr *sa, unsigned len)
+{
+    if (MHD_add_connection(daemon, fd, sa, len) == MHD_YES && daemon == s->front)
+        atomic_fetch_add(&s->n_front, 1);
 }
 
 /*
@@ -100,11 +149,11 @@ static void admit(struct server *s, int fd, bool tls, const struct sockaddr *sa,
 {
     struct MHD_Daemon *daemon;
 
-    if (tls && s->tls_daemon == NULL && (s->tls_daemon = start_daemon(s, true)) == NULL)
+    if (tls && s->tls_daemon == NULL && (s->tls_daemon = start_daemon(s, DAEMON_TLS)) == NULL)
         log_event(LOG_LEVEL_ERROR, "tls-failed", "reason=\"libmicrohttpd cannot start with TLS\"");
-    daemon = tls ? s->tls_daemon : s->daemon;
+    daemon = tls ? s->tls_daemon : plain_daemon_for(s, fd);
     if (daemon != NULL && conns_have_room(s->conns, s->opts.connections_max))
-        (void)MHD_add_connection(daemon, fd, sa, len); /* it closes fd if it fails */
+        hand_over(s, daemon, fd, sa, len);
     else if (tls)
         close(fd); /* the farewell would take a handshake */
     else
@@ -121,7 +170,7 @@ static void on_first_byte(void *arg, int fd)
     uint8_t first;
 
     s->n_silent--;
-    if (recv(fd, &first, 1, MSG_PEEK) == 1)
+    if (server_tls_mode(s) != TLS_OFF && recv(fd, &first, 1, MSG_PEEK) == 1)
         tls = first == TLS_HANDSHAKE_RECORD;
     if (getpeername(fd, (struct sockaddr *)&sa, &len) == 0)
         admit(s, fd, tls, (struct sockaddr *)&sa, len);
@@ -129,14 +178,13 @@ static void on_first_byte(void *arg, int fd)
         close(fd);
 }
 
-static void on_accepted(void *arg, int fd, const struct sockaddr *sa, unsigned len)
+static void on_accepted(void *arg, int fd)
 {
     struct server *s = arg;
+    uint64_t wait_us = server_tls_mode(s) == TLS_OFF ? FIRST_BYTES_WAIT_US : HEADER_LIMIT_US;
 
-    if (server_tls_mode(s) == TLS_OFF)
-        admit(s, fd, false, sa, len);
-    else if (++s->n_silent > SILENT_MAX ||
-             listener_await(s->opts.listener, fd, HEADER_LIMIT_US, on_first_byte, s) < 0)
+    if (++s->n_silent > SILENT_MAX ||
+        listener_await(s->opts.listener, fd, wait_us, on_first_byte, s) < 0)
         on_first_byte(s, fd);
 }
 
@@ -175,8 +223,10 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
         err_set(err, r, "cannot start the server: %s", strerror(-r));
         goto fail;
     }
-    s->daemon = start_daemon(s, false);
-    if (s->daemon == NULL) {
+    s->daemon = start_daemon(s, DAEMON_MAIN);
+    if (s->daemon != NULL)
+        s->front = start_daemon(s, DAEMON_FRONT);
+    if (s->front == NULL) {
         r = err_set(err, -ENOMEM, "cannot start the server: %s", strerror(errno));
         goto fail;
     }
@@ -249,6 +299,8 @@ void server_close(struct server *s)
         await_answers_locked(s);
         pthread_mutex_unlock(&s->lock);
         MHD_stop_daemon(s->daemon);
+        if (s->front != NULL)
+            MHD_stop_daemon(s->front);
         if (s->tls_daemon != NULL)
             MHD_stop_daemon(s->tls_daemon);
     }
