@@ -2,6 +2,7 @@
 #include "common/base/buf.h"
 
 #include <assert.h>
+#include <endian.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -132,14 +133,14 @@ void buf_addf(struct buf *b, const char *fmt, ...)
     b->len += (size_t)n;
 }
 
-static void buf_add_le(struct buf *b, uint64_t v, size_t n)
+static inline void buf_add_le(struct buf *b, uint64_t v, size_t n)
 {
     uint8_t *to = buf_reserve(b, n);
 
     if (to == NULL)
         return;
-    for (size_t i = 0; i < n; i++)
-        to[i] = (uint8_t)(v >> (8 * i));
+    v = htole64(v);
+    memcpy(to, &v, n);
     b->len += n;
 }
 
@@ -196,16 +197,15 @@ static const uint8_t *cursor_take(struct cursor *c, size_t n)
     return p;
 }
 
-static uint64_t cursor_le(struct cursor *c, size_t n)
+static inline uint64_t cursor_le(struct cursor *c, size_t n)
 {
     const uint8_t *p = cursor_take(c, n);
     uint64_t v = 0;
 
     if (p == NULL)
         return 0;
-    for (size_t i = 0; i < n; i++)
-        v |= (uint64_t)p[i] << (8 * i);
-    return v;
+    memcpy(&v, p, n);
+    return le64toh(v);
 }
 
 uint8_t cursor_u8(struct cursor *c)

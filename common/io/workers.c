@@ -8,8 +8,7 @@
 struct workers {
     pthread_mutex_t lock;
     pthread_cond_t wake;
-    struct list jobs;    /* under lock, as are the next two */
-    unsigned n_sleeping; /* threads that wait for a job */
+    struct list jobs; /* under lock, as is ending */
     bool ending;
     _Atomic bool hurried;
     unsigned n;
@@ -24,11 +23,8 @@ static void *worker_main(void *arg)
     for (;;) {
         struct loop_job *job;
 
-        while (list_empty(&w->jobs) && !w->ending) {
-            w->n_sleeping++;
+        while (list_empty(&w->jobs) && !w->ending)
             pthread_cond_wait(&w->wake, &w->lock);
-            w->n_sleeping--;
-        }
         if (list_empty(&w->jobs))
             break;
         job = container_of(w->jobs.next, struct loop_job, link);
@@ -72,9 +68,8 @@ void workers_post(struct workers *w, struct loop_job *job)
 {
     pthread_mutex_lock(&w->lock);
     list_insert(&w->jobs, &job->link);
-    if (w->n_sleeping > 0)
-        pthread_cond_signal(&w->wake);
     pthread_mutex_unlock(&w->lock);
+    pthread_cond_signal(&w->wake); /* unlocked, or the worker would wake only to wait again */
 }
 
 void workers_hurry(struct workers *w)
