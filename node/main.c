@@ -17,7 +17,8 @@
  * probes the store, kv-scrub walks over it. The cluster's I/O threads coordinate client requests
  * and reply to them; the first one also runs the repair. The store has threads of its own.
  * kv-collect frees unreferenced blocks. kv-keyring refreshes the accepted tokens.
- * kv-credentials reloads certificates and the token.
+ * kv-credentials reloads certificates and the token. The kv-local threads run the replica for this
+ * node's own I/O threads.
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
  * client requests finish, then those of other nodes and mounts (DRAIN_S at most) -> stop the scrub
@@ -49,6 +50,7 @@
 #include "node/endpoint.h"
 #include "node/enrollment.h"
 #include "node/options.h"
+#include "node/replica/batch.h"
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
 #include "node/routes/service.h"
@@ -326,6 +328,11 @@ static void warn_about_loss(const struct node *n)
                   "start may give up what only others have\" remedy=\"start it without\"");
 }
 
+static int serve_self(void *replica, struct span batch, struct buf *response)
+{
+    return replica_serve_batch(replica, NULL, batch, response);
+}
+
 static int open_cluster(struct node *n, struct err *err)
 {
     struct cluster_opts opts = {
@@ -335,6 +342,8 @@ static int open_cluster(struct node *n, struct err *err)
         .credentials = n->service.credentials,
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .self = n->service.self,
+        .serve_self = n->service.replica != NULL ? serve_self : NULL,
+        .serve_self_arg = n->service.replica,
     };
     struct service *s = &n->service;
     int r = transport_http_setup();

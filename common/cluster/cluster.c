@@ -16,6 +16,7 @@
 #include "common/base/json.h"
 #include "common/base/log.h"
 #include "common/cluster/io.h"
+#include "common/transport/batcher.h"
 #include "common/transport/transport_http.h"
 
 #define THREADS_DEFAULT_MAX 4u
@@ -304,6 +305,23 @@ static int random_proposer(uint64_t *out)
     return err;
 }
 
+static int io_init_batcher(struct io *io)
+{
+    const struct cluster_opts *o = &io->c->opts;
+    struct batcher_opts opts = {.inner = io->transport};
+
+    if (o->serve_self != NULL) {
+        int err =
+            local_replica_new(io->transport, o->self, o->serve_self, o->serve_self_arg, &io->local);
+
+        if (err < 0)
+            return err;
+        opts.bypass = local_replica_take;
+        opts.bypass_arg = io->local;
+    }
+    return batcher_new(&opts, &io->batcher);
+}
+
 static int io_init(struct io *io, struct cluster *c)
 {
     struct client_opts opts = {
@@ -338,7 +356,10 @@ static int io_init(struct io *io, struct cluster *c)
         return err;
     transport_http_follow(io->transport, c->opts.membership);
     transport_http_secure(io->transport, c->opts.credentials);
-    opts.transport = io->transport;
+    err = io_init_batcher(io);
+    if (err < 0)
+        return err;
+    opts.transport = io->batcher;
     return client_new(&opts, &io->client);
 }
 
@@ -502,6 +523,7 @@ static void io_drain(struct loop_job *job)
     for (struct list *at = io->active.next; at != &io->active; at = at->next)
         op_cancel(container_of(at, struct task, link)->op);
     client_stop_background(io->client);
+    batcher_stop(io->batcher);
     if (io == &c->ios[0])
         prober_stop(c->prober, on_prober_idle, io);
     io->draining = true; /* from here on, the last part to become idle stops the loop */
@@ -549,8 +571,12 @@ bool cluster_post_after(struct cluster *c, struct delayed_job *job, uint32_t ms)
 
 static void io_fini(struct io *io)
 {
+    if (io->batcher != NULL)
+        batcher_stop(io->batcher); /* if the thread never ran */
+    local_replica_free(io->local);
     transport_http_free(io->transport);
     client_free(io->client);
+    batcher_free(io->batcher);
     pthread_mutex_destroy(&io->lock);
 }
 
@@ -596,6 +622,15 @@ void cluster_close(struct cluster *c)
     free(c->signs);
     membership_free(c->own_membership);
     free(c);
+}
+
+uint64_t cluster_n_http_requests(struct cluster *c)
+{
+    uint64_t n = 0;
+
+    for (unsigned i = 0; i < c->n_ios; i++)
+        n += batcher_n_requests(c->ios[i].batcher);
+    return n;
 }
 
 struct health *cluster_health(struct cluster *c)

@@ -11,6 +11,7 @@
 #include "common/io/workers.h"
 #include "common/ring/config.h"
 #include "common/transport/credentials.h"
+#include "common/transport/local_replica.h"
 
 struct cluster;
 
@@ -39,6 +40,8 @@ struct cluster_opts {
     int (*guest_start)(void *arg, struct client *client, struct transport *transport);
     void (*guest_stop)(void *arg, void (*idle)(void *idle_arg), void *idle_arg);
     void *arg; /* of all callbacks above */
+    local_serve_fn *serve_self; /* a node's own replica; NULL: it is reached over HTTP */
+    void *serve_self_arg;       /* borrowed until cluster_close() */
 };
 
 /* Starts the threads. transport_http_setup() must have been called. */
@@ -50,6 +53,8 @@ int cluster_open(const struct cluster_opts *opts, struct cluster **out, struct e
 void cluster_stop(struct cluster *c);
 void cluster_close(struct cluster *c); /* stops it first; no other thread may call any more */
 struct health *cluster_health(struct cluster *c);
+/* Returns the HTTP requests sent to nodes, without probes and streams. */
+uint64_t cluster_n_http_requests(struct cluster *c);
 /* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */
 bool cluster_is_read_only(struct cluster *c);
 const struct config *cluster_config(const struct cluster *c);

@@ -29,6 +29,8 @@
 struct io {
     struct cluster *c;
     struct transport *transport;
+    struct transport *batcher;   /* over transport; the client uses it */
+    struct local_replica *local; /* NULL unless this is a node */
     struct client *client;
     pthread_t thread;
     bool started;

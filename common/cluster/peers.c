@@ -162,8 +162,11 @@ void peers_metrics(struct buf *out, struct cluster *c, unsigned self)
                health_format(cluster_health(c)));
     prom_counter(out, "kvfs_quorum_failures_total", "Operations that failed for lack of a quorum.",
                  health_quorum_failures(cluster_health(c)));
+    prom_counter(out, "kvfs_peer_http_requests_total",
+                 "HTTP requests that carried messages to nodes, without probes.",
+                 cluster_n_http_requests(c));
     prom_head(out, "kvfs_peer_requests_total", "counter",
-              "Requests sent to the node, without probes.");
+              "Messages sent to the node, without probes.");
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!layout_is_member(l, i))
             continue;

@@ -50,6 +50,7 @@ struct call {
      * until then. The node cannot know of the call before that time.
      */
     uint64_t begun_us;
+    void (*begun)(struct call *c); /* optional: that wait has ended; must not use the transport */
 
     struct list link; /* the transport's, as is priv */
     void *priv;

@@ -325,6 +325,8 @@ static void start_waiting(struct http *h, struct lane *lane)
 
         list_remove(&c->link);
         c->begun_us = transport_now_us(&h->base);
+        if (c->begun != NULL)
+            c->begun(c);
         request_start(c->priv);
     }
 }

@@ -175,34 +175,37 @@ static void retain_locked(struct replica *r, struct span key, const struct prese
     store_item_fini(&item);
 }
 
-int present_put_locked(struct replica *r, struct span key, const struct present *before,
-                       const struct present_put *put)
+static bool retires_tree(const struct present *before, const struct present_put *put)
 {
-    struct store *s = r->opts.store;
-    struct block_ref old = before->rec.root;
-    bool retires = !block_is_hole(old) && !block_ref_eq(old, put->rec->root);
-    struct pin pin;
-    int err;
+    return !block_is_hole(before->rec.root) && !block_ref_eq(before->rec.root, put->rec->root);
+}
 
-    retain_locked(r, key, before);
-    if (retires)
-        leases_pin(r->leases, &pin, span_of(&old, sizeof(old)));
-    err = s->ops->put(s, key, put->record, put->value, put->file, put->keep);
+void present_put_begin(struct replica *r, const struct present *before, struct present_put *put)
+{
+    retain_locked(r, put->store.key, before);
+    if (retires_tree(before, put))
+        leases_pin(r->leases, &put->old_root, span_of(&before->rec.root, sizeof(before->rec.root)));
+}
+
+void present_put_end(struct replica *r, const struct present *before, struct present_put *put)
+{
+    struct span key = put->store.key;
+    int err = put->store.err;
+
     if (err == -ENOSPC)
         collector_note_full(r->collector);
     if (err < 0)
         doubt_locked(r, key, before, put->rec->version);
-    if (retires) {
-        leases_retire(r->leases, old);
-        leases_unpin(r->leases, &pin);
+    if (retires_tree(before, put)) {
+        leases_retire(r->leases, before->rec.root);
+        leases_unpin(r->leases, &put->old_root);
     }
     if (err < 0)
-        return err;
+        return;
     if (before->state == PRESENT_DAMAGED_RECORD)
         leases_collect_later(r->leases); /* it may have named a tree */
     count_locked(r, key, before, put->rec);
     damage_remove(r->damage, key);
-    return 0;
 }
 
 void present_dropped_locked(struct replica *r, struct span key, const struct present *before,

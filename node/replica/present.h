@@ -5,6 +5,7 @@
 #ifndef KVFS_NODE_REPLICA_PRESENT_H
 #define KVFS_NODE_REPLICA_PRESENT_H
 
+#include "node/replica/leases.h"
 #include "node/replica/replica.h"
 
 enum present_state {
@@ -48,13 +49,12 @@ void present_damaged(struct replica *r, struct span key, struct ballot version);
  * replica_check_certain(). A large value that a put replaces gets a lease.
  */
 struct present_put {
-    const struct record *rec;  /* the caller has pinned its root, if it is a tree */
-    struct span record, value; /* record: rec, encoded */
-    struct store_file *file; /* the store's on success */
-    bool keep;
+    const struct record *rec; /* the caller has pinned its root, if it is a tree */
+    struct store_put store;   /* the caller passes it to the store between begin and end */
+    struct pin old_root;
 };
-int present_put_locked(struct replica *r, struct span key, const struct present *before,
-                       const struct present_put *put);
+void present_put_begin(struct replica *r, const struct present *before, struct present_put *put);
+void present_put_end(struct replica *r, const struct present *before, struct present_put *put);
 int present_drop_locked(struct replica *r, struct span key, const struct present *before);
 /* Counts a drop that the caller has made itself, and that ended with err. */
 void present_dropped_locked(struct replica *r, struct span key, const struct present *before,

@@ -84,9 +84,14 @@ void promises_close(struct promises *p)
     free(p);
 }
 
+unsigned promises_slot(struct span key)
+{
+    return (unsigned)(hash_fmix64(hash_fnv1a(key)) % N_SLOTS);
+}
+
 unsigned promises_lock(struct promises *p, struct span key)
 {
-    unsigned slot = (unsigned)(hash_fmix64(hash_fnv1a(key)) % N_SLOTS);
+    unsigned slot = promises_slot(key);
 
     pthread_mutex_lock(&p->stripes[slot % N_STRIPES]);
     return slot;
@@ -95,6 +100,26 @@ unsigned promises_lock(struct promises *p, struct span key)
 void promises_unlock(struct promises *p, unsigned slot)
 {
     pthread_mutex_unlock(&p->stripes[slot % N_STRIPES]);
+}
+
+static int compare_stripes(const void *a, const void *b)
+{
+    return (int)(*(const unsigned *)a % N_STRIPES) - (int)(*(const unsigned *)b % N_STRIPES);
+}
+
+void promises_lock_many(struct promises *p, unsigned *slots, unsigned n)
+{
+    qsort(slots, n, sizeof(*slots), compare_stripes); /* the order of promises_lock_all() */
+    for (unsigned i = 0; i < n; i++)
+        if (i == 0 || compare_stripes(&slots[i - 1], &slots[i]) != 0)
+            pthread_mutex_lock(&p->stripes[slots[i] % N_STRIPES]);
+}
+
+void promises_unlock_many(struct promises *p, const unsigned *slots, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++)
+        if (i == 0 || compare_stripes(&slots[i - 1], &slots[i]) != 0)
+            promises_unlock(p, slots[i]);
 }
 
 void promises_lock_all(struct promises *p)

@@ -26,6 +26,11 @@ void promises_close(struct promises *p);
  */
 unsigned promises_lock(struct promises *p, struct span key);
 void promises_unlock(struct promises *p, unsigned slot);
+/* Returns the key's slot without locking it. */
+unsigned promises_slot(struct span key);
+/* Locks several slots, which may repeat. Reorders the array, which unlocking takes as it is. */
+void promises_lock_many(struct promises *p, unsigned *slots, unsigned n);
+void promises_unlock_many(struct promises *p, const unsigned *slots, unsigned n);
 /* Locks all slots: nobody checks or stores anything meanwhile. Rare. */
 void promises_lock_all(struct promises *p);
 void promises_unlock_all(struct promises *p);

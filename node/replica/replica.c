@@ -536,7 +536,8 @@ int replica_perform(struct replica_request *rq, struct reply *out)
     case MSG_PREPARE:
         return replica_prepare(rq, out);
     case MSG_ACCEPT:
-        return replica_accept(rq, out);
+        replica_accept_many(&rq, 1);
+        return rq->err;
     case MSG_READ:
         return replica_read(rq, out);
     case MSG_LIST:

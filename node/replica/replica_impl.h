@@ -92,6 +92,7 @@ struct replica_request {
     struct cursor sums; /* of the chunks still to come */
     bool lacks_blocks;  /* see staging_store() */
 
+    bool in_batch;         /* its response must be in memory */
     bool may_defer;        /* in replica_ask() */
     uint64_t deferred_len; /* see request_defer_if_large() */
     bool performed; /* reply is the answer, less the first bytes of a file: see replica_ask() */
@@ -112,11 +113,15 @@ int request_fail(struct replica_request *rq, int err, const char *fmt, ...)
  * after its deadline is dropped), and nobody waits for its answer. 0 or -ETIMEDOUT, recorded in rq.
  */
 int request_check_late(struct replica_request *rq);
+/* Under the key's lock: fails a request whose epoch or time ended while it arrived or waited. */
+int request_check_current(struct replica_request *rq);
 /*
  * Call before handling len bytes of blocks, and before changing anything. 0, or -EINPROGRESS, which
  * is not recorded: return it, and replica_end() performs the request again.
  */
 int request_defer_if_large(struct replica_request *rq, uint64_t len);
+/* The whole value has come: makes the last check. Syncs a large one before any lock is taken. */
+int request_finish_value(struct replica_request *rq);
 
 /* --- answers ------------------------------------------------------------------------- */
 
@@ -140,9 +145,14 @@ int replica_settle_doubts(struct replica *r); /* the same without a request */
 /* Reports damage below the records: a walk's err is -EBADMSG, or too many keys are damaged. */
 void replica_note_damage(struct replica *r, int err);
 
+/*
+ * Performs up to BATCH_ITEMS_MAX checked ACCEPTs of distinct keys, with one sync. Each request ends
+ * up with its reply or its error.
+ */
+void replica_accept_many(struct replica_request *const *rqs, unsigned n);
+
 /* replica_key.c */
 int replica_prepare(struct replica_request *rq, struct reply *out);
-int replica_accept(struct replica_request *rq, struct reply *out);
 int replica_read(struct replica_request *rq, struct reply *out);
 int replica_drop(struct replica_request *rq, struct reply *out);
 struct present;

@@ -1,6 +1,6 @@
 /*
- * replica_key.c - what a node answers about one key: PREPARE, ACCEPT, READ and DROP, the heart of
- * its part of docs/protocol.md.
+ * replica_key.c - what a node answers about one key: PREPARE, READ and DROP. With
+ * replica_accept.c, the heart of its part of docs/protocol.md.
  *
  * A key whose record or value is damaged is refused to everything except an ACCEPT that may be
  * stored, which makes it whole again, and requests for which a record without its value will do.
@@ -8,11 +8,9 @@
 #include <errno.h>
 #include <string.h>
 
-#include "node/replica/epoch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
-#include "node/replica/staging.h"
 #include "node/replica/stored_tree.h"
 
 int replica_attach(struct replica *r, struct span key, struct present *p, uint64_t offset,
@@ -72,8 +70,10 @@ static struct wanted wanted_of(const struct message *m, const struct record *rec
 /* As request_defer_if_large(), for the blocks that answer_with_value() would load. */
 static int defer_if_large(struct replica_request *rq, const struct record *rec)
 {
-    if (!record_is_tree(rec) || !wanted_of(&rq->m, rec).any)
+    if (!wanted_of(&rq->m, rec).any)
         return 0;
+    if (!record_is_tree(rec))
+        return rq->in_batch && rec->size > INLINE_VALUE_MAX ? -EINPROGRESS : 0;
     return request_defer_if_large(rq, rec->size < CHUNK_SIZE ? rec->size : CHUNK_SIZE);
 }
 
@@ -114,12 +114,6 @@ static int load_good_locked(struct replica_request *rq, bool want_value, struct 
     return err < 0 ? replica_fail_load(rq, err) : 0;
 }
 
-/* Fails a request whose epoch or time ended while it arrived, or waited for the key's lock. */
-static int check_current_locked(struct replica_request *rq)
-{
-    return epoch_check(rq) < 0 ? rq->err : request_check_late(rq);
-}
-
 /* --- PREPARE ------------------------------------------------------------------------- */
 
 static int prepare_locked(struct replica_request *rq, unsigned slot, struct present *p,
@@ -128,7 +122,7 @@ static int prepare_locked(struct replica_request *rq, unsigned slot, struct pres
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
     struct ballot top;
-    int err = check_current_locked(rq);
+    int err = request_check_current(rq);
 
     if (err == 0)
         err = replica_check_certain(rq);
@@ -165,182 +159,6 @@ int replica_prepare(struct replica_request *rq, struct reply *out)
     if (err == 0)
         err = answer_with_value(rq, &p, &a, out);
     present_fini(&p);
-    return err;
-}
-
-/* --- ACCEPT -------------------------------------------------------------------------- */
-
-/*
- * Decides on an ACCEPT without storing anything: ANS_ACCEPTED (it is here already), ANS_REFUSE, or
- * 0 if it is to be stored. The slot is locked.
- *
- * This node promises every version before it accepts it. So a ballot that is not below the promise
- * is not below the version of a damaged record either, whatever that was. A damaged value may be
- * stored again under its own version: that changes nothing that was ever said.
- *
- * A RESTORE brings a chosen record, which every later write builds on anyway. So it ignores the
- * promise, unless that is all that a voting node knows of an unreadable record's version.
- */
-static int judge_accept_locked(struct replica *r, unsigned slot, const struct message *m,
-                               const struct present *p, struct ballot *top)
-{
-    bool restore =
-        (m->flags & MSG_RESTORE) &&
-        (replica_recovering(r) || (replica_cluster(r) != 0 && p->state != PRESENT_DAMAGED_RECORD));
-    struct ballot b = m->record.version;
-
-    if (ballot_cmp(b, p->rec.version) == 0)
-        return p->state == PRESENT_DAMAGED_VALUE ? 0 : ANS_ACCEPTED;
-    *top = p->rec.version;
-    if (!restore)
-        *top = ballot_max(*top, promises_get(r->promises, slot));
-    return ballot_cmp(b, *top) < 0 ? ANS_REFUSE : 0;
-}
-
-int replica_foresee(struct replica_request *rq, bool *settled)
-{
-    struct replica *r = rq->r;
-    struct present p = PRESENT_NONE;
-    struct ballot top;
-    unsigned slot = promises_lock(r->promises, rq->m.key);
-    int err = present_load(r, rq->m.key, false, &p);
-
-    if (err == 0)
-        *settled = judge_accept_locked(r, slot, &rq->m, &p, &top) != 0;
-    promises_unlock(r->promises, slot);
-    present_fini(&p);
-    return err < 0 ? replica_fail_load(rq, err) : 0;
-}
-
-/*
- * True if the value stored under version `pin` is here, and is the one that the record in this
- * message describes.
- */
-static bool has_same_value(const struct message *m, const struct present *p)
-{
-    return p->state == PRESENT_WHOLE && ballot_cmp(p->rec.version, m->pin) == 0 &&
-           record_is_live(&p->rec) && p->rec.size == m->record.size &&
-           span_eq(p->rec.sums, m->record.sums);
-}
-
-/*
- * Stores a record and tells those who watch, under the key's lock and so in the order of the
- * versions. Tells them of a put that failed, too, for it may have been stored all the same.
- */
-static int put_locked(struct replica *r, const struct message *m, const struct present *before,
-                      const struct present_put *put)
-{
-    int err = present_put_locked(r, m->key, before, put);
-
-    if (r->opts.changes != NULL)
-        changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
-    if (span_eq(m->key, LAYOUT_KEY))
-        epoch_notify(r, LAYOUT_PROPOSED);
-    return err;
-}
-
-/* Stores what the ACCEPT brings. record: the encoded one. */
-static int store_locked(struct replica_request *rq, unsigned slot, struct span record,
-                        const struct present *before)
-{
-    struct replica *r = rq->r;
-    const struct message *m = &rq->m;
-    struct present_put put = {.rec = &m->record,
-                              .record = record,
-                              .file = rq->file,
-                              .keep = m->flags & MSG_SAME_VALUE};
-    int err;
-
-    if (!record_is_tree(&m->record))
-        put.value = request_body(rq);
-    /* It is not as replica_foresee() saw it: only a damaged or dropped record can cause that. */
-    if (rq->settled)
-        return request_fail(rq, -EAGAIN, "the key changed meanwhile; the value was not kept");
-    err = promises_raise(r->promises, slot, m->record.version);
-    if (err == 0)
-        err = put_locked(r, m, before, &put);
-    if (err < 0)
-        return request_fail(rq, err, "cannot store: %s", strerror(-err));
-    rq->file = NULL; /* owned by the store from here on */
-    return 0;
-}
-
-/* Carries out an ACCEPT under the lock of its slot. record: the encoded one, to be stored. */
-static int accept_locked(struct replica_request *rq, unsigned slot, struct span record,
-                         struct answer *a)
-{
-    struct replica *r = rq->r;
-    const struct message *m = &rq->m;
-    struct present p = PRESENT_NONE;
-    struct ballot top;
-    int err = check_current_locked(rq), verdict;
-
-    if (err < 0)
-        return err;
-    err = present_load(r, m->key, false, &p);
-    if (err < 0)
-        return replica_fail_load(rq, err);
-    verdict = judge_accept_locked(r, slot, m, &p, &top);
-    a->kind = verdict != 0 ? (enum answer_kind)verdict : ANS_ACCEPTED;
-    if (verdict == ANS_REFUSE)
-        a->ballot = top;
-    if (verdict == 0 && (m->flags & MSG_SAME_VALUE ? !has_same_value(m, &p) : rq->lacks_blocks))
-        a->kind = ANS_NEED_VALUE;
-    else if (verdict == 0)
-        err = store_locked(rq, slot, record, &p);
-    if (p.state != PRESENT_WHOLE && (a->kind != ANS_ACCEPTED || err < 0))
-        present_damaged_locked(r, m->key); /* it still is */
-    present_fini(&p);
-    return err;
-}
-
-static int accept_record(struct replica_request *rq, struct span record, struct answer *a)
-{
-    unsigned slot = promises_lock(rq->r->promises, rq->m.key);
-    int err = accept_locked(rq, slot, record, a);
-
-    promises_unlock(rq->r->promises, slot);
-    return err;
-}
-
-/*
- * The blocks are kept even if the ballot is refused: the next ACCEPT is likely to build on them.
- * The put of the record syncs them.
- */
-static int accept_tree(struct replica_request *rq, struct span record, struct answer *a)
-{
-    struct leases *leases = rq->r->leases;
-    struct block_ref root = rq->m.record.root;
-    struct pin pin;
-    int err;
-
-    leases_pin(leases, &pin, span_of(&root, sizeof(root)));
-    err = staging_store(rq, root);
-    if (err == 0)
-        err = accept_record(rq, record, a);
-    if (err == 0 && a->kind == ANS_ACCEPTED)
-        leases_commit(leases, root);
-    leases_unpin(leases, &pin);
-    return err;
-}
-
-int replica_accept(struct replica_request *rq, struct reply *out)
-{
-    struct answer a = {0};
-    struct buf record = {0};
-    int err;
-
-    record_encode(&record, rq->m.key, &rq->m.record);
-    if (record.err < 0) {
-        err = request_fail(rq, -ENOMEM, "no memory for the record");
-        goto out;
-    }
-    err = record_is_tree(&rq->m.record) ? accept_tree(rq, buf_span(&record), &a)
-                                        : accept_record(rq, buf_span(&record), &a);
-    if (err == 0)
-        err = replica_answer(rq, rq->m.key, &a, out);
-out:
-    buf_fini(&record);
     return err;
 }
 
@@ -427,7 +245,7 @@ static int drop_locked(struct replica_request *rq, unsigned slot, struct answer 
     struct ballot b = rq->m.ballot;
     struct present p = PRESENT_NONE;
     bool here;
-    int err = check_current_locked(rq);
+    int err = request_check_current(rq);
 
     if (err == 0)
         err = replica_check_certain(rq);

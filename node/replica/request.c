@@ -46,6 +46,11 @@ int request_check_late(struct replica_request *rq)
     return 0;
 }
 
+int request_check_current(struct replica_request *rq)
+{
+    return epoch_check(rq) < 0 ? rq->err : request_check_late(rq);
+}
+
 int request_defer_if_large(struct replica_request *rq, uint64_t len)
 {
     if (!rq->may_defer || len <= FEW_BLOCKS_LEN)
@@ -321,8 +326,7 @@ int replica_feed(struct replica_request *rq, struct span part)
     return feed_value(rq, part);
 }
 
-/* The whole value has come: makes the last check. Syncs a large one before any lock is taken. */
-static int finish_value(struct replica_request *rq)
+int request_finish_value(struct replica_request *rq)
 {
     struct store *s = rq->r->opts.store;
     int err;
@@ -351,7 +355,7 @@ static void perform(struct replica_request *rq, bool may_defer)
     if (rq->performed || rq->err < 0)
         return;
     rq->may_defer = may_defer;
-    err = finish_value(rq);
+    err = request_finish_value(rq);
     if (err == 0)
         err = replica_perform(rq, &rq->reply);
     rq->performed = err != -EINPROGRESS;

@@ -16,7 +16,9 @@
 
 #include "common/base/limits.h"
 #include "common/io/relay.h"
+#include "common/proto/batch_frame.h"
 #include "common/proto/status.h"
+#include "node/replica/batch.h"
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)
@@ -32,6 +34,8 @@ struct raw {
     struct loop_job reading;    /* ends a request that takes long */
     uint64_t taken;             /* from the budget */
     struct read_args settle;
+    bool is_batch; /* the body goes into `batch`, and rq stays unused */
+    struct buf batch;
 };
 
 /* Owned by the relay of a large request. */
@@ -204,10 +208,44 @@ static void raw_charge(struct raw *w)
         replica_refuse_busy(w->rq);
 }
 
+static void batch_part(struct raw *w, struct span part)
+{
+    if (exchange_body_length(w->task.x) > BATCH_REQUEST_LEN_MAX)
+        reply_problem(w->task.x, 413, "a batch has at most %u bytes", BATCH_REQUEST_LEN_MAX);
+    else
+        buf_add_span(&w->batch, part);
+}
+
+static void batch_end(struct raw *w)
+{
+    struct task *t = &w->task;
+    struct reply reply = REPLY_NONE;
+    int status = w->batch.err;
+
+    if (status == 0)
+        status = replica_serve_batch(t->service->replica, &t->grant.scope, buf_span(&w->batch),
+                                     &reply.head);
+    if (status == -EBADMSG) {
+        reply_problem(t->x, 400, "a batch must hold 1 to %u complete messages", BATCH_ITEMS_MAX);
+    } else if (status < 0) {
+        reply_not_done(t, status);
+    } else {
+        reply.status = (unsigned)status;
+        send_reply(t, &reply);
+    }
+    reply_fini(&reply);
+}
+
 static void raw_part(struct task *t, struct span part)
 {
     struct raw *w = container_of(t, struct raw, task);
 
+    if (exchange_bytes_in(t->x) == part.len)
+        w->is_batch = batch_frame_detect(part);
+    if (w->is_batch) {
+        batch_part(w, part);
+        return;
+    }
     if (w->relay == NULL) {
         part = replica_feed_head(w->rq, part);
         raw_charge(w);
@@ -262,7 +300,9 @@ static void raw_end(struct task *t)
     struct raw *w = container_of(t, struct raw, task);
     struct reply reply;
 
-    if (w->relay != NULL) {
+    if (w->is_batch) {
+        batch_end(w);
+    } else if (w->relay != NULL) {
         relay_end(w->relay);
     } else if (replica_to_settle(w->rq) != NULL) {
         raw_settle(w);
@@ -280,6 +320,7 @@ static void raw_free(struct task *t)
 {
     struct raw *w = container_of(t, struct raw, task);
 
+    buf_fini(&w->batch);
     relay_free(w->relay);
     replica_abort(w->rq);
     budget_give(&t->service->memory, w->taken);

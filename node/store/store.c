@@ -14,6 +14,19 @@ const char *const store_fsync_names[] = {[STORE_FSYNC_ALWAYS] = "always",
                                          [STORE_FSYNC_NEVER] = "never",
                                          NULL};
 
+void store_put_many(struct store *s, struct store_put *const *puts, unsigned n)
+{
+    if (n > 1 && s->ops->put_many != NULL) {
+        s->ops->put_many(s, puts, n);
+        return;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        struct store_put *p = puts[i];
+
+        p->err = s->ops->put(s, p->key, p->record, p->value, p->file, p->keep);
+    }
+}
+
 void store_item_fini(struct store_item *item)
 {
     buf_fini(&item->record);

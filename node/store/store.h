@@ -60,6 +60,14 @@ struct store_stats {
 
 #define STORE_DROP_MAX 255U
 
+/* The arguments and the result of one put(). */
+struct store_put {
+    struct span key, record, value;
+    struct store_file *file;
+    bool keep;
+    int err;
+};
+
 struct store_ops {
     /* 0, also for an absent key; -EBADMSG: what is stored is damaged; -EIO, -EHOSTDOWN, ... */
     int (*get)(struct store *s, struct span key, bool want_value, struct store_item *out);
@@ -76,6 +84,8 @@ struct store_ops {
      */
     int (*put)(struct store *s, struct span key, struct span record, struct span value,
                struct store_file *file, bool keep);
+    /* Puts distinct keys with one sync. Each may fail alone. NULL: see store_put_many(). */
+    void (*put_many)(struct store *s, struct store_put *const *puts, unsigned n);
     /* Removes a key and its record altogether. */
     int (*drop)(struct store *s, struct span key);
     /* Drops up to STORE_DROP_MAX distinct keys with one sync. NULL: see store_drop_many(). */
@@ -176,6 +186,8 @@ extern const char *const store_fsync_names[]; /* as --fsync names them; ends wit
 /* Opens an empty store that forgets everything when closed. */
 int store_memory_open(struct store **out);
 
+/* Calls put_many() if there is one and n > 1, or else put() for each. */
+void store_put_many(struct store *s, struct store_put *const *puts, unsigned n);
 void store_item_fini(struct store_item *item);
 /* Calls drop_many(), or else drop() for each. After an error any of the keys may be left. */
 int store_drop_many(struct store *s, const struct span *keys, unsigned n);

@@ -340,6 +340,11 @@ void fake_cluster_after_read(struct cluster *c, void (*after)(void *arg), void *
 
 /* --- cluster.h -------------------------------------------------------------------------------- */
 
+uint64_t cluster_n_http_requests(struct cluster *c)
+{
+    return fake_cluster_n_calls(c);
+}
+
 struct health *cluster_health(struct cluster *c)
 {
     return c->health;

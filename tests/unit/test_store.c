@@ -325,6 +325,24 @@ static void an_open_file_can_be_read_after_its_value_was_replaced(void **state)
     span_free(large);
 }
 
+static void one_put_of_a_group_may_fail_alone(void **state)
+{
+    struct fixture *f = *state;
+    struct store_put puts[] = {
+        {.key = span_str("a"), .record = span_str("r2"), .keep = true},
+        {.key = span_str("b"), .record = span_str("r2"), .keep = true},
+        {.key = span_str("c"), .record = span_str("r2"), .value = span_str("w")},
+    };
+
+    put_text(f->s, "a", "r", "v");
+    store_put_many(f->s, (struct store_put *[]){&puts[0], &puts[1], &puts[2]}, 3);
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(puts[i].err, i == 1 ? -ENOENT : 0);
+    assert_text(f->s, "a", "r2", "v");
+    assert_absent(f->s, "b");
+    assert_text(f->s, "c", "r2", "w");
+}
+
 static void a_dropped_key_is_gone(void **state)
 {
     struct fixture *f = *state;
@@ -1283,6 +1301,7 @@ int main(int argc, char **argv)
         IN_ALL(a_value_too_large_for_the_database_is_refused),
         IN_ALL(a_large_value_must_have_exactly_the_size_announced),
         IN_ALL(an_open_file_can_be_read_after_its_value_was_replaced),
+        IN_ALL(one_put_of_a_group_may_fail_alone),
         IN_ALL(a_dropped_key_is_gone),
         IN_ALL(keys_of_any_bytes_come_in_byte_order),
         IN_ALL(an_iterator_sees_one_moment),

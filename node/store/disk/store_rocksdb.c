@@ -202,30 +202,29 @@ int disk_write(struct disk *s, struct rocks_batch *batch)
     return err == -EDQUOT ? -ENOSPC : err;
 }
 
-/* Writes a key's change to both families. old: where the value was until now. */
-static int write_key(struct disk *s, struct span key, struct span record, struct span value,
-                     struct where old, struct where now)
-{
-    struct rocks_batch *batch = rocks_batch_new(s->rocks);
-    struct buf where = {0};
-    int err = -ENOMEM;
+/* Where a key's value is before and after a put. */
+struct move {
+    struct where old, now;
+};
 
-    where_encode(&where, now);
-    if (batch == NULL || where.err < 0)
-        goto out;
-    rocks_batch_put(batch, ROCKS_META, key, buf_span(&where), record);
-    if (now.place == PLACE_INLINE && (old.place != PLACE_INLINE || old.id != now.id))
-        rocks_batch_put(batch, ROCKS_DATA, key,
-                        span_of(where.data + PLACE_LEN, where.len - PLACE_LEN), value);
-    else if (now.place != PLACE_INLINE && old.place == PLACE_INLINE)
-        rocks_batch_delete(batch, ROCKS_DATA, key);
-    err = disk_write_after_blocks(s, batch);
-    if (err == 0 && old.place == PLACE_INLINE && now.place != PLACE_INLINE)
-        atomic_store(&s->has_waste, true);
-out:
+/* Adds a key's rows of both families. 0, or -ENOMEM and nothing is added. */
+static int add_key(struct rocks_batch *batch, const struct store_put *p, struct move m)
+{
+    struct buf where = {0};
+
+    where_encode(&where, m.now);
+    if (where.err < 0) {
+        buf_fini(&where);
+        return -ENOMEM;
+    }
+    rocks_batch_put(batch, ROCKS_META, p->key, buf_span(&where), p->record);
+    if (m.now.place == PLACE_INLINE && !p->keep)
+        rocks_batch_put(batch, ROCKS_DATA, p->key,
+                        span_of(where.data + PLACE_LEN, where.len - PLACE_LEN), p->value);
+    else if (m.now.place != PLACE_INLINE && m.old.place == PLACE_INLINE)
+        rocks_batch_delete(batch, ROCKS_DATA, p->key);
     buf_fini(&where);
-    rocks_batch_free(batch);
-    return err;
+    return 0;
 }
 
 /*
@@ -245,46 +244,80 @@ static size_t room_for(struct span key, struct span record, struct span value,
     return record_decode(record, key, &rec) == 0 && !record_is_live(&rec) ? 0 : record.len;
 }
 
-static int disk_put(struct store *base, struct span key, struct span record, struct span value,
-                    struct store_file *file, bool keep)
+/* Admits a put and adds it to the batch. *m starts zeroed. */
+static int put_begin(struct disk *s, struct rocks_batch *batch, const struct store_put *p,
+                     struct move *m)
 {
-    struct disk *s = disk_of(base);
-    struct where old = {0}, now = {0};
     size_t old_len, room;
     int err;
 
-    assert(value.len == 0 || (file == NULL && !keep));
-    if (value.len > INLINE_VALUE_MAX)
+    assert(p->value.len == 0 || (p->file == NULL && !p->keep));
+    if (p->value.len > INLINE_VALUE_MAX)
         return -EFBIG;
-    err = get_place(s, key, &old, &old_len);
+    err = get_place(s, p->key, &m->old, &old_len);
     /* A damaged record is replaced as a whole. If it named a file, the next start sweeps that. */
-    if (err == -EBADMSG && !keep)
+    if (err == -EBADMSG && !p->keep)
         err = 0;
-    if (err == 0 && keep && old_len == 0)
+    if (err == 0 && p->keep && old_len == 0)
         err = -ENOENT;
     if (err < 0)
         return err;
-    room = room_for(key, record, value, file, old_len);
+    room = room_for(p->key, p->record, p->value, p->file, old_len);
     if (room == 0)
         reserve_yield(s->reserve);
     else if (!reserve_admits(s->reserve, room, true))
         return -ENOSPC;
-    if (keep)
-        now = old;
-    else if (file != NULL)
-        now = (struct where){PLACE_FILE, value_file_id(file)};
-    else if (value.len > 0)
-        now = (struct where){PLACE_INLINE, value_dir_next_id(s->values)};
-    err = write_key(s, key, record, value, old, now);
-    if (err < 0 && err != -ENOMEM && file != NULL)
-        disk_doubt_file(s, file, err);
+    if (p->keep)
+        m->now = m->old;
+    else if (p->file != NULL)
+        m->now = (struct where){PLACE_FILE, value_file_id(p->file)};
+    else if (p->value.len > 0)
+        m->now = (struct where){PLACE_INLINE, value_dir_next_id(s->values)};
+    return add_key(batch, p, *m);
+}
+
+/* err: the result of writing the batch. */
+static void put_end(struct disk *s, struct store_put *p, struct move m, int err)
+{
+    p->err = err;
+    if (err < 0 && err != -ENOMEM && p->file != NULL)
+        disk_doubt_file(s, p->file, err);
     if (err < 0)
-        return err;
-    if (file != NULL)
-        value_file_keep(file);
-    if (old.place == PLACE_FILE && !keep)
-        forget_file(s, old.id);
-    return 0;
+        return;
+    if (p->file != NULL)
+        value_file_keep(p->file);
+    if (m.old.place == PLACE_INLINE && m.now.place != PLACE_INLINE)
+        atomic_store(&s->has_waste, true);
+    if (m.old.place == PLACE_FILE && !p->keep)
+        forget_file(s, m.old.id);
+}
+
+static void disk_put_many(struct store *base, struct store_put *const *puts, unsigned n)
+{
+    struct disk *s = disk_of(base);
+    struct move *moves = calloc(n, sizeof(*moves));
+    struct rocks_batch *batch = moves != NULL ? rocks_batch_new(s->rocks) : NULL;
+
+    for (unsigned i = 0; i < n; i++)
+        puts[i]->err = batch != NULL ? put_begin(s, batch, puts[i], &moves[i]) : -ENOMEM;
+    if (batch != NULL && !rocks_batch_is_empty(batch)) {
+        int err = disk_write_after_blocks(s, batch);
+
+        for (unsigned i = 0; i < n; i++)
+            if (puts[i]->err == 0)
+                put_end(s, puts[i], moves[i], err);
+    }
+    rocks_batch_free(batch);
+    free(moves);
+}
+
+static int disk_put(struct store *base, struct span key, struct span record, struct span value,
+                    struct store_file *file, bool keep)
+{
+    struct store_put put = {key, record, value, file, keep, 0}, *puts = &put;
+
+    disk_put_many(base, &puts, 1);
+    return put.err;
 }
 
 static int disk_drop_many(struct store *base, const struct span *keys, unsigned n)
@@ -592,6 +625,7 @@ static bool disk_stuck(struct store *base)
 const struct store_ops disk_ops = {
     .get = disk_get,
     .put = disk_put,
+    .put_many = disk_put_many,
     .drop = disk_drop,
     .drop_many = disk_drop_many,
     .compact = disk_compact,

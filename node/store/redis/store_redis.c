@@ -19,6 +19,7 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "node/store/data_dir.h"
+#include "node/store/redis/parallel_put.h"
 #include "node/store/redis/redis_blocks.h"
 #include "node/store/redis/redis_claim.h"
 #include "node/store/redis/redis_iter.h"
@@ -36,6 +37,7 @@ struct redis {
     struct redis_pool *pool;
     struct redis_values *values;
     struct views *views;
+    struct workers *putters;
     pthread_mutex_t lock; /* guards n_keys and counted */
     int64_t n_keys;
     uint64_t counted;       /* the session that n_keys was last counted in */
@@ -290,6 +292,11 @@ static int redis_drop_many(struct store *base, const struct span *keys, unsigned
     return change_keys(redis_of(base), REDIS_DROP, n, keys, n, -1, false);
 }
 
+static void redis_put_many(struct store *base, struct store_put *const *puts, unsigned n)
+{
+    parallel_put(redis_of(base)->putters, base, puts, n);
+}
+
 static int redis_drop(struct store *base, struct span key)
 {
     return redis_drop_many(base, &key, 1);
@@ -494,6 +501,7 @@ static void redis_close(struct store *base)
         (void)redis_claim_leave(s->claim, (uint64_t)seq); /* else the next start is careful */
     redis_claim_free(s->claim);
     views_free(s->views);
+    workers_free(s->putters);
     pthread_mutex_destroy(&s->lock);
     if (s->lock_fd >= 0)
         close(s->lock_fd);
@@ -506,6 +514,7 @@ static void redis_close(struct store *base)
 static const struct store_ops redis_ops = {
     .get = redis_get,
     .put = redis_put,
+    .put_many = redis_put_many,
     .drop = redis_drop,
     .drop_many = redis_drop_many,
     .file_begin = redis_file_begin,
@@ -584,6 +593,8 @@ static int redis_new(const char *dir, const char *node_id, struct redis **out)
         err = -ENOMEM;
     if (err == 0)
         err = views_new(VIEWS_BYTES, &s->views);
+    if (err == 0)
+        err = workers_new(PARALLEL_PUT_THREADS, "kv-redis-put", &s->putters);
     if (err < 0)
         redis_close(&s->base);
     else

@@ -1,0 +1,230 @@
+/*
+ * replica_accept.c - ACCEPT. A group of them is judged under the locks of all its keys, stored with
+ * one write, and only then unlocked and acknowledged. A single ACCEPT is a group of one.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/proto/batch_frame.h"
+#include "node/replica/epoch.h"
+#include "node/replica/present.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/staging.h"
+
+struct accept {
+    struct replica_request *rq; /* records the failure of any step */
+    unsigned slot;
+    struct buf record; /* encoded */
+    struct pin root;   /* of a tree */
+    struct present before;
+    struct present_put put; /* put.rec is NULL if nothing is to be stored */
+    enum answer_kind outcome;
+    struct ballot top; /* for ANS_REFUSE */
+};
+
+/*
+ * Decides on an ACCEPT without storing anything: ANS_ACCEPTED (it is here already), ANS_REFUSE, or
+ * 0 if it is to be stored. The slot is locked.
+ *
+ * This node promises every version before it accepts it. So a ballot that is not below the promise
+ * is not below the version of a damaged record either, whatever that was. A damaged value may be
+ * stored again under its own version: that changes nothing that was ever said.
+ *
+ * A RESTORE brings a chosen record, which every later write builds on anyway. So it ignores the
+ * promise, unless that is all that a voting node knows of an unreadable record's version.
+ */
+static int judge_accept_locked(struct replica *r, unsigned slot, const struct message *m,
+                               const struct present *p, struct ballot *top)
+{
+    bool restore =
+        (m->flags & MSG_RESTORE) &&
+        (replica_recovering(r) || (replica_cluster(r) != 0 && p->state != PRESENT_DAMAGED_RECORD));
+    struct ballot b = m->record.version;
+
+    if (ballot_cmp(b, p->rec.version) == 0)
+        return p->state == PRESENT_DAMAGED_VALUE ? 0 : ANS_ACCEPTED;
+    *top = p->rec.version;
+    if (!restore)
+        *top = ballot_max(*top, promises_get(r->promises, slot));
+    return ballot_cmp(b, *top) < 0 ? ANS_REFUSE : 0;
+}
+
+int replica_foresee(struct replica_request *rq, bool *settled)
+{
+    struct replica *r = rq->r;
+    struct present p = PRESENT_NONE;
+    struct ballot top;
+    unsigned slot = promises_lock(r->promises, rq->m.key);
+    int err = present_load(r, rq->m.key, false, &p);
+
+    if (err == 0)
+        *settled = judge_accept_locked(r, slot, &rq->m, &p, &top) != 0;
+    promises_unlock(r->promises, slot);
+    present_fini(&p);
+    return err < 0 ? replica_fail_load(rq, err) : 0;
+}
+
+/*
+ * True if the value stored under version `pin` is here, and is the one that the record in this
+ * message describes.
+ */
+static bool has_same_value(const struct message *m, const struct present *p)
+{
+    return p->state == PRESENT_WHOLE && ballot_cmp(p->rec.version, m->pin) == 0 &&
+           record_is_live(&p->rec) && p->rec.size == m->record.size &&
+           span_eq(p->rec.sums, m->record.sums);
+}
+
+/*
+ * The blocks are kept even if the ballot is refused: the next ACCEPT is likely to build on them.
+ * The put of the record syncs them.
+ */
+static void accept_begin(struct accept *a, struct replica_request *rq)
+{
+    const struct record *rec = &rq->m.record;
+
+    *a = (struct accept){.rq = rq, .slot = promises_slot(rq->m.key), .before = PRESENT_NONE};
+    record_encode(&a->record, rq->m.key, rec);
+    if (record_is_tree(rec)) {
+        leases_pin(rq->r->leases, &a->root, span_of(&rec->root, sizeof(rec->root)));
+        (void)staging_store(rq, rec->root);
+    }
+    if (a->record.err < 0)
+        (void)request_fail(rq, -ENOMEM, "no memory for the record");
+}
+
+/* Sets the outcome. Returns true if the record is to be stored. */
+static bool decide_locked(struct accept *a)
+{
+    struct replica_request *rq = a->rq;
+    const struct message *m = &rq->m;
+    int err, verdict;
+
+    if (rq->err < 0 || request_check_current(rq) < 0)
+        return false;
+    err = present_load(rq->r, m->key, false, &a->before);
+    if (err < 0) {
+        (void)replica_fail_load(rq, err);
+        return false;
+    }
+    verdict = judge_accept_locked(rq->r, a->slot, m, &a->before, &a->top);
+    if (verdict == 0 &&
+        (m->flags & MSG_SAME_VALUE ? !has_same_value(m, &a->before) : rq->lacks_blocks))
+        verdict = ANS_NEED_VALUE;
+    a->outcome = verdict != 0 ? (enum answer_kind)verdict : ANS_ACCEPTED;
+    return verdict == 0;
+}
+
+static int fail_store(struct replica_request *rq, int err)
+{
+    return request_fail(rq, err, "cannot store: %s", strerror(-err));
+}
+
+static int put_begin_locked(struct accept *a)
+{
+    struct replica_request *rq = a->rq;
+    const struct message *m = &rq->m;
+    int err;
+
+    /* It is not as replica_foresee() saw it: only a damaged or dropped record can cause that. */
+    if (rq->settled)
+        return request_fail(rq, -EAGAIN, "the key changed meanwhile; the value was not kept");
+    err = promises_raise(rq->r->promises, a->slot, m->record.version);
+    if (err < 0)
+        return fail_store(rq, err);
+    a->put.rec = &m->record;
+    a->put.store = (struct store_put){
+        .key = m->key,
+        .record = buf_span(&a->record),
+        .value = record_is_tree(&m->record) ? (struct span){0} : request_body(rq),
+        .file = rq->file,
+        .keep = m->flags & MSG_SAME_VALUE,
+    };
+    present_put_begin(rq->r, &a->before, &a->put);
+    return 0;
+}
+
+/*
+ * Reports the change under the key's lock, and so in the order of the versions. A failed put is
+ * reported too, since it may be on disk.
+ */
+static void put_end_locked(struct accept *a)
+{
+    struct replica_request *rq = a->rq;
+    struct replica *r = rq->r;
+    const struct message *m = &rq->m;
+
+    present_put_end(r, &a->before, &a->put);
+    if (r->opts.changes != NULL)
+        changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
+    if (span_eq(m->key, LAYOUT_KEY))
+        epoch_notify(r, LAYOUT_PROPOSED);
+    if (a->put.store.err < 0)
+        (void)fail_store(rq, a->put.store.err);
+    else
+        rq->file = NULL; /* owned by the store from here on */
+}
+
+static bool is_accepted(const struct accept *a)
+{
+    return a->rq->err == 0 && a->outcome == ANS_ACCEPTED;
+}
+
+static void commit_locked(struct replica *r, struct accept *group, unsigned n)
+{
+    struct store_put *puts[BATCH_ITEMS_MAX];
+    unsigned n_puts = 0;
+
+    for (struct accept *a = group; a < group + n; a++)
+        if (decide_locked(a) && put_begin_locked(a) == 0)
+            puts[n_puts++] = &a->put.store;
+    if (n_puts > 0)
+        store_put_many(r->opts.store, puts, n_puts);
+    for (struct accept *a = group; a < group + n; a++) {
+        if (a->put.rec != NULL)
+            put_end_locked(a);
+        if (a->before.state != PRESENT_WHOLE && !is_accepted(a))
+            present_damaged_locked(r, a->rq->m.key); /* it still is */
+    }
+}
+
+static void accept_end(struct accept *a)
+{
+    struct replica_request *rq = a->rq;
+    struct answer answer = {.kind = a->outcome, .ballot = a->top};
+
+    if (record_is_tree(&rq->m.record)) {
+        if (is_accepted(a))
+            leases_commit(rq->r->leases, rq->m.record.root);
+        leases_unpin(rq->r->leases, &a->root);
+    }
+    if (rq->err == 0)
+        (void)replica_answer(rq, rq->m.key, &answer, &rq->reply);
+    rq->performed = true;
+    present_fini(&a->before);
+    buf_fini(&a->record);
+}
+
+void replica_accept_many(struct replica_request *const *rqs, unsigned n)
+{
+    struct replica *r = rqs[0]->r;
+    struct accept *group = malloc(n * sizeof(*group));
+    unsigned slots[BATCH_ITEMS_MAX];
+
+    if (group == NULL) {
+        for (unsigned i = 0; i < n; i++)
+            (void)fail_store(rqs[i], -ENOMEM);
+        return;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        accept_begin(&group[i], rqs[i]);
+        slots[i] = group[i].slot;
+    }
+    promises_lock_many(r->promises, slots, n);
+    commit_locked(r, group, n);
+    promises_unlock_many(r->promises, slots, n);
+    for (unsigned i = 0; i < n; i++)
+        accept_end(&group[i]);
+    free(group);
+}
