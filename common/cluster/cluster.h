@@ -125,6 +125,9 @@ int cluster_get(struct cluster *c, const struct get_args *args, struct waiter *w
                 struct get_result *out);
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                  struct list_result *out);
+/* As in propose.h. */
+int cluster_propose(struct cluster *c, const struct layout *next, struct err *why);
+int cluster_refresh_layout(struct cluster *c, struct err *why);
 
 /* Identifies one caller's wait, so that another thread can interrupt it, even before the call. */
 int waiter_new(struct waiter **out);

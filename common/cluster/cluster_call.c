@@ -119,6 +119,15 @@ static void on_list(void *arg, struct list_result *res)
     task_release(task);
 }
 
+static void on_layout(void *arg, struct layout_result *res)
+{
+    struct task *task = arg;
+
+    task_ended(task, &res->err, &res->why);
+    task->done.layout(task->arg, res);
+    task_release(task);
+}
+
 /* Ends a task whose operation could not even be created: there is no memory. */
 static void task_fail(struct task *task)
 {
@@ -147,6 +156,10 @@ static void task_fail(struct task *task)
         break;
     case TASK_STAGE:
         on_stage(task, &(struct stage_result){.err = -ENOMEM});
+        break;
+    case TASK_PROPOSE:
+    case TASK_REFRESH:
+        on_layout(task, &(struct layout_result){.err = -ENOMEM});
         break;
     case TASK_LIST:
         on_list(task, &(struct list_result){.err = -ENOMEM});
@@ -184,6 +197,12 @@ static void task_start(struct loop_job *job)
         break;
     case TASK_STAGE:
         task->op = client_stage(io->client, task->args, on_stage, task);
+        break;
+    case TASK_PROPOSE:
+        task->op = client_propose(io->client, task->args, on_layout, task);
+        break;
+    case TASK_REFRESH:
+        task->op = client_refresh_layout(io->client, on_layout, task);
         break;
     case TASK_LIST:
         task->op = client_list(io->client, task->args, on_list, task);
@@ -543,6 +562,32 @@ int cluster_get(struct cluster *c, const struct get_args *args, struct waiter *w
         explain_unsent(&out->why, err);
     }
     return out->err;
+}
+
+static void keep_layout(void *arg, struct layout_result *res)
+{
+    *(struct layout_result *)arg = *res;
+}
+
+static int wait_for_layout(struct cluster *c, enum task_kind kind, const struct layout *next,
+                           struct err *why)
+{
+    struct layout_result res = {0};
+    struct wait wait = {
+        .task = {.kind = kind, .args = next, .done.layout = keep_layout, .arg = &res}};
+    int err = wait_for(c, &wait, NULL);
+
+    return err < 0 ? explain_unsent(why, err) : err_set(why, res.err, "%s", res.why.msg);
+}
+
+int cluster_propose(struct cluster *c, const struct layout *next, struct err *why)
+{
+    return wait_for_layout(c, TASK_PROPOSE, next, why);
+}
+
+int cluster_refresh_layout(struct cluster *c, struct err *why)
+{
+    return wait_for_layout(c, TASK_REFRESH, NULL, why);
 }
 
 int waiter_new(struct waiter **out)

@@ -22,6 +22,7 @@
 
 #include "common/client/outcomes.h"
 #include "common/client/prober.h"
+#include "common/client/propose.h"
 #include "common/client/reservations.h"
 #include "common/cluster/cluster.h"
 #include "common/io/loop.h"
@@ -91,6 +92,8 @@ enum task_kind {
     TASK_FETCH,
     TASK_STAGE,
     TASK_LIST,
+    TASK_PROPOSE,
+    TASK_REFRESH,
 };
 
 struct task {
@@ -105,6 +108,7 @@ struct task {
         fetch_done_fn *fetch;
         stage_done_fn *stage;
         list_done_fn *list;
+        layout_done_fn *layout;
     } done;
     void *arg;
     void (*release)(struct task *task); /* called after done(); may free the task */
