@@ -66,6 +66,21 @@ void cold_write(struct sim *s, unsigned n)
     s->opts.fail_put = fail_put;
 }
 
+uint64_t cold_versions(struct sim *s, unsigned n)
+{
+    uint64_t hash = 0;
+    char name[16];
+
+    for (unsigned i = 0; i < n; i++) {
+        struct ballot newest = BALLOT_NONE;
+
+        for (unsigned k = 0; k < s->opts.n_nodes; k++)
+            newest = ballot_max(newest, sim_disk_version(s->nodes[k].disk, cold_key(i, name)));
+        hash = rng_mix(hash ^ newest.counter) ^ newest.proposer;
+    }
+    return hash;
+}
+
 static bool is_there(struct sim *s, unsigned node, unsigned i)
 {
     struct record_copy rec = {0};

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/lib/admin.h"
 #include "tests/lib/cold.h"
 
 static unsigned pick(struct rng *rng, const unsigned *from, size_t n)
@@ -30,7 +31,8 @@ static void draw_repair(const struct schedule *sc, struct rng *rng, uint32_t tim
     uint64_t longest_us = 2 * (timeout_ms * 1000ull + o->net.linger_us + CHAOS_LENGTH_MOST_US);
 
     o->repair = true;
-    o->new_cluster = rng_chance(rng, 100) && !sc->one_in_trouble; /* this needs all nodes */
+    o->new_cluster = rng_chance(rng, 100) && !sc->one_in_trouble && /* this needs all nodes */
+                     sc->least_factor == 0;
     o->sync_us = sc->everysec ? PICK(rng, 1000, 30000, 300000) : 0;
     o->scrub_us = PICK(rng, 100000, 500000);
     o->repair_timeout_ms = PICK(rng, 300, 1000, 5000);
@@ -61,6 +63,7 @@ static struct sim_opts draw_sim(const struct schedule *sc, struct rng *rng, uint
         .seed = rng_next(rng),
         .n_nodes = sc->n_nodes,
         .replication_factor = sc->replication_factor,
+        .least_factor = sc->least_factor,
         .format = sc->format,
         .net = {.delay_us = PICK(rng, 100, 1000, 20000)},
         .lies = sc->lies,
@@ -212,6 +215,10 @@ static struct chaos draw_chaos(const struct schedule *sc, struct rng *rng, struc
     };
 
     shape_chaos(sc, rng, &c);
+    if (sc->least_factor > 0 && sc->shape == SHAPE_ANY) {
+        c.gap_us = PICK(rng, 50000, 200000, 500000);
+        c.length_us = PICK(rng, 20000, CHAOS_LENGTH_MOST_US);
+    }
     return c;
 }
 
@@ -227,6 +234,7 @@ static void on_kill(struct chaos *c, struct sim_client *cl)
 
 /* --- a run ----------------------------------------------------------------------------------- */
 
+#define CHANGE_US 1000000u /* about as long as a membership change takes */
 #define CONVERGE_WITHIN_US 60000000u
 #define CONVERGE_STEP_US 50000u
 
@@ -262,6 +270,8 @@ static void note_result(const struct workload *w, const struct chaos *c,
     result->n_power_lost = c->n_power_lost;
     result->n_damaged = c->n_damaged;
     sim_repaired(w->sim, &result->repaired);
+    result->n_while_moving = w->n_while_moving;
+    result->steps = w->sim->steps;
     result->trace = w->sim->trace;
 }
 
@@ -287,6 +297,38 @@ static void complain_of_failures(struct workload *w)
         workload_complain(w, "%u operations failed, though a majority was healthy", n);
 }
 
+/* Phases are short, so operations are drawn towards the beginning of each. */
+static void run_actors(struct workload *w)
+{
+    struct sim *s = w->sim;
+
+    while (w->n_running > 0) {
+        const struct layout *before = s->layout;
+
+        sim_step(s);
+        if (s->layout != before && s->layout->phase >= LAYOUT_MOVING)
+            workload_hurry(w, PICK(&s->rng, 5 * (unsigned)s->net.delay_us, 60000));
+    }
+}
+
+static struct admin draw_admin(const struct schedule *sc, struct rng *rng, struct workload *w)
+{
+    struct admin a = {.sim = w->sim, .kills_node = sc->dead_node};
+
+    a.n_left = PICK(rng, 1, 2, 3);
+    a.gap_us = w->opts.think_us / PICK(rng, 1, 3, 5);
+    return a;
+}
+
+/* Late messages may bring a proposal, so this is called again after they have arrived. */
+static void finish_changes(struct admin *a, struct workload *w)
+{
+    struct err why;
+
+    if (!admin_finish(a, &why))
+        workload_complain(w, "%s", why.msg);
+}
+
 void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *result)
 {
     struct rng rng = {sc->seed};
@@ -296,6 +338,8 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     struct workload w;
     struct killing k;
     struct sim *s;
+    struct admin admin;
+    uint64_t etags;
     unsigned n_cold;
     struct err why;
     int err;
@@ -303,9 +347,21 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     memset(result, 0, sizeof *result);
     shape(sc, &rng, &sim_opts, &workload_opts);
     n_cold = sc->repair && sc->shape != SHAPE_LIVES ? PICK(&rng, 0, 0, 0, 0, 12) : 0;
+    if (sc->least_factor > 0 && sc->quiet)
+        n_cold = 12;
+    if (sc->least_factor > 0) {
+        workload_opts.think_us = sc->shape == SHAPE_DROPS ? 3 * CHANGE_US : CHANGE_US;
+        sim_opts.scrub_us = CHANGE_US / 4;
+    }
     err = sim_new(&sim_opts, &s);
     assert(err == 0);
+    if (sc->least_factor > 0)
+        s->net.straggle = 0; /* it would only take time */
     cold_write(s, n_cold);
+    s->net = sim_opts.net;
+    if (sc->dead_node)
+        sim_run(s, s->net.delay_us); /* the last write reaches all replicas */
+    etags = cold_versions(s, n_cold);
     workload_start(&w, s, &workload_opts);
     sim_upgrade_within(s, w.opts.n_ops * (w.opts.think_us / 2 + 2 * s->net.delay_us));
     k.chaos = draw_chaos(sc, &rng, s);
@@ -313,13 +369,17 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     k.workload = &w;
     if (!sc->quiet)
         chaos_start(&k.chaos);
-    workload_finish(&w);
+    admin = draw_admin(sc, &rng, &w);
+    admin_start(&admin);
+    run_actors(&w);
     chaos_end(&k.chaos);
-    if (sc->repair && sc->replication_factor == 2)
+    finish_changes(&admin, &w);
+    if (sc->repair && ring_n_replicas(s->ring) == 2)
         result->converge_us = converge(&w); /* before any read, which needs both */
     workload_read_all(&w);
     /* Late messages must not change anything that was seen. */
     sim_run(s, 2 * s->net.linger_us);
+    finish_changes(&admin, &w);
     workload_read_all(&w);
     if (sc->repair) {
         result->converge_us += converge(&w);
@@ -329,6 +389,8 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     }
     if (sc->quiet || sc->one_in_trouble)
         complain_of_failures(&w);
+    if (sc->quiet && sc->least_factor > 0 && cold_versions(s, n_cold) != etags)
+        workload_complain(&w, "a key at rest has a new ETag");
     result->n_superseded = complain_of_superseded(&w);
     result->good = workload_judge(&w, out, &result->n_broken);
     if (!result->good)

@@ -30,6 +30,8 @@ enum schedule_shape {
 struct schedule {
     uint64_t seed;
     unsigned n_nodes, replication_factor;
+    unsigned least_factor; /* if not 0, the membership changes; see sim_opts */
+    bool dead_node;        /* with changes: one node is dead until it is removed */
     enum sim_format format;
     bool quiet;          /* no faults, and no message is lost: no operation may fail */
     unsigned faults;     /* enum chaos_fault; those not set never happen */
@@ -49,6 +51,8 @@ struct schedule_result {
     unsigned n_reads, n_reads_failed, n_faults, n_wiped, n_power_lost, n_damaged;
     unsigned most_wiped;   /* see chaos.h */
     unsigned n_superseded; /* nodes that stopped voting because of an earlier incarnation */
+    unsigned n_while_moving; /* see workload.h */
+    struct sim_steps steps;
     struct repair_progress repaired; /* sums over all nodes and all their starts */
     struct reservation_counts one_round;
     uint64_t converge_us;            /* from the end of all faults until all replicas were equal */

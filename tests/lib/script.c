@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define N_CLIENTS 10u
@@ -27,7 +28,7 @@ static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, u
 
         if ((r->client == NULL || r->client == from) && is_among(r->from, from->node) &&
             is_among(r->to, node) && (r->kinds == 0 || (r->kinds & 1u << m->kind)) &&
-            (!r->key_only || span_eq(m->key, sc->key)) && r->answers == is_answer)
+            r->answers == is_answer)
             return r->fate;
     }
     return SIM_DELIVER;
@@ -110,6 +111,9 @@ struct sim_client *script_client(struct script *sc)
     assert(sc->n_clients < N_CLIENTS);
     cl = sc->sim->clients[sc->n_clients++];
     cl->clock.wall_base -= (N_CLIENTS - cl->index) * CLOCK_STEP_US; /* tombstones look old */
+    if (sc->sim->layout->epoch > 0)
+        (void)membership_adopt(cl->view.membership,
+                               buf_span(&sc->sim->chosen[sc->sim->layout->epoch]));
     client_stop_background(cl->client);
     return cl;
 }
@@ -197,6 +201,23 @@ void script_wipe(struct script *sc, char letter)
     sim_node_crash(script_node(sc, letter), SETTLE_US);
     sim_node_wipe(script_node(sc, letter));
     sim_node_start(script_node(sc, letter));
+}
+
+static void on_repaired(void *arg, struct mend_result *res)
+{
+    (void)res;
+    *(bool *)arg = true;
+}
+
+void script_repair(struct script *sc, char letter)
+{
+    struct mend_args args = {.key = sc->key, .timeout_ms = 1000};
+    bool done = false;
+
+    if (client_mend(script_node(sc, letter)->agent->client, &args, on_repaired, &done) == NULL)
+        abort();
+    while (!done)
+        script_settle(sc);
 }
 
 void script_await_voting(struct script *sc, char letter)

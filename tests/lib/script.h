@@ -19,7 +19,6 @@ struct rule {
     const struct sim_client *client;
     const char *from, *to; /* nodes */
     unsigned kinds;
-    bool key_only; /* only messages about the script's key */
     bool answers;  /* applies to answers instead of requests */
     enum sim_fate fate;
 };
@@ -65,6 +64,7 @@ struct rule *script_rule(struct script *sc, struct rule rule);
 /* Runs long enough for all messages that can arrive to do so. */
 void script_settle(struct script *sc);
 
+/* Returns a new client, which knows the newest layout. */
 struct sim_client *script_client(struct script *sc);
 /* Overrides earlier rules: the client reaches exactly these nodes. */
 void script_reach(struct script *sc, const struct sim_client *cl, const char *nodes);
@@ -82,6 +82,8 @@ void script_abandon(struct script *sc, struct sim_client *cl, const char *nodes)
 void script_restart(struct script *sc, char letter);
 /* Restarts a node with an empty disk. */
 void script_wipe(struct script *sc, char letter);
+/* Has a node repair the other replicas of the key. */
+void script_repair(struct script *sc, char letter);
 void script_await_voting(struct script *sc, char letter);
 /* Starts a scrub, and waits until the node has no record of the key. False: it keeps one. */
 bool script_await_drop(struct script *sc, char letter);

@@ -33,6 +33,7 @@
 #include "common/client/prober.h"
 #include "common/client/reservations.h"
 #include "common/ring/layout_change.h"
+#include "node/repair/cleanup.h"
 #include "node/repair/repair.h"
 #include "node/replica/replica.h"
 #include "tests/lib/rng.h"
@@ -92,6 +93,7 @@ struct sim_opts {
     struct sim_net net;
     struct sim_lies lies;
     uint64_t clocks_apart_us; /* of wall clocks; 0: up to a day */
+    bool clients_probe_all;   /* not only nodes that are down: idle clients learn layouts */
     bool nodes_ahead;         /* their wall clocks are ahead of clients' */
     bool slow_nodes;   /* their clocks nearly stand still: no deadline of a message ever passes */
     unsigned fail_put; /* per mille of puts that fail, stored or not; this is no lie */
@@ -191,6 +193,7 @@ struct sim_view {
     struct membership *membership;
     struct membership_watcher watcher;
     uint32_t epoch;
+    struct prober *prober; /* woken by each new layout; or NULL */
 };
 
 void sim_view_init(struct sim_view *v, struct sim *s, uint32_t epoch);
@@ -296,6 +299,7 @@ struct sim_node {
     struct replica *replica; /* NULL: down */
     struct sim_view view;    /* while it is up */
     uint32_t first_epoch;    /* of the layout that it starts with: the one that added it */
+    uint32_t rejoin_epoch;   /* if not 0, it starts with this one next, as the replica asked */
     bool dead;               /* it never starts again */
     uint64_t thaw_us;        /* frozen until then */
     bool power_lost;         /* since it ran last */
@@ -309,6 +313,8 @@ struct sim_node {
     struct prober *prober;
     struct repair *repair;
     struct timer index_timer, scrub_timer, damage_timer;
+    struct timer cleanup_timer, proposed_timer;
+    struct cleanup cleanup;
     struct buf scrubbed; /* how far the scrub is */
     struct buf *damaged; /* keys found damaged, which repair must be told */
     unsigned n_damaged;

@@ -296,7 +296,8 @@ static void on_probe(struct timer *t)
     for (args.node = 0; args.node < l->n_nodes; args.node++) {
         struct health_info info = health_get(cl->health, args.node);
 
-        if (layout_is_member(l, args.node) && (!info.up || info.recovering || info.doubtful))
+        if (layout_is_member(l, args.node) &&
+            (!info.up || info.recovering || info.doubtful || cl->sim->opts.clients_probe_all))
             client_hello(cl->client, &args, probed, NULL);
     }
     sim_timer_set(cl->sim, t, cl->sim->now_us + HEALTH_PROBE_US, cl);

@@ -8,6 +8,7 @@
 #include "tests/lib/sim.h"
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
+#define ERASE_WITHIN_US 200000u
 #define UPGRADE_STEP_US 20000u
 #define COLLECT_STEP_US 2000u /* the longest that a step of the collector takes */
 
@@ -117,15 +118,46 @@ static void on_collect(struct timer *t)
     sim_timer_set(n->sim, t, n->sim->now_us + wait_us, n->agent);
 }
 
-static const char *node_name(void *arg, unsigned node)
+static void on_cleanup(struct timer *t)
 {
-    static char names[4][12];
-    static unsigned turn;
-    char *name = names[turn++ % 4];
+    struct sim_node *n = container_of(t, struct sim_node, cleanup_timer);
 
-    (void)arg;
-    snprintf(name, sizeof names[0], "node-%02u", node + 1);
-    return name;
+    sim_timer_set(n->sim, t, n->sim->now_us + cleanup_step(&n->cleanup), n->agent);
+}
+
+static void on_proposed(struct timer *t)
+{
+    repair_layout_proposed(container_of(t, struct sim_node, proposed_timer)->repair);
+}
+
+static void on_layout(void *arg, enum layout_event event)
+{
+    struct sim_node *n = arg;
+    struct sim *s = n->sim;
+
+    if (n->agent == NULL || n->agent->killed)
+        return;
+    if (event == LAYOUT_MISSED) {
+        prober_wake(n->prober);
+    } else if (event == LAYOUT_PROPOSED) {
+        sim_timer_set(s, &n->proposed_timer, s->now_us, n->agent);
+    } else {
+        sim_timer_set(s, &n->cleanup_timer, s->now_us + rng_below(&s->rng, ERASE_WITHIN_US),
+                      n->agent);
+        if (replica_index_needed(n->replica))
+            reindex(n);
+    }
+}
+
+static void on_rejoin(void *arg, const struct rejoin *how)
+{
+    struct sim_node *n = arg;
+
+    assert(how->self == n->index);
+    n->rejoin_epoch = how->layout->epoch;
+    n->power_lost |= how->distrusted;
+    if (!sim_disk_dead(n->disk))
+        sim_timer_set(n->sim, &n->trapped, 0, NULL);
 }
 
 static void agent_start(struct sim_node *n)
@@ -133,13 +165,11 @@ static void agent_start(struct sim_node *n)
     const struct sim_opts *opts = &n->sim->opts;
     struct sim_client *agent = sim_client_of_node(n->sim, n->index, opts->repair_timeout_ms);
     struct repair_opts repair = {
-        .ring = n->sim->ring,
         .self = n->index,
         .client = agent->client,
         .transport = &agent->transport,
         .clock = &agent->clock.clock,
         .replica = n->replica,
-        .node_name = node_name,
         .reindex = reindex,
         .reindex_arg = n,
         .tombstone_age_us = opts->tombstone_age_us,
@@ -160,6 +190,10 @@ static void agent_start(struct sim_node *n)
     err = prober_new(&prober, &n->prober);
     assert(err == 0);
     n->agent = agent;
+    n->view.prober = n->prober;
+    n->cleanup =
+        (struct cleanup){.replica = n->replica, .clock = &agent->clock.clock, .self = n->index};
+    on_layout(n, LAYOUT_INSTALLED);
     reindex(n);
     sim_timer_set(n->sim, &n->scrub_timer, n->sim->now_us + rng_below(&n->sim->rng, opts->scrub_us),
                   agent);
@@ -181,6 +215,10 @@ static void agent_end(struct sim_node *n)
     sim_timer_clear(n->sim, &n->index_timer);
     sim_timer_clear(n->sim, &n->scrub_timer);
     sim_timer_clear(n->sim, &n->damage_timer);
+    sim_timer_clear(n->sim, &n->cleanup_timer);
+    sim_timer_clear(n->sim, &n->proposed_timer);
+    cleanup_fini(&n->cleanup);
+    n->view.prober = NULL;
     repair_stop(n->repair, nothing, NULL);
     prober_stop(n->prober, nothing, NULL);
     sim_client_hang_up(agent);
@@ -254,6 +292,8 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
     n->index_timer.fire = on_index;
     n->scrub_timer.fire = on_scrub;
     n->damage_timer.fire = on_damage_timer;
+    n->cleanup_timer.fire = on_cleanup;
+    n->proposed_timer.fire = on_proposed;
     n->disk = sim_disk_new(s);
     sim_clock_init(&n->clock, s);
     if (s->opts.nodes_ahead)
@@ -312,7 +352,11 @@ void sim_node_start(struct sim_node *n)
         .lease_us = n->sim->opts.lease_us,
         .collect_batch = 1 + (n->index + n->n_starts) % 4, /* requests come in mid-cycle */
         .on_damage = on_damage,
+        .on_layout = on_layout,
         .on_damage_arg = n,
+        .on_rejoin = on_rejoin,
+        .on_rejoin_arg = n,
+        .rejoins = n->rejoin_epoch > 0,
     };
     struct err why = {""};
     int err;
@@ -321,11 +365,14 @@ void sim_node_start(struct sim_node *n)
     if (n->replica != NULL || n->dead)
         return;
     sim_trace(n, "starts");
-    sim_view_init(&n->view, n->sim, n->first_epoch);
+    sim_view_init(&n->view, n->sim, opts.rejoins ? n->rejoin_epoch : n->first_epoch);
+    n->rejoin_epoch = 0;
     if ((n->n_starts++ > 0 && n->sim->opts.lies.forget_floor) || n->forgets_once)
         sim_disk_forget_floor(n->disk);
     n->forgets_once = false;
     opts.membership = n->view.membership;
+    if (n->n_starts == 1 && is_trusted(n))
+        opts.format = 1; /* a sole node would choose a cluster id of its own */
     opts.store = sim_disk_open(n->disk);
     opts.seed = rng_next(&n->sim->rng);
     n->power_lost = false;
@@ -389,6 +436,10 @@ void sim_node_lose_power(struct sim_node *n)
 
 bool sim_node_recovering(const struct sim_node *n)
 {
+    /* With a stale file, a wiped sole replica votes until it hears of the cluster. */
+    if (n->replica != NULL && n->sim->opts.least_factor > 0 &&
+        replica_cluster(n->replica) != SIM_CLUSTER_ID)
+        return true;
     return n->replica != NULL ? !replica_votes(n->replica) : n->outdated;
 }
 

@@ -200,6 +200,7 @@ static void op_ended(struct workload_actor *a, enum history_outcome outcome, con
         a->w->n_running--;
         return;
     }
+    a->w->n_while_moving += outcome == HISTORY_OK && client_layout(a->cl->client)->next != NULL;
     history_end(a->op, outcome, s->now_us);
     if (outcome == HISTORY_OK || outcome == HISTORY_FAILED)
         note_version(a, r);
@@ -403,6 +404,16 @@ void workload_start(struct workload *w, struct sim *s, const struct workload_opt
         if (opts->then)
             sim_use_key(s, span_str(a->before));
         pause_before_next(a);
+    }
+}
+
+void workload_hurry(struct workload *w, uint64_t within_us)
+{
+    struct sim *s = w->sim;
+
+    for (struct workload_actor *a = w->actors; a < w->actors + w->opts.n_actors; a++) {
+        if (a->next.slot != 0 && rng_chance(&s->rng, 600))
+            sim_timer_set(s, &a->next, s->now_us + rng_below(&s->rng, within_us), a->cl);
     }
 }
 

@@ -36,6 +36,7 @@ struct workload {
     uint32_t last_id;
     unsigned n_outcomes[4]; /* by enum history_outcome, of writes */
     unsigned n_reads, n_reads_failed;
+    unsigned n_while_moving; /* operations that succeeded in LAYOUT_MOVING */
     char complaint[256]; /* the first thing found wrong before the verdict */
 };
 
@@ -44,6 +45,8 @@ void workload_start(struct workload *w, struct sim *s, const struct workload_opt
 /* For scripts, whose n_ops is 0: has an idle actor start one operation on key 0. */
 void workload_begin(struct workload *w, unsigned actor, enum history_kind kind);
 bool workload_is_busy(const struct workload *w, unsigned actor);
+/* Cuts some of the actors' pauses short. */
+void workload_hurry(struct workload *w, uint64_t within_us);
 /* Steps the sim until every actor has finished. */
 void workload_finish(struct workload *w);
 /* This client was killed: what its actors were doing has an unknown outcome. */

@@ -321,21 +321,11 @@ static void recovery_meets_a_beaten_record(struct script *sc)
     read_around(sc, writer);
 }
 
-static void on_repaired(void *arg, struct mend_result *res)
-{
-    (void)res;
-    *(bool *)arg = true;
-}
-
 static void repair_meets_a_beaten_record(struct script *sc)
 {
     struct sim_client *writer = beat_a_record(sc);
-    struct mend_args args = {.key = sc->key, .timeout_ms = 1000};
-    bool done = false;
 
-    assert_non_null(client_mend(script_node(sc, 'A')->agent->client, &args, on_repaired, &done));
-    while (!done)
-        script_settle(sc);
+    script_repair(sc, 'A');
     read_around(sc, writer);
 }
 
