@@ -112,12 +112,20 @@ static int take_child(struct read_op *rd, const struct round *r)
     return 0;
 }
 
+/* An ETag has no epoch. The counters of a key rise across epochs, so they can decide alone. */
+static bool is_at_least(struct ballot version, struct ballot least)
+{
+    if (least.epoch == 0)
+        version.epoch = 0;
+    return ballot_cmp(version, least) >= 0;
+}
+
 /* Ends the read with what has come. False: no node has anything so far. */
 static bool take_any(struct read_op *rd, struct round *r)
 {
     const struct leg *leg = newest_answer(r);
     bool has_key = leg != NULL && record_is_live(&leg->ans.record) &&
-                   ballot_cmp(leg->ans.record.version, rd->at_least) >= 0;
+                   is_at_least(leg->ans.record.version, rd->at_least);
     int err = rd->peek ? take_child(rd, r) : 0;
 
     if (err == 0 && has_key) {

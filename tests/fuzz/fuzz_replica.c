@@ -326,6 +326,12 @@ static void claim_read(struct world *w, struct model *k, const struct message *m
 
     CLAIM(got->a.kind == ANS_STATE);
     claim_record(k, got, m->key);
+    if (got->a.promised) {
+        CLAIM((m->flags & MSG_PROMISE) && ballot_is_possible(m->ballot));
+        CLAIM(ballot_cmp(m->ballot, k->promised) >= 0);
+        k->promised = m->ballot;
+        w->floor = m->ballot.counter > w->floor ? m->ballot.counter : w->floor;
+    }
     CLAIM(got->a.has_value ==
           ((m->flags & MSG_WANT_VALUE) && live &&
            (ballot_is_none(m->pin) || ballot_cmp(m->pin, k->rec.version) == 0)));

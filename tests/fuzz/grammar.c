@@ -14,7 +14,7 @@ static const struct {
     uint32_t flags;
     enum key_rule key;
 } requests[] = {
-    {MSG_READ, MSG_WANT_VALUE | MSG_PEEK, KEY_ONE},
+    {MSG_READ, MSG_WANT_VALUE | MSG_PEEK | MSG_PROMISE, KEY_ONE},
     {MSG_PREPARE, MSG_WANT_VALUE, KEY_ONE},
     {MSG_ACCEPT, MSG_SAME_VALUE | MSG_RESTORE, KEY_ONE},
     {MSG_LIST, MSG_DELIMITER, KEY_PREFIX},
@@ -254,6 +254,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     m.flags = input_u8(in);
     m.legacy = m.flags >> 5 == 7;
     m.cluster = m.flags >> 7 ? GRAMMAR_CLUSTER + (m.flags >> 6 & 1) : 0;
+    m.flags |= how & 128 ? MSG_PROMISE : 0;
     m.flags &= requests[kind].flags;
     m.key = pick_key_of(in, requests[kind].key);
     m.ballot = grammar_ballot(in);

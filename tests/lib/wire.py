@@ -46,7 +46,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     fields = {
         "PREPARE": ballot + bytes(8),
         "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, notes, tree)) + bytes(4 * tree),
-        "READ": bytes(len(ballot) + 16),
+        "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE"),
         "LIST": struct.pack("<HI", 0, 100),
         "HELLO": struct.pack("<IQB", node, 0, 0) + sized(b""),
         "DIGEST": struct.pack("<IIQ", 1, NONE, 0),

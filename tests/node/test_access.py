@@ -71,7 +71,8 @@ NODE_REQUESTS = [
     ("GET /watch?prefix_base64=AA%3D%3D", ADMINS),
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
-         ("READ", "RESOLVE"), ("LIST", None), ("LIST", "DELIMITER"), ("FETCH", None), ("HOLD", None)]
+         ("READ", "RESOLVE"), ("READ", "PROMISE"),
+         ("LIST", None), ("LIST", "DELIMITER"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("STAGE", {"value": b"x"})]
 MESSAGES = [
@@ -151,6 +152,11 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
     with t.claim("so do replica messages"):
         for kind, key, fields, allowed in MESSAGES:
             check((kind, key, fields), allowed, lambda name: c.send(name, kind, key, **fields).status)
+
+    with t.claim("a READ gets a promise only with a token that may write the key"):
+        for name in sorted(VALID):
+            body = c.send(name, "READ", f"team/{name}".encode(), flag="PROMISE", ahead_s=600).body
+            eq(bool(body[-9] & 2), name in TEAM_WRITERS, name)  # the flags, before the checksum
 
     with t.claim("an unknown path needs a token too, and 401 names the scheme"):
         refusal = c.call("nobody", "GET", "/nothing")
