@@ -26,15 +26,12 @@ struct outcomes;
 struct reservations;
 
 struct client_opts {
-    const struct ring *ring; /* borrowed, as are transport and health */
-    struct transport *transport;
+    struct transport *transport; /* borrowed, as is health */
     struct health *health;
     uint64_t seed; /* for all randomness: backoff, operation ids */
     /* unique among all clients, past and future; neither 0 nor BALLOT_PROPOSER_MAX */
     uint64_t proposer;
-    uint32_t timeout_ms;                                /* for operations that set none */
-    const char *(*node_name)(void *arg, unsigned node); /* for error texts */
-    void *node_name_arg;
+    uint32_t timeout_ms;                 /* for operations that set none */
     struct tree_cache *cache;            /* borrowed; NULL: the client has one of its own */
     struct outcomes *outcomes;           /* likewise */
     int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */

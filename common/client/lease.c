@@ -27,7 +27,7 @@ struct lease {
     struct renewer *owner;
     struct list link;
     bool due;
-    uint64_t retry_us; /* after a failed relocation */
+    uint64_t retry_us;      /* after a failed relocation */
     struct lease_args args; /* its spans point into room */
     uint8_t room[];
 };

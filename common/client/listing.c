@@ -2,7 +2,7 @@
  * listing.c - listings merged from the nodes: complete and settled, or an error.
  *
  * Every node lists what it holds. It is enough to hear from nodes that hold a majority of every
- * replica set (layout_covered()). Each lists its keys in order, up to some point. Up to the first of
+ * replica set. Each lists its keys in order, up to some point. Up to the first of
  * these points, the horizon, the merge knows for every key what each of its answering replicas has,
  * even if that is nothing, or damaged. A key on which a majority of its replicas agree is shown or
  * left out at once. All else is settled first: a key by a READ, and a common prefix by a small

@@ -380,7 +380,6 @@ void net_init(struct net *n, struct input *in)
         open_node(n, i);
     CLAIM(membership_new(cfg->layout, &n->membership) == 0);
     CLAIM(health_new(n->membership, &n->health) == 0);
-    opts.ring = cfg->ring;
     opts.transport = &n->transport;
     opts.health = n->health;
     CLAIM(client_new(&opts, &n->client) == 0);

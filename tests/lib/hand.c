@@ -126,7 +126,6 @@ void hand_init(struct hand *h, unsigned n_nodes, unsigned replication_factor, ui
     buf_fini(&json);
     assert_int_equal(membership_new(h->cfg->layout, &h->membership), 0);
     assert_int_equal(health_new(h->membership, &h->health), 0);
-    opts.ring = h->cfg->ring;
     opts.transport = &h->transport;
     opts.health = h->health;
     assert_int_equal(client_new(&opts, &h->client), 0);

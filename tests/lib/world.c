@@ -183,7 +183,6 @@ void world_open(struct world *w, unsigned n_nodes, unsigned format)
     }
     if (format == 2)
         world_upgrade(w);
-    opts.ring = w->ring;
     opts.transport = &w->transport;
     opts.health = w->health;
     assert_int_equal(client_new(&opts, &w->client), 0);
