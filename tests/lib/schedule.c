@@ -67,6 +67,7 @@ static struct sim_opts draw_sim(const struct schedule *sc, struct rng *rng, uint
         .format = sc->format,
         .net = {.delay_us = PICK(rng, 100, 1000, 20000)},
         .lies = sc->lies,
+        .may_batch = true,
     };
 
     if (sc->quiet) {

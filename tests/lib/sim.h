@@ -99,6 +99,7 @@ struct sim_opts {
     unsigned fail_put; /* per mille of puts that fail, stored or not; this is no lie */
     uint64_t sync_us;  /* how often stores sync; 0: before each write is acknowledged */
     bool repair;       /* nodes run node/repair/repair.h */
+    bool may_batch;    /* a third of the seeds then batch messages, unless lies need them singly */
     bool new_cluster;  /* with repair: starts with new nodes that have yet to find each other */
     uint64_t scrub_us; /* how often a node scrubs */
     uint64_t tombstone_age_us;
@@ -225,6 +226,7 @@ bool sim_node_has_foreign_keys(struct sim_node *n);
 /* A client process, which probes nodes that are down like a real one; or the client in a node. */
 struct sim_client {
     struct transport transport;
+    struct transport *batcher; /* between the client and transport, or NULL */
     struct sim *sim;
     unsigned index;
     unsigned node; /* the node that it is in, or SIM_NO_NODE */
@@ -346,6 +348,7 @@ int sim_node_serve(struct sim_node *n, const struct sim_client *from, struct spa
 /* Before a node sees a request. True: it must not, and *out is its answer. */
 bool sim_lies_before(struct sim_node *n, const struct sim_client *from, struct span request,
                      struct blob **out);
+bool sim_lies_need_messages(const struct sim_lies *l);
 /* Returns what to say instead of `answer`, which it takes. */
 struct blob *sim_lies_after(struct sim_node *n, const struct sim_client *from, struct span request,
                             struct blob *answer);

@@ -43,7 +43,7 @@ void sim_lies_free(struct sim *s)
     free(s->rumours);
 }
 
-static bool is_any(const struct sim_lies *l)
+bool sim_lies_need_messages(const struct sim_lies *l)
 {
     return l->ignore_settling || l->settle_lazily || l->hide_own_writes || l->accept_superseded ||
            l->hide_incarnations || l->copy_blindly || l->drop_promises || l->deny_blocks;
@@ -186,7 +186,7 @@ bool sim_lies_before(struct sim_node *n, const struct sim_client *from, struct s
     size_t head_len;
     int err;
 
-    if (!is_any(lies))
+    if (!sim_lies_need_messages(lies))
         return false;
     err = message_decode(request, &m, &head_len);
     assert(err == 0);
@@ -212,7 +212,7 @@ struct blob *sim_lies_after(struct sim_node *n, const struct sim_client *from, s
     size_t head_len, request_len;
     bool newer;
 
-    if (!is_any(lies) || message_decode(request, &m, &request_len) < 0)
+    if (!sim_lies_need_messages(lies) || message_decode(request, &m, &request_len) < 0)
         return answer;
     if (answer_decode(bytes, m.key, &a, &head_len) < 0)
         return answer;

@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/transport/batcher.h"
+
 struct flight {
     struct sim_client *from;
     unsigned node;
@@ -328,6 +330,12 @@ static struct sim_client *process_new(struct sim *s, unsigned node, uint32_t tim
     opts.thrifty = s->opts.seed & 2;
     if (opts.thrifty)
         opts.reservations = cl->reservations = reservations_new(0); /* also among rivals */
+    if (s->opts.may_batch && rng_mix(s->opts.seed) % 3 == 0 &&
+        !sim_lies_need_messages(&s->opts.lies)) {
+        err = batcher_new(&(struct batcher_opts){.inner = &cl->transport}, &cl->batcher);
+        assert(err == 0);
+        opts.transport = cl->batcher;
+    }
     err = client_new(&opts, &cl->client);
     assert(err == 0);
     return cl;
@@ -369,6 +377,8 @@ static void free_packets(struct sim_client *cl, bool requests_too)
 void sim_client_hang_up(struct sim_client *cl)
 {
     assert(cl->killed);
+    if (cl->batcher != NULL)
+        batcher_stop(cl->batcher);
     free_packets(cl, false);
     for (unsigned n = 0; !list_empty(&cl->flights); n++) {
         assert(n < 10000); /* else each call that ends starts another one */
@@ -384,6 +394,7 @@ static void process_end(struct sim_client *cl)
     client_stop_background(cl->client);
     sim_client_hang_up(cl);
     client_free(cl->client);
+    batcher_free(cl->batcher);
     reservations_free(cl->reservations);
     health_free(cl->health);
     sim_view_fini(&cl->view);

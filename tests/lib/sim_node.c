@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/batch_frame.h"
+#include "node/replica/batch.h"
 #include "tests/lib/sim.h"
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
@@ -455,6 +457,9 @@ static int feed(struct sim_node *n, struct span request, struct reply *out)
     struct replica_request *rq;
     size_t end = cut ? rng_below(rng, request.len) : request.len;
 
+    if (batch_frame_detect(request))
+        return cut || replica_serve_batch(n->replica, NULL, request, &out->head) < 0 ? -ECONNRESET
+                                                                                     : 0;
     if (replica_begin(n->replica, request.len, &rq) < 0)
         return -ECONNRESET;
     for (size_t pos = 0, part; pos < end; pos += part) {

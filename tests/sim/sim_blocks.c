@@ -161,6 +161,7 @@ static struct sim *make_cluster(const struct scenario *sc, uint64_t seed)
         opts.net.straggle = rng_chance(&rng, 250) ? 500 : 0;
         opts.fail_put = rng_chance(&rng, 250) ? 10 : 0;
     }
+    opts.may_batch = true;
     assert_int_equal(sim_new(&opts, &s), 0);
     return s;
 }

@@ -305,6 +305,7 @@ static void run_init(struct run *run, uint64_t seed, uint32_t timeout_ms)
     struct value byte;
 
     *run = (struct run){0};
+    opts.may_batch = true;
     assert_int_equal(sim_new(&opts, &run->sim), 0);
     assert_int_equal(value_copy(span_str("x"), &byte), 0);
     run->byte = snapshot_of_value(byte);
