@@ -69,18 +69,18 @@ class Trial:
             self.record(row, "ms", statistics.median(took) * 1000)
 
     def fsbench(self, directory: str, operation: str, threads: int, count: int) -> Load:
-        return self._load("fsbench", self.box.mkdir(f"mnt/{directory}"), operation, threads, count)
+        return self.load("fsbench", self.box.mkdir(f"mnt/{directory}"), operation, threads, count)
 
     def kvbench(self, method: str, connections: int, keys: int) -> Load:
         assert self.box.endpoint
-        return self._load("kvbench", *self.box.endpoint, method, keys, connections, 10_000_000)
+        return self.load("kvbench", *self.box.endpoint, method, keys, connections, 10_000_000)
 
     def fill(self, keys: int, method: str = "PUT") -> None:
         """Stores or deletes the keys that kvbench uses, however long that takes."""
         assert self.box.endpoint
-        self._load("kvbench", *self.box.endpoint, method, keys, 128, keys, seconds=UNLIMITED_S)
+        self.load("kvbench", *self.box.endpoint, method, keys, 128, keys, seconds=UNLIMITED_S)
 
-    def _load(self, program: str, *args: object, seconds: float | None = None) -> Load:
+    def load(self, program: str, *args: object, seconds: float | None = None) -> Load:
         limit_ms = round((seconds or self.sizes.seconds) * 1000)
         return Load(**json.loads(run(self.shared / program, *args, limit_ms)))
 
