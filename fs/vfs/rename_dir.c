@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/base/limits.h"
 #include "fs/file/file.h"
@@ -23,7 +24,10 @@
 #include "fs/vfs/move.h"
 #include "fs/vfs/move_mark.h"
 
-#define MOVE_THREADS 12u
+/* Concurrent renames share requests and syncs. Each has a thread, since it may wait for a file. */
+#define MOVE_THREADS_MIN 12u
+#define MOVE_THREADS_MAX 128u
+#define KEYS_PER_THREAD 8u /* to repay starting one beyond the minimum */
 #define MOVE_BYTES_MAX (64u << 20) /* of values being moved at a time; a larger one moves alone */
 #define TREE_PASSES_MAX 8          /* over a directory into which others keep writing */
 
@@ -211,10 +215,15 @@ static int check_claims(struct moving *m, const struct list_result *page)
     return err;
 }
 
+static unsigned threads_for(unsigned n_keys)
+{
+    return MAX(MIN(n_keys, MOVE_THREADS_MIN), MIN(n_keys / KEYS_PER_THREAD, MOVE_THREADS_MAX));
+}
+
 static int move_page(struct moving *m, const struct list_result *page)
 {
-    pthread_t threads[MOVE_THREADS];
-    unsigned n = 0, want = page->n < MOVE_THREADS ? page->n : MOVE_THREADS;
+    pthread_t threads[MOVE_THREADS_MAX];
+    unsigned n = 0, want = threads_for(page->n);
     int err = m->tree->claim_id != 0 ? check_claims(m, page) : 0;
 
     if (err < 0)
