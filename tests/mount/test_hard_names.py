@@ -8,7 +8,7 @@ import sys
 import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq
+from kvtest import Claims, Cluster, eq, soon
 
 SEED = int(os.environ.get("SEED", random.randrange(1 << 32)))
 
@@ -115,7 +115,7 @@ with Claims() as t, Cluster(base_port=18340, config={"max_value_size": 64 << 20}
         eq((get(b"both"), os.listdir(at(b"both"))), (None, [b"in"]))
         put(b"both", b"again")
         os.unlink(at(b"both/in"))
-        eq(os.listdir(at(b"both")), [b"%00key"])
+        soon(lambda: os.listdir(at(b"both")), [b"%00key"])
 
     with t.claim("a key with a part of more than 255 bytes appears as a file in directories named by pieces of it"):
         long = b"L" * 700 + b"/tail"
