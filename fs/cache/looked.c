@@ -5,6 +5,9 @@
 
 #include "common/base/hash.h"
 
+#define STREAK_MIN 3u
+#define STREAK_PAUSE_US 1000000u
+
 void looked_init(struct looked *l)
 {
     *l = (struct looked){.slots = {{0}}};
@@ -27,6 +30,8 @@ void looked_set(struct looked *l, pid_t pid, struct span file, uint64_t until_us
                                                            .until_us = until_us,
                                                            .err = err,
                                                            .kind = kind};
+    if (err == 0 && kind == INODE_FILE)
+        l->streaks[(unsigned)pid % LOOKED_SLOTS].n_created = 0;
     pthread_mutex_unlock(&l->lock);
 }
 
@@ -62,6 +67,31 @@ bool looked_is_again(struct looked *l, pid_t pid, uint64_t now_us)
     is = pid != 0 && r->pid == pid && now_us < r->until_us;
     if (is)
         r->pid = 0;
+    pthread_mutex_unlock(&l->lock);
+    return is;
+}
+
+static unsigned streak_locked(const struct looked *l, pid_t pid, uint64_t now_us)
+{
+    const struct streak *s = &l->streaks[(unsigned)pid % LOOKED_SLOTS];
+
+    return s->pid == pid && now_us < s->until_us ? s->n_created : 0;
+}
+
+void looked_created(struct looked *l, pid_t pid, uint64_t now_us)
+{
+    pthread_mutex_lock(&l->lock);
+    l->streaks[(unsigned)pid % LOOKED_SLOTS] =
+        (struct streak){pid, streak_locked(l, pid, now_us) + 1, now_us + STREAK_PAUSE_US};
+    pthread_mutex_unlock(&l->lock);
+}
+
+bool looked_is_creating(struct looked *l, pid_t pid, uint64_t now_us)
+{
+    bool is;
+
+    pthread_mutex_lock(&l->lock);
+    is = streak_locked(l, pid, now_us) >= STREAK_MIN;
     pthread_mutex_unlock(&l->lock);
     return is;
 }

@@ -1,11 +1,14 @@
 /*
  * looked.h - what each thread's last call has led to.
  *
- * The result of its last LOOKUP: before it sends RENAME, the kernel always looks the new name up,
- * whatever it believes. So the cluster need not be asked for that name again.
+ * The result of its last LOOKUP: before it sends RENAME or CREATE, the kernel always looks the new
+ * name up, whatever it believes. So the cluster need not be asked for that name again.
  *
  * Whether its last open was refused with -ESTALE: the kernel then looks the name up and opens once
  * more. A second refusal would reach the program.
+ *
+ * Whether it is creating one name after another. LOOKUP does not tell what it is for, but such a
+ * thread's next one probably precedes a write.
  */
 #ifndef KVFS_FS_CACHE_LOOKED_H
 #define KVFS_FS_CACHE_LOOKED_H
@@ -30,6 +33,11 @@ struct looked {
         pid_t pid;
         uint64_t until_us;
     } refused[REFUSED_SLOTS];
+    struct streak {
+        pid_t pid;
+        unsigned n_created; /* since a lookup last found a file */
+        uint64_t until_us;
+    } streaks[LOOKED_SLOTS];
 };
 
 void looked_init(struct looked *l);
@@ -46,5 +54,8 @@ int looked_take(struct looked *l, pid_t pid, struct span file, uint64_t now_us,
 void looked_refuse(struct looked *l, pid_t pid, uint64_t until_us);
 /* Takes that note: true if this open is the kernel's second try. */
 bool looked_is_again(struct looked *l, pid_t pid, uint64_t now_us);
+/* Notes that the thread has given a file a new name. */
+void looked_created(struct looked *l, pid_t pid, uint64_t now_us);
+bool looked_is_creating(struct looked *l, pid_t pid, uint64_t now_us);
 
 #endif

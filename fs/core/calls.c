@@ -2,6 +2,7 @@
 #include "fs/core/core.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #include "fs/core/stale.h"
 
@@ -24,6 +25,29 @@ int core_read(struct fs *fs, struct caller *who, const struct read_args *args,
 
     stale_check_read(fs, args, out);
     return keep_reason(who, err, &out->why);
+}
+
+struct preparation {
+    struct read_args args;
+    uint8_t key[];
+};
+
+static void on_prepared(void *arg, struct read_result *res)
+{
+    (void)res; /* the client keeps it for the write */
+    free(arg);
+}
+
+void core_prepare(struct fs *fs, struct span key)
+{
+    struct preparation *p = malloc(sizeof(*p) + key.len);
+
+    if (p == NULL)
+        return;
+    memcpy(p->key, key.data, key.len);
+    p->args = (struct read_args){.key = span_of(p->key, key.len), .prepare = true};
+    if (cluster_read_async(fs->cluster, &p->args, on_prepared, p) < 0)
+        free(p);
 }
 
 /* True if a write failed on a record that the caller, and so perhaps the cache, did not expect. */

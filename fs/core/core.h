@@ -134,7 +134,7 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
 /* Finds the directory that shows under a name, or else the file. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
               struct found *out);
-/* The same, from a majority. If it finds a file, *read gets its record and a
+/* The same, from a majority, before a rename. If it finds a file, *read gets its record and a
  * snapshot, for read_result_fini(); otherwise *read is left alone. read may be NULL. */
 int name_read(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
               struct read_result *read);
@@ -150,6 +150,8 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
                 struct write_result *out);
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
+/* Starts the first round of a write that is expected soon. Never blocks; failures are ignored. */
+void core_prepare(struct fs *fs, struct span key);
 /* Tells follow.h of a write that did not go through core_write(), before it counts as done. Any
  * thread. */
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res);

@@ -354,7 +354,10 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
               struct found *out)
 {
-    struct read_args args = {.key = buf_span(&n->file), .peek = n->subdir.len > 0, .from = from};
+    struct read_args args = {.key = buf_span(&n->file),
+                             .peek = n->subdir.len > 0,
+                             .from = from,
+                             .prepare = looked_is_creating(&fs->looked, who->pid, core_now_us())};
 
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), from, out);
@@ -366,7 +369,8 @@ int name_read(struct fs *fs, struct caller *who, const struct name *n, struct fo
 {
     struct read_args args = {.key = buf_span(&n->file),
                              .peek = n->subdir.len > 0,
-                             .want_value = read != NULL};
+                             .want_value = read != NULL,
+                             .prepare = true};
     struct inode *in = inode_find(fs->inodes, args.key, INODE_FILE);
 
     if (in == NULL || follow_size(fs->follow, in) <= INLINE_VALUE_MAX)
@@ -401,7 +405,11 @@ int key_create(struct fs *fs, struct caller *who, struct span key, const struct 
                struct span value, struct ballot *version)
 {
     struct creation c = {.meta = m, .value = value};
-    struct write_args args = {.key = key, .edit = create_edit, .ctx = &c, .size_hint = value.len};
+    struct write_args args = {.key = key,
+                              .edit = create_edit,
+                              .ctx = &c,
+                              .size_hint = value.len,
+                              .reserve = S_ISREG(m->mode)}; /* its contents follow */
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 

@@ -198,7 +198,8 @@ static int find_current_locked(struct fs *fs, struct caller *who, struct file *f
                                struct base *out)
 {
     struct inode *in = f->entry.inode;
-    struct read_args args = {.from = flags & REFRESH_ONE ? READ_ONE : READ_MAJORITY};
+    struct read_args args = {.from = flags & REFRESH_ONE ? READ_ONE : READ_MAJORITY,
+                             .prepare = flags & REFRESH_PREPARE};
     int err;
 
     if ((flags & REFRESH_CACHED) && recall_value(fs, in, out))

@@ -44,7 +44,7 @@ struct commit {
     /* The file as of the start: */
     struct meta meta;
     struct attr_change asked;
-    bool flush, pending, queued, unprivileged;
+    bool flush, fresh, pending, queued, unprivileged;
 
     struct write_args write;
     struct patch patch;
@@ -375,7 +375,8 @@ static void update_caches(struct commit *c, const struct write_result *res)
     if (res->err < 0 || res->rec_is == WRITE_SUPERSEDED)
         return;
     found = found_file(c->fs, &res->rec.rec);
-    follow_keep_own(c->fs->follow, c->file->entry.inode, c->write.key, &found, &c->mark);
+    if (!c->fresh) /* only a read tells if a directory was given the same name meanwhile */
+        follow_keep_own(c->fs->follow, c->file->entry.inode, c->write.key, &found, &c->mark);
     if (!res->existed)
         dirtime_appeared(c->fs, c->write.key);
 }
@@ -453,6 +454,7 @@ void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t tim
                          .flush = flush,
                          .meta = file_meta_locked(f),
                          .asked = f->asked,
+                         .fresh = f->origin != ORIGIN_STORED,
                          .pending = f->origin == ORIGIN_PENDING,
                          .queued = b->policy == BATCH_QUEUED,
                          .unprivileged = f->unprivileged};

@@ -106,12 +106,13 @@ int file_wait_idle_locked(struct caller *who, struct file *f);
 
 /* base.c */
 enum refresh_flags {
-    REFRESH_VALUE = 1,  /* get a snapshot, even if no handle reads so far */
-    REFRESH_OPEN = 2,   /* the caller's preceding lookup may answer */
-    REFRESH_AGAIN = 4,  /* however long ago that was */
-    REFRESH_ONE = 8,    /* one replica may answer, or the attribute cache */
-    REFRESH_FORCE = 16, /* take readers along to a new generation of the same file */
-    REFRESH_CACHED = 32, /* the value cache may answer */
+    REFRESH_VALUE = 1,    /* get a snapshot, even if no handle reads so far */
+    REFRESH_OPEN = 2,     /* the caller's preceding lookup may answer */
+    REFRESH_AGAIN = 4,    /* however long ago that was */
+    REFRESH_ONE = 8,      /* one replica may answer, or the attribute cache */
+    REFRESH_FORCE = 16,   /* take readers along to a new generation of the same file */
+    REFRESH_CACHED = 32,  /* the value cache may answer */
+    REFRESH_PREPARE = 64, /* a commit is certain to follow */
 };
 /* Reads the current version and advances to it. Unlocks. Errors as file_catch_up(). */
 int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags);

@@ -24,6 +24,8 @@ static unsigned refresh_flags_locked(const struct fs *fs, const struct handle *h
         flags |= REFRESH_ONE;
     if (fs->values != NULL && !h->mode.write)
         flags |= REFRESH_CACHED;
+    if (h->mode.truncate)
+        flags |= REFRESH_PREPARE;
     return flags;
 }
 

@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
@@ -24,6 +25,7 @@
 #include "fs/file/file.h"
 
 #define DOTS 2u
+#define PREPARE_AHEAD_MAX 32u /* few enough to be used before their reservations expire */
 
 struct listed {
     uint32_t name;     /* offset in names; ends with a NUL */
@@ -56,6 +58,8 @@ struct dir_handle {
                             together; SIZE_MAX: none */
     size_t n_pending;    /* so many entries, the first ones, are files not stored yet */
     size_t last;         /* index of the entry returned last */
+    size_t n_unlinked;   /* the files before this index were unlinked, in order */
+    size_t n_prepared;   /* the deletion of those before this one was prepared */
     struct buf position; /* start_after of the next page */
     bool started, complete;
     int broken;  /* a page was read only in part: the error until the next start */
@@ -397,7 +401,7 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     int err;
 
     drop_listed(fs, d);
-    d->n = d->n_held = d->n_pending = 0;
+    d->n = d->n_held = d->n_pending = d->n_unlinked = d->n_prepared = 0;
     d->piece = d->last = SIZE_MAX;
     d->complete = false;
     d->broken = 0;
@@ -603,4 +607,48 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     pthread_mutex_unlock(&d->lock);
     buf_fini(&key);
     return err;
+}
+
+/* --- a directory that is being emptied -------------------------------------------------------- */
+
+static bool is_shown_file(const struct listed *e)
+{
+    return e->found.kind == INODE_FILE && !e->hidden;
+}
+
+/* Like read-ahead: the window grows while the pattern holds, and is refilled when half is used. */
+static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char *name)
+{
+    size_t i = d->n_unlinked, window;
+    struct buf key = {0};
+
+    while (i < d->n && !is_shown_file(&d->entries[i]))
+        i++;
+    if (i == d->n || strcmp(name_of(d, i), name) != 0)
+        return;
+    d->n_unlinked = ++i;
+    window = MIN(4 * i, PREPARE_AHEAD_MAX);
+    if (d->n_prepared > i + window / 2)
+        return;
+    for (i = MAX(i, d->n_prepared); i < MIN(d->n, d->n_unlinked + window); i++) {
+        buf_clear(&key);
+        if (is_shown_file(&d->entries[i]) && entry_key(d, i, &key) == 0)
+            core_prepare(fs, buf_span(&key));
+    }
+    d->n_prepared = i;
+    buf_fini(&key);
+}
+
+void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name)
+{
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {
+        struct dir_handle *d = container_of(l, struct dir_handle, link);
+
+        if (d->in == dir && pthread_mutex_trylock(&d->lock) == 0) { /* else it awaits a page */
+            prepare_ahead_locked(fs, d, name);
+            pthread_mutex_unlock(&d->lock);
+        }
+    }
+    pthread_mutex_unlock(&fs->open_lock);
 }

@@ -119,7 +119,7 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
  * Decides what open(O_CREAT) does with a name. *isnew: the file is created; *found then has its
  * version if it is stored already. With O_EXCL the cluster decides, and at once. Otherwise the
  * first flush stores the file, and only a handle that can read needs to know whether another mount
- * has just created it.
+ * has just created it, which the LOOKUP of this system call normally tells.
  */
 static int create_key(struct fs *fs, struct caller *who, const struct name *n, int flags,
                       struct found *found, bool *isnew)
@@ -138,7 +138,9 @@ static int create_key(struct fs *fs, struct caller *who, const struct name *n, i
     }
     if (fs_find_pending(fs, n, &there))
         err = 0;
-    else if (mode.truncate || (mode.append && !mode.read))
+    else if (mode.truncate || (mode.append && !mode.read) ||
+             looked_take(&fs->looked, who->pid, buf_span(&n->file), core_now_us(), &there.kind) ==
+                 -ENOENT)
         return 0;
     else
         err = name_find(fs, who, n, READ_MAJORITY, &there);
@@ -182,6 +184,8 @@ static int create_inode(struct fs *fs, struct caller *who, uint64_t parent, cons
                               &(struct origin){.by = asked ? SEEN_ASKED : SEEN_TOLD,
                                                .until_us = core_now_us() + SEEN_US},
                               out);
+        if (err == 0 && *isnew && n.subdir.len > 0) /* an ordinary name */
+            fs_hold_created(fs, out);
         if (err == 0 && *isnew)
             dirtime_touch(fs, n.dir);
         name_fini(fs, &n);
@@ -204,6 +208,8 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     err = create_inode(fs, who, parent, text, flags, &found, &isnew, entry);
     if (err < 0)
         return err;
+    if (isnew)
+        looked_created(&fs->looked, who->pid, core_now_us());
     in = inode_get(fs->inodes, entry->id);
     err = file_get(fs, in, &f);
     if (err == 0)

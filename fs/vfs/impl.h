@@ -16,6 +16,9 @@ int fs_find_again(struct fs *fs, struct caller *who, const struct name *n, struc
  * way. (handle.c, dir.c) */
 void fs_close_files(struct fs *fs);
 void fs_close_dirs(struct fs *fs);
+/* Call before an unlink. If files are being removed in the order of an open listing, as by rm -r,
+ * prepares the deletion of the next ones in one batch. Never blocks. (dir.c) */
+void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name);
 /* Returns the group for a new file or directory in dir: that of dir if dir is setgid, else m->gid.
  * A new directory in a setgid directory becomes setgid too, in *m. (tree.c) */
 uint32_t fs_inherit(struct fs *fs, struct inode *dir, struct meta *m);
@@ -42,6 +45,9 @@ void fs_hold_name(struct fs *fs, const struct found *found, const struct follow_
  * before that. */
 void fs_hold_made_dir(struct fs *fs, struct span key, const struct found *found,
                       const struct follow_mark *mark, struct fs_entry *e);
+/* The same for a file that the caller has just created. Its attributes are not cached yet, so
+ * the next stat or open finds out if something else has the name. */
+void fs_hold_created(struct fs *fs, struct fs_entry *e);
 #define NAME_TIMEOUT_S 60
 #define BUSY_DIR_NAME_TIMEOUT_S 1
 /*

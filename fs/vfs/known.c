@@ -209,6 +209,12 @@ int fs_missed(struct fs *fs, struct caller *who, const struct name *n)
 
 /* --- what the kernel may believe ----------------------------------------------------------- */
 
+static bool must_look_up(struct fs *fs, struct inode *in)
+{
+    return follow_is_suspended(fs->follow, in) ||
+           (in->kind == INODE_FILE && core_now_us() < fs->uncached_until_us);
+}
+
 void fs_hold_name(struct fs *fs, const struct found *found, const struct follow_mark *mark,
                   struct fs_entry *e)
 {
@@ -217,8 +223,7 @@ void fs_hold_name(struct fs *fs, const struct found *found, const struct follow_
 
     if (in == NULL)
         return;
-    if (follow_is_suspended(fs->follow, in) ||
-        (in->kind == INODE_FILE && core_now_us() < fs->uncached_until_us))
+    if (must_look_up(fs, in))
         follow_set_named(fs->follow, in, 0);
     else if (found->followed && follow_recall(fs->follow, in, &now) &&
              follow_holds(fs->follow, mark) && (in->kind == INODE_FILE || now.has_marker))
@@ -241,6 +246,17 @@ void fs_hold_made_dir(struct fs *fs, struct span key, const struct found *found,
     if (!ballot_is_none(found->version))
         follow_keep_made(fs->follow, in, key, found, mark);
     if (follow_recall(fs->follow, in, &now)) {
+        e->name_s = NAME_TIMEOUT_S;
+        follow_set_named(fs->follow, in, e->name_s);
+    }
+    inode_put(fs->inodes, in);
+}
+
+void fs_hold_created(struct fs *fs, struct fs_entry *e)
+{
+    struct inode *in = inode_get(fs->inodes, e->id);
+
+    if (in != NULL && follow_is_live(fs->follow) && !must_look_up(fs, in)) {
         e->name_s = NAME_TIMEOUT_S;
         follow_set_named(fs->follow, in, e->name_s);
     }

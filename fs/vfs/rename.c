@@ -173,6 +173,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     if (err == 0) {
         dirtime_touch(fs, from.dir);
         dirtime_touch(fs, to.dir);
+        looked_created(&fs->looked, who->pid, core_now_us());
     }
     read_result_fini(&read);
     name_fini(fs, &to);

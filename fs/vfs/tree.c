@@ -182,8 +182,10 @@ int fs_unlink(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         err = dir_keep(fs, who, n.dir);
     if (err == 0)
         err = fs_hold_key(fs, who, buf_span(&n.file), &f);
-    if (err == 0)
+    if (err == 0) {
+        fs_prepare_unlinks(fs, n.dir, text);
         err = unlink_key(fs, who, buf_span(&n.file), f);
+    }
     if (err == 0)
         dirtime_touch(fs, n.dir);
     fs_unhold(fs, f);

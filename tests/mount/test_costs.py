@@ -1,0 +1,113 @@
+"""test_costs.py - the rounds and FUSE calls of common operations, and the option nocto.
+
+With one node each round is one message, and none is hedged. Background writes and expired reservations only add
+messages, so an operation costs what the cheapest of several did."""
+import fcntl
+import os
+import pathlib
+import re
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, eq, requests_sent, soon, wait_until
+
+NAMES = [f"f{i:02}" for i in range(40)]
+
+
+def mounted(name, *options):
+    m = c.mount(name, options)
+    wait_until(lambda: m.status()["feed_live"], 30, "the feed is live")
+    return m.path
+
+
+def calls_served(mount):
+    """Without RELEASE, which is asynchronous."""
+    counts = re.findall(r'kvfs_call_seconds_count{call="(\w+)"} (\d+)', (mount / ".kvfs/metrics").read_text())
+    return sum(int(n) for call, n in counts if call != "release")
+
+
+def least(counter, directory, operation):
+    costs = []
+    for name in NAMES:
+        before = counter(directory.parent)
+        operation(directory / name)
+        costs.append(counter(directory.parent) - before)
+    return min(costs)
+
+
+def write(path, flags=os.O_TRUNC):
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | flags)
+    os.write(fd, b"contents")
+    os.close(fd)
+
+
+def extract(path):
+    with open(path, "xb", buffering=0) as f:
+        f.write(b"contents")
+        os.utime(f.fileno(), (1, 1))
+        os.fchmod(f.fileno(), 0o600)
+
+
+def read(path):
+    fd = os.open(path, os.O_RDONLY)
+    eq(os.read(fd, 100), b"contents")
+    os.close(fd)
+
+
+with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
+    a, nocto = mounted("a"), mounted("nocto", "nocto")
+    for directory in ("d", "plain", "tar", "calls"):
+        (a / directory).mkdir()
+
+    for what, directory, operation, rounds in (
+        ("create", "d", write, 2),
+        ("overwrite", "d", write, 2),
+        ("read", "d", read, 1),
+        ("stat", "d", os.stat, 0),
+        ("create without O_TRUNC", "plain", lambda path: write(path, 0), 2),
+        ("exclusive create with times and mode", "tar", extract, 3),
+    ):
+        with t.claim(f"rounds of {what}: {rounds}"):
+            eq(least(requests_sent, a / directory, operation), rounds)
+
+    with t.claim("rounds of unlink in the order of an open listing: 1"):
+        for name in NAMES:
+            c.http("PUT", f"/kv/rm/{name}", b"")
+        fd = os.open(a / "rm", os.O_RDONLY)
+        eq(os.listdir(fd), NAMES)
+        eq(least(requests_sent, a / "rm", os.unlink), 1)
+        os.close(fd)
+        eq(os.listdir(a / "rm"), [])
+
+    for what, operation, most in (("create", write, 5), ("overwrite", write, 5), ("read", read, 4), ("read again", read, 3)):
+        with t.claim(f"FUSE calls of {what}: at most {most}"):
+            calls = least(calls_served, a / "calls", operation) - least(calls_served, a / "calls", lambda _: None)
+            assert 0 < calls <= most, calls
+
+    with t.claim("with nocto, only the first read of a file costs requests"):
+        assert least(requests_sent, nocto / "d", read) > 0
+        eq(least(requests_sent, nocto / "d", read), 0)
+
+    with t.claim("with nocto, own changes show at once, and those of others soon"):
+        for data in (b"longer contents", b"", b"short", b"SHORT", os.urandom(200_000), os.urandom(2 << 20)):
+            (nocto / "own").write_bytes(data)
+            eq([(nocto / "own").read_bytes() for _ in range(2)], [data] * 2)
+            (a / "d/f00").write_bytes(data)
+            soon((nocto / "d/f00").read_bytes, data)
+
+    with t.claim("with nocto, a reader keeps a cached version that is deleted"), open(nocto / "d/f01", "rb") as f:
+        os.unlink(a / "d/f01")
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        eq(f.read(), b"contents")
+
+    with t.claim("with nocto, opens for writing and opens under a lock see the last close"):
+        for i in range(20):
+            for mount, seen in ((a, 2 * i), (nocto, 2 * i + 1)):
+                with open(mount / "lock", "a") as lock:
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+                    (mount / "d/f02").write_bytes((mount / "d/f02").read_bytes() + b"x")
+                    eq((mount / "d/f02").read_bytes().count(b"x"), seen + 1)
+            (nocto / "d/f03").read_bytes()
+            (a / "d/f03").write_bytes(b"%d" % i)
+            with open(nocto / "d/f03", "r+b") as f:
+                eq(f.read(), b"%d" % i)
