@@ -12,6 +12,7 @@
 
 #define SLOTS 8192u /* of changes, by hash; keys that share one are only kept less often */
 #define OWN_SLOTS 1024u
+#define PROPOSERS_MAX 8u     /* a mount has one for each I/O thread */
 #define RELOOKUP_US 1000000u /* between two forced lookups of one name */
 #define REPLY_US 500000u     /* until the kernel has acted on a reply */
 
@@ -33,9 +34,10 @@ struct follow {
     uint64_t last_epoch;
     uint64_t n_changes;
     uint64_t changed[SLOTS]; /* n_changes at the last change of a key or prefix with this hash */
-    uint64_t self;           /* the proposer of this mount's writes; 0: none yet */
     uint64_t others[SLOTS];  /* like `changed`, but only what others have written */
     struct own own[OWN_SLOTS];
+    uint64_t proposers[PROPOSERS_MAX]; /* the latest ones of this mount's writes */
+    unsigned n_proposers;              /* seen so far */
 };
 
 int follow_new(struct inode_table *inodes, struct follow **out)
@@ -135,13 +137,22 @@ static bool is_seen(const struct kept *k, const struct change *c)
     return !c->own && ballot_cmp(c->version, k->found.version) <= 0;
 }
 
+static bool is_proposed_here_locked(const struct follow *f, struct ballot version)
+{
+    for (unsigned i = 0; i < f->n_proposers && i < PROPOSERS_MAX; i++) {
+        if (f->proposers[i] == ballot_owner(version))
+            return true;
+    }
+    return false;
+}
+
 /* Call before looking for the inode: whoever fills it meanwhile must see that the mark no longer
  * holds. */
 static void count(struct follow *f, const struct change *c, uint64_t hash)
 {
     pthread_mutex_lock(&f->lock);
     f->changed[hash % SLOTS] = ++f->n_changes;
-    if (!c->own && ballot_owner(c->version) != f->self)
+    if (!c->own && !is_proposed_here_locked(f, c->version))
         f->others[hash % SLOTS] = f->n_changes;
     pthread_mutex_unlock(&f->lock);
 }
@@ -184,7 +195,7 @@ static bool is_by_others(struct follow *f, const struct change *c)
     bool is;
 
     pthread_mutex_lock(&f->lock);
-    is = !c->own && ballot_owner(c->version) != f->self;
+    is = !c->own && !is_proposed_here_locked(f, c->version);
     pthread_mutex_unlock(&f->lock);
     return is;
 }
@@ -319,10 +330,16 @@ void follow_wrote(struct follow *f, struct span key, struct ballot version)
 
     apply(f, &c, hash);
     pthread_mutex_lock(&f->lock);
-    if (!ballot_is_none(version))
-        f->self = ballot_owner(version);
     if (!ballot_is_none(version) && (own->hash != hash || ballot_cmp(own->version, version) < 0))
         *own = (struct own){.hash = hash, .version = version};
+    pthread_mutex_unlock(&f->lock);
+}
+
+void follow_proposed(struct follow *f, struct ballot version)
+{
+    pthread_mutex_lock(&f->lock);
+    if (!is_proposed_here_locked(f, version))
+        f->proposers[f->n_proposers++ % PROPOSERS_MAX] = ballot_owner(version);
     pthread_mutex_unlock(&f->lock);
 }
 

@@ -64,6 +64,8 @@ bool follow_is_live(struct follow *f); /* as the feed said last */
 /* Call after this mount has written the key. version: none if the outcome is unknown. Any
  * thread. */
 void follow_wrote(struct follow *f, struct span key, struct ballot version);
+/* Notes a ballot of this mount, to recognize writes that the feed reports before they end. */
+void follow_proposed(struct follow *f, struct ballot version);
 
 /* --- keeping ---------------------------------------------------------------------------------- */
 

@@ -58,6 +58,8 @@ static bool is_conflict(int err)
 
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
 {
+    if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED)
+        follow_proposed(fs->follow, res->rec.rec.version);
     if (res->err == 0)
         follow_wrote(fs->follow, key, write_version(res));
     else if (!res->certain || is_conflict(res->err))

@@ -429,13 +429,14 @@ static void a_directory_made_here_is_kept_unless_others_changed_it_meanwhile(voi
     struct inode *in;
 
     follow_live(w->follow, true);
-    follow_wrote(w->follow, span_str("x"), ver(1));
+    follow_proposed(w->follow, ver(1));
+    follow_proposed(w->follow, (struct ballot){.counter = 2, .proposer = 0x900}); /* 2nd thread */
     for (unsigned removed = 0; removed < 2; removed++) {
         mark = follow_mark(w->follow, span_str("a"), span_str("a/"));
         change(w, "a/", 6); /* our own */
         if (removed)
-            follow_changed(w->follow, span_str("a/"), (struct ballot){.counter = 7, .proposer = 8},
-                           FEED_DELETE);
+            follow_changed(w->follow, span_str("a/"),
+                           (struct ballot){.counter = 7, .proposer = 0x800}, FEED_DELETE);
         follow_wrote(w->follow, span_str("a/"), ver(6));
         in = inode_of(w, "a/", 6);
         follow_keep_made(w->follow, in, span_str("a/"), &found, &mark);
