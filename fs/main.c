@@ -14,8 +14,8 @@
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (stop_on_signal() below). "kvfs-revisit" is a process of its own (revisit.h). "kvfs-lock"
- * threads finish lock calls. The option metrics adds libmicrohttpd's (exporter.h).
+ * (stop_on_signal() below). "kvfs-lock" threads finish lock calls. The option metrics adds
+ * libmicrohttpd's (exporter.h). revisit.h and watchdog.h each start a process.
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -48,6 +48,7 @@
 #include "fs/exporter.h"
 #include "fs/ops/revisit.h"
 #include "fs/options.h"
+#include "fs/watchdog.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
 #define EXIT_FAIL 32
@@ -73,6 +74,7 @@ struct program {
     struct mount mount;
     struct fuse_session *session;
     dev_t device; /* of the mounted file system */
+    pid_t watchdog; /* not positive: there is none */
     struct buf tmpdir; /* $TMPDIR as an absolute path, if it is a relative one */
     int ready_fd; /* -1: in the foreground */
     pthread_t main_thread, stop_thread;
@@ -556,6 +558,8 @@ static int serve_mounted(struct program *p)
         if (err < 0)
             return fail("nosymfollow needs libfuse 3.17, or root and Linux 5.14", strerror(-err));
     }
+    if (p->mount.locks != NULL) /* only they invalidate pages */
+        p->watchdog = watchdog_start(p->device);
     err = ops_init_io(p->session);
     if (err == 0)
         err = start_caching(p);
@@ -637,6 +641,7 @@ static int mount_and_serve(struct program *p)
         process_block_signals(&blocked);
         code = serve(p);
     }
+    watchdog_stop(p->watchdog);
     exporter_close(p->exporter);
     if (p->session != NULL)
         fuse_session_destroy(p->session);

@@ -54,6 +54,7 @@ fs_lib = static_library('kvfscore',
   'ops/revisit.c',
   'daemon.c',
   'options.c',
+  'watchdog.c',
   dependencies: common)
 fs_core = declare_dependency(link_with: fs_lib, dependencies: common)
 

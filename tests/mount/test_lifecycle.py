@@ -26,12 +26,12 @@ def refused(code, text, *args):
 
 
 def servers(path):
-    """Processes that serve the mount at path, without those by which they look at names (fs/ops/revisit.h)."""
+    """Processes that serve the mount at path, without their children (fs/ops/revisit.h, fs/watchdog.h)."""
     found = []
     for p in pathlib.Path("/proc").iterdir():
         with contextlib.suppress(OSError):
             argv = (p / "cmdline").read_bytes().split(b"\0") if p.name.isdigit() else []
-            is_helper = (p / "comm").read_text() == "kvfs-revisit\n"
+            is_helper = (p / "comm").read_text() in ("kvfs-revisit\n", "fuse-watchdog\n")
             if argv and argv[0] == os.fsencode(KVFS) and os.fsencode(path) in argv and not is_helper:
                 found.append(int(p.name))
     return found

@@ -1,0 +1,59 @@
+/* watchdog.c - aborts the FUSE connection if kvfs is killed, see watchdog.h. */
+#include "fs/watchdog.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <sys/sysmacros.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+/* Only system calls, since the parent has threads. */
+static _Noreturn void watch(int abort_fd, pid_t parent)
+{
+    sigset_t set;
+
+    sigfillset(&set);
+    (void)sigprocmask(SIG_SETMASK, &set, NULL);
+    if (prctl(PR_SET_PDEATHSIG, SIGRTMIN) < 0 || getppid() != parent || dup2(abort_fd, 0) < 0)
+        _exit(0);
+    closefrom(1);
+    (void)setsid();
+    (void)prctl(PR_SET_NAME, "fuse-watchdog"); /* to outlive `pkill -9 kvfs` */
+    sigemptyset(&set);
+    sigaddset(&set, SIGRTMIN);
+    while (sigwaitinfo(&set, NULL) < 0)
+        continue;
+    _exit(write(0, "1", 1) < 0);
+}
+
+pid_t watchdog_start(dev_t device)
+{
+    pid_t parent = getpid(), child;
+    char path[64];
+    int fd;
+
+    /* Opened now, because the number may belong to another mount later. */
+    (void)snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(device));
+    fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    child = fork();
+    if (child == 0)
+        watch(fd, parent);
+    if (child < 0)
+        child = -errno;
+    close(fd);
+    return child;
+}
+
+void watchdog_stop(pid_t child)
+{
+    if (child <= 0 || waitpid(child, NULL, WNOHANG) != 0)
+        return;
+    (void)kill(child, SIGKILL);
+    while (waitpid(child, NULL, 0) < 0 && errno == EINTR)
+        continue;
+}
