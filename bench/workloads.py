@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from idle import idle
+from costs import CountingTrial
 from locks import locks
 from sandbox import Failure, run
 from systems import NODES, Feature, fetch
@@ -83,6 +84,12 @@ def tree(t: Trial) -> None:
         ("rm -r of the repository", "rm -r moved"),
     ):
         t.time(row, lambda _: run("sh", "-c", command, cwd=t.box.mount), repeats=1)
+
+
+def costs(t: Trial) -> None:
+    counting = CountingTrial(t.box, t.sizes, t.shared)
+    small(counting)
+    tree(counting)
 
 
 def http(t: Trial) -> None:
@@ -289,6 +296,7 @@ GROUPS = {
     "large": Group(large, Feature.MOUNT),
     "http": Group(http, Feature.HTTP, rounds=3),
     "degraded": Group(degraded, Feature.KVFS),
+    "costs": Group(costs, Feature.KVFS, default=False),
     "locks": Group(locks, Feature.KVFS, rounds=3, default=False),
     "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
     "idle": Group(idle, Feature.KVFS, timeout_s=300, default=False),
