@@ -15,7 +15,7 @@ struct key_pair {
 
 struct subject {
     const char *name;
-    char *const *hosts; /* DNS names and IP addresses */
+    const char *const *hosts; /* DNS names and IP addresses */
     unsigned n_hosts, days;
 };
 

@@ -1,9 +1,8 @@
 /* cert.c - kvctl cert: issues and renews certificates, and rotates the CA. */
-#include "common/transport/transport_http.h"
 #include "ctl/authority.h"
-#include "ctl/connection.h"
 #include "ctl/new_file.h"
 #include "ctl/output.h"
+#include "ctl/survey.h"
 
 #define HOSTS_MAX 100U
 
@@ -35,31 +34,32 @@ static int publish(const struct ctl *ctl, struct new_file *files, size_t n, cons
 }
 
 /* Takes the name and hosts from the operands; a node's own host is always among them. */
-static int read_subject(const struct ctl *ctl, char *hosts[HOSTS_MAX], struct subject *out,
+static int read_subject(const struct ctl *ctl, const char *hosts[HOSTS_MAX], struct subject *out,
                         struct err *err)
 {
-    int node = config_find(ctl->cfg, ctl->operands[0]);
+    int node = layout_find(ctl_layout(ctl), ctl->operands[0]);
 
     *out = (struct subject){ctl->operands[0], hosts, 0, CERTIFICATE_DAYS};
     if (authority_check_name(out->name, err) < 0)
         return EXIT_USAGE;
     if (node >= 0)
-        hosts[out->n_hosts++] = ctl->cfg->nodes[node].host;
+        hosts[out->n_hosts++] = ctl_layout(ctl)->nodes[node].host;
     for (unsigned i = 1; i < ctl->n_operands; i++) {
         if (config_check_host(ctl->operands[i], err) < 0)
             return EXIT_USAGE;
         hosts[out->n_hosts++] = ctl->operands[i];
     }
     if (out->n_hosts == 0)
-        return err_set(err, EXIT_USAGE, "%s has no node '%s'; for a gateway, add its host names",
-                       ctl->cfg->path, out->name);
+        return err_set(err, EXIT_USAGE,
+                       "there is no node '%s'; for a new one or a gateway, add its host names",
+                       out->name);
     return ctl_option_number(ctl, "days", AUTHORITY_DAYS, &out->days, err);
 }
 
 static int issue(const struct ctl *ctl, const struct key_pair *ca, struct err *err)
 {
     struct new_file files[N_FILES] = {0};
-    char *hosts[HOSTS_MAX];
+    const char *hosts[HOSTS_MAX];
     struct subject subject;
     int rc = read_subject(ctl, hosts, &subject, err);
 
@@ -92,22 +92,22 @@ static int new_ca(const struct ctl *ctl, struct new_file *files, struct err *err
 }
 
 /* Connects to every node, trusting only ca_file. */
-static int check_nodes(const struct config *cfg, char *ca_file, struct err *err)
+static int check_nodes(const struct ctl *ctl, char *ca_file, struct err *err)
 {
+    const struct layout *l = ctl_layout(ctl);
     const struct http_request request = {"GET", "/health", .timeout_ms = 10000};
     const struct config trial = {.tls = {TLS_REQUIRE, ca_file}};
     const struct credentials_opts opts = {.cfg = &trial, .no_reload = true};
     struct credentials *credentials = NULL;
     struct buf body = {0};
-    int rc = transport_http_setup();
+    int rc = credentials_open(&opts, &credentials, err);
 
-    if (rc == 0)
-        rc = credentials_open(&opts, &credentials, err);
-    for (unsigned i = 0; i < cfg->n_nodes && rc == 0; i++)
-        if (http_request(cfg, credentials, i, &request, &body, err) < 0)
+    for (unsigned i = 0; i < l->n_nodes && rc == 0; i++)
+        if (layout_is_member(l, i) &&
+            http_request(ctl_address(ctl, l, i), credentials, &request, &body, err) < 0)
             rc = err_wrap(err, EXIT_FAILED,
                           "%s may still need an old CA (renew its certificate, or use --force)",
-                          cfg->nodes[i].id);
+                          l->nodes[i].id);
     credentials_close(credentials);
     buf_fini(&body);
     return rc;
@@ -121,8 +121,18 @@ static int retire_cas(const struct ctl *ctl, const struct key_pair *ca, struct n
     certificate_export(ca->certificate, &file->text);
     rc = new_file_stage(file, err);
     if (rc == 0 && ctl_option(ctl, "force") == NULL)
-        rc = check_nodes(ctl->cfg, file->staged, err);
+        rc = check_nodes(ctl, file->staged, err);
     return rc != 0 ? rc : publish(ctl, file, 1, "Copy it to every machine.", err);
+}
+
+/* Certificates must be renewable while the cluster is out of reach: then cluster.json will do. */
+static int find_nodes(struct ctl *ctl, struct err *err)
+{
+    struct survey s = {0};
+    int rc = survey_take(ctl, &s, err);
+
+    survey_fini(&s);
+    return ctl->membership != NULL ? err_set(err, 0, "%s", "") : rc;
 }
 
 static int run(struct ctl *ctl, struct err *err)
@@ -136,7 +146,7 @@ static int run(struct ctl *ctl, struct err *err)
         return err_set(err, EXIT_USAGE, "cert takes one of NAME, --new-ca and --retire-ca");
     if (ctl->n_operands == 0 && ctl_option(ctl, "days") != NULL)
         return err_set(err, EXIT_USAGE, "--days needs a NAME");
-    rc = config_load(ctl->config_path, &ctl->cfg, err);
+    rc = find_nodes(ctl, err);
     if (rc == 0)
         rc = new_file_init(&files[CERT], ctl->cfg->path, "ca", ".pem", err);
     if (rc == 0)
@@ -158,7 +168,7 @@ const struct command cert_command = {
     .summary = "issue or renew a certificate, or rotate the CA",
     .details = "Writes NAME.pem and NAME.key beside cluster.json, signed with the ca.key there.\n"
                "NAME is a node's id, or 'gateway'. The certificate is valid for the node's host\n"
-               "and for each HOST, a name or an IP address.",
+               "and for each HOST, a name or an IP address. A node not yet added needs a HOST.",
     .n_operands_max = HOSTS_MAX,
     .options = {{"days", "N", "how long the certificate is valid (825)"},
                 {"new-ca", NULL, "add a new CA to ca.pem, and replace ca.key"},

@@ -47,9 +47,11 @@ struct ctl {
     const char *config_path;
     const char *token_file; /* NULL: the one that cluster.json names */
     bool json;
+    const char *moved_id, *moved_addr; /* a node that runs at its new address already, or NULL */
 
     /* NULL until connection.h opens them */
     struct config *cfg;
+    struct membership *membership;
     struct credentials *credentials;
     struct workers *workers;
     struct cluster *cluster;

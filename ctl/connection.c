@@ -20,11 +20,27 @@ int ctl_load_config(struct ctl *ctl, struct err *err)
     if (transport_http_setup() < 0)
         return -ENOMEM;
     rc = config_load(ctl->config_path, &ctl->cfg, err);
+    if (rc == 0)
+        rc = membership_new(ctl->cfg->layout, &ctl->membership);
+    if (rc == 0)
+        membership_pin(ctl->membership, ctl->cfg->cluster_id);
     opts.cfg = ctl->cfg;
     return rc < 0 ? rc : credentials_open(&opts, &ctl->credentials, err);
 }
 
-int ctl_connect(struct ctl *ctl, struct err *err)
+const struct layout *ctl_layout(const struct ctl *ctl)
+{
+    return membership_layout(ctl->membership);
+}
+
+const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node)
+{
+    bool moved = ctl->moved_id != NULL && strcmp(ctl->moved_id, l->nodes[node].id) == 0;
+
+    return moved ? ctl->moved_addr : config_locate(ctl->cfg, l, node)->addr;
+}
+
+int ctl_open_cluster(struct ctl *ctl, struct err *err)
 {
     struct cluster_opts opts = {.timeout_ms = OPERATION_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
     int rc = ctl_load_config(ctl, err);
@@ -36,9 +52,20 @@ int ctl_connect(struct ctl *ctl, struct err *err)
     process_raise_nofile();
     spool_set_workers(ctl->workers);
     opts.cfg = ctl->cfg;
+    opts.membership = ctl->membership;
     opts.credentials = ctl->credentials;
     opts.workers = ctl->workers;
-    rc = cluster_open(&opts, &ctl->cluster, err);
+    if (ctl->moved_id != NULL) {
+        opts.moved_node = (unsigned)layout_find(ctl_layout(ctl), ctl->moved_id);
+        opts.moved_addr = ctl->moved_addr;
+    }
+    return cluster_open(&opts, &ctl->cluster, err);
+}
+
+int ctl_connect(struct ctl *ctl, struct err *err)
+{
+    int rc = ctl_open_cluster(ctl, err);
+
     return rc < 0 ? rc : cluster_wait_ready(ctl->cluster, TIMEOUT_DEFAULT_MS, err);
 }
 
@@ -49,6 +76,7 @@ void ctl_close(struct ctl *ctl)
     workers_free(ctl->workers);
     spool_set_workers(NULL);
     credentials_close(ctl->credentials);
+    membership_free(ctl->membership);
     config_free(ctl->cfg);
 }
 
@@ -67,13 +95,13 @@ static int check_status(unsigned status, struct span body, struct err *err)
     return rc;
 }
 
-int ctl_request_node(const struct ctl *ctl, unsigned node, const struct http_request *request,
+int ctl_request_node(const struct ctl *ctl, const char *addr, const struct http_request *request,
                      struct buf *body, struct err *err)
 {
     int status;
 
     buf_clear(body);
-    status = http_request(ctl->cfg, ctl->credentials, node, request, body, err);
+    status = http_request(addr, ctl->credentials, request, body, err);
     return status < 0 ? status : check_status((unsigned)status, buf_span(body), err);
 }
 
@@ -87,8 +115,8 @@ int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf 
         return status;
     for (unsigned node = 0; node < ctl->cfg->n_nodes; node++) {
         buf_clear(body);
-        status =
-            http_request(ctl->cfg, ctl->credentials, node, request, body, node == 0 ? &why : NULL);
+        status = http_request(ctl->cfg->nodes[node].addr, ctl->credentials, request, body,
+                              node == 0 ? &why : NULL);
         if (status >= 0)
             return check_status((unsigned)status, buf_span(body), err);
     }

@@ -3,12 +3,19 @@
 #define KVFS_CTL_CONNECTION_H
 
 #include "common/cluster/cluster.h"
+#include "common/ring/membership.h"
 #include "common/transport/http_request.h"
 #include "ctl/command.h"
 
 /* Sets ctl->cfg, unless it is set. */
 int ctl_load_config(struct ctl *ctl, struct err *err);
-/* Sets ctl->cfg and ctl->cluster, and waits for a quorum. */
+/* Returns the layout of cluster.json, or the newest heard of; valid until ctl_close(). */
+const struct layout *ctl_layout(const struct ctl *ctl);
+/* Returns the HOST:PORT at which this machine reaches a node. */
+const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node);
+/* Sets ctl->cfg and ctl->cluster. */
+int ctl_open_cluster(struct ctl *ctl, struct err *err);
+/* The same, and waits for a quorum. */
 int ctl_connect(struct ctl *ctl, struct err *err);
 void ctl_close(struct ctl *ctl);
 
@@ -20,7 +27,7 @@ void ctl_close(struct ctl *ctl);
 int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf *body,
                 struct err *err);
 /* The same for one node. Any thread, after ctl_load_config(). */
-int ctl_request_node(const struct ctl *ctl, unsigned node, const struct http_request *request,
+int ctl_request_node(const struct ctl *ctl, const char *addr, const struct http_request *request,
                      struct buf *body, struct err *err);
 
 #endif

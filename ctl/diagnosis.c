@@ -76,15 +76,15 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
         add(problems, exposed, id, "it listens beyond loopback without authentication");
 }
 
-static void check_links(struct buf *problems, const struct config *cfg,
+static void check_links(struct buf *problems, const struct layout *l,
                         const struct node_report *reports, unsigned node)
 {
-    for (unsigned peer = 0; peer < cfg->n_nodes; peer++) {
+    for (unsigned peer = 0; peer < l->n_nodes; peer++) {
         const char *why = reports[node].peer_errors[peer].msg;
 
         if (reports[node].state == STATE_UP && reports[peer].state == STATE_UP && why[0] != '\0')
-            add(problems, partition, cfg->nodes[node].id, "it cannot use %s: %s",
-                cfg->nodes[peer].id, why);
+            add(problems, partition, l->nodes[node].id, "it cannot use %s: %s", l->nodes[peer].id,
+                why);
     }
 }
 
@@ -108,49 +108,51 @@ static void check_versions(struct buf *problems, const struct node_report *repor
 }
 
 /* True if every other node that is up reaches a quorum without this one. voting: scratch space. */
-static bool may_stop(const struct config *cfg, const struct node_report *reports, unsigned node,
+static bool may_stop(const struct layout *l, const struct node_report *reports, unsigned node,
                      bool *voting)
 {
     bool any_left = false;
 
-    for (unsigned observer = 0; observer < cfg->n_nodes; observer++) {
+    for (unsigned observer = 0; observer < l->n_nodes; observer++) {
         if (observer == node || reports[observer].state != STATE_UP)
             continue;
-        for (unsigned i = 0; i < cfg->n_nodes; i++)
+        for (unsigned i = 0; i < l->n_nodes; i++)
             voting[i] = i != node && reports[i].state == STATE_UP &&
                         reports[observer].peer_errors[i].msg[0] == '\0';
         /* A key that is corrupt there may have its last quorum with this node. */
-        if (!ring_covered(cfg->ring, voting) ||
-            (reports[observer].damaged > 0 && ring_shares(cfg->ring, observer, node)))
+        if (!layout_covered(l, voting) ||
+            (reports[observer].damaged > 0 && layout_shares(l, observer, node)))
             return false;
         any_left = true;
     }
     return any_left;
 }
 
-int diagnosis_init(struct diagnosis *d, const struct config *cfg, const struct node_report *reports,
+int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
                    time_t now)
 {
-    bool *voting = calloc(cfg->n_nodes, sizeof(bool));
+    bool *voting = calloc(l->n_nodes, sizeof(bool));
     struct buf problems = {0};
 
-    *d = (struct diagnosis){.may_stop = calloc(cfg->n_nodes, sizeof(bool)), .may_stop_any = true};
+    *d = (struct diagnosis){.may_stop = calloc(l->n_nodes, sizeof(bool)), .may_stop_any = true};
     if (voting == NULL || d->may_stop == NULL) {
         free(voting);
         return -ENOMEM;
     }
-    for (unsigned i = 0; i < cfg->n_nodes; i++)
+    for (unsigned i = 0; i < l->n_nodes; i++)
         voting[i] = reports[i].state == STATE_UP;
-    d->available = ring_covered(cfg->ring, voting);
+    d->available = layout_covered(l, voting);
     if (!d->available)
         add(&problems, no_quorum, NULL, "no quorum: some or all keys cannot be read or written");
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
-        d->may_stop[i] = may_stop(cfg, reports, i, voting);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        d->may_stop[i] = may_stop(l, reports, i, voting);
+        if (!ring_has(l->ring, i) && (l->target == NULL || !ring_has(l->target, i)))
+            continue;
         d->may_stop_any &= d->may_stop[i];
-        check_node(&problems, cfg->nodes[i].id, &reports[i], now);
-        check_links(&problems, cfg, reports, i);
+        check_node(&problems, l->nodes[i].id, &reports[i], now);
+        check_links(&problems, l, reports, i);
     }
-    check_versions(&problems, reports, cfg->n_nodes);
+    check_versions(&problems, reports, l->n_nodes);
     free(voting);
     d->problems = (void *)problems.data;
     d->n_problems = problems.len / sizeof(struct problem);

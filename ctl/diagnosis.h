@@ -19,8 +19,8 @@ struct diagnosis {
     size_t n_problems;
 };
 
-/* The result borrows from cfg. 0 or -ENOMEM; call diagnosis_fini() either way. */
-int diagnosis_init(struct diagnosis *d, const struct config *cfg, const struct node_report *reports,
+/* The result borrows from l. 0 or -ENOMEM; call diagnosis_fini() either way. */
+int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
                    time_t now);
 void diagnosis_fini(struct diagnosis *d);
 const char *diagnosis_state_name(enum health_state state);

@@ -10,6 +10,7 @@
 #include "ctl/authority.h"
 #include "ctl/command.h"
 #include "ctl/new_file.h"
+#include "ctl/operand.h"
 #include "ctl/output.h"
 
 #define REPLICATION_FACTOR_DEFAULT 3U
@@ -33,20 +34,21 @@ static int make_token(struct new_file *file, char hash_text[TOKEN_HASH_TEXT_SIZE
     return 0;
 }
 
-/* Whatever passes these checks needs no escaping in JSON. */
 static int add_node(struct buf *out, char *operand, struct err *err)
 {
-    char *addr = operand, *id = strsep(&addr, "="), *host;
-    uint16_t port;
+    struct node_change node;
 
-    if (addr == NULL)
-        return err_set(err, EXIT_USAGE, "'%s' is not ID=HOST:PORT", id);
-    if (authority_check_name(id, err) < 0)
+    if (operand_node(operand, true, &node, err) != EXIT_OK ||
+        authority_check_name(node.id, err) < 0)
         return EXIT_USAGE;
-    if (config_split_addr(addr, &host, &port, err) < 0)
-        return err_wrap(err, EXIT_USAGE, "%s", id);
-    free(host);
-    buf_addf(out, "    {\"id\": \"%s\", \"addr\": \"%s\"}", id, addr);
+    buf_addf(out, "    {\"id\": \"%s\", \"addr\": \"%s\"", node.id, node.addr);
+    if (node.zone != NULL && node.zone[0] != '\0') {
+        buf_add_str(out, ", \"zone\": ");
+        json_text(&(struct json){.out = out}, node.zone);
+    }
+    if (node.weight > 0)
+        buf_addf(out, ", \"weight\": %.15g", node.weight);
+    buf_u8(out, '}');
     return 0;
 }
 
@@ -90,7 +92,8 @@ static int make_certificates(const struct config *cfg, struct new_file *files, s
     if (rc == 0)
         key_pair_export(&ca, &files[CA_CERT].text, &files[CA_KEY].text);
     for (unsigned i = 0; i < cfg->n_nodes && rc == 0; i++) {
-        struct subject subject = {cfg->nodes[i].id, &cfg->nodes[i].host, 1, CERTIFICATE_DAYS};
+        struct subject subject = {cfg->nodes[i].id, &cfg->layout->nodes[i].host, 1,
+                                  CERTIFICATE_DAYS};
 
         rc = authority_issue(&ca, &subject, files[CONFIG].path, &files[N_SHARED + 2 * i], err);
     }
@@ -200,7 +203,7 @@ const struct command init_command = {
     .name = "init",
     .operands = "DIR ID=HOST:PORT...",
     .summary = "create the configuration, certificates and tokens of a new cluster",
-    .details = "Says which files go to which machine. It overwrites nothing.",
+    .details = "Says which files go to which machine. It overwrites nothing.\n" OPERAND_NODE_HELP,
     .n_operands_min = 2,
     .n_operands_max = UINT_MAX,
     .options = {{"replication-factor", "N", "copies of each key (3, or one per node if fewer)"}},

@@ -9,7 +9,8 @@
  *   progress     the progress bar
  *
  * status builds on survey and diagnosis. backup and restore keep a window of calls under way, and
- * move values by download and upload; archive/ has the file format.
+ * move values by download and upload; archive/ has the file format. node and ring turn each operand
+ * into a change, which shows a plan, is proposed, and follows the transition.
  */
 #include <errno.h>
 #include <locale.h>
@@ -26,12 +27,23 @@ extern const struct command init_command, cert_command;
 extern const struct command status_command, upgrade_command;
 extern const struct command backup_command, restore_command, verify_command;
 extern const struct command token_create_command, token_list_command, token_revoke_command;
+extern const struct command node_add_command, node_remove_command, node_move_command;
+extern const struct command node_set_command, config_command;
+extern const struct command ring_set_command, ring_status_command, ring_abort_command;
 
 static const struct command *const commands[] = {
     &init_command,
     &cert_command,
     &status_command,
     &upgrade_command,
+    &node_add_command,
+    &node_remove_command,
+    &node_move_command,
+    &node_set_command,
+    &ring_set_command,
+    &ring_status_command,
+    &ring_abort_command,
+    &config_command,
     &token_create_command,
     &token_list_command,
     &token_revoke_command,

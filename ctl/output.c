@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include <wchar.h>
 
@@ -112,6 +113,24 @@ void output_warn(const char *fmt, ...)
     va_end(ap);
 }
 
+void field_text(struct json *j, const char *name, const char *text)
+{
+    json_key(j, name);
+    json_text(j, text);
+}
+
+void field_number(struct json *j, const char *name, uint64_t n)
+{
+    json_key(j, name);
+    json_u64(j, n);
+}
+
+void field_flag(struct json *j, const char *name, bool flag)
+{
+    json_key(j, name);
+    json_bool(j, flag);
+}
+
 int output_json(FILE *to, struct json *j)
 {
     int rc;
@@ -140,6 +159,24 @@ bool output_is_interactive(void)
     const char *term = getenv("TERM");
 
     return isatty(STDERR_FILENO) && (term == NULL || strcmp(term, "dumb") != 0);
+}
+
+static int terminal_width(void)
+{
+    struct winsize size;
+
+    return ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : 80;
+}
+
+void output_redraw(const char *line)
+{
+    char text[TEXT_LEN_MAX];
+
+    snprintf(text, sizeof(text), "%.*s", terminal_width() - 1, line);
+    fputc('\r', stderr);
+    put_text(stderr, text);
+    fputs("\033[K", stderr);
+    fflush(stderr);
 }
 
 struct size_text output_size(uint64_t n_bytes)

@@ -2,8 +2,6 @@
 #include "ctl/progress.h"
 
 #include <inttypes.h>
-#include <sys/ioctl.h>
-#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
@@ -15,13 +13,6 @@
 static double elapsed_s(const struct progress *p)
 {
     return (double)(clock_awake_us() - p->started_us + 1) / 1e6;
-}
-
-static int terminal_width(void)
-{
-    struct winsize size;
-
-    return ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : 80;
 }
 
 void progress_start(struct progress *p)
@@ -46,16 +37,13 @@ void progress_update(struct progress *p)
     snprintf(line, sizeof(line), "%s%" PRIu64 " keys  %s  %s/s", bar, p->n_keys,
              output_size(p->n_bytes).text,
              output_size((uint64_t)((double)p->n_bytes / elapsed_s(p))).text);
-    fprintf(stderr, "\r%.*s\033[K", terminal_width() - 1, line);
-    fflush(stderr);
+    output_redraw(line);
 }
 
 void progress_end(struct progress *p)
 {
-    if (p->visible) {
-        fputs("\r\033[K", stderr);
-        fflush(stderr);
-    }
+    if (p->visible)
+        output_redraw("");
 }
 
 void progress_print(const struct progress *p, FILE *to, const char *verb)

@@ -22,7 +22,7 @@ static void add_details(struct table *t, const struct node_report *r)
     table_cell(t, "%s", expires);
 }
 
-static int print_nodes(const struct config *cfg, const struct node_report *reports)
+static int print_nodes(const struct layout *l, const struct node_report *reports)
 {
     static const char *const headings[] = {"NODE",         "ADDRESS", "STATE", "VERSION",
                                            ">KEYS",        ">USED",   ">FREE", ">TO REPAIR",
@@ -30,9 +30,11 @@ static int print_nodes(const struct config *cfg, const struct node_report *repor
     struct table t;
 
     table_init(&t, headings);
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
-        table_cell(&t, "%s", cfg->nodes[i].id);
-        table_cell(&t, "%s", cfg->nodes[i].addr);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
+        table_cell(&t, "%s", l->nodes[i].id);
+        table_cell(&t, "%s", l->nodes[i].addr);
         table_cell(&t, "%s", diagnosis_state_name(reports[i].state));
         if (report_has_details(&reports[i]))
             add_details(&t, &reports[i]);
@@ -42,16 +44,18 @@ static int print_nodes(const struct config *cfg, const struct node_report *repor
     return table_print(&t);
 }
 
-static int print_text(const struct config *cfg, const struct node_report *reports,
+static int print_text(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d)
 {
     struct buf spare = {0};
-    int rc = print_nodes(cfg, reports);
+    int rc = print_nodes(l, reports);
 
-    for (unsigned i = 0; i < cfg->n_nodes; i++)
+    for (unsigned i = 0; i < l->n_nodes; i++)
         if (d->may_stop[i] && reports[i].state == STATE_UP)
-            buf_addf(&spare, "%s%s", spare.len > 0 ? ", " : "", cfg->nodes[i].id);
+            buf_addf(&spare, "%s%s", spare.len > 0 ? ", " : "", l->nodes[i].id);
     putchar('\n');
+    if (l->phase != LAYOUT_STABLE)
+        output_line("The ring is changing: see 'kvctl ring status'.");
     if (d->may_stop_any)
         output_line("Any one node may be stopped.");
     else if (spare.len > 0)
@@ -73,35 +77,17 @@ static int print_text(const struct config *cfg, const struct node_report *report
 
 /* --- JSON ------------------------------------------------------------------------------------- */
 
-static void put_text(struct json *j, const char *name, const char *text)
-{
-    json_key(j, name);
-    json_text(j, text);
-}
-
-static void put_number(struct json *j, const char *name, uint64_t n)
-{
-    json_key(j, name);
-    json_u64(j, n);
-}
-
-static void put_flag(struct json *j, const char *name, bool flag)
-{
-    json_key(j, name);
-    json_bool(j, flag);
-}
-
 static void put_details(struct json *j, const struct node_report *r)
 {
-    put_text(j, "version", r->version);
-    put_text(j, "store", r->store);
-    put_number(j, "format", r->format);
-    put_number(j, "keys", r->keys);
-    put_number(j, "bytes", r->bytes);
-    put_number(j, "disk_free", r->disk_free);
-    put_number(j, "disk_total", r->disk_total);
-    put_number(j, "behind", r->behind);
-    put_number(j, "damaged", r->damaged);
+    field_text(j, "version", r->version);
+    field_text(j, "store", r->store);
+    field_number(j, "format", r->format);
+    field_number(j, "keys", r->keys);
+    field_number(j, "bytes", r->bytes);
+    field_number(j, "disk_free", r->disk_free);
+    field_number(j, "disk_total", r->disk_total);
+    field_number(j, "behind", r->behind);
+    field_number(j, "damaged", r->damaged);
     if (r->certificate_expires > 0) {
         json_key(j, "certificate_expires");
         peers_json_wall(j, (uint64_t)r->certificate_expires * 1000000);
@@ -111,29 +97,31 @@ static void put_details(struct json *j, const struct node_report *r)
 static void put_problem(struct json *j, const struct problem *p)
 {
     json_begin(j, '{');
-    put_text(j, "kind", p->kind);
+    field_text(j, "kind", p->kind);
     if (p->node != NULL)
-        put_text(j, "node", p->node);
-    put_text(j, "cause", p->cause);
-    put_text(j, "next_step", p->next_step);
+        field_text(j, "node", p->node);
+    field_text(j, "cause", p->cause);
+    field_text(j, "next_step", p->next_step);
     json_end(j, '}');
 }
 
-static int print_json(const struct config *cfg, const struct node_report *reports,
+static int print_json(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d)
 {
     struct json j = {.out = &(struct buf){0}};
 
     json_begin(&j, '{');
-    put_flag(&j, "available", d->available);
-    put_flag(&j, "may_stop_any", d->may_stop_any);
+    field_flag(&j, "available", d->available);
+    field_flag(&j, "may_stop_any", d->may_stop_any);
     json_key(&j, "nodes");
     json_begin(&j, '[');
-    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
         json_begin(&j, '{');
-        peers_json_name(&j, cfg, i);
-        put_text(&j, "state", diagnosis_state_name(reports[i].state));
-        put_flag(&j, "may_stop", d->may_stop[i]);
+        peers_json_member(&j, l, i);
+        field_text(&j, "state", diagnosis_state_name(reports[i].state));
+        field_flag(&j, "may_stop", d->may_stop[i]);
         if (report_has_details(&reports[i]))
             put_details(&j, &reports[i]);
         json_end(&j, '}');
@@ -153,14 +141,14 @@ static int print_json(const struct config *cfg, const struct node_report *report
 static int report(const struct ctl *ctl, const struct node_report *reports,
                   const struct diagnosis *d, struct err *err)
 {
-    const struct config *cfg = ctl->cfg;
+    const struct layout *l = ctl_layout(ctl);
     int rc;
 
     /* A refused token must not look like an outage. */
-    for (unsigned i = 0; !d->available && i < cfg->n_nodes; i++)
+    for (unsigned i = 0; !d->available && i < l->n_nodes; i++)
         if (reports[i].state == STATE_DENIED)
-            return err_set(err, EXIT_DENIED, "%s: %s", cfg->nodes[i].id, reports[i].why.msg);
-    rc = ctl->json ? print_json(cfg, reports, d) : print_text(cfg, reports, d);
+            return err_set(err, EXIT_DENIED, "%s: %s", l->nodes[i].id, reports[i].why.msg);
+    rc = ctl->json ? print_json(l, reports, d) : print_text(l, reports, d);
     if (rc < 0 || d->n_problems == 0)
         return rc;
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
@@ -168,20 +156,16 @@ static int report(const struct ctl *ctl, const struct node_report *reports,
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    struct node_report *reports;
-    struct diagnosis d;
-    int rc = ctl_load_config(ctl, err);
+    struct survey s = {0};
+    struct diagnosis d = {0};
+    int rc = survey_take(ctl, &s, err);
 
-    if (rc < 0)
-        return rc;
-    reports = survey_take(ctl);
-    if (reports == NULL)
-        return -ENOMEM;
-    rc = diagnosis_init(&d, ctl->cfg, reports, time(NULL));
     if (rc == 0)
-        rc = report(ctl, reports, &d, err);
+        rc = diagnosis_init(&d, s.layout, s.reports, time(NULL));
+    if (rc == 0)
+        rc = report(ctl, s.reports, &d, err);
     diagnosis_fini(&d);
-    survey_free(ctl->cfg, reports);
+    survey_fini(&s);
     return rc;
 }
 

@@ -71,6 +71,9 @@ _kvctl() {
         _kvfs_offer_options "$1" "${command[@]}"
     elif [[ -n $rest ]]; then
         _kvfs_offer "$(cut -d' ' -f1 <<<"$rest" | sort -u)"
+    elif [[ ${command[*]} == 'ring set' ]]; then
+        _kvfs_offer 'replication_factor= virtual_nodes= hash= copy_rate='
+        compopt -o nospace
     else
         _filedir
     fi

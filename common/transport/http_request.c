@@ -54,7 +54,7 @@ static int perform(CURL *easy, char reason[CURL_ERROR_SIZE], struct err *err)
     return (int)status;
 }
 
-int http_request(const struct config *cfg, const struct credentials *credentials, unsigned node,
+int http_request(const char *addr, const struct credentials *credentials,
                  const struct http_request *request, struct buf *body, struct err *err)
 {
     struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
@@ -65,7 +65,7 @@ int http_request(const struct config *cfg, const struct credentials *credentials
 
     if (headers == NULL || easy == NULL ||
         (set->authorization != NULL && curl_slist_append(headers, set->authorization) == NULL) ||
-        curl_set_url(easy, set, cfg->nodes[node].addr, request->target) != CURLE_OK ||
+        curl_set_url(easy, set, addr, request->target) != CURLE_OK ||
         prepare(easy, request, headers, body) != CURLE_OK)
         status = err_set(err, -ENOMEM, "out of memory");
     else

@@ -1,0 +1,93 @@
+"""elastic.py - changes the membership of any Cluster through kvctl, and checks where its keys are."""
+import contextlib
+import http.client
+import json
+import random
+
+from kvctl import kvctl
+from kvtest import START_LIMIT_S, eq, wait_until
+
+CHANGE_LIMIT_S = 120
+
+
+def address(c, i):
+    return f"{c.hosts.get(i, 'localhost')}:{c.port(i)}"
+
+
+def names(*nodes):
+    return [f"node-{i}" for i in nodes]
+
+
+def numbers(entries):
+    """Returns the numbers of JSON objects that name nodes."""
+    return {int(entry["id"].removeprefix("node-")) for entry in entries}
+
+
+def status(c, i):
+    """Returns the node's /status, or {} while it does not respond."""
+    assert c.procs[i].poll() is None, f"node-{i} has ended: {c.log(i)[-600:]}"
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        response = c.http("GET", "/status", node=i)
+        return response.json() if response.status == 200 else {}
+    return {}
+
+
+def join(c, *nodes):
+    """Starts nodes with --join, and returns the operands that add them."""
+    for i in nodes:
+        c.start(i, wait=False, extra=["--join", address(c, i)])
+    for i in nodes:
+        wait_until(lambda: status(c, i), START_LIMIT_S, f"node-{i} responds")
+    return [f"node-{i}={address(c, i)}" for i in nodes]
+
+
+def run(c, *args):
+    return json.loads(kvctl(c, "--json", *args).stdout)
+
+
+def refusal(c, *args, code=1):
+    return kvctl(c, *args, code=code).stderr.decode()
+
+
+def wait_phase(c, i, phase):
+    wait_until(lambda: status(c, i).get("phase") == phase, CHANGE_LIMIT_S, f"node-{i} is in the phase {phase}")
+
+
+@contextlib.contextmanager
+def throttled(c):
+    """No move of the values of fill() ends within the block."""
+    run(c, "ring", "set", "copy_rate=1")
+    try:
+        yield
+    finally:
+        run(c, "ring", "set", "copy_rate=default")
+
+
+def fill(c, node=1):
+    """Stores small, large and deleted keys. Returns the values, None for a deleted key."""
+    rng = random.Random(1)
+    values = {f"{rng.getrandbits(32):08x}": rng.randbytes(size) for size in [0, 100, 5000, 300_000] * 12}
+    for key, value in values.items():
+        eq(c.http("PUT", f"/kv/{key}", value, node=node).status, 201)
+    for key in list(values)[:4]:
+        eq(c.http("DELETE", f"/kv/{key}", node=node).status // 100, 2)
+        values[key] = None
+    return values
+
+
+def owners(c, key):
+    return numbers(c.http("GET", f"/replicas/{key}", node=min(c.procs)).json()["replicas"])
+
+
+def check_placement(c, values):
+    """Waits until each running node stores its own keys and no others. Only then reads them, since a read repairs."""
+    live = {key: owners(c, key) for key, value in values.items() if value is not None}
+    for i in c.procs:
+        own = [key for key in live if i in live[key]]
+        wait_until(lambda: status(c, i).get("live_keys") == len(own), CHANGE_LIMIT_S, f"node-{i} has {len(own)} keys")
+        for key in own:
+            eq(c.replica(i, key)[2], values[key], f"{key} at node-{i}")
+    for key, value in values.items():
+        response = c.http("GET", f"/kv/{key}", node=min(c.procs))
+        eq(None if response.status == 404 else response.body, value, key)
+    eq([entry["key"] for entry in c.http("GET", "/kv", node=min(c.procs)).json()["keys"]], sorted(live))
