@@ -43,6 +43,16 @@ groups:
         annotations:
           summary: A node neither votes nor makes progress. Its /health says what it waits for.
 
+      - alert: KvfsRingChangeStalled
+        expr: >
+          max by (job) (kvfs_layout_phase) > 0 and
+          sum by (job) (changes(kvfs_layout_epoch[5m]) + changes(kvfs_layout_done_keys[5m])
+            + changes(kvfs_layout_done_bytes[5m])) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A change of the ring makes no progress. kvctl ring status says what it waits for.
+
       - alert: KvfsRepairBacklog
         expr: kvfs_repair_behind_keys > 0
         for: 30m

@@ -135,3 +135,19 @@ tests:
           - exp_labels: {job: kvfs, severity: critical}
             exp_annotations:
               summary: A mount cannot store closed files. Keep it mounted, and read its .kvfs/status.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_layout_phase{job="kvfs"}', values: 2x40 0x30}
+      - {series: 'kvfs_layout_epoch{job="kvfs"}', values: 2x40 4x30}
+      - {series: 'kvfs_layout_done_keys{job="kvfs"}', values: 1x70}
+      - {series: 'kvfs_layout_done_bytes{job="kvfs"}', values: 0+100x20 2000x50}
+    alert_rule_test:
+      - {alertname: KvfsRingChangeStalled, eval_time: 30m, exp_alerts: []}
+      - {alertname: KvfsRingChangeStalled, eval_time: 70m, exp_alerts: []}
+      - alertname: KvfsRingChangeStalled
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A change of the ring makes no progress. kvctl ring status says what it waits for.
