@@ -36,8 +36,7 @@ static bool is_source(void *arg, unsigned node)
 {
     const struct migration *m = arg;
 
-    return m->part->peers[node].whole && !m->failed[node] &&
-           ring_has(m->layout->ring, node);
+    return m->part->peers[node].whole && !m->failed[node] && ring_has(m->layout->ring, node);
 }
 
 /*
@@ -112,7 +111,7 @@ static void name_missing_nodes(const struct migration *m, char text[WAITS_FOR_LE
 void migration_report(const struct migration *m, struct repair_progress *out)
 {
     replica_report(m->part->opts->replica, m->layout->epoch, m->state == MIGRATION_DONE,
-                         &m->counts.copied);
+                   &m->counts.copied);
     if (m->state == MIGRATION_WAITING) {
         name_missing_nodes(m, out->move_waits_for);
     } else if (m->state != MIGRATION_DONE) {
