@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
+from copying import copy_large, copy_small
 from idle import idle
 from costs import CountingTrial
 from locks import locks
@@ -302,6 +303,8 @@ GROUPS = {
     "idle": Group(idle, Feature.KVFS, timeout_s=300, default=False),
     "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
     "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),
+    "copy-small": Group(copy_small, Feature.KVFS, timeout_s=900, default=False),
+    "copy-large": Group(copy_large, Feature.KVFS, default=False),
     "backup": Group(backup, Feature.KVFS, default=False),
     "backup-keys": Group(backup_keys, Feature.KVFS, timeout_s=3600, default=False),
 }

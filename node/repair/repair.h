@@ -16,14 +16,11 @@
 struct repair;
 
 struct repair_opts {
-    const struct ring *ring; /* borrowed, like every pointer below */
     unsigned self;
-    struct client *client;
+    struct client *client;       /* borrowed, like every pointer below */
     struct transport *transport; /* the client's */
     struct clock *clock;
     struct replica *replica; /* for its in-memory state, and to begin and end a recovery */
-    const char *(*node_name)(void *arg, unsigned node);
-    void *node_name_arg;
     /*
      * Called when the digests are no longer exact (a damaged record was healed) and replica_index()
      * must run again. On the loop; must not block. NULL: nobody does it.
