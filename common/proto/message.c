@@ -183,7 +183,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE | MSG_PROMISE;
     case MSG_LIST:
-        return MSG_DELIMITER;
+        return MSG_DELIMITER | MSG_NO_SKIP;
     case MSG_HELLO:
         return MSG_UPGRADE;
     case MSG_DIGEST:

@@ -50,6 +50,7 @@ enum message_flags {
     MSG_SETTLE = 128,
     MSG_RESOLVE = 256, /* with MSG_SETTLE: first finish the renames that the record names */
     MSG_PROMISE = 512, /* READ: first promise `ballot`, if a PREPARE of it would succeed */
+    MSG_NO_SKIP = 1024, /* LIST: leave out no tombstone, except within a rolled-up prefix */
 };
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */

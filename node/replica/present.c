@@ -182,6 +182,7 @@ static bool retires_tree(const struct present *before, const struct present_put 
 
 void present_put_begin(struct replica *r, const struct present *before, struct present_put *put)
 {
+    dead_ranges_begin_put(r->dead, &put->pending, put->store.key);
     retain_locked(r, put->store.key, before);
     if (retires_tree(before, put))
         leases_pin(r->leases, &put->old_root, span_of(&before->rec.root, sizeof(before->rec.root)));
@@ -196,6 +197,7 @@ void present_put_end(struct replica *r, const struct present *before, struct pre
         collector_note_full(r->collector);
     if (err < 0)
         doubt_locked(r, key, before, put->rec->version);
+    dead_ranges_end_put(r->dead, &put->pending, !record_is_live(put->rec));
     if (retires_tree(before, put)) {
         leases_retire(r->leases, before->rec.root);
         leases_unpin(r->leases, &put->old_root);

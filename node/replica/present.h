@@ -52,6 +52,7 @@ struct present_put {
     const struct record *rec; /* the caller has pinned its root, if it is a tree */
     struct store_put store;   /* the caller passes it to the store between begin and end */
     struct pin old_root;
+    struct pending_put pending;
 };
 void present_put_begin(struct replica *r, const struct present *before, struct present_put *put);
 void present_put_end(struct replica *r, const struct present *before, struct present_put *put);

@@ -72,6 +72,8 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
     }
     if (ret == 0)
         ret = replica_blocks_open(r);
+    if (ret == 0)
+        ret = dead_ranges_new(&r->dead);
     if (ret < 0)
         err_set(err, ret, "no memory for the replica");
     if (ret == 0)
@@ -100,6 +102,7 @@ void replica_close(struct replica *r)
     format_close(r->format);
     digests_free(r->digests);
     damage_free(r->damage);
+    dead_ranges_free(r->dead);
     membership_free(r->own_membership);
     pthread_mutex_destroy(&r->install_lock);
     pthread_mutex_destroy(&r->report_lock);
@@ -340,6 +343,11 @@ int replica_fail_load(struct replica_request *rq, int err)
     return request_fail(rq, err, "this node's store cannot read the key: %s", strerror(-err));
 }
 
+bool replica_is_certain(const struct replica *r)
+{
+    return atomic_load(&r->n_doubts) == atomic_load(&r->n_settled);
+}
+
 int replica_settle_doubts(struct replica *r)
 {
     uint64_t n_doubts = atomic_load(&r->n_doubts);
@@ -410,6 +418,11 @@ void replica_answer_error(struct replica_request *rq, struct reply *out)
 }
 
 /* --- all keys, the node itself ------------------------------------------------------- */
+
+struct dead_ranges *replica_dead_ranges(struct replica *r)
+{
+    return r->dead;
+}
 
 static int list(struct replica_request *rq, struct reply *out)
 {

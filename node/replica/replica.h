@@ -16,6 +16,7 @@
 #include "common/ring/config.h"
 #include "common/ring/membership.h"
 #include "node/replica/changes.h"
+#include "node/replica/dead_ranges.h"
 #include "node/replica/digests.h"
 #include "node/replica/incarnations.h"
 #include "node/store/store.h"
@@ -224,6 +225,10 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
  */
 int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
                   scrub_tombstone_fn *on_tombstone, void *arg);
+/* Returns the tombstones that listings skip. Valid until replica_close(). */
+struct dead_ranges *replica_dead_ranges(struct replica *r);
+/* False while a put that failed may yet appear in the store. Never blocks. */
+bool replica_is_certain(const struct replica *r);
 /* Returns how many keys are known to be damaged now. Never blocks. */
 uint64_t replica_n_damaged(const struct replica *r);
 /* Returns roughly how many bytes the store has now; 0: it cannot tell. */

@@ -39,6 +39,7 @@ struct replica {
     struct load load;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;
+    struct dead_ranges *dead;
     /*
      * digests: exact while `indexed`. fresh: being counted by a
      * replica_index() that is running, else NULL. Writes update both under the key's slot;

@@ -123,6 +123,23 @@ static void entry_here(struct replica *r, struct store_iter *it, bool record_onl
         entry_of_record(out, key, &rec);
 }
 
+/* Moves on if the key under the iterator is left over or, with `dead`, in a dead range. */
+static bool skip_unlisted(struct replica *r, struct store_iter *it, bool dead)
+{
+    const struct store_ops *ops = r->opts.store->ops;
+    struct buf end = {0};
+    bool skipped = true;
+
+    if (dead && dead_ranges_find(r->dead, ops->iter_key(it), &end))
+        ops->iter_seek(it, buf_span(&end));
+    else if (scan_is_left_over(r, ops->iter_key(it)))
+        ops->iter_next(it);
+    else
+        skipped = false;
+    buf_fini(&end);
+    return skipped;
+}
+
 static int keep_entry(const struct entry *e, struct buf *own, struct entry *out)
 {
     buf_clear(own);
@@ -156,10 +173,8 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
         struct entry here;
         bool live;
 
-        if (err == 0 && scan_is_left_over(r, s->ops->iter_key(it))) {
-            s->ops->iter_next(it);
+        if (err == 0 && skip_unlisted(r, it, true))
             continue;
-        }
         entry_here(r, it, true, &here);
         live = here.flags == 0 || here.flags == ENTRY_INTENT;
         if (err == 0 && (!any || live || (here.flags == ENTRY_DAMAGED && !damaged)))
@@ -190,7 +205,7 @@ static int list_group(struct replica_request *rq, struct store_iter *it, struct 
     err = name.err;
     if (err == 0)
         err = walk_group(rq, it, buf_span(&name), &own, &e);
-    if (err <= 0) /* 0: a new layout has taken the key away, and epoch_check() will fail */
+    if (err <= 0) /* 0: all were skipped */
         goto out;
     e.prefix_len = (uint32_t)name.len;
     entry_encode(entries, &e);
@@ -233,9 +248,10 @@ int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entri
     err = seek_start(s, it, m);
     while (err == 0 && !full && s->ops->iter_valid(it) &&
            span_has_prefix(s->ops->iter_key(it), m->key)) {
-        if (scan_is_left_over(rq->r, s->ops->iter_key(it))) {
+        size_t len = entries->len;
+
+        if (skip_unlisted(rq->r, it, !(m->flags & MSG_NO_SKIP))) {
             err = ++n_skipped % GROUP_STEP == 0 ? request_check_late(rq) : 0;
-            s->ops->iter_next(it);
             continue;
         }
         if (n == limit || entries->len >= PAGE_LEN_MAX) {
@@ -243,7 +259,7 @@ int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entri
             break;
         }
         err = list_step(rq, it, entries);
-        n++;
+        n += entries->len > len;
     }
     if (err == 0)
         err = walk_end(rq->r, it);

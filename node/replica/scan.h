@@ -18,7 +18,7 @@ int scan_seek_above(struct store *s, struct store_iter *it, struct span key);
  * Appends the page that rq, a MSG_LIST, asks for: encoded entries in key order. *more: the page
  * ended at the limit, or because it has become long; there may be more after its last entry. A key
  * whose record is damaged is reported, and listed as an entry with ENTRY_DAMAGED: a listing never
- * leaves it out silently.
+ * leaves it out silently. Tombstones in dead_ranges.h are left out, here and in scan_below().
  *
  * With MSG_DELIMITER, keys that share their bytes up to the next '/' behind the prefix are one
  * entry: that of the first live key; if none is live, of the first damaged one; if all are dead, of
