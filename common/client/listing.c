@@ -341,7 +341,7 @@ static void list_send(struct list_op *l, struct round *r, unsigned i)
 {
     struct message m = {
         .kind = MSG_LIST,
-        .flags = l->delimiter ? MSG_DELIMITER : 0,
+        .flags = (l->delimiter ? MSG_DELIMITER : 0) | (l->no_skip ? MSG_NO_SKIP : 0),
         .start_after = buf_span(&l->after),
         .limit = l->ask > LIST_LIMIT_MAX ? LIST_LIMIT_MAX : l->ask,
     };
@@ -409,6 +409,9 @@ static void list_decide(struct list_op *l, struct round *r)
     l->after = l->merged;
     l->merged = spare;
     l->n_settled += l->n_doubtful;
+    /* A tombstone that only some nodes skip is doubtful. A full page decides many at once. */
+    l->no_skip = l->n_doubtful > 0 && l->n_settled > SETTLE_PARALLEL_MAX &&
+                 health_format(l->op.c->opts.health) == 2;
     l->res.followed &= round_followed(r);
     l->merging = true;
     op_wake_at(&l->op, UINT64_MAX);

@@ -54,6 +54,7 @@ struct list_op {
     struct buf merged;   /* the last name of this page; becomes `after` when the page is taken */
     unsigned n_doubtful; /* items of this page */
     unsigned n_settled;  /* doubtful items of the pages taken so far */
+    bool no_skip;        /* this page is asked for with MSG_NO_SKIP */
     struct item *items;
     unsigned n_items, next_item, n_subs;
     int ending; /* the error to end with as soon as no settling is under way; 0: none */

@@ -7,7 +7,7 @@
  *   pull.[ch]         the bulk copy of those three; rescue.[ch]: one key of it
  *   mending.[ch]      keys that differ, and those that are damaged here
  *   tree_repair.[ch]  the blocks of one value, for a rescue or a heal
- *   tombstones.[ch]   old ones that may be dropped
+ *   tombstones.[ch]   old ones that may be dropped; dead_scan.[ch]: those that listings skip
  *
  * All but the recovery begin when the node votes.
  */
@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "node/repair/comparison.h"
+#include "node/repair/dead_scan.h"
 #include "node/repair/driver.h"
 #include "node/repair/mending.h"
 #include "node/repair/migration.h"
@@ -40,6 +41,7 @@ struct repair {
     struct op *greeting; /* HELLO to this node itself, under way */
     struct mending *mending;
     struct tombstones *tombstones;
+    struct dead_scan *dead_scan;
     struct copy_totals copied;
 
     /* These belong to one layout, as do the comparisons in part.peers. */
@@ -230,6 +232,8 @@ static void update_epoch(struct repair *rp)
         begin_epoch(rp);
     if (rp->migration != NULL)
         migration_poll(rp->migration);
+    if (rp->driver != NULL)
+        dead_scan_poll(rp->dead_scan);
 }
 
 static int follow_layout(struct repair *rp)
@@ -343,6 +347,8 @@ static int make_parts(struct repair *rp)
         err = mending_new(&mending, &rp->mending);
     if (err == 0)
         err = tombstones_new(&rp->part, &rp->tombstones);
+    if (err == 0)
+        err = dead_scan_new(&rp->part, &rp->dead_scan);
     return err;
 }
 
@@ -393,6 +399,7 @@ void repair_stop(struct repair *rp, void (*on_idle)(void *arg), void *arg)
         op_cancel(rp->greeting);
     mending_stop(rp->mending);
     tombstones_stop(rp->tombstones);
+    dead_scan_stop(rp->dead_scan);
     end_epoch(rp);
     rp->work.n--; /* if it is idle now, nobody needs to be told */
 }
@@ -409,6 +416,7 @@ void repair_free(struct repair *rp)
     assert(rp->work.n == 0);
     free(rp->part.peers);
     tombstones_free(rp->tombstones);
+    dead_scan_free(rp->dead_scan);
     mending_free(rp->mending);
     recovery_free(rp->recovery);
     pthread_mutex_destroy(&rp->lock);

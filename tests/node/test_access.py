@@ -72,7 +72,8 @@ NODE_REQUESTS = [
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
          ("READ", "RESOLVE"), ("READ", "PROMISE"),
-         ("LIST", None), ("LIST", "DELIMITER"), ("FETCH", None), ("HOLD", None)]
+         ("LIST", None), ("LIST", "DELIMITER"),
+         ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("STAGE", {"value": b"x"})]
 MESSAGES = [

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/repair/dead_scan.h"
 #include "node/repair/tombstones.h"
 #include "tests/lib/sim.h"
 
@@ -96,11 +97,12 @@ static void tap_cut(struct tap *tap, unsigned nodes)
         tap->process->cut_to[i] = nodes >> i & 1 ? UINT64_MAX : 0;
 }
 
-static void cluster_start(unsigned n)
+static void cluster_start_as(unsigned n, unsigned n_replicas, enum sim_format format)
 {
     struct sim_opts opts = {.seed = 5,
                             .n_nodes = n,
-                            .replication_factor = n,
+                            .replication_factor = n_replicas,
+                            .format = format,
                             .net = {.delay_us = 500},
                             .clocks_apart_us = 1000};
     struct clock *clock;
@@ -112,6 +114,11 @@ static void cluster_start(unsigned n)
     value = (struct record){.version = {clock->wall_us(clock), 7, 0}};
     tombstone =
         (struct record){.version = {value.version.counter, 8, 0}, .flags = RECORD_TOMBSTONE};
+}
+
+static void cluster_start(unsigned n)
+{
+    cluster_start_as(n, n, SIM_FORMAT_1);
 }
 
 static void await(const struct outcome *outcome)
@@ -136,7 +143,7 @@ static void store(const char *key, const struct record *rec, unsigned nodes)
         struct ask_args args = {.node = i, .m = &m};
         struct outcome outcome = {.err = PENDING};
 
-        if (!(nodes >> i & 1))
+        if (!(nodes >> i & 1) || !layout_is_replica(client_layout(user.process->client), m.key, i))
             continue;
         assert_non_null(client_ask(user.process->client, &args, on_stored, &outcome));
         await(&outcome);
@@ -249,6 +256,84 @@ static void a_listing_that_must_repair_every_key_returns_a_short_page(void **sta
     sim_free(sim);
 }
 
+static void scan_for_dead_ranges(unsigned node)
+{
+    struct repair_opts opts = {.self = node,
+                               .client = user.process->client,
+                               .transport = &user.process->transport,
+                               .replica = sim->nodes[node].replica};
+    struct work work = {0};
+    struct repair_part part = {.opts = &opts, .work = &work};
+    struct dead_scan *scan;
+
+    assert_int_equal(replica_index(opts.replica, NULL), 0);
+    assert_int_equal(dead_scan_new(&part, &scan), 0);
+    dead_scan_poll(scan);
+    assert_int_equal(work.n, 1);
+    while (work.n > 0)
+        sim_step(sim);
+    dead_scan_free(scan);
+}
+
+static void on_own_page(void *arg, struct ask_result *res)
+{
+    assert_int_equal(res->err, 0);
+    *(struct outcome *)arg = (struct outcome){.n_live = res->answer->n_entries};
+}
+
+static unsigned n_entries_at(unsigned node)
+{
+    struct message m = {.kind = MSG_LIST, .limit = LIST_LIMIT_MAX};
+    struct ask_args args = {.node = node, .m = &m};
+    struct outcome outcome = {.err = PENDING};
+
+    assert_non_null(client_ask(user.process->client, &args, on_own_page, &outcome));
+    await(&outcome);
+    return outcome.n_live;
+}
+
+static void listings_skip_deleted_keys_until_they_are_written_again(void **state)
+{
+    const unsigned all = A | B | C | D | E;
+    unsigned n_entries = 0;
+
+    (void)state;
+    cluster_start_as(5, 3, SIM_FORMAT_2);
+    store_many(9000, "a", &tombstone, all);
+    store("04000/b", &value, all);
+    for (unsigned i = 0; i < 5; i++) {
+        scan_for_dead_ranges(i);
+        n_entries += n_entries_at(i);
+        user.n_requests = 0;
+        assert_int_equal(list(false).n_live, 1);
+        assert_in_range(user.n_requests, 3, 2000); /* also while only some nodes skip */
+    }
+    assert_int_equal(n_entries, 3);
+    value.version.counter++;
+    store("00100/a", &value, all);
+    store("08000/new", &value, all);
+    assert_cheap_listings(false, 3);
+    assert_cheap_listings(true, 3);
+    sim_free(sim);
+}
+
+/* If A skipped its tombstone, a listing by A and B would miss a key that B and C then find. */
+static void a_tombstone_of_a_minority_stays_listed(void **state)
+{
+    (void)state;
+    cluster_start_as(3, 3, SIM_FORMAT_2);
+    store_many(200, "a", &tombstone, A | B);
+    store("00100/b", &value, A | C);
+    store("00100/b", &tombstone, A);
+    scan_for_dead_ranges(0);
+    assert_int_equal(n_entries_at(0), 1);
+    tap_cut(&user, C);
+    assert_int_equal(list(false).n_live, 0);
+    tap_cut(&user, A);
+    assert_int_equal(list(false).n_live, 0);
+    sim_free(sim);
+}
+
 /* --- tombstone collection --------------------------------------------------------------------- */
 
 static void ignore_repair(void *arg, struct mend_result *res)
@@ -326,6 +411,8 @@ int main(void)
         cmocka_unit_test(missed_writes_cost_a_listing_no_request_per_key),
         cmocka_unit_test(missed_deletions_cost_a_listing_no_request_per_key),
         cmocka_unit_test(a_listing_that_must_repair_every_key_returns_a_short_page),
+        cmocka_unit_test(listings_skip_deleted_keys_until_they_are_written_again),
+        cmocka_unit_test(a_tombstone_of_a_minority_stays_listed),
         cmocka_unit_test(late_repairs_cannot_relay_a_deleted_value_past_the_drop),
     };
 
