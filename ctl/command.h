@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 
+#include "common/base/buf.h"
 #include "common/base/err.h"
 
 enum exit_code {
@@ -55,6 +56,8 @@ struct ctl {
     struct credentials *credentials;
     struct workers *workers;
     struct cluster *cluster;
+
+    struct buf silent; /* survey.c: u64 hashes of the addresses that last timed out */
 };
 
 /*

@@ -77,6 +77,7 @@ void ctl_close(struct ctl *ctl)
     spool_set_workers(NULL);
     credentials_close(ctl->credentials);
     membership_free(ctl->membership);
+    buf_fini(&ctl->silent);
     config_free(ctl->cfg);
 }
 

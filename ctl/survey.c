@@ -6,7 +6,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "common/base/clock.h"
 #include "common/base/minmax.h"
+
+/* A command takes many surveys, and should wait for a frozen node in full only once. */
+#define SILENT_TIMEOUT_MS 1000u
 
 struct query {
     const struct ctl *ctl;
@@ -14,7 +18,7 @@ struct query {
     unsigned node;
     struct node_report *report;
     pthread_t thread;
-    bool has_thread;
+    bool has_thread, timed_out;
 };
 
 static const char *text(const json_t *object, const char *name)
@@ -142,16 +146,28 @@ static enum health_state read_status(const struct query *q, const json_t *status
     return state;
 }
 
+static uint32_t timeout_ms(const struct query *q)
+{
+    struct cursor c = cursor_of(buf_span(&q->ctl->silent));
+
+    for (size_t i = 0; i < q->ctl->silent.len / sizeof(uint64_t); i++)
+        if (cursor_u64(&c) == q->layout->nodes[q->node].addr_hash)
+            return SILENT_TIMEOUT_MS;
+    return TIMEOUT_DEFAULT_MS;
+}
+
 static void *ask(void *arg)
 {
-    const struct http_request request = {"GET", "/status", .timeout_ms = TIMEOUT_DEFAULT_MS};
-    const struct query *q = arg;
+    struct query *q = arg;
+    const struct http_request request = {"GET", "/status", .timeout_ms = timeout_ms(q)};
+    uint64_t began_us = clock_awake_us();
     struct buf body = {0};
     int rc = ctl_request_node(q->ctl, ctl_address(q->ctl, q->layout, q->node), &request, &body,
                               &q->report->why);
 
     if (rc < 0) {
         q->report->state = rc == -EACCES ? STATE_DENIED : STATE_DOWN;
+        q->timed_out = (clock_awake_us() - began_us) / 1000 > request.timeout_ms / 2;
     } else {
         json_t *status = json_loadb((const char *)body.data, body.len, 0, NULL);
 
@@ -190,7 +206,7 @@ static void identify_cluster(struct survey *s, uint64_t known)
             r->state = err_set(&r->why, STATE_MISCONFIGURED, "it belongs to another cluster");
 }
 
-int survey_planned(const struct ctl *ctl, const struct layout *l, struct survey *s)
+int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
 {
     unsigned n = l->n_nodes, n_asked = 0;
     struct query *queries = calloc(n, sizeof(*queries));
@@ -213,6 +229,10 @@ int survey_planned(const struct ctl *ctl, const struct layout *l, struct survey 
     for (unsigned i = 0; i < n_asked; i++)
         if (queries[i].has_thread)
             pthread_join(queries[i].thread, NULL);
+    buf_clear(&ctl->silent);
+    for (unsigned i = 0; i < n_asked; i++)
+        if (queries[i].timed_out)
+            buf_u64(&ctl->silent, l->nodes[i].addr_hash);
     free(queries);
     if (n_asked < n)
         return -ENOMEM;

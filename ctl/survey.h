@@ -54,7 +54,7 @@ int survey_take(struct ctl *ctl, struct survey *s, struct err *err);
 /* The same, but fails with -EHOSTDOWN or -EACCES if no node confirms the layout. */
 int survey_require(struct ctl *ctl, struct survey *s, struct err *err);
 /* Asks the nodes of a layout that is only planned. 0 or -ENOMEM. */
-int survey_planned(const struct ctl *ctl, const struct layout *l, struct survey *s);
+int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s);
 void survey_fini(struct survey *s);
 
 typedef bool survey_filter(const struct survey *s, unsigned node);
