@@ -11,11 +11,15 @@
  * @property {string} [store]
  * @property {number} [disk_free]
  * @property {number} [disk_total]
+ * @property {string} [membership]
+ * @property {string} [zone]
+ * @property {boolean} [phase_done]
+ * @property {{keys_done: number, keys_found: number, bytes_done: number}} [progress]
  */
 
 /**
  * @typedef {{recovering: boolean, keys_found: number, keys_recovered: number, waits_for: string,
- *   behind: number, damaged: number, mended: number, healed: number}} Repair
+ *   behind: number, damaged: number, mended: number, healed: number, move_waits_for?: string}} Repair
  * @typedef {{errors: number, buckets: number[]}} Counters
  * @typedef {"kv" | "list" | "replica"} Route
  */
@@ -27,6 +31,9 @@
  * @property {Peer[]} nodes
  * @property {{total_vnodes: number, hash: string, replication_factor: number,
  *   share: Record<string, number>}} ring
+ * @property {number} [epoch]
+ * @property {string} [phase]
+ * @property {boolean} [aborted]
  * @property {Repair} [repair]
  * @property {number} [uptime_s]
  * @property {number} [live_keys]

@@ -57,6 +57,9 @@ export function* ownProblems({ node, repair, exposed, certificate_expires: expir
     const detail = repair.waits_for ? `Waiting: ${repair.waits_for}` : "It is copying its keys.";
     yield { level: "warn", label: `${node} does not vote`, detail };
   }
+  if (repair && repair.move_waits_for) {
+    yield { level: "warn", label: `${node} holds up the move`, detail: repair.move_waits_for };
+  }
   if (repair && repair.damaged > 0) {
     const label = `${node} has ${format.count(repair.damaged, "corrupt key")}`;
     yield { level: "warn", label, detail: "Repair is automatic, but check its disk." };

@@ -6,6 +6,7 @@ import { explain, get, getToken, hasStatus, setToken } from "./api.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
 import { ownProblems, peerProblems, stateOf, verdict } from "./health.js";
 import { KeyBrowser } from "./keys.js";
+import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
 import { renderRing } from "./ring.js";
 import { renderTraffic } from "./traffic.js";
@@ -26,6 +27,8 @@ const histories = new Map();
 const due = new Set();
 /** @type {Set<string>} those whose status is being fetched */
 const relaying = new Set();
+/** @type {string[]} the current members; the key browser shares this array */
+const nodeIds = [];
 
 /**
  * Adds a status to its history, which begins anew after a restart.
@@ -50,6 +53,10 @@ async function relayDue() {
 
 /** @param {Status} status the origin's */
 async function refreshHistories(status) {
+  nodeIds.splice(0, Infinity, ...status.nodes.map(({ id }) => id));
+  for (const id of histories.keys()) {
+    if (id !== status.node && !nodeIds.includes(id)) histories.delete(id);
+  }
   record(status);
   for (const { id, alive } of status.nodes.filter((peer) => peer.id !== status.node)) {
     if (!alive) histories.delete(id);
@@ -72,6 +79,7 @@ function renderSummary(state, problems) {
 /** @param {Cluster} cluster @param {State[]} states by node index */
 function renderDashboard({ status, samples }, states) {
   update(byId("origin"), `Seen from ${status.node}`);
+  renderMove(status);
   renderRing(status, states, samples);
   renderTraffic([...histories.values()]);
   renderNodes(status.nodes, states, histories);
@@ -125,27 +133,26 @@ function switchToken(token) {
 
 /** @param {Cluster} [last] @returns {Promise<Cluster>} */
 async function fetchCluster(last) {
-  const [status, hasQuorum, { samples }] = await Promise.all([
+  const [status, hasQuorum] = await Promise.all([
     get("status", POLL_TIMEOUT_MS),
     get("ready", POLL_TIMEOUT_MS).then(
       () => true,
       (error) => hasStatus(error, 503) ? false : Promise.reject(error)),
-    last || get("ring"),
   ]);
+  const { samples } = last && last.status.epoch === status.epoch ? last : await get("ring");
   return { status, hasQuorum, samples };
 }
 
-/** @param {Status} status */
-async function startKeyBrowser({ nodes }) {
+async function startKeyBrowser() {
   const scope = getToken() ? await get("token") : {};
-  new KeyBrowser(nodes.map(({ id }) => id), scope).start();
+  new KeyBrowser(nodeIds, scope).start();
 }
 
 /** @param {Cluster} [last] the result of the last poll that succeeded */
 async function poll(last) {
   try {
     const cluster = await fetchCluster(last);
-    if (!last) await startKeyBrowser(cluster.status);
+    if (!last) await startKeyBrowser();
     await refreshHistories(cluster.status);
     render(cluster);
     setTimeout(poll, POLL_MS, cluster);

@@ -78,7 +78,7 @@ export function renderNodes(peers, states, histories) {
     const about = statuses ? [statuses[0].version, peer.store].filter(Boolean).join(" · ") : "";
     const name = html("span", { class: `node ${hue(i)}` }, peer.id);
     return html("tr", {},
-      html("th", { scope: "row" }, name, note(peer.addr)),
+      html("th", { scope: "row" }, name, note([peer.addr, peer.zone].filter(Boolean).join(" · "))),
       html("td", {}, badge(states[i]), note(about)),
       ...COLUMNS.map(([title, cell]) =>
         html("td", { "data-label": title }, ...(statuses ? cell(statuses, peer) : []))));

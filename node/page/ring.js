@@ -34,7 +34,7 @@ function edgesOf(samples, node) {
 export function renderRing({ nodes, ring }, states, samples) {
   let end = 0;
   const groups = nodes.map(({ id }, i) => {
-    const share = ring.share[id];
+    const share = ring.share[id] || 0;
     const gap = Math.min(0.004, share / 4);
     end += share;
     return svg("g", { class: states[i].level === "good" ? hue(i) : states[i].level },

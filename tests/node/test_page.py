@@ -9,6 +9,7 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from browser import ENTER, LIMIT_S, TAB, chromium  # noqa: E402
+from elastic import fill, join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
 from secured import SecuredCluster  # noqa: E402
@@ -122,6 +123,20 @@ def check_faults(c):
         page.expect(STATES, ["Healthy"] * 3)
 
 
+def check_move(c):
+    with t.claim("a change of the ring shows while it lasts, and the page follows it"):
+        page.open(c.url(1))
+        fill(c)
+        with throttled(c):
+            run(c, "node", "add", *join(c, 4), "--no-wait")
+            page.expect("#move-phase", ["Nodes copy their new keys. Reads and writes use both rings."])
+            page.expect("#move li:last-child progress", [""])
+            screenshot("move")
+        run(c, "ring", "status", "--wait")
+        page.expect("#move", [])
+        page.expect(STATES, ["Healthy"] * 4)
+
+
 def check_secured(c):
     with t.claim("a secured cluster asks for a token, and says if it is wrong"):
         page.open(c.url(1))
@@ -162,6 +177,7 @@ with Claims() as t, chromium(BASE) as page:
             with Gateway(cluster.config_path, BASE + 5, cluster.dir / "gateway.log") as gateway:
                 page.open(f"http://localhost:{gateway.wait_ready().port}/")
                 page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
+        check_move(cluster)
 
     with SecuredCluster(base_port=BASE + 5, fsync="never") as cluster:
         check_secured(cluster)

@@ -1,0 +1,34 @@
+// move.js - the progress of a change of the ring.
+import { byId, html, hue, update } from "./dom.js";
+import * as format from "./format.js";
+
+/** @type {Record<string, string>} */
+const PHASES = {
+  joining: "New nodes announce themselves.",
+  moving: "Nodes copy their new keys. Reads and writes use both rings.",
+  cleanup: "Nodes erase the keys that are no longer theirs.",
+};
+
+/** @param {string} phase @param {import("./api.js").Peer} peer */
+function work(phase, { alive, membership, recovering, phase_done: done, progress }) {
+  if (!alive) return ["Down"];
+  if (phase === "joining") return [recovering ? "Starting" : "Ready"];
+  if (phase === "moving" && membership === "leaving") return ["Serving its old keys"];
+  if (done || !progress) return [done ? "Done" : "Starting"];
+  const { keys_done: value, keys_found: max, bytes_done: bytes } = progress;
+  return [
+    `${format.number(value)} of ${format.count(max, "key")} found, ${format.bytes(bytes)}`,
+    html("progress", { "aria-label": "Progress", value, max: Math.max(max, 1), class: "good" }),
+  ];
+}
+
+/** @param {import("./api.js").Status} status */
+export function renderMove({ phase = "stable", aborted, nodes }) {
+  byId("move").hidden = phase === "stable";
+  if (phase === "stable") return;
+  update(byId("move-phase"), `${aborted ? "Aborted. " : ""}${PHASES[phase]}`);
+  update(byId("move-nodes"), ...nodes.map((peer, i) => html("li", {},
+    html("span", { class: `node ${hue(i)}` }, peer.id),
+    html("span", { class: "muted" }, peer.membership === "active" ? "" : ` ${peer.membership}`),
+    html("div", {}, ...work(phase, peer)))));
+}
