@@ -14,6 +14,7 @@ from copying import copy_large, copy_small
 from idle import idle
 from costs import CountingTrial
 from locks import locks
+from membership import membership
 from sandbox import Failure, run
 from systems import NODES, Feature, fetch
 from trial import Group, Load, Sizes, Trial, reporting_failure
@@ -303,6 +304,7 @@ GROUPS = {
     "idle": Group(idle, Feature.KVFS, timeout_s=300, default=False),
     "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
     "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),
+    "membership": Group(membership, Feature.KVFS, timeout_s=600, default=False),
     "copy-small": Group(copy_small, Feature.KVFS, timeout_s=900, default=False),
     "copy-large": Group(copy_large, Feature.KVFS, default=False),
     "backup": Group(backup, Feature.KVFS, default=False),
