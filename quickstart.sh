@@ -1,14 +1,18 @@
 #!/bin/bash
 # quickstart.sh - builds kvfs, starts the nodes of cluster.json with their data in ./data, and mounts ./mnt.
+# quickstart.sh join ID HOST:PORT - starts one more node, which waits for `kvctl node add`.
 # quickstart.sh stop - unmounts and stops all of it; the data stays.
 set -eu
 cd "$(dirname "$(realpath "$0")")"
 top=$PWD
 limit=30 # seconds that starting or stopping one process may take
 
-# The ids of cluster.json. (The file is checked by kvnode itself; this only has to find the names.)
+# The ids of cluster.json and of the nodes that joined. (kvnode checks the file; this only has to find the names.)
 node_ids() {
-    grep -o '"id"[[:space:]]*:[[:space:]]*"[^"]*"' cluster.json | sed 's/.*"\([^"]*\)"$/\1/'
+    {
+        grep -o '"id"[[:space:]]*:[[:space:]]*"[^"]*"' cluster.json | sed 's/.*"\([^"]*\)"$/\1/'
+        compgen -G 'data/*.join' | sed 's|^data/||; s|\.join$||'
+    } | sort -u
 }
 
 # The pid of a program of ours with exactly these arguments at its end; nothing when it does not run.
@@ -33,14 +37,16 @@ wait_end() {
 }
 
 start_node() {
-    local id=$1 log=data/$1.log pid
+    local id=$1 log=data/$1.log join=${2-} pid
+    [ -n "$join" ] || [ ! -f "data/$id.join" ] || join=$(<"data/$id.join")
     pid=$(node_pid "$id")
     if [ -n "$pid" ]; then
         echo "$id already runs (pid $pid)"
         return
     fi
     : >"$log"
-    setsid "$top/build/node/kvnode" --config cluster.json --id "$id" --data "data/$id" >>"$log" 2>&1 </dev/null &
+    setsid "$top/build/node/kvnode" --config cluster.json --id "$id" --data "data/$id" ${join:+--join "$join"} \
+        >>"$log" 2>&1 </dev/null &
     pid=$!
     # Ready is a line of the log. Should the process end first, so does tail.
     exec 3< <(exec tail -n +1 --pid=$pid -s 0.1 -f "$log")
@@ -52,6 +58,7 @@ start_node() {
     fi
     kill $follower 2>/dev/null || true
     exec 3<&-
+    [ -z "$join" ] || echo "$join" >"data/$id.join"
     echo "$id runs (pid $pid, log $log)"
 }
 
@@ -110,8 +117,9 @@ stop() {
     done
 }
 
-case ${1:-start} in
-start) start ;;
-stop) stop ;;
-*) echo "usage: quickstart.sh [stop]" >&2; exit 2 ;;
+case ${1:-start}/$# in
+start/*) start ;;
+join/3) start_node "$2" "$3" ;;
+stop/*) stop ;;
+*) echo "usage: quickstart.sh [stop | join ID HOST:PORT]" >&2; exit 2 ;;
 esac
