@@ -9,6 +9,7 @@ come commands:
     shut NAME     no operation begins through that mount from now on
     drain NAME    answered when none is under way any more
     open NAME     operations may begin again
+    servers JSON  replaces the addresses of nodes and gateways
     stop          all clients end
 Output is a line of JSON each: {"round": path, "keys": [...]} when a round has ended, {"drained": name}, {"error": ...},
 and at the end {"summary": path}.
@@ -291,7 +292,7 @@ class HttpClient(Client):
             return None
 
     def once(self, history, key, kind):
-        server = self.rng.choice(self.servers)
+        server = self.rng.choice(self.servers.copy())
         tag, old = self.tags.get(key, (None, None))
         if kind == "match" and tag is None:
             kind = "get"
@@ -500,6 +501,9 @@ def main():
         command, _, name = line.strip().partition(" ")
         if command == "stop":
             break
+        if command == "servers":
+            servers[:] = [tuple(s) for s in json.loads(name)]
+            continue
         getattr(gates[name], command)()
         if command == "drain":
             tell(drained=name)

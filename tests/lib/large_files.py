@@ -145,7 +145,7 @@ class Patcher:
 
     def step(self, rng):
         slots = rng.sample(self.slots, rng.randint(1, 3))
-        self.check_stored(slots[0], *rng.choice(self.servers))
+        self.check_stored(slots[0], *rng.choice(self.servers.copy()))
         with open(self.path, "r+b", buffering=0) as f:
             for slot in slots:
                 f.seek(slot.offset)

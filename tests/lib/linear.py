@@ -10,7 +10,7 @@ import pickle
 import sys
 
 NEVER = float("inf")
-N_STATES_MAX = 2_000_000  # above that the judge gives up, and says so
+N_STATES_MAX = 2_000_000  # above that, and ten for each operation, the judge gives up, and says so
 
 WRITES = ("put", "append", "create", "match")
 
@@ -226,7 +226,7 @@ class _Search:
                 if s not in known:
                     known.add(s)
                     stack.append(s)
-            if len(known) > N_STATES_MAX:
+            if len(known) > N_STATES_MAX + 10 * self.n:
                 return None
         return False
 

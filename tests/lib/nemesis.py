@@ -7,10 +7,13 @@ import shutil
 import threading
 import time
 
+from elastic import numbers, status
 from kvtest import START_LIMIT_S, eq, request, wait_until
+from reshaping import Operator
 from world import GATE
 
 WHOLE_LIMIT_S = 300  # for a node that lost data to recover while nothing disturbs it
+P_CHANGE = 0.3  # that a change of the ring begins before a fault, unless one is under way
 FLIPS_MAX = 4
 FLIPPED = os.environ.get("NEMESIS_FLIPPED", "values/**/*,db/*.sst,db/*.log,db/MANIFEST*").split(",")  # in a data directory
 
@@ -115,7 +118,7 @@ class Unplug(Fault):
     """Cuts the machine of a node or a client off the network."""
 
     def pick(self):
-        self.name = self.rng.choice(list(self.world.machines.all))
+        self.name = self.rng.choice(self.world.machines_in_use())
         self.parts = {"net", self.name}
 
     def start(self):
@@ -142,7 +145,7 @@ class Oneway(_Cut):
     """One machine cannot reach some others, although they reach it; or the other way round."""
 
     def pick(self):
-        names = list(self.world.machines.all)
+        names = self.world.machines_in_use()
         a, *others = self.rng.sample(names, self.rng.randint(2, len(names)))
         self.pairs = [(a, b) for b in others]
         if self.rng.random() < 0.5:
@@ -154,7 +157,7 @@ class Partial(_Cut):
     """Two nodes cannot reach each other, while all others reach both; or the machines are split into two groups."""
 
     def pick(self):
-        names = list(self.world.machines.all)
+        names = self.world.machines_in_use()
         if self.rng.random() < 0.5:
             left, right = ([x] for x in self.rng.sample([n for n in names if n.startswith("node")], 2))
         else:
@@ -243,15 +246,18 @@ def flip(file, rng):
 
 
 FAULTS = {f.__name__.lower(): f for f in (Kill, Restart, Freeze, Mount, Unplug, Oneway, Partial, Clock, Wipe, Flip)}
+CHANGES = {"change", "abort"}  # of the ring: they go on during the faults that follow
 LOSSES = {"wipe", "flip"}  # only if nodes can repair themselves
 OF_MACHINES = {"unplug", "oneway", "partial"}  # only if each has a machine of its own
 
 
 class Nemesis:
-    """kinds: names of FAULTS. events: a file that records what happened when."""
+    """kinds: names of FAULTS and CHANGES. events: a file that records what happened when."""
 
     def __init__(self, world, clients, rng, kinds, events, brief):
-        self.world, self.clients, self.rng, self.kinds, self.events = world, clients, rng, list(kinds), events
+        self.world, self.clients, self.rng, self.kinds, self.events = world, clients, rng, [k for k in kinds if k in FAULTS], events
+        self.changes = [k for k in kinds if k in CHANGES]
+        self.operator = Operator(world, clients, rng, self.note)
         self.durations = (0.1, 0.5, 1, 1, 2, 3) if brief else (0.1, 0.1, 0.5, 1, 1, 2, 3, 8)
         self.deck, self.counts = [], collections.Counter()
         self.pause = threading.Event()  # never set
@@ -276,8 +282,19 @@ class Nemesis:
             self.wait_whole()
         return FAULTS[kind](self.world, self.clients, self.rng)
 
+    def change_ring(self):
+        """May begin a change; the first fault always has one. Returns True if it is to be aborted during the fault."""
+        if not self.changes or self.operator.kind or (self.counts and self.rng.random() > P_CHANGE):
+            return False
+        kind = self.rng.choice(self.changes)
+        self.wait_whole()
+        self.operator.begin()
+        self.counts[kind] += 1
+        return kind == "abort"
+
     def once(self):
         """Starts one fault, or two at a time, and heals them. A node that lost data may still be recovering then."""
+        aborting = self.change_ring()
         faults = [self.make()]
         if self.rng.random() < 0.25 and not (isinstance(faults[0], _Loss) and self.next_kind() in LOSSES):
             second = self.make()
@@ -292,6 +309,9 @@ class Nemesis:
                 f.start()
                 self.note(f"start {f}")
                 self.counts[type(f).__name__.lower()] += 1
+            if aborting:
+                self.pause.wait(self.rng.choice((0, 0.1, 0.5)))
+                self.operator.abort()
             self.pause.wait(self.rng.choice(self.durations) * self.rng.uniform(0.5, 1))
         finally:
             # Mounts come last: they start only if they reach enough nodes.
@@ -300,6 +320,7 @@ class Nemesis:
                 f.heal()
         self.spans.append((began, time.monotonic(), faults, self.lost))
         self.wait_healed()
+        self.operator.poll()
         self.pause.wait(self.rng.uniform(0, 0.5))
 
     # --- recovery ---
@@ -308,25 +329,27 @@ class Nemesis:
         for m in self.world.mounts:
             eq(m.proc.poll(), None, f"the exit code of {m.path.name}: {m.log()[-600:]}")
         for i in list(self.world.procs):
-            if i == self.lost:
-                wait_until(lambda: self.health(self.lost) in (200, 503), START_LIMIT_S, f"node-{i} answers")
+            if i == self.lost or self.operator.kind:
+                wait_until(lambda i=i: self.health(i) in (200, 503), START_LIMIT_S, f"node-{i} answers")
             else:
                 self.world.wait_ready(i)
 
     def health(self, i):
         code = self.world.procs[i].poll()
         if code is not None:
-            raise AssertionError(f"node-{i}, which lost data, ended with {code}: {self.world.log(i)[-600:]}")
+            raise AssertionError(f"{self.world.name(i)} ended with {code}: {self.world.log(i)[-600:]}")
         with contextlib.suppress(OSError, http.client.HTTPException):
             return request(self.world.port(i), "GET", "/health", timeout=2, host=self.world.host(i)).status
         return None
 
     def says_whole(self):
+        if self.lost not in self.world.running or status(self.world, self.lost).get("state") in ("removed", "waiting"):
+            return self.lost not in numbers(self.operator.kvctl("ring", "status")["nodes"])
         if self.health(self.lost) != 200:
             return False
         with contextlib.suppress(OSError, http.client.HTTPException):
-            status = request(self.world.port(self.lost), "GET", "/status", timeout=2, host=self.world.host(self.lost))
-            repair = self.last_repair = status.json()["repair"]
+            response = request(self.world.port(self.lost), "GET", "/status", timeout=2, host=self.world.host(self.lost))
+            repair = self.last_repair = response.json()["repair"]
             return not repair["recovering"] and repair["damaged"] == 0 and repair["scrub"]["passes"] > 0
         return False
 

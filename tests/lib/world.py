@@ -5,9 +5,11 @@ import pathlib
 import struct
 import subprocess
 
+from elastic import address, numbers
 from kvtest import KVNODE, START_LIMIT_S, Cluster, Mount, request, wait_until
 
 MOUNT_TIMEOUTS = (5, 0.4, 1.5)  # seconds: with the short ones more calls end without a known outcome
+N_SPARES = 2  # machines for nodes that are added
 GATE = 0  # the gateway's number among the processes of the cluster
 # Short enough to scrub, drop tombstones and collect blocks during a run; tombstones still outlive any message under way.
 REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15", "--block-lease", "4")
@@ -43,7 +45,8 @@ class World(Cluster):
 
     def __init__(self, machines, n, n_clients, base_port):
         self.machines, self.clocks = machines, None
-        hosts = {i: machines[self.machine_of(i)].address for i in [GATE, *range(1, n + 1)]}
+        self.running = set(range(1, n + 1))  # the nodes, but for faults
+        hosts = {i: machines[self.machine_of(i)].address for i in [GATE, *range(1, n + N_SPARES + 1)]}
         super().__init__(n=n, base_port=base_port, start=False, hosts=hosts, args=REPAIR_OPTIONS if REPAIRS else ())
         self.keep_always, self.keep = self.keep, True  # until the run has succeeded
         self.clocks = WallClocks(self.dir)
@@ -69,7 +72,16 @@ class World(Cluster):
 
     @staticmethod
     def machine_names(n, n_clients):
-        return [f"node-{i}" for i in range(1, n + 1)] + [f"client-{k}" for k in range(1, n_clients + 1)]
+        return [f"node-{i}" for i in range(1, n + N_SPARES + 1)] + [f"client-{k}" for k in range(1, n_clients + 1)]
+
+    def nodes(self):
+        return sorted(self.running)
+
+    def spares(self):
+        return sorted(set(self.hosts) - self.running - {GATE})
+
+    def machines_in_use(self):
+        return [name for name in self.machines.all if name not in map(self.name, self.spares())]
 
     def net_of_mount(self, mount):
         return self.machines[f"client-{self.mounts.index(mount) + 1}"].net
@@ -80,7 +92,8 @@ class World(Cluster):
     def command(self, i, extra=()):
         prefix = self.machines[self.machine_of(i)].prefix() + self.clocks.prefix(self.name(i))
         if i != GATE:
-            return prefix + super().command(i, extra)
+            join = [] if i in numbers(self.config["nodes"]) else ["--join", address(self, i)]
+            return prefix + super().command(i, [*extra, *join])
         return [*prefix, KVNODE, "--config", str(self.config_path), "--gateway", f"{self.host(GATE)}:{self.port(GATE)}"]
 
     def wait_alive(self):

@@ -3,12 +3,14 @@ fail. What the clients saw must be linearizable, and in the end all replicas mus
 
     NEMESIS_SECONDS=3600   how long (default: 12)
     NEMESIS_SEED=7         repeats the choices of clients and faults (not the timing)
-    NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock wipe flip
-    NEMESIS_NODES=5        how many nodes (default: 3 to 5, at random)
+    NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock wipe flip;
+                           and beside one of those: change abort (of the ring)
+    NEMESIS_NODES=5        how many nodes at first (default: 3 to 5, at random)
     NEMESIS_CLIENTS=3      how many client machines
 
 Each node and each client machine has a network of its own, where that is possible. The files of a failed run are kept.
 """
+import bisect
 import collections
 import contextlib
 import json
@@ -31,13 +33,13 @@ from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size
 from linear import Op
 from lockers import Lockers
 from machines import machines
-from nemesis import FAULTS, LOSSES, OF_MACHINES, Nemesis
-from world import REPAIRS, World
+from nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
+from world import GATE, REPAIRS, World
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
 SEED = int(os.environ.get("NEMESIS_SEED", random.randrange(1 << 30)))
 N_CLIENTS = int(os.environ.get("NEMESIS_CLIENTS", "3"))
-JUDGE_LIMIT_S = 300
+JUDGE_LIMIT_S = 300 + SECONDS
 CALLS_LIMIT_S = 60
 SAME_LIMIT_S = 30
 COUNTER = "beside-counter"
@@ -79,10 +81,10 @@ class Judge:
 
 
 def wanted_faults(apart):
-    kinds = os.environ.get("NEMESIS_FAULTS", ",".join(sorted(FAULTS))).split(",")
-    unknown = [k for k in kinds if k not in FAULTS]
-    if unknown:
-        sys.exit(f"NEMESIS_FAULTS: unknown: {', '.join(unknown)}; known: {', '.join(FAULTS)}")
+    known = sorted({*FAULTS, *CHANGES})
+    kinds = os.environ.get("NEMESIS_FAULTS", ",".join(known)).split(",")
+    if not set(kinds) <= set(known) or set(kinds) <= CHANGES:
+        sys.exit(f"NEMESIS_FAULTS: expected some of {', '.join(FAULTS)}, and optionally change and abort")
     impossible = (set() if apart else OF_MACHINES) | (set() if REPAIRS else LOSSES)
     return [k for k in kinds if k not in impossible]
 
@@ -101,9 +103,15 @@ class Clients:
     def start(self):
         w = self.world
         self.say(json.dumps({
-            "folder": str(w.dir), "seed": SEED, "servers": [(w.host(i), w.port(i)) for i in w.procs],
+            "folder": str(w.dir), "seed": SEED, "servers": self.servers(),
             "mounts": [{"name": m.path.name, "path": str(m.path), "net": w.net_of_mount(m)} for m in w.mounts],
         }))
+
+    def servers(self):
+        return [(self.world.host(i), self.world.port(i)) for i in self.world.procs]
+
+    def use_servers(self):
+        self.say(f"servers {json.dumps(self.servers())}")
 
     def say(self, line):
         self.proc.stdin.write(f"{line}\n")
@@ -162,6 +170,7 @@ class Run:
         try:
             while time.monotonic() < end and not self.judge.bad and not self.clients.errors:
                 self.nemesis.once()
+            self.nemesis.operator.poll(wait=True)
         finally:
             self.clients.stop()
             self.counts, self.later, self.successes = (
@@ -207,7 +216,7 @@ def check_versions(run):
     """Has the histories of the replaced large files checked, from their first version to a last read."""
     first = Op("put", FIRST_VERSION)
     first.out, first.end = "ok", first.start
-    histories = {key: [first, *ops, read_key(run.world, key, 1, lambda data: (version_of(data),))]
+    histories = {key: [first, *ops, read_key(run.world, key, GATE, lambda data: (version_of(data),))]
                  for key, ops in run.clients.summary["versions"].items()}
     path = run.world.dir / "versions"
     path.write_bytes(pickle.dumps(histories))
@@ -216,7 +225,7 @@ def check_versions(run):
 
 
 def check_slots(run):
-    data = read_key(run.world, SHARED, 1, bytearray).value
+    data = read_key(run.world, SHARED, GATE, bytearray).value
     for slot in run.clients.summary["slots"]:
         slot.check(data[slot.offset:slot.offset + slot.width])
         data[slot.offset:slot.offset + slot.width] = bytes(slot.width)
@@ -226,7 +235,7 @@ def check_slots(run):
 def copies_of(world, key):
     """Each replica's own copy of the key."""
     found = []
-    for node in json.loads(world.http("GET", f"/replicas/{key}").body)["replicas"]:
+    for node in json.loads(world.http("GET", f"/replicas/{key}", node=world.nodes()[0]).body)["replicas"]:
         found.append(world.replica(int(node["id"].removeprefix("node-")), key))
     return found
 
@@ -258,14 +267,14 @@ def listed(world, node):
 def served_with_one_away(run):
     """Returns how many operations succeeded during each fault that took exactly one node away. Only the second half of a
     fault counts, since it takes a moment to come into effect."""
-    served = []
+    served, successes = [], sorted(run.successes)
     for began, healed, faults, lost in run.nemesis.spans:
         away = faults[0].parts - {"net"}
-        if len(faults) > 1 or len(away) != 1 or not away <= {run.world.name(i) for i in run.world.nodes()}:
+        if len(faults) > 1 or len(away) != 1 or not min(away).startswith("node-"):
             continue
         if lost is not None and run.world.name(lost) not in away:
             continue  # then two nodes are away
-        served.append(sum((began + healed) / 2 < t < healed for t in run.successes))
+        served.append(bisect.bisect(successes, healed) - bisect.bisect(successes, (began + healed) / 2))
     return served
 
 
@@ -296,7 +305,7 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
         lockers.stop()
         print(f"# {n_increments} increments under a lock", flush=True)
         eq(lockers.violations(), [], "values that two lock holders stored")
-        assert read_key(world, COUNTER, 1, int).value >= max(lockers.values())
+        assert read_key(world, COUNTER, GATE, int).value >= max(lockers.values())
     with t.claim("the mounts store or drop all queued data"):
         for m in world.mounts:
             soon(lambda: m.status()["files"]["dirty"], [], CALLS_LIMIT_S)
@@ -307,6 +316,7 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     print(f"# errors of mounts: {dict(sorted(clients.summary['errnos'].items()))}", flush=True)
     print(f"# faults: {dict(run.nemesis.counts)}; served with one node away: {served}; "
           f"whole again after {[round(s, 1) for s in run.nemesis.recoveries]} s", flush=True)
+    print(f"# changes of the ring: {dict(sorted(run.nemesis.operator.counts.items()))}", flush=True)
     with t.claim("faults happened, and every kind of client had successful operations"):
         eq({who for who, _, out in run.counts if out == "ok"}, {who for who, _, _ in run.counts})
         assert run.successes and run.nemesis.counts
@@ -327,14 +337,14 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
         with t.claim("every replica of every key, asked one by one, holds the same bytes and version"):
             all_the_same(world, [key for _, keys in clients.rounds for key in keys] + sorted(LARGE_KEYS), there)
     with t.claim("each file that all mounts renamed has exactly one name, and each rename had one winner"):
-        folder, *files = (key for key in listed(world, 1) if key.startswith(moving_files.FOLDER))
+        folder, *files = (key for key in listed(world, GATE) if key.startswith(moving_files.FOLDER))
         there |= {folder, *files}
         moving_files.check(clients.summary["moved"],
-                           {key.removeprefix(folder): read_key(world, key, 1, bytes).value for key in files})
+                           {key.removeprefix(folder): read_key(world, key, GATE, bytes).value for key in files})
     with t.claim("a listing contains exactly the keys that exist"):
         names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
     with t.claim("all processes end with exit code 0"):
         eq([m.stop() for m in world.mounts], [0] * len(world.mounts), "mounts")
-        eq(world.stop(), [0] * (n + 1), "nodes and the gateway")
+        eq(world.stop(), [0] * (len(world.nodes()) + 1), "nodes and the gateway")
     world.keep = world.keep_always or t.failed > 0
