@@ -1,8 +1,13 @@
 /* admin.c - draws membership changes, proposes them, and checks that they end. */
 #include "tests/lib/admin.h"
 
-#include <assert.h>
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
 #include <stdlib.h>
+
+#include <cmocka.h>
 
 #include "common/client/propose.h"
 
@@ -202,4 +207,12 @@ bool admin_finish(struct admin *a, struct err *why)
     if (a->misled)
         err_set(why, 0, "a proposal was wrongly reported as chosen");
     return !a->misled && sim_layouts_sound(s, why);
+}
+
+void admin_assert_finished(struct admin *a, uint64_t seed)
+{
+    struct err why;
+
+    if (!admin_finish(a, &why))
+        fail_msg("seed %" PRIu64 ": %s", seed, why.msg);
 }

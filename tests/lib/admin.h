@@ -25,5 +25,7 @@ void admin_start(struct admin *a);
  * False: that does not happen, agreement has failed, or a node has kept a key of others.
  */
 bool admin_finish(struct admin *a, struct err *why);
+/* The same, but fails the running test. */
+void admin_assert_finished(struct admin *a, uint64_t seed);
 
 #endif

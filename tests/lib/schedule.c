@@ -216,8 +216,8 @@ static struct chaos draw_chaos(const struct schedule *sc, struct rng *rng, struc
     };
 
     shape_chaos(sc, rng, &c);
-    if (sc->least_factor > 0 && sc->shape == SHAPE_ANY) {
-        c.gap_us = PICK(rng, 50000, 200000, 500000);
+    if (sc->least_factor > 0 && sc->shape != SHAPE_DROPS) {
+        c.gap_us = PICK(rng, 100000, 200000, 500000);
         c.length_us = PICK(rng, 20000, CHAOS_LENGTH_MOST_US);
     }
     return c;
@@ -352,6 +352,7 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
         n_cold = 12;
     if (sc->least_factor > 0) {
         workload_opts.think_us = sc->shape == SHAPE_DROPS ? 3 * CHANGE_US : CHANGE_US;
+        sim_opts.virtual_nodes = 4;
         sim_opts.scrub_us = CHANGE_US / 4;
     }
     err = sim_new(&sim_opts, &s);

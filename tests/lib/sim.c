@@ -10,7 +10,6 @@
 
 #include "tests/lib/layouts.h"
 
-#define ADDED_NODES_MAX 24u
 #define DAY_US (24 * 3600 * 1000000ull)
 #define EPOCH_US (20000 * DAY_US) /* some day in 2024 */
 
@@ -163,7 +162,8 @@ static int make_ring(struct sim *s)
         snprintf(names[i], sizeof names[i], "node-%0*u", n < 100 ? 2 : 4, i + 1);
         ids[i] = names[i];
     }
-    s->first = test_layout(ids, n, 20, RING_FNV1A_MIX, s->opts.replication_factor);
+    s->first = test_layout(ids, n, s->opts.virtual_nodes > 0 ? s->opts.virtual_nodes : 20,
+                           RING_FNV1A_MIX, s->opts.replication_factor);
     s->layout = s->first;
     s->ring = s->layout->ring;
     free(ids);
@@ -175,14 +175,18 @@ static int make_ring(struct sim *s)
 static void introduce(struct sim *s)
 {
     unsigned n = s->opts.n_nodes;
+    struct buf known = {0};
 
-    for (unsigned i = 0; i < n * n; i++) {
-        struct answer hello = {.kind = ANS_HELLO};
+    for (unsigned i = 0; i < n; i++)
+        answer_add_known(&known, i | KNOWN_WHOLE, replica_incarnation(s->nodes[i].replica));
+    for (unsigned i = 0; n > 1 && i < n; i++) {
+        struct answer hello = {.kind = ANS_HELLO, .n_known = n, .known = buf_span(&known)};
 
-        hello.incarnation = replica_incarnation(s->nodes[i % n].replica);
-        if (i / n != i % n && replica_learn(s->nodes[i / n].replica, i % n, &hello) < 0)
+        hello.incarnation = replica_incarnation(s->nodes[(i + 1) % n].replica);
+        if (replica_learn(s->nodes[i].replica, (i + 1) % n, &hello) < 0)
             abort();
     }
+    buf_fini(&known);
 }
 
 int sim_new(const struct sim_opts *opts, struct sim **out)
@@ -191,10 +195,10 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
     int err;
 
     /*
-     * A schedule opens dozens of nodes, each with a table of 1 MiB. Half of the time would go into
-     * giving that memory back to the kernel and fetching it again.
+     * A schedule opens dozens of nodes, each with a table of 1.5 MiB that is cheaper to map than to
+     * clear. Other memory is not given back to the kernel.
      */
-    mallopt(M_MMAP_THRESHOLD, 32 << 20);
+    mallopt(M_MMAP_THRESHOLD, 1400 << 10);
     mallopt(M_TRIM_THRESHOLD, INT_MAX);
     s = sim_alloc(sizeof *s);
     s->opts = *opts;
@@ -206,7 +210,7 @@ int sim_new(const struct sim_opts *opts, struct sim **out)
         free(s);
         return err;
     }
-    s->n_nodes_max = opts->n_nodes + ADDED_NODES_MAX;
+    s->n_nodes_max = opts->n_nodes + SIM_ADDED_NODES_MAX;
     s->nodes = sim_alloc(s->n_nodes_max * sizeof *s->nodes);
     for (unsigned i = 0; i < opts->n_nodes; i++) {
         sim_node_init(&s->nodes[i], s, i);

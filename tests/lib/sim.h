@@ -39,6 +39,7 @@
 #include "tests/lib/rng.h"
 
 #define SIM_CLUSTER_ID 0x51u
+#define SIM_ADDED_NODES_MAX 24u
 #define SIM_EPOCHS_MAX 256u
 
 struct sim;
@@ -87,6 +88,7 @@ static inline enum sim_format sim_format_of_seed(uint64_t seed)
 struct sim_opts {
     uint64_t seed;
     unsigned n_nodes, replication_factor; /* n_nodes grows with each node that is added */
+    unsigned virtual_nodes;               /* 0: 20 */
     unsigned least_factor; /* no change leaves fewer replicas; 0: the layout is fixed */
     enum sim_format format;
     uint64_t lease_us; /* of blocks; 0: what clients expect */
@@ -122,7 +124,7 @@ enum sim_fate { SIM_DELIVER, SIM_HOLD, SIM_RESET };
 
 /* Lets a test watch and steer the network. */
 struct sim_tap {
-    /* Decides on a request, or the answer to it, as it is sent. */
+    /* If set, decides on a request, or the answer to it, as it is sent. */
     enum sim_fate (*route)(struct sim_tap *tap, const struct sim_client *from, unsigned node,
                            const struct message *m, bool is_answer);
     /* If set, replaces sim_node_serve(). */

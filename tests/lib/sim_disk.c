@@ -423,12 +423,20 @@ static int disk_state_get(struct store *s, const char *name, struct buf *out)
 static int disk_stats(struct store *s, struct store_stats *out)
 {
     struct sim_disk *d = disk_of(s);
-    int err = d->has_stats ? 0 : d->inner->ops->stats(d->inner, &d->stats);
+    const struct store_ops *ops = d->inner->ops;
+    struct store_iter *it;
 
-    d->has_stats = err == 0;
+    if (!d->has_stats && ops->iter_new(d->inner, &it) == 0) {
+        d->stats = (struct store_stats){.disk_free = 1ull << 40, .disk_total = 1ull << 40};
+        for (ops->iter_seek(it, span_of(NULL, 0)); ops->iter_valid(it); ops->iter_next(it)) {
+            d->stats.n_keys++;
+            d->stats.n_bytes += ops->iter_record(it).len;
+        }
+        ops->iter_free(it);
+        d->has_stats = true;
+    }
     *out = d->stats;
-    out->disk_free = out->disk_total = 1ull << 40;
-    return err;
+    return 0;
 }
 
 static int disk_probe(struct store *s)

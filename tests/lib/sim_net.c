@@ -83,7 +83,7 @@ static enum sim_fate ask_tap(const struct flight *f, bool is_answer)
     struct message m;
     size_t head_len;
 
-    if (tap == NULL ||
+    if (tap == NULL || tap->route == NULL ||
         message_decode(span_of(f->request->data, f->request->len), &m, &head_len) < 0)
         return SIM_DELIVER;
     return tap->route(tap, f->from, f->node, &m, is_answer);

@@ -16,6 +16,7 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/admin.h"
 #include "tests/lib/patch_load.h"
 #include "tests/lib/schedule.h"
 #include "tests/lib/sim_trees.h"
@@ -39,6 +40,7 @@ struct scenario {
     enum sim_format format;
     bool one_in_trouble; /* only node 0 has faults, so no operation may fail */
     bool everysec;
+    bool changes;         /* of the membership */
     bool never_truncates; /* a planted fault: a patch keeps bytes that it should cut off */
     struct sim_lies lies;
     const char *caught_as; /* with a planted fault: a part of the report that it must cause */
@@ -108,7 +110,7 @@ static bool is_collected(struct sim *s, struct err *why)
     for (unsigned i = 0; i < s->opts.n_nodes; i++) {
         unsigned n = sim_trees_n_garbage(sim_disk_inside(s->nodes[i].disk));
 
-        if (n > 0) {
+        if (n > 0 && !s->nodes[i].dead) {
             err_set(why, 0, "%u blocks on node %u", n, i);
             return false;
         }
@@ -142,6 +144,8 @@ static struct sim *make_cluster(const struct scenario *sc, uint64_t seed)
         .seed = seed,
         .n_nodes = sc->n_nodes,
         .replication_factor = 3,
+        .least_factor = sc->changes ? 3 : 0,
+        .clients_probe_all = sc->changes,
         .format = sc->format,
         .net = {.delay_us = 1000, .linger_us = SECOND_US},
         .lies = sc->lies,
@@ -197,6 +201,7 @@ static bool run_schedule(const struct scenario *sc, uint64_t seed, FILE *report,
         .loss = 500,
         .only_node = sc->one_in_trouble ? 0 : CHAOS_ANY_NODE,
     };
+    struct admin admin = {.sim = s, .n_left = 3, .gap_us = 3 * opts.think_us + SECOND_US / 10};
     struct patch_load *load;
     struct workload w;
     unsigned n_broken;
@@ -205,11 +210,13 @@ static bool run_schedule(const struct scenario *sc, uint64_t seed, FILE *report,
     workload_start(&w, s, &clients);
     load = patch_load_start(&w, &opts, &t->ops);
     sim_upgrade_within(s, opts.n_ops * opts.think_us / 2);
+    admin_start(&admin);
     chaos_start(&chaos);
     while (w.n_running > 0)
         step(&w);
     chaos_end(&chaos);
     sim_run(s, 2 * s->net.linger_us);
+    admin_assert_finished(&admin, seed);
     await(&w, sim_converged, "unequal replicas");
     await(&w, is_collected, "garbage");
     patch_load_read_all(load);
@@ -353,6 +360,9 @@ int main(int argc, char **argv)
                .count = 50),
         HONEST("format_1", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_1, .count = 20),
         HONEST("upgrade", 4, LOSSES, LEASES_EXPIRE, SIM_UPGRADE, .count = 50),
+        HONEST("changes", 3, 0, LEASES_RENEWED, SIM_FORMAT_2, .changes = true, .count = 10),
+        HONEST("changes_and_faults", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_2, .changes = true,
+               .count = 20),
         PLANTED("planted_lost_record", .n_nodes = 3, .leases = LEASES_EXPIRE, .lies.skip_put = 500,
                 .caught_as = "not linearizable"),
         PLANTED("planted_missing_truncation", .n_nodes = 3, .leases = LEASES_EXPIRE,

@@ -17,6 +17,7 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/admin.h"
 #include "tests/lib/chaos.h"
 #include "tests/lib/schedule.h"
 #include "tests/lib/workload.h"
@@ -389,12 +390,18 @@ static bool run_one(struct sim_opts so, uint64_t seed, bool quiet, struct totals
     struct workload_opts wo;
     struct workload w;
     struct lister listers[2];
+    struct admin admin = {.n_left = 3, .gap_us = 200000};
     struct sim *s;
     unsigned n_broken;
     bool good;
 
     draw(&rng, quiet, &so, &wo, &trouble.chaos);
     so.format = sim_format_of_seed(seed);
+    if (so.least_factor > 0) {
+        so.format = SIM_FORMAT_2;
+        wo.think_us = 100000;
+        trouble.chaos.gap_us *= 10;
+    }
     if (sim_new(&so, &s) < 0)
         fail_msg("no memory for a cluster");
     workload_start(&w, s, &wo);
@@ -403,11 +410,14 @@ static bool run_one(struct sim_opts so, uint64_t seed, bool quiet, struct totals
     sim_upgrade_within(s, wo.n_ops * (wo.think_us / 2 + 2 * so.net.delay_us));
     trouble.w = &w;
     trouble.chaos.sim = s;
+    admin.sim = s;
+    admin_start(&admin);
     chaos_start(&trouble.chaos);
     workload_finish(&w);
     while (listers[0].running || listers[1].running)
         sim_step(s);
     chaos_end(&trouble.chaos);
+    admin_assert_finished(&admin, seed);
     list_everything(&w, false);
     workload_read_all(&w);
     list_everything(&w, true);
@@ -469,6 +479,14 @@ static void listings_while_disks_are_lost_are_complete_or_errors(void **state)
     run_batch((struct sim_opts){.n_nodes = 3, .replication_factor = 3, .repair = true}, false, 100);
 }
 
+static void listings_during_changes_are_complete_or_errors(void **state)
+{
+    struct sim_opts so = {.n_nodes = 3, .replication_factor = 3, .least_factor = 2, .repair = true};
+
+    (void)state;
+    run_batch(so, false, 50);
+}
+
 static void without_trouble_every_listing_succeeds(void **state)
 {
     struct totals t =
@@ -486,6 +504,7 @@ int main(int argc, char **argv)
             listings_of_five_nodes_with_three_copies_in_trouble_are_complete_or_errors),
         cmocka_unit_test(listings_of_one_copy_on_three_nodes_are_complete_or_errors),
         cmocka_unit_test(listings_while_disks_are_lost_are_complete_or_errors),
+        cmocka_unit_test(listings_during_changes_are_complete_or_errors),
         cmocka_unit_test(without_trouble_every_listing_succeeds),
     };
 

@@ -15,6 +15,7 @@
 
 #include "common/lock/keys.h"
 #include "common/lock/manager.h"
+#include "tests/lib/admin.h"
 #include "tests/lib/chaos.h"
 #include "tests/lib/schedule.h"
 
@@ -32,7 +33,7 @@ struct mount {
     struct lock_manager *manager;
     struct fence fence;
     struct timer wake, feed;
-    struct ballot reported[N_NODES];
+    struct ballot reported[N_NODES + SIM_ADDED_NODES_MAX];
     bool stopped;
 };
 
@@ -86,10 +87,10 @@ static void on_feed(struct timer *t)
     struct lock_key room;
     struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
 
-    for (unsigned i = 0; i < N_NODES; i++) {
+    for (unsigned i = 0; i < m->process->sim->opts.n_nodes; i++) {
         struct ballot version = sim_disk_version(m->process->sim->nodes[i].disk, key);
 
-        if (ballot_cmp(version, m->reported[i]) != 0)
+        if (!ballot_is_none(version) && ballot_cmp(version, m->reported[i]) != 0)
             lock_manager_changed(m->manager, key, version, FEED_PUT);
         m->reported[i] = version;
     }
@@ -311,16 +312,22 @@ static void check_recovery(struct run *r, unsigned long long seed)
         if (p->state != EXITED || (p->n_grants == 0 && !p->mount->stopped))
             fail_msg("seed %llu: a program is stuck in state %d", seed, p->state);
     }
-    if (count_internal_keys(r->sim) != 0)
+    if (count_internal_keys(r->sim) > (r->sim->layout->epoch > 0)) /* the layout stays */
         fail_msg("seed %llu: internal keys are left", seed);
 }
 
-static void run(uint64_t seed, enum planted planted, struct findings *found)
+static void run(uint64_t seed, enum planted planted, bool changes, struct findings *found)
 {
+    struct admin admin = {.n_left = 3, .gap_us = 4 * LEASE_US};
     struct sim_opts opts = {
         .seed = seed,
         .n_nodes = N_NODES,
         .replication_factor = N_NODES,
+        .least_factor = changes,
+        .clients_probe_all = changes,
+        .repair = changes,
+        .scrub_us = 10 * LEASE_US,
+        .repair_timeout_ms = 1000,
         .format = SIM_FORMAT_2,
         .slow_nodes = seed % 2, /* then only ballots stop late writes */
         .net = {.delay_us = 1000,
@@ -346,7 +353,8 @@ static void run(uint64_t seed, enum planted planted, struct findings *found)
             (struct program){.run = &r, .mount = &r.mounts[i % N_MOUNTS], .timer.fire = on_step};
         think(&r.programs[i]);
     }
-    chaos.sim = r.sim;
+    chaos.sim = admin.sim = r.sim;
+    admin_start(&admin);
     chaos_start(&chaos);
     for (unsigned i = 0; i < 15; i++) {
         sim_run(r.sim, LEASE_US);
@@ -354,6 +362,7 @@ static void run(uint64_t seed, enum planted planted, struct findings *found)
             r.mounts[0].process->clock.mono_base += LEASE_US;
     }
     chaos_end(&chaos);
+    admin_assert_finished(&admin, seed);
     check_recovery(&r, seed);
     for (unsigned i = 0; i < N_MOUNTS; i++) {
         mount_stop(r.sim, &r.mounts[i]);
@@ -362,19 +371,30 @@ static void run(uint64_t seed, enum planted planted, struct findings *found)
     sim_free(r.sim);
 }
 
-static void locks_exclude_and_fence_under_faults(void **state)
+static void run_batch(unsigned usual, bool changes)
 {
     struct findings found = {0};
     unsigned long long first = schedule_first_seed(1);
 
-    (void)state;
-    for (unsigned long long seed = first; seed < first + schedule_count(200); seed++) {
-        run(seed, PLANT_NOTHING, &found);
+    for (unsigned long long seed = first; seed < first + schedule_count(usual); seed++) {
+        run(seed, PLANT_NOTHING, changes, &found);
         if (found.n_overlaps + found.n_intrusions > 0)
             fail_msg("seed %llu: %u overlaps, %u intrusions", seed, found.n_overlaps,
                      found.n_intrusions);
     }
     print_message("%u locks granted, %u lost\n", found.n_grants, found.n_lost);
+}
+
+static void locks_exclude_and_fence_under_faults(void **state)
+{
+    (void)state;
+    run_batch(200, false);
+}
+
+static void locks_exclude_and_fence_during_changes(void **state)
+{
+    (void)state;
+    run_batch(20, true);
 }
 
 static void a_waiter_with_a_fast_clock_is_caught(void **state)
@@ -383,7 +403,7 @@ static void a_waiter_with_a_fast_clock_is_caught(void **state)
 
     (void)state;
     for (uint64_t seed = 1; seed <= 300 && found.n_overlaps == 0; seed++)
-        run(seed, PLANT_FAST_CLOCK, &found);
+        run(seed, PLANT_FAST_CLOCK, false, &found);
     assert_true(found.n_overlaps > 0);
 }
 
@@ -393,17 +413,20 @@ static void a_write_that_ignores_the_fence_is_caught(void **state)
 
     (void)state;
     for (uint64_t seed = 1; seed <= 300 && found.n_intrusions == 0; seed++)
-        run(seed, PLANT_NO_FENCE, &found);
+        run(seed, PLANT_NO_FENCE, false, &found);
     assert_true(found.n_intrusions > 0);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(locks_exclude_and_fence_under_faults),
+        cmocka_unit_test(locks_exclude_and_fence_during_changes),
         cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),
         cmocka_unit_test(a_write_that_ignores_the_fence_is_caught),
     };
 
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "common/client/intent.h"
+#include "tests/lib/admin.h"
 #include "tests/lib/schedule.h"
 
 #define N_NAMES 4u
@@ -338,7 +339,9 @@ static void on_kill(struct chaos *c, struct sim_client *cl)
     (void)c, (void)cl; /* its operations time out */
 }
 
-static void run_random(struct run *run, uint64_t seed, bool faults)
+enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
+
+static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
 {
     struct chaos chaos = {.faults = (CHAOS_WITHOUT_LOSS | CHAOS_WIPE) & ~CHAOS_SET_CLOCK,
                           .gap_us = 30000,
@@ -347,9 +350,16 @@ static void run_random(struct run *run, uint64_t seed, bool faults)
                           .loss = 100,
                           .n_kills = 2,
                           .on_kill = on_kill};
+    struct admin admin = {.n_left = 3, .gap_us = 200000};
+    bool faults = trouble != NO_TROUBLE;
 
     run_init(run, seed, faults ? 400 : 5000);
-    chaos.sim = run->sim;
+    chaos.sim = admin.sim = run->sim;
+    if (trouble == FAULTS_AND_CHANGES) {
+        run->sim->opts.least_factor = 3;
+        chaos.gap_us *= 5;
+        admin_start(&admin);
+    }
     if (faults) {
         run->sim->net = (struct sim_net){
             .delay_us = 1000, .lose = 20, .duplicate = 50, .linger = 50, .linger_us = 500000};
@@ -361,11 +371,12 @@ static void run_random(struct run *run, uint64_t seed, bool faults)
     }
     await_actors(run);
     chaos_end(&chaos);
+    admin_assert_finished(&admin, seed);
     require(run, faults || run->n_failed == 0, "an operation failed without a fault");
     run_end(run);
 }
 
-static void run_batch(unsigned usual, bool faults)
+static void run_batch(unsigned usual, enum trouble trouble)
 {
     unsigned n_renamed = 0;
     struct run run;
@@ -374,7 +385,7 @@ static void run_batch(unsigned usual, bool faults)
     for (unsigned i = 0; i < schedule_count(usual); i++) {
         uint64_t seed = schedule_first_seed(1) + i;
 
-        run_random(&run, seed, faults);
+        run_random(&run, seed, trouble);
         if (run.violation != NULL)
             fail_msg("KVFS_SIM_SEED=%" PRIu64 ": %s", seed, run.violation);
         n_renamed += run.n_renamed;
@@ -403,13 +414,19 @@ static void rename_and_die(struct run *run)
 static void crossing_renames_and_chains_all_complete(void **state)
 {
     (void)state;
-    run_batch(500, false);
+    run_batch(500, NO_TROUBLE);
 }
 
 static void each_file_has_exactly_one_name_after_faults(void **state)
 {
     (void)state;
-    run_batch(1500, true);
+    run_batch(1500, FAULTS);
+}
+
+static void each_file_has_exactly_one_name_after_changes(void **state)
+{
+    (void)state;
+    run_batch(50, FAULTS_AND_CHANGES);
 }
 
 static void the_checker_catches_planted_faults(void **state)
@@ -419,7 +436,7 @@ static void the_checker_catches_planted_faults(void **state)
         struct run run = {0};
 
         for (uint64_t seed = 1; seed < 1000 && run.violation == NULL; seed++)
-            run_random(&run, seed, true);
+            run_random(&run, seed, FAULTS);
         assert_non_null(run.violation);
     }
 }
@@ -502,7 +519,7 @@ static void a_frozen_replica_delays_each_prepare_by_one_hedge_at_most(void **sta
     }
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_rename_takes_three_rounds_and_delays_no_successor),
@@ -510,8 +527,11 @@ int main(void)
         cmocka_unit_test(an_intent_does_not_outlive_its_receipt),
         cmocka_unit_test(crossing_renames_and_chains_all_complete),
         cmocka_unit_test(each_file_has_exactly_one_name_after_faults),
+        cmocka_unit_test(each_file_has_exactly_one_name_after_changes),
         cmocka_unit_test(the_checker_catches_planted_faults),
     };
 
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests_name("rename", tests, NULL, NULL);
 }
