@@ -13,29 +13,28 @@ static bool has_cached_attributes(struct fs *fs, struct span key, enum inode_kin
     return cached;
 }
 
-static void check_name(struct fs *fs, struct span key, enum inode_kind kind, bool exists)
+static void check_name(struct fs *fs, struct span key, bool cached, bool exists)
 {
-    /* Cached attributes came from the listing or were checked against it, which saves the scan. */
-    bool stale = has_cached_attributes(fs, key, kind)
-                     ? !exists
-                     : listings_contradict(fs->listings, key, exists);
-
-    if (stale)
+    if (cached ? !exists : listings_contradict(fs->listings, key, exists))
         follow_invalidate_key(fs->follow, key);
 }
 
+/* Cached attributes came from the listing or were checked against it, which saves scanning it. */
 void stale_check_read(struct fs *fs, const struct read_args *args, const struct read_result *res)
 {
     struct span key = args->key;
     uint8_t prefix[KEY_LEN_MAX];
+    bool cached;
 
     if (res->err < 0 || res->lone || !ballot_is_none(args->pin) || res->moved_to.len > 0 ||
         key_is_internal(key) || prefix_is_marker(key))
         return;
-    check_name(fs, key, INODE_FILE, record_is_live(&res->rec.rec));
-    if (args->peek && key.len < KEY_LEN_MAX) {
+    cached = has_cached_attributes(fs, key, INODE_FILE);
+    check_name(fs, key, cached, record_is_live(&res->rec.rec));
+    if (args->peek && key.len < KEY_LEN_MAX && (res->has_child || !cached)) {
         memcpy(prefix, key.data, key.len);
         prefix[key.len] = '/';
-        check_name(fs, span_of(prefix, key.len + 1), INODE_DIR, res->has_child);
+        key = span_of(prefix, key.len + 1);
+        check_name(fs, key, has_cached_attributes(fs, key, INODE_DIR), res->has_child);
     }
 }
