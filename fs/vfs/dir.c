@@ -58,7 +58,7 @@ struct dir_handle {
                             together; SIZE_MAX: none */
     size_t n_pending;    /* so many entries, the first ones, are files not stored yet */
     size_t last;         /* index of the entry returned last */
-    size_t n_unlinked;   /* the files before this index were unlinked, in order */
+    size_t n_unlinked;   /* the entries before this index were removed, in order */
     size_t n_prepared;   /* the deletion of those before this one was prepared */
     struct buf position; /* start_after of the next page */
     bool started, complete;
@@ -611,9 +611,9 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
 
 /* --- a directory that is being emptied -------------------------------------------------------- */
 
-static bool is_shown_file(const struct listed *e)
+static bool has_key(const struct listed *e)
 {
-    return e->found.kind == INODE_FILE && !e->hidden;
+    return e->found.kind == INODE_FILE ? !e->hidden : e->found.has_marker;
 }
 
 /* Like read-ahead: the window grows while the pattern holds, and is refilled when half is used. */
@@ -622,7 +622,7 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
     size_t i = d->n_unlinked, window;
     struct buf key = {0};
 
-    while (i < d->n && !is_shown_file(&d->entries[i]))
+    while (i < d->n && !has_key(&d->entries[i]))
         i++;
     if (i == d->n || strcmp(name_of(d, i), name) != 0)
         return;
@@ -632,7 +632,7 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
         return;
     for (i = MAX(i, d->n_prepared); i < MIN(d->n, d->n_unlinked + window); i++) {
         buf_clear(&key);
-        if (is_shown_file(&d->entries[i]) && entry_key(d, i, &key) == 0)
+        if (has_key(&d->entries[i]) && entry_key(d, i, &key) == 0)
             core_prepare(fs, buf_span(&key));
     }
     d->n_prepared = i;

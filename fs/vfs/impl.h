@@ -16,8 +16,8 @@ int fs_find_again(struct fs *fs, struct caller *who, const struct name *n, struc
  * way. (handle.c, dir.c) */
 void fs_close_files(struct fs *fs);
 void fs_close_dirs(struct fs *fs);
-/* Call before an unlink. If files are being removed in the order of an open listing, as by rm -r,
- * prepares the deletion of the next ones in one batch. Never blocks. (dir.c) */
+/* Call before unlink and rmdir. If names are being removed in the order of an open listing, as by
+ * rm -r, prepares the deletion of the next ones in one batch. Never blocks. (dir.c) */
 void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name);
 /* Returns the group for a new file or directory in dir: that of dir if dir is setgid, else m->gid.
  * A new directory in a setgid directory becomes setgid too, in *m. (tree.c) */

@@ -248,8 +248,10 @@ int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *tex
         err = fs_check_empty(fs, who, buf_span(&n.subdir));
     if (err == 0)
         err = dir_keep(fs, who, n.dir);
-    if (err == 0)
+    if (err == 0) {
+        fs_prepare_unlinks(fs, n.dir, text);
         err = remove_dir(fs, who, buf_span(&n.subdir));
+    }
     if (err == 0) {
         inode_drop(fs->inodes, buf_span(&n.subdir), INODE_DIR);
         dirtime_touch(fs, n.dir);

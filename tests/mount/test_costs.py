@@ -56,7 +56,7 @@ def read(path):
 
 with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
     a, nocto = mounted("a"), mounted("nocto", "nocto")
-    for directory in ("d", "plain", "tar", "calls"):
+    for directory in ("d", "plain", "tar", "calls", "unlink", "rmdir"):
         (a / directory).mkdir()
 
     for what, directory, operation, rounds in (
@@ -70,14 +70,16 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
         with t.claim(f"rounds of {what}: {rounds}"):
             eq(least(requests_sent, a / directory, operation), rounds)
 
-    with t.claim("rounds of unlink in the order of an open listing: 1"):
-        for name in NAMES:
-            c.http("PUT", f"/kv/rm/{name}", b"")
-        fd = os.open(a / "rm", os.O_RDONLY)
-        eq(os.listdir(fd), NAMES)
-        eq(least(requests_sent, a / "rm", os.unlink), 1)
-        os.close(fd)
-        eq(os.listdir(a / "rm"), [])
+    for operation, suffix, rounds in ((os.unlink, "", 1), (os.rmdir, "/", 3)):
+        what = operation.__name__
+        with t.claim(f"rounds of {what} in the order of an open listing: {rounds}"):
+            for name in NAMES:
+                c.http("PUT", f"/kv/{what}/{name}{suffix}", b"")
+            fd = os.open(a / what, os.O_RDONLY)
+            eq(os.listdir(fd), NAMES)
+            eq(least(requests_sent, a / what, operation), rounds)
+            os.close(fd)
+            eq(os.listdir(a / what), [])
 
     for what, operation, most in (("create", write, 5), ("overwrite", write, 5), ("read", read, 4), ("read again", read, 3)):
         with t.claim(f"FUSE calls of {what}: at most {most}"):
