@@ -8,7 +8,9 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "node/http/listener.h"
 #include "node/store/placement.h"
+#include "node/store/set_aside.h"
 
 static void wake_main_thread(struct membership_watcher *w)
 {
@@ -48,11 +50,12 @@ const char *enrollment_given_address(const struct options *opts, const struct co
 }
 
 /* For a store without a layout. */
-static int enroll_by_file(struct enrollment *e, struct store *store, struct err *err)
+static int enroll_by_file(struct enrollment *e, const struct backing *backing, struct err *err)
 {
     int number = layout_find(e->cfg->layout, e->opts->id);
+    bool cluster_exists = e->cfg->cluster_id != 0 || set_aside_has_copies(backing->dir);
     bool empty = false;
-    int ret = e->opts->join != NULL ? store_is_empty(store, &empty) : 0;
+    int ret = e->opts->join != NULL ? store_is_empty(backing->store, &empty) : 0;
 
     if (ret < 0)
         return err_set(err, ret, "--join: cannot read the store: %s", strerror(-ret));
@@ -63,17 +66,17 @@ static int enroll_by_file(struct enrollment *e, struct store *store, struct err 
     if (number < 0)
         return err_set(err, -EINVAL, "--join: the store has keys; a new node needs an empty one");
     /* With no peer to recover from, a new store would vote that the cluster has no keys. */
-    if (e->cfg->cluster_id != 0 && e->cfg->layout->n_nodes == 1 && !placement_exists(store))
+    if (cluster_exists && e->cfg->layout->n_nodes == 1 && !placement_exists(backing->store))
         log_event(LOG_LEVEL_WARN, "empty-store",
-                  "reason=\"the configuration names an existing cluster\" remedy=\"mount the "
-                  "node's volume, or remove cluster_id to start a new cluster\"");
+                  "effect=\"waits until a node of its cluster finds it\" remedy=\"mount its "
+                  "volume; a new cluster needs an empty directory and no cluster_id\"");
     else
         e->self = (uint32_t)number;
     return 0;
 }
 
 int enrollment_init(struct enrollment *e, const struct options *opts, const struct config *cfg,
-                    struct store *store, struct err *err)
+                    const struct backing *backing, struct err *err)
 {
     int ret;
 
@@ -83,10 +86,10 @@ int enrollment_init(struct enrollment *e, const struct options *opts, const stru
     ret = open_membership(e, cfg->layout, err);
     if (ret < 0)
         return ret;
-    ret = placement_load(store, e->membership, &e->self);
+    ret = placement_load(backing->store, e->membership, &e->self);
     if (ret < 0)
         return err_set(err, ret, "cannot read this store's layout: %s", strerror(-ret));
-    return e->self == MESSAGE_NODE_NONE ? enroll_by_file(e, store, err) : 0;
+    return e->self == MESSAGE_NODE_NONE ? enroll_by_file(e, backing, err) : 0;
 }
 
 void enrollment_fini(struct enrollment *e)
@@ -119,20 +122,41 @@ void enrollment_on_rejoin(void *arg, const struct rejoin *how)
     wake_main_thread(NULL);
 }
 
-/* The address must match too, or a second process with this id would replace a live member. */
+/*
+ * A new store becomes a member only at that member's address, given or free to be bound. Otherwise
+ * a second process with this id, such as one left on a former machine, would supersede it.
+ */
+static bool has_address(const struct enrollment *e, const struct layout *l, unsigned number)
+{
+    const struct member *m = config_locate(e->cfg, l, number);
+    const char *given = enrollment_given_address(e->opts, e->cfg, NULL);
+    struct listener *probe;
+
+    if (given != NULL && strcasecmp(m->addr, given) == 0)
+        return true;
+    if (e->opts->listen != NULL)
+        return strcasecmp(m->addr, e->opts->listen) == 0;
+    if (e->opts->join != NULL || listener_bind(m->host, m->port, &probe, NULL) < 0)
+        return false;
+    listener_free(probe);
+    return true;
+}
+
 static void join_if_named(struct enrollment *e, const struct layout *l)
 {
     const char *id = e->opts->id, *addr = enrollment_address(e);
     int number = l->epoch > 0 ? layout_find(l, id) : -ENOENT;
     struct err remedy;
 
-    if (number >= 0 && strcasecmp(l->nodes[number].addr, addr) == 0) {
+    if (number >= 0 && has_address(e, l, (unsigned)number)) {
         enrollment_on_rejoin(e, &(struct rejoin){l, (uint32_t)number, true});
         return;
     }
     if (number >= 0)
-        err_set(&remedy, 0, "%s is a member at %s: use another --id, or kvctl node move %s=%s", id,
-                l->nodes[number].addr, id, addr);
+        err_set(&remedy, 0, "%s is a member at %s: give that to --join, or kvctl node move %s=%s",
+                id, l->nodes[number].addr, id, addr);
+    else if (e->opts->join != NULL && layout_find(l, id) >= 0)
+        err_set(&remedy, 0, "kvctl node add %s=%s, or omit --join if it is a member", id, addr);
     else
         err_set(&remedy, 0, "kvctl node add %s=%s", id, addr);
     log_event(LOG_LEVEL_INFO, "waiting-to-join", "remedy=%s",
@@ -175,5 +199,9 @@ int enrollment_renumber(struct enrollment *e, struct err *err)
     e->self = e->next_self;
     e->distrusted = e->next_distrusted;
     e->rejoins = true;
+    if (e->self != MESSAGE_NODE_NONE && e->distrusted && !has_address(e, e->first, e->self))
+        e->self = MESSAGE_NODE_NONE;
+    if (e->self == MESSAGE_NODE_NONE && enrollment_given_address(e->opts, e->cfg, err) == NULL)
+        return -ENOENT;
     return open_membership(e, e->first, err);
 }

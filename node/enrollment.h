@@ -9,7 +9,7 @@
 
 #include <pthread.h>
 
-#include "node/options.h"
+#include "node/backing.h"
 #include "node/replica/replica.h"
 
 struct enrollment {
@@ -37,7 +37,7 @@ const char *enrollment_given_address(const struct options *opts, const struct co
  * on the disk. 0; -EBADMSG: the store is damaged; or another error. To be finished in any case.
  */
 int enrollment_init(struct enrollment *e, const struct options *opts, const struct config *cfg,
-                    struct store *store, struct err *err);
+                    const struct backing *backing, struct err *err);
 void enrollment_fini(struct enrollment *e); /* {0} is allowed */
 /* Returns where the others look for this node. Valid until enrollment_renumber(). */
 const char *enrollment_address(const struct enrollment *e);
@@ -47,7 +47,7 @@ void enrollment_on_rejoin(void *arg, const struct rejoin *how); /* for the repli
 enum enrollment_news { NEWS_NONE, NEWS_ADDRESS, NEWS_NUMBER };
 /* Returns what may have changed for this node, and logs what its operator must do. */
 enum enrollment_news enrollment_poll(struct enrollment *e);
-/* After NEWS_NUMBER: replaces the membership, which nothing may use any more. 0 or -ENOMEM. */
+/* After NEWS_NUMBER: replaces the membership, which nothing may use any more. 0 or -errno. */
 int enrollment_renumber(struct enrollment *e, struct err *err);
 
 #endif

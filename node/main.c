@@ -9,7 +9,7 @@
  *   repair/       anti-entropy, recovery, scrub, tombstone collection
  *   http/         the HTTP server; the only user of libmicrohttpd
  *   routes/       the HTTP API
- *   ./            start-up, shutdown, choice of store
+ *   ./            start-up, shutdown, choice of store, the node's number and address
  *
  * Threads: the main thread waits for a signal. kv-accept accepts connections. The server's eight
  * threads run the handlers and the replica. The kv-disk threads write and sync large values.
@@ -178,13 +178,14 @@ static void on_store_waits(void *arg, const char *why)
         lobby_say(n->lobby, why);
 }
 
-/* True if no other node has what is in this node's directory. */
+/* True if no other node has what is in this node's directory, now or once a move has ended. */
 static bool has_only_copy(const struct node *n)
 {
     const struct membership *m = n->enrollment.membership;
     const struct layout *l = m != NULL ? membership_layout(m) : n->cfg->layout;
 
-    return n->opts.store == STORE_KIND_ROCKSDB && ring_n_replicas(l->ring) == 1;
+    return n->opts.store == STORE_KIND_ROCKSDB &&
+           (ring_n_replicas(l->ring) == 1 || (l->next != NULL && ring_n_replicas(l->next) == 1));
 }
 
 static int open_backing(struct node *n, struct err *err)
@@ -495,7 +496,7 @@ static int open_store(struct node *n, struct err *err)
     r = open_backing(n, given != 0 && given != -ENOENT ? &later : err);
     if (r != 0)
         return r;
-    r = enrollment_init(&n->enrollment, &n->opts, n->cfg, n->backing.store, err);
+    r = enrollment_init(&n->enrollment, &n->opts, n->cfg, &n->backing, err);
     note_damaged(n, r, err);
     return r == 0 ? open_own_address(n, err) : r;
 }
@@ -586,6 +587,19 @@ static int take_new_address(struct node *n, struct err *err)
     return services_start(n, err);
 }
 
+static void install_layout(struct node *n)
+{
+    const struct layout *l = membership_layout(n->enrollment.membership);
+    int r = 0;
+
+    if (l->epoch > 0 && n->opts.store == STORE_KIND_ROCKSDB)
+        r = set_aside_mark(n->backing.dir, has_only_copy(n));
+    if (r == 0)
+        r = replica_install(n->service.replica);
+    if (r < 0 && r != -EAGAIN)
+        log_event(LOG_LEVEL_ERROR, "cannot-store-layout", "error=\"%s\"", strerror(-r));
+}
+
 /* The store stays open while the services restart, since it may be in memory. */
 static int follow_layout(struct node *n, struct err *err)
 {
@@ -595,7 +609,7 @@ static int follow_layout(struct node *n, struct err *err)
         enum enrollment_news news = enrollment_poll(&n->enrollment);
 
         if (n->service.replica != NULL)
-            (void)replica_install(n->service.replica); /* requests retry it, and report errors */
+            install_layout(n);
         if (news == NEWS_NONE)
             break;
         r = news == NEWS_NUMBER ? take_new_number(n, err) : take_new_address(n, err);

@@ -37,8 +37,8 @@ enum message_flags {
     MSG_SAME_VALUE = 4, /* ACCEPT: no value follows; keep the one stored under version `pin` */
     MSG_DELIMITER = 8,  /* LIST: roll up keys at the next '/' after the prefix */
     /*
-     * ACCEPT, from a node to itself: the other replicas have settled this record. A recovering node
-     * stores it whatever it has promised; any other node treats it as a plain ACCEPT.
+     * ACCEPT, from a node or admin: the record is chosen, so it is stored whatever was promised. A
+     * voting node treats it as a plain ACCEPT in format 1, and over an unreadable record.
      * STAGE, FETCH, HOLD: part of a repair; a recovering node answers them.
      */
     MSG_RESTORE = 16,

@@ -134,10 +134,9 @@ static int check_ring(struct replica_request *rq)
     uint64_t own = ring_fingerprint(rq->layout->ring);
 
     if (rq->m.ring != own)
-        return request_fail(rq, -EBADE,
-                            "another ring: the request's is %016" PRIx64
-                            ", this node's %016" PRIx64,
-                            rq->m.ring, own);
+        return request_fail(
+            rq, -EBADE, "another ring: the request's is %016" PRIx64 ", this node's %016" PRIx64,
+            rq->m.ring, own);
     if (rq->r->opts.placed_by.len > 0)
         return request_fail(rq, -EBADE, "this node's data was placed by another ring");
     return 0;

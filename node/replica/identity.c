@@ -41,23 +41,27 @@ int identity_check(void *arg, const struct layout *l, bool ours)
     /* A wiped node votes at once if its file gives it no peer to recover from. */
     bool premature = replica_undecided(r) && !replica_recovering(r);
     bool alone = own->epoch == 0 && own->n_nodes == 1;
-    bool empty = false;
+    /* Another process may be running as this member, and an empty store would supersede it. */
+    bool elsewhere = own->epoch == 0 && number >= 0 && l->nodes[number].addr_assigned &&
+                     l->nodes[number].addr_hash != me->addr_hash;
+    bool empty = false, is_new;
 
     if (is_other(r->opts.cluster, l))
         return -EMEDIUMTYPE;
     if (r->opts.placed_by.len > 0)
         return rejoin_as_founder(r, l, me->id);
-    err = alone || number != (int)self ? store_is_empty(r->opts.store, &empty) : 0;
+    err = alone || elsewhere || number != (int)self ? store_is_empty(r->opts.store, &empty) : 0;
     if (err < 0)
         return err;
     if (alone && empty && number >= 0 && strcmp(l->nodes[number].addr, me->addr) == 0)
         return rejoin(r, l, number, true);
     if (!ours || is_other(replica_cluster(r), l))
         return -EMEDIUMTYPE;
+    is_new = empty && (premature || replica_recovering(r));
     if (number == (int)self)
-        return premature ? rejoin(r, l, number, true) : 0;
+        return premature || (is_new && elsewhere) ? rejoin(r, l, number, true) : 0;
     /* A store that has voted keeps its number for good, even if its id is added again. */
-    if (empty && (premature || replica_recovering(r)) && (number >= 0 || !same_number))
+    if (is_new && (number >= 0 || !same_number))
         return rejoin(r, l, number, true);
     return same_number ? 0 : -EMEDIUMTYPE;
 }

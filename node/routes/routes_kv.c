@@ -74,7 +74,8 @@ void reply_failed(struct exchange *x, int err, const char *prefix, const struct 
     bool passes = err == -EINTR || err == -ENOMEM || err == -ESTALE;
     unsigned status = passes ? 503 : status_from_errno(err);
 
-    reply_problem(x, status, "%s%s", prefix, why->msg[0] != '\0' ? why->msg : strerror(-err));
+    reply_problem(x, status, "%s%s%s", prefix, why->msg[0] != '\0' ? why->msg : strerror(-err),
+                  err == -EBADE ? "; restore cluster.json, and change the ring with kvctl" : "");
 }
 
 bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct buf *key)

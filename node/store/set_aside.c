@@ -17,6 +17,7 @@
 #include "node/store/data_dir.h"
 
 #define NOTE_NAME "damaged"
+#define MARK_NAME "only-copy" /* "yes" or "no" */
 #define REASON_NAME "REASON"
 #define NAME_FORMAT "damaged-%Y%m%dT%H%M%SZ"
 #define NAME_LEN 32 /* with its NUL, and room to spare */
@@ -54,13 +55,50 @@ void set_aside_forbid(void)
     atomic_store(&forbidden, true);
 }
 
+/* Returns the first letter of the mark, or 0 if there is none. */
+static char read_mark(const char *dir)
+{
+    int dir_fd = data_dir_fd(dir);
+    int fd = dir_fd >= 0 ? openat(dir_fd, MARK_NAME, O_RDONLY | O_CLOEXEC) : -1;
+    char mark;
+
+    if (fd < 0 || read(fd, &mark, 1) != 1)
+        mark = 0;
+    if (fd >= 0)
+        close(fd);
+    if (dir_fd >= 0)
+        close(dir_fd);
+    return mark;
+}
+
+bool set_aside_has_copies(const char *dir)
+{
+    return read_mark(dir) == 'n';
+}
+
+int set_aside_mark(const char *dir, bool only_copy)
+{
+    const char *text = only_copy ? "yes\n" : "no\n";
+    int fd, err;
+
+    if (read_mark(dir) == text[0])
+        return 0;
+    fd = data_dir_fd(dir);
+    if (fd < 0)
+        return fd;
+    err = data_dir_write(fd, MARK_NAME, text);
+    close(fd);
+    return err;
+}
+
 static int check_limits(const char *dir, const char *why, time_t now, struct err *err)
 {
     unsigned n = 0;
     time_t last = 0;
     int ret;
+    char mark = read_mark(dir);
 
-    if (atomic_load(&forbidden))
+    if (mark != 0 ? mark != 'n' : atomic_load(&forbidden))
         return err_set(err, -EBADMSG,
                        "%s is damaged (%s), and no other node has what is in it: bring it back "
                        "from a backup, or move db and values in %s away to begin without it",

@@ -28,6 +28,12 @@
  */
 void set_aside_forbid(void);
 /*
+ * Overrides that from now on, durably: the replication factor has left cluster.json, and a damaged
+ * store could not tell it. 0 or -errno.
+ */
+int set_aside_mark(const char *dir, bool only_copy);
+bool set_aside_has_copies(const char *dir); /* true only if it was marked so */
+/*
  * Writes the note, durably. -EBADMSG: it was forbidden, or one of the two limits forbids it; err
  * says which, and how to go on. Else the error of the call that failed.
  */

@@ -343,6 +343,25 @@ static void one_put_of_a_group_may_fail_alone(void **state)
     assert_text(f->s, "c", "r2", "w");
 }
 
+static void many_keys_are_dropped_at_once(void **state)
+{
+    struct fixture *f = *state;
+    char names[STORE_DROP_MAX][8];
+    struct span keys[STORE_DROP_MAX];
+
+    for (unsigned i = 0; i < STORE_DROP_MAX; i++) {
+        snprintf(names[i], sizeof(names[i]), "k%u", i);
+        keys[i] = span_str(names[i]);
+        if (i % (STORE_DROP_MAX / 2) == 0)
+            put_text(f->s, names[i], "r", "v");
+    }
+    put_text(f->s, "other", "r", "v");
+    assert_int_equal(store_drop_many(f->s, keys, STORE_DROP_MAX), 0);
+    for (unsigned i = 0; i < STORE_DROP_MAX; i++)
+        assert_absent(f->s, names[i]);
+    assert_text(f->s, "other", "r", "v");
+}
+
 static void a_dropped_key_is_gone(void **state)
 {
     struct fixture *f = *state;
@@ -1302,6 +1321,7 @@ int main(int argc, char **argv)
         IN_ALL(a_large_value_must_have_exactly_the_size_announced),
         IN_ALL(an_open_file_can_be_read_after_its_value_was_replaced),
         IN_ALL(one_put_of_a_group_may_fail_alone),
+        IN_ALL(many_keys_are_dropped_at_once),
         IN_ALL(a_dropped_key_is_gone),
         IN_ALL(keys_of_any_bytes_come_in_byte_order),
         IN_ALL(an_iterator_sees_one_moment),
