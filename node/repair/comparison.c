@@ -25,8 +25,6 @@
 #define SECOND_LOOK_US 500000u
 #define HURRY_AGAIN_US 250000u
 #define WORDS (DIGEST_BUCKETS / 64)
-/* This node mends a peer that is behind after that one has got nothing done so often. */
-#define LEFT_MAX 2u
 
 _Static_assert(DIGEST_GROUPS == 64 && DIGEST_BUCKETS == 64 * 64, "a group is one word of bits");
 
@@ -41,11 +39,8 @@ struct comparison {
     bool hurry;       /* without a second look */
     bool hurry_after; /* comparison_hurry() was called while this one is under way */
     bool second;      /* this is the second look */
-    /*
-     * Comparisons in a row that failed; that found nothing mended since the one before; that left
-     * no fewer keys to the peer than the one before.
-     */
-    unsigned n_failed, n_in_vain, n_left;
+    /* Comparisons in a row that failed; that found nothing mended since the one before. */
+    unsigned n_failed, n_in_vain;
     uint64_t mended; /* keys mended in all, when the last comparison ended */
 
     uint64_t groups;                       /* still to be asked about, a bit each */
@@ -54,8 +49,7 @@ struct comparison {
     struct key_merge *merge;
     struct merged_key next; /* taken from the merge, but there was no room */
     bool has_next;
-    uint64_t n_behind, n_skipped; /* keys that this node must pull, and that the peer must */
-    uint64_t before_skipped;      /* by the last comparison */
+    uint64_t n_behind;                   /* keys that this node must pull */
     uint8_t buckets[DIGEST_BUCKETS / 8]; /* `differ`, as in a message */
     struct pull *pull;
 
@@ -97,9 +91,6 @@ static void comparison_done(struct comparison *c)
     uint64_t mended = c->opts.n_mended(c->opts.arg);
 
     c->n_failed = 0;
-    /* While there are fewer each time, the peer is at work. */
-    c->n_left = c->n_skipped > 0 && c->n_skipped >= c->before_skipped ? c->n_left + 1 : 0;
-    c->before_skipped = c->n_skipped;
     c->n_in_vain = c->step >= KEYS && mended == c->mended ? c->n_in_vain + 1 : 0;
     c->mended = mended;
     c->opts.all->n_done++;
@@ -114,7 +105,6 @@ static void comparison_same(struct comparison *c)
     struct clock *clock = c->part->opts->clock;
 
     c->same_us = clock->wall_us(clock);
-    c->n_skipped = 0;
     comparison_done(c);
 }
 
@@ -216,8 +206,7 @@ static bool peer_catches_up(const struct comparison *c)
 {
     const struct repair_opts *o = c->part->opts;
 
-    return c->n_left < LEFT_MAX &&
-           (c->opts.peer < o->self || !health_get(client_health(o->client), c->opts.peer).legacy);
+    return c->opts.peer < o->self || !health_get(client_health(o->client), c->opts.peer).legacy;
 }
 
 /* Decides who repairs a key. False: it is to be mended, but there was no room. */
@@ -236,10 +225,8 @@ static bool comparison_take(struct comparison *c, const struct merged_key *k)
         c->n_behind++;
         return true;
     }
-    if (repair_is_behind(c->part, theirs, own) && peer_catches_up(c)) {
-        c->n_skipped++;
+    if (repair_is_behind(c->part, theirs, own) && peer_catches_up(c))
         return true;
-    }
     return c->opts.found(c->opts.arg, k->key,
                          max_u64(repair_planned_size(own), repair_planned_size(theirs)));
 }
@@ -297,7 +284,7 @@ static void comparison_keys(struct comparison *c)
     for (unsigned i = 0; i < sizeof(c->buckets); i++)
         c->buckets[i] = (uint8_t)(c->differ[i / 8] >> (i % 8 * 8));
     memset(c->sources, 0, c->opts.layout->n_nodes * sizeof(c->sources[0]));
-    c->n_behind = c->n_skipped = 0;
+    c->n_behind = 0;
     if (key_merge_new(&opts, &c->merge) < 0) {
         comparison_fail(c);
         return;

@@ -95,7 +95,9 @@ static void on_rescued(void *arg, struct rescue *r)
         return;
     }
     p->opts.counts->copied.keys_done++;
-    if (rescue_gave_up(r)) {
+    if (rescue_gave_up(r) && p->opts.purpose == COPY_CATCH_UP) {
+        p->opts.part->copied->n_failed++;
+    } else if (rescue_gave_up(r)) {
         p->opts.counts->n_lost++;
         log_key(LOG_LEVEL_ERROR, "key-lost", r);
     }

@@ -82,7 +82,7 @@ static void publish(void *arg)
         .bytes_copied = rp->copied.n_bytes,
         .n_compared = rp->comparisons.n_done,
         .n_healed = m.n_healed,
-        .n_failed = m.n_failed,
+        .n_failed = m.n_failed + rp->copied.n_failed,
         .n_dropped = tombstones_n_dropped(rp->tombstones),
         .last_same_us = all_same_us(rp),
     };

@@ -68,6 +68,7 @@ struct repair_peer {
 struct copy_totals {
     uint64_t n_keys, n_bytes;
     uint64_t n_caught_up; /* of n_keys */
+    uint64_t n_failed;    /* keys that catching up has left for later */
 };
 
 /* What each part is given. All borrowed. */

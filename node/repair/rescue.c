@@ -84,6 +84,7 @@ static void rescue_end(struct rescue *r)
 static void rescue_rest(struct rescue *r)
 {
     if (r->stopped || (r->opts.purpose == COPY_CATCH_UP && r->tries > 0)) {
+        r->gave_up = !r->stopped;
         rescue_end(r);
         return;
     }

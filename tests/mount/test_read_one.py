@@ -6,10 +6,10 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, KVFS, Threads, connect, cost, eq, request, wait_until
+from elastic import throttled
+from kvtest import Claims, Cluster, KVFS, cost, eq, wait_until
 
 BASE = 22230
-MISSED = 1200  # keys that a returning node has to fetch, 500 a second, before those that are tested
 
 
 def failure(call):
@@ -69,20 +69,14 @@ def cheaper(t, c, plain, one):
 
 
 def leave_behind(c, keys):
-    """Stops the keys' first replica while they become "new", and restarts it with much else to fetch first. Returns it."""
+    """Stops the keys' first replica while they become "new", and restarts it with another key to fetch first. Returns it."""
     gone = first_of(c, keys[0])
     for k in keys:
         c.http("PUT", f"/kv/{k}", b"old-" + k.encode())
     others = [i for i in c.nodes() if i != gone]
+    c.wait_same(keys, 30, "all have the old values")
     c.kill9(gone)
-
-    def put(which):
-        conn = connect(c.port(others[which]))
-        for i in range(which, MISSED, 2):
-            eq(request(0, "PUT", f"/kv/a/{i:04}", b"x", conn=conn).status, 201)
-        conn.close()
-
-    Threads(2, put).join()
+    eq(c.http("PUT", "/kv/a-first", b"x" * 1000, node=others[0]).status, 201)
     for k in keys:
         eq(c.http("PUT", f"/kv/{k}", b"new-" + k.encode(), node=others[0]).status, 200)
     c.start(gone)
@@ -90,7 +84,7 @@ def leave_behind(c, keys):
 
 
 def all_outdated(c, node, keys):
-    """Otherwise there is nothing to test. The node takes some seconds to fetch all that it missed."""
+    """Otherwise there is nothing to test. The copy rate keeps the node from catching up."""
     eq([k for k in keys if not c.replica(node, k)[2].startswith(b"old")], [], "copies that are up to date")
 
 
@@ -192,5 +186,6 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
     one = c.mount("one", ["timeout=1", "read=one"])
     cheaper(t, c, plain, one)
     cut_by_path(t, c, plain, one)
-    nothing_is_lost(t, c, one)
+    with throttled(c):
+        nothing_is_lost(t, c, one)
     without_quorum(t, c, plain, one)

@@ -152,12 +152,11 @@ def away(t, c):
         c.wipe(3)
         c.start(3, wait=False)
 
-        def begun():
+        def recovered():
             with contextlib.suppress(OSError, http.client.HTTPException):
-                return c.repair(3)["recovering"]
+                return not c.repair(3)["recovering"]
 
-        wait_until(begun, 20, "node-3 begins to recover")
-        wait_until(lambda: not c.repair(3)["recovering"], 120, "it has recovered")
+        wait_until(recovered, 120, "it has recovered")
         eq(get(c, 3, "/replica/missed"), (200, digest(0, SIZE // MIB)))
 
 

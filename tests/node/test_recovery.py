@@ -8,6 +8,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from elastic import run  # noqa: E402
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, request, wait_until  # noqa: E402
 
 BASE = 19050
@@ -119,6 +120,7 @@ def wiped(t, c, keys):
         assert a.status in (200, 201), a
         acked[key] = k
 
+    run(c, "ring", "set", "copy_rate=1")  # a recovery stops after its first key
     lost = incarnation(c, 3, of=3)
     c.kill9(3)
     c.wipe(3)
@@ -139,19 +141,22 @@ def wiped(t, c, keys):
     c.kill9(2)
     with t.claim("if a node that it recovers from dies, a recovering node waits, and says for which one"):
         waits(c, 3, "node-2")
+        wait_until(lambda: "recovery-waits" in c.log(3).rsplit("--- start", 1)[-1], 30, "it is logged")
     with t.claim("a recovering node does not count for a quorum: writes store nothing, reads and listings fail"):
         requests = (("PUT", "/kv/k0/2", b"too early"), ("GET", "/kv/k0/3"), ("GET", "/kv?prefix=k"))
         a, get, listing = Threads(3, lambda i: c.http(*requests[i])).join()
         eq((a.status, get.status, listing.status), (503, 503, 503))
         assert b"nothing was stored" in a.body, a
+        eq(c.log(3).rsplit("--- start", 1)[-1].count("recovery-waits"), 1)
     c.start(2, wait=False)
+    wait_until(lambda: health(c, 2)[0] == 200, 30, "node-2 is back")
+    run(c, "ring", "set", "copy_rate=default")
     with t.claim("the recovery ends once that node is back; then the wiped node holds all that the others hold"):
         c.wait_ready(3)
         eq(holds_all(c, 3, keys), len(keys))
         eq(c.replica(3, "k0/0")[2], b"changed while it was away")
         eq(c.replica(3, "k0/2")[2], b"2" * 500)
         assert c.replica(3, "large")[2] == LARGE
-        eq(c.log(3).rsplit("--- start", 1)[-1].count("recovery-waits"), 1)
     with t.claim("keys that were recovered before the node was killed are not copied again"):
         kept = re.search(r" recovered keys=\d+ kept=(\d+) ", c.log(3))
         assert int(kept[1]) > 0, kept[0]
