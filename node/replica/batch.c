@@ -6,7 +6,7 @@
 #include "common/proto/batch_frame.h"
 #include "node/replica/replica_impl.h"
 
-/* After this time the remaining messages are declined: on a slow store, they do better in parallel. */
+/* Later messages are declined: on a slow store, they do better in parallel. */
 #define SERIAL_US_MAX 20000u
 
 struct batch {

@@ -1,4 +1,4 @@
-/* fuzz_batch.c - a batch frame that is accepted is within the limit, and encodes to the same bytes. */
+/* fuzz_batch.c - an accepted frame is within the limit, and encodes to the same bytes. */
 #include "tests/fuzz/fuzz.h"
 
 #include "common/proto/batch_frame.h"
