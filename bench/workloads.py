@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from copying import copy_large, copy_small
+from floor import floor
 from idle import idle
 from costs import CountingTrial
 from locks import locks
@@ -299,6 +300,7 @@ GROUPS = {
     "http": Group(http, Feature.HTTP, rounds=3),
     "degraded": Group(degraded, Feature.KVFS),
     "costs": Group(costs, Feature.KVFS, default=False),
+    "floor": Group(floor, Feature.KVFS, rounds=3, default=False),
     "locks": Group(locks, Feature.KVFS, rounds=3, default=False),
     "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
     "idle": Group(idle, Feature.KVFS, timeout_s=300, default=False),
