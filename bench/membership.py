@@ -36,6 +36,7 @@ class Period:
     latencies: dict[str, list[float]] = field(default_factory=dict)  # by kind of call
     failures: list[str] = field(default_factory=list)
     network_bytes: int = 0
+    copied_bytes: int = 0
     seconds: float = 0
 
     def calls(self) -> list[float]:
@@ -85,9 +86,15 @@ def loopback_bytes() -> int:
     return int(Path("/proc/net/dev").read_text().split("lo:")[1].split()[0])
 
 
+def copied_bytes() -> int:
+    """Only the new nodes gain keys. Those that still wait to join have no counter."""
+    return sum(fetch(8080 + n, "/status").get("repair", {}).get("bytes_copied", 0) for n in NEW_NODES)
+
+
 @contextmanager
 def under_load(clients: list[Client]) -> Iterator[Period]:
-    period, stop, sent, began = Period(), Event(), loopback_bytes(), time.perf_counter()
+    period, stop = Period(), Event()
+    copied, sent, began = copied_bytes(), loopback_bytes(), time.perf_counter()
     with ThreadPoolExecutor(len(clients)) as pool:
         workers = [pool.submit(work, client, period, stop) for client in clients]
         try:
@@ -97,6 +104,7 @@ def under_load(clients: list[Client]) -> Iterator[Period]:
     for worker in workers:
         worker.result()
     period.network_bytes, period.seconds = loopback_bytes() - sent, time.perf_counter() - began
+    period.copied_bytes = copied_bytes() - copied
 
 
 def start_spares(t: Trial) -> None:
@@ -118,7 +126,8 @@ def report(t: Trial, row: str, period: Period, normal: Period, required: int) ->
     for kind in sorted(normal.latencies):
         t.record(f"{row}: {kind}, p99", "x normal", period.p99(kind) / normal.p99(kind))
     t.record(f"{row}: slowest call", "ms", 1000 * max(period.calls()))
-    t.record(f"{row}: bytes moved", "x required", (period.network_bytes - of_load) / required)
+    t.record(f"{row}: bytes moved", "x required", period.copied_bytes / required)
+    t.record(f"{row}: loopback traffic", "x required", (period.network_bytes - of_load) / required)
     if period.failures:
         raise Failure(period.failures[0])
 

@@ -257,8 +257,8 @@ static void print_result(const struct change *c)
     for (unsigned i = 0; i < c->next->n_nodes; i++) {
         outdates_file |= changes_address(c, i);
         if (changes_address(c, i) && !report_has_details(&c->now.reports[i]))
-            output_line("Start %s at %s, with a current cluster.json.", c->next->nodes[i].id,
-                        c->next->nodes[i].addr);
+            output_line("Start %s at %s, unless it runs on that machine already.",
+                        c->next->nodes[i].id, c->next->nodes[i].addr);
     }
     if (outdates_file)
         output_line("Run 'kvctl config --write' on each machine, while a node of its file is up.");

@@ -86,7 +86,7 @@ static struct amount estimate_stored(const struct survey *s)
             if (s->reports[ring_replicas_at(ring, hash_fmix64(i))[k]].state == STATE_UP)
                 copies += 1.0 / N_SAMPLES;
     for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++)
-        if (r->state == STATE_UP && copies > 0)
+        if (r->state == STATE_UP && ring_has(ring, (unsigned)(r - s->reports)) && copies > 0)
             add(&sum, (struct amount){(double)r->keys, (double)r->bytes}, 1 / copies);
     return sum;
 }

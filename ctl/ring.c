@@ -66,6 +66,20 @@ static int print_json(const struct survey *s, const struct layout *first)
     return output_json(stdout, &j);
 }
 
+/* Zeros if it is not known, as with a token that may not list every key. */
+static struct amount size_of_move(struct ctl *ctl, const struct survey *s)
+{
+    struct amount size = {0};
+    struct plan plan = {0};
+    struct err why;
+
+    if (s->layout->target != NULL && ctl_open_cluster(ctl, &why) == 0 &&
+        plan_init(&plan, ctl->cluster, s, &why) == 0)
+        size = plan.moved;
+    plan_fini(&plan);
+    return size;
+}
+
 static int run_status(struct ctl *ctl, struct err *err)
 {
     struct survey s = {0};
@@ -73,7 +87,7 @@ static int run_status(struct ctl *ctl, struct err *err)
     const struct layout *first = s.layout;
 
     if (rc == 0 && ctl_option(ctl, "wait") != NULL)
-        rc = transition_wait(ctl, first, (struct amount){0}, &s, err);
+        rc = transition_wait(ctl, first, size_of_move(ctl, &s), &s, err);
     if (rc == 0)
         rc = ctl->json ? print_json(&s, first) : print_text(&s, first);
     survey_fini(&s);

@@ -95,9 +95,7 @@ static void read_phase(const json_t *self, struct node_report *r)
 
     r->phase_done = flag(self, "phase_done");
     r->progress.keys_done = number(progress, "keys_done");
-    r->progress.keys_found = number(progress, "keys_found");
     r->progress.bytes_done = number(progress, "bytes_done");
-    r->progress.bytes_found = number(progress, "bytes_found");
 }
 
 static enum health_state read_waiting(const json_t *status, const char *addr, struct node_report *r)

@@ -87,9 +87,7 @@ static struct phase_progress total_progress(const struct survey *s)
 
     for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++) {
         sum.keys_done += r->progress.keys_done;
-        sum.keys_found += r->progress.keys_found;
         sum.bytes_done += r->progress.bytes_done;
-        sum.bytes_found += r->progress.bytes_found;
     }
     return sum;
 }
@@ -214,11 +212,11 @@ static void show_progress(struct meter *m, const struct survey *s)
 {
     struct phase_progress p = total_progress(s);
     uint64_t now = clock_awake_us(), done = p.bytes_done + KEY_COST * p.keys_done;
-    uint64_t total = max_u64(m->expected, p.bytes_found + KEY_COST * p.keys_found);
+    uint64_t total = m->expected;
     char estimate[64] = "";
 
     if (m->epoch != s->layout->epoch || done < m->first_done)
-        *m = (struct meter){m->expected, s->layout->epoch, now, done, now};
+        *m = (struct meter){m->expected, s->layout->epoch, now, done, now + ESTIMATE_AFTER_US};
     if (now - m->first_us >= ESTIMATE_AFTER_US && done > m->first_done && done < total) {
         double per_s = 1e6 * (double)(done - m->first_done) / (double)(now - m->first_us);
 

@@ -14,7 +14,7 @@
  * @property {string} [membership]
  * @property {string} [zone]
  * @property {boolean} [phase_done]
- * @property {{keys_done: number, keys_found: number, bytes_done: number}} [progress]
+ * @property {{keys_done: number, bytes_done: number}} [progress]
  */
 
 /**

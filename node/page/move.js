@@ -11,15 +11,13 @@ const PHASES = {
 
 /** @param {string} phase @param {import("./api.js").Peer} peer */
 function work(phase, { alive, membership, recovering, phase_done: done, progress }) {
-  if (!alive) return ["Down"];
-  if (phase === "joining") return [recovering ? "Starting" : "Ready"];
-  if (phase === "moving" && membership === "leaving") return ["Serving its old keys"];
-  if (done || !progress) return [done ? "Done" : "Starting"];
-  const { keys_done: value, keys_found: max, bytes_done: bytes } = progress;
-  return [
-    `${format.number(value)} of ${format.count(max, "key")} found, ${format.bytes(bytes)}`,
-    html("progress", { "aria-label": "Progress", value, max: Math.max(max, 1), class: "good" }),
-  ];
+  if (!alive) return "Down";
+  if (phase === "joining") return recovering ? "Starting" : "Ready";
+  if (phase === "moving" && membership === "leaving") return "Serving its old keys";
+  if (done || !progress) return done ? "Done" : "Starting";
+  const keys = format.count(progress.keys_done, "key");
+  if (phase === "cleanup") return `Erased ${keys}`;
+  return `Copied ${keys}, ${format.bytes(progress.bytes_done)}`;
 }
 
 /** @param {import("./api.js").Status} status */
@@ -30,5 +28,5 @@ export function renderMove({ phase = "stable", aborted, nodes }) {
   update(byId("move-nodes"), ...nodes.map((peer, i) => html("li", {},
     html("span", { class: `node ${hue(i)}` }, peer.id),
     html("span", { class: "muted" }, peer.membership === "active" ? "" : ` ${peer.membership}`),
-    html("div", {}, ...work(phase, peer)))));
+    html("div", {}, work(phase, peer)))));
 }

@@ -130,7 +130,7 @@ def check_move(c):
         with throttled(c):
             run(c, "node", "add", *join(c, 4), "--no-wait")
             page.expect("#move-phase", ["Nodes copy their new keys. Reads and writes use both rings."])
-            page.expect("#move li:last-child progress", [""])
+            wait_until(lambda: "node-4 joining\nCopied" in page.texts("#move li")[-1], LIMIT_S, "its progress")
             screenshot("move")
         run(c, "ring", "status", "--wait")
         page.expect("#move", [])

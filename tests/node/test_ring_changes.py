@@ -111,7 +111,8 @@ def check_growing(c, values, fourth):
 
     with t.claim("a move outlasts kvctl, an old node and the new one being killed"):
         with throttled(c):
-            with background(c, "node", "add", *join(c, 5)):
+            with background(c, "node", "add", *join(c, 5)) as adding:
+                assert any("Moving: " in line and "node-5" in line for line in adding.stderr)
                 wait_phase(c, 5, "moving")
             c.kill9(1, 5)
             join(c, 5)
