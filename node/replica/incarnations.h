@@ -20,6 +20,7 @@ struct incarnations_opts {
     unsigned self;
     uint64_t born_us, seed; /* for a new incarnation: wall clock, and randomness */
     bool distrusted;        /* see replica_opts */
+    bool blank;             /* it has no keys, so its earlier incarnation is no basis */
 };
 
 /*

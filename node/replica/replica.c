@@ -37,6 +37,9 @@ static int open_state(struct replica *r, struct err *err)
                                    .distrusted = opts->distrusted};
     int ret = format_open(opts, l, &r->format, err);
 
+    /* A wiped node may have voted alone, under an incarnation below that of its lost store. */
+    if (opts->rejoins)
+        (void)store_is_empty(opts->store, &io.blank);
     if (ret == 0)
         ret = incarnations_open(&io, &r->incarnations, err);
     if (ret == 0)

@@ -182,6 +182,22 @@ static void shape(const struct schedule *sc, struct rng *rng, struct sim_opts *s
         shape_drops(rng, sim);
 }
 
+#define CHANGE_US 1000000u /* about as long as a membership change takes */
+
+static void shape_changes(const struct schedule *sc, struct sim_opts *sim,
+                          struct workload_opts *workload)
+{
+    sim->virtual_nodes = 4; /* every process builds every ring */
+    sim->scrub_us = CHANGE_US / 4;
+    sim->clients_probe_all = sc->quiet;
+    workload->think_us = CHANGE_US;
+    if (sc->shape == SHAPE_DROPS) {
+        workload->think_us *= 4;
+        workload->n_actors = 2;
+        workload->n_ops += 2;
+    }
+}
+
 static void shape_chaos(const struct schedule *sc, struct rng *rng, struct chaos *c)
 {
     if (sc->shape == SHAPE_ANY)
@@ -235,7 +251,6 @@ static void on_kill(struct chaos *c, struct sim_client *cl)
 
 /* --- a run ----------------------------------------------------------------------------------- */
 
-#define CHANGE_US 1000000u /* about as long as a membership change takes */
 #define CONVERGE_WITHIN_US 60000000u
 #define CONVERGE_STEP_US 50000u
 
@@ -350,11 +365,8 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     n_cold = sc->repair && sc->shape != SHAPE_LIVES ? PICK(&rng, 0, 0, 0, 0, 12) : 0;
     if (sc->least_factor > 0 && sc->quiet)
         n_cold = 12;
-    if (sc->least_factor > 0) {
-        workload_opts.think_us = sc->shape == SHAPE_DROPS ? 3 * CHANGE_US : CHANGE_US;
-        sim_opts.virtual_nodes = 4;
-        sim_opts.scrub_us = CHANGE_US / 4;
-    }
+    if (sc->least_factor > 0)
+        shape_changes(sc, &sim_opts, &workload_opts);
     err = sim_new(&sim_opts, &s);
     assert(err == 0);
     if (sc->least_factor > 0)

@@ -464,6 +464,22 @@ static void only_the_fault_fails(void **state)
     }
 }
 
+static void a_wiped_sole_founder_rejoins_with_a_slow_clock(void **state)
+{
+    struct script sc;
+
+    (void)state;
+    fault = HONEST;
+    script_init(&sc, (struct sim_opts){.n_nodes = 1});
+    script_do(&sc, HISTORY_SET, "A");
+    change(&sc, "ABC", 3, LAYOUT_STABLE);
+    script_node(&sc, 'A')->clock.wall_base -= 3600 * SECOND_US;
+    script_wipe(&sc, 'A');
+    sim_run(sc.sim, 5 * SECOND_US);
+    script_do(&sc, HISTORY_READ, "AB");
+    assert_true(script_fini(&sc, stderr));
+}
+
 #define PLANTED(fault, script, n_nodes, symptom)                                                   \
     {#fault, only_the_fault_fails, NULL, NULL, &(struct planted){script, n_nodes, fault, symptom}}
 
@@ -486,6 +502,7 @@ int main(int argc, char **argv)
         PLANTED(JOIN_UNANNOUNCED, slow_node_joins_beside_a_dead_one, 3, "stuck"),
         PLANTED(LAYOUT_BY_MINORITY, rival_proposals, 3, "two layouts"),
         PLANTED(LAYOUT_BY_BOTH_RINGS, abort_after_the_new_nodes_died, 3, "stuck"),
+        cmocka_unit_test(a_wiped_sole_founder_rejoins_with_a_slow_clock),
     };
 
     if (argc > 1)
