@@ -9,16 +9,20 @@
 #define IDLE_US 3600000000U
 #define RETRY_US 1000000U
 #define DRAIN_POLL_US 250000U
+#define DRAIN_MIN_US 1000000U   /* two probes of an idle client, which may know no other node */
 #define DRAIN_QUIET_US 4000000U /* clients learn of a layout within this time */
 #define DRAIN_MAX_US 300000000U
 
-/* True while clients may still be copying leased trees from this node to the new ring. */
+/* True while clients may still need this node, for the layout or to copy leased trees from. */
 static bool is_draining(const struct cleanup *c, const struct layout *l, uint64_t now)
 {
     uint64_t used_us = max_u64(c->begun_us, replica_foreign_use_us(c->replica));
 
-    return !ring_has(l->ring, c->self) && replica_n_leases(c->replica) > 0 &&
-           now < min_u64(used_us + DRAIN_QUIET_US, c->begun_us + DRAIN_MAX_US);
+    if (ring_has(l->ring, c->self))
+        return false;
+    if (replica_n_leases(c->replica) == 0)
+        return now < c->begun_us + DRAIN_MIN_US;
+    return now < min_u64(used_us + DRAIN_QUIET_US, c->begun_us + DRAIN_MAX_US);
 }
 
 static int erase_some(struct cleanup *c)
