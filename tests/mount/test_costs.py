@@ -82,7 +82,8 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
             os.close(fd)
             eq(os.listdir(a / what), [])
 
-    for what, operation, most in (("create", write, 5), ("overwrite", write, 5), ("read", read, 4), ("read again", read, 3)):
+    for what, operation, most in (("create", write, 5), ("overwrite", write, 5), ("read", read, 4),
+                                  ("read again", read, 3)):
         with t.claim(f"FUSE calls of {what}: at most {most}"):
             calls = least(calls_served, a / "calls", operation) - least(calls_served, a / "calls", lambda _: None)
             assert 0 < calls <= most, calls

@@ -117,10 +117,8 @@ static void invalidation_for_a_lock_drops_listings(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(lookups_that_agree_keep_the_listing),
-        TEST(listings_follow_lookups),
-        TEST(listings_follow_failed_changes),
-        TEST(stat_and_listings_follow_a_failed_open),
+        TEST(lookups_that_agree_keep_the_listing),    TEST(listings_follow_lookups),
+        TEST(listings_follow_failed_changes),         TEST(stat_and_listings_follow_a_failed_open),
         TEST(invalidation_for_a_lock_drops_listings),
     };
 
