@@ -37,6 +37,7 @@ REQUESTS = [
     ("GET /status", VALID),
     ("GET /status/node-2", VALID),
     ("GET /ring", VALID),
+    ("GET /layout", VALID),
     ("GET /metrics", VALID),
     ("GET /token", VALID),
     ("POST /admin/upgrade", ADMINS),
