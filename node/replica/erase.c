@@ -6,22 +6,34 @@
  */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "common/base/minmax.h"
 #include "node/replica/epoch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 
-#define WALK_MAX 8192U /* keys that one step looks at */
+#define WALK_MAX 8192U           /* keys that one step looks at */
+#define COMPACT_LEN (256U << 20) /* bounds a compaction, which a stopping node waits for */
 
 struct step {
     unsigned n;
     bool at_end;
+    uint64_t walked_len;
     struct buf names, last;
     struct span keys[STORE_DROP_MAX]; /* in names */
     struct present before[STORE_DROP_MAX];
     struct block_ref roots[STORE_DROP_MAX];
 };
+
+static uint64_t inline_len(struct span key, struct span record)
+{
+    struct record rec;
+    bool is_inline = record_decode(record, key, &rec) == 0 && rec.size <= INLINE_VALUE_MAX;
+
+    return key.len + record.len + (is_inline ? rec.size : 0);
+}
 
 static int find_keys(struct replica *r, struct span after, struct step *st)
 {
@@ -42,6 +54,7 @@ static int find_keys(struct replica *r, struct span after, struct step *st)
         }
         buf_clear(&st->last);
         buf_add_span(&st->last, key);
+        st->walked_len += inline_len(key, s->ops->iter_record(it));
         err = st->names.err < 0 ? st->names.err : st->last.err;
         s->ops->iter_next(it);
     }
@@ -104,16 +117,32 @@ static int step_locked(struct replica *r, struct erasure *e, struct step *st)
         err = epoch_save(r); /* syncs whatever the fsync mode */
     if (err < 0)
         return err;
-    buf_fini(&e->pos);
-    e->pos = st->last;
-    st->last = (struct buf){0};
+    if (st->last.len > 0) {
+        buf_fini(&e->pos);
+        e->pos = st->last;
+        st->last = (struct buf){0};
+    }
     e->done = st->at_end;
     return 0;
 }
 
+static void compact(struct store *s, struct erasure *e, const struct step *st)
+{
+    if (e->waste_from_len == 0 && st->keys[0].len > 0) {
+        e->waste_from_len = min_u64(st->keys[0].len, sizeof(e->waste_from));
+        memcpy(e->waste_from, st->keys[0].data, e->waste_from_len);
+    }
+    if (e->waste_from_len == 0 || s->ops->compact == NULL)
+        return;
+    e->walked_len += st->walked_len;
+    if (!e->done && e->walked_len < COMPACT_LEN)
+        return;
+    s->ops->compact(s, span_of(e->waste_from, e->waste_from_len), buf_span(&e->pos));
+    e->walked_len = e->waste_from_len = 0;
+}
+
 int replica_erase(struct replica *r, struct erasure *e)
 {
-    struct store *s = r->opts.store;
     struct step *st = calloc(1, sizeof(*st));
     int err = 0;
 
@@ -129,8 +158,8 @@ int replica_erase(struct replica *r, struct erasure *e)
         err = step_locked(r, e, st);
     pthread_mutex_unlock(&r->install_lock);
     replica_note_damage(r, err);
-    if (err == 0 && st->at_end && e->progress.keys_done > 0 && s->ops->compact != NULL)
-        s->ops->compact(s);
+    if (err == 0)
+        compact(r->opts.store, e, st);
     for (unsigned i = 0; i < st->n; i++)
         present_fini(&st->before[i]);
     buf_fini(&st->names);

@@ -128,10 +128,13 @@ struct erasure {
     bool done;      /* no key of other nodes is left in that epoch, durably */
     struct phase_progress progress;
     struct buf pos;
+    uint8_t waste_from[256]; /* a prefix of the first key erased since the last compaction */
+    size_t waste_from_len;   /* 0: there is none */
+    uint64_t walked_len;     /* of the records and inline values from there to pos */
 };
 /*
  * Erases some hundred keys, damaged ones too, that are not this node's in the installed layout.
- * Blocks on the disk; the last step also compacts it. After an error, call it again.
+ * Blocks on the disk; some steps also compact a part of it. After an error, call it again.
  */
 int replica_erase(struct replica *r, struct erasure *e);
 /* Returns when blocks of a key of other nodes were last fetched or held (monotonic); 0: never. */

@@ -90,8 +90,8 @@ struct store_ops {
     int (*drop)(struct store *s, struct span key);
     /* Drops up to STORE_DROP_MAX distinct keys with one sync. NULL: see store_drop_many(). */
     int (*drop_many)(struct store *s, const struct span *keys, unsigned n);
-    /* Starts to give back the space of many dropped keys. NULL: dropping does that. */
-    void (*compact)(struct store *s);
+    /* Gives back the space of dropped keys in from..to, if it can. NULL: dropping does that. */
+    void (*compact)(struct store *s, struct span from, struct span to);
 
     /*
      * A large value on its way in: written piece by piece, made durable by put(). One thread at a

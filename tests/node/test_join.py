@@ -2,6 +2,7 @@
 import contextlib
 import json
 import pathlib
+import random
 import subprocess
 import sys
 
@@ -23,7 +24,7 @@ class Movable(Cluster):
 
 
 def fill(c):
-    values = {f"key-{i}": b"value %d" % i for i in range(24)}
+    values = {f"key-{i}": random.Random(i).randbytes(60_000) for i in range(24)}
     for key, value in values.items():
         eq(c.http("PUT", f"/kv/{key}", value).status, 201)
     for i in c.nodes():
@@ -58,6 +59,14 @@ def replace_disk(c, i, extra=()):
     c.kill9(i)
     c.wipe(i)
     c.start(i, wait=False, extra=extra)
+
+
+def table_bytes(c, i):
+    total = 0
+    for table in c.data_dir(i).glob("db/*.sst"):
+        with contextlib.suppress(FileNotFoundError):
+            total += table.stat().st_size
+    return total
 
 
 def refused(c, i, extra, code, text):
@@ -126,6 +135,7 @@ def check_moving(c, values):
     with t.claim("a removed node says so, forwards requests, and leads clients to the cluster"):
         run(c, "node", "remove", "node-1")
         wait_state(c, 1, "removed")
+        wait_until(lambda: table_bytes(c, 1) < 60_000, CHANGE_LIMIT_S, "node-1 has freed its space")
         c.stop(1)
         c.start(1, wait=False)
         wait_state(c, 1, "removed")

@@ -355,12 +355,15 @@ static int disk_drop(struct store *base, struct span key)
     return disk_drop_many(base, &key, 1);
 }
 
-/* A flush frees the logs, and RocksDB compacts tables with many deletions in the background. */
-static void disk_compact(struct store *base)
+/* On a full disk this is left to disk_tend(). */
+static void disk_compact(struct store *base, struct span from, struct span to)
 {
     struct disk *s = disk_of(base);
 
-    if (!reserve_has_room(s->reserve) || rocks_flush(s->rocks) < 0)
+    if (!reserve_has_room(s->reserve) || rocks_flush(s->rocks) < 0 ||
+        !reserve_lets_rewrite(s->reserve, false) ||
+        rocks_compact(s->rocks, ROCKS_DATA, from, to) < 0 ||
+        rocks_compact(s->rocks, ROCKS_META, from, to) < 0)
         atomic_store(&s->has_waste, true);
 }
 
