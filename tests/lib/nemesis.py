@@ -13,7 +13,7 @@ from reshaping import Operator
 from world import GATE
 
 WHOLE_LIMIT_S = 300  # for a node that lost data to recover while nothing disturbs it
-P_CHANGE = 0.3  # that a change of the ring begins before a fault, unless one is under way
+P_CHANGE = 0.6  # that a change of the ring begins before a fault, unless one is under way
 FLIPS_MAX = 4
 FLIPPED = os.environ.get("NEMESIS_FLIPPED", "values/**/*,db/*.sst,db/*.log,db/MANIFEST*").split(",")  # in a data directory
 
@@ -246,7 +246,7 @@ def flip(file, rng):
 
 
 FAULTS = {f.__name__.lower(): f for f in (Kill, Restart, Freeze, Mount, Unplug, Oneway, Partial, Clock, Wipe, Flip)}
-CHANGES = {"change", "abort"}  # of the ring: they go on during the faults that follow
+CHANGES = {"change": 2, "abort": 1}  # of the ring, with their odds: they go on during the faults that follow
 LOSSES = {"wipe", "flip"}  # only if nodes can repair themselves
 OF_MACHINES = {"unplug", "oneway", "partial"}  # only if each has a machine of its own
 
@@ -256,7 +256,7 @@ class Nemesis:
 
     def __init__(self, world, clients, rng, kinds, events, brief):
         self.world, self.clients, self.rng, self.kinds, self.events = world, clients, rng, [k for k in kinds if k in FAULTS], events
-        self.changes = [k for k in kinds if k in CHANGES]
+        self.changes = [k for k in kinds for _ in range(CHANGES.get(k, 0))]
         self.operator = Operator(world, clients, rng, self.note)
         self.durations = (0.1, 0.5, 1, 1, 2, 3) if brief else (0.1, 0.1, 0.5, 1, 1, 2, 3, 8)
         self.deck, self.counts = [], collections.Counter()

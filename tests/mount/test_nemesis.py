@@ -83,7 +83,7 @@ class Judge:
 def wanted_faults(apart):
     known = sorted({*FAULTS, *CHANGES})
     kinds = os.environ.get("NEMESIS_FAULTS", ",".join(known)).split(",")
-    if not set(kinds) <= set(known) or set(kinds) <= CHANGES:
+    if not set(kinds) <= set(known) or set(kinds) <= set(CHANGES):
         sys.exit(f"NEMESIS_FAULTS: expected some of {', '.join(FAULTS)}, and optionally change and abort")
     impossible = (set() if apart else OF_MACHINES) | (set() if REPAIRS else LOSSES)
     return [k for k in kinds if k not in impossible]

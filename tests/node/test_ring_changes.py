@@ -134,6 +134,11 @@ def check_shrinking(c, values):
         eq({len(owners(c, key)) for key in values}, {4})
         check_placement(c, values)
 
+    with t.claim("init takes zones and weights as well"):
+        kvctl(None, "init", c.dir / "new", 'a=localhost:1,weight=0.5,zone="x')
+        eq(json.loads((c.dir / "new/cluster.json").read_text())["nodes"],
+           [{"id": "a", "addr": "localhost:1", "zone": '"x', "weight": 0.5}])
+
     with t.claim("a node moves to another address with its data"):
         c.stop(3)
         c.hosts[3] = "127.0.0.3"
