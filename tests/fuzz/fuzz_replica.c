@@ -182,7 +182,7 @@ static unsigned judge(const struct model *k, struct ballot b, bool restore, stru
 
 static bool ballot_is_possible(struct ballot b)
 {
-    return b.counter <= BALLOT_COUNTER_MAX && b.proposer != BALLOT_PROPOSER_MAX;
+    return b.epoch == 0 && b.counter <= BALLOT_COUNTER_MAX && b.proposer != BALLOT_PROPOSER_MAX;
 }
 
 static bool same_value(const struct model *k, const struct message *m)
@@ -229,7 +229,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
     bool of_ballot = m->kind == MSG_PREPARE || m->kind == MSG_DROP;
     struct model unknown = {0}, *k = model_of(w, m->key);
 
-    if (m->ring != ring_fingerprint(w->cfg->ring) || !fits_format(w, m))
+    if (m->epoch != 0 || m->ring != ring_fingerprint(w->cfg->ring) || !fits_format(w, m))
         return true;
     if (w->now_us - begun_us > 1000ull * m->budget_ms ||
         (m->deadline_ms != 0 && w->now_us / 1000 > m->deadline_ms))
