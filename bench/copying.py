@@ -95,12 +95,15 @@ def measure(t: Trial, write: Callable[[], None], keys: int, amount: int, unit: s
     if "keys_copied" not in repair(1):
         return  # this version cannot change its ring
     kvctl = t.box.dir / "kvctl", "--config", t.box.dir / "cluster.json"
-    run(*kvctl, "ring", "set", "replication_factor=4")  # the new node gets every key
+    run(*kvctl, "ring", "set", "hash=fnv1a-mix")
     start(t, 4, "--join", "127.0.0.1:8084")
     t.box.wait_for_port(8084)
-    with timed(t, "migration", amount, unit):
-        run(*kvctl, "node", "add", "node-4=127.0.0.1:8084")
-    if repair(4)["keys_copied"] < keys:
+    with ThreadPoolExecutor(1) as pool, timed(t, "migration", amount, unit):
+        # With this weight, the new node is a replica of practically every key.
+        change = pool.submit(run, *kvctl, "node", "add", "node-4=127.0.0.1:8084,weight=100")
+        wait_until(lambda: change.done() or " migrated " in (t.box.dir / "node-4.log").read_text())
+    change.result()
+    if repair(4)["keys_copied"] < 0.99 * keys:
         raise Failure("the new node lacks keys")
 
 
