@@ -24,7 +24,7 @@ def cell(row: tuple[str, str], rounds: list[Outcome], baseline: list[Outcome]) -
 
     value, base = figure(rounds), figure(baseline)
     if value is None:
-        return "failed" if rounds else "n/a"
+        return "failed" if any(outcome.errors for outcome in rounds) else "n/a"
     if rounds is baseline or not base or not value:
         return number(value)
     return f"{number(value)} ({ratio(base / value if row[1].endswith('/s') else value / base)}x)"
