@@ -9,6 +9,9 @@
 
 #include <cmocka.h>
 
+#include "common/proto/batch_frame.h"
+#include "node/replica/batch.h"
+
 /* --- nodes ------------------------------------------------------------------------------------ */
 
 static bool send_reply(struct tiny_conn *c, struct reply *reply)
@@ -25,10 +28,26 @@ static bool send_reply(struct tiny_conn *c, struct reply *reply)
     return sent;
 }
 
+static void serve(struct live_node *n, struct span request, struct reply *out)
+{
+    struct replica_request *rq;
+
+    if (batch_frame_detect(request)) {
+        if (replica_serve_batch(n->replica, NULL, request, &out->head) < 0)
+            abort();
+        return;
+    }
+    if (replica_begin(n->replica, request.len, &rq) < 0)
+        abort();
+    (void)replica_feed(rq, request);
+    replica_end(rq, out);
+}
+
 static bool answer(void *arg, struct tiny_conn *c)
 {
     struct live_node *n = arg;
-    struct replica_request *rq;
+    struct span items[BATCH_ITEMS_MAX];
+    int n_batched = batch_frame_decode(buf_span(&c->in), items);
     struct reply reply = REPLY_NONE;
     struct message m;
     size_t head_len;
@@ -38,15 +57,12 @@ static bool answer(void *arg, struct tiny_conn *c)
     if (is_hello)
         atomic_store(&n->told, m.incarnation);
     if (atomic_load(&n->mood) == MOOD_SILENT) {
-        if (!is_hello)
+        for (int i = n_batched > 0 ? n_batched : !is_hello; i > 0; i--)
             sem_post(&n->asked);
         tiny_await_close(c);
         return false;
     }
-    if (replica_begin(n->replica, c->in.len, &rq) < 0)
-        abort();
-    (void)replica_feed(rq, buf_span(&c->in));
-    replica_end(rq, &reply);
+    serve(n, buf_span(&c->in), &reply);
     sent = send_reply(c, &reply);
     reply_fini(&reply);
     return sent;
