@@ -64,11 +64,6 @@ void peers_json_member(struct json *j, const struct layout *l, unsigned node)
     }
 }
 
-void peers_json_name(struct json *j, const struct config *cfg, unsigned node)
-{
-    peers_json_member(j, cfg->layout, node);
-}
-
 void peers_json_format(struct json *j, uint64_t cluster)
 {
     add_number(j, "format", cluster != 0 ? 2 : 1);

@@ -7,7 +7,6 @@
 
 /* Adds id, addr, membership, weight and any zone to an open object. */
 void peers_json_member(struct json *j, const struct layout *l, unsigned node);
-void peers_json_name(struct json *j, const struct config *cfg, unsigned node);
 /* Adds "format" and, unless it is 0, "cluster_id". */
 void peers_json_format(struct json *j, uint64_t cluster);
 /* Adds alive, since and so on, as last heard; sends no requests. */

@@ -86,12 +86,12 @@ void layout_ring_json(const struct layout *l, struct buf *out);
 void config_ring_json(const struct config *c, struct buf *out); /* of c->layout */
 /*
  * config_json() appends the configuration, with the nodes and ring of l, as a cluster.json: with
- * defaults, without tls and auth. layout_owners_json() appends the replicas of a key in l->ring: the
- * JSON of GET /replicas/{key}, and of the text of a 421. Both end in a newline. out->err: no memory.
+ * defaults, without tls and auth. layout_owners_json() appends the replicas of a key in l->ring:
+ * the JSON of GET /replicas/{key}, and of the text of a 421. Both end in a newline.
+ * out->err: out of memory.
  */
 void config_json(const struct config *c, const struct layout *l, struct buf *out);
 void layout_owners_json(const struct layout *l, struct span key, struct buf *out);
-void config_owners_json(const struct config *c, struct span key, struct buf *out);
 /*
  * Appends the file, indented, with the nodes and ring of l and with cluster_id unless that is 0.
  * All other settings stay as written, relative paths included. out->err: out of memory.

@@ -137,11 +137,6 @@ void config_json(const struct config *c, const struct layout *l, struct buf *out
     buf_u8(out, '\n');
 }
 
-void config_owners_json(const struct config *c, struct span key, struct buf *out)
-{
-    layout_owners_json(c->layout, key, out);
-}
-
 void layout_owners_json(const struct layout *l, struct span key, struct buf *out)
 {
     const unsigned *nodes = ring_replicas(l->ring, key);

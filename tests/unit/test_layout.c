@@ -1,4 +1,4 @@
-/* test_layout.c - layouts: zones and weights, changes, encoding, and which ones a process adopts. */
+/* test_layout.c - zones, weights, changes, encoding, and which layouts a process adopts. */
 #include "common/ring/layout_change.h"
 
 #include <errno.h>
