@@ -16,6 +16,7 @@
 /* Other traffic shows that a node is there, but not its ring, state and disk: HELLO does. */
 #define REFRESH_US 2000000u
 
+#define RETRY_GAP_US 250000u
 #define WAKE_GAP_US 50000u
 /* Most phases of a change are short, so nodes ask for progress more often when one begins. */
 #define PHASE_START_US 2000000u
@@ -27,6 +28,7 @@ struct probe {
     struct timer timer;
     struct op *op;               /* under way, else NULL */
     const struct layout *layout; /* in which that began */
+    uint64_t sent_us;            /* and when */
     bool pushed;                 /* it carries the layout */
     bool forced;                 /* the next one is due at once */
     uint64_t heard_us;           /* when its last HELLO was answered; 0: never */
@@ -42,6 +44,8 @@ struct prober {
     const struct layout *layout; /* that the probes were set up for */
     uint64_t layout_us;          /* since when */
     uint64_t quiet_us;           /* how long a healthy node may go unheard */
+    uint64_t eager_us;           /* between probes while news is awaited */
+    uint64_t retry_us;           /* the latest time given out by pace_retry() */
     struct timer wake;
     uint64_t woken_us;
     unsigned n_probes;
@@ -101,10 +105,23 @@ static uint64_t next_probe_us(const struct probe *pr, uint64_t now)
 
     if (pr->forced || (needs_layout(p, &info) && !pr->pushed))
         return now;
-    if (self_state(p, &incarnation, &state) || info.recovering ||
-        (is_progress_awaited(p, &info) && now < p->layout_us + PHASE_START_US))
-        return now + HEALTH_PROBE_RECOVERING_US;
+    if (self_state(p, &incarnation, &state) || info.recovering)
+        return now + p->eager_us;
+    if (is_progress_awaited(p, &info) && now < p->layout_us + PHASE_START_US)
+        return now + min_u64(p->eager_us, HEALTH_PROBE_US);
     return next_tick_us(p, now);
+}
+
+/*
+ * A timeout closes the connection. If overload caused it, new TLS handshakes with every node at
+ * once would keep the overload going, so in a large cluster they take turns.
+ */
+static uint64_t pace_retry(struct prober *p, uint64_t due_us)
+{
+    if (p->quiet_us == HEALTH_PROBE_US)
+        return due_us;
+    p->retry_us = max_u64(due_us, p->retry_us + RETRY_GAP_US);
+    return p->retry_us;
 }
 
 /* Returns until when the node needs no probe, as things stand. */
@@ -129,7 +146,7 @@ static void on_hello(void *arg, struct ask_result *asked)
     struct probe *pr = arg;
     struct prober *p = pr->prober;
     struct hello_result res = {.err = asked->err};
-    uint64_t now = transport_now_us(p->opts.transport);
+    uint64_t now = transport_now_us(p->opts.transport), due_us;
 
     pr->op = NULL;
     p->n_under_way--;
@@ -145,7 +162,10 @@ static void on_hello(void *arg, struct ask_result *asked)
     if (res.err == 0 && pr->node == p->opts.self)
         p->undecided = res.answer.undecided;
     notice_layout(p);
-    probe_again_at(pr, next_probe_us(pr, now));
+    due_us = next_probe_us(pr, now);
+    if (res.err == -ETIMEDOUT || (res.err < 0 && now >= pr->sent_us + PROBE_TIMEOUT_MS * 1000ull))
+        due_us = pace_retry(p, due_us);
+    probe_again_at(pr, due_us);
     if (is_probed(p, pr->node) &&
         layout_same_node(pr->layout, health_layout(p->opts.health), pr->node))
         p->opts.on_result(p->opts.arg, pr->node, &res);
@@ -158,6 +178,7 @@ static void send_hello(struct probe *pr, struct message m, bool push)
     struct buf encoded = {0};
 
     pr->layout = health_layout(p->opts.health);
+    pr->sent_us = transport_now_us(p->opts.transport);
     pr->pushed = push;
     pr->forced = false;
     if (push)
@@ -167,7 +188,7 @@ static void send_hello(struct probe *pr, struct message m, bool push)
         pr->op = client_ask(p->opts.client, &args, on_hello, pr);
     buf_fini(&encoded);
     if (pr->op == NULL) /* out of memory: try later */
-        probe_again_at(pr, transport_now_us(p->opts.transport) + HEALTH_PROBE_US);
+        probe_again_at(pr, pr->sent_us + HEALTH_PROBE_US);
     else
         p->n_under_way++;
 }
@@ -225,6 +246,7 @@ static int probe_all(struct prober *p)
         p->layout_us = p->woken_us;
     p->layout = l;
     p->quiet_us = prober_idle_interval_us(l, HEALTH_PROBE_US);
+    p->eager_us = prober_idle_interval_us(l, HEALTH_PROBE_RECOVERING_US);
     for (unsigned i = 0; i < p->n_probes; i++) {
         p->probes[i]->forced = true;
         if (p->probes[i]->op == NULL)

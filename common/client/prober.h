@@ -7,7 +7,7 @@
  * A recovering node gets a HELLO every HEALTH_PROBE_RECOVERING_US. While this process is a
  * recovering node itself, every node does: the recovery waits for their answers.
  *
- * Above PROBER_SMALL_CLUSTER members, healthy nodes are probed less often, so that the total rate
+ * Above PROBER_SMALL_CLUSTER members, nodes that answer are probed less often: the total rate
  * stays that of three nodes. The prober follows the layout of its health table; that of a node also
  * sends the layout to peers that are behind.
  */

@@ -295,6 +295,33 @@ static void thirty_nodes_take_as_many_probes_as_three_until_one_fails(void **sta
     assert_true(health_up(f->h.health, 17));
 }
 
+static void a_recovering_node_sends_thirty_probes_a_second_among_thirty_too(void **state)
+{
+    struct fixture *f = *state;
+
+    f->state = NODE_RECOVERING;
+    grow_to(f, 30);
+    (void)run_ticks(f, 3);
+    assert_int_equal(run_ticks(f, 4), 60);
+}
+
+static void many_probes_that_timed_out_are_repeated_in_turns(void **state)
+{
+    struct fixture *f = *state;
+
+    hand_run(&f->h);
+    hello_all(f);
+    grow_to(f, 30);
+    prober_wake(f->p);
+    hand_run_until(&f->h, f->h.now_us + HEALTH_PROBE_US);
+    for (unsigned node = 0; node < 30; node++)
+        hand_fail(&f->h, hand_find(&f->h, MSG_HELLO, node), -ETIMEDOUT);
+    assert_int_equal(run_ticks(f, 2), 3);
+    (void)run_ticks(f, 14);
+    for (unsigned node = 0; node < 30; node++)
+        assert_true(health_up(f->h.health, node));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -309,6 +336,8 @@ int main(void)
         TEST(after_the_stop_nothing_is_reported_but_that_it_is_idle),
         TEST(a_new_layout_goes_to_its_members_at_once_and_only_once),
         TEST(thirty_nodes_take_as_many_probes_as_three_until_one_fails),
+        TEST(many_probes_that_timed_out_are_repeated_in_turns),
+        TEST(a_recovering_node_sends_thirty_probes_a_second_among_thirty_too),
     };
 
     return cmocka_run_group_tests_name("prober", tests, NULL, NULL);
