@@ -1,0 +1,23 @@
+"""test_idle_tokens.py - tokens in a cluster so large that idle nodes let their copies of the table expire."""
+import pathlib
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvctl import kvctl  # noqa: E402
+from kvtest import Claims, eq  # noqa: E402
+from tokens import TokenCluster  # noqa: E402
+
+
+def statuses(c):
+    return {c.call("team", "GET", "/kv/absent", node=i).status for i in c.nodes()}
+
+
+with Claims() as t, TokenCluster(n=12, base_port=29040, store="memory") as cluster:
+    cluster.start()
+    with t.claim("every node accepts a new token at once"):
+        cluster.create("team")
+        eq(statuses(cluster), {404})
+    with t.claim("every node refuses it as soon as it is revoked"):
+        kvctl(cluster, "token", "revoke", "team")
+        eq(statuses(cluster), {401})
