@@ -8,7 +8,7 @@
 
 #define N_CLIENTS 10u
 #define SETTLE_US 20000u
-#define SCRUB_STEPS 4u /* enough for the key and the layout */
+#define SCRUB_STEPS 4u             /* enough for the key and the layout */
 #define CLOCK_STEP_US 600000000ull /* between clients; longer than any script */
 
 /* --- the network ----------------------------------------------------------------------------- */

@@ -19,7 +19,7 @@ struct rule {
     const struct sim_client *client;
     const char *from, *to; /* nodes */
     unsigned kinds;
-    bool answers;  /* applies to answers instead of requests */
+    bool answers; /* applies to answers instead of requests */
     enum sim_fate fate;
 };
 

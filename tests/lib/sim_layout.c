@@ -76,8 +76,7 @@ bool sim_layout_settled(struct sim *s)
         return false;
     for (struct sim_node *n = s->nodes; n < s->nodes + s->opts.n_nodes; n++) {
         if (layout_is_member(s->layout, n->index) &&
-            (n->replica == NULL || n->view.epoch != s->layout->epoch ||
-             has_proposal(n)))
+            (n->replica == NULL || n->view.epoch != s->layout->epoch || has_proposal(n)))
             return false;
     }
     return true;

@@ -464,6 +464,29 @@ static void only_the_fault_fails(void **state)
     }
 }
 
+static void random_schedules_reveal_a_missing_majority(void **state)
+{
+    struct schedule sc = {.n_nodes = 1,
+                          .replication_factor = 1,
+                          .least_factor = 1,
+                          .format = SIM_FORMAT_2,
+                          .repair = true,
+                          .shape = SHAPE_LATE};
+    struct schedule_result r = {0};
+    FILE *nowhere = fopen("/dev/null", "w");
+
+    (void)state;
+    assert_non_null(nowhere);
+    fault = OLD_QUORUM_ONLY;
+    held_phase = LAYOUT_STABLE;
+    for (sc.seed = schedule_first_seed(1); r.n_broken == 0; sc.seed++) {
+        assert_true(sc.seed < schedule_first_seed(1) + 1000);
+        schedule_run(&sc, nowhere, &r);
+    }
+    print_message("revealed by seed %u\n", (unsigned)sc.seed - 1);
+    assert_int_equal(fclose(nowhere), 0);
+}
+
 static void a_wiped_sole_founder_rejoins_with_a_slow_clock(void **state)
 {
     struct script sc;
@@ -481,7 +504,12 @@ static void a_wiped_sole_founder_rejoins_with_a_slow_clock(void **state)
 }
 
 #define PLANTED(fault, script, n_nodes, symptom)                                                   \
-    {#fault, only_the_fault_fails, NULL, NULL, &(struct planted){script, n_nodes, fault, symptom}}
+    {                                                                                              \
+#fault, only_the_fault_fails, NULL, NULL, &(struct planted)                                \
+        {                                                                                          \
+            script, n_nodes, fault, symptom                                                        \
+        }                                                                                          \
+    }
 
 int main(int argc, char **argv)
 {
@@ -502,6 +530,7 @@ int main(int argc, char **argv)
         PLANTED(JOIN_UNANNOUNCED, slow_node_joins_beside_a_dead_one, 3, "stuck"),
         PLANTED(LAYOUT_BY_MINORITY, rival_proposals, 3, "two layouts"),
         PLANTED(LAYOUT_BY_BOTH_RINGS, abort_after_the_new_nodes_died, 3, "stuck"),
+        cmocka_unit_test(random_schedules_reveal_a_missing_majority),
         cmocka_unit_test(a_wiped_sole_founder_rejoins_with_a_slow_clock),
     };
 
