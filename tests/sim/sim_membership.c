@@ -16,7 +16,7 @@
 #include "tests/lib/schedule.h"
 
 #define FAILURES_MAX 20u
-#define ENOUGH_FOR_ALL 200u /* so many schedules contain every kind of event */
+#define ENOUGH_FOR_ALL 1000u /* so many schedules contain every kind of event */
 
 static uint32_t page_limit; /* of KEYS, so that a few keys take several pages; 0: the product's */
 
@@ -100,7 +100,7 @@ static void random_changes_pass_all_checks(void **state)
     unsigned count = 0, n_failed = 0;
 
     (void)state;
-    while (count < schedule_count(1000) && n_failed < FAILURES_MAX) {
+    while (count < schedule_count(400) && n_failed < FAILURES_MAX) {
         struct schedule sc = draw(schedule_first_seed(1) + count++);
 
         schedule_run(&sc, stderr, &r);

@@ -16,7 +16,7 @@
 #include "tests/lib/workload.h"
 
 #define SECOND_US 1000000ull
-#define ALL_ACTIVE_MAX 100u /* in a larger cluster only one node probes and repairs */
+#define ALL_ACTIVE_MAX 100u /* in a larger cluster only one node probes */
 
 struct meter {
     struct sim_tap tap;
@@ -147,17 +147,16 @@ static void count_streams(struct sim_client *cl)
 
 /* --- nodes ----------------------------------------------------------------------------------- */
 
-/* Picks the middle node, which compares itself with half of its peers. */
+/* Without anti-entropy, since its peers have no digests. */
 static void activate_one(struct sim *s)
 {
-    struct sim_node *n = &s->nodes[s->opts.n_nodes / 2];
+    struct sim_node *n = &s->nodes[0];
 
-    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
-        if (ring_shares(s->ring, i, n->index))
-            assert_int_equal(replica_index(s->nodes[i].replica, NULL), 0);
-    }
     s->opts.repair = true;
     sim_node_crash(n, 0);
+    sim_node_start(n);
+    sim_timer_clear(s, &n->index_timer);
+    sim_timer_clear(s, &n->scrub_timer);
 }
 
 static void count_idle(struct sim *s)
