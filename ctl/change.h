@@ -1,4 +1,4 @@
-/* change.h - the steps of every command that changes the layout: check, plan, ask, propose, wait. */
+/* change.h - the steps of every change of the layout: check, plan, ask, propose, wait. */
 #ifndef KVFS_CTL_CHANGE_H
 #define KVFS_CTL_CHANGE_H
 

@@ -88,6 +88,7 @@ static struct amount estimate_stored(const struct survey *s)
     for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++)
         if (r->state == STATE_UP && ring_has(ring, (unsigned)(r - s->reports)) && copies > 0)
             add(&sum, (struct amount){(double)r->keys, (double)r->bytes}, 1 / copies);
+    sum.bytes -= sum.keys * KEY_OVERHEAD; /* space() adds it again */
     return sum;
 }
 

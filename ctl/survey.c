@@ -210,7 +210,8 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
     struct query *queries = calloc(n, sizeof(*queries));
 
     survey_fini(s);
-    *s = (struct survey){.layout = l, .reports = calloc(n, sizeof(*s->reports))};
+    s->layout = l;
+    s->reports = calloc(n, sizeof(*s->reports));
     for (; s->reports != NULL && queries != NULL && n_asked < n; n_asked++) {
         struct query *q = &queries[n_asked];
 
@@ -287,7 +288,7 @@ void survey_fini(struct survey *s)
     for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++)
         free(s->reports[i].peer_errors);
     free(s->reports);
-    *s = (struct survey){0};
+    s->reports = NULL;
 }
 
 unsigned survey_select(const struct survey *s, survey_filter *filter, struct err *names)

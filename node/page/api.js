@@ -19,7 +19,8 @@
 
 /**
  * @typedef {{recovering: boolean, keys_found: number, keys_recovered: number, waits_for: string,
- *   behind: number, damaged: number, mended: number, healed: number, move_waits_for?: string}} Repair
+ *   behind: number, damaged: number, mended: number, healed: number,
+ *   move_waits_for?: string}} Repair
  * @typedef {{errors: number, buckets: number[]}} Counters
  * @typedef {"kv" | "list" | "replica"} Route
  */
