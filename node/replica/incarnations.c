@@ -277,7 +277,7 @@ static int open_own(struct incarnations *in)
     in->own = own;
     in->basis = basis;
     if (renew && w == WHOLE && own != 0)
-        err = write_number(in, "basis", in->opts.blank ? 0 : own, &in->basis);
+        err = write_number(in, "basis", in->opts.blank ? UINT64_MAX : own, &in->basis);
     if (renew && err == 0 && w != RENEWING)
         err = write_wholeness(in, RENEWING);
     if (renew && err == 0)

@@ -8,8 +8,11 @@
  */
 #include <inttypes.h>
 #include <setjmp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -94,15 +97,27 @@ static void report(const struct schedule_result *sum, unsigned count)
     }
 }
 
+static char running[48];
+
+/* A failed assertion or a time limit would otherwise hide how far the run came. */
+static void on_fatal_signal(int signo)
+{
+    (void)!write(STDERR_FILENO, running, strlen(running));
+    _exit(128 + signo);
+}
+
 static void random_changes_pass_all_checks(void **state)
 {
     struct schedule_result sum = {0}, r;
     unsigned count = 0, n_failed = 0;
 
     (void)state;
+    (void)signal(SIGABRT, on_fatal_signal);
+    (void)signal(SIGTERM, on_fatal_signal);
     while (count < schedule_count(400) && n_failed < FAILURES_MAX) {
         struct schedule sc = draw(schedule_first_seed(1) + count++);
 
+        (void)snprintf(running, sizeof running, "ended in seed %" PRIu64 "\n", sc.seed);
         schedule_run(&sc, stderr, &r);
         n_failed += !r.good;
         add(&sum, &r);

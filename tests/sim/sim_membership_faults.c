@@ -498,6 +498,9 @@ static void a_wiped_sole_founder_rejoins_with_a_slow_clock(void **state)
     change(&sc, "ABC", 3, LAYOUT_STABLE);
     script_node(&sc, 'A')->clock.wall_base -= 3600 * SECOND_US;
     script_wipe(&sc, 'A');
+    while (script_node(&sc, 'A')->view.epoch == 0)
+        sim_step(sc.sim);
+    script_restart(&sc, 'A'); /* before it has announced itself */
     sim_run(sc.sim, 5 * SECOND_US);
     script_do(&sc, HISTORY_READ, "AB");
     assert_true(script_fini(&sc, stderr));
