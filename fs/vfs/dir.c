@@ -25,7 +25,9 @@
 #include "fs/file/file.h"
 
 #define DOTS 2u
-#define PREPARE_AHEAD_MAX 32u /* few enough to be used before their reservations expire */
+/* Few enough to be removed before their reservations expire: */
+#define PREPARE_FILES_MAX 32u
+#define PREPARE_DIRS_MAX 8u
 
 struct listed {
     uint32_t name;     /* offset in names; ends with a NUL */
@@ -626,8 +628,9 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
         i++;
     if (i == d->n || strcmp(name_of(d, i), name) != 0)
         return;
+    window = d->entries[i].found.kind == INODE_DIR ? PREPARE_DIRS_MAX : PREPARE_FILES_MAX;
     d->n_unlinked = ++i;
-    window = MIN(4 * i, PREPARE_AHEAD_MAX);
+    window = MIN(4 * i, window);
     if (d->n_prepared > i + window / 2)
         return;
     for (i = MAX(i, d->n_prepared); i < MIN(d->n, d->n_unlinked + window); i++) {
