@@ -121,8 +121,6 @@ int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waite
                   struct fetch_result *out);
 int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
                   struct stage_result *out);
-int cluster_get(struct cluster *c, const struct get_args *args, struct waiter *w,
-                struct get_result *out);
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                  struct list_result *out);
 /* As in propose.h. */

@@ -545,25 +545,6 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
     return out->err;
 }
 
-static void keep_get(void *arg, struct get_result *res)
-{
-    *(struct get_result *)arg = *res;
-    *res = (struct get_result){0};
-}
-
-int cluster_get(struct cluster *c, const struct get_args *args, struct waiter *w,
-                struct get_result *out)
-{
-    struct wait wait = {.task = {.kind = TASK_GET, .args = args, .done.get = keep_get, .arg = out}};
-    int err = wait_for(c, &wait, w);
-
-    if (err < 0) {
-        *out = (struct get_result){.err = err};
-        explain_unsent(&out->why, err);
-    }
-    return out->err;
-}
-
 static void keep_layout(void *arg, struct layout_result *res)
 {
     *(struct layout_result *)arg = *res;
