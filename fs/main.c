@@ -3,7 +3,7 @@
  *
  * The folders; each uses only those above it:
  *   base/         parts that need neither inodes nor struct fs
- *   cache/        inode table, metadata caches and their invalidation
+ *   cache/        inode table, metadata and value caches, and their invalidation
  *   core/         mount state, name resolution, cluster calls, directory times
  *   file/         an open file: read, write, write-back
  *   vfs/          file system operations and .kvfs/; no FUSE types
@@ -14,8 +14,10 @@
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (stop_on_signal() below). "kvfs-lock" threads finish lock calls. The option metrics adds
- * libmicrohttpd's (exporter.h). revisit.h and watchdog.h each start a process.
+ * (stop_on_signal() below). "kvfs-lock" threads finish lock calls. A directory move starts threads
+ * of its own (rename_dir.c). "kv-credentials" reloads the CAs and the token, and "resolver" threads
+ * look up host names. The option metrics adds libmicrohttpd's (exporter.h). revisit.h and
+ * watchdog.h each start a process.
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;

@@ -6,19 +6,27 @@
  *   store/disk/   RocksDB and value files
  *   store/redis/  the Redis store
  *   replica/      the CASPaxos acceptor; no sockets
- *   repair/       anti-entropy, recovery, scrub, tombstone collection
+ *   repair/       anti-entropy, recovery, ring changes, scrub, tombstone collection
  *   http/         the HTTP server; the only user of libmicrohttpd
  *   routes/       the HTTP API
  *   ./            start-up, shutdown, choice of store, the node's number and address
  *
- * Threads: the main thread waits for a signal. kv-accept accepts connections. The server's eight
- * threads run the handlers and the replica. The kv-disk threads write and sync large values.
- * kv-deadlines ends connections that are late, kv-watchers wakes watching clients, kv-store-watch
- * probes the store, kv-scrub walks over it. The cluster's I/O threads coordinate client requests
- * and reply to them; the first one also runs the repair. The store has threads of its own.
- * kv-collect frees unreferenced blocks. kv-keyring refreshes the accepted tokens.
- * kv-credentials reloads certificates and the token. The kv-local threads run the replica for this
- * node's own I/O threads.
+ * Threads:
+ *   main             waits for signals; follows changes of the node's layout, number and address
+ *   kv-accept        accepts connections
+ *   libmicrohttpd's  run the handlers and the replica; server.c describes their pools
+ *   kvfs-io-N        coordinate client requests and reply to them; the first also runs the repair
+ *   kv-local         run the replica for this node's own I/O threads
+ *   kv-disk          write and sync large values
+ *   kv-deadlines     ends connections that are late
+ *   kv-watchers      wakes watching clients
+ *   kv-store-watch   probes the store, which has threads of its own
+ *   kv-scrub         verifies the stored data
+ *   kv-collect       frees unreferenced blocks
+ *   kv-cleanup       erases the keys that a ring change gave to other nodes
+ *   kv-keyring       refreshes the accepted tokens
+ *   kv-credentials   reloads certificates and the token
+ *   resolver         look up host names
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
  * client requests finish, then those of other nodes and mounts (DRAIN_S at most) -> stop the scrub

@@ -13,7 +13,7 @@
  *   - Nothing that was fetched while changed() reported its key, or while live() was called. To
  *     notice, compare a generation that was taken before the fetch began.
  *
- * The proof is in docs/protocol.md, "Change feed".
+ * The proof is in docs/caching.md, "Why cached results are safe".
  */
 #ifndef KVFS_COMMON_CLIENT_FEED_H
 #define KVFS_COMMON_CLIENT_FEED_H

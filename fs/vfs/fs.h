@@ -15,7 +15,7 @@
  *     that of the directory moves (dir_moves.c)
  *     the inode table's (inode.c), root_lock and open_lock (core.h), the callers' (caller.c), the
  *     listings' (listings.c), that of the last lookups (looked.c)
- *     follow's (follow.c)
+ *     follow's (follow.c), the value cache's (value_cache.c)
  * No thread waits for the cluster while it holds one of them, except a directory handle's: only
  * readers of that one handle queue for it.
  */
