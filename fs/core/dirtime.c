@@ -314,7 +314,8 @@ static void end_storing(struct storing *s, const struct write_result *res)
     struct dirtimes *d = s->fs->dirtimes;
     struct inode *in = s->in;
 
-    core_wrote(s->fs, s->args.key, res);
+    if (s->args.key.len > 0) /* not the root, or a removed directory */
+        core_wrote(s->fs, s->args.key, res);
     finish(s, res);
     pthread_mutex_lock(&d->lock);
     in->time.storing = false;
