@@ -5,8 +5,8 @@
 #define WINDOW_BYTES (8U << 20) /* a tree counts as 1 MiB, and holds up to 4 MiB at a time */
 #define WINDOWS_PER_S 100U      /* under a rate, a window holds this fraction of a second */
 #define RECORD_COST 256U
-#define YIELD_BYTES_PER_S (32U << 20)
-#define YIELD_KEYS_PER_S 3000U
+#define YIELD_BYTES_PER_S (16U << 20)
+#define YIELD_KEYS_PER_S 2000U
 
 static bool any_is_busy(const struct throttle *t)
 {
