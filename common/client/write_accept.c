@@ -107,6 +107,17 @@ void write_accept_lost(struct write_op *w)
         write_retry(w);
 }
 
+/*
+ * True if the next ACCEPT goes beyond the quorum, or clears a rename in the background. Blocks are
+ * never held back, since the key's next write queues behind them.
+ */
+static bool is_spare(const struct write_op *w, const struct round *r)
+{
+    if (w->report_wait_ms > 0 || w->settling || r->shipment != NULL)
+        return false;
+    return w->one_try || !tally_is_short(&r->tally);
+}
+
 static void accept_send(struct write_op *w, struct round *r, unsigned i)
 {
     struct message m = {.kind = MSG_ACCEPT, .record = w->draft.rec};
@@ -116,6 +127,7 @@ static void accept_send(struct write_op *w, struct round *r, unsigned i)
         m.pin = w->cur.rec.version;
     }
     report_of(w, r->legs[i].node)->state = REPORT_PENDING;
+    r->legs[i].call.spare = is_spare(w, r);
     round_send(r, i, &m);
 }
 

@@ -27,7 +27,8 @@ struct queue {
     struct list members;
     struct timer flush;
     const struct request *newest; /* NULL once it has ended */
-    uint64_t held_until_us;       /* 0 likewise */
+    uint64_t sent_us;             /* of the newest request */
+    bool awaited;                 /* a member is not spare */
 };
 
 /* A caller's call, while it is in a queue or a request. */
@@ -132,12 +133,21 @@ static void on_deadline(struct timer *t)
     member_end(container_of(t, struct member, deadline), -ETIMEDOUT, NULL);
 }
 
+static void schedule_flush(struct queue *q)
+{
+    uint64_t due_us = q->newest != NULL ? q->sent_us + BATCHER_HOLD_US : 0;
+
+    timer_set(&q->batcher->base, &q->flush, q->awaited ? due_us : q->sent_us + BATCHER_SPARE_US);
+}
+
 static void member_enqueue(struct member *m)
 {
     struct queue *q = m->queue;
 
-    if (list_empty(&q->members))
-        timer_set(&q->batcher->base, &q->flush, q->held_until_us);
+    if (list_empty(&q->members) || !q->awaited) {
+        q->awaited = !m->call->spare;
+        schedule_flush(q);
+    }
     list_remove(&m->link);
     list_insert(&q->members, &m->link);
 }
@@ -151,9 +161,8 @@ static void request_free(struct request *rq)
 
     if (q->newest == rq) {
         q->newest = NULL;
-        q->held_until_us = 0;
         if (!list_empty(&q->members))
-            timer_set(&q->batcher->base, &q->flush, 0);
+            schedule_flush(q);
     }
     buf_fini(&rq->frame);
     free(rq);
@@ -275,7 +284,7 @@ static void request_send(struct request *rq)
     struct batcher *b = q->batcher;
 
     q->newest = rq;
-    q->held_until_us = transport_now_us(&b->base) + BATCHER_HOLD_US;
+    q->sent_us = transport_now_us(&b->base);
     if (b->opts.bypass != NULL && b->opts.bypass(b->opts.bypass_arg, &rq->call))
         return;
     if (rq->n_sent == 1)

@@ -5,6 +5,9 @@
  * the loop's turn, unless its previous request is still in flight. Then it waits for that response,
  * but only until the request is BATCHER_HOLD_US old. So batches grow with the load, a lone message
  * does not wait, and a stuck request does not block the queue.
+ *
+ * A spare message waits for another to share its request and its sync, but only until the queue's
+ * previous request is BATCHER_SPARE_US old. A series of writes thus costs a sync at a majority.
  */
 #ifndef KVFS_COMMON_TRANSPORT_BATCHER_H
 #define KVFS_COMMON_TRANSPORT_BATCHER_H
@@ -12,6 +15,7 @@
 #include "common/transport/transport.h"
 
 #define BATCHER_HOLD_US 2000u
+#define BATCHER_SPARE_US 4000u
 
 struct batcher_opts {
     struct transport *inner; /* borrowed */

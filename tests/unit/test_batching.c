@@ -32,6 +32,7 @@ static struct {
     struct sent sent[SENT_MAX];
     unsigned n_sent;
     uint64_t timeout_us;
+    bool spare;
     struct store_ops ops;
     unsigned n_groups, n_grouped;
     struct got got;
@@ -109,6 +110,7 @@ static struct sent *send_value(enum message_kind kind, const char *key, uint64_t
     s->err = PENDING;
     s->call = (struct call){
         .head = buf_span(&s->bytes), .deadline_us = f.net.now_us + f.timeout_us, .done = on_done};
+    s->call.spare = f.spare;
     f.batcher->ops->send(f.batcher, &s->call);
     return s;
 }
@@ -183,6 +185,26 @@ static void a_stuck_request_holds_only_its_class_and_only_briefly(void **state)
     hand_run_until(&f.net, HAND_START_US + BATCHER_HOLD_US);
     assert_int_equal(n_requests(), 4);
     assert_int_equal(hand_message(&f.net, 3).kind, MSG_ACCEPT);
+}
+
+static void a_spare_message_waits_for_company_only_in_a_series(void **state)
+{
+    (void)state;
+    f.spare = true;
+    send_key(MSG_ACCEPT, "lone", 5);
+    assert_int_equal(n_requests(), 1);
+    hand_say(&f.net, 0, ANS_ACCEPTED);
+    send_key(MSG_ACCEPT, "spare", 5);
+    assert_int_equal(n_requests(), 1);
+    f.spare = false;
+    send_key(MSG_ACCEPT, "awaited", 5);
+    assert_int_equal(serve(1), 200);
+    assert_int_equal(f.n_grouped, 2);
+    f.spare = true;
+    send_key(MSG_ACCEPT, "last", 5);
+    assert_int_equal(n_requests(), 2);
+    hand_run_until(&f.net, HAND_START_US + BATCHER_SPARE_US);
+    assert_int_equal(n_requests(), 3);
 }
 
 static void each_message_has_its_own_deadline(void **state)
@@ -297,6 +319,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_lone_message_leaves_at_once_and_later_ones_share_a_write),
         TEST(a_stuck_request_holds_only_its_class_and_only_briefly),
+        TEST(a_spare_message_waits_for_company_only_in_a_series),
         TEST(each_message_has_its_own_deadline),
         TEST(each_accept_has_its_own_outcome),
         TEST(a_large_response_is_declined_before_anything_is_promised),
