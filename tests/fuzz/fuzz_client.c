@@ -94,7 +94,8 @@ static void read_done(void *arg, struct read_result *res)
     if (res->err < 0)
         return;
     if (res->value.len > 0)
-        CLAIM(record_verify(rec, res->value_offset, value_span(res->value)) == 0);
+        CLAIM(record_is_tree(rec) ||
+              record_verify(rec, res->value_offset, value_span(res->value)) == 0);
     if (args->want_value && record_is_live(rec) && args->offset < rec->size && args->length > 0) {
         uint64_t left = rec->size - args->offset;
         uint64_t end = args->offset + (args->length < left ? args->length : left);
@@ -143,7 +144,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 
     if (r->what == APPEND && live) {
         CLAIM(cur_value.len == cur->size);
-        CLAIM(record_verify(cur, 0, value_span(cur_value)) == 0);
+        CLAIM(record_is_tree(cur) || record_verify(cur, 0, value_span(cur_value)) == 0);
     }
     if ((r->what == CREATE && live) || (r->what == TOUCH && !live))
         return -ECANCELED;

@@ -67,7 +67,8 @@ with Claims() as t, SecuredCluster(base_port=PORT, fsync="never") as c:
 
     with t.claim("each alert rule is valid and passes a unit test"):
         rules, tests = MONITORING / "alerts.yml", MONITORING / "alerts_test.yml"
-        eq(re.findall(r"- alertname: (\w+)", tests.read_text()), re.findall(r"- alert: (\w+)", rules.read_text()))
+        eq(sorted(re.findall(r"- alertname: (\w+)", tests.read_text())),
+           sorted(re.findall(r"- alert: (\w+)", rules.read_text())))
         promtool("check", "rules", rules)
         promtool("test", "rules", tests)
 

@@ -16,7 +16,8 @@ static void the_counter_decides_then_the_proposer(void **state)
     static const struct ballot ascending[] = {
         {0, 0, 0}, {0, 1, 0}, {0, UINT64_MAX, 0},
         {1, 0, 0}, {1, 1, 0}, {1, 1ull << 32, 0}, {1, 1ull << 63, 0}, {1, BALLOT_PROPOSER_MAX, 0},
-        {2, 0, 0}, {1ull << 32, 0, 0}, {1ull << 63, 0, 0}, {UINT64_MAX, 0, 0}, {UINT64_MAX, UINT64_MAX, 0},
+        {2, 0, 0}, {1ull << 32, 0, 0}, {1ull << 63, 0, 0}, {UINT64_MAX, 0, 0},
+        {UINT64_MAX, UINT64_MAX, 0},
     };
     /* clang-format on */
     size_t n = sizeof(ascending) / sizeof(ascending[0]);
