@@ -262,16 +262,25 @@ static void request_page(struct dead_scan *s)
         end_pass(s, -EAGAIN);
 }
 
+/* Left-over keys are not listed, so they would end up inside a range. */
+static bool has_only_own_keys(struct replica *replica, const struct layout *layout)
+{
+    struct phase_progress progress;
+
+    return layout->phase == LAYOUT_STABLE ||
+           (layout->phase == LAYOUT_CLEANUP && replica_reported(replica, layout->epoch, &progress));
+}
+
 static bool is_due(const struct dead_scan *s, const struct layout *layout)
 {
-    const struct replica *replica = s->part->opts->replica;
+    struct replica *replica = s->part->opts->replica;
     const struct digests *digests = replica_digests(replica);
     uint64_t now = repair_now_us(s->part), needed = s->next_deletes;
 
     if (now >= s->due_us + PAUSE_MAX_US)
         needed = min_u64(needed, s->n_deletes + 1);
-    /* Clients of format 1 cannot ask for what was skipped. Left-over keys are not listed. */
-    return replica_cluster(replica) != 0 && layout->phase == LAYOUT_STABLE && digests != NULL &&
+    /* Clients of format 1 cannot ask for what was skipped. */
+    return replica_cluster(replica) != 0 && has_only_own_keys(replica, layout) && digests != NULL &&
            digests_n_keys(digests, KEY_TOMBSTONE) >= DELETES_MIN && now >= s->due_us &&
            dead_ranges_n_deletes(s->ranges) >= needed;
 }

@@ -15,6 +15,7 @@
 
 #include "node/repair/dead_scan.h"
 #include "node/repair/tombstones.h"
+#include "tests/lib/layouts.h"
 #include "tests/lib/sim.h"
 
 #define SECOND_US UINT64_C(1000000)
@@ -256,7 +257,8 @@ static void a_listing_that_must_repair_every_key_returns_a_short_page(void **sta
     sim_free(sim);
 }
 
-static void scan_for_dead_ranges(unsigned node)
+/* Returns false if no pass was due. */
+static bool scan_for_dead_ranges(unsigned node)
 {
     struct repair_opts opts = {.self = node,
                                .client = user.process->client,
@@ -265,14 +267,16 @@ static void scan_for_dead_ranges(unsigned node)
     struct work work = {0};
     struct repair_part part = {.opts = &opts, .work = &work};
     struct dead_scan *scan;
+    bool began;
 
     assert_int_equal(replica_index(opts.replica, NULL), 0);
     assert_int_equal(dead_scan_new(&part, &scan), 0);
     dead_scan_poll(scan);
-    assert_int_equal(work.n, 1);
+    began = work.n == 1;
     while (work.n > 0)
         sim_step(sim);
     dead_scan_free(scan);
+    return began;
 }
 
 static void on_own_page(void *arg, struct ask_result *res)
@@ -302,7 +306,7 @@ static void listings_skip_deleted_keys_until_they_are_written_again(void **state
     store_many(9000, "a", &tombstone, all);
     store("04000/b", &value, all);
     for (unsigned i = 0; i < 5; i++) {
-        scan_for_dead_ranges(i);
+        assert_true(scan_for_dead_ranges(i));
         n_entries += n_entries_at(i);
         user.n_requests = 0;
         assert_int_equal(list(false).n_live, 1);
@@ -325,12 +329,53 @@ static void a_tombstone_of_a_minority_stays_listed(void **state)
     store_many(200, "a", &tombstone, A | B);
     store("00100/b", &value, A | C);
     store("00100/b", &tombstone, A);
-    scan_for_dead_ranges(0);
+    assert_true(scan_for_dead_ranges(0));
     assert_int_equal(n_entries_at(0), 1);
     tap_cut(&user, C);
     assert_int_equal(list(false).n_live, 0);
     tap_cut(&user, A);
     assert_int_equal(list(false).n_live, 0);
+    sim_free(sim);
+}
+
+static void enter_cleanup_with(unsigned n_replicas)
+{
+    struct layout_change change = {.cluster = replica_cluster(sim->nodes[0].replica),
+                                   .replication_factor = n_replicas};
+    struct layout *l;
+
+    assert_int_equal(layout_begin(sim->layout, &change, &l, NULL), 0);
+    while (l->phase != LAYOUT_CLEANUP) {
+        struct layout *old = l;
+
+        assert_int_equal(layout_advance(old, &l, NULL), 0);
+        layout_free(old);
+    }
+    assert_int_equal(test_adopt(user.process->view.membership, l), 1);
+    for (unsigned i = 0; i < sim->opts.n_nodes; i++) {
+        assert_int_equal(test_adopt(sim->nodes[i].view.membership, l), 1);
+        assert_int_equal(replica_install(sim->nodes[i].replica), 0);
+    }
+    layout_free(l);
+}
+
+static void in_cleanup_a_node_scans_once_it_has_erased(void **state)
+{
+    struct cleanup cleanup = {0};
+
+    (void)state;
+    cluster_start_as(4, 4, SIM_FORMAT_2);
+    store_many(2000, "a", &tombstone, A | B | C | D);
+    enter_cleanup_with(3);
+    cleanup.replica = sim->nodes[0].replica;
+    cleanup.clock = &sim->nodes[0].clock.clock;
+    while (!cleanup.erasure.done) {
+        assert_false(scan_for_dead_ranges(0));
+        cleanup_step(&cleanup);
+    }
+    assert_true(scan_for_dead_ranges(0));
+    assert_int_equal(n_entries_at(0), 0);
+    cleanup_fini(&cleanup);
     sim_free(sim);
 }
 
@@ -413,6 +458,7 @@ int main(void)
         cmocka_unit_test(a_listing_that_must_repair_every_key_returns_a_short_page),
         cmocka_unit_test(listings_skip_deleted_keys_until_they_are_written_again),
         cmocka_unit_test(a_tombstone_of_a_minority_stays_listed),
+        cmocka_unit_test(in_cleanup_a_node_scans_once_it_has_erased),
         cmocka_unit_test(late_repairs_cannot_relay_a_deleted_value_past_the_drop),
     };
 
