@@ -5,6 +5,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/client/prober.h"
 
 #define IDLE_US 3600000000U
 #define RETRY_US 1000000U
@@ -17,12 +18,11 @@
 static bool is_draining(const struct cleanup *c, const struct layout *l, uint64_t now)
 {
     uint64_t used_us = max_u64(c->begun_us, replica_foreign_use_us(c->replica));
+    uint64_t until_us = c->begun_us + prober_idle_interval_us(l, DRAIN_MIN_US);
 
-    if (ring_has(l->ring, c->self))
-        return false;
-    if (replica_n_leases(c->replica) == 0)
-        return now < c->begun_us + DRAIN_MIN_US;
-    return now < min_u64(used_us + DRAIN_QUIET_US, c->begun_us + DRAIN_MAX_US);
+    if (replica_n_leases(c->replica) > 0)
+        until_us = max_u64(until_us, used_us + DRAIN_QUIET_US);
+    return !ring_has(l->ring, c->self) && now < min_u64(until_us, c->begun_us + DRAIN_MAX_US);
 }
 
 static int erase_some(struct cleanup *c)

@@ -2,11 +2,14 @@
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <cmocka.h>
 
+#include "common/client/prober.h"
 #include "common/ring/layout_change.h"
+#include "node/repair/cleanup.h"
 #include "tests/lib/layouts.h"
 #include "tests/lib/replica_rig.h"
 
@@ -241,6 +244,29 @@ static void keys_of_other_nodes_are_hidden_and_then_erased(void **state)
     buf_fini(&e.pos);
 }
 
+static void a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster(void **state)
+{
+    struct cleanup cleanup = {.replica = f->r, .clock = &f->clock};
+    struct phase_progress progress;
+
+    (void)state;
+    for (unsigned i = 3; i < 30; i++) {
+        char id[16], addr[16];
+
+        (void)snprintf(id, sizeof(id), "n%u", i);
+        (void)snprintf(addr, sizeof(addr), "h%u:1", i);
+        change(NODE_ADD, id, addr, 3, LAYOUT_STABLE);
+    }
+    change(NODE_REMOVE, "n0", NULL, 3, LAYOUT_CLEANUP);
+    assert_int_equal(push(), ANS_HELLO);
+    for (unsigned n_probes = 0; n_probes <= 2; n_probes++) {
+        cleanup_step(&cleanup);
+        assert_int_equal(replica_reported(f->r, chosen->epoch, &progress), n_probes == 2);
+        f->now_us += prober_idle_interval_us(chosen, HEALTH_PROBE_US);
+    }
+    cleanup_fini(&cleanup);
+}
+
 static void note_rejoin(void *arg, const struct rejoin *how)
 {
     (void)arg;
@@ -308,6 +334,7 @@ int main(void)
         TEST(restore_passes_promises_but_no_newer_or_unreadable_record),
         TEST(only_admins_bring_layouts_and_only_valid_ones),
         TEST(keys_of_other_nodes_are_hidden_and_then_erased),
+        TEST(a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster),
         TEST(only_a_new_store_takes_the_number_of_an_id_that_was_added_again),
         TEST(a_peer_that_was_added_again_inherits_no_incarnation),
     };
