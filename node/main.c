@@ -351,6 +351,7 @@ static int open_cluster(struct node *n, struct err *err)
         .credentials = n->service.credentials,
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .self = n->service.self,
+        .self_name = n->service.addr,
         .serve_self = n->service.replica != NULL ? serve_self : NULL,
         .serve_self_arg = n->service.replica,
     };

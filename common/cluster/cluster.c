@@ -349,9 +349,11 @@ static int io_init(struct io *io, struct cluster *c)
     if (err == 0)
         err = transport_http_new(c->opts.cfg, clock_real(), c->opts.workers, &io->transport);
     if (err == 0 && c->opts.self_addr != NULL)
-        err = transport_http_reroute(io->transport, c->opts.self, c->opts.self_addr);
+        err = transport_http_reroute(io->transport, c->opts.self, c->opts.self_addr,
+                                     c->opts.self_name);
     else if (err == 0 && c->opts.moved_addr != NULL)
-        err = transport_http_reroute(io->transport, c->opts.moved_node, c->opts.moved_addr);
+        err = transport_http_reroute(io->transport, c->opts.moved_node, c->opts.moved_addr,
+                                     c->opts.moved_addr);
     if (err < 0)
         return err;
     transport_http_follow(io->transport, c->opts.membership);

@@ -25,6 +25,7 @@ struct cluster_opts {
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
+    const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */
     /* The same for a client, and a node whose new address is not in the layout yet. */
     const char *moved_addr;
     unsigned moved_node;

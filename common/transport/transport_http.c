@@ -94,6 +94,7 @@ struct http {
     struct peer *newest_peer; /* heads the list of all */
     struct {
         unsigned node;
+        const char *name;
         char *host; /* NULL: none */
         uint16_t port;
     } reroute;
@@ -473,6 +474,7 @@ static struct peer *peer_new(struct http *h, unsigned node, struct member at)
     if (p == NULL)
         return NULL;
     if (h->reroute.host != NULL && h->reroute.node == node) {
+        at.addr = h->reroute.name != NULL ? h->reroute.name : at.addr;
         at.host = h->reroute.host;
         at.port = h->reroute.port;
     }
@@ -683,11 +685,12 @@ void transport_http_follow(struct transport *t, const struct membership *members
     http_of(t)->membership = membership;
 }
 
-int transport_http_reroute(struct transport *t, unsigned node, const char *addr)
+int transport_http_reroute(struct transport *t, unsigned node, const char *addr, const char *name)
 {
     struct http *h = http_of(t);
 
     h->reroute.node = node;
+    h->reroute.name = name;
     return config_split_addr(addr, &h->reroute.host, &h->reroute.port, NULL);
 }
 

@@ -27,10 +27,10 @@ int transport_http_new(const struct config *cfg, struct clock *clock, struct wor
  */
 void transport_http_follow(struct transport *t, const struct membership *membership);
 /*
- * Reaches this node at HOST:PORT, whatever its address in the layout; that remains the name for
- * TLS. Once, before the first call. 0, -EINVAL or -ENOMEM.
+ * Reaches this node at addr, whatever its address in the layout. name, borrowed, is the HOST:PORT
+ * for TLS; NULL: the layout's. Once, before the first call. 0, -EINVAL or -ENOMEM.
  */
-int transport_http_reroute(struct transport *t, unsigned node, const char *addr);
+int transport_http_reroute(struct transport *t, unsigned node, const char *addr, const char *name);
 /* Uses TLS and a token as the credentials say, which must outlive it. Before the first call. */
 void transport_http_secure(struct transport *t, const struct credentials *credentials);
 /*

@@ -1,0 +1,27 @@
+"""Nodes that come back at another address, after their removal, or with an empty store."""
+import json
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from elastic import CHANGE_LIMIT_S, address, run, status
+from kvctl import kvctl
+from kvtest import Claims, eq, wait_until
+from secured import SecuredCluster
+
+BASE_PORT = 31000
+
+with Claims() as t:
+    with t.claim("the only node moves with a certificate that names only its new host"), \
+            SecuredCluster(1, BASE_PORT) as c:
+        eq(c.http("PUT", "/kv/k", b"v").status, 201)
+        edited = c.dir / "edited.json"
+        for host in "127.0.0.2", "127.0.0.3":  # the second time, its store has a layout
+            c.stop()
+            c.hosts[1] = host
+            edited.write_text(json.dumps({**c.config, "nodes": [{"id": "node-1", "addr": address(c, 1)}]}))
+            kvctl(None, "--config", edited, "cert", "node-1")
+            c.start(extra=["--config", str(edited), "--listen", address(c, 1)])
+            run(c, "node", "move", f"node-1={address(c, 1)}")
+            eq(status(c, 1)["nodes"][0]["addr"], address(c, 1))
+            eq(c.http("GET", "/kv/k").body, b"v")
