@@ -172,8 +172,9 @@ static enum enrollment_news compare(struct enrollment *e, const struct layout *o
         return NEWS_ADDRESS;
     else if (old == NULL || layout_is_member(old, e->self))
         log_event(LOG_LEVEL_WARN, "removed",
-                  "effect=\"this node only forwards requests\" remedy=\"switch it off; to add it "
-                  "again, start it with --join on an empty store\"");
+                  "effect=\"this node is no longer a member, and only forwards requests\" "
+                  "remedy=\"switch it off and delete its data directory, which the cluster does "
+                  "not need; to add it again, start it with --join on an empty store\"");
     return NEWS_NONE;
 }
 

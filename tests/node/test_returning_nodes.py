@@ -4,9 +4,9 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import CHANGE_LIMIT_S, address, run, status
+from elastic import CHANGE_LIMIT_S, address, run, status, wait_phase
 from kvctl import kvctl
-from kvtest import Claims, eq, wait_until
+from kvtest import Claims, Cluster, eq, wait_until
 from secured import SecuredCluster
 
 BASE_PORT = 31000
@@ -25,3 +25,15 @@ with Claims() as t:
             run(c, "node", "move", f"node-1={address(c, 1)}")
             eq(status(c, 1)["nodes"][0]["addr"], address(c, 1))
             eq(c.http("GET", "/kv/k").body, b"v")
+
+    with t.claim("a node that was removed while down says so, and serves none of its old data"), \
+            Cluster(3, BASE_PORT + 10) as c:
+        eq(c.http("PUT", "/kv/k", b"old", node=3).status, 201)
+        c.stop(3)
+        run(c, "node", "remove", "node-3", "--replication-factor=2")
+        wait_phase(c, 1, "stable")
+        assert c.http("PUT", "/kv/k", b"new").status < 300
+        c.start(3, wait=False)
+        wait_until(lambda: "delete its data directory" in c.log(3), CHANGE_LIMIT_S, "node-3 says what to do")
+        eq(status(c, 3)["state"], "removed")
+        eq(c.http("GET", "/kv/k", node=3).body, b"new")
