@@ -234,6 +234,14 @@ static void announce(const struct change *c)
     buf_fini(&encoded);
 }
 
+static void warn_of_single_copy_files(const struct change *c)
+{
+    if (moves_data(c) && ring_n_replicas(c->base->ring) == 1 &&
+        ring_n_replicas(c->next->target) > 1)
+        output_warn("After this change, run 'kvctl config --write' on every node: with one copy in "
+                    "its cluster.json, a node that loses its disk may start an empty cluster.");
+}
+
 static int carry_out(struct change *c, struct err *err)
 {
     bool takes_time = moves_data(c) || c->wanted == NULL;
@@ -244,6 +252,8 @@ static int carry_out(struct change *c, struct err *err)
     if (rc < 0)
         return rc;
     announce(c);
+    if (!c->ctl->json)
+        warn_of_single_copy_files(c);
     if (has_option(c, "no-wait") || !takes_time)
         return survey_take(c->ctl, &c->now, err);
     return transition_wait(c->ctl, c->next, c->plan.moved, &c->now, err);

@@ -4,7 +4,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from elastic import CHANGE_LIMIT_S, address, run, status, wait_phase
+from elastic import CHANGE_LIMIT_S, address, join, run, status, wait_phase
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, wait_until
 from secured import SecuredCluster
@@ -37,3 +37,8 @@ with Claims() as t:
         wait_until(lambda: "delete its data directory" in c.log(3), CHANGE_LIMIT_S, "node-3 says what to do")
         eq(status(c, 3)["state"], "removed")
         eq(c.http("GET", "/kv/k", node=3).body, b"new")
+
+    with t.claim("raising the replication factor from 1 warns of stale files"), Cluster(1, BASE_PORT + 20, rf=1) as c:
+        warning = b"may start an empty cluster"
+        assert warning in kvctl(c, "node", "add", "--replication-factor=2", *join(c, 2, 3)).stderr
+        assert warning not in kvctl(c, "ring", "set", "replication_factor=3").stderr
