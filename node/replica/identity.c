@@ -4,20 +4,36 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/log.h"
 #include "node/replica/replica_impl.h"
 
+void identity_await_discovery(struct replica *r)
+{
+    const struct layout *l = replica_layout(r);
+    bool empty = false;
+
+    if (r->opts.discovery_us == 0 || l->epoch > 0 || ring_n_replicas(l->ring) > 1 ||
+        store_is_empty(r->opts.store, &empty) < 0 || !empty)
+        return;
+    r->held_until_us = r->opts.clock->mono_us(r->opts.clock) + r->opts.discovery_us;
+    log_event(LOG_LEVEL_INFO, "awaiting-discovery", "ms=%u effect=\"requests for keys wait\"",
+              (unsigned)(r->opts.discovery_us / 1000));
+}
+
 /* number < 0: the layout has no such member. */
-static int rejoin(const struct replica *r, const struct layout *l, int number, bool distrusted)
+static int rejoin(struct replica *r, const struct layout *l, int number, bool distrusted)
 {
     struct rejoin how = {l, number < 0 ? MESSAGE_NODE_NONE : (uint32_t)number, distrusted};
 
+    if (atomic_load(&r->held_until_us) != 0)
+        atomic_store(&r->held_until_us, UINT64_MAX); /* until the replica is reopened */
     if (r->opts.on_rejoin != NULL)
         r->opts.on_rejoin(r->opts.on_rejoin_arg, &how);
     return -EAGAIN;
 }
 
 /* Data of epoch 0 is a founder's, which was the first to have its id. */
-static int rejoin_as_founder(const struct replica *r, const struct layout *l, const char *id)
+static int rejoin_as_founder(struct replica *r, const struct layout *l, const char *id)
 {
     for (unsigned i = 0; replica_cluster(r) == l->cluster && i < l->n_nodes; i++)
         if (strcmp(l->nodes[i].id, id) == 0)
@@ -32,7 +48,7 @@ static bool is_other(uint64_t cluster, const struct layout *l)
 
 int identity_check(void *arg, const struct layout *l, bool ours)
 {
-    const struct replica *r = arg;
+    struct replica *r = arg;
     const struct layout *own = replica_layout(r);
     unsigned self = r->opts.self;
     const struct member *me = &own->nodes[self];

@@ -13,4 +13,9 @@
  */
 int identity_check(void *arg, const struct layout *l, bool ours);
 
+struct replica;
+
+/* Begins replica_opts.discovery_us, if it applies to this store. Blocks on the disk. */
+void identity_await_discovery(struct replica *r);
+
 #endif

@@ -87,6 +87,7 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
         replica_close(r);
         return ret;
     }
+    identity_await_discovery(r);
     membership_pin(r->opts.membership, opts->cluster != 0 ? opts->cluster : replica_cluster(r));
     membership_set_check(r->opts.membership, identity_check, r);
     *out = r;

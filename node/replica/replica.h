@@ -69,6 +69,11 @@ struct replica_opts {
     bool replaces;
     unsigned format; /* 1: a cluster founded with this store stays in format 1 */
     /*
+     * An empty store with one copy per key votes without hearing a peer, but its file may be stale.
+     * For this long it has clients retry, so that a cluster that has grown can find it first.
+     */
+    uint64_t discovery_us;
+    /*
      * Called when a record or value of this key is found damaged: on any thread, perhaps with the
      * key's lock held; must not call back. Called again if the damage is met again after a while.
      * NULL: ignored.

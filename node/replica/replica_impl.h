@@ -32,6 +32,7 @@ struct replica {
     pthread_mutex_t install_lock, report_lock;
     struct phase_report report;
     _Atomic uint64_t foreign_use_us;
+    _Atomic uint64_t held_until_us; /* see opts.discovery_us; 0: requests were never held */
     struct format *format;
     struct incarnations *incarnations;
     struct promises *promises;

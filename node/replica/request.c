@@ -148,6 +148,8 @@ static int check_head(struct replica_request *rq)
         return request_fail(rq, -EAGAIN, "superseded: there is a newer store of this node");
     if (replica_recovering(rq->r) && !is_for_recovering(rq))
         return request_fail(rq, -EAGAIN, "recovering: this node does not have its records yet");
+    if (rq->arrived_us < atomic_load(&rq->r->held_until_us) && !is_for_recovering(rq))
+        return request_fail(rq, -EAGAIN, "starting: this empty node may belong to a cluster");
     if ((m->kind == MSG_PREPARE || m->kind == MSG_DROP) && check_ballot(rq, m->ballot) < 0)
         return rq->err;
     if (m->kind == MSG_ACCEPT && check_accept(rq) < 0)

@@ -374,6 +374,12 @@ class Cluster:
             for i in which:
                 self.wait_ready(i)
             self.wait_alive()
+            time.sleep(max(map(self.discovery_s, which)))
+
+    def discovery_s(self, i):
+        """Returns for how long the node said that it would have clients retry. No event marks the end."""
+        _, said, rest = self.log(i).rsplit("--- start\n", 1)[-1].partition("awaiting-discovery ms=")
+        return int(rest.split()[0]) / 1000 if said else 0
 
     def wait_alive(self):
         """Waits until all nodes that run, except frozen ones, see each other alive and not recovering."""

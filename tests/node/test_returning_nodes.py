@@ -2,6 +2,7 @@
 import json
 import pathlib
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from elastic import CHANGE_LIMIT_S, address, join, run, status, wait_phase
@@ -42,3 +43,13 @@ with Claims() as t:
         warning = b"may start an empty cluster"
         assert warning in kvctl(c, "node", "add", "--replication-factor=2", *join(c, 2, 3)).stderr
         assert warning not in kvctl(c, "ring", "set", "replication_factor=3").stderr
+
+    for kind in Cluster, SecuredCluster:
+        for method, path, expected in ("PUT", "/kv/k", 201), ("GET", "/kv/k?read=one", 404), ("GET", "/kv", 200):
+            with t.claim(f"{kind.__name__}: {method} {path} waits while a new node awaits discovery"), \
+                    kind(1, BASE_PORT + 30, rf=1, start=False) as c:
+                began = time.monotonic()
+                c.start(wait=False)
+                c.wait_ready(1)
+                eq(c.http(method, path, b"v" if method == "PUT" else None).status, expected)
+                assert time.monotonic() - began >= c.discovery_s(1) > 0

@@ -295,6 +295,32 @@ static void only_a_new_store_takes_the_number_of_an_id_that_was_added_again(void
     assert_int_equal(rejoined.self, 3);
 }
 
+static void an_empty_sole_founder_serves_only_if_no_peer_finds_it(void **state)
+{
+    struct layout *stale = test_layout((const char *[]){"n0"}, 1, 1, ring_hash(f->cfg->ring), 1);
+    struct replica_opts opts = {.layout = stale, .clock = &f->clock, .discovery_us = 1000};
+    struct message read = rig_message(f, MSG_READ, "k");
+
+    (void)state;
+    read.ring = ring_fingerprint(stale->ring);
+    change(NODE_ADD, "n3", "h3:1", 3, LAYOUT_STABLE);
+    for (int found = 0; found <= 1; found++) {
+        replica_close(f->r);
+        f->store->ops->close(f->store);
+        assert_int_equal(store_memory_open(&f->store), 0);
+        opts.store = f->store;
+        assert_int_equal(replica_open(&opts, &f->r, NULL), 0);
+        assert_int_equal(replica_found(f->r, NULL, 0), 0);
+        assert_int_equal(ask(read), 503);
+        if (found)
+            assert_int_equal(push(), 503);
+        f->now_us += opts.discovery_us;
+        assert_int_equal(ask(read), found ? 503 : ANS_STATE);
+    }
+    rig_new_store(f);
+    layout_free(stale);
+}
+
 static void a_peer_that_was_added_again_inherits_no_incarnation(void **state)
 {
     const uint64_t expected[] = {[2] = 20, [3] = 10};
@@ -336,6 +362,7 @@ int main(void)
         TEST(keys_of_other_nodes_are_hidden_and_then_erased),
         TEST(a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster),
         TEST(only_a_new_store_takes_the_number_of_an_id_that_was_added_again),
+        TEST(an_empty_sole_founder_serves_only_if_no_peer_finds_it),
         TEST(a_peer_that_was_added_again_inherits_no_incarnation),
     };
 
