@@ -22,6 +22,8 @@
 
 #define PERIOD_US 5000000u /* for each two peers: the cost does not grow with their number */
 #define PERIOD_MAX_US 60000000u /* while there is a difference that is never mended */
+/* Listing any bucket walks all keys, and under many writes some bucket always differs. */
+#define REST_PER_KEY_US 100u
 #define SECOND_LOOK_US 500000u
 #define HURRY_AGAIN_US 250000u
 #define WORDS (DIGEST_BUCKETS / 64)
@@ -86,17 +88,30 @@ static void comparison_fail(struct comparison *c)
     c->n_failed++;
 }
 
+/* Returns the rest that keeps walks over the keys to about a hundredth of the time. */
+static uint64_t rest_after_walk_us(const struct comparison *c)
+{
+    const struct digests *d = replica_digests(c->part->opts->replica);
+
+    if (c->step < KEYS || d == NULL)
+        return 0;
+    return (digests_n_keys(d, KEY_LIVE) + digests_n_keys(d, KEY_TOMBSTONE)) * REST_PER_KEY_US;
+}
+
 static void comparison_done(struct comparison *c)
 {
-    uint64_t mended = c->opts.n_mended(c->opts.arg);
+    uint64_t mended = c->opts.n_mended(c->opts.arg), rest_us;
 
     c->n_failed = 0;
     c->n_in_vain = c->step >= KEYS && mended == c->mended ? c->n_in_vain + 1 : 0;
     c->mended = mended;
     c->opts.all->n_done++;
+    rest_us = repair_backoff_us(c->n_in_vain > 0 ? c->n_in_vain - 1 : 0, period_us(c),
+                                max_u64(PERIOD_MAX_US, period_us(c)));
+    if (!c->hurry)
+        rest_us = max_u64(rest_us, rest_after_walk_us(c));
     c->hurry = false;
-    comparison_rest(c, repair_backoff_us(c->n_in_vain > 0 ? c->n_in_vain - 1 : 0, period_us(c),
-                                         max_u64(PERIOD_MAX_US, period_us(c))));
+    comparison_rest(c, rest_us);
     c->part->changed(c->part->arg);
 }
 
