@@ -179,10 +179,10 @@ static void verify_page(void *arg)
     while (s->at < s->n_keys && s->keys[s->at].verdict != CANDIDATE)
         s->at++;
     while (s->at < s->n_keys) {
-        struct merged_key next = {0};
+        struct merged_key next;
         int got = s->merge == NULL ? open_merge(s, s->keys[s->at].key) : 0;
 
-        if (got == 0)
+        if (got >= 0)
             got = key_merge_next(s->merge, &next);
         if (got < 0) {
             if (got != -EAGAIN)
