@@ -33,5 +33,6 @@ def floor(t: Trial) -> None:
         measure(t, f"kvbench to libmicrohttpd{row}", "kvbench", "kvnode", SERVER_PORT, "PUT", 1,
                 threads=threads, daemon="server")
     measure(t, "synced append", "floorbench", "sync", t.box.dir)
-    measure(t, "synced append, 3 logs at once", "floorbench", "sync", t.box.dir, threads=3)
+    for logs in (2, 3):
+        measure(t, f"synced append, {logs} logs at once", "floorbench", "sync", t.box.dir, threads=logs)
     measure(t, "FUSE call", "floorbench", "fuse", t.box.write("mnt/file", "x"), daemon="mount")

@@ -78,7 +78,7 @@ class Trial:
     def fill(self, keys: int, method: str = "PUT") -> None:
         """Stores or deletes the keys that kvbench uses, however long that takes."""
         assert self.box.endpoint
-        self.load("kvbench", *self.box.endpoint, method, keys, 128, keys, seconds=UNLIMITED_S)
+        self.load("kvbench", *self.box.endpoint, method, keys, 96, keys, seconds=UNLIMITED_S)
 
     def load(self, program: str, *args: object, seconds: float | None = None) -> Load:
         limit_ms = round((seconds or self.sizes.seconds) * 1000)
