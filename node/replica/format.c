@@ -19,7 +19,7 @@
 struct format {
     const struct replica_opts *opts;
     const struct layout *first; /* the replica's, when it was opened */
-    pthread_mutex_t lock; /* for changes */
+    pthread_mutex_t lock;       /* for changes */
     _Atomic uint64_t cluster;
     _Atomic bool undecided;
     _Atomic bool expects_id; /* see format_upgrade() */

@@ -191,8 +191,8 @@ static unsigned n_calls(const struct fixture *f)
 
 static void revive(struct fixture *f, unsigned node)
 {
-    struct ask_args probe = {
-        .node = node, .m = &(struct message){.kind = MSG_READ, .key = span_str(f->key)}};
+    struct ask_args probe = {.node = node,
+                             .m = &(struct message){.kind = MSG_READ, .key = span_str(f->key)}};
 
     f->w.nodes[node].dead = false;
     client_ask(f->w.client, &probe, ignore_answer, NULL);
