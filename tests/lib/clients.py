@@ -395,6 +395,9 @@ class FileClient(Client):
         try:
             while data:
                 data = data[os.write(fd, data):]
+            # Another client may have filled a new file that was stored empty. As on a local disk, its tail would stay.
+            if op.kind == "put" and time.monotonic() - op.start > WRITEBACK_S:
+                os.ftruncate(fd, os.lseek(fd, 0, os.SEEK_CUR))
             if self.rng.random() < P_SLOW:
                 self.stopped.wait(self.rng.random())
         finally:
