@@ -285,7 +285,7 @@ static int open_replica(struct node *n, struct err *err)
         .distrusted = n->backing.distrusted || n->opts.reinstate || n->enrollment.distrusted,
         .replaces = n->backing.replaces,
         .format = n->opts.format,
-        .discovery_us = HEALTH_PROBE_US * 3 / 2,
+        .discovery_us = HEALTH_DISCOVERY_US,
         .lease_us = n->opts.block_lease_s * 1000000,
         .changes = s->changes,
         .on_store_damage = on_store_unfit,

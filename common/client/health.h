@@ -130,6 +130,8 @@ uint64_t health_node_deadline_ms(const struct health *h, unsigned node, uint64_t
 #define HEALTH_SLOW_MIN_US 300000u
 /* how often to send HELLO to a node that is down, or was not heard from for this long */
 #define HEALTH_PROBE_US 500000u
+/* within this time, a node that comes back is probed */
+#define HEALTH_DISCOVERY_US (HEALTH_PROBE_US * 3 / 2)
 /* how often to send HELLO to a node that is recovering, and from one that is to all others */
 #define HEALTH_PROBE_RECOVERING_US 100000u
 

@@ -358,6 +358,7 @@ void sim_node_start(struct sim_node *n)
         .on_damage_arg = n,
         .on_rejoin = on_rejoin,
         .on_rejoin_arg = n,
+        .discovery_us = n->n_starts > 0 ? HEALTH_DISCOVERY_US : 0,
         .rejoins = n->rejoin_epoch > 0,
     };
     struct err why = {""};
