@@ -230,8 +230,9 @@ static void step(struct run *r, struct input *in)
         do_write(r, grammar_key(2 * key), in);
     else
         do_read(r, grammar_key(2 * key), in);
-    /* Part of the time is for the bytes that a read wants, at 10 MiB/s. */
-    net_run(&r->net, &r->done, begun_us + 1000 * NET_TIMEOUT_MS + 30000);
+    /* Part of the time is for the bytes that travel, at 10 MiB/s. A liar may name any size. */
+    net_run(&r->net, &r->done,
+            r->net.lies ? UINT64_MAX : begun_us + 1000 * NET_TIMEOUT_MS + 30000);
 }
 
 /* From now on the network and all nodes are honest: the client writes and reads. */
