@@ -252,8 +252,7 @@ static int carry_out(struct change *c, struct err *err)
     if (rc < 0)
         return rc;
     announce(c);
-    if (!c->ctl->json)
-        warn_of_single_copy_files(c);
+    warn_of_single_copy_files(c);
     if (has_option(c, "no-wait") || !takes_time)
         return survey_take(c->ctl, &c->now, err);
     return transition_wait(c->ctl, c->next, c->plan.moved, &c->now, err);

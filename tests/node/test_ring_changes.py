@@ -175,7 +175,7 @@ def check_one_to_three(c, store):
     with t.claim(f"{store}: one node with one copy grows into three with three"):
         run(c, "node", "add", *operands)
         check_placement(c, values)
-        run(c, "ring", "set", "replication_factor=3")
+        assert b"may start an empty cluster" in kvctl(c, "--json", "ring", "set", "replication_factor=3").stderr
         c.kill9(1)
         check_placement(c, values)
 
