@@ -195,11 +195,6 @@ static void comparison_pull(struct comparison *c)
 
 /* --- keys ------------------------------------------------------------------------------------- */
 
-static void on_merge_closed(void *arg)
-{
-    work_end(arg);
-}
-
 static void merge_close(struct comparison *c)
 {
     struct key_merge *m = c->merge;
@@ -207,7 +202,7 @@ static void merge_close(struct comparison *c)
     c->merge = NULL;
     c->has_next = false;
     if (m != NULL)
-        key_merge_close(m, on_merge_closed, c->part->work);
+        key_merge_close(m, work_ended, c->part->work);
 }
 
 static bool entries_differ(const struct entry e[2])

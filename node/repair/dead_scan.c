@@ -53,15 +53,10 @@ struct dead_scan {
 static void request_page(struct dead_scan *s);
 static void verify_page(void *arg);
 
-static void on_merge_closed(void *arg)
-{
-    work_end(arg);
-}
-
 static void close_merge(struct dead_scan *s)
 {
     if (s->merge != NULL)
-        key_merge_close(s->merge, on_merge_closed, s->part->work);
+        key_merge_close(s->merge, work_ended, s->part->work);
     s->merge = NULL;
 }
 

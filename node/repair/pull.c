@@ -175,15 +175,10 @@ static int merge_open(struct pull *p)
     return err;
 }
 
-static void on_merge_closed(void *arg)
-{
-    work_end(arg);
-}
-
 static void end_listing(struct pull *p, enum pull_state state)
 {
     if (p->merge != NULL)
-        key_merge_close(p->merge, on_merge_closed, p->opts.part->work);
+        key_merge_close(p->merge, work_ended, p->opts.part->work);
     p->merge = NULL;
     p->has_next = false;
     p->state = state;

@@ -36,6 +36,12 @@ static inline void work_end(struct work *w)
         w->on_idle(w->arg);
 }
 
+/* work_end() as a callback. */
+static inline void work_ended(void *work)
+{
+    work_end(work);
+}
+
 /* Mending and dropping share one pace: when the next key may be touched. */
 struct pace {
     uint64_t next_us;
