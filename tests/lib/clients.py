@@ -32,7 +32,7 @@ import time
 import large_files
 import moving_files
 from kvtest import connect, request
-from linear import Op
+from linear import NEVER, Op
 from machines import enter_net
 
 # Uses of keys, and how often each is used. A lost write to a busy key may be overwritten before anybody notices; a log is
@@ -348,6 +348,7 @@ class FileClient(Client):
     def __init__(self, gate, *args):
         super().__init__(*args)
         self.gate = gate
+        self.written = NEVER  # when the last value was written, before its close
 
     def once(self, history, key, kind):
         if not self.gate.enter(key):
@@ -391,13 +392,11 @@ class FileClient(Client):
 
     def write(self, op, key, fd, any_size=False):
         """Writes a new value and closes the file. any_size: the kernel may split it, and write-back store a part."""
-        data = memoryview(self.new_value(op, any_size))
+        data, self.written = memoryview(self.new_value(op, any_size)), NEVER
         try:
             while data:
                 data = data[os.write(fd, data):]
-            # Another client may have filled a new file that was stored empty. As on a local disk, its tail would stay.
-            if op.kind == "put" and time.monotonic() - op.start > WRITEBACK_S:
-                os.ftruncate(fd, os.lseek(fd, 0, os.SEEK_CUR))
+            self.written = time.monotonic()
             if self.rng.random() < P_SLOW:
                 self.stopped.wait(self.rng.random())
         finally:
@@ -409,15 +408,25 @@ class FileClient(Client):
                 raise
 
     def put(self, history, path, flags=os.O_TRUNC, kind="put"):
+        """O_APPEND keeps values well-formed if another client writes between the open and the write."""
         op = self.begin(history, kind, "none", self.new_token(kind))
         with self.doing(op):
-            self.write(op, path.name, os.open(path, os.O_CREAT | os.O_WRONLY | flags, 0o644))
+            self.write(op, path.name, os.open(path, os.O_CREAT | os.O_WRONLY | os.O_APPEND | flags, 0o644))
             self.ended(op, "ok")
-        if op.out != "none" and time.monotonic() - op.start > WRITEBACK_S:  # a new file may have been stored still empty
-            history.append(Op("create", start=op.start, who=self.name))
+        if op.out != "none" and self.written - op.start > WRITEBACK_S:
+            history.extend(self.effects_of_open(op))
+            op.kind = "append"
+
+    def effects_of_open(self, op):
+        """What write-back may have stored before the write: an empty file, which with O_TRUNC replaces any other."""
+        if op.kind == "put" and op.out == "ok":
+            self.ended(truncation := Op("put", start=op.start, who=self.name), "ok")
+            return [truncation]
+        kinds = ("delete", "create") if op.kind == "put" else ("create",)
+        return [Op(kind, start=op.start, who=self.name) for kind in kinds]
 
     def append(self, history, path):
-        self.put(history, path, os.O_APPEND, "append")
+        self.put(history, path, 0, "append")
 
     def create(self, history, path):
         op = self.begin(history, "create", "unknown")

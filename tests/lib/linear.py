@@ -19,7 +19,7 @@ class Op:
     """One operation on one key.
 
     kind   get, put, append, create (if the key is absent), match (If-Match), delete (if the key is present)
-    token  what it writes; None with create: an empty value
+    token  what it writes; None with create, or with a put that is ok: an empty value
     old    match: the value that had the version in If-Match
     out    ok; failed: its condition did not hold; none: certainly no effect; unknown: may have taken effect, or may yet
     value  get: what it read
@@ -209,7 +209,7 @@ class _Search:
             after = self.steps[i](state[2])
             if after is None:
                 continue
-            if after == state[2]:
+            if after == state[2] and self.ops[i].kind != "put":
                 return [self.done(state, i, after)]  # it changes nothing, so no other order is better
             found.append(self.done(state, i, after))
         return found

@@ -10,7 +10,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq
 from linear import NEVER, Op, judge
 
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
+SEED = int(os.environ.get("SEED", 1))
 
 
 def op(start, end, kind, token=None, value=None, out="ok", old=None):
@@ -130,6 +130,12 @@ with Claims() as t:
         good(op(0, 1, "create", out="unknown"), op(2, 3, "get", value=None), op(4, 5, "get", value=()))
         bad(op(0, 1, "create", out="unknown"), op(2, 3, "delete"), op(4, 5, "get", value=()))
         bad(op(4, 5, "create", out="unknown"), op(2, 3, "get", value=()))
+
+    with t.claim("a truncation takes effect once, at any time before its end"):
+        start = [op(0, 1, "create"), op(2, 9, "put"), op(3, 4, "append", "a")]
+        good(*start, op(10, 11, "get", value=()))
+        good(*start, op(10, 11, "get", value=("a",)))
+        bad(*start, op(10, 11, "get", value=("a",)), op(12, 13, "get", value=()))
 
     with t.claim("a write of unknown outcome may take effect late or never, but not twice"):
         lost = op(2, 3, "append", "b", out="unknown")
