@@ -24,6 +24,8 @@
 #define META_BUFFER_LEN (8u << 20)
 #define DATA_BUFFER_LEN (16u << 20)
 #define CACHE_LEN (32u << 20)
+/* A shard must hold several whole indexes and filters, of up to 1 MiB each. The default is 64. */
+#define CACHE_SHARD_BITS 1
 #define WAL_LEN_MAX (64u << 20)
 #define LOG_REMOVAL_MS 1000u
 #define OPEN_FILES_MAX 512
@@ -258,9 +260,21 @@ static void set_background_threads(void)
     rocksdb_env_destroy(env);
 }
 
+static rocksdb_cache_t *make_cache(void)
+{
+    rocksdb_lru_cache_options_t *o = rocksdb_lru_cache_options_create();
+    rocksdb_cache_t *cache;
+
+    rocksdb_lru_cache_options_set_capacity(o, CACHE_LEN);
+    rocksdb_lru_cache_options_set_num_shard_bits(o, CACHE_SHARD_BITS);
+    cache = rocksdb_cache_create_lru_opts(o);
+    rocksdb_lru_cache_options_destroy(o);
+    return cache;
+}
+
 static void make_all_options(struct rocks *r, bool forgive)
 {
-    r->cache = rocksdb_cache_create_lru(CACHE_LEN);
+    r->cache = make_cache();
     r->table_options = make_table_options(r->cache);
     for (unsigned i = 0; i < ROCKS_N_FAMILIES; i++)
         r->options[i] = make_family_options(r->table_options, (enum rocks_family)i);
