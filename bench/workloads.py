@@ -231,25 +231,42 @@ def disk(t: Trial) -> None:
              "x file", used / mib)
 
 
+def cache_tables(t: Trial, cached: bool) -> None:
+    """Reads the nodes' RocksDB tables into the page cache, or drops them from it."""
+    for path in t.box.dir.glob("*/db/*.sst"):
+        with suppress(FileNotFoundError), path.open("rb") as table:  # compacted meanwhile
+            if cached:
+                table.read()
+            else:
+                os.posix_fadvise(table.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def keys(t: Trial) -> None:
     def listing(_: int) -> None:
         """What ls asks for, without the mount's cache."""
         assert t.box.endpoint
         page = fetch(t.box.endpoint[1], "/kv?delimiter=/")
-        expect(len(page["keys"]) >= len(names), "the listing")
+        listed = page["keys"]
+        while page.get("cursor"):  # a page ends early if it takes long
+            page = fetch(t.box.endpoint[1], f"/kv?delimiter=/&cursor={page['cursor']}")
+            listed += page["keys"]
+        expect([e["key"] for e in listed if e["key"] != ".kvfs-root"] == names, "the listing")
 
     names = [t.box.write(f"mnt/kept-{n:02}", "").name for n in range(100)]
     t.time("list 100 keys", listing)
     for count in t.sizes.keys:
         t.fill(count)
-        for method in ("GET", "PUT"):  # the other order would read what is cached
-            load = t.kvbench(method, 8, count)
-            t.record(f"{method}, 8 connections, {count:,} keys", "ops/s", load.rate)
+        time.sleep(t.sizes.quiet_s / 3)  # for compaction and repair to end
+        for name, cached in (("GET from disk", False), ("GET", True), ("PUT", True)):
+            cache_tables(t, cached)
+            load = t.kvbench(name.split()[0], 8, count)
+            t.record(f"{name}, 8 connections, {count:,} keys", "ops/s", load.rate)
         t.record(f"peak memory of a node, {count:,} keys", "MiB", peak_mib(t, "node"))
     t.fill(count, "DELETE")
     t.time(f"list 100 keys among {count:,} deleted ones, at once", listing, repeats=1)
-    time.sleep(t.sizes.quiet_s / 9)
-    t.time(f"the same, {t.sizes.quiet_s / 9:.0f} s later", listing)
+    for pause_s in (t.sizes.quiet_s / 9, t.sizes.quiet_s):
+        time.sleep(pause_s)
+        t.time(f"the same, after another {pause_s:.2g} s", listing)
     expect(run("ls", t.box.mount).split() == names, "ls")
 
 
