@@ -32,6 +32,7 @@ struct follow {
     pthread_mutex_t lock; /* all below, and `kept` of all inodes; innermost */
     uint64_t epoch;       /* 0: not live */
     uint64_t last_epoch;
+    uint64_t n_resets;
     uint64_t n_changes;
     uint64_t changed[SLOTS]; /* n_changes at the last change of a key or prefix with this hash */
     uint64_t others[SLOTS];  /* like `changed`, but only what others have written */
@@ -349,6 +350,7 @@ void follow_live(void *arg, bool live)
 
     pthread_mutex_lock(&f->lock);
     f->epoch = live ? ++f->last_epoch : 0;
+    f->n_resets += !live;
     pthread_mutex_unlock(&f->lock);
     if (live)
         return;
@@ -381,6 +383,16 @@ bool follow_is_live(struct follow *f)
     live = f->epoch != 0;
     pthread_mutex_unlock(&f->lock);
     return live;
+}
+
+uint64_t follow_n_resets(struct follow *f)
+{
+    uint64_t n;
+
+    pthread_mutex_lock(&f->lock);
+    n = f->n_resets;
+    pthread_mutex_unlock(&f->lock);
+    return n;
 }
 
 /* --- keeping ---------------------------------------------------------------------------------- */

@@ -60,6 +60,8 @@ void follow_invalidate(struct follow *f); /* drops all cached attributes and lis
 /* Drops what a change of the key would; for a marker, also the directory's listing. */
 void follow_invalidate_key(struct follow *f, struct span key);
 bool follow_is_live(struct follow *f); /* as the feed said last */
+/* How often the feed has invalidated everything, even if it was live again at once. */
+uint64_t follow_n_resets(struct follow *f);
 
 /* Call after this mount has written the key. version: none if the outcome is unknown. Any
  * thread. */

@@ -8,6 +8,7 @@
 #include "common/base/prometheus.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
+#include "fs/cache/follow.h"
 
 #define SHOWN_MAX 100u /* calls and dirty files listed at most; all are counted */
 
@@ -121,6 +122,15 @@ void report_status(const struct report_source *src, struct buf *out)
     buf_u8(out, '\n');
 }
 
+static unsigned n_followed(struct cluster *c)
+{
+    unsigned n_nodes = cluster_layout(c)->n_nodes, n = 0;
+
+    for (unsigned i = 0; i < n_nodes; i++)
+        n += health_get(cluster_health(c), i).followed_us != 0;
+    return n;
+}
+
 void report_metrics(const struct report_source *src, struct buf *out)
 {
     uint64_t now_us = clock_real()->mono_us(clock_real());
@@ -138,6 +148,10 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
                (double)u.n_queued);
     prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.", u.feed_live);
+    prom_gauge(out, "kvfs_feed_nodes", "Nodes whose change feed is followed.",
+               n_followed(src->cluster));
+    prom_counter(out, "kvfs_feed_resets_total", "Times that a lost feed invalidated the cache.",
+                 follow_n_resets(fs_follow(src->fs)));
     prom_gauge(out, "kvfs_uptime_seconds", "Since it was mounted.",
                (double)(now_us - src->since_us) / 1e6);
     peers_metrics(out, src->cluster, MESSAGE_NODE_NONE);
