@@ -27,6 +27,7 @@ static void on_signal(int signum)
 static int open_temporary(struct destination *d, const char *path, bool exists)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+    sigset_t all, before;
     int fd;
 
     for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
@@ -36,8 +37,11 @@ static int open_temporary(struct destination *d, const char *path, bool exists)
     if (d->path == NULL)
         return -1;
     snprintf(temporary, sizeof(temporary), "%s.partial-XXXXXX", d->path);
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, &before); /* until on_signal() knows of the file */
     fd = mkostemp(temporary, O_CLOEXEC);
     temporary_exists = fd >= 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
     return fd;
 }
 
