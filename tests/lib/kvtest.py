@@ -597,6 +597,12 @@ class Mount:
     def status(self):
         return json.loads((self.path / ".kvfs/status").read_text())
 
+    def wait_alive(self, *nodes):
+        """Waits until the mount has noticed that these nodes are back. Until then its calls may fail at once."""
+        want = {f"node-{i}" for i in nodes}
+        wait_until(lambda: want <= {n["id"] for n in self.status()["nodes"] if n["alive"]}, START_LIMIT_S,
+                   f"the mount reaches {sorted(want)}")
+
     def stop(self, limit_s=STOP_LIMIT_S):
         """Sends SIGTERM, waits, and returns the exit code."""
         self.proc.terminate()
@@ -649,6 +655,29 @@ def cost(mountpoint, call, times):
     return (requests_sent(mountpoint) - before) / times
 
 
+def wait_feed(mountpoint, n_nodes):
+    """Waits until the mount follows exactly so many nodes. Returns how often its cache has been reset.
+
+    A live feed is not enough: it takes only a majority, and what the other nodes answer is not cached."""
+    def following():
+        text = (mountpoint / ".kvfs/metrics").read_text()
+        return metric(text, "kvfs_feed_live") and metric(text, "kvfs_feed_nodes") == n_nodes and text
+
+    return metric(wait_until(following, START_LIMIT_S, f"the mount follows {n_nodes} nodes"), "kvfs_feed_resets_total")
+
+
+def with_steady_feed(mountpoint, n_nodes, measure):
+    """Returns the result of measure() while the mount follows all n_nodes running nodes.
+
+    A process that stalls for a second resets the cache. That voids the measurement, whatever its result."""
+    for _ in range(5):
+        resets = wait_feed(mountpoint, n_nodes)
+        result = measure()
+        if wait_feed(mountpoint, n_nodes) == resets:
+            return result
+    raise AssertionError("the change feed keeps breaking")
+
+
 def tell_of_crash(proc, log_path):
     """If the process has failed by itself, prints the end of its log, which is about to be deleted."""
     if proc.poll():
@@ -658,7 +687,10 @@ def tell_of_crash(proc, log_path):
 
 def is_frozen(pid):
     """True if all threads are stopped. On a busy machine some go on for a moment after SIGSTOP."""
-    states = [t.read_text().rsplit(")", 1)[1].split()[0] for t in pathlib.Path(f"/proc/{pid}/task").glob("*/stat")]
+    states = []
+    for task in pathlib.Path(f"/proc/{pid}/task").glob("*"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            states.append((task / "stat").read_text().rsplit(")", 1)[1].split()[0])
     return all(state in "TtZX" for state in states)
 
 

@@ -11,7 +11,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, cost, eq, need_root, requests_sent, soon, wait_until
+from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
 N = 300
@@ -22,13 +22,13 @@ ROUNDS = int(os.environ.get("FEED_ROUNDS", 100 if os.environ.get("KVFS_TEST_SANI
 
 
 def keeps(mount, name):
-    """Waits until the mount's feed is live, and has it cache the attributes of a file."""
-    wait_until(lambda: "\nkvfs_feed_live 1\n" in (mount / ".kvfs/metrics").read_text(), 30, "the feed is live")
+    """Waits until the mount follows all running nodes, and has it cache the attributes of a file."""
+    wait_feed(mount, len(c.procs))
     os.stat(mount / name)
 
 
 def costs_less(mount, n, call, times):
-    requests = cost(mount, call, times)
+    requests = with_steady_feed(mount, len(c.procs), lambda: cost(mount, call, times))
     assert requests < n, f"{requests:.2f} requests per call, want less than {n}"
 
 
@@ -96,31 +96,32 @@ def read_at_once(path):
         os.close(fd)
 
 
-def looks_at_a_name(pid):
-    """True if the process by which this kvfs looks at names (fs/ops/revisit.h) waits for the mount."""
-    for child in pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-        return "request_wait_answer" in pathlib.Path(f"/proc/{child}/stack").read_text()
-    raise AssertionError("there is no such process")
+def revisitor(pid):
+    """The process by which this kvfs looks at names (fs/ops/revisit.h), if it has started."""
+    children = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return next((int(p) for p in children if pathlib.Path(f"/proc/{p}/comm").read_text() == "kvfs-revisit\n"), None)
 
 
 def caught_looking(c, other, m, end):
     """Ends the mount's process by a signal while it looks at a name, and no majority answers. Returns the exit code."""
-    for i in range(50):
-        name = f"looked-at-{end}-{i}"
-        os.mkdir(other / name)
-        os.stat(m.path / name)
-        os.rmdir(other / name)
-        (other / name).write_bytes(b"")
-        for node in (2, 3):
-            c.procs[node].send_signal(signal.SIGSTOP)
+    name, pid = f"looked-at-{end}", wait_until(lambda: revisitor(m.proc.pid), 30, "the process starts")
+    os.mkdir(other / name)
+    keeps(m.path, name)
+    try:
+        os.kill(pid, signal.SIGSTOP)  # until the nodes are frozen
         try:
-            if any(looks_at_a_name(m.proc.pid) for _ in range(100)):
-                m.proc.send_signal(end)
-                return m.proc.wait(10)
-        finally:
+            os.rmdir(other / name)
+            (other / name).write_bytes(b"")
             for node in (2, 3):
-                c.procs[node].send_signal(signal.SIGCONT)
-    raise AssertionError("it never waited")
+                c.sigstop(node)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        wait_until(lambda: any(x["pid"] == pid and x["for_ms"] > 50 for x in m.status()["calls"]), 30, "it waits")
+        m.proc.send_signal(end)
+        return m.proc.wait(30)
+    finally:
+        for node in (2, 3):
+            c.sigcont(node)
 
 
 class Tail:
@@ -202,7 +203,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
         eq(got, b"written meanwhile")
 
     with t.claim("an `ls -l` during which another mount changes one file does not ask for all the others again"):
-        cost_of = [cost_of_listing(a, kept, change) for change in (
+        cost_of = [with_steady_feed(kept, c.n, lambda: cost_of_listing(a, kept, change)) for change in (
             lambda p: p.write_bytes(b"changed"), lambda p: p.unlink(missing_ok=True), lambda p: p.write_bytes(b"new"))]
         assert max(cost_of) < MANY / 4, cost_of  # asking again costs two requests an entry
         print(f"# requests for {MANY} entries, one of which changed:", *cost_of)
@@ -312,7 +313,6 @@ with Claims() as t, Cluster(base_port=21200) as c:
             os.unlink(b / "hides")
 
     with t.claim("kvfs ends when it is killed or crashes while it looks at such a name and waits for nodes"):
-        need_root()  # for /proc/PID/stack
         for end in (signal.SIGKILL, signal.SIGABRT):
             with c.mount(f"ends{end}", options=["timeout=60"]) as m:
                 eq(caught_looking(c, a, m, end), -end)
@@ -401,7 +401,9 @@ with Claims() as t, Cluster(base_port=21200) as c:
             os.close(fd)
 
     with t.claim("with one node dead, mounts go on caching, and still see each other's changes"):
+        resets = wait_feed(b, 3)
         c.kill9(3)
+        wait_until(lambda: wait_feed(b, 2) > resets, 30, "what the dead node answered is invalidated")
         keeps(b, "d/f003")
         hammer(c, a, b, 60)
         (a / "d/f003").write_bytes(b"with two nodes")
@@ -415,13 +417,14 @@ with Claims() as t, Cluster(base_port=21200) as c:
     with t.claim("a mount that was frozen, and missed changes, opens the current contents at once, and soon caches again"):
         keeps(b, "d/f004")
         mb.sigstop()
+        wait_until(lambda: is_frozen(mb.proc.pid), 30, "it is frozen")
         (a / "d/f004").write_bytes(b"changed while it slept")
         threading.Event().wait(1.5)  # a feed counts as broken after a second of silence
         mb.sigcont()
         eq((b / "d/f004").read_bytes(), b"changed while it slept")
         soon(lambda: os.stat(b / "d/f004").st_size, 22)
-        keeps(b, "d/f004")
-        costs_less(b, 0.5, lambda: os.stat(b / "d/f004"), 300)
+        # If the change was reported while the file was open, its name stays uncached for a second (follow_relookup()).
+        soon(lambda: cost(b, lambda: os.stat(b / "d/f004"), 300), 0)
 
     with t.claim("without a majority, open fails even for a file whose attributes are cached"):
         eq(os.stat(b / "d/f005").st_size, 5)
@@ -433,6 +436,8 @@ with Claims() as t, Cluster(base_port=21200) as c:
             pass
         finally:
             c.sigcont(1)
-        wait_until(lambda: (b / "d/f005").read_bytes() == b"hello", 20, "it can be read again")
+        for m in (ma, mb):
+            m.wait_alive(1, 2)
+        eq((b / "d/f005").read_bytes(), b"hello")
         hammer(c, a, b, 20)
         eq([m.stop() for m in (ma, mb)], [0, 0])

@@ -4,7 +4,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, requests_sent, wait_until
+from kvtest import Claims, Cluster, eq, requests_sent, wait_until, with_steady_feed
 
 LIMIT_S = 30
 EACH = 60
@@ -20,12 +20,14 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=27340, fsync="never") as c:
     for name in tagged:
         os.setxattr(writer / name, "user.tag", b"1")
     reader = c.mount("reader").path
-    wait_until(lambda: "kvfs_feed_live 1" in (reader / ".kvfs/metrics").read_text(), LIMIT_S, "caching starts")
 
-    with t.claim("a first long listing finds all attributes without a request per entry"):
+    def long_listing():
         before = requests_sent(reader)
         eq({p.name: names for p in reader.iterdir() if (names := os.listxattr(p))}, tagged)
-        requests = requests_sent(reader) - before
+        return requests_sent(reader) - before
+
+    with t.claim("a first long listing finds all attributes without a request per entry"):
+        requests = with_steady_feed(reader, c.n, long_listing)
         assert requests < EACH, f"{requests} requests"
 
     with t.claim("a new attribute is listed at once by its own mount, and reaches the others"):
