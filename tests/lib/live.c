@@ -162,12 +162,10 @@ void live_await_ready(struct live *w)
 int live_setup_dead(void **state)
 {
     struct live *w = calloc(1, sizeof(*w));
-    uint16_t ports[LIVE_N_NODES];
 
     assert_non_null(w);
-    tiny_refusing_ports(ports, LIVE_N_NODES);
     for (unsigned i = 0; i < LIVE_N_NODES; i++) {
-        w->nodes[i].port = ports[i];
+        w->nodes[i].port = tiny_refusing_port();
         assert_int_equal(sem_init(&w->nodes[i].asked, 0, 0), 0);
     }
     w->cfg = make_config(w, 3);

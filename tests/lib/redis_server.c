@@ -6,7 +6,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <arpa/inet.h>
 #include <cmocka.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -15,28 +14,15 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tests/lib/stores.h"
+#include "tests/lib/tiny_http.h"
 
 #define START_TRIES 1500 /* of 20 ms */
 #define ARGS_MAX 40u
-
-static unsigned free_port(void)
-{
-    struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t len = sizeof(a);
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-
-    assert_true(fd >= 0);
-    assert_int_equal(bind(fd, (struct sockaddr *)(void *)&a, sizeof(a)), 0);
-    assert_int_equal(getsockname(fd, (struct sockaddr *)(void *)&a, &len), 0);
-    close(fd);
-    return ntohs(a.sin_port);
-}
 
 struct redis_url redis_server_url(const struct redis_server *r)
 {
@@ -102,7 +88,7 @@ void redis_server_again(struct redis_server *r, const char *const *extra)
 
 void redis_server_start(struct redis_server *r, const char *dir, const char *const *extra)
 {
-    *r = (struct redis_server){.port = free_port()};
+    *r = (struct redis_server){.port = tiny_refusing_port()};
     (void)snprintf(r->dir, sizeof(r->dir), "%s", dir);
     assert_int_equal(mkdir(dir, 0700), 0);
     redis_server_again(r, extra);

@@ -205,22 +205,8 @@ uint16_t tiny_refusing_port(void)
 {
     uint16_t port = 0;
 
-    tiny_refusing_ports(&port, 1);
+    (void)bind_loopback(&port); /* stays open, or the kernel could give the port to another test */
     return port;
-}
-
-/* Holds all ports before it releases any, since a released one may be given out again at once. */
-void tiny_refusing_ports(uint16_t *ports, unsigned n)
-{
-    int fds[16];
-
-    assert_true(n <= sizeof(fds) / sizeof(fds[0]));
-    for (unsigned i = 0; i < n; i++) {
-        ports[i] = 0;
-        fds[i] = bind_loopback(&ports[i]);
-    }
-    for (unsigned i = 0; i < n; i++)
-        close(fds[i]);
 }
 
 void tiny_wait(sem_t *sem)

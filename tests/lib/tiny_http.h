@@ -51,10 +51,8 @@ bool tiny_send_answer(struct tiny_conn *c, const char *status, struct span body)
 /* Waits until the client closes it. */
 void tiny_await_close(struct tiny_conn *c);
 
-/* A port on which nobody listens: it was free a moment ago. */
+/* Reserves a port until the process ends. Nobody listens on it; a server with SO_REUSEADDR may. */
 uint16_t tiny_refusing_port(void);
-/* Several such ports, all different. */
-void tiny_refusing_ports(uint16_t *ports, unsigned n);
 
 /* Waits for sem. Fails the test after 20 s. */
 void tiny_wait(sem_t *sem);

@@ -234,6 +234,18 @@ static void an_interrupt_may_come_at_any_moment(void **state)
 
 /* --- readiness and health --------------------------------------------------------------------- */
 
+static void await_first_probes(struct live *w)
+{
+    uint64_t limit = now_us() + 10000000;
+
+    for (unsigned i = 0; i < LIVE_N_NODES; i++) {
+        while (atomic_load(w->nodes[i].listens ? &w->n_hellos[i] : &w->n_failed[i]) == 0) {
+            assert_true(now_us() < limit);
+            poll(NULL, 0, 5);
+        }
+    }
+}
+
 static void waiting_for_readiness_names_the_missing_nodes_and_needs_a_quorum(void **state)
 {
     struct live *w = *state;
@@ -242,6 +254,7 @@ static void waiting_for_readiness_names_the_missing_nodes_and_needs_a_quorum(voi
 
     live_node_listen(&w->nodes[0]);
     live_open(w);
+    await_first_probes(w);
     assert_int_equal(cluster_wait_ready(w->c, 300, &err), -EHOSTDOWN);
     snprintf(want, sizeof(want), "node-2 at 127.0.0.1:%u: Connection refused", w->nodes[1].port);
     assert_non_null(strstr(err.msg, want));
@@ -285,6 +298,7 @@ static void a_node_that_recovers_does_not_count_for_readiness(void **state)
     for (unsigned i = 0; i < LIVE_N_NODES; i++)
         live_node_listen(&w->nodes[i]);
     live_open(w);
+    await_first_probes(w);
     assert_int_equal(cluster_wait_ready(w->c, 500, &err), -EHOSTDOWN);
     assert_non_null(strstr(err.msg, "node-1 at 127.0.0.1:"));
     assert_non_null(strstr(err.msg, ": recovering"));
