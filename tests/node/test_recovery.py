@@ -147,7 +147,8 @@ def wiped(t, c, keys):
         a, get, listing = Threads(3, lambda i: c.http(*requests[i])).join()
         eq((a.status, get.status, listing.status), (503, 503, 503))
         assert b"nothing was stored" in a.body, a
-        eq(c.log(3).rsplit("--- start", 1)[-1].count("recovery-waits"), 1)
+        reasons = re.findall("recovery-waits (.*)", c.log(3).rsplit("--- start", 1)[-1])
+        assert reasons and all(a != b for a, b in zip(reasons, reasons[1:])), reasons  # once per change
     c.start(2, wait=False)
     wait_until(lambda: health(c, 2)[0] == 200, 30, "node-2 is back")
     run(c, "ring", "set", "copy_rate=default")

@@ -77,6 +77,7 @@ def everything(t, c):
         a = c.http("GET", "/kv/a/big", node=3)
         assert a.body == big, len(a.body)
         eq(c.http("GET", "/kv/a/big", None, {"Range": "bytes=1048570-2100000"}, node=1).body, big[1048570:2100001])
+        c.wait_same(["a/small"], 30, "no repair can change its ETag")
         a = c.http("GET", "/kv/a/small", node=3)
         eq(a.body, b"one")
         eq(c.http("PUT", "/kv/a/small", b"x", {"If-None-Match": "*"}, node=2).status, 412)
@@ -86,6 +87,7 @@ def everything(t, c):
         eq(c.http("GET", "/kv/a/small", node=2).body, b"two+")
         odd = "/kv/a/%FF%0D%0A%2500%22"
         eq(c.http("PUT", odd, b"odd").status, 201)
+        c.wait_same(["a/big", odd.removeprefix("/kv/")], 30, "all nodes have all keys")
         eq(c.http("GET", odd, node=2).body, b"odd")
         listed = c.http("GET", "/kv?prefix=a/", node=2).json()["keys"]
         eq([k.get("key") for k in listed], ["a/big", "a/small", None])
@@ -108,8 +110,8 @@ def one_redis_dies(t, c):
             c.redis[2].kill9()
             load.goes_on(30)
         with t.claim("the node of a Redis that is down keeps running, and its /health is 503 with the reason"):
-            status, text = wait_until(lambda: (h := health(c, 2))[0] == 503 and h, 20, "node-2 says 503")
-            assert f"127.0.0.1:{c.redis[2].port}" in text and "refused" in text, text
+            status, text = wait_until(lambda: "refused" in (h := health(c, 2))[1] and h, 20, "node-2 says why")
+            assert status == 503 and f"127.0.0.1:{c.redis[2].port}" in text, (status, text)
             eq(c.procs[2].poll(), None)
             eq(health(c, 1)[0], 200)
         with t.claim("when the Redis is back, its node becomes healthy by itself"):

@@ -40,6 +40,7 @@ def behind(t, c):
         assert found["large/over"][2] == LARGE[1:] and found["large/new"][2] == LARGE[2:]
         eq({found[f"many/{i}"][2] for i in range(300)}, {b"%d" % i for i in range(300)})
     with t.claim("/status counts the mended keys, and says when all nodes last held the same"):
+        wait_until(lambda: c.repair(3).get("last_same"), 20, "the catching up has ended")
         n = sum(c.repair(i)["mended"] for i in c.nodes())
         assert 300 <= n <= 700, n  # every key once, or by two nodes that found it at the same time
         wait_until(lambda: c.repair(1).get("last_same") and c.repair(1)["behind"] == 0, 20, "no difference is left")

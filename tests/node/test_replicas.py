@@ -36,8 +36,11 @@ def everywhere(t, c):
                 eq(a.headers["Content-Type"], "application/json")
 
     with t.claim("/replica/{key} returns the copy of the node that is asked"):
-        eq([r["status"] for r in c.http("PUT", "/kv/user:42", b"copy").json()["replications"]], ["ok", "ok"])
+        late = [r["node"] for r in c.http("PUT", "/kv/user:42", b"copy").json()["replications"] if r["status"] != "ok"]
+        assert len(late) <= 1, late
         for node in c.nodes():
+            if f"node-{node}" in late:  # a PUT waits only 100 ms for the replica beyond its quorum
+                wait_until(lambda: c.replica(node, "user:42")[0] == 200, 30, f"node-{node} has it")
             a = c.http("GET", "/replica/user:42", node=node)
             eq((a.status, a.body), (200, b"copy"))
             eq(a.headers["ETag"], c.http("HEAD", "/kv/user:42").headers["ETag"])
@@ -116,6 +119,13 @@ def some_nodes(t):
                         eq((a.status, a.body), (421, c.http("GET", f"/replicas/{key}").body))
 
 
+def full_report(c):
+    """Returns what a write reports of its replicas, or None if it did not wait for one of them."""
+    c.wait_alive()
+    rows = c.http("PUT", "/kv/report", b"1").json()["replications"]
+    return None if any(r["status"] == "pending" for r in rows) else rows
+
+
 def other_ring(t):
     with Cluster(n=3, base_port=BASE + 5) as c:
         with t.claim("a node with another ring is shown in /status and the logs of all, and the other nodes work on"):
@@ -136,9 +146,8 @@ def other_ring(t):
             eq(row["last_error"], "another ring: virtual_nodes: 50 there, 100 in cluster.json")
             eq([c.log(i).count(" ring-differs ") for i in c.nodes()], [1, 1, 2])
             assert all(f" ring-differs node=node-{i} " in c.log(3) for i in (1, 2)), c.log(3)
-            a = c.http("PUT", "/kv/x", b"1")
-            eq(a.status, 201)
-            failed = [r for r in a.json()["replications"] if r["status"] != "ok"]
+            eq(c.http("PUT", "/kv/x", b"1").status, 201)
+            failed = [r for r in wait_until(lambda: full_report(c), 30, "all replicas respond") if r["status"] != "ok"]
             eq(failed, [{"node": "node-3", "status": "failed", "error": "it holds another ring"}])
             eq(c.http("PUT", "/kv/x", b"2", node=3).status, 409)
             eq(c.http("GET", "/kv/x", node=2).body, b"1")

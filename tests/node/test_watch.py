@@ -160,7 +160,7 @@ def kinds_and_keys(t, c):
 
     with t.claim("heartbeats are sent while nothing changes"):
         opened = time.monotonic()
-        with Watch(c.port(3)) as w:
+        with Watch(c.port(2)) as w:
             for _ in range(12):
                 eq(set(w.line()), {"position"})
             assert time.monotonic() - opened > 1.5, "heartbeats are not paced"  # load only makes it longer
@@ -219,6 +219,7 @@ def one_by_one(t, c):
 
 def crowd(t, c):
     with t.claim(f"{MANY} watchers all get every change, and are forgotten when they leave"), contextlib.ExitStack() as stack:
+        wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "earlier watchers have left")
         watches = [stack.enter_context(Watch(c.port(1), "?prefix=crowd/")) for _ in range(MANY)]
         eq(metric(c, "kvfs_watchers"), MANY)
         conn = connect(c.port(2))
@@ -343,7 +344,11 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, max(soft, 8192)), hard))
     with Claims() as t:
         with Cluster(base_port=BASE) as c:
-            for part in (order, kinds_and_keys, positions, one_by_one, crowd, away, ends):
+            for part in (order, one_by_one, away, ends):
+                part(t, c)
+        # Each write waits for both replicas. A third one could get them late, or in another order.
+        with Cluster(n=2, rf=2, base_port=BASE + 10) as c:
+            for part in (kinds_and_keys, positions, crowd):
                 part(t, c)
         with Cluster(n=1, rf=1, base_port=BASE + 20, store="memory") as c:
             slow(t, c)
