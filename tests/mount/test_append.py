@@ -62,6 +62,9 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
             rest = rest.replace(data, b"")
         eq(rest, b"\n\n")
 
+    # From here on, only fsync and close decide when a write is stored.
+    a, b = (c.mount(name, ["writeback=3600"]).path for name in ("a2", "b2"))
+
     with t.claim("a handle reads its own appends at once, and those of another mount after its next fsync"):
         (a / "mix").write_bytes(b"0")
         fd, other = os.open(a / "mix", os.O_RDWR | os.O_APPEND), os.open(b / "mix", APPEND)

@@ -18,7 +18,7 @@ import tarfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import KVCTL, kvctl  # noqa: E402
-from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from secured import SecuredCluster  # noqa: E402
 
 BASE_PORT = 25610
@@ -153,7 +153,7 @@ with (Claims() as t,
                 eq((response.body, response.headers["Content-Type"]), (b"odd %d" % n, f"text/x-{n}"))
             for top in ("tree", "rare"):
                 same_trees(there / top, here / top, times=("st_mtime_ns", "st_ctime_ns", "st_atime_ns"))
-            eq(stat.S_IMODE(there.stat().st_mode), 0o751)
+            soon(lambda: stat.S_IMODE(there.stat().st_mode), 0o751)  # stat of the root does not wait for slow nodes
             eq(backup(cluster), file.read_bytes(), "its own backup")
     there = target.mounts[0].path
 

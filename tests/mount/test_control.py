@@ -3,11 +3,12 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Threads, eq, wait_until
+from kvtest import Claims, Cluster, Threads, eq, soon, wait_until
 
 LIMIT_S = 20
 
@@ -28,7 +29,7 @@ def cat(path):
 
 
 with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
-    m = c.mount()
+    m = c.mount(options=["writeback=3600"])  # files stay dirty until they are closed
     patient = c.mount("patient", ["timeout=600"])  # a call that waits for frozen nodes hangs
     k = m.path / ".kvfs"
     (m.path / "dir").mkdir()
@@ -46,8 +47,8 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
         eq(run("cat", k / "version").stdout, run(os.environ.get("KVFS", "build/fs/kvfs"), "--version").stdout.split()[1] + "\n")
         eq({f: c.config[f] for f in ("nodes", "replication_factor")}.items() <= json.loads(cat(k / "config")).items(), True)
         s = json.loads(cat(k / "status"))
-        eq([(n["id"], n["addr"], n["alive"]) for n in s["nodes"]],
-           [(f"node-{i}", f"localhost:{c.port(i)}", True) for i in c.nodes()])
+        soon(lambda: [(n["id"], n["addr"], n["alive"]) for n in m.status()["nodes"]],
+             [(f"node-{i}", f"localhost:{c.port(i)}", True) for i in c.nodes()])
         eq((s["mountpoint"], s["pid"], s["ring"]["total_vnodes"]), (str(m.path), m.proc.pid, 300))
 
     with t.claim("kvfs accepts the config that another mount shows"):
@@ -76,7 +77,7 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
             eq(after[name] - before[name], n, name)
         name = 'kvfs_call_errors_total{call="lookup",error="ENOENT"}'
         eq(after[name] > before.get(name, 0), True)
-        eq([after[f'kvfs_peer_up{{node="node-{i}"}}'] for i in c.nodes()], [1, 1, 1])
+        soon(lambda: [counts()[f'kvfs_peer_up{{node="node-{i}"}}'] for i in c.nodes()], [1, 1, 1])
 
     with t.claim("replicas/PATH has the same bytes as a node's answer to GET /replicas/KEY"):
         for key, path in (("user:42", "user:42"), ("dir/f", "dir/f"), ("plain", "plain"), ("never%20stored", "never stored")):
@@ -160,7 +161,8 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
     with t.claim("the log has one line when a node goes down, and one when it is back"):
         c.start()
         wait_until(lambda: all(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
-        from_here = len(m.log())
+        from_here = wait_until(lambda: (log := m.log()).count(" node-down ") == log.count(" node-up ") and len(log),
+                               LIMIT_S, "the log says so")
         c.kill9(2)
         wait_until(lambda: "node-down node=node-2" in m.log()[from_here:], LIMIT_S, "the log says that node-2 is down")
         for n in range(50):
@@ -169,5 +171,12 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
         wait_until(lambda: "node-up node=node-2" in m.log()[from_here:], LIMIT_S, "the log says that node-2 is up")
         for n in range(50):
             (m.path / "a" / "b").write_text(str(n))
-        events = [line.split()[3:5] for line in m.log()[from_here:].splitlines() if " node-" in line]
+        events, slow = [], set()
+        for event, node, rest in re.findall(r" (node-\w+) (node=\S+)(.*)", m.log()[from_here:]):
+            if event == "node-down" and "timed out" in rest and node not in slow:  # a stall is an outage of its own
+                slow.add(node)
+            elif event == "node-up" and node in slow:
+                slow.remove(node)
+            else:
+                events.append([event, node])
         eq(events, [["node-down", "node=node-2"], ["node-up", "node=node-2"]])

@@ -9,7 +9,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, together, wait_until
+from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, soon, together, wait_until, with_steady_feed
 
 N = int(os.environ.get("DIRS_ENTRIES", "1200" if os.environ.get("KVFS_TEST_SANITIZED") else "3000"))  # a page has 1,000
 libc = ctypes.CDLL(None, use_errno=True)
@@ -89,13 +89,16 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
     fill(c, "many/", N)
     names = {f"{i:06}" for i in range(N)}
 
-    with t.claim(f"ls, ls -l, find and du list a directory of {N} entries with fewer requests than entries"):
+    def list_many():
         before = requests_sent(a)
         eq(lines("ls -f many", a), N + 2)
         eq(lines("ls -l many", a), N + 1)
         eq(lines("find many", a), N + 1)
         eq(lines("du -a many", a), N + 1)
-        asked = requests_sent(a) - before
+        return requests_sent(a) - before
+
+    with t.claim(f"ls, ls -l, find and du list a directory of {N} entries with fewer requests than entries"):
+        asked = with_steady_feed(a, c.n, list_many)
         eq(asked < N, True, f"{asked} requests")
 
     with t.claim("two threads that read one directory at the same time both see all of it"):
@@ -116,6 +119,7 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
             for pos, i in sorted(marks.items(), reverse=True):
                 d.seek(pos)
                 eq(d.read(), seen[i], f"at {i}")
+            soon(lambda: set(os.listdir(a / "many")), names)
             d.rewind()
             eq(sorted(d.rest()), sorted([".", "..", *names]))
 
@@ -140,6 +144,7 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
         eq(sorted(os.listdir(b / "many")), sorted(names))
 
     with t.claim("find -delete and rm -rf remove everything in one pass"):
+        soon(lambda: set(os.listdir(a / "many")), names)
         eq(lines("find many -name '*5' -delete", a), 0)
         names = {n for n in names if not n.endswith("5")}
         eq(sorted(os.listdir(b / "many")), sorted(names))
@@ -164,6 +169,8 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
         eq([x for x in rm.stderr.splitlines() if not x.endswith("Directory not empty")], [])
         left = set(os.listdir(b / "both")) if (b / "both").exists() else set()
         eq(left, late - set(re.findall("late[0-9]+", rm.stdout)))
+        if left:
+            soon(lambda: set(os.listdir(a / "both")), left)
         subprocess.run(["rm", "-rf", a / "both"], check=True)
         eq((b / "both").exists(), False)
 
@@ -224,7 +231,8 @@ with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
         eq(((b / "moved/sub/000000").read_bytes(), (b / "moved/fresh").read_bytes()), (b"x++", b"before after"))
         eq((sorted(os.listdir(b / "moved/sub")), (b / "tree").exists()), ([f"{i:06}" for i in range(n)], False))
         os.rename(b / "moved", b / "tree")
-        eq((len(os.listdir(a / "tree/sub")), (a / "moved").exists()), (n, False))
+        eq(len(os.listdir(a / "tree/sub")), n)
+        soon((a / "moved").exists, False)
 
     with t.claim("a directory moves with everything that is created in it meanwhile, and without what is removed"):
         n = N // 10

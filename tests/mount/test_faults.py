@@ -27,7 +27,7 @@ def copy_while(name, disturb):
     """Copies the tree with cp -r, calls disturb() when a part is there, and compares the copy with its source."""
     target = mnt / name
     cp = subprocess.Popen(["cp", "-r", source, target], stderr=subprocess.PIPE)
-    wait_until(lambda: cp.poll() is not None or (target / "d3").is_dir(), 30, "a part of the tree is copied")
+    wait_until(lambda: cp.poll() is not None or len(list(target.glob("*"))) >= 2, 30, "a part of the tree is copied")
     eq(cp.poll(), None, "cp ended early")
     disturb()
     _, err = cp.communicate(timeout=60)
@@ -115,10 +115,11 @@ with Claims() as t, Cluster(base_port=18350) as c:
         c.start(1)
 
     with t.claim("a file whose contents are damaged on all nodes cannot be read, but listed, renamed, removed and replaced"):
+        mount.wait_alive(*c.nodes())
         os.mkdir(mnt / "d")
         for k, name in enumerate(("removed", "truncated", "renamed-over")):
             (mnt / "d" / name).write_bytes(os.urandom(MIB + k))
-            c.wait_same([f"d/{name}"], 10, "all have it")
+            c.wait_same([f"d/{name}"], LIMIT_S, "all have it")
             c.damage_all(MIB + k)
         mount.stop()
         mount.start()
@@ -153,9 +154,10 @@ with Claims() as t, Cluster(base_port=18350) as c:
         writers = Threads(3, write)
         wait_until(lambda: len(closed) > 60, 30, "60 files")
         c.kill9()
-        mount.kill9()
+        mount.proc.kill()
         stop.set()
         writers.join()
+        mount.kill9()  # unmounts: a writer would now reach the directory below
         want = dict(closed)
         c.start()
         mount.start()

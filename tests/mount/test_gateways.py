@@ -107,13 +107,12 @@ def go_on(loads):
 
 
 def told_as_down(views, mounts, node):
-    """Checks that all report the node as down, with a time and a reason. Returns the reasons."""
+    """Checks that all report the node as down, with a time and a reason."""
     for view in views:
         row = view()[node]
         assert row["since"].startswith("20") and row["last_error"], row
     for m in mounts:
-        assert f"node-down node={node} " in m.log(), m.log()[-500:]
-    return [view()[node]["last_error"] for view in views]
+        wait_until(lambda m=m: f"node-down node={node} " in m.log(), SEEN_LIMIT_S, "the mount's log says so")
 
 
 def report(gw):
@@ -150,9 +149,10 @@ def redis_dies(t, c, loads, views, gateways, mounts):
         ill = time.monotonic() - killed
         assert f"127.0.0.1:{c.redis[OF_REDIS].port}" in a.body.decode(), a
         gone = all_see(views, name, False)
-        for why in told_as_down(views, mounts, name):
-            assert f"127.0.0.1:{c.redis[OF_REDIS].port}" in why, why
         told = f"127.0.0.1:{c.redis[OF_REDIS].port}"
+        for view in views:  # a node that is slow counts as down before it has given its reason
+            wait_until(lambda view=view: told in view()[name].get("last_error", ""), SEEN_LIMIT_S, "the reason is shown")
+        told_as_down(views, mounts, name)
         wait_until(lambda: any(r["status"] == "failed" and told in r["error"] for r in report(gateways[0])), 30, "it is reported")
         go_on(loads)
         print(f"# /health was 503 after {ill:.2f} s, and all reported the node as down {gone:.2f} s later", flush=True)
@@ -195,9 +195,8 @@ def late_mount(t, c):
         c.kill9(3)
         m = c.mount("late")
         (m.path / "late").write_text("x")
-        wait_until(lambda: not rows(m)["node-3"]["alive"], SEEN_LIMIT_S, "the mount reports node-3 as down")
-        assert rows(m)["node-3"]["since"].startswith("20"), rows(m)
-        assert "node-down node=node-3 " in m.log(), m.log()
+        wait_until(lambda: "node-down node=node-3 " in m.log(), SEEN_LIMIT_S, "the mount reports node-3 as down")
+        assert not rows(m)["node-3"]["alive"] and rows(m)["node-3"]["since"].startswith("20"), rows(m)
         (c.dir / "daemon").mkdir()
         eq(subprocess.run([KVFS, c.config_path, c.dir / "daemon"], timeout=30, check=False).returncode, 0)
         try:

@@ -184,7 +184,7 @@ with Claims() as t, Cluster(base_port=18370) as c:
             eq(os.stat(mnt / "f").st_uid, os.getuid())
 
     with t.claim("on SIGTERM, kvfs stores the writes to open files, unmounts, and ends with exit code 0"):
-        m = Mount(c.config_path, mnt)
+        m = Mount(c.config_path, mnt, ["writeback=3600"])
         try:
             fd = os.open(mnt / "dirty", os.O_CREAT | os.O_WRONLY)
             os.write(fd, b"not closed")
@@ -217,7 +217,7 @@ with Claims() as t, Cluster(base_port=18370) as c:
             m.close()
 
     with t.claim("without a quorum, SIGTERM ends kvfs with exit code 32, and the log names the file that was not stored"):
-        m = Mount(c.config_path, mnt, ["timeout=2"])
+        m = Mount(c.config_path, mnt, ["timeout=2", "writeback=3600"])
         try:
             fd = os.open(mnt / "lost", os.O_CREAT | os.O_WRONLY)
             os.write(fd, b"x")
@@ -247,7 +247,8 @@ with Claims() as t, Cluster(base_port=18370) as c:
     with t.claim("without a quorum, kvfs mounts nothing, and says why"):
         c.kill9(1, 2)
         refused(32, "quorum", c.config_path, mnt, "-o", "timeout=1.5")
-        eq((is_mounted(mnt), servers(mnt)), (False, []))
+        wait_until(lambda: servers(mnt) == [], LIMIT_S, "the process ends")
+        eq(is_mounted(mnt), False)
         c.start(1, 2)
 
     with t.claim("a mount point whose kvfs was killed is refused with the advice to umount it, and works after that"):
