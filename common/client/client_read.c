@@ -655,7 +655,7 @@ static void on_read_answer(struct round *r, struct leg *leg)
     if (read_is_met(rd, r)) {
         if (!read_ask_rest(rd, r))
             read_decide(rd, r);
-    } else if (!read_top_up(rd, r) && !round_damage_awaited(r)) {
+    } else if (!read_top_up(rd, r) && !round_verdict_awaited(r)) {
         read_retry(rd);
     }
 }

@@ -470,7 +470,7 @@ static void on_prepare_answer(struct round *r, struct leg *leg)
         write_promised(w, r);
         break;
     case TALLY_LOST:
-        if (!round_damage_awaited(r))
+        if (!round_verdict_awaited(r))
             write_retry(w);
         break;
     case TALLY_WAIT:

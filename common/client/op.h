@@ -264,10 +264,10 @@ int round_ring_verdict(const struct round *r, bool *usable);
 /* True if a replica found the key damaged. */
 bool round_found_damage(const struct round *r);
 /*
- * For a round that is lost: true if all replicas that answered found damage, and others have yet to
- * answer. These are worth waiting for: if they find damage as well, that is the verdict.
+ * For a round that is lost: true if a replica denied access, or all that answered found damage, and
+ * others have yet to answer. These are worth waiting for: if they agree, that is the verdict.
  */
-bool round_damage_awaited(const struct round *r);
+bool round_verdict_awaited(const struct round *r);
 
 /*
  * Bytes of a large value that a replica stores in a microsecond. A replica that lacks a version

@@ -177,8 +177,11 @@ bool round_found_damage(const struct round *r)
     return false;
 }
 
-bool round_damage_awaited(const struct round *r)
+bool round_verdict_awaited(const struct round *r)
 {
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (r->legs[i].ended && r->legs[i].err == -EACCES)
+            return r->in_flight > 0 && round_verdict(r) == -EHOSTDOWN;
     for (unsigned i = 0; i < r->n_votes; i++)
         if (!r->legs[i].sent || (r->legs[i].ended && !leg_damaged(&r->legs[i])))
             return false;

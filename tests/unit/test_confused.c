@@ -105,6 +105,19 @@ static void an_answer_to_another_kind_of_request_counts_for_nothing(void **state
     assert_int_equal(f->n_done, 0);
 }
 
+static void a_dead_node_does_not_hide_that_the_others_deny_access(void **state)
+{
+    struct fixture *f = *state;
+    struct answer denial = {.kind = ANS_ERROR, .status = 401};
+
+    client_read(f->h.client, &(struct read_args){.key = span_str("k")}, on_read, f);
+    hand_answer(&f->h, 0, denial, 1);
+    hand_fail(&f->h, 2, -ECONNREFUSED);
+    hand_answer(&f->h, 1, denial, 1);
+    assert_int_equal(f->n_done, 1);
+    assert_int_equal(f->err, -EACCES);
+}
+
 static void a_pinned_read_goes_on_until_someone_brings_the_bytes(void **state)
 {
     struct fixture *f = *state;
@@ -200,6 +213,8 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(an_answer_to_another_kind_of_request_counts_for_nothing,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(a_dead_node_does_not_hide_that_the_others_deny_access,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(a_pinned_read_goes_on_until_someone_brings_the_bytes, setup,
                                         teardown),
