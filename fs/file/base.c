@@ -36,8 +36,12 @@ void base_set_locked(struct fs *fs, struct file *f, const struct found *found,
         f->base.snapshot = snapshot_ref(snapshot);
     }
     /* There is a new end to reach, and a read under way may stop short of it. */
-    for (struct list *l = f->handles.next; changed && l != &f->handles; l = l->next)
-        container_of(l, struct handle, file_link)->tailing.n_end_reads = 0;
+    for (struct list *l = f->handles.next; changed && l != &f->handles; l = l->next) {
+        struct tailing *t = &container_of(l, struct handle, file_link)->tailing;
+
+        t->n_end_reads = 0;
+        t->end_moved = true;
+    }
     f->base.found = f->latest = *found;
     f->meta = found->meta;
     if (f->n_batches == 0)
@@ -375,6 +379,10 @@ void base_before_read_locked(struct fs *fs, struct caller *who, struct handle *h
 {
     uint64_t size = file_size_locked(h->file);
 
+    /* The kernel may have learned the new size late, and asked for it at the earlier end. */
+    if (h->tailing.end_moved)
+        h->tailing.n_end_reads = 0;
+    h->tailing.end_moved = false;
     if (end < size) {
         h->tailing.n_end_reads = h->tailing.n_polls = 0;
     } else if (end > size && h->page_use == PAGES_BYPASS) { /* others come by file_poll() */

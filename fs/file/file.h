@@ -54,6 +54,7 @@ struct handle {
     struct tailing { /* evidence that a reader waits at the end of the file, see base.c */
         pid_t pid;
         unsigned n_end_reads, n_polls;
+        bool end_moved; /* since the last read */
         uint64_t polled_us;
     } tailing;
 };

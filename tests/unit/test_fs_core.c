@@ -915,6 +915,28 @@ static void a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version(voi
     world_free(w);
 }
 
+static void a_read_past_an_earlier_end_does_not_make_a_reader_move_on(void **state)
+{
+    struct world *w = world_new();
+    struct handle *h;
+    uint64_t id;
+
+    (void)state;
+    fake_cluster_put(w->cluster, "f", "one");
+    assert_int_equal(find(w, "f", &id), 0);
+    assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
+    put_elsewhere(w, "f", "one two", true);
+    assert_int_equal(size_of(w, id, NULL), 7); /* a stat overtakes the reader's request */
+    assert_int_equal(size_of(w, id, h), 7);
+    assert_reads(w, h, "one two");
+    put_elsewhere(w, "f", "other than that", false);
+    for (int i = 0; i < 2; i++) /* the last bytes, then the end of the file */
+        assert_int_equal(size_of(w, id, h), 7);
+    assert_int_equal(size_of(w, id, h), 15);
+    assert_int_equal(fs_release(w->fs, &w->who, h), 0);
+    world_free(w);
+}
+
 static bool pages_hold(struct world *w, uint64_t id)
 {
     struct handle *h;
@@ -1184,6 +1206,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_size_of_an_open_file_follows_what_only_grows),
         cmocka_unit_test(a_reader_moves_to_an_overwrite_only_after_the_end_of_its_version),
+        cmocka_unit_test(a_read_past_an_earlier_end_does_not_make_a_reader_move_on),
         cmocka_unit_test(pages_that_could_not_be_written_back_are_not_kept),
         cmocka_unit_test(an_open_after_a_listing_asks_the_cluster),
         cmocka_unit_test(what_changed_here_since_it_was_listed_is_looked_up_anew),
