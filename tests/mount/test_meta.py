@@ -632,7 +632,7 @@ print(found[b"."], found[b".."])
 with Claims() as t, Cluster(base_port=21500) as c:
     need_root()
     os.chmod(c.dir, 0o755)
-    options = ("default_permissions", "allow_other", "dev", "suid")
+    options = ("default_permissions", "allow_other", "dev", "suid", "writeback=600")
     mnt = c.mount(options=options).path
     second = c.mount("other", [*options, "attr_timeout=0"])  # keeps nothing
     other = second

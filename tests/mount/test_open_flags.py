@@ -17,7 +17,7 @@ def opened(path, flags):
 
 
 with Claims() as t, Cluster(n=1, rf=1, base_port=27310, fsync="never") as c:
-    plain, sync = c.mount().path, c.mount("sync", ["sync"]).path
+    plain, sync = c.mount("plain", ["writeback=600"]).path, c.mount("sync", ["sync", "writeback=600"]).path
     (plain / "source").write_bytes(b"copy")
 
     for name, mnt, flag in (("O_SYNC", plain, os.O_SYNC), ("O_DSYNC", plain, os.O_DSYNC), ("sync", sync, 0)):

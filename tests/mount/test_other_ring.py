@@ -8,7 +8,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVFS, KVNODE, Claims, Cluster, Threads, eq, request, wait_until  # noqa: E402
+from kvtest import KVFS, KVNODE, Claims, Cluster, Threads, eq, request, soon, wait_until  # noqa: E402
 
 BASE = 20510
 GATEWAY = BASE + 9
@@ -77,11 +77,11 @@ def minority(t, c):
             gw.terminate()
             eq(gw.wait(20), 0)
     with t.claim("the node with the other ring also reports what differs, and refuses requests"):
-        row = c.http("GET", "/status", node=3).json()["nodes"][0]
-        eq(row["last_error"], "another ring: virtual_nodes: 100 there, 50 in other.json")
+        soon(lambda: c.http("GET", "/status", node=3).json()["nodes"][0].get("last_error"),
+             "another ring: virtual_nodes: 100 there, 50 in other.json")
         a = c.http("GET", "/kv/f", node=3)
         eq(a.status, 409)
-        assert "node-1: it holds another ring" in a.json()["detail"], a
+        assert re.search("node-[12]: it holds another ring", a.json()["detail"]), a  # the first peer to respond decides
     with t.claim("once the node has the right cluster.json, the mount's log says so"):
         c.stop(3)
         c.start(3)

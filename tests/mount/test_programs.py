@@ -31,7 +31,7 @@ SCRIPTS = [
     ("find with -newer, -size, -perm, -type, -exec and -delete, xargs -P and grep -r work as on a local disk", """
         cp -a "$SRC" t; touch -d '2001-01-01' old; touch -d '2002-02-02 02:02:02.123456789' new
         find . -newer old -type f | sort; find t -newermt 2001-06-01 | wc -l; find . -size +100k | sort; find . -perm /111 -type f | sort
-        find t -type l -printf '%p %l\\n'; find t -type f -printf '%P %s %m\\n' | sort; find t -name 'o*' -exec cat {} \\; | sort
+        find t -type l -printf '%p %l\\n' | sort; find t -type f -printf '%P %s %m\\n' | sort; find t -name 'o*' -exec cat {} \\; | sort
         find t -type f -print0 | xargs -0 -n 2 -P 8 md5sum | sort -k2; grep -rn needle . | sort; grep -rlZ needle | xargs -0 ls -U | sort
         seq 40 | xargs -P 8 -I{} sh -c 'echo {} > f{}; cat f{} >> all'; sort -n -o all all; find t -depth -delete; ls
     """),

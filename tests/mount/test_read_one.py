@@ -147,8 +147,7 @@ def without_quorum(t, c, plain, one):
     os.symlink("file", plain.path / "kept/link")
     large = (plain.path / "kept/large").read_bytes()
     wait_until((one.path / "kept/link").exists, 30, "it is there")
-    for f in ("file", "large", "link"):  # until the survivor has them
-        wait_until(lambda f=f: c.replica(survivor, f"kept/{f}")[0] == 200, 30, f)
+    c.wait_same(["kept/file", "kept/large", "kept/link"], 30, "the survivor has them")
     c.kill9(*[i for i in c.nodes() if i != survivor])
     with t.claim("without a quorum, a mount with read=one still reads what the last node has, and other mounts fail"):
         eq((one.path / "kept/file").read_bytes(), b"kept" * 1000)
@@ -175,6 +174,7 @@ def without_quorum(t, c, plain, one):
     with t.claim("when the other nodes return, nothing has changed, and everything works again"):
         c.start(*[i for i in c.nodes() if i not in c.procs])
         eq(c.http("GET", "/kv/kept/file").body, b"kept" * 1000)
+        wait_until(lambda: all(n["alive"] for n in one.status()["nodes"]), 30, "the mount sees all nodes")
         wait_until(lambda: sorted(os.listdir(one.path / "kept")) == ["file", "large", "link"], 30, "the listing")
         append(one.path / "kept/file", b"!")
         eq(c.http("GET", "/kv/kept/file").body, b"kept" * 1000 + b"!")
@@ -182,8 +182,8 @@ def without_quorum(t, c, plain, one):
 
 with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
     refused_options(t, c)
-    plain = c.mount("plain", ["timeout=1"])
-    one = c.mount("one", ["timeout=1", "read=one"])
+    plain = c.mount("plain")
+    one = c.mount("one", ["read=one"])
     cheaper(t, c, plain, one)
     cut_by_path(t, c, plain, one)
     with throttled(c):

@@ -1,4 +1,5 @@
 """test_rename_crash.py - moves that are interrupted, and completed by the same mv; moves by two mounts at once."""
+import contextlib
 import errno
 import os
 import pathlib
@@ -56,9 +57,12 @@ def whole(m, want):
     """Checks that each file is whole under either name. Returns how many have only the new one."""
     n = 0
     for name, data in want.items():
-        found = [p for p in (m / "old" / name, m / "new" / name) if p.exists()]
+        found = []
+        for p in (m / "old" / name, m / "new" / name):  # in this order: a request of the mover may still take effect
+            with contextlib.suppress(FileNotFoundError):
+                eq(p.read_bytes(), data, f"{name} is whole")
+                found.append(p)
         eq(bool(found), True, f"{name} is somewhere")
-        eq([p for p in found if p.read_bytes() != data], [], f"{name} is whole")
         n += found == [m / "new" / name]
     return n
 
@@ -109,7 +113,7 @@ with Claims() as t, Cluster(base_port=21600) as c:
         make_tree(m, want)
         kill_in_the_middle(c, mount, N // 2)
         whole(other.path, want)
-        left = [name for name in want if (other.path / "old" / name).exists()]
+        left = [name for name in sorted(want, reverse=True) if (other.path / "old" / name).exists()]  # last to move first
         with open(other.path / "old" / left[0], "ab") if left else open(os.devnull, "ab") as f:
             f.write(b"more")
             if (other.path / "old").exists():  # the move may have been complete when the kill came

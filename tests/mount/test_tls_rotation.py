@@ -26,7 +26,7 @@ def refused_mount(c, **fields):
     config = {name: value for name, value in {**c.config, **fields}.items() if value is not None}
     (c.dir / "other.json").write_text(json.dumps(config))
     (c.dir / "other").mkdir(exist_ok=True)
-    args = [KVFS, c.dir / "other.json", c.dir / "other", "-f", "-o", "timeout=1"]
+    args = [KVFS, c.dir / "other.json", c.dir / "other", "-f", "-o", "timeout=3"]
     done = subprocess.run(args, capture_output=True, text=True, timeout=60)
     eq(done.returncode, 32)
     return done.stderr

@@ -164,6 +164,8 @@ def directory_times():
             os.unlink(a / f"many/{i}")
         took = time.monotonic() - start
         settled((a, b))
+        soon(lambda: times(b / "many"), times(a / "many"))
+        c.wait_same(["many/"], 30, "the watched node has the last times")
         c.http("PUT", "/kv/many/last", b"")
         stored, key = 0, ""
         while key != "many/last":
