@@ -126,7 +126,8 @@ static void accept_send(struct write_op *w, struct round *r, unsigned i)
         m.flags = MSG_SAME_VALUE;
         m.pin = w->cur.rec.version;
     }
-    report_of(w, r->legs[i].node)->state = REPORT_PENDING;
+    if (i < w->to.n_fit) /* a hedge does not hide that a replica is down */
+        report_of(w, r->legs[i].node)->state = REPORT_PENDING;
     r->legs[i].call.spare = is_spare(w, r);
     round_send(r, i, &m);
 }
@@ -206,7 +207,7 @@ void write_accept(struct write_op *w)
         r->deadline_us -= w->began_us - w->prepared_us;
     for (unsigned i = 0; i < w->to.n; i++) {
         w->reports[i].state = REPORT_FAILED;
-        w->reports[i].err = -EHOSTDOWN; /* until it is asked */
+        w->reports[i].err = -EHOSTDOWN; /* until it is pending, or responds */
     }
     for (unsigned i = 0; i < w->n_up; i++)
         accept_send(w, r, i);

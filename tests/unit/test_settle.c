@@ -147,6 +147,24 @@ static void a_replica_that_froze_meanwhile_is_not_waited_for(void **state)
                     HAND_START_US + 2 * HEALTH_SLOW_MIN_US);
 }
 
+static void a_hedge_does_not_hide_that_a_replica_is_down(void **state)
+{
+    struct fixture *f = *state;
+    unsigned place;
+
+    health_failed(client_health(f->h.client), 2, f->h.now_us, -ECONNREFUSED);
+    settle(f, 0);
+    promise(f, 0);
+    promise(f, 1);
+    hand_run_until(&f->h, HAND_START_US + HEALTH_HEDGE_MAX_US);
+    place = hand_place(&f->h, hand_find(&f->h, MSG_ACCEPT, 2));
+    hand_say(&f->h, 2, ANS_ACCEPTED);
+    hand_say(&f->h, 3, ANS_ACCEPTED);
+    assert_true(f->done && f->err == 0);
+    assert_int_equal(f->states[place], REPORT_FAILED);
+    assert_int_equal(f->errs[place], -EHOSTDOWN);
+}
+
 /* --- values ----------------------------------------------------------------------------------- */
 
 static struct record record_of(struct buf *sums, struct span value)
@@ -255,6 +273,8 @@ int main(void)
                                         hand_teardown),
         cmocka_unit_test_setup_teardown(
             a_replica_that_cannot_get_the_value_is_reported_without_an_error, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(a_hedge_does_not_hide_that_a_replica_is_down, setup,
+                                        hand_teardown),
     };
 
     return cmocka_run_group_tests_name("settle", tests, NULL, NULL);
