@@ -194,6 +194,8 @@ def dead_node(t, c, gateways):
         c.kill9(2)
         for g in gateways:
             wait_until(lambda g=g: not g.nodes()["node-2"]["alive"], 30, "node-2 is reported as dead")
+        # A request that was in flight fails with a reset first.
+        wait_until(lambda: "refused" in gw.nodes()["node-2"]["last_error"], 30, "the next probe is refused")
         s = gw.http("GET", "/status").json()
         eq([(n["id"], n["alive"]) for n in s["nodes"]], [("node-1", True), ("node-2", False), ("node-3", True)])
         eq(s["ring"]["total_vnodes"], 300)

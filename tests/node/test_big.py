@@ -130,15 +130,17 @@ def cut_short(t, c):
         assert set(sum(told, [])) <= {200, 201}, told
 
     with t.claim("a large upload that is cut short stores nothing, and its memory is released"):
-        received = 'kvfs_http_received_bytes_total{route="replica"}'
-        before = metric(c, received)
+        def received():
+            return sum(c.metric(i, 'kvfs_http_received_bytes_total{route="replica"}') for i in c.nodes())
+
+        before = received()
         conn = connect(c.port(1))
         conn.putrequest("PUT", "/kv/cut")
         conn.putheader("Content-Length", str(SIZE))
         conn.endheaders()
         for i in range(12):
             conn.send(piece(i))
-        wait_until(lambda: metric(c, received) - before >= 10 * MIB, 30, "the upload is staged while it arrives")
+        wait_until(lambda: received() - before >= 2 * 10 * MIB, 30, "a majority stages the upload while it arrives")
         eq(metric(c, "kvfs_spool_bytes"), 0)
         conn.close()
         wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 30, "its memory is released")

@@ -59,6 +59,7 @@ def damage_under_a_running_node(t):
         keys = [f"key-{i}" for i in range(200)]
         for i, key in enumerate(keys):
             assert c.http("PUT", f"/kv/{key}", value_of(i)).status == 201
+        c.wait_same(keys, 30, "all replicas have them")
         eq(c.stop(2), [0])
         c.start(2)  # moves the contents of its log into tables
         eq(c.stop(2), [0])  # so that it will read them from the disk
@@ -298,6 +299,7 @@ def database_away(t):
     """The database of a node is missing at a start: it was moved away for a repair, or its disk is not mounted."""
     with Cluster(base_port=20330) as c:
         eq(c.http("PUT", "/kv/large", value_of(1, LARGE)).status, 201)
+        c.wait_same(["large"], 30, "all replicas have it")
         c.stop()
         db = c.data_dir(1) / "db"
         db.rename(c.dir / "away")
@@ -321,6 +323,7 @@ def directory_gone(t):
     """Somebody deletes or replaces the data directory of a running node, which goes on with the files that it has open."""
     with Cluster(base_port=20350) as c:
         eq(c.http("PUT", "/kv/a", b"1").status, 201)
+        c.wait_same(["a"], 30, "all replicas have it")
         (c.data_dir(1) / "kvnode.lock").unlink()  # left over from a crash, somebody thought
         c.wipe(2)
         c.data_dir(3).rename(c.dir / "away")

@@ -107,7 +107,7 @@ def full_disk(t):
             c.inside(1, "filler").unlink()
             for i in range(500, n):  # and all of its own data
                 slowest = max(slowest, delete(c, i, 20))
-            wait_until(lambda: c.http("PUT", "/kv/new", b"x" * 1000).status == 201, 20, "a value is stored")
+            wait_until(lambda: c.http("PUT", "/kv/new", b"x" * 1000).status in (200, 201), 20, "a value is stored")
             wait_until(lambda: health(c) == 200, 30, "/health of the node is 200")
             print(f"# {n} values; the slowest delete took {slowest:.1f} s", flush=True)
 
@@ -191,7 +191,7 @@ def full_during_compaction(t):
             print(f"# after {took:.1f} s; {n[0]} values", flush=True)
         with t.claim("with more room, values are stored again after the failed compaction, too"):
             filler.unlink()
-            wait_until(lambda: c.http("PUT", "/kv/new", b"x" * 1000).status == 201, 30, "a value is stored")
+            wait_until(lambda: c.http("PUT", "/kv/new", b"x" * 1000).status in (200, 201), 30, "a value is stored")
             for i in (900, n[0] - 1):
                 eq(c.http("GET", name_of(i)).body, value_of(i))
 

@@ -1,10 +1,13 @@
 """test_kv.py - the HTTP interface of /kv: values, conditions, ranges, appends, listings and errors."""
 import os
 import sys
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Threads, connect, eq, raw, request  # noqa: E402
+
+REPORT_WAIT_S = 0.1  # how long a PUT waits for the replicas beyond its quorum
 
 
 def problem(answer, status):
@@ -18,7 +21,9 @@ def problem(answer, status):
 
 def values(t, c):
     with t.claim("a PUT of a new key returns 201 with its version, its primary and a row for each other replica"):
+        begun = time.monotonic()
         a = c.http("PUT", "/kv/new", b"one")
+        waited = time.monotonic() - begun >= REPORT_WAIT_S
         eq(a.status, 201)
         eq(a.headers["Content-Type"], "application/json")
         body = a.json()
@@ -26,7 +31,9 @@ def values(t, c):
         eq(body["key"], "new")
         eq(a.headers["ETag"], f'"{body["version"]}"')
         eq(sorted([body["primary_node"]] + [r["node"] for r in body["replications"]]), ["node-1", "node-2", "node-3"])
-        eq([r["status"] for r in body["replications"]], ["ok", "ok"])
+        states = sorted(r["status"] for r in body["replications"])
+        assert states == ["ok", "ok"] or (waited and states == ["ok", "pending"]), body
+        eq(c.wait_same(["new"], 30, "all replicas have it")["new"][2], b"one")
 
     with t.claim("a PUT of an existing key returns 200 with a higher version"):
         b = c.http("PUT", "/kv/new", b"two", node=2)
@@ -100,6 +107,7 @@ def conditions(t, c):
         eq(a.headers["ETag"], now.headers["ETag"])
 
     with t.claim("If-Match replaces only the versions that it lists; a weak tag never matches"):
+        c.wait_same(["once"], 30, "no replica is behind, so a refused write keeps the ETag")
         tag = c.http("GET", "/kv/once").headers["ETag"]
         problem(c.http("PUT", "/kv/once", b"x", {"If-Match": f"W/{tag}"}), 412)
         problem(c.http("PUT", "/kv/once", b"x", {"If-Match": '"else"'}), 412)
@@ -125,6 +133,7 @@ def conditions(t, c):
         problem(c.http("GET", "/kv/absent"), 404)
 
     with t.claim("a DELETE with If-Match deletes only that version"):
+        c.wait_same(["once"], 30, "no replica is behind, so a refused write keeps the ETag")
         tag = c.http("GET", "/kv/once").headers["ETag"]
         problem(c.http("DELETE", "/kv/once", headers={"If-Match": '"else"'}), 412)
         eq(c.http("DELETE", "/kv/once", headers={"If-Match": tag}).status, 204)

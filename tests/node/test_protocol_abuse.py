@@ -225,7 +225,7 @@ def out_of_descriptors(t, c):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (limit, hard))
         try:
             address = ("127.0.0.1", c.port(1))
-            crowd = [socket.create_connection(address, timeout=30) for _ in range(limit - len(fds) + 40)]
+            crowd = [socket.create_connection(address, timeout=30) for _ in range(limit)]
             wait_until(lambda: "accept-failed" in c.log(1), 30, "the node logs it")
             eq(c.http("GET", "/health", conn=kept).status, 200)
             late = connect(c.port(1))  # waits in the kernel's queue
