@@ -86,7 +86,8 @@ void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct 
 
 void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op)
 {
-    struct lock lock = {.owner = fi->lock_owner, .flags = LOCK_FLOCK, .end = LOCK_EOF};
+    /* The kernel may reuse the owner of a closed file before that file's RELEASE is served. */
+    struct lock lock = {.owner = fi->lock_owner ^ fi->fh, .flags = LOCK_FLOCK, .end = LOCK_EOF};
 
     if (!(op & LOCK_UN))
         lock.type = op & LOCK_EX ? LOCK_EXCLUSIVE : LOCK_SHARED;
