@@ -174,7 +174,7 @@ def without_quorum(t, c, plain, one):
     with t.claim("when the other nodes return, nothing has changed, and everything works again"):
         c.start(*[i for i in c.nodes() if i not in c.procs])
         eq(c.http("GET", "/kv/kept/file").body, b"kept" * 1000)
-        wait_until(lambda: all(n["alive"] for n in one.status()["nodes"]), 30, "the mount sees all nodes")
+        one.wait_alive(*c.nodes())
         wait_until(lambda: sorted(os.listdir(one.path / "kept")) == ["file", "large", "link"], 30, "the listing")
         append(one.path / "kept/file", b"!")
         eq(c.http("GET", "/kv/kept/file").body, b"kept" * 1000 + b"!")
