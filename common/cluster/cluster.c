@@ -70,6 +70,7 @@ static void log_change_locked(struct cluster *c, unsigned node, const struct hea
     struct sign *sign = &c->signs[node];
 
     sign->logged_down = !health_alive(info);
+    sign->logged_wrong_address = info->last_err == -ENOTUNIQ;
     if (!sign->logged_down)
         log_event(LOG_LEVEL_INFO, "node-up", "node=%s addr=%s after_ms=%llu", id,
                   node_of(c, node)->addr,
@@ -128,7 +129,10 @@ static void note_probe_locked(struct cluster *c, unsigned node, const struct hel
                               const struct err *why)
 {
     struct sign *sign = &c->signs[node];
+    struct health_info info = health_get(c->health, node);
 
+    if (info.last_err == -ENOTUNIQ && !sign->logged_wrong_address) /* it was down already */
+        log_change_locked(c, node, &info);
     if (res->err == -EBADE && (!sign->ring_differs || strcmp(why->msg, sign->why.msg) != 0))
         log_event(LOG_LEVEL_ERROR, "ring-differs", "node=%s addr=%s reason=%s", quoted_id(c, node),
                   node_of(c, node)->addr, log_quote(why->msg, strlen(why->msg)));

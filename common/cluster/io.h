@@ -54,6 +54,7 @@ struct sign {
     bool answers;
     bool ring_differs;
     bool logged_down;
+    bool logged_wrong_address; /* as the reason for that */
     uint64_t went_down_us; /* monotonic */
 };
 

@@ -193,7 +193,10 @@ def wrong_addresses(t):
         with t.claim("a node that has two addresses swapped says so, and does no harm to the nodes at these addresses"):
             c.stop(3)
             swapped = config(f"localhost:{c.port(2)}", f"localhost:{c.port(1)}")
+            c.sigstop(1)  # so that node-2 is first down for another reason
             c.start(3, wait=False, extra=["--config", str(swapped)])
+            wait_until(lambda: "node-down node=node-2" in c.log(3).rsplit("--- start", 1)[-1], 30, "node-2 is down")
+            c.sigcont(1)
             for i in (1, 2):
                 line = f'node-down node=node-{i} addr=localhost:{c.port(3 - i)} reason="another node answers at this address"'
                 wait_until(lambda line=line: line in c.log(3), 30, line)
