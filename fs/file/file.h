@@ -20,6 +20,8 @@
 #include "fs/cache/follow.h"
 #include "fs/file/read_cache.h"
 
+#define FILE_WRITE_MAX (1u << 20) /* the kernel splits a longer write into several requests */
+
 struct file;
 struct fs;
 

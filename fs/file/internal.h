@@ -72,6 +72,7 @@ struct file {
         size_t queued_memory;   /* as charged to the queue; 0: not in it */
         uint64_t due_tick;      /* 0: not scheduled */
         uint64_t rest_tick;     /* no background commit before this */
+        uint64_t whole_tick;    /* nor before this: the rest of an append may follow */
         struct list queue_link; /* under the queue's lock; the queue holds a reference */
     } wb;
 };
@@ -175,6 +176,12 @@ void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, uns
 void writeback_update_locked(struct fs *fs, struct file *f);
 /* Starts a background commit now, if one is allowed. Unlocks. */
 void writeback_start_locked(struct fs *fs, struct file *f);
+/*
+ * These bracket a write request. may_continue: it may be a piece of a longer append, which a
+ * background commit must not split. The second unlocks.
+ */
+void writeback_begin_write_locked(struct file *f);
+void writeback_end_write_locked(struct fs *fs, struct file *f, bool may_continue);
 /* Call when a commit has ended, with f->failure up to date. */
 void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t took_us);
 /* Queues or discards what the last writer could not store because of err. */

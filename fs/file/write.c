@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #define STAGE_LEN (4u << 20)        /* unstaged bytes that are sent off together */
 #define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much even if the mount is over budget */
@@ -187,6 +188,12 @@ static int write_locked(struct fs *fs, struct caller *who, struct file *f, uint6
     return err;
 }
 
+/* FUSE does not mark the last piece of a write. The others have all the pages that fit. */
+static bool fills_request(size_t len)
+{
+    return len > FILE_WRITE_MAX - (size_t)getpagesize();
+}
+
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
                bool append)
 {
@@ -196,11 +203,13 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
     if (!too_large(fs, append ? file_size_locked(f) : off, data.len)) {
         struct batch *top;
 
+        writeback_begin_write_locked(f);
         err = write_locked(fs, who, f, off, data, append);
         top = top_locked(f);
         if (top != NULL && err != -EINTR)
             top->write_err = err;
         stages_send_locked(f, false);
+        writeback_end_write_locked(fs, f, err == 0 && append && fills_request(data.len));
     }
     pthread_mutex_unlock(&f->lock);
     return err;

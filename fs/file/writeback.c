@@ -15,6 +15,7 @@
 #define RETRY_MS 500u
 #define RETRY_REFUSED_MS 5000u
 #define REST_FACTOR 2u /* a background commit is followed by a pause this many times as long */
+#define NEXT_PIECE_MS 1500u /* how long the next piece of an append is waited for */
 #define FLUSH_TIMEOUT_MIN_MS 100u
 
 struct writeback {
@@ -173,9 +174,31 @@ void writeback_start_locked(struct fs *fs, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
-    if (f->state == FILE_IDLE && wants_timer_locked(f) && !inode_is_gone(fs->inodes, in) &&
-        !fs_is_moving(fs, &(struct caller){0}, in))
+    if (f->state == FILE_IDLE && wants_timer_locked(f) && fs->writeback->now >= f->wb.whole_tick &&
+        !inode_is_gone(fs->inodes, in) && !fs_is_moving(fs, &(struct caller){0}, in))
         commit_start_locked(fs, f, false, 0);
+}
+
+static void start_if_due_locked(struct writeback *wb, struct file *f)
+{
+    if (wb->now >= f->wb.rest_tick && (wb->now >= f->wb.due_tick || writeback_is_over_budget(wb)))
+        writeback_start_locked(wb->fs, f);
+}
+
+void writeback_begin_write_locked(struct file *f)
+{
+    if (f->wb.whole_tick != 0)
+        f->wb.whole_tick = UINT64_MAX;
+}
+
+void writeback_end_write_locked(struct fs *fs, struct file *f, bool may_continue)
+{
+    struct writeback *wb = fs->writeback;
+    bool was_held = f->wb.whole_tick != 0;
+
+    f->wb.whole_tick = may_continue ? wb->now + NEXT_PIECE_MS / wb->tick_ms : 0;
+    if (was_held) /* the timer would rarely hit the gap between two large appends */
+        start_if_due_locked(wb, f);
 }
 
 void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t took_us)
@@ -215,9 +238,7 @@ static void visit(struct writeback *wb, struct file *f)
         else if (f->wb.queued_memory > 0 && !in->ousted) /* deleted by this mount */
             dequeue(wb, f);
     } else if (wants_timer_locked(f)) {
-        if (wb->now >= f->wb.rest_tick &&
-            (wb->now >= f->wb.due_tick || writeback_is_over_budget(wb)))
-            writeback_start_locked(wb->fs, f);
+        start_if_due_locked(wb, f);
         arm(wb);
     }
     pthread_mutex_unlock(&f->lock);

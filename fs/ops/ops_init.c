@@ -6,13 +6,13 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#define MAX_WRITE (1u << 20)
+#include "fs/file/file.h"
 
 void on_init(void *userdata, struct fuse_conn_info *conn)
 {
     struct mount *m = userdata;
 
-    conn->max_write = MAX_WRITE;
+    conn->max_write = FILE_WRITE_MAX;
     /*
      * Background requests are readahead, writeback and release. While this many are under way, the
      * kernel holds back all others of the kind, so there must be room for some that wait for dead

@@ -62,6 +62,16 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
             rest = rest.replace(data, b"")
         eq(rest, b"\n\n")
 
+    with t.claim("write-back stores an append that the kernel has split only as a whole"):
+        eager, piece, sizes = c.mount("eager", ["writeback=0.01"]), b"x" * 8_000_001, set()
+        for _ in range(8):
+            (eager.path / "split").write_bytes(b"")
+            with open(eager.path / "split", "ab", buffering=0) as f:
+                eq(f.write(piece), len(piece))
+                sizes.add(wait_until(lambda: int(c.http("HEAD", "/kv/split").headers["Content-Length"]), 60, "it is stored"))
+        eq(sizes, {len(piece)})
+        eq(eager.stop(), 0)
+
     # From here on, only fsync and close decide when a write is stored.
     a, b = (c.mount(name, ["writeback=3600"]).path for name in ("a2", "b2"))
 
