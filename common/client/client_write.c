@@ -26,9 +26,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
+
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u
 #define LARGE_PAUSE 4u /* the pause is at most this many times as long as the try took */
+#define GRACE_AFTER_US 50000u /* of wasted tries */
+#define GRACE_FACTOR 4u
 
 static void write_judge(struct write_op *w);
 static void write_try(struct write_op *w);
@@ -141,6 +145,25 @@ static bool are_gone(const struct round *r)
     return !tally_suffices(&r->tally, ~VOTES(VOTE_FAILED));
 }
 
+/* True if a replica refused the PREPARE for another write's grace period, not for its ballot. */
+static bool met_grace(const struct write_op *w, const struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++)
+        if (tally_of(&r->tally, i) == VOTE_NO && ballot_cmp(r->legs[i].ans.ballot, w->ballot) < 0)
+            return true;
+    return false;
+}
+
+/* Returns the grace period to ask for, without which faster writers would spoil every try. */
+static uint32_t grace_ms(const struct write_op *w)
+{
+    uint64_t us = min_u64(GRACE_FACTOR * w->longest_us, w->op.timeout_us / 2);
+
+    if (w->wasted_us < GRACE_AFTER_US || format1_in_use(w->op.c))
+        return 0;
+    return (uint32_t)min_u64(us / 1000, GRACE_MS_MAX);
+}
+
 /*
  * Damage that is in the way is mended meanwhile, as far as possible. Or perhaps it need not be: the
  * next try takes a record whose value is damaged, too, and starts at once if it is the first such.
@@ -150,13 +173,19 @@ void write_retry(struct write_op *w)
 {
     struct op *op = &w->op;
     int err = -EHOSTDOWN;
-    bool gone = false, damaged = false;
+    uint64_t now = transport_now_us(op->c->opts.transport);
+    bool gone = false, damaged = false, yields = false;
 
     if (op->round != NULL) {
         round_explain(op->round, &w->res.why);
         err = round_verdict(op->round);
         gone = are_gone(op->round);
         damaged = w->preparing && round_found_damage(op->round);
+        yields = w->preparing && met_grace(w, op->round);
+    }
+    if (!w->preparing && !gone) {
+        w->wasted_us += now - w->began_us;
+        w->longest_us = max_u64(w->longest_us, now - w->began_us);
     }
     if (w->preparing && gone)
         w->avoid = 0;
@@ -174,7 +203,7 @@ void write_retry(struct write_op *w)
         write_finish(w, err);
         return;
     }
-    op_wake_at(op, transport_now_us(op->c->opts.transport) + write_pause_us(w, gone));
+    op_wake_at(op, now + (yields ? op_backoff_us(op, w->tries++) : write_pause_us(w, gone)));
 }
 
 /*
@@ -432,7 +461,7 @@ static void write_promised(struct write_op *w, struct round *r)
 
 static void prepare_send(struct write_op *w, struct round *r, unsigned i)
 {
-    struct message m = {.kind = MSG_PREPARE, .ballot = w->ballot};
+    struct message m = {.kind = MSG_PREPARE, .ballot = w->ballot, .grace_ms = grace_ms(w)};
 
     /*
      * All replicas send a small value, so that the first answer has it. Of a larger one, a single
@@ -445,6 +474,8 @@ static void prepare_send(struct write_op *w, struct round *r, unsigned i)
         m.flags = MSG_WANT_VALUE;
         m.length = i == 0 && w->want_value ? CHUNK_SIZE : INLINE_VALUE_MAX;
     }
+    if (m.grace_ms > 0)
+        m.flags |= MSG_GRACE;
     round_send(r, i, &m);
 }
 

@@ -52,6 +52,8 @@ struct write_op {
     uint64_t id; /* of the operation: appears in `recent` of the record that it leads to */
     uint64_t last_id; /* of this process's previous write of the key; 0: not known */
     unsigned tries;
+    uint64_t wasted_us;     /* by tries that lost after their PREPARE ... */
+    uint64_t longest_us;    /* ... and by the longest of them */
     bool reserved;          /* the present try uses a reservation */
     uint64_t prepared_us;   /* when the PREPARE of its ballot began */
     uint64_t began_us;      /* the present try */

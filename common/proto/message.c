@@ -177,7 +177,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
 {
     switch (kind) {
     case MSG_PREPARE:
-        return MSG_WANT_VALUE | MSG_RECORD_ONLY;
+        return MSG_WANT_VALUE | MSG_RECORD_ONLY | MSG_GRACE;
     case MSG_ACCEPT:
         return MSG_SAME_VALUE | MSG_RESTORE;
     case MSG_READ:
@@ -210,7 +210,7 @@ static bool refs_are_well_formed(struct span refs, unsigned n_max)
 
 static bool message_is_well_formed(const struct message *m)
 {
-    if (m->flags & ~flags_of_kind(m->kind) ||
+    if (m->flags & ~flags_of_kind(m->kind) || m->grace_ms > GRACE_MS_MAX ||
         ((m->flags & MSG_WANT_VALUE) && (m->flags & MSG_RECORD_ONLY)))
         return false;
     switch (m->kind) {
@@ -263,6 +263,8 @@ void message_encode(struct buf *out, const struct message *m)
     case MSG_PREPARE:
         add_head_ballot(out, m->ballot, m->legacy);
         buf_u64(out, m->length);
+        if (m->flags & MSG_GRACE)
+            buf_u32(out, m->grace_ms);
         break;
     case MSG_ACCEPT:
         if (m->flags & MSG_SAME_VALUE)
@@ -326,6 +328,8 @@ static void get_message_fields(struct cursor *c, struct message *m)
     case MSG_PREPARE:
         m->ballot = get_head_ballot(c, m->legacy);
         m->length = cursor_u64(c);
+        if (m->flags & MSG_GRACE)
+            m->grace_ms = cursor_u32(c);
         break;
     case MSG_ACCEPT:
         if (m->flags & MSG_SAME_VALUE)

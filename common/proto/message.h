@@ -51,7 +51,10 @@ enum message_flags {
     MSG_RESOLVE = 256, /* with MSG_SETTLE: first finish the renames that the record names */
     MSG_PROMISE = 512, /* READ: first promise `ballot`, if a PREPARE of it would succeed */
     MSG_NO_SKIP = 1024, /* LIST: leave out no tombstone, except within a rolled-up prefix */
+    MSG_GRACE = 2048,   /* PREPARE: refuse other PREPAREs until the ACCEPT, for up to grace_ms */
 };
+
+#define GRACE_MS_MAX 2000u /* well below the timeout of those who wait */
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */
 #define MESSAGE_GROUP_NONE UINT32_MAX /* DIGEST: all groups */
@@ -103,6 +106,7 @@ struct message {
     uint64_t deadline_ms;
     struct span key;
     struct ballot ballot; /* PREPARE, MSG_PROMISE; DROP: the tombstone's version */
+    uint32_t grace_ms;    /* MSG_GRACE */
     /* READ: return the value only if it has this version (none: any). ACCEPT: see MSG_SAME_VALUE */
     struct ballot pin;
     struct record record; /* ACCEPT */

@@ -27,6 +27,7 @@ struct promises {
     pthread_mutex_t stripes[N_STRIPES];
     /* Each is guarded by its stripe. Where base is higher, base counts. */
     struct ballot slots[N_SLOTS];
+    uint64_t grace_ends_us[N_SLOTS];
 };
 
 static int floor_read(struct store *store, uint64_t *out, struct err *err)
@@ -195,9 +196,22 @@ int promises_raise(struct promises *p, unsigned slot, struct ballot b)
 
     assert(b.counter <= BALLOT_COUNTER_MAX);
     err = floor_cover(p, b.counter);
-    if (err == 0)
-        p->slots[slot] = ballot_max(promises_get(p, slot), in_current_epoch(p, b));
+    b = in_current_epoch(p, b);
+    if (err == 0 && ballot_cmp(b, promises_get(p, slot)) >= 0) {
+        p->slots[slot] = b;
+        p->grace_ends_us[slot] = 0;
+    }
     return err;
+}
+
+uint64_t promises_grace_end_us(const struct promises *p, unsigned slot)
+{
+    return p->grace_ends_us[slot];
+}
+
+void promises_grant_grace(struct promises *p, unsigned slot, uint64_t end_us)
+{
+    p->grace_ends_us[slot] = end_us;
 }
 
 int promises_raise_all(struct promises *p, uint64_t counter)

@@ -41,6 +41,12 @@ struct ballot promises_get(const struct promises *p, unsigned slot);
  * cover b, durably. b.counter <= BALLOT_COUNTER_MAX. Blocks on the disk once every few seconds.
  */
 int promises_raise(struct promises *p, unsigned slot, struct ballot b);
+/*
+ * The grace period of a locked slot's promise (docs/protocol.md, Contention), in monotonic time.
+ * promises_raise() to that ballot or above ends it.
+ */
+uint64_t promises_grace_end_us(const struct promises *p, unsigned slot);
+void promises_grant_grace(struct promises *p, unsigned slot, uint64_t end_us);
 
 /* Raises the promise of every key to this counter, durably. All slots must be locked. */
 int promises_raise_all(struct promises *p, uint64_t counter);

@@ -116,11 +116,17 @@ static int load_good_locked(struct replica_request *rq, bool want_value, struct 
 
 /* --- PREPARE ------------------------------------------------------------------------- */
 
+static uint64_t now_us(const struct replica *r)
+{
+    return r->opts.clock->mono_us(r->opts.clock);
+}
+
 static int prepare_locked(struct replica_request *rq, unsigned slot, struct present *p,
                           struct answer *a)
 {
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
+    uint64_t grace_end_us = now_us(r) + 1000ull * m->grace_ms;
     struct ballot top;
     int err = request_check_current(rq);
 
@@ -133,7 +139,8 @@ static int prepare_locked(struct replica_request *rq, unsigned slot, struct pres
     if (err < 0)
         return err;
     top = ballot_max(promises_get(r->promises, slot), p->rec.version);
-    if (ballot_cmp(m->ballot, top) <= 0) {
+    if (ballot_cmp(m->ballot, top) <= 0 ||
+        grace_end_us < promises_grace_end_us(r->promises, slot)) {
         a->kind = ANS_REFUSE;
         a->ballot = top;
         return 0;
@@ -141,6 +148,8 @@ static int prepare_locked(struct replica_request *rq, unsigned slot, struct pres
     err = promises_raise(r->promises, slot, m->ballot);
     if (err < 0)
         return request_fail(rq, err, "cannot make the promise durable: %s", strerror(-err));
+    if (m->grace_ms > 0)
+        promises_grant_grace(r->promises, slot, grace_end_us);
     a->kind = ANS_PROMISE;
     a->record = p->rec;
     return 0;
@@ -181,6 +190,7 @@ static bool try_promise(struct replica *r, struct span key, struct ballot b)
 {
     unsigned slot = promises_lock(r->promises, key);
     bool promised = ballot_cmp(b, promises_get(r->promises, slot)) >= 0 &&
+                    now_us(r) >= promises_grace_end_us(r->promises, slot) &&
                     replica_settle_doubts(r) == 0 && promises_raise(r->promises, slot, b) == 0;
 
     promises_unlock(r->promises, slot);

@@ -570,7 +570,7 @@ static void step_with(struct world *w, struct input *in, struct span bytes, uint
 
 /*
  * False for a request that would leave a promise or a record of a key that the model does not know
- * (an edit can make one), is about blocks, or changes the format. It is not sent.
+ * (an edit can make one), is about blocks or grace, or changes the format. It is not sent.
  */
 static bool is_of_model(struct world *w, struct span bytes)
 {
@@ -579,7 +579,7 @@ static bool is_of_model(struct world *w, struct span bytes)
 
     if (message_decode(bytes, &m, &head_len) < 0)
         return true;
-    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) || (m.flags & MSG_UPGRADE))
+    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) || (m.flags & (MSG_UPGRADE | MSG_GRACE)))
         return false;
     if (model_of(w, m.key) != NULL)
         return true;

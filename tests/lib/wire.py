@@ -44,7 +44,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
     fields = {
-        "PREPARE": ballot + bytes(8),
+        "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
         "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, notes, tree)) + bytes(4 * tree),
         "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE"),
         "LIST": struct.pack("<HI", 0, 100),
