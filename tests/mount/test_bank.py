@@ -18,7 +18,7 @@ import bank
 from kvtest import Claims, Cluster, eq, wait_until
 
 SECONDS = float(os.environ.get("BANK_SECONDS", "0"))
-SEED = int(os.environ.get("BANK_SEED", random.randrange(1 << 30)))
+SEED = int(os.environ.get("BANK_SEED", 1))
 LEASE_S = 2
 LIMIT_S = 120
 

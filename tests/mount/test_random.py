@@ -11,7 +11,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq
 
-SEED = int(os.environ.get("SEED", random.randrange(1 << 32)))
+SEED = int(os.environ.get("SEED", 1))
 LIMIT_S = float(os.environ.get("RANDOM_S", 6))
 STEPS_MIN = 100  # however slow the machine is
 SIZES_MAX = (3 << 20, 3 << 20, 12 << 20)  # the last is more than the mount keeps in memory

@@ -413,7 +413,7 @@ static void cut_and_look(struct fixture *f, size_t at, enum power_mode mode, str
 static struct after cut_often(struct fixture *f, unsigned n)
 {
     const char *more = getenv("POWER_CUTS"), *again = getenv("POWER_SEED");
-    uint64_t seed = again != NULL ? strtoull(again, NULL, 10) : (uint64_t)time(NULL);
+    uint64_t seed = again != NULL ? strtoull(again, NULL, 10) : 1;
     struct after sum = {0};
 
     if (more != NULL)

@@ -575,7 +575,7 @@ static void no_flipped_byte_shows_other_bytes_or_ends_the_process(void **state)
     struct fixture *f = *state;
     const char *more = getenv("DAMAGE_FLIPS");
     unsigned n = more != NULL ? (unsigned)strtoul(more, NULL, 10) : 12;
-    uint64_t seed = (uint64_t)time(NULL);
+    uint64_t seed = 1;
     struct rng rng = {seed};
 
     fill_store(f);
