@@ -295,6 +295,7 @@ static void condition_fails_on_the_retry(struct script *sc)
     sim_client_release(creator, 0, SIM_DELIVER);
     script_abandon(sc, script_prepare(sc, HISTORY_TOUCH, "BC"), "");
     script_finish(sc, creator, "BC");
+    script_restart(sc, 'B'); /* ends the creator's grace period; the clocks stand still */
     script_do(sc, HISTORY_READ, "AB");
 }
 
