@@ -202,6 +202,11 @@ static void damage(struct chaos *c, struct sim_node *node)
         return;
     if (!sim_disk_intact(node->disk, key))
         return; /* flipping the same bit again would mend the key behind the node's back */
+    for (unsigned i = 0; i < s->n_keys; i++) {
+        if (sim_disk_shares_blocks(node->disk, key, s->keys[i]) &&
+            !may_lose_key(c, node->index, s->keys[i], minority(s)))
+            return;
+    }
     sim_trace(node, "is damaged");
     sim_disk_damage(node->disk, key);
     c->n_damaged++;

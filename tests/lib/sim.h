@@ -285,6 +285,7 @@ void sim_disk_lose_power(struct sim_disk *d);
 void sim_disk_forget_floor(struct sim_disk *d);
 /* Flips a bit in the record or the value of the key, if there is one, or removes a block. */
 void sim_disk_damage(struct sim_disk *d, struct span key);
+bool sim_disk_shares_blocks(struct sim_disk *d, struct span a, struct span b);
 bool sim_disk_intact(struct sim_disk *d, struct span key);
 /* As sim_trees_closed(). Cheap if nothing has changed since the last call. */
 bool sim_disk_closed(struct sim_disk *d, struct err *why);

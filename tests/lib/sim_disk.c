@@ -480,6 +480,30 @@ void sim_disk_damage(struct sim_disk *d, struct span key)
     record_copy_fini(&c);
 }
 
+static void collect_blocks(struct sim_disk *d, struct span key, struct buf *refs)
+{
+    struct record_copy c = {0};
+
+    if (sim_disk_get(d, key, &c, NULL) && !block_is_hole(c.rec.root))
+        (void)sim_tree_collect(d->inner, c.rec.root, refs);
+    record_copy_fini(&c);
+}
+
+bool sim_disk_shares_blocks(struct sim_disk *d, struct span a, struct span b)
+{
+    struct buf of_a = {0}, of_b = {0};
+    bool shares = false;
+
+    collect_blocks(d, a, &of_a);
+    if (of_a.len > 0)
+        collect_blocks(d, b, &of_b);
+    for (unsigned i = 0; !shares && i < block_n_refs(buf_span(&of_b)); i++)
+        shares = sim_refs_contain(buf_span(&of_a), block_ref_at(buf_span(&of_b), i));
+    buf_fini(&of_a);
+    buf_fini(&of_b);
+    return shares;
+}
+
 bool sim_disk_closed(struct sim_disk *d, struct err *why)
 {
     if (!d->changed)
