@@ -204,6 +204,7 @@ static int begin_conversion(struct locks *ls, struct lock_call *call)
 {
     struct holding held;
 
+    holders_adopt(ls, call->handle, &call->request);
     if (!holders_find(ls, call->handle, &call->lock, &held))
         return 0;
     if (held.term != ls->fs->fence.term)

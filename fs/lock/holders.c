@@ -138,18 +138,26 @@ bool holders_find(struct locks *ls, struct handle *h, const struct lock *range, 
     return found;
 }
 
+static bool of_handle_locked(struct locks *ls, const struct handle *h, size_t n,
+                             struct holding *out)
+{
+    for (struct list *l = ls->holders.next; l != &ls->holders; l = l->next) {
+        if (holder_at(l)->handle == h && n-- == 0) {
+            *out = holder_at(l)->is;
+            return true;
+        }
+    }
+    return false;
+}
+
 bool holders_of_handle(struct locks *ls, const struct handle *h, size_t n, struct holding *out)
 {
-    bool found = false;
+    bool found;
 
     if (ls == NULL || ls->n_holders == 0)
         return false;
     pthread_mutex_lock(&ls->mutex);
-    for (struct list *l = ls->holders.next; !found && l != &ls->holders; l = l->next) {
-        found = holder_at(l)->handle == h && n-- == 0;
-        if (found)
-            *out = holder_at(l)->is;
-    }
+    found = of_handle_locked(ls, h, n, out);
     pthread_mutex_unlock(&ls->mutex);
     return found;
 }
@@ -159,6 +167,54 @@ int locks_check(struct locks *ls, const struct handle *h)
     struct holding oldest;
 
     return holders_of_handle(ls, h, 0, &oldest) && oldest.term != ls->fs->fence.term ? -ENOLCK : 0;
+}
+
+/* --- the last close --- */
+
+bool holders_begin_ending(struct locks *ls, const struct handle *h, struct ending *out)
+{
+    bool found;
+
+    if (ls == NULL || ls->n_holders == 0)
+        return false;
+    pthread_mutex_lock(&ls->mutex);
+    found = of_handle_locked(ls, h, 0, &out->held);
+    if (found)
+        list_insert(&ls->endings, &out->link);
+    pthread_mutex_unlock(&ls->mutex);
+    return found;
+}
+
+void holders_finish_ending(struct locks *ls, struct ending *e)
+{
+    pthread_mutex_lock(&ls->mutex);
+    list_remove(&e->link);
+    pthread_cond_broadcast(&ls->ended);
+    pthread_mutex_unlock(&ls->mutex);
+}
+
+static bool is_ending_locked(struct locks *ls, const struct lock_request *rq)
+{
+    for (struct list *l = ls->endings.next; l != &ls->endings; l = l->next) {
+        const struct holding *held = &container_of(l, struct ending, link)->held;
+
+        if (held->file == rq->file && lock_same_owner(&held->whole, &rq->lock))
+            return true;
+    }
+    return false;
+}
+
+void holders_adopt(struct locks *ls, struct handle *h, const struct lock_request *rq)
+{
+    struct holder *o;
+
+    pthread_mutex_lock(&ls->mutex);
+    while (is_ending_locked(ls, rq))
+        pthread_cond_wait(&ls->ended, &ls->mutex);
+    o = find_locked(ls, rq->file, &rq->lock);
+    if (o != NULL && o->is.term == ls->fs->fence.term) /* a lost one stays with its handle */
+        o->handle = h;
+    pthread_mutex_unlock(&ls->mutex);
 }
 
 /* --- guarding changes --- */

@@ -23,6 +23,8 @@ struct locks {
 
     pthread_mutex_t mutex; /* guards all below; innermost */
     struct list holders;
+    struct list endings;
+    pthread_cond_t ended;
     atomic_size_t n_holders; /* also read without it */
     struct lineage_cache lineages;
 };
@@ -46,6 +48,19 @@ bool holders_find(struct locks *ls, struct handle *h, const struct lock *range,
                   struct holding *out);
 /* Finds the n-th holding that was taken through h. */
 bool holders_of_handle(struct locks *ls, const struct handle *h, size_t n, struct holding *out);
+/*
+ * The kernel may give the owner of a closed file's OFD locks to the next open before that close is
+ * served. These three keep the late release from taking the new file's locks with it.
+ */
+struct ending {
+    struct list link;
+    struct holding held;
+};
+/* Marks a holding of h as being released, until holders_finish_ending(). False: it has none. */
+bool holders_begin_ending(struct locks *ls, const struct handle *h, struct ending *out);
+void holders_finish_ending(struct locks *ls, struct ending *e);
+/* Blocks while the owner's holding is being released; otherwise moves it to h. */
+void holders_adopt(struct locks *ls, struct handle *h, const struct lock_request *rq);
 void holders_free(struct locks *ls);
 
 /* identity.c */

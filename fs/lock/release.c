@@ -84,12 +84,13 @@ int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner)
 
 int locks_on_last_close(struct locks *ls, struct handle *h)
 {
-    struct holding held;
+    struct ending e;
     int result = 0;
 
-    while (holders_of_handle(ls, h, 0, &held)) {
-        int err = release(ls, h, &held, &held.whole);
+    while (holders_begin_ending(ls, h, &e)) {
+        int err = release(ls, h, &e.held, &e.held.whole);
 
+        holders_finish_ending(ls, &e);
         result = result < 0 ? result : err;
     }
     return result;

@@ -52,6 +52,8 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
     pthread_mutex_init(&ls->mutex, NULL);
     pthread_rwlock_init(&ls->kernel_lock, NULL);
     list_init(&ls->holders);
+    list_init(&ls->endings);
+    pthread_cond_init(&ls->ended, NULL);
     err = workers_new(N_WORKERS, "kvfs-lock", &ls->workers);
     if (err == 0)
         err = lock_manager_new(&manager, &ls->manager);
@@ -110,6 +112,7 @@ void locks_free(struct locks *ls)
     lock_manager_free(ls->manager);
     holders_free(ls);
     pthread_rwlock_destroy(&ls->kernel_lock);
+    pthread_cond_destroy(&ls->ended);
     pthread_mutex_destroy(&ls->mutex);
     free(ls);
 }

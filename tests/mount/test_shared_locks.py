@@ -92,6 +92,19 @@ def data(t, c, m, n):
 
             Threads(2, count).join()
             eq(c.http("GET", f"/kv/{name}").body, b"200")
+    for name, take, try_to in (("flock", lambda f: flock(f, LOCK_EX), lambda f: flock(f, LOCK_EX | LOCK_NB)),
+                               ("OFD", lambda f: control(f, fcntl.F_OFD_SETLKW, F_WRLCK),
+                                lambda f: control(f, fcntl.F_OFD_SETLK, F_WRLCK))):
+        with t.claim(f"the late release of a closed file leaves the next open its {name} lock"), stack:
+            journal = opened(m, "journal")
+            for _ in range(5):  # the kernel does not always reuse the owner
+                with opened(m, name) as f:
+                    take(f)
+                    os.pwrite(journal.fileno(), b"x" * (1 << 20), 0)  # the release stores this first
+                with opened(m, name) as f, opened(n, name) as rival:
+                    take(f)
+                    soon(lambda: [x for x in m.status()["calls"] if x["call"] == "release"], [])
+                    eq(error_of(try_to, rival), errno.EAGAIN)
     with t.claim("shell commands that rewrite the file that flock(1) locks take turns"):
         loop = "for i in $(seq 15); do flock sh sh -c 'n=$(cat sh); echo $((n + 1)) > sh' || exit; done"
         Threads(2, lambda i: subprocess.run(["sh", "-c", loop], cwd=(m, n)[i].path, check=True)).join()
