@@ -10,20 +10,18 @@
 #define IDLE_US 3600000000U
 #define RETRY_US 1000000U
 #define DRAIN_POLL_US 250000U
-#define DRAIN_MIN_US 1000000U   /* two probes of an idle client, which may know no other node */
-#define DRAIN_QUIET_US 4000000U /* clients learn of a layout within this time */
-#define DRAIN_USED_US 16000000U /* a client that still needs a tree renews it every 12 s */
+#define DRAIN_MIN_US 1000000U    /* two probes of an idle client, which may know no other node */
+#define DRAIN_QUIET_US 16000000U /* a client that still needs a tree renews it every 12 s */
 #define DRAIN_MAX_US 300000000U
 
 /* True while clients may still need this node, for the layout or to copy leased trees from. */
 static bool is_draining(const struct cleanup *c, const struct layout *l, uint64_t now)
 {
     uint64_t used_us = max_u64(c->begun_us, replica_foreign_use_us(c->replica));
-    uint64_t quiet_us = used_us > c->begun_us ? DRAIN_USED_US : DRAIN_QUIET_US;
     uint64_t until_us = c->begun_us + prober_idle_interval_us(l, DRAIN_MIN_US);
 
     if (replica_n_leases(c->replica) > 0)
-        until_us = max_u64(until_us, used_us + quiet_us);
+        until_us = max_u64(until_us, used_us + DRAIN_QUIET_US);
     return !ring_has(l->ring, c->self) && now < min_u64(until_us, c->begun_us + DRAIN_MAX_US);
 }
 
