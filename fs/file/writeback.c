@@ -14,7 +14,7 @@
 #define TICK_MAX_MS 250u
 #define RETRY_MS 500u
 #define RETRY_REFUSED_MS 5000u
-#define REST_FACTOR 2u /* a background commit is followed by a pause this many times as long */
+#define REST_FACTOR 2u      /* a background commit is followed by a pause this many times as long */
 #define NEXT_PIECE_MS 1500u /* how long the next piece of an append is waited for */
 #define FLUSH_TIMEOUT_MIN_MS 100u
 
