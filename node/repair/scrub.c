@@ -163,12 +163,9 @@ static bool is_wanted(struct scrub *s)
 static void sweep_step(struct scrub *s)
 {
     const struct scrub_opts *o = &s->opts;
-    const struct digests *digests = replica_digests(o->replica);
     uint64_t pause = SWEEP_PAUSE_US;
 
-    if (digests != NULL && digests_n_keys(digests, KEY_TOMBSTONE) == 0) {
-        pause = o->sweep_us;
-    } else if (!o->has_room(o->arg)) {
+    if (!o->has_room(o->arg)) {
         pause = NO_ROOM_US;
     } else if (replica_sweep(o->replica, &s->swept, o->old_counter(o->arg), o->on_tombstone,
                              o->arg) < 0) {
