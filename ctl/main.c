@@ -1,16 +1,12 @@
 /*
- * main.c - kvctl, the administration tool. Each command has a file of its name; they share:
+ * main.c - kvctl, the administration tool. Each command has a file of its name, in these folders:
  *
- *   command      the command line and its help
- *   connection   cluster.json, the cluster client, requests to the HTTP API
- *   output       tables, JSON and messages
- *   authority    the CA, for init and cert
- *   new_file     writing their files
- *   progress     the progress bar
- *
- * status builds on survey and diagnosis. backup and restore keep a window of calls under way, and
- * move values by download and upload; archive/ has the file format. node and ring turn each operand
- * into a change, which shows a plan, is proposed, and follows the transition.
+ *   archive/    the file format of backups
+ *   base/       the command line, output, the connection to the cluster
+ *   backup/     keeps a window of calls under way, and moves values by download and upload
+ *   status/     surveys the nodes, and diagnoses what they report
+ *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
+ *   security/   the CA, certificates and tokens
  */
 #include <errno.h>
 #include <locale.h>
@@ -19,9 +15,9 @@
 #include <string.h>
 
 #include "common/base/log.h"
-#include "ctl/command.h"
-#include "ctl/connection.h"
-#include "ctl/output.h"
+#include "ctl/base/command.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
 
 extern const struct command init_command, cert_command;
 extern const struct command status_command, upgrade_command;

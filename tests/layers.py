@@ -12,13 +12,14 @@ LAYERS = {
     "common": ["base", "proto", "ring", "io", "transport", "client", "lock", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica", "repair", "http", "routes", ""],
     "fs": ["base", "cache", "core", "file", "vfs", "lock", "ops", ""],
-    "ctl": ["archive", ""],
+    "ctl": ["archive", "base", "backup", "status", "ring", "security", ""],
 }
 
 
 def layer(path):
     top, _, folder = os.path.dirname(path).partition("/")
-    return top, folder
+    # The parts of the client call each other, so they are one layer.
+    return top, "client" if (top, folder.partition("/")[0]) == ("common", "client") else folder
 
 
 def has_layer(path):

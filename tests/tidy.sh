@@ -19,7 +19,7 @@ product=$(grep -E '^(common|node|fs|ctl)/' <<<"$sources")
 including() { grep -nE "^#include [<\"]$1" $2 /dev/null; } # PATTERN FILES: the lines that include it
 only_in() { including "$1" "$sources" | grep -vE "^($2):"; } # PATTERN FILES-THAT-MAY: the same lines in all other files
 
-pure='common/(proto/[a-z_]+|base/(hash|base64|nearest|buf|err|list|limits)|ring/ring|client/turns)'
+pure='common/(proto/[a-z_]+|base/(hash|base64|nearest|buf|err|list|limits)|ring/ring|client/register/turns)'
 claim "the modules of common that do no I/O include only each other" \
     "$(including 'common/' "$(grep -E "^$pure\.[ch]$" <<<"$sources")" | grep -vE "\"$pure\.h\"")"
 
@@ -27,7 +27,7 @@ claim "only curl_loop.h includes curl" "$(only_in 'curl/' 'common/transport/curl
 claim "curl_loop.h and streams.h are private to common/transport" \
     "$(only_in 'common/transport/(curl_loop|streams)\.h' 'common/transport/([a-z_]+\.c|streams\.h)')"
 claim "only config*.c, json.c, kvctl and tests include jansson" \
-    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|ctl/[a-z_]+\.c|tests/.*')"
+    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|ctl/[a-z_/]+\.c|tests/.*')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
 claim "microhttpd is private to node/http and the mount's exporter" \

@@ -2,13 +2,14 @@
  * client.c - what all operations of the client share: ballots, the order in which replicas are
  * asked, deadlines.
  *
- * The parts, in reading order: placement.h, op.h, round*.c, this file, client_ask.c, read.h
- * (client_read.c, read_pinned.c, read_one.c, read_peek.c), write.h (client_write.c, write_accept.c,
- * write_then.c, client_settle.c), client_mend.c, background.c, listing.h (listing.c, list_merge.c).
+ * The parts, in reading order:
  *
- * Large values: snapshot.h and lease.h; without I/O, overlay.h, block_pool.h, tree.h and
- * tree_builder.h; the operations on them, job.h; write_value.c; delivery.h. Renames: intent.h.
- * One-round writes: reservations.h, one_round.c. Layouts: propose.h.
+ *   round/      an operation (op.h), its rounds of messages, and whom they ask
+ *   register/   READ (read.h), WRITE (write.h) and repair of one key; agreement on layouts
+ *   blocks/     large values: patches, block trees, staging, leases
+ *   rename/     the rename protocol (intent.h)
+ *   listing/    listings and the change feed
+ *   format1/    what only a cluster in format 1 needs
  */
 #include "common/client/client.h"
 
@@ -16,9 +17,9 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/client/lease.h"
-#include "common/client/op.h"
-#include "common/client/outcomes.h"
+#include "common/client/blocks/lease.h"
+#include "common/client/rename/outcomes.h"
+#include "common/client/round/op.h"
 
 #define BACKOFF_MIN_US 500u
 #define BACKOFF_MAX_US 200000u

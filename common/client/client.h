@@ -13,9 +13,9 @@
 #include <stdbool.h>
 
 #include "common/base/err.h"
-#include "common/client/health.h"
-#include "common/client/snapshot.h"
-#include "common/client/tree_cache.h"
+#include "common/client/blocks/snapshot.h"
+#include "common/client/blocks/tree_cache.h"
+#include "common/client/round/health.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
 #include "common/ring/layout.h"

@@ -20,10 +20,10 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "common/client/outcomes.h"
-#include "common/client/prober.h"
-#include "common/client/propose.h"
-#include "common/client/reservations.h"
+#include "common/client/register/propose.h"
+#include "common/client/register/reservations.h"
+#include "common/client/rename/outcomes.h"
+#include "common/client/round/prober.h"
 #include "common/cluster/cluster.h"
 #include "common/io/loop.h"
 

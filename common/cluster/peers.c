@@ -8,7 +8,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/prometheus.h"
-#include "common/client/health.h"
+#include "common/client/round/health.h"
 
 /* --- values ----------------------------------------------------------------------------------- */
 

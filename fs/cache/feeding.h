@@ -3,7 +3,7 @@
 #ifndef KVFS_FS_CACHE_FEEDING_H
 #define KVFS_FS_CACHE_FEEDING_H
 
-#include "common/client/feed.h"
+#include "common/client/listing/feed.h"
 #include "common/cluster/cluster.h"
 #include "fs/cache/follow.h"
 

@@ -1,6 +1,6 @@
 /*
  * follow.h - decides how long the mount may keep data that it has read: until the change feed
- * (common/client/feed.h) reports a change, and only while the feed works. It also makes the kernel
+ * (feed.h) reports a change, and only while the feed works. It also makes the kernel
  * forget attributes that no longer hold.
  *
  * The promise. All data that is kept here, or was given to the kernel with a timeout, was true in
@@ -26,7 +26,7 @@
 #ifndef KVFS_FS_CACHE_FOLLOW_H
 #define KVFS_FS_CACHE_FOLLOW_H
 
-#include "common/client/feed.h"
+#include "common/client/listing/feed.h"
 #include "fs/cache/inode.h"
 
 struct follow;

@@ -5,7 +5,7 @@
 #ifndef KVFS_FS_CACHE_VALUE_CACHE_H
 #define KVFS_FS_CACHE_VALUE_CACHE_H
 
-#include "common/client/snapshot.h"
+#include "common/client/blocks/snapshot.h"
 #include "fs/cache/inode.h"
 
 #define VALUE_CACHE_BYTES_MAX ((size_t)64 << 20)

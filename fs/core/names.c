@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/client/health.h"
+#include "common/client/round/health.h"
 #include "common/proto/keypath.h"
 #include "fs/core/root.h"
 

@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_FILE_EXTENTS_H
 #define KVFS_FS_FILE_EXTENTS_H
 
-#include "common/client/snapshot.h"
+#include "common/client/blocks/snapshot.h"
 
 /* Sorted and disjoint, as a patch needs them. Each references its source. {0} is empty. */
 struct extents {

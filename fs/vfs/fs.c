@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "common/base/limits.h"
-#include "common/client/health.h"
+#include "common/client/round/health.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
 #include "fs/file/file.h"

@@ -5,7 +5,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
-#include "common/client/prober.h"
+#include "common/client/round/prober.h"
 
 #define IDLE_US 3600000000U
 #define RETRY_US 1000000U

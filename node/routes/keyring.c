@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
-#include "common/client/prober.h"
+#include "common/client/round/prober.h"
 
 #define STATE_TOKENS "tokens"
 #define REFRESH_US 400000U

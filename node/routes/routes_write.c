@@ -12,7 +12,7 @@
 
 #include "common/base/json.h"
 #include "common/base/limits.h"
-#include "common/client/health.h"
+#include "common/client/round/health.h"
 #include "common/cluster/peers.h"
 #include "node/http/query.h"
 #include "node/routes/upload.h"

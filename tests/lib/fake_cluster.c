@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "common/client/health.h"
+#include "common/client/round/health.h"
 #include "common/proto/keypath.h"
 #include "tests/lib/fake_snapshot.h"
 

@@ -30,8 +30,8 @@
 #include <limits.h>
 
 #include "common/client/client.h"
-#include "common/client/prober.h"
-#include "common/client/reservations.h"
+#include "common/client/register/reservations.h"
+#include "common/client/round/prober.h"
 #include "common/ring/layout_change.h"
 #include "node/repair/cleanup.h"
 #include "node/repair/repair.h"

@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "common/client/placement.h"
-#include "common/client/propose.h"
+#include "common/client/register/propose.h"
+#include "common/client/round/placement.h"
 #include "node/repair/census.h"
 #include "node/replica/promises.h"
 #include "tests/lib/schedule.h"

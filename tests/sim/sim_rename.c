@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/intent.h"
+#include "common/client/rename/intent.h"
 #include "tests/lib/admin.h"
 #include "tests/lib/schedule.h"
 

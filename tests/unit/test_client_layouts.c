@@ -9,8 +9,8 @@
 
 #include <cmocka.h>
 
-#include "common/client/propose.h"
-#include "common/client/reservations.h"
+#include "common/client/register/propose.h"
+#include "common/client/register/reservations.h"
 #include "common/ring/layout_change.h"
 #include "tests/lib/layouts.h"
 #include "tests/lib/world.h"

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/reservations.h"
+#include "common/client/register/reservations.h"
 #include "tests/lib/replica_rig.h"
 #include "tests/lib/world.h"
 

@@ -1,5 +1,5 @@
 /* test_feed.c - which nodes count as followed, and when. The test writes the nodes' streams. */
-#include "common/client/feed.h"
+#include "common/client/listing/feed.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/op.h"
+#include "common/client/round/op.h"
 #include "tests/lib/hand.h"
 #include "tests/lib/layouts.h"
 

@@ -1,5 +1,5 @@
 /* test_health.c - the table of what calls and probes have found out about each node. */
-#include "common/client/health.h"
+#include "common/client/round/health.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/reservations.h"
+#include "common/client/register/reservations.h"
 #include "tests/lib/world.h"
 
 #define SETTLE_US 1000U

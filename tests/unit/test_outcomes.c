@@ -1,5 +1,5 @@
 /* test_outcomes.c - facts about renames survive while they are in use. */
-#include "common/client/outcomes.h"
+#include "common/client/rename/outcomes.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

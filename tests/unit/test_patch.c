@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/client/op.h"
+#include "common/client/round/op.h"
 #include "common/io/spool.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/world.h"

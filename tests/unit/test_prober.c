@@ -1,5 +1,5 @@
 /* test_prober.c - which nodes the prober asks, and when. The test plays the nodes. */
-#include "common/client/prober.h"
+#include "common/client/round/prober.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/client/op.h" /* for the number of mends under way */
+#include "common/client/round/op.h" /* for the number of mends under way */
 #include "tests/lib/hand.h"
 
 struct fixture {

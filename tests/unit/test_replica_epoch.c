@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/prober.h"
+#include "common/client/round/prober.h"
 #include "common/ring/layout_change.h"
 #include "node/repair/cleanup.h"
 #include "tests/lib/layouts.h"

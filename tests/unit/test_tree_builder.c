@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "common/base/minmax.h"
-#include "common/client/tree.h"
-#include "common/client/tree_builder.h"
+#include "common/client/blocks/tree.h"
+#include "common/client/blocks/tree_builder.h"
 #include "tests/lib/sparse.h"
 
 #define N_SEEDS 40u

@@ -1,0 +1,137 @@
+/* client_fetch.c - reads a part of a snapshot, or finds its holes. */
+#include <assert.h>
+
+#include "common/base/minmax.h"
+#include "common/client/blocks/tree.h"
+#include "common/client/round/job.h"
+
+#define SEEK_POOL_BYTES_MAX (1u << 20)
+
+struct fetch {
+    struct job job;
+    struct fetch_args args; /* its range is cut to the size of the snapshot */
+    struct buf homes;
+    struct block_pool pool;
+    bool any_version; /* of a flat value: a change of attributes gives it a new one */
+    struct fetch_result res;
+    fetch_done_fn *done;
+    void *arg;
+};
+
+void fetch_result_fini(struct fetch_result *r)
+{
+    value_fini(&r->value);
+}
+
+static void on_flat(void *arg, struct read_result *got)
+{
+    struct fetch *f = arg;
+    const struct snapshot *s = f->args.from;
+    int err = got->err;
+
+    if (err == 0 && (got->rec.rec.size != s->size || record_value_id(&got->rec.rec) != s->value_id))
+        err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
+    if (err == 0) {
+        f->res.value = value_slice(got->value, f->args.offset - got->value_offset, f->args.length);
+    } else if (err == -ESTALE && !f->any_version) {
+        f->any_version = true;
+        err = 0;
+    }
+    job_resume(&f->job, err, &got->why);
+}
+
+static void fetch_flat(struct fetch *f)
+{
+    const struct snapshot *s = f->args.from;
+    struct read_args args = {
+        .key = buf_span(&s->key),
+        .want_value = true,
+        .offset = f->args.offset,
+        .length = f->args.length,
+        .pin = s->version,
+        .pin_value = f->any_version ? s->value_id : 0,
+        .timeout_ms = f->args.timeout_ms,
+    };
+
+    op_progress(&f->job.op, args.length);
+    job_await(&f->job, client_read(f->job.op.c, &args, on_flat, f));
+}
+
+static void fetch_tree(struct fetch *f)
+{
+    const struct snapshot *s = f->args.from;
+    int err;
+
+    if (f->args.what == FETCH_BYTES) {
+        err = tree_read(&f->pool, s->root, f->args.offset, f->args.length, &f->res.value);
+    } else {
+        err = tree_seek(&f->pool, s->root, f->args.what == FETCH_NEXT_HOLE, s->size, &f->res.found);
+        block_map_trim(&f->pool.held, SEEK_POOL_BYTES_MAX);
+    }
+    if (err != -EAGAIN) {
+        job_finish(&f->job, err);
+        return;
+    }
+    homes_add(&f->homes, buf_span(&s->key));
+    if (f->homes.err < 0)
+        job_finish(&f->job, f->homes.err);
+    else
+        job_await(&f->job, block_load(&f->job, buf_span(&f->homes), MESSAGE_NODE_NONE, &f->pool));
+}
+
+static void fetch_step(struct job *job)
+{
+    struct fetch *f = container_of(job, struct fetch, job);
+    const struct snapshot *s = f->args.from;
+    struct value local;
+
+    if (s != NULL && s->kind == SNAPSHOT_TREE) {
+        fetch_tree(f);
+        return;
+    }
+    if (f->args.what == FETCH_NEXT_HOLE) {
+        f->res.found = snapshot_size(s); /* only trees have holes */
+    } else if (snapshot_bytes(s, &local)) {
+        f->res.value = value_slice(local, f->args.offset, f->args.length);
+    } else if (s != NULL && f->res.value.len < f->args.length) {
+        fetch_flat(f);
+        return;
+    }
+    job_finish(job, 0);
+}
+
+static void fetch_finish(struct job *job, int err)
+{
+    struct fetch *f = container_of(job, struct fetch, job);
+
+    block_pool_clear(&f->pool);
+    buf_fini(&f->homes);
+    f->res.err = err;
+    f->res.why = job->why;
+    f->done(f->arg, &f->res);
+    fetch_result_fini(&f->res);
+}
+
+struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_done_fn *done,
+                        void *arg)
+{
+    static const struct job_type type = {sizeof(struct fetch), OP_OF_NODE, fetch_step,
+                                         fetch_finish};
+    struct span key = args->from != NULL ? buf_span(&args->from->key) : (struct span){0};
+    struct fetch *f = job_new(&type, c, key, args->timeout_ms);
+    uint64_t size = snapshot_size(args->from);
+
+    if (f == NULL)
+        return NULL;
+    if (key.len > 0)
+        op_needs(&f->job.op, OP_OF_REPLICA);
+    f->args = *args;
+    f->args.offset = f->res.found = min_u64(args->offset, size);
+    f->args.length = args->what == FETCH_BYTES ? min_u64(args->length, size - f->args.offset) : 0;
+    assert(f->args.length <= FETCH_LEN_MAX);
+    f->pool.cache = c->opts.cache;
+    f->any_version = !snapshot_is_retained(args->from);
+    f->done = done;
+    f->arg = arg;
+    return &f->job.op;
+}

@@ -1,0 +1,328 @@
+/*
+ * client_stage.c - drives the tree builder: loads what it needs, and stores each batch of new
+ * blocks on a majority of the key's replicas before it goes on.
+ */
+#include <assert.h>
+#include <stdlib.h>
+
+#include "common/client/blocks/lease.h"
+#include "common/client/blocks/tree_builder.h"
+#include "common/client/round/job.h"
+#include "common/io/spool.h"
+
+/* New blocks of up to this many bytes travel with their ACCEPT, which saves a round and a sync. */
+#define UNSENT_LEN_MAX (CHUNK_SIZE + 4 * BLOCK_LEN_MAX)
+/* The data of a batch up to this length is cached: the same places tend to be patched again. */
+#define CACHED_LEN_MAX ((size_t)8 * BLOCK_LEN_MAX)
+#define THROTTLE_POLL_US 2000u
+
+struct staging {
+    struct job job;
+    struct tree_builder builder;
+    struct buf homes;
+    struct lease *orphans; /* staged subtrees that wait for their parent */
+    bool may_keep;         /* the batch may be left to an ACCEPT */
+    struct built_tree *out;
+    struct lineup to;
+    const struct layout *first_layout;
+    /* while the builder's batch is being stored: */
+    bool storing;
+    uint64_t since_us;
+    unsigned tries;
+};
+
+/* --- storing a batch -------------------------------------------------------------------------- */
+
+/* Sends to the replicas that were left out, all or as many as a quorum takes. */
+static void top_up(struct round *r, bool all)
+{
+    struct message m = {.kind = MSG_STAGE};
+
+    while ((all || tally_is_short(&r->tally)) && round_next(r) < r->n)
+        round_send(r, round_next(r), &m);
+}
+
+static int batch_stored(struct staging *s)
+{
+    struct op *op = &s->job.op;
+    const struct rope *sent = &s->builder.batch.bytes;
+    struct lease_args lease = {.key = buf_span(&op->key), .placed = s->first_layout, .aged = true};
+    struct buf refs = {0};
+
+    for (size_t i = 0; i < sent->n; i++)
+        spool_pass(sent->pieces[i], 0, sent->pieces[i].len);
+    block_batch_fini(&s->builder.batch);
+    s->storing = s->may_keep = false;
+    tree_builder_orphans(&s->builder, &refs);
+    lease.roots = buf_span(&refs);
+    lease_free(s->orphans);
+    s->orphans = refs.err == 0 ? lease_new(op->c->renewer, &lease) : NULL;
+    buf_fini(&refs);
+    return s->orphans != NULL ? 0 : -ENOMEM;
+}
+
+static void on_stage_answer(struct round *r, struct leg *leg)
+{
+    struct staging *s = container_of(r->op, struct staging, job.op);
+    struct op *op = r->op;
+    uint64_t now = transport_now_us(op->c->opts.transport);
+    int err;
+
+    (void)leg;
+    top_up(r, false);
+    if (tally_state(&r->tally) == TALLY_WAIT)
+        return;
+    if (tally_state(&r->tally) == TALLY_MET) {
+        err = batch_stored(s);
+    } else {
+        round_explain(r, &s->job.why);
+        err = delivery_lost_blocks(r) < 0 ? delivery_lost_blocks(r) : round_verdict(r);
+    }
+    round_drop(op);
+    if (err == 0)
+        job_yield(&s->job);
+    else if (err == -EHOSTDOWN)
+        op_wake_at(op, now + op_backoff_us(op, s->tries++));
+    else
+        job_finish(&s->job, err);
+}
+
+static void store_batch(struct staging *s)
+{
+    struct op *op = &s->job.op;
+    struct client *c = op->c;
+    struct message m = {.kind = MSG_STAGE};
+    struct round *r;
+
+    if (op_line_up(op, &s->to) < 0) {
+        job_finish(&s->job, -ENOMEM);
+        return;
+    }
+    if (delivery_should_throttle(c, s->to.nodes, s->to.n_fit, s->since_us)) {
+        op_wake_at(op, transport_now_us(c->opts.transport) + THROTTLE_POLL_US);
+        return;
+    }
+    r = round_of_quorum(op, &s->to, on_stage_answer);
+    if (r == NULL || delivery_attach(r, &s->builder.batch, BLOCK_HOLE, buf_span(&s->homes)) < 0) {
+        job_finish(&s->job, -ENOMEM);
+        return;
+    }
+    for (unsigned i = 0; i < s->to.n_fit; i++)
+        if (!delivery_is_congested(c, s->to.nodes[i]))
+            round_send(r, i, &m);
+    top_up(r, !client_quorum_is_fit(c, buf_span(&op->key)));
+    op_wake_at(op, round_slow_us(r));
+}
+
+/* --- building --------------------------------------------------------------------------------- */
+
+static void cache_batch(struct tree_cache *cache, const struct block_batch *batch)
+{
+    for (unsigned i = 0; i < batch->n; i++) {
+        const struct block *b = &batch->blocks[i];
+
+        /* Index blocks are short, and so is the last data block, which an append needs. */
+        if (b->bytes.len < BLOCK_LEN_MAX || batch->bytes.len <= CACHED_LEN_MAX)
+            tree_cache_put(cache, b->ref, b->bytes);
+    }
+}
+
+static void on_window(void *arg, struct fetch_result *res)
+{
+    struct staging *s = arg;
+
+    s->builder.window.bytes = value_ref(res->value);
+    job_resume(&s->job, res->err, &res->why);
+}
+
+static struct op *fetch_window(struct staging *s)
+{
+    struct fetch_args args = {.from = s->builder.window.source,
+                              .offset = s->builder.window.offset,
+                              .length = FETCH_LEN_MAX,
+                              .timeout_ms = op_timeout_ms(&s->job.op)};
+
+    return client_fetch(s->job.op.c, &args, on_window, s);
+}
+
+static int deliver(struct staging *s)
+{
+    struct tree_builder *b = &s->builder;
+    const struct snapshot *source = NULL;
+    int err;
+
+    /* Without a new block nothing was sent, and the tree is only where its source is. */
+    if (b->series.next == 0 && !block_is_hole(b->root))
+        source = b->overlay->extents[0].source;
+    s->out->unsent = b->batch;
+    b->batch = (struct block_batch){0};
+    err = snapshot_of_tree(s->job.op.c, buf_span(source != NULL ? &source->key : &s->job.op.key),
+                           b->root, b->overlay->size, &s->out->snapshot);
+    if (err == 0 && !block_is_hole(b->root))
+        lease_set_placed(s->out->snapshot->lease,
+                         source != NULL ? lease_placed(source->lease) : s->job.op.layout);
+    return err;
+}
+
+static void flush(struct staging *s, bool last)
+{
+    const struct block_batch *batch = &s->builder.batch;
+    struct op *op = &s->job.op;
+
+    cache_batch(op->c->opts.cache, batch);
+    if (last && (batch->n == 0 || (s->may_keep && batch->bytes.len <= UNSENT_LEN_MAX))) {
+        job_finish(&s->job, deliver(s));
+        return;
+    }
+    op_progress(op, last ? batch->bytes.len : BLOCK_LIST_LEN_MAX);
+    s->storing = batch->n > 0;
+    s->since_us = transport_now_us(op->c->opts.transport);
+    s->tries = 0;
+    job_yield(&s->job);
+}
+
+static void build(struct staging *s)
+{
+    struct job *job = &s->job;
+    int status = tree_builder_run(&s->builder);
+
+    if (status < 0)
+        job_finish(job, status);
+    else if (status == BUILDER_NEED_BLOCKS)
+        job_await(job, block_load(job, buf_span(&s->homes), MESSAGE_NODE_NONE, &s->builder.pool));
+    else if (status == BUILDER_NEED_WINDOW)
+        job_await(job, fetch_window(s));
+    else
+        flush(s, status == BUILDER_DONE);
+}
+
+static void staging_step(struct job *job)
+{
+    struct staging *s = container_of(job, struct staging, job);
+
+    if (job->op.round != NULL)
+        top_up(job->op.round, true); /* those that were asked are slow */
+    else if (s->storing)
+        store_batch(s);
+    else
+        build(s);
+}
+
+static void staging_finish(struct job *job, int err)
+{
+    struct staging *s = container_of(job, struct staging, job);
+
+    (void)err;
+    tree_builder_fini(&s->builder);
+    lease_free(s->orphans);
+    buf_fini(&s->homes);
+    lineup_fini(&s->to);
+}
+
+/* client_random() can be predicted from the operation ids in records; block names must not be. */
+static int new_series(struct client *c, struct block_series *out)
+{
+    uint64_t random[2];
+
+    for (unsigned i = 0; i < 2; i++) {
+        if (c->opts.secure_random == NULL)
+            random[i] = client_random(c);
+        else if (c->opts.secure_random(&random[i]) < 0)
+            return -EIO;
+    }
+    *out = block_series_of(random[0], random[1]);
+    return 0;
+}
+
+static struct op *staging_start(struct op *parent, const struct overlay *l, bool may_keep,
+                                struct built_tree *out, job_done_fn *done, void *arg)
+{
+    static const struct job_type type = {sizeof(struct staging), OP_OF_KEY, staging_step,
+                                         staging_finish};
+    struct staging *s = job_new_child(&type, parent, done, arg);
+    int err;
+
+    if (s == NULL)
+        return NULL;
+    s->builder.overlay = l;
+    s->builder.pool.cache = parent->c->opts.cache;
+    s->may_keep = may_keep;
+    s->out = out;
+    s->first_layout = s->job.op.layout;
+    err = homes_of_overlay(&s->homes, l, buf_span(&parent->key));
+    if (err == 0)
+        err = new_series(parent->c, &s->builder.series);
+    if (err < 0)
+        op_fail_soon(&s->job.op, err);
+    return &s->job.op;
+}
+
+struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
+                           job_done_fn *done, void *arg)
+{
+    return staging_start(parent, l, true, out, done, arg);
+}
+
+/* --- client_stage() --------------------------------------------------------------------------- */
+
+struct stage_call {
+    struct job job;
+    struct overlay overlay;
+    struct built_tree tree;
+    struct value expanded; /* instead of the tree, in format 1 */
+    stage_done_fn *done;
+    void *arg;
+};
+
+void stage_result_fini(struct stage_result *r)
+{
+    snapshot_unref(r->snapshot);
+    r->snapshot = NULL;
+}
+
+static void call_step(struct job *job)
+{
+    struct stage_call *s = container_of(job, struct stage_call, job);
+    struct flatten_args expand = {.overlay = &s->overlay, .to_file = true, .value = &s->expanded};
+
+    if (s->overlay.size > VALUE_SIZE_LIMIT)
+        job_finish(job, err_set(&job->why, -EFBIG, "the value is larger than 1 TiB"));
+    else if (s->overlay.size == 0 || s->tree.snapshot != NULL || s->expanded.len > 0)
+        job_finish(job, 0);
+    else if (format1_in_use(job->op.c) && overlay_bytes_from(&s->overlay, SNAPSHOT_TREE) == 0)
+        job_await(job, format1_expand(&job->op, &expand, job_resume, job));
+    else
+        job_await(job, staging_start(&job->op, &s->overlay, false, &s->tree, job_resume, job));
+}
+
+static void call_finish(struct job *job, int err)
+{
+    struct stage_call *s = container_of(job, struct stage_call, job);
+    struct stage_result res = {.err = err, .why = job->why, .snapshot = s->tree.snapshot};
+
+    if (err == 0 && res.snapshot == NULL) {
+        res.snapshot = snapshot_of_value(s->expanded);
+        res.err = res.snapshot != NULL ? 0 : -ENOMEM;
+    }
+    value_fini(&s->expanded);
+    overlay_fini(&s->overlay);
+    s->done(s->arg, &res);
+    stage_result_fini(&res);
+}
+
+struct op *client_stage(struct client *c, const struct stage_args *args, stage_done_fn *done,
+                        void *arg)
+{
+    static const struct job_type type = {sizeof(struct stage_call), OP_OF_NODE, call_step,
+                                         call_finish};
+    struct stage_call *s = job_new(&type, c, args->key, args->timeout_ms);
+
+    assert(args->patch.keep == 0);
+    if (s == NULL)
+        return NULL;
+    s->done = done;
+    s->arg = arg;
+    if (overlay_init(&s->overlay, &args->patch, NULL) < 0)
+        op_fail_soon(&s->job.op, -ENOMEM);
+    return &s->job.op;
+}

@@ -1,0 +1,239 @@
+/*
+ * client_transfer.c - sends a node the blocks that it lacks of some trees.
+ *
+ * A node that has a block has everything below it, so the walk descends only into absent blocks. It
+ * is depth-first over groups of blocks, with one frame for each level:
+ *
+ *   probe    HOLD tells which of the frame's references are absent
+ *   load     a group of those, from the other replicas
+ *   descend  a new frame deals with the children of the group
+ *   store    STAGE sends the group, now that the node has its children
+ */
+#include "common/base/minmax.h"
+#include "common/client/blocks/lease.h"
+#include "common/client/round/job.h"
+
+/* The children of a group fit one HOLD. */
+#define GROUP_INDEX_BLOCKS_MAX (BLOCK_REFS_MAX / BLOCK_FANOUT)
+
+struct frame {
+    struct buf refs, absent;
+    unsigned n_probed;   /* of refs */
+    unsigned n_grouped;  /* of absent */
+    struct lease *lease; /* of refs: at their source, and at the node until their parents follow */
+    struct block_batch group;
+};
+
+struct transfer {
+    struct job job;
+    unsigned node;
+    bool restore;
+    struct buf homes;
+    struct block_pool pool;
+    struct frame frames[BLOCK_LEVEL_MAX + 1];
+    unsigned depth; /* frames in use */
+    uint64_t (*on_sent)(void *arg, uint64_t n_bytes);
+    transfer_done_fn *done;
+    void *arg;
+};
+
+static struct frame *top(struct transfer *t)
+{
+    return &t->frames[t->depth - 1];
+}
+
+/* Begins a frame for these references, if there are any. */
+static int push(struct transfer *t, struct span refs)
+{
+    struct lease_args lease = {
+        .key = buf_span(&t->job.op.key), .roots = refs, .restore = t->restore, .node = t->node};
+    struct frame *f;
+
+    if (refs.len == 0)
+        return 0;
+    f = &t->frames[t->depth++];
+    buf_add_span(&f->refs, refs);
+    f->lease = lease_new(t->job.op.c->renewer, &lease);
+    return f->lease != NULL ? f->refs.err : -ENOMEM;
+}
+
+static void pop(struct transfer *t)
+{
+    struct frame *f = top(t);
+
+    buf_fini(&f->refs);
+    buf_fini(&f->absent);
+    lease_free(f->lease);
+    block_batch_fini(&f->group);
+    *f = (struct frame){0};
+    t->depth--;
+}
+
+static struct span next_probe(const struct frame *f)
+{
+    size_t n = min_u64(block_n_refs(buf_span(&f->refs)) - f->n_probed, BLOCK_REFS_MAX);
+
+    return span_of(f->refs.data + f->n_probed * sizeof(struct block_ref),
+                   n * sizeof(struct block_ref));
+}
+
+static int probed(struct transfer *t, struct span states)
+{
+    struct frame *f = top(t);
+    struct span refs = next_probe(f);
+
+    if (states.len != block_n_refs(refs))
+        return err_set(&t->job.why, -EHOSTDOWN, "the response to HOLD does not match the request");
+    for (unsigned i = 0; i < states.len; i++)
+        if (states.data[i] != BLOCK_PRESENT)
+            block_ref_encode(&f->absent, block_ref_at(refs, i));
+    f->n_probed += block_n_refs(refs);
+    return f->absent.err;
+}
+
+static void on_answer(struct round *r, struct leg *leg)
+{
+    struct transfer *t = container_of(r->op, struct transfer, job.op);
+    uint64_t now_us = transport_now_us(r->c->opts.transport), resume_us = now_us;
+    int err = 0;
+
+    if (leg->err < 0 || leg->ans.kind == ANS_NEED_VALUE) {
+        round_explain(r, &t->job.why);
+        err = round_verdict(r);
+    } else if (leg->asked == MSG_HOLD) {
+        err = probed(t, leg->ans.states);
+    } else {
+        block_batch_fini(&top(t)->group);
+        if (t->on_sent != NULL)
+            resume_us = max_u64(now_us, t->on_sent(t->arg, r->blocks.len));
+        r->op->deadline_us += resume_us - now_us;
+    }
+    round_drop(r->op);
+    if (err < 0)
+        job_finish(&t->job, err);
+    else
+        op_wake_at(&t->job.op, resume_us);
+}
+
+/* Sends the node a message, with the frame's group if it has one. */
+static int request(struct transfer *t, struct message m)
+{
+    struct op *op = &t->job.op;
+    struct round *r;
+
+    op->layout = client_layout(op->c);
+    if (!layout_is_replica(op->layout, buf_span(&op->key), t->node))
+        return err_set(&t->job.why, -ECHRNG, "the node is no longer a replica of the key");
+    op_progress(op, (uint64_t)top(t)->group.n * BLOCK_LEN_MAX);
+    r = round_new(op, buf_span(&op->key), &t->node, 1, 1, 1, on_answer);
+    if (r == NULL || block_batch_encode(&top(t)->group, &r->blocks) < 0)
+        return -ENOMEM;
+    m.flags = t->restore ? MSG_RESTORE : 0;
+    round_send(r, 0, &m);
+    return 0;
+}
+
+/* Makes a group of the next absent blocks. -EAGAIN: they must be loaded first. */
+static int form_group(struct transfer *t, struct frame *f)
+{
+    struct span absent = buf_span(&f->absent);
+    uint64_t end = min_u64(block_n_refs(absent), f->n_grouped + BLOCK_FETCH_MAX);
+    unsigned n_index = 0;
+
+    for (unsigned i = f->n_grouped; i < end && n_index < GROUP_INDEX_BLOCKS_MAX; i++) {
+        struct block_ref ref = block_ref_at(absent, i);
+        struct value bytes;
+        int err = block_pool_get(&t->pool, ref, &bytes);
+
+        if (err == 0)
+            err = block_batch_add(&f->group, ref, BLOCK_HOLE, bytes);
+        if (err == -ENOMEM)
+            return err;
+        n_index += ref.level > 0;
+    }
+    if (t->pool.n_missing > 0) {
+        block_batch_fini(&f->group);
+        return -EAGAIN;
+    }
+    f->n_grouped += f->group.n;
+    block_pool_clear(&t->pool);
+    return 0;
+}
+
+static int descend(struct transfer *t, struct frame *f)
+{
+    struct buf children = {0};
+    int err = form_group(t, f);
+
+    if (err == 0)
+        err = block_batch_dependencies(&f->group, &children);
+    if (err == 0)
+        err = push(t, buf_span(&children));
+    buf_fini(&children);
+    return err;
+}
+
+static void transfer_step(struct job *job)
+{
+    struct transfer *t = container_of(job, struct transfer, job);
+    int err = 0;
+
+    while (err == 0 && t->depth > 0 && job->op.round == NULL) {
+        struct frame *f = top(t);
+
+        if (f->group.n > 0)
+            err = request(t, (struct message){.kind = MSG_STAGE});
+        else if (f->n_grouped < block_n_refs(buf_span(&f->absent)))
+            err = descend(t, f);
+        else if (next_probe(f).len > 0)
+            err = request(t, (struct message){.kind = MSG_HOLD, .refs = next_probe(f)});
+        else
+            pop(t);
+    }
+    if (err == -EAGAIN)
+        job_await(job, block_load(job, buf_span(&t->homes), t->node, &t->pool));
+    else if (err < 0 || t->depth == 0)
+        job_finish(job, err);
+}
+
+static void transfer_finish(struct job *job, int err)
+{
+    struct transfer *t = container_of(job, struct transfer, job);
+    struct transfer_result res = {.err = err, .why = job->why, .n_bytes = job->op.n_sent};
+
+    while (t->depth > 0)
+        pop(t);
+    block_pool_clear(&t->pool);
+    buf_fini(&t->homes);
+    t->done(t->arg, &res);
+}
+
+struct op *transfer_start(struct client *c, const struct transfer_args *args, struct span roots,
+                          struct span homes, transfer_done_fn *done, void *arg)
+{
+    static const struct job_type type = {sizeof(struct transfer), OP_OF_NODE, transfer_step,
+                                         transfer_finish};
+    struct transfer *t = job_new(&type, c, args->key, args->timeout_ms);
+
+    if (t == NULL)
+        return NULL;
+    t->node = args->node;
+    t->restore = args->restore;
+    t->pool.cache = c->opts.cache;
+    t->on_sent = args->on_sent;
+    t->done = done;
+    t->arg = arg;
+    buf_add_span(&t->homes, homes);
+    homes_add(&t->homes, args->key);
+    if (t->homes.err < 0 || push(t, roots) < 0)
+        op_fail_soon(&t->job.op, -ENOMEM);
+    return &t->job.op;
+}
+
+struct op *client_transfer(struct client *c, const struct transfer_args *args,
+                           transfer_done_fn *done, void *arg)
+{
+    struct span root = span_of(&args->root, block_is_hole(args->root) ? 0 : sizeof(args->root));
+
+    return transfer_start(c, args, root, (struct span){0}, done, arg);
+}

@@ -1,0 +1,432 @@
+/*
+ * delivery.c - the queue of messages that refer to blocks, and the transfers on their behalf.
+ *
+ *   QUEUED -> SENT -> end
+ *              | NEED_VALUE
+ *           LACKING -> TRANSFERRING -> RESENT -> end
+ *
+ * A lane is the deliveries of one key to one node. A delivery is "late" once its operation has
+ * stopped listening. Late ones are bounded in number and bytes. To drop one is always safe: the
+ * next of its lane, read repair or anti-entropy makes up for it.
+ */
+#include "common/client/blocks/delivery.h"
+
+#include <stdlib.h>
+
+#include "common/base/minmax.h"
+#include "common/client/round/job.h"
+
+/* These four bound the late deliveries to one node. */
+#define LATE_MAX 128u
+#define LATE_BYTES_MAX (32u << 20)
+#define LAG_MAX_US 2000000u
+#define LATE_TRANSFERS_MAX 2u
+/* An operation that is still waiting after this long needs the replica for its quorum. */
+#define URGENT_AFTER_US HEALTH_HEDGE_MAX_US
+/* A node that holds up one STAGE for this long is not waited for during the next seconds. */
+#define THROTTLE_MAX_US 250000u
+#define UNTHROTTLED_US 5000000u
+/* Without a pause, each write would fetch blocks for a node that has no space for them. */
+#define FULL_PAUSE_US 5000000u
+
+enum state { INACTIVE, QUEUED, SENT, LACKING, TRANSFERRING, RESENT };
+
+struct delivery {
+    enum state state;
+    struct list link; /* in deliveries.all, unless inactive */
+    struct leg *leg;
+    uint64_t begun_us;
+    struct op *transfer;
+};
+
+/* What a round has besides its message. */
+struct shipment {
+    struct buf dependencies; /* the trees that a replica must have to store it */
+    struct buf homes;
+    struct delivery deliveries[]; /* by leg */
+};
+
+struct backlog {
+    unsigned n, n_transfers;
+    uint64_t n_bytes;
+};
+
+static struct delivery *delivery_at(struct list *link)
+{
+    return container_of(link, struct delivery, link);
+}
+
+static struct delivery *delivery_of(const struct leg *leg)
+{
+    return &leg->round->shipment->deliveries[leg - leg->round->legs];
+}
+
+static bool is_late(const struct delivery *d)
+{
+    return d->leg->round->op == NULL;
+}
+
+static bool is_waiting(const struct delivery *d)
+{
+    return d->state == QUEUED || d->state == LACKING;
+}
+
+static bool is_stored(const struct round *r)
+{
+    return tally_state(&r->tally) == TALLY_MET;
+}
+
+static bool is_abandoned(const struct round *r)
+{
+    return r->op == NULL && (r->c->background.stopped || !is_stored(r));
+}
+
+static bool same_lane(const struct delivery *a, const struct delivery *b)
+{
+    return a->leg->node == b->leg->node &&
+           span_eq(buf_span(&a->leg->round->key), buf_span(&b->leg->round->key));
+}
+
+bool delivery_is_deferred(const struct leg *leg)
+{
+    return leg->round->shipment != NULL &&
+           (is_waiting(delivery_of(leg)) || delivery_of(leg)->state == TRANSFERRING);
+}
+
+static struct backlog backlog_of(struct client *c, unsigned node)
+{
+    struct backlog b = {0};
+
+    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all; at = at->next) {
+        const struct delivery *d = delivery_at(at);
+
+        if (d->leg->node == node && is_late(d)) {
+            b.n++;
+            b.n_transfers += d->state == TRANSFERRING;
+            b.n_bytes += d->leg->round->blocks.len;
+        }
+    }
+    return b;
+}
+
+/* --- the queue -------------------------------------------------------------------------------- */
+
+/* Has the queue looked at from the loop, if anything waits in it. */
+static void reschedule(struct client *c)
+{
+    struct transport *t = c->opts.transport;
+
+    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all; at = at->next) {
+        if (is_waiting(delivery_at(at))) {
+            t->ops->timer_set(t, &c->deliveries.timer, transport_now_us(t));
+            return;
+        }
+    }
+    t->ops->timer_clear(t, &c->deliveries.timer);
+}
+
+static void stop_transfer(struct delivery *d)
+{
+    if (d->state == TRANSFERRING) {
+        d->state = LACKING;
+        op_end_now(d->transfer);
+    }
+}
+
+static void deactivate(struct delivery *d)
+{
+    stop_transfer(d);
+    d->state = INACTIVE;
+    list_remove(&d->link);
+    reschedule(d->leg->round->c);
+}
+
+/* Ends a deferred leg. Its round may be freed. */
+static void fail(struct delivery *d, int err)
+{
+    deactivate(d);
+    leg_fail(d->leg, err);
+}
+
+static void request_repair(const struct delivery *d)
+{
+    struct round *r = d->leg->round;
+
+    if (d->leg->asked == MSG_ACCEPT && health_fit(r->c->opts.health, d->leg->node))
+        background_mend(r->c, buf_span(&r->key), 0);
+}
+
+static void leave_to_repair(struct delivery *d)
+{
+    request_repair(d);
+    fail(d, -ETIMEDOUT);
+}
+
+/*
+ * Returns when a waiting delivery may go on. It can only build on messages that a majority has
+ * stored, and waits for those of its lane: for a call until that counts as slow, and for a transfer
+ * unless it is urgent.
+ */
+static uint64_t due_us(struct delivery *d)
+{
+    struct round *r = d->leg->round;
+    uint64_t due = 0;
+
+    if (r->shipment->dependencies.len == 0)
+        return 0;
+    for (struct list *at = d->link.prev; at != &r->c->deliveries.all; at = at->prev) {
+        const struct delivery *before = delivery_at(at);
+
+        if (!same_lane(before, d) || !is_stored(before->leg->round))
+            continue;
+        if (!delivery_is_deferred(before->leg))
+            due = max_u64(due, before->leg->slow_us);
+        else if (is_late(d))
+            return UINT64_MAX;
+        else
+            due = max_u64(due, d->begun_us + URGENT_AFTER_US);
+    }
+    if (d->state == LACKING && is_late(d) &&
+        backlog_of(r->c, d->leg->node).n_transfers >= LATE_TRANSFERS_MAX)
+        return UINT64_MAX;
+    return due;
+}
+
+/* A message never outlives the deadline of its operation: dropping tombstones relies on that. */
+static void transmit(struct delivery *d, enum state next)
+{
+    struct round *r = d->leg->round;
+
+    if (r->op != NULL)
+        r->deadline_us = r->op->deadline_us;
+    d->state = next;
+    if (transport_now_us(r->c->opts.transport) >= r->deadline_us)
+        leave_to_repair(d);
+    else if (leg_retransmit(d->leg) < 0)
+        fail(d, -ENOMEM);
+}
+
+static void on_transferred(void *arg, struct transfer_result *res)
+{
+    struct delivery *d = arg;
+    struct client *c = d->leg->round->c;
+
+    if (d->state != TRANSFERRING)
+        return; /* stopped */
+    d->state = RESENT;
+    reschedule(c);
+    if (res->err == -ENOSPC) {
+        c->deliveries.full_node = d->leg->node;
+        c->deliveries.full_until_us = transport_now_us(c->opts.transport) + FULL_PAUSE_US;
+    }
+    if (res->err < 0)
+        fail(d, res->err);
+    else
+        transmit(d, RESENT);
+}
+
+static void start_transfer(struct delivery *d)
+{
+    struct round *r = d->leg->round;
+    struct transfer_args args = {.key = buf_span(&r->key),
+                                 .node = d->leg->node,
+                                 .timeout_ms = r->op != NULL ? op_timeout_ms(r->op) : 0};
+
+    d->transfer = transfer_start(r->c, &args, buf_span(&r->shipment->dependencies),
+                                 buf_span(&r->shipment->homes), on_transferred, d);
+    if (d->transfer == NULL) {
+        fail(d, -ENOMEM);
+        return;
+    }
+    d->transfer->parent = r->op;
+    d->state = TRANSFERRING;
+}
+
+/* Moves one delivery on at a time, since that may change the list. */
+static void on_timer(struct timer *timer)
+{
+    struct client *c = container_of(timer, struct client, deliveries.timer);
+    struct transport *t = c->opts.transport;
+    uint64_t now = transport_now_us(t), next = UINT64_MAX;
+
+    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all; at = at->next) {
+        struct delivery *d = delivery_at(at);
+
+        if (is_waiting(d))
+            next = min_u64(next, due_us(d));
+        if (next > now)
+            continue;
+        if (is_late(d) && !health_fit(c->opts.health, d->leg->node))
+            fail(d, -EHOSTDOWN);
+        else if (d->state == QUEUED)
+            transmit(d, SENT);
+        else if (d->leg->node == c->deliveries.full_node && now < c->deliveries.full_until_us &&
+                 is_stored(d->leg->round))
+            fail(d, -ENOSPC);
+        else
+            start_transfer(d);
+        reschedule(c);
+        return;
+    }
+    if (next != UINT64_MAX)
+        t->ops->timer_set(t, timer, next);
+}
+
+/* d has just become late. If the queue before it is too long or old, one transfer replaces it. */
+static void bound_backlog(struct delivery *d)
+{
+    struct client *c = d->leg->round->c;
+    struct backlog b = backlog_of(c, d->leg->node);
+    bool full = b.n > LATE_MAX || b.n_bytes > 2ull * LATE_BYTES_MAX, made_room = false;
+
+    for (struct list *at = c->deliveries.all.next; at != &d->link;) {
+        struct delivery *before = delivery_at(at);
+
+        at = at->next;
+        if (is_waiting(before) && is_late(before) && same_lane(before, d) &&
+            (full || made_room || d->begun_us - before->begun_us > LAG_MAX_US)) {
+            fail(before, -ECANCELED);
+            made_room = true;
+        }
+    }
+    if (full && !made_room)
+        leave_to_repair(d);
+}
+
+/* --- events of a round ------------------------------------------------------------------------ */
+
+void delivery_begin(struct leg *leg)
+{
+    struct client *c = leg->round->c;
+    struct delivery *d = delivery_of(leg);
+
+    d->state = QUEUED;
+    d->leg = leg;
+    d->begun_us = transport_now_us(c->opts.transport);
+    list_insert(&c->deliveries.all, &d->link);
+    if (due_us(d) > d->begun_us) {
+        reschedule(c);
+        return;
+    }
+    d->state = SENT;
+    leg_transmit(leg);
+}
+
+bool delivery_continues(struct leg *leg)
+{
+    struct delivery *d = delivery_of(leg);
+    bool lacking = leg->err == 0 && leg->ans.kind == ANS_NEED_VALUE;
+
+    if (lacking && d->state == SENT && !is_abandoned(leg->round)) {
+        d->state = LACKING;
+        reschedule(leg->round->c);
+        return true;
+    }
+    if (lacking)
+        leg->err = -ENODATA;
+    if (leg->err == -ETIMEDOUT && is_stored(leg->round))
+        request_repair(d);
+    deactivate(d);
+    return false;
+}
+
+void delivery_detach(struct round *r)
+{
+    for (struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        struct delivery *d = delivery_of(leg);
+
+        if (!delivery_is_deferred(leg))
+            continue;
+        if (is_abandoned(r)) {
+            fail(d, -ECANCELED);
+            continue;
+        }
+        if (d->state == TRANSFERRING) {
+            d->transfer->parent = NULL;
+            if (due_us(d) == UINT64_MAX ||
+                backlog_of(r->c, leg->node).n_transfers > LATE_TRANSFERS_MAX)
+                stop_transfer(d);
+        }
+        if (is_waiting(d))
+            bound_backlog(d);
+    }
+}
+
+int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
+                    struct span homes)
+{
+    struct shipment *s = calloc(1, sizeof(*s) + r->n * sizeof(s->deliveries[0]));
+
+    if (s == NULL)
+        return -ENOMEM;
+    r->shipment = s;
+    buf_add_span(&s->homes, homes);
+    if (batch->n == 0 && !block_is_hole(root))
+        block_ref_encode(&s->dependencies, root);
+    if (s->homes.err < 0 || block_batch_dependencies(batch, &s->dependencies) < 0)
+        return -ENOMEM;
+    return block_batch_encode(batch, &r->blocks);
+}
+
+int delivery_attach_record(struct round *r, const struct record *rec, struct value flat)
+{
+    if (record_is_tree(rec))
+        return delivery_attach(r, &(struct block_batch){0}, rec->root, (struct span){0});
+    if (rec->size > 0)
+        r->body = value_ref(flat);
+    return 0;
+}
+
+void delivery_free(struct round *r)
+{
+    if (r->shipment == NULL)
+        return;
+    buf_fini(&r->shipment->dependencies);
+    buf_fini(&r->shipment->homes);
+    free(r->shipment);
+}
+
+int delivery_lost_blocks(const struct round *r)
+{
+    for (unsigned i = 0; r->shipment != NULL && i < r->n; i++)
+        if (r->legs[i].err == -ESTALE || r->legs[i].err == -EBADMSG)
+            return r->legs[i].err;
+    return 0;
+}
+
+/* --- flow control ----------------------------------------------------------------------------- */
+
+bool delivery_is_congested(struct client *c, unsigned node)
+{
+    return backlog_of(c, node).n_bytes >= LATE_BYTES_MAX;
+}
+
+bool delivery_should_throttle(struct client *c, const unsigned *nodes, unsigned n,
+                              uint64_t since_us)
+{
+    uint64_t now = transport_now_us(c->opts.transport);
+    bool congested = false;
+
+    for (unsigned i = 0; i < n; i++)
+        congested |= delivery_is_congested(c, nodes[i]);
+    if (congested && now >= since_us + THROTTLE_MAX_US)
+        c->deliveries.unthrottled_until_us = now + UNTHROTTLED_US;
+    return congested && now >= c->deliveries.unthrottled_until_us;
+}
+
+void deliveries_init(struct deliveries *all)
+{
+    list_init(&all->all);
+    all->timer.fire = on_timer;
+}
+
+void deliveries_stop(struct client *c)
+{
+    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all;) {
+        struct delivery *d = delivery_at(at);
+
+        at = at->next;
+        if (is_late(d) && delivery_is_deferred(d->leg))
+            fail(d, -ECANCELED);
+    }
+}

@@ -1,0 +1,64 @@
+/*
+ * delivery.h - gets an ACCEPT of a tree, or a STAGE, to a replica that may lack blocks which the
+ * message refers to. The operation sees only a leg that takes longer, and never NEED_VALUE.
+ *
+ * A replica that answers NEED_VALUE is sent the missing blocks, and then the message again. This
+ * goes on in the background once a majority has stored the message. Meanwhile later messages about
+ * the key queue behind it, since each builds on the blocks of those before. So a slow replica gets
+ * each block once, and one that was away catches up with a file that never stops changing.
+ */
+#ifndef KVFS_COMMON_CLIENT_BLOCKS_DELIVERY_H
+#define KVFS_COMMON_CLIENT_BLOCKS_DELIVERY_H
+
+#include "common/base/list.h"
+#include "common/client/blocks/block_batch.h"
+#include "common/io/timer_heap.h"
+#include "common/proto/record.h"
+
+struct client;
+struct leg;
+struct round;
+
+/* Of one client. */
+struct deliveries {
+    struct list all; /* oldest first */
+    struct timer timer;
+    uint64_t unthrottled_until_us; /* see delivery_should_throttle() */
+    unsigned full_node;            /* gets no background transfers ... */
+    uint64_t full_until_us;        /* ... until then */
+};
+
+/*
+ * Makes the batch the body of a round that has sent nothing yet. root: of the record in an ACCEPT,
+ * else a hole. homes (job.h): where missing blocks can be found. 0 or -ENOMEM.
+ */
+int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
+                    struct span homes);
+/* The same for the ACCEPT of a record that some replica has. flat: its value, unless a tree. */
+int delivery_attach_record(struct round *r, const struct record *rec, struct value flat);
+/* Returns -ESTALE or -EBADMSG if a leg failed since no replica has some block intact; else 0. */
+int delivery_lost_blocks(const struct round *r);
+
+/* True if so much is on its way to the node that it should be left out of a STAGE. */
+bool delivery_is_congested(struct client *c, unsigned node);
+/* True if a STAGE that has waited since since_us should wait on for the slowest of these nodes. */
+bool delivery_should_throttle(struct client *c, const unsigned *nodes, unsigned n,
+                              uint64_t since_us);
+
+void deliveries_init(struct deliveries *all);
+/* Abandons what no operation waits for. */
+void deliveries_stop(struct client *c);
+
+/* --- for round.c ------------------------------------------------------------------------------ */
+
+/* Transmits the leg, now or later. */
+void delivery_begin(struct leg *leg);
+/* Called with each outcome of a call. True: the leg goes on. */
+bool delivery_continues(struct leg *leg);
+/* Called when the round's op stops listening. May end legs, without any callback. */
+void delivery_detach(struct round *r);
+/* True if the leg has begun and not ended, but its call is not under way. */
+bool delivery_is_deferred(const struct leg *leg);
+void delivery_free(struct round *r);
+
+#endif

@@ -1,0 +1,304 @@
+/*
+ * tree_builder.c - builds a tree from left to right.
+ *
+ * At each offset it takes the largest subtree that starts there and needs no work: a hole, or one
+ * that a source has. Failing that, it makes one data block. The reference goes into the open index
+ * block above, which is closed in turn when it is full, like a carry in an addition.
+ */
+#include "common/client/blocks/tree_builder.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/minmax.h"
+#include "common/client/blocks/tree.h"
+
+/* A little more than 4 MiB, which therefore fits one message at any alignment. */
+#define FLUSH_DATA_BLOCKS 132u
+#define FLUSH_BLOCKS 512u
+#define POOL_BYTES_MAX (8u << 20)
+#define LOOK_AHEAD_UNITS 8192u
+
+_Static_assert((FLUSH_DATA_BLOCKS * BLOCK_LEN_MAX) + (FLUSH_BLOCKS + BLOCK_LEVEL_MAX) *
+                                                         sizeof(struct block_ref) *
+                                                         (BLOCK_FANOUT + 3) <=
+                   BLOCK_LIST_LEN_MAX,
+               "a batch fits a message");
+
+/* A subtree of the new value. */
+struct unit {
+    unsigned level;
+    bool exists; /* as ref; otherwise it is a data block that must be made */
+    struct block_ref ref;
+};
+
+/* --- sharing ---------------------------------------------------------------------------------- */
+
+/* Finds out whether the subtree of u->level at this offset exists already. */
+static int find_existing(struct tree_builder *b, uint64_t at, struct unit *u)
+{
+    const struct overlay *l = b->overlay;
+    uint64_t reach = block_reach(u->level), end = at + reach, from;
+    size_t i = overlay_find(l, at);
+    const struct extent *e = &l->extents[i];
+    int err;
+
+    u->ref = BLOCK_HOLE;
+    u->exists = i == l->n || e->offset >= end;
+    if (u->exists || e->source->kind != SNAPSHOT_TREE || e->offset > at ||
+        (i + 1 < l->n && e[1].offset < end))
+        return 0;
+    /* An extent may stop short only at the end of its source, where that has zeros, too. */
+    if (extent_end(e) < end && e->source_offset + e->length < e->source->size)
+        return 0;
+    from = extent_source_at(e, at);
+    err = tree_find(&b->pool, e->source->root, u->level, from, &u->ref);
+    if (err == 0 && from % reach != 0 && block_is_hole(u->ref)) /* it straddles two subtrees */
+        err = tree_find(&b->pool, e->source->root, u->level, from + reach, &u->ref);
+    u->exists = block_is_hole(u->ref) || (from % reach == 0 && u->ref.level == u->level);
+    return err;
+}
+
+/* Chooses the unit that starts at this offset. Its level is set after -EAGAIN, too. */
+static int plan(struct tree_builder *b, uint64_t at, struct unit *u)
+{
+    u->level = block_root_level(b->overlay->size);
+    while (at % block_reach(u->level) != 0)
+        u->level--;
+    for (;; u->level--) {
+        int err = find_existing(b, at, u);
+
+        if (err < 0 || u->exists || u->level == 0)
+            return err;
+    }
+}
+
+/* Lists the blocks that are missing for the data block at this offset. */
+static void request_sources(struct tree_builder *b, uint64_t at)
+{
+    const struct overlay *l = b->overlay;
+    uint64_t end = at + BLOCK_LEN_MAX;
+
+    for (size_t i = overlay_find(l, at); i < l->n && l->extents[i].offset < end; i++) {
+        const struct extent *e = &l->extents[i];
+        uint64_t from = max_u64(at, e->offset);
+
+        if (e->source->kind == SNAPSHOT_TREE)
+            (void)tree_copy(&b->pool, e->source->root, extent_source_at(e, from),
+                            min_u64(end, extent_end(e)) - from, NULL);
+    }
+}
+
+/* Lists what the next units will miss, so that one request serves many of them. */
+static void look_ahead(struct tree_builder *b)
+{
+    uint64_t at = b->at;
+    unsigned n_data = 0;
+    struct unit u;
+
+    for (unsigned i = 0; i < LOOK_AHEAD_UNITS && at < b->overlay->size; i++) {
+        if (plan(b, at, &u) == 0 && !u.exists) {
+            request_sources(b, at);
+            n_data++;
+        }
+        if (b->pool.n_missing == BLOCK_FETCH_MAX || n_data == BLOCK_FETCH_MAX)
+            break;
+        at += block_reach(u.level);
+    }
+}
+
+/* --- data blocks ------------------------------------------------------------------------------ */
+
+/* Borrows what is in memory of a local or flat source from offset on, which may be nothing. */
+static struct value in_memory(const struct tree_builder *b, const struct snapshot *source,
+                              uint64_t offset)
+{
+    struct value v = source->bytes;
+
+    if (source == b->window.source && offset >= b->window.offset) {
+        v = b->window.bytes;
+        offset -= b->window.offset;
+    }
+    return offset < v.len ? (struct value){v.blob, v.data + offset, v.len - offset}
+                          : (struct value){0};
+}
+
+/* Copies e's bytes from b->filled up to `end` into the partial block. -ENODATA: needs a window. */
+static int fill_from(struct tree_builder *b, const struct extent *e, uint64_t end)
+{
+    while (b->filled < end) {
+        uint8_t *to = b->partial->data + (b->filled - b->at);
+        uint64_t from = extent_source_at(e, b->filled), n = end - b->filled;
+        struct value bytes = in_memory(b, e->source, from);
+
+        if (e->source->kind == SNAPSHOT_TREE) {
+            int err = tree_copy(&b->pool, e->source->root, from, n, to);
+
+            if (err < 0)
+                return err;
+        } else if (bytes.len > 0) {
+            n = min_u64(n, bytes.len);
+            memcpy(to, bytes.data, n);
+        } else {
+            value_fini(&b->window.bytes);
+            b->window.source = e->source;
+            b->window.offset = from - from % CHUNK_SIZE;
+            return -ENODATA;
+        }
+        b->filled += n;
+    }
+    return 0;
+}
+
+/* Assembles the block from its extents. After an error it continues where it stopped. */
+static int assemble(struct tree_builder *b, size_t len, struct value *out)
+{
+    const struct overlay *l = b->overlay;
+    uint64_t end = b->at + len;
+
+    if (b->partial == NULL) {
+        b->partial = blob_new(len);
+        if (b->partial == NULL)
+            return -ENOMEM;
+        memset(b->partial->data, 0, len);
+        b->filled = b->at;
+    }
+    for (size_t i = overlay_find(l, b->filled); i < l->n && l->extents[i].offset < end; i++) {
+        const struct extent *e = &l->extents[i];
+        int err;
+
+        b->filled = max_u64(b->filled, e->offset);
+        err = fill_from(b, e, min_u64(end, extent_end(e)));
+        if (err < 0)
+            return err;
+    }
+    *out = (struct value){b->partial, b->partial->data, b->filled - b->at};
+    b->partial = NULL;
+    return 0;
+}
+
+static bool is_zeros(struct value v)
+{
+    return v.len == 0 || (v.data[0] == 0 && memcmp(v.data, v.data + 1, v.len - 1) == 0);
+}
+
+/* Names a block and adds it to the batch, unless it is a hole. Takes the bytes. */
+static int emit(struct tree_builder *b, unsigned level, struct block_ref origin, struct value bytes,
+                struct block_ref *out)
+{
+    int err = 0;
+
+    *out = BLOCK_HOLE;
+    if (!is_zeros(bytes)) {
+        *out = block_name(&b->series, level, value_span(bytes));
+        err = block_batch_add(&b->batch, *out, origin, bytes);
+    }
+    value_fini(&bytes);
+    return err;
+}
+
+static int make_data_block(struct tree_builder *b, struct block_ref *out)
+{
+    const struct extent *e = &b->overlay->extents[overlay_find(b->overlay, b->at)];
+    size_t len = min_u64(BLOCK_LEN_MAX, b->overlay->size - b->at);
+    struct value bytes = {0};
+    int err = 0;
+
+    if (b->partial == NULL && e->offset <= b->at && extent_end(e) >= b->at + len)
+        bytes = in_memory(b, e->source, extent_source_at(e, b->at));
+    if (bytes.len >= len)
+        bytes = value_slice(bytes, 0, len);
+    else
+        err = assemble(b, len, &bytes);
+    if (err < 0)
+        return err;
+    b->n_made++;
+    return emit(b, 0, BLOCK_HOLE, bytes, out);
+}
+
+/* --- index blocks ----------------------------------------------------------------------------- */
+
+/* Returns the block that the base has in this place. It is only a hint, and not worth a request. */
+static struct block_ref origin_of(struct tree_builder *b, unsigned level)
+{
+    struct block_ref ref = BLOCK_HOLE;
+
+    (void)tree_find(&b->pool, b->overlay->base, level, b->at, &ref);
+    b->pool.n_missing = 0;
+    return ref.level == level ? ref : BLOCK_HOLE;
+}
+
+static int close_index_block(struct tree_builder *b, unsigned level, struct block_ref *out)
+{
+    struct block_ref *children = b->open[level - 1];
+    unsigned n = BLOCK_FANOUT;
+    struct value bytes;
+
+    while (n > 0 && block_is_hole(children[n - 1]))
+        n--;
+    if (value_copy(span_of(children, n * sizeof(*children)), &bytes) < 0)
+        return -ENOMEM;
+    memset(children, 0, n * sizeof(*children));
+    return emit(b, level, origin_of(b, level), bytes, out);
+}
+
+/* Adds the unit at b->at to the tree, and moves past it. */
+static int advance(struct tree_builder *b, struct unit u)
+{
+    uint64_t size = b->overlay->size, end = b->at + block_reach(u.level);
+    unsigned top = block_root_level(size);
+    int err = 0;
+
+    for (; u.level < top && err == 0; u.level++) {
+        b->open[u.level][b->at / block_reach(u.level) % BLOCK_FANOUT] = u.ref;
+        if (end < size && end % block_reach(u.level + 1) != 0)
+            break;
+        err = close_index_block(b, u.level + 1, &u.ref);
+    }
+    if (u.level == top)
+        b->root = u.ref;
+    b->at = end;
+    return err;
+}
+
+int tree_builder_run(struct tree_builder *b)
+{
+    while (b->at < b->overlay->size) {
+        struct unit u = {0};
+        int err;
+
+        if (b->n_made >= FLUSH_DATA_BLOCKS || b->batch.n >= FLUSH_BLOCKS) {
+            b->n_made = 0;
+            return BUILDER_FLUSH;
+        }
+        err = plan(b, b->at, &u);
+        if (err == 0 && !u.exists)
+            err = make_data_block(b, &u.ref);
+        if (err == 0)
+            err = advance(b, u);
+        if (err == -EAGAIN) {
+            look_ahead(b);
+            return BUILDER_NEED_BLOCKS;
+        }
+        if (err < 0)
+            return err == -ENODATA ? BUILDER_NEED_WINDOW : err;
+        block_map_trim(&b->pool.held, POOL_BYTES_MAX);
+    }
+    return BUILDER_DONE;
+}
+
+void tree_builder_orphans(const struct tree_builder *b, struct buf *refs)
+{
+    for (unsigned level = 0; level < BLOCK_LEVEL_MAX; level++)
+        for (unsigned i = 0; i < BLOCK_FANOUT; i++)
+            if (!block_is_hole(b->open[level][i]))
+                block_ref_encode(refs, b->open[level][i]);
+}
+
+void tree_builder_fini(struct tree_builder *b)
+{
+    block_pool_clear(&b->pool);
+    block_batch_fini(&b->batch);
+    value_fini(&b->window.bytes);
+    blob_unref(b->partial);
+}

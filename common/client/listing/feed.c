@@ -1,0 +1,486 @@
+/*
+ * feed.c - follows the change feeds of all nodes, and decides which of them count.
+ *
+ * A node's stream begins with a greeting, which names the node and the latest change so far. Once
+ * all changes up to that one have come, the stream is *current*. From then on the node *counts*,
+ * until something may have been missed: after a gap, in another life of the node, after the end of
+ * its process, or after a silence. A connection that merely broke is resumed after the last change
+ * that came. If that succeeds before the silence has lasted too long, nothing was missed, and the
+ * node has counted all the time.
+ *
+ * All nodes that count are in the feed's epoch. A node reports its next one as a gap, and counts
+ * again when the feed is there too. The feed starts over whenever the process adopts a layout.
+ */
+#include "common/client/listing/feed.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/json.h"
+#include "common/base/limits.h"
+#include "common/proto/keypath.h"
+
+/* Pauses before a stream is opened again: none at first, then doubling from least to most. */
+#define AGAIN_MIN_US 50000u
+#define AGAIN_MAX_US 500000u
+#define N_DOUBLED 4u
+/* The pause after a node has refused us, or was not the one that we mean. */
+#define AGAIN_REFUSED_US 2000000u
+/* Every byte of a key as \u0000, plus the rest of the line. */
+#define LINE_LEN_MAX (6u * KEY_LEN_MAX + 1024u)
+
+enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, N_MEMBERS };
+
+struct follow {
+    struct feed *feed;
+    unsigned node;
+    struct stream stream;
+    bool open;
+    bool greeted, current; /* of the open stream */
+    bool counts;
+    struct ballot position; /* of the last line: (life, number); none: nothing ever came */
+    struct ballot latest;   /* from the greeting: the stream is current from there on */
+    uint64_t opened_us;
+    uint64_t came_us;   /* when the last bytes came, or it was opened */
+    uint64_t heard_us;  /* when the last bytes came while it was current */
+    unsigned n_failed;  /* streams since one was current for a while */
+    struct timer again; /* opens the next stream */
+    struct timer silence;
+    struct buf in; /* an unfinished line */
+};
+
+struct feed {
+    struct feed_opts opts;
+    const struct layout *layout;
+    struct timer restart; /* goes on to the newest layout */
+    struct health *health;
+    bool live, stopped;
+    struct json_member members[N_MEMBERS]; /* scratch: of the line being read */
+    uint32_t line_epoch;                   /* likewise */
+    bool *counting;                        /* scratch */
+    unsigned n;
+    struct follow *nodes; /* by number; those without keys stay idle */
+};
+
+static uint64_t now_us(const struct feed *f)
+{
+    return transport_now_us(f->opts.transport);
+}
+
+/* --- which nodes count ------------------------------------------------------------------------ */
+
+static bool covered(struct feed *f)
+{
+    for (unsigned i = 0; i < f->n; i++)
+        f->counting[i] = f->nodes[i].counts;
+    return layout_covered(f->layout, f->counting);
+}
+
+static void set_live(struct feed *f, bool live)
+{
+    if (f->live == live)
+        return;
+    f->live = live;
+    f->opts.live(f->opts.arg, live);
+}
+
+/* A filtered feed does not vouch for the results of reads. */
+static void set_followed(struct feed *f, unsigned node, uint64_t since_us)
+{
+    if (f->opts.query == NULL)
+        health_follow(f->health, node, since_us);
+}
+
+static void lose(struct follow *fl)
+{
+    struct feed *f = fl->feed;
+
+    if (!fl->counts)
+        return;
+    fl->counts = false;
+    set_followed(f, fl->node, 0); /* first, so that no new result relies on it */
+    set_live(f, false);
+    set_live(f, covered(f));
+}
+
+static void gain(struct follow *fl)
+{
+    struct feed *f = fl->feed;
+
+    fl->counts = true;
+    set_followed(f, fl->node, now_us(f));
+    set_live(f, covered(f));
+}
+
+/* --- streams ---------------------------------------------------------------------------------- */
+
+/* Called whenever a stream has data or is opened, one of which always happens soon. */
+static void notice_layout(struct feed *f)
+{
+    if (f->layout != health_layout(f->health))
+        f->opts.transport->ops->timer_set(f->opts.transport, &f->restart, 0);
+}
+
+static void watch_silence(struct follow *fl)
+{
+    struct transport *t = fl->feed->opts.transport;
+    uint64_t due = UINT64_MAX;
+
+    if (fl->counts)
+        due = fl->heard_us + FEED_SILENT_US;
+    if (fl->open && fl->came_us + FEED_SILENT_US < due)
+        due = fl->came_us + FEED_SILENT_US;
+    if (due == UINT64_MAX)
+        t->ops->timer_clear(t, &fl->silence);
+    else
+        t->ops->timer_set(t, &fl->silence, due);
+}
+
+static void open_again(struct follow *fl, int err)
+{
+    struct transport *t = fl->feed->opts.transport;
+    uint64_t pause = 0;
+
+    if (err != 0 && err != -ECONNRESET && err != -ECONNREFUSED && err != -ETIMEDOUT &&
+        err != -ECHRNG)
+        pause = AGAIN_REFUSED_US;
+    else if (fl->n_failed > 0)
+        pause = fl->n_failed > N_DOUBLED ? AGAIN_MAX_US : AGAIN_MIN_US << (fl->n_failed - 1);
+    fl->n_failed++;
+    t->ops->timer_set(t, &fl->again, now_us(fl->feed) + pause);
+}
+
+/* Ends the stream, unless it has ended, and plans the next one. err: why. */
+static void stream_over(struct follow *fl, int err)
+{
+    struct transport *t = fl->feed->opts.transport;
+
+    if (fl->open)
+        t->ops->stream_close(t, &fl->stream);
+    fl->open = false;
+    buf_clear(&fl->in);
+    if (err != -ECONNRESET) /* after a mere reset the node may resume where the stream broke */
+        lose(fl);
+    open_again(fl, err);
+    watch_silence(fl);
+}
+
+static void on_ended(struct stream *s, int err)
+{
+    struct follow *fl = container_of(s, struct follow, stream);
+
+    fl->open = false;
+    if (err == -ECANCELED) {
+        lose(fl); /* the transport is closing */
+        return;
+    }
+    stream_over(fl, err);
+}
+
+static void on_silence(struct timer *t)
+{
+    struct follow *fl = container_of(t, struct follow, silence);
+    uint64_t now = now_us(fl->feed);
+
+    if (fl->counts && now >= fl->heard_us + FEED_SILENT_US)
+        lose(fl);
+    if (fl->open && now >= fl->came_us + FEED_SILENT_US)
+        stream_over(fl, -ETIMEDOUT);
+    else
+        watch_silence(fl);
+}
+
+/* --- lines ------------------------------------------------------------------------------------ */
+
+static int read_ballot(const struct json_member *m, struct ballot *out)
+{
+    char text[BALLOT_TEXT_LEN];
+
+    if (!m->given || m->value.len != sizeof(text) - 1)
+        return -EBADMSG;
+    memcpy(text, m->value.data, sizeof(text) - 1);
+    text[sizeof(text) - 1] = '\0';
+    return ballot_parse(text, out) == 0 ? 0 : -EBADMSG;
+}
+
+static bool is_text(const struct json_member *m, const char *text)
+{
+    return m->given && span_eq(buf_span(&m->value), span_str(text));
+}
+
+static bool is_hex(const struct json_member *m, uint64_t value)
+{
+    char hex[17];
+
+    (void)snprintf(hex, sizeof(hex), "%016" PRIx64, value);
+    return is_text(m, hex);
+}
+
+/* True if the greeting comes from the node that we mean, and that places keys as we do. */
+static bool is_node(const struct follow *fl)
+{
+    const struct layout *l = fl->feed->layout;
+    const struct json_member *m = fl->feed->members;
+
+    return is_hex(&m[RING], ring_fingerprint(l->ring)) &&
+           is_text(&m[NODE], l->nodes[fl->node].id) &&
+           (l->cluster == 0 || is_hex(&m[CLUSTER], l->cluster));
+}
+
+static int take_greeting(struct follow *fl, struct ballot position)
+{
+    struct ballot latest;
+    int err = read_ballot(&fl->feed->members[LATEST], &latest);
+
+    if (err == 0 && fl->feed->line_epoch != fl->feed->layout->epoch)
+        err = -ECHRNG;
+    if (err == 0 && !is_node(fl))
+        err = -EBADE;
+    if (err == 0 && (latest.counter != position.counter || latest.proposer < position.proposer))
+        err = -EBADMSG;
+    if (err < 0)
+        return err;
+    if (ballot_cmp(position, fl->position) != 0)
+        lose(fl); /* it does not resume where the last stream ended */
+    fl->greeted = true;
+    fl->position = position;
+    fl->latest = latest;
+    return 0;
+}
+
+static int take_change(struct follow *fl, struct ballot position)
+{
+    struct feed *f = fl->feed;
+    const struct json_member *m = f->members;
+    struct span key = buf_span(&m[KEY].value);
+    struct ballot version;
+    int err = read_ballot(&m[VERSION], &version);
+
+    if (err == 0 && (key_check_stored(key) != 0 || position.proposer == fl->position.proposer))
+        err = -EBADMSG;
+    if (err == 0 && !is_text(&m[KIND], "put") && !is_text(&m[KIND], "delete"))
+        err = -EBADMSG;
+    if (err < 0)
+        return err;
+    fl->position = position;
+    version.epoch = f->line_epoch;
+    f->opts.changed(f->opts.arg, key, version, is_text(&m[KIND], "put") ? FEED_PUT : FEED_DELETE);
+    return 0;
+}
+
+static int take_line(struct follow *fl, struct span line)
+{
+    struct json_member *m = fl->feed->members;
+    struct ballot position;
+    int err = json_read(line, m, N_MEMBERS);
+
+    if (err == 0)
+        err = read_ballot(&m[POSITION], &position);
+    if (err < 0)
+        return err;
+    if (!fl->greeted)
+        return take_greeting(fl, position);
+    if (m[GAP].given) {
+        lose(fl);
+        fl->position = position;
+        return fl->feed->line_epoch > fl->feed->layout->epoch ? -ECHRNG : 0;
+    }
+    if (position.counter != fl->position.counter || position.proposer < fl->position.proposer)
+        return -EBADMSG;
+    if (m[KEY].given)
+        return take_change(fl, position);
+    /* a heartbeat, or something that a newer node sends besides changes */
+    fl->position = position;
+    return 0;
+}
+
+/* Takes the complete lines out of fl->in. */
+static int take_lines(struct follow *fl)
+{
+    size_t from = 0;
+    int err = fl->in.err;
+
+    while (err == 0 && from < fl->in.len) {
+        const uint8_t *start = fl->in.data + from;
+        const uint8_t *end = memchr(start, '\n', fl->in.len - from);
+
+        if (end == NULL)
+            break;
+        err = take_line(fl, span_of(start, (size_t)(end - start)));
+        from += (size_t)(end - start) + 1;
+    }
+    if (err == 0 && fl->in.len - from > LINE_LEN_MAX)
+        err = -EBADMSG;
+    if (err < 0)
+        return err;
+    if (from > 0) {
+        memmove(fl->in.data, fl->in.data + from, fl->in.len - from);
+        fl->in.len -= from;
+    }
+    return 0;
+}
+
+static void on_data(struct stream *s, struct span bytes)
+{
+    struct follow *fl = container_of(s, struct follow, stream);
+    uint64_t now = now_us(fl->feed);
+    int err;
+
+    notice_layout(fl->feed);
+    buf_add_span(&fl->in, bytes);
+    err = take_lines(fl);
+    if (err < 0) {
+        stream_over(fl, err);
+        return;
+    }
+    fl->came_us = now;
+    if (fl->greeted && fl->position.proposer >= fl->latest.proposer)
+        fl->current = true;
+    if (fl->current) {
+        fl->heard_us = now;
+        if (now >= fl->opened_us + AGAIN_MAX_US)
+            fl->n_failed = 0;
+        if (!fl->counts)
+            gain(fl);
+    }
+    watch_silence(fl);
+}
+
+static void on_again(struct timer *timer)
+{
+    struct follow *fl = container_of(timer, struct follow, again);
+    struct transport *t = fl->feed->opts.transport;
+    char target[sizeof("/watch?&after=") + FEED_QUERY_LEN_MAX + BALLOT_TEXT_LEN];
+    char after[BALLOT_TEXT_LEN];
+    const char *query = fl->feed->opts.query;
+    int len = snprintf(target, sizeof(target), "/watch%s%.*s", query != NULL ? "?" : "",
+                       FEED_QUERY_LEN_MAX, query != NULL ? query : "");
+    int err;
+
+    notice_layout(fl->feed);
+    ballot_text(fl->position, after);
+    if (!ballot_is_none(fl->position))
+        (void)snprintf(target + len, sizeof(target) - (size_t)len, "%cafter=%s",
+                       query != NULL ? '&' : '?', after);
+    fl->greeted = fl->current = false;
+    fl->came_us = fl->opened_us = now_us(fl->feed);
+    fl->stream.target = target;
+    err = t->ops->stream_open(t, &fl->stream);
+    fl->open = err == 0;
+    if (err < 0)
+        stream_over(fl, err);
+    else
+        watch_silence(fl);
+}
+
+/* --- start and stop --------------------------------------------------------------------------- */
+
+static void stop_streams(struct feed *f)
+{
+    struct transport *t = f->opts.transport;
+
+    for (unsigned i = 0; i < f->n; i++) {
+        struct follow *fl = &f->nodes[i];
+
+        t->ops->timer_clear(t, &fl->again);
+        t->ops->timer_clear(t, &fl->silence);
+        if (fl->open)
+            t->ops->stream_close(t, &fl->stream);
+        fl->open = false;
+        buf_fini(&fl->in);
+        set_followed(f, i, 0);
+    }
+}
+
+/* Follows the nodes of the newest layout. Streams resume, so that changed() misses nothing. */
+static int start_streams(struct feed *f)
+{
+    struct transport *t = f->opts.transport;
+    const struct layout *l = health_layout(f->health);
+    struct follow *nodes = calloc(l->n_nodes, sizeof(*nodes) + sizeof(bool));
+
+    if (nodes == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        nodes[i] = (struct follow){
+            .feed = f,
+            .node = i,
+            .stream = {.node = i, .data = on_data, .ended = on_ended},
+            .again.fire = on_again,
+            .silence.fire = on_silence,
+        };
+        if (i < f->n && layout_same_node(f->layout, l, i))
+            nodes[i].position = f->nodes[i].position;
+        if (layout_has_keys(l, i))
+            t->ops->timer_set(t, &nodes[i].again, 0);
+    }
+    free(f->nodes);
+    f->nodes = nodes;
+    f->counting = (bool *)(nodes + l->n_nodes);
+    f->n = l->n_nodes;
+    f->layout = l;
+    return 0;
+}
+
+static void on_restart(struct timer *timer)
+{
+    struct feed *f = container_of(timer, struct feed, restart);
+
+    stop_streams(f);
+    set_live(f, false);
+    if (start_streams(f) < 0)
+        f->opts.transport->ops->timer_set(f->opts.transport, timer, now_us(f) + AGAIN_MAX_US);
+}
+
+int feed_new(const struct feed_opts *opts, struct feed **out)
+{
+    struct feed *f = calloc(1, sizeof(*f));
+
+    if (f == NULL)
+        return -ENOMEM;
+    f->opts = *opts;
+    f->health = client_options(opts->client)->health;
+    f->restart.fire = on_restart;
+    if (start_streams(f) < 0) {
+        free(f);
+        return -ENOMEM;
+    }
+    f->members[POSITION].name = "position";
+    f->members[LATEST].name = "latest";
+    f->members[NODE].name = "node";
+    f->members[RING].name = "ring";
+    f->members[GAP].name = "gap";
+    f->members[KEY] = (struct json_member){.name = "key", .coded = true};
+    f->members[VERSION].name = "version";
+    f->members[KIND].name = "kind";
+    f->members[CLUSTER].name = "cluster_id";
+    f->members[EPOCH] = (struct json_member){.name = "epoch", .number = &f->line_epoch};
+    *out = f;
+    return 0;
+}
+
+void feed_stop(struct feed *f, void (*idle)(void *idle_arg), void *idle_arg)
+{
+    struct transport *t = f->opts.transport;
+
+    assert(!f->stopped);
+    f->stopped = true;
+    t->ops->timer_clear(t, &f->restart);
+    stop_streams(f);
+    idle(idle_arg);
+}
+
+void feed_free(struct feed *f)
+{
+    if (f == NULL)
+        return;
+    for (unsigned i = 0; i < f->n; i++)
+        buf_fini(&f->nodes[i].in);
+    json_members_fini(f->members, N_MEMBERS);
+    free(f->nodes);
+    free(f);
+}

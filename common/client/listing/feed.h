@@ -1,0 +1,70 @@
+/*
+ * feed.h - follows the change feeds (GET /watch) of all nodes, on one I/O thread, so that results
+ * can be cached until they change.
+ *
+ * What may be cached, and for how long:
+ *
+ *   - Nothing, while the feed is not live.
+ *   - The result of a read or listing that says `followed` (client.h): the feed has followed every
+ *     node that answered since before it was asked. changed() reports every write that the result
+ *     does not show and that is ever acknowledged, unless live(false) comes first. Other results
+ *     may be used, but not cached.
+ *   - The result of the caller's own write, if the write began while the feed was live.
+ *   - Nothing that was fetched while changed() reported its key, or while live() was called. To
+ *     notice, compare a generation that was taken before the fetch began.
+ *
+ * The proof is in docs/caching.md, "Why cached results are safe".
+ */
+#ifndef KVFS_COMMON_CLIENT_LISTING_FEED_H
+#define KVFS_COMMON_CLIENT_LISTING_FEED_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/client/client.h"
+#include "common/proto/ballot.h"
+#include "common/transport/transport.h"
+
+struct feed;
+
+enum feed_kind { FEED_PUT, FEED_DELETE };
+
+struct feed_opts {
+    /* borrowed, as is transport: both belong to the guest's thread (cluster.h) */
+    struct client *client;
+    struct transport *transport;
+    /*
+     * Some node stored this version of the key, or repeats that it has. Each replica reports it,
+     * and repair does so later: most versions come three times, and older ones may come after newer
+     * ones. Called also while not live. key is borrowed. Must not block, nor call into the feed.
+     */
+    void (*changed)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+    /*
+     * true: since a moment before this call, so many nodes of every replica set are followed that
+     * no write can be acknowledged without being reported (within milliseconds, or FEED_SILENT_US
+     * at worst: if a node froze). false: that has ended, and everything cached may be stale. If a
+     * node is lost but the others suffice, false is followed by true at once, since what was cached
+     * on the lost node's word has to go. The feed begins as not live, without a call. Must not
+     * block, nor call into the feed.
+     */
+    void (*live)(void *arg, bool live);
+    void *arg;
+    /* A filter such as "prefix=a"; borrowed. Nothing may be cached by such a feed. NULL: none. */
+    const char *query;
+};
+
+#define FEED_QUERY_LEN_MAX 64
+
+/* A node sends something at least every 250 ms; one that is silent for this long counts as lost. */
+#define FEED_SILENT_US 1000000u
+
+/* Creates a feed, which starts by itself. On the thread, or before it runs. 0 or -ENOMEM. */
+int feed_new(const struct feed_opts *opts, struct feed **out);
+/*
+ * Stops following; on the thread. The last callback is idle(idle_arg), at once or later, when
+ * nothing is under way any more; call feed_free() after it.
+ */
+void feed_stop(struct feed *f, void (*idle)(void *idle_arg), void *idle_arg);
+void feed_free(struct feed *f); /* NULL is allowed */
+
+#endif

@@ -1,0 +1,134 @@
+/*
+ * one_round.c - how READs and WRITEs make and use reservations. A try that uses one is an ordinary
+ * try that has paused after its PREPARE, except that its record may be older than the operation.
+ */
+#include "common/client/register/read.h"
+#include "common/client/register/reservations.h"
+#include "common/client/register/write.h"
+
+#define US_PER_S 1000000U
+
+/* Programs of format 1 use all bits of a proposer, and expect `recent` to have no gaps. */
+static struct reservations *table_of(const struct client *c)
+{
+    return format1_in_use(c) ? NULL : c->opts.reservations;
+}
+
+static uint64_t now_of(const struct client *c)
+{
+    return transport_now_us(c->opts.transport);
+}
+
+static void reserve(const struct op *op, struct reservation *r)
+{
+    if (r->value.len != record_flat_size(&r->cur.rec) || r->value.len > INLINE_VALUE_MAX)
+        r->value = (struct value){0};
+    reservations_put(op->c->opts.reservations, buf_span(&op->key), r, now_of(op->c));
+}
+
+/* --- READ ------------------------------------------------------------------------------------- */
+
+void read_prepare(struct read_op *rd)
+{
+    struct client *c = rd->op.c;
+    struct span key = buf_span(&rd->op.key);
+    struct reservations *table = rd->prepare ? table_of(c) : NULL;
+    struct reservation overtaken;
+
+    rd->prepare = false; /* a retry only reads */
+    rd->ballot = BALLOT_NONE;
+    if (table == NULL || turns_has(&c->turns, key))
+        return;
+    rd->prepared_us = now_of(c);
+    if (!reservations_take(table, key, rd->prepared_us, &overtaken).contended)
+        rd->ballot = client_ballot(c, rd->op.layout->epoch);
+    reservation_fini(&overtaken);
+}
+
+void read_reserve(struct read_op *rd, const struct round *r)
+{
+    struct headcount promised = {0};
+
+    if (ballot_cmp(rd->ballot, rd->res.rec.rec.version) <= 0)
+        return;
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (tally_of(&r->tally, i) == VOTE_YES && r->legs[i].ans.promised)
+            headcount_add(&promised, round_weight(r, i));
+    if (headcount_meets(promised, r->tally.need))
+        reserve(&rd->op,
+                &(struct reservation){rd->ballot, rd->prepared_us, rd->res.rec, rd->res.value});
+}
+
+/* --- WRITE ------------------------------------------------------------------------------------ */
+
+static bool is_usable(const struct write_op *w, const struct reservation *r)
+{
+    const struct op *op = &w->op;
+    struct clock *clock = op->c->opts.transport->clock;
+
+    if (ballot_is_none(r->ballot) || r->ballot.epoch != op->layout->epoch || w->settling)
+        return false;
+    if ((w->want_value || w->patches) && r->value.len != record_flat_size(&r->cur.rec))
+        return false;
+    if (r->ballot.counter / US_PER_S < clock->wall_us(clock) / US_PER_S)
+        return false; /* HTTP dates come from the counter */
+    /* Without a quorum, a PREPARE fails for certain, and an ACCEPT with an unknown outcome. */
+    return now_of(op->c) < r->prepared_us + op->timeout_us / 4 &&
+           client_quorum_is_fit(op->c, buf_span(&op->key));
+}
+
+bool write_take_reservation(struct write_op *w)
+{
+    struct reservations *table = table_of(w->op.c);
+    struct key_history history;
+    struct reservation r;
+
+    if (w->reserved && w->sent && table != NULL)
+        (void)reservations_count(table, (struct reservation_counts){.n_refused = 1});
+    w->reserved = false;
+    if (table == NULL)
+        return false;
+    history = reservations_take(table, buf_span(&w->op.key), w->began_us, &r);
+    w->last_id = history.last_id;
+    w->reserve |= history.repeated || !ballot_is_none(r.ballot);
+    w->reserved = ballot_is_none(w->ballot) && is_usable(w, &r); /* only in the first try */
+    if (!w->reserved) {
+        reservation_fini(&r);
+        return false;
+    }
+    w->ballot = r.ballot;
+    w->prepared_us = r.prepared_us;
+    w->cur = r.cur;
+    w->cur_value = r.value;
+    w->have_cur_value = r.value.len > 0;
+    w->agreed = true;
+    return true;
+}
+
+void write_note_refusal(struct round *r, struct leg *leg)
+{
+    struct reservations *table = r->c->opts.reservations;
+
+    /* Our own later write may overtake this one at a slow replica. */
+    if (table != NULL && leg->err == 0 && leg->ans.kind == ANS_REFUSE &&
+        ballot_owner(leg->ans.ballot) != ballot_owner(r->late_version) &&
+        ballot_owner(leg->ans.ballot) != r->c->opts.proposer)
+        reservations_note_rival(table, buf_span(&r->key), now_of(r->c));
+}
+
+void write_reserve_next(struct write_op *w)
+{
+    struct reservations *table = table_of(w->op.c);
+    struct reservation next = {w->ballot, w->prepared_us, {.rec = w->draft.rec}, w->draft.value};
+    uint64_t step = w->ballot.proposer & BALLOT_STEP_MAX;
+
+    if (table == NULL || w->settling)
+        return;
+    if (w->purpose != FOR_CONDITION)
+        reservations_note_stored(table, buf_span(&w->op.key), w->id, now_of(w->op.c));
+    if (w->reserved)
+        (void)reservations_count(table, (struct reservation_counts){step > 0, step == 0, 0});
+    next.ballot.proposer++;
+    if (w->reserve && step + 1 < BALLOT_STEP_MAX) /* BALLOT_PROPOSER_MAX has the last step */
+        reserve(&w->op, &next);
+}

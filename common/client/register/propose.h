@@ -1,0 +1,30 @@
+/*
+ * propose.h - agreement on layouts, which are the successive values of LAYOUT_KEY. These are
+ * operations as in client.h, for nodes and admins only.
+ */
+#ifndef KVFS_COMMON_CLIENT_REGISTER_PROPOSE_H
+#define KVFS_COMMON_CLIENT_REGISTER_PROPOSE_H
+
+#include "common/client/client.h"
+
+struct layout_result {
+    int err;
+    struct err why;
+};
+typedef void layout_done_fn(void *arg, struct layout_result *res);
+
+/*
+ * Proposes a successor of a layout that this process has adopted. next is borrowed during the call.
+ *
+ *   0            it was chosen, and is adopted
+ *   -EBUSY       another one was chosen, or later ones hide which; the newest is adopted
+ *   -EOPNOTSUPP  the cluster is in format 1
+ *
+ * After any other error of a write, it may still be chosen.
+ */
+struct op *client_propose(struct client *c, const struct layout *next, layout_done_fn *done,
+                          void *arg);
+/* Reads the newest chosen layout from a quorum, and adopts it. 0, or an error of a read. */
+struct op *client_refresh_layout(struct client *c, layout_done_fn *done, void *arg);
+
+#endif

@@ -1,0 +1,112 @@
+/* read.h - the inside of READ (client_read.c, read_pinned.c, read_one.c, read_peek.c): one read. */
+#ifndef KVFS_COMMON_CLIENT_REGISTER_READ_H
+#define KVFS_COMMON_CLIENT_REGISTER_READ_H
+
+#include "common/client/round/job.h"
+
+struct holder {
+    bool stale, agrees;   /* it named an older version, or the newest ... */
+    uint64_t incarnation; /* ... in this incarnation */
+};
+
+struct read_op {
+    struct op op;
+    bool want_value, want_snapshot, peek;
+    bool resolve; /* read_args.resolve, until that has begun */
+    uint64_t offset, length;
+    uint64_t first_length; /* how much to ask for before the size is known */
+    struct ballot pin, at_least;
+    uint64_t pin_value;
+    enum read_from from;
+    read_done_fn *done;
+    void *arg;
+
+    struct lineup to;     /* with peek, all nodes that have keys */
+    struct holder *holds; /* by replica in `to`: what it answered */
+    bool *answered;       /* scratch, by node index: for layout_covered() */
+    unsigned tries;
+    void (*after_fetch)(struct read_op *rd); /* continues once the value has come */
+    struct op *sub;     /* started by this op: a fetch, a settling write or a listing */
+    int ending;         /* the error to end with as soon as sub has ended; 0: none */
+    unsigned value_leg; /* leg of the present round that was last asked for the value */
+    bool apart; /* ask for the records first, whatever their values are like, then for the value */
+    bool tried_apart;
+    unsigned *left; /* replicas that the read did not need to ask */
+    unsigned n_left;
+    bool mend; /* one that it did ask is stale or damaged */
+    /*
+     * until when a large value that is still being stored is left to its writer; 0: none was met
+     * yet
+     */
+    uint64_t leave_until_us;
+    struct overlay range; /* of a tree, while it is being fetched */
+    uint64_t lost_value; /* record_value_id() of a tree whose blocks were gone */
+    bool prepare;         /* read_args.prepare, until the first try */
+    struct ballot ballot; /* that this try asks the replicas to promise; or none */
+    uint64_t prepared_us;
+    bool raw;
+    struct ballot unreceipted; /* an intent whose target had no receipt before this try */
+    uint64_t file;
+    unsigned n_hops;
+    struct read_result res;
+};
+
+void read_finish(struct read_op *rd, int err);
+
+/* Asks leg i. hurry: the replica last asked for the value is slow. */
+void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry);
+/* Ends the read with res.rec, once the missing part of its value is fetched. */
+void read_settled(struct read_op *rd);
+/* Tries again, perhaps after a pause, or ends the read if that is pointless. */
+void read_retry(struct read_op *rd);
+
+/* --- one_round.c: a read that doubles as a PREPARE -------------------------------------------- */
+
+void read_prepare(struct read_op *rd); /* sets the ballot of a try */
+/* Reserves the key if a quorum has promised. res.rec is the newest in the round, and settled. */
+void read_reserve(struct read_op *rd, const struct round *r);
+
+/* --- read_intent.c: a key that is being renamed, or was --------------------------------------- */
+
+/* Removes an intent from res.rec. False: the read goes on elsewhere, or has ended. */
+bool read_resolve_intent(struct read_op *rd);
+/* True if the read goes on under another key, or has ended. */
+bool read_follow_forward(struct read_op *rd);
+
+/* --- read_pinned.c: a version that is known --------------------------------------------------- */
+
+void read_on_pinned_answer(struct round *r, struct leg *leg);
+
+/* --- read_one.c: one replica's word ----------------------------------------------------------- */
+
+/*
+ * Wakes the op when the next node is to be asked as well. If none is left, a READ that may take one
+ * replica's word is woken when those that were asked count as slow, and again while they do.
+ */
+void read_hedge_later(struct read_op *rd, struct round *r);
+/* Takes the word of one replica. If none has the key, a READ of a majority decides. */
+void read_one(struct read_op *rd);
+/* Handles the op's timer while that goes on. Returns false if it does not. */
+bool read_one_wake(struct read_op *rd);
+
+/* --- read_peek.c: is there anything below the key? -------------------------------------------- */
+
+/* True if leg i of the asking round says anything of the key, or of what is below it. */
+bool read_leg_counts(const struct round *r, unsigned i);
+/*
+ * True if the nodes that answered hold a majority of every replica set; `pending`: counting those
+ * that still may answer. Always true without peek.
+ */
+bool read_covered(struct read_op *rd, const struct round *r, bool pending);
+/* Returns the leg to ask next: one that is up, if there is any left. None left: r->n. */
+unsigned read_next_below(const struct round *r);
+/* Notes in res what the asking round said about keys below. Returns 0 or -ENOMEM. */
+int read_note_children(struct read_op *rd, const struct round *r);
+/*
+ * Ends the read, with peek only after it is clear whether there is a child. The asking round is
+ * gone by now, and left its outcome: child_key is set (the child is confirmed), or has_child alone
+ * (a listing must decide).
+ */
+void read_peek(struct read_op *rd);
+
+#endif

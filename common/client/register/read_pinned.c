@@ -1,0 +1,80 @@
+/*
+ * read_pinned.c - the READ (client_read.c) of a version that is known. A version never changes: the
+ * first replica that holds it, and all that is wanted of its value, will do.
+ */
+#include "common/client/register/read.h"
+
+#include <errno.h>
+
+/* True if the leg brought all that is wanted of the record's value. */
+static bool leg_has_wanted(const struct read_op *rd, const struct leg *leg)
+{
+    uint64_t size = leg->ans.record.size, from = leg->ans.value_offset, left;
+
+    if (!rd->want_value || rd->offset >= size || record_is_tree(&leg->ans.record))
+        return true; /* the blocks of a tree can be fetched from any replica */
+    left = size - rd->offset;
+    return leg->ans.has_value && from <= rd->offset &&
+           from + leg->value.len >=
+               rd->offset + (rd->first_length < left ? rd->first_length : left);
+}
+
+static bool is_pinned_value(const struct read_op *rd, const struct record *rec)
+{
+    return ballot_cmp(rec->version, rd->pin) == 0 ||
+           (rd->pin_value != 0 && record_is_live(rec) && record_value_id(rec) == rd->pin_value);
+}
+
+/*
+ * Called when all calls have ended, and none has brought the value. Returns -ESTALE if it is gone,
+ * -EBADMSG if all that may still have it have damaged it, or 0: try again.
+ *
+ * Where damage is being healed, the only whole copy has a newer version before the others do.
+ */
+static int pinned_verdict(const struct read_op *rd, const struct round *r)
+{
+    unsigned n_others = tally_count(&r->tally, VOTE_YES), n_damaged = 0;
+    bool newer = false;
+
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        n_damaged += leg->ended && is_damage(leg->err);
+        newer |=
+            tally_of(&r->tally, i) == VOTE_YES && ballot_cmp(leg->ans.record.version, rd->pin) > 0;
+    }
+    if (round_heard_quorum(r))
+        return -ESTALE;
+    if (n_damaged + n_others < r->n_votes)
+        return 0;
+    return newer ? -ESTALE : -EBADMSG;
+}
+
+void read_on_pinned_answer(struct round *r, struct leg *leg)
+{
+    struct read_op *rd = container_of(r->op, struct read_op, op);
+    unsigned next = round_next(r);
+    int err;
+
+    if (leg->err == 0 && leg->ans.kind == ANS_STATE && is_pinned_value(rd, &leg->ans.record) &&
+        leg_has_wanted(rd, leg)) {
+        err = record_copy(&leg->ans.record, &rd->res.rec);
+        if (err == 0 && leg->ans.has_value) {
+            rd->res.value = value_ref(leg->value);
+            rd->res.value_offset = leg->ans.value_offset;
+        }
+        if (err == 0)
+            read_settled(rd);
+        else
+            read_finish(rd, err);
+    } else if (next < r->n) {
+        read_send(rd, r, next, true);
+    } else if (round_pending(r) > 0) {
+        op_wake_at(&rd->op, round_slow_us(r));
+    } else if ((err = pinned_verdict(rd, r)) < 0) {
+        round_explain(r, &rd->res.why);
+        read_finish(rd, err);
+    } else {
+        read_retry(rd);
+    }
+}

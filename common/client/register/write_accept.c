@@ -1,0 +1,215 @@
+/*
+ * write_accept.c - the second round of a WRITE (client_write.c): ACCEPT, and the report of which
+ * replicas stored it.
+ */
+#include "common/client/register/write.h"
+
+#include <assert.h>
+#include <errno.h>
+
+static struct report *report_of(struct write_op *w, unsigned node)
+{
+    for (unsigned i = 0; i < w->to.n; i++)
+        if (w->reports[i].node == node)
+            return &w->reports[i];
+    assert(!"a leg of the round is a replica of the key");
+    return NULL;
+}
+
+void write_report_leg(struct write_op *w, const struct leg *leg)
+{
+    struct report *rep = report_of(w, leg->node);
+
+    if (leg->err == 0 && leg->ans.kind == ANS_ACCEPTED) {
+        bool first = true;
+
+        for (unsigned i = 0; i < w->to.n; i++)
+            first &= w->reports[i].state != REPORT_OK;
+        if (first)
+            w->res.primary = leg->node;
+        rep->state = REPORT_OK;
+        rep->err = 0;
+    } else {
+        rep->state = REPORT_FAILED;
+        rep->err = leg->err != 0                     ? leg->err
+                   : leg->ans.kind == ANS_NEED_VALUE ? -ENODATA
+                                                     : -ECANCELED;
+    }
+}
+
+/* Keeps the record for the result of a success. Returns 0 or -ENOMEM. */
+static int keep_record(struct write_op *w)
+{
+    const struct record *rec = &w->draft.rec;
+
+    /* A write that builds on this one puts its own id first; a settling adds none. */
+    if (w->purpose == FOR_DONE_BEFORE)
+        w->res.rec_is = rec->recent[0] == w->id ? WRITE_AS_EARLIER : WRITE_SUPERSEDED;
+    return write_value_snapshot(w) < 0 ? -ENOMEM : record_copy(rec, &w->res.rec);
+}
+
+/* Called when a majority has stored it. */
+static void write_accepted(struct write_op *w, struct round *r)
+{
+    struct op *op = &w->op;
+
+    write_intent_chosen(w);
+    if (!w->stored)
+        write_reserve_next(w);
+    if (w->purpose == FOR_SETTLING) {
+        settle_stored(w);
+        return;
+    }
+    if (w->purpose == FOR_CONDITION) {
+        write_finish_with(w, w->condition, &w->draft.rec);
+        return;
+    }
+    w->res.existed = w->replaced_live;
+    if (w->report_wait_ms > 0 && round_awaits(r)) {
+        if (!w->stored) {
+            uint64_t until = transport_now_us(op->c->opts.transport) + 1000ull * w->report_wait_ms;
+
+            w->stored = keep_record(w) == 0;
+            if (!w->stored) {
+                write_finish_unknown(w);
+                return;
+            }
+            op_wake_at(op, until);
+            write_turn_over(w);
+        }
+        return;
+    }
+    if (w->stored || keep_record(w) == 0)
+        write_finish(w, 0);
+    else
+        write_finish_unknown(w);
+}
+
+static bool anyone_needs_value(const struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++)
+        if (r->legs[i].ended && r->legs[i].err == 0 && r->legs[i].ans.kind == ANS_NEED_VALUE)
+            return true;
+    return false;
+}
+
+void write_accept_lost(struct write_op *w)
+{
+    /*
+     * Replicas that lack the value get it under the same ballot: it is the same message, with its
+     * value written out. A replica that took the message holds these very bytes under its version.
+     */
+    if (w->same_value && anyone_needs_value(w->op.round))
+        write_fetch(w, w->ballot);
+    else if (delivery_lost_blocks(w->op.round) < 0)
+        write_value_lost(w, delivery_lost_blocks(w->op.round));
+    else
+        write_retry(w);
+}
+
+/*
+ * True if the next ACCEPT goes beyond the quorum, or clears a rename in the background. Blocks are
+ * never held back, since the key's next write queues behind them.
+ */
+static bool is_spare(const struct write_op *w, const struct round *r)
+{
+    if (w->report_wait_ms > 0 || w->settling || r->shipment != NULL)
+        return false;
+    return w->one_try || !tally_is_short(&r->tally);
+}
+
+static void accept_send(struct write_op *w, struct round *r, unsigned i)
+{
+    struct message m = {.kind = MSG_ACCEPT, .record = w->draft.rec};
+
+    if (w->same_value) {
+        m.flags = MSG_SAME_VALUE;
+        m.pin = w->cur.rec.version;
+    }
+    if (i < w->to.n_fit) /* a hedge does not hide that a replica is down */
+        report_of(w, r->legs[i].node)->state = REPORT_PENDING;
+    r->legs[i].call.spare = is_spare(w, r);
+    round_send(r, i, &m);
+}
+
+static void on_accept_answer(struct round *r, struct leg *leg)
+{
+    struct write_op *w = container_of(r->op, struct write_op, op);
+
+    write_report_leg(w, leg);
+    write_note_refusal(r, leg);
+    while (tally_is_short(&r->tally) && w->n_up < w->to.n)
+        accept_send(w, r, w->n_up++);
+    if (w->stored && w->settling) {
+        settle_stored(w);
+        return;
+    }
+    switch (w->stored ? TALLY_MET : tally_state(&r->tally)) {
+    case TALLY_MET:
+        write_accepted(w, r);
+        break;
+    case TALLY_LOST:
+        write_accept_lost(w);
+        break;
+    case TALLY_WAIT:
+        write_hedge_later(w);
+        break;
+    }
+}
+
+void write_accept_others(struct write_op *w)
+{
+    while (w->n_up < w->to.n)
+        accept_send(w, w->op.round, w->n_up++);
+}
+
+/* Notes that an ACCEPT which replaces cur goes out. */
+static void note_sent(struct write_op *w)
+{
+    const struct record *cur = &w->cur.rec;
+
+    if (w->sent)
+        roots_narrow(&w->roots, cur);
+    else
+        roots_begin(&w->roots, cur);
+    w->sent = true;
+    w->sent_ballot = w->ballot;
+    w->replaced_live = record_is_live(cur);
+}
+
+void write_accept(struct write_op *w)
+{
+    struct op *op = &w->op;
+    uint64_t flat_size = record_flat_size(&w->draft.rec);
+    struct round *r;
+
+    w->same_value = w->draft.same_value && flat_size > 0 && !w->have_cur_value;
+    if (w->same_value && w->bears_damage) { /* too few replicas may be able to keep theirs */
+        write_fetch(w, w->cur.rec.version);
+        return;
+    }
+    if (w->purpose == FOR_WRITE)
+        note_sent(w);
+    if (w->draft.same_value && w->have_cur_value) {
+        value_fini(&w->draft.value);
+        w->draft.value = value_ref(w->cur_value);
+    }
+    if (!w->same_value)
+        write_plan(w, flat_size);
+    r = round_of_quorum(op, &w->to, on_accept_answer);
+    if (r == NULL || (!w->same_value && write_value_attach(w, r) < 0)) {
+        write_finish(w, -ENOMEM);
+        return;
+    }
+    r->late_version = w->ballot;
+    r->on_late = write_note_refusal;
+    if (w->began_us > w->prepared_us) /* dropping tombstones counts on a timeout from the PREPARE */
+        r->deadline_us -= w->began_us - w->prepared_us;
+    for (unsigned i = 0; i < w->to.n; i++) {
+        w->reports[i].state = REPORT_FAILED;
+        w->reports[i].err = -EHOSTDOWN; /* until it is pending, or responds */
+    }
+    for (unsigned i = 0; i < w->n_up; i++)
+        accept_send(w, r, i);
+    write_hedge_later(w);
+}

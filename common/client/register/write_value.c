@@ -1,0 +1,222 @@
+/*
+ * write_value.c - the step of a WRITE (client_write.c) between its edit and its ACCEPT: turns the
+ * draft's value or patch into a flat value or a tree. The result outlasts a refused try, and the
+ * next one uses as much of it as still applies.
+ */
+#include "common/base/hash.h"
+#include "common/client/register/write.h"
+
+/* Building again and again under contention is no progress: later builds get no extra time. */
+#define BUILDS_WITH_EXTRA_TIME 3u
+#define LOST_TRIES_MAX 3u
+
+static void new_value_discard(struct new_value *v)
+{
+    overlay_fini(&v->overlay);
+    overlay_fini(&v->reduced);
+    value_fini(&v->flat);
+    buf_fini(&v->sums);
+    snapshot_unref(v->tree.snapshot);
+    block_batch_fini(&v->tree.unsent);
+    *v = (struct new_value){0};
+}
+
+void write_value_fini(struct write_op *w)
+{
+    new_value_discard(&w->next);
+}
+
+/* True if the present value could have been replaced under the write, with no lease to keep it. */
+static bool base_is_volatile(const struct write_op *w)
+{
+    return record_flat_size(&w->cur.rec) > 0 && !w->have_cur_value;
+}
+
+/*
+ * The lost bytes may be of the present value, which another try need not build on: it was replaced,
+ * or only a minority has it. Otherwise they are of a source of the patch, and the write fails.
+ */
+void write_value_lost(struct write_op *w, int err)
+{
+    uint64_t value_id = record_value_id(&w->cur.rec);
+    bool replaced = base_is_volatile(w) && value_id != w->lost_on;
+
+    new_value_discard(&w->next);
+    w->lost_on = value_id;
+    if (!w->agreed)
+        w->avoid = w->cur.rec.recent[0];
+    if (!w->agreed || ++w->n_lost < LOST_TRIES_MAX || replaced)
+        write_retry(w);
+    else
+        write_finish(w, err_set(&w->res.why, err, "data that the write refers to %s",
+                                err == -ESTALE ? "has expired" : "is damaged on every replica"));
+}
+
+static void accept_new_value(struct write_op *w)
+{
+    struct record *rec = &w->draft.rec;
+    struct new_value *v = &w->next;
+
+    v->complete = true;
+    rec->size = v->overlay.size;
+    rec->sums = buf_span(&v->sums);
+    if (v->tree.snapshot != NULL) {
+        rec->flags |= RECORD_TREE;
+        rec->root = v->tree.snapshot->root;
+    }
+    value_fini(&w->draft.value);
+    w->draft.value = value_ref(v->flat);
+    write_accept(w);
+}
+
+static void on_built(void *arg, int err, const struct err *why)
+{
+    struct write_op *w = arg;
+
+    w->sub = NULL;
+    if (err < 0)
+        w->res.why = *why;
+    if (w->ending != 0)
+        write_finish(w, w->ending);
+    else if (err == 0)
+        accept_new_value(w);
+    else if (err == -ESTALE || err == -EBADMSG)
+        write_value_lost(w, err);
+    else
+        write_finish(w, err);
+}
+
+static int overlay_of_draft(struct write_op *w, struct overlay *out)
+{
+    const struct draft *d = &w->draft;
+    struct patch whole = {.keep = d->value.len, .size = d->value.len};
+    struct snapshot *base = NULL;
+    int err = 0;
+
+    if (d->patch == NULL) {
+        base = snapshot_of_value(d->value);
+        err = base != NULL ? 0 : -ENOMEM;
+    } else if (d->patch->size > VALUE_SIZE_LIMIT) {
+        err = err_set(&w->res.why, -EFBIG, "the value is larger than 1 TiB");
+    } else if (d->patch->keep > 0) {
+        err = snapshot_of_record(w->op.c, buf_span(&w->op.key), &w->cur.rec, w->cur_value, &base);
+    }
+    if (err == 0)
+        err = overlay_init(out, d->patch != NULL ? d->patch : &whole, base);
+    snapshot_unref(base);
+    return err;
+}
+
+/* Replaces w->next by a value that is yet to be built, unless the draft describes the same one. */
+static int plan_new_value(struct write_op *w)
+{
+    struct new_value *old = &w->next, v = {.format1 = w->draft.rec.generation == 0};
+    struct snapshot *staged = old->tree.unsent.n == 0 ? old->tree.snapshot : NULL;
+    int err = overlay_of_draft(w, &v.overlay);
+    bool same =
+        old->complete && old->format1 == v.format1 && overlay_same(&old->overlay, &v.overlay);
+
+    if (err == 0 && !same && v.overlay.size > INLINE_VALUE_MAX)
+        err = overlay_reuse(&v.overlay, &old->overlay, staged, &v.reduced);
+    if (err < 0 || same) {
+        new_value_discard(&v);
+        return err;
+    }
+    new_value_discard(old);
+    *old = v;
+    return 0;
+}
+
+/* Builds w->next: at once if that is cheap, or else by w->sub. */
+static int build_new_value(struct write_op *w)
+{
+    struct new_value *v = &w->next;
+    const struct overlay *l = &v->overlay;
+    struct flatten_args flat = {.overlay = l, .value = &v->flat, .sums = &v->sums};
+    bool local = overlay_bytes_from(l, SNAPSHOT_TREE) + overlay_bytes_from(l, SNAPSHOT_FLAT) == 0;
+
+    if (local && l->size <= (v->format1 ? CHUNK_SIZE : INLINE_VALUE_MAX)) {
+        if (overlay_join(l, &v->flat) < 0)
+            return -ENOMEM;
+        record_sums(&v->sums, value_span(v->flat));
+        return v->sums.err;
+    }
+    w->op.firm_deadline = ++w->n_builds > BUILDS_WITH_EXTRA_TIME;
+    if (l->size <= INLINE_VALUE_MAX)
+        w->sub = flatten(&w->op, &flat, on_built, w);
+    else if (v->format1)
+        w->sub = format1_expand(&w->op, &flat, on_built, w);
+    else
+        w->sub = stage_for_write(&w->op, &v->reduced, &v->tree, on_built, w);
+    return w->sub != NULL ? 0 : -ENOMEM;
+}
+
+static uint64_t generation_of_draft(const struct write_op *w)
+{
+    if (w->cur.rec.generation == 0 && w->draft.rec.notes.len == 0 && format1_in_use(w->op.c))
+        return 0;
+    if (w->draft.replaces || w->draft.rec.generation == 0)
+        return hash_fmix64(w->id) | 1; /* the same in every try */
+    return w->draft.rec.generation;
+}
+
+static bool changes_nothing(const struct patch *p, const struct record *cur)
+{
+    return p != NULL && p->n_extents == 0 && p->size == cur->size && p->keep >= cur->size;
+}
+
+void write_value(struct write_op *w)
+{
+    const struct record *cur = &w->cur.rec;
+    struct record *rec = &w->draft.rec;
+    int err;
+
+    w->wants_snapshot |= w->draft.patch != NULL;
+    w->draft.same_value |= changes_nothing(w->draft.patch, cur);
+    rec->generation = generation_of_draft(w);
+    rec->flags &= ~(uint32_t)RECORD_TREE;
+    rec->root = BLOCK_HOLE;
+    if (w->draft.same_value) {
+        rec->flags |= cur->flags & RECORD_TREE;
+        rec->size = cur->size;
+        rec->sums = cur->sums;
+        rec->root = cur->root;
+        write_accept(w);
+        return;
+    }
+    err = plan_new_value(w);
+    if (err == 0 && !w->next.complete)
+        err = build_new_value(w);
+    if (err == -EFBIG && w->reserved) /* the value may have shrunk since */
+        write_retry(w);
+    else if (err < 0)
+        write_finish(w, err);
+    else if (w->sub == NULL)
+        accept_new_value(w);
+}
+
+int write_value_attach(struct write_op *w, struct round *r)
+{
+    const struct record *rec = &w->draft.rec;
+    struct buf homes = {0};
+    int err;
+
+    if (!record_is_tree(rec) || w->draft.same_value)
+        return delivery_attach_record(r, rec, w->draft.value);
+    err = homes_of_overlay(&homes, &w->next.overlay, buf_span(&w->op.key));
+    if (err == 0)
+        err = delivery_attach(r, &w->next.tree.unsent, rec->root, buf_span(&homes));
+    buf_fini(&homes);
+    return err;
+}
+
+int write_value_snapshot(struct write_op *w)
+{
+    const struct record *rec = &w->draft.rec;
+    bool is_ours = span_eq(rec->sums, buf_span(&w->next.sums));
+
+    if (!w->wants_snapshot)
+        return 0;
+    return snapshot_of_record(w->op.c, buf_span(&w->op.key), rec,
+                              is_ours ? w->next.flat : w->cur_value, &w->res.snapshot);
+}

@@ -1,0 +1,36 @@
+/*
+ * intent.h - the client's side of the rename protocol (docs/protocol.md, Rename).
+ *
+ *   rename.c         claims the source and writes the target
+ *   read_intent.c    a READ that meets an intent or follows a forward
+ *   write_intent.c   a WRITE that meets an intent
+ *   intent.c         removes intents from their sources
+ */
+#ifndef KVFS_COMMON_CLIENT_RENAME_INTENT_H
+#define KVFS_COMMON_CLIENT_RENAME_INTENT_H
+
+#include "common/client/rename/outcomes.h"
+#include "common/client/round/job.h"
+
+/* Returns the intent in a record of the op's key, borrowing from both. Id none: there is none. */
+struct rename_ref intent_in(const struct op *op, const struct record *rec);
+/* Returns the outcome as far as it is known here, and how long ago the intent was first met. */
+enum rename_outcome intent_meet(struct client *c, struct rename_ref ref, uint64_t *age_us);
+void intent_decided(struct client *c, struct rename_ref ref, enum rename_outcome outcome);
+/* Call when a record of the source was chosen after the intent, and without it. */
+void intent_cleared(struct client *c, struct rename_ref ref);
+
+/*
+ * Removes an intent in the background, aborting its rename if that is pending. Best effort. own:
+ * this client stored it, so nobody else is about to remove it.
+ */
+void intent_clear_soon(struct client *c, struct rename_ref ref, bool own);
+void intents_stop(struct client *c);
+
+/* A job that clears the intents of the receipts under the parent's key, so that they may go. */
+struct op *receipts_confirm(struct op *parent, const struct record *target, job_done_fn *done,
+                            void *arg);
+/* The same, which also removes the record's own intent, aborting a rename that stays pending. */
+struct op *notes_resolve(struct op *parent, const struct record *rec, job_done_fn *done, void *arg);
+
+#endif

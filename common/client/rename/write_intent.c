@@ -1,0 +1,136 @@
+/*
+ * write_intent.c - a WRITE that finds its key being renamed. It needs the outcome, which it reads
+ * from the target; if none comes in time, it forces one by fencing the target. The write then
+ * builds on the resolved record, and so removes the intent in passing.
+ */
+#include "common/base/minmax.h"
+#include "common/client/register/write.h"
+#include "common/client/rename/intent.h"
+#include "common/client/round/delegate.h"
+
+#define GRACE_US 500000u /* for a renamer to write its target */
+
+static struct rename_ref intent_of(const struct write_op *w)
+{
+    return intent_in(&w->op, &w->cur.rec);
+}
+
+static void resume(struct write_op *w, int err, const struct err *why, const struct record *target)
+{
+    struct rename_ref intent = intent_of(w);
+    enum rename_outcome outcome = record_outcome(target, intent.id);
+    uint64_t now_us = transport_now_us(w->op.c->opts.transport);
+
+    w->sub = NULL;
+    if (w->ending != 0 || err < 0) {
+        err_set(&w->res.why, 0, "the key is being renamed; its new name: %s", why->msg);
+        write_finish(w, w->ending != 0 ? w->ending : err);
+        return;
+    }
+    intent_decided(w->op.c, intent, outcome);
+    op_wake_at(&w->op,
+               now_us + (outcome == RENAME_PENDING ? op_backoff_us(&w->op, w->tries++) : 0));
+}
+
+static void on_delegated(void *arg, int err, const struct err *why)
+{
+    resume(arg, err, why, &(struct record){0}); /* the next try finds no intent */
+}
+
+static void on_target(struct write_op *w, int err, const struct err *why, const struct record *rec)
+{
+    if (err != -EACCES || w->ending != 0) {
+        resume(w, err, why, rec);
+        return;
+    }
+    w->sub = delegate_resolve(&w->op, on_delegated, w);
+    if (w->sub == NULL)
+        write_finish(w, -ENOMEM);
+}
+
+static void on_probed(void *arg, struct read_result *res)
+{
+    on_target(arg, res->err, &res->why, &res->rec.rec);
+}
+
+static void on_fenced(void *arg, struct write_result *res)
+{
+    on_target(arg, res->err == -EALREADY ? 0 : res->err, &res->why, &res->rec.rec);
+}
+
+static int fence_edit(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    struct note n = {.kind = NOTE_FENCE, .id = intent_of(ctx).id};
+
+    (void)cur_value;
+    if (record_outcome(cur, n.id) != RENAME_PENDING)
+        return -EALREADY;
+    note_add(next->notes, &n);
+    for (struct cursor c = cursor_of(cur->notes); note_next(&c, &n);) {
+        if (n.kind != NOTE_FENCE)
+            note_add(next->notes, &n);
+    }
+    next->same_value = true;
+    if (!record_is_live(cur))
+        next->rec.flags = RECORD_TOMBSTONE;
+    return next->notes->err;
+}
+
+static void ask_target(struct write_op *w, struct span target, bool fence)
+{
+    struct read_args read = {.key = target, .raw = true, .timeout_ms = op_left_ms(&w->op)};
+    /* The write whose turn it is there may be waiting for this key. */
+    struct write_args write = {.key = target,
+                               .edit = fence_edit,
+                               .ctx = w,
+                               .raw = true,
+                               .out_of_turn = true,
+                               .timeout_ms = read.timeout_ms};
+
+    w->sub = fence ? client_write(w->op.c, &write, on_fenced, w)
+                   : client_read(w->op.c, &read, on_probed, w);
+    if (w->sub == NULL)
+        write_finish(w, -ENOMEM);
+}
+
+bool write_resolve_intent(struct write_op *w)
+{
+    enum rename_outcome outcome;
+    struct rename_ref intent = intent_of(w);
+    uint64_t age_us;
+
+    if (ballot_is_none(intent.id))
+        return true;
+    outcome = intent_meet(w->op.c, intent, &age_us);
+    if (outcome == RENAME_PENDING) {
+        /* Wound-wait: a rename waits only for older ones, so crossing renames form no cycle. */
+        bool wounds = !ballot_is_none(w->rename) && ballot_cmp(w->rename, intent.id) < 0;
+
+        if (w->raw)
+            return true;
+        ask_target(w, intent.to, wounds || age_us >= min_u64(GRACE_US, w->op.timeout_us / 4));
+        return false;
+    }
+    if (record_resolve(&w->cur, outcome == RENAME_COMMITTED) < 0) {
+        write_finish(w, -ENOMEM);
+        return false;
+    }
+    w->agreed = false; /* so that it is stored even if the condition fails */
+    if (outcome == RENAME_COMMITTED) {
+        w->resolved = intent.id;
+        w->have_cur_value = false;
+        value_fini(&w->cur_value);
+    }
+    return true;
+}
+
+void write_intent_chosen(struct write_op *w)
+{
+    struct cursor c = cursor_of(w->cur.rec.notes);
+    struct note forward;
+
+    if (!ballot_is_none(w->resolved) && note_next(&c, &forward))
+        intent_cleared(w->op.c,
+                       (struct rename_ref){w->resolved, buf_span(&w->op.key), forward.key});
+}

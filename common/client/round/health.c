@@ -1,0 +1,412 @@
+/* health.c - which nodes are reachable. */
+#include "common/client/round/health.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#define LATENCY_SHARE 8u /* a new sample weighs 1/8 */
+#define HEDGE_FACTOR 4u
+#define SLOW_FACTOR 8u
+
+struct row {
+    struct health_info info;
+    struct health_about about;
+};
+
+struct table {
+    pthread_mutex_t lock;        /* guards the rest */
+    const struct layout *layout; /* the one that rows is indexed by */
+    struct row *rows;
+    struct row spare; /* stands in for a number that has no row */
+};
+
+struct health {
+    struct membership *membership;
+    struct table *table;        /* a pointer, so that a const health can be read */
+    health_changed_fn *changed; /* set before h is shared */
+    void *changed_arg;
+    _Atomic uint64_t n_quorum_failures;
+    _Atomic uint64_t commonest_cluster; /* changed under the table's lock */
+};
+
+static int table_follow(struct table *t, const struct layout *l)
+{
+    struct row *rows = calloc(l->n_nodes, sizeof(*rows));
+
+    if (rows == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (t->layout != NULL && layout_same_node(t->layout, l, i))
+            rows[i] = t->rows[i];
+        else
+            rows[i].info.up = true;
+    }
+    free(t->rows);
+    t->rows = rows;
+    t->layout = l;
+    return 0;
+}
+
+/* Locks the table, and returns the node's row, which is valid until unlock(). */
+static struct row *lock_row(const struct health *h, unsigned node)
+{
+    struct table *t = h->table;
+
+    pthread_mutex_lock(&t->lock);
+    if ((t->layout == health_layout(h) || table_follow(t, health_layout(h)) == 0) &&
+        node < t->layout->n_nodes)
+        return &t->rows[node];
+    t->spare = (struct row){.info.up = true};
+    return &t->spare;
+}
+
+static void unlock(const struct health *h)
+{
+    pthread_mutex_unlock(&h->table->lock);
+}
+
+int health_new(struct membership *membership, struct health **out)
+{
+    struct health *h = calloc(1, sizeof(*h));
+    struct table *t = calloc(1, sizeof(*t));
+
+    if (h == NULL || t == NULL || table_follow(t, membership_layout(membership)) < 0) {
+        free(t);
+        free(h);
+        return -ENOMEM;
+    }
+    pthread_mutex_init(&t->lock, NULL);
+    h->membership = membership;
+    h->table = t;
+    *out = h;
+    return 0;
+}
+
+void health_free(struct health *h)
+{
+    if (h == NULL)
+        return;
+    pthread_mutex_destroy(&h->table->lock);
+    free(h->table->rows);
+    free(h->table);
+    free(h);
+}
+
+struct membership *health_membership(const struct health *h)
+{
+    return h->membership;
+}
+
+const struct layout *health_layout(const struct health *h)
+{
+    return membership_layout(h->membership);
+}
+
+void health_watch(struct health *h, health_changed_fn *changed, void *arg)
+{
+    h->changed = changed;
+    h->changed_arg = arg;
+}
+
+/* Returns true if health_alive() changes; the caller announces that after unlocking. */
+static bool set_locked(struct health_info *n, bool up, bool ailing, uint64_t now_us)
+{
+    bool was = health_alive(n);
+
+    n->up = up;
+    n->ailing = ailing;
+    if (health_alive(n) == was)
+        return false;
+    n->since_us = now_us;
+    return true;
+}
+
+static void announce(struct health *h, unsigned node)
+{
+    if (h->changed != NULL)
+        h->changed(h->changed_arg, node);
+}
+
+void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t latency_us,
+                     bool large, uint64_t node_clock_ms, uint64_t incarnation)
+{
+    struct health_info *n = &lock_row(h, node)->info;
+    bool changed;
+
+    changed = set_locked(n, true, n->ailing, now_us);
+    if (n->since_us == 0)
+        n->since_us = now_us;
+    n->seen_us = now_us;
+    n->last_err = 0;
+    n->incarnation = incarnation;
+    if (!large) { /* a large answer may have taken long to arrive: its clock is that of its head */
+        n->node_clock_ms = node_clock_ms;
+        n->node_clock_at_us = now_us;
+    }
+    if (!large && n->latency_us == 0)
+        n->latency_us = latency_us == 0 ? 1 : latency_us; /* 0 stands for not measured */
+    else if (!large)
+        n->latency_us =
+            (n->latency_us * (LATENCY_SHARE - 1) + latency_us + LATENCY_SHARE - 1) / LATENCY_SHARE;
+    unlock(h);
+    if (changed)
+        announce(h, node);
+}
+
+static uint64_t slow_after_us(const struct health_info *n)
+{
+    uint64_t wait = n->latency_us * SLOW_FACTOR;
+
+    return wait < HEALTH_SLOW_MIN_US ? HEALTH_SLOW_MIN_US : wait;
+}
+
+static void went_down(struct health *h, unsigned node, uint64_t now_us, int err)
+{
+    struct health_info *n = &lock_row(h, node)->info;
+    bool changed = false;
+
+    /* One call that hangs does not make the node dead, if it answers others. */
+    if (err == -ETIMEDOUT && n->seen_us != 0 && now_us < n->seen_us + slow_after_us(n))
+        goto out;
+    changed = set_locked(n, false, n->ailing, now_us);
+    n->last_err = err;
+    if (err == -ENOTUNIQ)
+        n->strange_us = now_us;
+    /* Its process is gone. A new one may count time differently, and take all messages for late. */
+    if (err == -ECONNREFUSED || err == -ECONNRESET)
+        n->node_clock_ms = 0;
+out:
+    unlock(h);
+    if (changed)
+        announce(h, node);
+}
+
+void health_failed(struct health *h, unsigned node, uint64_t now_us, int err)
+{
+    went_down(h, node, now_us, err);
+}
+
+void health_slow(struct health *h, unsigned node, uint64_t now_us)
+{
+    went_down(h, node, now_us, -ETIMEDOUT);
+}
+
+void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t disk_total,
+                  uint64_t n_keys, bool recovering)
+{
+    struct health_info *n = &lock_row(h, node)->info;
+
+    n->disk_free = disk_free;
+    n->disk_total = disk_total;
+    n->n_keys = n_keys;
+    n->recovering = recovering;
+    n->doubtful = false;
+    unlock(h);
+}
+
+/* The text came from another process, and goes into logs, terminals and JSON. */
+static void keep_text(char *out, size_t cap, struct span text)
+{
+    size_t n = text.len < cap ? text.len : cap - 1;
+
+    for (size_t i = 0; i < n; i++)
+        out[i] = text.data[i] < ' ' || text.data[i] >= 0x7f ? '?' : (char)text.data[i];
+    out[n] = '\0';
+}
+
+void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_bytes,
+                  struct span kind, struct span ailment)
+{
+    struct row *row = lock_row(h, node);
+    struct health_info *n = &row->info;
+    struct health_about *about = &row->about;
+    bool changed;
+
+    n->n_bytes = n_bytes;
+    keep_text(about->store, sizeof(about->store), kind);
+    keep_text(about->ailment, sizeof(about->ailment), ailment);
+    changed = set_locked(n, n->up, ailment.len > 0, now_us);
+    unlock(h);
+    if (changed)
+        announce(h, node);
+}
+
+void health_refused(struct health *h, unsigned node)
+{
+    lock_row(h, node)->info.doubtful = true;
+    unlock(h);
+}
+
+void health_sent(struct health *h, unsigned node)
+{
+    lock_row(h, node)->info.n_requests++;
+    unlock(h);
+}
+
+void health_follow(struct health *h, unsigned node, uint64_t since_us)
+{
+    lock_row(h, node)->info.followed_us = since_us;
+    unlock(h);
+}
+
+unsigned health_format(struct health *h)
+{
+    return health_cluster(h) != 0 ? 2 : 1;
+}
+
+uint64_t health_cluster(const struct health *h)
+{
+    uint64_t fixed = membership_cluster(h->membership);
+
+    return fixed != 0 ? fixed : atomic_load(&h->commonest_cluster);
+}
+
+void health_pin_cluster(struct health *h, uint64_t cluster)
+{
+    membership_pin(h->membership, cluster);
+}
+
+static unsigned count_members_locked(const struct health *h, uint64_t cluster)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < h->table->layout->n_nodes && cluster != 0; i++)
+        n += h->table->rows[i].info.cluster == cluster;
+    return n;
+}
+
+/* Returns the id that most nodes have; in a tie, the current one. */
+static uint64_t commonest_cluster_locked(const struct health *h)
+{
+    uint64_t best = health_cluster(h);
+    unsigned most = count_members_locked(h, best);
+
+    for (unsigned i = 0; i < h->table->layout->n_nodes; i++) {
+        uint64_t id = h->table->rows[i].info.cluster;
+        unsigned n = id == best ? most : count_members_locked(h, id);
+
+        if (n > most) {
+            best = id;
+            most = n;
+        }
+    }
+    return most > 0 ? best : 0;
+}
+
+static void elect_cluster_locked(struct health *h)
+{
+    uint64_t cluster = commonest_cluster_locked(h);
+    bool majority = count_members_locked(h, cluster) > h->table->layout->n_nodes / 2;
+
+    atomic_store(&h->commonest_cluster, cluster);
+    membership_vouch(h->membership, majority ? cluster : 0);
+}
+
+/* Answers may overtake each other, but the epoch of one store never goes back. */
+static void note_epoch(struct health_info *n, const struct answer *a)
+{
+    if (a->epoch > n->epoch || a->incarnation != n->cluster_incarnation) {
+        n->epoch = a->epoch;
+        n->phase_done = false;
+        n->progress = (struct phase_progress){0};
+    }
+    if (a->kind == ANS_HELLO && a->epoch == n->epoch) {
+        n->phase_done = a->phase_done;
+        n->progress = a->progress;
+    }
+}
+
+void health_note_frame(struct health *h, unsigned node, const struct answer *a)
+{
+    struct health_info *n = &lock_row(h, node)->info;
+
+    n->legacy = a->legacy && a->status != STATUS_FRAME_TOO_OLD;
+    note_epoch(n, a);
+    /* A store never loses its id, so an answer without it was sent before the upgrade. */
+    if (a->cluster != 0 || a->incarnation != n->cluster_incarnation) {
+        bool changed = n->cluster != a->cluster;
+
+        n->cluster = a->cluster;
+        n->cluster_incarnation = a->incarnation;
+        if (changed && membership_cluster(h->membership) == 0)
+            elect_cluster_locked(h);
+    }
+    unlock(h);
+}
+
+struct health_info health_get(const struct health *h, unsigned node)
+{
+    struct health_info info;
+
+    info = lock_row(h, node)->info;
+    unlock(h);
+    return info;
+}
+
+struct health_about health_get_about(const struct health *h, unsigned node)
+{
+    struct health_about about;
+
+    about = lock_row(h, node)->about;
+    unlock(h);
+    return about;
+}
+
+bool health_up(const struct health *h, unsigned node)
+{
+    bool up;
+
+    up = lock_row(h, node)->info.up;
+    unlock(h);
+    return up;
+}
+
+bool health_fit(const struct health *h, unsigned node)
+{
+    const struct health_info *n = &lock_row(h, node)->info;
+    bool fit = health_alive(n) && !n->recovering;
+
+    unlock(h);
+    return fit;
+}
+
+uint64_t health_hedge_us(const struct health *h, unsigned node)
+{
+    uint64_t usual = health_get(h, node).latency_us, wait = usual * HEDGE_FACTOR;
+
+    if (usual == 0 || wait > HEALTH_HEDGE_MAX_US) /* 0: never measured, has to connect first */
+        return HEALTH_HEDGE_MAX_US;
+    return wait < HEALTH_HEDGE_MIN_US ? HEALTH_HEDGE_MIN_US : wait;
+}
+
+uint64_t health_slow_us(const struct health *h, unsigned node)
+{
+    struct health_info info = health_get(h, node);
+
+    return slow_after_us(&info);
+}
+
+uint64_t health_node_deadline_ms(const struct health *h, unsigned node, uint64_t now_us,
+                                 uint64_t budget_ms)
+{
+    struct health_info info = health_get(h, node);
+    uint64_t passed_us;
+
+    if (info.node_clock_ms == 0)
+        return 0;
+    /* Another thread may have heard from the node after the caller read the clock. */
+    passed_us = now_us > info.node_clock_at_us ? now_us - info.node_clock_at_us : 0;
+    return info.node_clock_ms + passed_us / 1000 + budget_ms;
+}
+
+void health_count_quorum_failure(struct health *h)
+{
+    h->n_quorum_failures++;
+}
+
+uint64_t health_quorum_failures(const struct health *h)
+{
+    return h->n_quorum_failures;
+}

@@ -1,0 +1,142 @@
+/*
+ * health.h - which nodes are reachable, by what calls and probes found out. One table behind one
+ * mutex, shared by all loops of a process; never blocks on the network. Placement does not depend
+ * on it: it only decides which nodes are asked first, and which are not waited for.
+ */
+#ifndef KVFS_COMMON_CLIENT_ROUND_HEALTH_H
+#define KVFS_COMMON_CLIENT_ROUND_HEALTH_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/buf.h"
+#include "common/proto/message.h"
+#include "common/ring/membership.h"
+
+struct health;
+
+struct health_info {
+    bool up;
+    uint64_t since_us;         /* monotonic: last change of health_alive(), or first answer */
+    uint64_t seen_us;          /* monotonic: the last answer; 0: never */
+    uint64_t latency_us;       /* smoothed time of small calls (EWMA) */
+    int last_err;              /* -errno if the last call failed, else 0 */
+    uint64_t strange_us;       /* monotonic: another node last answered in its place; 0: never */
+    uint64_t node_clock_ms;    /* the node's clock in its last small answer ... */
+    uint64_t node_clock_at_us; /* ... and when it came, by ours */
+    uint64_t n_requests;       /* sent to it, without probes */
+    uint64_t incarnation;
+    uint64_t cluster, cluster_incarnation; /* its cluster id (0: none), and which store said so */
+    bool legacy;                           /* it runs version 0.1.0 */
+    uint64_t disk_free, disk_total, n_keys, n_bytes; /* from the last ANS_HELLO */
+    bool recovering; /* by that, too: it does not vote, and is asked last */
+    bool ailing;     /* its store does not work (health_get_about() tells why): asked last, too */
+    bool doubtful;   /* it has failed a request since the last HELLO; the next one tells why */
+    uint64_t followed_us; /* monotonic: the feed has followed it ever since (feed.h); 0: no */
+    uint32_t epoch;       /* of its layout, by its answers */
+    bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
+    struct phase_progress progress;
+};
+
+/*
+ * Borrows the membership, and follows it. A node starts as up and never seen, and does so again
+ * when its id or address changes. 0 or -ENOMEM.
+ */
+int health_new(struct membership *membership, struct health **out);
+void health_free(struct health *h);
+struct membership *health_membership(const struct health *h);
+const struct layout *health_layout(const struct health *h); /* the newest */
+
+/* What a node says about itself, as text. */
+struct health_about {
+    char store[32];    /* kind of its store; empty: not known yet */
+    char ailment[256]; /* why it does not work, printable; empty: it does */
+};
+
+/* True if the node can be expected to carry out requests. */
+static inline bool health_alive(const struct health_info *info)
+{
+    return info->up && !info->ailing;
+}
+
+/*
+ * Called after each change of health_alive(), without the lock, on the thread that noticed. Two
+ * changes may be reported at the same time: look at the present state with health_get(). To be set
+ * before h is shared.
+ */
+typedef void health_changed_fn(void *arg, unsigned node);
+void health_watch(struct health *h, health_changed_fn *changed, void *arg);
+
+/*
+ * Notes an answer of any kind, even a refusal, that took latency_us. large: it carried so much data
+ * that its time says nothing about latency.
+ */
+void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t latency_us,
+                     bool large, uint64_t node_clock_ms, uint64_t incarnation);
+/*
+ * Notes that a call got no answer: refused, reset, timed out. The node counts as down until it
+ * answers. A timeout is ignored while the node answers other calls: see health_slow_us().
+ */
+void health_failed(struct health *h, unsigned node, uint64_t now_us, int err);
+/* Notes that a call has waited for health_slow_us(): the same as a timeout. */
+void health_slow(struct health *h, unsigned node, uint64_t now_us);
+/* Notes an answer that it cannot serve: it is recovering (503), or its disk fails (500). */
+void health_refused(struct health *h, unsigned node);
+void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t disk_total,
+                  uint64_t n_keys, bool recovering);
+/* Notes what the node says about its store. Unprintable bytes are replaced, long texts are cut. */
+void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_bytes,
+                  struct span kind, struct span ailment);
+
+void health_sent(struct health *h, unsigned node); /* counts a request */
+/* Notes since when the feed follows the node; 0: no longer. */
+void health_follow(struct health *h, unsigned node, uint64_t since_us);
+
+/*
+ * Returns the cluster's format, 1 or 2. It is 2 as soon as any node has answered in format 2, so a
+ * write reads it after its PREPARE. During an upgrade, nodes that lag answer 503 for a moment.
+ */
+unsigned health_format(struct health *h);
+/*
+ * Returns the cluster's id, 0 in format 1. Unless pinned it is the one that most nodes last named,
+ * so mounts and gateways follow a cluster that was founded anew at the same addresses.
+ */
+uint64_t health_cluster(const struct health *h);
+/* Fixes the id, as a node does with that of its store. 0 changes nothing. */
+void health_pin_cluster(struct health *h, uint64_t cluster);
+/* Notes the frame, cluster id and epoch of an answer, and the progress in an ANS_HELLO. */
+void health_note_frame(struct health *h, unsigned node, const struct answer *a);
+
+bool health_up(const struct health *h, unsigned node);
+bool health_fit(const struct health *h, unsigned node); /* alive, and not recovering: it votes */
+struct health_info health_get(const struct health *h, unsigned node);
+struct health_about health_get_about(const struct health *h, unsigned node);
+/*
+ * Returns how long to wait for this node before asking another one as well: a few times its usual
+ * latency, between HEALTH_HEDGE_MIN_US and HEALTH_HEDGE_MAX_US.
+ */
+uint64_t health_hedge_us(const struct health *h, unsigned node);
+/* Returns how long a call to the node may take before it counts as slow. */
+uint64_t health_slow_us(const struct health *h, unsigned node);
+/*
+ * Returns deadline_ms for a message that the node must begin within budget_ms: in the node's clock
+ * as last heard, or 0 if that is unknown.
+ */
+uint64_t health_node_deadline_ms(const struct health *h, unsigned node, uint64_t now_us,
+                                 uint64_t budget_ms);
+
+#define HEALTH_HEDGE_MIN_US 3000u
+#define HEALTH_HEDGE_MAX_US 50000u
+#define HEALTH_SLOW_MIN_US 300000u
+/* how often to send HELLO to a node that is down, or was not heard from for this long */
+#define HEALTH_PROBE_US 500000u
+/* within this time, a node that comes back is probed */
+#define HEALTH_DISCOVERY_US (HEALTH_PROBE_US * 3 / 2)
+/* how often to send HELLO to a node that is recovering, and from one that is to all others */
+#define HEALTH_PROBE_RECOVERING_US 100000u
+
+/* Counts the operations of this process that failed for lack of a quorum. */
+void health_count_quorum_failure(struct health *h);
+uint64_t health_quorum_failures(const struct health *h);
+
+#endif

@@ -1,0 +1,96 @@
+/* job.c - the life cycle of a job. */
+#include "common/client/round/job.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+static void job_wake(struct op *op)
+{
+    struct job *job = container_of(op, struct job, op);
+
+    job->type->step(job);
+}
+
+static void job_end(struct op *op, int err)
+{
+    struct job *job = container_of(op, struct job, op);
+
+    job->ending = true;
+    if (job->child != NULL)
+        op_end_now(job->child);
+    else if (op->round != NULL)
+        round_explain(op->round, &job->why);
+    if (err == -ETIMEDOUT && job->why.msg[0] == '\0')
+        err_set(&job->why, err, "timed out before the replicas could be asked");
+    job_finish(job, err == -ETIMEDOUT ? -EHOSTDOWN : err);
+}
+
+void *job_new(const struct job_type *type, struct client *c, struct span key, uint32_t timeout_ms)
+{
+    struct job *job = calloc(1, type->size);
+
+    if (job == NULL || op_init(&job->op, c, key, type->scope, timeout_ms, 0) < 0) {
+        free(job);
+        return NULL;
+    }
+    job->type = type;
+    job->op.on_wake = job_wake;
+    job->op.on_end = job_end;
+    job->op.on_outdated = op_restart;
+    job_yield(job);
+    return job;
+}
+
+void *job_new_child(const struct job_type *type, struct op *parent, job_done_fn *done, void *arg)
+{
+    struct job *job = job_new(type, parent->c, buf_span(&parent->key), op_timeout_ms(parent));
+
+    if (job != NULL) {
+        job->op.parent = parent;
+        job->done = done;
+        job->arg = arg;
+    }
+    return job;
+}
+
+void job_finish(struct job *job, int err)
+{
+    assert(job->child == NULL);
+    round_drop(&job->op);
+    if (err == 0)
+        job->why.msg[0] = '\0';
+    job->type->finish(job, err);
+    if (job->done != NULL)
+        job->done(job->arg, err, &job->why);
+    op_fini(&job->op);
+    free(job);
+}
+
+void job_yield(struct job *job)
+{
+    op_wake_at(&job->op, transport_now_us(job->op.c->opts.transport));
+}
+
+void job_await(struct job *job, struct op *child)
+{
+    job->child = child;
+    if (child != NULL)
+        child->parent = &job->op;
+    else
+        job_finish(job, -ENOMEM);
+}
+
+void job_resume(void *arg, int err, const struct err *why)
+{
+    struct job *job = arg;
+
+    job->child = NULL;
+    if (err < 0)
+        job->why = *why;
+    if (job->ending)
+        return;
+    if (err < 0)
+        job_finish(job, err);
+    else
+        job->type->step(job);
+}

@@ -1,0 +1,292 @@
+/*
+ * op.h - the inside of the client (client.c names its parts): an operation under way, and the
+ * rounds of messages that it consists of.
+ *
+ *   op      one READ, WRITE, listing, mending or question, from its start to its done(). It has one
+ *           timer, for whatever comes next.
+ *   round   one message to several nodes, and their answers. An op listens to at most one round.
+ *           When it has heard enough it drops the round, which lives on until the last of its calls
+ *           has ended: a write still reaches the replicas that the quorum did not need.
+ *   leg     one node's part of a round.
+ *
+ * Each try of an op takes the newest layout, and all its rounds stay in that. A node that is ahead
+ * ends the try; one that is behind is asked again shortly.
+ */
+#ifndef KVFS_COMMON_CLIENT_ROUND_OP_H
+#define KVFS_COMMON_CLIENT_ROUND_OP_H
+
+#include <errno.h>
+
+#include "common/client/blocks/delivery.h"
+#include "common/client/client.h"
+#include "common/client/register/turns.h"
+#include "common/client/round/placement.h"
+#include "common/proto/quorum.h"
+
+/* Read repair (background.c). */
+struct background {
+    bool stopped;
+    struct list mends, checks; /* alive */
+    unsigned n_mends;
+    uint64_t mend_bytes; /* of the values of keys in mends */
+    uint64_t mends_paid_us, checks_paid_us;
+};
+
+struct client {
+    struct client_opts opts;
+    uint64_t rng;             /* state of splitmix64 */
+    uint64_t seen;            /* the highest counter met or used; every new ballot is above it */
+    unsigned n_ops, n_rounds; /* alive */
+    bool at_once;             /* see op_end_now() */
+    struct list waiting;      /* legs under way, sorted by when each counts as slow */
+    struct timer slow_timer;
+    struct turns turns; /* of writes to one key */
+    struct background background;
+    struct deliveries deliveries;
+    struct renewer *renewer;
+    struct tree_cache *own_cache; /* opts.cache, if the caller gave none */
+    struct outcomes *own_outcomes; /* likewise */
+    struct list clearings;         /* of intents, in the background (intent.c) */
+};
+
+uint64_t client_random(struct client *c);
+struct ballot client_ballot(struct client *c, uint32_t epoch); /* never used before */
+void client_saw(struct client *c, struct ballot b);
+const char *client_node_name(const struct client *c, unsigned node);
+/* True if a quorum of the key's replicas are thought to be up and whole. */
+bool client_quorum_is_fit(const struct client *c, struct span key);
+
+/* --- op --------------------------------------------------------------------------------------- */
+
+/* What must be reachable for an op to succeed. */
+enum op_scope {
+    OP_OF_NODE,    /* the one node it asks */
+    OP_OF_REPLICA, /* any of the key's replicas */
+    OP_OF_KEY,     /* a majority of them */
+    OP_OF_RING,    /* a majority of every replica set */
+};
+
+struct op {
+    struct client *c;
+    struct buf key;
+    const struct layout *layout; /* of the present try */
+    uint64_t deadline_us;
+    /*
+     * Large values extend the deadline beyond the timeout. From check_us on, the op checks now and
+     * then whether what it needs is still reachable; UINT64_MAX: the deadline was not extended.
+     */
+    uint64_t check_us;
+    uint64_t timeout_us; /* how long what it needs may be out of reach */
+    enum op_scope scope;
+    struct op *parent;  /* the op that waits for this one, for op_progress(); or NULL */
+    bool firm_deadline; /* op_progress() leaves it alone */
+    uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
+    uint64_t wake_us; /* when to call on_wake; UINT64_MAX: never */
+    struct timer timer;
+    bool cancelled;
+    int failed;          /* error from before anything was sent; reported from the loop */
+    struct round *round; /* the one it listens to, or NULL */
+    void (*on_wake)(struct op *op);
+    /* called at the deadline (-ETIMEDOUT), after a cancel (-EINTR), or with op->failed */
+    void (*on_end)(struct op *op, int err);
+    /* Begins a try in the newest layout, which its round is not in. False or NULL: that goes on. */
+    bool (*on_outdated)(struct op *op);
+};
+
+/*
+ * Initialises the common part, and copies key. timeout_ms 0: the client's own; size: bytes that
+ * will travel, which extend the deadline. Returns 0 or -ENOMEM.
+ */
+int op_init(struct op *op, struct client *c, struct span key, enum op_scope scope,
+            uint32_t timeout_ms, uint64_t size);
+void op_fini(struct op *op);
+/* Begins a try: takes the newest layout, and lists the key's replicas in it. 0 or -ENOMEM. */
+int op_line_up(struct op *op, struct lineup *out);
+bool op_is_outdated(const struct op *op);
+/* An on_outdated for ops that begin a try when they are woken without a round. */
+bool op_restart(struct op *op);
+/* Changes what the op needs. The deadline comes closer if that was out of reach for a while. */
+void op_needs(struct op *op, enum op_scope scope);
+/* Calls on_wake at that time; replaces an earlier request. */
+void op_wake_at(struct op *op, uint64_t due_us);
+/* Returns what is left of the op's time, for an operation that it starts itself; at least 1. */
+uint32_t op_left_ms(const struct op *op);
+/* Ends the op with -EINTR from inside this call, as well as the operations that it has started. */
+void op_end_now(struct op *op);
+/* Ends the op with err, from the loop. */
+void op_fail_soon(struct op *op, int err);
+/* Extends the deadline: more bytes are to travel than the op began with. */
+void op_add_bytes(struct op *op, uint64_t size);
+/*
+ * Notes that one of possibly many steps begins, which moves `size` bytes. If it is a large one, the
+ * timeouts of the op and its ancestors start anew.
+ */
+void op_progress(struct op *op, uint64_t size);
+uint32_t op_timeout_ms(const struct op *op);
+/* Returns a pause before the next try, after `tries` earlier ones: random, growing, bounded. */
+uint64_t op_backoff_us(struct op *op, unsigned tries);
+
+/* --- round ------------------------------------------------------------------------------------ */
+
+/*
+ * True if there is no answer because a record or value is damaged, whoever noticed it: the replica
+ * or the client.
+ */
+static inline bool is_damage(int err)
+{
+    return err == -EBADMSG || err == -EIO;
+}
+
+struct leg {
+    struct round *round;
+    unsigned node;
+    enum message_kind asked; /* kind of the message sent */
+    bool sent, ended;
+    uint64_t sent_us, slow_us; /* when it was sent; when it counts as slow */
+    struct list waiting;       /* in client.waiting */
+    struct call call;
+    struct buf head;
+    uint64_t newest; /* the newest incarnation of its node that an answer of the round names */
+    int err;         /* once ended: 0, or why there is no usable answer */
+    /* valid if err is 0, and for ANS_ERROR (err then reflects its status); borrows from body */
+    struct answer ans;
+    struct blob *body;
+    struct value value; /* verified bytes that followed the head; borrows from body or chunk */
+    struct value chunk; /* of a tree, unpacked from its blocks */
+    uint64_t n_bytes;   /* expected to travel, either way */
+    /* when the last bytes of its answer arrived; 0: none did, or the transport does not tell */
+    uint64_t came_us;
+    /* of a large value on its way: how many bytes are verified, and the length at which to go on */
+    size_t verified, verify_at;
+    struct timer pause; /* until a node that lacks the layout is asked again */
+    unsigned n_pauses;
+};
+
+/* Legs 0..n_votes-1 are replicas of the key and vote; the others only answer. */
+struct round {
+    struct client *c;
+    struct op *op; /* NULL: nobody listens any more */
+    void (*on_answer)(struct round *r, struct leg *leg);
+    void (*on_late)(struct round *r, struct leg *leg); /* instead, once op is NULL; may be NULL */
+    struct ballot late_version;                        /* for on_late: what the others hold */
+    uint64_t late_size;
+    struct buf key;
+    const struct layout *layout;
+    uint64_t deadline_us;
+    uint64_t restore_until_us; /* a later ACCEPT loses MSG_RESTORE, or it could undo a DROP */
+    unsigned in_flight;
+    struct tally tally; /* of the first n_votes legs */
+    unsigned n_votes, n;
+    bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
+    struct value body; /* sent after each head */
+    struct rope blocks; /* and after that */
+    struct shipment *shipment; /* if the message refers to blocks: see delivery.h */
+    struct leg legs[];
+};
+
+/*
+ * Creates a round about key, which becomes op->round in place of the one before. need: how many of
+ * the n_votes legs decide. Returns NULL when out of memory.
+ */
+struct round *round_new(struct op *op, struct span key, const unsigned *nodes, unsigned n,
+                        unsigned n_votes, unsigned need,
+                        void (*on_answer)(struct round *, struct leg *));
+/* The same for the op's key, decided by a quorum of its replicas. */
+struct round *round_of_quorum(struct op *op, const struct lineup *u,
+                              void (*on_answer)(struct round *, struct leg *));
+/* Returns what leg i, which votes, counts for in the round's layout. */
+struct headcount round_weight(const struct round *r, unsigned i);
+/* Counts the replicas that said yes and named this version. */
+struct headcount round_holders(const struct round *r, struct ballot version);
+/* See placement_is_settled(). */
+bool round_is_settled(const struct round *r, struct ballot version);
+/* True if a quorum said yes, whatever the round itself needs. */
+bool round_heard_quorum(const struct round *r);
+/* Returns the first leg that said yes and named the newest version, or NULL. */
+const struct leg *round_newest(const struct round *r);
+/*
+ * Sends m to one leg; fills in m's ring, key and deadlines. Never calls back from inside. Without
+ * memory for the message the op ends with -ENOMEM, from the loop.
+ */
+void round_send(struct round *r, unsigned i, struct message *m);
+/* For delivery.c: starts the call; the same with fresh deadlines (0, -ENOMEM); ends the leg. */
+void leg_transmit(struct leg *leg);
+int leg_retransmit(struct leg *leg);
+void leg_fail(struct leg *leg, int err);
+/* Counts leg i as a yes without asking it: it said so in an earlier round, in that incarnation. */
+void round_agreed(struct round *r, unsigned i, uint64_t incarnation);
+/* Returns when to ask another node as well, going by the usual latencies of those already asked. */
+uint64_t round_hedge_us(const struct round *r);
+/*
+ * True if all answers under way are arriving right now, and none is slower than large ones are
+ * planned for. Asking another node for the same would only take bandwidth from them.
+ */
+bool round_is_coming(const struct round *r);
+/* Wakes the round's op at that time, if another leg is left to ask. */
+void round_hedge_later(struct round *r);
+/* Stops listening: op->round is NULL afterwards. The round frees itself after its last answer. */
+void round_drop(struct op *op);
+/* Returns the index of the first leg not sent yet, or n. */
+unsigned round_next(const struct round *r);
+unsigned round_pending(const struct round *r); /* sent, not ended */
+/*
+ * True if a node thought to be up has yet to answer. One that is down is asked only in need, and
+ * not waited for.
+ */
+bool round_awaits(const struct round *r);
+/*
+ * Returns when all legs under way will count as slow, and health will know: a node may have frozen.
+ * UINT64_MAX: all have answered. While a call waits for a connection, that time moves on: an op
+ * that is woken then asks round_has_time().
+ */
+uint64_t round_slow_us(const struct round *r);
+/* True if round_awaits(), and the time that round_slow_us() returns is still ahead. */
+bool round_has_time(const struct round *r);
+/*
+ * Describes the state of the round: "2 of 3 replicas needed, 1 answered; node-2: Connection
+ * refused". A round over the whole ring names and describes the replica set furthest from a quorum.
+ */
+void round_explain(const struct round *r, struct err *why);
+/*
+ * Returns the error that best explains why the round failed. That is one which no retry can cure,
+ * if such errors alone make a majority impossible (-ENOSPC, -EBADE, -EFBIG, -EINVAL,
+ * -ENAMETOOLONG, or -EBADMSG from every replica), else -EHOSTDOWN.
+ */
+int round_verdict(const struct round *r);
+/* True if the feed has followed each node that answered since before it was asked (feed.h). */
+bool round_followed(const struct round *r);
+/*
+ * For a round with a leg for each node: returns why the nodes cannot cover the ring, if no retry
+ * can cure that: without those that fail for good, some replica set has no majority. Otherwise
+ * -EHOSTDOWN. usable: scratch, by node index.
+ */
+int round_ring_verdict(const struct round *r, bool *usable);
+/* True if a replica found the key damaged. */
+bool round_found_damage(const struct round *r);
+/*
+ * For a round that is lost: true if a replica denied access, or all that answered found damage, and
+ * others have yet to answer. These are worth waiting for: if they agree, that is the verdict.
+ */
+bool round_verdict_awaited(const struct round *r);
+
+/*
+ * Bytes of a large value that a replica stores in a microsecond. A replica that lacks a version
+ * which others have may be just about to finish storing it.
+ */
+#define STORED_BYTES_PER_US 50u
+
+/* --- read repair (background.c) --------------------------------------------------------------- */
+
+void background_init(struct background *b);
+/*
+ * Asks `nodes`, which a READ did not need, whether they have the version that it found settled.
+ * size: of its value. Reorders nodes.
+ */
+void background_check(struct client *c, struct span key, struct ballot version, uint64_t size,
+                      unsigned *nodes, unsigned n);
+/* Mends the key soon: a replica is stale or damaged. size: of the value that may have to travel. */
+void background_mend(struct client *c, struct span key, uint64_t size);
+/* True if the leg's answer is a reason to mend: the replica is damaged, or older than version. */
+bool background_is_behind(const struct leg *leg, struct ballot version);
+
+#endif

@@ -1,0 +1,104 @@
+/* placement.c - replicas and quorums of a key, in one ring or two. */
+#include "common/client/round/placement.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct headcount placement_weight(const struct layout *l, struct span key, unsigned node)
+{
+    return (struct headcount){ring_is_replica(l->ring, key, node),
+                              l->next != NULL && ring_is_replica(l->next, key, node)};
+}
+
+struct headcount placement_quorum(const struct layout *l, struct span key)
+{
+    bool joint = l->next != NULL && !span_eq(key, LAYOUT_KEY);
+
+    return (struct headcount){ring_majority(l->ring), joint ? ring_majority(l->next) : 0};
+}
+
+bool placement_is_settled(const struct layout *l, struct span key, struct headcount holders,
+                          struct ballot version)
+{
+    struct headcount need = placement_quorum(l, key);
+
+    if (version.epoch < l->epoch)
+        need.next = 0;
+    return headcount_meets(holders, need);
+}
+
+static bool has_majority(const struct ring *ring, struct span key, const struct health *h,
+                         bool (*test)(const struct health *h, unsigned node))
+{
+    const unsigned *replicas = ring_replicas(ring, key);
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        n += test(h, replicas[i]);
+    return n >= ring_majority(ring);
+}
+
+bool placement_has_quorum(const struct layout *l, struct span key, const struct health *h,
+                          bool (*test)(const struct health *h, unsigned node))
+{
+    return has_majority(l->ring, key, h, test) &&
+           (placement_quorum(l, key).next == 0 || has_majority(l->next, key, h, test));
+}
+
+bool placement_is_full(const struct layout *l)
+{
+    return l->next == NULL && ring_n_replicas(l->ring) == ring_n_members(l->ring);
+}
+
+static void move_forward(struct lineup *u, unsigned from, unsigned to)
+{
+    unsigned node = u->nodes[from];
+
+    memmove(u->nodes + to + 1, u->nodes + to, (from - to) * sizeof(node));
+    u->nodes[to] = node;
+}
+
+int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
+                    const struct health *h)
+{
+    if (u->cap < l->n_nodes) {
+        lineup_fini(u);
+        u->nodes = calloc(l->n_nodes, sizeof(*u->nodes));
+        if (u->nodes == NULL)
+            return -ENOMEM;
+        u->cap = l->n_nodes;
+    }
+    u->n = u->n_replicas = layout_replicas(l, key, u->nodes);
+    u->n_fit = 0;
+    for (unsigned i = 0; i < u->n; i++)
+        if (h == NULL || health_fit(h, u->nodes[i]))
+            move_forward(u, i, u->n_fit++);
+    return 0;
+}
+
+void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id)
+{
+    for (unsigned i = 1; id != NULL && i < u->n_fit; i++)
+        if (strcmp(l->nodes[u->nodes[i]].id, id) == 0 && ring_is_replica(l->ring, key, u->nodes[i]))
+            move_forward(u, i, 0);
+}
+
+void lineup_add_others(struct lineup *u, const struct layout *l,
+                       bool (*test)(const struct layout *l, unsigned node))
+{
+    for (unsigned node = 0; node < l->n_nodes; node++) {
+        bool listed = false;
+
+        for (unsigned i = 0; i < u->n_replicas; i++)
+            listed |= u->nodes[i] == node;
+        if (!listed && test(l, node))
+            u->nodes[u->n++] = node;
+    }
+}
+
+void lineup_fini(struct lineup *u)
+{
+    free(u->nodes);
+    *u = (struct lineup){0};
+}

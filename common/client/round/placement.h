@@ -1,0 +1,46 @@
+/* placement.h - which nodes an operation asks in a layout, and how many of them suffice. No I/O. */
+#ifndef KVFS_COMMON_CLIENT_ROUND_PLACEMENT_H
+#define KVFS_COMMON_CLIENT_ROUND_PLACEMENT_H
+
+#include "common/client/round/health.h"
+#include "common/proto/quorum.h"
+#include "common/ring/layout.h"
+
+/* Returns what the node counts for: 1 in each ring in which it is a replica of the key. */
+struct headcount placement_weight(const struct layout *l, struct span key, unsigned node);
+/*
+ * Returns a majority of the key's replicas in each ring. The old ring alone decides LAYOUT_KEY, so
+ * that a change can be aborted when the new nodes have died.
+ */
+struct headcount placement_quorum(const struct layout *l, struct span key);
+/*
+ * True if a version with these holders may be returned without storing anything, given responses
+ * of a quorum. The migration is certain to copy a version of an earlier epoch from the old ring.
+ */
+bool placement_is_settled(const struct layout *l, struct span key, struct headcount holders,
+                          struct ballot version);
+/* True if the key's replicas that pass the test are a quorum. */
+bool placement_has_quorum(const struct layout *l, struct span key, const struct health *h,
+                          bool (*test)(const struct health *h, unsigned node));
+/* True if each node of the ring is a replica of all keys, and none is being migrated. */
+bool placement_is_full(const struct layout *l);
+
+/* Nodes in the order in which they are asked. {0} is empty. */
+struct lineup {
+    unsigned *nodes; /* has room for all nodes of the layout */
+    unsigned cap, n;
+    unsigned n_replicas; /* the key's replicas come first ... */
+    unsigned n_fit;      /* ... and among them those that are thought to vote */
+};
+
+/* Lists the key's replicas, each group in ring order. h NULL: all are fit. 0 or -ENOMEM. */
+int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
+                    const struct health *h);
+/* Moves a node to the front if it is a fit replica in the old ring. id NULL: none. */
+void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id);
+/* Appends the other nodes that pass the test. */
+void lineup_add_others(struct lineup *u, const struct layout *l,
+                       bool (*test)(const struct layout *l, unsigned node));
+void lineup_fini(struct lineup *u);
+
+#endif

@@ -1,0 +1,321 @@
+/* prober.c - sends HELLOs to all nodes, mostly to those that other traffic says little about. */
+#include "common/client/round/prober.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdlib.h>
+
+#include "common/base/minmax.h"
+
+/*
+ * Longer than the interval, so that a node that answers slowly does not look dead. One that has
+ * come back refuses or answers at once.
+ */
+#define PROBE_TIMEOUT_MS 1000u
+
+/* Other traffic shows that a node is there, but not its ring, state and disk: HELLO does. */
+#define REFRESH_US 2000000u
+
+#define RETRY_GAP_US 250000u
+#define WAKE_GAP_US 50000u
+/* Most phases of a change are short, so nodes ask for progress more often when one begins. */
+#define PHASE_START_US 2000000u
+
+/* One node: waiting for its timer, or for the answer. Neither, if it is no member. */
+struct probe {
+    struct prober *prober;
+    unsigned node;
+    struct timer timer;
+    struct op *op;               /* under way, else NULL */
+    const struct layout *layout; /* in which that began */
+    uint64_t sent_us;            /* and when */
+    bool pushed;                 /* it carries the layout */
+    bool forced;                 /* the next one is due at once */
+    uint64_t heard_us;           /* when its last HELLO was answered; 0: never */
+};
+
+struct prober {
+    struct prober_opts opts;
+    bool stopped;
+    bool undecided; /* this process is a node that waits to learn the format */
+    void (*on_idle)(void *arg); /* after prober_stop() */
+    void *on_idle_arg;
+    unsigned n_under_way;
+    const struct layout *layout; /* that the probes were set up for */
+    uint64_t layout_us;          /* since when */
+    uint64_t quiet_us;           /* how long a healthy node may go unheard */
+    uint64_t eager_us;           /* between probes while news is awaited */
+    uint64_t retry_us;           /* the latest time given out by pace_retry() */
+    struct timer wake;
+    uint64_t woken_us;
+    unsigned n_probes;
+    struct probe **probes; /* by node */
+};
+
+static void probe_again_at(struct probe *pr, uint64_t due_us)
+{
+    struct transport *t = pr->prober->opts.transport;
+
+    t->ops->timer_set(t, &pr->timer, due_us);
+}
+
+/* Gets what to say about this process. True: it waits for others' answers. */
+static bool self_state(const struct prober *p, uint64_t *incarnation, uint8_t *state)
+{
+    *incarnation = 0;
+    *state = NODE_WHOLE;
+    if (p->opts.self_state != NULL)
+        p->opts.self_state(p->opts.arg, incarnation, state);
+    return *state != NODE_WHOLE || p->undecided;
+}
+
+static bool is_probed(const struct prober *p, unsigned node)
+{
+    return node == p->opts.self || layout_is_member(health_layout(p->opts.health), node);
+}
+
+/* Only nodes may pass a layout on. */
+static bool needs_layout(const struct prober *p, const struct health_info *info)
+{
+    return p->opts.self != MESSAGE_NODE_NONE && info->epoch < health_layout(p->opts.health)->epoch;
+}
+
+static bool is_progress_awaited(const struct prober *p, const struct health_info *info)
+{
+    return p->opts.self != MESSAGE_NODE_NONE && p->layout->phase != LAYOUT_STABLE &&
+           !info->phase_done;
+}
+
+/* In a large cluster all probes share the same ticks, so that the loop wakes no more often. */
+static uint64_t next_tick_us(const struct prober *p, uint64_t now)
+{
+    return now + HEALTH_PROBE_US - (p->quiet_us > HEALTH_PROBE_US ? now % HEALTH_PROBE_US : 0);
+}
+
+/*
+ * Returns when to consider the next probe. That is soon if this process or the node is recovering:
+ * each of them soon has news for the other.
+ */
+static uint64_t next_probe_us(const struct probe *pr, uint64_t now)
+{
+    struct prober *p = pr->prober;
+    struct health_info info = health_get(p->opts.health, pr->node);
+    uint64_t incarnation;
+    uint8_t state;
+
+    if (pr->forced || (needs_layout(p, &info) && !pr->pushed))
+        return now;
+    if (self_state(p, &incarnation, &state) || info.recovering)
+        return now + p->eager_us;
+    if (is_progress_awaited(p, &info) && now < p->layout_us + PHASE_START_US)
+        return now + min_u64(p->eager_us, HEALTH_PROBE_US);
+    return next_tick_us(p, now);
+}
+
+/*
+ * A timeout closes the connection. If overload caused it, new TLS handshakes with every node at
+ * once would keep the overload going, so in a large cluster they take turns.
+ */
+static uint64_t pace_retry(struct prober *p, uint64_t due_us)
+{
+    if (p->quiet_us == HEALTH_PROBE_US)
+        return due_us;
+    p->retry_us = max_u64(due_us, p->retry_us + RETRY_GAP_US);
+    return p->retry_us;
+}
+
+/* Returns until when the node needs no probe, as things stand. */
+static uint64_t spared_until_us(const struct probe *pr, const struct health_info *info)
+{
+    const struct prober *p = pr->prober;
+
+    if (pr->forced || !health_alive(info) || info->recovering || info->doubtful ||
+        info->seen_us == 0 || needs_layout(p, info) || is_progress_awaited(p, info))
+        return 0;
+    return min_u64(info->seen_us + p->quiet_us, pr->heard_us + max_u64(REFRESH_US, p->quiet_us));
+}
+
+static void notice_layout(struct prober *p)
+{
+    if (p->layout != health_layout(p->opts.health))
+        prober_wake(p);
+}
+
+static void on_hello(void *arg, struct ask_result *asked)
+{
+    struct probe *pr = arg;
+    struct prober *p = pr->prober;
+    struct hello_result res = {.err = asked->err};
+    uint64_t now = transport_now_us(p->opts.transport), due_us;
+
+    pr->op = NULL;
+    p->n_under_way--;
+    if (p->stopped) {
+        if (p->n_under_way == 0)
+            p->on_idle(p->on_idle_arg);
+        return;
+    }
+    if (asked->answer != NULL)
+        res.answer = *asked->answer;
+    if (res.err == 0)
+        pr->heard_us = now;
+    if (res.err == 0 && pr->node == p->opts.self)
+        p->undecided = res.answer.undecided;
+    notice_layout(p);
+    due_us = next_probe_us(pr, now);
+    if (res.err == -ETIMEDOUT || (res.err < 0 && now >= pr->sent_us + PROBE_TIMEOUT_MS * 1000ull))
+        due_us = pace_retry(p, due_us);
+    probe_again_at(pr, due_us);
+    if (is_probed(p, pr->node) &&
+        layout_same_node(pr->layout, health_layout(p->opts.health), pr->node))
+        p->opts.on_result(p->opts.arg, pr->node, &res);
+}
+
+static void send_hello(struct probe *pr, struct message m, bool push)
+{
+    struct prober *p = pr->prober;
+    struct ask_args args = {.node = pr->node, .m = &m, .timeout_ms = PROBE_TIMEOUT_MS};
+    struct buf encoded = {0};
+
+    pr->layout = health_layout(p->opts.health);
+    pr->sent_us = transport_now_us(p->opts.transport);
+    pr->pushed = push;
+    pr->forced = false;
+    if (push)
+        layout_encode(&encoded, pr->layout);
+    m.layout = buf_span(&encoded);
+    if (encoded.err == 0)
+        pr->op = client_ask(p->opts.client, &args, on_hello, pr);
+    buf_fini(&encoded);
+    if (pr->op == NULL) /* out of memory: try later */
+        probe_again_at(pr, pr->sent_us + HEALTH_PROBE_US);
+    else
+        p->n_under_way++;
+}
+
+static void on_timer(struct timer *t)
+{
+    struct probe *pr = container_of(t, struct probe, timer);
+    struct prober *p = pr->prober;
+    struct health_info info = health_get(p->opts.health, pr->node);
+    uint64_t now = transport_now_us(p->opts.transport), until = spared_until_us(pr, &info);
+    struct message m = {.kind = MSG_HELLO, .node = p->opts.self};
+    bool urgent = self_state(p, &m.incarnation, &m.recovering);
+
+    notice_layout(p);
+    if (!is_probed(p, pr->node))
+        return;
+    if (urgent || now >= until)
+        send_hello(pr, m, needs_layout(p, &info));
+    else /* at each tick, in case other traffic finds the node failing */
+        probe_again_at(pr, p->quiet_us > HEALTH_PROBE_US ? next_tick_us(p, now) : until);
+}
+
+static int add_probes(struct prober *p, unsigned n)
+{
+    struct probe **probes = reallocarray(p->probes, n, sizeof(*probes));
+
+    if (probes == NULL)
+        return -ENOMEM;
+    for (p->probes = probes; p->n_probes < n; p->n_probes++) {
+        struct probe *pr = malloc(sizeof(*pr));
+
+        if (pr == NULL)
+            return -ENOMEM;
+        *pr = (struct probe){.prober = p, .node = p->n_probes, .timer.fire = on_timer};
+        probes[p->n_probes] = pr;
+    }
+    return 0;
+}
+
+uint64_t prober_idle_interval_us(const struct layout *l, uint64_t small_us)
+{
+    unsigned n = layout_n_members(l);
+
+    return n > PROBER_SMALL_CLUSTER ? small_us * n / 3 : small_us;
+}
+
+static int probe_all(struct prober *p)
+{
+    const struct layout *l = health_layout(p->opts.health);
+
+    if (l->n_nodes > p->n_probes && add_probes(p, l->n_nodes) < 0)
+        return -ENOMEM;
+    p->woken_us = transport_now_us(p->opts.transport);
+    if (l != p->layout)
+        p->layout_us = p->woken_us;
+    p->layout = l;
+    p->quiet_us = prober_idle_interval_us(l, HEALTH_PROBE_US);
+    p->eager_us = prober_idle_interval_us(l, HEALTH_PROBE_RECOVERING_US);
+    for (unsigned i = 0; i < p->n_probes; i++) {
+        p->probes[i]->forced = true;
+        if (p->probes[i]->op == NULL)
+            probe_again_at(p->probes[i], 0);
+    }
+    return 0;
+}
+
+static void on_wake(struct timer *timer)
+{
+    struct prober *p = container_of(timer, struct prober, wake);
+    struct transport *t = p->opts.transport;
+
+    if (probe_all(p) < 0)
+        t->ops->timer_set(t, timer, transport_now_us(t) + HEALTH_PROBE_US);
+}
+
+void prober_wake(struct prober *p)
+{
+    struct transport *t = p->opts.transport;
+    bool is_new = p->layout != health_layout(p->opts.health);
+
+    if (!p->stopped)
+        t->ops->timer_set(t, &p->wake, is_new ? 0 : p->woken_us + WAKE_GAP_US);
+}
+
+int prober_new(const struct prober_opts *opts, struct prober **out)
+{
+    struct prober *p = calloc(1, sizeof(*p));
+
+    if (p == NULL)
+        return -ENOMEM;
+    p->opts = *opts;
+    p->wake.fire = on_wake;
+    if (probe_all(p) < 0) {
+        prober_free(p);
+        return -ENOMEM;
+    }
+    *out = p;
+    return 0;
+}
+
+void prober_stop(struct prober *p, void (*on_idle)(void *arg), void *arg)
+{
+    struct transport *t = p->opts.transport;
+
+    assert(!p->stopped);
+    p->stopped = true;
+    p->on_idle = on_idle;
+    p->on_idle_arg = arg;
+    t->ops->timer_clear(t, &p->wake);
+    for (unsigned i = 0; i < p->n_probes; i++) {
+        t->ops->timer_clear(t, &p->probes[i]->timer);
+        if (p->probes[i]->op != NULL)
+            op_cancel(p->probes[i]->op);
+    }
+}
+
+bool prober_idle(const struct prober *p)
+{
+    return p->n_under_way == 0;
+}
+
+void prober_free(struct prober *p)
+{
+    if (p == NULL)
+        return;
+    for (unsigned i = 0; i < p->n_probes; i++)
+        free(p->probes[i]);
+    free(p->probes);
+    free(p);
+}

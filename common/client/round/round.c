@@ -1,0 +1,753 @@
+/*
+ * round.c - one message to several nodes: sending, decoding and verifying what comes back,
+ * counting, and telling health about it.
+ */
+#include "common/client/round/op.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/client/blocks/tree.h"
+#include "common/io/spool.h"
+#include "common/proto/status.h"
+#include "common/ring/membership.h"
+
+/* A call that carries this much says nothing about a node's usual latency. */
+#define LARGE_CALL (64u << 10)
+/* The slowest network that large values are planned for, in bytes per microsecond. */
+#define SLOWEST_BYTES_PER_US 8u
+/* What a value of unknown size is planned as, if all of it is wanted. */
+#define READ_ALL_PLANNED (64u << 20)
+
+/* Connecting, and a HELLO, have a second: hardly more than this. */
+#define SHORT_CALL_US 900000u
+
+/* This long after a call has become slow, its timer has told health. */
+#define SLOW_TOLD_US 1000u
+
+/* A node that lacks the layout is asked again after pauses that double: half a second in all. */
+#define BEHIND_PAUSE_US 2000u
+#define BEHIND_PAUSES_MAX 8u
+
+static void leg_resume(struct timer *pause);
+static void leg_done(struct call *call, int err, struct blob *answer);
+static void leg_arrived(struct call *call, struct blob *answer, size_t len);
+static void leg_end(struct leg *leg);
+
+struct round *round_new(struct op *op, struct span key, const unsigned *nodes, unsigned n,
+                        unsigned n_votes, unsigned need,
+                        void (*on_answer)(struct round *, struct leg *))
+{
+    struct round *r = calloc(1, sizeof *r + n * sizeof r->legs[0]);
+
+    if (r == NULL)
+        return NULL;
+    if (tally_init(&r->tally, n_votes, need) < 0) {
+        free(r);
+        return NULL;
+    }
+    buf_add_span(&r->key, key);
+    if (r->key.err != 0) {
+        tally_fini(&r->tally);
+        buf_fini(&r->key);
+        free(r);
+        return NULL;
+    }
+    r->c = op->c;
+    r->op = op;
+    r->on_answer = on_answer;
+    r->layout = op->layout;
+    r->deadline_us = r->restore_until_us = op->deadline_us;
+    r->n = n;
+    r->n_votes = n_votes;
+    for (unsigned i = 0; i < n; i++) {
+        r->legs[i].round = r;
+        r->legs[i].node = nodes[i];
+        list_init(&r->legs[i].waiting);
+    }
+    op->c->n_rounds++;
+    round_drop(op);
+    op->round = r;
+    return r;
+}
+
+struct round *round_of_quorum(struct op *op, const struct lineup *u,
+                              void (*on_answer)(struct round *, struct leg *))
+{
+    struct round *r =
+        round_new(op, buf_span(&op->key), u->nodes, u->n, u->n_replicas, 1, on_answer);
+
+    if (r == NULL)
+        return NULL;
+    r->tally.need = placement_quorum(r->layout, buf_span(&r->key));
+    for (unsigned i = 0; i < r->n_votes; i++)
+        r->tally.weights[i] = round_weight(r, i);
+    return r;
+}
+
+static void round_free(struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++) {
+        buf_fini(&r->legs[i].head);
+        blob_unref(r->legs[i].body);
+        value_fini(&r->legs[i].chunk);
+    }
+    delivery_free(r);
+    value_fini(&r->body);
+    rope_fini(&r->blocks);
+    tally_fini(&r->tally);
+    buf_fini(&r->key);
+    r->c->n_rounds--;
+    free(r);
+}
+
+void round_drop(struct op *op)
+{
+    struct round *r = op->round;
+
+    if (r == NULL)
+        return;
+    op->round = NULL;
+    r->op = NULL;
+    for (unsigned i = 0; i < r->n; i++)
+        if (r->legs[i].pause.slot != 0)
+            leg_resume(&r->legs[i].pause); /* only calls outlive an op, not timers */
+    if (r->shipment != NULL) {
+        r->in_flight++; /* the legs that end here must not free it */
+        delivery_detach(r);
+        r->in_flight--;
+    }
+    if (r->in_flight == 0)
+        round_free(r);
+}
+
+/* True if the round's op has left it for a newer layout. The round may be freed then. */
+static bool round_abandon_if_outdated(struct round *r)
+{
+    struct op *op = r->op;
+
+    return op != NULL && op->on_outdated != NULL && op_is_outdated(op) && op->on_outdated(op);
+}
+
+/* --- slow nodes ------------------------------------------------------------------------------- */
+
+static void slow_rearm(struct client *c)
+{
+    struct transport *t = c->opts.transport;
+    struct leg *oldest;
+
+    if (list_empty(&c->waiting)) {
+        t->ops->timer_clear(t, &c->slow_timer);
+        return;
+    }
+    oldest = container_of(c->waiting.next, struct leg, waiting);
+    if (c->slow_timer.slot == 0 || c->slow_timer.due_us != oldest->slow_us)
+        t->ops->timer_set(t, &c->slow_timer, oldest->slow_us);
+}
+
+static void slow_watch(struct leg *leg);
+
+/* The time for which a call waits in this process for a connection is not held against its node. */
+static void leg_begun(struct leg *leg, uint64_t now)
+{
+    uint64_t begun_us = leg->call.begun_us < now ? leg->call.begun_us : now;
+
+    if (begun_us > leg->sent_us) {
+        leg->slow_us += begun_us - leg->sent_us;
+        leg->sent_us = begun_us;
+    }
+}
+
+static void on_slow(struct timer *timer)
+{
+    struct client *c = container_of(timer, struct client, slow_timer);
+    uint64_t now = transport_now_us(c->opts.transport);
+
+    while (!list_empty(&c->waiting)) {
+        struct leg *leg = container_of(c->waiting.next, struct leg, waiting);
+
+        if (leg->slow_us > now)
+            break;
+        list_remove(&leg->waiting);
+        leg_begun(leg, now);
+        if (leg->slow_us > now) {
+            slow_watch(leg);
+        } else {
+            health_slow(c->opts.health, leg->node, now);
+            (void)round_abandon_if_outdated(leg->round); /* the node may be gone for good */
+        }
+    }
+    slow_rearm(c);
+}
+
+/* Keeps the list sorted by when each leg becomes slow, which is mostly the order of sending. */
+static void slow_watch(struct leg *leg)
+{
+    struct client *c = leg->round->c;
+    struct list *at = c->waiting.prev;
+
+    while (at != &c->waiting && container_of(at, struct leg, waiting)->slow_us > leg->slow_us)
+        at = at->prev;
+    list_insert(at->next, &leg->waiting);
+    c->slow_timer.fire = on_slow;
+    if (c->waiting.next == &leg->waiting)
+        slow_rearm(c);
+}
+
+/* --- sending and receiving -------------------------------------------------------------------- */
+
+/* Completes m for the leg's node, as of now, and makes it the leg's head. 0, -ENOMEM, -EFBIG. */
+static int leg_encode(struct leg *leg, struct message *m)
+{
+    struct round *r = leg->round;
+    struct client *c = r->c;
+    uint64_t now = transport_now_us(c->opts.transport);
+    uint64_t deadline_us = r->deadline_us, left_ms;
+    struct buf head = {0}; /* m may borrow from the old one */
+
+    if (m->kind == MSG_ACCEPT && (m->flags & MSG_RESTORE)) {
+        if (now >= r->restore_until_us)
+            m->flags &= ~(uint32_t)MSG_RESTORE;
+        else if (r->restore_until_us < deadline_us)
+            deadline_us = r->restore_until_us;
+    }
+    left_ms = deadline_us > now ? (deadline_us - now + 999) / 1000 : 1;
+    /* probes notice that a node was updated */
+    m->legacy = health_get(c->opts.health, leg->node).legacy && m->kind != MSG_HELLO;
+    m->cluster = health_cluster(c->opts.health);
+    m->ring = ring_fingerprint(r->layout->ring);
+    m->epoch = r->layout->epoch;
+    m->budget_ms = left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms;
+    m->deadline_ms = health_node_deadline_ms(c->opts.health, leg->node, now, left_ms);
+    m->key = buf_span(&r->key);
+    if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT)
+        m->length = r->body.len + r->blocks.len;
+    message_encode(&head, m);
+    buf_fini(&leg->head);
+    leg->head = head;
+    return head.err;
+}
+
+void leg_transmit(struct leg *leg)
+{
+    struct round *r = leg->round;
+    struct client *c = r->c;
+    uint64_t now = transport_now_us(c->opts.transport);
+
+    leg->sent_us = now;
+    leg->slow_us =
+        now + health_slow_us(c->opts.health, leg->node) + leg->n_bytes / SLOWEST_BYTES_PER_US;
+    leg->call.node = leg->node;
+    leg->call.head = buf_span(&leg->head);
+    leg->call.body = r->body;
+    leg->call.blocks = r->blocks;
+    leg->call.bulk = leg->n_bytes > CHUNK_SIZE;
+    leg->call.deadline_us = r->deadline_us > now ? r->deadline_us : now + 1;
+    /* A name may lead to the right node by now, but only a new connection looks it up. */
+    leg->call.fresh_us = health_get(c->opts.health, leg->node).strange_us;
+    leg->call.done = leg_done;
+    leg->call.arrived = leg_arrived;
+    for (struct op *op = r->op; op != NULL; op = op->parent)
+        op->n_sent += r->body.len + r->blocks.len;
+    if (leg->asked != MSG_HELLO)
+        health_sent(c->opts.health, leg->node);
+    slow_watch(leg);
+    c->opts.transport->ops->send(c->opts.transport, &leg->call);
+}
+
+int leg_retransmit(struct leg *leg)
+{
+    struct message m;
+    size_t head_len;
+    int err = message_decode(buf_span(&leg->head), &m, &head_len);
+
+    if (err == 0)
+        err = leg_encode(leg, &m);
+    if (err == 0)
+        leg_transmit(leg);
+    return err;
+}
+
+void round_send(struct round *r, unsigned i, struct message *m)
+{
+    struct leg *leg = &r->legs[i];
+
+    assert(!leg->sent);
+    leg->sent = true;
+    if (i < r->n_votes)
+        tally_ask(&r->tally, i);
+    leg->asked = m->kind;
+    leg->err = leg_encode(leg, m);
+    if (leg->err != 0) { /* what there is of it would be taken for a malformed message */
+        leg->ended = true;
+        if (i < r->n_votes)
+            tally_vote(&r->tally, i, VOTE_FAILED, 0);
+        op_fail_soon(r->op, leg->err);
+        return;
+    }
+    leg->n_bytes = r->body.len + r->blocks.len;
+    if (m->kind == MSG_READ && (m->flags & MSG_WANT_VALUE))
+        leg->n_bytes += m->length == READ_ALL ? READ_ALL_PLANNED : m->length;
+    if (m->kind == MSG_FETCH)
+        leg->n_bytes += block_refs_len_max(m->refs);
+    leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
+    r->in_flight++;
+    if (r->shipment != NULL)
+        delivery_begin(leg);
+    else
+        leg_transmit(leg);
+}
+
+void round_agreed(struct round *r, unsigned i, uint64_t incarnation)
+{
+    assert(i < r->n_votes && !r->legs[i].sent);
+    r->legs[i].sent = r->legs[i].ended = true;
+    tally_vote(&r->tally, i, VOTE_YES, incarnation);
+}
+
+/* True if an answer of this kind fits the request. Any other must not be counted. */
+static bool answers(enum answer_kind kind, enum message_kind asked)
+{
+    if (kind == ANS_ERROR || kind == ANS_LAYOUT)
+        return true;
+    switch (asked) {
+    case MSG_PREPARE:
+        return kind == ANS_PROMISE || kind == ANS_REFUSE;
+    case MSG_ACCEPT:
+        return kind == ANS_ACCEPTED || kind == ANS_REFUSE || kind == ANS_NEED_VALUE;
+    case MSG_READ:
+        return kind == ANS_STATE;
+    case MSG_LIST:
+        return kind == ANS_LIST;
+    case MSG_HELLO:
+        return kind == ANS_HELLO;
+    case MSG_DIGEST:
+        return kind == ANS_DIGEST;
+    case MSG_KEYS:
+        return kind == ANS_KEYS;
+    case MSG_DROP:
+        return kind == ANS_ACCEPTED || kind == ANS_REFUSE;
+    case MSG_STAGE:
+        return kind == ANS_ACCEPTED || kind == ANS_NEED_VALUE;
+    case MSG_FETCH:
+    case MSG_HOLD:
+        return kind == ANS_BLOCKS;
+    }
+    return false;
+}
+
+/*
+ * Verifies a large value while it arrives. To do it all at the end would hold up the loop, and
+ * whatever else is on it. A mismatch is found again, and reported, when the answer is complete.
+ */
+static void leg_arrived(struct call *call, struct blob *answer, size_t len)
+{
+    struct leg *leg = container_of(call, struct leg, call);
+    struct answer a;
+    struct value v;
+    size_t head_len, have;
+
+    leg->came_us = transport_now_us(leg->round->c->opts.transport);
+    if (answer->len <= MEMORY_BLOB_MAX || len < leg->verify_at)
+        return;
+    leg->verify_at = len + CHUNK_SIZE;
+    if (answer_decode(span_of(answer->data, len), buf_span(&leg->round->key), &a, &head_len) < 0 ||
+        !a.has_value)
+        return;
+    v = (struct value){answer, answer->data + head_len, len - head_len};
+    have = v.len - v.len % CHUNK_SIZE;
+    if (have <= leg->verified ||
+        record_verify(&a.record, a.value_offset + leg->verified,
+                      span_of(v.data + leg->verified, have - leg->verified)) < 0)
+        return;
+    spool_pass(v, leg->verified, have);
+    leg->verified = have;
+}
+
+static int unpack_chunk(struct leg *leg)
+{
+    int err = tree_unpack_chunk(leg->round->c->opts.cache, &leg->ans.record, leg->ans.value_offset,
+                                leg->value, &leg->chunk);
+
+    leg->value = leg->chunk;
+    return err;
+}
+
+static int verify_rest(const struct leg *leg)
+{
+    struct span v = value_span(leg->value);
+
+    if (leg->verified > v.len)
+        return -EBADMSG;
+    return record_verify(&leg->ans.record, leg->ans.value_offset + leg->verified,
+                         span_of(v.data + leg->verified, v.len - leg->verified));
+}
+
+/*
+ * True if the answer comes from another node than the one that was asked: each names the lives of
+ * all others that it knows of, but never its own. Or it says that it is no replica of the key,
+ * though it has the same ring. If a wrong address in cluster.json made one node count as two, it
+ * could be a majority by itself.
+ */
+static bool is_of_another(const struct leg *leg)
+{
+    const struct round *r = leg->round;
+
+    if (leg->ans.kind == ANS_LAYOUT)
+        return false; /* our cluster.json may number the nodes differently */
+    if (leg->ans.kind == ANS_ERROR && status_to_errno(leg->ans.status) == -EREMCHG)
+        return layout_is_replica(r->layout, buf_span(&r->key), leg->node);
+    for (uint32_t i = 0; i < leg->ans.n_known; i++) {
+        uint64_t incarnation;
+        uint32_t node;
+
+        answer_known(&leg->ans, i, &node, &incarnation);
+        if ((node & ~KNOWN_WHOLE) == leg->node)
+            return true;
+    }
+    return false;
+}
+
+/* True if the answer is from another cluster than the client's, or than the round's others. */
+static bool is_of_another_cluster(const struct leg *leg)
+{
+    const struct round *r = leg->round;
+
+    if (leg->ans.cluster == 0)
+        return false;
+    for (unsigned i = 0; i < r->n; i++)
+        if (r->legs[i].ans.cluster != 0 && r->legs[i].ans.cluster != leg->ans.cluster)
+            return true;
+    return leg->ans.cluster != health_cluster(r->c->opts.health);
+}
+
+/* Takes the layout of a node that is ahead. -ECHRNG, or -EPROTO if it is no newer one. */
+static int leg_adopt(struct leg *leg)
+{
+    const struct round *r = leg->round;
+    int err = membership_adopt(health_membership(r->c->opts.health), leg->ans.layout);
+
+    leg->ans = (struct answer){0};
+    if (client_layout(r->c)->epoch > r->layout->epoch)
+        return -ECHRNG;
+    return err == -ENOMEM || err == -EMEDIUMTYPE ? err : -EPROTO;
+}
+
+static bool is_behind(const struct leg *leg)
+{
+    return leg->ans.kind == ANS_ERROR && leg->err == -EHOSTDOWN &&
+           leg->ans.epoch < leg->round->layout->epoch;
+}
+
+/* Decodes and verifies what came back: fills leg->ans and value, or returns why it is of no use. */
+static int leg_decode(struct leg *leg, struct blob *body)
+{
+    size_t head_len = 0;
+    int err = answer_decode(span_of(body->data, body->len), buf_span(&leg->round->key), &leg->ans,
+                            &head_len);
+
+    if (err < 0)
+        return -EPROTO; /* no answer at all, or one cut short: says nothing about the data */
+    if (!answers(leg->ans.kind, leg->asked)) {
+        leg->ans = (struct answer){0};
+        return -EPROTO;
+    }
+    if (is_of_another(leg)) {
+        leg->ans = (struct answer){0};
+        return -ENOTUNIQ;
+    }
+    health_note_frame(leg->round->c->opts.health, leg->node, &leg->ans);
+    if (is_of_another_cluster(leg)) {
+        leg->ans = (struct answer){0};
+        return -EMEDIUMTYPE;
+    }
+    if (leg->ans.kind == ANS_LAYOUT)
+        return leg_adopt(leg);
+    leg->body = blob_ref(body);
+    if (leg->ans.kind == ANS_ERROR) {
+        err = status_to_errno(leg->ans.status);
+        return err < 0 ? err : -EPROTO;
+    }
+    if (leg->ans.has_value) {
+        leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
+        return record_is_tree(&leg->ans.record) ? unpack_chunk(leg) : verify_rest(leg);
+    }
+    if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH)
+        leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
+    else if (head_len != body->len)
+        return -EBADMSG;
+    return 0;
+}
+
+static void leg_count(struct round *r, struct leg *leg)
+{
+    unsigned i = (unsigned)(leg - r->legs);
+    enum vote vote = VOTE_FAILED;
+    uint64_t incarnation = 0;
+
+    if (leg->body != NULL) {
+        incarnation = leg->ans.incarnation;
+        for (uint32_t k = 0; k < leg->ans.n_known; k++) {
+            uint32_t node;
+            uint64_t known;
+
+            answer_known(&leg->ans, k, &node, &known);
+            for (unsigned j = 0; j < r->n; j++) {
+                if (r->legs[j].node != node)
+                    continue;
+                if (known > r->legs[j].newest)
+                    r->legs[j].newest = known;
+                if (j < r->n_votes)
+                    tally_known(&r->tally, j, known);
+            }
+        }
+    }
+    if (leg->err == 0)
+        vote = leg->ans.kind == ANS_REFUSE || leg->ans.kind == ANS_NEED_VALUE ? VOTE_NO : VOTE_YES;
+    if (i < r->n_votes)
+        tally_vote(&r->tally, i, vote, incarnation);
+}
+
+/*
+ * A call that had little time proves nothing by timing out. But where all are short, as from an
+ * idle process, they must tell of a node that used to be slow, and is silent now. Health ignores
+ * them while the node has answered others as recently as usual.
+ */
+static bool timeout_tells(const struct leg *leg, uint64_t now)
+{
+    return now >= leg->slow_us || (!leg->call.bulk && now >= leg->sent_us + SHORT_CALL_US);
+}
+
+static void leg_tell_health(struct leg *leg, size_t answer_len)
+{
+    struct client *c = leg->round->c;
+    uint64_t now = transport_now_us(c->opts.transport);
+    bool large = leg->call.body.len + leg->call.blocks.len + answer_len > LARGE_CALL;
+
+    leg_begun(leg, now);
+    if (leg->body != NULL) {
+        /* First what it says of itself: a node that recovers must not seem well for a moment. */
+        if (leg->err == 0 && leg->ans.kind == ANS_HELLO) {
+            health_hello(c->opts.health, leg->node, leg->ans.disk_free, leg->ans.disk_total,
+                         leg->ans.n_keys, leg->ans.recovering == NODE_RECOVERING);
+            health_store(c->opts.health, leg->node, now, leg->ans.n_bytes, leg->ans.store,
+                         leg->ans.ailment);
+        } else if (leg->ans.kind == ANS_ERROR && leg->ans.status >= 500 && !is_behind(leg)) {
+            health_refused(c->opts.health, leg->node);
+        }
+        health_answered(c->opts.health, leg->node, now, now - leg->sent_us, large,
+                        leg->ans.clock_ms, leg->ans.incarnation);
+    } else if (leg->err != -ECHRNG && transport_err_of_node(leg->err) &&
+               (leg->err != -ETIMEDOUT || timeout_tells(leg, now))) {
+        health_failed(c->opts.health, leg->node, now, leg->err);
+    }
+}
+
+/* Forgets the answer: the request is going to be sent again. */
+static void leg_reopen(struct leg *leg)
+{
+    blob_unref(leg->body);
+    leg->body = NULL;
+    leg->ans = (struct answer){0};
+    leg->ended = false;
+    leg->err = 0;
+}
+
+/* If the node refused the request's frame, sends it again in the other one and returns true. */
+static bool leg_resend(struct leg *leg)
+{
+    struct transport *t = leg->round->c->opts.transport;
+    uint64_t now = transport_now_us(t);
+    struct buf head = {0};
+    struct message m;
+    size_t head_len;
+
+    if (leg->ans.kind != ANS_ERROR || !leg->ans.legacy || now >= leg->call.deadline_us ||
+        message_decode(buf_span(&leg->head), &m, &head_len) < 0 ||
+        leg->ans.status != (m.legacy ? STATUS_FRAME_TOO_OLD : STATUS_FRAME_TOO_NEW))
+        return false;
+    m.legacy = !m.legacy;
+    m.budget_ms = (uint32_t)((leg->call.deadline_us - now + 999) / 1000);
+    message_encode(&head, &m);
+    if (head.err != 0) {
+        buf_fini(&head);
+        return false;
+    }
+    buf_fini(&leg->head);
+    leg->head = head;
+    leg_reopen(leg);
+    leg->call.head = buf_span(&leg->head);
+    leg->call.begun_us = now;
+    slow_watch(leg);
+    t->ops->send(t, &leg->call);
+    return true;
+}
+
+static void leg_resume(struct timer *pause)
+{
+    struct leg *leg = container_of(pause, struct leg, pause);
+    struct transport *t = leg->round->c->opts.transport;
+
+    t->ops->timer_clear(t, pause);
+    leg_transmit(leg);
+}
+
+/* A node that is behind is fetching the layout from its peers. True: it will be asked again. */
+static bool leg_pause(struct leg *leg)
+{
+    const struct round *r = leg->round;
+    struct transport *t = r->c->opts.transport;
+    uint64_t due_us;
+
+    if (!is_behind(leg) || r->op == NULL || leg->asked == MSG_HELLO ||
+        leg->n_pauses == BEHIND_PAUSES_MAX)
+        return false;
+    due_us = transport_now_us(t) + (BEHIND_PAUSE_US << leg->n_pauses++);
+    if (due_us >= r->deadline_us)
+        return false;
+    leg->pause.fire = leg_resume;
+    t->ops->timer_set(t, &leg->pause, due_us);
+    return true;
+}
+
+static void leg_done(struct call *call, int err, struct blob *answer)
+{
+    struct leg *leg = container_of(call, struct leg, call);
+    struct round *r = leg->round;
+
+    if (r->c->waiting.next == &leg->waiting) {
+        list_remove(&leg->waiting);
+        slow_rearm(r->c);
+    } else {
+        list_remove(&leg->waiting);
+    }
+    leg->ended = true;
+    leg->err = err < 0 ? err : leg_decode(leg, answer);
+    if (leg_resend(leg)) {
+        blob_unref(answer);
+        return;
+    }
+    leg_tell_health(leg, answer != NULL ? answer->len : 0);
+    blob_unref(answer);
+    if (leg->err == 0) /* even if nobody listens any more */
+        client_saw(r->c, leg->ans.kind == ANS_REFUSE ? leg->ans.ballot : leg->ans.record.version);
+    if (leg_pause(leg) || (r->shipment != NULL && delivery_continues(leg)))
+        leg_reopen(leg);
+    else
+        leg_end(leg);
+}
+
+void leg_fail(struct leg *leg, int err)
+{
+    leg->ended = true;
+    leg->err = err;
+    leg_end(leg);
+}
+
+static void leg_end(struct leg *leg)
+{
+    struct round *r = leg->round;
+
+    leg_count(r, leg);
+    r->in_flight--;
+    if (leg->err < 0 && round_abandon_if_outdated(r))
+        return;
+    if (r->op != NULL) {
+        r->on_answer(r, leg); /* may drop the round, which is freed then if this was the last leg */
+        return;
+    }
+    if (r->on_late != NULL)
+        r->on_late(r, leg);
+    if (r->in_flight == 0)
+        round_free(r);
+}
+
+unsigned round_next(const struct round *r)
+{
+    unsigned i = 0;
+
+    while (i < r->n && r->legs[i].sent)
+        i++;
+    return i;
+}
+
+unsigned round_pending(const struct round *r)
+{
+    return r->in_flight;
+}
+
+bool round_awaits(const struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++)
+        if (r->legs[i].sent && !r->legs[i].ended && health_up(r->c->opts.health, r->legs[i].node))
+            return true;
+    return false;
+}
+
+uint64_t round_slow_us(const struct round *r)
+{
+    uint64_t until = 0, now = transport_now_us(r->c->opts.transport);
+
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        uint64_t slow_us = delivery_is_deferred(leg) ? now + HEALTH_SLOW_MIN_US : leg->slow_us;
+
+        if (leg->sent && !leg->ended && slow_us > until)
+            until = slow_us;
+    }
+    return until != 0 ? until + SLOW_TOLD_US : UINT64_MAX;
+}
+
+bool round_has_time(const struct round *r)
+{
+    return round_awaits(r) && transport_now_us(r->c->opts.transport) < round_slow_us(r);
+}
+
+uint64_t round_hedge_us(const struct round *r)
+{
+    uint64_t wait = 0;
+
+    for (unsigned i = 0; i < r->n; i++) {
+        if (r->legs[i].sent && !r->legs[i].ended) {
+            uint64_t usual = health_hedge_us(r->c->opts.health, r->legs[i].node);
+
+            wait = usual > wait ? usual : wait;
+        }
+    }
+    return transport_now_us(r->c->opts.transport) + wait;
+}
+
+bool round_is_coming(const struct round *r)
+{
+    uint64_t now = transport_now_us(r->c->opts.transport);
+
+    for (unsigned i = 0; i < r->n; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (leg->sent && !leg->ended &&
+            (leg->came_us == 0 || now >= leg->came_us + HEALTH_HEDGE_MAX_US || now >= leg->slow_us))
+            return false;
+    }
+    return r->in_flight > 0;
+}
+
+void round_hedge_later(struct round *r)
+{
+    op_wake_at(r->op, round_next(r) < r->n ? round_hedge_us(r) : UINT64_MAX);
+}
+
+bool round_followed(const struct round *r)
+{
+    for (unsigned i = 0; i < r->n; i++) {
+        const struct leg *leg = &r->legs[i];
+        uint64_t since_us;
+
+        if (!leg->ended || leg->err != 0)
+            continue;
+        since_us = health_get(r->c->opts.health, leg->node).followed_us;
+        if (since_us == 0 || leg->sent_us < since_us)
+            return false;
+    }
+    return true;
+}

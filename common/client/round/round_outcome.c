@@ -1,0 +1,234 @@
+/* round_outcome.c - what the responses of a round amount to, and why it failed. */
+#include "common/client/round/op.h"
+
+struct headcount round_weight(const struct round *r, unsigned i)
+{
+    if (r->layout->next == NULL)
+        return (struct headcount){.ring = 1};
+    return placement_weight(r->layout, buf_span(&r->key), r->legs[i].node);
+}
+
+struct headcount round_holders(const struct round *r, struct ballot version)
+{
+    struct headcount holders = {0};
+
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (tally_of(&r->tally, i) == VOTE_YES &&
+            ballot_cmp(r->legs[i].ans.record.version, version) == 0)
+            headcount_add(&holders, round_weight(r, i));
+    return holders;
+}
+
+bool round_is_settled(const struct round *r, struct ballot version)
+{
+    return placement_is_settled(r->layout, buf_span(&r->key), round_holders(r, version), version);
+}
+
+bool round_heard_quorum(const struct round *r)
+{
+    struct headcount heard = {0};
+
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (tally_of(&r->tally, i) == VOTE_YES)
+            headcount_add(&heard, round_weight(r, i));
+    return headcount_meets(heard, placement_quorum(r->layout, buf_span(&r->key)));
+}
+
+const struct leg *round_newest(const struct round *r)
+{
+    const struct leg *top = NULL;
+
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (tally_of(&r->tally, i) == VOTE_YES &&
+            (top == NULL || ballot_cmp(leg->ans.record.version, top->ans.record.version) > 0))
+            top = leg;
+    }
+    return top;
+}
+
+/* --- explaining failures ---------------------------------------------------------------------- */
+
+/* Returns what the node said, if that is meant for people, else the text of the error. */
+static struct span leg_reason(const struct leg *leg)
+{
+    if (leg->err == -ECHRNG)
+        return span_str("it has a newer layout");
+    if (leg->body == NULL || leg->ans.kind != ANS_ERROR || leg->ans.text.len == 0)
+        return span_str(transport_strerror(leg->err));
+    if (leg->err == -EBADE)
+        return span_str("it holds another ring");
+    return span_of(leg->ans.text.data, leg->ans.text.len > 120 ? 120 : leg->ans.text.len);
+}
+
+static void explain_leg(const struct round *r, unsigned i, struct buf *text)
+{
+    const struct leg *leg = &r->legs[i];
+
+    if (!leg->sent)
+        buf_addf(text, "down");
+    else if (delivery_is_deferred(leg))
+        buf_addf(text, "catching up");
+    else if (!leg->ended)
+        buf_addf(text, "no answer yet");
+    else if (leg->err != 0)
+        buf_add_span(text, leg_reason(leg));
+    else if (i < r->n_votes && tally_of(&r->tally, i) == VOTE_NO)
+        buf_addf(text, "refused");
+}
+
+static bool set_contains(const struct ring *ring, const unsigned *set, unsigned node)
+{
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        if (set[i] == node)
+            return true;
+    return false;
+}
+
+struct set_state {
+    const struct ring *ring;
+    const unsigned *nodes;
+    unsigned n_answered;
+    bool lost; /* so many have failed that the rest are no majority */
+};
+
+static struct set_state set_state_of(const struct round *r, const struct ring *ring, uint32_t i)
+{
+    const unsigned *set = ring_set(ring, i);
+    struct set_state state = {.ring = ring, .nodes = set};
+    unsigned n_failed = 0;
+
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
+        if (!leg->ended || !set_contains(ring, set, leg->node))
+            continue;
+        if (leg->err == 0 && leg->ans.incarnation >= leg->newest)
+            state.n_answered++;
+        else
+            n_failed++;
+    }
+    state.lost = ring_n_replicas(ring) - n_failed < ring_majority(ring);
+    return state;
+}
+
+static void find_worse_set(const struct round *r, const struct ring *ring, struct set_state *worst)
+{
+    for (uint32_t i = 0; ring != NULL && i < ring_n_sets(ring); i++) {
+        struct set_state set = set_state_of(r, ring, i);
+
+        if (set.lost != worst->lost ? set.lost : set.n_answered < worst->n_answered)
+            *worst = set;
+    }
+}
+
+/* Names the replica set that is furthest from a quorum, and returns it. */
+static struct set_state explain_worst_set(const struct round *r, struct buf *text)
+{
+    struct set_state worst = set_state_of(r, r->layout->ring, 0);
+
+    find_worse_set(r, r->layout->ring, &worst);
+    find_worse_set(r, r->layout->next, &worst);
+    buf_addf(text, "%u of %u replicas needed, %u answered in replica set {",
+             ring_majority(worst.ring), ring_n_replicas(worst.ring), worst.n_answered);
+    for (unsigned i = 0; i < ring_n_replicas(worst.ring); i++)
+        buf_addf(text, "%s%s", i > 0 ? ", " : "", client_node_name(r->c, worst.nodes[i]));
+    buf_add_str(text, "}");
+    return worst;
+}
+
+void round_explain(const struct round *r, struct err *why)
+{
+    struct set_state set = {0};
+    struct buf text = {0}, of_leg = {0};
+
+    if (r->whole_ring && !placement_is_full(r->layout))
+        set = explain_worst_set(r, &text);
+    else if (r->tally.need.next > 0)
+        buf_addf(&text, "%u old and %u new replicas needed, %u of %u answered", r->tally.need.ring,
+                 r->tally.need.next, tally_count(&r->tally, VOTE_YES), r->n_votes);
+    else if (r->n > 1)
+        buf_addf(&text, "%u of %u replicas needed, %u answered", r->tally.need.ring, r->n_votes,
+                 tally_count(&r->tally, VOTE_YES));
+    for (unsigned i = 0; i < r->n; i++) {
+        if (set.nodes != NULL && !set_contains(set.ring, set.nodes, r->legs[i].node))
+            continue;
+        buf_clear(&of_leg);
+        explain_leg(r, i, &of_leg);
+        if (of_leg.len > 0)
+            buf_addf(&text, "%s%s: %.*s", text.len > 0 ? "; " : "",
+                     client_node_name(r->c, r->legs[i].node), (int)of_leg.len,
+                     (const char *)of_leg.data);
+    }
+    err_set(why, 0, "%.*s", (int)text.len, text.data != NULL ? (const char *)text.data : "");
+    buf_fini(&text);
+    buf_fini(&of_leg);
+}
+
+static bool leg_damaged(const struct leg *leg)
+{
+    return leg->ended && is_damage(leg->err);
+}
+
+bool round_found_damage(const struct round *r)
+{
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (leg_damaged(&r->legs[i]))
+            return true;
+    return false;
+}
+
+bool round_verdict_awaited(const struct round *r)
+{
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (r->legs[i].ended && r->legs[i].err == -EACCES)
+            return r->in_flight > 0 && round_verdict(r) == -EHOSTDOWN;
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (!r->legs[i].sent || (r->legs[i].ended && !leg_damaged(&r->legs[i])))
+            return false;
+    return r->in_flight > 0;
+}
+
+/* Returns the error of leg i if asking it again cannot cure that, else 0. */
+static int lasting_err(const struct round *r, unsigned i)
+{
+    static const int lasting[] = {-ENOSPC, -EBADE, -EFBIG, -EINVAL, -ENAMETOOLONG, -EACCES};
+    const struct leg *leg = &r->legs[i];
+
+    for (size_t k = 0; k < sizeof lasting / sizeof lasting[0]; k++)
+        if (leg->ended && leg->err == lasting[k])
+            return leg->err;
+    return 0;
+}
+
+int round_verdict(const struct round *r)
+{
+    struct headcount usable = {0};
+    unsigned n_damaged = 0;
+    int first = -EHOSTDOWN;
+
+    for (unsigned i = 0; i < r->n_votes; i++) {
+        int err = lasting_err(r, i);
+
+        n_damaged += leg_damaged(&r->legs[i]);
+        if (err == 0)
+            headcount_add(&usable, r->tally.weights[i]);
+        else if (first == -EHOSTDOWN)
+            first = err;
+    }
+    if (n_damaged == r->n_votes)
+        return -EBADMSG;
+    return headcount_meets(usable, r->tally.need) ? -EHOSTDOWN : first;
+}
+
+int round_ring_verdict(const struct round *r, bool *usable)
+{
+    int first = 0;
+
+    for (unsigned i = 0; i < r->n; i++) {
+        int err = lasting_err(r, i);
+
+        usable[r->legs[i].node] = err == 0;
+        first = first != 0 ? first : err;
+    }
+    return layout_covered(r->layout, usable) ? -EHOSTDOWN : first;
+}

@@ -1,0 +1,114 @@
+/* destination.c - opens the output of a backup, and replaces a regular file atomically. */
+#include "ctl/backup/destination.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static char temporary[PATH_MAX];
+static atomic_bool temporary_exists;
+
+static void on_signal(int signum)
+{
+    if (temporary_exists)
+        unlink(temporary);
+    signal(signum, SIG_DFL);
+    raise(signum);
+}
+
+/* These two return as system calls do. */
+static int open_temporary(struct destination *d, const char *path, bool exists)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+    sigset_t all, before;
+    int fd;
+
+    for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
+        if (signal(signals[i], on_signal) == SIG_IGN)
+            signal(signals[i], SIG_IGN);
+    d->path = exists ? realpath(path, NULL) : strdup(path);
+    if (d->path == NULL)
+        return -1;
+    snprintf(temporary, sizeof(temporary), "%s.partial-XXXXXX", d->path);
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, &before); /* until on_signal() knows of the file */
+    fd = mkostemp(temporary, O_CLOEXEC);
+    temporary_exists = fd >= 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return fd;
+}
+
+static int sync_directory(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc;
+
+    if (fd < 0)
+        return errno == EACCES ? 0 : -1; /* a drop box is not readable */
+    rc = fsync(fd) == 0 || errno == EINVAL ? 0 : -1;
+    close(fd);
+    return rc;
+}
+
+static bool is_stdout(const struct stat *st)
+{
+    struct stat out;
+
+    return fstat(STDOUT_FILENO, &out) == 0 && out.st_dev == st->st_dev && out.st_ino == st->st_ino;
+}
+
+int destination_open(struct destination *d, const char *path, struct err *err)
+{
+    static char buffer[256u << 10];
+    struct stat st;
+    bool exists = stat(path, &st) == 0;
+    int fd;
+
+    *d = (struct destination){.is_stdout = strcmp(path, "-") == 0 || (exists && is_stdout(&st))};
+    if (d->is_stdout && isatty(STDOUT_FILENO))
+        return err_set(err, -EINVAL, "refusing to write an archive to a terminal");
+    if (d->is_stdout)
+        fd = dup(STDOUT_FILENO);
+    else if (exists && !S_ISREG(st.st_mode))
+        fd = open(path, O_WRONLY | O_CLOEXEC);
+    else
+        fd = open_temporary(d, path, exists);
+    if (fd < 0)
+        return err_set(err, -errno, "%s: %s", path, strerror(errno));
+    d->file = fdopen(fd, "w");
+    if (d->file == NULL) {
+        close(fd);
+        return -ENOMEM;
+    }
+    setvbuf(d->file, buffer, _IOFBF, sizeof(buffer));
+    return 0;
+}
+
+int destination_commit(struct destination *d, struct err *err)
+{
+    if (fsync(fileno(d->file)) != 0 && errno != EINVAL)
+        return err_set(err, -EIO, "cannot write the archive: %s", strerror(errno));
+    if (d->path == NULL)
+        return 0;
+    if (rename(temporary, d->path) == 0) {
+        temporary_exists = false;
+        if (sync_directory(dirname(temporary)) == 0)
+            return 0;
+    }
+    return err_set(err, -errno, "%s: %s", d->path, strerror(errno));
+}
+
+void destination_close(struct destination *d)
+{
+    if (d->file != NULL)
+        fclose(d->file);
+    if (atomic_exchange(&temporary_exists, false))
+        unlink(temporary);
+    free(d->path);
+}

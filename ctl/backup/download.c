@@ -1,0 +1,140 @@
+/* download.c - finds the holes of a value, and fetches the rest ahead of the archive's writer. */
+#include "ctl/backup/download.h"
+
+#include "common/base/minmax.h"
+#include "common/io/spool.h"
+#include "ctl/base/window.h"
+
+#define PART_LEN (1u << 20)
+#define N_PARTS 8u
+
+struct part {
+    struct fetch_args args;
+    struct fetch_result res;
+    sem_t *done;
+};
+
+static int seek(const struct download *d, struct snapshot *from, enum fetch_what what,
+                uint64_t *offset)
+{
+    struct fetch_args args = {.from = from, .what = what, .offset = *offset};
+    struct fetch_result res = {0};
+
+    if (cluster_fetch(d->cluster, &args, NULL, &res) < 0)
+        *d->err = res.why;
+    *offset = res.found;
+    return res.err;
+}
+
+/* Appends a struct extent for each range that is not a hole. */
+static int map_data(const struct download *d, const struct read_result *found, struct buf *out)
+{
+    const struct record *rec = &found->rec.rec;
+
+    for (uint64_t start = 0, end = rec->size; start < rec->size; start = end) {
+        if (record_is_tree(rec)) {
+            int rc = seek(d, found->snapshot, FETCH_NEXT_DATA, &start);
+
+            end = start;
+            if (rc == 0)
+                rc = seek(d, found->snapshot, FETCH_NEXT_HOLE, &end);
+            if (rc < 0)
+                return rc;
+        }
+        if (start < end)
+            buf_add(out, &(struct extent){.offset = start, .length = end - start},
+                    sizeof(struct extent));
+    }
+    return out->err;
+}
+
+static void on_fetched(void *arg, struct fetch_result *res)
+{
+    struct part *p = arg;
+
+    p->res = *res;
+    res->value = (struct value){0};
+    sem_post(p->done);
+}
+
+static void start_part(const struct download *d, struct part *p, struct value head)
+{
+    struct fetch_result res = {0};
+
+    if (p->args.offset + p->args.length <= head.len) {
+        res.value = value_slice(head, p->args.offset, p->args.length);
+    } else {
+        res.err = cluster_fetch_async(d->cluster, &p->args, on_fetched, p);
+        if (res.err == 0)
+            return;
+    }
+    on_fetched(p, &res);
+}
+
+/* Writes the part unless rc is an error already. Returns the new rc. */
+static int finish_part(const struct download *d, struct part *p, int rc)
+{
+    if (rc == 0 && p->res.err < 0) {
+        rc = p->res.err;
+        *d->err = p->res.why;
+    }
+    if (rc == 0) {
+        rc = writer_data(d->writer, p->args.offset, value_span(p->res.value));
+        spool_pass(p->res.value, 0, p->res.value.len);
+        d->progress->n_bytes += p->args.length;
+        d->progress->done += p->args.length;
+        progress_update(d->progress);
+    }
+    fetch_result_fini(&p->res);
+    return rc;
+}
+
+static int copy_data(const struct download *d, const struct writer_key *k,
+                     const struct read_result *found)
+{
+    struct part parts[N_PARTS];
+    struct window window;
+    int rc = 0;
+
+    window_init(&window, N_PARTS);
+    for (size_t i = 0; i < k->n_data; i++) {
+        uint64_t end = k->data[i].offset + k->data[i].length;
+
+        for (uint64_t at = k->data[i].offset; rc == 0 && at < end; at += PART_LEN) {
+            unsigned slot = window_push(&window);
+
+            parts[slot].args = (struct fetch_args){
+                .from = found->snapshot, .offset = at, .length = min_u64(end - at, PART_LEN)};
+            parts[slot].done = &window.done[slot];
+            start_part(d, &parts[slot], found->value);
+            if (window_is_full(&window))
+                rc = finish_part(d, &parts[window_pop(&window)], rc);
+        }
+    }
+    while (window.n > 0)
+        rc = finish_part(d, &parts[window_pop(&window)], rc);
+    window_fini(&window);
+    return rc;
+}
+
+int download_key(const struct download *d, struct span key, const struct read_result *found,
+                 bool shadowed)
+{
+    struct buf map = {0};
+    int rc = map_data(d, found, &map);
+    struct writer_key k = {
+        .key = key,
+        .rec = &found->rec.rec,
+        .head = value_span(found->value),
+        .data = (const void *)map.data,
+        .n_data = map.len / sizeof(struct extent),
+        .shadowed = shadowed,
+    };
+
+    if (rc == 0)
+        rc = writer_begin_key(d->writer, &k);
+    if (rc == 0)
+        rc = copy_data(d, &k, found);
+    buf_fini(&map);
+    return rc < 0 ? rc : writer_end_key(d->writer);
+}

@@ -1,0 +1,378 @@
+/*
+ * restore.c - kvctl restore and verify. A key is written once its whole value has been read, and
+ * many writes are under way at a time.
+ *
+ * Files get new inode numbers, since the saved ones may live on under other names. These derive
+ * from the key and a random seed, which also tells the keys of this run from those that existed.
+ */
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/base/hash.h"
+#include "ctl/backup/upload.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
+#include "ctl/base/window.h"
+
+#define N_WRITES 64u
+#define WRITE_BYTES_MAX (16u << 20)
+
+struct key_write {
+    const struct restore *restore;
+    struct buf key, extents; /* both empty in a free slot */
+    struct record_copy rec;
+    uint64_t n_bytes; /* read from the archive */
+    struct patch patch;
+    struct write_args args;
+    int rc;
+    struct err why;
+    sem_t *done;
+};
+
+struct restore {
+    struct upload from;
+    struct span prefix;
+    bool overwrite;
+    uint64_t seed;
+    uint64_t n_existing, n_broken_links;
+    uint64_t n_bytes_writing;
+    struct window window;
+    struct key_write writes[N_WRITES];
+};
+
+/* --- writing keys ----------------------------------------------------------------------------- */
+
+static uint64_t new_rdev(const struct restore *r, struct span key, const struct record *rec)
+{
+    uint64_t ino = hash_fmix64(hash_xxh3(key) ^ r->seed) | 1ull << 32;
+
+    if (S_ISCHR(rec->mode) || S_ISBLK(rec->mode))
+        return ino >> 32 << 32 | member_device(rec);
+    return rec->mode != 0 ? ino : 0;
+}
+
+static bool is_restored(const struct restore *r, struct span key, const struct record *rec)
+{
+    return record_is_live(rec) && rec->rdev != 0 && rec->rdev == new_rdev(r, key, rec);
+}
+
+static bool may_replace(const struct restore *r, struct span key, const struct record *rec)
+{
+    return r->overwrite || !record_is_live(rec) || is_restored(r, key, rec);
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    const struct key_write *w = ctx;
+    const struct record *rec = &w->rec.rec;
+
+    (void)cur_value;
+    if (!may_replace(w->restore, w->args.key, cur))
+        return -EEXIST;
+    next->rec.mode = rec->mode;
+    next->rec.uid = rec->uid;
+    next->rec.gid = rec->gid;
+    next->rec.rdev = new_rdev(w->restore, w->args.key, rec);
+    next->rec.mtime_ns = rec->mtime_ns;
+    next->rec.ctime_ns = rec->ctime_ns;
+    next->rec.atime_ns = rec->atime_ns;
+    next->rec.attrs = rec->attrs;
+    next->patch = &w->patch;
+    next->replaces = true;
+    return 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct key_write *w = arg;
+
+    w->rc = res->err;
+    w->why = res->why;
+    sem_post(w->done);
+}
+
+/* Takes *extents. */
+static void start_write(struct restore *r, const struct tar_member *m, struct buf *extents,
+                        uint64_t n_bytes)
+{
+    unsigned slot = window_push(&r->window);
+    struct key_write *w = &r->writes[slot];
+    int rc;
+
+    *w = (struct key_write){.restore = r, .extents = *extents, .n_bytes = n_bytes};
+    *extents = (struct buf){0};
+    r->n_bytes_writing += m->rec.size;
+    buf_add_span(&w->key, m->key);
+    w->patch = extents_patch(&w->extents, m->rec.size);
+    w->args = (struct write_args){buf_span(&w->key), edit, w, .size_hint = m->rec.size};
+    w->done = &r->window.done[slot];
+    rc = w->key.err != 0 ? w->key.err : record_copy(&m->rec, &w->rec);
+    if (rc == 0)
+        rc = cluster_write_async(r->from.cluster, &w->args, on_written, w);
+    if (rc < 0)
+        on_written(w, &(struct write_result){.err = rc});
+}
+
+/* Waits for the oldest write. Returns its error, unless rc is one already. */
+static int finish_write(struct restore *r, int rc)
+{
+    struct key_write *w = &r->writes[window_pop(&r->window)];
+
+    if (w->rc == 0) {
+        r->from.progress->n_keys++;
+    } else if (w->rc == -EEXIST) {
+        r->n_existing++;
+        r->from.progress->n_bytes -= w->n_bytes;
+    } else if (rc == 0) {
+        *r->from.err = w->why;
+        rc = output_blame_key(r->from.err, w->rc, w->args.key);
+    }
+    r->n_bytes_writing -= w->patch.size;
+    extents_fini(&w->extents);
+    record_copy_fini(&w->rec);
+    buf_fini(&w->key);
+    return rc;
+}
+
+static bool is_writing(const struct restore *r, struct span key)
+{
+    for (unsigned i = 0; key.len > 0 && i < N_WRITES; i++)
+        if (span_eq(buf_span(&r->writes[i].key), key))
+            return true;
+    return false;
+}
+
+/* --- members ---------------------------------------------------------------------------------- */
+
+/* The caller finishes *out, which has a snapshot of the value. */
+static int read_key(struct restore *r, struct span key, struct read_result *out)
+{
+    struct read_args args = {.key = key, .want_value = true};
+
+    if (cluster_read(r->from.cluster, &args, NULL, out) < 0)
+        *r->from.err = out->why;
+    return out->err;
+}
+
+/* kvfs has no hard links, so the member becomes a copy. */
+static int restore_link(struct restore *r, struct tar_member m, struct buf *extents)
+{
+    struct read_result target = {0};
+    int rc = span_has_prefix(m.copy_of, r->prefix) ? read_key(r, m.copy_of, &target) : 0;
+
+    m.rec = target.rec.rec;
+    if (rc == 0 && !is_restored(r, m.copy_of, &m.rec)) {
+        output_warn("skipped '%.*s': it is a hard link to '%.*s', which was not restored",
+                    (int)m.key.len, m.key.data, (int)m.copy_of.len, m.copy_of.data);
+        r->n_broken_links++;
+    } else if (rc == 0) {
+        rc = m.rec.size > 0 ? extents_add(extents, 0, snapshot_ref(target.snapshot)) : 0;
+        if (rc == 0)
+            start_write(r, &m, extents, 0);
+    }
+    read_result_fini(&target);
+    return rc;
+}
+
+static int restore_value(struct restore *r, const struct tar_member *m, struct buf *extents)
+{
+    uint64_t size_max = cluster_value_size_max(r->from.cluster);
+    uint64_t n_bytes_before = r->from.progress->n_bytes;
+    struct read_result cur = {0};
+    bool exists;
+    int rc;
+
+    if (m->rec.size > size_max)
+        return err_set(r->from.err, -EFBIG, "it has %" PRIu64 " bytes; the cluster's limit is %s",
+                       m->rec.size, output_size(size_max).text);
+    /* The write decides; this read only saves uploading a large value in vain. */
+    rc = m->rec.size > UPLOAD_PART_LEN && !r->overwrite ? read_key(r, m->key, &cur) : 0;
+    exists = rc == 0 && !may_replace(r, m->key, &cur.rec.rec);
+    read_result_fini(&cur);
+    r->n_existing += exists;
+    if (rc < 0 || exists)
+        return rc;
+    rc = upload_value(&r->from, m, extents);
+    if (rc == 0)
+        start_write(r, m, extents, r->from.progress->n_bytes - n_bytes_before);
+    return rc;
+}
+
+static int restore_member(struct restore *r, const struct tar_member *m)
+{
+    struct buf extents = {0};
+    int rc = 0;
+
+    if (!span_has_prefix(m->key, r->prefix))
+        return 0;
+    while (window_is_full(&r->window) || r->n_bytes_writing > WRITE_BYTES_MAX ||
+           is_writing(r, m->key) || is_writing(r, m->copy_of))
+        rc = finish_write(r, rc);
+    if (rc < 0)
+        return rc;
+    rc = m->copy_of.len > 0 ? restore_link(r, *m, &extents) : restore_value(r, m, &extents);
+    extents_fini(&extents);
+    return output_blame_key(r->from.err, rc, m->key);
+}
+
+static int verify_member(struct restore *r, const struct tar_member *m)
+{
+    struct progress *progress = r->from.progress;
+    struct span bytes;
+    uint64_t offset;
+    int rc;
+
+    while ((rc = reader_data(r->from.reader, &offset, &bytes)) == 1) {
+        progress->n_bytes += bytes.len;
+        progress->done = reader_position(r->from.reader);
+        progress_update(progress);
+    }
+    progress->n_keys++;
+    return output_blame_key(r->from.err, rc, m->key);
+}
+
+/* Returns 0 for what is not a regular file. */
+static uint64_t file_size(int fd)
+{
+    struct stat st;
+
+    return fstat(fd, &st) == 0 && S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
+}
+
+static int each_member(struct restore *r, int fd,
+                       int (*visit)(struct restore *r, const struct tar_member *m))
+{
+    struct progress *progress = r->from.progress;
+    struct tar_member m;
+    int rc;
+
+    progress_start(progress);
+    progress->total = file_size(fd);
+    rc = reader_new(fd, r->from.err, &r->from.reader);
+    if (rc < 0)
+        return rc;
+    window_init(&r->window, N_WRITES);
+    while (rc == 0 && (rc = reader_next(r->from.reader, &m)) == 1) {
+        rc = visit(r, &m);
+        progress->done = reader_position(r->from.reader);
+        progress_update(progress);
+    }
+    while (r->window.n > 0)
+        rc = finish_write(r, rc);
+    window_fini(&r->window);
+    reader_free(r->from.reader);
+    progress_end(progress);
+    return rc;
+}
+
+/* --- commands --------------------------------------------------------------------------------- */
+
+static int open_archive(const char *path, struct err *err)
+{
+    int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0)
+        return err_set(err, -errno, "%s: %s", path, strerror(errno));
+    if (!isatty(fd))
+        return fd;
+    close(fd);
+    return err_set(err, -EINVAL, "refusing to read an archive from a terminal");
+}
+
+static int report(const struct ctl *ctl, const struct restore *r, const char *verb)
+{
+    struct json j = {.out = &(struct buf){0}};
+
+    if (!ctl->json) {
+        progress_print(r->from.progress, stdout, verb);
+        return 0;
+    }
+    json_begin(&j, '{');
+    progress_json(r->from.progress, &j);
+    json_key(&j, "skipped");
+    json_u64(&j, r->n_existing + r->n_broken_links);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+static int restore_archive(struct restore *r, const char *path, int fd)
+{
+    struct err *err = r->from.err;
+    int rc;
+
+    if (getrandom(&r->seed, sizeof(r->seed), 0) < 0)
+        return -errno;
+    if (strcmp(path, "-") != 0 && file_size(fd) > 0) {
+        rc = each_member(r, fd, verify_member);
+        if (rc < 0)
+            return err_wrap(err, rc, "nothing was restored");
+        if (lseek(fd, 0, SEEK_SET) < 0)
+            return -errno;
+    }
+    rc = each_member(r, fd, restore_member);
+    if (rc < 0)
+        err_wrap(err, rc, "failed after restoring %" PRIu64 " keys", r->from.progress->n_keys);
+    return rc;
+}
+
+static int run_restore(struct ctl *ctl, struct err *err)
+{
+    const char *prefix = ctl_option(ctl, "prefix");
+    struct progress progress = {0};
+    struct restore r = {.from = {.progress = &progress, .err = err},
+                        .prefix = span_str(prefix != NULL ? prefix : ""),
+                        .overwrite = ctl_option(ctl, "overwrite") != NULL};
+    int fd = open_archive(ctl->operands[0], err), rc;
+
+    if (fd < 0)
+        return fd;
+    rc = ctl_connect(ctl, err);
+    r.from.cluster = ctl->cluster;
+    if (rc == 0)
+        rc = restore_archive(&r, ctl->operands[0], fd);
+    close(fd);
+    if (rc == 0)
+        rc = report(ctl, &r, "Restored");
+    if (rc == 0 && r.n_existing > 0)
+        return err_set(err, EXIT_ATTENTION,
+                       "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
+                       r.n_existing);
+    return rc == 0 && r.n_broken_links > 0 ? EXIT_ATTENTION : rc;
+}
+
+static int run_verify(struct ctl *ctl, struct err *err)
+{
+    struct restore r = {.from = {.progress = &(struct progress){0}, .err = err}};
+    int fd = open_archive(ctl->operands[0], err), rc;
+
+    if (fd < 0)
+        return fd;
+    rc = each_member(&r, fd, verify_member);
+    close(fd);
+    return rc < 0 ? rc : report(ctl, &r, "Verified");
+}
+
+const struct command restore_command = {
+    .name = "restore",
+    .operands = "FILE|-",
+    .summary = "store the keys of a backup or other tar archive",
+    .details = "FILE is verified before anything is stored; standard input, as it is read.\n"
+               "Each key is stored whole or not at all. No key is deleted.",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
+                {"overwrite", NULL, "replace existing keys instead of skipping them"}},
+    .run = run_restore,
+};
+
+const struct command verify_command = {
+    .name = "verify",
+    .operands = "FILE|-",
+    .summary = "check that a backup is intact; needs no cluster",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .run = run_verify,
+};

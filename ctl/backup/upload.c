@@ -1,0 +1,177 @@
+/* upload.c - cuts a value into parts, and stages several at once. */
+#include "ctl/backup/upload.h"
+
+#include "common/base/minmax.h"
+#include "ctl/base/window.h"
+
+#define N_STAGES 4u
+#define N_EXTENTS_MAX 256u /* each has a lease to renew, so more are joined into one */
+
+struct stage {
+    uint64_t offset; /* in the value */
+    struct extent part;
+    struct stage_args args;
+    struct stage_result res;
+    sem_t *done;
+};
+
+struct staging {
+    const struct upload *u;
+    const struct tar_member *member;
+    struct buf *extents;
+    struct value part; /* being filled, up to the length of its blob */
+    uint64_t part_offset;
+    struct window window;
+    struct stage stages[N_STAGES];
+};
+
+int extents_add(struct buf *extents, uint64_t offset, struct snapshot *source)
+{
+    struct extent e = {.offset = offset, .length = snapshot_size(source), .source = source};
+
+    buf_add(extents, &e, sizeof(e));
+    if (extents->err != 0)
+        snapshot_unref(source);
+    return source == NULL ? -ENOMEM : extents->err;
+}
+
+struct patch extents_patch(const struct buf *extents, uint64_t size)
+{
+    return (struct patch){.size = size,
+                          .extents = (const void *)extents->data,
+                          .n_extents = extents->len / sizeof(struct extent)};
+}
+
+void extents_fini(struct buf *extents)
+{
+    struct patch all = extents_patch(extents, 0);
+
+    for (size_t i = 0; i < all.n_extents; i++)
+        snapshot_unref(all.extents[i].source);
+    buf_fini(extents);
+}
+
+static int add_staged(struct staging *s, uint64_t offset, const struct stage_result *res)
+{
+    if (res->err == 0)
+        return extents_add(s->extents, offset, snapshot_ref(res->snapshot));
+    *s->u->err = res->why;
+    return res->err;
+}
+
+static int join_if_many(struct staging *s, uint64_t size)
+{
+    struct stage_args args = {.key = s->member->key, .patch = extents_patch(s->extents, size)};
+    struct stage_result res = {0};
+    int rc;
+
+    if (args.patch.n_extents < N_EXTENTS_MAX)
+        return 0;
+    (void)cluster_stage(s->u->cluster, &args, NULL, &res);
+    extents_fini(s->extents);
+    rc = add_staged(s, 0, &res);
+    stage_result_fini(&res);
+    return rc;
+}
+
+/* Adds the oldest stage to the extents unless rc is an error already. Returns the new rc. */
+static int finish_stage(struct staging *s, int rc)
+{
+    struct stage *stage = &s->stages[window_pop(&s->window)];
+
+    if (rc == 0)
+        rc = add_staged(s, stage->offset, &stage->res);
+    snapshot_unref(stage->part.source);
+    stage_result_fini(&stage->res);
+    return rc < 0 ? rc : join_if_many(s, stage->offset + stage->part.length);
+}
+
+static void on_staged(void *arg, struct stage_result *res)
+{
+    struct stage *stage = arg;
+
+    stage->res = *res;
+    res->snapshot = NULL;
+    sem_post(stage->done);
+}
+
+static int stage_part(struct staging *s)
+{
+    unsigned slot = window_push(&s->window);
+    struct stage *stage = &s->stages[slot];
+    int rc = -ENOMEM;
+
+    *stage = (struct stage){
+        .offset = s->part_offset,
+        .part = {.length = s->part.len, .source = snapshot_of_value(s->part)},
+        .args = {s->member->key, .patch = {0, s->part.len, &stage->part, 1}},
+        .done = &s->window.done[slot],
+    };
+    value_fini(&s->part);
+    if (stage->part.source != NULL)
+        rc = cluster_stage_async(s->u->cluster, &stage->args, on_staged, stage);
+    if (rc < 0)
+        on_staged(stage, &(struct stage_result){.err = rc});
+    return window_is_full(&s->window) ? finish_stage(s, 0) : 0;
+}
+
+/* Makes the current part one that covers the offset. Parts are aligned, so blocks are sent once. */
+static int seek_part(struct staging *s, uint64_t offset)
+{
+    struct blob *blob = s->part.blob;
+    int rc;
+
+    if (blob != NULL && offset < s->part_offset + blob->len)
+        return 0;
+    rc = blob != NULL ? stage_part(s) : 0;
+    if (rc < 0)
+        return rc;
+    s->part_offset = offset - offset % BLOCK_LEN_MAX;
+    blob = blob_new(min_u64(s->member->rec.size - s->part_offset, UPLOAD_PART_LEN));
+    if (blob == NULL)
+        return -ENOMEM;
+    s->part = (struct value){blob, blob->data, 0};
+    return 0;
+}
+
+/* Holes inside a part are filled with zeros, which the client turns into holes again. */
+static int add_bytes(struct staging *s, uint64_t offset, struct span bytes)
+{
+    for (size_t done = 0, n, at; done < bytes.len; done += n) {
+        int rc = seek_part(s, offset + done);
+
+        if (rc < 0)
+            return rc;
+        at = offset + done - s->part_offset;
+        n = min_u64(bytes.len - done, s->part.blob->len - at);
+        memset(s->part.blob->data + s->part.len, 0, at - s->part.len);
+        memcpy(s->part.blob->data + at, bytes.data + done, n);
+        s->part.len = at + n;
+    }
+    return 0;
+}
+
+int upload_value(const struct upload *u, const struct tar_member *m, struct buf *extents)
+{
+    struct staging s = {.u = u, .member = m, .extents = extents};
+    struct span bytes;
+    uint64_t offset;
+    int rc;
+
+    window_init(&s.window, N_STAGES);
+    while ((rc = reader_data(u->reader, &offset, &bytes)) == 1) {
+        rc = add_bytes(&s, offset, bytes);
+        if (rc < 0)
+            break;
+        u->progress->n_bytes += bytes.len;
+        u->progress->done = reader_position(u->reader);
+        progress_update(u->progress);
+    }
+    while (s.window.n > 0)
+        rc = finish_stage(&s, rc);
+    window_fini(&s.window);
+    if (rc == 0 && s.part.len > 0)
+        rc = extents_add(extents, s.part_offset, snapshot_of_value(s.part));
+    value_fini(&s.part);
+    return rc;
+}

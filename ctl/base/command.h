@@ -1,0 +1,75 @@
+/* command.h - what a kvctl command declares, and what it is called with. */
+#ifndef KVFS_CTL_BASE_COMMAND_H
+#define KVFS_CTL_BASE_COMMAND_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+enum exit_code {
+    EXIT_OK,
+    EXIT_FAILED,
+    EXIT_USAGE,
+    EXIT_UNAVAILABLE, /* no quorum: trying again may help */
+    EXIT_DENIED,      /* the cluster refused the token, or a file is not permitted */
+    EXIT_ATTENTION,   /* the command ran to its end, and has reported problems */
+};
+
+#define COMMAND_OPTIONS_MAX 8u
+
+struct command_option {
+    const char *name;  /* without the dashes */
+    const char *value; /* its placeholder in the help; NULL: the option is a flag */
+    const char *help;
+};
+
+struct ctl;
+
+struct command {
+    const char *name;     /* one word or two: "token create" */
+    const char *operands; /* for the help; may be NULL, as may details */
+    const char *summary, *details;
+    unsigned n_operands_min, n_operands_max;
+    struct command_option options[COMMAND_OPTIONS_MAX];
+    /*
+     * Returns an exit code or -errno, and main() prints *err unless that is EXIT_OK or *err is
+     * empty. -EHOSTDOWN becomes EXIT_UNAVAILABLE, and -EACCES EXIT_DENIED.
+     */
+    int (*run)(struct ctl *ctl, struct err *err);
+};
+
+/* One invocation. The strings are those of argv. */
+struct ctl {
+    const struct command *command;
+    char **operands;
+    unsigned n_operands;
+    const char *values[COMMAND_OPTIONS_MAX]; /* see ctl_option() */
+    const char *config_path;
+    const char *token_file; /* NULL: the one that cluster.json names */
+    bool json;
+    const char *moved_id, *moved_addr; /* a node that runs at its new address already, or NULL */
+
+    /* NULL until connection.h opens them */
+    struct config *cfg;
+    struct membership *membership;
+    struct credentials *credentials;
+    struct workers *workers;
+    struct cluster *cluster;
+
+    struct buf silent; /* survey.c: u64 hashes of the addresses that last timed out */
+};
+
+/*
+ * Fills in *ctl from the command line; `commands` ends with NULL. Returns EXIT_OK or EXIT_USAGE.
+ * After --help and --version, which it answers itself, ctl->command is NULL.
+ */
+int command_parse(const struct command *const *commands, int argc, char **argv, struct ctl *ctl,
+                  struct err *err);
+/* Returns the value of one of the command's options: "" for a flag, NULL if it was not given. */
+const char *ctl_option(const struct ctl *ctl, const char *name);
+/* Reads an option from 1 to max into *out, if it was given. Returns EXIT_OK or EXIT_USAGE. */
+int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
+                      struct err *err);
+
+#endif

@@ -1,0 +1,126 @@
+/* connection.c - opens cluster.json and the cluster client, and calls the HTTP API. */
+#include "ctl/base/connection.h"
+
+#include "common/base/json.h"
+#include "common/base/process.h"
+#include "common/io/spool.h"
+#include "common/proto/status.h"
+#include "common/transport/transport_http.h"
+
+#define N_WORKERS 2u
+#define OPERATION_TIMEOUT_MS 15000u /* long work should outlast a brief outage */
+
+int ctl_load_config(struct ctl *ctl, struct err *err)
+{
+    struct credentials_opts opts = {.token_file = ctl->token_file};
+    int rc;
+
+    if (ctl->cfg != NULL)
+        return 0;
+    if (transport_http_setup() < 0)
+        return -ENOMEM;
+    rc = config_load(ctl->config_path, &ctl->cfg, err);
+    if (rc == 0)
+        rc = membership_new(ctl->cfg->layout, &ctl->membership);
+    if (rc == 0)
+        membership_pin(ctl->membership, ctl->cfg->cluster_id);
+    opts.cfg = ctl->cfg;
+    return rc < 0 ? rc : credentials_open(&opts, &ctl->credentials, err);
+}
+
+const struct layout *ctl_layout(const struct ctl *ctl)
+{
+    return membership_layout(ctl->membership);
+}
+
+const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node)
+{
+    bool moved = ctl->moved_id != NULL && strcmp(ctl->moved_id, l->nodes[node].id) == 0;
+
+    return moved ? ctl->moved_addr : config_locate(ctl->cfg, l, node)->addr;
+}
+
+int ctl_open_cluster(struct ctl *ctl, struct err *err)
+{
+    struct cluster_opts opts = {.timeout_ms = OPERATION_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
+    int rc = ctl_load_config(ctl, err);
+
+    if (rc == 0)
+        rc = workers_new(N_WORKERS, "kvctl-disk", &ctl->workers);
+    if (rc < 0)
+        return rc;
+    process_raise_nofile();
+    spool_set_workers(ctl->workers);
+    opts.cfg = ctl->cfg;
+    opts.membership = ctl->membership;
+    opts.credentials = ctl->credentials;
+    opts.workers = ctl->workers;
+    if (ctl->moved_id != NULL) {
+        opts.moved_node = (unsigned)layout_find(ctl_layout(ctl), ctl->moved_id);
+        opts.moved_addr = ctl->moved_addr;
+    }
+    return cluster_open(&opts, &ctl->cluster, err);
+}
+
+int ctl_connect(struct ctl *ctl, struct err *err)
+{
+    int rc = ctl_open_cluster(ctl, err);
+
+    return rc < 0 ? rc : cluster_wait_ready(ctl->cluster, TIMEOUT_DEFAULT_MS, err);
+}
+
+void ctl_close(struct ctl *ctl)
+{
+    if (ctl->cluster != NULL)
+        cluster_close(ctl->cluster);
+    workers_free(ctl->workers);
+    spool_set_workers(NULL);
+    credentials_close(ctl->credentials);
+    membership_free(ctl->membership);
+    buf_fini(&ctl->silent);
+    config_free(ctl->cfg);
+}
+
+static int check_status(unsigned status, struct span body, struct err *err)
+{
+    struct json_member detail = {.name = "detail"};
+    int rc = status == 401 || status == 403 ? -EACCES : status_to_errno(status);
+
+    if (rc == 0)
+        return 0;
+    if (json_read(body, &detail, 1) == 0 && detail.value.len > 0)
+        err_set(err, rc, "%.*s", (int)detail.value.len, (const char *)detail.value.data);
+    else
+        err_set(err, rc, "HTTP status %u", status);
+    json_members_fini(&detail, 1);
+    return rc;
+}
+
+int ctl_request_node(const struct ctl *ctl, const char *addr, const struct http_request *request,
+                     struct buf *body, struct err *err)
+{
+    int status;
+
+    buf_clear(body);
+    status = http_request(addr, ctl->credentials, request, body, err);
+    return status < 0 ? status : check_status((unsigned)status, buf_span(body), err);
+}
+
+int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf *body,
+                struct err *err)
+{
+    int status = ctl_load_config(ctl, err);
+    struct err why;
+
+    if (status < 0)
+        return status;
+    for (unsigned node = 0; node < ctl->cfg->n_nodes; node++) {
+        buf_clear(body);
+        status = http_request(ctl->cfg->nodes[node].addr, ctl->credentials, request, body,
+                              node == 0 ? &why : NULL);
+        if (status >= 0)
+            return check_status((unsigned)status, buf_span(body), err);
+    }
+    return err_set(err, status, "no node responds; %s (%s): %s", ctl->cfg->nodes[0].id,
+                   ctl->cfg->nodes[0].addr, why.msg);
+}

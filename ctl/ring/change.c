@@ -1,0 +1,311 @@
+/* change.c - takes a change of the layout from the command line to its end. */
+#include "ctl/ring/change.h"
+
+#include <semaphore.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "ctl/ring/transition.h"
+
+#define ANNOUNCE_TIMEOUT_MS 2000u
+
+struct change {
+    struct ctl *ctl;
+    struct layout_change *wanted; /* NULL: an abort */
+    const struct layout *base;    /* from which next was derived */
+    struct layout *next;
+    struct survey now, planned; /* of the cluster's layout, and of next */
+    struct plan plan;           /* if the change moves data */
+};
+
+static bool has_option(const struct change *c, const char *name)
+{
+    return ctl_option(c->ctl, name) != NULL;
+}
+
+static bool moves_data(const struct change *c)
+{
+    return c->base->target == NULL && c->next->target != NULL;
+}
+
+static bool changes_address(const struct change *c, unsigned node)
+{
+    return layout_is_member(c->base, node) && layout_is_member(c->next, node) &&
+           strcmp(c->base->nodes[node].addr, c->next->nodes[node].addr) != 0;
+}
+
+static int derive(const struct change *c, const struct layout *from, struct layout **out,
+                  struct err *err)
+{
+    return c->wanted != NULL ? layout_begin(from, c->wanted, out, err)
+                             : layout_abort(from, out, err);
+}
+
+/* --- checks ----------------------------------------------------------------------------------- */
+
+static bool can_vote(const struct survey *s, unsigned node)
+{
+    return s->reports[node].state == STATE_UP || s->reports[node].waiting;
+}
+
+static bool cannot_vote(const struct survey *s, unsigned node)
+{
+    return !can_vote(s, node);
+}
+
+static int check_quorum(const struct survey *s, const struct ring *ring, const char *problem,
+                        struct err *err)
+{
+    struct err names;
+
+    if (ring == NULL || survey_covers(s, ring, can_vote))
+        return 0;
+    survey_select(s, cannot_vote, &names);
+    return err_set(err, -EHOSTDOWN, "%s; not up: %s", problem, names.msg);
+}
+
+static int check_addresses(const struct change *c, struct err *err)
+{
+    for (unsigned i = 0; i < c->next->n_nodes; i++) {
+        const struct node_report *r = &c->planned.reports[i];
+        const struct member *m = &c->next->nodes[i];
+
+        if (i >= c->base->n_nodes && !(r->waiting && report_has_details(r)))
+            return err_set(err, -ENXIO,
+                           "%s is not waiting at %s: %s; start it on an empty directory with "
+                           "'kvnode --id %s --join %s'",
+                           m->id, m->addr, report_has_details(r) ? "it is in use" : r->why.msg,
+                           m->id, m->addr);
+        if (changes_address(c, i) && r->state == STATE_MISCONFIGURED)
+            return err_set(err, -EADDRINUSE, "%s cannot move to %s: %s", m->id, m->addr,
+                           r->why.msg);
+    }
+    return 0;
+}
+
+/* The quorum may depend on a node that has lost its old address, so the new one is tried too. */
+static int take_survey(struct change *c, struct err *err)
+{
+    const struct node_change *move = c->wanted != NULL ? c->wanted->nodes : NULL;
+    int rc = survey_require(c->ctl, &c->now, err), node;
+
+    if ((rc < 0 && rc != -EHOSTDOWN) || move == NULL || move->action != NODE_UPDATE ||
+        move->addr == NULL)
+        return rc;
+    node = layout_find(c->now.layout, move->id);
+    if (node < 0 || c->now.reports[node].state != STATE_DOWN)
+        return rc;
+    c->ctl->moved_id = move->id;
+    c->ctl->moved_addr = move->addr;
+    return survey_require(c->ctl, &c->now, err);
+}
+
+/* Sets c->base, c->next and both surveys. */
+static int prepare(struct change *c, struct err *err)
+{
+    int rc = take_survey(c, err);
+
+    if (rc < 0)
+        return rc;
+    c->base = c->now.layout;
+    rc = check_quorum(&c->now, c->base->ring, "no quorum", err);
+    if (rc < 0)
+        return rc;
+    if (c->now.cluster == 0)
+        return err_set(err, -EOPNOTSUPP, "the cluster is in format 1: run 'kvctl upgrade' first");
+    if (c->wanted != NULL)
+        c->wanted->cluster = c->now.cluster;
+    rc = derive(c, c->base, &c->next, err);
+    if (rc == 0)
+        rc = survey_planned(c->ctl, c->next, &c->planned);
+    return rc < 0 ? rc : check_addresses(c, err);
+}
+
+static int check_outcome(const struct change *c, struct err *err)
+{
+    const char *problem = "there would be no quorum afterwards";
+    int rc = check_quorum(&c->planned, c->next->ring, problem, err);
+
+    if (rc == 0)
+        rc = check_quorum(&c->planned, c->next->target, problem, err);
+    return rc == 0 && moves_data(c) ? plan_check_space(&c->plan, err) : rc;
+}
+
+/* --- the plan --------------------------------------------------------------------------------- */
+
+static int make_plan(struct change *c, struct err *err)
+{
+    int rc = ctl_open_cluster(c->ctl, err);
+
+    if (rc == 0) /* also refuses a token that is not an admin's */
+        rc = cluster_refresh_layout(c->ctl->cluster, err);
+    if (rc == 0 && moves_data(c))
+        rc = plan_init(&c->plan, c->ctl->cluster, &c->planned, err);
+    return rc;
+}
+
+static int print_plan(const struct change *c)
+{
+    int rc = 0;
+
+    for (unsigned i = 0; i < c->next->n_nodes; i++)
+        if (changes_address(c, i))
+            output_line("%s moves from %s to %s.", c->next->nodes[i].id, c->base->nodes[i].addr,
+                        c->next->nodes[i].addr);
+    if (c->wanted == NULL)
+        output_line("The cluster returns to the old ring, and erases the copies made so far.");
+    else if (moves_data(c))
+        rc = plan_print(&c->plan);
+    else
+        output_line("This copies no data.");
+    putchar('\n');
+    fflush(stdout);
+    return rc;
+}
+
+static int confirm(const struct change *c, struct err *err)
+{
+    char line[16];
+
+    if (has_option(c, "yes") || c->ctl->json || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
+        return 0;
+    fputs("Proceed? [y/N] ", stderr);
+    fflush(stderr);
+    if (fgets(line, sizeof(line), stdin) != NULL &&
+        (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0))
+        return 0;
+    return err_set(err, -ECANCELED, "nothing was changed");
+}
+
+/* --- carrying it out -------------------------------------------------------------------------- */
+
+static bool same_ring(const struct ring *a, const struct ring *b)
+{
+    return a == NULL || b == NULL ? a == b : ring_fingerprint(a) == ring_fingerprint(b);
+}
+
+/* The nodes may advance the phase meanwhile. The plan holds as long as the rings stay the same. */
+static int propose(const struct change *c, struct err *err)
+{
+    struct cluster *cluster = c->ctl->cluster;
+    const struct layout *l;
+    int rc;
+
+    do {
+        struct layout *next;
+
+        l = cluster_layout(cluster);
+        if (l->n_nodes != c->base->n_nodes || !same_ring(l->ring, c->base->ring) ||
+            !same_ring(l->target, c->base->target))
+            return err_set(err, -EBUSY, "the ring has changed meanwhile; see 'kvctl ring status'");
+        rc = derive(c, l, &next, err);
+        if (rc < 0)
+            return rc;
+        rc = cluster_propose(cluster, next, err);
+        layout_free(next);
+    } while (rc == -EBUSY && cluster_layout(cluster) != l);
+    return rc < 0 ? err_wrap(err, rc, "outcome unknown, see 'kvctl ring status'") : 0;
+}
+
+static void on_announced(void *arg, struct ask_result *res)
+{
+    (void)res;
+    sem_post(arg);
+}
+
+/* Tells one node of the chosen layout, and it tells the rest. They would find it a second later. */
+static void announce(const struct change *c)
+{
+    struct message hello = {.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
+    struct ask_args ask = {.m = &hello, .timeout_ms = ANNOUNCE_TIMEOUT_MS};
+    struct buf encoded = {0};
+    sem_t done;
+
+    while (ask.node < c->next->n_nodes && c->planned.reports[ask.node].state != STATE_UP)
+        ask.node++;
+    layout_encode(&encoded, ctl_layout(c->ctl));
+    hello.layout = buf_span(&encoded);
+    sem_init(&done, 0, 0);
+    if (ask.node < c->next->n_nodes && encoded.err == 0 &&
+        cluster_ask_async(c->ctl->cluster, &ask, on_announced, &done) == 0)
+        while (sem_wait(&done) < 0)
+            continue;
+    sem_destroy(&done);
+    buf_fini(&encoded);
+}
+
+static void warn_of_single_copy_files(const struct change *c)
+{
+    if (moves_data(c) && ring_n_replicas(c->base->ring) == 1 &&
+        ring_n_replicas(c->next->target) > 1)
+        output_warn("After this change, run 'kvctl config --write' on every node: with one copy in "
+                    "its cluster.json, a node that loses its disk may start an empty cluster.");
+}
+
+static int carry_out(struct change *c, struct err *err)
+{
+    bool takes_time = moves_data(c) || c->wanted == NULL;
+    int rc = confirm(c, err);
+
+    if (rc == 0)
+        rc = propose(c, err);
+    if (rc < 0)
+        return rc;
+    announce(c);
+    warn_of_single_copy_files(c);
+    if (has_option(c, "no-wait") || !takes_time)
+        return survey_take(c->ctl, &c->now, err);
+    return transition_wait(c->ctl, c->next, c->plan.moved, &c->now, err);
+}
+
+static void print_result(const struct change *c)
+{
+    bool outdates_file = moves_data(c) && c->now.layout->target == NULL;
+
+    transition_print(&c->now, c->next);
+    for (unsigned i = 0; i < c->next->n_nodes; i++) {
+        outdates_file |= changes_address(c, i);
+        if (changes_address(c, i) && !report_has_details(&c->now.reports[i]))
+            output_line("Start %s at %s, unless it runs on that machine already.",
+                        c->next->nodes[i].id, c->next->nodes[i].addr);
+    }
+    if (outdates_file)
+        output_line("Run 'kvctl config --write' on each machine, while a node of its file is up.");
+}
+
+static int print_json(const struct change *c)
+{
+    struct json j = {.out = &(struct buf){0}};
+
+    json_begin(&j, '{');
+    if (moves_data(c))
+        plan_json(&c->plan, &j);
+    transition_json(&c->now, has_option(c, "dry-run") ? c->base : c->next, &j);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+int change_run(struct ctl *ctl, struct layout_change *wanted, struct err *err)
+{
+    struct change c = {.ctl = ctl, .wanted = wanted};
+    bool dry_run = has_option(&c, "dry-run");
+    int rc = prepare(&c, err);
+
+    if (rc == 0)
+        rc = make_plan(&c, err);
+    if (rc == 0 && !ctl->json)
+        rc = print_plan(&c);
+    if (rc == 0 && !has_option(&c, "force"))
+        rc = check_outcome(&c, err);
+    if (rc == 0 && !dry_run)
+        rc = carry_out(&c, err);
+    if (rc == 0 && ctl->json)
+        rc = print_json(&c);
+    else if (rc == 0 && !dry_run)
+        print_result(&c);
+    plan_fini(&c.plan);
+    survey_fini(&c.planned);
+    survey_fini(&c.now);
+    layout_free(c.next);
+    return rc;
+}

@@ -1,0 +1,22 @@
+/* change.h - the steps of every change of the layout: check, plan, ask, propose, wait. */
+#ifndef KVFS_CTL_RING_CHANGE_H
+#define KVFS_CTL_RING_CHANGE_H
+
+#include "common/ring/layout_change.h"
+#include "ctl/base/command.h"
+
+/* clang-format off */
+#define CHANGE_OPTIONS \
+    {"dry-run", NULL, "show the plan, and change nothing"}, \
+    {"yes", NULL, "do not ask, even on a terminal"}, \
+    {"no-wait", NULL, "return once the cluster has accepted the change"}, \
+    {"force", NULL, "skip the checks of space and of the quorum afterwards"}
+/* clang-format on */
+
+/*
+ * Runs a command that has CHANGE_OPTIONS, and returns as its run() does. Sets wanted->cluster.
+ * If wanted is NULL, it aborts the change that is under way.
+ */
+int change_run(struct ctl *ctl, struct layout_change *wanted, struct err *err);
+
+#endif

@@ -1,0 +1,36 @@
+/* config.c - kvctl config: cluster.json with the nodes and ring that the cluster has now. */
+#include "ctl/base/new_file.h"
+#include "ctl/base/output.h"
+#include "ctl/status/survey.h"
+
+static int run(struct ctl *ctl, struct err *err)
+{
+    bool write = ctl_option(ctl, "write") != NULL;
+    struct new_file file = {0};
+    struct survey s = {0};
+    int rc = survey_require(ctl, &s, err);
+
+    if (rc == 0) {
+        config_current_json(ctl->cfg, s.layout, s.cluster, &file.text);
+        rc = file.text.err;
+    }
+    if (rc == 0 && write)
+        rc = new_file_init(&file, NULL, ctl->config_path, "", err);
+    if (rc == 0 && write)
+        rc = new_files_replace(&file, 1, err);
+    if (rc == 0 && write && !ctl->json)
+        output_line("Wrote %s", file.path);
+    else if (rc == 0)
+        fwrite(file.text.data, 1, file.text.len, stdout);
+    new_files_fini(&file, 1);
+    survey_fini(&s);
+    return rc;
+}
+
+const struct command config_command = {
+    .name = "config",
+    .summary = "print cluster.json with the cluster's current nodes and ring",
+    .details = "It needs one running node of the present file. All other settings are kept.",
+    .options = {{"write", NULL, "replace the file instead"}},
+    .run = run,
+};

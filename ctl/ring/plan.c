@@ -1,0 +1,213 @@
+/*
+ * plan.c - places keys in both rings. A few large files or similar names can be far from evenly
+ * spread, so real keys are used up to a limit. Beyond it, samples stand for what the nodes report.
+ */
+#include "ctl/ring/plan.h"
+
+#include <stdlib.h>
+
+#include "common/base/hash.h"
+#include "common/base/minmax.h"
+#include "common/cluster/peers.h"
+
+#define PAGES_MAX 20u /* of the listing */
+#define N_SAMPLES 65536u
+#define KEY_OVERHEAD 256u       /* roughly, in a store */
+#define RESERVE_MAX (64u << 20) /* a node keeps this free, or an eighth of its disk */
+
+static void add(struct amount *sum, struct amount a, double factor)
+{
+    sum->keys += a.keys * factor;
+    sum->bytes += a.bytes * factor;
+}
+
+static uint64_t whole(double n)
+{
+    return n > 0 ? (uint64_t)n : 0;
+}
+
+static double space(struct amount a)
+{
+    return a.bytes + a.keys * KEY_OVERHEAD;
+}
+
+static void place(struct plan *p, struct span key, struct amount size)
+{
+    const struct layout *l = p->survey->layout;
+    const unsigned *before = ring_replicas(l->ring, key), *after = ring_replicas(l->target, key);
+
+    add(&p->stored, size, 1);
+    for (unsigned i = 0; i < ring_n_replicas(l->ring); i++) {
+        add(&p->nodes[before[i]].before, size, 1);
+        if (!ring_is_replica(l->target, key, before[i]))
+            add(&p->nodes[before[i]].lost, size, 1);
+    }
+    for (unsigned i = 0; i < ring_n_replicas(l->target); i++) {
+        if (!ring_is_replica(l->ring, key, after[i])) {
+            add(&p->nodes[after[i]].gained, size, 1);
+            add(&p->moved, size, 1);
+        }
+    }
+}
+
+static int place_listed(struct plan *p, struct cluster *cluster, struct err *err)
+{
+    struct list_args args = {.may_pause = true, .limit = LIST_LIMIT_MAX};
+    struct list_result page = {.more = true};
+    int rc = 0;
+
+    for (unsigned n = 0; rc == 0 && page.more && n < PAGES_MAX; n++) {
+        struct list_result previous = page;
+        struct entry e;
+
+        args.start_after = buf_span(&previous.next);
+        page = (struct list_result){0};
+        rc = cluster_list(cluster, &args, NULL, &page);
+        list_result_fini(&previous);
+        for (struct cursor c = cursor_of(buf_span(&page.entries)); entry_next(&c, &e) > 0;)
+            place(p, e.key, (struct amount){1, (double)(e.size - e.hole_len)});
+    }
+    if (rc < 0)
+        err_set(err, rc, "cannot list the keys: %s", page.why.msg);
+    p->exact = !page.more;
+    list_result_fini(&page);
+    return rc;
+}
+
+/* Estimates one copy of all keys, from the nodes that are up and their part of the ring. */
+static struct amount estimate_stored(const struct survey *s)
+{
+    const struct ring *ring = s->layout->ring;
+    struct amount sum = {0};
+    double copies = 0;
+
+    for (unsigned i = 0; i < N_SAMPLES; i++)
+        for (unsigned k = 0; k < ring_n_replicas(ring); k++)
+            if (s->reports[ring_replicas_at(ring, hash_fmix64(i))[k]].state == STATE_UP)
+                copies += 1.0 / N_SAMPLES;
+    for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++)
+        if (r->state == STATE_UP && ring_has(ring, (unsigned)(r - s->reports)) && copies > 0)
+            add(&sum, (struct amount){(double)r->keys, (double)r->bytes}, 1 / copies);
+    sum.bytes -= sum.keys * KEY_OVERHEAD; /* space() adds it again */
+    return sum;
+}
+
+static void place_unlisted(struct plan *p)
+{
+    struct amount all = estimate_stored(p->survey);
+    struct amount each = {(double)whole(all.keys - p->stored.keys) / N_SAMPLES,
+                          (double)whole(all.bytes - p->stored.bytes) / N_SAMPLES};
+
+    for (unsigned i = 0; i < N_SAMPLES; i++) {
+        uint64_t key = hash_fmix64(i);
+
+        place(p, span_of(&key, sizeof(key)), each);
+    }
+}
+
+int plan_init(struct plan *p, struct cluster *cluster, const struct survey *s, struct err *err)
+{
+    int rc;
+
+    *p = (struct plan){.survey = s, .nodes = calloc(s->layout->n_nodes, sizeof(*p->nodes))};
+    if (p->nodes == NULL)
+        return -ENOMEM;
+    rc = place_listed(p, cluster, err);
+    if (rc == 0 && !p->exact)
+        place_unlisted(p);
+    return rc;
+}
+
+void plan_fini(struct plan *p)
+{
+    free(p->nodes);
+}
+
+/* What a node loses is freed only after the move, so it makes no room for what the node gains. */
+int plan_check_space(const struct plan *p, struct err *err)
+{
+    const struct layout *l = p->survey->layout;
+
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        const struct node_report *r = &p->survey->reports[i];
+        uint64_t gained = whole(space(p->nodes[i].gained));
+        uint64_t needed = gained + min_u64(r->disk_total / 8, RESERVE_MAX);
+
+        if (r->disk_total > 0 && gained > 0 && needed > r->disk_free)
+            return err_set(err, -ENOSPC, "the data would not fit: %s needs %s, and has %s free",
+                           l->nodes[i].id, output_size(needed).text,
+                           output_size(r->disk_free).text);
+    }
+    return 0;
+}
+
+static uint64_t bytes_after(const struct node_plan *n)
+{
+    return whole(n->before.bytes + n->gained.bytes - n->lost.bytes);
+}
+
+static uint64_t free_after(const struct node_plan *n, const struct node_report *r)
+{
+    return whole((double)r->disk_free + space(n->lost) - space(n->gained));
+}
+
+int plan_print(const struct plan *p)
+{
+    static const char *const headings[] = {"NODE",        "ADDRESS",     "MEMBERSHIP",
+                                           ">KEYS IN",    ">DATA IN",    ">DATA OUT",
+                                           ">DATA AFTER", ">FREE AFTER", NULL};
+    const struct layout *l = p->survey->layout;
+    struct table t;
+
+    output_line("To copy: %s%.0f keys, %s.", p->exact ? "" : "about ", p->moved.keys,
+                output_size(whole(p->moved.bytes)).text);
+    putchar('\n');
+    table_init(&t, headings);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        const struct node_report *r = &p->survey->reports[i];
+        const struct node_plan *n = &p->nodes[i];
+
+        if (!layout_is_member(l, i))
+            continue;
+        table_cell(&t, "%s", l->nodes[i].id);
+        table_cell(&t, "%s", l->nodes[i].addr);
+        table_cell(&t, "%s", member_state_name(l->nodes[i].state));
+        table_cell(&t, "%.0f", n->gained.keys);
+        table_cell(&t, "%s", output_size(whole(n->gained.bytes)).text);
+        table_cell(&t, "%s", output_size(whole(n->lost.bytes)).text);
+        table_cell(&t, "%s", output_size(bytes_after(n)).text);
+        table_cell(&t, "%s", r->disk_total > 0 ? output_size(free_after(n, r)).text : "-");
+    }
+    return table_print(&t);
+}
+
+void plan_json(const struct plan *p, struct json *j)
+{
+    const struct layout *l = p->survey->layout;
+
+    json_key(j, "plan");
+    json_begin(j, '{');
+    field_number(j, "keys", whole(p->moved.keys));
+    field_number(j, "bytes", whole(p->moved.bytes));
+    field_flag(j, "exact", p->exact);
+    json_key(j, "nodes");
+    json_begin(j, '[');
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        const struct node_report *r = &p->survey->reports[i];
+        const struct node_plan *n = &p->nodes[i];
+
+        if (!layout_is_member(l, i))
+            continue;
+        json_begin(j, '{');
+        peers_json_member(j, l, i);
+        field_number(j, "keys_in", whole(n->gained.keys));
+        field_number(j, "bytes_in", whole(n->gained.bytes));
+        field_number(j, "bytes_out", whole(n->lost.bytes));
+        field_number(j, "bytes_after", bytes_after(n));
+        if (r->disk_total > 0)
+            field_number(j, "free_after", free_after(n, r));
+        json_end(j, '}');
+    }
+    json_end(j, ']');
+    json_end(j, '}');
+}

@@ -1,0 +1,171 @@
+/* authority.c - makes ECDSA P-256 keys and certificates with GnuTLS. */
+#include "ctl/security/authority.h"
+
+#include <arpa/inet.h>
+#include <ctype.h>
+#include <errno.h>
+#include <gnutls/crypto.h>
+#include <stdio.h>
+#include <string.h>
+
+#define DAY_S 86400
+#define NAME_LEN_MAX 64U /* of a name in an X.509 subject */
+#define KEY_ID_LEN 20U
+
+/* The static functions return true on success; GnuTLS fails in them only for lack of resources. */
+
+static bool generate(struct key_pair *out, unsigned days)
+{
+    unsigned curve = GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1);
+    uint8_t serial[16], id[KEY_ID_LEN];
+    size_t id_len = sizeof(id);
+    time_t now = time(NULL);
+    gnutls_x509_crt_t crt;
+
+    if (gnutls_x509_crt_init(&out->certificate) < 0 || gnutls_x509_privkey_init(&out->key) < 0 ||
+        gnutls_x509_privkey_generate(out->key, GNUTLS_PK_ECDSA, curve, 0) < 0 ||
+        gnutls_rnd(GNUTLS_RND_RANDOM, serial, sizeof(serial)) < 0)
+        return false;
+    serial[0] = 1; /* positive, without a leading zero */
+    crt = out->certificate;
+    now -= DAY_S / 24; /* for machines whose clocks are behind */
+    return gnutls_x509_crt_set_version(crt, 3) == 0 &&
+           gnutls_x509_crt_set_serial(crt, serial, sizeof(serial)) == 0 &&
+           gnutls_x509_crt_set_activation_time(crt, now) == 0 &&
+           gnutls_x509_crt_set_expiration_time(crt, now + (time_t)days * DAY_S - 1) == 0 &&
+           gnutls_x509_crt_set_key(crt, out->key) == 0 &&
+           gnutls_x509_crt_get_key_id(crt, 0, id, &id_len) == 0 &&
+           gnutls_x509_crt_set_subject_key_id(crt, id, id_len) == 0;
+}
+
+static bool set_name(gnutls_x509_crt_t crt, const char *oid, const char *name)
+{
+    return gnutls_x509_crt_set_dn_by_oid(crt, oid, 0, name, (unsigned)strlen(name)) == 0;
+}
+
+static bool add_host(gnutls_x509_crt_t crt, const char *host)
+{
+    char bare[INET6_ADDRSTRLEN];
+    uint8_t ip[16];
+    bool v6 = strchr(host, ':') != NULL;
+
+    (void)snprintf(bare, sizeof(bare), "%.*s", (int)strcspn(host, "%"), host); /* without a zone */
+    if (inet_pton(v6 ? AF_INET6 : AF_INET, bare, ip) == 1)
+        return gnutls_x509_crt_set_subject_alt_name(crt, GNUTLS_SAN_IPADDRESS, ip, v6 ? 16 : 4,
+                                                    GNUTLS_FSAN_APPEND) == 0;
+    return gnutls_x509_crt_set_subject_alt_name(crt, GNUTLS_SAN_DNSNAME, host,
+                                                (unsigned)strlen(host), GNUTLS_FSAN_APPEND) == 0;
+}
+
+static bool sign(gnutls_x509_crt_t crt, const struct key_pair *ca)
+{
+    uint8_t id[64];
+    size_t id_len = sizeof(id);
+
+    if (gnutls_x509_crt_get_subject_key_id(ca->certificate, id, &id_len, NULL) == 0 &&
+        gnutls_x509_crt_set_authority_key_id(crt, id, id_len) < 0)
+        return false;
+    return gnutls_x509_crt_sign2(crt, ca->certificate, ca->key, GNUTLS_DIG_SHA256, 0) == 0;
+}
+
+int authority_create(struct key_pair *out, struct err *err)
+{
+    unsigned tag = 0; /* tells the two CAs of a rotation apart */
+    bool ok = gnutls_rnd(GNUTLS_RND_NONCE, &tag, sizeof(tag)) == 0;
+    char name[32];
+
+    (void)snprintf(name, sizeof(name), "kvfs CA %08x", tag);
+    ok = ok && generate(out, AUTHORITY_DAYS) &&
+         set_name(out->certificate, GNUTLS_OID_X520_COMMON_NAME, name) &&
+         gnutls_x509_crt_set_basic_constraints(out->certificate, 1, 0) == 0 &&
+         gnutls_x509_crt_set_key_usage(out->certificate, GNUTLS_KEY_KEY_CERT_SIGN) == 0 &&
+         sign(out->certificate, out);
+    return ok ? 0 : err_set(err, -EIO, "GnuTLS cannot create the CA");
+}
+
+int authority_load(const char *ca_file, const char *key_file, struct key_pair *out, struct err *err)
+{
+    struct certificates cas = {0};
+    int rc = certificate_key_load(key_file, &out->key, err);
+
+    if (rc == 0)
+        rc = certificates_load(ca_file, &cas, err);
+    for (unsigned i = 0; i < cas.n && out->certificate == NULL; i++) {
+        if (certificate_has_key(cas.list[i], out->key)) {
+            out->certificate = cas.list[i];
+            cas.list[i] = cas.list[--cas.n];
+        }
+    }
+    certificates_fini(&cas);
+    if (rc == 0 && out->certificate == NULL)
+        rc = err_set(err, -EINVAL, "%s matches no certificate in %s", key_file, ca_file);
+    return rc;
+}
+
+static bool issue(const struct key_pair *ca, const struct subject *subject, struct key_pair *out)
+{
+    bool ok = generate(out, subject->days);
+    gnutls_x509_crt_t crt = out->certificate;
+
+    for (unsigned i = 0; ok && i < subject->n_hosts; i++)
+        ok = add_host(crt, subject->hosts[i]);
+    /* No common name: some clients would accept it as one more host name. */
+    return ok && set_name(crt, GNUTLS_OID_X520_ORGANIZATIONAL_UNIT_NAME, subject->name) &&
+           gnutls_x509_crt_set_basic_constraints(crt, 0, -1) == 0 &&
+           gnutls_x509_crt_set_key_usage(crt, GNUTLS_KEY_DIGITAL_SIGNATURE) == 0 &&
+           gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0) == 0 &&
+           sign(crt, ca);
+}
+
+int authority_issue(const struct key_pair *ca, const struct subject *subject, const char *beside,
+                    struct new_file out[2], struct err *err)
+{
+    struct key_pair pair = {0};
+    int rc = new_file_init(&out[0], beside, subject->name, ".pem", err);
+
+    if (rc == 0)
+        rc = new_file_init(&out[1], beside, subject->name, ".key", err);
+    if (rc == 0 && !issue(ca, subject, &pair))
+        rc = err_set(err, -EIO, "GnuTLS cannot issue the certificate of %s", subject->name);
+    if (rc == 0)
+        key_pair_export(&pair, &out[0].text, &out[1].text);
+    out[1].secret = true;
+    key_pair_fini(&pair);
+    return rc;
+}
+
+int authority_check_name(const char *name, struct err *err)
+{
+    bool fit = isalnum((unsigned char)name[0]) && strlen(name) <= NAME_LEN_MAX;
+
+    for (const char *p = name; fit && *p != '\0'; p++)
+        fit = isalnum((unsigned char)*p) || strchr("._-", *p) != NULL;
+    if (strcmp(name, "ca") == 0)
+        return err_set(err, -EINVAL, "the name 'ca' is reserved for ca.pem and ca.key");
+    if (!fit)
+        return err_set(err, -EINVAL,
+                       "'%s': a name has up to %u letters, digits and, after the first, '._-'",
+                       name, NAME_LEN_MAX);
+    return 0;
+}
+
+void key_pair_export(const struct key_pair *pair, struct buf *certificate, struct buf *key)
+{
+    gnutls_datum_t pem;
+
+    certificate_export(pair->certificate, certificate);
+    if (gnutls_x509_privkey_export2_pkcs8(pair->key, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN,
+                                          &pem) < 0) {
+        key->err = -ENOMEM;
+        return;
+    }
+    buf_add(key, pem.data, pem.size);
+    gnutls_free(pem.data);
+}
+
+void key_pair_fini(struct key_pair *pair)
+{
+    gnutls_x509_crt_deinit(pair->certificate);
+    gnutls_x509_privkey_deinit(pair->key);
+    *pair = (struct key_pair){0};
+}

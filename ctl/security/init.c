@@ -1,0 +1,211 @@
+/* init.c - kvctl init: the configuration, certificates and tokens of a new cluster. */
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "common/base/token.h"
+#include "common/ring/config.h"
+#include "ctl/base/command.h"
+#include "ctl/base/new_file.h"
+#include "ctl/base/operand.h"
+#include "ctl/base/output.h"
+#include "ctl/security/authority.h"
+
+#define REPLICATION_FACTOR_DEFAULT 3U
+
+/* A certificate and a key for each node follow these. */
+enum { CONFIG, CA_CERT, CA_KEY, ADMIN_TOKEN, NODE_TOKEN, N_SHARED };
+
+static const char *const names[N_SHARED] = {"cluster.json", "ca.pem", "ca.key", "admin.token",
+                                            "node.token"};
+
+static int make_token(struct new_file *file, char hash_text[TOKEN_HASH_TEXT_SIZE], struct err *err)
+{
+    char token[TOKEN_TEXT_SIZE];
+    uint8_t hash[TOKEN_HASH_LEN];
+
+    if (token_generate(token) < 0 || token_hash(span_str(token), hash) < 0)
+        return err_set(err, -EIO, "GnuTLS cannot generate a token");
+    buf_addf(&file->text, "%s\n", token);
+    if (hash_text != NULL)
+        token_hash_text(hash, hash_text);
+    return 0;
+}
+
+static int add_node(struct buf *out, char *operand, struct err *err)
+{
+    struct node_change node;
+
+    if (operand_node(operand, true, &node, err) != EXIT_OK ||
+        authority_check_name(node.id, err) < 0)
+        return EXIT_USAGE;
+    buf_addf(out, "    {\"id\": \"%s\", \"addr\": \"%s\"", node.id, node.addr);
+    if (node.zone != NULL && node.zone[0] != '\0') {
+        buf_add_str(out, ", \"zone\": ");
+        json_text(&(struct json){.out = out}, node.zone);
+    }
+    if (node.weight > 0)
+        buf_addf(out, ", \"weight\": %.15g", node.weight);
+    buf_u8(out, '}');
+    return 0;
+}
+
+/* Also sets ctl->cfg. */
+static int make_config(struct ctl *ctl, const char *admin_hash, struct buf *out, struct err *err)
+{
+    unsigned n = ctl->n_operands - 1;
+    unsigned factor = n < REPLICATION_FACTOR_DEFAULT ? n : REPLICATION_FACTOR_DEFAULT;
+    int rc = ctl_option_number(ctl, "replication-factor", n, &factor, err);
+
+    buf_add_str(out, "{\n  \"nodes\": [\n");
+    for (unsigned i = 1; i <= n && rc == 0; i++) {
+        rc = add_node(out, ctl->operands[i], err);
+        buf_add_str(out, i < n ? ",\n" : "\n");
+    }
+    if (rc != 0)
+        return rc;
+    buf_addf(out,
+             "  ],\n"
+             "  \"replication_factor\": %u,\n"
+             "  \"hash\": \"fnv1a-mix\",\n"
+             "  \"query_plus\": \"space\",\n"
+             "  \"tls\": {\"ca_file\": \"%s\"},\n"
+             "  \"auth\": {\n"
+             "    \"admin_sha256\": \"%s\",\n"
+             "    \"node_token_file\": \"%s\",\n"
+             "    \"token_file\": \"%s\"\n"
+             "  }\n"
+             "}\n",
+             factor, names[CA_CERT], admin_hash, names[NODE_TOKEN], names[ADMIN_TOKEN]);
+    if (out->err < 0)
+        return out->err;
+    return config_parse(names[CONFIG], buf_span(out), &ctl->cfg, err) < 0 ? EXIT_USAGE : 0;
+}
+
+static int make_certificates(const struct config *cfg, struct new_file *files, struct err *err)
+{
+    struct key_pair ca = {0};
+    int rc = authority_create(&ca, err);
+
+    if (rc == 0)
+        key_pair_export(&ca, &files[CA_CERT].text, &files[CA_KEY].text);
+    for (unsigned i = 0; i < cfg->n_nodes && rc == 0; i++) {
+        struct subject subject = {cfg->nodes[i].id, &cfg->layout->nodes[i].host, 1,
+                                  CERTIFICATE_DAYS};
+
+        rc = authority_issue(&ca, &subject, files[CONFIG].path, &files[N_SHARED + 2 * i], err);
+    }
+    key_pair_fini(&ca);
+    return rc;
+}
+
+static int make_files(struct ctl *ctl, struct new_file *files, struct err *err)
+{
+    char admin_hash[TOKEN_HASH_TEXT_SIZE] = "", *inside;
+    int rc = 0;
+
+    if (asprintf(&inside, "%s/", ctl->operands[0]) < 0)
+        return -ENOMEM;
+    for (unsigned i = 0; i < N_SHARED && rc == 0; i++) {
+        files[i].secret = i != CONFIG && i != CA_CERT;
+        rc = new_file_init(&files[i], inside, names[i], "", err);
+    }
+    free(inside);
+    if (rc == 0)
+        rc = make_token(&files[ADMIN_TOKEN], admin_hash, err);
+    if (rc == 0)
+        rc = make_token(&files[NODE_TOKEN], NULL, err);
+    if (rc == 0)
+        rc = make_config(ctl, admin_hash, &files[CONFIG].text, err);
+    return rc != 0 ? rc : make_certificates(ctl->cfg, files, err);
+}
+
+/* Lists what every machine needs, and then the n files of `own`. */
+static void add_machine(struct json *j, const char *name, const struct new_file *files,
+                        const unsigned *own, unsigned n)
+{
+    json_key(j, name);
+    json_begin(j, '[');
+    json_text(j, names[CONFIG]);
+    json_text(j, names[CA_CERT]);
+    for (unsigned i = 0; i < n; i++)
+        json_text(j, basename(files[own[i]].path));
+    json_end(j, ']');
+}
+
+static int print_json(const struct config *cfg, const struct new_file *files)
+{
+    struct buf out = {0};
+    struct json j = {.out = &out};
+
+    json_begin(&j, '{');
+    json_key(&j, "nodes");
+    json_begin(&j, '{');
+    for (unsigned i = 0, at = N_SHARED; i < cfg->n_nodes; i++, at += 2)
+        add_machine(&j, cfg->nodes[i].id, files, (unsigned[]){NODE_TOKEN, at, at + 1}, 3);
+    json_end(&j, '}');
+    add_machine(&j, "clients", files, NULL, 0);
+    add_machine(&j, "administrator", files, (unsigned[]){CA_KEY, ADMIN_TOKEN}, 2);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+static int print_table(const struct config *cfg, const char *dir)
+{
+    static const char *const headings[] = {"MACHINE", "FILES", NULL};
+    struct table t;
+
+    output_line("Created the cluster's files in %s. Copy them to one directory per machine:", dir);
+    putchar('\n');
+    table_init(&t, headings);
+    for (unsigned i = 0; i < cfg->n_nodes; i++) {
+        const char *id = cfg->nodes[i].id;
+
+        table_cell(&t, "%s (%s)", id, cfg->nodes[i].host);
+        table_cell(&t, "cluster.json ca.pem node.token %s.pem %s.key", id, id);
+    }
+    table_cell(&t, "each client");
+    table_cell(&t, "cluster.json ca.pem, and a token from 'kvctl token create'");
+    table_cell(&t, "administrator");
+    table_cell(&t, "cluster.json ca.pem ca.key admin.token");
+    if (table_print(&t) < 0)
+        return -ENOMEM;
+    puts("\nKeep the .key and .token files secret.");
+    return 0;
+}
+
+static int run(struct ctl *ctl, struct err *err)
+{
+    const char *dir = ctl->operands[0];
+    size_t n_files = N_SHARED + 2 * (ctl->n_operands - 1);
+    struct new_file *files = calloc(n_files, sizeof(*files));
+    int rc;
+
+    if (files == NULL)
+        return -ENOMEM;
+    rc = make_files(ctl, files, err);
+    if (rc == 0 && mkdir(dir, 0755) < 0 && errno != EEXIST)
+        rc = err_set(err, -errno, "%s: %s", dir, strerror(errno));
+    if (rc == 0)
+        rc = new_files_create(files, n_files, err);
+    if (rc == 0)
+        rc = ctl->json ? print_json(ctl->cfg, files) : print_table(ctl->cfg, dir);
+    else if (rc == -EEXIST)
+        err_wrap(err, rc, "nothing was written");
+    new_files_fini(files, n_files);
+    free(files);
+    return rc;
+}
+
+const struct command init_command = {
+    .name = "init",
+    .operands = "DIR ID=HOST:PORT...",
+    .summary = "create the configuration, certificates and tokens of a new cluster",
+    .details = "Says which files go to which machine. It overwrites nothing.\n" OPERAND_NODE_HELP,
+    .n_operands_min = 2,
+    .n_operands_max = UINT_MAX,
+    .options = {{"replication-factor", "N", "copies of each key (3, or one per node if fewer)"}},
+    .run = run,
+};

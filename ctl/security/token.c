@@ -1,0 +1,319 @@
+/* token.c - kvctl token create, list and revoke: each is one operation on the token table. */
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "common/cluster/token_table.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
+
+#define FIRST_ADMIN "admin" /* the name of the token whose hash is in cluster.json */
+
+/* Makes the row of that token. False: there is none, or the table has revoked it. */
+static bool first_admin(const struct config *cfg, const struct token_table *table,
+                        struct token_row *out)
+{
+    static const uint8_t none[TOKEN_HASH_LEN];
+
+    *out = (struct token_row){.name = FIRST_ADMIN, .scope.role = ROLE_ADMIN};
+    memcpy(out->hash, cfg->auth.admin_sha256, TOKEN_HASH_LEN);
+    return memcmp(out->hash, none, TOKEN_HASH_LEN) != 0 &&
+           token_table_find(table, out->hash) == NULL;
+}
+
+static int explain(struct err *err, int code, const struct err *why)
+{
+    if (code == -EACCES)
+        return err_set(err, code, "only an admin token may manage tokens");
+    return err_set(err, code, "token table: %s", why->msg[0] != '\0' ? why->msg : strerror(-code));
+}
+
+/* --- changing the table ----------------------------------------------------------------------- */
+
+struct change {
+    const struct config *cfg;
+    const char *name;
+    const struct token_row *added; /* NULL: revoke the name */
+};
+
+/* Encodes the table as it is with the name revoked. Returns whether a token had that name. */
+static bool encode_without(const struct change *c, const struct token_table *table, struct buf *out)
+{
+    struct token_row first;
+    bool found = strcmp(c->name, FIRST_ADMIN) == 0 && first_admin(c->cfg, table, &first);
+
+    if (found) {
+        first.scope.role = ROLE_NONE;
+        token_row_encode(out, &first);
+    }
+    for (size_t i = 0; i < table->n; i++) {
+        if (table->rows[i].scope.role != ROLE_NONE && strcmp(table->rows[i].name, c->name) == 0)
+            found = true;
+        else
+            token_row_encode(out, &table->rows[i]);
+    }
+    return found;
+}
+
+static int edit_table(void *ctx, const struct record *cur, struct value value, struct draft *next)
+{
+    const struct change *c = ctx;
+    struct token_table table;
+    struct buf bytes = {0};
+    int err = token_table_decode(value_span(value), &table);
+    bool found;
+
+    (void)cur;
+    if (err < 0)
+        return err;
+    found = encode_without(c, &table, &bytes);
+    if (c->added == NULL)
+        err = found ? 0 : -ENOENT;
+    else if (found)
+        err = -EEXIST;
+    else if (table.n >= TOKEN_TABLE_ROWS_MAX)
+        err = -E2BIG;
+    else
+        token_row_encode(&bytes, c->added);
+    if (err == 0)
+        err = bytes.err < 0 ? bytes.err : value_copy(buf_span(&bytes), &next->value);
+    buf_fini(&bytes);
+    token_table_fini(&table);
+    return err;
+}
+
+static int change_table(struct ctl *ctl, const struct token_row *added, struct err *err)
+{
+    struct change c = {.name = ctl->operands[0], .added = added};
+    struct write_args args = {
+        .key = TOKEN_TABLE_KEY, .edit = edit_table, .ctx = &c, .want_value = true};
+    struct write_result res = {0};
+    int ret = ctl_connect(ctl, err);
+
+    if (ret < 0)
+        return ret;
+    c.cfg = ctl->cfg;
+    ret = cluster_write(ctl->cluster, &args, NULL, &res);
+    if (ret == -ENOENT)
+        err_set(err, ret, "no token is named %s", c.name);
+    else if (ret == -EEXIST)
+        err_set(err, ret, "a token named %s exists already", c.name);
+    else if (ret == -E2BIG)
+        err_set(err, ret, "a cluster has at most %u tokens", TOKEN_TABLE_ROWS_MAX);
+    else if (ret == -EHOSTDOWN && health_format(cluster_health(ctl->cluster)) == 1)
+        ret = err_set(err, -EOPNOTSUPP, "tokens need format 2: run kvctl upgrade");
+    else if (ret < 0)
+        (void)explain(err, ret, &res.why);
+    if (ret == -EHOSTDOWN && !res.certain)
+        err_wrap(err, ret, "outcome unknown, see kvctl token list");
+    write_result_fini(&res);
+    return ret;
+}
+
+/* Does not quote the operand, which may be a secret given by mistake. */
+static int check_name(const struct ctl *ctl, struct err *err)
+{
+    if (token_name_is_valid(span_str(ctl->operands[0])))
+        return EXIT_OK;
+    return err_set(err, EXIT_USAGE, "NAME must be 1 to %u letters, digits or characters of ._-@",
+                   TOKEN_NAME_MAX);
+}
+
+/* Prints {"name": NAME, member: text}. */
+static int print_result(const struct ctl *ctl, const char *member, const char *text)
+{
+    struct buf out = {0};
+    struct json j = {.out = &out};
+
+    json_begin(&j, '{');
+    json_key(&j, "name");
+    json_text(&j, ctl->operands[0]);
+    json_key(&j, member);
+    json_text(&j, text);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+/* --- create ----------------------------------------------------------------------------------- */
+
+static int parse_scope(const struct ctl *ctl, struct scope *out, struct err *err)
+{
+    const char *name = ctl_option(ctl, "role"), *prefix = ctl_option(ctl, "prefix");
+    enum role role = name != NULL ? ROLE_ADMIN : ROLE_READ_WRITE;
+
+    while (name != NULL && role != ROLE_NONE && strcmp(name, role_name(role)) != 0)
+        role--;
+    if (role == ROLE_NONE)
+        return err_set(err, EXIT_USAGE, "--role %s: expected admin, read-write or read-only", name);
+    if (prefix == NULL)
+        return scope_init(out, role, span_str(""));
+    if (role == ROLE_ADMIN)
+        return err_set(err, EXIT_USAGE, "--prefix: an admin token cannot have one");
+    if (prefix[0] == '\0' || scope_init(out, role, span_str(prefix)) < 0)
+        return err_set(err, EXIT_USAGE, "--prefix: expected 1 to %u bytes", SCOPE_PREFIX_MAX);
+    if (prefix[strlen(prefix) - 1] != '/')
+        output_warn(
+            "this prefix also covers keys such as %s2/file; end it with / for one directory",
+            prefix);
+    return EXIT_OK;
+}
+
+static int run_create(struct ctl *ctl, struct err *err)
+{
+    struct token_row row = {.created_s = (uint64_t)time(NULL)};
+    char token[TOKEN_TEXT_SIZE];
+    int ret;
+
+    if (check_name(ctl, err) != EXIT_OK || parse_scope(ctl, &row.scope, err) != EXIT_OK)
+        return EXIT_USAGE;
+    (void)snprintf(row.name, sizeof(row.name), "%s", ctl->operands[0]);
+    if (token_generate(token) < 0 || token_hash(span_str(token), row.hash) < 0)
+        return err_set(err, -EIO, "GnuTLS cannot generate a token");
+    ret = change_table(ctl, &row, err);
+    if (ret < 0)
+        return ret;
+    if (!ctl->cfg->auth.enabled || ctl->cfg->auth.allow_anonymous)
+        output_warn("%s does not require tokens yet", ctl->cfg->path);
+    if (ctl->json)
+        return print_result(ctl, "token", token);
+    output_line("%s", token);
+    return EXIT_OK;
+}
+
+const struct command token_create_command = {
+    .name = "token create",
+    .operands = "NAME",
+    .summary = "create a token and print it",
+    .details = "The cluster stores only its hash, so it cannot be shown again.",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .options = {{"role", "ROLE", "admin, read-write (default) or read-only"},
+                {"prefix", "PREFIX", "allow only keys that begin with PREFIX"}},
+    .run = run_create,
+};
+
+/* --- revoke ----------------------------------------------------------------------------------- */
+
+static int run_revoke(struct ctl *ctl, struct err *err)
+{
+    int ret = check_name(ctl, err);
+
+    if (ret == EXIT_OK)
+        ret = change_table(ctl, NULL, err);
+    if (ret != EXIT_OK)
+        return ret;
+    (void)poll(NULL, 0, TOKEN_TABLE_FRESH_MS); /* until the cached tables have expired */
+    if (ctl->json)
+        return print_result(ctl, "role", role_name(ROLE_NONE));
+    output_line("Revoked %s.", ctl->operands[0]);
+    return EXIT_OK;
+}
+
+const struct command token_revoke_command = {
+    .name = "token revoke",
+    .operands = "NAME",
+    .summary = "revoke a token",
+    .details = "Afterwards every node and gateway that can reach a quorum refuses it.",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .run = run_revoke,
+};
+
+/* --- list ------------------------------------------------------------------------------------- */
+
+/* Adds the row to j or, if that is NULL, to t. */
+static void add_row(const struct token_row *row, struct json *j, struct table *t)
+{
+    struct span prefix = scope_prefix(&row->scope);
+    time_t seconds = (time_t)row->created_s;
+    char created[40] = "-";
+    struct tm tm;
+
+    if (seconds != 0 && gmtime_r(&seconds, &tm) != NULL)
+        (void)strftime(created, sizeof(created), "%FT%TZ", &tm);
+    if (j == NULL) {
+        table_cell(t, "%s", row->name);
+        table_cell(t, "%s", role_name(row->scope.role));
+        table_cell(t, "%s", created);
+        table_cell(t, "%.*s", (int)prefix.len, (const char *)prefix.data);
+        return;
+    }
+    json_begin(j, '{');
+    json_key(j, "name");
+    json_text(j, row->name);
+    json_key(j, "role");
+    json_text(j, role_name(row->scope.role));
+    json_field_key(j, "prefix", prefix);
+    if (seconds != 0) {
+        json_key(j, "created");
+        json_text(j, created);
+    }
+    json_end(j, '}');
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(((const struct token_row *)a)->name, ((const struct token_row *)b)->name);
+}
+
+/* Leaves the rows sorted by name. */
+static void add_rows(const struct config *cfg, struct token_table *tokens, struct json *j,
+                     struct table *t)
+{
+    struct token_row first;
+
+    if (first_admin(cfg, tokens, &first))
+        add_row(&first, j, t);
+    if (tokens->n > 0)
+        qsort(tokens->rows, tokens->n, sizeof(*tokens->rows), compare_names);
+    for (size_t i = 0; i < tokens->n; i++)
+        if (tokens->rows[i].scope.role != ROLE_NONE)
+            add_row(&tokens->rows[i], j, t);
+}
+
+static int print_tokens(const struct ctl *ctl, struct token_table *tokens)
+{
+    static const char *const headings[] = {"NAME", "ROLE", "CREATED", "PREFIX", NULL};
+    struct buf out = {0};
+    struct json j = {.out = &out};
+    struct table t;
+
+    if (!ctl->json) {
+        table_init(&t, headings);
+        add_rows(ctl->cfg, tokens, NULL, &t);
+        return table_print(&t);
+    }
+    json_begin(&j, '{');
+    json_key(&j, "tokens");
+    json_begin(&j, '[');
+    add_rows(ctl->cfg, tokens, &j, NULL);
+    json_end(&j, ']');
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+static int run_list(struct ctl *ctl, struct err *err)
+{
+    struct read_args args = {.key = TOKEN_TABLE_KEY, .want_value = true, .length = READ_ALL};
+    struct read_result res = {0};
+    struct token_table tokens = {0};
+    int ret = ctl_connect(ctl, err);
+
+    if (ret < 0)
+        return ret;
+    ret = cluster_read(ctl->cluster, &args, NULL, &res);
+    if (ret == 0)
+        ret = token_table_decode(value_span(res.value), &tokens);
+    ret = ret < 0 ? explain(err, ret, &res.why) : print_tokens(ctl, &tokens);
+    token_table_fini(&tokens);
+    read_result_fini(&res);
+    return ret;
+}
+
+const struct command token_list_command = {
+    .name = "token list",
+    .summary = "list the tokens' names and scopes",
+    .run = run_list,
+};

@@ -1,0 +1,166 @@
+/* diagnosis.c - finds the problems of a cluster, and which nodes it can spare. */
+#include "ctl/status/diagnosis.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include "ctl/base/output.h"
+
+#define DAY_S 86400
+#define CERTIFICATE_WARNING_DAYS 30
+#define DISK_WARNING_BYTES (4ull << 30) /* or a tenth of the disk, if that is less */
+
+struct advice {
+    const char *kind, *next_step;
+};
+
+static const struct advice by_state[] = {
+    [STATE_DOWN] = {"down", "Start it. If it runs, check its log, certificate and network."},
+    [STATE_DENIED] = {"denied", "Pass a valid token with --token-file."},
+    [STATE_MISCONFIGURED] = {"misconfigured",
+                             "Use the same cluster.json everywhere, and check the node's --id."},
+    [STATE_UNHEALTHY] = {"unhealthy", "Check its disk or Redis and its log, then restart it."},
+    [STATE_RECOVERING] = {"recovering", "Keep all other nodes running until it has finished."},
+    [STATE_UP] = {"up", NULL},
+};
+static const struct advice no_quorum = {"no_quorum", "Bring back the nodes that are not up."};
+static const struct advice partition = {
+    "partition", "If this lasts, check the network, certificates and node token of both."};
+static const struct advice damaged = {
+    "damaged", "Check its disk. If the count does not fall, restore the keys that its log names."};
+static const struct advice low_space = {"low_space", "Add space or delete data."};
+static const struct advice certificate = {
+    "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
+static const struct advice exposed = {"exposed", "Turn on TLS and tokens: see docs/security.md."};
+static const struct advice mixed_versions = {"mixed_versions",
+                                             "Update the older nodes, one at a time."};
+static const struct advice old_format = {
+    "old_format", "Update every gateway and mount, then run 'kvctl upgrade'."};
+
+const char *diagnosis_state_name(enum health_state state)
+{
+    return by_state[state].kind;
+}
+
+__attribute__((format(printf, 4, 5))) static void add(struct buf *problems, struct advice advice,
+                                                      const char *node, const char *fmt, ...)
+{
+    struct problem p = {.kind = advice.kind, .node = node, .next_step = advice.next_step};
+    va_list ap;
+
+    va_start(ap, fmt);
+    vsnprintf(p.cause, sizeof(p.cause), fmt, ap);
+    va_end(ap);
+    buf_add(problems, &p, sizeof(p));
+}
+
+static void check_node(struct buf *problems, const char *id, const struct node_report *r,
+                       time_t now)
+{
+    long days_left = (long)((r->certificate_expires - now) / DAY_S);
+
+    if (r->state != STATE_UP)
+        add(problems, by_state[r->state], id, "%s: %s", by_state[r->state].kind, r->why.msg);
+    if (r->damaged > 0)
+        add(problems, damaged, id, "corrupt keys that await repair: %" PRIu64, r->damaged);
+    if (r->disk_free < r->disk_total / 10 && r->disk_free < DISK_WARNING_BYTES)
+        add(problems, low_space, id, "only %s of %s are free", output_size(r->disk_free).text,
+            output_size(r->disk_total).text);
+    if (r->certificate_expires != 0 && r->certificate_expires <= now)
+        add(problems, certificate, id, "its certificate has expired");
+    else if (r->certificate_expires != 0 && days_left < CERTIFICATE_WARNING_DAYS)
+        add(problems, certificate, id, "its certificate expires within %ld day%s", days_left + 1,
+            days_left > 0 ? "s" : "");
+    if (r->exposed)
+        add(problems, exposed, id, "it listens beyond loopback without authentication");
+}
+
+static void check_links(struct buf *problems, const struct layout *l,
+                        const struct node_report *reports, unsigned node)
+{
+    for (unsigned peer = 0; peer < l->n_nodes; peer++) {
+        const char *why = reports[node].peer_errors[peer].msg;
+
+        if (reports[node].state == STATE_UP && reports[peer].state == STATE_UP && why[0] != '\0')
+            add(problems, partition, l->nodes[node].id, "it cannot use %s: %s", l->nodes[peer].id,
+                why);
+    }
+}
+
+static void check_versions(struct buf *problems, const struct node_report *reports, unsigned n)
+{
+    const char *version = NULL;
+    unsigned n_upgradable = 0;
+
+    for (const struct node_report *r = reports; r < reports + n; r++) {
+        if (!report_has_details(r))
+            continue;
+        if (version != NULL && strcmp(version, r->version) != 0) {
+            add(problems, mixed_versions, NULL, "nodes run both %s and %s", version, r->version);
+            return;
+        }
+        version = r->version;
+        n_upgradable += r->state == STATE_UP && r->format < r->max_format;
+    }
+    if (n_upgradable == n)
+        add(problems, old_format, NULL, "the data is still in format %" PRIu64, reports->format);
+}
+
+/* True if every other node that is up reaches a quorum without this one. voting: scratch space. */
+static bool may_stop(const struct layout *l, const struct node_report *reports, unsigned node,
+                     bool *voting)
+{
+    bool any_left = false;
+
+    for (unsigned observer = 0; observer < l->n_nodes; observer++) {
+        if (observer == node || reports[observer].state != STATE_UP)
+            continue;
+        for (unsigned i = 0; i < l->n_nodes; i++)
+            voting[i] = i != node && reports[i].state == STATE_UP &&
+                        reports[observer].peer_errors[i].msg[0] == '\0';
+        /* A key that is corrupt there may have its last quorum with this node. */
+        if (!layout_covered(l, voting) ||
+            (reports[observer].damaged > 0 && layout_shares(l, observer, node)))
+            return false;
+        any_left = true;
+    }
+    return any_left;
+}
+
+int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
+                   time_t now)
+{
+    bool *voting = calloc(l->n_nodes, sizeof(bool));
+    struct buf problems = {0};
+
+    *d = (struct diagnosis){.may_stop = calloc(l->n_nodes, sizeof(bool)), .may_stop_any = true};
+    if (voting == NULL || d->may_stop == NULL) {
+        free(voting);
+        return -ENOMEM;
+    }
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        voting[i] = reports[i].state == STATE_UP;
+    d->available = layout_covered(l, voting);
+    if (!d->available)
+        add(&problems, no_quorum, NULL, "no quorum: some or all keys cannot be read or written");
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        d->may_stop[i] = may_stop(l, reports, i, voting);
+        if (!ring_has(l->ring, i) && (l->target == NULL || !ring_has(l->target, i)))
+            continue;
+        d->may_stop_any &= d->may_stop[i];
+        check_node(&problems, l->nodes[i].id, &reports[i], now);
+        check_links(&problems, l, reports, i);
+    }
+    check_versions(&problems, reports, l->n_nodes);
+    free(voting);
+    d->problems = (void *)problems.data;
+    d->n_problems = problems.len / sizeof(struct problem);
+    return problems.err;
+}
+
+void diagnosis_fini(struct diagnosis *d)
+{
+    free(d->may_stop);
+    free(d->problems);
+}

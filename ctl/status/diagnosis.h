@@ -1,0 +1,28 @@
+/* diagnosis.h - what the nodes' reports mean for an operator. No I/O. */
+#ifndef KVFS_CTL_STATUS_DIAGNOSIS_H
+#define KVFS_CTL_STATUS_DIAGNOSIS_H
+
+#include "ctl/status/survey.h"
+
+struct problem {
+    const char *kind; /* for scripts */
+    const char *node; /* NULL: the whole cluster */
+    const char *next_step;
+    char cause[1024];
+};
+
+struct diagnosis {
+    bool available; /* every key has a quorum */
+    bool *may_stop; /* by node: it stays so without that one */
+    bool may_stop_any;
+    struct problem *problems;
+    size_t n_problems;
+};
+
+/* The result borrows from l. 0 or -ENOMEM; call diagnosis_fini() either way. */
+int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct node_report *reports,
+                   time_t now);
+void diagnosis_fini(struct diagnosis *d);
+const char *diagnosis_state_name(enum health_state state);
+
+#endif

@@ -1,0 +1,177 @@
+/* status.c - kvctl status: prints the survey of the nodes, and its diagnosis. */
+#include <inttypes.h>
+
+#include "common/cluster/peers.h"
+#include "ctl/base/output.h"
+#include "ctl/status/diagnosis.h"
+
+/* --- text ------------------------------------------------------------------------------------- */
+
+static void add_details(struct table *t, const struct node_report *r)
+{
+    char expires[32] = "-";
+    struct tm tm;
+
+    if (r->certificate_expires != 0 && gmtime_r(&r->certificate_expires, &tm) != NULL)
+        strftime(expires, sizeof(expires), "%Y-%m-%d", &tm);
+    table_cell(t, "%s", r->version);
+    table_cell(t, "%" PRIu64, r->keys);
+    table_cell(t, "%s", output_size(r->bytes).text);
+    table_cell(t, "%s", r->disk_total > 0 ? output_size(r->disk_free).text : "-");
+    table_cell(t, "%" PRIu64, r->behind + r->damaged);
+    table_cell(t, "%s", expires);
+}
+
+static int print_nodes(const struct layout *l, const struct node_report *reports)
+{
+    static const char *const headings[] = {"NODE",         "ADDRESS", "STATE", "VERSION",
+                                           ">KEYS",        ">USED",   ">FREE", ">TO REPAIR",
+                                           "CERT EXPIRES", NULL};
+    struct table t;
+
+    table_init(&t, headings);
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
+        table_cell(&t, "%s", l->nodes[i].id);
+        table_cell(&t, "%s", l->nodes[i].addr);
+        table_cell(&t, "%s", diagnosis_state_name(reports[i].state));
+        if (report_has_details(&reports[i]))
+            add_details(&t, &reports[i]);
+        while (t.n_cells % t.n_columns != 0)
+            table_cell(&t, "-");
+    }
+    return table_print(&t);
+}
+
+static int print_text(const struct layout *l, const struct node_report *reports,
+                      const struct diagnosis *d)
+{
+    struct buf spare = {0};
+    int rc = print_nodes(l, reports);
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (d->may_stop[i] && reports[i].state == STATE_UP)
+            buf_addf(&spare, "%s%s", spare.len > 0 ? ", " : "", l->nodes[i].id);
+    putchar('\n');
+    if (l->phase != LAYOUT_STABLE)
+        output_line("The ring is changing: see 'kvctl ring status'.");
+    if (d->may_stop_any)
+        output_line("Any one node may be stopped.");
+    else if (spare.len > 0)
+        output_line("Only one of these may be stopped: %.*s.", (int)spare.len, spare.data);
+    else
+        output_line("Do not stop a node that is up: keys would lose their quorum.");
+    buf_fini(&spare);
+    if (d->n_problems == 0)
+        output_line("No problems found.");
+    for (size_t i = 0; i < d->n_problems; i++) {
+        const struct problem *p = &d->problems[i];
+
+        putchar('\n');
+        output_line("%s: %s", p->node != NULL ? p->node : "cluster", p->cause);
+        output_line("  %s", p->next_step);
+    }
+    return rc;
+}
+
+/* --- JSON ------------------------------------------------------------------------------------- */
+
+static void put_details(struct json *j, const struct node_report *r)
+{
+    field_text(j, "version", r->version);
+    field_text(j, "store", r->store);
+    field_number(j, "format", r->format);
+    field_number(j, "keys", r->keys);
+    field_number(j, "bytes", r->bytes);
+    field_number(j, "disk_free", r->disk_free);
+    field_number(j, "disk_total", r->disk_total);
+    field_number(j, "behind", r->behind);
+    field_number(j, "damaged", r->damaged);
+    if (r->certificate_expires > 0) {
+        json_key(j, "certificate_expires");
+        peers_json_wall(j, (uint64_t)r->certificate_expires * 1000000);
+    }
+}
+
+static void put_problem(struct json *j, const struct problem *p)
+{
+    json_begin(j, '{');
+    field_text(j, "kind", p->kind);
+    if (p->node != NULL)
+        field_text(j, "node", p->node);
+    field_text(j, "cause", p->cause);
+    field_text(j, "next_step", p->next_step);
+    json_end(j, '}');
+}
+
+static int print_json(const struct layout *l, const struct node_report *reports,
+                      const struct diagnosis *d)
+{
+    struct json j = {.out = &(struct buf){0}};
+
+    json_begin(&j, '{');
+    field_flag(&j, "available", d->available);
+    field_flag(&j, "may_stop_any", d->may_stop_any);
+    json_key(&j, "nodes");
+    json_begin(&j, '[');
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (!layout_is_member(l, i))
+            continue;
+        json_begin(&j, '{');
+        peers_json_member(&j, l, i);
+        field_text(&j, "state", diagnosis_state_name(reports[i].state));
+        field_flag(&j, "may_stop", d->may_stop[i]);
+        if (report_has_details(&reports[i]))
+            put_details(&j, &reports[i]);
+        json_end(&j, '}');
+    }
+    json_end(&j, ']');
+    json_key(&j, "problems");
+    json_begin(&j, '[');
+    for (size_t i = 0; i < d->n_problems; i++)
+        put_problem(&j, &d->problems[i]);
+    json_end(&j, ']');
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+static int report(const struct ctl *ctl, const struct node_report *reports,
+                  const struct diagnosis *d, struct err *err)
+{
+    const struct layout *l = ctl_layout(ctl);
+    int rc;
+
+    /* A refused token must not look like an outage. */
+    for (unsigned i = 0; !d->available && i < l->n_nodes; i++)
+        if (reports[i].state == STATE_DENIED)
+            return err_set(err, EXIT_DENIED, "%s: %s", l->nodes[i].id, reports[i].why.msg);
+    rc = ctl->json ? print_json(l, reports, d) : print_text(l, reports, d);
+    if (rc < 0 || d->n_problems == 0)
+        return rc;
+    return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
+}
+
+static int run(struct ctl *ctl, struct err *err)
+{
+    struct survey s = {0};
+    struct diagnosis d = {0};
+    int rc = survey_take(ctl, &s, err);
+
+    if (rc == 0)
+        rc = diagnosis_init(&d, s.layout, s.reports, time(NULL));
+    if (rc == 0)
+        rc = report(ctl, s.reports, &d, err);
+    diagnosis_fini(&d);
+    survey_fini(&s);
+    return rc;
+}
+
+const struct command status_command = {
+    .name = "status",
+    .summary = "show the nodes, their problems, and whether one may be stopped",
+    .details = "Exits with 0 if all is well, 5 if there are problems, and 3 without a quorum.",
+    .run = run,
+};

@@ -1,0 +1,320 @@
+/* survey.c - fetches and parses /status of every node. Fields that a version lacks count as 0. */
+#include "ctl/status/survey.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+#include "common/base/minmax.h"
+
+/* A command takes many surveys, and should wait for a frozen node in full only once. */
+#define SILENT_TIMEOUT_MS 1000u
+
+struct query {
+    const struct ctl *ctl;
+    const struct layout *layout;
+    unsigned node;
+    struct node_report *report;
+    pthread_t thread;
+    bool has_thread, timed_out;
+};
+
+static const char *text(const json_t *object, const char *name)
+{
+    const char *value = json_string_value(json_object_get(object, name));
+
+    return value != NULL ? value : "";
+}
+
+static uint64_t number(const json_t *object, const char *name)
+{
+    return (uint64_t)json_integer_value(json_object_get(object, name));
+}
+
+static bool flag(const json_t *object, const char *name)
+{
+    return json_is_true(json_object_get(object, name));
+}
+
+static time_t moment(const json_t *object, const char *name)
+{
+    struct tm tm = {0};
+
+    return strptime(text(object, name), "%Y-%m-%dT%H:%M:%S", &tm) != NULL ? timegm(&tm) : 0;
+}
+
+static void read_details(const json_t *status, const json_t *self, struct node_report *r)
+{
+    const json_t *repair = json_object_get(status, "repair");
+    bool has_count = json_object_get(status, "live_keys") != NULL;
+
+    snprintf(r->version, sizeof(r->version), "%s", text(status, "version"));
+    snprintf(r->store, sizeof(r->store), "%s", text(self, "store"));
+    r->format = max_u64(number(self, "format"), 1);
+    r->max_format = max_u64(number(self, "max_format"), 1);
+    r->keys = has_count ? number(status, "live_keys") : number(self, "keys");
+    r->bytes = number(self, "bytes");
+    r->disk_free = number(self, "disk_free");
+    r->disk_total = number(self, "disk_total");
+    r->behind = number(repair, "behind");
+    r->damaged = number(repair, "damaged");
+    r->certificate_expires = moment(status, "certificate_expires");
+    err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
+    r->exposed = flag(status, "exposed");
+}
+
+/* Returns the state of a node, by its entry in anybody's `nodes`. */
+static enum health_state read_state(const json_t *node, struct err *why)
+{
+    const char *error = text(node, "last_error");
+
+    if (!flag(node, "alive"))
+        return err_set(why, STATE_UNHEALTHY, "%s", error[0] != '\0' ? error : "no response yet");
+    if (!flag(node, "ring_agrees"))
+        return err_set(why, STATE_MISCONFIGURED, "its data belongs to another ring");
+    if (flag(node, "recovering"))
+        return err_set(why, STATE_RECOVERING, "it does not vote yet");
+    return STATE_UP;
+}
+
+static const json_t *find_node(const json_t *status, const char *id)
+{
+    const json_t *nodes = json_object_get(status, "nodes");
+
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        if (strcmp(text(json_array_get(nodes, i), "id"), id) == 0)
+            return json_array_get(nodes, i);
+    return NULL;
+}
+
+static void read_phase(const json_t *self, struct node_report *r)
+{
+    const json_t *progress = json_object_get(self, "progress");
+
+    r->phase_done = flag(self, "phase_done");
+    r->progress.keys_done = number(progress, "keys_done");
+    r->progress.bytes_done = number(progress, "bytes_done");
+}
+
+static enum health_state read_waiting(const json_t *status, const char *addr, struct node_report *r)
+{
+    if (strcmp(text(status, "addr"), addr) != 0)
+        return err_set(&r->why, STATE_MISCONFIGURED, "it has --join %s", text(status, "addr"));
+    r->waiting = true;
+    read_details(status, status, r);
+    return err_set(&r->why, STATE_RECOVERING, "it has not heard that it was added");
+}
+
+static enum health_state read_status(const struct query *q, const json_t *status)
+{
+    const struct layout *l = q->layout;
+    const json_t *self = find_node(status, l->nodes[q->node].id);
+    const json_t *repair = json_object_get(status, "repair");
+    const char *ring = text(json_object_get(status, "ring"), "fingerprint");
+    const char *waits_for = text(repair, "waits_for");
+    struct node_report *r = q->report;
+    enum health_state state;
+
+    if (json_object_get(status, "node") == NULL)
+        return err_set(&r->why, STATE_MISCONFIGURED, "what responds there is no kvnode");
+    r->cluster = strtoull(text(status, "cluster_id"), NULL, 16);
+    r->epoch = number(status, "epoch");
+    r->installed_epoch = number(status, "installed_epoch");
+    if (strcmp(text(status, "node"), l->nodes[q->node].id) != 0)
+        return err_set(&r->why, STATE_MISCONFIGURED, "%s responds there", text(status, "node"));
+    if (strcmp(text(status, "state"), "waiting") == 0)
+        return read_waiting(status, l->nodes[q->node].addr, r);
+    if (self == NULL || strcmp(text(status, "state"), "removed") == 0)
+        return err_set(&r->why, STATE_MISCONFIGURED, "its data is that of a removed node");
+    if (r->epoch == l->epoch && strtoull(ring, NULL, 16) != ring_fingerprint(l->ring))
+        return err_set(&r->why, STATE_MISCONFIGURED, "its ring is not that of %s",
+                       q->ctl->cfg->path);
+    read_details(status, self, r);
+    if (r->epoch == l->epoch)
+        read_phase(self, r);
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        (void)read_state(find_node(status, l->nodes[i].id), &r->peer_errors[i]);
+    state = read_state(self, &r->why);
+    if (state == STATE_RECOVERING)
+        err_set(&r->why, 0, "%" PRIu64 " of %" PRIu64 " keys copied%s%s",
+                number(repair, "keys_recovered"), number(repair, "keys_found"),
+                waits_for[0] != '\0' ? "; waiting: " : "", waits_for);
+    return state;
+}
+
+static uint32_t timeout_ms(const struct query *q)
+{
+    struct cursor c = cursor_of(buf_span(&q->ctl->silent));
+
+    for (size_t i = 0; i < q->ctl->silent.len / sizeof(uint64_t); i++)
+        if (cursor_u64(&c) == q->layout->nodes[q->node].addr_hash)
+            return SILENT_TIMEOUT_MS;
+    return TIMEOUT_DEFAULT_MS;
+}
+
+static void *ask(void *arg)
+{
+    struct query *q = arg;
+    const struct http_request request = {"GET", "/status", .timeout_ms = timeout_ms(q)};
+    uint64_t began_us = clock_awake_us();
+    struct buf body = {0};
+    int rc = ctl_request_node(q->ctl, ctl_address(q->ctl, q->layout, q->node), &request, &body,
+                              &q->report->why);
+
+    if (rc < 0) {
+        q->report->state = rc == -EACCES ? STATE_DENIED : STATE_DOWN;
+        q->timed_out = (clock_awake_us() - began_us) / 1000 > request.timeout_ms / 2;
+    } else {
+        json_t *status = json_loadb((const char *)body.data, body.len, 0, NULL);
+
+        q->report->state = read_status(q, status);
+        json_decref(status);
+    }
+    buf_fini(&body);
+    return NULL;
+}
+
+static uint64_t most_common_cluster(const struct node_report *reports, unsigned n)
+{
+    uint64_t best = 0;
+    unsigned n_best = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        unsigned n_same = 0;
+
+        for (unsigned k = i; k < n && reports[i].cluster != 0; k++)
+            n_same += reports[k].cluster == reports[i].cluster;
+        if (n_same > n_best) {
+            n_best = n_same;
+            best = reports[i].cluster;
+        }
+    }
+    return best;
+}
+
+static void identify_cluster(struct survey *s, uint64_t known)
+{
+    const struct layout *l = s->layout;
+
+    s->cluster = known != 0 ? known : most_common_cluster(s->reports, l->n_nodes);
+    for (struct node_report *r = s->reports; r < s->reports + l->n_nodes; r++)
+        if (r->cluster != 0 && r->cluster != s->cluster)
+            r->state = err_set(&r->why, STATE_MISCONFIGURED, "it belongs to another cluster");
+}
+
+int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
+{
+    unsigned n = l->n_nodes, n_asked = 0;
+    struct query *queries = calloc(n, sizeof(*queries));
+
+    survey_fini(s);
+    s->layout = l;
+    s->reports = calloc(n, sizeof(*s->reports));
+    for (; s->reports != NULL && queries != NULL && n_asked < n; n_asked++) {
+        struct query *q = &queries[n_asked];
+
+        if (!layout_is_member(l, n_asked))
+            continue;
+        *q = (struct query){ctl, l, n_asked, .report = &s->reports[n_asked]};
+        q->report->peer_errors = calloc(n, sizeof(struct err));
+        if (q->report->peer_errors == NULL)
+            break;
+        q->has_thread = pthread_create(&q->thread, NULL, ask, q) == 0;
+        if (!q->has_thread)
+            ask(q);
+    }
+    for (unsigned i = 0; i < n_asked; i++)
+        if (queries[i].has_thread)
+            pthread_join(queries[i].thread, NULL);
+    buf_clear(&ctl->silent);
+    for (unsigned i = 0; i < n_asked; i++)
+        if (queries[i].timed_out)
+            buf_u64(&ctl->silent, l->nodes[i].addr_hash);
+    free(queries);
+    if (n_asked < n)
+        return -ENOMEM;
+    identify_cluster(s, l->cluster != 0 ? l->cluster : membership_cluster(ctl->membership));
+    return 0;
+}
+
+/* Fetches the layout from the nodes that reported a newer one. */
+static void catch_up(struct ctl *ctl, const struct survey *s)
+{
+    const struct http_request request = {"GET", "/layout", .timeout_ms = TIMEOUT_DEFAULT_MS};
+    struct buf body = {0};
+
+    for (unsigned i = 0; i < s->layout->n_nodes; i++)
+        if (s->reports[i].cluster == s->cluster && s->reports[i].epoch > ctl_layout(ctl)->epoch &&
+            ctl_request_node(ctl, ctl_address(ctl, s->layout, i), &request, &body, NULL) == 0)
+            (void)membership_adopt(ctl->membership, buf_span(&body));
+    buf_fini(&body);
+}
+
+int survey_take(struct ctl *ctl, struct survey *s, struct err *err)
+{
+    int rc = ctl_load_config(ctl, err);
+
+    if (rc < 0)
+        return rc;
+    do {
+        rc = survey_planned(ctl, ctl_layout(ctl), s);
+        if (rc == 0)
+            catch_up(ctl, s);
+    } while (rc == 0 && s->layout != ctl_layout(ctl));
+    return rc;
+}
+
+int survey_require(struct ctl *ctl, struct survey *s, struct err *err)
+{
+    int rc = survey_take(ctl, s, err);
+    unsigned best = 0;
+
+    if (rc < 0)
+        return rc;
+    for (unsigned i = 1; i < s->layout->n_nodes; i++)
+        if (!layout_is_member(s->layout, best) || s->reports[i].state > s->reports[best].state)
+            best = i;
+    if (report_has_details(&s->reports[best]))
+        return 0;
+    return err_set(err, s->reports[best].state == STATE_DENIED ? -EACCES : -EHOSTDOWN,
+                   "cannot use any node; %s (%s): %s", s->layout->nodes[best].id,
+                   s->layout->nodes[best].addr, s->reports[best].why.msg);
+}
+
+void survey_fini(struct survey *s)
+{
+    for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++)
+        free(s->reports[i].peer_errors);
+    free(s->reports);
+    s->reports = NULL;
+}
+
+unsigned survey_select(const struct survey *s, survey_filter *filter, struct err *names)
+{
+    struct err list = {0};
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < s->layout->n_nodes; i++) {
+        size_t len = strlen(list.msg);
+
+        if (layout_is_member(s->layout, i) && filter(s, i))
+            snprintf(list.msg + len, sizeof(list.msg) - len, "%s%s", n++ > 0 ? ", " : "",
+                     s->layout->nodes[i].id);
+    }
+    if (names != NULL)
+        *names = list;
+    return n;
+}
+
+bool survey_covers(const struct survey *s, const struct ring *ring, survey_filter *filter)
+{
+    bool *passed = calloc(s->layout->n_nodes, sizeof(bool)), covered;
+
+    for (unsigned i = 0; passed != NULL && i < s->layout->n_nodes; i++)
+        passed[i] = filter(s, i);
+    covered = passed != NULL && ring_covered(ring, passed);
+    free(passed);
+    return covered;
+}

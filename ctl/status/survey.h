@@ -1,0 +1,66 @@
+/* survey.h - what the nodes report in /status. */
+#ifndef KVFS_CTL_STATUS_SURVEY_H
+#define KVFS_CTL_STATUS_SURVEY_H
+
+#include <time.h>
+
+#include "ctl/base/connection.h"
+
+enum health_state {
+    /* Only `why` is known in these three. */
+    STATE_DOWN,
+    STATE_DENIED,
+    STATE_MISCONFIGURED, /* another node, ring or cluster than expected */
+
+    STATE_UNHEALTHY,
+    STATE_RECOVERING,
+    STATE_UP,
+};
+
+struct node_report {
+    enum health_state state;
+    struct err why; /* unless it is up */
+    char version[32], store[32];
+    uint64_t format, max_format;
+    uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
+    uint64_t behind, damaged;
+    time_t certificate_expires; /* 0: it has none */
+    bool exposed;
+    bool waiting;     /* started with --join, and not added yet */
+    uint64_t cluster; /* 0: it knows of none */
+    uint64_t epoch, installed_epoch;
+    bool phase_done; /* in the survey's epoch, as is the progress */
+    struct phase_progress progress;
+    struct err obstacle;     /* to its part of a move; may be empty */
+    struct err *peer_errors; /* by node; empty if this node can count on that one */
+};
+
+static inline bool report_has_details(const struct node_report *r)
+{
+    return r->state >= STATE_UNHEALTHY;
+}
+
+struct survey {
+    const struct layout *layout;
+    uint64_t cluster;            /* the id; 0 in format 1 */
+    struct node_report *reports; /* by node number; removed nodes are down */
+};
+
+/*
+ * Asks all nodes at once, and again if one has a newer layout. Blocks. Replaces *s, which starts as
+ * {0} and needs survey_fini() even after an error. Nodes that are down are no error.
+ */
+int survey_take(struct ctl *ctl, struct survey *s, struct err *err);
+/* The same, but fails with -EHOSTDOWN or -EACCES if no node confirms the layout. */
+int survey_require(struct ctl *ctl, struct survey *s, struct err *err);
+/* Asks the nodes of a layout that is only planned. 0 or -ENOMEM. */
+int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s);
+void survey_fini(struct survey *s);
+
+typedef bool survey_filter(const struct survey *s, unsigned node);
+/* Counts the members that pass the filter, and lists their ids in *names unless it is NULL. */
+unsigned survey_select(const struct survey *s, survey_filter *filter, struct err *names);
+/* True if the nodes that pass are a majority of every replica set. False if out of memory. */
+bool survey_covers(const struct survey *s, const struct ring *ring, survey_filter *filter);
+
+#endif
