@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -115,7 +116,7 @@ static int read_id(int dir_fd, char id[NODE_ID_LEN_MAX + 2])
 }
 
 /* The text is written under another name first. */
-int data_dir_write(int dir_fd, const char *name, const char *text)
+static int replace_file(int dir_fd, const char *name, const char *text)
 {
     char temporary[64];
     int fd, err;
@@ -130,6 +131,21 @@ int data_dir_write(int dir_fd, const char *name, const char *text)
     close(fd);
     if (err == 0 && (renameat(dir_fd, temporary, dir_fd, name) < 0 || fsync(dir_fd) < 0))
         err = -errno;
+    return err;
+}
+
+/*
+ * Threads take turns, since a name has one temporary file. A temporary name per call would need no
+ * lock, but each crash would leave a file behind. The directory's lock keeps other processes out.
+ */
+int data_dir_write(int dir_fd, const char *name, const char *text)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    int err;
+
+    pthread_mutex_lock(&lock);
+    err = replace_file(dir_fd, name, text);
+    pthread_mutex_unlock(&lock);
     return err;
 }
 

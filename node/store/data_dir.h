@@ -22,7 +22,7 @@ bool data_dir_is_bound(const char *dir); /* true if some node has opened it befo
 int data_dir_fd(const char *dir);
 /*
  * Writes text into the file `name` of the directory, durably. A crash leaves the old text or the
- * new one, never a part.
+ * new one, never a part. Any thread: concurrent calls wait for each other. 0 or -errno.
  */
 int data_dir_write(int dir_fd, const char *name, const char *text);
 /* True if `path` is known not to lead to the open file fd: it was deleted, moved or replaced. */
