@@ -140,6 +140,7 @@ void read_result_fini(struct read_result *r);
 
 /* What an edit wants stored. The client fills in version, seq, recent, size, sums and root. */
 struct draft {
+    struct span key; /* for the edit to read: the key being written, see write_args.file */
     /* flags, mode, uid, gid, rdev, times, attrs; attrs borrowed until done() or the next edit */
     struct record rec;
     struct value value; /* owned by the draft */
@@ -177,6 +178,12 @@ struct write_args {
     uint32_t timeout_ms; /* 0: the client's */
     uint64_t size_hint;  /* bytes of the new value; in format 1 they extend the deadline */
     bool reserve;        /* a hint like read_args.prepare: another write is about to follow */
+    /*
+     * If not 0, follow the forwards of the file with this record_file_id(). edit sees only the
+     * record at the end of the chain, which may be a tombstone or another file. The timeout starts
+     * anew at each key, and the result has no reports. Not for client_write_then().
+     */
+    uint64_t file;
     /* For the client's own writes: */
     bool raw;         /* leave the intent of a pending rename in place */
     bool out_of_turn; /* take no part in turns.h */
@@ -217,6 +224,7 @@ struct write_result {
     unsigned primary;   /* the first replica that stored it */
     unsigned n_reports; /* one per replica, in ring order; borrowed until done() returns */
     const struct report *reports;
+    struct buf moved_to; /* if a forward was followed, the key at which it ended; also on errors */
 };
 typedef void write_done_fn(void *arg, struct write_result *res);
 struct op *client_write(struct client *c, const struct write_args *args, write_done_fn *done,

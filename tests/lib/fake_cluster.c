@@ -10,6 +10,7 @@
 
 #include "common/client/round/health.h"
 #include "common/proto/keypath.h"
+#include "common/proto/rename_note.h"
 #include "tests/lib/fake_snapshot.h"
 
 struct item {
@@ -151,6 +152,7 @@ static uint64_t store(struct cluster *c, struct span key, struct draft *d, struc
     rec.recent[0] = c->counter;
     rec.n_recent += rec.n_recent < RECENT_MAX;
     rec.size = value.len;
+    rec.notes = d->notes != NULL ? buf_span(d->notes) : it->rec.rec.notes;
     rec.sums = buf_span(&sums);
     assert(record_copy(&rec, &copy) == 0);
     record_copy_fini(&it->rec);
@@ -230,6 +232,40 @@ void fake_cluster_delete(struct cluster *c, const char *key)
     pthread_mutex_lock(&c->lock);
     delete_span(c, span_str(key));
     pthread_mutex_unlock(&c->lock);
+}
+
+static void keep_forwards(struct buf *out, const struct item *it, uint64_t but_of)
+{
+    struct note n;
+
+    if (it == NULL)
+        return;
+    for (struct cursor at = cursor_of(it->rec.rec.notes); note_next(&at, &n);)
+        if (n.file != but_of)
+            note_add(out, &n);
+}
+
+void fake_cluster_move(struct cluster *c, const char *from, const char *to)
+{
+    struct buf notes = {0}, kept = {0};
+    struct draft moved = {.same_value = true, .notes = &kept};
+    struct draft left = {.rec.flags = RECORD_TOMBSTONE, .notes = &notes};
+    struct item *it;
+
+    pthread_mutex_lock(&c->lock);
+    it = find(c, span_str(from));
+    moved.rec = it->rec.rec;
+    /* The file must not meet its own forward when it is deleted under its new name. */
+    keep_forwards(&kept, find(c, span_str(to)), record_file_id(&moved.rec));
+    note_add(&notes, &(struct note){.kind = NOTE_FORWARD,
+                                    .file = record_file_id(&moved.rec),
+                                    .key = span_str(to)});
+    buf_add_span(&notes, moved.rec.notes);
+    store(c, span_str(to), &moved, it->value);
+    store(c, span_str(from), &left, (struct value){0});
+    pthread_mutex_unlock(&c->lock);
+    buf_fini(&notes);
+    buf_fini(&kept);
 }
 
 unsigned fake_cluster_n_live(struct cluster *c)
@@ -439,6 +475,19 @@ static void peek(struct cluster *c, struct span key, struct read_result *out)
     buf_fini(&prefix);
 }
 
+/* Returns the key at the end of the file's forwards, and puts it in *moved_to if there are any. */
+static struct span follow(struct cluster *c, struct span key, uint64_t file, struct buf *moved_to)
+{
+    const struct item *it;
+
+    while (file != 0 && (it = find(c, key)) != NULL && record_forward(&it->rec.rec, file, &key)) {
+        buf_clear(moved_to);
+        buf_add_span(moved_to, key);
+        key = buf_span(moved_to);
+    }
+    return key;
+}
+
 int cluster_read(struct cluster *c, const struct read_args *args, struct waiter *w,
                  struct read_result *out)
 {
@@ -448,7 +497,7 @@ int cluster_read(struct cluster *c, const struct read_args *args, struct waiter 
     assert(key_check(args->key) == 0);
     begin_call(c);
     *out = (struct read_result){.err = next_fault(c, w), .followed = c->followed};
-    it = find(c, args->key);
+    it = find(c, follow(c, args->key, args->file, &out->moved_to));
     if (out->err == 0 && !ballot_is_none(args->pin) &&
         (it == NULL || ballot_cmp(it->rec.rec.version, args->pin) != 0))
         out->err = -ESTALE;
@@ -505,7 +554,8 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
     *out = (struct write_result){.certain = true, .id = ++c->counter};
     fault = next_fault(c, w);
     applied = fault == 0 || (c->fail_applied && fault == c->fail_err); /* not if interrupted */
-    it = find(c, args->key);
+    next.key = follow(c, args->key, args->file, &out->moved_to);
+    it = find(c, next.key);
     cur = it != NULL ? &it->rec.rec : &none;
     next.rec = *cur;
     next.rec.flags = 0;
@@ -515,12 +565,12 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
     err = applied ? args->edit(args->ctx, cur, old, &next) : 0;
     if (err == 0 && applied) {
         out->existed = record_is_live(cur);
-        out->id = store(c, args->key, &next, it != NULL ? it->value : (struct value){0});
+        out->id = store(c, next.key, &next, it != NULL ? it->value : (struct value){0});
         if (c->supersedes)
-            supersede(c, args->key, out);
+            supersede(c, next.key, out);
         else if (next.patch != NULL)
-            out->snapshot = fake_snapshot_stored(find(c, args->key)->value);
-        assert(record_copy(&find(c, args->key)->rec.rec, &out->rec) == 0);
+            out->snapshot = fake_snapshot_stored(find(c, next.key)->value);
+        assert(record_copy(&find(c, next.key)->rec.rec, &out->rec) == 0);
     } else if (fault == 0) { /* the record on which the condition failed */
         assert(record_copy(cur, &out->rec) == 0);
     }
@@ -720,6 +770,7 @@ void read_result_fini(struct read_result *r)
     r->snapshot = NULL;
     value_fini(&r->value);
     buf_fini(&r->child_key);
+    buf_fini(&r->moved_to);
 }
 
 void write_result_fini(struct write_result *r)
@@ -727,6 +778,7 @@ void write_result_fini(struct write_result *r)
     record_copy_fini(&r->rec);
     snapshot_unref(r->snapshot);
     r->snapshot = NULL;
+    buf_fini(&r->moved_to);
 }
 
 void list_result_fini(struct list_result *r)

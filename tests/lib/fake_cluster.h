@@ -18,6 +18,7 @@ void fake_cluster_put(struct cluster *c, const char *key, const char *value);
 void fake_cluster_update(struct cluster *c, const char *key, const char *value); /* in place */
 void fake_cluster_link(struct cluster *c, const char *key, const char *target); /* a symlink */
 void fake_cluster_delete(struct cluster *c, const char *key);
+void fake_cluster_move(struct cluster *c, const char *from, const char *to); /* leaves a forward */
 unsigned fake_cluster_n_live(struct cluster *c);
 
 /*

@@ -68,12 +68,14 @@ struct op *__wrap_receipts_confirm(struct op *parent, const struct record *targe
 
 /* --- the workload ----------------------------------------------------------------------------- */
 
-enum action { CREATE, APPEND, DELETE, READ, RENAME, RENAME_OVER };
+/* An APPEND goes to whatever has the name, and an APPEND_TO_FILE follows one file. */
+enum action { CREATE, APPEND, APPEND_TO_FILE, DELETE, READ, RENAME, RENAME_OVER };
 
 /* What the results so far prove about a file. Its index is its inode number. */
 struct fate {
     unsigned first_name;
     bool created, may_be_removed;
+    bool missed;         /* a write that followed it found no such file */
     uint64_t removed_us; /* 0: not for certain */
     uint64_t size_min, size_max;
 };
@@ -97,7 +99,7 @@ struct run {
     struct snapshot *byte;
     struct actor actors[N_ACTORS];
     struct fate files[FILES_MAX];
-    unsigned n_files, n_busy, n_renamed, n_failed;
+    unsigned n_files, n_busy, n_renamed, n_followed, n_failed;
     const char *violation;
 };
 
@@ -115,6 +117,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (record_is_live(cur) == (a->action == CREATE))
         return a->action == CREATE ? -EEXIST : -ENOENT;
+    if (a->action == APPEND_TO_FILE && cur->rdev != a->file)
+        return -ENOENT;
     if (a->action != CREATE)
         a->file = cur->rdev;
     a->touched[a->file] = true;
@@ -162,7 +166,7 @@ static void on_written(void *arg, struct write_result *res)
             continue;
         if (a->action == CREATE) {
             f->created = res->err == 0;
-        } else if (a->action == APPEND) {
+        } else if (a->action == APPEND || a->action == APPEND_TO_FILE) {
             f->size_min += exact;
             f->size_max++;
         } else {
@@ -170,6 +174,10 @@ static void on_written(void *arg, struct write_result *res)
             f->may_be_removed = true;
             f->removed_us = exact ? a->run->sim->now_us : f->removed_us;
         }
+    }
+    if (a->action == APPEND_TO_FILE) {
+        a->run->files[a->file].missed |= res->err == -ENOENT;
+        a->run->n_followed += res->err == 0 && res->moved_to.len > 0;
     }
     a->run->n_renamed += a->action >= RENAME && res->err == 0;
     end_action(a, res->err);
@@ -195,6 +203,13 @@ static void begin_action(struct actor *a, enum action action, unsigned name, uns
     a->began_us = run->sim->now_us;
     a->rename = (struct rename_args){
         .from = write.key, .to = span_str(names[to]), .edit = edit_target, .ctx = a};
+    if (action == APPEND_TO_FILE) {
+        a->file = write.file = 1 + rng_next(&run->sim->rng) % (run->n_files + 1);
+        if (run->files[a->file].created)
+            write.key = span_str(names[run->files[a->file].first_name]);
+        else
+            a->action = action = READ;
+    }
     memset(a->touched, 0, sizeof(a->touched));
     if (action == CREATE) {
         uint64_t size = rng_chance(&run->sim->rng, 200) ? LARGE : 1;
@@ -212,8 +227,9 @@ static void begin_action(struct actor *a, enum action action, unsigned name, uns
 
 static void act(struct timer *timer)
 {
-    static const enum action mix[] = {CREATE, CREATE, APPEND, APPEND, DELETE,      READ,
-                                      READ,   RENAME, RENAME, RENAME, RENAME_OVER, RENAME_OVER};
+    static const enum action mix[] = {
+        CREATE, CREATE, APPEND, APPEND, APPEND_TO_FILE, APPEND_TO_FILE, DELETE,
+        READ,   READ,   RENAME, RENAME, RENAME,         RENAME_OVER,    RENAME_OVER};
     struct actor *a = container_of(timer, struct actor, next);
     struct rng *rng = &a->run->sim->rng;
     unsigned name = rng_next(rng) % N_NAMES;
@@ -283,6 +299,7 @@ static void check_names(struct run *run)
 
         require(run, n_names[i] <= 1, "a file has two names");
         require(run, n_names[i] == 0 || f->removed_us == 0, "a removed file is back");
+        require(run, n_names[i] == 0 || !f->missed, "a write did not find its file");
         require(run, n_names[i] > 0 || !f->created || f->may_be_removed, "a file has no name");
         require(run, n_names[i] == 0 || look_at(cl, f->first_name, i).file == i,
                 "the forwards do not lead to a file");
@@ -378,7 +395,7 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
 
 static void run_batch(unsigned usual, enum trouble trouble)
 {
-    unsigned n_renamed = 0;
+    unsigned n_renamed = 0, n_followed = 0;
     struct run run;
 
     planted = HONEST;
@@ -389,8 +406,9 @@ static void run_batch(unsigned usual, enum trouble trouble)
         if (run.violation != NULL)
             fail_msg("KVFS_SIM_SEED=%" PRIu64 ": %s", seed, run.violation);
         n_renamed += run.n_renamed;
+        n_followed += run.n_followed;
     }
-    assert_true(n_renamed > 0);
+    assert_true(n_renamed > 0 && n_followed > 0);
 }
 
 static void perform(struct actor *a, enum action action, unsigned name, unsigned to)

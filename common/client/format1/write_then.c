@@ -40,10 +40,7 @@ static void two_finish(struct two *t)
 static void keep(struct two *t, unsigned which, struct write_result *res)
 {
     t->writes[which] = NULL;
-    t->res[which] = *res;
-    t->res[which].n_reports = 0; /* they are gone after the callback */
-    t->res[which].reports = NULL;
-    *res = (struct write_result){0};
+    write_result_take(&t->res[which], res);
 }
 
 static void on_then(void *arg, struct write_result *res)

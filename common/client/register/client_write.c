@@ -42,6 +42,16 @@ void write_result_fini(struct write_result *r)
     record_copy_fini(&r->rec);
     snapshot_unref(r->snapshot);
     r->snapshot = NULL;
+    buf_fini(&r->moved_to);
+}
+
+void write_result_take(struct write_result *to, struct write_result *from)
+{
+    write_result_fini(to);
+    *to = *from;
+    to->n_reports = 0;
+    to->reports = NULL;
+    *from = (struct write_result){0};
 }
 
 void write_turn_over(struct write_op *w)
@@ -314,7 +324,7 @@ static void write_judge(struct write_op *w)
     }
     value_fini(&w->draft.value);
     buf_clear(&w->notes);
-    w->draft = (struct draft){.rec = *cur, .notes = &w->notes};
+    w->draft = (struct draft){.key = buf_span(&w->op.key), .rec = *cur, .notes = &w->notes};
     w->draft.rec.flags = 0;
     w->draft.rec.generation = record_generation(cur);
     if (!record_is_live(cur))
@@ -670,5 +680,7 @@ struct op *write_begin(struct client *c, const struct write_args *args, bool ahe
 struct op *client_write(struct client *c, const struct write_args *args, write_done_fn *done,
                         void *arg)
 {
+    if (args->file != 0)
+        return write_following(c, args, done, arg);
     return write_begin(c, args, false, done, arg);
 }

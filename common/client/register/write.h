@@ -101,6 +101,8 @@ struct op *write_begin(struct client *c, const struct write_args *args, bool ahe
                        write_done_fn *done, void *arg);
 /* Lets a write that began ahead at since_us go on, with as much time left as it had then. */
 void write_proceed(struct op *op, uint64_t since_us);
+/* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
+void write_result_take(struct write_result *to, struct write_result *from);
 /* Ends the write's turn: its outcome is clear, and the next write of the key may begin. */
 void write_turn_over(struct write_op *w);
 void write_finish(struct write_op *w, int err);
@@ -129,6 +131,12 @@ void write_reserve_next(struct write_op *w); /* call once, when a quorum has sto
 /* Removes an intent from cur. False: another try follows, or the write has ended. */
 bool write_resolve_intent(struct write_op *w);
 void write_intent_chosen(struct write_op *w); /* call when a majority has stored the draft */
+
+/* --- write_forward.c: a file that was renamed ------------------------------------------------- */
+
+/* Does what client_write() does if args->file is set. */
+struct op *write_following(struct client *c, const struct write_args *args, write_done_fn *done,
+                           void *arg);
 
 /* --- write_value.c: from the draft to the value that is to be stored -------------------------- */
 

@@ -4,6 +4,7 @@
  *   rename.c         claims the source and writes the target
  *   read_intent.c    a READ that meets an intent or follows a forward
  *   write_intent.c   a WRITE that meets an intent
+ *   write_forward.c  a WRITE that follows a forward
  *   intent.c         removes intents from their sources
  */
 #ifndef KVFS_COMMON_CLIENT_RENAME_INTENT_H

@@ -39,15 +39,6 @@ struct rename {
     struct patch patch;
 };
 
-static void take_result(struct write_result *to, struct write_result *from)
-{
-    write_result_fini(to);
-    *to = *from;
-    to->n_reports = 0;
-    to->reports = NULL;
-    *from = (struct write_result){0};
-}
-
 /* --- claim ------------------------------------------------------------------------------------ */
 
 static int claim_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -76,7 +67,7 @@ static void on_claimed(void *arg, struct write_result *res)
 {
     struct rename *r = arg;
 
-    take_result(&r->source, res);
+    write_result_take(&r->source, res);
     r->phase = record_has_intent(&r->source.rec.rec, r->ref) ? PHASE_PUBLISH : PHASE_BACK_OFF;
     op_wake_at(&r->job.op, UINT64_MAX);
     job_resume(r, r->source.err, &r->source.why);
@@ -146,7 +137,7 @@ static void on_published(void *arg, struct write_result *res)
         r->ahead = NULL;
         return;
     }
-    take_result(&r->target, res);
+    write_result_take(&r->target, res);
     r->outcome = err == 0 ? RENAME_COMMITTED : r->target.certain ? RENAME_ABORTED : RENAME_PENDING;
     if (err == RECEIPTS_FULL)
         r->phase = PHASE_CONFIRM;
