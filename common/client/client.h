@@ -15,6 +15,7 @@
 #include "common/base/err.h"
 #include "common/client/blocks/snapshot.h"
 #include "common/client/blocks/tree_cache.h"
+#include "common/client/register/resume.h"
 #include "common/client/round/health.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
@@ -140,7 +141,10 @@ void read_result_fini(struct read_result *r);
 
 /* What an edit wants stored. The client fills in version, seq, recent, size, sums and root. */
 struct draft {
-    struct span key; /* for the edit to read: the key being written, see write_args.file */
+    /* These two are for the edit to read: */
+    struct span key;    /* being written: see write_args.file */
+    bool maybe_applied; /* going on may apply the change twice: see write_args.resume */
+
     /* flags, mode, uid, gid, rdev, times, attrs; attrs borrowed until done() or the next edit */
     struct record rec;
     struct value value; /* owned by the draft */
@@ -184,7 +188,22 @@ struct write_args {
      * anew at each key, and the result has no reports. Not for client_write_then().
      */
     uint64_t file;
+    /*
+     * If set, the write continues the earlier ones that were given this state, and they take effect
+     * once in all, wherever the file has moved. If one was applied, it succeeds without an edit, as
+     * WRITE_SUPERSEDED. If later writes hide whether one was, edit gets `maybe_applied`, and must
+     * fail unless repeating the change is harmless. The state belongs to the client until done();
+     * `certain` then speaks of all these writes. No reports; not for client_write_then().
+     */
+    struct write_resume *resume;
+    /*
+     * With resume: edit makes a patch that only adds bytes at the end, always the same ones, and
+     * needs no cur_value. A hidden append is recognized by them, unless the value was replaced.
+     */
+    bool appends;
     /* For the client's own writes: */
+    struct ballot rename; /* the rename whose target this writes, if any */
+    bool ahead;           /* stop once it is prepared, until write_proceed() */
     bool raw;         /* leave the intent of a pending rename in place */
     bool out_of_turn; /* take no part in turns.h */
     bool one_try;     /* fail instead of retrying */
@@ -204,7 +223,7 @@ enum write_record {
     WRITE_AS_EARLIER, /* by an earlier call of edit; it is not known which */
     /*
      * Another client replaced this write before it was known to be stored, and made this record of
-     * it. Version none: not known.
+     * it; or it was resumed, and this is the present record. Version none: not known.
      */
     WRITE_SUPERSEDED,
 };

@@ -128,6 +128,14 @@ static void on_layout(void *arg, struct layout_result *res)
     task_release(task);
 }
 
+/* True if the task continues a write that may have taken effect. */
+static bool resumes_earlier(const struct task *task)
+{
+    const struct write_args *args = task->args;
+
+    return task->kind == TASK_WRITE && args->resume != NULL && write_resume_has_begun(args->resume);
+}
+
 /* Ends a task whose operation could not even be created: there is no memory. */
 static void task_fail(struct task *task)
 {
@@ -146,6 +154,7 @@ static void task_fail(struct task *task)
         break;
     case TASK_WRITE:
     case TASK_RENAME:
+        write.certain = !resumes_earlier(task);
         on_write(task, &write);
         break;
     case TASK_WRITE_THEN:
@@ -444,7 +453,7 @@ static int wait_for_write(struct cluster *c, enum task_kind kind, const void *ar
     int err = wait_for(c, &wait, w);
 
     if (err < 0) {
-        *out = (struct write_result){.err = err, .certain = true};
+        *out = (struct write_result){.err = err, .certain = !resumes_earlier(&wait.task)};
         explain_unsent(&out->why, err);
     }
     return out->err;

@@ -41,7 +41,8 @@ bool roots_reach(const struct roots *roots, const struct record *cur)
 {
     /*
      * The list never shrinks, so nothing has dropped off its end. It begins anew when a tombstone
-     * is dropped, but that happens only long after the op has ended.
+     * is dropped, but that happens only long after the op has ended. A write that is resumed even
+     * later takes the key for one that it has never written.
      */
     if (cur->n_recent < RECENT_MAX || cur->seq == cur->n_recent)
         return true;

@@ -68,7 +68,7 @@ struct op *__wrap_receipts_confirm(struct op *parent, const struct record *targe
 
 /* --- the workload ----------------------------------------------------------------------------- */
 
-/* An APPEND goes to whatever has the name, and an APPEND_TO_FILE follows one file. */
+/* An APPEND goes to whatever has the name. An APPEND_TO_FILE follows one file, and is resumed. */
 enum action { CREATE, APPEND, APPEND_TO_FILE, DELETE, READ, RENAME, RENAME_OVER };
 
 /* What the results so far prove about a file. Its index is its inode number. */
@@ -89,6 +89,8 @@ struct actor {
     uint64_t began_us;
     uint64_t file;           /* that the last try changed or removed; 0: none */
     bool touched[FILES_MAX]; /* by any try */
+    struct write_args write;
+    struct write_resume resume;
     struct rename_args rename;
     struct patch patch;
     struct extent extent;
@@ -99,7 +101,7 @@ struct run {
     struct snapshot *byte;
     struct actor actors[N_ACTORS];
     struct fate files[FILES_MAX];
-    unsigned n_files, n_busy, n_renamed, n_followed, n_failed;
+    unsigned n_files, n_busy, n_renamed, n_followed, n_resumed, n_failed;
     const char *violation;
 };
 
@@ -157,8 +159,14 @@ static void end_action(struct actor *a, int err)
 static void on_written(void *arg, struct write_result *res)
 {
     struct actor *a = arg;
-    bool exact = res->err == 0 && res->rec_is == WRITE_AS_DRAFTED;
+    bool exact = res->err == 0 && (res->rec_is == WRITE_AS_DRAFTED || a->action == APPEND_TO_FILE);
 
+    if (a->action == APPEND_TO_FILE && res->err < 0 && !res->certain && !a->client->killed) {
+        a->run->n_resumed++;
+        assert_non_null(client_write(a->client->client, &a->write, on_written, a));
+        return;
+    }
+    write_resume_fini(&a->resume);
     for (unsigned i = 1; i < FILES_MAX && !res->certain; i++) {
         struct fate *f = &a->run->files[i];
 
@@ -205,11 +213,14 @@ static void begin_action(struct actor *a, enum action action, unsigned name, uns
         .from = write.key, .to = span_str(names[to]), .edit = edit_target, .ctx = a};
     if (action == APPEND_TO_FILE) {
         a->file = write.file = 1 + rng_next(&run->sim->rng) % (run->n_files + 1);
+        write.resume = &a->resume;
+        write.appends = true;
         if (run->files[a->file].created)
             write.key = span_str(names[run->files[a->file].first_name]);
         else
             a->action = action = READ;
     }
+    a->write = write;
     memset(a->touched, 0, sizeof(a->touched));
     if (action == CREATE) {
         uint64_t size = rng_chance(&run->sim->rng, 200) ? LARGE : 1;
@@ -395,7 +406,7 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
 
 static void run_batch(unsigned usual, enum trouble trouble)
 {
-    unsigned n_renamed = 0, n_followed = 0;
+    unsigned n_renamed = 0, n_followed = 0, n_resumed = 0;
     struct run run;
 
     planted = HONEST;
@@ -407,8 +418,10 @@ static void run_batch(unsigned usual, enum trouble trouble)
             fail_msg("KVFS_SIM_SEED=%" PRIu64 ": %s", seed, run.violation);
         n_renamed += run.n_renamed;
         n_followed += run.n_followed;
+        n_resumed += run.n_resumed;
     }
     assert_true(n_renamed > 0 && n_followed > 0);
+    assert_true(n_resumed > 0 || trouble != FAULTS);
 }
 
 static void perform(struct actor *a, enum action action, unsigned name, unsigned to)

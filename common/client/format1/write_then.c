@@ -57,18 +57,10 @@ static void on_then(void *arg, struct write_result *res)
 
 static void begin_then(struct two *t, bool ahead)
 {
-    t->writes[THEN] = write_begin(t->op.c, &t->args[THEN], ahead, on_then, t);
-}
+    struct write_args args = t->args[THEN];
 
-void write_proceed(struct op *op, uint64_t since_us)
-{
-    struct write_op *w = container_of(op, struct write_op, op);
-    uint64_t now = transport_now_us(w->op.c->opts.transport);
-
-    w->op.deadline_us += now - since_us;
-    w->ahead = false;
-    if (w->prepared)
-        op_wake_at(&w->op, now);
+    args.ahead = ahead;
+    t->writes[THEN] = write_begin(t->op.c, &args, on_then, t);
 }
 
 static void on_first(void *arg, struct write_result *res)

@@ -42,19 +42,19 @@ void settle_stored(struct write_op *w)
 {
     bool lacking = false;
 
-    if (!w->stored) {
-        w->stored = true; /* its outcome is clear */
-        if (record_copy(&w->draft.rec, &w->res.rec) < 0)
+    if (w->phase != WRITE_STORED) {
+        w->phase = WRITE_STORED; /* its outcome is clear */
+        if (record_copy(&w->at.draft.rec, &w->res.rec) < 0)
             w->res.rec = (struct record_copy){0};
-        w->res.existed = record_is_live(&w->draft.rec);
+        w->res.existed = record_is_live(&w->at.draft.rec);
         write_turn_over(w);
     }
     if (settle_waits(w))
         return;
     for (unsigned i = 0; i < w->to.n; i++)
         lacking |= report_lacks_value(&w->reports[i]);
-    if (lacking && w->same_value)
-        write_fetch(w, w->ballot);
+    if (lacking && write_omits_value(w))
+        write_fetch(w, w->at.ballot);
     else
         settle_finish(w);
 }
@@ -70,11 +70,10 @@ static void on_value_brought(struct round *r, struct leg *leg)
 /* Sends the same message again, now with the value, to the replicas that lack it. */
 void settle_bring_value(struct write_op *w)
 {
-    struct message m = {.kind = MSG_ACCEPT, .record = w->draft.rec};
+    struct message m = {.kind = MSG_ACCEPT, .record = w->at.draft.rec};
     unsigned n = 0;
     struct round *r;
 
-    w->same_value = false; /* once is enough */
     for (unsigned i = 0; i < w->to.n; i++)
         if (report_lacks_value(&w->reports[i]))
             w->to.nodes[n++] = w->reports[i].node;
@@ -83,7 +82,7 @@ void settle_bring_value(struct write_op *w)
         write_finish(w, 0);
         return;
     }
-    r->body = value_ref(w->cur_value);
+    r->body = value_ref(w->at.cur_value);
     for (unsigned i = 0; i < n; i++)
         round_send(r, i, &m);
     op_wake_at(&w->op, round_slow_us(r));
@@ -97,7 +96,6 @@ struct op *client_settle(struct client *c, const struct settle_args *args, write
     if (w == NULL)
         return NULL;
     client_saw(c, (struct ballot){args->above, 0, 0});
-    w->settling = true;
     write_start(w);
     return &w->op;
 }

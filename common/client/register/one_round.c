@@ -66,9 +66,9 @@ static bool is_usable(const struct write_op *w, const struct reservation *r)
     const struct op *op = &w->op;
     struct clock *clock = op->c->opts.transport->clock;
 
-    if (ballot_is_none(r->ballot) || r->ballot.epoch != op->layout->epoch || w->settling)
+    if (ballot_is_none(r->ballot) || r->ballot.epoch != op->layout->epoch || write_is_settling(w))
         return false;
-    if ((w->want_value || w->patches) && r->value.len != record_flat_size(&r->cur.rec))
+    if ((w->args.want_value || w->args.patches) && r->value.len != record_flat_size(&r->cur.rec))
         return false;
     if (r->ballot.counter / US_PER_S < clock->wall_us(clock) / US_PER_S)
         return false; /* HTTP dates come from the counter */
@@ -77,31 +77,35 @@ static bool is_usable(const struct write_op *w, const struct reservation *r)
            client_quorum_is_fit(op->c, buf_span(&op->key));
 }
 
-bool write_take_reservation(struct write_op *w)
+void write_count_refused_reservation(struct write_op *w)
+{
+    struct reservations *table = table_of(w->op.c);
+
+    if (table != NULL)
+        (void)reservations_count(table, (struct reservation_counts){.n_refused = 1});
+}
+
+bool write_take_reservation(struct write_op *w, bool first)
 {
     struct reservations *table = table_of(w->op.c);
     struct key_history history;
     struct reservation r;
 
-    if (w->reserved && w->sent && table != NULL)
-        (void)reservations_count(table, (struct reservation_counts){.n_refused = 1});
-    w->reserved = false;
     if (table == NULL)
         return false;
-    history = reservations_take(table, buf_span(&w->op.key), w->began_us, &r);
+    history = reservations_take(table, buf_span(&w->op.key), w->at.began_us, &r);
     w->last_id = history.last_id;
-    w->reserve |= history.repeated || !ballot_is_none(r.ballot);
-    w->reserved = ballot_is_none(w->ballot) && is_usable(w, &r); /* only in the first try */
-    if (!w->reserved) {
+    w->args.reserve |= history.repeated || !ballot_is_none(r.ballot);
+    w->at.reserved = first && is_usable(w, &r);
+    if (!w->at.reserved) {
         reservation_fini(&r);
         return false;
     }
-    w->ballot = r.ballot;
-    w->prepared_us = r.prepared_us;
-    w->cur = r.cur;
-    w->cur_value = r.value;
-    w->have_cur_value = r.value.len > 0;
-    w->agreed = true;
+    w->at.ballot = r.ballot;
+    w->at.prepared_us = r.prepared_us;
+    w->at.cur = r.cur;
+    w->at.cur_value = r.value;
+    w->at.agreed = true;
     return true;
 }
 
@@ -119,16 +123,17 @@ void write_note_refusal(struct round *r, struct leg *leg)
 void write_reserve_next(struct write_op *w)
 {
     struct reservations *table = table_of(w->op.c);
-    struct reservation next = {w->ballot, w->prepared_us, {.rec = w->draft.rec}, w->draft.value};
-    uint64_t step = w->ballot.proposer & BALLOT_STEP_MAX;
+    struct reservation next = {
+        w->at.ballot, w->at.prepared_us, {.rec = w->at.draft.rec}, w->at.draft.value};
+    uint64_t step = w->at.ballot.proposer & BALLOT_STEP_MAX;
 
-    if (table == NULL || w->settling)
+    if (table == NULL || write_is_settling(w))
         return;
-    if (w->purpose != FOR_CONDITION)
-        reservations_note_stored(table, buf_span(&w->op.key), w->id, now_of(w->op.c));
-    if (w->reserved)
+    if (w->at.purpose == FOR_WRITE || w->at.purpose == FOR_DONE_BEFORE)
+        reservations_note_stored(table, buf_span(&w->op.key), w->trace->id, now_of(w->op.c));
+    if (w->at.reserved)
         (void)reservations_count(table, (struct reservation_counts){step > 0, step == 0, 0});
     next.ballot.proposer++;
-    if (w->reserve && step + 1 < BALLOT_STEP_MAX) /* BALLOT_PROPOSER_MAX has the last step */
+    if (w->args.reserve && step + 1 < BALLOT_STEP_MAX) /* BALLOT_PROPOSER_MAX has the last step */
         reserve(&w->op, &next);
 }

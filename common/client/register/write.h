@@ -8,11 +8,32 @@
 #include "common/client/round/job.h"
 #include "common/proto/roots.h"
 
+/*
+ * WAITING -> PREPARING -> DRAFTING -> ACCEPTING -> STORED, and back to WAITING when an attempt is
+ * lost. A write with a reservation, or one that began ahead, passes through PREPARED.
+ */
+enum write_phase {
+    WRITE_WAITING,   /* for its turn, or for the end of a pause; the next wake begins an attempt */
+    WRITE_PREPARING, /* the first round */
+    WRITE_PREPARED,  /* the attempt has its ballot and cur; the next wake goes on with them */
+    WRITE_DRAFTING,  /* between the rounds, possibly waiting for `sub` */
+    WRITE_ACCEPTING, /* the second round */
+    WRITE_STORED,    /* a majority has it; the op goes on only for the reports */
+};
+
 enum accept_for {
     FOR_WRITE,       /* the new record */
     FOR_DONE_BEFORE, /* settle cur: it contains an earlier try of this very operation */
+    FOR_HIDDEN,      /* settle cur: whether it contains one or not, none may count from now on */
     FOR_CONDITION,   /* settle cur: the condition failed on it */
     FOR_SETTLING,    /* settle cur: nothing else is wanted */
+};
+
+/* How attempts treat a record whose value is damaged. */
+enum damage_policy {
+    DAMAGE_NOT_MET,
+    DAMAGE_TOLERATED, /* they build on it, in the hope that its bytes are not needed */
+    DAMAGE_AVOIDED,   /* they did, but then needed the bytes in vain */
 };
 
 /* The value of a draft, in the form in which it is stored. */
@@ -26,79 +47,90 @@ struct new_value {
     struct buf sums; /* of flat */
 };
 
-struct write_op {
-    struct op op;
-    bool settling; /* started by client_settle(): there is no edit */
-    edit_fn *edit;
-    void *ctx;
-    bool want_value, patches, raw, out_of_turn, one_try, thrifty, reserve;
-    struct ballot rename;   /* the rename whose target this writes, if any */
-    struct ballot resolved; /* a committed rename whose intent this try removes, if any */
-    struct buf notes;       /* of the draft */
-    bool bears_damage; /* tries build on a record even if the bytes of its value are damaged */
-    bool bore_damage;  /* earlier ones did, but then needed the bytes in vain */
-    uint32_t report_wait_ms;
-    write_done_fn *done;
-    void *arg;
+/* One try under one ballot. The next starts from {0}, except that it may reuse cur's bytes. */
+struct write_attempt {
+    struct ballot ballot;
+    uint64_t began_us;
+    uint64_t prepared_us; /* when the PREPARE of its ballot began */
+    unsigned n_asked;     /* of the write's replicas, in the present round */
+    bool reserved;        /* the ballot and cur are from a reservation */
 
-    struct lineup to;       /* the replicas of this try ... */
-    unsigned n_up;          /* ... of which so many have been asked */
-    struct report *reports; /* in ring order */
-
-    struct turn turn; /* held until the outcome is clear; nothing was sent while it waits */
-    bool ahead;       /* begun early: waits once it is prepared (write_then.c) */
-    bool prepared;    /* has been prepared, and waits */
-
-    uint64_t id; /* of the operation: appears in `recent` of the record that it leads to */
-    uint64_t last_id; /* of this process's previous write of the key; 0: not known */
-    unsigned tries;
-    uint64_t wasted_us;     /* by tries that lost after their PREPARE ... */
-    uint64_t longest_us;    /* ... and by the longest of them */
-    bool reserved;          /* the present try uses a reservation */
-    uint64_t prepared_us;   /* when the PREPARE of its ballot began */
-    uint64_t began_us;      /* the present try */
-    bool preparing;         /* the present round is the first of the two */
-    struct ballot ballot;   /* of this try */
-    struct record_copy cur; /* the record that this try builds on */
-    struct value cur_value; /* its bytes, if they were needed */
-    bool have_cur_value;
-    bool agreed;               /* a majority of the promises named cur, so it was chosen */
-    bool sent;                 /* ACCEPTs of the new record went out, and it may still be chosen */
-    struct ballot sent_ballot; /* ballot of the last of them */
-    bool replaced_live;        /* the last of them replaces a live record */
-    struct roots roots;        /* of all records that they replace */
+    struct record_copy cur;  /* the record that it builds on */
+    bool agreed;             /* a majority of the promises named cur, so it was chosen */
+    struct value cur_value;  /* all its bytes, or none */
+    struct ballot fetch_pin; /* the version under which they are being fetched */
+    struct ballot resolved;  /* a committed rename whose intent it removes, if any */
 
     enum accept_for purpose;
     int condition; /* FOR_CONDITION: what edit returned */
     struct draft draft;
+    struct buf notes; /* of the draft */
+};
+
+/* What lost attempts have taught the later ones. */
+struct write_setbacks {
+    unsigned n_pauses;
+    uint64_t wasted_us;  /* by attempts that lost after their PREPARE ... */
+    uint64_t longest_us; /* ... and by the longest of them */
+    enum damage_policy damage;
+    unsigned n_lost;  /* attempts that needed bytes which are gone ... */
+    uint64_t lost_on; /* ... and record_value_id() of cur in the last one */
+    uint64_t avoid;   /* id of a write whose holders the next PREPARE does without; or 0 */
+};
+
+struct write_op {
+    struct op op;
+    struct write_args args; /* the key is op's; no edit: started by client_settle() */
+    write_done_fn *done;
+    void *arg;
+
+    enum write_phase phase;
+    struct write_attempt at;
+    struct write_trace *trace; /* own_trace, or that of args.resume */
+    struct write_trace own_trace;
+    struct write_setbacks setbacks;
+    struct turn turn; /* held until the outcome is clear; nothing was sent while it waits */
+    uint64_t last_id; /* of this process's previous write of the key; 0: not known */
+
+    struct lineup to;       /* the replicas, in the order in which they are asked */
+    struct report *reports; /* in ring order */
+
     struct new_value next;
     unsigned n_builds;
-    bool wants_snapshot;     /* an edit has returned a patch */
-    unsigned n_lost;         /* tries that needed bytes which are gone ... */
-    uint64_t lost_on;        /* ... and record_value_id() of cur in the last one */
-    uint64_t avoid;          /* id of a write whose holders the next PREPARE does without; or 0 */
-    uint64_t planned;        /* bytes that the deadline allows for */
-    bool same_value;         /* this ACCEPT carries no value */
-    bool stored;             /* a majority has it; the op goes on only for the reports */
-    struct op *sub;          /* a build under way, or a fetch ... */
-    struct ballot fetch_pin; /* ... of this version */
-    int ending;
+    uint64_t planned; /* bytes that the deadline allows for */
+    struct op *sub;   /* a fetch, a build, or a request to a rename's target */
+    int ending;       /* the error with which the write ends once sub has; or 0 */
     struct write_result res;
 };
 
-/* --- client_write.c: from the start to the record that is to be stored ------------------------ */
+static inline bool write_is_settling(const struct write_op *w)
+{
+    return w->args.edit == NULL;
+}
+
+static inline bool write_has_cur_value(const struct write_op *w)
+{
+    return w->at.cur_value.len > 0;
+}
+
+/* True if the ACCEPT carries no bytes, but asks the replicas to keep those that they have. */
+static inline bool write_omits_value(const struct write_op *w)
+{
+    const struct draft *d = &w->at.draft;
+
+    return d->same_value && record_flat_size(&d->rec) > 0 && !write_has_cur_value(w);
+}
+
+/* --- client_write.c: the start, the sequence of attempts, and the end ------------------------- */
 
 /* Creates a write that has not begun. Returns NULL when out of memory. */
 struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_ms, uint64_t size,
                            write_done_fn *done, void *arg);
 /* Waits for the write's turn, then starts its first try. */
 void write_start(struct write_op *w);
-/*
- * Does what client_write() does. ahead: the write stops when it is prepared, until
- * write_proceed().
- */
-struct op *write_begin(struct client *c, const struct write_args *args, bool ahead,
-                       write_done_fn *done, void *arg);
+/* Does what client_write() does, but under args->key only, and with no search if hidden. */
+struct op *write_begin(struct client *c, const struct write_args *args, write_done_fn *done,
+                       void *arg);
 /* Lets a write that began ahead at since_us go on, with as much time left as it had then. */
 void write_proceed(struct op *op, uint64_t since_us);
 /* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
@@ -112,16 +144,38 @@ void write_finish_with(struct write_op *w, int err, const struct record *rec);
 void write_finish_unknown(struct write_op *w);
 /* Starts another try after a pause, or ends the write if no retry can cure what went wrong. */
 void write_retry(struct write_op *w);
+void write_try(struct write_op *w); /* begins an attempt at once */
+void write_pause(struct write_op *w, uint64_t us); /* begins one after this time */
 void write_hedge_later(struct write_op *w);
 /* Makes sure the deadline allows for `size` bytes in all. The timeout alone covers a few MiB. */
 void write_plan(struct write_op *w, uint64_t size);
+
+/* --- write_prepare.c: the first round --------------------------------------------------------- */
+
+/* Takes a ballot and sends its PREPARE. write_judge() follows once a majority has promised. */
+void write_prepare(struct write_op *w);
+/* Sends it also to the replicas that were not asked yet. */
+void write_prepare_others(struct write_op *w);
+
+/* --- write_judge.c: from cur to the draft ----------------------------------------------------- */
+
+/* Decides what the attempt stores, if anything, and goes on with that. */
+void write_judge(struct write_op *w);
+/* Ends a write whose earlier attempts cannot be traced any more. */
+void write_finish_hidden(struct write_op *w);
+/* Returns the draft that an edit starts from. It borrows all three. */
+struct draft write_draft_of(struct span key, const struct record *cur, struct buf *notes);
 /* Fetches the bytes of cur, which replicas hold under version pin, and goes on with them. */
 void write_fetch(struct write_op *w, struct ballot pin);
 
 /* --- one_round.c: a write without a PREPARE of its own ---------------------------------------- */
 
-/* Call at the start of each try. True: it has its ballot and cur, as if it had been prepared. */
-bool write_take_reservation(struct write_op *w);
+/*
+ * Call at the start of each try; only the write's first may use a reservation. True: it has its
+ * ballot and cur, as if it had been prepared.
+ */
+bool write_take_reservation(struct write_op *w, bool first);
+void write_count_refused_reservation(struct write_op *w);
 /* Call with each response to an ACCEPT, whose ballot is r->late_version. */
 void write_note_refusal(struct round *r, struct leg *leg);
 void write_reserve_next(struct write_op *w); /* call once, when a quorum has stored the draft */
@@ -137,6 +191,12 @@ void write_intent_chosen(struct write_op *w); /* call when a majority has stored
 /* Does what client_write() does if args->file is set. */
 struct op *write_following(struct client *c, const struct write_args *args, write_done_fn *done,
                            void *arg);
+
+/* --- write_resume.c: a write that continues an earlier one ------------------------------------ */
+
+/* Does what client_write() does if args->resume is set. */
+struct op *write_resuming(struct client *c, const struct write_args *args, write_done_fn *done,
+                          void *arg);
 
 /* --- write_value.c: from the draft to the value that is to be stored -------------------------- */
 

@@ -40,11 +40,11 @@ void write_report_leg(struct write_op *w, const struct leg *leg)
 /* Keeps the record for the result of a success. Returns 0 or -ENOMEM. */
 static int keep_record(struct write_op *w)
 {
-    const struct record *rec = &w->draft.rec;
+    const struct record *rec = &w->at.draft.rec;
 
     /* A write that builds on this one puts its own id first; a settling adds none. */
-    if (w->purpose == FOR_DONE_BEFORE)
-        w->res.rec_is = rec->recent[0] == w->id ? WRITE_AS_EARLIER : WRITE_SUPERSEDED;
+    if (w->at.purpose == FOR_DONE_BEFORE)
+        w->res.rec_is = rec->recent[0] == w->trace->id ? WRITE_AS_EARLIER : WRITE_SUPERSEDED;
     return write_value_snapshot(w) < 0 ? -ENOMEM : record_copy(rec, &w->res.rec);
 }
 
@@ -54,32 +54,37 @@ static void write_accepted(struct write_op *w, struct round *r)
     struct op *op = &w->op;
 
     write_intent_chosen(w);
-    if (!w->stored)
+    if (w->phase != WRITE_STORED)
         write_reserve_next(w);
-    if (w->purpose == FOR_SETTLING) {
+    if (w->at.purpose == FOR_SETTLING) {
         settle_stored(w);
         return;
     }
-    if (w->purpose == FOR_CONDITION) {
-        write_finish_with(w, w->condition, &w->draft.rec);
+    if (w->at.purpose == FOR_HIDDEN) {
+        write_finish_hidden(w);
         return;
     }
-    w->res.existed = w->replaced_live;
-    if (w->report_wait_ms > 0 && round_awaits(r)) {
-        if (!w->stored) {
-            uint64_t until = transport_now_us(op->c->opts.transport) + 1000ull * w->report_wait_ms;
+    if (w->at.purpose == FOR_CONDITION) {
+        write_finish_with(w, w->at.condition, &w->at.draft.rec);
+        return;
+    }
+    w->res.existed = w->trace->replaces_live;
+    if (w->args.report_wait_ms > 0 && round_awaits(r)) {
+        if (w->phase != WRITE_STORED) {
+            uint64_t until =
+                transport_now_us(op->c->opts.transport) + 1000ull * w->args.report_wait_ms;
 
-            w->stored = keep_record(w) == 0;
-            if (!w->stored) {
+            if (keep_record(w) < 0) {
                 write_finish_unknown(w);
                 return;
             }
+            w->phase = WRITE_STORED;
             op_wake_at(op, until);
             write_turn_over(w);
         }
         return;
     }
-    if (w->stored || keep_record(w) == 0)
+    if (w->phase == WRITE_STORED || keep_record(w) == 0)
         write_finish(w, 0);
     else
         write_finish_unknown(w);
@@ -99,8 +104,8 @@ void write_accept_lost(struct write_op *w)
      * Replicas that lack the value get it under the same ballot: it is the same message, with its
      * value written out. A replica that took the message holds these very bytes under its version.
      */
-    if (w->same_value && anyone_needs_value(w->op.round))
-        write_fetch(w, w->ballot);
+    if (write_omits_value(w) && anyone_needs_value(w->op.round))
+        write_fetch(w, w->at.ballot);
     else if (delivery_lost_blocks(w->op.round) < 0)
         write_value_lost(w, delivery_lost_blocks(w->op.round));
     else
@@ -113,18 +118,18 @@ void write_accept_lost(struct write_op *w)
  */
 static bool is_spare(const struct write_op *w, const struct round *r)
 {
-    if (w->report_wait_ms > 0 || w->settling || r->shipment != NULL)
+    if (w->args.report_wait_ms > 0 || write_is_settling(w) || r->shipment != NULL)
         return false;
-    return w->one_try || !tally_is_short(&r->tally);
+    return w->args.one_try || !tally_is_short(&r->tally);
 }
 
 static void accept_send(struct write_op *w, struct round *r, unsigned i)
 {
-    struct message m = {.kind = MSG_ACCEPT, .record = w->draft.rec};
+    struct message m = {.kind = MSG_ACCEPT, .record = w->at.draft.rec};
 
-    if (w->same_value) {
+    if (write_omits_value(w)) {
         m.flags = MSG_SAME_VALUE;
-        m.pin = w->cur.rec.version;
+        m.pin = w->at.cur.rec.version;
     }
     if (i < w->to.n_fit) /* a hedge does not hide that a replica is down */
         report_of(w, r->legs[i].node)->state = REPORT_PENDING;
@@ -138,13 +143,13 @@ static void on_accept_answer(struct round *r, struct leg *leg)
 
     write_report_leg(w, leg);
     write_note_refusal(r, leg);
-    while (tally_is_short(&r->tally) && w->n_up < w->to.n)
-        accept_send(w, r, w->n_up++);
-    if (w->stored && w->settling) {
+    while (tally_is_short(&r->tally) && w->at.n_asked < w->to.n)
+        accept_send(w, r, w->at.n_asked++);
+    if (w->phase == WRITE_STORED && write_is_settling(w)) {
         settle_stored(w);
         return;
     }
-    switch (w->stored ? TALLY_MET : tally_state(&r->tally)) {
+    switch (w->phase == WRITE_STORED ? TALLY_MET : tally_state(&r->tally)) {
     case TALLY_MET:
         write_accepted(w, r);
         break;
@@ -159,57 +164,45 @@ static void on_accept_answer(struct round *r, struct leg *leg)
 
 void write_accept_others(struct write_op *w)
 {
-    while (w->n_up < w->to.n)
-        accept_send(w, w->op.round, w->n_up++);
-}
-
-/* Notes that an ACCEPT which replaces cur goes out. */
-static void note_sent(struct write_op *w)
-{
-    const struct record *cur = &w->cur.rec;
-
-    if (w->sent)
-        roots_narrow(&w->roots, cur);
-    else
-        roots_begin(&w->roots, cur);
-    w->sent = true;
-    w->sent_ballot = w->ballot;
-    w->replaced_live = record_is_live(cur);
+    while (w->at.n_asked < w->to.n)
+        accept_send(w, w->op.round, w->at.n_asked++);
 }
 
 void write_accept(struct write_op *w)
 {
     struct op *op = &w->op;
-    uint64_t flat_size = record_flat_size(&w->draft.rec);
+    uint64_t flat_size = record_flat_size(&w->at.draft.rec);
     struct round *r;
 
-    w->same_value = w->draft.same_value && flat_size > 0 && !w->have_cur_value;
-    if (w->same_value && w->bears_damage) { /* too few replicas may be able to keep theirs */
-        write_fetch(w, w->cur.rec.version);
+    if (write_omits_value(w) && w->setbacks.damage == DAMAGE_TOLERATED) {
+        /* too few replicas may be able to keep theirs */
+        write_fetch(w, w->at.cur.rec.version);
         return;
     }
-    if (w->purpose == FOR_WRITE)
-        note_sent(w);
-    if (w->draft.same_value && w->have_cur_value) {
-        value_fini(&w->draft.value);
-        w->draft.value = value_ref(w->cur_value);
+    if (w->at.purpose == FOR_WRITE)
+        trace_note_sent(w->trace, &w->at.cur.rec, w->at.ballot);
+    if (w->at.draft.same_value) {
+        value_fini(&w->at.draft.value);
+        w->at.draft.value = value_ref(w->at.cur_value);
     }
-    if (!w->same_value)
+    if (!write_omits_value(w))
         write_plan(w, flat_size);
     r = round_of_quorum(op, &w->to, on_accept_answer);
-    if (r == NULL || (!w->same_value && write_value_attach(w, r) < 0)) {
+    if (r == NULL || (!write_omits_value(w) && write_value_attach(w, r) < 0)) {
         write_finish(w, -ENOMEM);
         return;
     }
-    r->late_version = w->ballot;
+    w->phase = WRITE_ACCEPTING;
+    r->late_version = w->at.ballot;
     r->on_late = write_note_refusal;
-    if (w->began_us > w->prepared_us) /* dropping tombstones counts on a timeout from the PREPARE */
-        r->deadline_us -= w->began_us - w->prepared_us;
+    if (w->at.began_us >
+        w->at.prepared_us) /* dropping tombstones counts on a timeout from the PREPARE */
+        r->deadline_us -= w->at.began_us - w->at.prepared_us;
     for (unsigned i = 0; i < w->to.n; i++) {
         w->reports[i].state = REPORT_FAILED;
         w->reports[i].err = -EHOSTDOWN; /* until it is pending, or responds */
     }
-    for (unsigned i = 0; i < w->n_up; i++)
+    for (unsigned i = 0; i < w->at.n_asked; i++)
         accept_send(w, r, i);
     write_hedge_later(w);
 }

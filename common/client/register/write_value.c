@@ -29,7 +29,7 @@ void write_value_fini(struct write_op *w)
 /* True if the present value could have been replaced under the write, with no lease to keep it. */
 static bool base_is_volatile(const struct write_op *w)
 {
-    return record_flat_size(&w->cur.rec) > 0 && !w->have_cur_value;
+    return record_flat_size(&w->at.cur.rec) > 0 && !write_has_cur_value(w);
 }
 
 /*
@@ -38,14 +38,14 @@ static bool base_is_volatile(const struct write_op *w)
  */
 void write_value_lost(struct write_op *w, int err)
 {
-    uint64_t value_id = record_value_id(&w->cur.rec);
-    bool replaced = base_is_volatile(w) && value_id != w->lost_on;
+    uint64_t value_id = record_value_id(&w->at.cur.rec);
+    bool replaced = base_is_volatile(w) && value_id != w->setbacks.lost_on;
 
     new_value_discard(&w->next);
-    w->lost_on = value_id;
-    if (!w->agreed)
-        w->avoid = w->cur.rec.recent[0];
-    if (!w->agreed || ++w->n_lost < LOST_TRIES_MAX || replaced)
+    w->setbacks.lost_on = value_id;
+    if (!w->at.agreed)
+        w->setbacks.avoid = w->at.cur.rec.recent[0];
+    if (!w->at.agreed || ++w->setbacks.n_lost < LOST_TRIES_MAX || replaced)
         write_retry(w);
     else
         write_finish(w, err_set(&w->res.why, err, "data that the write refers to %s",
@@ -54,7 +54,7 @@ void write_value_lost(struct write_op *w, int err)
 
 static void accept_new_value(struct write_op *w)
 {
-    struct record *rec = &w->draft.rec;
+    struct record *rec = &w->at.draft.rec;
     struct new_value *v = &w->next;
 
     v->complete = true;
@@ -64,8 +64,8 @@ static void accept_new_value(struct write_op *w)
         rec->flags |= RECORD_TREE;
         rec->root = v->tree.snapshot->root;
     }
-    value_fini(&w->draft.value);
-    w->draft.value = value_ref(v->flat);
+    value_fini(&w->at.draft.value);
+    w->at.draft.value = value_ref(v->flat);
     write_accept(w);
 }
 
@@ -88,7 +88,7 @@ static void on_built(void *arg, int err, const struct err *why)
 
 static int overlay_of_draft(struct write_op *w, struct overlay *out)
 {
-    const struct draft *d = &w->draft;
+    const struct draft *d = &w->at.draft;
     struct patch whole = {.keep = d->value.len, .size = d->value.len};
     struct snapshot *base = NULL;
     int err = 0;
@@ -99,7 +99,8 @@ static int overlay_of_draft(struct write_op *w, struct overlay *out)
     } else if (d->patch->size > VALUE_SIZE_LIMIT) {
         err = err_set(&w->res.why, -EFBIG, "the value is larger than 1 TiB");
     } else if (d->patch->keep > 0) {
-        err = snapshot_of_record(w->op.c, buf_span(&w->op.key), &w->cur.rec, w->cur_value, &base);
+        err = snapshot_of_record(w->op.c, buf_span(&w->op.key), &w->at.cur.rec, w->at.cur_value,
+                                 &base);
     }
     if (err == 0)
         err = overlay_init(out, d->patch != NULL ? d->patch : &whole, base);
@@ -110,7 +111,7 @@ static int overlay_of_draft(struct write_op *w, struct overlay *out)
 /* Replaces w->next by a value that is yet to be built, unless the draft describes the same one. */
 static int plan_new_value(struct write_op *w)
 {
-    struct new_value *old = &w->next, v = {.format1 = w->draft.rec.generation == 0};
+    struct new_value *old = &w->next, v = {.format1 = w->at.draft.rec.generation == 0};
     struct snapshot *staged = old->tree.unsent.n == 0 ? old->tree.snapshot : NULL;
     int err = overlay_of_draft(w, &v.overlay);
     bool same =
@@ -153,11 +154,11 @@ static int build_new_value(struct write_op *w)
 
 static uint64_t generation_of_draft(const struct write_op *w)
 {
-    if (w->cur.rec.generation == 0 && w->draft.rec.notes.len == 0 && format1_in_use(w->op.c))
+    if (w->at.cur.rec.generation == 0 && w->at.draft.rec.notes.len == 0 && format1_in_use(w->op.c))
         return 0;
-    if (w->draft.replaces || w->draft.rec.generation == 0)
-        return hash_fmix64(w->id) | 1; /* the same in every try */
-    return w->draft.rec.generation;
+    if (w->at.draft.replaces || w->at.draft.rec.generation == 0)
+        return hash_fmix64(w->trace->id) | 1; /* the same in every try */
+    return w->at.draft.rec.generation;
 }
 
 static bool changes_nothing(const struct patch *p, const struct record *cur)
@@ -167,16 +168,15 @@ static bool changes_nothing(const struct patch *p, const struct record *cur)
 
 void write_value(struct write_op *w)
 {
-    const struct record *cur = &w->cur.rec;
-    struct record *rec = &w->draft.rec;
+    const struct record *cur = &w->at.cur.rec;
+    struct record *rec = &w->at.draft.rec;
     int err;
 
-    w->wants_snapshot |= w->draft.patch != NULL;
-    w->draft.same_value |= changes_nothing(w->draft.patch, cur);
+    w->at.draft.same_value |= changes_nothing(w->at.draft.patch, cur);
     rec->generation = generation_of_draft(w);
     rec->flags &= ~(uint32_t)RECORD_TREE;
     rec->root = BLOCK_HOLE;
-    if (w->draft.same_value) {
+    if (w->at.draft.same_value) {
         rec->flags |= cur->flags & RECORD_TREE;
         rec->size = cur->size;
         rec->sums = cur->sums;
@@ -187,7 +187,7 @@ void write_value(struct write_op *w)
     err = plan_new_value(w);
     if (err == 0 && !w->next.complete)
         err = build_new_value(w);
-    if (err == -EFBIG && w->reserved) /* the value may have shrunk since */
+    if (err == -EFBIG && w->at.reserved) /* the value may have shrunk since */
         write_retry(w);
     else if (err < 0)
         write_finish(w, err);
@@ -197,12 +197,12 @@ void write_value(struct write_op *w)
 
 int write_value_attach(struct write_op *w, struct round *r)
 {
-    const struct record *rec = &w->draft.rec;
+    const struct record *rec = &w->at.draft.rec;
     struct buf homes = {0};
     int err;
 
-    if (!record_is_tree(rec) || w->draft.same_value)
-        return delivery_attach_record(r, rec, w->draft.value);
+    if (!record_is_tree(rec) || w->at.draft.same_value)
+        return delivery_attach_record(r, rec, w->at.draft.value);
     err = homes_of_overlay(&homes, &w->next.overlay, buf_span(&w->op.key));
     if (err == 0)
         err = delivery_attach(r, &w->next.tree.unsent, rec->root, buf_span(&homes));
@@ -212,11 +212,11 @@ int write_value_attach(struct write_op *w, struct round *r)
 
 int write_value_snapshot(struct write_op *w)
 {
-    const struct record *rec = &w->draft.rec;
+    const struct record *rec = &w->at.draft.rec;
     bool is_ours = span_eq(rec->sums, buf_span(&w->next.sums));
 
-    if (!w->wants_snapshot)
+    if (w->at.draft.patch == NULL && w->at.purpose != FOR_DONE_BEFORE)
         return 0;
     return snapshot_of_record(w->op.c, buf_span(&w->op.key), rec,
-                              is_ours ? w->next.flat : w->cur_value, &w->res.snapshot);
+                              is_ours ? w->next.flat : w->at.cur_value, &w->res.snapshot);
 }

@@ -154,12 +154,11 @@ static struct op *publish_begin(struct rename *r, bool ahead)
                               .edit = publish_edit,
                               .ctx = r,
                               .thrifty = true,
+                              .rename = r->ref.id,
+                              .ahead = ahead,
                               .timeout_ms = r->args->timeout_ms};
-    struct op *op = write_begin(r->job.op.c, &args, ahead, on_published, r);
 
-    if (op != NULL)
-        container_of(op, struct write_op, op)->rename = r->ref.id;
-    return op;
+    return write_begin(r->job.op.c, &args, on_published, r);
 }
 
 static void publish(struct rename *r)

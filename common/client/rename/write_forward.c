@@ -76,7 +76,7 @@ static struct op *start_write(struct chase *ch)
     args.key = key_of(ch);
     args.edit = edit_unless_moved;
     args.ctx = ch;
-    return write_begin(ch->job.op.c, &args, false, on_written, ch);
+    return write_begin(ch->job.op.c, &args, on_written, ch);
 }
 
 static void chase_step(struct job *job)

@@ -12,14 +12,13 @@
 
 static struct rename_ref intent_of(const struct write_op *w)
 {
-    return intent_in(&w->op, &w->cur.rec);
+    return intent_in(&w->op, &w->at.cur.rec);
 }
 
 static void resume(struct write_op *w, int err, const struct err *why, const struct record *target)
 {
     struct rename_ref intent = intent_of(w);
     enum rename_outcome outcome = record_outcome(target, intent.id);
-    uint64_t now_us = transport_now_us(w->op.c->opts.transport);
 
     w->sub = NULL;
     if (w->ending != 0 || err < 0) {
@@ -28,8 +27,7 @@ static void resume(struct write_op *w, int err, const struct err *why, const str
         return;
     }
     intent_decided(w->op.c, intent, outcome);
-    op_wake_at(&w->op,
-               now_us + (outcome == RENAME_PENDING ? op_backoff_us(&w->op, w->tries++) : 0));
+    write_pause(w, outcome == RENAME_PENDING ? op_backoff_us(&w->op, w->setbacks.n_pauses++) : 0);
 }
 
 static void on_delegated(void *arg, int err, const struct err *why)
@@ -105,32 +103,31 @@ bool write_resolve_intent(struct write_op *w)
     outcome = intent_meet(w->op.c, intent, &age_us);
     if (outcome == RENAME_PENDING) {
         /* Wound-wait: a rename waits only for older ones, so crossing renames form no cycle. */
-        bool wounds = !ballot_is_none(w->rename) && ballot_cmp(w->rename, intent.id) < 0;
+        bool wounds = !ballot_is_none(w->args.rename) && ballot_cmp(w->args.rename, intent.id) < 0;
 
-        if (w->raw)
+        if (w->args.raw)
             return true;
         ask_target(w, intent.to, wounds || age_us >= min_u64(GRACE_US, w->op.timeout_us / 4));
         return false;
     }
-    if (record_resolve(&w->cur, outcome == RENAME_COMMITTED) < 0) {
+    if (record_resolve(&w->at.cur, outcome == RENAME_COMMITTED) < 0) {
         write_finish(w, -ENOMEM);
         return false;
     }
-    w->agreed = false; /* so that it is stored even if the condition fails */
+    w->at.agreed = false; /* so that it is stored even if the condition fails */
     if (outcome == RENAME_COMMITTED) {
-        w->resolved = intent.id;
-        w->have_cur_value = false;
-        value_fini(&w->cur_value);
+        w->at.resolved = intent.id;
+        value_fini(&w->at.cur_value);
     }
     return true;
 }
 
 void write_intent_chosen(struct write_op *w)
 {
-    struct cursor c = cursor_of(w->cur.rec.notes);
+    struct cursor c = cursor_of(w->at.cur.rec.notes);
     struct note forward;
 
-    if (!ballot_is_none(w->resolved) && note_next(&c, &forward))
+    if (!ballot_is_none(w->at.resolved) && note_next(&c, &forward))
         intent_cleared(w->op.c,
-                       (struct rename_ref){w->resolved, buf_span(&w->op.key), forward.key});
+                       (struct rename_ref){w->at.resolved, buf_span(&w->op.key), forward.key});
 }

@@ -1,0 +1,132 @@
+/* write_prepare.c - the first round of a WRITE (client_write.c): PREPARE. */
+#include "common/base/minmax.h"
+#include "common/client/register/write.h"
+
+#define GRACE_AFTER_US 50000U /* of wasted tries */
+#define GRACE_FACTOR 4U
+
+/* Returns the grace period to ask for, without which faster writers would spoil every try. */
+static uint32_t grace_ms(const struct write_op *w)
+{
+    uint64_t us = min_u64(GRACE_FACTOR * w->setbacks.longest_us, w->op.timeout_us / 2);
+
+    if (w->setbacks.wasted_us < GRACE_AFTER_US || format1_in_use(w->op.c))
+        return 0;
+    return (uint32_t)min_u64(us / 1000, GRACE_MS_MAX);
+}
+
+/*
+ * True if the value that an earlier try fetched is still the present one. Fetching a large value
+ * again would also keep it in memory twice, as long as the earlier try is being sent to a slow
+ * replica.
+ */
+static bool keeps_cur_value(const struct write_op *w, const struct record *now)
+{
+    return w->args.want_value && write_has_cur_value(w) && record_is_live(now) &&
+           now->size == w->at.cur_value.len && record_same_value(&w->at.cur.rec, now);
+}
+
+/* Called when a majority has promised. */
+static void write_promised(struct write_op *w, struct round *r)
+{
+    const struct leg *top = round_newest(r);
+
+    if (!keeps_cur_value(w, &top->ans.record))
+        value_fini(&w->at.cur_value);
+    for (unsigned i = 0; i < r->n; i++) {
+        const struct leg *leg = &r->legs[i];
+
+        if (tally_of(&r->tally, i) != VOTE_YES ||
+            ballot_cmp(leg->ans.record.version, top->ans.record.version) != 0)
+            continue;
+        if (leg->ans.has_value && leg->value.len == leg->ans.record.size &&
+            !write_has_cur_value(w) && record_same_value(&leg->ans.record, &top->ans.record) &&
+            leg->value.len > 0)
+            w->at.cur_value = value_ref(leg->value);
+    }
+    w->at.agreed = round_is_settled(r, top->ans.record.version);
+    record_copy_fini(&w->at.cur);
+    if (record_copy(&top->ans.record, &w->at.cur) < 0) {
+        write_finish(w, -ENOMEM);
+        return;
+    }
+    round_drop(&w->op);
+    op_wake_at(&w->op, UINT64_MAX);
+    if (w->at.n_asked < w->to.n_fit)
+        w->at.n_asked = w->to.n_fit;
+    w->setbacks.avoid = 0;
+    w->phase = WRITE_PREPARED;
+    if (!w->args.ahead)
+        write_judge(w);
+}
+
+static void prepare_send(struct write_op *w, struct round *r, unsigned i)
+{
+    struct message m = {.kind = MSG_PREPARE, .ballot = w->at.ballot, .grace_ms = grace_ms(w)};
+
+    /*
+     * All replicas send a small value, so that the first answer has it. Of a larger one, a single
+     * copy is enough. What takes long to transfer is fetched afterwards, by a bulk call and with a
+     * deadline that fits. A settling fetches a value only if a replica turns out to lack it.
+     */
+    if (w->setbacks.damage == DAMAGE_TOLERATED) {
+        m.flags = MSG_RECORD_ONLY;
+    } else if (w->args.want_value || w->args.patches || write_is_settling(w)) {
+        m.flags = MSG_WANT_VALUE;
+        m.length = i == 0 && w->args.want_value ? CHUNK_SIZE : INLINE_VALUE_MAX;
+    }
+    if (m.grace_ms > 0)
+        m.flags |= MSG_GRACE;
+    round_send(r, i, &m);
+}
+
+void write_prepare_others(struct write_op *w)
+{
+    while (w->at.n_asked < w->to.n)
+        prepare_send(w, w->op.round, w->at.n_asked++);
+}
+
+static void on_prepare_answer(struct round *r, struct leg *leg)
+{
+    struct write_op *w = container_of(r->op, struct write_op, op);
+
+    /* Any majority will do, also one without the replicas whose newer value cannot be read. */
+    if (w->setbacks.avoid != 0 && leg->err == 0 &&
+        record_is_recent(&leg->ans.record, w->setbacks.avoid))
+        r->tally.votes[leg - r->legs] = VOTE_FAILED;
+    /* Replicas that were left out are asked after all if the others do not suffice. */
+    while (tally_is_short(&r->tally) && w->at.n_asked < w->to.n)
+        prepare_send(w, r, w->at.n_asked++);
+    switch (tally_state(&r->tally)) {
+    case TALLY_MET:
+        write_promised(w, r);
+        break;
+    case TALLY_LOST:
+        if (!round_verdict_awaited(r))
+            write_retry(w);
+        break;
+    case TALLY_WAIT:
+        write_hedge_later(w);
+        break;
+    }
+}
+
+void write_prepare(struct write_op *w)
+{
+    struct op *op = &w->op;
+    struct round *r = round_of_quorum(op, &w->to, on_prepare_answer);
+
+    if (r == NULL) {
+        op_fail_soon(op, -ENOMEM);
+        return;
+    }
+    w->at.ballot = client_ballot(op->c, op->layout->epoch);
+    w->at.prepared_us = w->at.began_us;
+    w->phase = WRITE_PREPARING;
+    while (w->at.n_asked < w->to.n_fit && (!w->args.thrifty || tally_is_short(&r->tally)))
+        prepare_send(w, r, w->at.n_asked++);
+    if (tally_is_short(&r->tally))
+        write_prepare_others(w);
+    w->args.thrifty = false; /* a retry asks all */
+    write_hedge_later(w);
+}
