@@ -9,7 +9,6 @@
 #include "common/proto/block.h"
 
 #define BUFFER_LEN_MAX ((size_t)1 << 20)
-#define SAMPLE_LEN_MAX ((size_t)4096)
 #define DENSE_RUN_MIN ((size_t)8 * BLOCK_LEN_MAX)
 
 struct batch *batch_new(enum batch_kind kind, uint64_t below)
@@ -31,8 +30,7 @@ void batch_free(struct batch *b)
     extents_fini(&b->extents);
     extents_fini(&b->unstaged.extents);
     snapshot_unref(b->buffer);
-    buf_fini(&b->attempts);
-    buf_fini(&b->sample);
+    write_resume_fini(&b->resume);
     free(b);
 }
 
@@ -79,8 +77,6 @@ int batch_write(struct batch *b, uint64_t *offset, struct span *data)
     b->room_len -= e.length;
     if (extents_put(&b->unstaged.extents, e) < 0 || batch_put(b, e) < 0)
         return -ENOMEM;
-    if (b->kind == BATCH_APPEND)
-        buf_add(&b->sample, data->data, MIN(e.length, SAMPLE_LEN_MAX - b->sample.len));
     *offset += e.length;
     *data = span_of(data->data + e.length, data->len - e.length);
     return 0;

@@ -8,6 +8,7 @@
 #ifndef KVFS_FS_FILE_BATCH_H
 #define KVFS_FS_FILE_BATCH_H
 
+#include "common/client/register/resume.h"
 #include "fs/base/lineage.h"
 #include "fs/file/extents.h"
 
@@ -49,10 +50,9 @@ struct batch {
     uint64_t term;         /* of the locks under which it was written; 0: none */
     struct lineage writer; /* whose unlock stores it */
 
-    int write_err;       /* the latest write was refused, so the contents are incomplete */
-    struct buf attempts; /* commits of unknown outcome, see commit.c */
-    uint64_t target_ino; /* st_ino of the file that the latest attempt wrote */
-    struct buf sample;   /* APPEND: its first bytes, by which such a commit can be recognized */
+    int write_err;              /* the latest write was refused, so the contents are incomplete */
+    struct write_resume resume; /* of its commits */
+    uint64_t target_ino;        /* st_ino of the file that the latest attempt wrote */
 };
 
 struct batch *batch_new(enum batch_kind kind, uint64_t below); /* NULL: out of memory */

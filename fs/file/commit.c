@@ -2,11 +2,8 @@
  * commit.c - stores a file's oldest batch as a patch to whatever value the write finds, so that the
  * changes of several mounts merge. A commit is asynchronous, and outlives an interrupted caller.
  *
- * A commit that fails may still take effect. Its batch then stays sealed, and the next commit looks
- * for the operation ids of the earlier attempts in the record. If too many writes have followed for
- * that, an append is recognized by its first bytes at the offset where it would have landed.
- *
- * If another mount has renamed the file, the commit follows it to its new key.
+ * A commit that fails may still take effect. Its batch then stays sealed, and the next commit
+ * resumes the write. The write follows the file if another mount has renamed it.
  */
 #include "fs/file/internal.h"
 
@@ -15,23 +12,13 @@
 #include <sys/param.h>
 
 #include "common/proto/rename_note.h"
-#include "common/proto/roots.h"
 #include "fs/core/dirtime.h"
 
 /* Results of the edit that end the write without being failures. */
 #define NOTHING_TO_DO (-EALREADY)
-#define MUST_COMPARE (-EINPROGRESS)
-#define MUST_FOLLOW (-EXDEV)
+#define NOT_AT_NEW_KEY (-EXDEV)
 
-/* An element of batch->attempts. */
-struct attempt {
-    uint64_t id;                    /* of the operation */
-    uint64_t seq, size, generation; /* of the record that it patched */
-    /* What an earlier key of the file showed of it: */
-    bool applied, untraceable;
-};
-
-/* While COMMITTING, this and batch->attempts belong to the cluster's thread. */
+/* While COMMITTING, this and batch->resume belong to the cluster's thread. */
 struct commit {
     struct fs *fs;
     struct file *file; /* referenced */
@@ -45,56 +32,24 @@ struct commit {
     struct meta meta;
     struct attr_change asked;
     bool flush, fresh, pending, queued, unprivileged;
+    bool resumes; /* an earlier commit of the batch may have been applied */
+    bool ousted;  /* only a forward can save the commit */
 
     struct write_args write;
     struct patch patch;
     struct extent *extents;
-    bool redundant;        /* the last try found nothing left to apply */
-    size_t n_earlier;      /* attempts of earlier operations */
-    struct read_args read; /* compares the oldest of them, */
-    bool recognized;       /* and has found its bytes */
-
-    uint64_t file_id;   /* whose forward is to be followed; 0: none */
-    struct record left; /* the history of the key that has the forward */
-    bool ousted;        /* only a forward can save the commit */
+    bool redundant; /* the last try found nothing left to apply */
 };
 
 static void send_write(struct commit *c);
 
-static struct attempt *attempts_of(const struct batch *b)
-{
-    return (struct attempt *)(void *)b->attempts.data;
-}
-
-static size_t n_attempts(const struct batch *b)
-{
-    return b->attempts.len / sizeof(struct attempt);
-}
-
 bool commit_has_sealed_locked(const struct file *f, const struct batch *b)
 {
     return (f->commit != NULL && f->commit->batch == b) || b->policy == BATCH_QUEUED ||
-           n_attempts(b) > 0;
+           write_resume_has_begun(&b->resume);
 }
 
 /* --- the edit --- */
-
-static bool was_applied(const struct commit *c, const struct record *cur)
-{
-    for (size_t i = 0; i < c->n_earlier; i++) {
-        const struct attempt *a = &attempts_of(c->batch)[i];
-
-        if (a->applied || record_is_recent(cur, a->id))
-            return true;
-    }
-    return c->recognized;
-}
-
-/* True if `cur` would not show that the attempt was applied. */
-static bool is_untraceable(const struct attempt *a, const struct record *cur)
-{
-    return a->untraceable || cur->seq > a->seq + RECENT_MAX;
-}
 
 /* True if the batch may be applied to `cur`. */
 static bool applies_to(const struct commit *c, const struct record *cur)
@@ -140,16 +95,14 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct batch *b = c->batch;
     bool regular = record_is_regular(cur);
     bool only_creates = batch_is_blank(b) && b->kind != BATCH_REPLACE;
-    struct attempt attempt = {.seq = cur->seq,
-                              .size = regular ? cur->size : 0,
-                              .generation = regular ? record_generation(cur) : 0};
+    bool moved = !span_eq(next->key, c->write.key);
 
     (void)cur_value;
-    if (record_forward(cur, c->file_id, &(struct span){0}))
-        return MUST_FOLLOW;
-    if (c->ousted)
+    if (moved && !(regular && record_file_id(cur) == c->write.file))
+        return NOT_AT_NEW_KEY;
+    if (c->ousted && !moved)
         return -ESTALE;
-    c->redundant = was_applied(c, cur) || (only_creates && record_is_live(cur));
+    c->redundant = c->write.resume == NULL || (only_creates && record_is_live(cur));
     if (c->redundant) {
         if (!regular || (only_creates && c->asked.set == 0))
             return NOTHING_TO_DO;
@@ -159,23 +112,19 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
             edit_attributes(c, cur, false, &next->rec);
         return 0;
     }
-    if (c->n_earlier > 0 && is_untraceable(attempts_of(b), cur)) {
-        if (b->kind == BATCH_APPEND)
-            return MUST_COMPARE;
-        if (b->keep != UINT64_MAX) /* truncating twice would undo what others wrote since */
-            return -ESTALE;
-    }
+    /* Truncating twice would undo what others wrote since. */
+    if (next->maybe_applied && (b->kind == BATCH_APPEND ? c->queued : b->keep != UINT64_MAX))
+        return -ESTALE;
     if (!applies_to(c, cur))
         return -ESTALE;
-    c->patch = batch_patch(b, attempt.size, c->extents);
+    c->patch = batch_patch(b, regular ? cur->size : 0, c->extents);
     if (c->patch.size > c->fs->max_value_size)
         return -EFBIG;
     next->patch = &c->patch;
     next->replaces = !regular || b->kind == BATCH_REPLACE;
     edit_attributes(c, cur, true, &next->rec);
     b->target_ino = next->rec.rdev;
-    buf_add(&b->attempts, &attempt, sizeof(attempt));
-    return b->attempts.err;
+    return 0;
 }
 
 static int fenced_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -271,132 +220,53 @@ static void finish(struct commit *c, const struct write_result *res)
     file_put(fs, f);
 }
 
-/* True if `now` may have replaced what the attempt wrote, so that missing bytes prove nothing. */
-static bool may_have_replaced(const struct record *now, const struct attempt *attempt)
-{
-    return !record_is_regular(now) ||
-           (now->generation != 0 && now->generation != attempt->generation);
-}
-
-static void on_compared(void *arg, struct read_result *res)
-{
-    struct commit *c = arg;
-    struct batch *b = c->batch;
-    uint64_t skip = c->read.offset - res->value_offset;
-
-    if (res->err < 0) {
-        finish(c, &(struct write_result){.err = res->err, .why = res->why});
-        return;
-    }
-    c->recognized = skip < res->value.len && res->rec.rec.size >= batch_size(b, c->read.offset) &&
-                    span_has_prefix(span_of(res->value.data + skip, res->value.len - skip),
-                                    buf_span(&b->sample));
-    if (!c->recognized && c->queued && may_have_replaced(&res->rec.rec, attempts_of(b))) {
-        finish(c, &(struct write_result){.err = -ESTALE});
-        return;
-    }
-    if (!c->recognized) { /* that attempt has lost for good */
-        b->attempts.len -= sizeof(struct attempt);
-        memmove(attempts_of(b), attempts_of(b) + 1, b->attempts.len);
-    }
-    send_write(c);
-}
-
-static void compare_oldest_attempt(struct commit *c)
-{
-    int err;
-
-    c->read = (struct read_args){.key = c->write.key,
-                                 .want_value = true,
-                                 .offset = attempts_of(c->batch)[0].size,
-                                 .length = c->batch->sample.len};
-    err = cluster_read_async(c->fs->cluster, &c->read, on_compared, c);
-    if (err < 0)
-        finish(c, &(struct write_result){.err = err});
-}
-
-/* Keeps what the old key tells about earlier attempts, which the new one knows nothing of. */
-static void carry_attempts(struct batch *b, const struct record *left)
-{
-    size_t n = 0;
-
-    for (size_t i = 0; i < n_attempts(b); i++) {
-        struct attempt a = attempts_of(b)[i];
-
-        a.applied |= record_is_recent(left, a.id);
-        a.untraceable = is_untraceable(&a, left);
-        if (a.applied || a.untraceable)
-            attempts_of(b)[n++] = a;
-    }
-    b->attempts.len = n * sizeof(struct attempt);
-}
-
-static void on_followed(void *arg, struct read_result *res)
-{
-    struct commit *c = arg;
-    int err = res->err;
-
-    pthread_mutex_lock(&c->file->lock);
-    if (err == 0)
-        err = relocate_locked(c->fs, c->file, c->file_id, res);
-    pthread_mutex_unlock(&c->file->lock);
-    if (err == 0) {
-        carry_attempts(c->batch, &c->left);
-        buf_fini(&c->key);
-        c->key = res->moved_to;
-        res->moved_to = (struct buf){0};
-        c->write.key = buf_span(&c->key);
-        c->ousted = false;
-    } else if (err != -ESTALE) {
-        finish(c, &(struct write_result){.err = err, .why = res->why});
-        return;
-    } else if (res->moved_to.len > 0) { /* else it was renamed back */
-        c->file_id = 0;                 /* deleted since, which counts as if it had happened here */
-    }
-    send_write(c);
-}
-
-static void follow_forward(struct commit *c, const struct record *left)
-{
-    int err;
-
-    c->left = *left;
-    c->read = (struct read_args){.key = c->write.key, .file = c->file_id};
-    err = cluster_read_async(c->fs->cluster, &c->read, on_followed, c);
-    if (err < 0)
-        finish(c, &(struct write_result){.err = err});
-}
-
 static void update_caches(struct commit *c, const struct write_result *res)
 {
+    bool moved = res->moved_to.len > 0;
+    struct span key = moved ? buf_span(&res->moved_to) : c->write.key;
     struct found found;
 
-    core_wrote(c->fs, c->write.key, res);
+    core_wrote(c->fs, key, res);
     if (res->err < 0 || res->rec_is == WRITE_SUPERSEDED)
         return;
     found = found_file(c->fs, &res->rec.rec);
-    if (!c->fresh) /* only a read tells if a directory was given the same name meanwhile */
-        follow_keep_own(c->fs->follow, c->file->entry.inode, c->write.key, &found, &c->mark);
+    /* Only a read tells if a directory was given the same name meanwhile. */
+    if (!c->fresh && !moved)
+        follow_keep_own(c->fs->follow, c->file->entry.inode, key, &found, &c->mark);
     if (!res->existed)
-        dirtime_appeared(c->fs, c->write.key);
+        dirtime_appeared(c->fs, key);
+}
+
+/* Takes the inode to the key at which the write has found the file. */
+static void relocate(struct commit *c, const struct write_result *res)
+{
+    struct read_result found = {.rec = res->rec, .moved_to = res->moved_to};
+    bool is_ours = res->err == 0 && res->rec_is != WRITE_SUPERSEDED;
+
+    pthread_mutex_lock(&c->file->lock);
+    /* A file without a number has a new id once it is replaced. */
+    (void)relocate_locked(c->fs, c->file, is_ours ? record_file_id(&res->rec.rec) : c->write.file,
+                          &found);
+    pthread_mutex_unlock(&c->file->lock);
 }
 
 static void on_written(void *arg, struct write_result *res)
 {
     struct commit *c = arg;
-    struct batch *b = c->batch;
+    bool unedited = res->err == 0 && res->rec_is == WRITE_SUPERSEDED && c->write.resume != NULL;
 
-    if (res->certain)
-        b->attempts.len = c->n_earlier * sizeof(struct attempt);
-    for (size_t i = c->n_earlier; i < n_attempts(b); i++)
-        attempts_of(b)[i].id = res->id;
     update_caches(c, res);
-    if (res->err == MUST_COMPARE)
-        compare_oldest_attempt(c);
-    else if (res->err == MUST_FOLLOW)
-        follow_forward(c, &res->rec.rec);
-    else
+    if (res->moved_to.len > 0)
+        relocate(c, res);
+    if (res->err == NOT_AT_NEW_KEY) {
+        c->write.file = 0; /* deleted since, which counts as if it had happened here */
+        send_write(c);
+    } else if (unedited && c->asked.set != 0 && c->resumes) {
+        c->write.resume = NULL; /* attributes may have been set after the applied attempt */
+        send_write(c);
+    } else {
         finish(c, res);
+    }
 }
 
 /* --- starting --- */
@@ -405,7 +275,6 @@ static void send_write(struct commit *c)
 {
     int err;
 
-    c->n_earlier = n_attempts(c->batch);
     c->mark = follow_mark(c->fs->follow, c->write.key, c->write.key);
     err = cluster_write_async(c->fs->cluster, &c->write, on_written, c);
     if (err < 0)
@@ -458,7 +327,7 @@ void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t tim
                          .pending = f->origin == ORIGIN_PENDING,
                          .queued = b->policy == BATCH_QUEUED,
                          .unprivileged = f->unprivileged};
-    c->file_id = file_id_of(&c->meta);
+    c->resumes = write_resume_has_begun(&b->resume);
     c->ousted = f->entry.inode->ousted;
     err = (c->ousted ? inode_last_key : inode_key)(fs->inodes, f->entry.inode, &c->key);
     if (err == 0 && b->policy == BATCH_WITHHELD)
@@ -466,6 +335,9 @@ void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t tim
     c->write = (struct write_args){.key = buf_span(&c->key),
                                    .edit = fenced_edit,
                                    .ctx = c,
+                                   .file = file_id_of(&c->meta),
+                                   .resume = &b->resume,
+                                   .appends = b->kind == BATCH_APPEND,
                                    .patches = b->kind != BATCH_REPLACE,
                                    .timeout_ms = timeout_ms};
     f->commit = c;

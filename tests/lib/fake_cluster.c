@@ -538,45 +538,119 @@ static void pass_moment(struct cluster *c)
         meanwhile(c->meanwhile_arg);
 }
 
+static const struct record *record_at(struct cluster *c, struct span key)
+{
+    static const struct record none;
+    const struct item *it = find(c, key);
+
+    return it != NULL ? &it->rec.rec : &none;
+}
+
+static struct value value_at(struct cluster *c, struct span key)
+{
+    const struct item *it = find(c, key);
+
+    return it != NULL ? it->value : (struct value){0};
+}
+
+/* True if the key's value has the bytes that the edit appends at this offset. */
+static bool has_landed(struct cluster *c, const struct write_args *args, struct span key,
+                       uint64_t offset)
+{
+    struct value old = value_at(c, key), patched;
+    struct draft next = {.key = key, .rec = *record_at(c, key)};
+    size_t len;
+    bool same;
+
+    if (old.len <= offset || args->edit(args->ctx, record_at(c, key), old, &next) < 0)
+        return false;
+    patched = fake_snapshot_patch(next.patch, old, &(uint64_t){0});
+    len = patched.len - old.len;
+    same = len > 0 && offset + len <= old.len &&
+           memcmp(old.data + offset, patched.data + old.len, len) == 0;
+    value_fini(&patched);
+    return same;
+}
+
+/* Decides the earlier attempts of a write that is now at `key`. True if one was applied. */
+static bool was_applied(struct cluster *c, const struct write_args *args, struct span key)
+{
+    struct write_resume *r = args->resume;
+    struct landing at;
+
+    if (r->trace.fate == FATE_IN_DOUBT)
+        r->trace.fate = trace_fate_in(&r->trace, record_at(c, buf_span(&r->key)));
+    while (r->trace.fate == FATE_HIDDEN) {
+        if (!resume_next_landing(r, &at))
+            resume_end_search(r, args->appends);
+        else if (has_landed(c, args, key, at.offset))
+            r->trace.fate = FATE_APPLIED;
+        else
+            resume_note_absent(r, record_at(c, key));
+    }
+    return r->trace.fate == FATE_APPLIED;
+}
+
+/* Calls the edit and stores its draft. Fills in *out but for the error, which it returns. */
+static int apply(struct cluster *c, const struct write_args *args, struct span key,
+                 struct write_result *out)
+{
+    const struct record *cur = record_at(c, key);
+    struct write_resume *r = args->resume;
+    struct value old = args->want_value ? value_at(c, key) : (struct value){0};
+    struct draft next = {.key = key, .rec = *cur, .maybe_applied = r != NULL && r->undecided};
+    int err;
+
+    next.rec.flags = 0;
+    c->n_bytes += old.len;
+    err = args->edit(args->ctx, cur, old, &next);
+    if (err == 0 && r != NULL) {
+        assert(resume_note_draft(r, key, cur, args->appends) == 0);
+        trace_note_sent(&r->trace, cur, BALLOT_NONE);
+    }
+    if (err == 0) {
+        out->existed = record_is_live(cur);
+        out->id = store(c, key, &next, value_at(c, key));
+        if (r != NULL)
+            r->trace.id = out->id;
+        if (c->supersedes)
+            supersede(c, key, out);
+        else if (next.patch != NULL)
+            out->snapshot = fake_snapshot_stored(value_at(c, key));
+    }
+    value_fini(&next.value);
+    return err;
+}
+
 int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
                   struct write_result *out)
 {
-    static const struct record none;
-    struct draft next = {0};
-    struct value old = {0};
-    const struct record *cur;
-    struct item *it;
-    int fault, err;
-    bool applied;
+    struct span key;
+    int fault, err = 0;
+    bool arrives;
 
     assert(key_check(args->key) == 0);
     begin_call(c);
-    *out = (struct write_result){.certain = true, .id = ++c->counter};
+    *out = (struct write_result){.id = ++c->counter};
     fault = next_fault(c, w);
-    applied = fault == 0 || (c->fail_applied && fault == c->fail_err); /* not if interrupted */
-    next.key = follow(c, args->key, args->file, &out->moved_to);
-    it = find(c, next.key);
-    cur = it != NULL ? &it->rec.rec : &none;
-    next.rec = *cur;
-    next.rec.flags = 0;
-    if (args->want_value && it != NULL)
-        old = it->value;
-    c->n_bytes += old.len;
-    err = applied ? args->edit(args->ctx, cur, old, &next) : 0;
-    if (err == 0 && applied) {
-        out->existed = record_is_live(cur);
-        out->id = store(c, next.key, &next, it != NULL ? it->value : (struct value){0});
-        if (c->supersedes)
-            supersede(c, next.key, out);
-        else if (next.patch != NULL)
-            out->snapshot = fake_snapshot_stored(find(c, next.key)->value);
-        assert(record_copy(&find(c, next.key)->rec.rec, &out->rec) == 0);
-    } else if (fault == 0) { /* the record on which the condition failed */
-        assert(record_copy(cur, &out->rec) == 0);
+    arrives = fault == 0 || (c->fail_applied && fault == c->fail_err); /* not if interrupted */
+    key = follow(c, args->key, args->file, &out->moved_to);
+    if (arrives && args->resume != NULL && was_applied(c, args, key)) {
+        out->rec_is = WRITE_SUPERSEDED;
+        out->existed = args->resume->trace.replaces_live;
+        out->snapshot = fake_snapshot_stored(value_at(c, key));
+    } else if (arrives) {
+        err = apply(c, args, key, out);
     }
-    value_fini(&next.value);
+    if (fault == 0 || (arrives && err == 0))
+        assert(record_copy(record_at(c, key), &out->rec) == 0);
     out->err = fault != 0 ? fault : err;
-    out->certain = fault == 0 || !applied;
+    out->certain = fault == 0 || !arrives;
+    if (args->resume != NULL) {
+        if (out->err == 0)
+            args->resume->trace.fate = FATE_APPLIED;
+        out->certain = !write_resume_has_begun(args->resume);
+    }
     pthread_mutex_unlock(&c->lock);
     pass_moment(c);
     return out->err;
