@@ -543,8 +543,10 @@ static void services_stop(struct node *n)
     spool_set_workers(NULL);
     upkeep_free(s->upkeep);
     watch_free(s->watch);
-    if (s->replica != NULL)
+    if (s->replica != NULL) {
+        replica_prepare_restart(s->replica);
         replica_close(s->replica);
+    }
     changes_free(s->changes);
     metrics_free(s->metrics);
     buf_fini(&n->placed_by);

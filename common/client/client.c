@@ -17,6 +17,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/base/minmax.h"
 #include "common/client/blocks/lease.h"
 #include "common/client/rename/outcomes.h"
 #include "common/client/round/op.h"
@@ -91,17 +92,28 @@ uint64_t client_random(struct client *c)
     return z ^ z >> 31;
 }
 
+struct time_reading client_time(const struct client *c)
+{
+    return cluster_time_read(health_time(c->opts.health), c->opts.transport->clock);
+}
+
 /*
- * The clock only makes it likely that the ballot is above all others. That none is used twice is
- * due to `seen`, which every ballot raises.
+ * The clock only makes it likely that the ballot is above all others. None is used twice, because
+ * the counters of a proposer rise. If they have run ahead with a clock that has since been set
+ * back, the client goes on as a new proposer: nodes might refuse the old one's for good.
  */
 struct ballot client_ballot(struct client *c, uint32_t epoch)
 {
-    struct clock *clock = c->opts.transport->clock;
-    uint64_t now = clock->wall_us(clock);
+    uint64_t now_us = client_time(c).now_us;
 
-    c->seen = ballot_next_counter(c->seen, now);
-    return (struct ballot){.epoch = epoch, .counter = c->seen, .proposer = c->opts.proposer};
+    if (c->used > ballot_next_counter(c->seen, now_us) + BALLOT_LEAD_MAX_US) {
+        do
+            c->opts.proposer = client_random(c) & ~BALLOT_STEP_MAX;
+        while (c->opts.proposer == 0);
+        c->used = 0;
+    }
+    c->used = ballot_next_counter(max_u64(c->seen, c->used), now_us);
+    return (struct ballot){.epoch = epoch, .counter = c->used, .proposer = c->opts.proposer};
 }
 
 void client_saw(struct client *c, struct ballot b)

@@ -47,6 +47,7 @@ int client_new(const struct client_opts *opts, struct client **out);
 const struct client_opts *client_options(const struct client *c); /* borrowed */
 /* Returns the newest layout that the process knows. It stays valid as long as the client. */
 const struct layout *client_layout(const struct client *c);
+struct time_reading client_time(const struct client *c); /* any thread */
 /*
  * In the background the client repairs stale replicas and renews leases. This stops that
  * work for good, at once. Must not be called from inside a done().
@@ -443,7 +444,7 @@ struct op *client_settle(struct client *c, const struct settle_args *args, write
  * Asks every replica of the key what it has, and brings stale ones up to the newest record by
  * ACCEPT under the record's own ballot, with MSG_RESTORE if a majority has it. If a replica refuses
  * that, or its record is damaged, client_settle() follows. Except during a migration, a tombstone
- * with a counter below old_counter is not sent to a replica that has nothing: it is about to be
+ * dated before old_counter is not sent to a replica that has nothing: it is about to be
  * dropped.
  */
 struct mend_args {

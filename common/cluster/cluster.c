@@ -95,6 +95,18 @@ static void on_health_changed(void *arg, unsigned node)
     pthread_mutex_unlock(&c->ready_lock);
 }
 
+static void on_clock_skew(void *arg, int64_t skew_us)
+{
+    (void)arg;
+    if (skew_us == 0)
+        log_event(LOG_LEVEL_INFO, "clock-agrees", "with=\"the majority of the nodes\"");
+    else
+        log_event(LOG_LEVEL_WARN, "clock-skew",
+                  "seconds=%+.1f reason=\"this machine's clock is %s the majority of the nodes\" "
+                  "effect=\"versions are dated by the nodes' clocks\"",
+                  (double)skew_us / 1e6, skew_us > 0 ? "ahead of" : "behind");
+}
+
 /* The text may come from another process, and goes into logs, terminals and JSON. */
 static void make_printable(struct err *why)
 {
@@ -477,6 +489,7 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
         return -ENOMEM;
     c->wake.fn = on_wake;
     health_watch(c->health, on_health_changed, c);
+    cluster_time_watch(health_time(c->health), on_clock_skew, NULL);
     for (unsigned i = 0; i < n_threads && err == 0; i++)
         err = io_init(&c->ios[i], c);
     if (err == 0)
@@ -642,6 +655,11 @@ uint64_t cluster_n_http_requests(struct cluster *c)
 struct health *cluster_health(struct cluster *c)
 {
     return c->health;
+}
+
+struct time_reading cluster_now(struct cluster *c)
+{
+    return cluster_time_read(health_time(c->health), clock_real());
 }
 
 uint64_t cluster_value_size_max(struct cluster *c)

@@ -61,6 +61,7 @@ bool cluster_is_read_only(struct cluster *c);
 const struct config *cluster_config(const struct cluster *c);
 /* Returns the newest layout. It stays valid until cluster_close(). */
 const struct layout *cluster_layout(const struct cluster *c);
+struct time_reading cluster_now(struct cluster *c);
 /* Probes all nodes now, because one of them has a newer layout. Any thread; does not block. */
 void cluster_wake(struct cluster *c);
 /* Returns the largest value that the cluster takes, as far as its format is known. */
@@ -113,6 +114,8 @@ int cluster_read(struct cluster *c, const struct read_args *args, struct waiter 
                  struct read_result *out);
 int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
                   struct write_result *out);
+int cluster_settle(struct cluster *c, const struct settle_args *args, struct waiter *w,
+                   struct write_result *out);
 int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
                    struct write_result *out);
 /* Runs both writes, see client_write_then(). Returns the first error. */

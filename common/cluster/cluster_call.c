@@ -153,6 +153,7 @@ static void task_fail(struct task *task)
         on_read(task, &read);
         break;
     case TASK_WRITE:
+    case TASK_SETTLE:
     case TASK_RENAME:
         write.certain = !resumes_earlier(task);
         on_write(task, &write);
@@ -197,6 +198,9 @@ static void task_start(struct loop_job *job)
         break;
     case TASK_WRITE_THEN:
         task->op = client_write_then(io->client, task->args, on_write_then, task);
+        break;
+    case TASK_SETTLE:
+        task->op = client_settle(io->client, task->args, on_write, task);
         break;
     case TASK_RENAME:
         task->op = client_rename(io->client, task->args, on_write, task);
@@ -463,6 +467,12 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
                   struct write_result *out)
 {
     return wait_for_write(c, TASK_WRITE, args, w, out);
+}
+
+int cluster_settle(struct cluster *c, const struct settle_args *args, struct waiter *w,
+                   struct write_result *out)
+{
+    return wait_for_write(c, TASK_SETTLE, args, w, out);
 }
 
 int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,

@@ -89,6 +89,7 @@ enum task_kind {
     TASK_READ,
     TASK_WRITE,
     TASK_WRITE_THEN,
+    TASK_SETTLE,
     TASK_RENAME,
     TASK_FETCH,
     TASK_STAGE,

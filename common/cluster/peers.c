@@ -152,7 +152,12 @@ void peers_json_ring(struct json *j, const struct layout *l)
 void peers_metrics(struct buf *out, struct cluster *c, unsigned self)
 {
     const struct layout *l = cluster_layout(c);
+    struct time_reading time = cluster_time_read(health_time(cluster_health(c)), clock_real());
 
+    if (time.basis != TIME_OWN_CLOCK)
+        prom_gauge(out, "kvfs_clock_skew_seconds",
+                   "How far this machine's clock is ahead of the majority of the nodes.",
+                   (double)time.skew_us / 1e6);
     prom_gauge(out, "kvfs_cluster_format", "The format in which this process writes.",
                health_format(cluster_health(c)));
     prom_counter(out, "kvfs_quorum_failures_total", "Operations that failed for lack of a quorum.",

@@ -17,8 +17,8 @@ struct ballot {
 #define BALLOT_NONE ((struct ballot){0})    /* the version of a key never written */
 #define BALLOT_PROPOSER_MAX UINT64_MAX      /* no client uses it: a floor is (counter, this) */
 /*
- * Nodes refuse higher counters and clients ignore them. No clock produces one (in microseconds,
- * this is the year 294,000), and believing one would use up the counters that remain.
+ * Nodes refuse higher counters and clients ignore them. No clock or era produces one, and believing
+ * one would use up the counters that remain.
  */
 #define BALLOT_COUNTER_MAX (UINT64_C(1) << 63)
 #define BALLOT_TEXT_LEN 34 /* "%016x-%016x" and NUL */
@@ -55,15 +55,36 @@ static inline uint64_t ballot_owner(struct ballot b)
 }
 
 /*
- * Returns a counter above `seen`: the wall clock if that is far enough. It is even in that case and
- * odd otherwise, so a version tells whether it is the time of its write. Records of format 1 may
- * come from writers that do not follow this rule.
+ * The low bits of a counter are a time in microseconds, and those above it are its era. Counters
+ * never fall, so a cluster whose counters have run ahead of the clock returns to the present by
+ * entering the next era (docs/protocol.md, Clocks). The era is 0 unless that has happened.
+ */
+#define BALLOT_ERA_LEN (UINT64_C(1) << 53) /* until the year 2255 */
+#define BALLOT_TIME_MAX_US (BALLOT_ERA_LEN - 1)
+/* Counters that lead the clock by less are left for the clock to catch up with. */
+#define BALLOT_LEAD_MAX_US (300 * UINT64_C(1000000))
+
+static inline uint64_t ballot_era_start(uint64_t counter)
+{
+    return counter & ~BALLOT_TIME_MAX_US;
+}
+
+static inline uint64_t ballot_time_us(uint64_t counter)
+{
+    return counter & BALLOT_TIME_MAX_US;
+}
+
+/*
+ * Returns a counter above `seen`: the present time in its era, if that is far enough. It is even in
+ * that case and odd otherwise, so a version tells whether it is the time of its write. Records of
+ * format 1 may come from writers that do not follow this rule.
  */
 static inline uint64_t ballot_next_counter(uint64_t seen, uint64_t now_us)
 {
-    uint64_t even_us = now_us & ~UINT64_C(1);
+    uint64_t time_us = now_us < BALLOT_TIME_MAX_US ? now_us : BALLOT_TIME_MAX_US;
+    uint64_t even = ballot_era_start(seen) + (time_us & ~UINT64_C(1));
 
-    return even_us > seen ? even_us : (seen + 1) | 1;
+    return even > seen ? even : (seen + 1) | 1;
 }
 
 static inline bool ballot_is_from_clock(struct ballot b)

@@ -480,6 +480,33 @@ static void get_hello_extension(struct cursor *c, struct answer *a)
     a->progress.bytes_found = cursor_u64(c);
 }
 
+static void add_known(struct buf *out, const struct answer *a)
+{
+    bool has_clock = a->kind == ANS_HELLO && !a->legacy && a->wall_us != 0;
+
+    buf_u32(out, a->n_known + has_clock);
+    buf_add_span(out, a->known);
+    if (has_clock)
+        answer_add_known(out, KNOWN_WALL_CLOCK, a->wall_us);
+}
+
+static void get_known(struct cursor *c, struct answer *a)
+{
+    uint64_t value;
+    uint32_t index;
+
+    a->n_known = cursor_u32(c);
+    a->known = cursor_bytes(c, (size_t)KNOWN_LEN * a->n_known);
+    if (c->err != 0 || a->kind != ANS_HELLO || a->legacy || a->n_known == 0)
+        return;
+    answer_known(a, a->n_known - 1, &index, &value);
+    if (index == KNOWN_WALL_CLOCK && value != 0) {
+        a->wall_us = value;
+        a->n_known--;
+        a->known.len -= KNOWN_LEN;
+    }
+}
+
 void answer_encode(struct buf *out, struct span key, const struct answer *a)
 {
     size_t start;
@@ -489,8 +516,7 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
     buf_u8(out, (uint8_t)a->kind);
     buf_u64(out, a->clock_ms);
     buf_u64(out, a->incarnation);
-    buf_u32(out, a->n_known);
-    buf_add_span(out, a->known);
+    add_known(out, a);
     switch (a->kind) {
     case ANS_PROMISE:
     case ANS_STATE:
@@ -547,8 +573,7 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
     a->kind = (enum answer_kind)cursor_u8(c);
     a->clock_ms = cursor_u64(c);
     a->incarnation = cursor_u64(c);
-    a->n_known = cursor_u32(c);
-    a->known = cursor_bytes(c, (size_t)KNOWN_LEN * a->n_known);
+    get_known(c, a);
     switch (a->kind) {
     case ANS_PROMISE:
     case ANS_STATE:

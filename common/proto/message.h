@@ -84,6 +84,11 @@ enum node_state {
  * votes, or has announced that it is about to. The pair without the bit names the newest of all.
  */
 #define KNOWN_WHOLE (1u << 31)
+/*
+ * HELLO, in frame 2: the index of a last pair that carries wall_us. Programs that predate it ignore
+ * it as a node that they do not know. Only the codec sees this pair.
+ */
+#define KNOWN_WALL_CLOCK (KNOWN_WHOLE - 1)
 
 #define HELLO_TEXT_MAX 255u
 
@@ -208,6 +213,7 @@ struct answer {
     /* LIST: stopped at the limit, complete up to the last entry. KEYS: complete up to next */
     bool more;
     struct span next; /* KEYS: start_after of the next page; this page may have no entries at all */
+    uint64_t wall_us; /* HELLO: the node's wall clock; 0: it does not report one */
     uint64_t floor;   /* HELLO: after a restart, counters below this count as promised */
     uint64_t disk_free, disk_total, n_keys, n_bytes;
     uint8_t recovering;  /* HELLO: enum node_state */

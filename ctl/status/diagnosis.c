@@ -2,11 +2,15 @@
 #include "ctl/status/diagnosis.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "common/client/round/cluster_time.h"
 #include "ctl/base/output.h"
 
+#define MINUTE_S 60
+#define HOUR_S 3600
 #define DAY_S 86400
 #define CERTIFICATE_WARNING_DAYS 30
 #define DISK_WARNING_BYTES (4ull << 30) /* or a tenth of the disk, if that is less */
@@ -32,6 +36,8 @@ static const struct advice damaged = {
 static const struct advice low_space = {"low_space", "Add space or delete data."};
 static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
+static const struct advice clock_skew = {
+    "clock_skew", "Correct its clock, and keep all clocks synchronized with NTP."};
 static const struct advice exposed = {"exposed", "Turn on TLS and tokens: see docs/security.md."};
 static const struct advice mixed_versions = {"mixed_versions",
                                              "Update the older nodes, one at a time."};
@@ -55,6 +61,25 @@ __attribute__((format(printf, 4, 5))) static void add(struct buf *problems, stru
     buf_add(problems, &p, sizeof(p));
 }
 
+struct duration_text {
+    char text[48];
+};
+
+static struct duration_text duration(double seconds)
+{
+    struct duration_text d;
+
+    if (seconds < 2 * MINUTE_S)
+        snprintf(d.text, sizeof(d.text), "%.0f seconds", seconds);
+    else if (seconds < 2 * HOUR_S)
+        snprintf(d.text, sizeof(d.text), "%.0f minutes", seconds / MINUTE_S);
+    else if (seconds < 2 * DAY_S)
+        snprintf(d.text, sizeof(d.text), "%.0f hours", seconds / HOUR_S);
+    else
+        snprintf(d.text, sizeof(d.text), "%.0f days", seconds / DAY_S);
+    return d;
+}
+
 static void check_node(struct buf *problems, const char *id, const struct node_report *r,
                        time_t now)
 {
@@ -72,6 +97,9 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
     else if (r->certificate_expires != 0 && days_left < CERTIFICATE_WARNING_DAYS)
         add(problems, certificate, id, "its certificate expires within %ld day%s", days_left + 1,
             days_left > 0 ? "s" : "");
+    if (fabs(r->clock_skew_s) * 1e6 >= CLOCK_SKEW_WARNING_US)
+        add(problems, clock_skew, id, "its clock is %s %s the majority of the nodes",
+            duration(fabs(r->clock_skew_s)).text, r->clock_skew_s > 0 ? "ahead of" : "behind");
     if (r->exposed)
         add(problems, exposed, id, "it listens beyond loopback without authentication");
 }

@@ -62,6 +62,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->damaged = number(repair, "damaged");
     r->certificate_expires = moment(status, "certificate_expires");
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
+    r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");
 }
 

@@ -25,6 +25,7 @@ struct node_report {
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
     uint64_t behind, damaged;
     time_t certificate_expires; /* 0: it has none */
+    double clock_skew_s;        /* ahead of the majority of the nodes */
     bool exposed;
     bool waiting;     /* started with --join, and not added yet */
     uint64_t cluster; /* 0: it knows of none */

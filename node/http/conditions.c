@@ -158,6 +158,11 @@ int http_date_parse(const char *s, int64_t *out)
     return -EINVAL;
 }
 
+static uint64_t written_us(const struct record *rec)
+{
+    return ballot_time_us(rec->version.counter);
+}
+
 /*
  * True if the record replaced another, and its version is ahead of its writer's clock. The version
  * may then be just above the previous one, however much time passed between them. An early ctime
@@ -168,7 +173,7 @@ static bool writer_lagged(const struct record *rec)
     if (rec->generation != 0 && ballot_is_from_clock(rec->version))
         return false;
     return rec->seq > 1 &&
-           (int64_t)(rec->version.counter / US_PER_S) > whole_seconds(rec->ctime_ns) + SKEW_S;
+           (int64_t)(written_us(rec) / US_PER_S) > whole_seconds(rec->ctime_ns) + SKEW_S;
 }
 
 /*
@@ -178,7 +183,7 @@ static bool writer_lagged(const struct record *rec)
  */
 static int64_t valid_from(const struct record *rec)
 {
-    return (int64_t)(rec->version.counter / US_PER_S) + (rec->seq > 1) + writer_lagged(rec);
+    return (int64_t)(written_us(rec) / US_PER_S) + (rec->seq > 1) + writer_lagged(rec);
 }
 
 int64_t conditions_last_modified(const struct record *rec, uint64_t now_us)
@@ -196,10 +201,10 @@ int64_t conditions_last_modified(const struct record *rec, uint64_t now_us)
  */
 static bool modified_since(const struct conditions *c, const struct record *rec)
 {
-    uint64_t written_us = rec->version.counter < c->now_us ? rec->version.counter : c->now_us;
+    uint64_t at_us = written_us(rec) < c->now_us ? written_us(rec) : c->now_us;
     int64_t t;
 
-    return http_date_parse(c->if_unmodified_since, &t) == 0 && (int64_t)(written_us / US_PER_S) > t;
+    return http_date_parse(c->if_unmodified_since, &t) == 0 && (int64_t)(at_us / US_PER_S) > t;
 }
 
 /* True if If-Modified-Since shows that the client has this value. In doubt, it is sent again. */

@@ -13,7 +13,7 @@
 /* Copies of a request's headers; NULL if not given. */
 struct conditions {
     char *if_match, *if_none_match, *if_modified_since, *if_unmodified_since, *if_range;
-    uint64_t now_us; /* wall clock when they are checked */
+    uint64_t now_us; /* the cluster's time when they are checked */
 };
 
 /* Checks that a list is "*" or entity tags separated by commas. Returns 0 or -EINVAL. */

@@ -40,6 +40,7 @@
  * @property {number} [live_keys]
  * @property {number} [tombstones]
  * @property {boolean} [exposed]
+ * @property {number} [clock_skew_s]
  * @property {string} [certificate_expires]
  * @property {{bounds_us: number[]} & Record<Route, Counters>} [requests]
  */

@@ -30,6 +30,14 @@ export function latency(us) {
   return us < 1e6 ? `${number(us / 1e3)} ms` : `${number(us / 1e6)} s`;
 }
 
+/** @param {number} s */
+export function duration(s) {
+  /** @type {[number, string][]} */
+  const units = [[86400, "day"], [3600, "hour"], [60, "minute"]];
+  const [length, unit] = units.find(([seconds]) => s >= 2 * seconds) || [1, "second"];
+  return count(Math.round(s / length), unit);
+}
+
 /** @param {string} rfc3339 */
 export function date(rfc3339) {
   return new Date(rfc3339).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });

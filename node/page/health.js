@@ -9,6 +9,7 @@ import * as format from "./format.js";
 // The same thresholds as in packaging/monitoring/alerts.yml.
 const DISK_FREE_MIN = 0.1;
 const CERTIFICATE_WARNING_MS = 30 * 86400e3;
+const CLOCK_SKEW_WARNING_S = 2;
 
 /** @param {Peer} peer @returns {State} */
 export function stateOf(peer) {
@@ -43,7 +44,13 @@ export function* peerProblems(peer) {
  * @param {Status} own
  * @returns {Iterable<Problem>}
  */
-export function* ownProblems({ node, repair, exposed, certificate_expires: expires }) {
+export function* ownProblems(own) {
+  const { node, repair, exposed, certificate_expires: expires, clock_skew_s: skew = 0 } = own;
+  if (Math.abs(skew) >= CLOCK_SKEW_WARNING_S) {
+    const detail = `It is ${format.duration(Math.abs(skew))} ${skew > 0 ? "ahead of" : "behind"} ` +
+      "the majority of the nodes. Keep all clocks synchronized with NTP.";
+    yield { level: "warn", label: `${node} has a wrong clock`, detail };
+  }
   if (exposed) {
     const detail = "Anyone who reaches its port can read and change all data. " +
       "See docs/security.md.";

@@ -26,6 +26,7 @@
 #include "node/repair/migration.h"
 #include "node/repair/recovery.h"
 #include "node/repair/tombstones.h"
+#include "node/replica/era.h"
 
 #define TOMBSTONE_AGE_DEFAULT_US 86400000000u
 
@@ -293,6 +294,7 @@ void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result
     if (rp->work.stopped || follow_layout(rp) < 0 || node >= rp->n_peers ||
         !layout_is_member(rp->layout, rp->opts.self))
         return;
+    era_follow_time(rp->opts.replica, client_time(rp->opts.client));
     note_peer(rp, &rp->part.peers[node], res);
     recovery_on_hello(rp->recovery, node, res);
     update_epoch(rp);

@@ -58,7 +58,7 @@ void repair_damaged(struct repair *rp, struct span key);
 void repair_tombstone(struct repair *rp, struct span key, struct ballot version);
 /* True if more tombstones would be taken now. Any thread. */
 bool repair_has_room(const struct repair *rp);
-/* Tombstones with a lower counter are old (see mend_args); for replica_scrub(). Any thread. */
+/* Tombstones dated before this are old (see mend_args); for replica_scrub(). Any thread. */
 uint64_t repair_old_counter(const struct repair *rp);
 
 #define WAITS_FOR_LEN 400

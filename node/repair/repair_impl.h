@@ -108,10 +108,10 @@ static inline void repair_timer_clear(const struct repair_part *p, struct timer 
     p->opts->transport->ops->timer_clear(p->opts->transport, t);
 }
 
-/* Returns the counter below which a tombstone is old. */
+/* Returns the time before which a tombstone is old. */
 static inline uint64_t repair_old_counter_of(const struct repair_opts *o)
 {
-    uint64_t now = o->clock->wall_us(o->clock);
+    uint64_t now = client_time(o->client).now_us;
 
     return now > o->tombstone_age_us ? now - o->tombstone_age_us : 0;
 }
@@ -151,7 +151,7 @@ static inline bool repair_is_behind(const struct repair_part *p, const struct en
     if ((own->flags & ENTRY_DAMAGED) || ballot_cmp(other->version, own->version) <= 0)
         return false;
     return !ballot_is_none(own->version) || !(other->flags & RECORD_TOMBSTONE) ||
-           other->version.counter >= repair_old_counter_of(p->opts);
+           ballot_time_us(other->version.counter) >= repair_old_counter_of(p->opts);
 }
 
 /* Returns the timeout of an operation that moves so many bytes. */

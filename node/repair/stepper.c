@@ -1,4 +1,4 @@
-/* stepper.c - collection and cleanup each have a thread, so a long step delays no other work. */
+/* stepper.c - each kind of upkeep has a thread, so a long step delays no other work. */
 #include "node/repair/stepper.h"
 
 #include <errno.h>

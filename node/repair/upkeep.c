@@ -9,6 +9,7 @@
 
 #include "common/base/log.h"
 #include "node/repair/cleanup.h"
+#include "node/repair/redating.h"
 #include "node/repair/stepper.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
@@ -20,8 +21,9 @@ struct upkeep {
     struct replica *replica;
     struct client *client;
     struct repair *repair;
-    struct stepper *collector;
+    struct stepper *collector, *redater;
     struct cleanup cleanup;
+    struct redating redating;
     /* Set by upkeep_start(), while other threads run already: */
     _Atomic(struct cluster *) cluster;
     _Atomic(struct scrub *) scrub;
@@ -242,6 +244,11 @@ static uint64_t clean_up(void *cleanup)
     return cleanup_step(cleanup);
 }
 
+static uint64_t redate(void *redating)
+{
+    return redating_step(redating);
+}
+
 static int start_steppers(struct upkeep *up)
 {
     struct stepper *cleaner;
@@ -251,7 +258,9 @@ static int start_steppers(struct upkeep *up)
         return err;
     atomic_store(&up->cleaner, cleaner);
     stepper_wake(cleaner); /* for a layout that was installed just now */
-    return stepper_start("kv-collect", collect, up->replica, &up->collector);
+    up->redating = (struct redating){.replica = up->replica, .cluster = atomic_load(&up->cluster)};
+    err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
+    return err < 0 ? err : stepper_start("kv-collect", collect, up->replica, &up->collector);
 }
 
 int upkeep_start(struct upkeep *up, struct cluster *cluster)
@@ -287,6 +296,7 @@ void upkeep_stop(struct upkeep *up)
     scrub_stop(scrub);
     stepper_stop(atomic_load(&up->cleaner));
     stepper_stop(up->collector);
+    stepper_stop(up->redater);
 }
 
 void upkeep_free(struct upkeep *up)
@@ -296,6 +306,8 @@ void upkeep_free(struct upkeep *up)
     scrub_free(atomic_load(&up->scrub));
     stepper_free(atomic_load(&up->cleaner));
     stepper_free(up->collector);
+    stepper_free(up->redater);
+    redating_fini(&up->redating);
     cleanup_fini(&up->cleanup);
     repair_free(up->repair);
     free(up);

@@ -2,9 +2,9 @@
  * guard.c - the checks of requests from tokens other than admins, and of proposed layouts.
  *
  * A high ballot spreads to other keys through shared promise slots and the clients that see it. It
- * would delay the collection of their tombstones, or use up the counters. So a counter may lead the
- * clock by LEAD_US, or by as much as some node's counters have led it. That ceiling rises with the
- * clock and no faster: a ballot just below it can always be outbid.
+ * would spoil their dates, or use up the counters. So a counter may lead the cluster's time by
+ * LEAD_US in an era that some node is in, or by as much as some node's counters have led it. That
+ * ceiling rises with the clock and no faster: a ballot just below it can always be outbid.
  */
 #include "node/replica/guard.h"
 
@@ -19,28 +19,41 @@
 
 static uint64_t lead_of(const struct replica *r, uint64_t counter)
 {
-    return counter - min_u64(counter, r->opts.clock->wall_us(r->opts.clock));
+    return counter - min_u64(counter, era_now_us(r));
+}
+
+static void raise_to(_Atomic uint64_t *highest, uint64_t value)
+{
+    uint64_t known = atomic_load(highest);
+
+    while (value > known && !atomic_compare_exchange_weak(highest, &known, value))
+        continue;
 }
 
 void guard_note_floor(struct replica *r, uint64_t floor)
 {
-    uint64_t lead = lead_of(r, floor - min_u64(floor, r->opts.floor_ahead_us));
-    uint64_t known = atomic_load(&r->ballot_lead_us);
+    uint64_t reserved_us = r->opts.floor_ahead_us * PROMISES_AHEAD_FACTOR_MAX;
 
-    while (lead > known && !atomic_compare_exchange_weak(&r->ballot_lead_us, &known, lead))
-        continue;
+    raise_to(&r->ballot_lead_us, lead_of(r, floor - min_u64(floor, reserved_us)));
+    raise_to(&r->era.highest, ballot_era_start(floor));
+}
+
+static bool is_plausible(const struct replica *r, uint64_t counter)
+{
+    uint64_t lead = lead_of(r, counter);
+
+    return lead <= atomic_load(&r->era.highest) + LEAD_US ||
+           lead <= atomic_load(&r->ballot_lead_us);
 }
 
 static int check_counter(struct replica_request *rq, uint64_t counter)
 {
-    struct replica *r = rq->r;
-
-    if (lead_of(r, counter) <= LEAD_US)
+    if (is_plausible(rq->r, counter))
         return 0;
-    guard_note_floor(r, promises_floor(r->promises));
-    if (lead_of(r, counter) <= atomic_load(&r->ballot_lead_us))
+    guard_note_floor(rq->r, promises_floor(rq->r->promises));
+    if (is_plausible(rq->r, counter))
         return 0;
-    return request_fail(rq, -EAGAIN, "the ballot is over an hour ahead of this node's clock");
+    return request_fail(rq, -EAGAIN, "the ballot is over an hour ahead of the nodes' clocks");
 }
 
 int guard_check_head(struct replica_request *rq)

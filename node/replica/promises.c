@@ -12,15 +12,19 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/base/minmax.h"
 
 #define N_SLOTS (64u << 10)
 #define N_STRIPES 1024u
+#define SYNCS_PER_RESERVE 16u /* the reserve lasts as long as this many syncs, if it may */
 
 _Static_assert(N_SLOTS % N_STRIPES == 0, "a slot belongs to one stripe");
 
 struct promises {
     struct store *store;
-    uint64_t ahead_us;
+    struct clock *clock;
+    uint64_t least_ahead_us;
+    _Atomic uint64_t ahead_us; /* changed under floor_lock */
     struct ballot base;     /* the floor at the start; read under any stripe, changed under all */
     _Atomic uint64_t floor; /* durable; changed under floor_lock */
     pthread_mutex_t floor_lock;
@@ -53,7 +57,8 @@ static int floor_read(struct store *store, uint64_t *out, struct err *err)
     return ret;
 }
 
-int promises_open(struct store *store, uint64_t ahead_us, struct promises **out, struct err *err)
+int promises_open(struct store *store, struct clock *clock, uint64_t ahead_us,
+                  struct promises **out, struct err *err)
 {
     struct promises *p;
     uint64_t floor = 0;
@@ -65,6 +70,8 @@ int promises_open(struct store *store, uint64_t ahead_us, struct promises **out,
     if (p == NULL)
         return err_set(err, -ENOMEM, "no memory for the table of promises");
     p->store = store;
+    p->clock = clock;
+    p->least_ahead_us = ahead_us;
     p->ahead_us = ahead_us;
     p->floor = floor;
     p->base = (struct ballot){floor, BALLOT_PROPOSER_MAX, 0};
@@ -149,6 +156,7 @@ struct ballot promises_get(const struct promises *p, unsigned slot)
 
 static int floor_write_locked(struct promises *p, uint64_t floor)
 {
+    uint64_t began_us = p->clock->mono_us(p->clock), wanted_us;
     struct buf text = {0};
     int err;
 
@@ -158,14 +166,16 @@ static int floor_write_locked(struct promises *p, uint64_t floor)
         err = p->store->ops->state_put(p->store, "floor", buf_span(&text));
     if (err == 0)
         atomic_store(&p->floor, floor);
+    wanted_us = (p->clock->mono_us(p->clock) - began_us) * SYNCS_PER_RESERVE;
+    p->ahead_us = min_u64(max_u64(wanted_us, p->least_ahead_us),
+                          p->least_ahead_us * PROMISES_AHEAD_FACTOR_MAX);
     buf_fini(&text);
     return err;
 }
 
 /*
  * Makes the floor reach counter. It is raised early, when half of the reserve is used up: whoever
- * notices first does it while all others go on, so that only one request in a few seconds waits for
- * the sync.
+ * notices first does it while all others go on, so that few requests wait for the sync.
  */
 static int floor_cover(struct promises *p, uint64_t counter)
 {
@@ -225,6 +235,20 @@ int promises_raise_all(struct promises *p, uint64_t counter)
     pthread_mutex_unlock(&p->floor_lock);
     if (err == 0 && counter > p->base.counter)
         p->base.counter = counter;
+    return err;
+}
+
+int promises_release_unused(struct promises *p)
+{
+    uint64_t highest = p->base.counter;
+    int err = 0;
+
+    for (unsigned i = 0; i < N_SLOTS; i++)
+        highest = max_u64(highest, p->slots[i].counter);
+    pthread_mutex_lock(&p->floor_lock);
+    if (highest < atomic_load(&p->floor))
+        err = floor_write_locked(p, highest);
+    pthread_mutex_unlock(&p->floor_lock);
     return err;
 }
 

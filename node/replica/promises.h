@@ -10,14 +10,22 @@
 #ifndef KVFS_NODE_REPLICA_PROMISES_H
 #define KVFS_NODE_REPLICA_PROMISES_H
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/ballot.h"
 #include "node/store/store.h"
 
 struct promises;
 
-/* Reads the floor. ahead_us: how many counters to reserve beyond the one that is needed. */
-int promises_open(struct store *store, uint64_t ahead_us, struct promises **out, struct err *err);
+#define PROMISES_AHEAD_FACTOR_MAX 10U
+
+/*
+ * Reads the floor. ahead_us: how many counters to reserve beyond the one that is needed. After a
+ * crash, dates are that much too late. A store that syncs slowly gets up to
+ * PROMISES_AHEAD_FACTOR_MAX times as many. store and clock are borrowed.
+ */
+int promises_open(struct store *store, struct clock *clock, uint64_t ahead_us,
+                  struct promises **out, struct err *err);
 void promises_close(struct promises *p);
 
 /*
@@ -38,7 +46,7 @@ void promises_unlock_all(struct promises *p);
 struct ballot promises_get(const struct promises *p, unsigned slot);
 /*
  * Raises the promise of a locked slot to b, unless it is higher already, after making the floor
- * cover b, durably. b.counter <= BALLOT_COUNTER_MAX. Blocks on the disk once every few seconds.
+ * cover b, durably. b.counter <= BALLOT_COUNTER_MAX. Blocks on the disk twice a second at most.
  */
 int promises_raise(struct promises *p, unsigned slot, struct ballot b);
 /*
@@ -50,6 +58,8 @@ void promises_grant_grace(struct promises *p, unsigned slot, uint64_t end_us);
 
 /* Raises the promise of every key to this counter, durably. All slots must be locked. */
 int promises_raise_all(struct promises *p, uint64_t counter);
+/* Lowers the floor to the highest promise, durably. All slots must be locked. */
+int promises_release_unused(struct promises *p);
 /* Refuses all ballots of earlier epochs. All slots must be locked, and the layout durable. */
 void promises_enter_epoch(struct promises *p, uint32_t epoch);
 

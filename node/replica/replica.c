@@ -20,7 +20,7 @@
 #include "node/replica/present.h"
 #include "node/replica/scan.h"
 
-#define FLOOR_AHEAD_US 10000000u
+#define FLOOR_AHEAD_US 1000000u
 
 /* --- opening ------------------------------------------------------------------------- */
 
@@ -43,7 +43,7 @@ static int open_state(struct replica *r, struct err *err)
     if (ret == 0)
         ret = incarnations_open(&io, &r->incarnations, err);
     if (ret == 0)
-        ret = promises_open(opts->store, opts->floor_ahead_us, &r->promises, err);
+        ret = promises_open(opts->store, opts->clock, opts->floor_ahead_us, &r->promises, err);
     if (ret < 0 || l->epoch == 0)
         return ret;
     promises_enter_epoch(r->promises, l->epoch);
@@ -92,6 +92,13 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
     membership_set_check(r->opts.membership, identity_check, r);
     *out = r;
     return 0;
+}
+
+void replica_prepare_restart(struct replica *r)
+{
+    promises_lock_all(r->promises);
+    (void)promises_release_unused(r->promises); /* a higher floor is as safe */
+    promises_unlock_all(r->promises);
 }
 
 void replica_close(struct replica *r)
@@ -533,6 +540,7 @@ static int hello(struct replica_request *rq, struct reply *out)
      * now on go out with the name of that life, and all earlier ones are below this floor.
      */
     a.floor = promises_floor(r->promises);
+    a.wall_us = r->opts.clock->wall_us(r->opts.clock);
     a.busy = load_is_busy(&r->load, r->opts.clock);
     a.phase_done = replica_reported(r, m->epoch, &a.progress) && replica_votes(r);
     a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;

@@ -54,7 +54,7 @@ struct replica_opts {
     struct clock *clock;
     struct changes *changes; /* gets every version that is stored; NULL: nobody watches */
     uint64_t seed;           /* randomness for the incarnation of a new store */
-    uint64_t floor_ahead_us; /* counters reserved ahead of use; 0: 10 s */
+    uint64_t floor_ahead_us; /* counters reserved ahead of use; 0: 1 s */
     uint64_t lease_us;       /* how long a lease lasts; 0: BLOCK_LEASE_MS */
     unsigned collect_batch;  /* records or blocks in a step of replica_collect(); 0: the most */
     /*
@@ -105,6 +105,8 @@ struct replica_opts {
  * how it gets there.
  */
 int replica_open(const struct replica_opts *opts, struct replica **out, struct err *err);
+/* Gives up the reserved counters, so that writes after a restart are dated exactly. One sync. */
+void replica_prepare_restart(struct replica *r);
 void replica_close(struct replica *r); /* no request or reply may be left; the store stays open */
 uint64_t replica_incarnation(const struct replica *r);
 /* See format_cluster(), format_undecided() and format_upgrade() in format.h. */
@@ -215,7 +217,7 @@ const struct digests *replica_digests(const struct replica *r);
  * until about `bytes` are read, and advances *pos, which is opaque. A flat value is read whole; a
  * tree may take many calls. out->done: the end was reached. Damaged keys are reported to
  * on_damage(); unless only blocks are bad, they are refused until they are stored anew. Calls
- * on_tombstone(arg, key, version) for every tombstone with a counter below old_counter of which
+ * on_tombstone(arg, key, version) for every tombstone dated before old_counter of which
  * this node is the first replica. Blocks on the disk; holds no lock for long. stop: as for
  * replica_index(). -EBADMSG: the store itself is damaged.
  */
@@ -233,6 +235,12 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
  */
 int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
                   scrub_tombstone_fn *on_tombstone, void *arg);
+/*
+ * Calls found() for each record of an era before the replica's that is dated after latest_us, if
+ * this node is the key's first replica. Steps and results are those of replica_sweep().
+ */
+int replica_find_postdated(struct replica *r, struct buf *pos, uint64_t latest_us,
+                           scrub_tombstone_fn *found, void *arg);
 /* Returns the tombstones that listings skip. Valid until replica_close(). */
 struct dead_ranges *replica_dead_ranges(struct replica *r);
 /* False while a put that failed may yet appear in the store. Never blocks. */

@@ -11,6 +11,7 @@
 #include "node/replica/buffer_pool.h"
 #include "node/replica/collector.h"
 #include "node/replica/damage.h"
+#include "node/replica/era.h"
 #include "node/replica/format.h"
 #include "node/replica/incarnations.h"
 #include "node/replica/leases.h"
@@ -37,6 +38,7 @@ struct replica {
     struct incarnations *incarnations;
     struct promises *promises;
     _Atomic uint64_t ballot_lead_us;      /* see guard.c */
+    struct era_state era;
     struct load load;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;

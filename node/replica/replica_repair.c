@@ -284,12 +284,23 @@ static bool is_old_tombstone(const struct replica *r, struct span key, const str
 {
     const struct layout *l = replica_layout(r);
 
-    return (rec->flags & RECORD_TOMBSTONE) && rec->version.counter < old_counter &&
+    return (rec->flags & RECORD_TOMBSTONE) && ballot_time_us(rec->version.counter) < old_counter &&
            l->phase == LAYOUT_STABLE && ring_replicas(l->ring, key)[0] == r->opts.self;
 }
 
-int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
-                  scrub_tombstone_fn *on_tombstone, void *arg)
+static bool is_postdated(const struct replica *r, struct span key, const struct record *rec,
+                         uint64_t latest_us)
+{
+    return rec->version.counter < era_current(r) &&
+           ballot_time_us(rec->version.counter) > latest_us &&
+           ring_replicas(replica_layout(r)->ring, key)[0] == r->opts.self;
+}
+
+typedef bool record_filter(const struct replica *r, struct span key, const struct record *rec,
+                           uint64_t time_us);
+
+static int sweep(struct replica *r, struct buf *pos, record_filter *filter, uint64_t time_us,
+                 scrub_tombstone_fn *found, void *arg)
 {
     struct store *s = r->opts.store;
     struct store_iter *it;
@@ -302,9 +313,8 @@ int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
     for (unsigned n = 0; err == 0 && s->ops->iter_valid(it) && n < SWEEP_STEP; n++) {
         struct span key = s->ops->iter_key(it);
 
-        if (record_decode(s->ops->iter_record(it), key, &rec) == 0 &&
-            is_old_tombstone(r, key, &rec, old_counter))
-            on_tombstone(arg, key, rec.version);
+        if (record_decode(s->ops->iter_record(it), key, &rec) == 0 && filter(r, key, &rec, time_us))
+            found(arg, key, rec.version);
         buf_clear(pos);
         buf_add_span(pos, key);
         err = pos->err;
@@ -316,6 +326,18 @@ int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
         buf_clear(pos);
     s->ops->iter_free(it);
     return err;
+}
+
+int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
+                  scrub_tombstone_fn *on_tombstone, void *arg)
+{
+    return sweep(r, pos, is_old_tombstone, old_counter, on_tombstone, arg);
+}
+
+int replica_find_postdated(struct replica *r, struct buf *pos, uint64_t latest_us,
+                           scrub_tombstone_fn *found, void *arg)
+{
+    return sweep(r, pos, is_postdated, latest_us, found, arg);
 }
 
 int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t old_counter,

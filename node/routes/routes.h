@@ -36,7 +36,7 @@ bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct
 /* Copies the condition headers. Returns false if it has replied 400 or 503. */
 bool kv_take_conditions(struct exchange *x, struct conditions *out);
 /* Adds ETag and Last-Modified, if the record is live. */
-void kv_add_version(struct response *r, const struct record *rec);
+void kv_add_version(struct service *s, struct response *r, const struct record *rec);
 /* Adds the headers that keep a browser from running a value or using a stale copy of it. */
 void kv_add_browser_policy(struct response *r);
 /*

@@ -116,12 +116,6 @@ static bool take_condition(struct exchange *x, const char *name, bool tags, char
     return false;
 }
 
-/* The clock of the Date header, which Last-Modified must not be ahead of. */
-static uint64_t wall_us(void)
-{
-    return clock_real()->wall_us(clock_real());
-}
-
 bool kv_take_conditions(struct exchange *x, struct conditions *out)
 {
     return take_condition(x, "If-Match", true, &out->if_match) &&
@@ -131,15 +125,20 @@ bool kv_take_conditions(struct exchange *x, struct conditions *out)
            take_condition(x, "If-Range", false, &out->if_range);
 }
 
-void kv_add_version(struct response *r, const struct record *rec)
+/* Date comes from the same clock as Last-Modified, which must not be ahead of it. */
+void kv_add_version(struct service *s, struct response *r, const struct record *rec)
 {
+    uint64_t now_us = cluster_now(s->cluster).now_us;
     char version[BALLOT_TEXT_LEN], date[HTTP_DATE_LEN];
 
     if (!record_is_live(rec))
         return;
     ballot_text(rec->version, version);
     response_header(r, "ETag", "\"%s\"", version);
-    http_date(conditions_last_modified(rec, wall_us()) * 1000000000, date);
+    http_date((int64_t)now_us * 1000, date);
+    if (date[0] != '\0')
+        response_header(r, "Date", "%s", date);
+    http_date(conditions_last_modified(rec, now_us) * 1000000000, date);
     if (date[0] != '\0')
         response_header(r, "Last-Modified", "%s", date);
 }
@@ -164,10 +163,10 @@ static void add_type(struct response *r, const struct record *rec)
         response_header(r, "Content-Type", "application/octet-stream");
 }
 
-static void add_headers(struct response *r, const struct record *rec, uint64_t offset,
-                        uint64_t length)
+static void add_headers(struct kv_get *g, struct response *r, const struct record *rec,
+                        uint64_t offset, uint64_t length)
 {
-    kv_add_version(r, rec);
+    kv_add_version(g->task.service, r, rec);
     kv_add_browser_policy(r);
     add_type(r, rec);
     response_header(r, "Accept-Ranges", "bytes");
@@ -181,7 +180,7 @@ static void reply_value(struct kv_get *g, const struct record *rec, unsigned sta
 {
     struct response r = {.status = status};
 
-    add_headers(&r, rec, offset, value.len);
+    add_headers(g, &r, rec, offset, value.len);
     if (g->head)
         r.body_len = rec->size;
     else
@@ -193,7 +192,7 @@ static void reply_without_value(struct kv_get *g, const struct record *rec, unsi
 {
     struct response r = {.status = status};
 
-    kv_add_version(&r, rec);
+    kv_add_version(g->task.service, &r, rec);
     kv_add_browser_policy(&r);
     if (status == 304)
         r.body_len = rec->size; /* announced, not sent: caches take it for the size of their copy */
@@ -295,7 +294,7 @@ static void start_stream(struct kv_get *g, const struct read_result *res, unsign
     }
     g->response = (struct response){
         .status = status, .read = read_stream, .read_arg = g->stream, .body_len = length};
-    add_headers(&g->response, &res->rec.rec, offset, length);
+    add_headers(g, &g->response, &res->rec.rec, offset, length);
     on_more(g);
 }
 
@@ -353,7 +352,7 @@ static void get_done(void *arg, struct read_result *res)
     } else if (!record_is_live(&res->rec.rec)) {
         reply_problem(g->task.x, g->cond.if_match != NULL ? 412 : 404, "there is no such key");
     } else {
-        g->cond.now_us = wall_us();
+        g->cond.now_us = cluster_now(g->task.service->cluster).now_us;
         answer(g, res);
     }
 }

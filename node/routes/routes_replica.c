@@ -403,7 +403,7 @@ static void on_peek(struct loop_job *job)
     } else if (!record_is_live(&rec.rec)) {
         reply_problem(t->x, 404, "this node has no copy of that key");
     } else if (value.large == NULL || answer_take_room(t, CHUNK_SIZE, &p->taken)) {
-        kv_add_version(&r, &rec.rec);
+        kv_add_version(s, &r, &rec.rec);
         kv_add_browser_policy(&r);
         response_header(&r, "Content-Type", "application/octet-stream");
         send_body(t, &r, &value);

@@ -139,7 +139,12 @@ static void add_process(struct json *j, struct service *s)
 {
     const struct credential_set *credentials = credentials_get(s->credentials);
     const struct digests *digests = s->replica != NULL ? replica_digests(s->replica) : NULL;
+    struct time_reading time = cluster_now(s->cluster);
 
+    if (time.basis != TIME_OWN_CLOCK) {
+        json_key(j, "clock_skew_s");
+        json_double(j, (double)time.skew_us / 1e6);
+    }
     json_key(j, "uptime_s");
     json_double(j, (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
     json_key(j, "auth");

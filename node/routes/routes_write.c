@@ -82,8 +82,7 @@ static int edit_put(struct kv_write *w, struct draft *next)
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     struct kv_write *w = ctx;
-    struct clock *clock = w->task.service->clock;
-    int64_t now_ns = (int64_t)clock->wall_us(clock) * 1000;
+    int64_t now_ns = (int64_t)cluster_now(w->task.service->cluster).now_us * 1000;
     bool live = record_is_live(cur);
     int err;
 
@@ -164,7 +163,7 @@ static void reply_stored(struct kv_write *w, const struct write_result *res)
     } else {
         ballot_text(res->rec.rec.version, version);
         json_str(&j, span_str(version));
-        kv_add_version(&r, &res->rec.rec);
+        kv_add_version(w->task.service, &r, &res->rec.rec);
     }
     json_key(&j, "primary_node");
     json_str(&j, span_str(cluster_layout(w->task.service->cluster)->nodes[res->primary].id));
@@ -199,7 +198,7 @@ static void reply_not_stored(struct kv_write *w, const struct write_result *res)
     }
     switch (res->err) {
     case -ECANCELED:
-        kv_add_version(&r, &res->rec.rec);
+        kv_add_version(w->task.service, &r, &res->rec.rec);
         response_problem(&r, 412,
                          "nothing was stored: the condition does not hold for the present version");
         exchange_reply(x, &r);

@@ -73,6 +73,13 @@ groups:
         annotations:
           summary: A certificate expires within 30 days. Renew it with kvctl cert.
 
+      - alert: KvfsClockSkew
+        expr: abs(kvfs_clock_skew_seconds) >= 2
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A machine's clock differs from the majority of the nodes. Check its NTP service.
+
       - alert: KvfsExposed
         expr: kvfs_exposed == 1
         for: 5m

@@ -151,3 +151,15 @@ tests:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
               summary: A change of the ring makes no progress. kvctl ring status says what it waits for.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_clock_skew_seconds{job="kvfs"}', values: 1.9x10 -2x30}
+    alert_rule_test:
+      - {alertname: KvfsClockSkew, eval_time: 12m, exp_alerts: []}
+      - alertname: KvfsClockSkew
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A machine's clock differs from the majority of the nodes. Check its NTP service.

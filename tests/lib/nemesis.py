@@ -168,11 +168,12 @@ class Partial(_Cut):
 
 
 class Clock(Fault):
-    """The wall clocks of some processes jump to a time up to two days off, and stay there."""
+    """The wall clocks of some processes jump by up to a minute, two days or a year, and stay there."""
 
     def pick(self):
         names = list(self.world.clocks.off)
-        self.jumps = {n: self.rng.uniform(-48, 48) * 3600 for n in self.rng.sample(names, self.rng.randint(1, len(names)))}
+        most = self.rng.choice((60, 2 * 86400, 365 * 86400))
+        self.jumps = {n: self.rng.uniform(-most, most) for n in self.rng.sample(names, self.rng.randint(1, len(names)))}
         self.parts = {"clocks"}
 
     def start(self):

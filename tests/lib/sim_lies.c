@@ -178,6 +178,12 @@ static void store_blindly(struct sim_node *n, const struct message *m, struct sp
 
 /* --- what nodes call ------------------------------------------------------------------------- */
 
+static bool is_own(const struct sim_client *cl, struct ballot b)
+{
+    return ballot_owner(b) == cl->proposer ||
+           (cl->client != NULL && ballot_owner(b) == client_options(cl->client)->proposer);
+}
+
 bool sim_lies_before(struct sim_node *n, const struct sim_client *from, struct span request,
                      struct blob **out)
 {
@@ -194,7 +200,7 @@ bool sim_lies_before(struct sim_node *n, const struct sim_client *from, struct s
     if (!is_settling(n->sim, &m, from))
         return false;
     if (!lies->ignore_settling &&
-        !(lies->settle_lazily && ballot_owner(m.record.version) == from->proposer &&
+        !(lies->settle_lazily && is_own(from, m.record.version) &&
           is_needless(n->sim, &m)))
         return false;
     *out = accepted(n);
@@ -230,7 +236,7 @@ struct blob *sim_lies_after(struct sim_node *n, const struct sim_client *from, s
     } else if (lies->accept_superseded && m.kind == MSG_ACCEPT && a.kind == ANS_REFUSE && !newer) {
         out = accepted(n);
     } else if (lies->copy_blindly && newer && from->node != SIM_NO_NODE &&
-               ballot_owner(m.record.version) != from->proposer) {
+               !is_own(from, m.record.version)) {
         store_blindly(n, &m, span_of(request.data + request_len, request.len - request_len));
         out = accepted(n);
     } else if (lies->deny_blocks && m.kind == MSG_HOLD && a.kind == ANS_BLOCKS) {

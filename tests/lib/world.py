@@ -1,10 +1,8 @@
 """world.py - the cluster of a fault run: nodes, a gateway and mounts, on machines whose networks, wall clocks and
 processes can be disturbed (nemesis.py)."""
-import os
-import pathlib
-import struct
 import subprocess
 
+from clocks import WallClocks
 from elastic import address, numbers
 from kvtest import KVNODE, START_LIMIT_S, Cluster, Mount, request, wait_until
 
@@ -14,30 +12,6 @@ GATE = 0  # the gateway's number among the processes of the cluster
 # Short enough to scrub, drop tombstones and collect blocks during a run; tombstones still outlive any message under way.
 REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15", "--block-lease", "4")
 REPAIRS = "--scrub-period" in subprocess.run([KVNODE, "--help"], capture_output=True, text=True, check=False).stdout
-WALL_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libwall_clock.so"
-
-
-class WallClocks:
-    """For each process a file that says how far its wall clock is off."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.off = {}  # name: seconds
-
-    def prefix(self, name):
-        """Words to put before a command so that it has this clock."""
-        if name not in self.off:
-            self.set(name, 0)
-        return ["env", f"LD_PRELOAD={WALL_CLOCK}", f"KVTEST_WALL_CLOCK={self.folder / name}.clock"]
-
-    def set(self, name, seconds):
-        """Takes effect at once, also in a running process."""
-        fd = os.open(f"{self.folder / name}.clock", os.O_RDWR | os.O_CREAT, 0o600)
-        try:
-            os.pwrite(fd, struct.pack("<q", int(seconds * 1e9)), 0)
-        finally:
-            os.close(fd)
-        self.off[name] = seconds
 
 
 class World(Cluster):

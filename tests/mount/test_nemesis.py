@@ -28,6 +28,7 @@ LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
 import moving_files
 from clients import tokens_of
+from clocks import ERA_US, LEAD_MAX_S
 from kvtest import Claims, eq, soon, wait_until
 from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
 from linear import Op
@@ -42,6 +43,7 @@ N_CLIENTS = int(os.environ.get("NEMESIS_CLIENTS", "3"))
 JUDGE_LIMIT_S = 300 + SECONDS
 CALLS_LIMIT_S = 60
 SAME_LIMIT_S = 30
+DATES_LIMIT_S = 200  # nodes pause ever longer between eras
 COUNTER = "beside-counter"
 LARGE_KEYS = {RENAMED, OVERWRITTEN, SHARED}
 
@@ -264,6 +266,16 @@ def listed(world, node):
     return names
 
 
+def check_dates_return(world):
+    def is_current():
+        etag = world.http("PUT", "/kv/beside-date", b"", node=GATE).headers["ETag"]
+        return etag and abs(int(etag[1:17], 16) % ERA_US / 1e6 - time.time()) < LEAD_MAX_S
+
+    for name in world.clocks.off:
+        world.clocks.set(name, 0)
+    wait_until(is_current, DATES_LIMIT_S, "a version has the present time")
+
+
 def served_with_one_away(run):
     """Returns how many operations succeeded during each fault that took exactly one node away. Only the second half of a
     fault counts, since it takes a moment to come into effect."""
@@ -344,6 +356,9 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     with t.claim("a listing contains exactly the keys that exist"):
         names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
+    if run.nemesis.counts["clock"]:
+        with t.claim("once the clocks are right again, writes are dated in the present"):
+            check_dates_return(world)
     with t.claim("all processes end with exit code 0"):
         eq([m.stop() for m in world.mounts], [0] * len(world.mounts), "mounts")
         eq(world.stop(), [0] * (len(world.nodes()) + 1), "nodes and the gateway")

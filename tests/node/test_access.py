@@ -157,7 +157,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
 
     with t.claim("a READ gets a promise only with a token that may write the key"):
         for name in sorted(VALID):
-            body = c.send(name, "READ", f"team/{name}".encode(), flag="PROMISE", ahead_s=600).body
+            body = c.send(name, "READ", f"team/{name}".encode(), flag="PROMISE", ahead_s=120).body
             eq(bool(body[-9] & 2), name in TEAM_WRITERS, name)  # the flags, before the checksum
 
     with t.claim("an unknown path needs a token too, and 401 names the scheme"):
@@ -172,12 +172,13 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
         eq(c.send("admin", "STAGE", b"other", value=real).status, 200)
         eq([c.send("team-writer", "STAGE", b"team/m", value=v).status for v in (real, forged)], [200, 403])
 
-    with t.claim("a ballot far ahead of the clock is refused, unless an admin has led the cluster there"):
-        year = 365 * 86400
+    with t.claim("a ballot far ahead of the clock is refused, as is one of an era that no node is in"):
+        year, era = 365 * 86400, 2**53 // 10**6
         for kind in ("PREPARE", "ACCEPT"):
             for name, key in (("team-writer", b"team/m"), ("reader", LOCK)):
                 assert b"over an hour ahead" in c.send(name, kind, key, ahead_s=year).body
-        eq(c.send("admin", "PREPARE", b"other", ahead_s=year + 60).status, 200)
+        eq(c.send("team-writer", "PREPARE", b"team/m", ahead_s=era).status, 503)
+        eq(c.send("admin", "PREPARE", b"other", ahead_s=year).status, 200)
         for i in c.nodes():
-            soon(lambda: c.send("team-writer", "PREPARE", b"team/m", ahead_s=year, to=i).status, 200)
-            eq(c.send("team-writer", "PREPARE", b"team/m", ahead_s=year + 61, to=i).status, 503)
+            soon(lambda: c.send("team-writer", "PREPARE", b"team/m", ahead_s=era + 60, to=i).status, 200)
+            eq(c.send("team-writer", "PREPARE", b"team/m", ahead_s=era + year, to=i).status, 503)

@@ -79,10 +79,10 @@ def check_figures(c):
         load = page.eval("import('/page/rates.js').then(m => m.measure(arguments[0], ['kv']))", histories)
         eq(load, {"rate": 100, "errors": 2, "p50": 300, "p99": 500})
 
-    with t.claim("an exposed process and corrupt keys are warnings"):
+    with t.claim("a wrong clock, an exposed process and corrupt keys are warnings"):
         labels = page.eval("import('/page/health.js').then(m => [...m.ownProblems(arguments[0])].map(p => p.label))",
-                           {"node": "n", "exposed": True, "repair": {"damaged": 2}})
-        eq(labels, ["n is open without authentication", "n has 2 corrupt keys"])
+                           {"node": "n", "clock_skew_s": -7200, "exposed": True, "repair": {"damaged": 2}})
+        eq(labels, ["n has a wrong clock", "n is open without authentication", "n has 2 corrupt keys"])
 
     with t.claim("the page is light or dark as preferred, and fits a phone"):
         for name, width, height, scheme in [("phone", 360, 1800, "light"), ("dark", 1200, 950, "dark"),

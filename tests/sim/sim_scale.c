@@ -211,6 +211,7 @@ static void requests_stay_within_bounds(void **state)
                             .virtual_nodes = 100,
                             .format = SIM_FORMAT_2,
                             .net.delay_us = 100,
+                            .clocks_apart_us = 1000,
                             .repair = n <= ALL_ACTIVE_MAX,
                             .scrub_us = 3600 * SECOND_US,
                             .repair_timeout_ms = 5000};

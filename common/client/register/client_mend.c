@@ -67,7 +67,8 @@ static bool is_old_tombstone(const struct mend_op *m)
 {
     const struct record *top = &m->top.rec;
 
-    return (top->flags & RECORD_TOMBSTONE) && top->version.counter < m->old_counter &&
+    return (top->flags & RECORD_TOMBSTONE) &&
+           ballot_time_us(top->version.counter) < m->old_counter &&
            m->op.layout->next == NULL;
 }
 

@@ -64,13 +64,12 @@ void read_reserve(struct read_op *rd, const struct round *r)
 static bool is_usable(const struct write_op *w, const struct reservation *r)
 {
     const struct op *op = &w->op;
-    struct clock *clock = op->c->opts.transport->clock;
 
     if (ballot_is_none(r->ballot) || r->ballot.epoch != op->layout->epoch || write_is_settling(w))
         return false;
     if ((w->args.want_value || w->args.patches) && r->value.len != record_flat_size(&r->cur.rec))
         return false;
-    if (r->ballot.counter / US_PER_S < clock->wall_us(clock) / US_PER_S)
+    if (ballot_time_us(r->ballot.counter) / US_PER_S < client_time(op->c).now_us / US_PER_S)
         return false; /* HTTP dates come from the counter */
     /* Without a quorum, a PREPARE fails for certain, and an ACCEPT with an unknown outcome. */
     return now_of(op->c) < r->prepared_us + op->timeout_us / 4 &&

@@ -25,6 +25,7 @@ struct table {
 struct health {
     struct membership *membership;
     struct table *table;        /* a pointer, so that a const health can be read */
+    struct cluster_time *time;
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
@@ -71,8 +72,11 @@ int health_new(struct membership *membership, struct health **out)
 {
     struct health *h = calloc(1, sizeof(*h));
     struct table *t = calloc(1, sizeof(*t));
+    struct cluster_time *time = cluster_time_new();
 
-    if (h == NULL || t == NULL || table_follow(t, membership_layout(membership)) < 0) {
+    if (h == NULL || t == NULL || time == NULL ||
+        table_follow(t, membership_layout(membership)) < 0) {
+        cluster_time_free(time);
         free(t);
         free(h);
         return -ENOMEM;
@@ -80,6 +84,7 @@ int health_new(struct membership *membership, struct health **out)
     pthread_mutex_init(&t->lock, NULL);
     h->membership = membership;
     h->table = t;
+    h->time = time;
     *out = h;
     return 0;
 }
@@ -91,6 +96,7 @@ void health_free(struct health *h)
     pthread_mutex_destroy(&h->table->lock);
     free(h->table->rows);
     free(h->table);
+    cluster_time_free(h->time);
     free(h);
 }
 
@@ -102,6 +108,11 @@ struct membership *health_membership(const struct health *h)
 const struct layout *health_layout(const struct health *h)
 {
     return membership_layout(h->membership);
+}
+
+struct cluster_time *health_time(const struct health *h)
+{
+    return h->time;
 }
 
 void health_watch(struct health *h, health_changed_fn *changed, void *arg)

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "common/base/buf.h"
+#include "common/client/round/cluster_time.h"
 #include "common/proto/message.h"
 #include "common/ring/membership.h"
 
@@ -46,6 +47,7 @@ int health_new(struct membership *membership, struct health **out);
 void health_free(struct health *h);
 struct membership *health_membership(const struct health *h);
 const struct layout *health_layout(const struct health *h); /* the newest */
+struct cluster_time *health_time(const struct health *h);   /* borrowed */
 
 /* What a node says about itself, as text. */
 struct health_about {

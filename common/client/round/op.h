@@ -35,7 +35,8 @@ struct background {
 struct client {
     struct client_opts opts;
     uint64_t rng;             /* state of splitmix64 */
-    uint64_t seen;            /* the highest counter met or used; every new ballot is above it */
+    uint64_t seen;            /* the highest counter met; every new ballot is above it */
+    uint64_t used;            /* the highest counter used under opts.proposer */
     unsigned n_ops, n_rounds; /* alive */
     bool at_once;             /* see op_end_now() */
     struct list waiting;      /* legs under way, sorted by when each counts as slow */

@@ -534,6 +534,9 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
                          leg->ans.n_keys, leg->ans.recovering == NODE_RECOVERING);
             health_store(c->opts.health, leg->node, now, leg->ans.n_bytes, leg->ans.store,
                          leg->ans.ailment);
+            cluster_time_note(health_time(c->opts.health), c->opts.transport->clock,
+                              client_layout(c), leg->node,
+                              (struct clock_sample){leg->ans.wall_us, leg->sent_us, now});
         } else if (leg->ans.kind == ANS_ERROR && leg->ans.status >= 500 && !is_behind(leg)) {
             health_refused(c->opts.health, leg->node);
         }

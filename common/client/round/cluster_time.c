@@ -1,0 +1,174 @@
+/*
+ * cluster_time.c - each node's wall clock is kept as an offset from this process's monotonic clock.
+ * A step of the own wall clock therefore changes nothing, and a node that is down keeps its vote.
+ */
+#include "common/client/round/cluster_time.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/minmax.h"
+#include "common/proto/ballot.h"
+
+/* The own clock is used while it is this close: it is more exact than one read over a network. */
+#define OWN_CLOCK_TOLERANCE_US 500000
+
+enum report { REPORT_NONE, REPORT_NO_CLOCK, REPORT_CLOCK };
+
+struct node_clock {
+    enum report report;
+    int64_t offset_us;
+};
+
+struct cluster_time {
+    clock_skew_fn *on_skew;
+    void *on_skew_arg;
+    pthread_mutex_t lock; /* guards the rest */
+    struct node_clock *nodes;
+    int64_t *sorted; /* scratch space */
+    unsigned n_nodes;
+    enum time_basis basis;
+    int64_t reached_us, latest_us; /* offsets */
+    bool skewed;                   /* as on_skew() was last told */
+};
+
+struct cluster_time *cluster_time_new(void)
+{
+    struct cluster_time *t = calloc(1, sizeof(*t));
+
+    if (t != NULL)
+        pthread_mutex_init(&t->lock, NULL);
+    return t;
+}
+
+void cluster_time_free(struct cluster_time *t)
+{
+    if (t == NULL)
+        return;
+    pthread_mutex_destroy(&t->lock);
+    free(t->nodes);
+    free(t->sorted);
+    free(t);
+}
+
+void cluster_time_watch(struct cluster_time *t, clock_skew_fn *fn, void *arg)
+{
+    t->on_skew = fn;
+    t->on_skew_arg = arg;
+}
+
+static int64_t offset_of(uint64_t wall_us, uint64_t mono_us)
+{
+    return (int64_t)min_u64(wall_us, BALLOT_TIME_MAX_US) - (int64_t)mono_us;
+}
+
+static uint64_t time_at(uint64_t mono_us, int64_t offset_us)
+{
+    return (int64_t)mono_us + offset_us > 0 ? (uint64_t)((int64_t)mono_us + offset_us) : 0;
+}
+
+static bool grow_locked(struct cluster_time *t, unsigned n)
+{
+    struct node_clock *nodes = reallocarray(t->nodes, n, sizeof(*nodes));
+    int64_t *sorted;
+
+    if (nodes == NULL)
+        return false;
+    t->nodes = nodes;
+    sorted = reallocarray(t->sorted, n, sizeof(*sorted));
+    if (sorted == NULL)
+        return false;
+    t->sorted = sorted;
+    memset(nodes + t->n_nodes, 0, (n - t->n_nodes) * sizeof(*nodes));
+    t->n_nodes = n;
+    return true;
+}
+
+/*
+ * The node read its clock at some time during the call. The estimate moves only as far as that
+ * demands, so a slow call does not spoil it. The first guess is that the node agrees with us.
+ */
+static void estimate(struct node_clock *n, struct clock *own, struct clock_sample s)
+{
+    int64_t least = offset_of(s.wall_us, s.received_us), most = offset_of(s.wall_us, s.sent_us);
+
+    if (n->report != REPORT_CLOCK)
+        n->offset_us = offset_of(own->wall_us(own), own->mono_us(own));
+    if (n->offset_us < least)
+        n->offset_us = least;
+    else if (n->offset_us > most)
+        n->offset_us = most;
+    n->report = s.wall_us != 0 ? REPORT_CLOCK : REPORT_NO_CLOCK;
+}
+
+static int compare_offsets(const void *a, const void *b)
+{
+    return (*(const int64_t *)a > *(const int64_t *)b) -
+           (*(const int64_t *)a < *(const int64_t *)b);
+}
+
+/*
+ * Whichever majority a process has heard, its reached_us is at most the median of all clocks, and
+ * its latest_us at least that. So no node takes another process's ballots for too early.
+ */
+static void elect_locked(struct cluster_time *t, const struct layout *l)
+{
+    unsigned n = 0, majority = layout_n_members(l) / 2 + 1;
+    enum time_basis basis = TIME_MAJORITY;
+
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (layout_is_member(l, i) && t->nodes[i].report == REPORT_CLOCK)
+            t->sorted[n++] = t->nodes[i].offset_us;
+        else if (layout_is_member(l, i) && t->nodes[i].report == REPORT_NO_CLOCK)
+            basis = TIME_MIXED;
+    }
+    if (n < majority)
+        return;
+    qsort(t->sorted, n, sizeof(*t->sorted), compare_offsets);
+    t->basis = basis;
+    t->reached_us = t->sorted[n - majority];
+    t->latest_us = t->sorted[majority - 1];
+}
+
+void cluster_time_note(struct cluster_time *t, struct clock *own, const struct layout *l,
+                       unsigned node, struct clock_sample sample)
+{
+    pthread_mutex_lock(&t->lock);
+    if (node < l->n_nodes && (l->n_nodes <= t->n_nodes || grow_locked(t, l->n_nodes))) {
+        estimate(&t->nodes[node], own, sample);
+        elect_locked(t, l);
+    }
+    pthread_mutex_unlock(&t->lock);
+    (void)cluster_time_read(t, own); /* an idle process reports its skew too */
+}
+
+/* Returns true if the verdict on the own clock has changed. */
+static bool judge_locked(struct cluster_time *t, int64_t skew_us)
+{
+    bool was = t->skewed;
+
+    t->skewed = llabs(skew_us) >= (was ? CLOCK_SKEW_WARNING_US / 2 : CLOCK_SKEW_WARNING_US);
+    return t->skewed != was;
+}
+
+struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own)
+{
+    struct time_reading r;
+    uint64_t mono_us;
+
+    pthread_mutex_lock(&t->lock);
+    mono_us = own->mono_us(own);
+    r = (struct time_reading){.basis = t->basis, .now_us = own->wall_us(own)};
+    r.latest_us = r.now_us;
+    if (r.basis != TIME_OWN_CLOCK) {
+        r.skew_us = offset_of(r.now_us, mono_us) - t->reached_us;
+        r.latest_us = time_at(mono_us, t->latest_us);
+    }
+    if (llabs(r.skew_us) > OWN_CLOCK_TOLERANCE_US)
+        r.now_us = time_at(mono_us, t->reached_us);
+    if (judge_locked(t, r.skew_us) && t->on_skew != NULL)
+        t->on_skew(t->on_skew_arg, t->skewed ? r.skew_us : 0);
+    pthread_mutex_unlock(&t->lock);
+    return r;
+}

@@ -1,0 +1,51 @@
+/*
+ * cluster_time.h - the time that a majority of the nodes' wall clocks have reached. Ballots and
+ * HTTP dates use it, so one wrong clock misleads nobody, not even its own process. Safety does not
+ * depend on it (docs/protocol.md, Clocks). Any thread; no call does I/O.
+ */
+#ifndef KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H
+#define KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H
+
+#include "common/base/clock.h"
+#include "common/ring/layout.h"
+
+/* A clock that is off by this much is reported. */
+#define CLOCK_SKEW_WARNING_US 2000000
+
+struct cluster_time;
+
+enum time_basis {
+    TIME_OWN_CLOCK, /* no majority of the nodes has reported its clocks yet */
+    TIME_MIXED,     /* a majority has, but some node runs a version that knows nothing of eras */
+    TIME_MAJORITY,
+};
+
+struct time_reading {
+    enum time_basis basis;
+    uint64_t now_us;
+    uint64_t latest_us; /* a majority of the clocks show no more than this */
+    int64_t skew_us;    /* the process's own clock, less the time that a majority has reached */
+};
+
+/* A node's response to HELLO. The other two times are monotonic, and this process's. */
+struct clock_sample {
+    uint64_t wall_us; /* 0: the node does not report its clock */
+    uint64_t sent_us, received_us;
+};
+
+struct cluster_time *cluster_time_new(void); /* NULL: out of memory */
+void cluster_time_free(struct cluster_time *t);
+
+/*
+ * Called when a reading finds the own clock wrong, or right again; skew_us is 0 in that case. It
+ * runs under the lock of t, which keeps the calls in order.
+ */
+typedef void clock_skew_fn(void *arg, int64_t skew_us);
+void cluster_time_watch(struct cluster_time *t, clock_skew_fn *fn, void *arg); /* before sharing */
+
+/* The members of l decide. A sample is dropped if memory runs out. */
+void cluster_time_note(struct cluster_time *t, struct clock *own, const struct layout *l,
+                       unsigned node, struct clock_sample sample);
+struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own);
+
+#endif
