@@ -6,6 +6,7 @@
  *   request.c    requests, and all that can be decided without the cluster
  *   plan.c       what a register should hold next; no I/O
  *   register.c   reads and writes a register until it agrees with the plan
+ *   deadlock.c   finds cycles of waiters, within the mount and across mounts
  *   lease.c      this mount's lease
  *   peers.c      watches and revokes the leases of other mounts
  *   sweep.c      finds what dead mounts left behind
@@ -18,7 +19,9 @@
 #include <pthread.h>
 
 #include "common/base/minmax.h"
+#include "common/lock/condense.h"
 #include "common/lock/keys.h"
+#include "common/lock/lease_value.h"
 #include "common/lock/manager.h"
 
 /* Periods in ticks. A tick is a fifteenth of the lease time: a second by default. */
@@ -80,6 +83,13 @@ struct own_lease {
     bool wanted;
     int err; /* of the last write */
     uint64_t sent_us, due_us;
+    struct buf chains; /* to be stored in it; see deadlock.c */
+    bool outdated;     /* they have changed since the last write began */
+};
+
+struct deadlocks {
+    struct actor actor;
+    uint64_t due_us; /* of the next search; NEVER: no request waits */
 };
 
 struct sweep {
@@ -99,8 +109,10 @@ struct lock_manager {
     unsigned n_ops;
     void (*idle)(void *arg);
     void *idle_arg;
-    uint64_t serial; /* the source of tickets, epochs and revocation numbers */
+    uint64_t serial; /* the source of epochs, and of the numbers of revocations and searches */
+    uint64_t ticket; /* the last one */
     struct own_lease lease;
+    struct deadlocks deadlocks;
     struct sweep sweep;
     struct list peers;
     size_t n_registers;
@@ -149,6 +161,8 @@ void manager_end_term(struct lock_manager *m);
 
 /* request.c */
 void request_finish(struct lock_request *rq, int err);
+/* Ends a request that may have a place in the register, or a write under way that grants it. */
+void request_withdraw(struct lock_register *r, struct lock_request *rq, int err);
 /* Acts on the verdicts of a plan that the register now agrees with. */
 void requests_conclude(struct lock_register *r);
 /* Decides what can be decided here, and ends overdue requests. Returns the next deadline. */
@@ -165,7 +179,16 @@ bool register_is_unused(const struct lock_register *r);
 /* register.c */
 void register_step(struct actor *a);
 
+/* deadlock.c */
+/* True if a new request would close a cycle among this mount's owners. */
+bool deadlock_is_local(struct lock_register *r, struct lock_request *rq);
+/* Call when a request is blocked: it ends with -EDEADLK if it is in a cycle across mounts. */
+void deadlock_watch(struct lock_manager *m, const struct lock_request *rq);
+void deadlock_step(struct actor *a);
+
 /* lease.c */
+/* Takes the encoded chains, and has them stored soon if they differ. On the client's thread. */
+void own_lease_publish(struct lock_manager *m, struct buf *chains);
 void own_lease_step(struct actor *a);
 uint64_t own_lease_id(const struct lock_manager *m); /* 0: there is none */
 bool own_lease_is_usable(const struct lock_manager *m);
@@ -175,6 +198,8 @@ bool own_lease_is_usable(const struct lock_manager *m);
 void peers_watch(struct lock_manager *m, uint64_t lease, bool urgent);
 /* Returns m->serial as of when the lease was found revoked, or 0. */
 uint64_t peers_revocation(struct lock_manager *m, uint64_t lease);
+/* Returns the encoded chains of a watched lease, as last read. Borrowed. */
+struct span peers_chains(struct lock_manager *m, uint64_t lease);
 void peers_free(struct lock_manager *m);
 
 /* sweep.c */

@@ -1,7 +1,7 @@
 /*
  * lease.c - this mount's lease: a key that exists while the mount uses locks.
  *
- * Its value is the lease time, and any write renews it. It is revoked by deleting it, so a renewal
+ * Any write renews it. It is revoked by deleting it, so a renewal
  * that succeeds proves that no lock was lost, however late it comes. Ids are never reused.
  */
 #include "common/lock/internal.h"
@@ -22,8 +22,8 @@ bool own_lease_is_usable(const struct lock_manager *m)
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     const struct lock_manager *m = ctx;
-    uint8_t bytes[4];
-    struct buf value = {.data = bytes, .cap = sizeof(bytes)};
+    struct buf value = {0};
+    int err;
 
     (void)cur_value;
     if (m->lease.state != LEASE_CREATING && !record_is_live(cur))
@@ -35,8 +35,22 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     /* A retry must not revive a lease whose first write a sweep has revoked. */
     if (m->lease.state == LEASE_CREATING && cur->seq > 0)
         return -EHOSTDOWN;
-    buf_u32(&value, m->opts.lease_ms);
-    return value_copy(buf_span(&value), &next->value);
+    lease_value_encode(&value, (struct lease_value){m->opts.lease_ms, buf_span(&m->lease.chains)});
+    err = value.err < 0 ? value.err : value_copy(buf_span(&value), &next->value);
+    buf_fini(&value);
+    return err;
+}
+
+void own_lease_publish(struct lock_manager *m, struct buf *chains)
+{
+    if (chains->err == 0 && !span_eq(buf_span(chains), buf_span(&m->lease.chains))) {
+        buf_fini(&m->lease.chains);
+        m->lease.chains = *chains;
+        *chains = (struct buf){0};
+        m->lease.outdated = true;
+        actor_wake(&m->lease.actor);
+    }
+    buf_fini(chains);
 }
 
 static void renewed(struct lock_manager *m)
@@ -96,7 +110,7 @@ void own_lease_step(struct actor *a)
     if (lease->state == LEASE_HELD && m->n_registers == 0) {
         lease->state = LEASE_DELETING;
         m->opts.fence->until_us = NEVER;
-    } else if (manager_now_us(m) < lease->due_us) {
+    } else if (manager_now_us(m) < lease->due_us && !lease->outdated) {
         actor_sleep(a, lease->due_us);
         return;
     } else if (lease->state == LEASE_ABSENT) {
@@ -105,5 +119,6 @@ void own_lease_step(struct actor *a)
     }
     args.key = lock_key_make(LOCK_LEASE_PREFIX, lease->id, &key);
     lease->sent_us = manager_now_us(m);
+    lease->outdated = false;
     actor_await(a, client_write(m->opts.client, &args, on_written, m));
 }

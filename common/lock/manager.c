@@ -150,6 +150,8 @@ int lock_manager_new(const struct lock_manager_opts *opts, struct lock_manager *
     for (unsigned i = 0; i < N_BUCKETS; i++)
         list_init(&m->buckets[i]);
     actor_init(&m->lease.actor, m, own_lease_step);
+    actor_init(&m->deadlocks.actor, m, deadlock_step);
+    m->deadlocks.due_us = NEVER;
     actor_init(&m->sweep.actor, m, sweep_step);
     opts->fence->term = 1;
     opts->fence->until_us = NEVER;
@@ -188,6 +190,7 @@ void lock_manager_free(struct lock_manager *m)
         register_free(r);
     }
     peers_free(m);
+    buf_fini(&m->lease.chains);
     for (unsigned i = 0; i < N_SWEEPS; i++)
         buf_fini(&m->sweep.after[i]);
     pthread_mutex_destroy(&m->mutex);

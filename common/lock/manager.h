@@ -15,7 +15,6 @@
 #define LOCK_LEASE_DEFAULT_MS 15000u
 /* In a lease of this many timeouts, guarded writes end before it can be revoked. */
 #define LOCK_LEASE_TIMEOUTS 3u
-#define LOCKS_PER_FILE_MAX 500u /* keeps a table within INLINE_VALUE_MAX */
 
 struct lock_manager;
 
@@ -61,9 +60,10 @@ struct lock_request {
     } state;
     enum verdict { VERDICT_NONE, VERDICT_GRANT, VERDICT_CONFLICT, VERDICT_RECALL } verdict;
     uint64_t deadline_us;
-    unsigned n_recalls;  /* delegations that it has waited for */
-    uint64_t delegation; /* identifies the last of them */
-    uint64_t visited;    /* by the deadlock search */
+    unsigned n_recalls;                   /* delegations that it has waited for */
+    uint64_t delegation;                  /* identifies the last of them */
+    uint64_t search;                      /* the last search for deadlocks that met it */
+    struct lock_request *next_unexplored; /* in that search */
 };
 
 /* Any thread. 0 or -ENOMEM. */

@@ -22,6 +22,7 @@ struct peer {
     uint64_t urgent_us; /* when it last blocked a request; 0: it has been renewed well after */
     uint64_t revocation;
     bool renewed;
+    struct buf chains;
 };
 
 static struct peer *find(struct lock_manager *m, uint64_t lease)
@@ -37,6 +38,7 @@ static void peer_free(struct peer *p)
 {
     actor_fini(&p->actor);
     list_remove(&p->link);
+    buf_fini(&p->chains);
     free(p);
 }
 
@@ -55,10 +57,12 @@ static void note_revoked(struct peer *p)
 static void on_read(void *arg, struct read_result *res)
 {
     struct peer *p = arg;
-    struct cursor value = cursor_of(value_span(res->value));
+    struct lease_value value = lease_value_decode(value_span(res->value));
 
     actor_resume(&p->actor);
     p->read_us = manager_now_us(p->actor.m);
+    buf_clear(&p->chains);
+    buf_add_span(&p->chains, value.chains);
     if (res->err < 0) {
         p->seq = 0; /* the holder may have had no quorum either */
     } else if (!record_is_live(&res->rec.rec)) {
@@ -67,7 +71,7 @@ static void on_read(void *arg, struct read_result *res)
         p->renewed = p->seq != 0;
         p->seq = res->rec.rec.seq;
         p->since_us = p->read_us;
-        p->lease_us = cursor_u32(&value) * UINT64_C(1000);
+        p->lease_us = value.lease_ms * UINT64_C(1000);
         if (p->renewed && p->since_us > p->urgent_us + ticks_us(p->actor.m, LEASE_TICKS))
             p->urgent_us = 0;
     }
@@ -149,6 +153,13 @@ uint64_t peers_revocation(struct lock_manager *m, uint64_t lease)
     const struct peer *p = find(m, lease);
 
     return p != NULL ? p->revocation : 0;
+}
+
+struct span peers_chains(struct lock_manager *m, uint64_t lease)
+{
+    const struct peer *p = find(m, lease);
+
+    return p != NULL ? buf_span(&p->chains) : (struct span){0};
 }
 
 void peers_free(struct lock_manager *m)

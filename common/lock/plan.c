@@ -92,6 +92,15 @@ static size_t find_waiter(const struct lock_table *t, const struct lock *l)
     return i;
 }
 
+static size_t count_waiters(const struct lock_table *t)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < t->n; i++)
+        n += t->locks[i].ticket != 0;
+    return n;
+}
+
 static enum verdict judge(struct plan *p, struct lock_request *rq, const struct lock *wanted)
 {
     const struct lock *blocker = lock_table_blocker(p->t, wanted);
@@ -132,8 +141,8 @@ static int plan_request(struct plan *p, struct lock_request *rq)
     if (rq->op == LOCK_OP_TEST)
         return 0;
     if (rq->verdict != VERDICT_GRANT) {
-        /* In a crowded table a request waits without a place in the queue. */
-        if (!joins_queue(rq) || place < p->t->n || p->t->n >= LOCKS_PER_FILE_MAX / 2)
+        /* If the queue is full, a request waits without a place in it. */
+        if (!joins_queue(rq) || place < p->t->n || count_waiters(p->t) >= WAITERS_STORED_MAX)
             return 0;
         p->changed = true;
         return lock_table_append(p->t, &wanted);

@@ -86,8 +86,9 @@ static void start_settle(struct lock_register *r)
 
 /* --- writing --- */
 
-static int draft_table(const struct lock_table *t, struct draft *next)
+static int draft_table(const struct lock_table *t, uint64_t lease, struct draft *next)
 {
+    struct lock_table stored = {0};
     struct buf bytes = {0};
     int err;
 
@@ -95,8 +96,12 @@ static int draft_table(const struct lock_table *t, struct draft *next)
         next->rec.flags = RECORD_TOMBSTONE;
         return 0;
     }
-    lock_table_encode(&bytes, t);
-    err = bytes.err < 0 ? bytes.err : value_copy(buf_span(&bytes), &next->value);
+    err = lock_table_condense(t, lease, &stored);
+    if (err == 0) {
+        lock_table_encode(&bytes, &stored);
+        err = bytes.err < 0 ? bytes.err : value_copy(buf_span(&bytes), &next->value);
+    }
+    lock_table_fini(&stored);
     buf_fini(&bytes);
     return err;
 }
@@ -116,7 +121,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (err == 0)
         err = plan_table(r, &r->seen);
     if (err >= 0)
-        err = draft_table(&r->seen, next);
+        err = draft_table(&r->seen, own_lease_id(m), next);
     pthread_mutex_unlock(&m->mutex);
     return err;
 }

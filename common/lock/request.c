@@ -3,6 +3,10 @@
 
 #include <stdio.h>
 
+#include "common/base/hash.h"
+
+#define TICKET_MOUNT_BITS 10U
+
 /* How long a request that must not wait for locks still waits for: */
 #define RECALL_WAIT_US 2000000u /* a delegate to publish its locks */
 #define CLOSING_WAIT_US 100000u /* a release, which the kernel reports after close() returns */
@@ -12,6 +16,13 @@ void request_finish(struct lock_request *rq, int err)
     list_remove(&rq->link);
     rq->state = REQUEST_IDLE;
     rq->done(rq, err);
+}
+
+void request_withdraw(struct lock_register *r, struct lock_request *rq, int err)
+{
+    r->dirty |= !r->delegated;
+    actor_wake(&r->actor);
+    request_finish(rq, err);
 }
 
 static void conclude(struct lock_register *r, struct lock_request *rq, int err)
@@ -53,6 +64,7 @@ static int block(struct lock_register *r, struct lock_request *rq, bool recallin
     else
         return -EAGAIN;
     rq->state = REQUEST_BLOCKED;
+    deadlock_watch(r->actor.m, rq);
     return -EINPROGRESS;
 }
 
@@ -122,35 +134,6 @@ uint64_t requests_serve(struct lock_register *r)
     return due_us;
 }
 
-/* --- deadlocks among this mount's byte-range locks --- */
-
-/* Returns a lock that the holder's owner waits for. Each search follows a request only once. */
-static const struct lock *awaited_by(struct lock_manager *m, const struct lock *holder,
-                                     uint64_t search)
-{
-    for (struct lock_register *r = NULL; (r = register_next(m, r)) != NULL;) {
-        for (struct list *l = r->requests.next; l != &r->requests; l = l->next) {
-            struct lock_request *rq = request_at(l);
-
-            if (rq->op == LOCK_OP_WAIT && rq->state != REQUEST_APPLIED && rq->visited != search &&
-                lock_same_owner(&rq->lock, holder)) {
-                rq->visited = search;
-                return lock_table_blocker(&r->held, &rq->lock);
-            }
-        }
-    }
-    return NULL;
-}
-
-static bool would_deadlock(struct lock_register *r, const struct lock *wanted)
-{
-    const struct lock *holder = lock_table_blocker(&r->held, wanted);
-
-    while (holder != NULL && !lock_same_owner(holder, wanted))
-        holder = awaited_by(r->actor.m, holder, wanted->ticket);
-    return holder != NULL;
-}
-
 /* --- submission --- */
 
 static int publish(struct lock_register *r, struct lock_request *rq)
@@ -183,8 +166,14 @@ static int mark_closing(struct lock_register *r, struct lock_request *rq)
 
 static bool overfills(struct lock_register *r, const struct lock *l)
 {
-    if (l->type == LOCK_NONE || manager_is_local(r->actor.m) ||
-        max_u64(r->held.n, r->delegated ? 0 : r->seen.n) < LOCKS_PER_FILE_MAX)
+    size_t n_foreign = 0;
+
+    if (l->type == LOCK_NONE || manager_is_local(r->actor.m))
+        return false;
+    for (size_t i = 0; !r->delegated && i < r->seen.n; i++)
+        n_foreign += r->seen.locks[i].lease != r->actor.m->lease.id && r->seen.locks[i].ticket == 0;
+    if (n_foreign + r->held.n < LOCKS_STORED_MAX || lock_table_absorbs(&r->held, l) ||
+        n_foreign + lock_table_n_stored(&r->held, 0) < LOCKS_STORED_MAX)
         return false;
     r->stale = true; /* others may have released theirs */
     actor_wake(&r->actor);
@@ -203,7 +192,7 @@ static int begin(struct lock_register *r, struct lock_request *rq)
 
         return err == 0 && weakens ? publish(r, rq) : err;
     }
-    if (rq->op == LOCK_OP_WAIT && !(rq->lock.flags & LOCK_FLOCK) && would_deadlock(r, &rq->lock))
+    if (deadlock_is_local(r, rq))
         return -EDEADLK;
     if (!decides_alone(r))
         return -EINPROGRESS;
@@ -225,6 +214,21 @@ static int set_key(struct lock_register *r, struct span key)
     return 0;
 }
 
+/*
+ * Tickets follow the wall clock, so that a deadlock fails the latest request, as on Linux. The low
+ * bits keep those of different mounts apart.
+ */
+static uint64_t next_ticket(struct lock_manager *m)
+{
+    struct clock *clock = m->transport->clock;
+    uint64_t mount =
+        hash_fmix64(client_options(m->opts.client)->proposer) >> (64 - TICKET_MOUNT_BITS);
+    uint64_t us = max_u64(clock->wall_us(clock), (m->ticket >> TICKET_MOUNT_BITS) + 1);
+
+    m->ticket = us << TICKET_MOUNT_BITS | mount;
+    return m->ticket;
+}
+
 static int submit_locked(struct lock_manager *m, struct lock_request *rq)
 {
     struct lock_register *r;
@@ -238,7 +242,7 @@ static int submit_locked(struct lock_manager *m, struct lock_request *rq)
     r->used_us = manager_now_us(m);
     r->unsettled |= rq->unsettled;
     rq->lock.lease = 0;
-    rq->lock.ticket = ++m->serial;
+    rq->lock.ticket = next_ticket(m);
     (void)snprintf(rq->lock.host, sizeof(rq->lock.host), "%s", m->opts.host);
     rq->state = REQUEST_NEW;
     rq->verdict = VERDICT_NONE;
@@ -269,11 +273,7 @@ void lock_cancel(struct lock_manager *m, struct lock_request *rq)
     if (rq->state == REQUEST_IDLE) {
         rq->state = REQUEST_CANCELLED;
     } else if (rq->state != REQUEST_CANCELLED && rq->state != REQUEST_APPLIED) {
-        struct lock_register *r = register_get(m, rq->file);
-
-        r->dirty |= !r->delegated;
-        actor_wake(&r->actor);
-        request_finish(rq, -EINTR);
+        request_withdraw(register_get(m, rq->file), rq, -EINTR);
     }
     pthread_mutex_unlock(&m->mutex);
 }

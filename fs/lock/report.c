@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/json.h"
+#include "common/lock/condense.h"
 #include "common/lock/keys.h"
 
 #define LIST_TIMEOUT_MS 1000u
@@ -64,6 +65,10 @@ static void add_lock(void *arg, struct span key, const struct lock *l)
     add_text(j, "host", l->host);
     json_key(j, "pid");
     json_u64(j, l->pid);
+    if (lock_n_holders(l) > 1) {
+        json_key(j, "holders");
+        json_u64(j, lock_n_holders(l));
+    }
     add_text(j, "kind", l->flags & LOCK_FLOCK ? "flock" : "fcntl");
     add_text(j, "type", l->type == LOCK_SHARED ? "shared" : "exclusive");
     json_key(j, "start");

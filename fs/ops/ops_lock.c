@@ -24,11 +24,18 @@ static struct lock lock_of(const struct fuse_file_info *fi, const struct flock *
     };
 }
 
-/* EAGAIN and ENOLCK have other meanings within the mount. */
+/*
+ * EAGAIN and ENOLCK have other meanings within the mount. The kernel turns EINTR into its internal
+ * ERESTARTSYS, which reaches the program unless a signal is pending; so a call that the mount's
+ * shutdown ends gets ENOTCONN.
+ */
 static int lock_request_end(fuse_req_t req, struct caller *who, int err)
 {
-    int code = request_end(req, who, err == -EBUSY ? 0 : err);
+    int code;
 
+    if (err == -EINTR && !fuse_req_interrupted(req))
+        err = -ENOTCONN;
+    code = request_end(req, who, err == -EBUSY ? 0 : err);
     if (err == -EBUSY)
         return EAGAIN;
     return err == -ENOBUFS || err == -EXDEV ? ENOLCK : code;
@@ -75,7 +82,8 @@ static void set_lock(fuse_req_t req, fuse_ino_t ino, struct handle *h, struct lo
         acquire(req, h, lock, wait);
     } else {
         request_begin(req, CALL_LOCK, &who);
-        fuse_reply_err(req, request_end(req, &who, locks_release(mount_of(req)->locks, h, &lock)));
+        fuse_reply_err(req,
+                       lock_request_end(req, &who, locks_release(mount_of(req)->locks, h, &lock)));
     }
 }
 

@@ -1,10 +1,12 @@
 /*
- * fuzz_lock_table.c - a lock table or key that is accepted encodes to the same bytes, and such a
- * table can be changed, however its entries overlap.
+ * fuzz_lock_table.c - a lock table, key or lease that is accepted encodes to the same bytes, and
+ * such a table can be changed and condensed, however its entries overlap.
  */
 #include "tests/fuzz/fuzz.h"
 
+#include "common/lock/condense.h"
 #include "common/lock/keys.h"
+#include "common/lock/lease_value.h"
 #include "common/lock/table.h"
 
 static void claim_changes(struct lock_table *t)
@@ -12,11 +14,27 @@ static void claim_changes(struct lock_table *t)
     struct lock l = t->locks[t->n - 1];
 
     (void)lock_table_blocker(t, &l);
+    CLAIM(lock_table_n_stored(t, l.lease) <= t->n);
     CLAIM(lock_table_set(t, &l) == 0);
     CLAIM(lock_table_covers(t, &l) && lock_table_strongest(t, &l) == l.type);
     l.type = LOCK_NONE;
     CLAIM(lock_table_set(t, &l) == 0);
     CLAIM(lock_table_strongest(t, &l) == LOCK_NONE);
+}
+
+static void claim_lease(struct span input)
+{
+    struct lease_value v = lease_value_decode(input);
+    struct cursor chains = cursor_of(v.chains);
+    struct wait_chain chain;
+    struct buf again = {0};
+
+    while (lease_chains_next(&chains, &chain))
+        continue;
+    CLAIM(chains.err == 0 && cursor_left(&chains) == 0);
+    lease_value_encode(&again, v);
+    CLAIM(input.len < sizeof(v.lease_ms) || span_has_prefix(input, buf_span(&again)));
+    buf_fini(&again);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -27,6 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct lock_key room;
     uint64_t id;
 
+    claim_lease(input);
     if (lock_key_parse(LOCK_TABLE_PREFIX, input, &id) > 0)
         CLAIM(span_has_prefix(lock_key_make(LOCK_TABLE_PREFIX, id, &room), input));
     if (size > 0 && lock_table_decode(input, &t) == 0) {

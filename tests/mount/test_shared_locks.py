@@ -5,6 +5,7 @@ import fcntl
 import json
 import os
 import pathlib
+import resource
 import signal
 import socket
 import sqlite3
@@ -167,9 +168,33 @@ def semantics(t, m, n, third):
         spawn(m, "deadlock", "lockf(f, LOCK_EX, 1, 1); lockf(f, LOCK_EX, 1, 0)")
         await_waiters(m, "deadlock", 1)
         eq(error_of(lockf, a, LOCK_EX, 1, 1), errno.EDEADLK)
-    with t.claim("a lock beyond the limit of a file is refused"), stack:
-        a = opened(m, "many")
-        eq([error_of(lockf, a, LOCK_EX, 1, 2 * i) for i in range(501)], [0] * 500 + [errno.ENOLCK])
+    for mounts in ((m, n), (m, n, third), (m, n, n, third)):
+        with t.claim(f"a deadlock of {len(mounts)} programs on several mounts fails the last request only"), stack:
+            names = [f"cycle{len(mounts)}.{i}" for i in range(len(mounts))]
+            first = opened(m, names[0])
+            lockf(first, LOCK_EX)
+            others = []
+            for i in range(1, len(mounts)):
+                before = str(mounts[i].path / names[i - 1])
+                others.append(spawn(mounts[i], names[i],
+                                    f"lockf(f, LOCK_EX); g = open({before!r}, 'a'); lockf(g, LOCK_EX); f.close()"))
+                await_waiters(m, names[i - 1], 1)
+            eq(error_of(lockf, opened(m, names[-1]), LOCK_EX), errno.EDEADLK)
+            first.close()
+            eq([p.stdout.readline() for p in others], [b"\n"] * len(others))
+    with t.claim("two mounts that both upgrade a shared lock are in a deadlock"), stack:
+        a = opened(m, "upgrade")
+        lockf(a, LOCK_SH)
+        other = spawn(n, "upgrade", "lockf(f, LOCK_SH); print(flush=True); lockf(f, LOCK_EX)")
+        other.stdout.readline()
+        await_waiters(m, "upgrade", 1)
+        eq(error_of(lockf, a, LOCK_EX), errno.EDEADLK)
+        a.close()
+        eq(other.stdout.readline(), b"\n")
+    with t.claim("a file takes 1,000 different locks, which another mount sees, and no more"), stack:
+        a, b = opened(m, "many"), opened(n, "many")
+        eq([error_of(lockf, a, LOCK_EX, 1, 2 * i) for i in range(1001)], [0] * 1000 + [errno.ENOLCK])
+        eq([control(b, fcntl.F_GETLK, F_RDLCK, at, 1)[0] for at in (1997, 1998)], [F_UNLCK, F_WRLCK])
     with t.claim(".kvfs/locks lists holders and waiters, who are served in order as holders are killed"), stack:
         queue = [spawn(m, "queue", "flock(f, LOCK_EX)")]
         queue[0].stdout.readline()
@@ -198,6 +223,23 @@ def semantics(t, m, n, third):
         a.close()
         crowd.join()
         eq((m.path / "crowd").read_text(), "20")
+
+
+def crowd(m, n):
+    """The table must stay within what n's token may store."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    rival, readers = opened(m, "team/crowd"), []
+    flock(rival, LOCK_SH)
+    for _ in range(1500):
+        readers.append(opened(n, "crowd", os.O_RDONLY))
+        flock(readers[-1], LOCK_SH)
+    locks = json.loads((m.path / ".kvfs/locks").read_text())["locks"]
+    eq(sorted(x.get("holders", 1) for x in locks if x["path"] == "team/crowd"), [1, 1500])
+    for f in readers[1:]:
+        f.close()
+    eq(gets(rival), False)
+    flock(readers[0], LOCK_UN)
+    flock(rival, LOCK_EX)
 
 
 def identity(t, c, m, n):
@@ -297,11 +339,13 @@ with Claims() as t:
         semantics(t, m, n, c.mount("third", ["max_threads=4", "attr_timeout=0"]))
         identity(t, c, m, n)
         faults(t, c, m, n)
-        with t.claim("a mount with a waiter stops cleanly"), stack:
-            spawn(m, "end", "flock(f, LOCK_EX)").stdout.readline()
-            spawn(n, "end", "sys.stderr = None; flock(f, LOCK_EX)")
-            await_waiters(m, "end", 1)
+        with t.claim("a mount with waiters stops cleanly, and they get ENOTCONN"), stack:
+            spawn(m, "end", "flock(f, LOCK_EX); lockf(f, LOCK_EX)").stdout.readline()
+            waiters = [spawn(n, "end", f"sys.excepthook = lambda _, e, __: print(e.errno); {take}(f, LOCK_EX)")
+                       for take in ("flock", "lockf")]
+            await_waiters(m, "end", 2)
             eq([n.stop(), m.stop()], [0, 0])
+            eq([int(p.stdout.readline()) for p in waiters], [errno.ENOTCONN] * 2)
     with t.claim("locks are local in format 1, and hold across mounts from the upgrade on"):
         with Cluster(base_port=PORT, store="memory", args=["--format", "1"]) as c, stack:
             m, n = c.mount("m"), c.mount("n")
@@ -313,7 +357,7 @@ with Claims() as t:
             eq(c.http("POST", "/admin/upgrade", b"").status, 200)
             soon(lambda: len(listed(n, "f", "held")), 1)
             eq(gets(b), False)
-    with t.claim("subdir mounts with prefix tokens share locks with a mount of the root"):
+    with t.claim("subdir mounts with prefix tokens share locks with a mount of the root, also 1,500 at once"):
         with TokenCluster(base_port=PORT, store="memory") as c, stack:
             c.start()
             m = c.mount("m")
@@ -325,3 +369,4 @@ with Claims() as t:
             b.close()
             flock(a, LOCK_EX)
             eq(gets(opened(n, "f")), False)
+            crowd(m, n)

@@ -6,6 +6,9 @@
  *   isolation   the file does not change between such a read and write
  *   progress    once the faults end, each surviving program gets locks again
  *   cleanup     in the end no register or lease is left, not even a killed mount's
+ *
+ * In runs without faults, programs instead lock two files in any order. Each deadlock must be
+ * reported to one of its members, and nothing else may be.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -24,6 +27,7 @@
 #define N_PROGRAMS 6u
 #define LEASE_US UINT64_C(1500000)
 #define FILE_ID UINT64_C(0x123456789abcdef0)
+#define N_FILES 5u /* of the runs with deadlocks, from FILE_ID on */
 #define FILE_KEY span_str("file")
 
 enum planted { PLANT_NOTHING, PLANT_FAST_CLOCK, PLANT_NO_FENCE };
@@ -33,7 +37,7 @@ struct mount {
     struct lock_manager *manager;
     struct fence fence;
     struct timer wake, feed;
-    struct ballot reported[N_NODES + SIM_ADDED_NODES_MAX];
+    struct ballot reported[N_FILES][N_NODES + SIM_ADDED_NODES_MAX];
     bool stopped;
 };
 
@@ -84,15 +88,18 @@ static void wake(void *arg)
 static void on_feed(struct timer *t)
 {
     struct mount *m = container_of(t, struct mount, feed);
-    struct lock_key room;
-    struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID, &room);
 
-    for (unsigned i = 0; i < m->process->sim->opts.n_nodes; i++) {
-        struct ballot version = sim_disk_version(m->process->sim->nodes[i].disk, key);
+    for (unsigned f = 0; f < N_FILES; f++) {
+        struct lock_key room;
+        struct span key = lock_key_make(LOCK_TABLE_PREFIX, FILE_ID + f, &room);
 
-        if (!ballot_is_none(version) && ballot_cmp(version, m->reported[i]) != 0)
-            lock_manager_changed(m->manager, key, version, FEED_PUT);
-        m->reported[i] = version;
+        for (unsigned i = 0; i < m->process->sim->opts.n_nodes; i++) {
+            struct ballot version = sim_disk_version(m->process->sim->nodes[i].disk, key);
+
+            if (!ballot_is_none(version) && ballot_cmp(version, m->reported[f][i]) != 0)
+                lock_manager_changed(m->manager, key, version, FEED_PUT);
+            m->reported[f][i] = version;
+        }
     }
     schedule(m, t, 20000);
 }
@@ -417,11 +424,143 @@ static void a_write_that_ignores_the_fence_is_caught(void **state)
     assert_true(found.n_intrusions > 0);
 }
 
+/* --- deadlocks --- */
+
+#define N_ROUNDS 8u
+
+/* A program that takes two locks, and releases both. */
+struct diner {
+    struct table *table;
+    struct mount *mount;
+    struct timer timer;
+    struct lock_request rq;
+    unsigned files[2];
+    enum { TAKES_FIRST, TAKES_SECOND, DROPS_SECOND, DROPS_FIRST } step;
+    bool waits;
+    unsigned n_rounds;
+};
+
+struct table {
+    struct sim *sim;
+    struct diner diners[N_PROGRAMS];
+    const struct diner *holders[N_FILES];
+    unsigned n_busy, n_by_length[N_PROGRAMS + 1];
+};
+
+/* Returns the length of the cycle that the diner's second lock closes; 0: there is none. */
+static unsigned cycle_length(const struct diner *d)
+{
+    const struct diner *at = d;
+
+    for (unsigned n = 1; n <= N_PROGRAMS && at != NULL && at->waits; n++) {
+        at = d->table->holders[at->files[at->step]];
+        if (at == d)
+            return n;
+    }
+    return 0;
+}
+
+static void on_diner_decided(struct lock_request *rq, int err)
+{
+    struct diner *d = container_of(rq, struct diner, rq);
+    struct table *t = d->table;
+
+    if (err == -EDEADLK) {
+        t->n_by_length[cycle_length(d)]++;
+        d->step = DROPS_FIRST;
+    } else {
+        assert_int_equal(err, 0);
+        if (d->waits)
+            t->holders[d->files[d->step]] = d;
+        d->n_rounds += d->step == DROPS_FIRST;
+        d->step = (d->step + 1) % (DROPS_FIRST + 1);
+    }
+    d->waits = false;
+    if (d->n_rounds < N_ROUNDS) /* some hold their locks for longer than a search takes */
+        schedule(d->mount, &d->timer, rng_below(&t->sim->rng, LEASE_US / 5));
+    else
+        t->n_busy--;
+}
+
+static void on_diner_step(struct timer *timer)
+{
+    struct diner *d = container_of(timer, struct diner, timer);
+    struct rng *rng = &d->table->sim->rng;
+    unsigned file;
+    int err;
+
+    if (d->step == TAKES_FIRST) {
+        d->files[0] = (unsigned)rng_below(rng, N_FILES);
+        d->files[1] = (d->files[0] + 1 + (unsigned)rng_below(rng, 2)) % N_FILES;
+    }
+    file = d->files[d->step == TAKES_SECOND || d->step == DROPS_SECOND];
+    d->waits = d->step <= TAKES_SECOND;
+    if (!d->waits)
+        d->table->holders[file] = NULL;
+    d->rq = (struct lock_request){.op = LOCK_OP_WAIT,
+                                  .file = FILE_ID + file,
+                                  .key = FILE_KEY,
+                                  .lock.owner = (uint64_t)(d - d->table->diners) / N_MOUNTS,
+                                  .lock.type = d->waits ? LOCK_EXCLUSIVE : LOCK_NONE,
+                                  .done = on_diner_decided};
+    err = lock_submit(d->mount->manager, &d->rq);
+    if (err != -EINPROGRESS)
+        on_diner_decided(&d->rq, err);
+}
+
+static void dine(struct table *t, unsigned long long seed)
+{
+    struct sim_opts opts = {.seed = seed,
+                            .n_nodes = N_NODES,
+                            .replication_factor = N_NODES,
+                            .format = SIM_FORMAT_2,
+                            .clocks_apart_us = seed % 2 * 1000000,
+                            .net.delay_us = 1000};
+    struct mount mounts[N_MOUNTS] = {0};
+
+    assert_int_equal(sim_new(&opts, &t->sim), 0);
+    for (unsigned i = 0; i < N_MOUNTS; i++)
+        mount_start(t->sim, &mounts[i]);
+    for (t->n_busy = 0; t->n_busy < N_PROGRAMS; t->n_busy++) {
+        struct diner *d = &t->diners[t->n_busy];
+
+        *d = (struct diner){
+            .table = t, .mount = &mounts[t->n_busy % N_MOUNTS], .timer.fire = on_diner_step};
+        schedule(d->mount, &d->timer, 0);
+    }
+    for (unsigned i = 0; t->n_busy > 0; i++) {
+        if (i == 100)
+            fail_msg("seed %llu: a deadlock went unreported", seed);
+        sim_run(t->sim, LEASE_US);
+    }
+    if (t->n_by_length[0] > 0)
+        fail_msg("seed %llu: a request that was in no cycle failed", seed);
+    for (unsigned i = 0; i < N_MOUNTS; i++) {
+        mount_stop(t->sim, &mounts[i]);
+        lock_manager_free(mounts[i].manager);
+    }
+    sim_free(t->sim);
+}
+
+static void each_deadlock_fails_one_of_its_requests(void **state)
+{
+    unsigned long long first = schedule_first_seed(1);
+    struct table t = {0};
+
+    (void)state;
+    for (unsigned long long seed = first; seed < first + schedule_count(60); seed++)
+        dine(&t, seed);
+    print_message("deadlocks of 3, 4, 5 programs: %u, %u, %u\n", t.n_by_length[3], t.n_by_length[4],
+                  t.n_by_length[5]);
+    assert_true(t.n_by_length[3] > 0 && t.n_by_length[4] > 0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(locks_exclude_and_fence_under_faults),
         cmocka_unit_test(locks_exclude_and_fence_during_changes),
+        cmocka_unit_test(each_deadlock_fails_one_of_its_requests),
         cmocka_unit_test(a_waiter_with_a_fast_clock_is_caught),
         cmocka_unit_test(a_write_that_ignores_the_fence_is_caught),
     };

@@ -3,9 +3,12 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
 
 #include <cmocka.h>
 
+#include "common/base/limits.h"
+#include "common/lock/condense.h"
 #include "common/lock/keys.h"
 #include "common/lock/table.h"
 #include "common/proto/keypath.h"
@@ -119,11 +122,66 @@ static void keys_are_internal_and_may_be_shortened(void **state)
     assert_int_equal(id, 0xfedc000000000000u);
 }
 
+static void a_condensed_table_blocks_the_same_requests_of_other_mounts(void **state)
+{
+    struct lock_table t = {0}, stored = {0};
+    uint64_t n_holders = 0;
+
+    (void)state;
+    for (unsigned i = 0; i < 3000; i++) {
+        struct lock l = lock_of(i % 2 * 4, LOCK_SHARED, i % 3, i % 3 + i % 5);
+
+        l.owner = i;
+        l.type = i == 100 ? LOCK_EXCLUSIVE : l.type;
+        l.flags |= i == 200 ? LOCK_ONE_MOUNT : 0;
+        assert_int_equal(lock_table_append(&t, &l), 0);
+    }
+    assert_int_equal(lock_table_condense(&t, 1, &stored), 0);
+    assert_int_equal(stored.n, 2 * 3 * 5 + 2);
+    for (size_t i = 0; i < stored.n; i++)
+        n_holders += lock_n_holders(&stored.locks[i]);
+    assert_int_equal(n_holders, t.n);
+    for (unsigned i = 0; i < 4 * N_BYTES; i++) {
+        struct lock l =
+            lock_of(2 + (i & 1) * 4, i & 2 ? LOCK_SHARED : LOCK_EXCLUSIVE, i / 4, i / 4);
+
+        assert_int_equal(lock_table_blocker(&stored, &l) != NULL,
+                         lock_table_blocker(&t, &l) != NULL);
+    }
+    lock_table_fini(&t);
+    lock_table_fini(&stored);
+}
+
+static void a_full_table_fits_the_value_that_any_token_may_store(void **state)
+{
+    struct lock_table t = {0};
+
+    (void)state;
+    for (unsigned i = 0; i < KEY_LEN_MAX; i++)
+        buf_u8(&t.key, 'k');
+    for (unsigned i = 0; i < LOCKS_STORED_MAX + WAITERS_STORED_MAX; i++) {
+        struct lock l = {.lease = 1 + i, .type = LOCK_EXCLUSIVE, .start = i, .end = i};
+        struct lock_table stored = {0};
+        struct buf bytes = {0};
+
+        memset(l.host, 'h', LOCK_HOST_LEN_MAX);
+        assert_int_equal(lock_table_append(&t, &l), 0);
+        assert_int_equal(lock_table_condense(&t, 1, &stored), 0);
+        lock_table_encode(&bytes, &stored);
+        assert_in_range(bytes.len, 1, INLINE_VALUE_MAX);
+        buf_fini(&bytes);
+        lock_table_fini(&stored);
+    }
+    lock_table_fini(&t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(random_changes_match_the_model_and_survive_encoding),
         cmocka_unit_test(only_an_unblocked_waiter_keeps_others_back),
+        cmocka_unit_test(a_condensed_table_blocks_the_same_requests_of_other_mounts),
+        cmocka_unit_test(a_full_table_fits_the_value_that_any_token_may_store),
         cmocka_unit_test(keys_are_internal_and_may_be_shortened),
     };
 
