@@ -115,8 +115,10 @@ void enrollment_on_rejoin(void *arg, const struct rejoin *how)
     pthread_mutex_lock(&e->lock);
     if (e->next_layout.len == 0) {
         layout_encode(&e->next_layout, how->layout);
+        e->next_epoch = how->layout->epoch;
         e->next_self = how->self;
         e->next_distrusted = how->distrusted;
+        e->next_origin = how->origin;
     }
     pthread_mutex_unlock(&e->lock);
     wake_main_thread(NULL);
@@ -149,7 +151,7 @@ static void join_if_named(struct enrollment *e, const struct layout *l)
     struct err remedy;
 
     if (number >= 0 && has_address(e, l, (unsigned)number)) {
-        enrollment_on_rejoin(e, &(struct rejoin){l, (uint32_t)number, true});
+        enrollment_on_rejoin(e, &(struct rejoin){l, (uint32_t)number, true, ORIGIN_AS_STORED});
         return;
     }
     if (number >= 0)
@@ -193,16 +195,22 @@ enum enrollment_news enrollment_poll(struct enrollment *e)
 
 int enrollment_renumber(struct enrollment *e, struct err *err)
 {
+    const struct layout *l = e->cfg->layout;
+
     close_membership(e);
-    if (e->next_layout.err < 0 || layout_decode(buf_span(&e->next_layout), &e->first, NULL) < 0)
-        return err_set(err, -ENOMEM, "no memory for the layout");
+    if (e->next_epoch > 0) {
+        if (e->next_layout.err < 0 || layout_decode(buf_span(&e->next_layout), &e->first, NULL) < 0)
+            return err_set(err, -ENOMEM, "no memory for the layout");
+        l = e->first;
+    }
     buf_fini(&e->next_layout);
+    e->origin = e->next_origin;
     e->self = e->next_self;
     e->distrusted = e->next_distrusted;
     e->rejoins = true;
-    if (e->self != MESSAGE_NODE_NONE && e->distrusted && !has_address(e, e->first, e->self))
+    if (e->self != MESSAGE_NODE_NONE && e->distrusted && !has_address(e, l, e->self))
         e->self = MESSAGE_NODE_NONE;
     if (e->self == MESSAGE_NODE_NONE && enrollment_given_address(e->opts, e->cfg, err) == NULL)
         return -ENOENT;
-    return open_membership(e, e->first, err);
+    return open_membership(e, l, err);
 }

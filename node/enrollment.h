@@ -18,6 +18,7 @@ struct enrollment {
     struct membership *membership;
     uint32_t self;            /* MESSAGE_NODE_NONE: the node waits to be added */
     bool rejoins, distrusted; /* for the next replica_open() */
+    enum store_origin origin; /* likewise */
 
     /* Private. */
     struct membership_watcher watcher;
@@ -25,8 +26,9 @@ struct enrollment {
     const struct layout *seen; /* by enrollment_poll() */
     pthread_mutex_t lock;      /* guards the rest */
     struct buf next_layout;
-    uint32_t next_self;
+    uint32_t next_epoch, next_self; /* epoch 0: the layout is the file's */
     bool next_distrusted;
+    enum store_origin next_origin;
 };
 
 /* Returns the address in --join or cluster.json, or NULL with the reason in err. */

@@ -24,6 +24,7 @@
  *   kv-scrub         verifies the stored data
  *   kv-collect       frees unreferenced blocks
  *   kv-cleanup       erases the keys that a ring change gave to other nodes
+ *   kv-marks         stores how far this node and its peers have come
  *   kv-keyring       refreshes the accepted tokens
  *   kv-credentials   reloads certificates and the token
  *   resolver         look up host names
@@ -283,6 +284,8 @@ static int open_replica(struct node *n, struct err *err)
         .watch = s->watch,
         .clock = s->clock,
         .distrusted = n->backing.distrusted || n->opts.reinstate || n->enrollment.distrusted,
+        .origin = n->opts.reinstate ? ORIGIN_REINSTATED : n->enrollment.origin,
+        .probes = true,
         .replaces = n->backing.replaces,
         .format = n->opts.format,
         .discovery_us = HEALTH_DISCOVERY_US,
@@ -317,6 +320,7 @@ static int open_replica(struct node *n, struct err *err)
     if (r != 0)
         return r;
     n->enrollment.rejoins = n->enrollment.distrusted = false;
+    n->enrollment.origin = ORIGIN_AS_STORED;
     if (n->backing.distrusted) {
         n->backing.distrusted = false;
         r = backing_trust(&n->backing); /* the replica has recorded it durably */
@@ -567,10 +571,19 @@ static void node_stop(struct node *n)
 
 /* --- following the layout --------------------------------------------------------------------- */
 
+/* --accept-data-loss and --reinstate apply to one recovery, not to later starts of the services. */
+static void spend_options(struct node *n)
+{
+    if (n->service.replica != NULL && !replica_recovering(n->service.replica) &&
+        !replica_undecided(n->service.replica))
+        n->opts.accept_data_loss = n->opts.reinstate = false;
+}
+
 static int take_new_number(struct node *n, struct err *err)
 {
     int r;
 
+    spend_options(n);
     services_stop(n);
     r = enrollment_renumber(&n->enrollment, err);
     if (r == 0)
@@ -591,8 +604,7 @@ static int take_new_address(struct node *n, struct err *err)
                   log_quote(err->msg, strlen(err->msg)));
         return 0;
     }
-    if (!replica_recovering(n->service.replica))
-        n->opts.accept_data_loss = n->opts.reinstate = false;
+    spend_options(n);
     services_stop(n);
     endpoint_close(&n->endpoint);
     n->endpoint = next;

@@ -411,11 +411,11 @@ static int io_start(struct io *io, unsigned i)
     return 0;
 }
 
-static void say_self(void *arg, uint64_t *incarnation, uint8_t *state)
+static void say_self(void *arg, unsigned node, struct message *hello)
 {
     struct cluster *c = arg;
 
-    c->opts.self_state(c->opts.arg, incarnation, state);
+    c->opts.self_state(c->opts.arg, node, hello);
 }
 
 static int prober_start(struct cluster *c)

@@ -30,7 +30,7 @@ struct cluster_opts {
     const char *moved_addr;
     unsigned moved_node;
     /* For nodes: what HELLO says about self; NULL for others. On an I/O thread; must not block. */
-    void (*self_state)(void *arg, uint64_t *incarnation, uint8_t *state);
+    void (*self_state)(void *arg, unsigned node, struct message *hello);
     /* called with every result of the prober, on the guest's thread; may be NULL */
     void (*on_hello)(void *arg, unsigned node, const struct hello_result *res);
     /*

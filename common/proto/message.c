@@ -185,11 +185,11 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_LIST:
         return MSG_DELIMITER | MSG_NO_SKIP;
     case MSG_HELLO:
-        return MSG_UPGRADE;
+        return MSG_UPGRADE | MSG_MARK;
     case MSG_DIGEST:
     case MSG_KEYS:
-    case MSG_DROP:
         return 0;
+    case MSG_DROP:
     case MSG_STAGE:
     case MSG_FETCH:
     case MSG_HOLD:
@@ -215,8 +215,9 @@ static bool message_is_well_formed(const struct message *m)
         return false;
     switch (m->kind) {
     case MSG_PREPARE:
-    case MSG_DROP:
-        return key_check_stored(m->key) == 0 && !ballot_is_none(m->ballot);
+    case MSG_DROP: /* a corrupt record has no version */
+        return key_check_stored(m->key) == 0 &&
+               (!ballot_is_none(m->ballot) || (m->flags & MSG_RESTORE));
     case MSG_STAGE:
         return key_check_stored(m->key) == 0 && m->length <= BLOCK_LIST_LEN_MAX;
     case MSG_FETCH:
@@ -297,6 +298,8 @@ void message_encode(struct buf *out, const struct message *m)
         buf_u8(out, m->recovering);
         if (!m->legacy)
             buf_bytes32(out, m->layout);
+        if (m->flags & MSG_MARK)
+            buf_u64(out, m->mark);
         break;
     case MSG_DIGEST:
         buf_u32(out, m->node);
@@ -362,6 +365,8 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->recovering = cursor_u8(c);
         if (!m->legacy)
             m->layout = cursor_bytes32(c);
+        if (m->flags & MSG_MARK)
+            m->mark = cursor_u64(c);
         break;
     case MSG_DIGEST:
         m->node = cursor_u32(c);
@@ -654,6 +659,21 @@ void answer_known(const struct answer *a, uint32_t i, uint32_t *node, uint64_t *
     c = cursor_of(span_of(a->known.data + (size_t)KNOWN_LEN * i, KNOWN_LEN));
     *node = cursor_u32(&c);
     *incarnation = cursor_u64(&c);
+}
+
+bool answer_find_known(const struct answer *a, uint32_t index, uint64_t *out)
+{
+    for (uint32_t i = 0; i < a->n_known; i++) {
+        uint64_t number;
+        uint32_t node;
+
+        answer_known(a, i, &node, &number);
+        if (node == index) {
+            *out = number;
+            return true;
+        }
+    }
+    return false;
 }
 
 uint64_t answer_digest(const struct answer *a, uint32_t i)

@@ -40,6 +40,7 @@ enum message_flags {
      * ACCEPT, from a node or admin: the record is chosen, so it is stored whatever was promised. A
      * voting node treats it as a plain ACCEPT in format 1, and over an unreadable record.
      * STAGE, FETCH, HOLD: part of a repair; a recovering node answers them.
+     * DROP, to a reverted node that recovers: drop this version even if it is live.
      */
     MSG_RESTORE = 16,
     /* PREPARE, READ without MSG_WANT_VALUE: the record will do, even if its value is damaged */
@@ -52,6 +53,7 @@ enum message_flags {
     MSG_PROMISE = 512, /* READ: first promise `ballot`, if a PREPARE of it would succeed */
     MSG_NO_SKIP = 1024, /* LIST: leave out no tombstone, except within a rolled-up prefix */
     MSG_GRACE = 2048,   /* PREPARE: refuse other PREPAREs until the ACCEPT, for up to grace_ms */
+    MSG_MARK = 4096,    /* HELLO: remember `mark`. Only to nodes whose responses have KNOWN_MARK */
 };
 
 #define GRACE_MS_MAX 2000u /* well below the timeout of those who wait */
@@ -84,6 +86,8 @@ enum node_state {
  * votes, or has announced that it is about to. The pair without the bit names the newest of all.
  */
 #define KNOWN_WHOLE (1u << 31)
+/* With this bit in the asking node's index, the number is the last mark of that incarnation. */
+#define KNOWN_MARK (1u << 28)
 /*
  * HELLO, in frame 2: the index of a last pair that carries wall_us. Programs that predate it ignore
  * it as a node that they do not know. Only the codec sees this pair.
@@ -131,6 +135,7 @@ struct message {
     uint32_t node;
     uint64_t incarnation; /* HELLO of a node: its incarnation */
     uint8_t recovering;   /* HELLO of a node: enum node_state */
+    uint64_t mark;        /* MSG_MARK: how far the sender's store has come */
     struct span layout;   /* HELLO: the sender's, encoded, if the receiver may lack it */
     uint32_t group;       /* DIGEST: which group, or MESSAGE_GROUP_NONE for all of them */
     uint64_t digest;      /* DIGEST: the sender's own digest of it */
@@ -252,6 +257,8 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a);
 int answer_decode(struct span bytes, struct span key, struct answer *out, size_t *head_len);
 /* Reads the i-th pair of a->known. */
 void answer_known(const struct answer *a, uint32_t i, uint32_t *node, uint64_t *incarnation);
+/* Finds the pair with this index, flags included. False: there is none. */
+bool answer_find_known(const struct answer *a, uint32_t index, uint64_t *out);
 /* Returns the i-th of a->digests. */
 uint64_t answer_digest(const struct answer *a, uint32_t i);
 void answer_add_known(struct buf *known, uint32_t node, uint64_t incarnation);

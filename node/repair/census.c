@@ -39,15 +39,10 @@ void census_begin(struct census *c, bool announcing)
 
 uint64_t census_known_as(const struct census *c, const struct answer *a, uint32_t flag)
 {
-    for (uint32_t i = 0; i < a->n_known; i++) {
-        uint32_t node;
-        uint64_t incarnation;
+    uint64_t incarnation = 0;
 
-        answer_known(a, i, &node, &incarnation);
-        if (node == (c->self | flag))
-            return incarnation;
-    }
-    return 0;
+    (void)answer_find_known(a, c->self | flag, &incarnation);
+    return incarnation;
 }
 
 void census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own)

@@ -42,7 +42,8 @@ uint64_t cleanup_step(struct cleanup *c)
     uint64_t now = c->clock->mono_us(c->clock);
     bool done;
 
-    if (l->phase != LAYOUT_CLEANUP) {
+    /* A reverted store may hold keys that it had erased since. */
+    if (l->phase != LAYOUT_CLEANUP && !replica_was_reverted(c->replica)) {
         c->err = 0;
         return IDLE_US;
     }
@@ -53,7 +54,8 @@ uint64_t cleanup_step(struct cleanup *c)
     if (c->erasure.epoch != l->epoch)
         return 0; /* another layout was installed meanwhile */
     done = c->erasure.done && !is_draining(c, l, now);
-    replica_report(c->replica, l->epoch, done, &c->erasure.progress);
+    if (l->phase == LAYOUT_CLEANUP)
+        replica_report(c->replica, l->epoch, done, &c->erasure.progress);
     if (!c->erasure.done)
         return c->clock->mono_us(c->clock) - now;
     return done ? IDLE_US : DRAIN_POLL_US;

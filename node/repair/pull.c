@@ -113,6 +113,7 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
         .purpose = p->opts.purpose,
         .key = p->next.key,
         .plan = plan->rescue,
+        .suspect = plan->suspect,
         .census = p->opts.census,
         .again = on_failed,
         .on_bytes = on_bytes,

@@ -101,7 +101,16 @@ static enum rescue_way recovery_way(const struct pull_opts *o, struct span key, 
     return quorum_needs_self(o, o->layout->next, key) ? RESCUE_FENCE : RESCUE_SETTLE;
 }
 
-static struct key_plan plan_recovery(const struct pull_opts *o, const struct listed_key *k)
+/* True if this node's record may be one that the cluster has overwritten or deleted since. */
+static bool is_suspect(const struct pull_opts *o, const struct listed_key *k)
+{
+    const struct repair_opts *opts = o->part->opts;
+
+    return k->entries[k->n_peers].key.len > 0 && replica_was_reverted(opts->replica) &&
+           !opts->accept_data_loss && peers_needed(o, o->layout->ring, k->key) > 0;
+}
+
+static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_key *k)
 {
     const struct ring *ring = o->layout->ring;
     const struct entry *own = &k->entries[k->n_peers], *top;
@@ -121,6 +130,20 @@ static struct key_plan plan_recovery(const struct pull_opts *o, const struct lis
     plan = copy(k, best, RESCUE_NEWEST);
     if (count_replicas(ring, k, k->n_peers, NULL) >= needed)
         plan.rescue.way = recovery_way(o, k->key, &plan.rescue.source);
+    return plan;
+}
+
+static struct key_plan plan_recovery(const struct pull_opts *o, const struct listed_key *k)
+{
+    struct key_plan plan = plan_copy(o, k);
+
+    if (!is_suspect(o, k))
+        return plan;
+    if (newest_source(k) == NO_SOURCE) {
+        plan = (struct key_plan){.action = KEY_COPY};
+        plan.rescue.way = recovery_way(o, k->key, &plan.rescue.source);
+    }
+    plan.suspect = &k->entries[k->n_peers];
     return plan;
 }
 

@@ -19,7 +19,8 @@ enum key_action { KEY_KEEP, KEY_COPY, KEY_UNDECIDED };
 struct key_plan {
     enum key_action action;
     struct rescue_plan rescue;
-    uint64_t n_bytes; /* of the value, without holes */
+    uint64_t n_bytes;            /* of the value, without holes */
+    const struct entry *suspect; /* as in rescue_opts; borrowed from the listed key */
 };
 
 struct key_plan pull_plan(const struct pull_opts *o, const struct listed_key *k);

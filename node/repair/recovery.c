@@ -16,6 +16,9 @@
  * All its peers may be in the same state, so it does not need enough of them to vote, provided that
  * every one of them answers: it then copies from all that do vote.
  *
+ * A reverted store (marks.h) recovers like one that lost writes, but also drops the records that
+ * its peers do not have: they may have been deleted since, and their tombstones dropped.
+ *
  * What must never happen: the node votes while there is a record that a majority had accepted, this
  * node's lost copy included, and that no majority without this node knows.
  */
@@ -98,7 +101,9 @@ static void tell_waiting(struct recovery *rc)
             buf_addf(&text, "%s%s: %s", text.len > 0 ? "; " : "", repair_node_name(rc->part, i),
                      census_explain(&rc->census, i));
     }
-    if (text.len > 0 && !opts_of(rc)->accept_data_loss)
+    if (text.len > 0 && replica_was_reverted(opts_of(rc)->replica))
+        buf_addf(&text, "; this store was reverted: if theirs were too, see --reinstate");
+    else if (text.len > 0 && !opts_of(rc)->accept_data_loss)
         buf_addf(&text, "; see --accept-data-loss if a disk is lost, or --listen if a node runs "
                         "but is bound to another address, such as loopback");
     set_text(rc->waits_for, sizeof(rc->waits_for), &text);
@@ -112,10 +117,10 @@ static void tell_waiting(struct recovery *rc)
     rc->part->changed(rc->part->arg);
 }
 
-/* Logs an error of this node's own, once, and tries again after a while. */
+/* Logs an error of this node's own, once, and tries again after a while. -EAGAIN is no error. */
 static void tell_failure(struct recovery *rc, const char *what, int err)
 {
-    if (rc->told_failure != err)
+    if (rc->told_failure != err && err != -EAGAIN)
         log_event(LOG_LEVEL_ERROR, "recovery-failed", "what=%s error=%s",
                   log_quote(what, strlen(what)), log_quote(strerror(-err), strlen(strerror(-err))));
     rc->told_failure = err;

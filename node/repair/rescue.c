@@ -2,6 +2,7 @@
  * rescue.c - brings one key from the others to this node.
  *
  *   fetch   READ of one replica, or a READ that the others settle.
+ *   discard A reverted store first drops its own record, if that is above the fetched one.
  *   store   ACCEPT with RESTORE to this node itself, which stores it whatever it has promised. A
  *           large value may be here already: it is fetched only once this node
  *           has said that it is not. Of a tree, only the blocks that it lacks are transferred.
@@ -45,6 +46,8 @@ struct rescue {
     struct list link;
     struct buf key;
     struct rescue_plan plan;
+    bool has_suspect; /* see rescue_opts */
+    struct ballot suspect;
     bool with_value; /* fetch the value, too, whatever its size */
     uint64_t first_size;
     unsigned tries;
@@ -347,6 +350,39 @@ static void rescue_store(struct rescue *r)
         rescue_fail(r, -ETIMEDOUT, NULL);
 }
 
+/* --- discarding ------------------------------------------------------------------------------- */
+
+static void on_discarded(void *arg, struct ask_result *res)
+{
+    struct rescue *r = arg;
+
+    r->op = NULL;
+    r->has_suspect = res->err < 0;
+    if (res->err < 0)
+        rescue_fail(r, res->err, &res->why);
+    else if (r->stopped || ballot_is_none(r->rec.rec.version))
+        rescue_end(r);
+    else
+        rescue_store(r);
+}
+
+/* True if storing the fetched record, if there is one, would not replace this node's. */
+static bool must_discard(const struct rescue *r)
+{
+    struct ballot fetched = r->rec.rec.version;
+
+    return r->has_suspect && (ballot_is_none(fetched) || ballot_cmp(r->suspect, fetched) > 0);
+}
+
+static void rescue_discard(struct rescue *r)
+{
+    struct message m = {
+        .kind = MSG_DROP, .flags = MSG_RESTORE, .key = buf_span(&r->key), .ballot = r->suspect};
+    struct ask_args args = {.node = r->part->opts->self, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
+
+    rescue_ask(r, args, on_discarded);
+}
+
 /* --- fetching --------------------------------------------------------------------------------- */
 
 /* Takes the fetched record, and *value. */
@@ -366,12 +402,14 @@ static void rescue_take(struct rescue *r, const struct record *rec, struct value
         r->value = *value;
         *value = (struct value){0};
     }
-    if (ballot_is_none(rec->version)) {
-        rescue_inspect(r);
-    } else if (r->with_value && !value_is_here(r)) {
+    if (r->with_value && !value_is_here(r)) {
         /* The value has grown: what was asked for is only a part of it. */
         r->plan.size = rec->size;
         rescue_fail(r, -ESTALE, NULL);
+    } else if (must_discard(r)) {
+        rescue_discard(r);
+    } else if (ballot_is_none(rec->version)) {
+        rescue_inspect(r);
     } else {
         rescue_store(r);
     }
@@ -483,6 +521,8 @@ static void search_end(struct rescue *r)
     } else if (!ballot_is_none(s->newest)) {
         r->plan = (struct rescue_plan){.way = RESCUE_NEWEST, .source = s->source, .size = s->size};
         rescue_fetch(r);
+    } else if (r->has_suspect) {
+        rescue_take(r, &(struct record){.version = BALLOT_NONE}, &(struct value){0});
     } else {
         r->gave_up = r->plan.way == RESCUE_SEARCH;
         rescue_end(r);
@@ -566,6 +606,8 @@ int rescue_start(const struct rescue_opts *opts, struct rescue **out)
     r->part = opts->part;
     r->opts = *opts;
     r->plan = opts->plan;
+    r->has_suspect = opts->suspect != NULL;
+    r->suspect = r->has_suspect ? opts->suspect->version : BALLOT_NONE;
     r->first_size = opts->plan.size;
     r->with_value = opts->plan.size <= INLINE_VALUE_MAX;
     r->timer.fire = on_rested;

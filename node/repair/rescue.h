@@ -48,6 +48,7 @@ struct rescue_opts {
     enum copy_purpose purpose;
     struct span key; /* copied */
     struct rescue_plan plan;
+    const struct entry *suspect; /* this node's, to be dropped unless the others have it; or NULL */
     const struct census *census; /* borrowed: which of the others count in a recovery */
     /* Called after try number `tries` has failed: changes *plan for the next one. */
     void (*again)(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan);

@@ -27,7 +27,7 @@ struct upkeep {
     /* Set by upkeep_start(), while other threads run already: */
     _Atomic(struct cluster *) cluster;
     _Atomic(struct scrub *) scrub;
-    _Atomic(struct stepper *) cleaner;
+    _Atomic(struct stepper *) cleaner, marker;
     _Atomic unsigned n_notes;
 };
 
@@ -124,12 +124,11 @@ static uint64_t old_counter(void *arg)
 
 /* --- the guest of the cluster ----------------------------------------------------------------- */
 
-static void self_state(void *arg, uint64_t *incarnation, uint8_t *state)
+static void self_state(void *arg, unsigned node, struct message *hello)
 {
     const struct upkeep *up = arg;
 
-    *incarnation = replica_incarnation(up->replica);
-    *state = replica_state(up->replica);
+    replica_fill_hello(up->replica, node, hello);
 }
 
 /* Takes a result of the prober. What an answering peer is now must be stored here, durably. */
@@ -145,6 +144,9 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
     if (err != 0)
         log_event(LOG_LEVEL_ERROR, "cannot-store-incarnation", "node=%s error=%s",
                   log_quote(id, strlen(id)), log_quote(strerror(-err), strlen(strerror(-err))));
+    replica_check_mark(up->replica, node, res->err == 0 ? &res->answer : NULL);
+    if (replica_freshness(up->replica) == FRESHNESS_CHECKING)
+        stepper_wake(atomic_load(&up->marker));
     repair_on_hello(up->repair, node, res);
 }
 
@@ -249,17 +251,39 @@ static uint64_t redate(void *redating)
     return redating_step(redating);
 }
 
-static int start_steppers(struct upkeep *up)
+static uint64_t save_marks(void *arg)
 {
-    struct stepper *cleaner;
-    int err = stepper_start("kv-cleanup", clean_up, &up->cleanup, &cleaner);
+    struct upkeep *up = arg;
+    bool has_news;
+    uint64_t pause_us = replica_save_marks(up->replica, &has_news);
+
+    if (has_news)
+        cluster_wake(atomic_load(&up->cluster));
+    return pause_us;
+}
+
+/* Starts a stepper that other threads wake, and makes up for a wake-up before it was published. */
+static int start_shared(const char *name, step_fn *step, void *arg, _Atomic(struct stepper *) *out)
+{
+    struct stepper *s;
+    int err = stepper_start(name, step, arg, &s);
 
     if (err < 0)
         return err;
-    atomic_store(&up->cleaner, cleaner);
-    stepper_wake(cleaner); /* for a layout that was installed just now */
+    atomic_store(out, s);
+    stepper_wake(s);
+    return 0;
+}
+
+static int start_steppers(struct upkeep *up)
+{
+    int err = start_shared("kv-cleanup", clean_up, &up->cleanup, &up->cleaner);
+
+    if (err == 0)
+        err = start_shared("kv-marks", save_marks, up, &up->marker);
     up->redating = (struct redating){.replica = up->replica, .cluster = atomic_load(&up->cluster)};
-    err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
+    if (err == 0)
+        err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
     return err < 0 ? err : stepper_start("kv-collect", collect, up->replica, &up->collector);
 }
 
@@ -295,6 +319,8 @@ void upkeep_stop(struct upkeep *up)
         return;
     scrub_stop(scrub);
     stepper_stop(atomic_load(&up->cleaner));
+    stepper_stop(atomic_load(&up->marker));
+    (void)replica_save_marks(up->replica, &(bool){false}); /* what peers have told it since */
     stepper_stop(up->collector);
     stepper_stop(up->redater);
 }
@@ -305,6 +331,7 @@ void upkeep_free(struct upkeep *up)
         return;
     scrub_free(atomic_load(&up->scrub));
     stepper_free(atomic_load(&up->cleaner));
+    stepper_free(atomic_load(&up->marker));
     stepper_free(up->collector);
     stepper_free(up->redater);
     redating_fini(&up->redating);

@@ -156,6 +156,8 @@ int replica_erase(struct replica *r, struct erasure *e)
     e->done |= e->epoch == 0; /* that ring is only the file's, which may be wrong */
     if (!e->done)
         err = step_locked(r, e, st);
+    if (e->done)
+        atomic_store(&r->erased_epoch, e->epoch);
     pthread_mutex_unlock(&r->install_lock);
     replica_note_damage(r, err);
     if (err == 0)

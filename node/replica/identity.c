@@ -23,7 +23,8 @@ void identity_await_discovery(struct replica *r)
 /* number < 0: the layout has no such member. */
 static int rejoin(struct replica *r, const struct layout *l, int number, bool distrusted)
 {
-    struct rejoin how = {l, number < 0 ? MESSAGE_NODE_NONE : (uint32_t)number, distrusted};
+    struct rejoin how = {l, number < 0 ? MESSAGE_NODE_NONE : (uint32_t)number, distrusted,
+                         ORIGIN_AS_STORED};
 
     if (atomic_load(&r->held_until_us) != 0)
         atomic_store(&r->held_until_us, UINT64_MAX); /* until the replica is reopened */

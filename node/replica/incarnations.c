@@ -358,6 +358,11 @@ bool incarnations_outdated(const struct incarnations *in, uint64_t whole)
     return basis != 0 && whole > basis && whole != atomic_load(&in->own);
 }
 
+uint64_t incarnations_of_data(const struct incarnations *in)
+{
+    return incarnations_recovering(in) ? atomic_load(&in->basis) : atomic_load(&in->own);
+}
+
 void incarnations_supersede(struct incarnations *in)
 {
     pthread_mutex_lock(&in->lock);

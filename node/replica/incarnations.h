@@ -82,6 +82,8 @@ int incarnations_announce(struct incarnations *in);
  * deleted since, and must not be kept.
  */
 bool incarnations_outdated(const struct incarnations *in, uint64_t whole);
+/* Returns the incarnation whose data the store holds; 0: it is new. Any thread, never blocks. */
+uint64_t incarnations_of_data(const struct incarnations *in);
 /*
  * A later life of this node is whole: marks this one as superseded until the process ends. If it
  * recovers, it goes back to the number of the life that its data is from, below the later one.

@@ -193,6 +193,7 @@ void present_put_end(struct replica *r, const struct present *before, struct pre
     struct span key = put->store.key;
     int err = put->store.err;
 
+    marks_note_change(r->marks);
     if (err == -ENOSPC)
         collector_note_full(r->collector);
     if (err < 0)

@@ -15,6 +15,7 @@
 #include "common/proto/keypath.h"
 #include "common/proto/status.h"
 #include "node/replica/epoch.h"
+#include "node/replica/freshness.h"
 #include "node/replica/guard.h"
 #include "node/replica/identity.h"
 #include "node/replica/present.h"
@@ -40,6 +41,9 @@ static int open_state(struct replica *r, struct err *err)
     /* A wiped node may have voted alone, under an incarnation below that of its lost store. */
     if (opts->rejoins)
         (void)store_is_empty(opts->store, &io.blank);
+    if (ret == 0)
+        ret = freshness_open(r, err);
+    io.distrusted |= ret == 0 && replica_was_reverted(r);
     if (ret == 0)
         ret = incarnations_open(&io, &r->incarnations, err);
     if (ret == 0)
@@ -88,6 +92,7 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
         return ret;
     }
     identity_await_discovery(r);
+    freshness_begin(r);
     membership_pin(r->opts.membership, opts->cluster != 0 ? opts->cluster : replica_cluster(r));
     membership_set_check(r->opts.membership, identity_check, r);
     *out = r;
@@ -109,6 +114,7 @@ void replica_close(struct replica *r)
         membership_set_check(r->opts.membership, NULL, NULL);
     promises_close(r->promises);
     incarnations_close(r->incarnations);
+    marks_close(r->marks);
     replica_blocks_close(r);
     format_close(r->format);
     digests_free(r->digests);
@@ -188,7 +194,8 @@ bool replica_superseded(const struct replica *r)
 
 bool replica_votes(const struct replica *r)
 {
-    return !replica_recovering(r) && !replica_superseded(r);
+    return !replica_recovering(r) && !replica_superseded(r) &&
+           replica_freshness(r) != FRESHNESS_REVERTED;
 }
 
 enum node_state replica_state(const struct replica *r)
@@ -200,7 +207,8 @@ enum node_state replica_state(const struct replica *r)
 
 int replica_announce(struct replica *r)
 {
-    int err = incarnations_announce(r->incarnations);
+    bool reverted = replica_freshness(r) == FRESHNESS_REVERTED; /* and about to be reopened */
+    int err = reverted ? -EAGAIN : incarnations_announce(r->incarnations);
 
     if (err == 0)
         atomic_store(&r->announcing, true);
@@ -234,8 +242,12 @@ int replica_recovered(struct replica *r, uint64_t floor)
     promises_lock_all(r->promises);
     if (!replica_recovering(r))
         err = -EINVAL;
+    else if (replica_was_reverted(r) && atomic_load(&r->erased_epoch) != replica_layout(r)->epoch)
+        err = -EAGAIN;
     if (err == 0)
         err = promises_raise_all(r->promises, floor);
+    if (err == 0)
+        err = marks_set_reverted(r->marks, false);
     if (err == 0)
         err = incarnations_recovered(r->incarnations);
     promises_unlock_all(r->promises);
@@ -247,7 +259,9 @@ int replica_found(struct replica *r, const struct founder *others, unsigned n)
     int err;
 
     promises_lock_all(r->promises);
-    err = incarnations_found(r->incarnations, others, n);
+    err = marks_set_reverted(r->marks, false);
+    if (err == 0)
+        err = incarnations_found(r->incarnations, others, n);
     promises_unlock_all(r->promises);
     return err;
 }
@@ -296,6 +310,10 @@ static void add_lives(const struct replica *r, const struct layout *l, uint32_t 
             continue;
         add_known(i, i == asker ? incarnations_highest(in, i) : incarnations_get(in, i), a, known);
         add_known(i | KNOWN_WHOLE, incarnations_whole(in, i), a, known);
+    }
+    if (!a->legacy && is_peer(r, l, asker)) {
+        answer_add_known(known, asker | KNOWN_MARK, freshness_remembered(r, l, asker));
+        a->n_known++;
     }
 }
 
@@ -531,6 +549,8 @@ static int hello(struct replica_request *rq, struct reply *out)
     if (of_peer)
         err = incarnations_on_hello(r->incarnations, m->node, m->incarnation, m->recovering,
                                     r->opts.clock->mono_us(r->opts.clock));
+    if (err == 0 && of_peer)
+        err = freshness_on_hello(r, rq->layout, m);
     if (err < 0)
         return request_fail(rq, err, "this node's store fails: %s", strerror(-err));
     /* HELLO reports a store that fails, and does not fail because of it. */

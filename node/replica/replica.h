@@ -30,11 +30,19 @@ enum layout_event {
     LAYOUT_MISSED,    /* a request came from a later epoch than this process knows */
 };
 
-/* How to open the replica again, when its first layout turns out not to be the cluster's. */
+/* What is known of a store beyond its own state. */
+enum store_origin {
+    ORIGIN_AS_STORED,
+    ORIGIN_REVERTED,   /* it was put back: it recovers, and keeps only what its peers have */
+    ORIGIN_REINSTATED, /* the operator wants its data kept, however old it is */
+};
+
+/* How to open the replica again, when its first layout or its store turns out to be wrong. */
 struct rejoin {
     const struct layout *layout; /* for the new membership; valid during the call */
     uint32_t self;               /* MESSAGE_NODE_NONE: the node has yet to be added */
     bool distrusted;
+    enum store_origin origin;
 };
 
 struct replica_opts {
@@ -62,6 +70,8 @@ struct replica_opts {
      * gets a new incarnation, and recovers on the basis of what is left.
      */
     bool distrusted;
+    enum store_origin origin;
+    bool probes; /* replica_check_mark() will be called: until then a voting store does not serve */
     /*
      * The store took the place of one that was damaged. Even if it is empty, this is not a new
      * node, and no new cluster may begin with it: its keys would be "not found".
@@ -89,7 +99,8 @@ struct replica_opts {
     void *on_damage_arg; /* for these three callbacks */
     /*
      * The membership was refused a layout, because this node has another number in it or began to
-     * vote without knowing the cluster. Called like on_layout(), each time; may be NULL.
+     * vote without knowing the cluster; or the store was reverted.
+     * Called like on_layout(), each time; may be NULL.
      */
     void (*on_rejoin)(void *arg, const struct rejoin *how);
     void *on_rejoin_arg;
@@ -157,7 +168,7 @@ bool replica_recovering(const struct replica *r); /* never blocks, nor do the ne
  * newer incarnation, and names it.
  */
 bool replica_superseded(const struct replica *r);
-/* True if it is neither recovering nor superseded: its answers count. */
+/* True if it is not recovering, superseded or reverted: its answers count. */
 bool replica_votes(const struct replica *r);
 enum node_state replica_state(const struct replica *r); /* as HELLO reports it */
 /*
@@ -178,7 +189,10 @@ void replica_supersede(struct replica *r);
  * recovering; -ERANGE: no number is left; else the store's error.
  */
 int replica_renew(struct replica *r, uint64_t than);
-/* Both end a recovery. -EINVAL: not recovering; else the store's error. */
+/*
+ * Both end a recovery. -EINVAL: not recovering; -EAGAIN: a reverted store has yet to erase the keys
+ * of other nodes; else the store's error.
+ */
 /*
  * This node holds every record of its ranges. floor: the highest that the nodes it recovered from
  * have reported. Durable before this returns 0; from then on the node votes.
@@ -189,6 +203,23 @@ int replica_recovered(struct replica *r, uint64_t floor);
  * which are stored durably (NODE_COFOUNDER). From then on the node votes.
  */
 int replica_found(struct replica *r, const struct founder *others, unsigned n);
+
+/* --- reverted stores: see freshness.h and marks.h ------------------------------------ */
+
+enum freshness { FRESHNESS_CHECKING, FRESHNESS_FRESH, FRESHNESS_REVERTED };
+
+/* Only the last of these blocks. */
+enum freshness replica_freshness(const struct replica *r); /* it serves only if it is fresh */
+bool replica_was_reverted(const struct replica *r);        /* and is recovering from that */
+/* Sets the incarnation, state and mark in a HELLO of this node to that one. */
+void replica_fill_hello(struct replica *r, unsigned node, struct message *hello);
+/* Takes the result of a probe, NULL if it failed, after replica_learn(). May call on_rejoin(). */
+void replica_check_mark(struct replica *r, unsigned node, const struct answer *hello);
+/*
+ * Stores the marks, with at most one sync. *has_news: the peers should be probed now. Returns the
+ * microseconds until the next call, which while FRESHNESS_CHECKING is also due after each probe.
+ */
+uint64_t replica_save_marks(struct replica *r, bool *has_news);
 
 /* --- repair -------------------------------------------------------------------------- */
 

@@ -16,6 +16,7 @@
 #include "node/replica/incarnations.h"
 #include "node/replica/leases.h"
 #include "node/replica/load.h"
+#include "node/replica/marks.h"
 #include "node/replica/promises.h"
 #include "node/replica/replica.h"
 #include "node/replica/retained.h"
@@ -36,6 +37,9 @@ struct replica {
     _Atomic uint64_t held_until_us; /* see opts.discovery_us; 0: requests were never held */
     struct format *format;
     struct incarnations *incarnations;
+    struct marks *marks;
+    _Atomic(enum freshness) freshness;
+    _Atomic uint32_t erased_epoch; /* in which replica_erase() was last done */
     struct promises *promises;
     _Atomic uint64_t ballot_lead_us;      /* see guard.c */
     struct era_state era;

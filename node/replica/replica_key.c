@@ -281,12 +281,34 @@ out:
     return err;
 }
 
+/* A reverted store gives up a record that its peers do not have. Its floor is raised later. */
+static int discard_locked(struct replica_request *rq, struct answer *a)
+{
+    struct replica *r = rq->r;
+    struct present p = PRESENT_NONE;
+    int err;
+
+    if (!replica_was_reverted(r))
+        return request_fail(rq, -EINVAL, "only a reverted store drops live records");
+    if (request_check_current(rq) < 0 || replica_check_certain(rq) < 0)
+        return rq->err;
+    err = present_load(r, rq->m.key, false, &p);
+    if (err == 0 && ballot_cmp(p.rec.version, rq->m.ballot) == 0) {
+        err = present_drop_locked(r, rq->m.key, &p);
+        replica_tree_repaired(r, rq->m.key);
+        leases_collect_later(r->leases);
+    }
+    present_fini(&p);
+    a->kind = ANS_ACCEPTED;
+    return err < 0 ? request_fail(rq, err, "cannot drop the record: %s", strerror(-err)) : 0;
+}
+
 int replica_drop(struct replica_request *rq, struct reply *out)
 {
     struct replica *r = rq->r;
     struct answer a = {0};
     unsigned slot = promises_lock(r->promises, rq->m.key);
-    int err = drop_locked(rq, slot, &a);
+    int err = rq->m.flags & MSG_RESTORE ? discard_locked(rq, &a) : drop_locked(rq, slot, &a);
 
     promises_unlock(r->promises, slot);
     return err < 0 ? err : replica_answer(rq, rq->m.key, &a, out);

@@ -142,12 +142,14 @@ static int check_head(struct replica_request *rq)
     if (of_key && !(m->flags & MSG_PEEK) && check_owner(rq) < 0)
         return rq->err;
     /* Until then, a former or future replica may hold the deleted value. */
-    if (m->kind == MSG_DROP && rq->layout->phase != LAYOUT_STABLE)
+    if (m->kind == MSG_DROP && !(m->flags & MSG_RESTORE) && rq->layout->phase != LAYOUT_STABLE)
         return request_fail(rq, -EINVAL, "tombstones stay until the ring change is complete");
     if (replica_superseded(rq->r) && m->kind != MSG_HELLO)
         return request_fail(rq, -EAGAIN, "superseded: there is a newer store of this node");
     if (replica_recovering(rq->r) && !is_for_recovering(rq))
         return request_fail(rq, -EAGAIN, "recovering: this node does not have its records yet");
+    if (replica_freshness(rq->r) != FRESHNESS_FRESH && m->kind != MSG_HELLO)
+        return request_fail(rq, -EAGAIN, "starting: this node's store may be out of date");
     if (rq->arrived_us < atomic_load(&rq->r->held_until_us) && !is_for_recovering(rq))
         return request_fail(rq, -EAGAIN, "starting: this empty node may belong to a cluster");
     if ((m->kind == MSG_PREPARE || m->kind == MSG_DROP) && check_ballot(rq, m->ballot) < 0)

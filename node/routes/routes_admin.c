@@ -100,6 +100,10 @@ struct task *health_begin(struct service *s, struct exchange *x, struct span res
         reply_no_vote(s, x);
         return NULL;
     }
+    if (service_is_member(s) && replica_freshness(s->replica) == FRESHNESS_CHECKING) {
+        reply_problem(x, 503, "starting: it asks its peers whether its store is up to date");
+        return NULL;
+    }
     return reply_ok(s, x);
 }
 
@@ -109,6 +113,8 @@ static bool is_voting(struct service *s, unsigned node)
     struct health_info h = health_get(cluster_health(s->cluster), node);
     struct err why;
 
+    if (node == s->self && replica_freshness(s->replica) != FRESHNESS_FRESH)
+        return false;
     return h.seen_us != 0 && health_alive(&h) && !h.recovering &&
            !cluster_ring_differs(s->cluster, node, &why);
 }

@@ -579,7 +579,8 @@ static bool is_of_model(struct world *w, struct span bytes)
 
     if (message_decode(bytes, &m, &head_len) < 0)
         return true;
-    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) || (m.flags & (MSG_UPGRADE | MSG_GRACE)))
+    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) || (m.flags & (MSG_UPGRADE | MSG_GRACE)) ||
+        (m.kind == MSG_DROP && (m.flags & MSG_RESTORE)))
         return false;
     if (model_of(w, m.key) != NULL)
         return true;

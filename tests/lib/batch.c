@@ -22,6 +22,7 @@ static void add(struct totals *t, const struct schedule_result *r)
         t->most_wiped = r->most_wiped;
     t->n_power_lost += r->n_power_lost;
     t->n_damaged += r->n_damaged;
+    t->n_reverted += r->n_reverted;
     t->repaired.n_compared += r->repaired.n_compared;
     t->repaired.n_mended += r->repaired.n_mended;
     t->repaired.n_healed += r->repaired.n_healed;

@@ -8,6 +8,7 @@
 struct totals {
     unsigned n_schedules;
     unsigned n_outcomes[4], n_reads, n_reads_failed, n_faults, n_wiped, n_power_lost, n_damaged;
+    unsigned n_reverted;
     unsigned most_wiped; /* the highest of a schedule */
     struct reservation_counts one_round;
     struct repair_progress repaired;

@@ -64,6 +64,10 @@ static bool may_lose_all(struct chaos *c, unsigned node)
 {
     struct sim *s = c->sim;
 
+    for (unsigned i = 0; i < s->opts.n_nodes; i++) {
+        if (s->nodes[i].reverted)
+            return false; /* this node may be the only one that can tell */
+    }
     for (uint32_t i = 0; i < ring_n_sets(s->ring); i++) {
         const unsigned *set = ring_set(s->ring, i);
         unsigned n_lost = 1;
@@ -212,6 +216,24 @@ static void damage(struct chaos *c, struct sim_node *node)
     c->n_damaged++;
 }
 
+static void revert(struct chaos *c, struct sim_node *node)
+{
+    const struct layout *l = c->sim->layout;
+    /* A change may remove any witness before it is asked. */
+    unsigned needed = c->sim->opts.least_factor > 0 ? layout_n_members(l) - 1 : 1;
+
+    if (node->replica == NULL || sim_node_recovering(node) || !layout_is_member(l, node->index))
+        return;
+    if (node->snapshot == NULL ||
+        node->snapshot_incarnation != replica_incarnation(node->replica)) {
+        sim_node_take_snapshot(node);
+    } else if (sim_node_count_witnesses(node) >= needed && may_lose_all(c, node->index)) {
+        crash(c, node);
+        sim_node_revert(node);
+        c->n_reverted++;
+    }
+}
+
 #define LOSSES (CHAOS_WIPE | CHAOS_LOSE_POWER | CHAOS_DAMAGE)
 
 static void do_node_fault(struct chaos *c, enum chaos_fault fault, struct sim_node *node)
@@ -232,6 +254,8 @@ static void do_node_fault(struct chaos *c, enum chaos_fault fault, struct sim_no
         lose_power(c, node);
     else if (fault == CHAOS_DAMAGE)
         damage(c, node);
+    else if (fault == CHAOS_REVERT)
+        revert(c, node);
 }
 
 static void do_fault(struct chaos *c, enum chaos_fault fault)

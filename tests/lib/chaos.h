@@ -24,6 +24,8 @@ enum chaos_fault {
     CHAOS_DAMAGE = 1024,      /* one flipped bit in what a node has of a key */
     CHAOS_WITHOUT_LOSS = 255,
     CHAOS_ALL = 2047,
+    /* Copies a node's disk, or puts it back once peers can tell. That takes seconds of writes. */
+    CHAOS_REVERT = 2048,
 };
 
 #define CHAOS_ANY_NODE UINT_MAX
@@ -38,7 +40,7 @@ struct chaos {
     unsigned loss;      /* how often a drawn fault that loses data takes place, per mille */
     unsigned n_kills;   /* clients that may still be killed */
     unsigned n_faults;  /* so far */
-    unsigned n_wiped, n_power_lost, n_damaged;               /* of n_faults */
+    unsigned n_wiped, n_power_lost, n_damaged, n_reverted;   /* of n_faults */
     unsigned most_wiped; /* nodes without their data at once, at most */
     void (*on_kill)(struct chaos *c, struct sim_client *cl); /* cl was just killed */
     struct timer tick;

@@ -138,11 +138,10 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
     atomic_fetch_add(res->err == 0 ? &w->n_hellos[node] : &w->n_failed[node], 1);
 }
 
-static void self_state(void *arg, uint64_t *incarnation, uint8_t *state)
+static void self_state(void *arg, unsigned node, struct message *hello)
 {
-    (void)arg;
-    *incarnation = LIVE_INCARNATION;
-    *state = NODE_WHOLE;
+    (void)arg, (void)node;
+    hello->incarnation = LIVE_INCARNATION;
 }
 
 void live_open(struct live *w)

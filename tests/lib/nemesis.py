@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import os
 import shutil
+import subprocess
 import threading
 import time
 
@@ -232,6 +233,52 @@ class Flip(_Loss):
         return f"{super().__str__()} {self.flipped}"
 
 
+class Revert(_Loss):
+    """Its data directory is put back to a copy that was made while it ran. Only peers that it reaches can tell, so no
+    other fault begins until they have."""
+
+    def pick(self):
+        super().pick()
+        self.incarnation = None
+
+    def own_entry(self):
+        """Returns what the node says about itself as a member; {} if it is none, and None while it does not respond."""
+        report = status(self.world, self.i)
+        return next((n for n in report["nodes"] if n.get("self")), {}) if report else None
+
+    def has_noticed(self):
+        entry = self.own_entry()
+        return entry is not None and entry.get("incarnation") != self.incarnation
+
+    def start(self):
+        folder = self.world.data_dir(self.i)
+        copy = folder.with_name("snapshot")
+        before = self.own_entry()
+        self.world.sigstop(self.i)
+        subprocess.run(["cp", "-a", folder, copy], check=True)
+        self.world.kill9(self.i)
+        self.world.start(self.i, wait=False)  # its peers note each start
+        self.world.wait_ready(self.i)
+        time.sleep(self.rng.uniform(0, 2))  # for writes that it will lose
+        after = self.own_entry()
+        self.world.kill9(self.i)
+        # A node that holds no keys, as one that joins or leaves, has no witnesses.
+        if all(e and e["membership"] == "active" and not e["recovering"] for e in (before, after)):
+            self.incarnation = after["incarnation"]
+            self.world.wipe(self.i)
+            copy.rename(folder)
+        else:
+            shutil.rmtree(copy)
+
+    def heal(self):
+        super().heal()
+        if self.incarnation:
+            wait_until(self.has_noticed, WHOLE_LIMIT_S, f"node-{self.i} notices that it was reverted")
+
+    def __str__(self):
+        return super().__str__() + ("" if self.incarnation else " (only killed)")
+
+
 def flip(file, rng):
     """Flips one bit, often near the end of the file, where the newest data is. Returns where."""
     size = file.stat().st_size
@@ -246,9 +293,10 @@ def flip(file, rng):
     return f"{file.name}[{offset} of {size}]"
 
 
-FAULTS = {f.__name__.lower(): f for f in (Kill, Restart, Freeze, Mount, Unplug, Oneway, Partial, Clock, Wipe, Flip)}
+FAULTS = {f.__name__.lower(): f for f in (Kill, Restart, Freeze, Mount, Unplug, Oneway, Partial, Clock, Wipe, Flip,
+                                          Revert)}
 CHANGES = {"change": 2, "abort": 1}  # of the ring, with their odds: they go on during the faults that follow
-LOSSES = {"wipe", "flip"}  # only if nodes can repair themselves
+LOSSES = {"wipe", "flip", "revert"}  # only if nodes can repair themselves
 OF_MACHINES = {"unplug", "oneway", "partial"}  # only if each has a machine of its own
 
 
@@ -297,7 +345,8 @@ class Nemesis:
         """Starts one fault, or two at a time, and heals them. A node that lost data may still be recovering then."""
         aborting = self.change_ring()
         faults = [self.make()]
-        if self.rng.random() < 0.25 and not (isinstance(faults[0], _Loss) and self.next_kind() in LOSSES):
+        alone = isinstance(faults[0], Revert) or self.next_kind() == "revert"
+        if self.rng.random() < 0.25 and not alone and not (isinstance(faults[0], _Loss) and self.next_kind() in LOSSES):
             second = self.make()
             if not set(second.parts) & set(faults[0].parts):
                 faults.append(second)

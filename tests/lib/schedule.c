@@ -48,6 +48,7 @@ static uint32_t draw_timeout_ms(const struct schedule *sc, struct rng *rng)
     case SHAPE_ANY:
         break;
     case SHAPE_DROPS:
+    case SHAPE_REVERTS:
         return 100;
     case SHAPE_LATE:
     case SHAPE_DEAF_WRITERS:
@@ -178,8 +179,13 @@ static void shape(const struct schedule *sc, struct rng *rng, struct sim_opts *s
         shape_lives(rng, sim, workload);
     else
         shape_deletes(rng, sim, workload);
-    if (sc->shape == SHAPE_DROPS)
+    if (sc->shape == SHAPE_DROPS || sc->shape == SHAPE_REVERTS)
         shape_drops(rng, sim);
+    if (sc->shape == SHAPE_REVERTS) {
+        workload->n_keys = 2;
+        workload->n_ops = 8;
+        workload->think_us = PICK(rng, 1500000, 4000000);
+    }
 }
 
 #define CHANGE_US 1000000u /* about as long as a membership change takes */
@@ -212,6 +218,9 @@ static void shape_chaos(const struct schedule *sc, struct rng *rng, struct chaos
         c->length_us = PICK(rng, 5000, 20000);
         c->burst = 600;
         c->only_node = 0;
+    } else if (sc->shape == SHAPE_REVERTS) {
+        c->gap_us = PICK(rng, 100000, 300000);
+        c->loss = 50; /* each loss makes the snapshot of that node useless */
     } else { /* tombstones only grow old if nodes stay up */
         c->gap_us = PICK(rng, 300000, 3000000);
     }
@@ -285,6 +294,7 @@ static void note_result(const struct workload *w, const struct chaos *c,
     result->most_wiped = c->most_wiped;
     result->n_power_lost = c->n_power_lost;
     result->n_damaged = c->n_damaged;
+    result->n_reverted = c->n_reverted;
     sim_repaired(w->sim, &result->repaired);
     result->n_while_moving = w->n_while_moving;
     result->steps = w->sim->steps;

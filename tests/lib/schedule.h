@@ -24,6 +24,8 @@ enum schedule_shape {
     SHAPE_DEAF_WRITERS,
     /* One node keeps losing its disk, clocks jump, and news of old incarnations comes late. */
     SHAPE_LIVES,
+    /* Like SHAPE_DROPS, but long enough for a store to be copied, changed and put back. */
+    SHAPE_REVERTS,
 };
 
 /* What is not drawn from the seed. */
@@ -49,6 +51,7 @@ struct schedule_result {
     unsigned n_broken;      /* keys whose history cannot be explained */
     unsigned n_outcomes[4]; /* of writes, by enum history_outcome */
     unsigned n_reads, n_reads_failed, n_faults, n_wiped, n_power_lost, n_damaged;
+    unsigned n_reverted;
     unsigned most_wiped;   /* see chaos.h */
     unsigned n_superseded; /* nodes that stopped voting because of an earlier incarnation */
     unsigned n_while_moving; /* see workload.h */

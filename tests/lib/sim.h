@@ -292,6 +292,8 @@ bool sim_disk_closed(struct sim_disk *d, struct err *why);
 /* Reads what is there. False: damaged. value may be NULL. The caller finishes both. */
 bool sim_disk_get(struct sim_disk *d, struct span key, struct record_copy *rec, struct buf *value);
 struct ballot sim_disk_version(struct sim_disk *d, struct span key); /* none: absent, or damaged */
+/* Returns a new disk with what this one holds now. */
+struct sim_disk *sim_disk_copy(struct sim_disk *d);
 struct store *sim_disk_inside(struct sim_disk *d); /* the store below, which has no faults */
 
 /* --- nodes (sim_node.c) ---------------------------------------------------------------------- */
@@ -311,6 +313,10 @@ struct sim_node {
     bool accept_data_loss;   /* from its next start on */
     bool outdated;           /* while down: its disk may lack what it acknowledged */
     bool forgets_once;       /* a lie: it forgets its promises at its next start */
+    struct sim_disk *snapshot; /* of its disk, or NULL */
+    uint64_t snapshot_incarnation;
+    bool reverted;            /* and it has not been reopened as such yet */
+    enum store_origin origin; /* for its next start */
     uint64_t n_bytes_received;
     struct timer restart, trapped, upgrade, collect;
     /* with sim_opts.repair, while it is up: */
@@ -318,7 +324,7 @@ struct sim_node {
     struct prober *prober;
     struct repair *repair;
     struct timer index_timer, scrub_timer, damage_timer;
-    struct timer cleanup_timer, proposed_timer;
+    struct timer cleanup_timer, proposed_timer, marks_timer;
     struct cleanup cleanup;
     struct buf scrubbed; /* how far the scrub is */
     struct buf *damaged; /* keys found damaged, which repair must be told */
@@ -338,6 +344,14 @@ void sim_node_freeze(struct sim_node *n, uint64_t until_us);
 /* These two need the node to be down. */
 void sim_node_wipe(struct sim_node *n);
 void sim_node_lose_power(struct sim_node *n);
+void sim_node_take_snapshot(struct sim_node *n); /* it must be up */
+/* Returns how many peers have stored a mark of the node that is later than its snapshot. */
+unsigned sim_node_count_witnesses(struct sim_node *n);
+/*
+ * Replaces the disk of a node that is down by its snapshot. The node then does not give up on
+ * probes, as on a network where they are answered in time.
+ */
+void sim_node_revert(struct sim_node *n);
 bool sim_node_recovering(const struct sim_node *n); /* or has yet to begin that, or is superseded */
 /*
  * Handles one request of a client. Returns 0 and the bytes of the answer, or -ECONNRESET. The node

@@ -8,6 +8,7 @@
  *   a power loss         the newest of the writes that were not synced are gone
  *   damage               a bit has flipped or a block is gone, and nobody is told
  *   a new disk           everything is gone
+ *   a copy               for a node that is reverted to it later
  */
 #include <assert.h>
 #include <errno.h>
@@ -48,6 +49,7 @@ struct sim_disk {
     size_t n_log, log_cap;
     struct buf lost; /* references of the blocks that damage has removed */
     bool changed;    /* since closure was checked */
+    struct buf state_names; /* each ends with a NUL */
     bool has_stats;
     struct store_stats stats;
 };
@@ -294,6 +296,16 @@ static int disk_drop(struct store *s, struct span key)
     return d->inner->ops->drop(d->inner, key);
 }
 
+static void note_state_name(struct sim_disk *d, const char *name)
+{
+    const char *names = (const char *)d->state_names.data;
+
+    for (size_t at = 0; at < d->state_names.len; at += strlen(names + at) + 1)
+        if (strcmp(names + at, name) == 0)
+            return;
+    buf_add(&d->state_names, name, strlen(name) + 1);
+}
+
 /* Always synced, and with it everything that was written before. */
 static int disk_state_put(struct store *s, const char *name, struct span value)
 {
@@ -302,6 +314,7 @@ static int disk_state_put(struct store *s, const char *name, struct span value)
     if (d->broken || d->dead || (d->trap != NULL && !spring_trap(d)))
         return -EIO;
     log_forget(d, d->n_log);
+    note_state_name(d, name);
     return d->inner->ops->state_put(d->inner, name, value);
 }
 
@@ -604,10 +617,51 @@ void sim_disk_free(struct sim_disk *d)
 {
     log_forget(d, d->n_log);
     free(d->log);
+    buf_fini(&d->state_names);
     buf_fini(&d->lost);
     copy_fini(&d->hidden);
     d->inner->ops->close(d->inner);
     free(d);
+}
+
+static void copy_keys(struct sim_disk *from, struct sim_disk *to)
+{
+    const struct store_ops *ops = from->inner->ops;
+    struct store_iter *it;
+    int err = ops->iter_new(from->inner, &it);
+
+    assert(err == 0);
+    for (ops->iter_seek(it, span_of(NULL, 0)); ops->iter_valid(it); ops->iter_next(it)) {
+        struct copy c = copy_take(from, ops->iter_key(it));
+
+        copy_put_back(to, &c);
+        copy_fini(&c);
+    }
+    ops->iter_free(it);
+}
+
+struct sim_disk *sim_disk_copy(struct sim_disk *d)
+{
+    struct sim_disk *to = sim_disk_new(d->sim);
+    const char *names = (const char *)d->state_names.data;
+    const struct store_ops *ops = d->inner->ops;
+    struct block_ref ref = {0};
+    struct buf bytes = {0};
+
+    copy_keys(d, to);
+    while (ops->blocks_list(d->inner, ref, &ref, 1) == 1) {
+        if (sim_block_read(d->inner, ref, &bytes))
+            inner_set_block(to, ref, buf_span(&bytes));
+        buf_clear(&bytes);
+    }
+    for (size_t at = 0; at < d->state_names.len; at += strlen(names + at) + 1) {
+        if (ops->state_get(d->inner, names + at, &bytes) == 0)
+            (void)disk_state_put(&to->store, names + at, buf_span(&bytes));
+        buf_clear(&bytes);
+    }
+    buf_add_span(&to->lost, buf_span(&d->lost));
+    buf_fini(&bytes);
+    return to;
 }
 
 struct store *sim_disk_open(struct sim_disk *d)

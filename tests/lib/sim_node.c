@@ -7,6 +7,7 @@
 
 #include "common/proto/batch_frame.h"
 #include "node/replica/batch.h"
+#include "node/replica/marks.h"
 #include "tests/lib/sim.h"
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
@@ -16,12 +17,11 @@
 
 /* --- what a node does by itself -------------------------------------------------------------- */
 
-static void self_state(void *arg, uint64_t *incarnation, uint8_t *state)
+static void self_state(void *arg, unsigned node, struct message *hello)
 {
     const struct sim_node *n = arg;
 
-    *incarnation = replica_incarnation(n->replica);
-    *state = replica_state(n->replica);
+    replica_fill_hello(n->replica, node, hello);
 }
 
 static void on_hello(void *arg, unsigned node, const struct hello_result *res)
@@ -30,7 +30,21 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
 
     if (res->err == 0 && node != n->index)
         (void)replica_learn(n->replica, node, &res->answer);
+    if (res->err == 0 || !n->reverted)
+        replica_check_mark(n->replica, node, res->err == 0 ? &res->answer : NULL);
+    if (replica_freshness(n->replica) == FRESHNESS_CHECKING)
+        sim_timer_set(n->sim, &n->marks_timer, n->sim->now_us, n->agent);
     repair_on_hello(n->repair, node, res);
+}
+
+static void on_save_marks(struct timer *t)
+{
+    struct sim_node *n = container_of(t, struct sim_node, marks_timer);
+    bool has_news;
+
+    sim_timer_set(n->sim, t, n->sim->now_us + replica_save_marks(n->replica, &has_news), n->agent);
+    if (has_news)
+        prober_wake(n->prober);
 }
 
 static void count_all(struct sim_node *n)
@@ -158,6 +172,7 @@ static void on_rejoin(void *arg, const struct rejoin *how)
     assert(how->self == n->index);
     n->rejoin_epoch = how->layout->epoch;
     n->power_lost |= how->distrusted;
+    n->origin = how->origin;
     if (!sim_disk_dead(n->disk))
         sim_timer_set(n->sim, &n->trapped, 0, NULL);
 }
@@ -196,6 +211,7 @@ static void agent_start(struct sim_node *n)
     n->cleanup =
         (struct cleanup){.replica = n->replica, .clock = &agent->clock.clock, .self = n->index};
     on_layout(n, LAYOUT_INSTALLED);
+    sim_timer_set(n->sim, &n->marks_timer, n->sim->now_us, agent);
     reindex(n);
     sim_timer_set(n->sim, &n->scrub_timer, n->sim->now_us + rng_below(&n->sim->rng, opts->scrub_us),
                   agent);
@@ -219,6 +235,7 @@ static void agent_end(struct sim_node *n)
     sim_timer_clear(n->sim, &n->damage_timer);
     sim_timer_clear(n->sim, &n->cleanup_timer);
     sim_timer_clear(n->sim, &n->proposed_timer);
+    sim_timer_clear(n->sim, &n->marks_timer);
     cleanup_fini(&n->cleanup);
     n->view.prober = NULL;
     repair_stop(n->repair, nothing, NULL);
@@ -296,6 +313,7 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
     n->damage_timer.fire = on_damage_timer;
     n->cleanup_timer.fire = on_cleanup;
     n->proposed_timer.fire = on_proposed;
+    n->marks_timer.fire = on_save_marks;
     n->disk = sim_disk_new(s);
     sim_clock_init(&n->clock, s);
     if (s->opts.nodes_ahead)
@@ -331,6 +349,8 @@ void sim_node_fini(struct sim_node *n)
         process_end(n);
     free(n->damaged);
     sim_disk_free(n->disk);
+    if (n->snapshot != NULL)
+        sim_disk_free(n->snapshot);
 }
 
 /* True if it votes at once, whatever it may have forgotten. */
@@ -350,6 +370,8 @@ void sim_node_start(struct sim_node *n)
         .self = n->index,
         .clock = &n->clock.clock,
         .distrusted = n->power_lost,
+        .origin = n->origin,
+        .probes = n->sim->opts.repair && n->n_starts > 0,
         .format = format == SIM_FORMAT_2 || (format == SIM_UPGRADE && n->n_starts > 0) ? 0 : 1,
         .lease_us = n->sim->opts.lease_us,
         .collect_batch = 1 + (n->index + n->n_starts) % 4, /* requests come in mid-cycle */
@@ -379,6 +401,8 @@ void sim_node_start(struct sim_node *n)
     opts.store = sim_disk_open(n->disk);
     opts.seed = rng_next(&n->sim->rng);
     n->power_lost = false;
+    n->reverted &= n->origin != ORIGIN_REVERTED;
+    n->origin = ORIGIN_AS_STORED;
     err = replica_open(&opts, &n->replica, &why);
     if (err == 0 && format == SIM_FORMAT_2 && is_trusted(n))
         err = replica_upgrade(n->replica, SIM_CLUSTER_ID);
@@ -423,7 +447,54 @@ void sim_node_wipe(struct sim_node *n)
     sim_trace(n, "loses its disk");
     sim_disk_wipe(n->disk);
     n->outdated = true;
-    n->power_lost = false;
+    n->power_lost = n->reverted = false;
+    n->origin = ORIGIN_AS_STORED;
+}
+
+void sim_node_take_snapshot(struct sim_node *n)
+{
+    if (n->snapshot != NULL)
+        sim_disk_free(n->snapshot);
+    sim_trace(n, "is copied");
+    n->snapshot = sim_disk_copy(n->disk);
+    n->snapshot_incarnation = replica_incarnation(n->replica);
+}
+
+static struct marks *marks_on(struct sim_disk *d)
+{
+    struct marks *m;
+    int err = marks_open(sim_disk_inside(d), &m);
+
+    assert(err == 0);
+    return m;
+}
+
+unsigned sim_node_count_witnesses(struct sim_node *n)
+{
+    const struct layout *l = n->sim->layout;
+    struct marks *own = marks_on(n->snapshot);
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        struct marks *theirs = marks_on(n->sim->nodes[i].disk);
+
+        if (i != n->index && !n->sim->nodes[i].dead && layout_is_member(l, i))
+            count += marks_remembered(theirs, l->nodes[n->index].id, n->snapshot_incarnation) >
+                     marks_own(own, l->nodes[i].id);
+        marks_close(theirs);
+    }
+    marks_close(own);
+    return count;
+}
+
+void sim_node_revert(struct sim_node *n)
+{
+    assert(n->replica == NULL);
+    sim_trace(n, "is reverted");
+    sim_disk_free(n->disk);
+    n->disk = n->snapshot;
+    n->snapshot = NULL;
+    n->outdated = n->reverted = true;
 }
 
 void sim_node_lose_power(struct sim_node *n)
@@ -442,6 +513,8 @@ bool sim_node_recovering(const struct sim_node *n)
     /* With a stale file, a wiped sole replica votes until it hears of the cluster. */
     if (n->replica != NULL && n->sim->opts.least_factor > 0 &&
         replica_cluster(n->replica) != SIM_CLUSTER_ID)
+        return true;
+    if (n->reverted)
         return true;
     return n->replica != NULL ? !replica_votes(n->replica) : n->outdated;
 }

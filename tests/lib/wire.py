@@ -48,7 +48,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, notes, tree)) + bytes(4 * tree),
         "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE"),
         "LIST": struct.pack("<HI", 0, 100),
-        "HELLO": struct.pack("<IQB", node, 0, 0) + sized(b""),
+        "HELLO": struct.pack("<IQB", node, 0, 0) + sized(b"") + bytes(8 * (flag == "MARK")),
         "DIGEST": struct.pack("<IIQ", 1, NONE, 0),
         "KEYS": struct.pack("<IHHI", 1, 0, 0, 100),
         "DROP": ballot,

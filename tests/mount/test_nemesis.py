@@ -3,8 +3,8 @@ fail. What the clients saw must be linearizable, and in the end all replicas mus
 
     NEMESIS_SECONDS=3600   how long (default: 12)
     NEMESIS_SEED=7         repeats the choices of clients and faults (not the timing)
-    NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock wipe flip;
-                           and beside one of those: change abort (of the ring)
+    NEMESIS_FAULTS=a,b     only these faults, of: kill restart freeze mount unplug oneway partial clock wipe flip
+                           revert; and beside one of those: change abort (of the ring)
     NEMESIS_NODES=5        how many nodes at first (default: 3 to 5, at random)
     NEMESIS_CLIENTS=3      how many client machines
 

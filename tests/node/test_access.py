@@ -97,6 +97,7 @@ MESSAGES = [
     ("HELLO", b"", {}, VALID),
     ("HELLO", b"", {"node": 0}, ADMINS),
     ("HELLO", b"", {"flag": "UPGRADE"}, ADMINS),
+    ("HELLO", b"", {"flag": "MARK"}, ADMINS),
     ("DIGEST", b"", {}, ADMINS),
     ("KEYS", b"", {}, ADMINS),
     ("DROP", b"team/gone", {}, ADMINS),

@@ -499,7 +499,7 @@ static void flags_of_another_kind_are_refused(void **state)
         [MSG_HELLO] = MSG_UPGRADE,
         [MSG_DIGEST] = 0,
         [MSG_KEYS] = 0,
-        [MSG_DROP] = 0,
+        [MSG_DROP] = MSG_RESTORE,
     };
 
     for (unsigned i = 0; i < N_REQUESTS; i++) {

@@ -24,12 +24,13 @@ struct fixture {
     unsigned n_results, n_failures, n_idle;
 };
 
-static void self_state(void *arg, uint64_t *incarnation, uint8_t *state)
+static void self_state(void *arg, unsigned node, struct message *hello)
 {
     struct fixture *f = arg;
 
-    *incarnation = f->incarnation;
-    *state = f->state;
+    (void)node;
+    hello->incarnation = f->incarnation;
+    hello->recovering = f->state;
 }
 
 static void on_result(void *arg, unsigned node, const struct hello_result *res)

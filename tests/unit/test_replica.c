@@ -771,7 +771,7 @@ static void every_answer_names_the_incarnations_of_the_others(void **state)
     assert_int_equal(g.a.n_known, 0);
     rig_hello(f, 2, 500, &g);
     rig_hello(f, 2, 400, &g);         /* older: ignored */
-    assert_int_equal(g.a.n_known, 2); /* the newest, and the newest whole one */
+    assert_int_equal(g.a.n_known, 3); /* the newest, the newest whole one, and its mark */
     rig_restart(f);
     assert_true(replica_incarnation(f->r) == own);
     assert_int_equal(rig_prepare(f, "k", 1000, &g), ANS_PROMISE);

@@ -60,13 +60,11 @@ static void probe_again_at(struct probe *pr, uint64_t due_us)
 }
 
 /* Gets what to say about this process. True: it waits for others' answers. */
-static bool self_state(const struct prober *p, uint64_t *incarnation, uint8_t *state)
+static bool self_state(const struct prober *p, unsigned node, struct message *hello)
 {
-    *incarnation = 0;
-    *state = NODE_WHOLE;
     if (p->opts.self_state != NULL)
-        p->opts.self_state(p->opts.arg, incarnation, state);
-    return *state != NODE_WHOLE || p->undecided;
+        p->opts.self_state(p->opts.arg, node, hello);
+    return hello->recovering != NODE_WHOLE || p->undecided;
 }
 
 static bool is_probed(const struct prober *p, unsigned node)
@@ -100,12 +98,10 @@ static uint64_t next_probe_us(const struct probe *pr, uint64_t now)
 {
     struct prober *p = pr->prober;
     struct health_info info = health_get(p->opts.health, pr->node);
-    uint64_t incarnation;
-    uint8_t state;
 
     if (pr->forced || (needs_layout(p, &info) && !pr->pushed))
         return now;
-    if (self_state(p, &incarnation, &state) || info.recovering)
+    if (self_state(p, pr->node, &(struct message){0}) || info.recovering)
         return now + p->eager_us;
     if (is_progress_awaited(p, &info) && now < p->layout_us + PHASE_START_US)
         return now + min_u64(p->eager_us, HEALTH_PROBE_US);
@@ -200,7 +196,7 @@ static void on_timer(struct timer *t)
     struct health_info info = health_get(p->opts.health, pr->node);
     uint64_t now = transport_now_us(p->opts.transport), until = spared_until_us(pr, &info);
     struct message m = {.kind = MSG_HELLO, .node = p->opts.self};
-    bool urgent = self_state(p, &m.incarnation, &m.recovering);
+    bool urgent = self_state(p, pr->node, &m);
 
     notice_layout(p);
     if (!is_probed(p, pr->node))

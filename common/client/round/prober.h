@@ -28,8 +28,8 @@ struct prober_opts {
     struct transport *transport; /* the client's */
     struct health *health;
     uint32_t self; /* as in hello_args */
-    /* Tells what the next HELLO says about self; NULL if self is no node. */
-    void (*self_state)(void *arg, uint64_t *incarnation, uint8_t *state);
+    /* Fills in what a HELLO to that node says about self; NULL if self is no node. */
+    void (*self_state)(void *arg, unsigned node, struct message *hello);
     /* Called after every probe, however it ended, until prober_stop(). */
     void (*on_result)(void *arg, unsigned node, const struct hello_result *res);
     void *arg; /* of both */

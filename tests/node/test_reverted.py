@@ -1,0 +1,156 @@
+"""test_reverted.py - nodes that are put back to an old copy of their data directory."""
+import pathlib
+import shutil
+import struct
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import wire  # noqa: E402
+from elastic import check_placement, fill, join, run, status, wait_phase  # noqa: E402
+from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+
+BASE = 22700
+KNOWN_MARK = 1 << 28
+KEYS = [f"k{i}" for i in range(10)]
+
+
+def snapshot(c, i):
+    subprocess.run(["cp", "-a", c.data_dir(i), c.dir / f"snapshot-{i}"], check=True)
+
+
+def snapshot_stopped(c, i):
+    c.stop(i)
+    snapshot(c, i)
+    c.start(i)
+
+
+def revert(c, i):
+    shutil.rmtree(c.data_dir(i))
+    (c.dir / f"snapshot-{i}").rename(c.data_dir(i))
+
+
+def put_all(c, value, node=1):
+    for key in KEYS:
+        eq(c.http("PUT", f"/kv/{key}", value, node=node).status // 100, 2)
+
+
+def wait_logged(c, i, text):
+    wait_until(lambda: text in c.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
+
+
+def remembered_mark(c, witness, of):
+    """Asks as if it were that node. Epoch 0 only."""
+    hello = wire.message(int(status(c, witness)["ring"]["fingerprint"], 16), "HELLO", node=of - 1)
+    body = c.http("POST", "/replica", hello, node=witness).body
+    n_known, = struct.unpack_from("<I", body, 37)
+    return dict(struct.iter_unpack("<IQ", body[41:41 + 12 * n_known]))[KNOWN_MARK | of - 1]
+
+
+def one_node(t, c):
+    with t.claim("restarts and kills are not taken for a revert"):
+        put_all(c, b"old")
+        for end in c.stop, c.kill9:
+            end(1)
+            c.start(1)
+        c.kill9()
+        c.start()
+        assert all("reverted" not in c.log(i) for i in c.nodes())
+
+    with t.claim("a reverted node makes no quorum with one that missed the same writes, and then recovers"):
+        snapshot_stopped(c, 1)
+        c.stop(3)
+        put_all(c, b"new")
+        c.stop(1)
+        revert(c, 1)
+        c.start(1, wait=False)
+        wait_logged(c, 1, "recovery-waits")
+        assert "reverted witness=node-2" in c.log(1).replace('"', ""), c.log(1)
+        c.stop(2, 1)
+        c.start(1, 3, wait=False)  # it remembers, although the witness is away
+        c.wait_ready(3)
+        wait_logged(c, 1, "recovery-waits")
+        eq(c.http("GET", "/kv/k0", node=3).status, 503)
+        c.start(2)
+        for key in KEYS:
+            eq(c.replica(1, key)[2], b"new")
+
+    with t.claim("keys that were deleted after a snapshot of the running node stay deleted"):
+        c.wait_same(KEYS, 60, "all nodes have the keys")
+        eq(c.http("PUT", "/kv/large", bytes(range(256)) * 2000).status, 201)
+        c.wait_same(["large"], 60, "all nodes have it")
+        c.sigstop(1)
+        snapshot(c, 1)
+        mark = remembered_mark(c, 2, 1)
+        c.sigcont(1)
+        wait_until(lambda: c.http("PUT", "/kv/k0", b"newer").status and remembered_mark(c, 2, 1) > mark + 1, 60,
+                   "node-2 remembers a later mark")
+        for key in KEYS[1:] + ["large"]:
+            eq(c.http("DELETE", f"/kv/{key}").status, 204)
+        for i in c.nodes():
+            wait_until(lambda: [status(c, i).get(kind) for kind in ("live_keys", "tombstones")] == [1, 0], 120,
+                       "the tombstones are dropped")
+        c.kill9(1)
+        revert(c, 1)
+        c.start(1)
+        wait_logged(c, 1, "recovered")
+        wait_until(lambda: status(c, 1).get("live_keys") == 1, 60, "node-1 has one key")
+        eq(c.replica(1, "k0")[2], b"newer")
+        eq([entry["key"] for entry in c.http("GET", "/kv").json()["keys"]], ["k0"])
+
+
+def whole_cluster(t, c):
+    with t.claim("snapshots of all nodes from different moments wait, keep their data, and start with --reinstate"):
+        for i in c.nodes():
+            put_all(c, b"%d" % i)
+            snapshot_stopped(c, i)
+        put_all(c, b"lost")
+        c.stop()
+        for i in c.nodes():
+            revert(c, i)
+        c.start(3)
+        for i in 1, 2:
+            c.start(i, wait=False)
+            wait_logged(c, i, "see --reinstate")
+            c.stop(i)
+        c.stop()
+        c.start(extra=["--reinstate"])
+        c.stop()
+        c.start()
+        eq({value for _, _, value in c.wait_same(KEYS, 60, "the replicas agree").values()}, {b"3"})
+
+
+def ring_change(t, c):
+    with t.claim("a snapshot from before a change of the ring ends up with exactly the node's present keys"):
+        values = fill(c)
+        snapshot_stopped(c, 1)
+        run(c, "node", "add", *join(c, 4, 5))
+        run(c, "ring", "set", "hash=fnv1a-mix")
+        wait_phase(c, 1, "stable")
+        c.stop(1)
+        revert(c, 1)
+        c.start(1)
+        wait_logged(c, 1, "recovered")
+        check_placement(c, values)
+
+    with t.claim("a copy that was left on a node's former machine does not supersede the node"):
+        c.stop(2)
+        snapshot(c, 2)
+        c.hosts[2] = "127.0.0.2"
+        run(c, "node", "move", f"node-2=127.0.0.2:{c.port(2)}")
+        c.start(2)
+        with open(c.log_path(6), "wb") as log:
+            c.procs[6] = subprocess.Popen(c.command(2, ["--data", c.dir / "snapshot-2"]), stdout=log, stderr=log)
+        wait_logged(c, 6, "is a member at")
+        eq(c.http("GET", "/health", node=2).status, 200)
+        assert "superseded" not in c.log(2), c.log(2)
+
+
+with Claims() as t:
+    with Cluster(3, BASE, args=["--tombstone-age", "1"]) as c:
+        one_node(t, c)
+    with Cluster(3, BASE) as c:
+        whole_cluster(t, c)
+    with Cluster(3, BASE) as c:
+        ring_change(t, c)
