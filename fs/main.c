@@ -359,6 +359,7 @@ static int connect_cluster(struct program *p)
                                 .workers = p->workers,
                                 .timeout_ms = p->opts.timeout_ms,
                                 .self = MESSAGE_NODE_NONE,
+                                .may_sleep = true,
                                 .guest_start = feeding_guest_start,
                                 .guest_stop = stop_guests,
                                 .arg = &p->feeding};

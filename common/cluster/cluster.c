@@ -430,6 +430,12 @@ static int prober_start(struct cluster *c)
         .arg = c,
     };
 
+    if (c->opts.may_sleep) {
+        int err = client_options(opts.client)->secure_random(&opts.session);
+
+        if (err < 0)
+            return err;
+    }
     return prober_new(&opts, &c->prober);
 }
 

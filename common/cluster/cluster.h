@@ -23,6 +23,7 @@ struct cluster_opts {
     const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */
     uint32_t timeout_ms;
     uint32_t self; /* node index of this process, or MESSAGE_NODE_NONE */
+    bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
     const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */

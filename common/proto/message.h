@@ -133,7 +133,7 @@ struct message {
      * keys are shared with, usually the sender.
      */
     uint32_t node;
-    uint64_t incarnation; /* HELLO of a node: its incarnation */
+    uint64_t incarnation; /* HELLO of a node: its incarnation; of a mount: session_tag.h */
     uint8_t recovering;   /* HELLO of a node: enum node_state */
     uint64_t mark;        /* MSG_MARK: how far the sender's store has come */
     struct span layout;   /* HELLO: the sender's, encoded, if the receiver may lack it */

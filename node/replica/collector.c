@@ -277,6 +277,7 @@ static void expire_leases(struct collector *c)
 {
     enum disk_pressure pressure = disk_pressure(c);
 
+    sessions_review(c->r->sessions);
     leases_expire(c->r->leases, pressure);
     retained_expire(c->r->retained, pressure);
 }

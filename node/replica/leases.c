@@ -23,6 +23,7 @@ enum lease_flags {
 struct leases {
     struct clock *clock;
     uint64_t lease_us;
+    struct sessions *sessions;
 
     pthread_mutex_t lock; /* protects all below */
     struct id_map table;
@@ -48,7 +49,8 @@ static uint64_t now_us(const struct leases *l)
     return l->clock->mono_us(l->clock);
 }
 
-int leases_new(struct clock *clock, uint64_t lease_us, uint64_t grace_us, struct leases **out)
+int leases_new(struct clock *clock, uint64_t lease_us, uint64_t grace_us, struct sessions *sessions,
+               struct leases **out)
 {
     struct leases *l = calloc(1, sizeof(*l));
 
@@ -56,6 +58,7 @@ int leases_new(struct clock *clock, uint64_t lease_us, uint64_t grace_us, struct
         return -ENOMEM;
     l->clock = clock;
     l->lease_us = lease_us;
+    l->sessions = sessions;
     l->grace_end_us = now_us(l) + grace_us;
     pthread_mutex_init(&l->lock, NULL);
     list_init(&l->pins);
@@ -166,11 +169,16 @@ void leases_stage(struct leases *l, const struct block *blocks, unsigned n)
         for (unsigned i = 0; b->ref.level > 0 && i < block_n_refs(b->bytes); i++)
             commit_locked(l, block_ref_at(b->bytes, i));
     }
+    for (const struct block *b = blocks; b < blocks + n; b++) {
+        if (id_map_get(&l->table, block_id(b->ref)) != 0)
+            sessions_note_use(l->sessions, block_id(b->ref));
+    }
     pthread_mutex_unlock(&l->lock);
 }
 
 void leases_commit(struct leases *l, struct block_ref root)
 {
+    sessions_note_use(l->sessions, block_id(root));
     pthread_mutex_lock(&l->lock);
     commit_locked(l, root);
     pthread_mutex_unlock(&l->lock);
@@ -185,6 +193,7 @@ void leases_retire(struct leases *l, struct block_ref root)
 
 void leases_hold(struct leases *l, struct block_ref ref)
 {
+    sessions_note_use(l->sessions, block_id(ref));
     pthread_mutex_lock(&l->lock);
     grant_locked(l, ref, LEASE_HELD, LEASE_STAGED | LEASE_SOLE);
     pthread_mutex_unlock(&l->lock);
@@ -222,6 +231,8 @@ void leases_expire(struct leases *l, enum disk_pressure pressure)
             !(lease & LEASE_STAGED) && pressure >= (lease & LEASE_HELD ? DISK_FULL : DISK_LOW);
 
         if (lease == 0 || (lease >> FLAG_BITS > now && !revoked))
+            continue;
+        if (pressure == DISK_OK && sessions_may_hold(l->sessions, l->table.slots[i].id))
             continue;
         if (lease & LEASE_SOLE)
             l->garbage_us = 0;

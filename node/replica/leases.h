@@ -14,6 +14,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "node/replica/sessions.h"
 #include "node/store/store.h"
 
 struct leases;
@@ -24,8 +25,12 @@ struct leases;
  */
 uint64_t block_id(struct block_ref ref);
 
-/* No cycle begins within grace_us, while clients renew the leases that a restart has lost. */
-int leases_new(struct clock *clock, uint64_t lease_us, uint64_t grace_us, struct leases **out);
+/*
+ * No cycle begins within grace_us, while clients renew the leases that a restart has lost. Borrows
+ * sessions, which learn what is staged, committed and held, and may extend any lease.
+ */
+int leases_new(struct clock *clock, uint64_t lease_us, uint64_t grace_us, struct sessions *sessions,
+               struct leases **out);
 void leases_free(struct leases *l); /* accepts NULL */
 
 struct pin {
@@ -50,10 +55,10 @@ size_t leases_count(struct leases *l);
 
 /* --- for the collector ------------------------------------------------------------------------ */
 
-/* Which leases end early. Those of staged blocks never do. */
+/* Which leases end early. Those of staged blocks never end before their time. */
 enum disk_pressure {
     DISK_OK,
-    DISK_LOW,  /* those that no client has asked for */
+    DISK_LOW,  /* those that no client has asked for, and all that were only extended */
     DISK_FULL, /* the others too, and the grace */
 };
 

@@ -546,6 +546,8 @@ static int hello(struct replica_request *rq, struct reply *out)
         return rq->err;
     if (m->node != MESSAGE_NODE_NONE && m->node >= rq->layout->n_nodes)
         return request_fail(rq, -EINVAL, "no node has the index %" PRIu32, m->node);
+    if (m->node == MESSAGE_NODE_NONE)
+        sessions_hear(r->sessions, m->incarnation);
     if (of_peer)
         err = incarnations_on_hello(r->incarnations, m->node, m->incarnation, m->recovering,
                                     r->opts.clock->mono_us(r->opts.clock));

@@ -15,11 +15,14 @@ int replica_blocks_open(struct replica *r)
 
     if (o->lease_us == 0)
         o->lease_us = BLOCK_LEASE_MS * UINT64_C(1000);
+    if (err == 0)
+        err = sessions_new(o->clock, o->lease_us, &r->sessions);
     /* Blocks that were staged in a store which then lost writes may lack children: no grace. */
     if (err == 0)
-        err = leases_new(o->clock, o->lease_us, o->distrusted ? 0 : o->lease_us, &r->leases);
+        err = leases_new(o->clock, o->lease_us, o->distrusted ? 0 : o->lease_us, r->sessions,
+                         &r->leases);
     if (err == 0)
-        err = retained_new(o->clock, o->lease_us, &r->retained);
+        err = retained_new(o->clock, o->lease_us, r->sessions, &r->retained);
     return err < 0 ? err : collector_new(r, &r->collector);
 }
 
@@ -29,6 +32,7 @@ void replica_blocks_close(struct replica *r)
     collector_free(r->collector);
     retained_free(r->retained);
     leases_free(r->leases);
+    sessions_free(r->sessions);
     damage_free(r->damaged_trees);
 }
 
@@ -178,4 +182,6 @@ void replica_write_metrics(struct replica *r, struct buf *out)
                  "Collection cycles ended by damage or an error.", b->n_failed_cycles);
     prom_gauge(out, "kvnode_leases", "Staged, replaced or held values kept by a lease.",
                (double)(leases_count(r->leases) + retained_count(r->retained)));
+    prom_gauge(out, "kvnode_sleeping_mounts", "Silent mounts whose leases are being extended.",
+               sessions_n_asleep(r->sessions));
 }

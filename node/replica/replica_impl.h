@@ -58,6 +58,7 @@ struct replica {
     _Atomic bool overfull; /* too much damage to remember; see replica_note_damage() */
     _Atomic bool announcing;
 
+    struct sessions *sessions;
     struct leases *leases;
     struct retained *retained;
     struct collector *collector;

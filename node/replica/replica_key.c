@@ -77,6 +77,15 @@ static int defer_if_large(struct replica_request *rq, const struct record *rec)
     return request_defer_if_large(rq, rec->size < CHUNK_SIZE ? rec->size : CHUNK_SIZE);
 }
 
+/* The client of any READ but a lookup may go on to read a large value from this replica. */
+static void note_use(const struct replica_request *rq, const struct record *rec)
+{
+    if (rq->m.kind != MSG_READ || (rq->m.flags & MSG_PEEK) || rec->size <= INLINE_VALUE_MAX)
+        return;
+    sessions_note_use(rq->r->sessions,
+                      record_is_tree(rec) ? block_id(rec->root) : retained_id(rec->version));
+}
+
 /* Answers with what is wanted of the value, and reports damage. Call without a lock. */
 static int answer_with_value(struct replica_request *rq, struct present *p, struct answer *a,
                              struct reply *out)
@@ -84,6 +93,7 @@ static int answer_with_value(struct replica_request *rq, struct present *p, stru
     struct wanted w = wanted_of(&rq->m, &a->record);
     int err = 0;
 
+    note_use(rq, &p->rec);
     if (w.any && record_is_tree(&p->rec))
         return replica_answer_chunk(rq, w.offset, a, out);
     if (w.any)

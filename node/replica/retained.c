@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/hash.h"
 #include "common/base/list.h"
 
 struct old_value {
@@ -24,6 +25,7 @@ struct old_value {
 struct retained {
     struct clock *clock;
     uint64_t lease_us;
+    struct sessions *sessions;
     pthread_mutex_t lock;
     struct old_value *values[RETAINED_MAX];
     _Atomic unsigned n; /* changed under the lock */
@@ -53,7 +55,13 @@ static void shared_close(struct store_reader *shared)
 
 static const struct store_reader_ops shared_ops = {shared_read, shared_close};
 
-int retained_new(struct clock *clock, uint64_t lease_us, struct retained **out)
+uint64_t retained_id(struct ballot version)
+{
+    return hash_fmix64(version.counter ^ hash_fmix64(version.proposer)) | 1;
+}
+
+int retained_new(struct clock *clock, uint64_t lease_us, struct sessions *sessions,
+                 struct retained **out)
 {
     struct retained *t = calloc(1, sizeof(*t));
 
@@ -61,6 +69,7 @@ int retained_new(struct clock *clock, uint64_t lease_us, struct retained **out)
         return -ENOMEM;
     t->clock = clock;
     t->lease_us = lease_us;
+    t->sessions = sessions;
     pthread_mutex_init(&t->lock, NULL);
     *out = t;
     return 0;
@@ -150,6 +159,14 @@ int retained_get(struct retained *t, struct span key, struct ballot version, str
     return 0;
 }
 
+static bool has_expired(const struct retained *t, const struct old_value *v,
+                        enum disk_pressure pressure)
+{
+    if (v->expiry_us > t->clock->mono_us(t->clock))
+        return pressure >= (v->requested ? DISK_FULL : DISK_LOW);
+    return pressure > DISK_OK || !sessions_may_hold(t->sessions, retained_id(v->version));
+}
+
 void retained_expire(struct retained *t, enum disk_pressure pressure)
 {
     struct store_reader *expired[RETAINED_MAX];
@@ -157,8 +174,7 @@ void retained_expire(struct retained *t, enum disk_pressure pressure)
 
     pthread_mutex_lock(&t->lock);
     for (unsigned i = t->n; i-- > 0;)
-        if (pressure >= (t->values[i]->requested ? DISK_FULL : DISK_LOW) ||
-            t->values[i]->expiry_us <= t->clock->mono_us(t->clock))
+        if (has_expired(t, t->values[i], pressure))
             expired[n++] = remove_locked(t, i);
     pthread_mutex_unlock(&t->lock);
     while (n > 0)

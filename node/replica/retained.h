@@ -13,7 +13,12 @@
 
 struct retained;
 
-int retained_new(struct clock *clock, uint64_t lease_us, struct retained **out);
+/* Returns the id under which sessions.h knows a flat value. */
+uint64_t retained_id(struct ballot version);
+
+/* Borrows sessions, which may extend the leases. */
+int retained_new(struct clock *clock, uint64_t lease_us, struct sessions *sessions,
+                 struct retained **out);
 void retained_free(struct retained *t); /* accepts NULL; before the store is closed */
 
 /*

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/session_tag.h"
 #include "node/replica/retained.h"
 #include "tests/lib/replica_rig.h"
 
@@ -413,6 +414,115 @@ static void a_replaced_flat_value_stays_while_it_is_read(void **state)
     rig_span_free(value);
 }
 
+/* --- mounts that sleep ------------------------------------------------------------------------ */
+
+#define MOUNT UINT64_C(0x100)
+#define PROBE_US UINT64_C(2000000)
+#define HOUR_US UINT64_C(3600000000)
+
+static uint64_t mount_us; /* its monotonic clock, which stands still while it is suspended */
+
+static void stay_awake(uint64_t us)
+{
+    for (uint64_t i = 0; i < us / PROBE_US; i++) {
+        mount_us += PROBE_US;
+        collect_after(PROBE_US);
+        rig_hello(rig, MESSAGE_NODE_NONE, session_tag(MOUNT, mount_us), &got);
+    }
+}
+
+/* The mount stages one tree and reads another, which is deleted once it is asleep. */
+static void fall_asleep(struct tree *staged, struct tree *read)
+{
+    write_tree("k", read);
+    stay_awake(2 * LEASE_US);
+    rig_read_value(rig, "k", &got);
+    stay_awake(2 * LEASE_US / LEASE_ROUNDS - PROBE_US); /* just before its first renewal */
+    make_tree(staged);
+    assert_int_equal(stage(staged->blocks, N_BLOCKS), ANS_ACCEPTED);
+    collect_after(LEASE_US / 2);
+    delete_key("k");
+    collect_after(12 * HOUR_US);
+    assert_int_equal(n_stored(staged) + n_stored(read), 2 * N_BLOCKS);
+}
+
+static void a_mount_that_wakes_keeps_what_it_renews_and_frees_the_rest(void **state)
+{
+    struct tree staged, read;
+
+    (void)state;
+    fall_asleep(&staged, &read);
+    for (unsigned i = 0; i < 2 * LEASE_ROUNDS; i++) { /* too briefly to renew anything */
+        stay_awake(PROBE_US);
+        collect_after(HOUR_US);
+    }
+    stay_awake(LEASE_US / LEASE_ROUNDS);
+    for (unsigned i = 0; i < 2 * LEASE_ROUNDS; i++) {
+        assert_true(hold(staged.root));
+        stay_awake(LEASE_US / LEASE_ROUNDS);
+    }
+    assert_int_equal(n_stored(&read), 0);
+    stay_awake(LEASE_US);
+    assert_int_equal(n_stored(&staged), 0);
+}
+
+static void a_sleeping_mount_keeps_nothing_from_long_before_or_after(void **state)
+{
+    struct tree early, late, staged, read;
+
+    (void)state;
+    stay_awake(PROBE_US);
+    write_tree("early", &early);
+    fall_asleep(&staged, &read);
+    write_tree("late", &late);
+    delete_key("early");
+    delete_key("late");
+    collect_after(LEASE_US);
+    assert_int_equal(n_stored(&early) + n_stored(&late), 0);
+    assert_int_equal(n_stored(&staged) + n_stored(&read), 2 * N_BLOCKS);
+}
+
+static void a_sleep_ends_with_its_limit_or_low_space(void **state)
+{
+    struct tree staged, read;
+
+    (void)state;
+    fall_asleep(&staged, &read);
+    collect_after(SLEEP_MAX_S * UINT64_C(1000000));
+    assert_int_equal(n_stored(&staged) + n_stored(&read), 0);
+    fall_asleep(&staged, &read);
+    hooked_ops.stats = nearly_full;
+    collect_after(LEASE_US);
+    assert_int_equal(n_stored(&staged) + n_stored(&read), 0);
+}
+
+static void a_mount_that_has_said_farewell_is_not_asleep(void **state)
+{
+    struct tree t;
+
+    (void)state;
+    stay_awake(PROBE_US);
+    write_tree("k", &t);
+    delete_key("k");
+    rig_hello(rig, MESSAGE_NODE_NONE, MOUNT | SESSION_ENDED, &got);
+    stay_awake(PROBE_US); /* a probe that it overtook */
+    collect_after(LEASE_US - PROBE_US);
+    assert_int_equal(n_stored(&t), 0);
+}
+
+static void a_flat_value_outlasts_the_sleep_of_its_reader(void **state)
+{
+    struct span value = rig_pattern(INLINE_VALUE_MAX + 1);
+
+    rig_accept_in_pieces(*state, "k", 1, value, value.len, &got);
+    stay_awake(PROBE_US);
+    rig_read_value(rig, "k", &got);
+    rig_accept_tombstone(rig, "k", 2, &got);
+    collect_after(HOUR_US);
+    assert_true(reads_pinned(1, value));
+    rig_span_free(value);
+}
+
 /* --- collection against requests and crashes -------------------------------------------------- */
 
 static bool revive_by_hold(const struct tree *t)
@@ -620,6 +730,11 @@ int main(void)
         TEST(a_full_disk_gives_up_deleted_values_at_once_but_not_staged_ones),
         TEST(low_space_gives_up_only_deleted_values_that_nobody_holds),
         TEST(a_replaced_flat_value_stays_while_it_is_read),
+        TEST(a_mount_that_wakes_keeps_what_it_renews_and_frees_the_rest),
+        TEST(a_sleeping_mount_keeps_nothing_from_long_before_or_after),
+        TEST(a_sleep_ends_with_its_limit_or_low_space),
+        TEST(a_mount_that_has_said_farewell_is_not_asleep),
+        TEST(a_flat_value_outlasts_the_sleep_of_its_reader),
         TEST(garbage_named_at_any_step_of_a_cycle_stays_whole_or_is_refused),
         TEST(a_rename_behind_the_marking_keeps_its_blocks),
         TEST(a_crash_after_any_drop_leaves_every_parent_its_children),

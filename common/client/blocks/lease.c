@@ -7,9 +7,10 @@
 
 #include "common/base/minmax.h"
 #include "common/client/round/job.h"
+#include "common/proto/session_tag.h"
 
 /* A lease is renewed at each tick from its second on, so it survives a lost renewal. */
-#define TICK_MS (BLOCK_LEASE_MS / 5)
+#define TICK_MS LEASE_ROUND_MS
 /* How often the layout is looked at while there are leases. Leaving nodes wait longer. */
 #define WATCH_US 500000u
 

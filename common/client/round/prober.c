@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/session_tag.h"
 
 /*
  * Longer than the interval, so that a node that answers slowly does not look dead. One that has
@@ -198,6 +199,8 @@ static void on_timer(struct timer *t)
     struct message m = {.kind = MSG_HELLO, .node = p->opts.self};
     bool urgent = self_state(p, pr->node, &m);
 
+    if (p->opts.session != 0)
+        m.incarnation = session_tag(p->opts.session, now);
     notice_layout(p);
     if (!is_probed(p, pr->node))
         return;
@@ -285,6 +288,27 @@ int prober_new(const struct prober_opts *opts, struct prober **out)
     return 0;
 }
 
+static void on_farewell(void *arg, struct hello_result *res)
+{
+    struct prober *p = arg;
+
+    (void)res; /* a node that misses it takes this client for asleep */
+    if (--p->n_under_way == 0)
+        p->on_idle(p->on_idle_arg);
+}
+
+static void end_session(struct prober *p, unsigned node)
+{
+    struct health_info info = health_get(p->opts.health, node);
+    struct hello_args args = {.node = node,
+                              .self = MESSAGE_NODE_NONE,
+                              .incarnation = p->opts.session | SESSION_ENDED,
+                              .timeout_ms = PROBE_TIMEOUT_MS};
+
+    if (p->opts.session != 0 && is_probed(p, node) && health_alive(&info))
+        p->n_under_way += client_hello(p->opts.client, &args, on_farewell, p) != NULL;
+}
+
 void prober_stop(struct prober *p, void (*on_idle)(void *arg), void *arg)
 {
     struct transport *t = p->opts.transport;
@@ -298,6 +322,7 @@ void prober_stop(struct prober *p, void (*on_idle)(void *arg), void *arg)
         t->ops->timer_clear(t, &p->probes[i]->timer);
         if (p->probes[i]->op != NULL)
             op_cancel(p->probes[i]->op);
+        end_session(p, i);
     }
 }
 

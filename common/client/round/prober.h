@@ -28,6 +28,8 @@ struct prober_opts {
     struct transport *transport; /* the client's */
     struct health *health;
     uint32_t self; /* as in hello_args */
+    /* A random id that makes nodes extend leases while this client sleeps; 0: they do not. */
+    uint64_t session;
     /* Fills in what a HELLO to that node says about self; NULL if self is no node. */
     void (*self_state)(void *arg, unsigned node, struct message *hello);
     /* Called after every probe, however it ended, until prober_stop(). */
@@ -43,8 +45,8 @@ int prober_new(const struct prober_opts *opts, struct prober **out);
  */
 void prober_wake(struct prober *p);
 /*
- * Sends no more, and cancels what is under way. on_idle(arg) is called when that has ended; not if
- * prober_idle() is true already.
+ * Sends no more but the end of its session, and cancels what is under way. on_idle(arg) is called
+ * when that has ended; not if prober_idle() is true already.
  */
 void prober_stop(struct prober *p, void (*on_idle)(void *arg), void *arg);
 bool prober_idle(const struct prober *p);

@@ -1,0 +1,32 @@
+/*
+ * session_tag.h - what a mount's HELLO says about its session (docs/protocol.md, Leases). It takes
+ * the place of a node's incarnation, which earlier releases ignore in a client's HELLO.
+ */
+#ifndef KVFS_COMMON_PROTO_SESSION_TAG_H
+#define KVFS_COMMON_PROTO_SESSION_TAG_H
+
+#include "common/proto/block.h"
+
+/* A client renews its leases once in each round of its monotonic clock. */
+#define LEASE_ROUNDS 5U /* in one lease time */
+#define LEASE_ROUND_MS (BLOCK_LEASE_MS / LEASE_ROUNDS)
+
+/* The low byte of a tag is the round, or this. The other bits identify the session; 0: none. */
+#define SESSION_ENDED UINT64_C(0xff)
+
+static inline uint64_t session_id(uint64_t tag)
+{
+    return tag & ~SESSION_ENDED;
+}
+
+static inline uint64_t session_round(uint64_t tag)
+{
+    return tag & SESSION_ENDED;
+}
+
+static inline uint64_t session_tag(uint64_t id, uint64_t mono_us)
+{
+    return session_id(id) | mono_us / 1000 / LEASE_ROUND_MS % SESSION_ENDED;
+}
+
+#endif
