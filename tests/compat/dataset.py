@@ -1,4 +1,5 @@
 """One of each kind of data that the release can store, and descriptions of it that can be compared as JSON."""
+import errno
 import hashlib
 import os
 import stat
@@ -60,6 +61,15 @@ def write_files(mount):
     os.mkfifo(top / "fifo")
     (top / "removed").write_bytes(b"gone")
     (top / "removed").unlink()
+
+
+def error_of(call, *args):
+    """Returns the name of the call's errno, or None."""
+    try:
+        call(*args)
+    except OSError as e:
+        return errno.errorcode[e.errno]
+    return None
 
 
 def digest(data):

@@ -81,3 +81,23 @@ class Load:
         """After the block: each append was applied exactly once."""
         for name, done in self.done.items():
             eq(c.http("GET", f"/kv/{name}/log").body, b"".join(b"%d;" % n for n in range(done)), name)
+
+
+def roll(c, old, new, before_stop=lambda c, i: None):
+    """Upgrades the nodes in turn. While node 2 is down, every quorum has one node of each version."""
+    serving = [2, 3]
+    with Load({
+        "http-a": key_client(c, "http-a", lambda: serving[0]),
+        "http-b": key_client(c, "http-b", lambda: serving[1]),
+        "old-mount": file_client("old-mount", old, new),
+        "new-mount": file_client("new-mount", new, old),
+    }) as load:
+        for i in c.nodes():
+            serving[:] = [k for k in c.nodes() if k != i]
+            load.advance()
+            before_stop(c, i)
+            eq(c.stop(i), [0])
+            load.advance()
+            c.start_upgraded(i)
+        load.advance()
+    load.check_logs(c)

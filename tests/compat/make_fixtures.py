@@ -1,4 +1,6 @@
-"""Writes fixtures/ with the programs of the release. Run it after a change to what dataset.py writes or describes."""
+"""make_fixtures.py COMMIT - writes a release's fixtures with its programs.
+
+Run it after a change to what dataset.py or second_dataset.py write or describe."""
 import pathlib
 import sys
 
@@ -7,16 +9,34 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import archive
 import dataset
 import release
+import second_dataset
 from kvtest import eq
 
-for store, cluster in release.CLUSTERS.items():
-    with cluster(release.build(), base_port=27100) as c:
-        dataset.populate(c)
-        eq(c.stop(), [0, 0, 0])
-        # The restart moves RocksDB's records into tables; the tombstones go to its write-ahead log.
-        # Node 3 misses the deletes, so only those tombstones keep its values from coming back.
-        c.start(1, 2)
-        dataset.delete_keys(c)
-        expected = dataset.describe(c)
-        eq(c.stop(), [0, 0])
-        archive.save(c, store, expected)
+
+def first(build):
+    for store, cluster in release.CLUSTERS.items():
+        with cluster(build, base_port=27100) as c:
+            dataset.populate(c)
+            eq(c.stop(), [0, 0, 0])
+            # The restart moves RocksDB's records into tables; the tombstones go to its write-ahead log.
+            # Node 3 misses the deletes, so only those tombstones keep its values from coming back.
+            c.start(1, 2)
+            dataset.delete_keys(c)
+            expected = dataset.describe(c)
+            eq(c.stop(), [0, 0])
+            archive.save(c, release.FIRST, store, expected)
+
+
+def second(build):
+    for store in release.SECURED_CLUSTERS:
+        with second_dataset.open_cluster(store, build) as c:
+            expected, backup = second_dataset.populate(c)
+            archive.save(c, release.SECOND, store, expected)
+            if store == "rocksdb":
+                archive.BACKUP.write_bytes(backup)
+
+
+makers = {release.FIRST: first, release.SECOND: second}
+if len(sys.argv) != 2 or sys.argv[1] not in makers:
+    sys.exit(f"usage: make_fixtures.py {' | '.join(makers)}")
+makers[sys.argv[1]](release.build(sys.argv[1]))

@@ -1,16 +1,23 @@
-"""The released version: its programs, and clusters that mix it with the version under test."""
+"""The released versions: their programs, and clusters that mix one with the version under test."""
 import fcntl
+import hashlib
+import json
 import os
 import pathlib
 import shutil
 import subprocess
 from unittest import mock
 
+import kvctl
 import kvtest
 from kvredis import RedisCluster
 from kvtest import ROOT, Cluster, Gateway, Skip, eq, soon, wait_until
+from tokens import TokenCluster, bearer
 
-COMMIT = "3a04dd6"
+FIRST = "3a04dd6"  # 0.1.0: format 1 only, and no kvctl
+SECOND = "e692939"
+PROGRAMS = {FIRST: ["node/kvnode", "fs/kvfs"], SECOND: ["node/kvnode", "fs/kvfs", "ctl/kvctl"]}
+BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD"}
 
 
 def run(*command):
@@ -18,26 +25,26 @@ def run(*command):
     assert done.returncode == 0, f"{command[0]} failed: {done.stdout[-2000:]}"
 
 
-def in_history():
+def in_history(commit):
     return shutil.which("git") and subprocess.run(
-        ["git", "-C", ROOT, "cat-file", "-e", COMMIT + "^{commit}"], capture_output=True, check=False).returncode == 0
+        ["git", "-C", ROOT, "cat-file", "-e", commit + "^{commit}"], capture_output=True, check=False).returncode == 0
 
 
-def build():
-    """Returns the release's build directory: $KVFS_RELEASE_BUILD, or one built from git history and cached."""
-    if given := os.environ.get("KVFS_RELEASE_BUILD"):
+def build(commit):
+    """Returns a release's build directory: that of its variable, or one built from git history and cached."""
+    if given := os.environ.get(BUILD_VARIABLES[commit]):
         return pathlib.Path(given).resolve()
-    if not in_history():
-        raise Skip(f"needs commit {COMMIT} in git history, or KVFS_RELEASE_BUILD")
-    source = ROOT / f"build-{COMMIT}"
+    if not in_history(commit):
+        raise Skip(f"needs commit {commit} in git history, or {BUILD_VARIABLES[commit]}")
+    source = ROOT / f"build-{commit}"
     source.mkdir(exist_ok=True)
     with open(source / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (source / "build/build.ninja").exists():
-            run("git", "-C", ROOT, "archive", "-o", source / "source.tar", COMMIT)
+            run("git", "-C", ROOT, "archive", "-o", source / "source.tar", commit)
             run("tar", "-C", source, "-xf", source / "source.tar")
             run("meson", "setup", source / "build", source, "-Doptimization=0", "-Ddebug=false", "-Dwerror=false")
-        run("ninja", "-C", source / "build", "node/kvnode", "fs/kvfs")
+        run("ninja", "-C", source / "build", *PROGRAMS[commit])
     return source / "build"
 
 
@@ -87,6 +94,10 @@ class Mixed(Cluster):
         with mock.patch.object(kvtest, "KVNODE", str(self.old_build / "node/kvnode")):
             return Gateway(self.config_path, self.port(9), self.dir / "gateway.log")
 
+    def old_kvctl(self):
+        """Within the `with` block, kvctl() runs the release."""
+        return mock.patch.object(kvctl, "KVCTL", str(self.old_build / "ctl/kvctl"))
+
     def start_upgraded(self, i):
         """Starts a stopped node with the version under test."""
         self.upgraded.add(i)
@@ -101,4 +112,23 @@ class MixedRedis(Mixed, RedisCluster):
     pass
 
 
+class Secured(Mixed, TokenCluster):
+    """Requests carry the admin's token unless they name another."""
+
+    def http(self, method, path, body=None, headers=None, node=1, **how):
+        return super().http(method, path, body, {**bearer(self.tokens["admin"]), **(headers or {})}, node, **how)
+
+    def adopt_tokens(self, tokens):
+        """Before the first start: takes the tokens of the cluster that wrote the stores."""
+        for name, token in tokens.items():
+            self.save(name, token)
+        self.config["auth"]["admin_sha256"] = hashlib.sha256(tokens["admin"].encode()).hexdigest()
+        self.config_path.write_text(json.dumps(self.config))
+
+
+class SecuredRedis(Secured, RedisCluster):
+    pass
+
+
 CLUSTERS = {"rocksdb": Mixed, "redis": MixedRedis}
+SECURED_CLUSTERS = {"rocksdb": Secured, "redis": SecuredRedis}

@@ -1,4 +1,4 @@
-"""The stores that the release wrote (make_fixtures.py) open whole, and can be written to."""
+"""The stores that the first release wrote (make_fixtures.py) open whole, and can be written to."""
 import os
 import pathlib
 import sys
@@ -13,7 +13,7 @@ from kvtest import Claims, eq
 
 
 def opens_whole(t, c, store):
-    expected = archive.restore(c, store)
+    expected = archive.restore(c, release.FIRST, store)
     with t.claim(f"{store}: each node has every value without help from its peers"):
         for i in c.nodes():
             c.start(i)
@@ -41,7 +41,7 @@ def opens_whole(t, c, store):
 
 
 def in_format_2(t, c, store):
-    expected = archive.restore(c, store)
+    expected = archive.restore(c, release.FIRST, store)
     c.start()
     with t.claim(f"{store}: the cluster keeps format 1 until it is upgraded, which changes no value or ETag"):
         eq(release.formats(c), [1, 1, 1])

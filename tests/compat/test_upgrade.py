@@ -1,4 +1,4 @@
-"""A rolling upgrade from the release under load, with old and new mounts attached; then format 2."""
+"""A rolling upgrade from the first release under load, with old and new mounts attached; then format 2."""
 import errno
 import os
 import pathlib
@@ -10,31 +10,15 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import dataset
 import release
 from kvtest import Claims, eq, need_fuse, together, wait_until
-from load import Load, file_client, key_client
+from load import Load, file_client, key_client, roll
 
 REFUSAL = "the cluster is in format 2: update this program"
 
 
-def roll(c, old, new):
-    """Upgrades the nodes in turn. While node 2 is down, every quorum has one node of each version."""
-    serving = [2, 3]
-    with Load({
-        "http-a": key_client(c, "http-a", lambda: serving[0]),
-        "http-b": key_client(c, "http-b", lambda: serving[1]),
-        "old-mount": file_client("old-mount", old, new),
-        "new-mount": file_client("new-mount", new, old),
-    }) as load:
-        for i in c.nodes():
-            serving[:] = [k for k in c.nodes() if k != i]
-            load.advance()
-            if i > 1:
-                refusal = release.upgrade(c)
-                assert refusal.status == 409 and b"node-3 runs version 0.1.0" in refusal.body, refusal
-            eq(c.stop(i), [0])
-            load.advance()
-            c.start_upgraded(i)
-        load.advance()
-    load.check_logs(c)
+def check_refusal(c, i):
+    if i > 1:
+        refusal = release.upgrade(c)
+        assert refusal.status == 409 and b"node-3 runs version 0.1.0" in refusal.body, refusal
 
 
 def edit_files(old, new):
@@ -120,7 +104,7 @@ def upgrade(t, c, store):
     with t.claim(f"{store}: no operation fails during a rolling upgrade, and an open file stays usable"):
         with open(old.path / "open", "wb", buffering=0) as f:
             f.write(b"before ")
-            roll(c, old, new)
+            roll(c, old, new, before_stop=check_refusal)
             f.write(b"after")
         eq(c.http("GET", "/kv/open").body, b"before after")
     with t.claim(f"{store}: the data is unchanged on every node and in both mounts"):
@@ -165,8 +149,8 @@ def upgrade(t, c, store):
 
 with Claims() as t:
     need_fuse()
-    with release.Mixed(release.build(), base_port=27140, start=False) as c:
+    with release.Mixed(release.build(release.FIRST), base_port=27140, start=False) as c:
         refusals(t, c)
     for store, cluster in release.CLUSTERS.items():
-        with cluster(release.build(), base_port=27140) as c:
+        with cluster(release.build(release.FIRST), base_port=27140) as c:
             upgrade(t, c, store)
