@@ -295,29 +295,45 @@ static int decode_member(struct reader *r, struct archive_entry *entry, struct s
     return rc < 0 ? rc : 1;
 }
 
-/* Returns as import_member(). */
-static int take_header(struct reader *r, struct archive_entry *entry)
+static bool find_member_xattr(struct archive_entry *entry, struct span *value)
 {
-    struct span name, value;
+    struct span name;
+
+    for (archive_entry_xattr_reset(entry); next_xattr(entry, &name, value);)
+        if (span_eq(name, span_str(MEMBER_XATTR)))
+            return true;
+    return false;
+}
+
+/*
+ * Returns as import_member(). libarchive warns when it has skipped a part of the header, as newer
+ * versions do with long attribute names. A backup has all of it again in MEMBER_XATTR.
+ */
+static int take_header(struct reader *r, struct archive_entry *entry, int status)
+{
+    const char *why = archive_error_string(r->archive);
+    struct span value;
 
     r->member = (struct tar_member){0};
     r->offset = 0;
-    for (archive_entry_xattr_reset(entry); next_xattr(entry, &name, &value);)
-        if (span_eq(name, span_str(MEMBER_XATTR)))
-            return decode_member(r, entry, value);
-    return r->is_backup ? corrupt(r, "a member lacks " MEMBER_XATTR) : import_member(r, entry);
+    if (find_member_xattr(entry, &value))
+        return decode_member(r, entry, value);
+    if (r->is_backup)
+        return corrupt(r, "a member lacks " MEMBER_XATTR);
+    if (status == ARCHIVE_WARN && why == NULL)
+        return corrupt(r, "bad header, or an attribute name that is too long for libarchive");
+    /* A name that is not ASCII comes unchanged, with this warning. */
+    if (status == ARCHIVE_WARN && strstr(why, "can't be converted") == NULL)
+        return fail(r);
+    return import_member(r, entry);
 }
 
 static int read_header(struct reader *r, struct archive_entry **out)
 {
     locale_t previous = uselocale(r->bytes_locale);
     int status = archive_read_next_header(r->archive, out);
-    const char *why = archive_error_string(r->archive);
 
     uselocale(previous);
-    /* A name that is not ASCII comes unchanged, with this warning. */
-    if (status == ARCHIVE_WARN && why != NULL && strstr(why, "can't be converted") != NULL)
-        return ARCHIVE_OK;
     return status;
 }
 
@@ -331,7 +347,10 @@ int reader_next(struct reader *r, struct tar_member *out)
 
         if (status == ARCHIVE_EOF)
             return check_end(r);
-        rc = status == ARCHIVE_OK ? take_header(r, entry) : fail(r);
+        if (status == ARCHIVE_OK || status == ARCHIVE_WARN)
+            rc = take_header(r, entry, status);
+        else
+            rc = fail(r);
     }
     if (rc == 1)
         *out = r->member;

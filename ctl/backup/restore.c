@@ -157,18 +157,31 @@ static int read_key(struct restore *r, struct span key, struct read_result *out)
     return out->err;
 }
 
+/*
+ * True if the key holds the file that a hard link names: this run has stored it, or an earlier one
+ * did. The link's header has the time, owner and mode of its file, and any write changes the time.
+ */
+static bool is_link_target(const struct restore *r, const struct tar_member *link,
+                           const struct record *rec)
+{
+    return is_restored(r, link->copy_of, rec) ||
+           (record_is_live(rec) && rec->mtime_ns == link->rec.mtime_ns &&
+            rec->uid == link->rec.uid && rec->gid == link->rec.gid &&
+            ((rec->mode ^ link->rec.mode) & ALLPERMS) == 0);
+}
+
 /* kvfs has no hard links, so the member becomes a copy. */
 static int restore_link(struct restore *r, struct tar_member m, struct buf *extents)
 {
     struct read_result target = {0};
     int rc = span_has_prefix(m.copy_of, r->prefix) ? read_key(r, m.copy_of, &target) : 0;
 
-    m.rec = target.rec.rec;
-    if (rc == 0 && !is_restored(r, m.copy_of, &m.rec)) {
+    if (rc == 0 && !is_link_target(r, &m, &target.rec.rec)) {
         output_warn("skipped '%.*s': it is a hard link to '%.*s', which was not restored",
                     (int)m.key.len, m.key.data, (int)m.copy_of.len, m.copy_of.data);
         r->n_broken_links++;
     } else if (rc == 0) {
+        m.rec = target.rec.rec;
         rc = m.rec.size > 0 ? extents_add(extents, 0, snapshot_ref(target.snapshot)) : 0;
         if (rc == 0)
             start_write(r, &m, extents, 0);

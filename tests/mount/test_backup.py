@@ -242,6 +242,11 @@ with (Claims() as t,
         assert b"hard link" in kvctl(old, "restore", "-", input=archive, code=5).stderr
         eq(get(old, "gnu/size-1"), None)
 
+    with t.claim("a restore that is run again makes the hard links to files of the first run"):
+        eq(target.http("DELETE", "/kv/gnu/size-65537").status, 204)
+        assert b"hard link" not in kvctl(target, "restore", "-", input=archive, code=5).stderr
+        eq(get(target, "gnu/size-65537"), (top / "size-65537").read_bytes())
+
     with t.claim("the last member of a name wins, and '..' is refused"):
         kvctl(target, "restore", "-", input=tar_of(*[("/x//./twice", b"%d" % n) for n in range(20)]))
         eq(get(target, "x/twice"), b"19")
