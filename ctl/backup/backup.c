@@ -4,6 +4,7 @@
 #include "common/base/minmax.h"
 #include "ctl/backup/destination.h"
 #include "ctl/backup/download.h"
+#include "ctl/backup/salvage.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/window.h"
@@ -16,12 +17,15 @@ struct key_read {
     struct read_args args; /* the key is borrowed from the page */
     struct read_result res;
     bool shadowed;
+    bool may_be_shadowed; /* the next key does not tell: "a.txt" lies between "a" and "a/b" */
     sem_t *done;
 };
 
 struct backup {
     struct download to;
     struct span prefix;
+    struct salvage *salvage; /* NULL: the keys are read from a quorum */
+    uint64_t n_unreadable;   /* skipped by a salvage */
     struct window window;
     struct key_read reads[N_READS];
 };
@@ -45,17 +49,22 @@ static void start_read(struct backup *b, const struct entry *e, struct span next
 
     r->done = &b->window.done[slot];
     r->shadowed = extends && next.data[e->key.len] == '/';
+    r->may_be_shadowed = next.len == 0 || (extends && next.data[e->key.len] < '/');
     r->args = (struct read_args){
         .key = e->key,
         .want_value = true,
         .length = min_u64(e->size + 1, CHUNK_SIZE),
-        /* "a.txt" lies between "a" and "a/b", so the next key does not always tell. */
-        .peek = next.len == 0 || (extends && next.data[e->key.len] < '/'),
+        .peek = r->may_be_shadowed && b->salvage == NULL,
+        .from = b->salvage != NULL ? READ_ONE : READ_MAJORITY,
+        .raw = b->salvage != NULL, /* the outcome of a rename takes a quorum */
     };
-    /* A majority has just listed this version, so one replica may supply it. */
-    if (!r->args.peek && e->size <= INLINE_VALUE_MAX)
+    /* This version has just been listed, so one replica may supply it. */
+    if (b->salvage != NULL || (!r->args.peek && e->size <= INLINE_VALUE_MAX))
         r->args.pin = e->version;
-    rc = cluster_read_async(b->to.cluster, &r->args, on_read, r);
+    if (b->salvage != NULL && (e->flags & ENTRY_DAMAGED))
+        rc = -EBADMSG;
+    else
+        rc = cluster_read_async(b->to.cluster, &r->args, on_read, r);
     if (rc < 0)
         on_read(r, &(struct read_result){.err = rc});
 }
@@ -94,6 +103,10 @@ static int save_key(struct backup *b, struct key_read *r)
         *b->to.err = r->res.why;
     if (rc < 0 || !record_is_live(&r->res.rec.rec))
         return rc;
+    if (b->salvage != NULL && r->may_be_shadowed)
+        rc = salvage_has_child(b->salvage, r->args.key, &r->shadowed, b->to.err);
+    if (rc < 0)
+        return rc;
     rc = download_key(&b->to, r->args.key, &r->res, r->shadowed || r->res.has_child);
     progress->n_keys++;
     progress->done = done + KEY_WEIGHT + r->res.rec.rec.size;
@@ -106,8 +119,13 @@ static int finish_read(struct backup *b, int rc)
 {
     struct key_read *r = &b->reads[window_pop(&b->window)];
 
-    if (rc == 0)
+    if (rc == 0 && b->salvage != NULL && (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
+        output_warn("skipped '%.*s': no remaining node can read it", (int)r->args.key.len,
+                    r->args.key.data);
+        b->n_unreadable++;
+    } else if (rc == 0) {
         rc = output_blame_key(b->to.err, save_key(b, r), r->args.key);
+    }
     read_result_fini(&r->res);
     return rc;
 }
@@ -150,7 +168,8 @@ static int each_page(struct backup *b, int (*visit)(struct backup *b, struct cur
 
         args.start_after = buf_span(&previous.next);
         page = (struct list_result){0};
-        rc = cluster_list(b->to.cluster, &args, NULL, &page);
+        rc = b->salvage != NULL ? salvage_list(b->salvage, &args, &page)
+                                : cluster_list(b->to.cluster, &args, NULL, &page);
         list_result_fini(&previous);
         if (rc < 0)
             err_set(b->to.err, rc, "cannot list the keys: %s", page.why.msg);
@@ -177,8 +196,9 @@ static int write_archive(struct backup *b, FILE *file)
     return rc;
 }
 
-static int report(const struct ctl *ctl, const struct progress *progress, FILE *to)
+static int report(const struct ctl *ctl, const struct backup *b, FILE *to)
 {
+    const struct progress *progress = b->to.progress;
     struct json j = {.out = &(struct buf){0}};
 
     if (!ctl->json) {
@@ -188,8 +208,26 @@ static int report(const struct ctl *ctl, const struct progress *progress, FILE *
     }
     json_begin(&j, '{');
     progress_json(progress, &j);
+    if (b->salvage != NULL) {
+        json_key(&j, "may_be_stale");
+        json_bool(&j, true);
+        json_key(&j, "skipped");
+        json_u64(&j, b->n_unreadable);
+    }
     json_end(&j, '}');
     return output_json(to, &j);
+}
+
+/* Returns the exit code. */
+static int warn_of_salvage(const struct backup *b, struct err *err)
+{
+    output_warn("the archive may be stale: without a quorum it may lack acknowledged writes, and "
+                "hold deleted keys or failed writes");
+    if (!salvage_is_complete(b->salvage))
+        return err_set(err, EXIT_ATTENTION, "keys whose replicas are all gone are missing");
+    if (b->n_unreadable > 0)
+        return err_set(err, EXIT_ATTENTION, "unreadable keys skipped: %" PRIu64, b->n_unreadable);
+    return EXIT_OK;
 }
 
 static int run(struct ctl *ctl, struct err *err)
@@ -205,7 +243,9 @@ static int run(struct ctl *ctl, struct err *err)
         return err_set(err, EXIT_USAGE, "--prefix is longer than %u bytes", KEY_LEN_MAX);
     progress_start(&progress);
     rc = destination_open(&destination, ctl->operands[0], err);
-    if (rc == 0)
+    if (rc == 0 && ctl_option(ctl, "without-quorum") != NULL)
+        rc = salvage_open(ctl, &b.salvage, err);
+    else if (rc == 0)
         rc = ctl_connect(ctl, err);
     b.to.cluster = ctl->cluster;
     if (rc == 0)
@@ -216,7 +256,12 @@ static int run(struct ctl *ctl, struct err *err)
     progress_end(&progress);
     if (rc == 0 && progress.n_keys == 0 && prefix != NULL)
         output_warn("no key begins with '%s'", prefix);
-    return rc < 0 ? rc : report(ctl, &progress, destination.is_stdout ? stderr : stdout);
+    if (rc == 0)
+        rc = report(ctl, &b, destination.is_stdout ? stderr : stdout);
+    if (rc == 0 && b.salvage != NULL)
+        rc = warn_of_salvage(&b, err);
+    salvage_free(b.salvage);
+    return rc;
 }
 
 const struct command backup_command = {
@@ -227,6 +272,7 @@ const struct command backup_command = {
                "not a snapshot across keys. FILE is replaced only by a complete archive.",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "only the keys that begin with it"}},
+    .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
+                {"without-quorum", NULL, "save what the remaining nodes have; it may be stale"}},
     .run = run,
 };
