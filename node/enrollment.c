@@ -103,9 +103,25 @@ void enrollment_fini(struct enrollment *e)
 
 const char *enrollment_address(const struct enrollment *e)
 {
-    if (e->self == MESSAGE_NODE_NONE)
+    if (e->self == MESSAGE_NODE_NONE || e->displaced)
         return enrollment_given_address(e->opts, e->cfg, NULL);
     return config_locate(e->cfg, membership_layout(e->membership), e->self)->addr;
+}
+
+bool enrollment_check_addresses(struct enrollment *e, enum former_addresses former)
+{
+    bool was = e->displaced;
+
+    e->displaced = e->self != MESSAGE_NODE_NONE &&
+                   config_displaces(e->cfg, membership_layout(e->membership), former);
+    if (e->displaced && !was)
+        log_event(LOG_LEVEL_ERROR, "displaced",
+                  "file=%s reason=\"most addresses in it are not those of the stored data\" "
+                  "effect=\"it neither serves nor calls peers\" remedy=\"if the machines have "
+                  "moved, kvctl node move all of them; if this is a copy, give the file a new "
+                  "cluster_id and start with --separate; otherwise use a current file\"",
+                  log_quote(e->cfg->path, strlen(e->cfg->path)));
+    return e->displaced;
 }
 
 void enrollment_on_rejoin(void *arg, const struct rejoin *how)
@@ -208,6 +224,7 @@ int enrollment_renumber(struct enrollment *e, struct err *err)
     e->self = e->next_self;
     e->distrusted = e->next_distrusted;
     e->rejoins = true;
+    e->displaced = false;
     if (e->self != MESSAGE_NODE_NONE && e->distrusted && !has_address(e, l, e->self))
         e->self = MESSAGE_NODE_NONE;
     if (e->self == MESSAGE_NODE_NONE && enrollment_given_address(e->opts, e->cfg, err) == NULL)

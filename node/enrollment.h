@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 
+#include "common/ring/displacement.h"
 #include "node/backing.h"
 #include "node/replica/replica.h"
 
@@ -19,6 +20,7 @@ struct enrollment {
     uint32_t self;            /* MESSAGE_NODE_NONE: the node waits to be added */
     bool rejoins, distrusted; /* for the next replica_open() */
     enum store_origin origin; /* likewise */
+    bool displaced;           /* see displacement.h: it stays at its given address */
 
     /* Private. */
     struct membership_watcher watcher;
@@ -43,6 +45,9 @@ int enrollment_init(struct enrollment *e, const struct options *opts, const stru
 void enrollment_fini(struct enrollment *e); /* {0} is allowed */
 /* Returns where the others look for this node. Valid until enrollment_renumber(). */
 const char *enrollment_address(const struct enrollment *e);
+
+/* Sets and returns `displaced`, by the newest layout, and logs the remedies if it becomes true. */
+bool enrollment_check_addresses(struct enrollment *e, enum former_addresses former);
 
 void enrollment_on_rejoin(void *arg, const struct rejoin *how); /* for the replica; any thread */
 

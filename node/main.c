@@ -63,6 +63,7 @@
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
 #include "node/routes/service.h"
+#include "node/separation.h"
 #include "node/store/placement.h"
 #include "node/store/set_aside.h"
 
@@ -156,18 +157,26 @@ static int open_given_address(struct node *n, struct err *err)
     return addr != NULL ? endpoint_open(&n->endpoint, &n->opts, n->cfg, addr, err) : -ENOENT;
 }
 
-/* The layout's address wins, unless it cannot be used: the node may have moved since. */
+/*
+ * The layout's address wins, unless it cannot be used: the node may have moved since. Its file is
+ * then not merely stale, even if it has addresses that the nodes once had.
+ */
 static int open_own_address(struct node *n, struct err *err)
 {
     const char *addr = enrollment_address(&n->enrollment);
     struct err why;
     int r;
 
+    if (addr == NULL)
+        return open_given_address(n, err); /* which says why there is none */
     if (n->endpoint.addr != NULL && strcmp(n->endpoint.addr, addr) == 0)
         return 0;
     endpoint_close(&n->endpoint);
     r = endpoint_open(&n->endpoint, &n->opts, n->cfg, addr, err);
-    return r == 0 || open_given_address(n, &why) == 0 ? 0 : r;
+    if (r == 0 || open_given_address(n, &why) < 0)
+        return r;
+    (void)enrollment_check_addresses(&n->enrollment, FORMER_DIFFER);
+    return 0;
 }
 
 /*
@@ -285,6 +294,7 @@ static int open_replica(struct node *n, struct err *err)
         .clock = s->clock,
         .distrusted = n->backing.distrusted || n->opts.reinstate || n->enrollment.distrusted,
         .origin = n->opts.reinstate ? ORIGIN_REINSTATED : n->enrollment.origin,
+        .displaced = s->displaced,
         .probes = true,
         .replaces = n->backing.replaces,
         .format = n->opts.format,
@@ -357,6 +367,7 @@ static int open_cluster(struct node *n, struct err *err)
         .timeout_ms = TIMEOUT_DEFAULT_MS,
         .self = n->service.self,
         .self_name = n->service.addr,
+        .isolated = n->service.displaced,
         .serve_self = n->service.replica != NULL ? serve_self : NULL,
         .serve_self_arg = n->service.replica,
     };
@@ -470,6 +481,7 @@ static int services_start(struct node *n, struct err *err)
         .self = n->opts.gateway != NULL ? MESSAGE_NODE_NONE : n->enrollment.self,
         .store = n->backing.store,
         .forward = n->opts.forward,
+        .displaced = n->enrollment.displaced,
     };
     s->started_us = s->clock->mono_us(s->clock);
     r = workers_new(N_WORKERS, "kv-disk", &s->workers);
@@ -510,9 +522,15 @@ static int open_store(struct node *n, struct err *err)
     r = open_backing(n, given != 0 && given != -ENOENT ? &later : err);
     if (r != 0)
         return r;
+    r = n->opts.separate ? separation_apply(n->backing.store, n->cfg, err) : 0;
+    if (r != 0)
+        return err_wrap(err, r, "--separate");
     r = enrollment_init(&n->enrollment, &n->opts, n->cfg, &n->backing, err);
     note_damaged(n, r, err);
-    return r == 0 ? open_own_address(n, err) : r;
+    if (r != 0)
+        return r;
+    (void)enrollment_check_addresses(&n->enrollment, FORMER_AGREE);
+    return open_own_address(n, err);
 }
 
 static int node_start(struct node *n, struct err *err)
@@ -611,6 +629,19 @@ static int take_new_address(struct node *n, struct err *err)
     return services_start(n, err);
 }
 
+/* A displaced node resumes once a change has given the members the addresses of its file. */
+static int end_displacement(struct node *n, struct err *err)
+{
+    int r;
+
+    if (enrollment_check_addresses(&n->enrollment, FORMER_DIFFER))
+        return 0;
+    spend_options(n);
+    services_stop(n);
+    r = open_own_address(n, err);
+    return r == 0 ? services_start(n, err) : r;
+}
+
 static void install_layout(struct node *n)
 {
     const struct layout *l = membership_layout(n->enrollment.membership);
@@ -636,7 +667,10 @@ static int follow_layout(struct node *n, struct err *err)
             install_layout(n);
         if (news == NEWS_NONE)
             break;
-        r = news == NEWS_NUMBER ? take_new_number(n, err) : take_new_address(n, err);
+        if (news == NEWS_NUMBER)
+            r = take_new_number(n, err);
+        else
+            r = n->service.displaced ? end_displacement(n, err) : take_new_address(n, err);
     }
     return r;
 }

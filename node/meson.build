@@ -120,4 +120,5 @@ node_lib = static_library('kvnodecore',
 node_core = declare_dependency(link_with: node_lib, dependencies: [common, hiredis, microhttpd, rocksdb])
 
 kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c', 'options.c',
+  'separation.c',
   dependencies: node_core, install: true)

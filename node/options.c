@@ -18,7 +18,7 @@ static const char usage[] =
     "[--no-forward]\n"
     "              [--scrub-period SECONDS] [--tombstone-age SECONDS] [--accept-data-loss]\n"
     "              [--listen HOST:PORT] [--reinstate] [--format N] [--block-lease SECONDS]\n"
-    "              [--join HOST:PORT]\n"
+    "              [--join HOST:PORT] [--separate]\n"
     "       kvnode --gateway HOST:PORT [--config FILE]\n"
     "\n"
     "A storage node of a kvfs cluster, or a gateway: a router without storage.\n"
@@ -45,8 +45,10 @@ static const char usage[] =
     "                       tests: open files and uploads may lose their blocks)\n"
     "  --accept-data-loss   recover without the nodes that it waits for, and without what only\n"
     "                       they had\n"
-    "  --reinstate          for one start: make a superseded data directory current again;\n"
+    "  --reinstate          for one start: make a superseded or reverted data directory current;\n"
     "                       keys that were deleted since it was last used may return\n"
+    "  --separate           for one start: make a copied data directory part of a new cluster,\n"
+    "                       with the cluster_id and the addresses of the configuration\n"
     "  --format N           of a new cluster: 2 (default), or 1, which version 0.1.0 can use\n"
     "  --gateway HOST:PORT  serve clients at this address, keep nothing\n"
     "  --help, --version\n"
@@ -66,6 +68,7 @@ enum {
     OPT_TOMBSTONE_AGE,
     OPT_ACCEPT_DATA_LOSS,
     OPT_REINSTATE,
+    OPT_SEPARATE,
     OPT_LISTEN,
     OPT_JOIN,
     OPT_FORMAT,
@@ -89,6 +92,7 @@ static const struct option long_options[] = {
     {"tombstone-age", required_argument, NULL, OPT_TOMBSTONE_AGE},
     {"accept-data-loss", no_argument, NULL, OPT_ACCEPT_DATA_LOSS},
     {"reinstate", no_argument, NULL, OPT_REINSTATE},
+    {"separate", no_argument, NULL, OPT_SEPARATE},
     {"listen", required_argument, NULL, OPT_LISTEN},
     {"join", required_argument, NULL, OPT_JOIN},
     {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
@@ -207,6 +211,9 @@ static int take_option(int opt, struct options *o)
     case OPT_REINSTATE:
         o->reinstate = true;
         return -1;
+    case OPT_SEPARATE:
+        o->separate = true;
+        return -1;
     case OPT_LISTEN:
         o->listen = optarg;
         return -1;
@@ -270,6 +277,8 @@ int options_parse(int argc, char **argv, struct options *out)
         return complain("--join excludes --gateway and --format 1");
     if (o.gateway != NULL && o.reinstate)
         return complain("a gateway keeps nothing to --reinstate");
+    if (o.separate && (o.gateway != NULL || o.store == STORE_KIND_MEMORY))
+        return complain("a gateway and --store memory keep nothing to --separate");
     if (o.reinstate && o.store == STORE_KIND_MEMORY)
         return complain("--store memory keeps nothing to --reinstate");
     if (o.redis_password_file != NULL && o.store != STORE_KIND_REDIS)

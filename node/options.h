@@ -21,7 +21,7 @@ struct options {
     enum store_fsync fsync;
     unsigned format; /* of a new cluster; 0: not given */
     bool forward;
-    bool accept_data_loss, reinstate;
+    bool accept_data_loss, reinstate, separate;
     uint64_t tombstone_age_s, scrub_period_s;
     uint64_t block_lease_s; /* 0: the default */
 };

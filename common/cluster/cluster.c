@@ -367,11 +367,10 @@ static int io_init(struct io *io, struct cluster *c)
     if (err == 0 && c->opts.self_addr != NULL)
         err = transport_http_reroute(io->transport, c->opts.self, c->opts.self_addr,
                                      c->opts.self_name);
-    else if (err == 0 && c->opts.moved_addr != NULL)
-        err = transport_http_reroute(io->transport, c->opts.moved_node, c->opts.moved_addr,
-                                     c->opts.moved_addr);
     if (err < 0)
         return err;
+    if (c->opts.isolated)
+        transport_http_isolate(io->transport);
     transport_http_follow(io->transport, c->opts.membership);
     transport_http_secure(io->transport, c->opts.credentials);
     err = io_init_batcher(io);

@@ -27,9 +27,7 @@ struct cluster_opts {
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
     const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */
-    /* The same for a client, and a node whose new address is not in the layout yet. */
-    const char *moved_addr;
-    unsigned moved_node;
+    bool isolated;         /* it calls no other node than itself; needs self_addr */
     /* For nodes: what HELLO says about self; NULL for others. On an I/O thread; must not block. */
     void (*self_state)(void *arg, unsigned node, struct message *hello);
     /* called with every result of the prober, on the guest's thread; may be NULL */

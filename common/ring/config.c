@@ -629,6 +629,36 @@ int config_load(const char *path, struct config **out, struct err *err)
     return e;
 }
 
+struct redirect {
+    struct member at;
+    char *host; /* owns at.host */
+};
+
+static size_t n_redirects(const struct config *c)
+{
+    return c->redirects.len / sizeof(struct redirect);
+}
+
+static const struct redirect *redirect_at(const struct config *c, size_t i)
+{
+    return (const struct redirect *)(const void *)c->redirects.data + i;
+}
+
+int config_redirect(struct config *c, const char *id, const char *addr, struct err *err)
+{
+    struct redirect r = {.at = {.id = id, .addr = addr}};
+    int ret = config_split_addr(addr, &r.host, &r.at.port, err);
+
+    if (ret < 0)
+        return ret;
+    r.at.host = r.host;
+    r.at.addr_hash = address_hash(r.host, r.at.port);
+    buf_add(&c->redirects, &r, sizeof(r));
+    if (c->redirects.err < 0)
+        free(r.host);
+    return c->redirects.err;
+}
+
 void config_free(struct config *c)
 {
     if (c == NULL)
@@ -639,6 +669,9 @@ void config_free(struct config *c)
         free(c->nodes[i].host);
         free(c->nodes[i].zone);
     }
+    for (size_t i = 0; i < n_redirects(c); i++)
+        free(redirect_at(c, i)->host);
+    buf_fini(&c->redirects);
     free(c->nodes);
     layout_free(c->layout);
     free(c->tls.ca_file);
@@ -673,6 +706,9 @@ const struct member *config_locate(const struct config *c, const struct layout *
     const struct member *m = &l->nodes[node];
     int own = l == c->layout || m->addr_assigned || c->cluster_id != 0 ? -1 : config_find(c, m->id);
 
+    for (size_t i = 0; i < n_redirects(c); i++)
+        if (strcmp(redirect_at(c, i)->at.id, m->id) == 0)
+            return &redirect_at(c, i)->at;
     return own >= 0 ? &c->layout->nodes[own] : m;
 }
 

@@ -58,6 +58,7 @@ struct config {
     uint64_t cluster_id;     /* 0: not given, so empty nodes may found a cluster */
     struct layout *layout;   /* of epoch 0 */
     const struct ring *ring; /* of that layout */
+    struct buf redirects;    /* private to config_redirect() */
 };
 
 /*
@@ -75,6 +76,11 @@ int config_find(const struct config *c, const char *id);
  * their addresses, as behind NAT, so one without cluster_id decides for founders that never moved.
  */
 const struct member *config_locate(const struct config *c, const struct layout *l, unsigned node);
+/*
+ * Has config_locate() find the node with this id at addr, whatever a layout says. Borrows both.
+ * Only before c is shared. 0, -ENOMEM, or -EINVAL with the reason in err.
+ */
+int config_redirect(struct config *c, const char *id, const char *addr, struct err *err);
 /* For mounts and gateways: refuses a replication_factor above the number of nodes. 0 or -EINVAL. */
 int config_check_client(const struct config *c, struct err *err);
 /*

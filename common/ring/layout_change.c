@@ -230,6 +230,25 @@ int layout_begin(const struct layout *l, const struct layout_change *change, str
     return edit_finish(&e, err < 0 ? err : apply(&e, change, why), out, why);
 }
 
+int layout_separate(const struct layout *l, const struct layout *file, uint64_t cluster,
+                    struct layout **out, struct err *why)
+{
+    struct edit e;
+    int err = edit_start(&e, l, 0, why);
+
+    for (unsigned i = 0; i < l->n_nodes && err == 0; i++) {
+        int entry = layout_find(file, l->nodes[i].id);
+
+        if (!layout_is_member(l, i))
+            continue;
+        err = entry >= 0 ? set_address(&e, i, file->nodes[entry].addr, why)
+                         : err_set(why, -EINVAL, "it lacks the member %s", l->nodes[i].id);
+    }
+    e.draft.fields.cluster = cluster;
+    e.draft.fields.n_former_addrs = 0;
+    return edit_finish(&e, err, out, why);
+}
+
 int layout_advance(const struct layout *l, struct layout **out, struct err *why)
 {
     struct edit e;

@@ -34,6 +34,12 @@ struct layout_change {
  */
 int layout_begin(const struct layout *l, const struct layout_change *change, struct layout **out,
                  struct err *why);
+/*
+ * Makes the layout of a copy of the cluster, with this id and the addresses that `file` has. It is
+ * not chosen: every node of the copy derives it. -EINVAL: the file lacks a member.
+ */
+int layout_separate(const struct layout *l, const struct layout *file, uint64_t cluster,
+                    struct layout **out, struct err *why);
 /* Goes to the next phase. -EALREADY: l is stable. */
 int layout_advance(const struct layout *l, struct layout **out, struct err *why);
 /* Returns to the old ring. -EALREADY: l has no target. */

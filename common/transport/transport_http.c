@@ -98,6 +98,7 @@ struct http {
         char *host; /* NULL: none */
         uint16_t port;
     } reroute;
+    bool isolated;
     struct workers *workers; /* NULL: the loop itself writes to the disk */
     uint64_t answer_len_max;
     struct list running, failed; /* calls; priv of a failed one is its error */
@@ -513,7 +514,7 @@ static int peer_of(struct http *h, unsigned node, struct peer **out)
         h->membership != NULL ? membership_layout(h->membership) : h->cfg->layout;
     const struct member *at;
 
-    if (node >= l->n_nodes)
+    if (node >= l->n_nodes || (h->isolated && (h->reroute.host == NULL || h->reroute.node != node)))
         return -EHOSTDOWN;
     if (node >= h->n_peers && peers_grow(h, l->n_nodes) < 0)
         return -ENOMEM;
@@ -692,6 +693,11 @@ int transport_http_reroute(struct transport *t, unsigned node, const char *addr,
     h->reroute.node = node;
     h->reroute.name = name;
     return config_split_addr(addr, &h->reroute.host, &h->reroute.port, NULL);
+}
+
+void transport_http_isolate(struct transport *t)
+{
+    http_of(t)->isolated = true;
 }
 
 void transport_http_secure(struct transport *t, const struct credentials *credentials)

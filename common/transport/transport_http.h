@@ -31,6 +31,8 @@ void transport_http_follow(struct transport *t, const struct membership *members
  * for TLS; NULL: the layout's. Once, before the first call. 0, -EINVAL or -ENOMEM.
  */
 int transport_http_reroute(struct transport *t, unsigned node, const char *addr, const char *name);
+/* Fails calls to all nodes but a rerouted one with -EHOSTDOWN. Before the first call. */
+void transport_http_isolate(struct transport *t);
 /* Uses TLS and a token as the credentials say, which must outlive it. Before the first call. */
 void transport_http_secure(struct transport *t, const struct credentials *credentials);
 /*

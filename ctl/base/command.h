@@ -48,7 +48,7 @@ struct ctl {
     const char *config_path;
     const char *token_file; /* NULL: the one that cluster.json names */
     bool json;
-    const char *moved_id, *moved_addr; /* a node that runs at its new address already, or NULL */
+    bool moves_nodes; /* it gives nodes new addresses, so displaced ones count as they are */
 
     /* NULL until connection.h opens them */
     struct config *cfg;

@@ -35,9 +35,7 @@ const struct layout *ctl_layout(const struct ctl *ctl)
 
 const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node)
 {
-    bool moved = ctl->moved_id != NULL && strcmp(ctl->moved_id, l->nodes[node].id) == 0;
-
-    return moved ? ctl->moved_addr : config_locate(ctl->cfg, l, node)->addr;
+    return config_locate(ctl->cfg, l, node)->addr;
 }
 
 int ctl_open_cluster(struct ctl *ctl, struct err *err)
@@ -55,10 +53,6 @@ int ctl_open_cluster(struct ctl *ctl, struct err *err)
     opts.membership = ctl->membership;
     opts.credentials = ctl->credentials;
     opts.workers = ctl->workers;
-    if (ctl->moved_id != NULL) {
-        opts.moved_node = (unsigned)layout_find(ctl_layout(ctl), ctl->moved_id);
-        opts.moved_addr = ctl->moved_addr;
-    }
     return cluster_open(&opts, &ctl->cluster, err);
 }
 

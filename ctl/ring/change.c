@@ -5,9 +5,13 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
+#include "common/ring/displacement.h"
 #include "ctl/ring/transition.h"
 
 #define ANNOUNCE_TIMEOUT_MS 2000u
+#define RESUME_LIMIT_US 15000000u
+#define RESUME_POLL_NS 100000000
 
 struct change {
     struct ctl *ctl;
@@ -83,21 +87,55 @@ static int check_addresses(const struct change *c, struct err *err)
     return 0;
 }
 
-/* The quorum may depend on a node that has lost its old address, so the new one is tried too. */
+static bool is_displaced(const struct survey *s, unsigned node)
+{
+    return s->reports[node].displaced;
+}
+
+static bool is_move(const struct change *c)
+{
+    return c->wanted != NULL && c->wanted->n_nodes > 0 &&
+           c->wanted->nodes[0].action == NODE_UPDATE && c->wanted->nodes[0].addr != NULL;
+}
+
+/* Displaced nodes may be a copy, so no member may be sought at an address outside the file. */
+static int check_all_move(const struct change *c, struct err *err)
+{
+    struct layout *next = NULL;
+    int rc, stray;
+
+    survey_catch_up(c->ctl, &c->now);
+    if (ctl_layout(c->ctl)->epoch == 0)
+        return err_set(err, -EACCES, "displaced nodes give their layout only to an admin token");
+    c->wanted->cluster = c->now.cluster;
+    rc = derive(c, ctl_layout(c->ctl), &next, err);
+    stray = rc == 0 ? config_find_stray(c->ctl->cfg, next) : -ENOENT;
+    if (stray >= 0)
+        rc = err_set(err, -EINVAL, "%s would be at %s, unlike in %s; move all nodes at once",
+                     next->nodes[stray].id, next->nodes[stray].addr, c->ctl->cfg->path);
+    layout_free(next);
+    return rc;
+}
+
+/* The quorum may depend on nodes that have lost their old address, so the new ones are tried. */
 static int take_survey(struct change *c, struct err *err)
 {
-    const struct node_change *move = c->wanted != NULL ? c->wanted->nodes : NULL;
-    int rc = survey_require(c->ctl, &c->now, err), node;
+    int rc = survey_require(c->ctl, &c->now, err);
+    bool displaced;
 
-    if ((rc < 0 && rc != -EHOSTDOWN) || move == NULL || move->action != NODE_UPDATE ||
-        move->addr == NULL)
+    if ((rc < 0 && rc != -EHOSTDOWN) || !is_move(c))
         return rc;
-    node = layout_find(c->now.layout, move->id);
-    if (node < 0 || c->now.reports[node].state != STATE_DOWN)
-        return rc;
-    c->ctl->moved_id = move->id;
-    c->ctl->moved_addr = move->addr;
-    return survey_require(c->ctl, &c->now, err);
+    c->ctl->moves_nodes = true;
+    displaced = survey_select(&c->now, is_displaced, NULL) > 0;
+    rc = displaced ? check_all_move(c, err) : 0;
+    for (unsigned i = 0; i < c->wanted->n_nodes && rc == 0; i++) {
+        const struct node_change *move = &c->wanted->nodes[i];
+        int node = layout_find(c->now.layout, move->id);
+
+        if (displaced || (node >= 0 && !report_has_details(&c->now.reports[node])))
+            rc = config_redirect(c->ctl->cfg, move->id, move->addr, err);
+    }
+    return rc < 0 ? rc : survey_require(c->ctl, &c->now, err);
 }
 
 /* Sets c->base, c->next and both surveys. */
@@ -133,10 +171,43 @@ static int check_outcome(const struct change *c, struct err *err)
 
 /* --- the plan --------------------------------------------------------------------------------- */
 
+static void on_announced(void *arg, struct ask_result *res)
+{
+    (void)res;
+    sem_post(arg);
+}
+
+static void send_layout(const struct change *c, unsigned node)
+{
+    struct message hello = {.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
+    struct ask_args ask = {.node = node, .m = &hello, .timeout_ms = ANNOUNCE_TIMEOUT_MS};
+    struct buf encoded = {0};
+    sem_t done;
+
+    layout_encode(&encoded, ctl_layout(c->ctl));
+    hello.layout = buf_span(&encoded);
+    sem_init(&done, 0, 0);
+    if (encoded.err == 0 && cluster_ask_async(c->ctl->cluster, &ask, on_announced, &done) == 0)
+        while (sem_wait(&done) < 0)
+            continue;
+    sem_destroy(&done);
+    buf_fini(&encoded);
+}
+
+/* They hear of the newest layout from no peer. */
+static void inform_displaced(const struct change *c)
+{
+    for (unsigned i = 0; i < c->next->n_nodes; i++)
+        if (is_displaced(&c->planned, i))
+            send_layout(c, i);
+}
+
 static int make_plan(struct change *c, struct err *err)
 {
     int rc = ctl_open_cluster(c->ctl, err);
 
+    if (rc == 0)
+        inform_displaced(c);
     if (rc == 0) /* also refuses a token that is not an admin's */
         rc = cluster_refresh_layout(c->ctl->cluster, err);
     if (rc == 0 && moves_data(c))
@@ -207,31 +278,34 @@ static int propose(const struct change *c, struct err *err)
     return rc < 0 ? err_wrap(err, rc, "outcome unknown, see 'kvctl ring status'") : 0;
 }
 
-static void on_announced(void *arg, struct ask_result *res)
-{
-    (void)res;
-    sem_post(arg);
-}
-
 /* Tells one node of the chosen layout, and it tells the rest. They would find it a second later. */
 static void announce(const struct change *c)
 {
-    struct message hello = {.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
-    struct ask_args ask = {.m = &hello, .timeout_ms = ANNOUNCE_TIMEOUT_MS};
-    struct buf encoded = {0};
-    sem_t done;
+    unsigned node = 0;
 
-    while (ask.node < c->next->n_nodes && c->planned.reports[ask.node].state != STATE_UP)
-        ask.node++;
-    layout_encode(&encoded, ctl_layout(c->ctl));
-    hello.layout = buf_span(&encoded);
-    sem_init(&done, 0, 0);
-    if (ask.node < c->next->n_nodes && encoded.err == 0 &&
-        cluster_ask_async(c->ctl->cluster, &ask, on_announced, &done) == 0)
-        while (sem_wait(&done) < 0)
-            continue;
-    sem_destroy(&done);
-    buf_fini(&encoded);
+    while (node < c->next->n_nodes && c->planned.reports[node].state != STATE_UP)
+        node++;
+    if (node < c->next->n_nodes && !is_displaced(&c->planned, node))
+        send_layout(c, node);
+    inform_displaced(c);
+}
+
+/* Displaced nodes restart their services once they have the layout. */
+static int await_resumption(struct change *c, struct err *err)
+{
+    uint64_t limit_us = clock_awake_us() + RESUME_LIMIT_US;
+    bool resumed = false;
+    int rc = 0;
+
+    while (rc == 0 && !resumed && clock_awake_us() < limit_us) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = RESUME_POLL_NS}, NULL);
+        rc = survey_take(c->ctl, &c->now, err);
+        resumed = true;
+        for (unsigned i = 0; rc == 0 && i < c->next->n_nodes; i++)
+            if (is_displaced(&c->planned, i))
+                resumed &= report_has_details(&c->now.reports[i]) && !is_displaced(&c->now, i);
+    }
+    return rc;
 }
 
 static void warn_of_single_copy_files(const struct change *c)
@@ -253,6 +327,8 @@ static int carry_out(struct change *c, struct err *err)
         return rc;
     announce(c);
     warn_of_single_copy_files(c);
+    if (!has_option(c, "no-wait") && survey_select(&c->planned, is_displaced, NULL) > 0)
+        return await_resumption(c, err);
     if (has_option(c, "no-wait") || !takes_time)
         return survey_take(c->ctl, &c->now, err);
     return transition_wait(c->ctl, c->next, c->plan.moved, &c->now, err);

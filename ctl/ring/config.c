@@ -10,6 +10,10 @@ static int run(struct ctl *ctl, struct err *err)
     struct survey s = {0};
     int rc = survey_require(ctl, &s, err);
 
+    if (rc == 0 && s.layout->epoch > 0 && !layout_descends_from(s.layout, ctl->cfg->layout))
+        output_warn("most addresses in %s are not the cluster's own, which replace them. If these "
+                    "nodes are a copy, see --separate in kvnode(1)",
+                    ctl->cfg->path);
     if (rc == 0) {
         config_current_json(ctl->cfg, s.layout, s.cluster, &file.text);
         rc = file.text.err;

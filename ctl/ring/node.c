@@ -78,7 +78,8 @@ const struct command node_move_command = {
     .name = "node move",
     .operands = "ID=HOST:PORT...",
     .summary = "give nodes a new address; no data moves",
-    .details = "A node counts as down until it is started at its new address.",
+    .details = "A node counts as down until it is started at its new address. If most have\n"
+               "moved already, start them with an edited cluster.json, and name them all.",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},

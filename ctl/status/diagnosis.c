@@ -28,7 +28,13 @@ static const struct advice by_state[] = {
     [STATE_RECOVERING] = {"recovering", "Keep all other nodes running until it has finished."},
     [STATE_UP] = {"up", NULL},
 };
-static const struct advice no_quorum = {"no_quorum", "Bring back the nodes that are not up."};
+static const struct advice no_quorum = {
+    "no_quorum", "Bring back the nodes that are not up. If their data is gone for good, run 'kvctl "
+                 "backup --without-quorum', then start empty ones with --accept-data-loss: see "
+                 "docs/disasters.md."};
+static const struct advice displaced = {
+    "displaced", "If the machines have moved, 'kvctl node move' all of them. If they are a copy, "
+                 "start them with a new cluster_id and --separate: see docs/disasters.md."};
 static const struct advice partition = {
     "partition", "If this lasts, check the network, certificates and node token of both."};
 static const struct advice damaged = {
@@ -85,7 +91,9 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
 {
     long days_left = (long)((r->certificate_expires - now) / DAY_S);
 
-    if (r->state != STATE_UP)
+    if (r->displaced)
+        add(problems, displaced, id, "%s", r->why.msg);
+    else if (r->state != STATE_UP)
         add(problems, by_state[r->state], id, "%s: %s", by_state[r->state].kind, r->why.msg);
     if (r->damaged > 0)
         add(problems, damaged, id, "corrupt keys that await repair: %" PRIu64, r->damaged);

@@ -127,6 +127,10 @@ static enum health_state read_status(const struct query *q, const json_t *status
         return err_set(&r->why, STATE_MISCONFIGURED, "%s responds there", text(status, "node"));
     if (strcmp(text(status, "state"), "waiting") == 0)
         return read_waiting(status, l->nodes[q->node].addr, r);
+    r->displaced = strcmp(text(status, "state"), "displaced") == 0;
+    if (r->displaced && !q->ctl->moves_nodes)
+        return err_set(&r->why, STATE_MISCONFIGURED,
+                       "displaced: its data has other addresses than its cluster.json");
     if (self == NULL || strcmp(text(status, "state"), "removed") == 0)
         return err_set(&r->why, STATE_MISCONFIGURED, "its data is that of a removed node");
     if (r->epoch == l->epoch && strtoull(ring, NULL, 16) != ring_fingerprint(l->ring))
@@ -240,16 +244,24 @@ int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s)
     return 0;
 }
 
-/* Fetches the layout from the nodes that reported a newer one. */
-static void catch_up(struct ctl *ctl, const struct survey *s)
+/* The layout of a displaced node may lead to the cluster that it was copied from. */
+void survey_catch_up(struct ctl *ctl, const struct survey *s)
 {
-    const struct http_request request = {"GET", "/layout", .timeout_ms = TIMEOUT_DEFAULT_MS};
     struct buf body = {0};
 
-    for (unsigned i = 0; i < s->layout->n_nodes; i++)
-        if (s->reports[i].cluster == s->cluster && s->reports[i].epoch > ctl_layout(ctl)->epoch &&
-            ctl_request_node(ctl, ctl_address(ctl, s->layout, i), &request, &body, NULL) == 0)
+    for (unsigned i = 0; i < s->layout->n_nodes; i++) {
+        const struct node_report *r = &s->reports[i];
+        const struct http_request request = {"GET", r->displaced ? "/admin/layout" : "/layout",
+                                             .timeout_ms = TIMEOUT_DEFAULT_MS};
+
+        if (r->cluster != s->cluster || r->epoch <= ctl_layout(ctl)->epoch ||
+            (r->displaced && !ctl->moves_nodes))
+            continue;
+        if (r->displaced) /* its layout has none of the file's addresses to be recognised by */
+            membership_pin(ctl->membership, s->cluster);
+        if (ctl_request_node(ctl, ctl_address(ctl, s->layout, i), &request, &body, NULL) == 0)
             (void)membership_adopt(ctl->membership, buf_span(&body));
+    }
     buf_fini(&body);
 }
 
@@ -262,7 +274,7 @@ int survey_take(struct ctl *ctl, struct survey *s, struct err *err)
     do {
         rc = survey_planned(ctl, ctl_layout(ctl), s);
         if (rc == 0)
-            catch_up(ctl, s);
+            survey_catch_up(ctl, s);
     } while (rc == 0 && s->layout != ctl_layout(ctl));
     return rc;
 }

@@ -27,6 +27,7 @@ struct node_report {
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */
     bool exposed;
+    bool displaced;   /* misconfigured, unless ctl.moves_nodes is set */
     bool waiting;     /* started with --join, and not added yet */
     uint64_t cluster; /* 0: it knows of none */
     uint64_t epoch, installed_epoch;
@@ -54,6 +55,8 @@ struct survey {
 int survey_take(struct ctl *ctl, struct survey *s, struct err *err);
 /* The same, but fails with -EHOSTDOWN or -EACCES if no node confirms the layout. */
 int survey_require(struct ctl *ctl, struct survey *s, struct err *err);
+/* Adopts the newest layout that the nodes of s have reported, without asking its members. */
+void survey_catch_up(struct ctl *ctl, const struct survey *s);
 /* Asks the nodes of a layout that is only planned. 0 or -ENOMEM. */
 int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s);
 void survey_fini(struct survey *s);

@@ -26,17 +26,66 @@ struct format {
     bool peer_undecided[];   /* by node index */
 };
 
-static int save(struct format *f, uint64_t cluster, bool undecided)
+struct state {
+    uint64_t cluster;
+    bool undecided;
+    uint64_t ring;
+};
+
+static int write_state(struct store *s, struct state state)
 {
-    struct store *s = f->opts->store;
-    struct buf state = {0};
+    struct buf bytes = {0};
     int err;
 
-    buf_u64(&state, cluster);
-    buf_u8(&state, undecided);
-    buf_u64(&state, ring_fingerprint(f->first->ring));
-    err = state.err != 0 ? state.err : s->ops->state_put(s, STATE_CLUSTER, buf_span(&state));
-    buf_fini(&state);
+    buf_u64(&bytes, state.cluster);
+    buf_u8(&bytes, state.undecided);
+    buf_u64(&bytes, state.ring);
+    err = bytes.err != 0 ? bytes.err : s->ops->state_put(s, STATE_CLUSTER, buf_span(&bytes));
+    buf_fini(&bytes);
+    return err;
+}
+
+/* -ENOENT leaves zeros in *out. */
+static int read_state(struct store *s, struct state *out)
+{
+    struct buf bytes = {0};
+    int err = s->ops->state_get(s, STATE_CLUSTER, &bytes);
+    struct cursor c = cursor_of(buf_span(&bytes));
+
+    out->cluster = cursor_u64(&c);
+    out->undecided = cursor_u8(&c) != 0;
+    out->ring = cursor_u64(&c);
+    if (err == 0 && (c.err != 0 || cursor_left(&c) > 0))
+        err = -EBADMSG;
+    buf_fini(&bytes);
+    return err;
+}
+
+int format_read_cluster(struct store *s, uint64_t *out)
+{
+    struct state state;
+    int err = read_state(s, &state);
+
+    if (err < 0 && err != -ENOENT)
+        return err;
+    *out = state.cluster;
+    return 0;
+}
+
+int format_replace_cluster(struct store *s, uint64_t cluster)
+{
+    struct state state;
+    int err = read_state(s, &state);
+
+    state.cluster = cluster;
+    return err < 0 ? err : write_state(s, state);
+}
+
+static int save(struct format *f, uint64_t cluster, bool undecided)
+{
+    struct state state = {cluster, undecided, ring_fingerprint(f->first->ring)};
+    int err = write_state(f->opts->store, state);
+
     if (err < 0)
         return err;
     /* In this order, so that a concurrent answer never claims format 1 in between. */
@@ -47,18 +96,12 @@ static int save(struct format *f, uint64_t cluster, bool undecided)
 
 static int load(struct format *f)
 {
-    struct store *s = f->opts->store;
-    struct buf state = {0};
-    int err = s->ops->state_get(s, STATE_CLUSTER, &state);
-    struct cursor c = cursor_of(buf_span(&state));
-    bool same_ring, leaves;
+    struct state state;
+    int err = read_state(f->opts->store, &state);
+    bool same_ring = state.ring == ring_fingerprint(f->first->ring), leaves;
 
-    f->cluster = cursor_u64(&c);
-    f->undecided = cursor_u8(&c) != 0;
-    same_ring = cursor_u64(&c) == ring_fingerprint(f->first->ring);
-    if (err == 0 && (c.err != 0 || cursor_left(&c) > 0))
-        err = -EBADMSG;
-    buf_fini(&state);
+    f->cluster = state.cluster;
+    f->undecided = state.undecided;
     /* A store without keys takes a new ring (placement.h), and so leaves its cluster. */
     if (f->first->epoch == 0)
         leaves = !same_ring && f->opts->placed_by.len == 0;
@@ -145,7 +188,8 @@ int format_open(const struct replica_opts *opts, const struct layout *first, str
     }
     if (is_unexpected(f, f->cluster)) {
         ret = err_set(err, -EMEDIUMTYPE,
-                      "this store is of cluster %016" PRIx64 ", but cluster_id is %016" PRIx64,
+                      "this store is of cluster %016" PRIx64 ", but cluster_id is %016" PRIx64
+                      "; if it is a copy, see --separate",
                       format_cluster(f), opts->cluster);
         format_close(f);
         return ret;

@@ -7,7 +7,7 @@
  * A new store is undecided: it behaves as in format 1, and takes the format of the first peer that
  * has one. Only node 0 chooses an id: when all nodes are undecided, or on request. That one write
  * commits an upgrade, and the other nodes learn the id from their probes. A store with keys
- * never changes its id.
+ * changes its id only when the operator separates a copy from its cluster.
  *
  * Any thread may call. Calls that change the format block on the disk, and return 0 once the change
  * is durable, else the store's error.
@@ -28,6 +28,10 @@ struct format;
 int format_open(const struct replica_opts *opts, const struct layout *first, struct format **out,
                 struct err *err);
 void format_close(struct format *f); /* NULL is allowed */
+
+/* These two are for a store that is not open as a format. *out: 0 unless it is in format 2. */
+int format_read_cluster(struct store *s, uint64_t *out);
+int format_replace_cluster(struct store *s, uint64_t cluster); /* of a store that has an id */
 
 uint64_t format_cluster(const struct format *f); /* the id; 0: not in format 2 */
 bool format_undecided(const struct format *f);

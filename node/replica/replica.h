@@ -24,6 +24,9 @@
 
 struct replica;
 
+#define DISPLACED_TEXT                                                                             \
+    "displaced: its data has other addresses than cluster.json; see kvctl status"
+
 enum layout_event {
     LAYOUT_INSTALLED, /* replica_layout() has changed, and perhaps replica_index_needed() */
     LAYOUT_PROPOSED,  /* a version of LAYOUT_KEY was stored here; it may have been chosen */
@@ -71,6 +74,7 @@ struct replica_opts {
      */
     bool distrusted;
     enum store_origin origin;
+    bool displaced; /* (displacement.h) it serves only the change that would end this */
     bool probes; /* replica_check_mark() will be called: until then a voting store does not serve */
     /*
      * The store took the place of one that was damaged. Even if it is empty, this is not a new

@@ -111,6 +111,17 @@ static bool is_for_recovering(const struct replica_request *rq)
            (m->kind == MSG_KEYS && m->node == rq->r->opts.self);
 }
 
+/* A client of an earlier epoch would be sent the layout, and follow it to the original cluster. */
+static int check_displaced(struct replica_request *rq)
+{
+    const struct message *m = &rq->m;
+
+    if (!rq->r->opts.displaced || (m->epoch >= replica_layout(rq->r)->epoch &&
+                                   (is_for_recovering(rq) || span_eq(m->key, LAYOUT_KEY))))
+        return 0;
+    return request_fail(rq, -EAGAIN, DISPLACED_TEXT);
+}
+
 static int check_owner(struct replica_request *rq)
 {
     struct replica *r = rq->r;
@@ -136,7 +147,8 @@ static int check_head(struct replica_request *rq)
                   m->kind == MSG_DROP || is_block_request(m);
     uint64_t value_len = rq->total - rq->head_len;
 
-    if (guard_check_head(rq) < 0 || epoch_admit(rq) < 0 || request_check_late(rq) < 0)
+    if (guard_check_head(rq) < 0 || check_displaced(rq) < 0 || epoch_admit(rq) < 0 ||
+        request_check_late(rq) < 0)
         return rq->err;
     /* A peek asks every node what is below the key, even one that is no replica of it. */
     if (of_key && !(m->flags & MSG_PEEK) && check_owner(rq) < 0)

@@ -42,6 +42,7 @@ static const struct route_entry routes[] = {
     {"/metrics", ROUTE_METRICS, true, ACCESS_MONITOR, metrics_begin},
     {"/token", ROUTE_STATUS, true, ACCESS_SCOPED, token_begin},
     {"/admin/upgrade", ROUTE_ADMIN, false, ACCESS_ADMIN, upgrade_begin},
+    {"/admin/layout", ROUTE_ADMIN, true, ACCESS_ADMIN, ring_begin_layout},
 };
 
 static struct task *not_found(struct service *s, struct exchange *x, struct span rest)
@@ -110,6 +111,15 @@ static bool is_cross_origin_write(const struct exchange *x)
     return host == NULL || authority == NULL || strcasecmp(authority + 3, host) != 0;
 }
 
+/* A displaced node only describes itself. Its replica decides on messages. */
+static bool is_served_if_displaced(const struct route_entry *r)
+{
+    if (r->begin == ring_begin_layout)
+        return r->access == ACCESS_ADMIN; /* others would follow it to the original cluster */
+    return r->begin == replica_begin_raw || r->route == ROUTE_STATUS || r->route == ROUTE_PAGE ||
+           r->route == ROUTE_METRICS;
+}
+
 /* Counts the request until on_gone(). Returns false if there are too many and it has replied. */
 static bool count_request(struct service *s, struct exchange *x, const struct route_entry *r)
 {
@@ -137,6 +147,10 @@ static void on_begin(void *ctx, struct exchange *x)
     if (is_cross_origin_write(x)) {
         reply_problem(x, 403, "nothing was stored: cross-origin write from Origin %.200s",
                       exchange_header(x, "Origin"));
+        return;
+    }
+    if (s->displaced && !is_served_if_displaced(r)) {
+        reply_problem(x, 503, DISPLACED_TEXT);
         return;
     }
     t = r->begin(s, x, rest);
@@ -189,6 +203,8 @@ const struct server_handler service_handler = {on_begin, on_part, on_end, on_gon
 
 const char *service_state(const struct service *s, const struct layout *l)
 {
+    if (s->displaced)
+        return "displaced";
     if (s->self != MESSAGE_NODE_NONE)
         return member_state_name(l->nodes[s->self].state);
     return service_is_waiting(s) ? "waiting" : "gateway";

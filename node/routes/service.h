@@ -40,6 +40,7 @@ struct service {
     struct watchers *watchers;
     bool forward; /* also coordinate requests for keys that this node does not store */
     bool exposed; /* listens beyond loopback without authentication */
+    bool displaced; /* see replica_opts */
     uint64_t started_us;
     struct budget memory; /* for request bodies and large answers */
     unsigned clients_max;
@@ -58,7 +59,7 @@ static inline bool service_is_member(const struct service *s)
     return layout_is_member(cluster_layout(s->cluster), s->self);
 }
 
-/* Returns "gateway", "waiting", or this node's member_state_name() in l. */
+/* Returns "gateway", "waiting", "displaced", or this node's member_state_name() in l. */
 const char *service_state(const struct service *s, const struct layout *l);
 
 struct task {

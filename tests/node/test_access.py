@@ -41,6 +41,7 @@ REQUESTS = [
     ("GET /metrics", VALID),
     ("GET /token", VALID),
     ("POST /admin/upgrade", ADMINS),
+    ("GET /admin/layout", ADMINS),
     ("GET /kv/team/a", VALID),
     ("GET /kv/team%2Fa", VALID),
     ("HEAD /kv/team/a", VALID),

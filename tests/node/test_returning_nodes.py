@@ -22,7 +22,8 @@ with Claims() as t:
             c.hosts[1] = host
             edited.write_text(json.dumps({**c.config, "nodes": [{"id": "node-1", "addr": address(c, 1)}]}))
             kvctl(None, "--config", edited, "cert", "node-1")
-            c.start(extra=["--config", str(edited), "--listen", address(c, 1)])
+            c.start(wait=False, extra=["--config", str(edited), "--listen", address(c, 1)])
+            wait_until(lambda: status(c, 1), CHANGE_LIMIT_S, "node-1 responds")
             run(c, "node", "move", f"node-1={address(c, 1)}")
             eq(status(c, 1)["nodes"][0]["addr"], address(c, 1))
             eq(c.http("GET", "/kv/k").body, b"v")
