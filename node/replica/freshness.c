@@ -5,9 +5,11 @@
 
 #include "common/base/log.h"
 #include "common/client/round/prober.h"
+#include "node/replica/epoch.h"
 #include "node/replica/replica_impl.h"
 
 #define SAVE_PERIOD_US 1000000U
+#define REACH_WAIT_US 2500000U /* in a small cluster, every peer sends a HELLO within this */
 
 /* Only peers that share keys could restore a reverted store. */
 static bool is_witness(const struct replica *r, const struct layout *l, unsigned node)
@@ -41,6 +43,7 @@ int freshness_open(struct replica *r, struct err *err)
 /* A recovering store needs no check: it compares its marks before it may announce. */
 void freshness_begin(struct replica *r)
 {
+    r->opened_us = r->opts.clock->mono_us(r->opts.clock);
     r->freshness = r->opts.probes && !replica_recovering(r) ? FRESHNESS_CHECKING : FRESHNESS_FRESH;
     end_check_if_settled(r);
 }
@@ -59,6 +62,8 @@ bool replica_was_reverted(const struct replica *r)
 
 int freshness_on_hello(struct replica *r, const struct layout *l, const struct message *hello)
 {
+    if (!atomic_exchange(&r->reached, true) && replica_freshness(r) != FRESHNESS_FRESH)
+        epoch_notify(r, LAYOUT_REACHED);
     if (!(hello->flags & MSG_MARK) ||
         hello->incarnation != incarnations_whole(r->incarnations, hello->node))
         return 0;
@@ -78,7 +83,7 @@ void replica_fill_hello(struct replica *r, unsigned node, struct message *hello)
 
     hello->incarnation = replica_incarnation(r);
     hello->recovering = replica_state(r);
-    if (hello->recovering == NODE_WHOLE && is_witness(r, l, node))
+    if (hello->recovering == NODE_WHOLE && r->reached && is_witness(r, l, node))
         hello->mark = marks_to_tell(r->marks, l->nodes[node].id);
     if (hello->mark != 0)
         hello->flags |= MSG_MARK;
@@ -101,24 +106,30 @@ static bool is_known_to_be_old(const struct replica *r)
             (replica_was_reverted(r) || r->opts.origin == ORIGIN_REINSTATED));
 }
 
-/*
- * Nothing is stored yet: this may be a copy that was left on the node's former machine, which must
- * not take a new incarnation. Whoever reopens the replica decides that.
- */
-static void report_reverted(struct replica *r, const char *witness)
+static void note_reverted(struct replica *r, const char *witness)
+{
+    if (atomic_exchange(&r->freshness, FRESHNESS_REVERTED) != FRESHNESS_REVERTED)
+        log_event(LOG_LEVEL_ERROR, "reverted",
+                  "witness=%s reason=\"the store is older than this peer has seen it\" "
+                  "effect=\"it recovers once a peer reaches it\" remedy=\"none, unless most nodes "
+                  "were put back: then restart all with --reinstate\"",
+                  log_quote(witness, strlen(witness)));
+}
+
+static void reopen_if_reverted(struct replica *r)
 {
     struct rejoin how = {membership_layout(r->opts.membership), r->opts.self, true,
                          ORIGIN_REVERTED};
 
-    if (atomic_exchange(&r->freshness, FRESHNESS_REVERTED) == FRESHNESS_REVERTED)
-        return;
-    log_event(LOG_LEVEL_ERROR, "reverted",
-              "witness=%s reason=\"the store is older than this peer has seen it\" "
-              "effect=\"it recovers from its peers\" remedy=\"none, unless most nodes were put "
-              "back: then restart all with --reinstate\"",
-              log_quote(witness, strlen(witness)));
-    if (r->opts.on_rejoin != NULL)
+    if (replica_freshness(r) == FRESHNESS_REVERTED && r->reached && r->opts.on_rejoin != NULL)
         r->opts.on_rejoin(r->opts.on_rejoin_arg, &how);
+}
+
+/* True if a start need not wait any longer for this peer to confirm it. */
+static bool cannot_be_told(const struct replica *r, const struct layout *l, unsigned node)
+{
+    return !is_witness(r, l, node) ||
+           (!r->reached && r->opts.clock->mono_us(r->opts.clock) > r->opened_us + REACH_WAIT_US);
 }
 
 void replica_check_mark(struct replica *r, unsigned node, const struct answer *hello)
@@ -131,10 +142,11 @@ void replica_check_mark(struct replica *r, unsigned node, const struct answer *h
         const char *id = l->nodes[node].id;
 
         if (has_mark && marks_compare(r->marks, id, remembered) == MARK_REVERTED)
-            report_reverted(r, id);
-        else if (!has_mark || !is_witness(r, l, node))
+            note_reverted(r, id);
+        else if (!has_mark || cannot_be_told(r, l, node))
             marks_give_up(r->marks, id);
     }
+    reopen_if_reverted(r);
     end_check_if_settled(r);
 }
 
@@ -145,7 +157,7 @@ uint64_t replica_save_marks(struct replica *r, bool *has_news)
     (void)marks_save(r->marks); /* the next call tries again, and the watch reports the store */
     end_check_if_settled(r);
     *has_news = false;
-    for (unsigned i = 0; i < l->n_nodes && replica_votes(r); i++)
+    for (unsigned i = 0; i < l->n_nodes && replica_votes(r) && r->reached; i++)
         *has_news |= is_witness(r, l, i) && marks_to_tell(r->marks, l->nodes[i].id) != 0;
     return prober_idle_interval_us(l, SAVE_PERIOD_US);
 }

@@ -4,6 +4,9 @@
  *
  *   CHECKING --> FRESH      every peer has confirmed this start, or cannot be asked
  *       '----------'--> REVERTED, until the replica is opened again and recovers
+ *
+ * A copy of a store may run beside the real node. So a process neither tells its marks nor takes a
+ * new incarnation until a peer has reached it, which shows that it has the member's address.
  */
 #ifndef KVFS_NODE_REPLICA_FRESHNESS_H
 #define KVFS_NODE_REPLICA_FRESHNESS_H

@@ -31,6 +31,7 @@ enum layout_event {
     LAYOUT_INSTALLED, /* replica_layout() has changed, and perhaps replica_index_needed() */
     LAYOUT_PROPOSED,  /* a version of LAYOUT_KEY was stored here; it may have been chosen */
     LAYOUT_MISSED,    /* a request came from a later epoch than this process knows */
+    LAYOUT_REACHED,   /* the first HELLO of a peer came, so the peers can be told this start */
 };
 
 /* What is known of a store beyond its own state. */

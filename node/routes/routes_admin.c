@@ -53,6 +53,10 @@ static void reply_no_vote(struct service *s, struct exchange *x)
         reply_problem(x, 503, "superseded: %s", p.waits_for);
         return;
     }
+    if (replica_freshness(s->replica) == FRESHNESS_REVERTED) {
+        reply_problem(x, 503, "reverted: it recovers once a peer reaches it at %s", s->addr);
+        return;
+    }
     buf_add_str(&text, "recovering: ");
     add_grouped(&text, p.n_done);
     buf_add_str(&text, " of ");

@@ -11,7 +11,7 @@ import wire  # noqa: E402
 from elastic import check_placement, fill, join, run, status, wait_phase  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 
-BASE = 22700
+BASE = 22680
 KNOWN_MARK = 1 << 28
 KEYS = [f"k{i}" for i in range(10)]
 
@@ -134,17 +134,24 @@ def ring_change(t, c):
         wait_logged(c, 1, "recovered")
         check_placement(c, values)
 
-    with t.claim("a copy that was left on a node's former machine does not supersede the node"):
-        c.stop(2)
-        snapshot(c, 2)
-        c.hosts[2] = "127.0.0.2"
-        run(c, "node", "move", f"node-2=127.0.0.2:{c.port(2)}")
-        c.start(2)
-        with open(c.log_path(6), "wb") as log:
-            c.procs[6] = subprocess.Popen(c.command(2, ["--data", c.dir / "snapshot-2"]), stdout=log, stderr=log)
-        wait_logged(c, 6, "is a member at")
-        eq(c.http("GET", "/health", node=2).status, 200)
-        assert "superseded" not in c.log(2), c.log(2)
+    with t.claim("copies that run beside their nodes, with the same file, disturb none of them"):
+        c.stop()
+        for i in 1, 2, 3:
+            snapshot(c, i)
+        c.start(2, 3, 4, 5)  # the copy of node-1 is up to date, and the others are not
+        for i in 1, 2, 3:
+            with open(c.log_path(10 + i), "wb") as log:
+                options = ["--data", c.dir / f"snapshot-{i}", "--listen", f"127.0.0.1:{c.port(10 + i)}"]
+                c.procs[10 + i] = subprocess.Popen(c.command(i, options), stdout=log, stderr=log)
+        c.wait_ready(11)
+        for i in 12, 13:
+            wait_until(lambda: put_all(c, b"v", node=2) or "error reverted" in c.log(i), 60, "the copy is behind")
+        c.start(1, wait=False)
+        c.wait_ready(1)
+        assert all(b"reverted" in c.http("GET", "/health", node=i).body for i in (12, 13))
+        for i in 1, 2, 3:
+            eq(c.http("GET", "/health", node=i).status, 200)
+            assert "reverted" not in c.log(i).rsplit("--- start", 1)[-1], c.log(i)
 
 
 with Claims() as t:
