@@ -107,12 +107,14 @@ static int check_closure(const struct staging *st, struct block_ref root)
     return err;
 }
 
-static int put(const struct staging *st, bool sync)
+static int put(const struct staging *st, struct span key, bool sync)
 {
     struct replica *r = st->r;
     struct store *s = r->opts.store;
     int err = s->ops->blocks_put(s, st->blocks, st->n, sync);
 
+    if (err == -ENOSPC && store_key_is_essential(key) && s->ops->blocks_put_essential != NULL)
+        err = s->ops->blocks_put_essential(s, st->blocks, st->n, sync);
     if (err == -ENOSPC) {
         collector_reclaim(r->collector);
         err = s->ops->blocks_put(s, st->blocks, st->n, sync);
@@ -145,7 +147,7 @@ int staging_store(struct replica_request *rq, struct block_ref root)
     if (rq->lacks_blocks)
         err = 0;
     else if (err == 0 && st.n > 0)
-        err = put(&st, rq->m.kind == MSG_STAGE);
+        err = put(&st, rq->m.key, rq->m.kind == MSG_STAGE);
     leases_unpin(st.r->leases, &pin);
 out:
     buf_fini(&st.named);

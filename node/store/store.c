@@ -7,12 +7,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/cluster/token_table.h"
+#include "common/ring/layout.h"
+
 #include "common/base/list.h"
 
 const char *const store_fsync_names[] = {[STORE_FSYNC_ALWAYS] = "always",
                                          [STORE_FSYNC_EVERYSEC] = "everysec",
                                          [STORE_FSYNC_NEVER] = "never",
                                          NULL};
+
+bool store_key_is_essential(struct span key)
+{
+    return span_eq(key, LAYOUT_KEY) || span_eq(key, TOKEN_TABLE_KEY);
+}
 
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n)
 {

@@ -55,6 +55,7 @@ struct store_item {
 struct store_stats {
     /* Free and total bytes of the file system below; about how many keys, tombstones included. */
     uint64_t disk_free, disk_total, n_keys;
+    uint64_t disk_room; /* of disk_free: what new data may still take */
     uint64_t n_bytes; /* roughly what keys, records and values take */
 };
 
@@ -114,6 +115,8 @@ struct store_ops {
      * `sync` asks for one (as far as the fsync mode promises). A block that is there is replaced.
      */
     int (*blocks_put)(struct store *s, const struct block *blocks, unsigned n, bool sync);
+    /* The same for the blocks of an essential key. NULL: blocks_put() refuses nothing that fits. */
+    int (*blocks_put_essential)(struct store *s, const struct block *blocks, unsigned n, bool sync);
     int (*blocks_drop)(struct store *s, const struct block_ref *refs, unsigned n);
     /* Sets has[i] for each reference, without reading the blocks. */
     int (*blocks_has)(struct store *s, const struct block_ref *refs, unsigned n, bool *has);
@@ -186,6 +189,11 @@ extern const char *const store_fsync_names[]; /* as --fsync names them; ends wit
 /* Opens an empty store that forgets everything when closed. */
 int store_memory_open(struct store **out);
 
+/*
+ * True for the keys that only administration writes: the layout and the tokens. They may use the
+ * space that a full store keeps for deletes, since they are needed to end the shortage.
+ */
+bool store_key_is_essential(struct span key);
 /* Calls put_many() if there is one and n > 1, or else put() for each. */
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n);
 void store_item_fini(struct store_item *item);

@@ -687,7 +687,7 @@ static int memory_stats(struct store *s, struct store_stats *out)
     out->n_keys = m->n_keys;
     out->n_bytes = m->n_bytes;
     pthread_mutex_unlock(&m->lock);
-    out->disk_free = available();
+    out->disk_free = out->disk_room = available();
     out->disk_total = (uint64_t)info.totalram * info.mem_unit;
     return 0;
 }

@@ -1226,7 +1226,7 @@ static int full_disk(const char *dir)
     snprintf(rest, sizeof(rest), "%s/rest", dir);
     snprintf(data, sizeof(data), "%s/data", dir);
     if (store_rocksdb_open(data, "node-1", STORE_FSYNC_ALWAYS, &s, &fresh, &distrusted, &err) < 0 ||
-        put_record(s, "old", 0, 0) < 0 || fill_disk(filler, 60 << 20) < 0)
+        put_record(s, "old", 0, 0) < 0 || fill_disk(filler, 78 << 20) < 0)
         return __LINE__;
     while (n < 5000 && (ret = put_numbered(s, n)) == 0)
         n++;

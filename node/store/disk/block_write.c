@@ -196,6 +196,15 @@ int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, 
     return sync ? disk_blocks_flush(s) : 0;
 }
 
+int disk_blocks_put_essential(struct store *base, const struct block *blocks, unsigned n, bool sync)
+{
+    struct disk *s = disk_of(base);
+
+    (void)sync; /* the rows are written at once */
+    reserve_yield(s->reserve);
+    return put_rows(s, blocks, n, NULL);
+}
+
 int disk_blocks_drop(struct store *base, const struct block_ref *refs, unsigned n)
 {
     struct disk *s = disk_of(base);

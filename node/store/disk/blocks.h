@@ -18,6 +18,8 @@
 #include "node/store/disk/store_disk.h"
 
 int disk_blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync);
+int disk_blocks_put_essential(struct store *base, const struct block *blocks, unsigned n,
+                              bool sync);
 int disk_blocks_drop(struct store *base, const struct block_ref *refs, unsigned n);
 int disk_blocks_has(struct store *base, const struct block_ref *refs, unsigned n, bool *has);
 int disk_blocks_get(struct store *base, const struct block_ref *refs, unsigned n, uint8_t *out,

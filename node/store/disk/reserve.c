@@ -96,9 +96,21 @@ bool reserve_suffices(struct reserve *r, unsigned part)
     return is_there;
 }
 
+static uint64_t kept_len(const struct reserve *r)
+{
+    return r->size + atomic_load(&r->rewriting);
+}
+
+uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len)
+{
+    uint64_t kept = kept_len(r);
+
+    return free_len > kept ? free_len - kept : 0;
+}
+
 bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables)
 {
-    uint64_t kept = r->size + atomic_load(&r->rewriting), free_len = room(r);
+    uint64_t kept = kept_len(r), free_len = room(r);
     bool fits = free_len >= kept && free_len - kept >= len;
 
     if (fits && in_tables)

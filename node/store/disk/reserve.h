@@ -30,6 +30,8 @@ void reserve_close(struct reserve *r); /* accepts NULL; the file stays */
  * where compaction will rewrite them. Any thread.
  */
 bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables);
+/* Returns the most that reserve_admits() would admit if free_len bytes are free. Any thread. */
+uint64_t reserve_admissible(const struct reserve *r, uint64_t free_len);
 /* Sets how many bytes compaction needs, with the tables as they are now. */
 void reserve_for_rewriting(struct reserve *r, uint64_t len);
 /*

@@ -8,12 +8,14 @@
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <poll.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 #include "common/base/log.h"
 
@@ -27,6 +29,7 @@
 /* A shard must hold several whole indexes and filters, of up to 1 MiB each. The default is 64. */
 #define CACHE_SHARD_BITS 1
 #define WAL_LEN_MAX (64u << 20)
+#define PREALLOCATING_DISK_MIN (512u << 20)
 #define LOG_REMOVAL_MS 1000u
 #define OPEN_FILES_MAX 512
 /* One compaction rewrites at most this much (more if level 0, the newest tables, is large) ... */
@@ -272,7 +275,23 @@ static rocksdb_cache_t *make_cache(void)
     return cache;
 }
 
-static void make_all_options(struct rocks *r, bool forgive)
+/*
+ * The library preallocates some 20 to 35 MiB for each log and table that it writes. On a small disk
+ * that exceeds the reserve, and a flush would run out of space that its data does not need.
+ */
+static void fit_to_disk(rocksdb_options_t *o, const char *path)
+{
+    char *copy = strdup(path), *text = NULL;
+    struct statvfs fs;
+
+    if (copy != NULL && (statvfs(path, &fs) == 0 || statvfs(dirname(copy), &fs) == 0) &&
+        (uint64_t)fs.f_blocks * fs.f_frsize < PREALLOCATING_DISK_MIN)
+        rocksdb_get_options_from_string(o, "allow_fallocate=false", o, &text);
+    rocksdb_free(text);
+    free(copy);
+}
+
+static void make_all_options(struct rocks *r, const char *path, bool forgive)
 {
     r->cache = make_cache();
     r->table_options = make_table_options(r->cache);
@@ -280,6 +299,7 @@ static void make_all_options(struct rocks *r, bool forgive)
         r->options[i] = make_family_options(r->table_options, (enum rocks_family)i);
     /* The options of the first family are the database's, too. */
     set_database_options(r->options[ROCKS_STATE], forgive);
+    fit_to_disk(r->options[ROCKS_STATE], path);
     r->read_options = rocksdb_readoptions_create();
     for (unsigned i = 0; i < 4; i++) {
         rocksdb_writeoptions_t *o = rocksdb_writeoptions_create();
@@ -375,7 +395,7 @@ static int open_database(const char *path, bool forgive, bool read_only, struct 
         return err_set(err, -ENOMEM, "no memory");
     pthread_mutex_init(&r->lock, NULL);
     set_background_threads();
-    make_all_options(r, forgive);
+    make_all_options(r, path, forgive);
     options = (const rocksdb_options_t *const *)r->options;
     if (read_only)
         r->db = rocksdb_open_for_read_only_column_families(options[ROCKS_STATE], path,
@@ -562,6 +582,19 @@ int rocks_n_keys(struct rocks *r, enum rocks_family family, uint64_t *out)
                    0
                ? 0
                : -EIO;
+}
+
+uint64_t rocks_range_size(struct rocks *r, enum rocks_family family, struct span from,
+                          struct span to)
+{
+    const char *start = (const char *)from.data, *limit = (const char *)to.data;
+    char *text = NULL;
+    uint64_t size = 0;
+
+    rocksdb_approximate_sizes_cf(r->db, r->families[family], 1, &start, &from.len, &limit, &to.len,
+                                 &size, &text);
+    rocksdb_free(text);
+    return size;
 }
 
 int rocks_family_size(struct rocks *r, enum rocks_family family, uint64_t *out)

@@ -147,6 +147,9 @@ int rocks_iter_err(struct rocks_iter *it);
 int rocks_n_keys(struct rocks *r, enum rocks_family family, uint64_t *out);
 /* Sets *out to the bytes in the tables of a family, garbage included. 0 or -EIO. */
 int rocks_family_size(struct rocks *r, enum rocks_family family, uint64_t *out);
+/* Estimates the bytes that the keys from..to take in the tables of a family. */
+uint64_t rocks_range_size(struct rocks *r, enum rocks_family family, struct span from,
+                          struct span to);
 /* Estimates how many bytes all families take, those in memory included. 0 or -EIO. */
 int rocks_size(struct rocks *r, uint64_t *out);
 

@@ -7,6 +7,7 @@
 
 #include "common/base/list.h"
 #include "node/store/disk/block_queue.h"
+#include "node/store/disk/compactor.h"
 #include "node/store/disk/flusher.h"
 #include "node/store/disk/high_water.h"
 #include "node/store/disk/reserve.h"
@@ -42,6 +43,7 @@ struct disk {
     struct value_dir *values;
     struct reserve *reserve;
     struct flusher *flusher;
+    struct compactor *compactor;
     /* A write or sync failed, in the database or in a value file: all later ones fail as well. */
     atomic_bool broken;
     atomic_bool has_waste; /* deleted inline values still take space on the disk */

@@ -100,14 +100,23 @@ static int get_meta(struct disk *s, struct span key, struct buf *record, struct 
     return err < 0 ? err : record->err;
 }
 
-/* Tells where the value of key is, and how long its record; 0: the key is absent. */
-static int get_place(struct disk *s, struct span key, struct where *where, size_t *record_len)
+/* What a key has before a change. */
+struct occupant {
+    struct where where;
+    size_t record_len;   /* 0: the key is absent */
+    uint64_t inline_len; /* of a value in the tables */
+};
+
+static int get_occupant(struct disk *s, struct span key, struct occupant *out)
 {
     struct rocks_slice row = ROCKS_SLICE_NONE;
     struct span found = {0};
-    int err = get_row(s, key, &row, where, &found);
+    int err = get_row(s, key, &row, &out->where, &found);
+    struct record rec;
 
-    *record_len = found.len;
+    out->record_len = found.len;
+    if (out->where.place == PLACE_INLINE && record_decode(found, key, &rec) == 0)
+        out->inline_len = rec.size;
     rocks_slice_fini(&row);
     return err;
 }
@@ -204,7 +213,8 @@ int disk_write(struct disk *s, struct rocks_batch *batch)
 
 /* Where a key's value is before and after a put. */
 struct move {
-    struct where old, now;
+    struct occupant old;
+    struct where now;
 };
 
 /* Adds a key's rows of both families. 0, or -ENOMEM and nothing is added. */
@@ -221,7 +231,7 @@ static int add_key(struct rocks_batch *batch, const struct store_put *p, struct 
     if (m.now.place == PLACE_INLINE && !p->keep)
         rocks_batch_put(batch, ROCKS_DATA, p->key,
                         span_of(where.data + PLACE_LEN, where.len - PLACE_LEN), p->value);
-    else if (m.now.place != PLACE_INLINE && m.old.place == PLACE_INLINE)
+    else if (m.now.place != PLACE_INLINE && m.old.where.place == PLACE_INLINE)
         rocks_batch_delete(batch, ROCKS_DATA, p->key);
     buf_fini(&where);
     return 0;
@@ -229,14 +239,16 @@ static int add_key(struct rocks_batch *batch, const struct store_put *p, struct 
 
 /*
  * Returns the bytes for which a put must be admitted. 0: it may take the room that is kept for
- * deletes, because it makes room, or takes hardly more than what it replaces. (The room of a file
- * was admitted when that was begun.)
+ * deletes, because it makes room, takes hardly more than what it replaces, or is essential. (The
+ * room of a file was admitted when that was begun.)
  */
 static size_t room_for(struct span key, struct span record, struct span value,
                        const struct store_file *file, size_t old_len)
 {
     struct record rec;
 
+    if (store_key_is_essential(key))
+        return 0;
     if (value.len > 0)
         return value.len;
     if (file != NULL || (old_len > 0 && record.len <= old_len + RECORD_SLACK))
@@ -248,27 +260,27 @@ static size_t room_for(struct span key, struct span record, struct span value,
 static int put_begin(struct disk *s, struct rocks_batch *batch, const struct store_put *p,
                      struct move *m)
 {
-    size_t old_len, room;
+    size_t room;
     int err;
 
     assert(p->value.len == 0 || (p->file == NULL && !p->keep));
     if (p->value.len > INLINE_VALUE_MAX)
         return -EFBIG;
-    err = get_place(s, p->key, &m->old, &old_len);
+    err = get_occupant(s, p->key, &m->old);
     /* A damaged record is replaced as a whole. If it named a file, the next start sweeps that. */
     if (err == -EBADMSG && !p->keep)
         err = 0;
-    if (err == 0 && p->keep && old_len == 0)
+    if (err == 0 && p->keep && m->old.record_len == 0)
         err = -ENOENT;
     if (err < 0)
         return err;
-    room = room_for(p->key, p->record, p->value, p->file, old_len);
+    room = room_for(p->key, p->record, p->value, p->file, m->old.record_len);
     if (room == 0)
         reserve_yield(s->reserve);
     else if (!reserve_admits(s->reserve, room, true))
         return -ENOSPC;
     if (p->keep)
-        m->now = m->old;
+        m->now = m->old.where;
     else if (p->file != NULL)
         m->now = (struct where){PLACE_FILE, value_file_id(p->file)};
     else if (p->value.len > 0)
@@ -286,10 +298,12 @@ static void put_end(struct disk *s, struct store_put *p, struct move m, int err)
         return;
     if (p->file != NULL)
         value_file_keep(p->file);
-    if (m.old.place == PLACE_INLINE && m.now.place != PLACE_INLINE)
+    if (m.old.where.place == PLACE_INLINE && m.now.place != PLACE_INLINE)
         atomic_store(&s->has_waste, true);
-    if (m.old.place == PLACE_FILE && !p->keep)
-        forget_file(s, m.old.id);
+    if (m.old.where.place == PLACE_INLINE && !p->keep)
+        compactor_note(s->compactor, p->key, m.old.inline_len);
+    if (m.old.where.place == PLACE_FILE && !p->keep)
+        forget_file(s, m.old.where.id);
 }
 
 static void disk_put_many(struct store *base, struct store_put *const *puts, unsigned n)
@@ -323,14 +337,13 @@ static int disk_put(struct store *base, struct span key, struct span record, str
 static int disk_drop_many(struct store *base, const struct span *keys, unsigned n)
 {
     struct disk *s = disk_of(base);
-    struct where old[STORE_DROP_MAX] = {{0}};
+    struct occupant old[STORE_DROP_MAX] = {{.record_len = 0}};
     struct rocks_batch *batch;
-    size_t old_len;
     int err;
 
     assert(n <= STORE_DROP_MAX);
     for (unsigned i = 0; i < n; i++) {
-        err = get_place(s, keys[i], &old[i], &old_len);
+        err = get_occupant(s, keys[i], &old[i]);
         if (err < 0 && err != -EBADMSG)
             return err;
     }
@@ -345,8 +358,8 @@ static int disk_drop_many(struct store *base, const struct span *keys, unsigned 
     err = disk_write(s, batch);
     rocks_batch_free(batch);
     for (unsigned i = 0; err == 0 && i < n; i++)
-        if (old[i].place == PLACE_FILE)
-            forget_file(s, old[i].id);
+        if (old[i].where.place == PLACE_FILE)
+            forget_file(s, old[i].where.id);
     return err;
 }
 
@@ -489,6 +502,7 @@ static int disk_stats(struct store *base, struct store_stats *out)
     if (statvfs(s->dir, &fs) < 0)
         return -errno;
     stats.disk_free = (uint64_t)fs.f_bavail * fs.f_frsize;
+    stats.disk_room = reserve_admissible(s->reserve, stats.disk_free);
     stats.disk_total = (uint64_t)fs.f_blocks * fs.f_frsize;
     err = rocks_n_keys(s->rocks, ROCKS_META, &stats.n_keys);
     if (err == 0)
@@ -637,6 +651,7 @@ const struct store_ops disk_ops = {
     .file_finish = value_file_finish,
     .file_abort = value_file_abort,
     .blocks_put = disk_blocks_put,
+    .blocks_put_essential = disk_blocks_put_essential,
     .blocks_drop = disk_blocks_drop,
     .blocks_has = disk_blocks_has,
     .blocks_get = disk_blocks_get,

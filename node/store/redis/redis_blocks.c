@@ -20,7 +20,8 @@ static int run_on_refs(struct redis_pool *p, enum redis_script script, const str
     return redis_pool_run(p, script, args, n, out, NULL);
 }
 
-int redis_blocks_put(struct redis_values *vs, const struct block *blocks, unsigned n)
+int redis_blocks_put(struct redis_values *vs, enum redis_script script, const struct block *blocks,
+                     unsigned n)
 {
     for (size_t at = 0; at < n; at += BATCH_MAX) {
         size_t count = MIN(n - at, BATCH_MAX);
@@ -32,7 +33,7 @@ int redis_blocks_put(struct redis_values *vs, const struct block *blocks, unsign
             args[2 * i] = span_of(&blocks[at + i].ref, sizeof(struct block_ref));
             args[2 * i + 1] = blocks[at + i].bytes;
         }
-        err = redis_values_run(vs, REDIS_BLOCKS_PUT, args, 2 * count, &r, NULL);
+        err = redis_values_run(vs, script, args, 2 * count, &r, NULL);
         if (err < 0)
             return err;
         redis_reply_free(r);

@@ -10,7 +10,8 @@
 #include "node/store/redis/redis_values.h"
 
 /* If Redis is out of memory, first removes the flat values of vs that are no longer needed. */
-int redis_blocks_put(struct redis_values *vs, const struct block *blocks, unsigned n);
+int redis_blocks_put(struct redis_values *vs, enum redis_script script, const struct block *blocks,
+                     unsigned n);
 int redis_blocks_drop(struct redis_pool *p, const struct block_ref *refs, unsigned n);
 int redis_blocks_has(struct redis_pool *p, const struct block_ref *refs, unsigned n, bool *has);
 int redis_blocks_get(struct redis_pool *p, const struct block_ref *refs, unsigned n, uint8_t *out,

@@ -14,33 +14,35 @@
 /* A record may grow by so many bytes without memory: by the id of one more operation, say. */
 #define SLACK "16"
 
-static const char put[] =
-    GUARD "local key, where, mode = ARGV[3], ARGV[4], ARGV[6]\n"
-          "local r, v = 'kvfs:r:' .. key, 'kvfs:v:' .. key\n"
-          "local old = redis.call('GET', r)\n"
-          "local place = old and string.byte(old)\n"
-          "if mode == 'keep' then\n"
-          "  if not old then return {err = 'KVFSNONE'} end\n"
-          "  local len = place == 2 and 49 or 1\n"
-          "  if not place or place > 2 or #old <= len then return {err = 'KVFSDAMAGED'} end\n"
-          "  where = string.sub(old, 1, len)\n"
-          "end\n"
-          "local new = where .. ARGV[5]\n"
-          "if mode ~= 'value' and old and #new <= #old + " SLACK " then\n"
-          "  " LIGHT "end\n"
-          "redis.call('SET', r, new)\n"
-          "if mode == 'value' then\n"
-          "  redis.call('SET', v, ARGV[7])\n"
-          "elseif mode ~= 'keep' then\n"
-          "  redis.call('DEL', v)\n"
-          "end\n"
-          "local added = redis.call('ZADD', 'kvfs:keys', 0, key)\n"
-          "if mode == 'file' then redis.call('SREM', 'kvfs:loose', string.sub(where, 2)) end\n"
-          "if place == 2 and #old >= 49 and mode ~= 'keep' then\n"
-          "  redis.call('SADD', 'kvfs:loose', string.sub(old, 2, 49))\n"
-          "end\n"
-          "if old and ARGV[8] ~= '1' then old = string.sub(old, 1, 49) end\n"
-          "return {" COUNTED ", added, old}\n";
+#define PUT                                                                                        \
+    "local key, where, mode = ARGV[3], ARGV[4], ARGV[6]\n"                                         \
+    "local r, v = 'kvfs:r:' .. key, 'kvfs:v:' .. key\n"                                            \
+    "local old = redis.call('GET', r)\n"                                                           \
+    "local place = old and string.byte(old)\n"                                                     \
+    "if mode == 'keep' then\n"                                                                     \
+    "  if not old then return {err = 'KVFSNONE'} end\n"                                            \
+    "  local len = place == 2 and 49 or 1\n"                                                       \
+    "  if not place or place > 2 or #old <= len then return {err = 'KVFSDAMAGED'} end\n"           \
+    "  where = string.sub(old, 1, len)\n"                                                          \
+    "end\n"                                                                                        \
+    "local new = where .. ARGV[5]\n"                                                               \
+    "if mode ~= 'value' and old and #new <= #old + " SLACK " then\n"                               \
+    "  " LIGHT "end\n"                                                                             \
+    "redis.call('SET', r, new)\n"                                                                  \
+    "if mode == 'value' then\n"                                                                    \
+    "  redis.call('SET', v, ARGV[7])\n"                                                            \
+    "elseif mode ~= 'keep' then\n"                                                                 \
+    "  redis.call('DEL', v)\n"                                                                     \
+    "end\n"                                                                                        \
+    "local added = redis.call('ZADD', 'kvfs:keys', 0, key)\n"                                      \
+    "if mode == 'file' then redis.call('SREM', 'kvfs:loose', string.sub(where, 2)) end\n"          \
+    "if place == 2 and #old >= 49 and mode ~= 'keep' then\n"                                       \
+    "  redis.call('SADD', 'kvfs:loose', string.sub(old, 2, 49))\n"                                 \
+    "end\n"                                                                                        \
+    "if old and ARGV[8] ~= '1' then old = string.sub(old, 1, 49) end\n"                            \
+    "return {" COUNTED ", added, old}\n"
+static const char put[] = GUARD PUT;
+static const char put_essential[] = GUARD LIGHT PUT;
 
 static const char drop[] =
     GUARD "local out = {0, 0}\n"
@@ -96,12 +98,15 @@ static const char state_put[] =
 #define BLOCK "'kvfs:b:' .. ARGV[i]"
 #define IS_LISTED "(redis.call('ZSCORE', 'kvfs:blocks', ARGV[i]) and 1 or 0)"
 
-static const char blocks_put[] = GUARD "for i = 3, #ARGV, 2 do\n"
-                                       "  redis.call('SET', " BLOCK ", ARGV[i + 1])\n"
-                                       "  redis.call('ZADD', 'kvfs:blocks', 0, ARGV[i])\n"
-                                       "end\n"
-                                       "redis.call('HSET', 'kvfs:owner', 'format', 2)\n"
-                                       "return {" COUNTED "}\n";
+#define BLOCKS_PUT                                                                                 \
+    "for i = 3, #ARGV, 2 do\n"                                                                     \
+    "  redis.call('SET', " BLOCK ", ARGV[i + 1])\n"                                                \
+    "  redis.call('ZADD', 'kvfs:blocks', 0, ARGV[i])\n"                                            \
+    "end\n"                                                                                        \
+    "redis.call('HSET', 'kvfs:owner', 'format', 2)\n"                                              \
+    "return {" COUNTED "}\n"
+static const char blocks_put[] = GUARD BLOCKS_PUT;
+static const char blocks_put_essential[] = GUARD LIGHT BLOCKS_PUT;
 
 static const char blocks_drop[] = GUARD "for i = 3, #ARGV do\n"
                                         "  redis.call('DEL', " BLOCK ")\n"
@@ -172,6 +177,8 @@ const char *redis_script_text(enum redis_script script)
         [REDIS_BLOCKS_HAS] = blocks_has,
         [REDIS_BLOCKS_GET] = blocks_get,
         [REDIS_BLOCKS_LIST] = blocks_list,
+        [REDIS_PUT_ESSENTIAL] = put_essential,
+        [REDIS_BLOCKS_PUT_ESSENTIAL] = blocks_put_essential,
         [REDIS_PROBE] = probe,
         [REDIS_TAKE] = take,
         [REDIS_AGAIN] = again,

@@ -49,6 +49,8 @@ enum redis_script {
     REDIS_BLOCKS_HAS,  /* references; answers 1 or 0 for each */
     REDIS_BLOCKS_GET,  /* references; answers the bytes of each, or else as HAS */
     REDIS_BLOCKS_LIST, /* reference, how many; answers a list of those after it */
+    REDIS_PUT_ESSENTIAL, /* this and the next: the same, but also beyond maxmemory */
+    REDIS_BLOCKS_PUT_ESSENTIAL,
     REDIS_PROBE,
     REDIS_TAKE,  /* old token, session, fields of kvfs:owner. KVFSMOVED; answers key count */
     REDIS_AGAIN, /* token, number, lowest seq, run_id. KVFSLOST, KVFSTAKEN; answers as TAKE */

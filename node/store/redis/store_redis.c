@@ -278,7 +278,7 @@ static int redis_put(struct store *base, struct span key, struct span record, st
         buf_add_span(&where, redis_file_name(file));
     err = where.err;
     if (err == 0)
-        err = change_keys(s, REDIS_PUT, 1,
+        err = change_keys(s, store_key_is_essential(key) ? REDIS_PUT_ESSENTIAL : REDIS_PUT, 1,
                           (struct span[]){key, buf_span(&where), record, span_str(mode), value}, 5,
                           1, keep);
     buf_fini(&where);
@@ -319,7 +319,14 @@ static int redis_store_iter_new(struct store *base, struct store_iter **out)
 static int blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync)
 {
     (void)sync; /* Redis syncs as it is configured */
-    return redis_blocks_put(redis_of(base)->values, blocks, n);
+    return redis_blocks_put(redis_of(base)->values, REDIS_BLOCKS_PUT, blocks, n);
+}
+
+static int blocks_put_essential(struct store *base, const struct block *blocks, unsigned n,
+                                bool sync)
+{
+    (void)sync;
+    return redis_blocks_put(redis_of(base)->values, REDIS_BLOCKS_PUT_ESSENTIAL, blocks, n);
 }
 
 static int blocks_drop(struct store *base, const struct block_ref *refs, unsigned n)
@@ -430,6 +437,7 @@ static int redis_stats(struct store *base, struct store_stats *out)
     out->n_bytes = m.used; /* of all that is in this Redis */
     out->disk_total = m.total;
     out->disk_free = m.used < m.total ? m.total - m.used : 0;
+    out->disk_room = out->disk_free;
     return 0;
 }
 
@@ -522,6 +530,7 @@ static const struct store_ops redis_ops = {
     .file_finish = redis_file_finish,
     .file_abort = redis_file_abort,
     .blocks_put = blocks_put,
+    .blocks_put_essential = blocks_put_essential,
     .blocks_drop = blocks_drop,
     .blocks_has = blocks_has,
     .blocks_get = blocks_get,

@@ -1,0 +1,187 @@
+/*
+ * compactor.c - compacts the range of keys that has garbage, once the garbage has nearly stopped
+ * growing and is a fair part of that range. So a busy store is seldom rewritten, and never for
+ * little gain.
+ */
+#include "node/store/disk/compactor.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+
+#define PERIOD_US 10000000U
+#define GARBAGE_LEN_MIN (1U << 20)
+#define GARBAGE_PART 8U        /* of the range's bytes, at least */
+#define GROWTH_PART 32U        /* of the garbage, at most, in the last period */
+#define SLICE_LEN (128U << 20) /* of live values; a stop waits for one slice */
+
+struct garbage {
+    uint64_t len;
+    struct buf first, last; /* keys; only while len > 0 */
+};
+
+struct compactor {
+    struct rocks *rocks;
+    struct reserve *reserve;
+    pthread_t thread;
+    sem_t wake;
+    _Atomic bool stopping;
+    pthread_mutex_t lock; /* guards fresh */
+    struct garbage fresh;
+    struct garbage known; /* the thread's own */
+};
+
+static void garbage_fini(struct garbage *g)
+{
+    buf_fini(&g->first);
+    buf_fini(&g->last);
+    g->len = 0;
+}
+
+/* Without memory the range is too small, and the rest is left to RocksDB. */
+static void set_key(struct buf *b, struct span key)
+{
+    b->err = 0;
+    buf_clear(b);
+    buf_add_span(b, key);
+}
+
+static void garbage_add(struct garbage *g, struct span first, struct span last, uint64_t len)
+{
+    if (len == 0)
+        return;
+    if (g->len == 0 || span_cmp(first, buf_span(&g->first)) < 0)
+        set_key(&g->first, first);
+    if (g->len == 0 || span_cmp(last, buf_span(&g->last)) > 0)
+        set_key(&g->last, last);
+    g->len += len;
+}
+
+void compactor_note(struct compactor *c, struct span key, uint64_t len)
+{
+    pthread_mutex_lock(&c->lock);
+    garbage_add(&c->fresh, key, key, len);
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* Adds the garbage of the last period to what is known, and returns its bytes. */
+static uint64_t take_fresh(struct compactor *c)
+{
+    uint64_t len;
+
+    pthread_mutex_lock(&c->lock);
+    len = c->fresh.len;
+    garbage_add(&c->known, buf_span(&c->fresh.first), buf_span(&c->fresh.last), len);
+    c->fresh.len = 0;
+    pthread_mutex_unlock(&c->lock);
+    return len;
+}
+
+static bool is_worthwhile(struct compactor *c)
+{
+    const struct garbage *g = &c->known;
+    uint64_t growth = take_fresh(c);
+
+    return g->len >= GARBAGE_LEN_MIN && growth <= g->len / GROWTH_PART &&
+           g->len >=
+               rocks_range_size(c->rocks, ROCKS_DATA, buf_span(&g->first), buf_span(&g->last)) /
+                   GARBAGE_PART;
+}
+
+/* Sets *out to the last key of the range's first slice. */
+static int find_slice_end(struct compactor *c, struct buf *out)
+{
+    struct rocks_iter *it = rocks_iter_new(c->rocks, ROCKS_DATA);
+    struct span last = buf_span(&c->known.last);
+    uint64_t len = 0;
+    int err;
+
+    if (it == NULL)
+        return -ENOMEM;
+    set_key(out, last);
+    rocks_iter_seek(it, buf_span(&c->known.first));
+    for (; rocks_iter_valid(it) && span_cmp(rocks_iter_key(it), last) < 0; rocks_iter_next(it)) {
+        len += rocks_iter_key(it).len + rocks_iter_value(it).len;
+        if (len >= SLICE_LEN) {
+            set_key(out, rocks_iter_key(it));
+            break;
+        }
+    }
+    err = rocks_iter_err(it);
+    rocks_iter_free(it);
+    return err < 0 ? err : out->err;
+}
+
+/* After an error or without room, the rest of the range stays for the next period. */
+static void compact(struct compactor *c)
+{
+    struct garbage *g = &c->known;
+    struct buf end = {0};
+
+    if (!reserve_has_room(c->reserve) || rocks_flush(c->rocks) < 0)
+        return;
+    while (g->len > 0 && !c->stopping && reserve_lets_rewrite(c->reserve, false) &&
+           find_slice_end(c, &end) == 0 &&
+           rocks_compact(c->rocks, ROCKS_DATA, buf_span(&g->first), buf_span(&end)) == 0) {
+        if (span_eq(buf_span(&end), buf_span(&g->last)))
+            g->len = 0;
+        set_key(&g->first, buf_span(&end));
+    }
+    buf_fini(&end);
+}
+
+static void *run(void *arg)
+{
+    struct compactor *c = arg;
+
+    while (!c->stopping) {
+        struct timespec next = clock_after_us(PERIOD_US);
+
+        if (sem_clockwait(&c->wake, CLOCK_MONOTONIC, &next) < 0 && is_worthwhile(c))
+            compact(c);
+    }
+    return NULL;
+}
+
+static void compactor_free(struct compactor *c)
+{
+    garbage_fini(&c->fresh);
+    garbage_fini(&c->known);
+    pthread_mutex_destroy(&c->lock);
+    sem_destroy(&c->wake);
+    free(c);
+}
+
+int compactor_start(struct rocks *rocks, struct reserve *reserve, struct compactor **out)
+{
+    struct compactor *c = calloc(1, sizeof(*c));
+    int err;
+
+    if (c == NULL)
+        return -ENOMEM;
+    c->rocks = rocks;
+    c->reserve = reserve;
+    pthread_mutex_init(&c->lock, NULL);
+    sem_init(&c->wake, 0, 0);
+    err = -pthread_create(&c->thread, NULL, run, c);
+    if (err < 0) {
+        compactor_free(c);
+        return err;
+    }
+    (void)pthread_setname_np(c->thread, "kv-compact");
+    *out = c;
+    return 0;
+}
+
+void compactor_stop(struct compactor *c)
+{
+    if (c == NULL)
+        return;
+    c->stopping = true;
+    sem_post(&c->wake);
+    pthread_join(c->thread, NULL);
+    compactor_free(c);
+}

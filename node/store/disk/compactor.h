@@ -1,0 +1,20 @@
+/*
+ * compactor.h - the thread that gives back the space of deleted and replaced small values. RocksDB
+ * flushes and compacts only as new writes come in, so a quiet node would keep it.
+ */
+#ifndef KVFS_NODE_STORE_DISK_COMPACTOR_H
+#define KVFS_NODE_STORE_DISK_COMPACTOR_H
+
+#include "node/store/disk/reserve.h"
+#include "node/store/disk/rocks.h"
+
+struct compactor;
+
+/* Starts the thread. Borrows both. 0, -ENOMEM, -EAGAIN. */
+int compactor_start(struct rocks *rocks, struct reserve *reserve, struct compactor **out);
+/* Waits for the slice under way, and frees it. NULL is allowed. */
+void compactor_stop(struct compactor *c);
+/* Notes that a value of len bytes in the family ROCKS_DATA is garbage. No I/O. Any thread. */
+void compactor_note(struct compactor *c, struct span key, uint64_t len);
+
+#endif
