@@ -204,6 +204,7 @@ struct write_args {
     bool appends;
     /* For the client's own writes: */
     struct ballot rename; /* the rename whose target this writes, if any */
+    uint64_t avoid;       /* id of a write whose holders the first PREPARE does without; or 0 */
     bool ahead;           /* stop once it is prepared, until write_proceed() */
     bool raw;         /* leave the intent of a pending rename in place */
     bool out_of_turn; /* take no part in turns.h */

@@ -93,6 +93,8 @@ enum node_state {
  * it as a node that they do not know. Only the codec sees this pair.
  */
 #define KNOWN_WALL_CLOCK (KNOWN_WHOLE - 1)
+/* HELLO, in frame 2: a pair with this index says that the node has just run out of space. */
+#define KNOWN_DISK_FULL (KNOWN_WHOLE - 2)
 
 #define HELLO_TEXT_MAX 255u
 

@@ -17,8 +17,9 @@
 #define STAGGER_US 2000000U   /* added for each live node with a lower number */
 #define ABSENCE_US 3000000U   /* before a phase ends without a node; it may only be restarting */
 #define KEY_CHECK_US 1000000U /* a live proposer has spread its layout by then */
+#define GAIN_SAMPLES 65536U
 
-enum standing { NODE_ABSENT, NODE_WORKING, NODE_DONE };
+enum standing { NODE_ABSENT, NODE_WORKING, NODE_OUT_OF_SPACE, NODE_DONE };
 
 struct polled {
     struct driver *driver;
@@ -97,11 +98,35 @@ static bool is_required(const struct layout *l, unsigned node)
     return l->phase == LAYOUT_CLEANUP && l->nodes[node].state != MEMBER_LEAVING;
 }
 
-/* True if the phase waits for this node while it lives. */
-static bool has_work(const struct layout *l, unsigned node)
+static bool is_replica_at(const struct ring *ring, uint64_t hash, unsigned node)
 {
-    return l->phase == LAYOUT_CLEANUP ||
-           (l->phase == LAYOUT_MOVING && l->nodes[node].state != MEMBER_LEAVING);
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        if (ring_replicas_at(ring, hash)[i] == node)
+            return true;
+    return false;
+}
+
+static bool gains_keys(const struct layout *l, unsigned node)
+{
+    for (unsigned i = 0; i < GAIN_SAMPLES; i++) {
+        uint64_t hash = i * (UINT64_MAX / GAIN_SAMPLES);
+
+        if (is_replica_at(l->target, hash, node) && !is_replica_at(l->ring, hash, node))
+            return true;
+    }
+    return false;
+}
+
+/*
+ * True if the phase waits for this node while it lives. A full one that gains no keys only lacks
+ * what it has lacked before, and gets room when the move is over.
+ */
+static bool has_work(const struct layout *l, unsigned node, enum standing standing)
+{
+    if (l->phase != LAYOUT_MOVING)
+        return l->phase == LAYOUT_CLEANUP;
+    return l->nodes[node].state != MEMBER_LEAVING &&
+           (standing != NODE_OUT_OF_SPACE || gains_keys(l, node));
 }
 
 static bool phase_is_over(struct driver *d)
@@ -115,7 +140,7 @@ static bool phase_is_over(struct driver *d)
 
         d->done[i] = p->standing == NODE_DONE && p->incarnation >= p->newest;
         if (!d->done[i] && layout_is_member(l, i) &&
-            (is_required(l, i) || (lives && has_work(l, i))))
+            (is_required(l, i) || (lives && has_work(l, i, p->standing))))
             return false;
     }
     return l->target == NULL || ring_covered(l->target, d->done);
@@ -157,7 +182,8 @@ static void take_response(struct driver *d, struct polled *p, const struct answe
         return;
     p->incarnation = a->incarnation;
     d->part->peers[p - d->nodes].voted_us = repair_now_us(d->part);
-    p->standing = NODE_WORKING;
+    p->standing =
+        answer_find_known(a, KNOWN_DISK_FULL, &(uint64_t){0}) ? NODE_OUT_OF_SPACE : NODE_WORKING;
     if (a->epoch == d->layout->epoch && (a->phase_done || d->layout->phase == LAYOUT_JOINING))
         p->standing = NODE_DONE;
 }

@@ -315,6 +315,8 @@ static void add_lives(const struct replica *r, const struct layout *l, uint32_t 
         answer_add_known(known, asker | KNOWN_MARK, freshness_remembered(r, l, asker));
         a->n_known++;
     }
+    if (!a->legacy && collector_disk_is_full(r->collector))
+        add_known(KNOWN_DISK_FULL, 1, a, known);
 }
 
 /* Encodes an answer about key (empty: about no key in particular). */

@@ -31,6 +31,7 @@
  * more, a fetch follows, with a deadline that fits the size.
  */
 #define READ_ALL_FIRST MEMORY_BLOB_MAX
+#define NO_ROOM_TRIES 3u
 
 static void read_try(struct read_op *rd);
 static void on_read_answer(struct round *r, struct leg *leg);
@@ -117,6 +118,17 @@ static void read_end(struct op *op, int err)
     op_cancel(rd->sub);
 }
 
+/* Ends the read with err, unless full disks caused it and another try may do without storing. */
+static void read_fail(struct read_op *rd, int err)
+{
+    if (err != -ENOSPC || rd->n_no_room == NO_ROOM_TRIES || !ballot_is_none(rd->pin)) {
+        read_finish(rd, err);
+        return;
+    }
+    rd->n_no_room++;
+    read_try(rd);
+}
+
 /*
  * Called when the round cannot succeed. Notes why, and retries after a pause unless that is
  * pointless.
@@ -150,7 +162,7 @@ void read_retry(struct read_op *rd)
         }
     }
     if (err != -EHOSTDOWN) {
-        read_finish(rd, err);
+        read_fail(rd, err);
         return;
     }
     if (rd->from == READ_ONE_IN_NEED && !client_quorum_is_fit(rd->op.c, buf_span(&rd->op.key))) {
@@ -318,7 +330,7 @@ static void on_nothing_written(void *arg, struct write_result *res)
         return;
     }
     if (res->err != -ECANCELED) {
-        read_finish(rd, res->err);
+        read_fail(rd, res->err);
         return;
     }
     record_copy_fini(&rd->res.rec);
@@ -328,7 +340,10 @@ static void on_nothing_written(void *arg, struct write_result *res)
     read_settled(rd);
 }
 
-/* Called when a replica knows a newer ballot: only a WRITE of our own can settle what that left. */
+/*
+ * Called when a replica knows a newer ballot: only a WRITE of our own can settle what that left. On
+ * full disks it tries a majority without the newest record, which may need no room.
+ */
 static void read_settle_by_write(struct read_op *rd)
 {
     struct write_args args = {.key = buf_span(&rd->op.key),
@@ -337,6 +352,8 @@ static void read_settle_by_write(struct read_op *rd)
                               .out_of_turn = rd->raw, /* a write may be waiting for this read */
                               .timeout_ms = op_left_ms(&rd->op)};
 
+    if (rd->n_no_room > 0 && rd->res.rec.rec.n_recent > 0)
+        args.avoid = rd->res.rec.rec.recent[0];
     round_drop(&rd->op);
     rd->sub = client_write(rd->op.c, &args, on_nothing_written, rd);
     if (rd->sub == NULL)
@@ -508,8 +525,8 @@ static void read_note_others(struct read_op *rd, struct round *r, const struct r
 }
 
 /*
- * For records whose values may be damaged: a newer one that only a minority has can perhaps never
- * be brought to the others. Returns an answer whose version a majority names. That is as good, for
+ * With damaged values or full disks, a newer record that only a minority has can perhaps never be
+ * brought to the others. Returns an answer whose version a majority names. That is as good, for
  * nobody can have been told of a newer one. If there is none, returns `top`.
  */
 static const struct leg *read_agreed(const struct round *r, const struct leg *top)
@@ -528,7 +545,7 @@ static void read_decide(struct read_op *rd, struct round *r)
     const struct leg *top = round_newest(r), *with_value = NULL;
     int err;
 
-    if (rd->apart)
+    if (rd->apart || rd->n_no_room > 0)
         top = read_agreed(r, top);
     op_wake_at(&rd->op, UINT64_MAX); /* no more hedging */
     with_value = read_sort_answers(rd, r, top->ans.record.version);
@@ -554,6 +571,8 @@ static void read_decide(struct read_op *rd, struct round *r)
         rd->apart = false;
         round_drop(&rd->op);
         read_retry(rd);
+    } else if (rd->n_no_room > 0) {
+        read_settle_by_write(rd);
     } else {
         read_mend(rd);
     }
@@ -641,6 +660,18 @@ static bool read_ask_rest(struct read_op *rd, struct round *r)
     return true;
 }
 
+/* As read_ask_rest(), where any version that a majority holds will do, and no other. */
+static bool read_seek_agreement(struct read_op *rd, struct round *r)
+{
+    if (read_agreed(r, NULL) != NULL)
+        return false;
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (!r->legs[i].sent && health_fit(rd->op.c->opts.health, r->legs[i].node))
+            read_send(rd, r, i, false);
+    op_wake_at(&rd->op, round_slow_us(r));
+    return round_awaits(r);
+}
+
 /* True if enough have answered to decide. */
 static bool read_is_met(struct read_op *rd, const struct round *r)
 {
@@ -653,7 +684,7 @@ static void on_read_answer(struct round *r, struct leg *leg)
 
     (void)leg;
     if (read_is_met(rd, r)) {
-        if (!read_ask_rest(rd, r))
+        if (!(rd->n_no_room > 0 ? read_seek_agreement(rd, r) : read_ask_rest(rd, r)))
             read_decide(rd, r);
     } else if (!read_top_up(rd, r) && !round_verdict_awaited(r)) {
         read_retry(rd);

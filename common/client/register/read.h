@@ -31,6 +31,7 @@ struct read_op {
     unsigned value_leg; /* leg of the present round that was last asked for the value */
     bool apart; /* ask for the records first, whatever their values are like, then for the value */
     bool tried_apart;
+    unsigned n_no_room; /* tries in which full disks kept the newest record from a majority */
     unsigned *left; /* replicas that the read did not need to ask */
     unsigned n_left;
     bool mend; /* one that it did ask is stale or damaged */

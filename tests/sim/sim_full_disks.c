@@ -1,0 +1,118 @@
+/*
+ * sim_full_disks.c - a majority of the replicas refuses values, so the others hold writes that can
+ * never be completed. Keys stay linearizable, and readable.
+ */
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "tests/lib/schedule.h"
+
+#define FILLS_WITHIN_US 100000U
+#define LINGER_US 20000U
+
+struct full_disks {
+    struct sim_tap tap;
+    unsigned n_nodes; /* those below this number are full */
+    unsigned chance;  /* per mille that a value does not fit there */
+};
+
+static bool needs_room(struct span request)
+{
+    struct message m;
+    size_t len;
+
+    return message_decode(request, &m, &len) == 0 && m.kind == MSG_ACCEPT && m.record.size > 0 &&
+           !(m.flags & MSG_SAME_VALUE);
+}
+
+static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_client *from,
+                 struct span request, struct blob **out)
+{
+    const struct full_disks *full = container_of(tap, struct full_disks, tap);
+    struct answer refusal = {.kind = ANS_ERROR, .cluster = SIM_CLUSTER_ID, .status = 507};
+    struct buf head = {0};
+    struct value bytes;
+
+    if (n->index >= full->n_nodes || !needs_room(request) ||
+        !rng_chance(&n->sim->rng, full->chance))
+        return sim_node_serve(n, from, request, out);
+    answer_encode(&head, (struct span){0}, &refusal);
+    assert_int_equal(value_copy(buf_span(&head), &bytes), 0);
+    buf_fini(&head);
+    *out = bytes.blob;
+    return 0;
+}
+
+static void run_schedule(uint64_t seed, bool faulty)
+{
+    unsigned n_nodes = seed % 5 == 0 ? 5 : 3, n_broken;
+    struct sim_opts sim_opts = {.seed = seed,
+                                .n_nodes = n_nodes,
+                                .replication_factor = n_nodes,
+                                .format = SIM_FORMAT_2,
+                                .net = {.delay_us = 300, .linger_us = LINGER_US},
+                                .clocks_apart_us = 1000};
+    struct workload_opts workload_opts = {.n_clients = 2,
+                                          .n_actors = 3,
+                                          .n_keys = 2,
+                                          .n_ops = 15,
+                                          .kinds = WORKLOAD_ALL_KINDS,
+                                          .timeout_ms = 1000,
+                                          .think_us = 20000};
+    struct chaos chaos = {.faults = CHAOS_WITHOUT_LOSS & ~CHAOS_KILL_CLIENT,
+                          .gap_us = 40000,
+                          .length_us = 10000,
+                          .only_node = CHAOS_ANY_NODE};
+    struct full_disks full = {{.serve = serve}, n_nodes / 2 + 1, faulty ? 800 : 1000};
+    struct workload w;
+    struct sim *s;
+
+    if (faulty)
+        sim_opts.net.lose = sim_opts.net.duplicate = sim_opts.net.linger = 30;
+    assert_int_equal(sim_new(&sim_opts, &s), 0);
+    workload_start(&w, s, &workload_opts);
+    chaos.sim = s;
+    if (faulty) {
+        chaos_start(&chaos);
+        sim_run(s, rng_below(&s->rng, FILLS_WITHIN_US));
+    }
+    s->tap = &full.tap;
+    workload_finish(&w);
+    chaos_end(&chaos);
+    sim_run(s, LINGER_US);
+    if (faulty) /* the full replicas may differ, and then need room to agree */
+        s->tap = NULL;
+    workload_read_all(&w);
+    if (!workload_judge(&w, stderr, &n_broken))
+        fail_msg("repeat it with KVFS_SIM_SEED=%" PRIu64 " KVFS_SIM_COUNT=1", seed);
+    sim_free(s);
+    workload_fini(&w);
+}
+
+static void keys_are_linearizable_amid_other_faults(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < schedule_count(1000); i++)
+        run_schedule(schedule_first_seed(1) + i, true);
+}
+
+static void keys_can_be_read_while_the_disks_are_full(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < schedule_count(500); i++)
+        run_schedule(schedule_first_seed(1) + i, false);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(keys_are_linearizable_amid_other_faults),
+        cmocka_unit_test(keys_can_be_read_while_the_disks_are_full),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
