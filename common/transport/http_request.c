@@ -36,7 +36,7 @@ static CURLcode prepare(CURL *easy, const struct http_request *request, struct c
     return code;
 }
 
-static int perform(CURL *easy, char reason[CURL_ERROR_SIZE], struct err *err)
+static int perform(CURL *easy, int *tls_error, char reason[CURL_ERROR_SIZE], struct err *err)
 {
     long status = 0, os_error = 0;
     CURLcode code;
@@ -44,6 +44,8 @@ static int perform(CURL *easy, char reason[CURL_ERROR_SIZE], struct err *err)
     curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, reason);
     code = curl_easy_perform(easy);
     curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &os_error);
+    if (tls_error != NULL)
+        *tls_error = curl_tls_error(easy, code);
     if (code == CURLE_COULDNT_CONNECT && os_error > 0)
         return err_set(err, -EHOSTDOWN, "%s", strerror((int)os_error));
     if (curl_tls_error(easy, code) < 0)
@@ -69,7 +71,7 @@ int http_request(const char *addr, const struct credentials *credentials,
         prepare(easy, request, headers, body) != CURLE_OK)
         status = err_set(err, -ENOMEM, "out of memory");
     else
-        status = perform(easy, reason, err);
+        status = perform(easy, request->tls_error, reason, err);
     curl_easy_cleanup(easy);
     curl_slist_free_all(headers);
     return status;

@@ -9,6 +9,7 @@ struct http_request {
     const char *target; /* path and query, already escaped */
     struct span json;   /* the body; may be empty */
     uint32_t timeout_ms;
+    int *tls_error; /* if not NULL, set to why TLS failed, as for transport_strerror(); or to 0 */
 };
 
 /*

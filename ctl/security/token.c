@@ -36,6 +36,7 @@ struct change {
     const struct config *cfg;
     const char *name;
     const struct token_row *added; /* NULL: revoke the name */
+    bool was_last_admin;           /* set by the change */
 };
 
 /* Encodes the table as it is with the name revoked. Returns whether a token had that name. */
@@ -57,9 +58,24 @@ static bool encode_without(const struct change *c, const struct token_table *tab
     return found;
 }
 
+static bool is_last_admin(const struct change *c, const struct token_table *table)
+{
+    struct token_row first;
+    unsigned n_admins = first_admin(c->cfg, table, &first);
+    bool is_admin = n_admins > 0 && strcmp(c->name, FIRST_ADMIN) == 0;
+
+    for (size_t i = 0; i < table->n; i++) {
+        const struct token_row *row = &table->rows[i];
+
+        n_admins += row->scope.role == ROLE_ADMIN;
+        is_admin |= row->scope.role == ROLE_ADMIN && strcmp(row->name, c->name) == 0;
+    }
+    return is_admin && n_admins == 1;
+}
+
 static int edit_table(void *ctx, const struct record *cur, struct value value, struct draft *next)
 {
-    const struct change *c = ctx;
+    struct change *c = ctx;
     struct token_table table;
     struct buf bytes = {0};
     int err = token_table_decode(value_span(value), &table);
@@ -69,6 +85,7 @@ static int edit_table(void *ctx, const struct record *cur, struct value value, s
     if (err < 0)
         return err;
     found = encode_without(c, &table, &bytes);
+    c->was_last_admin = c->added == NULL && is_last_admin(c, &table);
     if (c->added == NULL)
         err = found ? 0 : -ENOENT;
     else if (found)
@@ -108,6 +125,10 @@ static int change_table(struct ctl *ctl, const struct token_row *added, struct e
         (void)explain(err, ret, &res.why);
     if (ret == -EHOSTDOWN && !res.certain)
         err_wrap(err, ret, "outcome unknown, see kvctl token list");
+    if (ret == 0 && c.was_last_admin)
+        output_warn("%s was the last admin token. To get another, run on a node: "
+                    "kvctl --token-file NODE_TOKEN_FILE token create NAME --role admin",
+                    c.name);
     write_result_fini(&res);
     return ret;
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "common/client/round/cluster_time.h"
+#include "common/ring/balance.h"
 #include "ctl/base/output.h"
 
 #define MINUTE_S 60
@@ -58,9 +59,10 @@ const char *diagnosis_state_name(enum health_state state)
 __attribute__((format(printf, 4, 5))) static void add(struct buf *problems, struct advice advice,
                                                       const char *node, const char *fmt, ...)
 {
-    struct problem p = {.kind = advice.kind, .node = node, .next_step = advice.next_step};
+    struct problem p = {.kind = advice.kind, .node = node};
     va_list ap;
 
+    snprintf(p.next_step, sizeof(p.next_step), "%s", advice.next_step);
     va_start(ap, fmt);
     vsnprintf(p.cause, sizeof(p.cause), fmt, ap);
     va_end(ap);
@@ -86,6 +88,20 @@ static struct duration_text duration(double seconds)
     return d;
 }
 
+/* A node that fails the handshake is running, although it counts as down. */
+static struct advice advice_for_state(const struct node_report *r)
+{
+    struct advice advice = by_state[r->state];
+
+    if (r->tls_error == -EKEYEXPIRED)
+        advice.next_step = "Renew it with 'kvctl cert', and copy the new files to the node, which "
+                           "needs no restart. If it should be valid, check this machine's clock.";
+    else if (r->tls_error == -EKEYREJECTED || r->tls_error == -ENOTNAM)
+        advice.next_step = "Check ca_file here, or issue a certificate with 'kvctl cert' and copy "
+                           "the new files to the node.";
+    return advice;
+}
+
 static void check_node(struct buf *problems, const char *id, const struct node_report *r,
                        time_t now)
 {
@@ -94,12 +110,12 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
     if (r->displaced)
         add(problems, displaced, id, "%s", r->why.msg);
     else if (r->state != STATE_UP)
-        add(problems, by_state[r->state], id, "%s: %s", by_state[r->state].kind, r->why.msg);
+        add(problems, advice_for_state(r), id, "%s: %s", by_state[r->state].kind, r->why.msg);
     if (r->damaged > 0)
         add(problems, damaged, id, "corrupt keys that await repair: %" PRIu64, r->damaged);
-    if (r->disk_free < r->disk_total / 10 && r->disk_free < DISK_WARNING_BYTES)
-        add(problems, low_space, id, "only %s of %s are free", output_size(r->disk_free).text,
-            output_size(r->disk_total).text);
+    if (r->disk_room < r->disk_total / 10 && r->disk_room < DISK_WARNING_BYTES)
+        add(problems, low_space, id, "only %s of %s are left for new data",
+            output_size(r->disk_room).text, output_size(r->disk_total).text);
     if (r->certificate_expires != 0 && r->certificate_expires <= now)
         add(problems, certificate, id, "its certificate has expired");
     else if (r->certificate_expires != 0 && days_left < CERTIFICATE_WARNING_DAYS)
@@ -141,6 +157,21 @@ static void check_versions(struct buf *problems, const struct node_report *repor
     }
     if (n_upgradable == n)
         add(problems, old_format, NULL, "the data is still in format %" PRIu64, reports->format);
+}
+
+static int check_balance(struct buf *problems, const struct layout *l)
+{
+    struct imbalance found;
+    char step[sizeof(found.command) + 64];
+    int ret = balance_check(l, &found);
+
+    if (ret <= 0)
+        return ret;
+    snprintf(step, sizeof(step), "Run '%s', which moves keys while the cluster serves.",
+             found.command);
+    add(problems, (struct advice){"uneven_ring", step}, NULL, "the ring is uneven: %s",
+        found.cause);
+    return 0;
 }
 
 /* True if every other node that is up reaches a quorum without this one. voting: scratch space. */
@@ -189,6 +220,8 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
         check_links(&problems, l, reports, i);
     }
     check_versions(&problems, reports, l->n_nodes);
+    if (check_balance(&problems, l) < 0)
+        problems.err = -ENOMEM;
     free(voting);
     d->problems = (void *)problems.data;
     d->n_problems = problems.len / sizeof(struct problem);

@@ -7,7 +7,7 @@
 struct problem {
     const char *kind; /* for scripts */
     const char *node; /* NULL: the whole cluster */
-    const char *next_step;
+    char next_step[512];
     char cause[1024];
 };
 

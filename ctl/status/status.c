@@ -17,7 +17,7 @@ static void add_details(struct table *t, const struct node_report *r)
     table_cell(t, "%s", r->version);
     table_cell(t, "%" PRIu64, r->keys);
     table_cell(t, "%s", output_size(r->bytes).text);
-    table_cell(t, "%s", r->disk_total > 0 ? output_size(r->disk_free).text : "-");
+    table_cell(t, "%s", r->disk_total > 0 ? output_size(r->disk_room).text : "-");
     table_cell(t, "%" PRIu64, r->behind + r->damaged);
     table_cell(t, "%s", expires);
 }
@@ -85,6 +85,7 @@ static void put_details(struct json *j, const struct node_report *r)
     field_number(j, "keys", r->keys);
     field_number(j, "bytes", r->bytes);
     field_number(j, "disk_free", r->disk_free);
+    field_number(j, "disk_room", r->disk_room);
     field_number(j, "disk_total", r->disk_total);
     field_number(j, "behind", r->behind);
     field_number(j, "damaged", r->damaged);

@@ -57,6 +57,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->keys = has_count ? number(status, "live_keys") : number(self, "keys");
     r->bytes = number(self, "bytes");
     r->disk_free = number(self, "disk_free");
+    r->disk_room = json_object_get(self, "disk_room") ? number(self, "disk_room") : r->disk_free;
     r->disk_total = number(self, "disk_total");
     r->behind = number(repair, "behind");
     r->damaged = number(repair, "damaged");
@@ -162,7 +163,8 @@ static uint32_t timeout_ms(const struct query *q)
 static void *ask(void *arg)
 {
     struct query *q = arg;
-    const struct http_request request = {"GET", "/status", .timeout_ms = timeout_ms(q)};
+    const struct http_request request = {"GET", "/status", .timeout_ms = timeout_ms(q),
+                                         .tls_error = &q->report->tls_error};
     uint64_t began_us = clock_awake_us();
     struct buf body = {0};
     int rc = ctl_request_node(q->ctl, ctl_address(q->ctl, q->layout, q->node), &request, &body,

@@ -20,9 +20,11 @@ enum health_state {
 struct node_report {
     enum health_state state;
     struct err why; /* unless it is up */
+    int tls_error;  /* why it seems down, as for transport_strerror(); 0: not because of TLS */
     char version[32], store[32];
     uint64_t format, max_format;
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
+    uint64_t disk_room;                          /* of disk_free: what it would still admit */
     uint64_t behind, damaged;
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */

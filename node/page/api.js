@@ -10,6 +10,7 @@
  * @property {boolean} [recovering]
  * @property {string} [store]
  * @property {number} [disk_free]
+ * @property {number} [disk_room] only in a node's own status
  * @property {number} [disk_total]
  * @property {string} [membership]
  * @property {string} [zone]

@@ -7,7 +7,7 @@ import * as format from "./format.js";
 /** @typedef {State & {detail: string}} Problem */
 
 // The same thresholds as in packaging/monitoring/alerts.yml.
-const DISK_FREE_MIN = 0.1;
+const DISK_ROOM_MIN = 0.1;
 const CERTIFICATE_WARNING_MS = 30 * 86400e3;
 const CLOCK_SKEW_WARNING_S = 2;
 
@@ -19,9 +19,15 @@ export function stateOf(peer) {
   return { level: "good", label: "Healthy" };
 }
 
-/** @param {Peer} peer */
-export function isLowOnSpace({ disk_free: free = 0, disk_total: total = 0 }) {
-  return free < DISK_FREE_MIN * total;
+/**
+ * Returns the bytes that a node would still admit, by its own status, and its disk's size.
+ * @param {Status} own
+ */
+export function spaceOf({ node, nodes = [] }) {
+  /** @type {Partial<Peer>} */
+  const self = nodes.find(({ id }) => id === node) || {};
+  const { disk_room: room = self.disk_free || 0, disk_total: total = 0 } = self;
+  return { room, total, isLow: room < DISK_ROOM_MIN * total };
 }
 
 /**
@@ -33,9 +39,6 @@ export function* peerProblems(peer) {
   const { level, label } = stateOf(peer);
   if (level === "bad") {
     yield { level, label: `${peer.id} is ${label.toLowerCase()}`, detail: peer.last_error || "" };
-  } else if (isLowOnSpace(peer)) {
-    const detail = "It refuses writes once it is full. Delete data or add space.";
-    yield { level: "warn", label: `${peer.id} is low on space`, detail };
   }
 }
 
@@ -46,6 +49,11 @@ export function* peerProblems(peer) {
  */
 export function* ownProblems(own) {
   const { node, repair, exposed, certificate_expires: expires, clock_skew_s: skew = 0 } = own;
+  const { room, isLow } = spaceOf(own);
+  if (isLow) {
+    const detail = `It refuses new data after ${format.bytes(room)}. Delete data or add space.`;
+    yield { level: "warn", label: `${node} is low on space`, detail };
+  }
   if (Math.abs(skew) >= CLOCK_SKEW_WARNING_S) {
     const detail = `It is ${format.duration(Math.abs(skew))} ${skew > 0 ? "ahead of" : "behind"} ` +
       "the majority of the nodes. Keep all clocks synchronized with NTP.";
@@ -57,7 +65,8 @@ export function* ownProblems(own) {
     yield { level: "warn", label: `${node} is open without authentication`, detail };
   }
   if (expires && Date.parse(expires) - Date.now() < CERTIFICATE_WARNING_MS) {
-    const detail = `It is valid until ${format.date(expires)}. Renew it with kvctl cert.`;
+    const validity = Date.parse(expires) < Date.now() ? "expired on" : "is valid until";
+    const detail = `It ${validity} ${format.date(expires)}. Renew it with kvctl cert.`;
     yield { level: "warn", label: `${node} needs a new certificate`, detail };
   }
   if (repair && repair.recovering) {
@@ -71,6 +80,16 @@ export function* ownProblems(own) {
     const label = `${node} has ${format.count(repair.damaged, "corrupt key")}`;
     yield { level: "warn", label, detail: "Repair is automatic, but check its disk." };
   }
+}
+
+/**
+ * @param {{cause: string, command: string}} [uneven] from GET /ring
+ * @returns {Iterable<Problem>}
+ */
+export function* ringProblems(uneven) {
+  if (!uneven) return;
+  const detail = `${uneven.cause}. To even it, run: ${uneven.command}`;
+  yield { level: "warn", label: "The ring is uneven", detail };
 }
 
 /** @param {Peer[]} peers @param {boolean} hasQuorum @returns {State} */

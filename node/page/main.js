@@ -4,7 +4,7 @@
 // for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
 import { explain, get, getToken, hasStatus, setToken } from "./api.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
-import { ownProblems, peerProblems, stateOf, verdict } from "./health.js";
+import { ownProblems, peerProblems, ringProblems, stateOf, verdict } from "./health.js";
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
@@ -13,7 +13,10 @@ import { renderTraffic } from "./traffic.js";
 
 /** @typedef {import("./api.js").Status} Status */
 /** @typedef {import("./health.js").State} State */
-/** @typedef {{status: Status, hasQuorum: boolean, samples: number[]}} Cluster */
+/**
+ * @typedef {{status: Status, hasQuorum: boolean, samples: number[],
+ *   uneven?: {cause: string, command: string}}} Cluster
+ */
 
 const POLL_MS = 1000;
 const POLL_TIMEOUT_MS = 3000;
@@ -92,6 +95,7 @@ function render(cluster) {
   renderSummary(verdict(peers, cluster.hasQuorum), [
     ...peers.flatMap((peer) => [...peerProblems(peer)]),
     ...[...histories.values()].flatMap(([status]) => [...ownProblems(status)]),
+    ...ringProblems(cluster.uneven),
   ]);
   renderDashboard(cluster, peers.map(stateOf));
 }
@@ -139,8 +143,9 @@ async function fetchCluster(last) {
       () => true,
       (error) => hasStatus(error, 503) ? false : Promise.reject(error)),
   ]);
-  const { samples } = last && last.status.epoch === status.epoch ? last : await get("ring");
-  return { status, hasQuorum, samples };
+  const isCurrent = last && last.status.epoch === status.epoch;
+  const { samples, uneven } = isCurrent ? last : await get("ring");
+  return { status, hasQuorum, samples, uneven };
 }
 
 async function startKeyBrowser() {

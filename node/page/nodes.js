@@ -1,12 +1,12 @@
 // nodes.js - the table of nodes.
 import { byId, html, hue, update } from "./dom.js";
 import * as format from "./format.js";
-import { isLowOnSpace } from "./health.js";
+import { spaceOf } from "./health.js";
 import { measure } from "./rates.js";
 
 /** @typedef {import("./api.js").Peer} Peer */
 /** @typedef {import("./api.js").Status} Status */
-/** @typedef {(statuses: Status[], peer: Peer) => import("./dom.js").Child[]} Cell */
+/** @typedef {(statuses: Status[]) => import("./dom.js").Child[]} Cell */
 
 /** @param {string} text */
 const note = (text) => html("small", {}, text);
@@ -17,13 +17,13 @@ function bar(label, value, max, tone) {
 }
 
 /** @type {Cell} */
-function spaceCell(_, peer) {
-  const { disk_free: free = 0, disk_total: total } = peer;
+function spaceCell([status]) {
+  const { room, total, isLow } = spaceOf(status);
   if (!total) return [format.UNKNOWN];
   return [
-    `${format.bytes(free)} free`,
+    `${format.bytes(room)} left`,
     html("span", { class: "muted" }, ` of ${format.bytes(total)}`),
-    bar("Space used", total - free, total, isLowOnSpace(peer) ? "warn" : "unknown"),
+    bar("Space used", total - room, total, isLow ? "warn" : "unknown"),
   ];
 }
 
@@ -81,7 +81,7 @@ export function renderNodes(peers, states, histories) {
       html("th", { scope: "row" }, name, note([peer.addr, peer.zone].filter(Boolean).join(" · "))),
       html("td", {}, badge(states[i]), note(about)),
       ...COLUMNS.map(([title, cell]) =>
-        html("td", { "data-label": title }, ...(statuses ? cell(statuses, peer) : []))));
+        html("td", { "data-label": title }, ...(statuses ? cell(statuses) : []))));
   });
   update(byId("nodes"),
     html("thead", {}, html("tr", {}, ...titles.map((title) => html("th", {}, title)))),

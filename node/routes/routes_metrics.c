@@ -17,6 +17,9 @@ static void write_store(struct service *s, struct buf *out)
                (double)st.n_keys);
     prom_gauge(out, "kvfs_store_disk_free_bytes", "Free bytes of the file system below.",
                (double)st.disk_free);
+    prom_gauge(out, "kvfs_store_disk_room_bytes",
+               "Free bytes that new data may take; the rest is kept for deletes and compaction.",
+               (double)st.disk_room);
     prom_gauge(out, "kvfs_store_disk_total_bytes", "Size of the file system below.",
                (double)st.disk_total);
 }

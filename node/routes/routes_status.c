@@ -3,6 +3,7 @@
 
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
+#include "common/ring/balance.h"
 #include "common/transport/credentials.h"
 #include "node/routes/routes.h"
 
@@ -29,6 +30,7 @@ static void add_store(struct json *j, struct service *s)
     json_u64(j, st.n_bytes);
     json_key(j, "disk_free");
     json_u64(j, st.disk_free);
+    add_number(j, "disk_room", st.disk_room);
     json_key(j, "disk_total");
     json_u64(j, st.disk_total);
 }
@@ -302,6 +304,21 @@ static void add_samples(struct json *j, const char *name, const struct layout *l
     json_end(j, ']');
 }
 
+static void add_imbalance(struct json *j, const struct layout *l)
+{
+    struct imbalance found;
+
+    if (balance_check(l, &found) <= 0)
+        return;
+    json_key(j, "uneven");
+    json_begin(j, '{');
+    json_key(j, "cause");
+    json_text(j, found.cause);
+    json_key(j, "command");
+    json_text(j, found.command);
+    json_end(j, '}');
+}
+
 struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
 {
     const struct layout *l = cluster_layout(s->cluster);
@@ -326,6 +343,7 @@ struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
     add_samples(&j, "samples", l, l->ring);
     if (l->target != NULL)
         add_samples(&j, "target_samples", l, l->target);
+    add_imbalance(&j, l);
     json_end(&j, '}');
     return reply_json(x, &text);
 }

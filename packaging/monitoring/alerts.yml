@@ -30,11 +30,14 @@ groups:
           summary: A node cannot write to its store. Its /health gives the reason.
 
       - alert: KvfsDiskLow
-        expr: kvfs_store_disk_free_bytes < 0.1 * kvfs_store_disk_total_bytes
+        # Older nodes export only the free bytes.
+        expr: >
+          (kvfs_store_disk_room_bytes or kvfs_store_disk_free_bytes)
+            < 0.1 * kvfs_store_disk_total_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Less than 10% of a node's disk is free. Delete data or add space.
+          summary: Less than 10% of a node's disk is left for new data. Delete data or add space.
 
       - alert: KvfsRecoveryStalled
         expr: kvfs_recovering == 1 and changes(kvfs_recovery_done_keys[5m]) == 0

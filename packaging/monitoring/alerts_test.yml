@@ -52,7 +52,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'kvfs_store_disk_free_bytes{job="kvfs"}', values: 11x10 9x30}
+      - {series: 'kvfs_store_disk_free_bytes{job="kvfs"}', values: 50x40}
+      - {series: 'kvfs_store_disk_room_bytes{job="kvfs"}', values: 11x10 9x30}
       - {series: 'kvfs_store_disk_total_bytes{job="kvfs"}', values: 100x40}
     alert_rule_test:
       - {alertname: KvfsDiskLow, eval_time: 15m, exp_alerts: []}
@@ -61,7 +62,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
-              summary: Less than 10% of a node's disk is free. Delete data or add space.
+              summary: Less than 10% of a node's disk is left for new data. Delete data or add space.
 
   - interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-"""disks.py - clusters whose disks fail or hang when a test says so (with disk_shim.c)."""
+"""disks.py - clusters whose disks are small, or fail or hang when a test says so (with disk_shim.c)."""
 import pathlib
 
 from kvtest import KVNODE, Cluster
@@ -35,3 +35,20 @@ class ShimCluster(Cluster):
 
     def no_fault(self, i):
         self.fault_path(i).unlink()
+
+
+class SmallDiskCluster(Cluster):
+    """Each node's data is on a small disk that only the node sees, and that disappears when it ends."""
+
+    def __init__(self, size, **kw):
+        self.size = size
+        super().__init__(**kw)
+
+    def command(self, i, extra=()):
+        self.data_dir(i).mkdir(exist_ok=True)
+        mount = f'mount -t tmpfs -o size={self.size}m none "$0" && exec "$@"'
+        return ["unshare", "--mount", "sh", "-c", mount, str(self.data_dir(i)), *super().command(i, extra)]
+
+    def inside(self, i, name):
+        """The path of a file on that disk, as seen from here."""
+        return pathlib.Path(f"/proc/{self.pid(i)}/root{self.data_dir(i)}/{name}")

@@ -117,6 +117,9 @@ with Claims() as t, SecuredCluster(1, 23430, store="memory", start=False) as c:
             has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), f"certificate {message}")
             with stand_in(c, name):
                 has(kvctl(c, "upgrade", code=3).stderr.decode(), message)
+                problem = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"][-1]
+                has(problem["cause"], message)
+                has(problem["next_step"], "kvctl cert")
 
     with t.claim("an IP address is verified like a name"), stand_in(c, "node-1"):
         by_ip = {**c.config, "nodes": [{"id": "node-1", "addr": f"127.0.0.1:{c.port(1)}"}]}

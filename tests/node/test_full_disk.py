@@ -2,7 +2,6 @@
 import contextlib
 import http.client
 import os
-import pathlib
 import re
 import signal
 import subprocess
@@ -12,29 +11,13 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, Threads, connect, eq, wait_until  # noqa: E402
+from disks import SmallDiskCluster  # noqa: E402
+from kvtest import Claims, Threads, connect, eq, wait_until  # noqa: E402
 
 SIZE = 60_000  # of a value: about the largest that is stored in the database's tables
 FLUSHED = 18 << 20  # a larger table comes from a compaction, not from a flush
 MUCH = 150 << 20  # bytes of values, so that a compaction rewrites more than ROOM
 ROOM = 100 << 20  # more than the node's reserve
-
-
-class SmallDiskCluster(Cluster):
-    """Each node's data is on a small disk that only the node sees, and that disappears when it ends."""
-
-    def __init__(self, size, **kw):
-        self.size = size
-        super().__init__(**kw)
-
-    def command(self, i, extra=()):
-        self.data_dir(i).mkdir(exist_ok=True)
-        mount = f'mount -t tmpfs -o size={self.size}m none "$0" && exec "$@"'
-        return ["unshare", "--mount", "sh", "-c", mount, str(self.data_dir(i)), *super().command(i, extra)]
-
-    def inside(self, i, name):
-        """The path of a file on that disk, as seen from here."""
-        return pathlib.Path(f"/proc/{self.pid(i)}/root{self.data_dir(i)}/{name}")
 
 
 def name_of(i):

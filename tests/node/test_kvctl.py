@@ -47,13 +47,19 @@ def expiring(days):
     return lambda s: s.update(certificate_expires=f"{when:%Y-%m-%dT%H:%M:%S}.000Z")
 
 
+def as_older_node(**disk):
+    return lambda s: (s["nodes"][0].pop("disk_room"), s["nodes"][0].update(disk))
+
+
 # A change to the status of node 1, the problem that it is, and the nodes that may then stop.
 FAULTS = [
     (expiring(60), None, [1, 2, 3]),
     (expiring(10), "node-1 certificate", [1, 2, 3]),
     (lambda s: s.update(exposed=True), "node-1 exposed", [1, 2, 3]),
     (lambda s: s.update(version="9.9"), "cluster mixed_versions", [1, 2, 3]),
-    (lambda s: s["nodes"][0].update(disk_free=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
+    (lambda s: s["nodes"][0].update(disk_room=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
+    (as_older_node(disk_free=1 << 20, disk_total=1 << 30), "node-1 low_space", [1, 2, 3]),
+    (as_older_node(disk_free=1 << 29, disk_total=1 << 30), None, [1, 2, 3]),
     (lambda s: s["repair"].update(damaged=2), "node-1 damaged", [1]),
     (lambda s: s["nodes"][0].update(recovering=True), "node-1 recovering", [1]),
     (lambda s: s["nodes"][0].update(alive=False), "node-1 unhealthy", [1]),
@@ -113,3 +119,17 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
             documents.update({i: {"status": 401, "detail": "unknown token"} for i in c.nodes()})
             done = kvctl(c, "status", code=4)
             eq((done.stdout, done.stderr), (b"", b"kvctl: node-1: unknown token\n"))
+
+    with t.claim("status reports an uneven ring, and its command evens it"), \
+            Cluster(4, base_port=BASE_PORT + 4, store="memory") as four:
+        for spoil in "hash=fnv1a", "virtual_nodes=1":
+            if spoil != "hash=fnv1a":  # the default
+                kvctl(four, "ring", "set", spoil, "replication_factor=2", "--yes")
+            [problem] = json.loads(kvctl(four, "--json", "status", code=5).stdout)["problems"]
+            eq(problem["kind"], "uneven_ring")
+            command = problem["next_step"].split("'")[1]
+            eq(four.http("GET", "/ring").json()["uneven"]["command"], command)
+            kvctl(four, *command.split()[1:], "--yes")
+            soon(lambda: diagnosis(four)[:2], (0, []))
+        kvctl(four, "node", "set", "node-1,weight=3", "node-2,zone=a", "node-3,zone=a", "--yes")
+        soon(lambda: diagnosis(four)[:2], (0, []))

@@ -79,10 +79,13 @@ def check_figures(c):
         load = page.eval("import('/page/rates.js').then(m => m.measure(arguments[0], ['kv']))", histories)
         eq(load, {"rate": 100, "errors": 2, "p50": 300, "p99": 500})
 
-    with t.claim("a wrong clock, an exposed process and corrupt keys are warnings"):
+    with t.claim("little room, a wrong clock, an exposed process and corrupt keys are warnings"):
+        disk = {"id": "n", "disk_total": 100, "disk_free": 50, "disk_room": 9}
         labels = page.eval("import('/page/health.js').then(m => [...m.ownProblems(arguments[0])].map(p => p.label))",
-                           {"node": "n", "clock_skew_s": -7200, "exposed": True, "repair": {"damaged": 2}})
-        eq(labels, ["n has a wrong clock", "n is open without authentication", "n has 2 corrupt keys"])
+                           {"node": "n", "nodes": [disk], "clock_skew_s": -7200, "exposed": True,
+                            "repair": {"damaged": 2}})
+        eq(labels, ["n is low on space", "n has a wrong clock", "n is open without authentication",
+                    "n has 2 corrupt keys"])
 
     with t.claim("the page is light or dark as preferred, and fits a phone"):
         for name, width, height, scheme in [("phone", 360, 1800, "light"), ("dark", 1200, 950, "dark"),
@@ -135,6 +138,12 @@ def check_move(c):
         run(c, "ring", "status", "--wait")
         page.expect("#move", [])
         page.expect(STATES, ["Healthy"] * 4)
+
+    with t.claim("an uneven ring is a warning that names the command, until that has run"):
+        wait_until(lambda: any("run: kvctl ring set hash=fnv1a-mix" in text for text in page.texts("#problems li")),
+                   LIMIT_S, "a warning")
+        run(c, "ring", "set", "hash=fnv1a-mix")
+        wait_until(lambda: "The ring is uneven." not in page.texts("#problems strong"), LIMIT_S, "no warning")
 
 
 def check_secured(c):

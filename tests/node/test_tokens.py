@@ -108,10 +108,16 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
     with t.claim("the first admin token is replaced, also at a node that was frozen meanwhile"):
         c.create("root", "--role", "admin")
         c.sigstop(3)
-        kvctl(c, "token", "revoke", "admin", "--token-file", c.file("root"))
+        eq(kvctl(c, "token", "revoke", "admin", "--token-file", c.file("root")).stderr, b"")
         c.sigcont(3)
         eq(c.call("admin", "GET", "/token", node=3).status, 401)
         eq((statuses("admin"), statuses("root")), ({401}, {200}))
+
+    with t.claim("revoking the last admin token warns, and says how to get another"):
+        done = kvctl(c, "--json", "token", "revoke", "root", "--token-file", c.file("root"))
+        eq(json.loads(done.stdout), {"name": "root", "role": "revoked"})
+        assert b"last admin token" in done.stderr and b"--role admin" in done.stderr, done.stderr
+        c.create("root", "--role", "admin", "--token-file", c.file("node"))
 
     with t.claim("the node token rotates without a restart"), meanwhile(1, lambda *_: put("app", "load")):
         old, new = c.tokens["old"], c.tokens["new"] = c.tokens["node"], new_token()
