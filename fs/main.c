@@ -16,8 +16,8 @@
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
  * (stop_on_signal() below). "kvfs-lock" threads finish lock calls. A directory move starts threads
  * of its own (rename_dir.c). "kv-credentials" reloads the CAs and the token, and "resolver" threads
- * look up host names. The option metrics adds libmicrohttpd's (exporter.h). revisit.h and
- * watchdog.h each start a process.
+ * look up host names. The option metrics adds libmicrohttpd's (exporter.h). watchdog.h starts
+ * a process.
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -44,11 +44,9 @@
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "fs/base/mountpoint.h"
-#include "fs/base/subtree.h"
 #include "fs/cache/feeding.h"
 #include "fs/daemon.h"
 #include "fs/exporter.h"
-#include "fs/ops/revisit.h"
 #include "fs/options.h"
 #include "fs/watchdog.h"
 
@@ -71,7 +69,6 @@ struct program {
     struct feeding feeding;
     void (*guest_idle)(void *arg); /* see stop_guests() */
     void *guest_idle_arg;
-    struct revisit *revisit; /* NULL: nothing is cached */
     struct exporter *exporter; /* NULL without the option metrics */
     struct mount mount;
     struct fuse_session *session;
@@ -116,12 +113,12 @@ static void *stop_on_signal(void *arg)
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGHUP);
     sigwait(&set, &sig);
-    locks_leave_kernel(p->mount.locks);
     pthread_mutex_lock(&p->lock);
     if (!p->loop_ended)
         log_event(LOG_LEVEL_INFO, "stopping", "signal=SIG%s", sigabbrev_np(sig));
-    fuse_session_exit(p->session);
     for (unsigned waited_ms = 0; !p->loop_ended; waited_ms += WAKE_MS) {
+        if (notifier_leave(p->mount.notifier))
+            fuse_session_exit(p->session);
         if (waited_ms >= CALLS_LIMIT_S * 1000u)
             callers_stop_all(p->mount.callers);
         pthread_kill(p->main_thread, SIGUSR1);
@@ -384,6 +381,7 @@ static unsigned threads_max(unsigned wanted)
     struct rlimit lim;
     rlim_t most;
 
+    wanted += wanted == 1; /* one may be waiting for the kernel, which needs another */
     if (getrlimit(RLIMIT_NOFILE, &lim) != 0 || lim.rlim_cur >= wanted + NOFILE_KEPT)
         return wanted;
     most = lim.rlim_cur > 2 * NOFILE_KEPT ? lim.rlim_cur - NOFILE_KEPT : lim.rlim_cur / 2;
@@ -392,22 +390,6 @@ static unsigned threads_max(unsigned wanted)
               "(RLIMIT_NOFILE) of at least %u\"",
               (unsigned long long)lim.rlim_cur, (unsigned)most, wanted + NOFILE_KEPT);
     return (unsigned)most;
-}
-
-static void drop_pages(void *arg, uint64_t inode, const struct file_end *end)
-{
-    struct program *p = arg;
-
-    ops_drop_pages(p->session, inode, end);
-}
-
-static void look_up_again(void *arg, struct span key)
-{
-    struct program *p = arg;
-    struct span relative = subtree_relative(buf_span(&p->opts.subdir), key);
-
-    if (p->revisit != NULL && relative.len > 0)
-        revisit_await(p->revisit, relative);
 }
 
 static uint32_t choose_lease_ms(const struct options *o)
@@ -429,10 +411,7 @@ static int make_locks(struct program *p)
     struct locks_opts opts = {
         .fs = p->mount.fs,
         .client = p->feeding.client,
-        .lease_ms = choose_lease_ms(&p->opts),
-        .drop_pages = drop_pages,
-        .look_up_again = look_up_again,
-        .arg = p};
+        .lease_ms = choose_lease_ms(&p->opts)};
 
     return p->opts.local_lock ? 0 : locks_new(&opts, &p->mount.locks);
 }
@@ -459,6 +438,8 @@ static int make_core(struct program *p)
         .subdir = buf_span(&p->opts.subdir),
         .read_one = p->opts.read_one,
         .nocto = p->opts.nocto,
+        .checks_permissions = p->opts.default_permissions,
+        .max_threads = threads_max(p->opts.max_threads),
         .writeback = {.delay_ms = p->opts.writeback_ms,
                       .timeout_ms = p->opts.timeout_ms,
                       .in_place = p->opts.overwrite_in_place},
@@ -477,7 +458,7 @@ static int make_core(struct program *p)
     if (err < 0)
         return fail("starting", strerror(-err));
     p->mount.attr_timeout_s = p->opts.attr_timeout_s;
-    p->mount.max_threads = threads_max(p->opts.max_threads);
+    p->mount.max_threads = opts.max_threads;
     p->mount.sync = p->opts.sync;
     p->mount.on_ready = on_ready;
     p->mount.on_ready_arg = p;
@@ -537,19 +518,6 @@ static int run_loop(struct program *p)
     return err;
 }
 
-/* From now on changes are reported, so what was read can be kept. */
-static int start_caching(struct program *p)
-{
-    int err;
-
-    if (p->opts.attr_timeout_s <= 0)
-        return 0;
-    err = notifier_new(p->session, p->revisit, p->mount.fs, &p->mount.notifier);
-    if (err == 0)
-        feeding_begin(&p->feeding, p->cluster, fs_follow(p->mount.fs));
-    return err;
-}
-
 static int serve_mounted(struct program *p)
 {
     int err;
@@ -561,11 +529,12 @@ static int serve_mounted(struct program *p)
         if (err < 0)
             return fail("nosymfollow needs libfuse 3.17, or root and Linux 5.14", strerror(-err));
     }
-    if (p->mount.locks != NULL) /* only they invalidate pages */
-        p->watchdog = watchdog_start(p->device);
+    p->watchdog = watchdog_start(p->device);
     err = ops_init_io(p->session);
     if (err == 0)
-        err = start_caching(p);
+        err = notifier_start(p->mount.notifier);
+    if (err == 0 && p->opts.attr_timeout_s > 0) /* from now on, what was read can be cached */
+        feeding_begin(&p->feeding, p->cluster, fs_inodes(p->mount.fs));
     if (err == 0)
         err = run_loop(p);
     return err < 0 ? fail("serving", strerror(-err)) : 0;
@@ -590,7 +559,8 @@ static int serve(struct program *p)
     err = session_new(p);
     if (err < 0)
         return fail("starting", strerror(-err));
-    err = stop_start(p);
+    p->mount.notifier = notifier_new(p->session, p->mount.callers);
+    err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
     if (err < 0)
         return fail("starting", strerror(-err));
     mounted = fuse_session_mount(p->session, p->opts.mountpoint) == 0;
@@ -633,12 +603,6 @@ static int mount_and_serve(struct program *p)
         if (failed < 0)
             code = fail("starting", strerror(-failed));
     }
-    if (code == 0 && p->opts.attr_timeout_s > 0) {
-        int failed = revisit_new(p->opts.mountpoint, RELOOKUP_XATTR, &p->revisit);
-
-        if (failed < 0)
-            code = fail("starting", strerror(-failed));
-    }
     if (code == 0) {
         (void)process_raise_nofile(); /* connections and large open files take one each */
         process_block_signals(&blocked);
@@ -652,7 +616,6 @@ static int mount_and_serve(struct program *p)
         workers_hurry(p->workers);
     cluster_close(p->cluster);
     credentials_close(p->credentials);
-    revisit_free(p->revisit); /* changes were reported until now */
     locks_free(p->mount.locks);
     feeding_fini(&p->feeding);
     notifier_free(p->mount.notifier);

@@ -211,6 +211,7 @@ static int set_allow_other(struct options *o, const char *value, struct err *err
     (void)err;
     /* Let others in, but only to files whose modes allow it. */
     buf_add_str(&o->fuse, "allow_other,default_permissions,");
+    o->default_permissions = true;
     return 0;
 }
 
@@ -368,6 +369,7 @@ static int parse_option(struct options *o, char *text, struct err *err)
         set_toggle(&o->nocto, text, "nocto", "cto");
         set_toggle(&o->noatime, text, "noatime", "atime");
         set_toggle(&o->nosymfollow, text, "nosymfollow", "symfollow");
+        o->default_permissions |= strcmp(text, "default_permissions") == 0;
         if (kinds[i].pass)
             buf_addf(&o->fuse, "%s,", text);
         return 0;

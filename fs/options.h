@@ -15,7 +15,7 @@ struct options {
     uint32_t uid, gid, umask;
     double attr_timeout_s;
     uint32_t timeout_ms, writeback_ms, lock_lease_ms;
-    bool overwrite_in_place, local_lock, nocto;
+    bool overwrite_in_place, local_lock, nocto, default_permissions;
     unsigned max_threads;
     bool read_one, sync, noatime, nosymfollow;
     char *token_file;  /* absolute; NULL: the one that the configuration names */

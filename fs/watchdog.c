@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
@@ -29,15 +30,39 @@ static _Noreturn void watch(int abort_fd, pid_t parent)
     _exit(write(0, "1", 1) < 0);
 }
 
+/* Returns a private mount of the FUSE control file system, which needs root; or -1. */
+static int mount_control(void)
+{
+    int context = fsopen("fusectl", FSOPEN_CLOEXEC), dir = -1;
+
+    if (context < 0)
+        return -1;
+    if (fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) == 0)
+        dir = fsmount(context, FSMOUNT_CLOEXEC, 0);
+    close(context);
+    return dir;
+}
+
+static int open_abort(dev_t device)
+{
+    static const char control[] = "/sys/fs/fuse/connections/";
+    char path[64];
+    int fd, dir;
+
+    (void)snprintf(path, sizeof(path), "%s%u/abort", control, minor(device));
+    fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0 && (dir = mount_control()) >= 0) {
+        fd = openat(dir, path + sizeof(control) - 1, O_WRONLY | O_CLOEXEC);
+        close(dir);
+    }
+    return fd;
+}
+
 pid_t watchdog_start(dev_t device)
 {
     pid_t parent = getpid(), child;
-    char path[64];
-    int fd;
+    int fd = open_abort(device); /* now, because the number may belong to another mount later */
 
-    /* Opened now, because the number may belong to another mount later. */
-    (void)snprintf(path, sizeof(path), "/sys/fs/fuse/connections/%u/abort", minor(device));
-    fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)
         return -errno;
     child = fork();

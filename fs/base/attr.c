@@ -2,6 +2,7 @@
  * them. */
 #include "fs/base/attr.h"
 
+#include <sys/param.h>
 #include <sys/random.h>
 #include <time.h>
 
@@ -71,6 +72,7 @@ struct meta meta_of_entry(const struct attr_defaults *d, const struct entry *e, 
                      .rdev = e->rdev,
                      .size = e->size,
                      .hole_len = e->hole_len,
+                     .generation = e->generation,
                      .mtime_ns = e->mtime_ns,
                      .ctime_ns = e->ctime_ns,
                      .atime_ns = e->atime_ns};
@@ -162,8 +164,16 @@ uint32_t attr_drop_privileges(uint32_t mode)
     return mode & ~(uint32_t)S_ISUID;
 }
 
+void attr_change_yield(struct attr_change *ch, const struct attr_change *later)
+{
+    ch->set &= ~later->set;
+    if (later->set & CHANGE_MODE)
+        ch->set &= ~(unsigned)(CHANGE_DROP_PRIVILEGES | CHANGE_DROP_SETGID);
+}
+
 void attr_change_add(struct attr_change *ch, const struct attr_change *next)
 {
+    attr_change_yield(ch, next);
     if (next->set & CHANGE_MODE)
         ch->mode = next->mode;
     else if (next->set & (CHANGE_UID | CHANGE_GID))
@@ -176,15 +186,20 @@ void attr_change_add(struct attr_change *ch, const struct attr_change *next)
         ch->mtime_ns = next->mtime_ns;
     if (next->set & CHANGE_ATIME)
         ch->atime_ns = next->atime_ns;
+    ch->ctime_ns = MAX(ch->ctime_ns, next->ctime_ns);
     ch->set |= next->set;
 }
 
-void meta_apply(struct meta *m, const struct attr_change *ch, int64_t now_ns)
+void meta_apply(struct meta *m, const struct attr_change *ch)
 {
     if (ch->set & CHANGE_MODE)
         m->mode = (m->mode & S_IFMT) | (ch->mode & 07777u);
     else if (ch->set & (CHANGE_UID | CHANGE_GID))
         m->mode = attr_drop_privileges(m->mode);
+    if (ch->set & CHANGE_DROP_PRIVILEGES)
+        m->mode = attr_drop_privileges(m->mode);
+    if (ch->set & CHANGE_DROP_SETGID)
+        m->mode &= ~(uint32_t)S_ISGID;
     if (ch->set & CHANGE_UID)
         m->uid = ch->uid;
     if (ch->set & CHANGE_GID)
@@ -193,7 +208,14 @@ void meta_apply(struct meta *m, const struct attr_change *ch, int64_t now_ns)
         m->mtime_ns = ch->mtime_ns;
     if (ch->set & CHANGE_ATIME)
         m->atime_ns = ch->atime_ns;
-    m->ctime_ns = now_ns;
+    m->ctime_ns = ch->ctime_ns;
+}
+
+bool meta_permits(const struct meta *m, uint32_t uid, uint32_t gid, int wanted)
+{
+    unsigned shift = uid == m->uid ? 6 : gid == m->gid ? 3 : 0;
+
+    return uid == 0 || (m->mode >> shift & (unsigned)wanted) == (unsigned)wanted;
 }
 
 /*

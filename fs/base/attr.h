@@ -36,30 +36,21 @@ struct meta {
     int64_t mtime_ns, ctime_ns, atime_ns;
 };
 
-/* False if b, a later version of a's key, is another file. Keys stored over HTTP have no st_ino. */
-static inline bool meta_same_file(const struct meta *a, const struct meta *b)
-{
-    return a->ino == b->ino || b->ino == 0;
-}
-
-static inline bool record_is_regular(const struct record *r)
-{
-    return record_is_live(r) && ((r->mode & S_IFMT) == 0 || S_ISREG(r->mode));
-}
-
-/* A change asked for by chmod, chown or utimens. Only fields whose bit is set count. Sizes are
- * changed elsewhere. */
+/* A change of attributes: by chmod, chown or utimens, or as the effect of a write. Only fields
+ * whose bit is set count, and ctime. Sizes are changed elsewhere. */
 enum attr_change_bits {
     CHANGE_MODE = 1,
     CHANGE_UID = 2,
     CHANGE_GID = 4,
     CHANGE_MTIME = 8,
     CHANGE_ATIME = 16,
+    CHANGE_DROP_PRIVILEGES = 32, /* see attr_drop_privileges() */
+    CHANGE_DROP_SETGID = 64,     /* even if the group may not execute the file */
 };
 struct attr_change {
     unsigned set; /* enum attr_change_bits */
     uint32_t mode, uid, gid;
-    int64_t mtime_ns, atime_ns;
+    int64_t mtime_ns, atime_ns, ctime_ns;
 };
 
 /* Attributes of a live record or entry. dir: the key is a directory's marker, whatever its mode
@@ -76,9 +67,10 @@ void meta_to_record(const struct meta *m, struct record *r);
 /* path_ino: attr_st_ino() of its key, shown if it has no number of its own. nlink: 0 for a file
  * that has no name any more. */
 void meta_to_stat(const struct meta *m, uint64_t path_ino, unsigned nlink, struct stat *out);
-/* Applies the change; ctime becomes now_ns. A new owner or group takes away the privileges of a
- * program, see attr_drop_privileges(). */
-void meta_apply(struct meta *m, const struct attr_change *ch, int64_t now_ns);
+/* Applies the change. A new owner or group takes away the privileges of a program. */
+void meta_apply(struct meta *m, const struct attr_change *ch);
+/* True if the mode grants all of `wanted` (R_OK, W_OK) to a user who is in no other group. */
+bool meta_permits(const struct meta *m, uint32_t uid, uint32_t gid, int wanted);
 /*
  * Moves the times of a directory on, because a name in it was made or removed at now_ns. seen_ns:
  * its mtime as last seen before that. The times change even where the clocks of two machines
@@ -95,6 +87,8 @@ bool meta_touch(struct meta *m, int64_t seen_ns, int64_t now_ns);
 uint32_t attr_drop_privileges(uint32_t mode);
 /* Adds a change that was asked for later to an earlier one. */
 void attr_change_add(struct attr_change *ch, const struct attr_change *next);
+/* Removes from a change what a later one, which was stored first, has overridden. */
+void attr_change_yield(struct attr_change *ch, const struct attr_change *later);
 
 /*
  * Returns the st_ino of a path, for a file or directory without a number of its own. It is the same

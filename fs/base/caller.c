@@ -1,9 +1,7 @@
 /* caller.c - the program behind a call, and how its wait can end early. */
 #include "fs/base/caller.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <signal.h>
@@ -13,11 +11,10 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
-#include "fs/base/mountpoint.h"
+#include "fs/base/inspect.h"
 
 #define WATCH_US 100000u
 #define POOL_MAX 64u
-#define FDS_LOOKED_AT_MAX 64u
 
 struct callers {
     pthread_mutex_t lock; /* guards all below; only the waiters' own locks are taken under it */
@@ -29,16 +26,6 @@ struct callers {
     bool stop;
     pthread_t thread;
 };
-
-/* False if the caller is outside our pid namespace (pid 0), or if /proc is missing or belongs to
- * another namespace, where the same number names another process. */
-static bool is_in_proc(pid_t pid)
-{
-    char self[16] = {0};
-
-    return pid != 0 && readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
-           strtol(self, NULL, 10) == getpid();
-}
 
 /* --- signals ---------------------------------------------------------------------------------- */
 
@@ -86,7 +73,7 @@ static bool told_to_stop(pid_t pid)
     struct signals s;
     uint64_t due;
 
-    if (!is_in_proc(pid) || !read_signals(pid, &s))
+    if (!inspect_is_possible(pid) || !read_signals(pid, &s))
         return false;
     due = s.pending & ~s.blocked & ~s.ignored;
     return (due & wish) != 0 || (due & ~s.caught & ~harmless) != 0;
@@ -195,6 +182,7 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     who->gid = gid;
     who->pid = pid;
     atomic_init(&who->stopped, false);
+    atomic_init(&who->dir, 0);
     who->moves = false;
     who->why.msg[0] = 0;
     who->term = 0;
@@ -245,6 +233,20 @@ void callers_stop_all(struct callers *c)
     pthread_mutex_unlock(&c->lock);
 }
 
+bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us)
+{
+    bool found = false;
+
+    pthread_mutex_lock(&c->lock);
+    for (struct list *l = c->all.next; l != &c->all && !found; l = l->next) {
+        const struct caller *who = container_of(l, struct caller, link);
+
+        found = who->dir == dir && caller_age_us(who) > age_us;
+    }
+    pthread_mutex_unlock(&c->lock);
+    return found;
+}
+
 size_t callers_list(struct callers *c, struct call_info *out, size_t max)
 {
     size_t n = 0;
@@ -258,89 +260,4 @@ size_t callers_list(struct callers *c, struct call_info *out, size_t max)
     }
     pthread_mutex_unlock(&c->lock);
     return n;
-}
-
-/* --- open descriptors ------------------------------------------------------------------------- */
-
-static bool read_file(const char *path, char *out, size_t size)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n;
-
-    if (fd < 0)
-        return false;
-    n = read(fd, out, size - 1);
-    close(fd);
-    if (n < 0)
-        return false;
-    out[n] = 0;
-    return true;
-}
-
-/* True if this text from /proc/PID/fdinfo is of a descriptor of the file with this st_ino that is
- * positioned at or after `offset`, and can write if `writer` is set. */
-static bool is_match(const char *text, uint64_t st_ino, uint64_t offset, bool writer)
-{
-    const char *ino = strstr(text, "\nino:"), *flags = strstr(text, "flags:");
-    const char *pos = strstr(text, "pos:");
-
-    return ino != NULL && flags != NULL && pos != NULL && strtoull(ino + 5, NULL, 10) == st_ino &&
-           strtoull(pos + 4, NULL, 10) >= offset &&
-           (!writer || (strtoul(flags + 6, NULL, 8) & O_ACCMODE) != O_RDONLY);
-}
-
-static int has_descriptor(const struct caller *who, dev_t device, uint64_t st_ino, uint64_t offset,
-                          bool writer)
-{
-    char path[320], text[512];
-    bool found = false;
-    struct dirent *e;
-    unsigned n = 0;
-    DIR *d;
-
-    if (!is_in_proc(who->pid))
-        return -ESRCH;
-    snprintf(path, sizeof(path), "/proc/%ld/fdinfo", (long)who->pid);
-    d = opendir(path);
-    if (d == NULL)
-        return -errno;
-    while (!found && n < FDS_LOOKED_AT_MAX && (e = readdir(d)) != NULL) {
-        if (e->d_name[0] == '.')
-            continue;
-        n++;
-        snprintf(path, sizeof(path), "/proc/%ld/fdinfo/%s", (long)who->pid, e->d_name);
-        found = read_file(path, text, sizeof(text)) && is_match(text, st_ino, offset, writer);
-        if (found && device != 0) {
-            snprintf(path, sizeof(path), "/proc/%ld/fd/%s", (long)who->pid, e->d_name);
-            found = mountpoint_device(path) == device;
-        }
-    }
-    closedir(d);
-    return found;
-}
-
-int caller_holds_open(const struct caller *who, dev_t device, uint64_t st_ino)
-{
-    return has_descriptor(who, device, st_ino, 0, true);
-}
-
-int caller_has_reached(const struct caller *who, dev_t device, uint64_t st_ino, uint64_t offset)
-{
-    return has_descriptor(who, device, st_ino, offset, false);
-}
-
-void caller_parentage(pid_t thread, pid_t *process, pid_t *parent)
-{
-    char path[32], text[512];
-    const char *tgid, *ppid;
-
-    (void)snprintf(path, sizeof(path), "/proc/%d/status", (int)thread);
-    if (!is_in_proc(thread) || !read_file(path, text, sizeof(text)))
-        return;
-    tgid = strstr(text, "\nTgid:");
-    ppid = strstr(text, "\nPPid:");
-    if (tgid != NULL && ppid != NULL) {
-        *process = (pid_t)strtol(strchr(tgid, ':') + 1, NULL, 10);
-        *parent = (pid_t)strtol(strchr(ppid, ':') + 1, NULL, 10);
-    }
 }

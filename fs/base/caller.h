@@ -33,6 +33,7 @@ struct caller {
     struct err why; /* the cluster's last failure, for the log */
     uint64_t term;  /* of the locks that guard its changes, see fence.h; 0: none do */
     struct lineage lineage; /* set if an unlock must store its changes */
+    _Atomic uint64_t dir;   /* that it looks up or lists; the kernel has locked that. 0: none */
     struct callers *callers;
     struct list link, watched; /* in callers' lists: all, watched; under its lock */
 };
@@ -50,6 +51,8 @@ void caller_signalled(struct caller *who);
 void caller_stop(struct caller *who);
 /* Stops all callers under way. */
 void callers_stop_all(struct callers *c);
+/* True if a call that is older than this has the directory as its `dir`. */
+bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us);
 /* Lists the calls under way, oldest first. Fills at most max entries of out; returns how many calls
  * there are. */
 struct call_info {
@@ -69,16 +72,5 @@ static inline bool caller_keeps_privileges(const struct caller *who)
 {
     return who->uid == 0;
 }
-
-/*
- * Returns 1 if the caller's process has another descriptor that can write to the file with this
- * st_ino, 0 if none was found, or -errno if the process cannot be inspected. A file has the same
- * st_ino on all mounts, so only descriptors on `device` count, unless that is 0.
- */
-int caller_holds_open(const struct caller *who, dev_t device, uint64_t st_ino);
-/* The same for a descriptor whose position is at least `offset`. */
-int caller_has_reached(const struct caller *who, dev_t device, uint64_t st_ino, uint64_t offset);
-/* Finds a thread's process and the parent of that. Leaves both alone if it cannot. */
-void caller_parentage(pid_t thread, pid_t *process, pid_t *parent);
 
 #endif

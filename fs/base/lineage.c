@@ -2,7 +2,7 @@
 #include "fs/base/lineage.h"
 
 #include "common/base/clock.h"
-#include "fs/base/caller.h"
+#include "fs/base/inspect.h"
 
 #define CACHED_US 1000000u /* far less than pids take to be reused */
 
@@ -13,7 +13,7 @@ static struct parentage parentage_of(struct lineage_cache *cache, pid_t thread, 
     if (p->thread != thread || now_us >= p->until_us) {
         *p =
             (struct parentage){.thread = thread, .process = thread, .until_us = now_us + CACHED_US};
-        caller_parentage(thread, &p->process, &p->parent);
+        inspect_parentage(thread, &p->process, &p->parent);
     }
     return *p;
 }

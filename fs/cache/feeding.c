@@ -28,17 +28,17 @@ static void start(struct loop_job *job)
     struct feeding *f = container_of(job, struct feeding, start);
     struct feed_opts opts = {.client = f->client,
                              .transport = f->transport,
-                             .changed = follow_changed,
-                             .live = follow_live,
-                             .arg = f->follow};
+                             .changed = cache_on_change,
+                             .live = cache_on_live,
+                             .arg = f->inodes};
 
     if (!f->stopped && feed_new(&opts, &f->feed) < 0)
         log_event(LOG_LEVEL_WARN, "no_feed", "reason=\"no memory\" effect=\"nothing is cached\"");
 }
 
-void feeding_begin(struct feeding *f, struct cluster *cluster, struct follow *follow)
+void feeding_begin(struct feeding *f, struct cluster *cluster, struct inode_table *inodes)
 {
-    f->follow = follow;
+    f->inodes = inodes;
     f->start.fn = start;
     (void)cluster_post(cluster, &f->start); /* false: the cluster is closing */
 }

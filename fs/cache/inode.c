@@ -1,31 +1,16 @@
 /* inode.c - the table of inodes: found by id and by key, in one critical section each. */
-#include "fs/cache/inode.h"
+#include "fs/cache/table.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <malloc.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/hash.h"
 
 #define BUCKETS_MIN 1024u
-#define SHRINK_MIN 1024u   /* with fewer inodes it is not worth giving memory back */
-#define MOVED_BUCKETS 256u /* a power of two */
-
-struct inode_table {
-    pthread_mutex_t lock; /* all of it, and the inodes' fields */
-    struct inode **by_id, **by_key;
-    size_t n_buckets; /* a power of two */
-    size_t n_inodes;
-    size_t n_peak; /* the most inodes since memory was last given back */
-    uint64_t next_id;
-    uint64_t moves; /* grows with every rename */
-    /* `moves` at the last rename of a directory, and of a file by the hash of either key */
-    uint64_t tree_moved, moved[MOVED_BUCKETS];
-    struct list files; /* struct file, the open ones */
-};
+#define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
 
 static size_t id_bucket(const struct inode_table *t, uint64_t id)
 {
@@ -37,14 +22,9 @@ static size_t key_bucket(const struct inode_table *t, struct span key, enum inod
     return (hash_xxh3(key) + kind) & (t->n_buckets - 1);
 }
 
-static struct span key_of(const struct inode *in)
+static struct change_slot *slot_of(struct inode_table *t, struct span key)
 {
-    return span_of(in->key, in->key_len);
-}
-
-static uint64_t *moved_bucket(struct inode_table *t, struct span key)
-{
-    return &t->moved[hash_xxh3(key) & (MOVED_BUCKETS - 1)];
+    return &t->slots[hash_xxh3(key) % CHANGE_SLOTS];
 }
 
 /* --- chains ----------------------------------------------------------------------------------- */
@@ -83,12 +63,22 @@ static struct inode *find_id_locked(struct inode_table *t, uint64_t id)
     return in;
 }
 
-static struct inode *find_key_locked(struct inode_table *t, struct span key, enum inode_kind kind)
+struct inode *table_next_locked(struct inode_table *t, struct inode *after, struct span key,
+                                enum inode_kind kind)
 {
-    struct inode *in = t->by_key[key_bucket(t, key, kind)];
+    struct inode *in = after != NULL ? after->next_by_key : t->by_key[key_bucket(t, key, kind)];
 
-    while (in != NULL && (in->kind != kind || in->superseded || !span_eq(key_of(in), key)))
+    while (in != NULL && (in->kind != kind || inode_is_gone(in) || !span_eq(key_of(in), key)))
         in = in->next_by_key;
+    return in;
+}
+
+struct inode *table_find_locked(struct inode_table *t, struct span key, enum inode_kind kind)
+{
+    struct inode *in = table_next_locked(t, NULL, key, kind);
+
+    while (in != NULL && !inode_is_named(in))
+        in = table_next_locked(t, in, key, kind);
     return in;
 }
 
@@ -115,8 +105,7 @@ static void rehash_locked(struct inode_table *t, size_t n_buckets)
         for (; in != NULL; in = next) {
             next = in->next_by_id;
             chain_id_locked(t, in);
-            if (!in->gone)
-                chain_key_locked(t, in);
+            chain_key_locked(t, in);
         }
     }
     free(old);
@@ -153,6 +142,8 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
         memcpy(in->key, key.data, key.len);
     in->key_len = key.len;
     in->kind = kind;
+    in->state = INODE_LINKED;
+    in->kernel.stale_from = PAGES_NONE;
     in->id = t->next_id++;
     if (t->n_inodes >= t->n_buckets)
         rehash_locked(t, 2 * t->n_buckets);
@@ -174,26 +165,43 @@ static void release_locked(struct inode_table *t, struct inode *in)
     while (*p != in)
         p = &(*p)->next_by_id;
     *p = in->next_by_id;
-    if (!in->gone)
-        unchain_key_locked(t, in);
+    unchain_key_locked(t, in);
     t->n_inodes--;
     free(in->key);
     free(in);
 }
 
-/* in: may be NULL. */
-static void drop_locked(struct inode_table *t, struct inode *in)
+void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
 {
-    if (in == NULL || in->gone)
+    if (in == NULL || in->state >= state)
         return;
-    unchain_key_locked(t, in);
-    in->gone = true;
-    in->seen.pid = 0;
+    if (state == INODE_UNLINKED) /* the kernel drops the name by itself */
+        in->kernel.name = NAME_UNCACHED;
+    kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
+    in->state = state;
+    in->attrs.valid = 0;
+}
+
+void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state)
+{
+    pthread_mutex_lock(&t->lock);
+    table_set_state_locked(t, in, state);
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* Displaces an inode by one whose entry takes its place in the kernel. in: may be NULL. */
+static void supplant_locked(struct inode_table *t, struct inode *in)
+{
+    if (in != NULL && in->kernel.name == NAME_CACHED)
+        in->kernel.name = NAME_REVOKED;
+    if (in != NULL)
+        table_set_state_locked(t, in, in->kind == INODE_DIR ? INODE_UNLINKED : INODE_DISPLACED);
 }
 
 /* --- table ------------------------------------------------------------------------------------ */
 
-int inode_table_new(struct inode_table **out)
+int inode_table_new(struct span root_prefix, const struct meta *root_meta,
+                    struct inode_table **out)
 {
     struct inode_table *t = calloc(1, sizeof(*t));
     struct inode *root;
@@ -206,14 +214,15 @@ int inode_table_new(struct inode_table **out)
     t->next_id = INODE_ROOT;
     list_init(&t->files);
     pthread_mutex_init(&t->lock, NULL);
-    root =
-        t->by_id != NULL && t->by_key != NULL ? add_locked(t, span_of(NULL, 0), INODE_DIR) : NULL;
+    root = t->by_id != NULL && t->by_key != NULL ? add_locked(t, root_prefix, INODE_DIR) : NULL;
     if (root == NULL) {
         inode_table_free(t);
         return -ENOMEM;
     }
-    root->nlookup = 1;       /* the kernel never forgets it */
-    root->has_marker = true; /* and it stays when it is empty */
+    root->nlookup = 1; /* the kernel never forgets it */
+    root->attrs.found =
+        (struct found){.kind = INODE_DIR, .facts = FOUND_MARKER, .meta = *root_meta};
+    t->root = root;
     *out = t;
     return 0;
 }
@@ -264,7 +273,7 @@ struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind
     struct inode *in;
 
     pthread_mutex_lock(&t->lock);
-    in = find_key_locked(t, key, kind);
+    in = table_find_locked(t, key, kind);
     if (in != NULL)
         in->refs++;
     pthread_mutex_unlock(&t->lock);
@@ -290,70 +299,47 @@ void inode_put(struct inode_table *t, struct inode *in)
     pthread_mutex_unlock(&t->lock);
 }
 
-static void set_dir_locked(struct inode *in, const struct found *found)
+static bool is_created(const struct found *found)
 {
-    in->has_marker = found->has_marker || in->key_len == 0;
-    in->shadows = found->shadows;
-    in->ino = found->meta.ino;
-    in->mode = found->meta.mode;
-    in->gid = found->meta.gid;
-    in->mtime_ns = found->meta.mtime_ns;
-    in->ctime_ns = found->meta.ctime_ns;
+    return found->source == SOURCE_WRITE || found->source == SOURCE_UNSTORED;
 }
 
-static int remember_locked(struct inode_table *t, struct span key, const struct found *found,
-                           bool lookup, struct inode **out)
+static int remember_locked(struct inode_table *t, struct span key, struct found found,
+                           const struct cache_mark *mark, struct inode **out)
 {
-    uint32_t type = found->meta.mode & S_IFMT;
-    struct inode *in = find_key_locked(t, key, found->kind);
+    struct inode *in = table_find_locked(t, key, found.kind);
 
-    /* Another type under the same name is another file, which somebody made meanwhile. So is a file
-     * that was just made here: nobody had the name, so whatever is open under it was deleted
-     * elsewhere. */
-    if (in != NULL && in->kind == INODE_FILE &&
-        (in->type != type || (found->made && in->ino != found->meta.ino))) {
-        if (found->listed) /* the other is newer, and may be open and not stored yet */
-            return -EAGAIN;
-        drop_locked(t, in);
-        in->ousted = true;
+    if (in != NULL && ((is_created(&found) && found.kind == INODE_FILE) ||
+                       attrs_update_locked(t, in, &found, mark) == UPDATE_OTHER_FILE)) {
+        supplant_locked(t, in);
         in = NULL;
     }
-    if (in == NULL)
-        in = add_locked(t, key, found->kind);
-    if (in == NULL)
-        return -ENOMEM;
-    in->type = type;
-    in->ino = found->meta.ino;
-    if (in->kind == INODE_DIR)
-        set_dir_locked(in, found);
-    in->nlookup += lookup;
+    if (in == NULL) {
+        in = add_locked(t, key, found.kind);
+        if (in == NULL)
+            return -ENOMEM;
+        in->attrs.found = (struct found){.kind = found.kind, .meta = found.meta};
+        (void)attrs_update_locked(t, in, &found, mark);
+        if (found.source == SOURCE_UNSTORED)
+            in->state = INODE_NEW;
+    }
+    in->nlookup++;
     in->refs++;
     *out = in;
     return 0;
 }
 
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
-                   uint64_t moves, bool lookup, struct inode **out)
+                   const struct cache_mark *mark, struct inode **out)
 {
-    int err;
+    int err = -EAGAIN;
 
     pthread_mutex_lock(&t->lock);
-    if (moves < t->tree_moved || moves < *moved_bucket(t, key))
-        err = -EAGAIN;
-    else
-        err = remember_locked(t, key, found, lookup, out);
+    if (is_created(found) ||
+        (mark->resolved >= t->tree_renamed && mark->resolved >= slot_of(t, key)->renamed_here))
+        err = remember_locked(t, key, *found, mark, out);
     pthread_mutex_unlock(&t->lock);
     return err;
-}
-
-uint64_t inode_moves(struct inode_table *t)
-{
-    uint64_t moves;
-
-    pthread_mutex_lock(&t->lock);
-    moves = t->moves;
-    pthread_mutex_unlock(&t->lock);
-    return moves;
 }
 
 void inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
@@ -380,7 +366,7 @@ int inode_key(struct inode_table *t, struct inode *in, struct buf *out)
     int err = -ENOENT;
 
     pthread_mutex_lock(&t->lock);
-    if (!in->gone) {
+    if (!inode_is_gone(in)) {
         buf_add_span(out, key_of(in));
         err = out->err;
     }
@@ -396,34 +382,14 @@ int inode_last_key(struct inode_table *t, struct inode *in, struct buf *out)
     return out->err;
 }
 
-uint32_t inode_type(struct inode_table *t, struct inode *in)
+uint64_t inode_path_ino(struct inode_table *t, struct inode *in)
 {
-    uint32_t type;
+    uint64_t ino;
 
     pthread_mutex_lock(&t->lock);
-    type = in->type;
+    ino = attr_st_ino(key_of(in));
     pthread_mutex_unlock(&t->lock);
-    return type;
-}
-
-bool inode_is_gone(struct inode_table *t, struct inode *in)
-{
-    bool gone;
-
-    pthread_mutex_lock(&t->lock);
-    gone = in->gone;
-    pthread_mutex_unlock(&t->lock);
-    return gone;
-}
-
-uint64_t inode_hash(struct inode_table *t, struct inode *in, uint64_t (*hash)(struct span key))
-{
-    uint64_t got;
-
-    pthread_mutex_lock(&t->lock);
-    got = hash(key_of(in));
-    pthread_mutex_unlock(&t->lock);
-    return got;
+    return ino;
 }
 
 uint64_t inode_dir_ino(struct inode_table *t, struct span prefix)
@@ -432,223 +398,94 @@ uint64_t inode_dir_ino(struct inode_table *t, struct span prefix)
     uint64_t ino;
 
     pthread_mutex_lock(&t->lock);
-    in = find_key_locked(t, prefix, INODE_DIR);
-    ino = in != NULL && in->ino != 0 ? in->ino : attr_st_ino(prefix);
+    in = table_find_locked(t, prefix, INODE_DIR);
+    ino = in != NULL ? in->attrs.found.meta.ino : 0;
     pthread_mutex_unlock(&t->lock);
-    return ino;
+    return ino != 0 ? ino : attr_st_ino(prefix);
 }
 
-void inode_drop(struct inode_table *t, struct span key, enum inode_kind kind)
+static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
 {
-    pthread_mutex_lock(&t->lock);
-    drop_locked(t, find_key_locked(t, key, kind));
-    pthread_mutex_unlock(&t->lock);
-}
+    uint8_t *key = (uint8_t *)malloc(to.len + 1);
 
-void inode_supersede(struct inode_table *t, struct inode *in)
-{
-    pthread_mutex_lock(&t->lock);
-    in->superseded = true;
-    in->seen.pid = 0;
-    pthread_mutex_unlock(&t->lock);
-}
-
-void inode_unlink(struct inode_table *t, struct inode *in)
-{
-    pthread_mutex_lock(&t->lock);
-    drop_locked(t, in);
-    pthread_mutex_unlock(&t->lock);
-}
-
-static int move_locked(struct inode_table *t, struct inode *in, struct span to)
-{
-    struct inode *old = in->superseded ? NULL : find_key_locked(t, to, in->kind);
-    uint8_t *key;
-
-    if (old == in)
-        return 0;
-    key = (uint8_t *)malloc(to.len + 1);
     if (key == NULL)
         return -ENOMEM;
     memcpy(key, to.data, to.len);
-    drop_locked(t, old);
     unchain_key_locked(t, in);
     free(in->key);
     in->key = key;
     in->key_len = to.len;
-    in->seen.pid = 0;
     chain_key_locked(t, in);
+    in->attrs.valid = 0;
+    in->attrs.updated = ++t->clock;
+    in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
+    in->attrs.found.key_serial++;
     return 0;
 }
 
-int inode_relocate(struct inode_table *t, struct inode *in, struct span to)
+int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to)
 {
-    int err;
+    int err = 0;
 
     pthread_mutex_lock(&t->lock);
-    if (in->gone)
-        chain_key_locked(t, in);
-    in->gone = false;
-    in->ousted = false;
-    in->superseded = true;
-    err = move_locked(t, in, to);
+    if (span_eq(key_of(in), from) && !span_eq(from, to)) {
+        table_set_state_locked(t, in, INODE_DISPLACED);
+        err = rekey_locked(t, in, to);
+    }
     pthread_mutex_unlock(&t->lock);
     return err;
 }
 
-int inode_move(struct inode_table *t, struct span from, struct span to, enum inode_kind kind)
+int inode_move(struct inode_table *t, struct inode *in, struct span from, struct span to)
 {
-    struct inode *in;
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
-    *moved_bucket(t, from) = *moved_bucket(t, to) = ++t->moves;
-    in = find_key_locked(t, from, kind);
+    slot_of(t, from)->renamed_here = slot_of(t, to)->renamed_here = ++t->clock;
+    supplant_locked(t, table_find_locked(t, to, INODE_FILE));
     if (in != NULL)
-        err = move_locked(t, in, to);
-    else
-        drop_locked(t, find_key_locked(t, to, kind));
+        err = rekey_locked(t, in, to);
+    supplant_locked(t, table_find_locked(t, from, INODE_FILE));
     pthread_mutex_unlock(&t->lock);
     return err;
+}
+
+static int move_below_locked(struct inode_table *t, struct inode *in, struct span to, bool into)
+{
+    struct inode *there = table_find_locked(t, to, in->kind);
+    bool taken = there != NULL && there->file != NULL;
+
+    if (in->file == NULL && (into || taken)) {
+        table_set_state_locked(t, in, INODE_STALE);
+        return 0;
+    }
+    if (taken)
+        return 0;
+    supplant_locked(t, there);
+    return rekey_locked(t, in, to);
 }
 
 int inode_move_tree(struct inode_table *t, struct span from, struct span to, bool into)
 {
     struct buf key = {0};
-    const struct inode *there;
-    bool taken;
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
-    t->tree_moved = ++t->moves;
+    t->tree_renamed = ++t->clock;
     for (size_t i = 0; i < t->n_buckets && err == 0; i++) {
         for (struct inode *in = t->by_id[i]; in != NULL && err == 0; in = in->next_by_id) {
-            if (in->gone || in->id == INODE_ROOT || !span_has_prefix(key_of(in), from))
+            /* A displaced file finds its own way, by the forwards under its key. */
+            if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
                 continue;
             buf_clear(&key);
             buf_add_span(&key, to);
             buf_add(&key, in->key + from.len, in->key_len - from.len);
-            err = key.err;
-            there = err == 0 ? find_key_locked(t, buf_span(&key), in->kind) : NULL;
-            taken = there != NULL && there->file != NULL && !in->superseded;
-            if (in->file == NULL && (into || taken))
-                drop_locked(t, in);
-            else if (err == 0 && !taken)
-                err = move_locked(t, in, buf_span(&key));
+            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), into);
         }
     }
     pthread_mutex_unlock(&t->lock);
     buf_fini(&key);
     return err;
-}
-
-/* --- notes ------------------------------------------------------------------------------------ */
-
-void inode_set_seen(struct inode_table *t, struct inode *in, pid_t pid, uint64_t until_us,
-                    enum seen_by by, const struct found *found)
-{
-    pthread_mutex_lock(&t->lock);
-    in->seen = (struct seen){.pid = pid, .by = by, .until_us = until_us, .found = *found};
-    pthread_mutex_unlock(&t->lock);
-}
-
-bool inode_take_seen(struct inode_table *t, struct inode *in, pid_t pid, uint64_t now_us,
-                     enum seen_by want, struct found *out)
-{
-    bool there, good;
-
-    pthread_mutex_lock(&t->lock);
-    good = in->seen.by == want || (in->seen.by == SEEN_ASKED && want == SEEN_TOLD);
-    there = good && in->seen.pid != 0 && in->seen.pid == pid && now_us < in->seen.until_us;
-    if (there)
-        *out = in->seen.found;
-    if (there || want != SEEN_LISTED)
-        in->seen.pid = 0;
-    pthread_mutex_unlock(&t->lock);
-    return there;
-}
-
-void inode_drop_seen(struct inode_table *t, struct inode *in)
-{
-    pthread_mutex_lock(&t->lock);
-    in->seen.pid = 0;
-    pthread_mutex_unlock(&t->lock);
-}
-
-void inode_drop_listed(struct inode_table *t, uint64_t id)
-{
-    struct inode *in;
-
-    pthread_mutex_lock(&t->lock);
-    in = find_id_locked(t, id);
-    if (in != NULL && in->seen.by == SEEN_LISTED)
-        in->seen.pid = 0;
-    pthread_mutex_unlock(&t->lock);
-}
-
-void inode_set_dir(struct inode_table *t, struct inode *in, const struct found *found)
-{
-    pthread_mutex_lock(&t->lock);
-    set_dir_locked(in, found);
-    pthread_mutex_unlock(&t->lock);
-}
-
-struct dir_facts inode_dir_facts(struct inode_table *t, struct inode *in)
-{
-    struct dir_facts facts;
-
-    pthread_mutex_lock(&t->lock);
-    facts = (struct dir_facts){.has_marker = in->has_marker,
-                               .shadows = in->shadows,
-                               .mode = in->mode,
-                               .gid = in->gid,
-                               .mtime_ns = in->mtime_ns,
-                               .ctime_ns = in->ctime_ns};
-    pthread_mutex_unlock(&t->lock);
-    return facts;
-}
-
-void inode_hides_file(struct inode_table *t, struct inode *in)
-{
-    pthread_mutex_lock(&t->lock);
-    in->shadows = true;
-    pthread_mutex_unlock(&t->lock);
-}
-
-void inode_lost_marker(struct inode_table *t, struct inode *in)
-{
-    pthread_mutex_lock(&t->lock);
-    in->has_marker = in->key_len == 0;
-    pthread_mutex_unlock(&t->lock);
-}
-
-void inode_set_dir_times(struct inode_table *t, struct inode *in, int64_t mtime_ns,
-                         int64_t ctime_ns)
-{
-    pthread_mutex_lock(&t->lock);
-    in->mtime_ns = mtime_ns;
-    in->ctime_ns = ctime_ns;
-    pthread_mutex_unlock(&t->lock);
-}
-
-int inode_dir_ids(struct inode_table *t, uint64_t **out, size_t *n)
-{
-    uint64_t *ids;
-    size_t count = 0;
-
-    pthread_mutex_lock(&t->lock);
-    ids = (uint64_t *)malloc((t->n_inodes + 1) * sizeof(*ids));
-    for (size_t i = 0; ids != NULL && i < t->n_buckets; i++) {
-        for (struct inode *in = t->by_id[i]; in != NULL; in = in->next_by_id)
-            if (in->kind == INODE_DIR)
-                ids[count++] = in->id;
-    }
-    pthread_mutex_unlock(&t->lock);
-    if (ids == NULL)
-        return -ENOMEM;
-    *out = ids;
-    *n = count;
-    return 0;
 }
 
 /* --- open files ------------------------------------------------------------------------------- */
@@ -698,6 +535,7 @@ bool inode_detach(struct inode_table *t, struct file *f)
     if (last) {
         list_remove(&entry_of(f)->link);
         in->file = NULL;
+        buf_fini(&in->attrs.xattrs);
         in->refs--;
         release_locked(t, in);
     }
@@ -731,7 +569,7 @@ static int list_files(struct inode_table *t, const struct span *prefix, struct f
         struct file *f = (struct file *)container_of(l, struct file_entry, link);
         const struct inode *in = entry_of(f)->inode;
 
-        if (prefix == NULL || (!in->gone && span_has_prefix(key_of(in), *prefix))) {
+        if (prefix == NULL || (!inode_is_gone(in) && span_has_prefix(key_of(in), *prefix))) {
             entry_of(f)->refs++;
             files[n_files++] = f;
         }
@@ -754,14 +592,4 @@ int inode_files_below(struct inode_table *t, struct span prefix, struct file ***
 int inode_files(struct inode_table *t, struct file ***out, size_t *n)
 {
     return list_files(t, NULL, out, n);
-}
-
-bool inode_has_file(struct inode_table *t, struct inode *in)
-{
-    bool has;
-
-    pthread_mutex_lock(&t->lock);
-    has = in->file != NULL;
-    pthread_mutex_unlock(&t->lock);
-    return has;
 }

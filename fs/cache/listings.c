@@ -15,7 +15,7 @@ struct page {
     struct buf start_after;
     uint32_t limit;
     struct list_result res;
-    struct follow_mark mark;
+    struct cache_mark mark;
     size_t bytes;
 };
 
@@ -28,9 +28,9 @@ struct listing {
 };
 
 struct listings {
-    struct follow *follow;
+    struct inode_table *inodes;
     size_t bytes_max;
-    pthread_mutex_t lock; /* all below; taken before follow's */
+    pthread_mutex_t lock; /* all below; taken before the inode table's */
     struct listing *buckets[BUCKETS];
     struct list used; /* most recently read first */
     size_t bytes;
@@ -92,17 +92,17 @@ static void drop_all(void *arg)
     pthread_mutex_unlock(&l->lock);
 }
 
-int listings_new(struct follow *follow, size_t bytes_max, struct listings **out)
+int listings_new(struct inode_table *inodes, size_t bytes_max, struct listings **out)
 {
     struct listings *l = calloc(1, sizeof(*l));
 
     if (l == NULL)
         return -ENOMEM;
-    l->follow = follow;
+    l->inodes = inodes;
     l->bytes_max = bytes_max;
     list_init(&l->used);
     pthread_mutex_init(&l->lock, NULL);
-    follow_set_below(follow, drop_below, drop_all, l);
+    cache_set_listener(inodes, (struct cache_listener){drop_below, drop_all, l});
     *out = l;
     return 0;
 }
@@ -111,7 +111,7 @@ void listings_free(struct listings *l)
 {
     if (l == NULL)
         return;
-    follow_set_below(l->follow, NULL, NULL, NULL);
+    cache_set_listener(l->inodes, (struct cache_listener){0});
     drop_all(l);
     pthread_mutex_destroy(&l->lock);
     free(l);
@@ -136,7 +136,7 @@ static struct page *find_page(const struct listing *d, const struct list_args *a
 }
 
 bool listings_get(struct listings *l, const struct list_args *args, struct list_result *out,
-                  struct follow_mark *mark)
+                  struct cache_mark *mark)
 {
     struct listing *d;
     struct page *p;
@@ -239,7 +239,7 @@ static void make_room_locked(struct listings *l, size_t bytes)
 }
 
 void listings_put(struct listings *l, const struct list_args *args, const struct list_result *page,
-                  const struct follow_mark *mark)
+                  const struct cache_mark *mark)
 {
     bool missed = page->n == 0 && args->prefix.len > 0;
     struct page *p = mark->epoch != 0 && !missed ? page_new(args, page) : NULL;
@@ -249,7 +249,7 @@ void listings_put(struct listings *l, const struct list_args *args, const struct
         return;
     p->mark = *mark;
     pthread_mutex_lock(&l->lock);
-    if (p->bytes <= l->bytes_max && follow_holds(l->follow, mark)) {
+    if (p->bytes <= l->bytes_max && cache_mark_holds(l->inodes, mark)) {
         make_room_locked(l, p->bytes);
         d = listing_of_locked(l, args->prefix);
     }

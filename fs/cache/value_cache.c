@@ -5,13 +5,13 @@
 #include <stdlib.h>
 
 #include "common/base/limits.h"
+#include "common/base/list.h"
 
 #define N_SLOTS 65536u
 
 struct cached_value {
     struct list link;
-    uint64_t inode;
-    struct found found;
+    uint64_t inode, content_id;
     struct snapshot *snapshot;
 };
 
@@ -25,7 +25,7 @@ struct value_cache {
 
 static size_t cost_of(const struct cached_value *v)
 {
-    return sizeof(*v) + v->found.meta.size;
+    return sizeof(*v) + snapshot_size(v->snapshot);
 }
 
 static void evict_locked(struct value_cache *c, uint64_t inode)
@@ -78,19 +78,19 @@ static struct snapshot *copy_of(struct value bytes)
     return s;
 }
 
-void value_cache_put(struct value_cache *c, uint64_t inode, const struct found *found,
+void value_cache_put(struct value_cache *c, uint64_t inode, uint64_t content_id,
                      const struct snapshot *snapshot)
 {
     struct cached_value *v;
     struct value bytes;
 
-    if (!snapshot_bytes(snapshot, &bytes) || bytes.len != found->meta.size ||
-        bytes.len > CHUNK_SIZE)
+    if (!snapshot_bytes(snapshot, &bytes) || content_id == 0 || bytes.len > CHUNK_SIZE)
         return;
     v = malloc(sizeof(*v));
     if (v == NULL)
         return;
-    *v = (struct cached_value){.inode = inode, .found = *found, .snapshot = copy_of(bytes)};
+    *v =
+        (struct cached_value){.inode = inode, .content_id = content_id, .snapshot = copy_of(bytes)};
     pthread_mutex_lock(&c->lock);
     evict_locked(c, inode);
     c->slots[inode % N_SLOTS] = v;
@@ -100,17 +100,15 @@ void value_cache_put(struct value_cache *c, uint64_t inode, const struct found *
     pthread_mutex_unlock(&c->lock);
 }
 
-struct snapshot *value_cache_get(struct value_cache *c, uint64_t inode, struct ballot version,
-                                 struct found *found)
+struct snapshot *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t content_id)
 {
     struct snapshot *s = NULL;
     struct cached_value *v;
 
     pthread_mutex_lock(&c->lock);
     v = c->slots[inode % N_SLOTS];
-    if (v != NULL && v->inode == inode && ballot_cmp(v->found.version, version) == 0) {
+    if (v != NULL && v->inode == inode && v->content_id == content_id) {
         s = snapshot_ref(v->snapshot);
-        *found = v->found;
         list_remove(&v->link);
         list_insert(&c->lru, &v->link);
     }

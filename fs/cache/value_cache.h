@@ -6,7 +6,6 @@
 #define KVFS_FS_CACHE_VALUE_CACHE_H
 
 #include "common/client/blocks/snapshot.h"
-#include "fs/cache/inode.h"
 
 #define VALUE_CACHE_BYTES_MAX ((size_t)64 << 20)
 
@@ -15,11 +14,10 @@ struct value_cache;
 struct value_cache *value_cache_new(size_t bytes_max); /* NULL: out of memory */
 void value_cache_free(struct value_cache *c);          /* accepts NULL */
 
-/* Copies a version of an inode, if the snapshot has all of it in memory and it is small. */
-void value_cache_put(struct value_cache *c, uint64_t inode, const struct found *found,
+/* Copies the contents with this found_content_id(), if they are all in memory, and small. */
+void value_cache_put(struct value_cache *c, uint64_t inode, uint64_t content_id,
                      const struct snapshot *snapshot);
-/* Returns a new reference to that version's contents and sets *found, or returns NULL. */
-struct snapshot *value_cache_get(struct value_cache *c, uint64_t inode, struct ballot version,
-                                 struct found *found);
+/* Returns a new reference to those contents, or NULL. */
+struct snapshot *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t content_id);
 
 #endif

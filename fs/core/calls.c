@@ -53,17 +53,17 @@ void core_prepare(struct fs *fs, struct span key)
 /* True if a write failed on a record that the caller, and so perhaps the cache, did not expect. */
 static bool is_conflict(int err)
 {
-    return err == -EEXIST || err == -ENOENT || err == -ESTALE;
+    return err == -EEXIST || err == -ENOENT || err == -ESTALE || err == -EIDRM;
 }
 
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
 {
     if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED)
-        follow_proposed(fs->follow, res->rec.rec.version);
+        cache_proposed(fs->inodes, res->rec.rec.version);
     if (res->err == 0)
-        follow_wrote(fs->follow, key, write_version(res));
+        cache_wrote(fs->inodes, key, write_version(res));
     else if (!res->certain || is_conflict(res->err))
-        follow_invalidate_key(fs->follow, key);
+        cache_invalidate(fs->inodes, key);
 }
 
 static int wrote(struct fs *fs, struct caller *who, const struct write_args *args,
@@ -153,7 +153,7 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
     checked.edit = fenced_commit;
     checked.ctx = &r;
     (void)cluster_rename(fs->cluster, &checked, who->waiter, out);
-    follow_wrote(fs->follow, args->from, BALLOT_NONE);
+    cache_wrote(fs->inodes, args->from, BALLOT_NONE);
     core_wrote(fs, args->to, out);
     return keep_reason(who, out->err, &out->why);
 }
@@ -165,13 +165,13 @@ int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
 }
 
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
-                  struct list_result *out, struct follow_mark *mark)
+                  struct list_result *out, struct cache_mark *mark)
 {
     int err;
 
     if (listings_get(fs->listings, args, out, mark))
         return 0;
-    *mark = follow_mark_dir(fs->follow, args->prefix);
+    *mark = cache_mark_dir(fs->inodes, args->prefix);
     err = core_list(fs, who, args, out);
     if (err == 0 && out->followed)
         listings_put(fs->listings, args, out, mark);

@@ -3,17 +3,17 @@
 #ifndef KVFS_FS_CORE_CORE_H
 #define KVFS_FS_CORE_CORE_H
 
+#include <errno.h>
 #include <pthread.h>
 
 #include "common/lock/fence.h"
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
-#include "fs/cache/follow.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
-#include "fs/cache/looked.h"
 #include "fs/cache/value_cache.h"
+#include "fs/cache/walks.h"
 
 struct read_cache;
 struct dirtimes;
@@ -22,24 +22,24 @@ struct writeback;
 struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
-    struct follow *follow;
+    struct walks *walks;
     struct listings *listings;
     struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
-    bool read_one; /* see fs_opts */
+    bool read_one, checks_permissions; /* see fs_opts */
+    unsigned max_threads;
+    atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
+    atomic_size_t base_memory; /* bytes that the open files hold of their versions */
     dev_t device; /* st_dev of the mount; 0: not known */
     uint64_t max_value_size;
     struct read_cache *read_cache;
     struct writeback *writeback;
     struct fence fence;
-    _Atomic uint64_t uncached_until_us; /* until then, lookups do not let the kernel cache files */
     struct dir_moves moves;   /* directories that this mount is moving */
-    struct looked looked;
     struct span subdir;           /* see fs_opts */
-    pthread_mutex_t root_lock;    /* guards the next three, see root.h */
-    struct meta root;             /* as last known */
-    struct follow_mark root_mark; /* root is current while this holds */
+    pthread_mutex_t root_lock;    /* guards the next two, see root.h */
+    struct cache_mark root_mark;  /* the root's attributes are current while this holds */
     uint64_t root_retry_us;       /* no refresh before then; monotonic */
     pthread_mutex_t open_lock; /* guards the lists of open files and directories */
     struct list open_files, open_dirs; /* struct handle, struct dir_handle */
@@ -52,12 +52,25 @@ static inline enum read_from fs_from(const struct fs *fs, enum read_from one)
     return fs->read_one ? one : READ_MAJORITY;
 }
 
+/* For attributes. While the feed is live, a majority's answer can be cached, which costs less. */
+static inline enum read_from fs_attrs_from(struct fs *fs)
+{
+    return fs_from(fs, cache_is_live(fs->inodes) ? READ_ONE_IN_NEED : READ_ONE);
+}
+
+/* Returns -ESTALE for a call on this inode, upon which the kernel walks its path again. */
+static inline int core_refuse(struct fs *fs, const struct caller *who, uint64_t id)
+{
+    walks_refused(fs->walks, who->pid, id);
+    return -ESTALE;
+}
+
 /*
- * SEEN_US: how long the result of a lookup or open may answer the same thread's next call.
+ * NEXT_CALL_US: how long the result of a lookup or open may answer the same thread's next call.
  * LISTED_US: how long a listed entry may answer the first lookup by the thread that read it, while
  * that keeps the directory open.
  */
-#define SEEN_US 20000u
+#define NEXT_CALL_US 20000u
 #define LISTED_US 1000000u
 
 /* Monotonic time. */
@@ -91,6 +104,8 @@ int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char 
 int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                   struct name *from, uint64_t to_parent, const char *to_text, struct name *to);
 void name_fini(struct fs *fs, struct name *n);
+/* Takes a mark for whatever has the name. */
+struct cache_mark name_mark(struct fs *fs, const struct name *n);
 /*
  * True if a directory with this prefix can have a marker, whose key is the prefix. The root has
  * none. Nor has a piece of a long name: its prefix may be the key of a file.
@@ -98,6 +113,12 @@ void name_fini(struct fs *fs, struct name *n);
 static inline bool prefix_is_marker(struct span prefix)
 {
     return prefix.len > 0 && prefix.data[prefix.len - 1] == '/';
+}
+/* True if the name can be told from its key alone, which revoking it needs. */
+static inline bool name_is_ordinary(struct span prefix, const struct buf *file,
+                                    const struct buf *subdir)
+{
+    return file->len > 0 && subdir->len > 0 && (prefix.len == 0 || prefix_is_marker(prefix));
 }
 /*
  * The key of an inode. key_enter() waits like name_resolve(); the key then stays right until
@@ -117,21 +138,22 @@ bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int
 /* True if another call is moving a directory that the inode is in. Never blocks. */
 bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in);
 
-/* Describes the live record of a file. */
-struct found found_file(const struct fs *fs, const struct record *r);
-/* Reads the key of a file. -ENOENT: it is not live. from, at_least: as in read_args. */
-int key_find_file(struct fs *fs, struct caller *who, struct span key, enum read_from from,
-                  struct ballot at_least, struct found *out);
-/* The same, but finds the directory if one hides the file; out->kind tells which. */
-int key_find_shown(struct fs *fs, struct caller *who, struct span key, enum read_from from,
-                   struct found *out);
+/*
+ * For a caller that did not find the inode's key: true if a directory move may be the reason, so
+ * that it should look again. n_ended: dir_moves_ended() from before it looked. Waits for a move
+ * that is under way.
+ */
+bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t n_ended);
+
+/* Reads the key of a file from a majority. -ENOENT: it is not live. */
+int key_find_file(struct fs *fs, struct caller *who, struct span key, struct found *out);
 /* Finds the directory with this prefix. -ENOENT: there is none. */
 int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum read_from from,
                  struct found *out);
 /* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
  * error if that cannot be found out within half a second. */
 int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
-/* Finds the directory that shows under a name, or else the file. */
+/* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
               struct found *out);
 /* The same, from a majority, before a rename. If it finds a file, *read gets its record and a
@@ -152,7 +174,7 @@ int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
 /* Starts the first round of a write that is expected soon. Never blocks; failures are ignored. */
 void core_prepare(struct fs *fs, struct span key);
-/* Tells follow.h of a write that did not go through core_write(), before it counts as done. Any
+/* Tells invalidate.h of a write that did not go through core_write(), before it counts as done. Any
  * thread. */
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res);
 /* Returns the version that a successful write stored; none if it has already been replaced. */
@@ -160,14 +182,14 @@ struct ballot write_version(const struct write_result *res);
 /*
  * Returns one page of a directory, kept here or from the cluster. *mark was taken before the
  * cluster was asked: the whole page is current while it holds, and one key of it while
- * follow_mark_then() of it holds.
+ * cache_mark_then() of it holds.
  */
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
-                  struct list_result *out, struct follow_mark *mark);
+                  struct list_result *out, struct cache_mark *mark);
 
-/* Stores a new record. -EEXIST: a live one is there. *version: write_version(); may be NULL. */
-int key_create(struct fs *fs, struct caller *who, struct span key, const struct meta *m,
-               struct span value, struct ballot *version);
+/* Stores a new record with made->meta, and completes *made. -EEXIST: a live one is there. */
+int key_create(struct fs *fs, struct caller *who, struct span key, struct span value,
+               struct found *made);
 /* Deletes a key. -ENOENT: it is not live. only: delete nothing but what that write made, else
  * -ECANCELED; NULL: delete whatever is there. */
 int key_delete(struct fs *fs, struct caller *who, struct span key, const struct record *only);
@@ -181,6 +203,9 @@ int deletion_edit(void *ctx, const struct record *cur, struct value cur_value, s
  * record_copy_fini() afterwards. marker_give_back() stores it again, unless there is a new one. */
 int marker_take(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *taken);
 int marker_give_back(struct fs *fs, struct caller *who, struct span prefix, struct record *taken);
+/* Updates a directory's inode after its marker was written under the mark. */
+void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
+                const struct write_result *res, const struct cache_mark *mark);
 /* Stores the marker of a directory that has none, so that the directory outlives its last key. */
 int dir_keep(struct fs *fs, struct caller *who, struct inode *dir);
 /* Returns 0 if there is nothing below prefix but the directory's marker, -ENOTEMPTY if there is,

@@ -33,7 +33,7 @@ struct storing {
     struct fs *fs;
     struct inode *in; /* referenced */
     struct buf key;
-    struct follow_mark mark; /* from before it began */
+    struct cache_mark mark; /* from before it began */
     struct write_args args;
     struct dirtime_joined joined;
 };
@@ -82,13 +82,13 @@ static void queue_locked(struct dirtimes *d, struct inode *in)
     }
 }
 
-static void touch_locked(struct dirtimes *d, struct inode *in, const struct dir_facts *facts,
+static void touch_locked(struct dirtimes *d, struct inode *in, const struct meta *seen,
                          int64_t now_ns)
 {
     struct dirtime *t = &in->time;
 
     if (!is_pending(t))
-        t->seen_ns = facts->mtime_ns;
+        t->seen_ns = seen->mtime_ns;
     t->changed_ns = now_ns > t->changed_ns ? now_ns : t->changed_ns + 1;
     t->stored_in = BALLOT_NONE;
     t->kept_here = in->id == INODE_ROOT && d->fs->subdir.len == 0;
@@ -98,15 +98,15 @@ static void touch_locked(struct dirtimes *d, struct inode *in, const struct dir_
 
 void dirtime_touch(struct fs *fs, struct inode *in)
 {
-    struct dir_facts facts = inode_dir_facts(fs->inodes, in);
+    struct meta seen = inode_attrs(fs->inodes, in).meta;
     int64_t now_ns = attr_now_ns();
 
     /* It has to move on even if another mount, whose clock is ahead, changed something here
      * before. */
-    if (facts.mtime_ns == facts.ctime_ns && facts.mtime_ns >= now_ns && facts.mtime_ns < INT64_MAX)
-        now_ns = facts.mtime_ns + 1;
+    if (seen.mtime_ns == seen.ctime_ns && seen.mtime_ns >= now_ns && seen.mtime_ns < INT64_MAX)
+        now_ns = seen.mtime_ns + 1;
     pthread_mutex_lock(&fs->dirtimes->lock);
-    touch_locked(fs->dirtimes, in, &facts, now_ns);
+    touch_locked(fs->dirtimes, in, &seen, now_ns);
     pthread_mutex_unlock(&fs->dirtimes->lock);
 }
 
@@ -183,11 +183,11 @@ int64_t dirtime_clear(struct fs *fs, struct inode *in)
 
 void dirtime_give_back(struct fs *fs, struct inode *in, int64_t changed_ns)
 {
-    struct dir_facts facts = inode_dir_facts(fs->inodes, in);
+    struct meta seen = inode_attrs(fs->inodes, in).meta;
 
     pthread_mutex_lock(&fs->dirtimes->lock);
     if (changed_ns != 0 && in->time.changed_ns == 0)
-        touch_locked(fs->dirtimes, in, &facts, changed_ns);
+        touch_locked(fs->dirtimes, in, &seen, changed_ns);
     pthread_mutex_unlock(&fs->dirtimes->lock);
 }
 
@@ -225,27 +225,12 @@ static int storing_begin(struct fs *fs, struct inode *in, struct storing *s)
         err = -ENOENT;
     s->args = (struct write_args){.key = buf_span(&s->key), .edit = time_edit, .ctx = s};
     if (err == 0)
-        s->mark = follow_mark(fs->follow, s->args.key, s->args.key);
+        s->mark = cache_mark(fs->inodes, s->args.key, s->args.key);
     pthread_mutex_lock(&fs->dirtimes->lock);
     if (fs->dirtimes->ending)
         s->args.timeout_ms = LAST_TRY_MS;
     pthread_mutex_unlock(&fs->dirtimes->lock);
     return err;
-}
-
-/* Keeps what was stored as what this mount knows of the directory. */
-static void keep_stored(const struct storing *s, const struct record *rec)
-{
-    struct fs *fs = s->fs;
-    struct dir_facts facts = inode_dir_facts(fs->inodes, s->in);
-    struct found found = {.kind = INODE_DIR,
-                          .meta = meta_of_record(&fs->defaults, rec, true),
-                          .version = rec->version,
-                          .has_marker = true,
-                          .shadows = facts.shadows};
-
-    follow_keep_own(fs->follow, s->in, s->args.key, &found, &s->mark);
-    inode_set_dir_times(fs->inodes, s->in, found.meta.mtime_ns, found.meta.ctime_ns);
 }
 
 static void log_failure_locked(struct dirtimes *d, const struct storing *s, int err,
@@ -299,8 +284,8 @@ static void finish(struct storing *s, const struct write_result *res)
     struct dirtimes *d = s->fs->dirtimes;
     bool there = is_there(s);
 
-    if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED)
-        keep_stored(s, &res->rec.rec);
+    if (res->err == 0)
+        dir_stored(s->fs, s->in, s->args.key, res, &s->mark);
     pthread_mutex_lock(&d->lock);
     settle_locked(d, s, res, there);
     pthread_mutex_unlock(&d->lock);

@@ -113,6 +113,12 @@ void name_fini(struct fs *fs, struct name *n)
     name_free(fs, n);
 }
 
+struct cache_mark name_mark(struct fs *fs, const struct name *n)
+{
+    return n->file.len > 0 ? cache_mark(fs->inodes, buf_span(&n->file), buf_span(&n->subdir))
+                           : cache_mark_dir(fs->inodes, buf_span(&n->subdir));
+}
+
 int key_enter(struct fs *fs, struct caller *who, struct inode *in, struct key_use *out)
 {
     uint64_t n_ended;
@@ -150,29 +156,20 @@ bool fs_is_moving(struct fs *fs, struct caller *who, struct inode *in)
     return moves;
 }
 
+bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t n_ended)
+{
+    uint64_t now = dir_moves_ended(&fs->moves);
+    bool moved = now != n_ended;
+
+    while (!caller_stopped(who) && fs_is_moving(fs, who, in)) {
+        dir_moves_wait_step(&fs->moves, now);
+        now = dir_moves_ended(&fs->moves);
+        moved = true;
+    }
+    return moved && !caller_stopped(who);
+}
+
 /* --- finding ---------------------------------------------------------------------------------- */
-
-/* Describes the directory that a listed key or prefix proves to exist. marker: that key is its
- * marker. */
-static struct found found_dir(struct fs *fs, const struct entry *e, bool marker, bool shadows)
-{
-    struct found f = {.kind = INODE_DIR, .has_marker = marker, .shadows = shadows};
-
-    f.no_xattrs = !marker || e->no_xattrs;
-    if (marker)
-        f.version = e->version;
-    f.meta = marker ? meta_of_entry(&fs->defaults, e, true)
-                    : meta_of_implicit_dir(&fs->defaults, e->mtime_ns);
-    return f;
-}
-
-struct found found_file(const struct fs *fs, const struct record *r)
-{
-    return (struct found){.kind = INODE_FILE,
-                          .meta = meta_of_record(&fs->defaults, r, false),
-                          .version = r->version,
-                          .no_xattrs = r->attrs.len == 0};
-}
 
 /* Finds the key that the directory `prefix` hides: the prefix without its '/'. One read of that key
  * finds the directory, too. False: there is no such key. */
@@ -193,30 +190,30 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
     struct span key = args->key;
     struct read_result res = {0};
     int err = core_read(fs, who, args, &res);
+    enum found_source source;
     bool live;
 
     if (err < 0)
         goto out;
     live = record_is_live(&res.rec.rec);
+    source = found_source_of(res.followed, res.lone);
+    *out = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, source);
     if (res.has_child) {
+        *out = found_of_dir_entry(&fs->defaults, &res.child, res.child.key.len == key.len + 1);
+        out->source = source;
         /* A key that ends in '/' is itself a marker, not a file that could be hidden. */
-        *out = found_dir(fs, &res.child, res.child.key.len == key.len + 1,
-                         live && key.data[key.len - 1] != '/');
-        out->has_marker = out->has_marker && !res.lone;
-        out->followed = res.followed;
-        out->lone = res.lone;
-    } else if (live && want_file && root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
-        err = -EPERM; /* or whoever may write in the root could reset its owner */
-    } else if (live && want_file) {
-        *out = found_file(fs, &res.rec.rec);
-        out->followed = res.followed;
-        out->lone = res.lone;
-        if (read != NULL) {
-            *read = res;
-            res = (struct read_result){0};
-        }
-    } else {
+        if (live && key.data[key.len - 1] != '/')
+            out->facts |= FOUND_HIDES_FILE;
+        if (res.lone)
+            out->facts &= ~(unsigned)FOUND_MARKER;
+    } else if (!live || !want_file) {
+        out->meta = (struct meta){0};
         err = -ENOENT;
+    } else if (root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
+        err = -EPERM; /* or whoever may write in the root could reset its owner */
+    } else if (read != NULL) {
+        *read = res;
+        res = (struct read_result){0};
     }
 out:
     read_result_fini(&res);
@@ -229,20 +226,9 @@ static int find_both(struct fs *fs, struct caller *who, const struct read_args *
     return read_both(fs, who, args, want_file, out, NULL);
 }
 
-int key_find_file(struct fs *fs, struct caller *who, struct span key, enum read_from from,
-                  struct ballot at_least, struct found *out)
+int key_find_file(struct fs *fs, struct caller *who, struct span key, struct found *out)
 {
-    struct read_args args = {.key = key, .from = from, .at_least = at_least};
-
-    return find_both(fs, who, &args, true, out);
-}
-
-int key_find_shown(struct fs *fs, struct caller *who, struct span key, enum read_from from,
-                   struct found *out)
-{
-    struct read_args args = {.key = key, .peek = true, .from = from};
-
-    return find_both(fs, who, &args, true, out);
+    return find_both(fs, who, &(struct read_args){.key = key}, true, out);
 }
 
 /* Finds the first entry of a page that proves the directory to exist: its marker, or a key that
@@ -290,8 +276,8 @@ static int find_by_listing(struct fs *fs, struct caller *who, struct span prefix
         if (err == 0)
             err = first_proof(prefix, &page, &e);
         if (err == 0) {
-            *out = found_dir(fs, &e, e.key.len == prefix.len, false);
-            out->followed = page.followed;
+            *out = found_of_dir_entry(&fs->defaults, &e, e.key.len == prefix.len);
+            out->source = found_source_of(page.followed, false);
         }
         more = page.more;
         buf_clear(&position);
@@ -357,7 +343,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
     struct read_args args = {.key = buf_span(&n->file),
                              .peek = n->subdir.len > 0,
                              .from = from,
-                             .prepare = looked_is_creating(&fs->looked, who->pid, core_now_us())};
+                             .prepare = walks_is_creating(fs->walks, who->pid)};
 
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), from, out);
@@ -373,7 +359,7 @@ int name_read(struct fs *fs, struct caller *who, const struct name *n, struct fo
                              .prepare = true};
     struct inode *in = inode_find(fs->inodes, args.key, INODE_FILE);
 
-    if (in == NULL || follow_size(fs->follow, in) <= INLINE_VALUE_MAX)
+    if (in == NULL || inode_attrs(fs->inodes, in).meta.size <= INLINE_VALUE_MAX)
         args.length = INLINE_VALUE_MAX; /* a small value comes along; a large one is shared */
     inode_put(fs->inodes, in);
     if (n->file.len == 0)
@@ -401,20 +387,21 @@ static int create_edit(void *ctx, const struct record *cur, struct value cur_val
     return value_copy(c->value, &next->value);
 }
 
-int key_create(struct fs *fs, struct caller *who, struct span key, const struct meta *m,
-               struct span value, struct ballot *version)
+int key_create(struct fs *fs, struct caller *who, struct span key, struct span value,
+               struct found *made)
 {
-    struct creation c = {.meta = m, .value = value};
+    struct creation c = {.meta = &made->meta, .value = value};
     struct write_args args = {.key = key,
                               .edit = create_edit,
                               .ctx = &c,
                               .size_hint = value.len,
-                              .reserve = S_ISREG(m->mode)}; /* its contents follow */
+                              .reserve = S_ISREG(made->meta.mode)}; /* its contents follow */
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 
-    if (err == 0 && version != NULL)
-        *version = write_version(&res);
+    if (err == 0 && res.rec_is != WRITE_SUPERSEDED)
+        *made = found_of_record(&fs->defaults, &res.rec.rec, made->kind, SOURCE_WRITE);
+    made->source = SOURCE_WRITE;
     write_result_fini(&res);
     return err;
 }
@@ -484,33 +471,36 @@ int marker_give_back(struct fs *fs, struct caller *who, struct span prefix, stru
     return err == -EEXIST ? 0 : err;
 }
 
+void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
+                const struct write_result *res, const struct cache_mark *mark)
+{
+    struct found found =
+        found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR,
+                        res->rec_is == WRITE_SUPERSEDED ? SOURCE_QUORUM : SOURCE_WRITE);
+
+    if (record_is_live(&res->rec.rec))
+        (void)inode_update(fs->inodes, dir, prefix, &found, mark);
+}
+
 int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
 {
-    struct dir_facts facts = inode_dir_facts(fs->inodes, dir);
+    struct found made = {.kind = INODE_DIR, .facts = FOUND_MARKER};
     struct buf prefix = {0};
-    struct meta m;
     int err;
 
-    if (facts.has_marker)
+    if (inode_attrs(fs->inodes, dir).facts & FOUND_MARKER)
         return 0;
     err = inode_key(fs->inodes, dir, &prefix);
-    if (err < 0 || !prefix_is_marker(buf_span(&prefix)))
-        goto out;
-    m = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
-    err = key_create(fs, who, buf_span(&prefix), &m, span_of(NULL, 0), NULL);
-    if (err == -EEXIST) { /* another mount was faster: its attributes come with the next lookup */
-        m.mode = facts.mode;
-        m.gid = facts.gid;
-        err = 0;
+    if (err == 0 && prefix_is_marker(buf_span(&prefix))) {
+        struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));
+
+        made.meta = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
+        err = key_create(fs, who, buf_span(&prefix), span_of(NULL, 0), &made);
+        if (err == 0)
+            (void)inode_update(fs->inodes, dir, buf_span(&prefix), &made, &mark);
     }
-    if (err == 0)
-        inode_set_dir(
-            fs->inodes, dir,
-            &(struct found){
-                .kind = INODE_DIR, .meta = m, .has_marker = true, .shadows = facts.shadows});
-out:
     buf_fini(&prefix);
-    return err;
+    return err == -EEXIST ? 0 : err; /* another mount was faster */
 }
 
 int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
@@ -549,7 +539,7 @@ int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
     buf_fini(&position);
     if (err < 0)
         return err;
-    follow_invalidate_key(fs->follow, prefix); /* the cached listing may be older than this one */
+    cache_invalidate(fs->inodes, prefix); /* the cached listing may be older than this one */
     if (n == 0)
         return -ENOENT;
     return n > 1 || !marker ? -ENOTEMPTY : 0;

@@ -23,33 +23,35 @@ static struct meta meta_of(const struct fs *fs, const struct record *rec)
                                    : meta_of_implicit_dir(&fs->defaults, 0);
 }
 
-static void copy_permissions(struct meta *to, const struct meta *from)
+static struct attr_change permissions_of(const struct meta *m, int64_t ctime_ns)
 {
-    to->mode = from->mode;
-    to->uid = from->uid;
-    to->gid = from->gid;
+    return (struct attr_change){.set = CHANGE_MODE | CHANGE_UID | CHANGE_GID,
+                                .mode = m->mode,
+                                .uid = m->uid,
+                                .gid = m->gid,
+                                .ctime_ns = ctime_ns};
 }
 
 /* Caches a response. One that was overtaken brings its stale mark along, and so is read again. */
-static void install(struct fs *fs, const struct read_result *res, const struct follow_mark *mark)
+static void install(struct fs *fs, const struct read_result *res, const struct cache_mark *mark)
 {
     struct inode *root = inode_get(fs->inodes, INODE_ROOT);
-    struct meta stored = meta_of(fs, &res->rec.rec);
-    struct found found = {.kind = INODE_DIR, .followed = res->followed};
+    enum found_source source = found_source_of(res->followed, false);
+    struct found found = found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR, source);
 
-    found.has_marker = fs->subdir.len > 0 && record_is_live(&res->rec.rec);
     pthread_mutex_lock(&fs->root_lock);
-    if (found.has_marker) {
-        found.version = res->rec.rec.version;
-        fs->root = stored;
-    } else {
-        copy_permissions(&fs->root, &stored);
+    if (fs->subdir.len == 0 || !record_is_live(&res->rec.rec)) { /* the times stay as they are */
+        struct meta stored = meta_of(fs, &res->rec.rec);
+        struct attr_change ch;
+
+        found = (struct found){
+            .kind = INODE_DIR, .source = source, .meta = inode_attrs(fs->inodes, root).meta};
+        ch = permissions_of(&stored, found.meta.ctime_ns);
+        meta_apply(&found.meta, &ch);
     }
-    found.meta = fs->root;
-    fs->root_mark = res->followed ? *mark : (struct follow_mark){0};
+    (void)inode_update(fs->inodes, root, fs->subdir, &found, mark);
+    fs->root_mark = res->followed ? *mark : (struct cache_mark){0};
     pthread_mutex_unlock(&fs->root_lock);
-    inode_set_dir(fs->inodes, root, &found);
-    follow_keep(fs->follow, root, fs->subdir, &found, mark);
     inode_put(fs->inodes, root);
 }
 
@@ -57,7 +59,7 @@ int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms)
 {
     struct read_args args = {.key = fs->subdir.len > 0 ? fs->subdir : span_str(ROOT_KEY),
                              .timeout_ms = timeout_ms};
-    struct follow_mark mark = follow_mark(fs->follow, args.key, args.key);
+    struct cache_mark mark = cache_mark(fs->inodes, args.key, args.key);
     struct read_result res = {0};
     int err = core_read(fs, who, &args, &res);
 
@@ -67,26 +69,22 @@ int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms)
     return err;
 }
 
-void root_get(struct fs *fs, struct caller *who, struct inode *root, struct found *out)
+void root_refresh(struct fs *fs, struct caller *who, struct inode *root)
 {
-    bool marker_cached = follow_recall(fs->follow, root, out);
+    struct found found;
+    bool due;
+    int err;
 
     pthread_mutex_lock(&fs->root_lock);
-    if (marker_cached) {
-        fs->root = out->meta;
-    } else {
-        if (!follow_holds(fs->follow, &fs->root_mark) && core_now_us() >= fs->root_retry_us) {
-            int err;
-
-            pthread_mutex_unlock(&fs->root_lock);
-            err = root_load(fs, who, REFRESH_TIMEOUT_MS);
-            pthread_mutex_lock(&fs->root_lock);
-            if (err < 0 && err != -EINTR)
-                fs->root_retry_us = core_now_us() + BACKOFF_US;
-        }
-        *out = (struct found){.kind = INODE_DIR, .meta = fs->root};
-    }
+    due = inode_recall(fs->inodes, root, VALID_CACHED, 0, &found) != ATTRS_VALID &&
+          !cache_mark_holds(fs->inodes, &fs->root_mark) && core_now_us() >= fs->root_retry_us;
     pthread_mutex_unlock(&fs->root_lock);
+    err = due ? root_load(fs, who, REFRESH_TIMEOUT_MS) : 0;
+    if (err < 0 && err != -EINTR) {
+        pthread_mutex_lock(&fs->root_lock);
+        fs->root_retry_us = core_now_us() + BACKOFF_US;
+        pthread_mutex_unlock(&fs->root_lock);
+    }
 }
 
 struct root_edit {
@@ -104,7 +102,7 @@ static int root_edit(void *ctx, const struct record *cur, struct value cur_value
 
     (void)cur_value;
     e->result = old;
-    meta_apply(&e->result, e->change, attr_now_ns());
+    meta_apply(&e->result, e->change);
     if (e->result.mode == old.mode && e->result.uid == old.uid && e->result.gid == old.gid)
         return -EALREADY;
     if (record_is_live(cur) && !has_attributes(e->fs, cur))
@@ -114,7 +112,7 @@ static int root_edit(void *ctx, const struct record *cur, struct value cur_value
     return 0;
 }
 
-int root_change(struct fs *fs, struct caller *who, const struct attr_change *ch, struct found *out)
+int root_change(struct fs *fs, struct caller *who, struct inode *root, const struct attr_change *ch)
 {
     bool permissions = ch->set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
     struct root_edit e = {.fs = fs, .change = ch};
@@ -126,10 +124,12 @@ int root_change(struct fs *fs, struct caller *who, const struct attr_change *ch,
     if (err < 0 && err != -EALREADY)
         return err;
     pthread_mutex_lock(&fs->root_lock);
-    meta_apply(&fs->root, ch, attr_now_ns());
-    if (permissions)
-        copy_permissions(&fs->root, &e.result);
-    *out = (struct found){.kind = INODE_DIR, .meta = fs->root};
+    inode_change_locally(fs->inodes, root, ch);
+    if (permissions) {
+        struct attr_change stored = permissions_of(&e.result, ch->ctime_ns);
+
+        inode_change_locally(fs->inodes, root, &stored);
+    }
     pthread_mutex_unlock(&fs->root_lock);
     return 0;
 }

@@ -17,10 +17,11 @@
 bool root_is_record(struct span key, uint32_t mode, uint64_t size);
 /* Reads the attributes from a quorum. Blocks; timeout_ms 0 is the mount's timeout. 0 or -errno. */
 int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms);
-/* Returns the attributes of `root`. Blocks briefly at most, and without a quorum returns the last
+/* Updates the attributes of `root`. Blocks briefly at most, and without a quorum keeps the last
  * known ones: umount and the path to .kvfs must work during an outage. */
-void root_get(struct fs *fs, struct caller *who, struct inode *root, struct found *out);
+void root_refresh(struct fs *fs, struct caller *who, struct inode *root);
 /* Changes the top directory; not for subdir=. Blocks. -EEXIST: a user's file has ROOT_KEY. */
-int root_change(struct fs *fs, struct caller *who, const struct attr_change *ch, struct found *out);
+int root_change(struct fs *fs, struct caller *who, struct inode *root,
+                const struct attr_change *ch);
 
 #endif

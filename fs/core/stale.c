@@ -7,7 +7,8 @@ static bool has_cached_attributes(struct fs *fs, struct span key, enum inode_kin
 {
     struct inode *in = inode_find(fs->inodes, key, kind);
     struct found found;
-    bool cached = in != NULL && follow_recall(fs->follow, in, &found);
+    bool cached =
+        in != NULL && inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) == ATTRS_VALID;
 
     inode_put(fs->inodes, in);
     return cached;
@@ -16,7 +17,7 @@ static bool has_cached_attributes(struct fs *fs, struct span key, enum inode_kin
 static void check_name(struct fs *fs, struct span key, bool cached, bool exists)
 {
     if (cached ? !exists : listings_contradict(fs->listings, key, exists))
-        follow_invalidate_key(fs->follow, key);
+        cache_invalidate(fs->inodes, key);
 }
 
 /* Cached attributes came from the listing or were checked against it, which saves scanning it. */

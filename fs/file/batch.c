@@ -128,6 +128,23 @@ bool batch_is_blank(const struct batch *b)
     return b->size == b->origin;
 }
 
+uint64_t batch_data_len(const struct batch *b)
+{
+    uint64_t len = 0;
+
+    for (size_t i = 0; i < b->extents.n; i++)
+        len += b->extents.at[i].source != NULL ? b->extents.at[i].length : 0;
+    return len;
+}
+
+void batch_apply_attrs(const struct batch *b, struct meta *m)
+{
+    int64_t ctime_ns = MAX(m->ctime_ns, b->attrs.ctime_ns);
+
+    meta_apply(m, &b->attrs);
+    m->ctime_ns = ctime_ns;
+}
+
 /* Returns what to add to an extent's offset, modulo 2^64, to get its offset in the result. */
 static uint64_t shift_of(const struct batch *b, uint64_t below)
 {

@@ -9,6 +9,7 @@
 #define KVFS_FS_FILE_BATCH_H
 
 #include "common/client/register/resume.h"
+#include "fs/base/attr.h"
 #include "fs/base/lineage.h"
 #include "fs/file/extents.h"
 
@@ -35,10 +36,11 @@ struct batch {
     enum batch_policy policy;
     uint64_t serial; /* ascending within a file */
     struct extents extents;
-    uint64_t origin; /* APPEND: the expected `below`, at which the extents start */
-    uint64_t keep;   /* the value below is truncated to this; UINT64_MAX: not at all */
-    uint64_t size;   /* the result is at least this long */
-    uint64_t filled; /* at most this many bytes of the extents are data */
+    uint64_t origin;          /* APPEND: the expected `below`, at which the extents start */
+    uint64_t keep;            /* the value below is truncated to this; UINT64_MAX: not at all */
+    uint64_t size;            /* the result is at least this long */
+    uint64_t filled;          /* at most this many bytes of the extents are data */
+    struct attr_change attrs; /* that come with it */
 
     struct snapshot *buffer; /* being filled; its last room_len bytes, at `room`, are free */
     uint8_t *room;
@@ -52,7 +54,7 @@ struct batch {
 
     int write_err;              /* the latest write was refused, so the contents are incomplete */
     struct write_resume resume; /* of its commits */
-    uint64_t target_ino;        /* st_ino of the file that the latest attempt wrote */
+    struct meta drafted;        /* the attributes that the latest attempt wrote */
 };
 
 struct batch *batch_new(enum batch_kind kind, uint64_t below); /* NULL: out of memory */
@@ -70,6 +72,10 @@ bool batch_is_scattered(const struct batch *b);
 
 /* True if nothing was written: the batch only creates or empties the file. */
 bool batch_is_blank(const struct batch *b);
+/* Returns the bytes of data that it adds to the file. */
+uint64_t batch_data_len(const struct batch *b);
+/* Applies its attributes. The ctime does not go back. */
+void batch_apply_attrs(const struct batch *b, struct meta *m);
 uint64_t batch_size(const struct batch *b, uint64_t below);
 /*
  * Shortens *range to a prefix with a single source. Returns true and sets that source (borrowed),

@@ -7,16 +7,18 @@
 
 #define WAIT_STEP_US 100000u /* how soon a waiting caller notices that it was interrupted */
 
-static struct file *file_new(void)
+static struct file *file_new(struct fs *fs)
 {
     struct file *f = calloc(1, sizeof(*f));
 
     if (f == NULL)
         return NULL;
+    f->fs = fs;
     list_init(&f->entry.link);
     list_init(&f->handles);
     list_init(&f->stages);
     list_init(&f->wb.queue_link);
+    pthread_mutex_init(&f->sync_lock, NULL);
     pthread_mutex_init(&f->lock, NULL);
     pthread_cond_init(&f->changed, NULL);
     return f;
@@ -25,10 +27,10 @@ static struct file *file_new(void)
 static void file_free(struct fs *fs, struct file *f)
 {
     file_drop_batches_locked(fs, f, 0, f->n_batches);
-    read_cache_evict(fs->read_cache, f);
-    snapshot_unref(f->base.snapshot);
+    base_set_snapshot_locked(f, NULL);
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);
+    pthread_mutex_destroy(&f->sync_lock);
     free(f);
 }
 
@@ -37,7 +39,7 @@ int file_get(struct fs *fs, struct inode *in, struct file **out)
     struct file *f = inode_file(fs->inodes, in);
 
     if (f == NULL) {
-        struct file *fresh = file_new();
+        struct file *fresh = file_new(fs);
 
         if (fresh == NULL)
             return -ENOMEM;
@@ -74,8 +76,6 @@ void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, uns
     f->n_batches -= n;
     for (unsigned i = first; i < f->n_batches; i++)
         f->batches[i] = f->batches[i + n];
-    if (f->n_batches == 0)
-        f->unprivileged = false;
     writeback_update_locked(fs, f);
 }
 
@@ -91,6 +91,7 @@ struct users file_users_locked(const struct file *f)
         users.n_writers += h->mode.write;
         users.n_readers += h->mode.read;
         users.n_plain += !h->mode.write;
+        users.n_mappers += h->mode.read && h->mode.write;
     }
     return users;
 }
@@ -106,7 +107,7 @@ bool file_is_local_locked(const struct file *f)
         if (f->batches[i]->kind == BATCH_REPLACE)
             return true;
     }
-    return f->origin == ORIGIN_PENDING;
+    return f->entry.inode->state == INODE_NEW;
 }
 
 uint64_t file_size_locked(const struct file *f)
@@ -126,28 +127,34 @@ static uint64_t data_len_locked(const struct file *f)
 
     for (unsigned i = 0; i < f->n_batches; i++)
         len = MIN(len, f->batches[i]->keep) + f->batches[i]->filled;
-    return len;
+    return len == 0 && file_may_be_mapped_locked(f) ? 1 : len;
 }
 
-uint64_t file_shown_ino_locked(const struct file *f)
+uint64_t file_st_ino_locked(const struct file *f)
 {
-    return f->meta.ino == f->ino_alias.stored ? f->ino_alias.shown : f->meta.ino;
+    uint64_t ino =
+        f->ino_alias != 0 ? f->ino_alias : inode_attrs(f->fs->inodes, f->entry.inode).meta.ino;
+
+    return ino != 0 ? ino : inode_path_ino(f->fs->inodes, f->entry.inode);
 }
 
 struct meta file_meta_locked(const struct file *f)
 {
-    struct meta m = f->meta;
+    struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
+    struct meta m = now.meta;
 
+    if (found_content_id(&now) != found_content_id(&f->base.found))
+        m.mtime_ns = f->base.found.meta.mtime_ns; /* it must not promise newer bytes */
     m.size = file_size_locked(f);
     m.hole_len = m.size - MIN(m.size, data_len_locked(f));
-    m.generation = f->base.found.meta.generation;
-    m.value_id = f->base.found.meta.value_id;
+    for (unsigned i = 0; i < f->n_batches; i++)
+        batch_apply_attrs(f->batches[i], &m);
     return m;
 }
 
 static bool is_fresh_locked(const struct file *f)
 {
-    return f->origin != ORIGIN_STORED && f->n_batches > 0;
+    return f->fresh && f->n_batches > 0;
 }
 
 struct file_status file_status(struct file *f)
@@ -160,53 +167,55 @@ struct file_status file_status(struct file *f)
     s.in_use = file_in_use_locked(f);
     s.dirty = f->n_batches > 0;
     s.blank = s.dirty && batch_is_blank(f->batches[f->n_batches - 1]);
-    s.pending = f->origin == ORIGIN_PENDING;
+    s.pending = f->entry.inode->state == INODE_NEW;
     s.fresh = is_fresh_locked(f);
     s.queued = s.dirty && f->batches[0]->policy == BATCH_QUEUED;
+    s.n_readers = file_users_locked(f).n_readers;
     s.n_writers = file_users_locked(f).n_writers;
     s.last_err = s.dirty ? f->failure.err : 0;
     s.meta = file_meta_locked(f);
-    s.shown_ino = file_shown_ino_locked(f);
+    s.st_ino = file_st_ino_locked(f);
     pthread_mutex_unlock(&f->lock);
     return s;
 }
 
+uint64_t file_dirty_bytes(struct file *f)
+{
+    uint64_t len = 0;
+
+    pthread_mutex_lock(&f->lock);
+    for (unsigned i = 0; i < f->n_batches; i++)
+        len += batch_data_len(f->batches[i]);
+    pthread_mutex_unlock(&f->lock);
+    return len;
+}
+
 /* --- attributes --- */
 
-int file_change_fresh(struct caller *who, struct file *f, const struct attr_change *ch, bool *done)
+int file_change_fresh(struct fs *fs, struct caller *who, struct file *f,
+                      const struct attr_change *ch, bool *deferred)
 {
     int err;
 
     pthread_mutex_lock(&f->lock);
     err = is_fresh_locked(f) ? file_wait_idle_locked(who, f) : 0;
-    *done = err == 0 && is_fresh_locked(f);
-    if (*done) {
-        meta_apply(&f->meta, ch, attr_now_ns());
-        attr_change_add(&f->asked, ch);
-        if (ch->set & CHANGE_MODE)
-            f->unprivileged = false; /* the mode was set after those writes */
-    }
+    *deferred = err == 0 && is_fresh_locked(f) &&
+                !commit_has_sealed_locked(f, f->batches[f->n_batches - 1]);
+    if (*deferred)
+        attr_change_add(&f->batches[f->n_batches - 1]->attrs, ch);
+    else if (err == 0 && f->entry.inode->state == INODE_NEW)
+        err = file_flush_locked(fs, who, f);
     pthread_mutex_unlock(&f->lock);
     return err;
 }
 
-void file_set_meta(struct file *f, const struct attr_change *ch, const struct meta *m,
-                   struct ballot prev, struct ballot next)
+void file_attrs_changed(struct file *f, const struct attr_change *ch)
 {
     pthread_mutex_lock(&f->lock);
-    if (meta_same_file(&f->meta, m) || file_is_local_locked(f)) {
-        int64_t written_ns = f->meta.mtime_ns;
-
-        f->meta = *m;
-        if (f->n_batches > 0 && !(ch->set & CHANGE_MTIME))
-            f->meta.mtime_ns = written_ns;
-        if (ch->set & CHANGE_MODE)
-            f->unprivileged = false;
-    }
-    if (!ballot_is_none(prev) && ballot_cmp(prev, f->base.found.version) == 0) {
-        f->base.found.version = next;
-        f->base.found.meta = *m;
-    }
+    for (unsigned i = f->commit != NULL; i < f->n_batches; i++)
+        attr_change_yield(&f->batches[i]->attrs, ch);
+    if (ch->set & CHANGE_MTIME)
+        f->base.found.meta.mtime_ns = ch->mtime_ns;
     pthread_mutex_unlock(&f->lock);
 }
 
@@ -231,6 +240,15 @@ int file_wait_idle_locked(struct caller *who, struct file *f)
     return err;
 }
 
+int file_wait_unheld_locked(struct caller *who, struct file *f)
+{
+    int err = 0;
+
+    while (err == 0 && f->state == FILE_HELD)
+        err = file_wait_locked(who, f);
+    return err;
+}
+
 int file_hold(struct caller *who, struct file *f)
 {
     int err;
@@ -247,6 +265,7 @@ void file_unhold(struct file *f)
 {
     pthread_mutex_lock(&f->lock);
     f->state = FILE_IDLE;
+    f->n_holds++;
     pthread_cond_broadcast(&f->changed);
     pthread_mutex_unlock(&f->lock);
 }

@@ -7,9 +7,9 @@
  *     batch      being committed, as a patch to the current value   commit.c, writeback.c
  *     base       a snapshot of one version in the cluster           base.c, read.c
  *
- * The invalidation rule: the base advances to any newer version of its generation, and cached data
- * is dropped when the base's bytes change. Another generation would mix two files under a reader,
- * so it gets a new inode instead; base.c has the cases in which no reader needs that.
+ * The base advances to any newer version of its generation. A truncating overwrite would mix two
+ * values under a plain reader, who therefore *pins* the base; later opens get another inode.
+ * Before a new version shows, the kernel's pages of the old one are dropped (show.c).
  *
  * Any thread may call. Functions that take a caller may block, and then also fail with -EINTR or an
  * error of the cluster. The others never block.
@@ -17,7 +17,7 @@
 #ifndef KVFS_FS_FILE_FILE_H
 #define KVFS_FS_FILE_FILE_H
 
-#include "fs/cache/follow.h"
+#include "fs/file/bound.h"
 #include "fs/file/read_cache.h"
 
 #define FILE_WRITE_MAX (1u << 20) /* the kernel splits a longer write into several requests */
@@ -27,13 +27,12 @@ struct fs;
 
 struct open_mode {
     bool read, write, append, truncate, sync;
-    bool again; /* the last try was refused, and the kernel has just looked the name up */
 };
 
 enum page_use {
-    PAGES_DROP,   /* the kernel drops its cached pages before it uses the handle */
-    PAGES_KEEP,   /* they are known to match the view */
-    PAGES_BYPASS, /* direct I/O: the kernel's idea of the file size cannot be trusted */
+    PAGES_KEEP,   /* the kernel's pages match the view */
+    PAGES_DROP,   /* they may not, so it drops them before it uses the handle */
+    PAGES_BYPASS, /* direct I/O, since appended data may land elsewhere than the kernel thinks */
 };
 
 /* An open file description. Whoever opens it sets `file` and `mode`. */
@@ -51,10 +50,8 @@ struct handle {
 
     /* Private to this folder: */
     struct list file_link;
-    struct follow_pages pages; /* what the kernel's pages are once it has dropped the old ones */
     struct readahead readahead;
-    struct tailing { /* evidence that a reader waits at the end of the file, see base.c */
-        pid_t pid;
+    struct tailing { /* evidence that a reader waits at the end of the file, see tail.c */
         unsigned n_end_reads, n_polls;
         bool end_moved; /* since the last read */
         uint64_t polled_us;
@@ -75,18 +72,19 @@ struct file_status {
     bool pending; /* created here, and unknown to the cluster */
     bool fresh;   /* created here, and its attributes go with the next commit */
     bool queued;  /* its last close failed, and it is being retried */
-    unsigned n_writers;
-    int last_err;       /* of the latest commit of what is dirty */
-    struct meta meta;   /* of the view */
-    uint64_t shown_ino; /* replaces meta.ino in stat */
+    unsigned n_readers, n_writers;
+    int last_err;     /* of the latest commit of what is dirty */
+    struct meta meta; /* of the view */
+    uint64_t st_ino;  /* what stat shows; meta.ino is the stored number */
 };
 struct file_status file_status(struct file *f); /* NULL is not in use */
+uint64_t file_dirty_bytes(struct file *f);
 
-/* Changes the attributes of a fresh file. If !*done, store them and call file_set_meta(). */
-int file_change_fresh(struct caller *who, struct file *f, const struct attr_change *ch, bool *done);
-/* Records that `ch` turned version prev into next, with attributes m. Versions may be none. */
-void file_set_meta(struct file *f, const struct attr_change *ch, const struct meta *m,
-                   struct ballot prev, struct ballot next);
+/* Leaves a change of a fresh file to its next commit. If !*deferred, the caller stores it. */
+int file_change_fresh(struct fs *fs, struct caller *who, struct file *f,
+                      const struct attr_change *ch, bool *deferred);
+/* Call after a change was stored, so that no later commit undoes it. */
+void file_attrs_changed(struct file *f, const struct attr_change *ch);
 
 /* Excludes commits, opens and other holders while the file's record is changed or moved. */
 int file_hold(struct caller *who, struct file *f);
@@ -94,28 +92,41 @@ void file_unhold(struct file *f);
 
 /* --- opening and closing (open.c) --- */
 
-/* Revalidates the view and adds the handle. -ESTALE: the kernel must look the name up again. */
+/* Revalidates the view and adds the handle. -ESTALE: see bound.h. -ENOENT: the file is gone. */
 int file_open(struct fs *fs, struct caller *who, struct handle *h);
-/* Adds the handle that creates the file; created->made: it is stored already. 0 or -ENOMEM. */
-int file_create(struct fs *fs, const struct caller *who, struct handle *h,
-                const struct found *created);
-/* Call when a request arrives through h: the kernel has then acted on h->page_use. */
-void file_confirm_pages(struct fs *fs, struct handle *h);
+/* Adds the handle that has created the file. arrival: of its name, when that was looked up. */
+#define ARRIVAL_UNKNOWN UINT64_MAX
+int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint64_t arrival);
 /* Removes the handle. The last writer flushes, and queues or discards what is not stored. */
 int file_close(struct fs *fs, struct caller *who, struct handle *h);
 
-/* --- other clients' changes (base.c) --- */
+/* --- other clients' changes (show.c, base.c) --- */
 
 /*
- * Catches up with what was found under the file's key. -ESTALE: that needs an inode of its own.
- * -EAGAIN: it is from a listing, which cannot decide.
+ * Catches up with the changes that the mount has heard of, or asks for them, as stat needs. h: the
+ * handle through which a read has come to the end of the file, or NULL. -ESTALE: see bound.h.
  */
-int file_reconcile(struct fs *fs, struct caller *who, struct file *f, const struct found *found);
+int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reach reach,
+                    struct handle *h);
+/* True if readers keep the file at a version that is known to be overwritten. */
+bool file_is_pinned(struct file *f);
+
+/* True if the kernel may have dirty pages of the file, which the mount has not seen. */
+bool file_may_be_mapped(struct file *f);
+
+enum sync_what {
+    SYNC_PAGES,    /* those that differ from the view */
+    SYNC_SIZE,     /* and the size, which sendfile and copy_file_range use without asking */
+    SYNC_MAPPINGS, /* or any pages that a mapping may have dirtied, which are written back */
+};
+enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 /*
- * Call when a program looks for the end of the file: by a read through h, or with h NULL by stat.
- * Catches up with the changes that the mount has heard of, if the cluster answers.
+ * Makes the kernel agree with the view, and sets *view to attributes that may show now. Not from a
+ * request for which the kernel locks pages or holds write-back: READ, a cached WRITE, truncation.
  */
-void file_poll(struct fs *fs, struct caller *who, struct file *f, struct handle *h);
+enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
+                                  enum sync_what what, struct meta *view);
+
 /* Keeps a held file readable after its key is deleted or replaced. */
 int file_retain(struct fs *fs, struct caller *who, struct file *f);
 
@@ -124,9 +135,10 @@ struct file_move {
     uint64_t from_value_id;
     struct found to;           /* version none: not known */
     struct snapshot *snapshot; /* of `to`; may be NULL */
+    struct cache_mark mark;    /* of the new key, from before the move */
 };
-/* Tells a held file that its key was the source or the target of a move. */
-void file_moved(struct fs *fs, struct file *f, const struct file_move *move);
+/* Tells a held file that it has been moved to `key`. */
+void file_moved(struct fs *fs, struct file *f, struct span key, const struct file_move *move);
 
 /* --- reading (read.c) --- */
 
@@ -134,8 +146,7 @@ void file_moved(struct fs *fs, struct file *f, const struct file_move *move);
 int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
               struct value *out);
 /* Finds the source of a prefix of the range; the caller unrefs it. Length 0: the end of file. */
-int file_map(struct fs *fs, struct caller *who, struct file *f, uint64_t off, uint64_t len,
-             struct extent *out);
+int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out);
 /* lseek(2) with SEEK_DATA or SEEK_HOLE. -ENXIO: there is none. */
 int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, bool hole,
               uint64_t *out);
@@ -149,29 +160,28 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e);
 /* withhold: unless the file is dirty already, commit this only by a flush, and never queue it. */
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold);
-/* Makes the file at least `size` bytes long. */
+/* Makes the file at least `size` bytes long. It counts as written even if it is already. */
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size);
 
 /* --- storing (writeback.c) --- */
 
 /*
  * Commits what is dirty now; after a failure it stays dirty. -ESTALE: another client has deleted or
- * replaced the file that was patched. (Appends and overwrites go to whatever has the name.)
+ * replaced the file.
  */
 int file_flush(struct fs *fs, struct caller *who, struct file *f);
-/* Waits for a commit under way, then drops all dirty data and logs the errno `why`. */
-int file_discard(struct fs *fs, struct caller *who, struct file *f, int why);
 
 /* --- locks (guard.c) --- */
 
 /* True if another client is known to have changed the file since file_catch_up(). */
 bool file_is_behind(struct fs *fs, struct file *f);
 /*
- * Advances the base to the current version; with `force` even past a truncating overwrite. Dirty
- * data stays on top of it. -ESTALE, -ENOENT: the file was replaced or deleted. Always sets
- * *stale_pages: the caller must invalidate the kernel's.
+ * Advances the base and the kernel to the current version; with `force` even past a truncating
+ * overwrite. Dirty data stays on top of it. A file that is gone stays as it is.
  */
-int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force, bool *stale_pages);
+int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force);
+/* Counts the dirty data as written by the process, under the locks of this term. */
+void file_guard_dirty(struct file *f, uint64_t term, pid_t process);
 /* True if the process has written dirty data under a lock. */
 bool file_is_written_by(struct file *f, pid_t process, bool descendants);
 /* Like file_flush(), but a failure discards what was written under locks. Blocks. */

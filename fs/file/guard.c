@@ -12,12 +12,20 @@ void guard_batch_locked(const struct caller *who, struct file *f)
         b->writer = who->lineage;
 }
 
+void file_guard_dirty(struct file *f, uint64_t term, pid_t process)
+{
+    pthread_mutex_lock(&f->lock);
+    if (f->n_batches > 0)
+        guard_batch_locked(&(struct caller){.term = term, .lineage = {1, {process}}}, f);
+    pthread_mutex_unlock(&f->lock);
+}
+
 void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why)
 {
     for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
         struct handle *h = container_of(l, struct handle, file_link);
 
-        h->lock_epoch = 0; /* the kernel's pages still have the data */
+        h->lock_epoch = 0; /* so that its next lock revalidates */
         h->lost_data = h->mode.write;
     }
     writeback_discard_locked(fs, f, index, 1, why);
@@ -56,12 +64,16 @@ int file_flush_guarded(struct fs *fs, struct file *f)
 
 bool file_is_behind(struct fs *fs, struct file *f)
 {
-    bool behind;
+    struct kernel_state k;
+    struct found now;
+    bool outdated, behind;
 
     pthread_mutex_lock(&f->lock);
-    behind =
-        f->foreign_changes ||
-        (f->n_batches == 0 && follow_is_behind(fs->follow, f->entry.inode, f->base.found.version));
+    outdated = inode_recall(fs->inodes, f->entry.inode, 0, 0, &now) == ATTRS_OUTDATED;
+    k = kernel_state(fs->inodes, f->entry.inode);
+    behind = (file_users_locked(f).n_readers > 0 && k.stale_from != PAGES_NONE) ||
+             (f->n_batches == 0 && !inode_is_gone(f->entry.inode) &&
+              (outdated || base_is_behind_locked(f, &now)));
     pthread_mutex_unlock(&f->lock);
     return behind;
 }
@@ -75,19 +87,23 @@ static bool needs_commit_locked(const struct file *f)
            (file_is_local_locked(f) && f->batches[f->n_batches - 1]->kind != BATCH_REPLACE);
 }
 
-int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force, bool *stale_pages)
+int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
 {
+    struct meta view;
+    bool read;
     int err = 0;
 
     pthread_mutex_lock(&f->lock);
     if (needs_commit_locked(f))
         err = file_flush_locked(fs, who, f);
     if (err == 0 && !file_is_local_locked(f))
-        err = base_follow_locked(fs, who, f, force ? REFRESH_FORCE : 0);
-    *stale_pages =
-        base_content_id(&f->base.found) == 0 ||
-        base_content_id(&f->base.found) != follow_pages(fs->follow, f->entry.inode).content_id;
-    f->foreign_changes = false;
+        err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){0},
+                                  force ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED);
+    read = file_users_locked(f).n_readers > 0;
     pthread_mutex_unlock(&f->lock);
-    return err;
+    (void)file_sync_kernel(fs, who, f, read ? SYNC_SIZE : SYNC_PAGES, &view);
+    /* Programs that delete or rename their lock file compare stat with fstat next. */
+    if (!inode_is_named(f->entry.inode))
+        kernel_await_names(fs->inodes);
+    return err == -ENOENT || err == -ESTALE ? 0 : err;
 }

@@ -17,17 +17,17 @@ enum file_state {
     FILE_COMMITTING, /* the cluster has the request */
 };
 
-enum file_origin {
-    ORIGIN_STORED,  /* opened, or committed since it was created */
-    ORIGIN_CLAIMED, /* O_EXCL has stored an empty record, and nothing else was committed */
-    ORIGIN_PENDING, /* created here without telling the cluster */
+/* Who has created the file here, for the case that another mount stores that name first. */
+struct creator {
+    uint32_t uid, gid;
+    int access;       /* R_OK, W_OK */
+    uint64_t arrival; /* as in struct found */
 };
 
 /* A version of the file. */
 struct base {
     struct found found;
     struct snapshot *snapshot; /* referenced; NULL: empty, or not needed so far */
-    bool has_forwards;         /* files have been renamed away from its key */
 };
 
 /* The latest failed commit. */
@@ -40,25 +40,19 @@ struct failure {
 
 struct file {
     struct file_entry entry;
+    struct fs *fs;
+    pthread_mutex_t sync_lock; /* held while the kernel drops pages; taken before `lock` */
 
     pthread_mutex_t lock;   /* guards all below, and the private part of the handles */
     pthread_cond_t changed; /* the state has changed, or a stage has ended */
     enum file_state state;
-    enum file_origin origin;
+    unsigned n_holds; /* that have ended */
     struct list handles;
-
     struct base base;
-    struct found latest;  /* the newest version seen, which the base may have to stay behind */
-    bool foreign_changes; /* the base has advanced since file_catch_up() */
-    unsigned n_moves;     /* versions under different keys are not comparable */
 
-    struct meta meta;         /* of the view, except for size and value identity */
-    struct attr_change asked; /* of a fresh file; applies even if another mount created it first */
-    bool unprivileged;        /* a dirty change clears set-user-ID */
-
-    struct {
-        uint64_t shown, stored;
-    } ino_alias; /* see file_shown_ino_locked(); zeros: none */
+    bool fresh; /* created here, and nothing was committed since */
+    struct creator creator;
+    uint64_t ino_alias; /* see file_st_ino_locked(); 0: none */
 
     struct batch *batches[BATCHES_MAX]; /* oldest first */
     unsigned n_batches;
@@ -72,9 +66,15 @@ struct file {
         size_t queued_memory;   /* as charged to the queue; 0: not in it */
         uint64_t due_tick;      /* 0: not scheduled */
         uint64_t rest_tick;     /* no background commit before this */
-        uint64_t whole_tick;    /* nor before this: the rest of an append may follow */
+        uint64_t warn_tick;     /* of the hint that an overwrite is withheld; 0: not scheduled */
         struct list queue_link; /* under the queue's lock; the queue holds a reference */
     } wb;
+    struct piece {           /* the last request, if more of its append may follow */
+        uint64_t until_tick; /* no background commit before this; 0: there is no such request */
+        uint64_t limit_tick;
+        pid_t thread;
+        uint64_t n_writes; /* inspect_n_writes() */
+    } piece;
 };
 
 _Static_assert(offsetof(struct file, entry) == 0, "the inode table converts between the two");
@@ -86,6 +86,7 @@ struct users {
     unsigned n_writers;
     unsigned n_readers; /* handles that can read */
     unsigned n_plain;   /* handles that can only read */
+    unsigned n_mappers; /* handles that can do both, as a writable mapping needs */
 };
 struct users file_users_locked(const struct file *f);
 struct file *file_ref(struct fs *fs, struct file *f);
@@ -95,45 +96,47 @@ bool file_is_local_locked(const struct file *f);
 uint64_t file_size_locked(const struct file *f);
 struct meta file_meta_locked(const struct file *f);
 /*
- * The number for stat; 0: that of the path. If another mount created the file first, it keeps the
- * number that it got here while it is open: SQLite stops writing to a file whose number changes.
+ * The number for stat. If another mount created the file first, it keeps the number that it got
+ * here while it is open: SQLite stops writing to a file whose number changes.
  */
-uint64_t file_shown_ino_locked(const struct file *f);
+uint64_t file_st_ino_locked(const struct file *f);
 /* Frees n batches from index `first` on. The caller holds a reference to f. */
 void file_drop_batches_locked(struct fs *fs, struct file *f, unsigned first, unsigned n);
-/* Wait briefly for f->changed, and for FILE_IDLE. Both unlock. 0 or -EINTR. */
+/* Wait briefly for f->changed; for FILE_IDLE; for the end of FILE_HELD. Unlock. 0 or -EINTR. */
 int file_wait_locked(struct caller *who, struct file *f);
 int file_wait_idle_locked(struct caller *who, struct file *f);
+int file_wait_unheld_locked(struct caller *who, struct file *f);
 
 /* base.c */
-enum refresh_flags {
-    REFRESH_VALUE = 1,    /* get a snapshot, even if no handle reads so far */
-    REFRESH_OPEN = 2,     /* the caller's preceding lookup may answer */
-    REFRESH_AGAIN = 4,    /* however long ago that was */
-    REFRESH_ONE = 8,      /* one replica may answer, or the attribute cache */
-    REFRESH_FORCE = 16,   /* take readers along to a new generation of the same file */
-    REFRESH_CACHED = 32,  /* the value cache may answer */
-    REFRESH_PREPARE = 64, /* a commit is certain to follow */
-};
-/* Reads the current version and advances to it. Unlocks. Errors as file_catch_up(). */
-int base_refresh_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags);
-/* The same for a handle, which stays with its file if another mount has renamed that. */
-int base_follow_locked(struct fs *fs, struct caller *who, struct file *f, unsigned flags);
-/* Replaces the base. The snapshot is borrowed, and may be NULL. */
-void base_set_locked(struct fs *fs, struct file *f, const struct found *found,
-                     struct snapshot *snapshot);
-/* Follows appends for a read up to `end`, and records the reader's progress. Unlocks. */
-void base_before_read_locked(struct fs *fs, struct caller *who, struct handle *h, uint64_t end);
+enum advance { ADVANCE_UNLESS_PINNED, ADVANCE_ALL };
+/* Reads the current version as bound_read() does, and advances to it. Unlocks. */
+int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
+                        enum advance how);
+/* The same from the value cache. False: that does not have the current version. */
+bool base_recall_locked(struct file *f);
+/* Replaces the base. same_view: the view's bytes stay. The snapshot is borrowed, or NULL. */
+void base_set_locked(struct file *f, const struct found *found, struct snapshot *snapshot,
+                     bool same_view);
+void base_set_snapshot_locked(struct file *f, struct snapshot *snapshot);
 bool base_is_loaded(const struct base *base);
-/* Identifies the bytes of a version; 0: not known. */
-uint64_t base_content_id(const struct found *found);
+/* True if `found` is newer and has other bytes; and if readers keep the base from advancing. */
+bool base_is_behind_locked(const struct file *f, const struct found *found);
+bool base_is_pinned_locked(const struct file *f, const struct found *found);
 
-/* relocate.c */
-uint64_t file_id_of(const struct meta *m); /* as record_file_id() */
-/* Moves the inode to where a read has followed file `id`. -ESTALE: the file is not there. */
-int relocate_locked(struct fs *fs, struct file *f, uint64_t id, const struct read_result *found);
-/* Does that read, and relocates the file between commits. Unlocks. */
-int relocate_idle_locked(struct fs *fs, struct caller *who, struct file *f);
+/* show.c */
+bool file_may_be_mapped_locked(const struct file *f);
+int file_poll_locked(struct caller *who, struct file *f, enum reach reach); /* unlocks */
+/* Refuses a call by name, and displaces the inode, if that is pinned. Needs f->lock unlocked. */
+int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum reach reach);
+
+/* tail.c */
+/* True if every plain reader has finished its version, and waits for more. */
+bool tail_all_wait_locked(struct file *f);
+/* Counts a stat by the thread, or with h one that a read at the end has caused. */
+void tail_count_poll_locked(struct file *f, pid_t thread, struct handle *h);
+/* Counts a read up to `end`. True: it looks for more than the file has. */
+bool tail_count_read_locked(struct handle *h, uint64_t end);
+void tail_end_moved_locked(struct file *f);
 
 /* write.c */
 /* Puts a new batch on top, for which there must be room. NULL: out of memory. */
@@ -154,11 +157,13 @@ int stages_error_locked(const struct file *f, struct err *why);
 void stages_cancel_locked(struct file *f, const struct batch *b);
 
 /* commit.c */
+enum commit_cause { COMMIT_BACKGROUND, COMMIT_FLUSH };
 /*
  * Starts to commit the oldest batch of an idle file; it is dropped on success, and f->failure is
- * set otherwise. flush: a program waits for it. timeout_ms 0: the cluster's. Unlocks.
+ * set otherwise. timeout_ms 0: the cluster's. Unlocks.
  */
-void commit_start_locked(struct fs *fs, struct file *f, bool flush, uint32_t timeout_ms);
+void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
+                         uint32_t timeout_ms);
 /* Continues a DRAINING file after a stage of its oldest batch has ended. Unlocks. */
 void commit_resume_locked(struct file *f, int err, const struct err *why);
 /* True if the batch must not change, because it is or may have been committed. */
@@ -177,13 +182,14 @@ void writeback_update_locked(struct fs *fs, struct file *f);
 /* Starts a background commit now, if one is allowed. Unlocks. */
 void writeback_start_locked(struct fs *fs, struct file *f);
 /*
- * These bracket a write request. may_continue: it may be a piece of a longer append, which a
- * background commit must not split. The second unlocks.
+ * These bracket a write request, and unlock. may_continue: it may be a piece of a longer append,
+ * which a background commit must not split.
  */
-void writeback_begin_write_locked(struct file *f);
-void writeback_end_write_locked(struct fs *fs, struct file *f, bool may_continue);
+void writeback_begin_write_locked(const struct caller *who, struct file *f);
+void writeback_end_write_locked(const struct caller *who, struct file *f, bool may_continue);
 /* Call when a commit has ended, with f->failure up to date. */
-void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t took_us);
+void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
+                            uint64_t took_us);
 /* Queues or discards what the last writer could not store because of err. */
 void writeback_abandon_locked(struct fs *fs, struct file *f, int err);
 bool writeback_is_over_budget(const struct writeback *wb);

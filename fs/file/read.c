@@ -43,20 +43,19 @@ static int map_locked(const struct file *f, uint64_t off, uint64_t len, size_t n
 }
 
 /* Gets a usable base in place of `failed`, which is referenced or NULL. Unlocks. */
-static int reload_locked(struct fs *fs, struct caller *who, struct file *f,
-                         const struct snapshot *failed)
+static int reload_locked(struct caller *who, struct file *f, const struct snapshot *failed)
 {
     int err = file_wait_idle_locked(who, f);
 
     if (err == 0 && f->base.snapshot == failed)
-        err = base_refresh_locked(fs, who, f, REFRESH_VALUE);
+        err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){.want_value = true},
+                                  ADVANCE_UNLESS_PINNED);
     if (err == 0 && failed != NULL && f->base.snapshot == failed)
         return -ESTALE;
     return err == -ENOENT ? -ESTALE : err;
 }
 
-int file_map(struct fs *fs, struct caller *who, struct file *f, uint64_t off, uint64_t len,
-             struct extent *out)
+int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, struct extent *out)
 {
     struct extents map = {0};
     int err;
@@ -64,7 +63,7 @@ int file_map(struct fs *fs, struct caller *who, struct file *f, uint64_t off, ui
     pthread_mutex_lock(&f->lock);
     err = map_locked(f, off, len, 1, &map);
     if (err == -ESTALE) {
-        err = reload_locked(fs, who, f, NULL);
+        err = reload_locked(who, f, NULL);
         if (err == 0)
             err = map_locked(f, off, len, 1, &map);
     }
@@ -151,13 +150,14 @@ int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
     int err = -ESTALE, reload_err = 0;
 
     pthread_mutex_lock(&f->lock);
-    base_before_read_locked(fs, who, h, off + len);
+    if (tail_count_read_locked(h, off + len))
+        (void)file_poll_locked(who, f, REACH_HANDLE);
     for (unsigned i = 0; err == -ESTALE && reload_err == 0 && i < READ_TRIES_MAX; i++) {
         struct snapshot *base = snapshot_ref(f->base.snapshot);
 
         err = read_locked(fs, who, h, off, len, out);
         if (err == -ESTALE)
-            reload_err = reload_locked(fs, who, f, base);
+            reload_err = reload_locked(who, f, base);
         snapshot_unref(base);
     }
     pthread_mutex_unlock(&f->lock);
@@ -215,7 +215,7 @@ int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, b
     uint64_t at = off, skipped = 0;
 
     do {
-        int err = file_map(fs, who, f, at, UINT64_MAX - at, &range);
+        int err = file_map(who, f, at, UINT64_MAX - at, &range);
 
         if (err < 0)
             return err;

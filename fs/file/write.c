@@ -6,6 +6,8 @@
 #include <sys/param.h>
 #include <unistd.h>
 
+#include "fs/base/inspect.h"
+
 #define STAGE_LEN (4u << 20)        /* unstaged bytes that are sent off together */
 #define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much even if the mount is over budget */
 
@@ -14,17 +16,28 @@ static bool too_large(const struct fs *fs, uint64_t off, uint64_t len)
     return off > fs->max_value_size || len > fs->max_value_size - off;
 }
 
+/* As on Linux, set-group-ID without group execution goes only for a writer outside the group. */
+static unsigned privileges_lost_locked(const struct caller *who, const struct file *f)
+{
+    struct meta m;
+
+    if (caller_keeps_privileges(who))
+        return 0;
+    m = file_meta_locked(f);
+    if ((m.mode & S_ISGID) && m.gid != who->gid && !inspect_is_in_group(who->pid, m.gid))
+        return CHANGE_DROP_PRIVILEGES | CHANGE_DROP_SETGID;
+    return CHANGE_DROP_PRIVILEGES;
+}
+
+/* Call when the top batch has been changed. */
 static void changed_locked(struct fs *fs, const struct caller *who, struct file *f)
 {
+    struct attr_change ch = {.set = CHANGE_MTIME | privileges_lost_locked(who, f)};
+
+    ch.mtime_ns = ch.ctime_ns = attr_now_ns();
+    attr_change_add(&f->batches[f->n_batches - 1]->attrs, &ch);
     guard_batch_locked(who, f);
-    inode_drop_seen(fs->inodes, f->entry.inode);
-    follow_mix_pages(fs->follow, f->entry.inode);
     f->failure.reported = false;
-    f->meta.mtime_ns = f->meta.ctime_ns = attr_now_ns();
-    if (!caller_keeps_privileges(who)) {
-        f->meta.mode = attr_drop_privileges(f->meta.mode);
-        f->unprivileged = true;
-    }
     writeback_update_locked(fs, f);
 }
 
@@ -66,7 +79,7 @@ static int batch_for_locked(struct fs *fs, struct caller *who, struct file *f, e
 
     while (err == 0) {
         /* An unlinked file is never committed. The last slot is for all of its further changes. */
-        bool unlinked = inode_is_gone(fs->inodes, f->entry.inode);
+        bool unlinked = inode_is_gone(f->entry.inode);
         struct batch *b = top_locked(f);
 
         if (unlinked)
@@ -94,22 +107,24 @@ int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f)
     b = batch_new(BATCH_REPLACE, 0);
     if (b == NULL)
         return -ENOMEM;
+    for (unsigned i = n_busy; i < f->n_batches; i++)
+        attr_change_add(&b->attrs, &f->batches[i]->attrs);
     file_drop_batches_locked(fs, f, n_busy, f->n_batches - n_busy);
     if (file_size_locked(f) > 0 && !writeback_is_in_place(fs->writeback))
         b->policy = BATCH_WITHHELD;
     push_locked(f, b);
     changed_locked(fs, who, f);
-    follow_set_size(fs->follow, f->entry.inode, 0); /* it was the kernel that asked for it */
+    kernel_truncated(fs->inodes, f->entry.inode, 0); /* it was the kernel that asked for it */
     return 0;
 }
 
 /* --- bounding memory --- */
 
 /* Staged partial blocks must be merged again by the commit, so scattered writes skip staging. */
-static bool prefers_commit_locked(struct fs *fs, const struct file *f, const struct batch *b)
+static bool prefers_commit_locked(const struct file *f, const struct batch *b)
 {
     return f->batches[0]->policy != BATCH_WITHHELD && b->policy != BATCH_WITHHELD &&
-           !inode_is_gone(fs->inodes, f->entry.inode) && batch_is_scattered(b);
+           !inode_is_gone(f->entry.inode) && batch_is_scattered(b);
 }
 
 static bool is_over_limit_locked(const struct fs *fs, const struct file *f)
@@ -147,7 +162,7 @@ static int throttle_locked(struct fs *fs, struct caller *who, struct file *f)
     while (err == 0 && is_over_limit_locked(fs, f)) {
         if (f->commit != NULL || stages_active_locked(f, NULL))
             err = file_wait_locked(who, f);
-        else if (prefers_commit_locked(fs, f, f->batches[f->n_batches - 1]))
+        else if (prefers_commit_locked(f, f->batches[f->n_batches - 1]))
             err = file_flush_locked(fs, who, f);
         else
             err = stage_all_locked(fs, who, f);
@@ -165,7 +180,7 @@ static int copy_in_locked(struct fs *fs, struct file *f, struct batch *b, uint64
 
     while (err == 0 && data.len > 0) {
         err = batch_write(b, &off, &data);
-        if (b->room_len == 0 && b->unstaged.memory >= STAGE_LEN && !prefers_commit_locked(fs, f, b))
+        if (b->room_len == 0 && b->unstaged.memory >= STAGE_LEN && !prefers_commit_locked(f, b))
             (void)stage_add_locked(fs, f, b); /* otherwise the data stays in memory */
     }
     return err;
@@ -181,8 +196,10 @@ static int write_locked(struct fs *fs, struct caller *who, struct file *f, uint6
         err = batch_for_locked(fs, who, f, append ? BATCH_APPEND : BATCH_PATCH, &b);
     if (err != 0)
         return err;
-    if (append)
+    if (append) {
+        kernel_pages_changed(fs->inodes, f->entry.inode, MIN(off, file_size_locked(f)));
         off = b->kind == BATCH_APPEND ? b->size : file_size_locked(f);
+    }
     err = too_large(fs, off, data.len) ? -EFBIG : copy_in_locked(fs, f, b, off, data);
     changed_locked(fs, who, f);
     return err;
@@ -203,13 +220,13 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
     if (!too_large(fs, append ? file_size_locked(f) : off, data.len)) {
         struct batch *top;
 
-        writeback_begin_write_locked(f);
+        writeback_begin_write_locked(who, f);
         err = write_locked(fs, who, f, off, data, append);
         top = top_locked(f);
         if (top != NULL && err != -EINTR)
             top->write_err = err;
         stages_send_locked(f, false);
-        writeback_end_write_locked(fs, f, err == 0 && append && fills_request(data.len));
+        writeback_end_write_locked(who, f, err == 0 && append && fills_request(data.len));
     }
     pthread_mutex_unlock(&f->lock);
     return err;
@@ -244,6 +261,7 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
     err = size == 0 ? file_empty_locked(fs, who, f) : batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0 && size > 0) {
         batch_truncate(b, size);
+        kernel_truncated(fs->inodes, f->entry.inode, size);
         changed_locked(fs, who, f);
     }
     if (err == 0 && withhold)
@@ -254,16 +272,16 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
 
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
 {
-    struct batch *b = NULL;
-    int err = 0;
+    struct batch *b;
+    int err;
 
     if (too_large(fs, size, 0))
         return -EFBIG;
     pthread_mutex_lock(&f->lock);
-    if (size > file_size_locked(f))
-        err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
-    if (b != NULL) {
-        b->size = MAX(b->size, size);
+    err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
+    if (err == 0) {
+        if (size > file_size_locked(f))
+            b->size = size;
         changed_locked(fs, who, f);
     }
     pthread_mutex_unlock(&f->lock);

@@ -9,6 +9,7 @@
 #include <sys/param.h>
 
 #include "common/base/log.h"
+#include "fs/base/inspect.h"
 
 #define TICK_MIN_MS 10u
 #define TICK_MAX_MS 250u
@@ -16,6 +17,8 @@
 #define RETRY_REFUSED_MS 5000u
 #define REST_FACTOR 2u      /* a background commit is followed by a pause this many times as long */
 #define NEXT_PIECE_MS 1500u /* how long the next piece of an append is waited for */
+#define PIECES_MS_MAX 10000u /* and all pieces of one, if its end cannot be told */
+#define WITHHELD_WARN_MS 10000u
 #define FLUSH_TIMEOUT_MIN_MS 100u
 
 struct writeback {
@@ -61,24 +64,9 @@ void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, uns
                   strerrorname_np(-why));
     buf_fini(&key);
     file_drop_batches_locked(fs, f, first, n);
-    follow_mix_pages(fs->follow, f->entry.inode);
-    if (f->n_batches == 0) {
-        f->origin = ORIGIN_STORED;
-        f->asked.set = 0;
-        f->meta = f->base.found.meta;
-    }
-}
-
-int file_discard(struct fs *fs, struct caller *who, struct file *f, int why)
-{
-    int err;
-
-    pthread_mutex_lock(&f->lock);
-    err = file_wait_idle_locked(who, f);
-    if (err == 0)
-        writeback_discard_locked(fs, f, 0, f->n_batches, why);
-    pthread_mutex_unlock(&f->lock);
-    return err;
+    kernel_pages_changed(fs->inodes, f->entry.inode, 0);
+    if (f->n_batches == 0 && f->entry.inode->state == INODE_NEW) /* it may or may not exist */
+        inode_set_state(fs->inodes, f->entry.inode, INODE_DISPLACED);
 }
 
 /* Returns the number of queued batches, which are the oldest. */
@@ -151,6 +139,11 @@ static bool wants_timer_locked(const struct file *f)
            (f->failure.err != -ESTALE || f->batches[0]->policy == BATCH_QUEUED);
 }
 
+static bool is_withheld_locked(const struct file *f)
+{
+    return f->n_batches > 0 && f->batches[0]->policy == BATCH_WITHHELD;
+}
+
 void writeback_update_locked(struct fs *fs, struct file *f)
 {
     struct writeback *wb = fs->writeback;
@@ -164,7 +157,11 @@ void writeback_update_locked(struct fs *fs, struct file *f)
         f->wb.due_tick = 0;
     else if (f->wb.due_tick == 0) /* a tick early, to leave time for the commit */
         f->wb.due_tick = wb->now + MAX(wb->opts.delay_ms / wb->tick_ms, 2) - 1;
-    if (wants_timer_locked(f))
+    if (!is_withheld_locked(f))
+        f->wb.warn_tick = 0;
+    else if (f->wb.warn_tick == 0)
+        f->wb.warn_tick = wb->now + WITHHELD_WARN_MS / wb->tick_ms;
+    if (wants_timer_locked(f) || (f->wb.warn_tick != 0 && f->wb.warn_tick != UINT64_MAX))
         arm(wb);
     if (f->wb.queued_memory > 0 && n_queued_locked(f) == 0)
         dequeue(wb, f);
@@ -174,9 +171,10 @@ void writeback_start_locked(struct fs *fs, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
-    if (f->state == FILE_IDLE && wants_timer_locked(f) && fs->writeback->now >= f->wb.whole_tick &&
-        !inode_is_gone(fs->inodes, in) && !fs_is_moving(fs, &(struct caller){0}, in))
-        commit_start_locked(fs, f, false, 0);
+    if (f->state == FILE_IDLE && wants_timer_locked(f) &&
+        fs->writeback->now >= f->piece.until_tick && !inode_is_gone(in) &&
+        !fs_is_moving(fs, &(struct caller){0}, in))
+        commit_start_locked(fs, f, COMMIT_BACKGROUND, 0);
 }
 
 static void start_if_due_locked(struct writeback *wb, struct file *f)
@@ -185,25 +183,44 @@ static void start_if_due_locked(struct writeback *wb, struct file *f)
         writeback_start_locked(wb->fs, f);
 }
 
-void writeback_begin_write_locked(struct file *f)
+/* The timer would rarely hit the gap between two large appends. Unlocks. */
+static void end_append_locked(struct file *f)
 {
-    if (f->wb.whole_tick != 0)
-        f->wb.whole_tick = UINT64_MAX;
+    f->piece = (struct piece){0};
+    start_if_due_locked(f->fs->writeback, f);
 }
 
-void writeback_end_write_locked(struct fs *fs, struct file *f, bool may_continue)
+void writeback_begin_write_locked(const struct caller *who, struct file *f)
 {
-    struct writeback *wb = fs->writeback;
-    bool was_held = f->wb.whole_tick != 0;
-
-    f->wb.whole_tick = may_continue ? wb->now + NEXT_PIECE_MS / wb->tick_ms : 0;
-    if (was_held) /* the timer would rarely hit the gap between two large appends */
-        start_if_due_locked(wb, f);
+    if (f->piece.until_tick == 0)
+        return;
+    /* The kernel lets one thread append at a time, and counts its calls when they return. */
+    if (who->pid != f->piece.thread || inspect_n_writes(who->pid) != f->piece.n_writes ||
+        f->fs->writeback->now >= f->piece.limit_tick)
+        end_append_locked(f);
+    else
+        f->piece.until_tick = UINT64_MAX;
 }
 
-void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t took_us)
+void writeback_end_write_locked(const struct caller *who, struct file *f, bool may_continue)
+{
+    struct writeback *wb = f->fs->writeback;
+
+    if (may_continue && f->piece.until_tick == 0)
+        f->piece = (struct piece){.limit_tick = wb->now + PIECES_MS_MAX / wb->tick_ms,
+                                  .thread = who->pid,
+                                  .n_writes = inspect_n_writes(who->pid)};
+    if (may_continue)
+        f->piece.until_tick = wb->now + NEXT_PIECE_MS / wb->tick_ms;
+    else if (f->piece.until_tick != 0)
+        end_append_locked(f);
+}
+
+void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cause,
+                            uint64_t took_us)
 {
     struct writeback *wb = fs->writeback;
+    bool flush = cause == COMMIT_FLUSH;
     int err = f->failure.err;
 
     if (err == 0) {
@@ -216,6 +233,8 @@ void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t 
         if (f->n_batches > 0) /* a later writer's, which is not to blame */
             f->failure = (struct failure){.n_flushes = f->failure.n_flushes};
     } else if (f->n_batches > 1 && f->batches[1]->kind == BATCH_REPLACE && !flush) {
+        attr_change_add(&f->batches[0]->attrs, &f->batches[1]->attrs);
+        f->batches[1]->attrs = f->batches[0]->attrs;
         file_drop_batches_locked(fs, f, 0, 1); /* truncated meanwhile */
         f->failure.err = 0;
         f->failure.reported = false;
@@ -227,19 +246,37 @@ void writeback_ended_locked(struct fs *fs, struct file *f, bool flush, uint64_t 
     writeback_update_locked(fs, f);
 }
 
+/* The output of `server > existing.log` would otherwise be missed without a word. */
+static void warn_withheld_locked(struct writeback *wb, struct file *f)
+{
+    struct buf key = {0};
+
+    if (inode_last_key(wb->fs->inodes, f->entry.inode, &key) == 0)
+        log_event(LOG_LEVEL_WARN, "overwrite-withheld",
+                  "key=%s effect=\"not stored until it is synced or closed\" "
+                  "remedy=\"append to it, or mount with overwrite=inplace\"",
+                  log_quote(key.data, key.len));
+    buf_fini(&key);
+    f->wb.warn_tick = UINT64_MAX;
+}
+
 static void visit(struct writeback *wb, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
     pthread_mutex_lock(&f->lock);
-    if (inode_is_gone(wb->fs->inodes, in)) {
-        if (f->state == FILE_IDLE && in->ousted)
+    if (inode_is_gone(in)) {
+        if (f->state == FILE_IDLE && in->state == INODE_STALE)
             writeback_discard_locked(wb->fs, f, 0, n_queued_locked(f), -ESTALE);
-        else if (f->wb.queued_memory > 0 && !in->ousted) /* deleted by this mount */
+        else if (f->wb.queued_memory > 0 && in->state == INODE_UNLINKED)
             dequeue(wb, f);
     } else if (wants_timer_locked(f)) {
         start_if_due_locked(wb, f);
         arm(wb);
+    } else if (f->wb.warn_tick != 0 && wb->now >= f->wb.warn_tick) {
+        warn_withheld_locked(wb, f);
+    } else {
+        writeback_update_locked(wb->fs, f);
     }
     pthread_mutex_unlock(&f->lock);
 }
@@ -335,16 +372,16 @@ int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
             break;
         if (f->state != FILE_IDLE)
             err = file_wait_locked(who, f);
-        else if (inode_is_gone(fs->inodes, in) && !in->ousted)
+        else if (in->state == INODE_UNLINKED)
             break;
         else if (waited_for_move_locked(fs, who, f))
             err = caller_stopped(who) ? -EINTR : 0;
         else
-            commit_start_locked(fs, f, true,
+            commit_start_locked(fs, f, COMMIT_FLUSH,
                                 f->failure.err < 0 ? timeout_left_ms(fs->writeback, begun_us) : 0);
     }
     if (f->n_batches == 0)
-        f->origin = ORIGIN_STORED;
+        f->fresh = false;
     return err;
 }
 

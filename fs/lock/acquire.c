@@ -3,54 +3,10 @@
 
 #include <stdlib.h>
 
-#include "common/base/hash.h"
-
 /* Each user of an SQLite WAL index keeps a shared lock on this byte. */
 #define WAL_USERS_OFFSET 128u
 
 /* --- revalidation --- */
-
-static int read_end(struct fs *fs, struct caller *who, struct file *f, struct file_end *out)
-{
-    uint64_t size = file_status(f).meta.size;
-    struct handle reader = {.file = f};
-
-    out->offset = size - 1;
-    if (size <= follow_size(fs->follow, file_inode(f)))
-        return 0;
-    return file_read(fs, who, &reader, out->offset, 1, &out->bytes);
-}
-
-/* locked: the handle that takes the lock, if f is its file. */
-static int revalidate_file(struct locks *ls, struct caller *who, struct file *f,
-                           const struct handle *locked)
-{
-    struct inode *in = file_inode(f);
-    struct buf key = {0};
-    struct file_end end = {0};
-    bool stale_pages;
-    bool named = follow_is_named(ls->fs->follow, in) && inode_key(ls->fs->inodes, in, &key) == 0;
-    int err = file_catch_up(ls->fs, who, f, locked != NULL, &stale_pages);
-    bool replaced = err == -ENOENT || err == -ESTALE;
-
-    if (err == 0 && stale_pages && (locked == NULL || locked->mode.read))
-        err = read_end(ls->fs, who, f, &end);
-    pthread_rwlock_rdlock(&ls->kernel_lock);
-    if (ls->kernel_left) {
-        err = -ENOTCONN;
-    } else {
-        if (stale_pages)
-            ls->opts.drop_pages(ls->opts.arg, in->id, &end);
-        /* Programs that delete or rename their lock file compare stat with fstat next. */
-        if (named &&
-            (replaced || inode_hash(ls->fs->inodes, in, hash_xxh3) != hash_xxh3(buf_span(&key))))
-            ls->opts.look_up_again(ls->opts.arg, buf_span(&key));
-    }
-    pthread_rwlock_unlock(&ls->kernel_lock);
-    buf_fini(&key);
-    value_fini(&end.bytes);
-    return replaced ? 0 : err;
-}
 
 /* Lists the other files that the caller or an ancestor has opened for reading, with references. */
 static int list_companions(struct lock_call *call, struct buf *out)
@@ -82,8 +38,8 @@ static int revalidate(struct lock_call *call)
     int err;
 
     /* The previous holder's changes may still be on their way through the change feed. */
-    follow_invalidate(ls->fs->follow);
-    err = revalidate_file(ls, call->who, call->handle->file, call->handle);
+    cache_invalidate_all(ls->fs->inodes);
+    err = file_catch_up(ls->fs, call->who, call->handle->file, true);
     if (err == 0)
         err = list_companions(call, &companions);
     for (size_t at = 0; at < companions.len; at += sizeof(struct file *)) {
@@ -91,7 +47,7 @@ static int revalidate(struct lock_call *call)
 
         memcpy(&f, companions.data + at, sizeof(f));
         if (err == 0)
-            err = revalidate_file(ls, call->who, f, NULL);
+            err = file_catch_up(ls->fs, call->who, f, false);
         file_put(ls->fs, f);
     }
     buf_fini(&companions);
@@ -210,12 +166,13 @@ static int begin_conversion(struct locks *ls, struct lock_call *call)
     if (held.term != ls->fs->fence.term)
         return -ENOLCK;
     if (held.strongest > call->lock.type) {
+        collect_mapped(ls, call->who, call->request.key, &held);
         call->flush_err = flush_guarded(ls, call->handle, call->request.key, &held);
         call->request.unsettled = call->flush_err < 0;
     }
     /* As on Linux, flock releases first, so that two upgrades cannot deadlock. */
     if (held.strongest < call->lock.type && (call->lock.flags & LOCK_FLOCK))
-        return locks_release(ls, call->handle, &call->lock);
+        return locks_release(ls, call->who, call->handle, &call->lock);
     return 0;
 }
 

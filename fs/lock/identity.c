@@ -11,7 +11,6 @@
 #include "fs/vfs/change.h"
 
 struct stamp {
-    struct record_change change;
     uint64_t path_ino, id;
     struct buf attrs;
 };
@@ -27,43 +26,35 @@ static bool read_id(struct stamp *s, const struct record *rec)
     return stored;
 }
 
-static int edit_stamp(void *ctx, const struct record *cur, struct value cur_value,
-                      struct draft *next)
+static int edit_stamp(void *ctx, const struct record *cur, struct record *next)
 {
     struct stamp *s = ctx;
     uint8_t bytes[8];
     struct buf value = {.data = bytes, .cap = sizeof(bytes)};
-    int err = change_begin(&s->change, cur, next);
 
-    (void)cur_value;
-    if (err < 0)
-        return err;
     if (read_id(s, cur))
         return -EALREADY;
     buf_u64(&value, s->id);
     buf_clear(&s->attrs);
     buf_add_span(&s->attrs, cur->attrs);
     attr_add(&s->attrs, ATTR_XATTR, span_str(LOCK_ID_ATTR), buf_span(&value));
-    next->rec.attrs = buf_span(&s->attrs);
+    next->attrs = buf_span(&s->attrs);
     return s->attrs.len > ATTRS_LEN_MAX ? -ENOSPC : s->attrs.err;
 }
 
 static int stamp(struct fs *fs, struct caller *who, struct inode *in, uint64_t *id)
 {
-    struct stamp s = {.change = {.fs = fs, .in = in}, .path_ino = *id, .id = *id};
+    struct stamp s = {.path_ino = *id, .id = *id};
     struct read_result res = {0};
-    struct buf key = {0};
     struct found found;
-    int err = inode_key(fs->inodes, in, &key);
+    int err = bound_read(fs, who, in, REACH_HANDLE, (struct read_args){0}, &res, &found);
 
-    if (err == 0)
-        err = core_read(fs, who, &(struct read_args){.key = buf_span(&key)}, &res);
-    if (err == 0 && record_is_live(&res.rec.rec) && !read_id(&s, &res.rec.rec))
-        err = change_store(&s.change, who, edit_stamp, &s, &(struct attr_change){0}, &found);
+    if (err == 0 && !read_id(&s, &res.rec.rec))
+        err = change_store(fs, who, in, REACH_HANDLE,
+                           &(struct record_change){.edit = edit_stamp, .ctx = &s});
     *id = s.id;
     read_result_fini(&res);
     buf_fini(&s.attrs);
-    buf_fini(&key);
     return err == -EALREADY || err == -ENOENT || err == -EACCES ? 0 : err;
 }
 
@@ -87,7 +78,7 @@ int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64
     if (*out == 0)
         *out = h->lock_id;
     if (*out == 0 && err == 0) {
-        *out = inode_hash(fs->inodes, in, attr_st_ino);
+        *out = inode_path_ino(fs->inodes, in);
         err = shared ? stamp(fs, who, in, out) : 0;
     }
     if (err == 0 && shared)

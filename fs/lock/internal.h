@@ -18,9 +18,6 @@ struct locks {
     struct feed *feed; /* on the guest thread, as is stopped; NULL until locks are used */
     bool stopped;
 
-    pthread_rwlock_t kernel_lock; /* read-locked during callbacks */
-    atomic_bool kernel_left;
-
     pthread_mutex_t mutex; /* guards all below; innermost */
     struct list holders;
     struct list endings;
@@ -70,6 +67,12 @@ int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64
 bool is_wal_index(struct span key);
 
 /* release.c */
+/*
+ * Has the kernel write back what the holder has stored into shared mappings, for flush_guarded().
+ * Not for a close, which writes back its own file anyway.
+ */
+void collect_mapped(struct locks *ls, struct caller *who, struct span key,
+                    const struct holding *held);
 /* Stores what was written under the holding, or discards it and returns why. */
 int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held);
 

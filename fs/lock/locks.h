@@ -10,26 +10,14 @@
 
 struct locks;
 
-/* The last bytes of a file that is longer than the kernel knows; otherwise none. */
-struct file_end {
-    uint64_t offset;
-    struct value bytes;
-};
-
 struct locks_opts {
     struct fs *fs;         /* borrowed, as is client */
     struct client *client; /* of the cluster's guest thread */
     uint32_t lease_ms;
-    /* Both wait for the kernel, which may need this mount to serve requests meanwhile. */
-    void (*drop_pages)(void *arg, uint64_t inode, const struct file_end *end);
-    void (*look_up_again)(void *arg, struct span key);
-    void *arg;
 };
 
 /* The steps of its life, in order. All but the first accept NULL. */
 int locks_new(const struct locks_opts *opts, struct locks **out);
-/* Ends the use of the callbacks, while requests are still served. */
-void locks_leave_kernel(struct locks *ls);
 /* Ends all calls and releases all locks, after dirty data was stored. Waits briefly. */
 void locks_drain(struct locks *ls);
 /* On the guest thread, as cluster_opts.guest_stop. */
@@ -61,7 +49,7 @@ void locks_interrupt(struct locks *ls, struct lock_call *call);
 /* Replaces *l by a conflicting lock, or sets its type to LOCK_NONE. */
 int locks_test(struct locks *ls, struct caller *who, struct handle *h, struct lock *l);
 /* Blocks. An error means that guarded data was discarded; the range is released all the same. */
-int locks_release(struct locks *ls, struct handle *h, const struct lock *range);
+int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range);
 
 /* The rest accept NULL for ls, which is a mount with local_lock. */
 

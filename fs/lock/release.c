@@ -3,12 +3,36 @@
 
 #include <stdlib.h>
 
+#include "fs/base/inspect.h"
+
 static bool is_written_under(struct file *f, const struct holding *held)
 {
     bool inherited = held->whole.flags & LOCK_FLOCK;
 
     return file_is_written_by(f, held->process, inherited) ||
            (held->opener != held->process && file_is_written_by(f, held->opener, inherited));
+}
+
+void collect_mapped(struct locks *ls, struct caller *who, struct span key,
+                    const struct holding *held)
+{
+    struct fs *fs = ls->fs;
+    struct file **files = NULL;
+    size_t n = 0;
+
+    if (held->strongest == LOCK_EXCLUSIVE && !is_wal_index(key))
+        (void)inode_files(fs->inodes, &files, &n);
+    for (size_t i = 0; i < n; i++) {
+        struct meta view;
+
+        /* This drops the pages too, which is worth avoiding. */
+        if (file_may_be_mapped(files[i]) &&
+            inspect_has_mapped(held->process, fs->device, file_status(files[i]).st_ino) != 0 &&
+            file_sync_kernel(fs, who, files[i], SYNC_MAPPINGS, &view) == SYNC_DONE)
+            file_guard_dirty(files[i], held->term, held->process);
+        file_put(fs, files[i]);
+    }
+    free(files);
 }
 
 int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held)
@@ -56,21 +80,28 @@ static int release(struct locks *ls, struct handle *h, const struct holding *hel
     return flush_err < 0 ? flush_err : err;
 }
 
-int locks_release(struct locks *ls, struct handle *h, const struct lock *range)
+int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range)
 {
+    struct buf key = {0};
     struct holding held;
 
-    return holders_find(ls, h, range, &held) ? release(ls, h, &held, range) : 0;
+    if (!holders_find(ls, h, range, &held))
+        return 0;
+    (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key);
+    collect_mapped(ls, who, buf_span(&key), &held);
+    buf_fini(&key);
+    return release(ls, h, &held, range);
 }
 
 int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner)
 {
+    struct lock all = {.owner = owner, .end = LOCK_EOF};
     struct holding held;
     int err;
 
     if (ls == NULL || ls->n_holders == 0)
         return 0;
-    err = locks_release(ls, h, &(struct lock){.owner = owner, .end = LOCK_EOF});
+    err = holders_find(ls, h, &all, &held) ? release(ls, h, &held, &all) : 0;
     /* flock and OFD locks end with the last descriptor, but close() does not wait for that. */
     for (size_t i = 0; holders_of_handle(ls, h, i, &held); i++) {
         struct awaited_request a = {

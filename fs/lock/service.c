@@ -50,7 +50,6 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
     (void)gethostname(ls->host, sizeof(ls->host));
     manager.host = ls->host;
     pthread_mutex_init(&ls->mutex, NULL);
-    pthread_rwlock_init(&ls->kernel_lock, NULL);
     list_init(&ls->holders);
     list_init(&ls->endings);
     pthread_cond_init(&ls->ended, NULL);
@@ -62,15 +61,6 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
     else
         *out = ls;
     return err;
-}
-
-void locks_leave_kernel(struct locks *ls)
-{
-    if (ls == NULL)
-        return;
-    ls->kernel_left = true;
-    pthread_rwlock_wrlock(&ls->kernel_lock);
-    pthread_rwlock_unlock(&ls->kernel_lock);
 }
 
 void locks_drain(struct locks *ls)
@@ -111,7 +101,6 @@ void locks_free(struct locks *ls)
     feed_free(ls->feed);
     lock_manager_free(ls->manager);
     holders_free(ls);
-    pthread_rwlock_destroy(&ls->kernel_lock);
     pthread_cond_destroy(&ls->ended);
     pthread_mutex_destroy(&ls->mutex);
     free(ls);

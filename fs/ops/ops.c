@@ -142,6 +142,7 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     int err;
 
     request_begin(req, CALL_LOOKUP, &who);
+    who.dir = parent;
     if (control_has(parent) || control_is_name(parent, name))
         err = control_lookup(m->control, &who, parent, name, &e);
     else

@@ -6,7 +6,6 @@
 #include <fuse_lowlevel.h>
 
 #include "fs/lock/locks.h"
-#include "fs/ops/revisit.h"
 #include "fs/vfs/control.h"
 #include "fs/vfs/fs.h"
 
@@ -19,7 +18,7 @@ struct mount {
     struct locks *locks; /* NULL: the kernel keeps them, see local_lock */
     struct callers *callers;
     struct metrics *metrics;
-    struct notifier *notifier;   /* NULL: nothing is cached */
+    struct notifier *notifier;
     double attr_timeout_s;       /* for attributes known to hold, see fs_attrs_hold() */
     unsigned max_threads;        /* threads that serve calls */
     void (*on_ready)(void *arg); /* called at INIT: the mount answers from now on */
@@ -54,13 +53,15 @@ void on_init(void *userdata, struct fuse_conn_info *conn);
 /* Call it after mounting and before the loop. */
 int ops_init_io(struct fuse_session *session);
 
-/* ops_notify.c: tells the kernel which attributes and names it must not believe any longer. */
+/* ops_notify.c: revokes what the kernel has cached. The steps of its life, in order: */
 struct notifier;
-/* revisit: borrowed */
-int notifier_new(struct fuse_session *session, struct revisit *revisit, struct fs *fs,
-                 struct notifier **out);
-/* Waits for a notification under way; sends none afterwards. */
-void notifier_stop(struct notifier *n); /* accepts NULL */
+/* NULL: out of memory. */
+struct notifier *notifier_new(struct fuse_session *session, struct callers *callers);
+int notifier_start(struct notifier *n); /* after mounting */
+struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *conn);
+/* Begins no more notifications. Until it returns true, requests must still be served. */
+bool notifier_leave(struct notifier *n);
+void notifier_stop(struct notifier *n);
 void notifier_free(struct notifier *n); /* accepts NULL; nobody may notify any more */
 
 /* ops_control.c: for ids with control_has(); called by the handlers of the same requests. */
@@ -92,8 +93,6 @@ void on_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct 
 void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *fl,
               int wait);
 void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op);
-/* Invalidates the kernel's pages and size of a file. Waits for reads of it that are under way. */
-void ops_drop_pages(struct fuse_session *session, uint64_t inode, const struct file_end *end);
 
 /* ops_dir.c */
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode);

@@ -157,6 +157,7 @@ static void read_dir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
     }
     buf = malloc(size);
     request_begin(req, CALL_READDIR, &who);
+    who.dir = ino;
     used = buf != NULL ? fill_dir(req, &who, dir_of(fi), (uint64_t)off, plus, buf, size) : -ENOMEM;
     err = request_end(req, &who, used < 0 ? (int)used : 0);
     if (err != 0)

@@ -10,12 +10,10 @@ static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
     return m->sync ? fi->flags | O_SYNC : fi->flags;
 }
 
-static void fill_info(const struct mount *m, struct handle *h, struct fuse_file_info *fi)
+static void fill_info(struct handle *h, struct fuse_file_info *fi)
 {
     fi->fh = (uintptr_t)h;
-    /* Each open must see what was closed before it, so the kernel drops its pages unless they are
-     * of the opened version. */
-    fi->keep_cache = m->notifier != NULL && h->page_use == PAGES_KEEP;
+    fi->keep_cache = h->page_use != PAGES_DROP;
     fi->direct_io = h->page_use == PAGES_BYPASS;
 }
 
@@ -36,7 +34,7 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
         fuse_reply_err(req, err);
         return;
     }
-    fill_info(m, h, fi);
+    fill_info(h, fi);
     fill_entry(m, &e, &param);
     if (fuse_reply_create(req, &param, fi) == -ENOENT) { /* the caller is gone */
         struct caller nobody;
@@ -63,17 +61,12 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     if (fi->flags & O_TRUNC)
         locks_guard(m->locks, &who, NULL);
     err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h);
-    if (err == 0 && who.pid == 0 && (fi->flags & O_ACCMODE) != O_WRONLY &&
-        fs_must_reopen(m->fs, &who, h)) {
-        (void)fs_release(m->fs, &who, h);
-        err = -ESTALE;
-    }
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
         return;
     }
-    fill_info(m, h, fi);
+    fill_info(h, fi);
     if (fuse_reply_open(req, fi) == -ENOENT) {
         struct caller nobody;
 
@@ -197,7 +190,9 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
     int err = -EINVAL;
 
     request_begin(req, CALL_LSEEK, &who);
-    if (!control_has(ino) && off >= 0 && (whence == SEEK_DATA || whence == SEEK_HOLE))
+    if (off < 0)
+        err = -ENXIO;
+    else if (!control_has(ino) && (whence == SEEK_DATA || whence == SEEK_HOLE))
         err = fs_lseek(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, whence == SEEK_HOLE,
                        &found);
     err = request_end(req, &who, err);

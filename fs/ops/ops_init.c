@@ -21,14 +21,14 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
     conn->max_background = (m->max_threads + 1) / 2;
     conn->time_gran = 1;
     /*
-     * No AUTO_INVAL_DATA: pages are dropped by an open that finds another version than theirs, and
-     * when the size changes, so the kernel need not ask for the attributes before each read. No
-     * READDIRPLUS_AUTO: every listing has the attributes anyway, so it may as well return them. No
-     * HANDLE_KILLPRIV: that is the old way to leave set-user-ID bits to the mount; for the new one
-     * see below.
+     * No AUTO_INVAL_DATA: the mount drops pages when it shows another version, so the kernel need
+     * not ask for the attributes before each read. No ASYNC_DIO: the pieces of one append would
+     * overtake each other. No READDIRPLUS_AUTO: every listing has the attributes anyway, so it may
+     * as well return them. No HANDLE_KILLPRIV: that is the old way to leave set-user-ID bits to the
+     * mount; for the new one see below.
      */
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
-                              FUSE_CAP_READDIRPLUS_AUTO);
+                              FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_DIO);
     conn->want |= conn->capable & FUSE_CAP_READDIRPLUS;
     if (m->locks == NULL)
         conn->want &= ~(unsigned)(FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
@@ -38,6 +38,7 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
 #else
     m->parallel_dirops = conn->capable & FUSE_CAP_PARALLEL_DIROPS;
 #endif
+    kernel_set_ops(fs_inodes(m->fs), notifier_ops(m->notifier, conn));
     m->on_ready(m->on_ready_arg);
 }
 

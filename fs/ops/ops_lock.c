@@ -82,8 +82,8 @@ static void set_lock(fuse_req_t req, fuse_ino_t ino, struct handle *h, struct lo
         acquire(req, h, lock, wait);
     } else {
         request_begin(req, CALL_LOCK, &who);
-        fuse_reply_err(req,
-                       lock_request_end(req, &who, locks_release(mount_of(req)->locks, h, &lock)));
+        fuse_reply_err(
+            req, lock_request_end(req, &who, locks_release(mount_of(req)->locks, &who, h, &lock)));
     }
 }
 
@@ -125,15 +125,4 @@ void on_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct 
     fl->l_len = lock.end == LOCK_EOF ? 0 : (off_t)(lock.end - lock.start + 1);
     fl->l_pid = lock.lease == 0 ? (pid_t)lock.pid : 0; /* another machine's would mislead */
     fuse_reply_lock(req, fl);
-}
-
-void ops_drop_pages(struct fuse_session *session, uint64_t inode, const struct file_end *end)
-{
-    struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(end->bytes.len);
-
-    /* A store at the end raises the kernel's size, which sendfile uses without asking. */
-    bytes.buf[0].mem = (void *)(uintptr_t)end->bytes.data;
-    if (end->bytes.len > 0)
-        (void)fuse_lowlevel_notify_store(session, inode, (off_t)end->offset, &bytes, 0);
-    (void)fuse_lowlevel_notify_inval_inode(session, inode, 0, 0);
 }

@@ -1,172 +1,310 @@
 /*
- * ops_notify.c - tells the kernel which cached attributes of directories no longer hold, and has it
- * look again at names that became something else (revisit.h).
+ * ops_notify.c - the notifications behind kernel.h.
  *
- * A notification can take a while, because the kernel waits for anyone who is just evicting the
- * inode. So a thread sends them, from a bounded queue. If that overflows, the kernel is told to
- * forget the attributes of all directories.
+ * To revoke a name, the kernel locks its directory, whose holder may be waiting for this mount. So
+ * a thread does that, and another one revokes attributes, which must not wait behind it. No
+ * notification may be under way once requests are no longer served: see notifier_leave(), and
+ * watchdog.h for a mount that is killed.
  */
 #include "fs/ops/ops.h"
 
 #include <errno.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdlib.h>
+#include <unistd.h>
 
-#include "fs/base/subtree.h"
+#include "common/base/clock.h"
 
-#define QUEUE_MAX 4096u
+#define AWAIT_US 200000u /* the waiting call may itself hold the directory */
+#define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
+
+struct notice {
+    struct list link;
+    uint64_t id;
+    size_t name_len; /* 0: the notice is of the inode's attributes, else of a name in it */
+    char name[];
+};
+
+struct lane {
+    struct notifier *notifier;
+    pthread_t thread;
+    bool started;
+    struct list queue;
+    struct list deferred; /* belongs to the thread */
+    uint64_t n_queued, n_sent;
+};
 
 struct notifier {
     struct fuse_session *session;
-    struct fs *fs;
-    struct revisit *revisit;
-    pthread_t thread;
-    bool started;
-    pthread_mutex_t lock; /* guards all below */
+    struct callers *callers;
+    pthread_mutex_t lock; /* guards all below; innermost */
     pthread_cond_t changed;
-    uint64_t queue[QUEUE_MAX]; /* inode ids */
-    unsigned head, n;
-    bool all; /* once the queue is empty: forget the attributes of all directories */
-    bool stopping;
+    struct lane names, attrs;
+    unsigned n_active; /* notifications that are in the kernel */
+    bool leaving;
 };
 
-static void forget(void *arg, uint64_t id)
+static bool enter_kernel(struct notifier *n)
 {
-    struct notifier *n = arg;
+    bool entered;
 
     pthread_mutex_lock(&n->lock);
-    if (n->all || (n->n > 0 && n->queue[(n->head + n->n - 1) % QUEUE_MAX] == id)) {
-        pthread_mutex_unlock(&n->lock); /* the kernel will be told anyway */
+    entered = !n->leaving;
+    n->n_active += entered;
+    pthread_mutex_unlock(&n->lock);
+    return entered;
+}
+
+static void leave_kernel(struct notifier *n)
+{
+    pthread_mutex_lock(&n->lock);
+    n->n_active--;
+    pthread_mutex_unlock(&n->lock);
+}
+
+/* --- in the background --- */
+
+static void enqueue(struct lane *lane, uint64_t id, struct span name)
+{
+    struct notice *notice = calloc(1, sizeof(*notice) + name.len + 1);
+
+    if (notice == NULL)
+        return; /* its timeout will end it */
+    notice->id = id;
+    notice->name_len = name.len;
+    if (name.len > 0)
+        memcpy(notice->name, name.data, name.len);
+    pthread_mutex_lock(&lane->notifier->lock);
+    list_insert(&lane->queue, &notice->link);
+    lane->n_queued++;
+    pthread_cond_broadcast(&lane->notifier->changed);
+    pthread_mutex_unlock(&lane->notifier->lock);
+}
+
+static struct notice *take_first(struct list *queue)
+{
+    struct list *first = queue->next;
+
+    queue->next = first->next;
+    first->next->prev = queue;
+    return container_of(first, struct notice, link);
+}
+
+static void revoke_name(void *arg, uint64_t parent, struct span name)
+{
+    enqueue(&((struct notifier *)arg)->names, parent, name);
+}
+
+static void revoke_attrs(void *arg, uint64_t id)
+{
+    enqueue(&((struct notifier *)arg)->attrs, id, span_of(NULL, 0));
+}
+
+static void send_notice(struct notifier *n, const struct notice *notice)
+{
+    const char *name = notice->name;
+    int err;
+
+    if (!enter_kernel(n))
         return;
+    if (notice->name_len == 0)
+        err = fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
+    else
+#if FUSE_VERSION >= FUSE_MAKE_VERSION(3, 16)
+        err = fuse_lowlevel_notify_expire_entry(n->session, notice->id, name, notice->name_len);
+#else
+        err = fuse_lowlevel_notify_expire_entry(n->session, notice->id, name, notice->name_len,
+                                                FUSE_LL_EXPIRE_ONLY);
+#endif
+    if (err == -ENOSYS && notice->name_len > 0)
+        (void)fuse_lowlevel_notify_inval_entry(n->session, notice->id, name, notice->name_len);
+    leave_kernel(n);
+}
+
+/*
+ * Gives the thread a descriptor table of its own. If kvfs is killed while the thread waits for a
+ * directory, the workers' descriptors then close, which ends the request of whoever holds that.
+ */
+static void keep_only(int fd)
+{
+    if (unshare(CLONE_FILES) < 0)
+        return;
+    for (int i = 0; i < fd; i++)
+        close(i);
+    closefrom(fd + 1);
+}
+
+static void wait_for_notices_locked(struct lane *lane)
+{
+    struct notifier *n = lane->notifier;
+    struct timespec until = clock_after_us(STUCK_US);
+
+    if (list_empty(&lane->deferred))
+        pthread_cond_wait(&n->changed, &n->lock);
+    else
+        pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until);
+    while (!list_empty(&lane->deferred)) {
+        list_insert(&lane->queue, &take_first(&lane->deferred)->link);
+        lane->n_queued++;
     }
-    if (n->n < QUEUE_MAX) {
-        n->queue[(n->head + n->n) % QUEUE_MAX] = id;
-        n->n++;
-    } else {
-        n->all = true;
-    }
-    pthread_cond_signal(&n->changed);
-    pthread_mutex_unlock(&n->lock);
 }
 
-static void look_again(void *arg, struct span key)
+static void *run_lane(void *arg)
 {
-    struct notifier *n = arg;
-    struct span relative = subtree_relative(fs_subdir(n->fs), key);
+    struct lane *lane = arg;
+    struct notifier *n = lane->notifier;
 
-    if (relative.len > 0)
-        revisit_add(n->revisit, relative);
-}
-
-static void forget_all(void *arg)
-{
-    struct notifier *n = arg;
-
+    if (lane == &n->names)
+        keep_only(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
-    n->all = true;
-    pthread_cond_signal(&n->changed);
-    pthread_mutex_unlock(&n->lock);
-}
+    while (!n->leaving) {
+        struct notice *notice;
 
-static void forget_now(struct notifier *n, fuse_ino_t ino)
-{
-    (void)fuse_lowlevel_notify_inval_inode(n->session, ino, -1, 0); /* attributes only */
-}
-
-static bool is_stopping(struct notifier *n)
-{
-    bool stopping;
-
-    pthread_mutex_lock(&n->lock);
-    stopping = n->stopping;
-    pthread_mutex_unlock(&n->lock);
-    return stopping;
-}
-
-static void tell_all(struct notifier *n)
-{
-    uint64_t *ids;
-    size_t n_ids;
-
-    if (fs_dir_ids(n->fs, &ids, &n_ids) < 0)
-        return; /* the timeouts will end it */
-    for (size_t i = 0; i < n_ids && !is_stopping(n); i++)
-        forget_now(n, ids[i]);
-    free(ids);
-}
-
-static void *run(void *arg)
-{
-    struct notifier *n = arg;
-
-    pthread_mutex_lock(&n->lock);
-    while (!n->stopping) {
-        if (n->n > 0) {
-            uint64_t id = n->queue[n->head];
-
-            n->head = (n->head + 1) % QUEUE_MAX;
-            n->n--;
-            pthread_mutex_unlock(&n->lock);
-            forget_now(n, id);
-            pthread_mutex_lock(&n->lock);
-        } else if (n->all) {
-            n->all = false;
-            pthread_mutex_unlock(&n->lock);
-            tell_all(n);
-            pthread_mutex_lock(&n->lock);
-        } else {
-            pthread_cond_wait(&n->changed, &n->lock);
+        if (list_empty(&lane->queue)) {
+            wait_for_notices_locked(lane);
+            continue;
         }
+        notice = take_first(&lane->queue);
+        pthread_mutex_unlock(&n->lock);
+        /* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
+        if (notice->name_len > 0 && callers_wait_in(n->callers, notice->id, STUCK_US)) {
+            list_insert(&lane->deferred, &notice->link);
+        } else {
+            send_notice(n, notice);
+            free(notice);
+        }
+        pthread_mutex_lock(&n->lock);
+        lane->n_sent++;
+        pthread_cond_broadcast(&n->changed);
     }
     pthread_mutex_unlock(&n->lock);
     return NULL;
 }
 
-int notifier_new(struct fuse_session *session, struct revisit *revisit, struct fs *fs,
-                 struct notifier **out)
+/* --- for calls --- */
+
+static void await_names(void *arg)
+{
+    struct notifier *n = arg;
+    struct timespec until = clock_after_us(AWAIT_US);
+    uint64_t n_queued;
+
+    pthread_mutex_lock(&n->lock);
+    n_queued = n->names.n_queued;
+    while (n->names.n_sent < n_queued &&
+           pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until) == 0)
+        continue;
+    pthread_mutex_unlock(&n->lock);
+}
+
+static void drop_pages(void *arg, uint64_t id, uint64_t from)
+{
+    struct notifier *n = arg;
+
+    if (!enter_kernel(n))
+        return;
+    (void)fuse_lowlevel_notify_inval_inode(n->session, id, from == PAGES_NONE ? -1 : (off_t)from,
+                                           0);
+    leave_kernel(n);
+}
+
+/* Storing a byte at the end is the only notification that raises the size. */
+static void extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
+{
+    struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(1);
+    struct notifier *n = arg;
+
+    if (!enter_kernel(n))
+        return;
+    bytes.buf[0].mem = &last_byte;
+    (void)fuse_lowlevel_notify_store(n->session, id, (off_t)(size - 1), &bytes, 0);
+    leave_kernel(n);
+    drop_pages(n, id, size - 1); /* a write may have changed that byte meanwhile */
+}
+
+/* --- lifetime --- */
+
+struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *conn)
+{
+    return (struct kernel_ops){.revoke_name = revoke_name,
+                               .revoke_attrs = revoke_attrs,
+                               .await_names = await_names,
+                               .drop_pages = drop_pages,
+                               .extend = extend,
+                               .arg = n,
+                               .expires_names = conn->capable & FUSE_CAP_EXPIRE_ONLY};
+}
+
+struct notifier *notifier_new(struct fuse_session *session, struct callers *callers)
 {
     struct notifier *n = calloc(1, sizeof(*n));
-    int err;
 
     if (n == NULL)
-        return -ENOMEM;
+        return NULL;
     n->session = session;
-    n->revisit = revisit;
-    n->fs = fs;
+    n->callers = callers;
     pthread_mutex_init(&n->lock, NULL);
     pthread_cond_init(&n->changed, NULL);
-    err = -pthread_create(&n->thread, NULL, run, n);
-    if (err < 0) {
-        notifier_free(n);
-        return err;
-    }
-    n->started = true;
-    pthread_setname_np(n->thread, "notify");
-    follow_set_kernel(fs_follow(fs), &(struct follow_kernel){.forget = forget,
-                                                             .look_again = look_again,
-                                                             .forget_all = forget_all,
-                                                             .arg = n});
-    *out = n;
-    return 0;
+    n->names.notifier = n->attrs.notifier = n;
+    list_init(&n->names.queue);
+    list_init(&n->names.deferred);
+    list_init(&n->attrs.queue);
+    list_init(&n->attrs.deferred);
+    return n;
+}
+
+static int start_lane(struct lane *lane)
+{
+    int err = -pthread_create(&lane->thread, NULL, run_lane, lane);
+
+    lane->started = err == 0;
+    if (err == 0)
+        pthread_setname_np(lane->thread, "notify");
+    return err;
+}
+
+int notifier_start(struct notifier *n)
+{
+    int err = start_lane(&n->names);
+
+    return err < 0 ? err : start_lane(&n->attrs);
+}
+
+bool notifier_leave(struct notifier *n)
+{
+    bool idle;
+
+    pthread_mutex_lock(&n->lock);
+    n->leaving = true;
+    idle = n->n_active == 0;
+    pthread_cond_broadcast(&n->changed);
+    pthread_mutex_unlock(&n->lock);
+    return idle;
 }
 
 void notifier_stop(struct notifier *n)
 {
-    if (n == NULL || !n->started)
-        return;
-    pthread_mutex_lock(&n->lock);
-    n->stopping = true;
-    pthread_cond_signal(&n->changed);
-    pthread_mutex_unlock(&n->lock);
-    pthread_join(n->thread, NULL);
-    n->started = false;
+    (void)notifier_leave(n);
+    if (n->names.started)
+        pthread_join(n->names.thread, NULL);
+    if (n->attrs.started)
+        pthread_join(n->attrs.thread, NULL);
+}
+
+static void free_queue(struct list *queue)
+{
+    while (!list_empty(queue))
+        free(take_first(queue));
 }
 
 void notifier_free(struct notifier *n)
 {
     if (n == NULL)
         return;
-    notifier_stop(n);
+    free_queue(&n->names.queue);
+    free_queue(&n->names.deferred);
+    free_queue(&n->attrs.queue);
     pthread_cond_destroy(&n->changed);
     pthread_mutex_destroy(&n->lock);
     free(n);

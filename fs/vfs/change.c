@@ -3,73 +3,83 @@
 
 #include <errno.h>
 
-#include "fs/file/file.h"
+#include "fs/core/dirtime.h"
 
-int change_begin(struct record_change *c, const struct record *cur, struct draft *next)
+struct changing {
+    struct fs *fs;
+    struct inode *in;
+    const struct record_change *change;
+    struct dirtime_joined time; /* that the last try took along */
+};
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
-    bool dir = c->in->kind == INODE_DIR;
+    struct changing *c = ctx;
+    const struct record_change *change = c->change;
+    bool dir = c->in->kind == INODE_DIR, live = record_is_live(cur);
+    struct meta m = live ? meta_of_record(&c->fs->defaults, cur, dir)
+                         : meta_of_implicit_dir(&c->fs->defaults, attr_now_ns());
 
-    c->prev = cur->version;
-    if (!record_is_live(cur) && !dir)
+    (void)cur_value;
+    if (!live && !dir)
         return -ENOENT;
-    next->same_value = record_is_live(cur);
-    c->made = record_is_live(cur) ? meta_of_record(&c->fs->defaults, cur, dir)
-                                  : meta_of_implicit_dir(&c->fs->defaults, attr_now_ns());
+    next->same_value = live;
     if (dir)
-        (void)dirtime_join(c->fs, c->in, cur->version, &c->made, &c->time);
-    else if ((c->made.mode & S_IFMT) != inode_type(c->fs->inodes, c->in))
-        return -ESTALE; /* another mount has replaced it, perhaps by a symlink to follow */
-    return 0;
+        (void)dirtime_join(c->fs, c->in, cur->version, &m, &c->time);
+    if (change->attrs != NULL) {
+        meta_apply(&m, change->attrs);
+        meta_to_record(&m, &next->rec);
+    }
+    return change->edit != NULL ? change->edit(change->ctx, cur, &next->rec) : 0;
 }
 
-/* Notes what a directory's new record says of it. */
-static void dir_changed(const struct record_change *c, struct found *out)
-{
-    out->has_marker = true;
-    out->shadows = inode_dir_facts(c->fs->inodes, c->in).shadows;
-    inode_set_dir(c->fs->inodes, c->in, out);
-    dirtime_joined(c->fs, c->in, &c->time, out->version);
-}
-
-int change_store(struct record_change *c, struct caller *who, edit_fn *edit, void *ctx,
-                 const struct attr_change *ch, struct found *out)
+static int change_dir(struct changing *c, struct caller *who, struct write_args *args)
 {
     struct fs *fs = c->fs;
-    struct write_args args = {.edit = edit, .ctx = ctx};
+    struct cache_mark mark = cache_mark(fs->inodes, args->key, args->key);
     struct write_result res = {0};
-    struct file *f = inode_file(fs->inodes, c->in);
-    struct follow_mark mark = {0};
+    int err = prefix_is_marker(args->key) ? core_write(fs, who, args, &res) : -EOPNOTSUPP;
+
+    if (err == 0)
+        dir_stored(fs, c->in, args->key, &res, &mark);
+    if (err == 0 && res.rec_is == WRITE_AS_DRAFTED)
+        dirtime_joined(fs, c->in, &c->time, res.rec.rec.version);
+    write_result_fini(&res);
+    return err;
+}
+
+static int change_file(struct changing *c, struct caller *who, enum reach reach,
+                       const struct write_args *args)
+{
+    struct file *f;
+    int err = file_get(c->fs, c->in, &f);
+
+    if (err < 0)
+        return err;
+    err = file_hold(who, f); /* a commit under way would bring back the old attributes */
+    if (err == 0) {
+        err = bound_write(c->fs, who, c->in, reach, args);
+        if (err == 0 && c->change->attrs != NULL)
+            file_attrs_changed(f, c->change->attrs);
+        file_unhold(f);
+    }
+    file_put(c->fs, f);
+    return err;
+}
+
+int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+                 const struct record_change *change)
+{
+    struct changing c = {.fs = fs, .in = in, .change = change};
+    struct write_args args = {.edit = edit, .ctx = &c};
     struct key_use k;
-    bool sure; /* the record that is stored was made by the last try */
-    bool held = false;
-    int err = key_enter(fs, who, c->in, &k);
+    int err = key_enter(fs, who, in, &k);
 
     args.key = buf_span(&k.key);
-    if (err == 0 && c->in->kind == INODE_DIR && !prefix_is_marker(args.key))
-        err = -EOPNOTSUPP;
-    if (err == 0 && f != NULL) { /* a store under way would bring back the old attributes */
-        err = file_hold(who, f);
-        held = err == 0;
-    }
-    if (err == 0) {
-        mark = follow_mark(fs->follow, args.key, args.key);
-        err = core_write(fs, who, &args, &res);
-    }
-    sure = err == 0 && res.rec_is == WRITE_AS_DRAFTED;
-    if (err == 0)
-        *out = (struct found){.kind = c->in->kind,
-                              .meta = c->made,
-                              .version = sure ? res.rec.rec.version : BALLOT_NONE};
-    if (err == 0 && f != NULL)
-        file_set_meta(f, ch, &out->meta, sure ? c->prev : BALLOT_NONE, out->version);
-    if (sure && c->in->kind == INODE_DIR)
-        dir_changed(c, out);
-    if (sure)
-        follow_keep_own(fs->follow, c->in, args.key, out, &mark);
-    write_result_fini(&res);
-    if (held)
-        file_unhold(f);
-    file_put(fs, f);
+    if (in->kind == INODE_FILE && (err == 0 || err == -ENOENT))
+        err = change_file(&c, who, reach, &args);
+    else if (err == 0)
+        err = change_dir(&c, who, &args);
     key_leave(fs, &k);
     return err;
 }

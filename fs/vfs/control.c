@@ -75,13 +75,8 @@ struct control {
 int control_new(const struct control_opts *opts, struct control **out)
 {
     struct control *c = calloc(1, sizeof(*c));
-    int err = c != NULL ? inode_table_new(&c->keys) : -ENOMEM;
+    int err = c != NULL ? inode_table_new(opts->fs->subdir, &(struct meta){0}, &c->keys) : -ENOMEM;
 
-    if (err == 0) {
-        err = inode_move(c->keys, span_str(""), opts->fs->subdir, INODE_DIR);
-        if (err < 0)
-            inode_table_free(c->keys);
-    }
     if (err < 0) {
         free(c);
         return err;
@@ -308,7 +303,7 @@ static int lookup_key(struct control *c, struct caller *who, uint64_t parent, co
     if (err_file < 0 || (err_dir == 0 && shows_as_dir(c, who, buf_span(&subdir))))
         found.kind = INODE_DIR;
     err = inode_remember(c->keys, buf_span(found.kind == INODE_DIR ? &subdir : &file), &found,
-                         inode_moves(c->keys), true, &in);
+                         &(struct cache_mark){0}, &in);
     if (err < 0)
         goto out;
     err = entry_of(c, ID_BIT | in->id, out);

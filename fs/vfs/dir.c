@@ -46,10 +46,13 @@ struct dir_handle {
     struct list link;        /* fs->open_dirs */
     struct inode *in;        /* constant; referenced */
     struct span root;        /* constant; fs->subdir */
+    pid_t opener;            /* constant, as is opened_ns */
+    int64_t opened_ns;
+    int64_t mtime_ns, ctime_ns; /* that the opener sees; 0: none so far. Under fs->open_lock */
     pthread_mutex_t lock;    /* all below */
     struct buf prefix;       /* of the directory, as this listing knows it */
-    uint64_t moves;          /* inode_moves() when the listing began */
-    struct follow_mark mark; /* from before the first page was asked for */
+    uint64_t began;          /* the inode table's clock when the listing began */
+    struct cache_mark mark; /* from before the first page was asked for */
     uint64_t read_us;        /* when the last page was asked for */
     struct buf names;
     struct listed *entries;
@@ -94,7 +97,6 @@ static int add_entry(struct dir_handle *d, size_t start, const struct found *fou
         return -EOVERFLOW;
     d->entries[d->n++] =
         (struct listed){.name = (uint32_t)start, .found = *found, .read_us = d->read_us};
-    d->entries[d->n - 1].found.listed = true;
     return 0;
 }
 
@@ -183,18 +185,14 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     if (err < 0)
         return err;
     marker = e->prefix_len > 0 && e->key.len == e->prefix_len;
-    found = (struct found){.kind = is_dir ? INODE_DIR : INODE_FILE,
-                           .has_marker = marker,
-                           .shadows = hides,
-                           .no_xattrs = e->no_xattrs || (is_dir && !marker),
-                           .followed = !(e->flags & ENTRY_DAMAGED)}; /* otherwise d->mark decides */
-    if (!is_dir || marker)
-        found.version = e->version;
-    if (!is_dir)
-        found.meta = meta_of_entry(&fs->defaults, e, false);
+    if (is_dir)
+        found = found_of_dir_entry(&fs->defaults, e, marker);
     else
-        found.meta = marker ? meta_of_entry(&fs->defaults, e, true)
-                            : meta_of_implicit_dir(&fs->defaults, e->mtime_ns);
+        found = (struct found){.meta = meta_of_entry(&fs->defaults, e, false),
+                               .version = e->version,
+                               .facts = e->no_xattrs ? FOUND_NO_XATTRS : 0};
+    found.facts |= hides ? FOUND_HIDES_FILE : 0;
+    found.source = e->flags & ENTRY_DAMAGED ? SOURCE_QUORUM : SOURCE_FEED; /* d->mark decides */
     err = add_entry(d, start, &found);
     if (err < 0)
         return err;
@@ -287,11 +285,11 @@ static int enter(struct fs *fs, struct caller *who, struct dir_handle *d, struct
 
 /* Adds the mark of a page to that of the listing, which holds only while the marks of all pages
  * do. */
-static void take_mark(struct dir_handle *d, const struct follow_mark *page, bool first)
+static void take_mark(struct dir_handle *d, const struct cache_mark *page, bool first)
 {
     bool live = page->epoch != 0 && (first || d->mark.epoch != 0);
 
-    if (first || page->at < d->mark.at)
+    if (first || page->clock < d->mark.clock)
         d->mark = *page;
     if (!live)
         d->mark.epoch = 0;
@@ -305,7 +303,7 @@ static int fetch_entered(struct fs *fs, struct caller *who, struct dir_handle *d
                              .may_pause = true,
                              .limit = LIST_LIMIT_DEFAULT};
     struct list_result page = {0};
-    struct follow_mark mark;
+    struct cache_mark mark;
     int err;
 
     d->read_us = core_now_us();
@@ -375,13 +373,13 @@ static int add_shadowed(struct fs *fs, struct caller *who, struct dir_handle *d)
     struct buf key = {0};
     int err = 0;
 
-    if (!inode_dir_facts(fs->inodes, d->in).shadows)
+    if (!(inode_attrs(fs->inodes, d->in).facts & FOUND_HIDES_FILE))
         return 0;
     err = subtree_key(d->root, &key, buf_span(&d->prefix), span_str(KEY_SHADOWED), false);
     if (err == 0)
-        err = key_find_file(fs, who, buf_span(&key), READ_MAJORITY, BALLOT_NONE, &found);
+        err = key_find_file(fs, who, buf_span(&key), &found);
     if (err == 0) {
-        found.followed = false; /* it was not read under d->mark */
+        found.source = SOURCE_QUORUM; /* it was not read under d->mark */
         buf_add_str(&d->names, KEY_SHADOWED);
         err = add_entry(d, start, &found);
     }
@@ -393,8 +391,11 @@ static int add_shadowed(struct fs *fs, struct caller *who, struct dir_handle *d)
 static void drop_listed(struct fs *fs, struct dir_handle *d)
 {
     for (size_t i = 0; i < d->n; i++) {
-        if (d->entries[i].id != 0)
-            inode_drop_listed(fs->inodes, d->entries[i].id);
+        struct inode *in = d->entries[i].id != 0 ? inode_get(fs->inodes, d->entries[i].id) : NULL;
+
+        if (in != NULL)
+            inode_invalidate(fs->inodes, in, VALID_LISTED);
+        inode_put(fs->inodes, in);
     }
 }
 
@@ -411,7 +412,7 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     buf_clear(&d->names);
     buf_clear(&d->position);
     buf_clear(&d->prefix);
-    d->moves = inode_moves(fs->inodes);
+    d->began = cache_mark_dir(fs->inodes, span_of(NULL, 0)).clock;
     d->read_us = core_now_us();
     err = inode_key(fs->inodes, d->in, &d->prefix);
     if (err == -ENOENT) { /* removed: it is empty */
@@ -435,21 +436,29 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct dir_handle *d = NULL;
+    struct found found;
     int err;
 
     if (in == NULL)
         return -ESTALE;
-    err = in->kind == INODE_DIR ? fs_renew_dir(fs, who, in) : -ENOTDIR;
+    err = in->kind == INODE_DIR ? fs_check_dir(fs, who, in) : -ENOTDIR;
     if (err == 0) {
         d = (struct dir_handle *)calloc(1, sizeof(*d));
         err = d == NULL ? -ENOMEM : 0;
     }
     if (err < 0) {
         inode_put(fs->inodes, in);
-        return err == -ENOENT ? -ESTALE : err; /* the kernel walks the path again */
+        return err;
     }
     d->in = in;
     d->root = fs->subdir;
+    d->opener = who->pid;
+    d->opened_ns = attr_now_ns();
+    if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) == ATTRS_VALID) {
+        dirtime_show(fs, in, found.version, &found.meta); /* the kernel may answer its fstat */
+        d->mtime_ns = found.meta.mtime_ns;
+        d->ctime_ns = found.meta.ctime_ns;
+    }
     d->piece = d->last = SIZE_MAX;
     pthread_mutex_init(&d->lock, NULL);
     pthread_mutex_lock(&fs->open_lock);
@@ -475,6 +484,36 @@ void fs_releasedir(struct fs *fs, struct dir_handle *d)
     pthread_mutex_destroy(&d->lock);
     inode_put(fs->inodes, d->in);
     free(d);
+}
+
+/*
+ * Mounts store the time of a change in a directory a moment later (dirtime.h). A program that opens
+ * the directory in between lists that change, and tar would take the late time for another one.
+ */
+bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct meta *m)
+{
+    struct meta stored = *m;
+    bool late = false;
+
+    pthread_mutex_lock(&fs->open_lock);
+    for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {
+        struct dir_handle *d = container_of(l, struct dir_handle, link);
+        bool hides = d->ctime_ns != 0 && d->ctime_ns < stored.ctime_ns &&
+                     stored.ctime_ns <= d->opened_ns && stored.mtime_ns == stored.ctime_ns;
+
+        if (d->in != dir)
+            continue;
+        late |= hides;
+        if (d->opener == thread && hides) {
+            m->mtime_ns = d->mtime_ns;
+            m->ctime_ns = d->ctime_ns;
+        } else if (d->opener == thread) {
+            d->mtime_ns = stored.mtime_ns;
+            d->ctime_ns = stored.ctime_ns;
+        }
+    }
+    pthread_mutex_unlock(&fs->open_lock);
+    return late;
 }
 
 int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d)
@@ -560,8 +599,9 @@ int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t
     return err;
 }
 
-/* Makes the mark for entry i, as if a lookup had asked for it when it was listed. */
-static int entry_mark(const struct dir_handle *d, size_t i, struct follow_mark *out)
+/* Sets the terms for entry i, as if a lookup had asked for it when it was listed. */
+static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *mark,
+                       struct entry_terms *out)
 {
     struct span prefix = buf_span(&d->prefix), name = span_str(name_of(d, i));
     struct buf file = {0}, subdir = {0};
@@ -569,23 +609,26 @@ static int entry_mark(const struct dir_handle *d, size_t i, struct follow_mark *
 
     if (err != -ENOMEM)
         err = subtree_key(d->root, &subdir, prefix, name, true);
-    if (err != -ENOMEM) {
-        *out = file.len > 0 && subdir.len > 0
-                   ? follow_mark_then(&d->mark, buf_span(&file), buf_span(&subdir))
-                   : d->mark; /* not an ordinary name */
-        err = 0;
-    }
+    *out = (struct entry_terms){.mark = mark,
+                                .use = VALID_LISTED,
+                                .until_us = d->entries[i].read_us + LISTED_US,
+                                .caches_name = name_is_ordinary(prefix, &file, &subdir)};
+    *mark = file.len > 0 && subdir.len > 0
+                ? cache_mark_then(&d->mark, buf_span(&file), buf_span(&subdir))
+                : d->mark;
+    mark->resolved = d->began;
     buf_fini(&subdir);
     buf_fini(&file);
-    return err;
+    return err == -ENOMEM ? err : 0;
 }
 
 int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
                         struct fs_entry *out)
 {
-    struct follow_mark mark = {0};
-    struct origin how = {.by = SEEN_LISTED, .mark = &mark};
+    struct entry_terms terms;
+    struct cache_mark mark;
     struct buf key = {0};
+    struct file *open = NULL;
     struct listed *e;
     int err;
 
@@ -594,19 +637,19 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     e = &d->entries[d->last];
     err = entry_key(d, d->last, &key);
     if (err == 0)
-        err = entry_mark(d, d->last, &mark);
-    /* If it is known to have changed since, even if only by this mount, the kernel has to ask. */
-    if (err == 0 && (d->mark.epoch == 0 ? follow_has_changed(fs->follow, &mark)
-                                        : !follow_holds(fs->follow, &mark)))
-        err = -EAGAIN;
-    how.until_us = e->read_us + LISTED_US;
+        err = entry_terms(d, d->last, &mark, &terms);
     if (err == 0)
-        err = fs_entry_of(fs, who, buf_span(&key), &e->found, d->moves, &how, out);
-    if (err == 0) {
+        open = fs_file_of_key(fs, buf_span(&key));
+    /* The kernel has to ask for a file that is open, or known to have changed since. */
+    if (err == 0 && (open != NULL || cache_has_changed(fs->inodes, &mark) ||
+                     (mark.epoch != 0 && !cache_mark_holds(fs->inodes, &mark))))
+        err = -EAGAIN;
+    if (err == 0)
+        err = fs_entry_of(fs, who, buf_span(&key), &e->found, &terms, out);
+    if (err == 0)
         e->id = out->id;
-        fs_hold_name(fs, &e->found, &mark, out);
-    }
     pthread_mutex_unlock(&d->lock);
+    file_put(fs, open);
     buf_fini(&key);
     return err;
 }
@@ -615,7 +658,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
 
 static bool has_key(const struct listed *e)
 {
-    return e->found.kind == INODE_FILE ? !e->hidden : e->found.has_marker;
+    return e->found.kind == INODE_FILE ? !e->hidden : (e->found.facts & FOUND_MARKER) != 0;
 }
 
 /* Like read-ahead: the window grows while the pattern holds, and is refilled when half is used. */

@@ -3,21 +3,21 @@
  * or -errno, and write outputs, which come last, only on success.
  *
  * Names become keys (common/proto/keypath.h); keys are read and written through
- * common/cluster/cluster.h. Data that was read is kept while the nodes report changes (follow.h),
- * but a lookup or an open asks the cluster all the same. An open file has one view; while that is
- * dirty, programs here see the view, whatever the cluster has.
+ * common/cluster/cluster.h. Data that was read is kept while the nodes report changes
+ * (invalidate.h), but a lookup or an open asks the cluster all the same. An open file has one view;
+ * while that is dirty, programs here see the view, whatever the cluster has.
  *
  * Locks, in the order in which they may be taken:
  *     a directory handle's (dir.c)
- *     a file's (file.h)
+ *     a file's sync_lock, then its lock (fs/file/internal.h)
  *     the read cache's, and that of the write-back queue
  *     that of the directory times (dirtime.c)
  *     that of the directory moves (dir_moves.c)
- *     the inode table's (inode.c), root_lock and open_lock (core.h), the callers' (caller.c), the
- *     listings' (listings.c), that of the last lookups (looked.c)
- *     follow's (follow.c), the value cache's (value_cache.c)
- * No thread waits for the cluster while it holds one of them, except a directory handle's: only
- * readers of that one handle queue for it.
+ *     root_lock and open_lock (core.h), the callers' (caller.c), the listings' (listings.c)
+ *     the inode table's (table.h), the value cache's, the walks' (walks.c)
+ *     the notifier's (ops_notify.c)
+ * No thread waits for the cluster or the kernel while it holds one of them, except a directory
+ * handle's and a sync_lock.
  */
 #ifndef KVFS_FS_VFS_FS_H
 #define KVFS_FS_VFS_FS_H
@@ -28,7 +28,6 @@
 
 #include "fs/base/attr.h"
 #include "fs/base/caller.h"
-#include "fs/cache/follow.h"
 #include "fs/file/file.h"
 #include "fs/file/writeback.h"
 
@@ -47,22 +46,20 @@ struct fs_opts {
      */
     bool read_one;
     bool nocto; /* an open for reading trusts the change feed */
+    bool checks_permissions; /* the kernel does, by default_permissions */
+    unsigned max_threads;    /* that serve calls; 0: no limit */
     struct writeback_opts writeback;
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
 /* Reads the root's attributes before mounting. Blocks. -ENOENT: subdir is not a directory. */
 int fs_load_root(struct fs *fs, struct caller *who);
-struct span fs_subdir(const struct fs *fs);
 /* No call may be under way. Closes all open files without storing them: see fs_flush_all(). */
 void fs_free(struct fs *fs);
 
-/* Returns the argument for the callbacks of the change feed. */
-struct follow *fs_follow(struct fs *fs);
+/* Returns the table that the change feed and the kernel are connected to. */
+struct inode_table *fs_inodes(struct fs *fs);
 /* Tells the core the st_dev of its mount, before the first request. */
 void fs_set_device(struct fs *fs, dev_t device);
-/* Returns the ids of all directories that the kernel may know. The caller frees *out. 0 or
- * -ENOMEM. */
-int fs_dir_ids(struct fs *fs, uint64_t **out, size_t *n);
 
 /* The reply to a lookup, or to a call that makes a file. It counts as one lookup, which the kernel
  * gives back with fs_forget(). */
@@ -72,22 +69,8 @@ struct fs_entry {
     unsigned name_s; /* how long the kernel may believe the name */
 };
 
-/*
- * Returns true if *st is what this directory is known to have now (follow.h), so that the kernel
- * may believe it for a while.
- *
- * Always false for a file. Its size decides what a read of cached pages returns, and while the
- * kernel is being told of a change it drops all that it learns about the inode, even that a read
- * was short: the reader would get too little, or zeros past the end. So the kernel asks for a
- * file's attributes each time, and the mount answers from the data that it keeps.
- */
+/* True if *st is what this directory is known to have now, so that the kernel may cache it. */
 bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
-/*
- * For a reader without a pid: true if the open of h must fail with -ESTALE, so that the kernel
- * learns the file's size ("File sizes" in follow.h). fs_open() does this for other callers, whose
- * retry it can recognize. May block for a second.
- */
-bool fs_must_reopen(struct fs *fs, struct caller *who, const struct handle *h);
 
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
               struct fs_entry *out);
@@ -124,7 +107,7 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
             struct value *out);
 /* writeback: the kernel writes back pages of a mapping, through whichever handle it has. They go to
- * `off` even if that handle was opened for appending. */
+ * `off` even if that handle was opened for appending, and are stored at once if it is closed. */
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback);
 /* mode: as for fallocate(2). -EOPNOTSUPP for anything but sizes, zeros and holes. */

@@ -9,13 +9,13 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/vfs/impl.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */
 #define SHARE_MAX (1u << 30) /* the same if blocks are shared: the reply has 32 bits */
 #define SHARE_MIN (4 * BLOCK_LEN_MAX)
-#define REOPEN_STEP_NS 10000000
 
 static struct open_mode open_mode_of(int flags)
 {
@@ -30,24 +30,28 @@ static struct open_mode open_mode_of(int flags)
     };
 }
 
-/* Opens f and takes over the caller's reference to it, even on failure. fresh: what was just
- * created; NULL: the file existed. */
-static int handle_new(struct fs *fs, struct caller *who, struct file *f,
-                      const struct open_mode *mode, const struct found *fresh, struct handle **out)
+/* Opens the inode's file. made: what was just created; NULL: the file existed. */
+static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int flags,
+                      const struct found *made, struct handle **out)
 {
-    struct handle *h = calloc(1, sizeof(*h));
-    int err = h == NULL ? -ENOMEM : 0;
+    struct handle *h = malloc(sizeof(*h));
+    int err;
 
-    if (err == 0) {
-        *h = (struct handle){.file = f, .mode = *mode, .append_now = mode->append};
-        h->opener = who->pid;
-        err = fresh != NULL ? file_create(fs, who, h, fresh) : file_open(fs, who, h);
-    }
+    if (h == NULL)
+        return -ENOMEM;
+    *h = (struct handle){.mode = open_mode_of(flags),
+                         .page_use = flags & O_APPEND ? PAGES_BYPASS : PAGES_KEEP,
+                         .append_now = flags & O_APPEND,
+                         .opener = who->pid};
+    err = file_get(fs, in, &h->file);
+    if (err == 0)
+        err = made != NULL ? file_create(fs, who, h, made->arrival) : file_open(fs, who, h);
     if (err < 0) {
-        file_put(fs, f);
+        file_put(fs, h->file);
         free(h);
         return err;
     }
+    walks_end(fs->walks, who->pid);
     pthread_mutex_lock(&fs->open_lock);
     list_insert(&fs->open_files, &h->link);
     pthread_mutex_unlock(&fs->open_lock);
@@ -55,169 +59,55 @@ static int handle_new(struct fs *fs, struct caller *who, struct file *f,
     return 0;
 }
 
-#define AGAIN_US 1000000u /* the kernel looks the name up and tries again well before that */
-
-static struct open_mode begin_open(struct fs *fs, struct caller *who, int flags)
+int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags,
+                  struct handle **out)
 {
-    struct open_mode mode = open_mode_of(flags);
+    int err = in->kind == INODE_DIR ? -EISDIR : handle_new(fs, who, in, flags, NULL, out);
 
-    mode.again = looked_is_again(&fs->looked, who->pid, core_now_us());
-    return mode;
-}
-
-static int end_open(struct fs *fs, struct caller *who, const struct open_mode *mode, int err)
-{
-    /* Deleted or moved since the lookup: the kernel looks again. The second time a reader hears
-     * that it is gone; a writer may have asked for it to be created, which cannot be seen here. */
-    if (err == -ENOENT && (mode->write || !mode->again))
-        err = -ESTALE;
-    if (err == -ESTALE)
-        looked_refuse(&fs->looked, who->pid, core_now_us() + AGAIN_US);
-    if (err == -ESTALE && who->pid == 0) /* so that its second try can be recognized */
-        fs->uncached_until_us = core_now_us() + AGAIN_US;
-    return err;
-}
-
-bool fs_must_reopen(struct fs *fs, struct caller *who, const struct handle *h)
-{
-    struct file *f = h->file;
-    struct inode *in = file_inode(f);
-    uint64_t until_us = core_now_us() + AGAIN_US;
-    bool must;
-
-    must = follow_is_short(fs->follow, in, file_status(f).meta.size) &&
-           follow_suspend_name(fs->follow, in, AGAIN_US);
-    /* After a recent refusal this may be the retry, which must not fail. Wait for the lookup that
-     * the refusal causes; none comes for an open through /proc/PID/fd. */
-    while (!must && follow_is_short(fs->follow, in, file_status(f).meta.size) &&
-           core_now_us() < until_us && !caller_stopped(who))
-        (void)nanosleep(&(struct timespec){.tv_nsec = REOPEN_STEP_NS}, NULL);
-    return must;
+    /* A writer may have asked for the file to be created, which cannot be seen here. */
+    return err == -ENOENT && (flags & O_ACCMODE) != O_RDONLY ? -ESTALE : err;
 }
 
 int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct handle **out)
 {
-    struct open_mode mode = begin_open(fs, who, flags);
     struct inode *in = inode_get(fs->inodes, id);
-    struct file *f;
-    int err;
+    int err = in != NULL ? fs_open_inode(fs, who, in, flags, out) : -ESTALE;
+    struct handle *h = err == 0 ? *out : NULL;
+    struct meta view;
 
-    if (in == NULL)
-        return -ESTALE;
-    err = in->kind == INODE_DIR ? -EISDIR : file_get(fs, in, &f);
-    if (err == 0)
-        err = handle_new(fs, who, f, &mode, NULL, out);
-    if (err < 0) /* the lookup that follows must ask the cluster */
-        inode_drop_listed(fs->inodes, id);
+    if (h != NULL && !h->mode.truncate) {
+        enum sync_what what = h->mode.read ? SYNC_SIZE : SYNC_PAGES;
+
+        if (file_sync_kernel(fs, who, h->file, what, &view) == SYNC_POSTPONED && !h->mode.append)
+            h->page_use = PAGES_DROP;
+        /* Nearly every program calls fstat next. */
+        inode_vouch(fs->inodes, in, VALID_NEXT_CALL, who->pid, core_now_us() + NEXT_CALL_US);
+    }
     inode_put(fs->inodes, in);
-    return end_open(fs, who, &mode, err);
-}
-
-/* --- creating --------------------------------------------------------------------------------- */
-
-/*
- * Decides what open(O_CREAT) does with a name. *isnew: the file is created; *found then has its
- * version if it is stored already. With O_EXCL the cluster decides, and at once. Otherwise the
- * first flush stores the file, and only a handle that can read needs to know whether another mount
- * has just created it, which the LOOKUP of this system call normally tells.
- */
-static int create_key(struct fs *fs, struct caller *who, const struct name *n, int flags,
-                      struct found *found, bool *isnew)
-{
-    struct open_mode mode = open_mode_of(flags);
-    struct found there;
-    int err;
-
-    *isnew = true;
-    if (flags & O_EXCL) {
-        err = fs_find_pending(fs, n, &there) ? -EEXIST
-                                             : key_create(fs, who, buf_span(&n->file), &found->meta,
-                                                          span_of(NULL, 0), &found->version);
-        found->made = err == 0;
-        return err;
-    }
-    if (fs_find_pending(fs, n, &there))
-        err = 0;
-    else if (mode.truncate || (mode.append && !mode.read) ||
-             looked_take(&fs->looked, who->pid, buf_span(&n->file), core_now_us(), &there.kind) ==
-                 -ENOENT)
-        return 0;
-    else
-        err = name_find(fs, who, n, READ_MAJORITY, &there);
-    if (err == -ENOENT)
-        return 0;
-    if (err == 0 && there.kind == INODE_DIR)
-        err = -EISDIR;
-    if (err == 0) {
-        *isnew = false;
-        *found = there;
-    }
-    return err;
-}
-
-/* Returns in *out the inode of what create_key() found or created. Tries again if a directory above
- * is renamed meanwhile. */
-static int create_inode(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
-                        int flags, struct found *found, bool *isnew, struct fs_entry *out)
-{
-    bool done = false, asked;
-    uint64_t moves;
-    struct name n;
-    int err;
-
-    do {
-        moves = inode_moves(fs->inodes);
-        err = name_resolve(fs, who, parent, text, &n);
-        if (err < 0)
-            return err;
-        err = n.file_err; /* set if only a directory can have this name */
-        if (err == 0 && !done)
-            err = fs_check_dir(fs, who, n.dir);
-        if (err == 0 && !done) {
-            found->meta.gid = fs_inherit(fs, n.dir, &found->meta);
-            err = create_key(fs, who, &n, flags, found, isnew);
-        }
-        done = err == 0;
-        asked = !*isnew && !ballot_is_none(found->version); /* not one of ours that is unstored */
-        if (err == 0)
-            err = fs_entry_of(fs, who, buf_span(&n.file), found, moves,
-                              &(struct origin){.by = asked ? SEEN_ASKED : SEEN_TOLD,
-                                               .until_us = core_now_us() + SEEN_US},
-                              out);
-        if (err == 0 && *isnew && n.subdir.len > 0) /* an ordinary name */
-            fs_hold_created(fs, out);
-        if (err == 0 && *isnew)
-            dirtime_touch(fs, n.dir);
-        name_fini(fs, &n);
-    } while (err == -EAGAIN && done);
     return err;
 }
 
 int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *text, uint32_t mode,
               int flags, struct fs_entry *entry, struct handle **out)
 {
-    struct found found = {
+    struct found made = {
         .kind = INODE_FILE,
         .meta = meta_new(S_IFREG | (mode & 07777u), 0, who->uid, who->gid, attr_now_ns())};
-    struct open_mode how = begin_open(fs, who, flags);
     struct inode *in;
-    struct file *f;
-    bool isnew = false;
-    int err;
+    int err = fs_make(fs, who, parent, text, flags & O_EXCL ? CREATE_EXCLUSIVE : CREATE_OR_OPEN,
+                      span_of(NULL, 0), &made, entry);
 
-    err = create_inode(fs, who, parent, text, flags, &found, &isnew, entry);
     if (err < 0)
         return err;
-    if (isnew)
-        looked_created(&fs->looked, who->pid, core_now_us());
+    walks_created(fs->walks, who->pid);
     in = inode_get(fs->inodes, entry->id);
-    err = file_get(fs, in, &f);
-    if (err == 0)
-        err = handle_new(fs, who, f, &how, isnew ? &found : NULL, out);
+    err = handle_new(fs, who, in, flags, &made, out);
+    if (err < 0) { /* the kernel will not hear of it */
+        inode_set_state(fs->inodes, in, INODE_DISPLACED);
+        inode_forget(fs->inodes, entry->id, 1);
+    }
     inode_put(fs->inodes, in);
-    if (err < 0)
-        inode_forget(fs->inodes, entry->id, 1); /* the kernel will not hear of it */
-    return end_open(fs, who, &how, err);
+    return err;
 }
 
 /* --- using ------------------------------------------------------------------------------------ */
@@ -225,19 +115,30 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, size_t len,
             struct value *out)
 {
-    file_confirm_pages(fs, h);
+    kernel_fills_pages(fs->inodes, file_inode(h->file));
     return file_read(fs, who, h, off, len, out);
 }
 
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback)
 {
-    int err = file_write(fs, who, h->file, off, data, h->append_now && !writeback);
+    struct inode *in = file_inode(h->file);
+    bool direct = h->page_use == PAGES_BYPASS && !writeback;
+    struct meta view;
+    int err;
 
+    if (!direct)
+        kernel_fills_pages(fs->inodes, in);
+    err = file_write(fs, who, h->file, off, data, h->append_now && !writeback);
     if (err == 0)
-        follow_extend(fs->follow, file_inode(h->file), off + data.len);
-    else if (writeback) /* the kernel keeps the page as if it had been written */
-        follow_mix_pages(fs->follow, file_inode(h->file));
+        kernel_extended(fs->inodes, in, off + data.len);
+    if (direct || (writeback && err < 0)) /* the kernel keeps that page as if it had been written */
+        kernel_pages_changed(fs->inodes, in, direct ? off : 0);
+    if (direct && file_status(h->file).n_readers > 0) /* before the reply raises the size */
+        (void)file_sync_kernel(fs, who, h->file, SYNC_PAGES, &view);
+    /* munmap waits for this write, and for no later request. A failure is retried. */
+    if (err == 0 && writeback && h->flushed)
+        (void)file_flush(fs, who, h->file);
     return err;
 }
 
@@ -266,16 +167,19 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
     if (what != 0 && off < size && len > 0)
         err = file_splice(fs, who, h->file,
                           (struct extent){.offset = off, .length = MIN(len, size - off)});
+    if (err == 0)
+        err = file_extend(fs, who, h->file, keep_size ? 0 : off + len);
     if (err == 0 && !keep_size)
-        err = file_extend(fs, who, h->file, off + len);
-    if (err == 0 && !keep_size)
-        follow_extend(fs->follow, file_inode(h->file), off + len);
+        kernel_extended(fs->inodes, file_inode(h->file), off + len);
     return err == 0 && h->mode.sync ? fs_fsync(fs, who, h) : err;
 }
 
 int fs_lseek(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, bool hole,
              uint64_t *out)
 {
+    struct meta view;
+
+    (void)file_sync_kernel(fs, who, h->file, SYNC_MAPPINGS, &view);
     return file_seek(fs, who, h->file, off, hole, out);
 }
 
@@ -295,7 +199,7 @@ static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uin
 {
     struct extent e = {0};
     struct value v = {0};
-    int err = file_map(fs, who, from->file, from_off, MIN(len, SHARE_MAX), &e);
+    int err = file_map(who, from->file, from_off, MIN(len, SHARE_MAX), &e);
 
     if (err < 0 || e.length == 0)
         return err;
@@ -326,16 +230,9 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
     if (got < 0 && n == 0)
         return got;
     if (n > 0)
-        follow_extend(fs->follow, file_inode(to->file), to_off + n);
+        kernel_extended(fs->inodes, file_inode(to->file), to_off + n);
     *done = n;
     return to->mode.sync ? fs_fsync(fs, who, to) : 0;
-}
-
-static uint64_t handle_st_ino(struct fs *fs, struct handle *h)
-{
-    uint64_t shown = file_status(h->file).shown_ino;
-
-    return shown != 0 ? shown : inode_hash(fs->inodes, file_inode(h->file), attr_st_ino);
 }
 
 /*
@@ -354,7 +251,7 @@ static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
 
     if (!status.blank || status.n_writers != 1)
         return false;
-    held = caller_holds_open(who, fs->device, handle_st_ino(fs, h));
+    held = inspect_holds_open(who->pid, fs->device, status.st_ino);
     return held >= 0 ? held : first && !h->mode.sync && !status.pending;
 }
 
@@ -362,7 +259,6 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file_status status = file_status(h->file);
 
-    file_confirm_pages(fs, h);
     /* A reader stores only a file that it has created itself, as flock(1) does. */
     if (!h->mode.write && (!status.pending || status.n_writers > 0))
         return 0;
@@ -435,7 +331,7 @@ void fs_get_usage(struct fs *fs,
     size_t n;
 
     *out = (struct fs_usage){.n_inodes = inode_count(fs->inodes),
-                             .feed_live = follow_is_live(fs->follow)};
+                             .feed_live = cache_is_live(fs->inodes)};
     if (inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n) < 0)
         return;
     out->n_open = n;
@@ -446,7 +342,7 @@ void fs_get_usage(struct fs *fs,
         if (status.dirty) {
             out->n_queued += status.queued;
             out->n_dirty++;
-            out->dirty_bytes += status.meta.size;
+            out->dirty_bytes += file_dirty_bytes(files[i]);
             if (dirty != NULL && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
                 dirty(arg, buf_span(&key), &status);
         }

@@ -5,13 +5,11 @@
 #include "fs/core/core.h"
 #include "fs/vfs/fs.h"
 
-/* Finds a file that was created here and is not stored yet. False: there is none. (fs.c, like the
- * next.) */
+/* Finds a file that was created here and is not stored yet. False: there is none. (lookup.c) */
 bool fs_find_pending(struct fs *fs, const struct name *n, struct found *out);
-/* Finds the file or directory that has the name: in the result of the LOOKUP that began this system
- * call, among the files that are not stored yet, or by name_read(). */
-int fs_find_again(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
-                  struct read_result *read);
+/* Like fs_open(), but does not wait for the kernel. (handle.c) */
+int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags,
+                  struct handle **out);
 /* Close all files and directories that are still open when the mount ends. No call may be under
  * way. (handle.c, dir.c) */
 void fs_close_files(struct fs *fs);
@@ -19,59 +17,49 @@ void fs_close_dirs(struct fs *fs);
 /* Call before unlink and rmdir. If names are being removed in the order of an open listing, as by
  * rm -r, prepares the deletion of the next ones in one batch. Never blocks. (dir.c) */
 void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name);
-/* Returns the group for a new file or directory in dir: that of dir if dir is setgid, else m->gid.
- * A new directory in a setgid directory becomes setgid too, in *m. (tree.c) */
-uint32_t fs_inherit(struct fs *fs, struct inode *dir, struct meta *m);
-/* How something was found. */
-struct origin {
-    enum seen_by by;
-    uint64_t until_us; /* until then it may answer the caller's next call; 0: it may not */
-    const struct follow_mark *mark; /* it may be kept while this mark holds; NULL: it may not */
+/*
+ * Keeps a time that was stored late from changing a directory under the thread that has it open.
+ * True: *m is such a time, for this thread or another. (dir.c)
+ */
+bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct meta *m);
+
+/* When the record of a new name is stored. */
+enum creation_mode {
+    CREATE_EXCLUSIVE, /* at once: -EEXIST if the name is taken */
+    CREATE_OR_OPEN,   /* by the first commit, unless another user could take the name meanwhile */
+};
+/*
+ * Makes a file or directory with made->kind and made->meta, and sets made->arrival. Blocks.
+ * -ESTALE: the kernel has to open the file that has won. (tree.c)
+ */
+int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+            enum creation_mode mode, struct span value, struct found *made, struct fs_entry *out);
+
+/* What an entry that is given to the kernel may be used for. */
+struct entry_terms {
+    const struct cache_mark *mark; /* from before it was found */
+    enum attrs_validity use;       /* by the calling thread, */
+    uint64_t until_us;             /* for so long */
+    bool caches_name;
 };
 /* Fills *out, the reply for a file or directory that was found under a key, and counts it as a
- * lookup by the kernel. -EAGAIN: as inode_remember(). */
+ * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next two) */
 int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct found *found,
-                uint64_t moves, const struct origin *how, struct fs_entry *out);
-/*
- * Sets e->name_s. While the change feed is live, the kernel may use a name without asking: for
- * NAME_TIMEOUT_S if the attributes found under it, by a lookup or a listing, are kept here and the
- * mark still holds. Else, a directory's for a second: it is just the beginning of the keys in it,
- * and those are asked for anyway. So is that of one without a marker, as no change says that it has
- * gone with its last key. (known.c, like the next)
- */
-void fs_hold_name(struct fs *fs, const struct found *found, const struct follow_mark *mark,
-                  struct fs_entry *e);
-/* The same for a directory that the caller has just made, and which is kept from now on. mark: from
- * before that. */
-void fs_hold_made_dir(struct fs *fs, struct span key, const struct found *found,
-                      const struct follow_mark *mark, struct fs_entry *e);
-/* The same for a file that the caller has just created. Its attributes are not cached yet, so
- * the next stat or open finds out if something else has the name. */
-void fs_hold_created(struct fs *fs, struct fs_entry *e);
-#define NAME_TIMEOUT_S 60
-#define BUSY_DIR_NAME_TIMEOUT_S 1
-/*
- * For a caller that did not find the inode's key: true if a directory move may be the reason, so
- * that it should look again. n_ended: dir_moves_ended() from before it looked. Waits for a move
- * that is under way. (known.c, like the next four.)
- */
-bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t n_ended);
-/* Asks the cluster for the inode's attributes, and keeps them if follow.h allows. -ENOENT: nothing
- * has its name any more; -ESTALE: something else has. */
-int fs_find_inode(struct fs *fs, struct caller *who, struct inode *in, enum read_from from,
-                  struct found *out);
-/* Asks the cluster for a directory, but only if the kernel may have used its name without asking
- * and no kept answer vouches for it. -ENOENT: it is gone. */
-int fs_renew_dir(struct fs *fs, struct caller *who, struct inode *in);
-/* Call before a name in dir is made, moved or removed. -ESTALE: dir is gone, and the kernel walks
- * the path again. */
+                const struct entry_terms *terms, struct fs_entry *out);
+/* Asks the cluster for a directory. -ESTALE: it is gone, and the kernel walks the path again. */
+int fs_refresh_dir(struct fs *fs, struct caller *who, struct inode *in, enum read_from from);
+/* The same, but only if the kernel may have used its name without asking, and no cached result
+ * vouches for it. The second is for a call that makes, moves or removes a name in dir. */
 int fs_check_dir(struct fs *fs, struct caller *who, struct inode *dir);
-/* Returns the error for a lookup that found nothing: -ENOENT, or -ESTALE if a symlink has replaced
- * the directory, or one above it, and the path may lead to something now. */
-int fs_missed(struct fs *fs, struct caller *who, const struct name *n);
-/* Fills *out with the attributes that programs see: those found, with changes made here that the
- * cluster does not have yet. (fs.c) */
-void fs_show(struct fs *fs, struct inode *in, const struct found *found, struct stat *out);
+static inline int fs_check_dir_exists(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    return fs_check_dir(fs, who, dir) == -ESTALE ? -ESTALE : 0; /* other errors will recur */
+}
+/* True if the caller may remove only its own files from dir, which is sticky. (tree.c) */
+bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir);
+/* Fills *out with the attributes that programs see: the inode's, with changes made here that the
+ * cluster does not have yet. May wait for the kernel, see file_sync_kernel(). (attributes.c) */
+void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *out);
 
 /*
  * Moves a directory, with all keys below it, from one prefix to another. parent: the directory it

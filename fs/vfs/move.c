@@ -19,10 +19,16 @@ static bool is_copy(const struct record *a, const struct record *b, bool dir)
            span_eq(a->attrs, b->attrs) && same_value;
 }
 
+bool move_may_take(const struct move *m, const struct record *source)
+{
+    return m->source_id == 0 || m->source_id == record_file_id(source);
+}
+
 bool move_may_replace(const struct move *m, const struct record *source,
                       const struct record *target)
 {
     return m->over == MOVE_OVER_ANY ||
+           (m->over == MOVE_OVER_KNOWN && record_file_id(target) == m->target_id) ||
            (m->over == MOVE_OVER_COPY && is_copy(source, target, prefix_is_marker(m->from)));
 }
 
@@ -46,6 +52,8 @@ static int check_source(void *ctx, const struct record *source)
 {
     const struct move *m = ((struct renaming *)ctx)->move;
 
+    if (!move_may_take(m, source))
+        return -ESTALE;
     return m->only_version && ballot_cmp(source->version, m->version) != 0 ? -ECANCELED : 0;
 }
 
@@ -57,6 +65,8 @@ static int edit_target(void *ctx, const struct record *source, const struct reco
     r->result = (struct moved){.file.from_value_id = record_value_id(source),
                                .replaced = record_is_live(target),
                                .file_id = record_file_id(source)};
+    if (r->result.replaced)
+        r->result.replaced_id = record_file_id(target);
     if (r->result.replaced && !move_may_replace(r->move, source, target))
         return -EEXIST;
     move_set_times(r->move, target, next);
@@ -68,6 +78,7 @@ int key_move(struct fs *fs, struct caller *who, const struct move *m, struct mov
     struct renaming r = {.move = m};
     struct rename_args args = {
         .from = m->from, .to = m->to, .check = check_source, .edit = edit_target, .ctx = &r};
+    struct cache_mark mark = cache_mark(fs->inodes, m->to, m->to);
     struct write_result res = {0};
     int err;
 
@@ -75,9 +86,11 @@ int key_move(struct fs *fs, struct caller *who, const struct move *m, struct mov
         return format1_key_move(fs, who, m, out);
     err = core_rename(fs, who, &args, &res);
     if (err == 0 && res.rec_is != WRITE_SUPERSEDED) {
-        r.result.file.to = found_file(fs, &res.rec.rec);
+        r.result.file.to =
+            found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, SOURCE_WRITE);
         r.result.file.snapshot = snapshot_ref(res.snapshot);
     }
+    r.result.file.mark = mark;
     if (err == 0)
         *out = r.result;
     write_result_fini(&res);

@@ -11,18 +11,22 @@
 enum move_over {
     MOVE_OVER_ANY,
     MOVE_OVER_NOTHING,
-    MOVE_OVER_COPY, /* only a copy that an interrupted move in format 1 left */
+    MOVE_OVER_KNOWN, /* only the file `target_id` */
+    MOVE_OVER_COPY,  /* only a copy that an interrupted move in format 1 left */
 };
 
 struct moved {
     struct file_move file; /* the caller unrefs its snapshot */
     bool replaced;         /* it replaced something */
-    uint64_t file_id;      /* record_file_id() of what has moved; 0: not known */
+    /* record_file_id() of what has moved, and of what it replaced; 0: not known */
+    uint64_t file_id, replaced_id;
 };
 
 struct move {
     struct span from, to;
     enum move_over over;
+    uint64_t source_id; /* fail with -ESTALE unless it has this record_file_id(); 0: any */
+    uint64_t target_id;
     /* The version that the caller has last seen, which saves asking a majority; none: not known.
      * And the size of its value. */
     struct ballot version;
@@ -42,11 +46,13 @@ struct move {
 int key_move(struct fs *fs, struct caller *who, const struct move *m, struct moved *out);
 
 /*
- * True if f, held under the old name, is what has moved. If another mount had renamed or replaced
- * it before, its inode is superseded, so that it stays behind and follows its own forward.
+ * Takes the inode of f, which is held under the old name, to the new one; f may be NULL. If another
+ * mount had renamed or replaced it before, it stays behind. 0 or -ENOMEM. (rename.c)
  */
-bool fs_is_moved_file(struct fs *fs, struct file *f, const struct moved *result);
+int fs_move_inode(struct fs *fs, struct file *f, const struct move *m, const struct moved *result);
 
+/* True if m->source_id lets this live record move. */
+bool move_may_take(const struct move *m, const struct record *source);
 /* True if m->over lets `source` replace this live target. */
 bool move_may_replace(const struct move *m, const struct record *source,
                       const struct record *target);

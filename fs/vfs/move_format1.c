@@ -79,6 +79,10 @@ static int try_move(struct fs *fs, struct caller *who, const struct move *m, boo
     struct write_result res[2] = {{0}};
     int err = read_source(fs, who, m, again, &got);
 
+    if (err == 0 && !again && got.rec.rec.rdev != 0 && !move_may_take(m, &got.rec.rec)) {
+        read_result_fini(&got);
+        return -ESTALE;
+    }
     if (err == 0) {
         struct extent all = {.length = got.rec.rec.size, .source = got.snapshot};
         struct copy c = {.rec = &got.rec.rec,
@@ -130,6 +134,7 @@ static int give_up(struct fs *fs, struct caller *who, struct span to, const stru
 int format1_key_move(struct fs *fs, struct caller *who, const struct move *m, struct moved *out)
 {
     uint64_t until_us = core_now_us() + TRIES_LIMIT_US;
+    struct cache_mark mark = cache_mark(fs->inodes, m->to, m->to);
     struct tries t = {0};
     bool again = false;
     int err;
@@ -141,10 +146,12 @@ int format1_key_move(struct fs *fs, struct caller *who, const struct move *m, st
         again = true;
     } while (err == -ECANCELED && core_now_us() < until_us); /* written meanwhile: try again */
     if (err == 0)
-        *out = (struct moved){.file = {.from_value_id = record_value_id(&t.copied.rec),
-                                       .to = found_file(fs, &t.mine.rec),
-                                       .snapshot = snapshot_ref(t.snapshot)},
-                              .replaced = t.replaced};
+        *out = (struct moved){
+            .file = {.from_value_id = record_value_id(&t.copied.rec),
+                     .to = found_of_record(&fs->defaults, &t.mine.rec, INODE_FILE, SOURCE_WRITE),
+                     .mark = mark,
+                     .snapshot = snapshot_ref(t.snapshot)},
+            .replaced = t.replaced};
     snapshot_unref(t.snapshot);
     record_copy_fini(&t.copied);
     record_copy_fini(&t.mine);

@@ -35,15 +35,74 @@ static int hold_two(struct caller *who, struct file *a, struct file *b)
     return err;
 }
 
-bool fs_is_moved_file(struct fs *fs, struct file *f, const struct moved *result)
+/* True unless the inode is known to stand for another file than `id`. */
+static bool may_be_file(struct fs *fs, struct inode *in, uint64_t id)
 {
-    struct file_status status = file_status(f);
+    struct found found = inode_attrs(fs->inodes, in);
 
-    if (!status.in_use || result->file_id == 0 || status.meta.ino == 0 ||
-        status.meta.ino == result->file_id)
-        return true;
-    inode_supersede(fs->inodes, file_inode(f));
-    return false;
+    return id == 0 || found.meta.ino == 0 || found_file_id(&found) == id;
+}
+
+int fs_move_inode(struct fs *fs, struct file *f, const struct move *m, const struct moved *result)
+{
+    struct inode *in = f != NULL ? file_inode(f) : NULL;
+    bool same = in != NULL && may_be_file(fs, in, result->file_id);
+    int err = inode_move(fs->inodes, same ? in : NULL, m->from, m->to);
+
+    if (same)
+        file_moved(fs, f, m->to, &result->file);
+    else if (in != NULL)
+        kernel_revoke_misplaced(fs->inodes, in, m->to);
+    return err;
+}
+
+/*
+ * The kernel has checked the caller's rights against the files that it knows. That must hold for
+ * the source on the first try, which it can repeat; in a sticky directory, always and for both.
+ */
+static void expect_files(struct fs *fs, struct caller *who, const struct name *from,
+                         const struct name *to, struct file *moved, struct file *replaced,
+                         struct move *m)
+{
+    struct found found;
+
+    if (moved != NULL && (fs_is_guarded_dir(fs, who, from->dir) ||
+                          walks_retry(fs->walks, who->pid, file_inode(moved)->id) == RETRY_NONE)) {
+        found = inode_attrs(fs->inodes, file_inode(moved));
+        m->source_id = found_file_id(&found);
+    }
+    if (m->over == MOVE_OVER_ANY && fs_is_guarded_dir(fs, who, to->dir)) {
+        found =
+            replaced != NULL ? inode_attrs(fs->inodes, file_inode(replaced)) : (struct found){0};
+        m->over = MOVE_OVER_KNOWN;
+        m->target_id = found_file_id(&found);
+    }
+}
+
+/* Moves the key while the files of both names, which may be NULL, are held. */
+static int rename_held(struct fs *fs, struct caller *who, const struct move *m, struct file *moved,
+                       struct file *replaced)
+{
+    bool pending = file_status(replaced).pending;
+    struct moved result = {0};
+    int err = 0;
+
+    if (pending && m->over == MOVE_OVER_NOTHING)
+        return -EEXIST;
+    if (replaced != NULL) /* its handles keep the old contents */
+        err = file_retain(fs, who, replaced);
+    if (err == 0)
+        err = key_move(fs, who, m, &result);
+    if (err == -ESTALE || (err == -EEXIST && m->over == MOVE_OVER_KNOWN))
+        return core_refuse(fs, who, 0);
+    if (err == 0)
+        err = fs_move_inode(fs, moved, m, &result);
+    /* Otherwise another mount had taken the file away from that name before. */
+    if (err == 0 && replaced != NULL &&
+        (pending || (result.replaced && may_be_file(fs, file_inode(replaced), result.replaced_id))))
+        inode_set_state(fs->inodes, file_inode(replaced), INODE_UNLINKED);
+    snapshot_unref(result.file.snapshot);
+    return err;
 }
 
 /* m: all but the keys is set. */
@@ -52,8 +111,6 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
 {
     struct span old = buf_span(&from->file), new = buf_span(&to->file);
     struct file *moved = NULL, *replaced = NULL;
-    struct moved result = {0};
-    bool same;
     int err;
 
     if (span_eq(old, new)) /* one file: its plain name, and the one it had while hidden */
@@ -65,6 +122,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         err = fs_file_to_hold(fs, new, &replaced);
     if (file_status(moved).dirty) { /* file_flush() makes a new version */
         m->version = BALLOT_NONE;
+        m->size = file_status(moved).meta.size;
         m->read = NULL;
     }
     if (err == 0)
@@ -80,24 +138,8 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         file_put(fs, replaced);
         return err;
     }
-    if (replaced != NULL && m->over == MOVE_OVER_NOTHING && file_status(replaced).pending)
-        err = -EEXIST;
-    else if (replaced != NULL) /* its handles keep the old contents */
-        err = file_retain(fs, who, replaced);
-    if (err == 0)
-        err = key_move(fs, who, m, &result);
-    same = err == 0 && fs_is_moved_file(fs, moved, &result);
-    if (err == 0)
-        err = inode_move(fs->inodes, old, new, INODE_FILE);
-    /* Whoever looked the name up during the move may have taken this for the work of another mount,
-     * which it is only if that had removed the file before. */
-    if (err == 0 && replaced != NULL) {
-        file_inode(replaced)->ousted = !result.replaced && !file_status(replaced).pending;
-        inode_unlink(fs->inodes, file_inode(replaced));
-    }
-    if (err == 0 && moved != NULL && same)
-        file_moved(fs, moved, &result.file);
-    snapshot_unref(result.file.snapshot);
+    expect_files(fs, who, from, to, moved, replaced, m);
+    err = rename_held(fs, who, m, moved, replaced);
     fs_unhold(fs, moved);
     fs_unhold(fs, replaced);
     return err;
@@ -105,16 +147,23 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
 
 /* --- either ----------------------------------------------------------------------------------- */
 
+static int find_name(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
+                     struct read_result *read)
+{
+    return fs_find_pending(fs, n, out) ? 0 : name_read(fs, who, n, out, read);
+}
+
 /* Finds the file or directory that has the new name. The kernel has just looked it up, and that
  * result will do unless it was lost; but if nothing may be replaced, the cluster is asked again. */
 static int find_target(struct fs *fs, struct caller *who, const struct name *to, bool noreplace,
                        struct found *out)
 {
-    int err = noreplace ? -EAGAIN
-                        : looked_take(&fs->looked, who->pid, buf_span(&to->file), core_now_us(),
-                                      &out->kind);
+    struct lookup_result looked;
 
-    return err == -EAGAIN ? fs_find_again(fs, who, to, out, NULL) : err;
+    if (noreplace || !walks_take_lookup(fs->walks, who->pid, buf_span(&to->file), &looked))
+        return find_name(fs, who, to, out, NULL);
+    *out = looked.found;
+    return looked.id != 0 ? 0 : -ENOENT;
 }
 
 /* *read: may get the source, if that is a file; for read_result_fini(). */
@@ -124,7 +173,7 @@ static int rename_names(struct fs *fs, struct caller *who, const struct name *fr
 {
     struct found source, target;
     struct move m;
-    int err = fs_find_again(fs, who, from, &source, read);
+    int err = find_name(fs, who, from, &source, read);
     int there;
 
     if (err < 0)
@@ -167,13 +216,13 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     if (err < 0)
         return err;
     same_name = strcmp(text, new_text) == 0;
-    err = fs_check_dir(fs, who, to.dir);
+    err = fs_check_dir_exists(fs, who, to.dir);
     if (err == 0 && (from.dir != to.dir || !same_name))
         err = rename_names(fs, who, &from, &to, noreplace, same_name, &read);
     if (err == 0) {
         dirtime_touch(fs, from.dir);
         dirtime_touch(fs, to.dir);
-        looked_created(&fs->looked, who->pid, core_now_us());
+        walks_created(fs->walks, who->pid);
     }
     read_result_fini(&read);
     name_fini(fs, &to);

@@ -107,16 +107,10 @@ static int move_held(struct fs *fs, struct caller *who, const struct move *m, st
     err = key_move(fs, who, &move, &result);
     if (err < 0)
         return err;
-    if (old_open && !fs_is_moved_file(fs, old, &result))
-        old = NULL;
-    if (there_open)
-        file_moved(fs, there, &result.file);
     if (old_open)
-        err = inode_move(fs->inodes, m->from, m->to, INODE_FILE);
-    else if (old != NULL)
-        inode_drop_seen(fs->inodes, file_inode(old)); /* or an open that waits would believe it */
-    if (err == 0 && old != NULL)
-        file_moved(fs, old, &result.file);
+        err = fs_move_inode(fs, old, m, &result);
+    else if (there_open)
+        file_moved(fs, there, m->to, &result.file);
     snapshot_unref(result.file.snapshot);
     return err;
 }

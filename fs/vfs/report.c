@@ -8,7 +8,6 @@
 #include "common/base/prometheus.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
-#include "fs/cache/follow.h"
 
 #define SHOWN_MAX 100u /* calls and dirty files listed at most; all are counted */
 
@@ -151,7 +150,7 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_feed_nodes", "Nodes whose change feed is followed.",
                n_followed(src->cluster));
     prom_counter(out, "kvfs_feed_resets_total", "Times that a lost feed invalidated the cache.",
-                 follow_n_resets(fs_follow(src->fs)));
+                 cache_n_resets(fs_inodes(src->fs)));
     prom_gauge(out, "kvfs_uptime_seconds", "Since it was mounted.",
                (double)(now_us - src->since_us) / 1e6);
     peers_metrics(out, src->cluster, MESSAGE_NODE_NONE);

@@ -8,63 +8,87 @@
 #include "fs/core/dirtime.h"
 #include "fs/file/file.h"
 
-uint32_t fs_inherit(struct fs *fs, struct inode *dir, struct meta *m)
-{
-    struct dir_facts facts = inode_dir_facts(fs->inodes, dir);
-
-    if (!(facts.mode & S_ISGID))
-        return m->gid;
-    if (S_ISDIR(m->mode))
-        m->mode |= S_ISGID;
-    return facts.gid;
-}
-
 /* --- making ----------------------------------------------------------------------------------- */
 
-/* Stores a new key under a name. -EEXIST: there is one. Of several callers in the cluster exactly
- * one succeeds. */
-static int make(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
-                struct found *found, struct span value, struct fs_entry *out)
+static void inherit_group(const struct meta *dir, struct meta *m)
 {
-    struct follow_mark mark = {0};
-    bool done = false;
-    struct name n;
-    uint64_t moves;
-    int err;
+    if (dir->mode & S_ISGID) {
+        m->gid = dir->gid;
+        m->mode |= S_ISDIR(m->mode) ? S_ISGID : 0;
+    }
+}
 
-    do {
-        struct found pending;
-        struct buf *key;
+/*
+ * True if the first commit may create the file, which saves a write. If another user could create
+ * the name too, the open has to decide who owns it.
+ */
+static bool may_defer(const struct caller *who, const struct meta *dir)
+{
+    return dir->uid == who->uid && !(dir->mode & (S_IWGRP | S_IWOTH));
+}
 
-        moves = inode_moves(fs->inodes);
-        err = name_resolve(fs, who, parent, text, &n);
-        if (err < 0)
+static int create_or_open(struct fs *fs, struct caller *who, const struct meta *dir,
+                          struct span key, struct found *made)
+{
+    if (!may_defer(who, dir)) {
+        int err = key_create(fs, who, key, span_of(NULL, 0), made);
+
+        /* A second try cannot be refused. Its commit will check the rights to the winner's file. */
+        if (err != -EEXIST || walks_retry(fs->walks, who->pid, 0) != RETRY_LOOKED_UP)
             return err;
-        key = found->kind == INODE_DIR ? &n.subdir : &n.file;
-        err = found->kind == INODE_DIR ? n.subdir_err : n.file_err;
-        if (err == 0 && found->kind == INODE_DIR && !prefix_is_marker(buf_span(key)))
-            err = -EINVAL; /* a piece of a long name */
-        else if (err == 0 && !done && fs_find_pending(fs, &n, &pending))
-            err = -EEXIST;
-        if (err == 0 && !done)
-            err = fs_check_dir(fs, who, n.dir);
-        if (err == 0 && !done) {
-            found->meta.gid = fs_inherit(fs, n.dir, &found->meta);
-            mark = follow_mark(fs->follow, buf_span(&n.file), buf_span(key));
-            err = key_create(fs, who, buf_span(key), &found->meta, value, &found->version);
-            found->made = err == 0;
-        }
-        done = err == 0;
-        if (err == 0)
-            err = fs_entry_of(
-                fs, who, buf_span(key), found, moves,
-                &(struct origin){.by = SEEN_TOLD, .until_us = core_now_us() + SEEN_US}, out);
-        if (err == 0 && found->kind == INODE_DIR)
-            fs_hold_made_dir(fs, buf_span(key), found, &mark, out);
-        if (err == 0)
-            dirtime_touch(fs, n.dir);
-        name_fini(fs, &n);
-    } while (err == -EAGAIN && done);
+    }
+    made->source = SOURCE_UNSTORED;
+    return 0;
+}
+
+static int make_named(struct fs *fs, struct caller *who, const struct name *n,
+                      enum creation_mode mode, struct span value, struct found *made,
+                      struct fs_entry *out)
+{
+    struct span key = buf_span(made->kind == INODE_DIR ? &n->subdir : &n->file);
+    struct meta dir = inode_attrs(fs->inodes, n->dir).meta;
+    struct lookup_result looked;
+    struct entry_terms terms = {
+        .mark = &looked.mark,
+        .use = VALID_NEXT_CALL,
+        .caches_name = name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir)};
+    struct found pending;
+    int err = 0;
+
+    if (!walks_take_lookup(fs->walks, who->pid, buf_span(&n->file), &looked))
+        looked = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
+    inherit_group(&dir, &made->meta);
+    if (fs_find_pending(fs, n, &pending))
+        err = -EEXIST;
+    else if (mode == CREATE_OR_OPEN)
+        err = create_or_open(fs, who, &dir, key, made);
+    else
+        err = key_create(fs, who, key, value, made);
+    if (err < 0)
+        return err == -EEXIST && mode == CREATE_OR_OPEN ? core_refuse(fs, who, 0) : err;
+    dirtime_touch(fs, n->dir);
+    terms.until_us = core_now_us() + NEXT_CALL_US;
+    err = fs_entry_of(fs, who, key, made, &terms, out);
+    made->arrival = looked.found.arrival;
+    return err;
+}
+
+int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+            enum creation_mode mode, struct span value, struct found *made, struct fs_entry *out)
+{
+    struct name n;
+    int err = name_resolve(fs, who, parent, text, &n);
+
+    if (err < 0)
+        return err;
+    err = made->kind == INODE_DIR ? n.subdir_err : n.file_err;
+    if (err == 0 && made->kind == INODE_DIR && !prefix_is_marker(buf_span(&n.subdir)))
+        err = -EINVAL; /* a piece of a long name */
+    if (err == 0)
+        err = fs_check_dir_exists(fs, who, n.dir);
+    if (err == 0)
+        err = make_named(fs, who, &n, mode, value, made, out);
+    name_fini(fs, &n);
     return err;
 }
 
@@ -76,7 +100,7 @@ int fs_mknod(struct fs *fs, struct caller *who, uint64_t parent, const char *nam
 
     if ((mode & S_IFMT) == 0)
         found.meta.mode |= S_IFREG;
-    return make(fs, who, parent, name, &found, span_of(NULL, 0), out);
+    return fs_make(fs, who, parent, name, CREATE_EXCLUSIVE, span_of(NULL, 0), &found, out);
 }
 
 int fs_mkdir(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
@@ -84,10 +108,10 @@ int fs_mkdir(struct fs *fs, struct caller *who, uint64_t parent, const char *nam
 {
     struct found found = {
         .kind = INODE_DIR,
-        .has_marker = true,
+        .facts = FOUND_MARKER,
         .meta = meta_new(S_IFDIR | (mode & 07777u), 0, who->uid, who->gid, attr_now_ns())};
 
-    return make(fs, who, parent, name, &found, span_of(NULL, 0), out);
+    return fs_make(fs, who, parent, name, CREATE_EXCLUSIVE, span_of(NULL, 0), &found, out);
 }
 
 int fs_symlink(struct fs *fs, struct caller *who, const char *target, uint64_t parent,
@@ -97,7 +121,7 @@ int fs_symlink(struct fs *fs, struct caller *who, const char *target, uint64_t p
                           .meta = meta_new(S_IFLNK | 0777u, 0, who->uid, who->gid, attr_now_ns())};
 
     found.meta.size = strlen(target);
-    return make(fs, who, parent, name, &found, span_str(target), out);
+    return fs_make(fs, who, parent, name, CREATE_EXCLUSIVE, span_str(target), &found, out);
 }
 
 /* --- removing --------------------------------------------------------------------------------- */
@@ -154,18 +178,30 @@ void fs_unhold(struct fs *fs, struct file *f)
     file_put(fs, f);
 }
 
-/* Deletes the key of a file. If it is open, its handles keep their version. */
-static int unlink_key(struct fs *fs, struct caller *who, struct span key, struct file *f)
+bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir)
 {
-    bool pending = file_status(f).pending;
-    int err = f != NULL ? file_retain(fs, who, f) : 0;
+    struct meta m = inode_attrs(fs->inodes, dir).meta;
 
+    return fs->checks_permissions && (m.mode & S_ISVTX) && who->uid != 0 && who->uid != m.uid;
+}
+
+/* Deletes the file that the kernel has looked up. If it is open, its handles keep their version. */
+static int unlink_name(struct fs *fs, struct caller *who, const struct name *n, struct file *f)
+{
+    struct write_args args = {.edit = deletion_edit, .ctx = &(struct deletion){0}};
+    struct inode *in = f != NULL ? file_inode(f) : NULL;
+    int err;
+
+    if (in == NULL) /* the kernel has the inode of an earlier file */
+        return fs_is_guarded_dir(fs, who, n->dir) ? core_refuse(fs, who, 0)
+                                                  : key_delete(fs, who, buf_span(&n->file), NULL);
+    err = file_retain(fs, who, f);
     if (err == 0)
-        err = key_delete(fs, who, key, NULL);
-    if (err == -ENOENT && pending)
+        err = bound_write(fs, who, in, REACH_NAME, &args);
+    if (err == -ENOENT && in->state == INODE_NEW)
         err = 0; /* it never was stored */
     if (err == 0)
-        inode_drop(fs->inodes, key, INODE_FILE);
+        inode_set_state(fs->inodes, in, INODE_UNLINKED);
     return err;
 }
 
@@ -177,14 +213,14 @@ int fs_unlink(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 
     if (err < 0)
         return err == -EINVAL ? -ENOENT : err;
-    err = n.file.len == 0 ? -ENOENT : fs_check_dir(fs, who, n.dir);
+    err = n.file.len == 0 ? -ENOENT : fs_check_dir_exists(fs, who, n.dir);
     if (err == 0)
         err = dir_keep(fs, who, n.dir);
     if (err == 0)
         err = fs_hold_key(fs, who, buf_span(&n.file), &f);
     if (err == 0) {
         fs_prepare_unlinks(fs, n.dir, text);
-        err = unlink_key(fs, who, buf_span(&n.file), f);
+        err = unlink_name(fs, who, &n, f);
     }
     if (err == 0)
         dirtime_touch(fs, n.dir);
@@ -224,7 +260,7 @@ static int remove_dir(struct fs *fs, struct caller *who, struct span prefix)
 
     if (err == 0) {
         err = key_find_dir(fs, who, prefix, READ_MAJORITY, &found);
-        if (err == -ENOENT || (err == 0 && found.has_marker)) {
+        if (err == -ENOENT || (err == 0 && (found.facts & FOUND_MARKER))) {
             err = 0;
         } else { /* also if it cannot be known */
             int given = marker_give_back(fs, who, prefix, &marker.rec);
@@ -243,7 +279,7 @@ int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *tex
 
     if (err < 0)
         return err == -EINVAL ? -ENOENT : err;
-    err = n.subdir.len == 0 ? -ENOTDIR : fs_check_dir(fs, who, n.dir);
+    err = n.subdir.len == 0 ? -ENOTDIR : fs_check_dir_exists(fs, who, n.dir);
     if (err == 0)
         err = fs_check_empty(fs, who, buf_span(&n.subdir));
     if (err == 0)
@@ -253,7 +289,10 @@ int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *tex
         err = remove_dir(fs, who, buf_span(&n.subdir));
     }
     if (err == 0) {
-        inode_drop(fs->inodes, buf_span(&n.subdir), INODE_DIR);
+        struct inode *in = inode_find(fs->inodes, buf_span(&n.subdir), INODE_DIR);
+
+        inode_set_state(fs->inodes, in, INODE_UNLINKED);
+        inode_put(fs->inodes, in);
         dirtime_touch(fs, n.dir);
     }
     name_fini(fs, &n);

@@ -31,57 +31,50 @@ static int check_name(const char *name)
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-/* True if the record cannot be that of the inode: nothing has its name any more, or something of
- * another type has. A directory needs no record while it has a name. */
-static bool is_lost(struct fs *fs, struct inode *in, bool gone, const struct record *rec)
+/* A directory without a marker has no attributes. */
+static int read_marker(struct fs *fs, struct caller *who, struct inode *in, struct read_args *args,
+                       struct read_result *out)
 {
-    if (!record_is_live(rec))
-        return gone || in->kind == INODE_FILE;
-    return in->kind == INODE_FILE &&
-           (meta_of_record(&fs->defaults, rec, false).mode & S_IFMT) != inode_type(fs->inodes, in);
+    struct key_use k;
+    int err = key_enter(fs, who, in, &k);
+
+    args->key = buf_span(&k.key);
+    if (err == 0 && prefix_is_marker(args->key))
+        err = core_read(fs, who, args, out);
+    key_leave(fs, &k);
+    return err == -ENOENT ? core_refuse(fs, who, in->id) : err;
 }
 
-/* Finds out what to say of such an inode: an open file has lost its attributes with the name, or
- * is not stored yet, and otherwise the kernel has to look again. */
-static int without_name(struct fs *fs, struct inode *in)
+/* Reads the record that holds the attributes. -ENOENT: the file is gone, or not stored yet. */
+static int read_record(struct fs *fs, struct caller *who, struct inode *in, struct read_result *out)
 {
-    struct file *f = inode_file(fs->inodes, in);
+    struct read_args args = {.from = fs_from(fs, READ_ONE_IN_NEED)};
+    struct found found;
 
-    file_put(fs, f);
-    return f != NULL ? 0 : -ESTALE;
+    return in->kind == INODE_DIR ? read_marker(fs, who, in, &args, out)
+                                 : bound_read(fs, who, in, REACH_EITHER, args, out, &found);
 }
 
-/*
- * Reads the record that holds the attributes. It is empty for a directory without a marker, and for
- * an open file that has no name any more. If the file was replaced since the lookup, the record is
- * that of the new one: attributes belong to the name.
- */
-static int read_record(struct fs *fs, struct caller *who, uint64_t id, struct read_result *out)
+/* Appends the list of attributes. */
+static int read_list(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    struct key_use k;
-    bool gone;
-    int err;
+    struct read_result res = {0};
+    struct file *f = NULL; /* keeps the list of a file that goes, though its handles close */
+    int err = in != NULL ? 0 : -ESTALE;
 
-    if (in == NULL)
-        return -ESTALE;
-    err = key_enter(fs, who, in, &k);
-    gone = err == -ENOENT;
-    if (gone)
-        err = inode_last_key(fs->inodes, in, &k.key);
-    if (err == 0 && (in->kind == INODE_FILE || prefix_is_marker(buf_span(&k.key)))) {
-        struct read_args args = {.key = buf_span(&k.key), .from = fs_from(fs, READ_ONE_IN_NEED)};
-
-        err = core_read(fs, who, &args, out);
-        if (err == 0 && is_lost(fs, in, gone, &out->rec.rec)) {
-            read_result_fini(out);
-            *out = (struct read_result){0};
-            err = without_name(fs, in);
-        }
-    }
-    key_leave(fs, &k);
+    if (err == 0 && in->kind == INODE_FILE)
+        err = file_get(fs, in, &f);
+    if (err == 0)
+        err = read_record(fs, who, in, &res);
+    if (err == 0)
+        buf_add_span(out, res.rec.rec.attrs);
+    if (err == -ENOENT)
+        err = inode_kept_xattrs(fs->inodes, in, out);
+    read_result_fini(&res);
+    file_put(fs, f);
     inode_put(fs->inodes, in);
-    return err;
+    return err < 0 ? err : out->err;
 }
 
 static bool is_own(const char *name)
@@ -115,11 +108,13 @@ static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
 /* The same text as in the ETag of GET. */
 static int get_version(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
 {
+    struct inode *in = inode_get(fs->inodes, id);
     struct read_result res = {0};
     char text[BALLOT_TEXT_LEN];
-    int err = read_record(fs, who, id, &res);
+    int err = in != NULL ? read_record(fs, who, in, &res) : -ESTALE;
 
-    if (err == 0 && !record_is_live(&res.rec.rec))
+    inode_put(fs->inodes, in);
+    if (err == -ENOENT || (err == 0 && !record_is_live(&res.rec.rec)))
         err = -ENODATA;
     if (err == 0) {
         ballot_text(res.rec.rec.version, text);
@@ -139,36 +134,24 @@ static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *n
     return strcmp(name, "version") == 0 ? get_version(fs, who, id, out) : -ENODATA;
 }
 
-/* See follow_relookup(). */
-static int force_lookup(struct fs *fs, uint64_t id)
-{
-    struct inode *in = inode_get(fs->inodes, id);
-    bool cached = in != NULL && inode_has_file(fs->inodes, in) && follow_is_named(fs->follow, in);
-
-    inode_put(fs->inodes, in);
-    return cached ? -ESTALE : -EOPNOTSUPP;
-}
-
 int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out)
 {
-    struct read_result res = {0};
+    struct buf list = {0};
     struct span value;
     int err = check_name(name);
 
-    if (strcmp(name, RELOOKUP_XATTR) == 0)
-        return force_lookup(fs, id);
     if (err == 0 && is_own(name))
         return get_own(fs, who, id, name, out);
     if (err < 0) /* security.capability before each write: not worth a request */
         return err;
-    err = read_record(fs, who, id, &res);
+    err = read_list(fs, who, id, &list);
     if (err == 0)
-        err = attr_find(res.rec.rec.attrs, ATTR_XATTR, span_str(name), &value);
+        err = attr_find(buf_span(&list), ATTR_XATTR, span_str(name), &value);
     if (err == 0) {
         buf_add_span(out, value);
         err = out->err;
     }
-    read_result_fini(&res);
+    buf_fini(&list);
     return err;
 }
 
@@ -177,8 +160,9 @@ static bool is_cached_without_xattrs(struct fs *fs, uint64_t id)
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct found found;
-    bool none = in != NULL && !inode_is_gone(fs->inodes, in) &&
-                follow_recall(fs->follow, in, &found) && found.no_xattrs;
+    bool none = in != NULL && inode_is_named(in) &&
+                inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) == ATTRS_VALID &&
+                (found.facts & FOUND_NO_XATTRS);
 
     inode_put(fs->inodes, in);
     return none;
@@ -186,15 +170,15 @@ static bool is_cached_without_xattrs(struct fs *fs, uint64_t id)
 
 int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
 {
-    struct read_result res = {0};
-    int err = is_cached_without_xattrs(fs, id) ? 0 : read_record(fs, who, id, &res);
+    struct buf list = {0};
+    int err = is_cached_without_xattrs(fs, id) ? 0 : read_list(fs, who, id, &list);
 
     if (err == 0) {
-        struct span list = res.rec.rec.attrs, name, value;
+        struct span name, value;
         enum attr_kind kind;
         size_t pos = 0;
 
-        while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
+        while ((err = attr_next(buf_span(&list), &pos, &kind, &name, &value)) > 0) {
             if (span_eq(name, span_str(LOCK_ID_ATTR)))
                 continue;
             if (kind != ATTR_XATTR || span_eq(name, span_str(MOVE_ATTR)))
@@ -205,14 +189,13 @@ int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out
         if (err == 0)
             err = out->err;
     }
-    read_result_fini(&res);
+    buf_fini(&list);
     return err;
 }
 
 /* --- changing --------------------------------------------------------------------------------- */
 
 struct xattr_edit {
-    struct record_change change;
     struct span name, value;
     bool remove;
     int flags;
@@ -237,17 +220,14 @@ static int copy_others(struct span list, struct span drop, struct buf *out, bool
     return err < 0 ? err : out->err;
 }
 
-static int xattr_edit(void *ctx, const struct record *cur, struct value cur_value,
-                      struct draft *next)
+static int xattr_edit(void *ctx, const struct record *cur, struct record *next)
 {
     struct xattr_edit *e = (struct xattr_edit *)ctx;
     bool had = false;
-    int err = change_begin(&e->change, cur, next);
+    int err;
 
-    (void)cur_value;
     buf_clear(&e->attrs);
-    if (err == 0)
-        err = copy_others(cur->attrs, e->name, &e->attrs, &had);
+    err = copy_others(cur->attrs, e->name, &e->attrs, &had);
     if (err < 0)
         return err;
     if ((e->remove || (e->flags & XATTR_REPLACE)) && !had)
@@ -262,29 +242,27 @@ static int xattr_edit(void *ctx, const struct record *cur, struct value cur_valu
     }
     if (e->attrs.err < 0)
         return e->attrs.err;
-    e->change.made.ctime_ns = attr_now_ns();
-    meta_to_record(&e->change.made, &next->rec);
-    next->rec.attrs = buf_span(&e->attrs);
+    next->attrs = buf_span(&e->attrs);
     return 0;
 }
 
 static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_edit *e)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    struct found found;
+    struct record_change ch = {
+        .attrs = &(struct attr_change){.ctime_ns = attr_now_ns()}, .edit = xattr_edit, .ctx = e};
     struct file *f;
     int err;
 
     if (in == NULL)
         return -ESTALE;
-    e->change = (struct record_change){.fs = fs, .in = in};
     f = inode_file(fs->inodes, in);
     /* The attribute needs a record. Storing the file makes one, with the file's owner and mode. */
     err = file_status(f).fresh ? file_flush(fs, who, f) : 0;
     if (err == 0)
-        err = change_store(&e->change, who, xattr_edit, e, &(struct attr_change){0}, &found);
+        err = change_store(fs, who, in, REACH_EITHER, &ch);
     if (err == -ENOENT)
-        err = -ESTALE; /* removed or replaced since the lookup: the kernel looks again */
+        err = core_refuse(fs, who, id);
     buf_fini(&e->attrs);
     file_put(fs, f);
     inode_put(fs->inodes, in);

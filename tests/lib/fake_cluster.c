@@ -190,11 +190,22 @@ static void delete_span(struct cluster *c, struct span key)
     store(c, key, &d, (struct value){0});
 }
 
+/* Like a PUT, this keeps the file's attributes. */
+static void overwrite(struct cluster *c, struct span key, struct span value)
+{
+    const struct record *cur = &find(c, key)->rec.rec;
+    struct draft d = {.rec = {.mode = cur->mode, .rdev = cur->rdev}, .replaces = true};
+
+    assert(value_copy(value, &d.value) == 0);
+    store(c, key, &d, (struct value){0});
+    value_fini(&d.value);
+}
+
 static void supersede(struct cluster *c, struct span key, struct write_result *out)
 {
     c->supersedes = false;
     if (c->superseding != NULL)
-        put_span(c, key, span_str(c->superseding), 0);
+        overwrite(c, key, span_str(c->superseding));
     else
         delete_span(c, key);
     out->rec_is = WRITE_SUPERSEDED;

@@ -1,6 +1,7 @@
 /* mounts.c - two mounts of one cluster in memory, without a kernel. */
 #include "tests/lib/mounts.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,7 +14,9 @@
 
 static void mount_one(struct world *w, struct mounted *m)
 {
-    assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster}, &m->fs), 0);
+    struct fs_opts opts = {.cluster = w->cluster, .defaults.umask = 022};
+
+    assert_int_equal(fs_new(&opts, &m->fs), 0);
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &m->root);
     caller_begin(w->callers, CALL_NONE, 10, 20, 0, &m->user);
 }
@@ -67,9 +70,13 @@ struct handle *mounted_open(struct mounted *m, const char *name, int flags, uint
 {
     struct fs_entry e;
     struct handle *h;
+    int err = -ESTALE;
 
-    assert_int_equal(fs_lookup(m->fs, &m->root, 1, name, &e), 0);
-    assert_int_equal(fs_open(m->fs, &m->root, e.id, flags, &h), 0);
+    for (unsigned i = 0; err == -ESTALE && i < 2; i++) { /* as the kernel does */
+        assert_int_equal(fs_lookup(m->fs, &m->root, 1, name, &e), 0);
+        err = fs_open(m->fs, &m->root, e.id, flags, &h);
+    }
+    assert_int_equal(err, 0);
     if (id != NULL)
         *id = e.id;
     return h;
@@ -86,9 +93,18 @@ void mounted_close(struct mounted *m, struct handle *h)
     assert_int_equal(fs_release(m->fs, &m->root, h), 0);
 }
 
+struct handle *mounted_overwrite(struct mounted *m, const char *name)
+{
+    struct fs_entry e;
+
+    if (fs_lookup(m->fs, &m->root, 1, name, &e) == -ENOENT)
+        return mounted_create(m, name, 0644, O_TRUNC, NULL);
+    return mounted_open(m, name, O_RDWR | O_TRUNC, NULL);
+}
+
 void mounted_put(struct mounted *m, const char *name, const char *text)
 {
-    struct handle *h = mounted_create(m, name, 0644, O_TRUNC, NULL);
+    struct handle *h = mounted_overwrite(m, name);
 
     mounted_write(m, h, 0, text);
     mounted_close(m, h);

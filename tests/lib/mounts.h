@@ -31,6 +31,8 @@ int mounts_teardown(void **state);
 struct handle *mounted_create(struct mounted *m, const char *name, uint32_t mode, int flags,
                               uint64_t *id);
 struct handle *mounted_open(struct mounted *m, const char *name, int flags, uint64_t *id);
+/* Like open() with O_CREAT and O_TRUNC. mounted_create() is that after the name was found free. */
+struct handle *mounted_overwrite(struct mounted *m, const char *name);
 void mounted_write(struct mounted *m, struct handle *h, uint64_t off, const char *text);
 void mounted_close(struct mounted *m, struct handle *h);
 /* Like `echo -n text > name`. */

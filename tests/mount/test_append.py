@@ -166,12 +166,12 @@ with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20})
             for name in left:
                 os.unlink(b / name)
 
-    with t.claim("a file that was truncated by open is stored even if another mount deletes it before the close"):
+    with t.claim("an overwrite of a file that another mount deletes before the close fails, and the name stays free"):
         (a / "f").write_bytes(b"old")
-        with open(a / "f", "wb", buffering=0) as f:
-            f.write(b"new")
-            os.unlink(b / "f")
-        eq((b / "f").read_bytes(), b"new")
+        fd = os.open(a / "f", os.O_WRONLY | os.O_TRUNC)
+        os.write(fd, b"new")
+        os.unlink(b / "f")
+        eq((code_of(os.close, fd), (b / "f").exists()), ("ESTALE", False))
 
     with t.claim("a file deleted or replaced on this mount stays so, whatever is written through its open handles"):
         for replaced in (False, True):

@@ -96,32 +96,37 @@ def read_at_once(path):
         os.close(fd)
 
 
-def revisitor(pid):
-    """The process by which this kvfs looks at names (fs/ops/revisit.h), if it has started."""
-    children = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return next((int(p) for p in children if pathlib.Path(f"/proc/{p}/comm").read_text() == "kvfs-revisit\n"), None)
+def revokes(pid):
+    """True if a thread of this kvfs waits in the kernel to revoke a name."""
+    return any("fuse_reverse_inval_entry" in p.read_text() for p in pathlib.Path(f"/proc/{pid}/task").glob("*/stack"))
 
 
-def caught_looking(c, other, m, end):
-    """Ends the mount's process by a signal while it looks at a name, and no majority answers. Returns the exit code."""
-    name, pid = f"looked-at-{end}", wait_until(lambda: revisitor(m.proc.pid), 30, "the process starts")
-    os.mkdir(other / name)
-    keeps(m.path, name)
+def caught_revoking(c, other, m, end):
+    """Ends the mount's process by a signal while it revokes a name in a directory that a waiting call holds. Returns the exit code."""
+    folder = f"revoked-{end}"
+    os.makedirs(other / folder / "name")
+    (other / folder / "file").write_bytes(b"")
+    keeps(m.path, f"{folder}/name")
+    os.stat(m.path / folder / "file")
+    holder = None
     try:
-        os.kill(pid, signal.SIGSTOP)  # until the nodes are frozen
-        try:
-            os.rmdir(other / name)
-            (other / name).write_bytes(b"")
-            for node in (2, 3):
-                c.sigstop(node)
-        finally:
-            os.kill(pid, signal.SIGCONT)
-        wait_until(lambda: any(x["pid"] == pid and x["for_ms"] > 50 for x in m.status()["calls"]), 30, "it waits")
+        m.sigstop()
+        os.rmdir(other / folder / "name")
+        for node in (2, 3):
+            c.sigstop(node)
+        holder = subprocess.Popen(["unlink", m.path / folder / "file"], stderr=subprocess.DEVNULL)
+        wait_until(lambda: "request_wait_answer" in pathlib.Path(f"/proc/{holder.pid}/stack").read_text(), 30, "unlink waits")
+        m.sigcont()
+        wait_until(lambda: revokes(m.proc.pid), 30, "the mount waits for the directory")
         m.proc.send_signal(end)
         return m.proc.wait(30)
     finally:
+        m.sigcont()
         for node in (2, 3):
             c.sigcont(node)
+        if holder:
+            holder.kill()
+            holder.wait()
 
 
 class Tail:
@@ -312,10 +317,10 @@ with Claims() as t, Cluster(base_port=21200) as c:
             soon(lambda: fails(lambda: open(b / "hides", "ab").close()), 0, SHOWS_LIMIT_S)
             os.unlink(b / "hides")
 
-    with t.claim("kvfs ends when it is killed or crashes while it looks at such a name and waits for nodes"):
+    with t.claim("kvfs ends when it is killed or crashes while it waits to revoke a name"):
         for end in (signal.SIGKILL, signal.SIGABRT):
             with c.mount(f"ends{end}", options=["timeout=60"]) as m:
-                eq(caught_looking(c, a, m, end), -end)
+                eq(caught_revoking(c, a, m, end), -end)
 
     with t.claim("`tail -f` of a file that another mount appends to shows each line"):
         for options in ((), ("---disable-inotify",)):
@@ -423,7 +428,6 @@ with Claims() as t, Cluster(base_port=21200) as c:
         mb.sigcont()
         eq((b / "d/f004").read_bytes(), b"changed while it slept")
         soon(lambda: os.stat(b / "d/f004").st_size, 22)
-        # If the change was reported while the file was open, its name stays uncached for a second (follow_relookup()).
         soon(lambda: cost(b, lambda: os.stat(b / "d/f004"), 300), 0)
 
     with t.claim("without a majority, open fails even for a file whose attributes are cached"):

@@ -13,17 +13,18 @@ from kvtest import Claims, Cluster, Mount, eq, is_mounted, need_root, wait_until
 
 LIMIT_S = 20
 STUCK_S = 60  # the mounts' timeout: no waiting call ends by itself within a test
+OPEN_UNCACHED = "fd = os.open('large', os.O_RDONLY); os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)"
 
 # Each runs in a process and a folder of its own: the part before "---" while the nodes answer, the rest while they do not.
 CALLS = {
     "lookup": "--- os.stat('nothing')",
     "open": "fd = os.open('file', os.O_RDONLY) --- os.open(f'/proc/self/fd/{fd}', os.O_RDONLY)",
     "create": "--- os.open('new', os.O_CREAT | os.O_EXCL | os.O_WRONLY)",
-    "read": "fd = os.open('large', os.O_RDONLY); os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM) --- os.pread(fd, 4096, 3 << 19)",
+    "read": f"{OPEN_UNCACHED}; os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM) --- os.pread(fd, 4096, 3 << 19)",
     "write": "fd = os.open('large', os.O_WRONLY | os.O_SYNC) --- os.pwrite(fd, b'x', 3 << 20)",
     "close": "fd = os.open('closed', os.O_CREAT | os.O_WRONLY); os.write(fd, b'x') --- os.close(fd)",
     "fsync": "fd = os.open('synced', os.O_CREAT | os.O_WRONLY); os.write(fd, b'x') --- os.fsync(fd)",
-    "mmap": "import mmap; fd = os.open('large', os.O_RDONLY); m = mmap.mmap(fd, 0, prot=mmap.PROT_READ) --- m[3 << 19]",
+    "mmap": f"import mmap; {OPEN_UNCACHED}; m = mmap.mmap(fd, 0, prot=mmap.PROT_READ) --- m[3 << 19]",
     "readdir": "--- os.listdir('.')",
     "chmod": "os.stat('file') --- os.chmod('file', 0o600)",
     "truncate": "os.stat('large') --- os.truncate('large', 5)",

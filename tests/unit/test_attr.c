@@ -68,10 +68,11 @@ static void a_change_keeps_the_type_and_moves_ctime(void **state)
     struct attr_change ch = {.set = CHANGE_MODE | CHANGE_GID | CHANGE_MTIME,
                              .mode = S_IFREG | 0600,
                              .gid = 9,
-                             .mtime_ns = 3};
+                             .mtime_ns = 3,
+                             .ctime_ns = 20};
 
     (void)state;
-    meta_apply(&m, &ch, 20);
+    meta_apply(&m, &ch);
     assert_int_equal(m.mode, S_IFLNK | 0600);
     assert_int_equal(m.uid, 1);
     assert_int_equal(m.gid, 9);
@@ -87,9 +88,9 @@ static void a_change_of_owner_takes_a_programs_privileges(void **state)
     struct meta m = meta_new(S_IFREG | 06751, 0, 1, 2, 10);
 
     (void)state;
-    meta_apply(&m, &own, 20);
+    meta_apply(&m, &own);
     assert_int_equal(m.mode, S_IFREG | 0751);
-    meta_apply(&m, &both, 20); /* a mode that is set explicitly stays */
+    meta_apply(&m, &both); /* a mode that is set explicitly stays */
     assert_int_equal(m.mode, S_IFREG | 06711);
     assert_int_equal(attr_drop_privileges(S_IFREG | 02741), S_IFREG | 02741);
     assert_int_equal(attr_drop_privileges(S_IFREG | 06750), S_IFREG | 0750);
@@ -108,10 +109,10 @@ static void changes_add_up(void **state)
 
     (void)state;
     for (unsigned i = 0; i < sizeof(each) / sizeof(each[0]); i++) {
-        meta_apply(&one, &each[i], 20);
+        meta_apply(&one, &each[i]);
         attr_change_add(&sum, &each[i]);
     }
-    meta_apply(&other, &sum, 20);
+    meta_apply(&other, &sum);
     assert_memory_equal(&one, &other, sizeof(one));
     assert_int_equal(one.mode, S_IFREG | 0755);
 }

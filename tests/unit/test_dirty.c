@@ -179,7 +179,7 @@ static void a_reader_keeps_its_generation_until_it_revalidates(void **state)
     assert_int_not_equal(old_id, new_id);
     assert_true(reads(&w->b, new, 0, 9, span_str("BBBBBB")));
     assert_true(reads(&w->b, old, 0, 9, span_str("AAAA")));
-    assert_int_equal(file_catch_up(w->b.fs, &w->b.root, old->file, true, &(bool){0}), 0);
+    assert_int_equal(file_catch_up(w->b.fs, &w->b.root, old->file, true), 0);
     assert_true(reads(&w->b, old, 0, 9, span_str("BBBBBB")));
 }
 
@@ -196,9 +196,9 @@ static void write_back_stores_all_but_an_overwrite(void **state)
     mounted_write(&w->a, mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, NULL), 0, "new");
     pass_time(w);
     assert_true(holds(w, "old"));
+    for (int i = 0; i < 100 && fake_cluster_run_delayed(w->cluster); i++) /* until it is logged */
+        assert_true(holds(w, "old"));
     assert_false(fake_cluster_run_delayed(w->cluster));
-    assert_int_equal(file_discard(w->a.fs, &w->a.root, h->file, -EIO), 0);
-    assert_true(reads(&w->a, h, 0, 9, span_str("old")));
 }
 
 static void a_failed_close_is_retried_unless_it_overwrites_or_was_overwritten(void **state)

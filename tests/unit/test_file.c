@@ -58,7 +58,7 @@ static int cut(struct mounted *m, const char *name, uint64_t size)
 
 static void put_filled(struct mounted *m, const char *name, char fill, size_t size)
 {
-    struct handle *h = mounted_create(m, name, 0644, O_TRUNC, NULL);
+    struct handle *h = mounted_overwrite(m, name);
     char *bytes = malloc(size);
 
     assert_non_null(bytes);
@@ -143,10 +143,9 @@ static void the_kernel_learns_the_size_of_what_others_stored_after_a_truncating_
     mounted_close(&w->a, mounted_open(&w->a, "f", O_WRONLY | O_TRUNC, &id));
     mounted_put(&w->b, "f", "22");
     in = inode_get(w->a.fs->inodes, id);
-    follow_set_named(w->a.fs->follow, in, NAME_TIMEOUT_S);
-    w->a.root.pid = 77;
-    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &h), -ESTALE);
+    assert_int_equal(kernel_state(w->a.fs->inodes, in).size_min, 0);
     assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &h), 0);
+    assert_int_equal(kernel_state(w->a.fs->inodes, in).size_min, 2);
     mounted_close(&w->a, h);
     inode_put(w->a.fs->inodes, in);
 }
@@ -222,12 +221,6 @@ static void a_read_within_a_chunk_of_a_large_file_copies_nothing(void **state)
     mounted_close(&w->b, h);
 }
 
-static void forget_nothing(void *arg, uint64_t id)
-{
-    (void)arg;
-    (void)id;
-}
-
 static void change_mode(struct mounted *m, uint64_t id)
 {
     struct attr_change ch = {.set = CHANGE_MODE, .mode = 0600};
@@ -255,8 +248,7 @@ a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed(vo
     struct world *w = *state;
 
     fake_cluster_follow(w->cluster);
-    follow_set_kernel(fs_follow(w->a.fs), &(struct follow_kernel){.forget = forget_nothing});
-    follow_live(fs_follow(w->a.fs), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
     put_large(&w->b, "f", '1');
     for (unsigned i = 0; i < 3; i++) {
         struct handle *h, *again;
@@ -269,7 +261,7 @@ a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed(vo
         fake_cluster_fail(w->cluster, 20, -EHOSTDOWN, true, false); /* ends an endless loop */
         again = mounted_open(&w->a, i < 2 ? "f" : "g", O_RDONLY, NULL);
         fake_cluster_heal(w->cluster);
-        assert_int_equal(again->page_use, PAGES_KEEP);
+        assert_int_equal(kernel_state(fs_inodes(w->a.fs), file_inode(h->file)).n_changes, 0);
         mounted_close(&w->a, again);
         mounted_close(&w->a, h);
     }
@@ -282,14 +274,13 @@ static void what_is_read_from_the_kernels_pages_is_not_continued_with_another_ve
     char byte = 0;
 
     fake_cluster_follow(w->cluster);
-    follow_set_kernel(fs_follow(w->a.fs), &(struct follow_kernel){.forget = forget_nothing});
-    follow_live(fs_follow(w->a.fs), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
     put_large(&w->b, "f", '1');
     h = mounted_open(&w->a, "f", O_RDONLY, NULL);
     assert_int_equal(read_at(&w->a, h, 0, &byte), 0);
     mounted_close(&w->a, h);
     h = mounted_open(&w->a, "f", O_RDWR, NULL);
-    assert_int_equal(h->page_use, PAGES_KEEP); /* so it reads from them */
+    assert_true(kernel_state(fs_inodes(w->a.fs), file_inode(h->file)).has_pages);
     put_large(&w->b, "f", '2');
     mounted_write(&w->a, h, 0, "x");
     assert_int_equal(read_at(&w->a, h, LARGE - 1, &byte), 0);
@@ -524,8 +515,8 @@ static void a_file_deleted_after_an_append_of_unknown_outcome_does_not_come_back
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     assert_holds(w, "f", NULL);
     mounted_write(&w->a, h, 0, "2");
-    mounted_close(&w->a, h);
-    assert_holds(w, "f", "2");
+    assert_int_equal(fs_release(w->a.fs, &w->a.root, h), -ESTALE);
+    assert_holds(w, "f", NULL);
 }
 
 static void an_append_of_unknown_outcome_is_found_behind_many_later_ones(void **state)
@@ -631,7 +622,7 @@ a_new_file_is_no_longer_new_once_it_is_stored_though_it_was_written_meanwhile(vo
 }
 
 static void
-a_new_file_that_is_deleted_once_it_is_stored_comes_back_only_with_new_contents(void **state)
+a_new_file_that_is_deleted_once_it_is_stored_does_not_come_back(void **state)
 {
     struct world *w = *state;
 
@@ -643,9 +634,9 @@ a_new_file_that_is_deleted_once_it_is_stored_comes_back_only_with_new_contents(v
         fake_cluster_meanwhile(w->cluster, anew ? write_anew : write_more, &o);
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
         assert_int_equal(fs_unlink(w->b.fs, &w->b.root, 1, "f"), 0);
-        assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), anew ? 0 : -ESTALE);
+        assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
         (void)fs_release(w->a.fs, &w->a.root, h);
-        assert_holds(w, "f", anew ? "N" : NULL);
+        assert_holds(w, "f", NULL);
     }
 }
 
@@ -911,8 +902,7 @@ static void who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel
     char byte = 0;
 
     fake_cluster_follow(w->cluster);
-    follow_set_kernel(fs_follow(w->a.fs), &(struct follow_kernel){.forget = forget_nothing});
-    follow_live(fs_follow(w->a.fs), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
     put_large(&w->b, "f", '1');
     h = mounted_open(&w->a, "f", O_RDONLY, NULL);
     assert_int_equal(read_at(&w->a, h, 0, &byte), 0);
@@ -1245,7 +1235,7 @@ int main(int argc, char **argv)
         TEST(an_open_that_races_with_a_local_rename_gets_no_outdated_version),
         TEST(a_queued_append_of_unknown_outcome_is_not_repeated_in_a_replacement),
         TEST(a_new_file_is_no_longer_new_once_it_is_stored_though_it_was_written_meanwhile),
-        TEST(a_new_file_that_is_deleted_once_it_is_stored_comes_back_only_with_new_contents),
+        TEST(a_new_file_that_is_deleted_once_it_is_stored_does_not_come_back),
         TEST(what_is_stored_in_a_directory_that_moves_waits_for_its_new_name),
         TEST(who_creates_a_file_second_reads_what_the_first_has_stored),
         TEST(who_creates_a_file_second_can_write_to_it_and_open_it_again),

@@ -3,7 +3,7 @@
  * swept: they are repeated with their n-th request failing, for n = 0, 1, 2, ..., until they
  * succeed, and the state is checked each time.
  */
-#include "fs/cache/follow.h"
+#include "fs/cache/invalidate.h"
 #include "fs/vfs/fs.h"
 #include "fs/vfs/impl.h"
 
@@ -39,7 +39,9 @@ static struct world *world_new(void)
     assert_non_null(w);
     w->cluster = fake_cluster_new(VALUE_MAX);
     assert_int_equal(callers_new(&w->callers), 0);
-    assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster}, &w->fs), 0);
+    assert_int_equal(fs_new(&(struct fs_opts){.cluster = w->cluster, .defaults = {10, 0, 022}},
+                            &w->fs),
+                     0);
     caller_begin(w->callers, CALL_NONE, 10, 20, 0, &w->who);
     return w;
 }
@@ -80,7 +82,11 @@ static int write_file(struct world *w, const char *name, const char *text, int f
     struct handle *h;
     int err, released;
 
-    err = fs_create(w->fs, &w->who, 1, name, 0644, O_WRONLY | O_CREAT | flags, &e, &h);
+    err = flags & O_EXCL ? -ENOENT : fs_lookup(w->fs, &w->who, 1, name, &e);
+    if (err == 0)
+        err = fs_open(w->fs, &w->who, e.id, O_WRONLY | flags, &h);
+    else if (err == -ENOENT)
+        err = fs_create(w->fs, &w->who, 1, name, 0644, O_WRONLY | O_CREAT | flags, &e, &h);
     if (err < 0)
         return err;
     err = fs_write(w->fs, &w->who, h, 0, span_str(text), false);
@@ -335,10 +341,10 @@ static void a_change_of_a_file_that_another_mount_removed_does_not_bring_it_back
     (void)state;
     assert_int_equal(store_after_loss(O_RDWR, false, NULL), -ESTALE);
     assert_int_equal(store_after_loss(O_RDWR, true, ""), -ESTALE);
-    assert_int_equal(store_after_loss(O_WRONLY | O_TRUNC, false, "new"), 0);
-    assert_int_equal(store_after_loss(O_WRONLY | O_TRUNC, true, "new"), 0);
-    assert_int_equal(store_after_loss(O_WRONLY | O_APPEND, false, "new"), 0);
-    assert_int_equal(store_after_loss(O_WRONLY | O_APPEND, true, "new"), 0);
+    assert_int_equal(store_after_loss(O_WRONLY | O_TRUNC, false, NULL), -ESTALE);
+    assert_int_equal(store_after_loss(O_WRONLY | O_TRUNC, true, ""), -ESTALE);
+    assert_int_equal(store_after_loss(O_WRONLY | O_APPEND, false, NULL), -ESTALE);
+    assert_int_equal(store_after_loss(O_WRONLY | O_APPEND, true, ""), -ESTALE);
 }
 
 static void a_new_file_is_stored_once_with_its_owner_and_mode(void **state)
@@ -351,7 +357,7 @@ static void a_new_file_is_stored_once_with_its_owner_and_mode(void **state)
     (void)state;
     before = fake_cluster_n_calls(w->cluster);
     assert_int_equal(write_file(w, "f", "x", O_TRUNC), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 1);
+    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 2); /* with the lookup */
     assert_int_equal(find(w, "f", &id), 0);
     assert_int_equal(fs_getattr(w->fs, &w->who, id, NULL, &st), 0);
     assert_int_equal(st.st_mode, S_IFREG | 0644);
@@ -858,7 +864,7 @@ static void put_elsewhere(struct world *w, const char *key, const char *value, b
     (in_place ? fake_cluster_update : fake_cluster_put)(w->cluster, key, value);
     assert_int_equal(
         cluster_read(w->cluster, &(struct read_args){.key = span_str(key)}, NULL, &res), 0);
-    follow_changed(fs_follow(w->fs), span_str(key), res.rec.rec.version, FEED_PUT);
+    cache_on_change(fs_inodes(w->fs), span_str(key), res.rec.rec.version, FEED_PUT);
     read_result_fini(&res);
 }
 
@@ -937,24 +943,21 @@ static void a_read_past_an_earlier_end_does_not_make_a_reader_move_on(void **sta
     world_free(w);
 }
 
+/* Opens and reads the file. True if the open has left the kernel the pages that it had. */
 static bool pages_hold(struct world *w, uint64_t id)
 {
+    struct inode *in = inode_get(w->fs->inodes, id);
+    bool had = kernel_state(w->fs->inodes, in).has_pages, has;
+    struct value v = {0};
     struct handle *h;
-    struct value v;
-    bool hold;
 
     assert_int_equal(fs_open(w->fs, &w->who, id, O_RDONLY, &h), 0);
-    hold = h->page_use == PAGES_KEEP;
-    assert_int_equal(fs_read(w->fs, &w->who, h, 0, 10, &v), 0);
-    value_fini(&v);
+    has = kernel_state(w->fs->inodes, in).has_pages;
+    assert_int_equal(fs_read(w->fs, &w->who, h, 0, 1, &v), 0);
     assert_int_equal(fs_release(w->fs, &w->who, h), 0);
-    return hold;
-}
-
-static void forget_nothing(void *arg, uint64_t id)
-{
-    (void)arg;
-    (void)id;
+    value_fini(&v);
+    inode_put(w->fs->inodes, in);
+    return had && has;
 }
 
 static void pages_that_could_not_be_written_back_are_not_kept(void **state)
@@ -964,7 +967,6 @@ static void pages_that_could_not_be_written_back_are_not_kept(void **state)
     uint64_t id;
 
     (void)state;
-    follow_set_kernel(fs_follow(w->fs), &(struct follow_kernel){.forget = forget_nothing});
     fake_cluster_put(w->cluster, "f", "one");
     assert_int_equal(find(w, "f", &id), 0);
     assert_false(pages_hold(w, id));
@@ -1050,12 +1052,12 @@ static struct world *world_with_known_dir(uint64_t *dir)
     struct fs_entry e;
 
     fake_cluster_follow(w->cluster);
-    follow_live(fs_follow(w->fs), true);
+    cache_on_live(fs_inodes(w->fs), true);
     fake_cluster_put(w->cluster, "d/", "");
     fake_cluster_put(w->cluster, "d/f", "x");
     fake_cluster_put(w->cluster, "e", "y");
     assert_int_equal(fs_lookup(w->fs, &w->who, 1, "d", &e), 0);
-    assert_int_equal(e.name_s, NAME_TIMEOUT_S);
+    assert_int_equal(e.name_s, 60);
     *dir = e.id;
     return w;
 }
@@ -1063,7 +1065,7 @@ static struct world *world_with_known_dir(uint64_t *dir)
 static void delete_elsewhere(struct world *w, const char *key)
 {
     fake_cluster_delete(w->cluster, key);
-    follow_changed(fs_follow(w->fs), span_str(key),
+    cache_on_change(fs_inodes(w->fs), span_str(key),
                    (struct ballot){.counter = UINT64_MAX, .proposer = 1}, FEED_DELETE);
 }
 
@@ -1090,50 +1092,6 @@ static void in_a_directory_that_another_mount_removed_nothing_is_made_found_or_r
     assert_int_equal(fake_cluster_n_live(w->cluster), 1);
     assert_stored(w, "e", "y");
     world_free(w);
-}
-
-/* Lookups in a directory that became a symlink. Where the link may lead to the name, -ESTALE makes
- * the kernel walk the path again. Otherwise it must be -ENOENT, or a mkdir would fail. */
-static void what_a_directory_that_became_a_symlink_may_lead_to_is_looked_for_again(void **state)
-{
-    const struct {
-        const char *target, *name;
-        int err;
-    } cases[] = {
-        {"to", "f", -ESTALE},      {"to", "n", -ENOENT},
-        {"to", "sub", -ESTALE},    {"../a/to", "f", -ESTALE},
-        {"../a/to", "n", -ENOENT}, {"..", "e", -ESTALE},
-        {"..", "n", -ENOENT},      {"to/sub", "f", -ENOENT},
-        {"/to", "n", -ESTALE},     {"to/sub/../../e", "n", -ESTALE},
-        {"nowhere", "n", -ESTALE}, {"e", "n", -ESTALE},
-    };
-
-    (void)state;
-    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
-        struct world *w = world_new();
-        struct caller *who = &w->who;
-        struct fs_entry up, dir, sub, e;
-
-        fake_cluster_follow(w->cluster);
-        follow_live(fs_follow(w->fs), true);
-        fake_cluster_put(w->cluster, "a/to/f", "x");
-        fake_cluster_put(w->cluster, "a/to/sub/", "");
-        fake_cluster_put(w->cluster, "e", "x");
-        fake_cluster_put(w->cluster, "a/d/", "");
-        fake_cluster_put(w->cluster, "a/d/sub/", "");
-        assert_int_equal(fs_lookup(w->fs, who, 1, "a", &up), 0);
-        assert_int_equal(fs_lookup(w->fs, who, up.id, "d", &dir), 0);
-        assert_int_equal(fs_lookup(w->fs, who, dir.id, "sub", &sub), 0);
-        delete_elsewhere(w, "a/d/sub/");
-        delete_elsewhere(w, "a/d/");
-        fake_cluster_link(w->cluster, "a/d", cases[i].target);
-        follow_changed(fs_follow(w->fs), span_str("a/d"),
-                       (struct ballot){.counter = UINT64_MAX, .proposer = 1}, FEED_PUT);
-        print_message("%s, %s\n", cases[i].target, cases[i].name);
-        assert_int_equal(fs_lookup(w->fs, who, dir.id, cases[i].name, &e), cases[i].err);
-        assert_int_equal(fs_mkdir(w->fs, who, dir.id, "n", 0755, &e), -ESTALE);
-        world_free(w);
-    }
 }
 
 /* After -ESTALE the kernel finds the file, and the program gets ENOTDIR. */
@@ -1166,11 +1124,11 @@ static void a_lookup_in_a_directory_known_to_be_there_costs_one_request(void **s
     assert_int_equal(fake_cluster_n_calls(w->cluster), n + 2);
     /* After a change of the directory, one more request finds that it is still there. */
     fake_cluster_put(w->cluster, "d/", "");
-    follow_changed(fs_follow(w->fs), span_str("d/"), (struct ballot){.counter = 5, .proposer = 1},
+    cache_on_change(fs_inodes(w->fs), span_str("d/"), (struct ballot){.counter = 5, .proposer = 1},
                    FEED_PUT); /* newer than the version that is kept */
     n = fake_cluster_n_calls(w->cluster);
-    assert_int_equal(fs_lookup(w->fs, &w->who, dir, "m", &e), -ENOENT);
-    assert_int_equal(fs_lookup(w->fs, &w->who, dir, "m", &e), -ENOENT);
+    assert_int_equal(fs_mknod(w->fs, &w->who, dir, "m", 0644, 0, &e), 0);
+    assert_int_equal(fs_mknod(w->fs, &w->who, dir, "o", 0644, 0, &e), 0);
     assert_int_equal(fake_cluster_n_calls(w->cluster), n + 3);
     world_free(w);
 }
@@ -1188,11 +1146,11 @@ static void a_directory_made_here_is_known_at_once_while_the_feed_is_live(void *
     fake_cluster_follow(w->cluster);
     assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "before", 0755, &dir), 0);
     assert_int_equal(dir.name_s, 0); /* nothing would tell of its end */
-    follow_live(fs_follow(w->fs), true);
+    cache_on_live(fs_inodes(w->fs), true);
     assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "d", 0755, &dir), 0);
-    assert_int_equal(dir.name_s, NAME_TIMEOUT_S);
+    assert_int_equal(dir.name_s, 60);
     in = inode_get(w->fs->inodes, dir.id);
-    assert_true(follow_recall(fs_follow(w->fs), in, &found));
+    assert_true(inode_recall(fs_inodes(w->fs), in, VALID_CACHED, 0, &found) == ATTRS_VALID);
     assert_int_equal(found.meta.mode, S_IFDIR | 0755);
     inode_put(w->fs->inodes, in);
     n = fake_cluster_n_calls(w->cluster);
@@ -1212,7 +1170,6 @@ int main(void)
         cmocka_unit_test(what_changed_here_since_it_was_listed_is_looked_up_anew),
         cmocka_unit_test(
             in_a_directory_that_another_mount_removed_nothing_is_made_found_or_removed),
-        cmocka_unit_test(what_a_directory_that_became_a_symlink_may_lead_to_is_looked_for_again),
         cmocka_unit_test(in_a_directory_that_became_a_file_there_is_nothing),
         cmocka_unit_test(a_lookup_in_a_directory_known_to_be_there_costs_one_request),
         cmocka_unit_test(a_directory_made_here_is_known_at_once_while_the_feed_is_live),

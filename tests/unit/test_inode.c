@@ -1,6 +1,6 @@
 /*
- * test_inode.c - the table of inodes: one per key, its references and renames, and the notes for a
- * thread's next call.
+ * test_inode.c - the table of inodes: one per key, its references and renames, and the identity
+ * and validity of its attributes.
  */
 #include "fs/cache/inode.h"
 
@@ -13,6 +13,8 @@
 
 #include <cmocka.h>
 
+#include "common/base/clock.h"
+
 #define N_MANY 5000
 
 static const struct found a_file = {.kind = INODE_FILE, .meta.mode = S_IFREG | 0644};
@@ -20,7 +22,7 @@ static const struct found a_dir = {.kind = INODE_DIR, .meta.mode = S_IFDIR | 075
 
 static int fixture(void **state)
 {
-    return inode_table_new((struct inode_table **)state);
+    return inode_table_new(span_str(""), &a_dir.meta, (struct inode_table **)state);
 }
 
 static int unfixture(void **state)
@@ -29,13 +31,19 @@ static int unfixture(void **state)
     return 0;
 }
 
+static struct cache_mark now(struct inode_table *t)
+{
+    return cache_mark(t, span_str(""), span_str(""));
+}
+
 /* Looks the key up as the kernel does, and keeps no reference. Returns the id of the inode. */
 static uint64_t look_up(struct inode_table *t, const char *key, const struct found *found)
 {
+    struct cache_mark mark = now(t);
     struct inode *in;
     uint64_t id;
 
-    assert_int_equal(inode_remember(t, span_str(key), found, inode_moves(t), true, &in), 0);
+    assert_int_equal(inode_remember(t, span_str(key), found, &mark, &in), 0);
     id = in->id;
     inode_put(t, in);
     return id;
@@ -94,7 +102,7 @@ static void a_dropped_inode_is_gone_and_its_key_free(void **state)
     struct inode *in = inode_get(t, id);
     struct buf key = {0};
 
-    inode_drop(t, span_str("a"), INODE_FILE);
+    inode_set_state(t, in, INODE_UNLINKED);
     assert_int_equal(inode_key(t, in, &key), -ENOENT);
     assert_true(look_up(t, "a", &a_file) != id);
     assert_int_equal(inode_last_key(t, in, &key), 0);
@@ -107,11 +115,12 @@ static void a_rename_takes_the_place_of_what_was_there(void **state)
 {
     struct inode_table *t = *state;
     uint64_t a = look_up(t, "a", &a_file), b = look_up(t, "b", &a_file);
-    struct inode *old = inode_get(t, b);
+    struct inode *old = inode_get(t, b), *moved = inode_get(t, a);
 
-    assert_int_equal(inode_move(t, span_str("a"), span_str("b"), INODE_FILE), 0);
+    assert_int_equal(inode_move(t, moved, span_str("a"), span_str("b")), 0);
+    inode_put(t, moved);
     assert_key(t, a, "b");
-    assert_true(inode_is_gone(t, old));
+    assert_int_equal(old->state, INODE_DISPLACED);
     assert_int_equal(look_up(t, "b", &a_file), a);
     inode_put(t, old);
 }
@@ -134,17 +143,17 @@ static void a_directory_takes_all_below_it_along_and_nothing_else(void **state)
 static void what_was_looked_up_before_a_rename_is_looked_up_again(void **state)
 {
     struct inode_table *t = *state;
-    uint64_t moves = inode_moves(t);
+    struct cache_mark mark = now(t);
     struct inode *in;
 
-    assert_int_equal(inode_move(t, span_str("x"), span_str("y"), INODE_FILE), 0);
-    assert_int_equal(inode_remember(t, span_str("x"), &a_file, moves, true, &in), -EAGAIN);
-    assert_int_equal(inode_remember(t, span_str("y"), &a_file, moves, true, &in), -EAGAIN);
+    assert_int_equal(inode_move(t, NULL, span_str("x"), span_str("y")), 0);
+    assert_int_equal(inode_remember(t, span_str("x"), &a_file, &mark, &in), -EAGAIN);
+    assert_int_equal(inode_remember(t, span_str("y"), &a_file, &mark, &in), -EAGAIN);
     /* Other names need not be, or lookups would never end while many files are renamed. */
-    assert_int_equal(inode_remember(t, span_str("z"), &a_file, moves, true, &in), 0);
+    assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), 0);
     inode_put(t, in);
     assert_int_equal(inode_move_tree(t, span_str("d/"), span_str("e/"), false), 0);
-    assert_int_equal(inode_remember(t, span_str("z"), &a_file, moves, true, &in), -EAGAIN);
+    assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), -EAGAIN);
 }
 
 static void another_type_under_the_same_key_is_another_inode(void **state)
@@ -156,67 +165,63 @@ static void another_type_under_the_same_key_is_another_inode(void **state)
     assert_true(look_up(t, "a", &a_link) != id);
 }
 
-static void a_file_made_here_does_not_get_the_inode_of_an_older_one(void **state)
+static void an_inode_stays_with_its_file(void **state)
 {
-    struct found found = {.kind = INODE_FILE, .meta = {.mode = S_IFREG | 0644, .ino = 5}};
+    struct found found = {.meta = {.mode = S_IFREG | 0644, .ino = 5}};
     struct inode_table *t = *state;
     uint64_t id = look_up(t, "a", &found);
     struct inode *in = inode_get(t, id);
 
-    found.meta.ino = 6; /* another mount replaced the file: the inode stays with the name */
+    found.meta.generation = 2;
     assert_int_equal(look_up(t, "a", &found), id);
-    found.made = true; /* made here, but a lookup has seen it first */
-    assert_int_equal(look_up(t, "a", &found), id);
-    found.meta.ino = 7;
+    found.meta.ino = 6;
     assert_true(look_up(t, "a", &found) != id);
-    assert_true(inode_is_gone(t, in));
+    assert_int_equal(in->state, INODE_DISPLACED);
+    assert_int_equal(inode_attrs(t, in).meta.ino, 5);
     inode_put(t, in);
+
+    found.meta.ino = 0; /* stored over HTTP: overwritten, and then renamed over */
+    id = look_up(t, "b", &found);
+    found.meta.generation = 3;
+    assert_int_equal(look_up(t, "b", &found), id);
+    found.meta.generation = 4;
+    found.arrival = 1;
+    assert_true(look_up(t, "b", &found) != id);
 }
 
-static void a_note_serves_only_its_own_thread_once_and_in_time(void **state)
+static void a_lookup_serves_its_own_thread_once_and_in_time(void **state)
 {
     struct inode_table *t = *state;
     struct inode *in = inode_get(t, look_up(t, "a", &a_file));
     struct found found;
 
-    inode_set_seen(t, in, 42, 1000, SEEN_ASKED, &a_file);
-    assert_false(inode_take_seen(t, in, 43, 10, SEEN_ASKED, &found));
-    inode_set_seen(t, in, 42, 1000, SEEN_ASKED, &a_file);
-    assert_false(inode_take_seen(t, in, 42, 1000, SEEN_ASKED, &found));
-    inode_set_seen(t, in, 42, 1000, SEEN_ASKED, &a_file);
-    assert_true(inode_take_seen(t, in, 42, 999, SEEN_ASKED, &found));
+    inode_vouch(t, in, VALID_NEXT_CALL, 42, UINT64_MAX);
+    assert_int_equal(inode_recall(t, in, VALID_NEXT_CALL, 43, &found), ATTRS_UNKNOWN);
+    assert_int_equal(inode_recall(t, in, VALID_LISTED | VALID_CACHED, 42, &found), ATTRS_UNKNOWN);
+    assert_int_equal(inode_recall(t, in, VALID_NEXT_CALL, 42, &found), ATTRS_VALID);
     assert_int_equal(found.meta.mode, S_IFREG | 0644);
-    assert_false(inode_take_seen(t, in, 42, 999, SEEN_ASKED, &found));
+    assert_int_equal(inode_recall(t, in, VALID_NEXT_CALL, 42, &found), ATTRS_UNKNOWN);
+    inode_vouch(t, in, VALID_NEXT_CALL, 42, clock_real()->mono_us(clock_real()));
+    assert_int_equal(inode_recall(t, in, VALID_NEXT_CALL, 42, &found), ATTRS_UNKNOWN);
     inode_put(t, in);
 }
 
-/* Returns true if a note that `by` left answers a call that wants `want`. */
-static bool serves(struct inode_table *t, struct inode *in, enum seen_by by, enum seen_by want)
+static void a_late_result_does_not_bring_an_earlier_file_back(void **state)
 {
-    struct found found;
-
-    inode_set_seen(t, in, 42, 1000, by, &a_file);
-    return inode_take_seen(t, in, 42, 10, want, &found);
-}
-
-static void which_calls_a_note_answers_depends_on_who_left_it(void **state)
-{
+    struct found early = {.meta = {.mode = S_IFREG, .ino = 5}, .version.counter = 1};
+    struct found late = {.meta = {.mode = S_IFREG, .ino = 6}, .version.counter = 2};
     struct inode_table *t = *state;
-    struct inode *in = inode_get(t, look_up(t, "a", &a_file));
-    struct found found;
+    struct cache_mark mark = now(t);
+    uint64_t id = look_up(t, "a", &late);
+    struct inode *in;
 
-    assert_true(serves(t, in, SEEN_ASKED, SEEN_ASKED));
-    assert_true(serves(t, in, SEEN_ASKED, SEEN_TOLD));
-    assert_false(serves(t, in, SEEN_ASKED, SEEN_LISTED));
-    assert_false(serves(t, in, SEEN_TOLD, SEEN_ASKED));
-    assert_true(serves(t, in, SEEN_TOLD, SEEN_TOLD));
-    assert_false(serves(t, in, SEEN_TOLD, SEEN_LISTED));
-    assert_false(serves(t, in, SEEN_LISTED, SEEN_ASKED));
-    assert_false(serves(t, in, SEEN_LISTED, SEEN_TOLD));
-    assert_true(serves(t, in, SEEN_LISTED, SEEN_LISTED));
-    inode_set_seen(t, in, 42, 1000, SEEN_LISTED, &a_file);
-    inode_drop_listed(t, in->id);
-    assert_false(inode_take_seen(t, in, 42, 10, SEEN_LISTED, &found));
+    assert_int_equal(inode_remember(t, span_str("a"), &early, &mark, &in), 0);
+    assert_int_equal(in->id, id);
+    assert_int_equal(inode_attrs(t, in).meta.ino, 6);
+    /* A read that began afterwards counts even without a version: the tombstone was dropped. */
+    mark = now(t);
+    assert_int_equal(inode_update(t, in, span_str("a"), &(struct found){0}, &mark),
+                     UPDATE_OTHER_FILE);
     inode_put(t, in);
 }
 
@@ -259,11 +264,11 @@ int main(void)
                                         fixture, unfixture),
         cmocka_unit_test_setup_teardown(another_type_under_the_same_key_is_another_inode, fixture,
                                         unfixture),
-        cmocka_unit_test_setup_teardown(a_file_made_here_does_not_get_the_inode_of_an_older_one,
+        cmocka_unit_test_setup_teardown(an_inode_stays_with_its_file,
                                         fixture, unfixture),
-        cmocka_unit_test_setup_teardown(a_note_serves_only_its_own_thread_once_and_in_time, fixture,
+        cmocka_unit_test_setup_teardown(a_lookup_serves_its_own_thread_once_and_in_time, fixture,
                                         unfixture),
-        cmocka_unit_test_setup_teardown(which_calls_a_note_answers_depends_on_who_left_it, fixture,
+        cmocka_unit_test_setup_teardown(a_late_result_does_not_bring_an_earlier_file_back, fixture,
                                         unfixture),
         cmocka_unit_test_setup_teardown(thousands_are_found_by_id_and_key, fixture, unfixture),
     };

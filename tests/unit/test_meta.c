@@ -104,7 +104,7 @@ static void a_listing_from_before_a_chgrp_does_not_decide_the_group_of_new_files
     struct dir_handle *d;
 
     fake_cluster_follow(w->cluster);
-    follow_live(fs_follow(m->fs), true);
+    cache_on_live(fs_inodes(m->fs), true);
     assert_int_equal(fs_mkdir(m->fs, &m->root, 1, "dir", 0755, &dir), 0);
     assert_int_equal(fs_opendir(m->fs, &m->root, 1, &d), 0);
     read_one(m, d);

@@ -31,13 +31,13 @@ static bool is_stored(struct world *w, const char *key)
 static void follow_changes(struct world *w)
 {
     fake_cluster_follow(w->cluster);
-    follow_live(fs_follow(w->a.fs), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
 }
 
 /* Tells mount a that another client has changed the key. */
 static void hear(struct world *w, const char *key, enum feed_kind kind)
 {
-    follow_changed(fs_follow(w->a.fs), span_str(key),
+    cache_on_change(fs_inodes(w->a.fs), span_str(key),
                    (struct ballot){.counter = UINT64_MAX, .proposer = 1}, kind);
 }
 
@@ -146,17 +146,17 @@ static void the_attributes_of_a_file_that_is_swapped_can_be_read_at_any_moment(v
     struct fs_entry old, e;
 
     assert_int_equal(fs_mknod(m->fs, &m->root, 1, "f", S_IFREG | 0644, 0, &old), 0);
-    assert_int_equal(fs_mknod(m->fs, &m->root, 1, "new", S_IFREG | 0644, 0, &e), 0);
-    assert_int_equal(fs_setxattr(m->fs, &m->root, e.id, "user.x", span_str("new"), 0), 0);
-    assert_int_equal(fs_rename(m->fs, &m->root, 1, "new", 1, "f", false), 0);
-    assert_int_equal(fs_getxattr(m->fs, &m->root, old.id, "user.x", &value), 0);
+    for (int attempt = 0; attempt < 2; attempt++) { /* it is swapped before each of the kernel's */
+        assert_int_equal(look(m, 1, "f", &old), 0);
+        assert_int_equal(fs_mknod(w->b.fs, &w->b.root, 1, "new", S_IFREG | 0644, 0, &e), 0);
+        assert_int_equal(fs_setxattr(w->b.fs, &w->b.root, e.id, "user.x", span_str("new"), 0), 0);
+        assert_int_equal(fs_rename(w->b.fs, &w->b.root, 1, "new", 1, "f", false), 0);
+        assert_int_equal(fs_getxattr(m->fs, &m->root, old.id, "user.x", &value),
+                         attempt == 0 ? -ESTALE : 0);
+    }
     assert_true(span_eq(buf_span(&value), span_str("new")));
     assert_int_equal(fs_listxattr(m->fs, &m->root, old.id, &names), 0);
     assert_int_equal(names.len, sizeof("user.x"));
-    /* A change may be meant for the old file only: -ESTALE makes the kernel look again. */
-    assert_int_equal(fs_setxattr(m->fs, &m->root, old.id, "user.x", span_str("y"), 0), -ESTALE);
-    assert_int_equal(fs_unlink(m->fs, &m->root, 1, "f"), 0);
-    assert_int_equal(fs_getxattr(m->fs, &m->root, old.id, "user.x", &value), -ESTALE);
     buf_fini(&value);
     buf_fini(&names);
 }
@@ -272,9 +272,13 @@ static void assert_looked_up_again(struct mounted *m, uint64_t f)
     struct buf got = {0};
     struct stat st;
 
+    walks_end(m->fs->walks, m->root.pid);
     assert_int_equal(fs_setattr(m->fs, &m->root, f, NULL, &chmod, UINT64_MAX, &st), -ESTALE);
+    walks_end(m->fs->walks, m->root.pid);
     assert_int_equal(fs_setxattr(m->fs, &m->root, f, "user.x", span_str("1"), 0), -ESTALE);
+    walks_end(m->fs->walks, m->root.pid);
     assert_int_equal(fs_getxattr(m->fs, &m->root, f, "user.x", &got), -ESTALE);
+    walks_end(m->fs->walks, m->root.pid);
     assert_int_equal(fs_listxattr(m->fs, &m->root, f, &got), -ESTALE);
     buf_fini(&got);
 }

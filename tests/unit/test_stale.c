@@ -36,7 +36,7 @@ static int setup(void **state)
     (void)mounts_setup(state);
     w = *state;
     fake_cluster_follow(w->cluster);
-    follow_live(fs_follow(w->a.fs), true);
+    cache_on_live(fs_inodes(w->a.fs), true);
     assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, INODE_ROOT, "d", 0755, &e), 0);
     dir = e.id;
     fake_cluster_put(w->cluster, "d/old", "1");
@@ -86,7 +86,7 @@ static void listings_follow_failed_changes(void **state)
                      -EEXIST);
     assert_int_equal(n_listed(m), 4);
     fake_cluster_delete(w->cluster, "d/old");
-    assert_int_equal(fs_unlink(m->fs, &m->root, dir, "old"), -ENOENT);
+    assert_int_equal(fs_unlink(m->fs, &m->root, dir, "old"), -ESTALE); /* the kernel looks again */
     assert_int_equal(n_listed(m), 3);
 }
 
@@ -108,7 +108,7 @@ static void invalidation_for_a_lock_drops_listings(void **state)
     struct world *w = *state;
 
     fake_cluster_put(w->cluster, "d/new", "");
-    follow_invalidate(fs_follow(w->a.fs));
+    cache_invalidate_all(fs_inodes(w->a.fs));
     assert_int_equal(n_listed(&w->a), 3);
 }
 

@@ -8,24 +8,22 @@
 
 #define VALUE_LEN ((size_t)10000)
 
-static void put(struct value_cache *c, uint64_t inode, uint64_t counter)
+static void put(struct value_cache *c, uint64_t inode, uint64_t content_id)
 {
     static const uint8_t zeros[VALUE_LEN];
-    struct found found = {.version.counter = counter, .meta.size = VALUE_LEN};
     struct value bytes = {0};
     struct snapshot *s;
 
     assert_int_equal(value_copy(span_of(zeros, VALUE_LEN), &bytes), 0);
     s = snapshot_of_value(bytes);
-    value_cache_put(c, inode, &found, s);
+    value_cache_put(c, inode, content_id, s);
     snapshot_unref(s);
     value_fini(&bytes);
 }
 
-static bool has(struct value_cache *c, uint64_t inode, uint64_t counter)
+static bool has(struct value_cache *c, uint64_t inode, uint64_t content_id)
 {
-    struct found found;
-    struct snapshot *s = value_cache_get(c, inode, (struct ballot){.counter = counter}, &found);
+    struct snapshot *s = value_cache_get(c, inode, content_id);
     bool hit = snapshot_size(s) == VALUE_LEN;
 
     snapshot_unref(s);

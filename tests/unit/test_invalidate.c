@@ -1,5 +1,5 @@
-/* test_follow.c - which data the mount may keep, and what a change drops. */
-#include "fs/cache/follow.h"
+/* test_invalidate.c - what the mount and the kernel may cache, and what a change revokes. */
+#include "fs/cache/invalidate.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -9,15 +9,16 @@
 
 #include <cmocka.h>
 
+#include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
 
 struct world {
     struct inode_table *inodes;
-    struct follow *follow;
     struct listings *listings;
-    unsigned n_forget, n_names, n_all;
-    uint64_t forgot; /* the id in the last callback */
-    char looked[32]; /* the key in the last callback */
+    unsigned n_forget, n_names;
+    uint64_t forgot;  /* the id in the last callback */
+    char revoked[32]; /* the name in the last callback */
+    struct buf syncs; /* the calls for pages, as text */
 };
 
 static void on_forget(void *arg, uint64_t id)
@@ -28,17 +29,35 @@ static void on_forget(void *arg, uint64_t id)
     w->forgot = id;
 }
 
-static void on_look_again(void *arg, struct span key)
+static void on_revoke_name(void *arg, uint64_t parent, struct span key)
 {
     struct world *w = arg;
 
+    (void)parent;
     w->n_names++;
-    snprintf(w->looked, sizeof(w->looked), "%.*s", (int)key.len, (const char *)key.data);
+    (void)snprintf(w->revoked, sizeof(w->revoked), "%.*s", (int)key.len, (const char *)key.data);
 }
 
-static void on_forget_all(void *arg)
+static void on_drop_pages(void *arg, uint64_t id, uint64_t from)
 {
-    ((struct world *)arg)->n_all++;
+    (void)id;
+    buf_addf(&((struct world *)arg)->syncs, "drop %d;", from == PAGES_NONE ? -1 : (int)from);
+}
+
+static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
+{
+    (void)id;
+    buf_addf(&((struct world *)arg)->syncs, "extend %d %c;", (int)size, last_byte);
+}
+
+static void attach_kernel(struct world *w, bool expires_names)
+{
+    kernel_set_ops(w->inodes, (struct kernel_ops){.revoke_attrs = on_forget,
+                                                  .revoke_name = on_revoke_name,
+                                                  .drop_pages = on_drop_pages,
+                                                  .extend = on_extend,
+                                                  .arg = w,
+                                                  .expires_names = expires_names});
 }
 
 static int fixture(void **state)
@@ -46,13 +65,9 @@ static int fixture(void **state)
     struct world *w = calloc(1, sizeof(*w));
 
     assert_non_null(w);
-    assert_int_equal(inode_table_new(&w->inodes), 0);
-    assert_int_equal(follow_new(w->inodes, &w->follow), 0);
-    assert_int_equal(listings_new(w->follow, 6000, &w->listings), 0);
-    follow_set_kernel(w->follow, &(struct follow_kernel){.forget = on_forget,
-                                                         .look_again = on_look_again,
-                                                         .forget_all = on_forget_all,
-                                                         .arg = w});
+    assert_int_equal(inode_table_new(span_str(""), &(struct meta){.mode = S_IFDIR}, &w->inodes), 0);
+    assert_int_equal(listings_new(w->inodes, 6000, &w->listings), 0);
+    attach_kernel(w, true);
     *state = w;
     return 0;
 }
@@ -62,7 +77,7 @@ static int unfixture(void **state)
     struct world *w = *state;
 
     listings_free(w->listings);
-    follow_free(w->follow);
+    buf_fini(&w->syncs);
     inode_table_free(w->inodes);
     free(w);
     return 0;
@@ -86,8 +101,8 @@ static struct found found_of(const char *key, uint64_t version)
     return (struct found){.kind = dir ? INODE_DIR : INODE_FILE,
                           .meta.mode = dir ? S_IFDIR | 0755 : S_IFREG | 0644,
                           .version = version > 0 ? ver(version) : BALLOT_NONE,
-                          .has_marker = dir && version > 0,
-                          .followed = true};
+                          .facts = dir && version > 0 ? FOUND_MARKER : 0,
+                          .source = SOURCE_FEED};
 }
 
 /* The inode of a key. It stays until the end, because it counts as known to the kernel. */
@@ -96,25 +111,28 @@ static struct inode *inode_of(struct world *w, const char *key, uint64_t version
     struct found found = found_of(key, version);
     struct inode *in;
 
-    assert_int_equal(
-        inode_remember(w->inodes, span_str(key), &found, inode_moves(w->inodes), true, &in), 0);
+    assert_int_equal(inode_remember(w->inodes, span_str(key), &found,
+                                    &(struct cache_mark){.resolved = UINT64_MAX}, &in),
+                     0);
     inode_put(w->inodes, in);
     return in;
 }
 
-static struct follow_mark mark_of(struct world *w, const char *key)
+static struct cache_mark mark_of(struct world *w, const char *key)
 {
-    return is_dir_key(key) ? follow_mark_dir(w->follow, span_str(key))
-                           : follow_mark(w->follow, span_str(key), span_str(key));
+    return is_dir_key(key) ? cache_mark_dir(w->inodes, span_str(key))
+                           : cache_mark(w->inodes, span_str(key), span_str(key));
 }
 
 static struct inode *keep(struct world *w, const char *key, uint64_t version)
 {
-    struct follow_mark mark = mark_of(w, key);
+    struct cache_mark mark = mark_of(w, key);
     struct found found = found_of(key, version);
     struct inode *in = inode_of(w, key, version);
 
-    follow_keep(w->follow, in, span_str(key), &found, &mark);
+    (void)inode_update(w->inodes, in, span_str(key), &found, &mark);
+    (void)kernel_grant_attrs(w->inodes, in, &found);
+    (void)kernel_grant_name(w->inodes, in, &mark, SOURCE_FEED);
     return in;
 }
 
@@ -122,12 +140,12 @@ static bool is_kept(struct world *w, struct inode *in)
 {
     struct found found;
 
-    return follow_recall(w->follow, in, &found);
+    return inode_recall(w->inodes, in, VALID_CACHED, 0, &found) == ATTRS_VALID;
 }
 
 static void change(struct world *w, const char *key, uint64_t version)
 {
-    follow_changed(w->follow, span_str(key), ver(version), FEED_PUT);
+    cache_on_change(w->inodes, span_str(key), ver(version), FEED_PUT);
 }
 
 static void nothing_is_kept_without_a_live_feed(void **state)
@@ -136,14 +154,14 @@ static void nothing_is_kept_without_a_live_feed(void **state)
     struct inode *in = keep(w, "a", 1);
 
     assert_false(is_kept(w, in));
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     assert_false(is_kept(w, in)); /* it was read before that */
     keep(w, "a", 1);
     assert_true(is_kept(w, in));
-    follow_live(w->follow, false);
+    cache_on_live(w->inodes, false);
     assert_false(is_kept(w, in));
-    assert_int_equal(w->n_all, 1);
-    follow_live(w->follow, true);
+    assert_int_equal(w->n_names, 1);
+    cache_on_live(w->inodes, true);
     assert_false(is_kept(w, in)); /* changes may have been missed */
 }
 
@@ -152,12 +170,12 @@ static void what_no_followed_node_said_is_not_kept(void **state)
     struct world *w = *state;
     struct found found = found_of("a", 1);
     struct inode *in = inode_of(w, "a", 1);
-    struct follow_mark mark;
+    struct cache_mark mark;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     mark = mark_of(w, "a");
-    found.followed = false;
-    follow_keep(w->follow, in, span_str("a"), &found, &mark);
+    found.source = SOURCE_QUORUM;
+    (void)inode_update(w->inodes, in, span_str("a"), &found, &mark);
     assert_false(is_kept(w, in));
 }
 
@@ -166,7 +184,7 @@ static void a_newer_version_drops_what_is_kept_and_of_a_directory_tells_the_kern
     struct world *w = *state;
     struct inode *in, *dir;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     in = keep(w, "a", 5);
     dir = keep(w, "d/", 5);
     change(w, "a", 5);
@@ -180,8 +198,8 @@ static void a_newer_version_drops_what_is_kept_and_of_a_directory_tells_the_kern
     assert_false(is_kept(w, dir));
     assert_int_equal(w->n_forget, 1);
     assert_int_equal(w->forgot, dir->id);
-    assert_true(follow_is_behind(w->follow, in, ver(5)));
-    assert_false(follow_is_behind(w->follow, in, ver(6)));
+    assert_int_equal(inode_recall(w->inodes, in, VALID_CACHED, 0, &(struct found){0}),
+                     ATTRS_OUTDATED);
 }
 
 /* An open asks the cluster, and may see a version before the feed reports it. */
@@ -190,9 +208,9 @@ static void what_is_kept_does_not_count_once_a_newer_version_was_seen(void **sta
     struct world *w = *state;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     in = keep(w, "a", 1);
-    follow_saw(w->follow, in, span_str("a"), ver(2));
+    assert_ptr_equal(inode_of(w, "a", 2), in);
     assert_false(is_kept(w, in));
     keep(w, "a", 2);
     assert_true(is_kept(w, in));
@@ -202,19 +220,19 @@ static void a_change_while_it_was_read_keeps_it_from_being_kept(void **state)
 {
     struct world *w = *state;
     struct found found = found_of("a", 5);
-    struct follow_mark mark;
+    struct cache_mark mark;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     mark = mark_of(w, "a");
     change(w, "a", 6); /* there is no inode yet */
     in = inode_of(w, "a", 5);
-    follow_keep(w->follow, in, span_str("a"), &found, &mark);
+    (void)inode_update(w->inodes, in, span_str("a"), &found, &mark);
     assert_false(is_kept(w, in));
     mark = mark_of(w, "a");
-    follow_live(w->follow, false);
-    follow_live(w->follow, true);
-    follow_keep(w->follow, in, span_str("a"), &found, &mark);
+    cache_on_live(w->inodes, false);
+    cache_on_live(w->inodes, true);
+    (void)inode_update(w->inodes, in, span_str("a"), &found, &mark);
     assert_false(is_kept(w, in));
 }
 
@@ -223,7 +241,7 @@ static void a_read_older_than_what_was_told_before_is_not_kept(void **state)
     struct world *w = *state;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     in = inode_of(w, "a", 5);
     change(w, "a", 6);
     keep(w, "a", 5);
@@ -236,15 +254,17 @@ static void what_this_mount_wrote_is_kept_unless_others_wrote_later(void **state
 {
     struct world *w = *state;
     struct found found = found_of("a", 6);
-    struct follow_mark mark;
+    struct cache_mark mark;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
+    cache_proposed(w->inodes, ver(1));
     in = keep(w, "a", 5);
     mark = mark_of(w, "a");
     change(w, "a", 6); /* our own, reported by a replica before we know that it is stored */
-    follow_wrote(w->follow, span_str("a"), ver(6));
-    follow_keep_own(w->follow, in, span_str("a"), &found, &mark);
+    cache_wrote(w->inodes, span_str("a"), ver(6));
+    found.source = SOURCE_WRITE;
+    (void)inode_update(w->inodes, in, span_str("a"), &found, &mark);
     assert_true(is_kept(w, in));
     w->n_forget = 0;
     change(w, "a", 6);
@@ -253,13 +273,14 @@ static void what_this_mount_wrote_is_kept_unless_others_wrote_later(void **state
 
     mark = mark_of(w, "a");
     change(w, "a", 8);
-    follow_wrote(w->follow, span_str("a"), ver(7));
+    cache_wrote(w->inodes, span_str("a"), ver(7));
     found.version = ver(7);
-    follow_keep_own(w->follow, in, span_str("a"), &found, &mark);
+    found.source = SOURCE_WRITE;
+    (void)inode_update(w->inodes, in, span_str("a"), &found, &mark);
     assert_false(is_kept(w, in));
     keep(w, "a", 8);
     assert_true(is_kept(w, in));
-    follow_wrote(w->follow, span_str("a"), BALLOT_NONE); /* unknown outcome */
+    cache_wrote(w->inodes, span_str("a"), BALLOT_NONE); /* unknown outcome */
     assert_false(is_kept(w, in));
 }
 
@@ -268,12 +289,12 @@ static void own_deletes_are_known_by_their_version(void **state)
     struct world *w = *state;
     struct inode *dir;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     dir = keep(w, "d/", 0);
-    follow_wrote(w->follow, span_str("d/x"), ver(9));
+    cache_wrote(w->inodes, span_str("d/x"), ver(9));
     assert_false(is_kept(w, dir));
     dir = keep(w, "d/", 0);
-    follow_changed(w->follow, span_str("d/x"), ver(9), FEED_DELETE);
+    cache_on_change(w->inodes, span_str("d/x"), ver(9), FEED_DELETE);
     assert_true(is_kept(w, dir));
 }
 
@@ -281,13 +302,13 @@ static void a_change_reaches_up_to_the_first_directory_with_a_marker(void **stat
 {
     struct world *w = *state;
     struct inode *top, *marked, *bare;
-    struct follow_mark root, in_top, in_marked, in_bare;
+    struct cache_mark root, in_top, in_marked, in_bare;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     top = keep(w, "t/", 0);
     marked = keep(w, "t/m/", 3);
     bare = keep(w, "t/m/b/", 0);
-    root = follow_mark_dir(w->follow, span_str(""));
+    root = cache_mark_dir(w->inodes, span_str(""));
     in_top = mark_of(w, "t/");
     in_marked = mark_of(w, "t/m/");
     in_bare = mark_of(w, "t/m/b/");
@@ -295,17 +316,17 @@ static void a_change_reaches_up_to_the_first_directory_with_a_marker(void **stat
     assert_false(is_kept(w, bare)); /* it has no marker, and x may be its first key */
     assert_true(is_kept(w, marked));
     assert_true(is_kept(w, top));
-    assert_false(follow_holds(w->follow, &in_bare));
-    assert_false(follow_holds(w->follow, &in_marked)); /* its listing shows b */
-    assert_true(follow_holds(w->follow, &in_top));
-    assert_true(follow_holds(w->follow, &root));
+    assert_false(cache_mark_holds(w->inodes, &in_bare));
+    assert_false(cache_mark_holds(w->inodes, &in_marked)); /* its listing shows b */
+    assert_true(cache_mark_holds(w->inodes, &in_top));
+    assert_true(cache_mark_holds(w->inodes, &root));
 
-    follow_changed(w->follow, span_str("t/m/"), ver(10), FEED_DELETE);
+    cache_on_change(w->inodes, span_str("t/m/"), ver(10), FEED_DELETE);
     assert_false(is_kept(w, marked));
     assert_false(is_kept(w, top));
-    assert_false(marked->has_marker);
-    assert_false(follow_holds(w->follow, &in_top));
-    assert_false(follow_holds(w->follow, &root));
+    assert_false(inode_attrs(w->inodes, marked).facts & FOUND_MARKER);
+    assert_false(cache_mark_holds(w->inodes, &in_top));
+    assert_false(cache_mark_holds(w->inodes, &root));
 }
 
 static void a_directory_that_comes_to_hide_a_file_drops_it(void **state)
@@ -313,111 +334,98 @@ static void a_directory_that_comes_to_hide_a_file_drops_it(void **state)
     struct world *w = *state;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     in = keep(w, "a", 1);
     change(w, "a/x", 2);
     assert_false(is_kept(w, in));
 }
 
+static void assert_revoked(struct world *w, const char *name)
+{
+    assert_int_equal(w->n_names, name != NULL);
+    if (name != NULL)
+        assert_string_equal(w->revoked, name);
+    w->n_names = 0;
+}
+
 /* The kernel would open, delete or walk over the name by its old type, without asking. */
-static void the_kernel_looks_again_at_names_whose_type_may_have_changed(void **state)
+static void names_that_others_may_have_changed_are_revoked(void **state)
 {
     struct world *w = *state;
-    struct found fifo = found_of("p", 1);
-    struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     keep(w, "a", 1);
     change(w, "a/x", 2); /* a file became a directory */
-    assert_int_equal(w->n_names, 1);
-    assert_string_equal(w->looked, "a");
+    assert_revoked(w, "a");
 
-    keep(w, "d/", 1);
-    follow_changed(w->follow, span_str("d/"), ver(2), FEED_DELETE);
-    assert_int_equal(w->n_names, 1);
-    change(w, "d", 3); /* a directory became a file */
-    assert_int_equal(w->n_names, 2);
-    assert_string_equal(w->looked, "d");
+    keep(w, "f", 1);
+    change(w, "f", 2); /* it may be a symlink now */
+    assert_revoked(w, "f");
+    change(w, "f", 3);
+    assert_revoked(w, NULL);
 
-    fifo.meta.mode = S_IFIFO | 0600;
-    assert_int_equal(
-        inode_remember(w->inodes, span_str("p"), &fifo, inode_moves(w->inodes), true, &in), 0);
-    inode_put(w->inodes, in);
-    change(w, "p", 2); /* it may be a regular file now */
-    assert_int_equal(w->n_names, 3);
-    assert_string_equal(w->looked, "p");
-
-    follow_set_named(w->follow, keep(w, "e/", 1), 60);
+    keep(w, "e/", 1);
     change(w, "e/", 2);
-    assert_int_equal(w->n_names, 3);
-    follow_changed(w->follow, span_str("e/"), ver(3), FEED_DELETE); /* a file may be made there */
-    assert_int_equal(w->n_names, 4);
-    assert_string_equal(w->looked, "e/");
+    assert_revoked(w, NULL);
+    cache_on_change(w->inodes, span_str("e/"), ver(3), FEED_DELETE); /* a file may be made there */
+    assert_revoked(w, "e");
 
     keep(w, "i/", 0);
     change(w, "i/x", 2);
-    assert_int_equal(w->n_names, 4);
-    keep(w, "i/", 0);
-    follow_changed(w->follow, span_str("i/x"), ver(3), FEED_DELETE); /* it had no marker */
-    assert_int_equal(w->n_names, 5);
-    assert_string_equal(w->looked, "i/");
+    assert_revoked(w, NULL);
+    cache_on_change(w->inodes, span_str("i/x"), ver(3), FEED_DELETE); /* it had no marker */
+    assert_revoked(w, "i");
 
-    keep(w, "f", 1);
-    change(w, "f", 2); /* its open would hear of it */
-    keep(w, "o/", 1);
-    follow_wrote(w->follow, span_str("o"), ver(2)); /* the kernel took part */
-    assert_int_equal(w->n_names, 5);
+    keep(w, "o", 1);
+    cache_wrote(w->inodes, span_str("o"), ver(2)); /* the kernel took part */
+    assert_revoked(w, NULL);
 }
 
-/* The kernel would end a copy where it believes that the file ends. */
-static void a_file_that_others_extended_is_found_to_be_short_in_the_kernel(void **state)
+/* It would detach the mounts and working directories in them. */
+static void an_older_kernel_keeps_directories_until_they_are_gone(void **state)
 {
     struct world *w = *state;
-    struct inode *in = inode_of(w, "a", 1);
 
-    follow_set_size(w->follow, in, 5);
-    assert_false(follow_is_short(w->follow, in, 6)); /* it has just looked the name up */
-    follow_set_named(w->follow, in, 60);
-    assert_false(follow_is_short(w->follow, in, 5));
-    assert_true(follow_is_short(w->follow, in, 6));
-    follow_extend(w->follow, in, 9); /* the kernel knows what is written here */
-    follow_extend(w->follow, in, 8);
-    assert_false(follow_is_short(w->follow, in, 9));
-    assert_false(follow_is_short(w->follow, in, 3)); /* and it may know of this size by now */
-    assert_true(follow_is_short(w->follow, in, 4));
+    attach_kernel(w, false);
+    cache_on_live(w->inodes, true);
+    keep(w, "d/", 1);
+    keep(w, "f", 1);
+    cache_on_live(w->inodes, false);
+    assert_revoked(w, "f");
+    cache_on_change(w->inodes, span_str("d/"), ver(2), FEED_DELETE);
+    assert_revoked(w, "d");
 }
 
 static void a_file_read_while_a_directory_came_to_hide_it_is_not_kept(void **state)
 {
     struct world *w = *state;
     struct found found = found_of("a", 1);
-    struct follow_mark mark;
+    struct cache_mark mark;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     mark = mark_of(w, "a");
     change(w, "a/x", 2);
     in = inode_of(w, "a", 1);
-    follow_keep(w->follow, in, span_str("a"), &found, &mark);
+    (void)inode_update(w->inodes, in, span_str("a"), &found, &mark);
     assert_false(is_kept(w, in));
 }
 
 static void a_directory_that_is_known_to_exist_hides_a_new_file(void **state)
 {
     struct world *w = *state;
-    struct found found;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     in = keep(w, "a/", 3);
     change(w, "a", 4);
-    assert_true(follow_recall(w->follow, in, &found));
-    assert_true(found.shadows);
+    assert_true(is_kept(w, in));
+    assert_true(inode_attrs(w->inodes, in).facts & FOUND_HIDES_FILE);
     assert_int_equal(w->n_names, 0);
-    follow_changed(w->follow, span_str("a/"), ver(5), FEED_DELETE);
+    cache_on_change(w->inodes, span_str("a/"), ver(5), FEED_DELETE);
     assert_false(is_kept(w, in));
     assert_int_equal(w->n_names, 1); /* the file shows now */
-    assert_string_equal(w->looked, "a");
+    assert_string_equal(w->revoked, "a");
 }
 
 /* Others may have removed the directory, and that been reported, before there was an inode. */
@@ -425,21 +433,22 @@ static void a_directory_made_here_is_kept_unless_others_changed_it_meanwhile(voi
 {
     struct world *w = *state;
     struct found found = found_of("a/", 6);
-    struct follow_mark mark;
+    struct cache_mark mark;
     struct inode *in;
 
-    follow_live(w->follow, true);
-    follow_proposed(w->follow, ver(1));
-    follow_proposed(w->follow, (struct ballot){.counter = 2, .proposer = 0x900}); /* 2nd thread */
+    cache_on_live(w->inodes, true);
+    cache_proposed(w->inodes, ver(1));
+    cache_proposed(w->inodes, (struct ballot){.counter = 2, .proposer = 0x900}); /* 2nd thread */
     for (unsigned removed = 0; removed < 2; removed++) {
-        mark = follow_mark(w->follow, span_str("a"), span_str("a/"));
+        mark = cache_mark(w->inodes, span_str("a"), span_str("a/"));
         change(w, "a/", 6); /* our own */
         if (removed)
-            follow_changed(w->follow, span_str("a/"),
-                           (struct ballot){.counter = 7, .proposer = 0x800}, FEED_DELETE);
-        follow_wrote(w->follow, span_str("a/"), ver(6));
+            cache_on_change(w->inodes, span_str("a/"),
+                            (struct ballot){.counter = 7, .proposer = 0x800}, FEED_DELETE);
+        cache_wrote(w->inodes, span_str("a/"), ver(6));
         in = inode_of(w, "a/", 6);
-        follow_keep_made(w->follow, in, span_str("a/"), &found, &mark);
+        found.source = SOURCE_WRITE;
+        (void)inode_update(w->inodes, in, span_str("a/"), &found, &mark);
         assert_int_equal(is_kept(w, in), !removed);
     }
 }
@@ -447,18 +456,19 @@ static void a_directory_made_here_is_kept_unless_others_changed_it_meanwhile(voi
 static void pieces_of_long_names_are_not_kept(void **state)
 {
     struct world *w = *state;
-    struct found found = {.kind = INODE_DIR, .meta.mode = S_IFDIR | 0755, .followed = true};
-    struct follow_mark mark;
+    struct found found = {.kind = INODE_DIR, .meta.mode = S_IFDIR | 0755, .source = SOURCE_FEED};
+    struct cache_mark mark;
     struct inode *in;
 
-    follow_live(w->follow, true);
-    mark = follow_mark_dir(w->follow, span_str("piece"));
-    assert_false(follow_holds(w->follow, &mark));
-    mark = follow_mark_dir(w->follow, span_str(""));
-    assert_int_equal(
-        inode_remember(w->inodes, span_str("piece"), &found, inode_moves(w->inodes), true, &in), 0);
+    cache_on_live(w->inodes, true);
+    mark = cache_mark_dir(w->inodes, span_str("piece"));
+    assert_false(cache_mark_holds(w->inodes, &mark));
+    mark = cache_mark_dir(w->inodes, span_str(""));
+    assert_int_equal(inode_remember(w->inodes, span_str("piece"), &found,
+                                    &(struct cache_mark){.resolved = UINT64_MAX}, &in),
+                     0);
     inode_put(w->inodes, in);
-    follow_keep(w->follow, in, span_str("piece"), &found, &mark);
+    (void)inode_update(w->inodes, in, span_str("piece"), &found, &mark);
     assert_false(is_kept(w, in));
 }
 
@@ -467,9 +477,9 @@ static void what_was_kept_under_an_old_key_does_not_count_under_a_new_one(void *
     struct world *w = *state;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     in = keep(w, "a", 50); /* perhaps another file of this name, seen just before the move */
-    assert_int_equal(inode_move(w->inodes, span_str("a"), span_str("b"), INODE_FILE), 0);
+    assert_int_equal(inode_move(w->inodes, in, span_str("a"), span_str("b")), 0);
     assert_false(is_kept(w, in));
     keep(w, "b", 3); /* versions of different keys do not compare */
     assert_true(is_kept(w, in));
@@ -477,20 +487,28 @@ static void what_was_kept_under_an_old_key_does_not_count_under_a_new_one(void *
     assert_false(is_kept(w, in));
 }
 
-static void pages_are_of_one_version_only_when_nothing_was_mixed_in(void **state)
+static void stale_pages_are_dropped_before_the_size_grows(void **state)
 {
     struct world *w = *state;
     struct inode *in = inode_of(w, "a", 1);
-    struct follow_pages pages = follow_pages(w->follow, in);
+    struct kernel_state k;
 
-    assert_int_equal(pages.content_id, 0);
-    pages.content_id = 4;
-    follow_set_pages(w->follow, in, &pages);
-    assert_int_equal(follow_pages(w->follow, in).content_id, 4);
-    pages = follow_pages(w->follow, in);
-    follow_mix_pages(w->follow, in);
-    follow_set_pages(w->follow, in, &pages);
-    assert_int_equal(follow_pages(w->follow, in).content_id, 0);
+    kernel_tell(w->inodes, in, &(struct meta){.mode = S_IFREG, .size = 5});
+    kernel_set_content(w->inodes, in, 4, false);
+    kernel_fills_pages(w->inodes, in);
+    kernel_set_content(w->inodes, in, 4, false);
+    kernel_set_content(w->inodes, in, 5, true); /* written through these pages */
+    assert_int_equal(kernel_state(w->inodes, in).stale_from, PAGES_NONE);
+    kernel_set_content(w->inodes, in, 6, false);
+    k = kernel_state(w->inodes, in);
+    kernel_pages_changed(w->inodes, in, 7);
+    kernel_sync(w->inodes, in, &k, 9, (const uint8_t *)"z");
+    assert_true(span_eq(buf_span(&w->syncs), span_str("drop 0;extend 9 z;")));
+    k = kernel_state(w->inodes, in);
+    assert_true(kernel_has_size(&k, 9));
+    assert_int_not_equal(k.stale_from, PAGES_NONE); /* they changed again meanwhile */
+    kernel_sync(w->inodes, in, &k, 9, NULL);
+    assert_int_equal(kernel_state(w->inodes, in).stale_from, PAGES_NONE);
 }
 
 /* --- listings --------------------------------------------------------------------------------- */
@@ -503,7 +521,7 @@ static struct list_args args_of(const char *prefix, const char *after)
 
 static void put_page(struct world *w, const char *prefix, const char *after, size_t bytes)
 {
-    struct follow_mark mark = follow_mark_dir(w->follow, span_str(prefix));
+    struct cache_mark mark = cache_mark_dir(w->inodes, span_str(prefix));
     struct list_args args = args_of(prefix, after);
     struct list_result page = {.n = 1, .more = true, .followed = true};
 
@@ -518,7 +536,7 @@ static bool has_page(struct world *w, const char *prefix, const char *after)
 {
     struct list_args args = args_of(prefix, after);
     struct list_result page = {0};
-    struct follow_mark mark;
+    struct cache_mark mark;
     bool there = listings_get(w->listings, &args, &page, &mark);
 
     if (there) {
@@ -535,7 +553,7 @@ static void pages_of_a_listing_stay_until_something_in_it_changes(void **state)
 
     put_page(w, "d/", "", 100);
     assert_false(has_page(w, "d/", "")); /* not live */
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     put_page(w, "d/", "", 100);
     put_page(w, "d/", "next", 100);
     put_page(w, "e/", "", 100);
@@ -546,15 +564,15 @@ static void pages_of_a_listing_stay_until_something_in_it_changes(void **state)
     assert_false(has_page(w, "d/", ""));
     assert_false(has_page(w, "d/", "next"));
     assert_true(has_page(w, "e/", ""));
-    follow_wrote(w->follow, span_str("e/y"), ver(2));
+    cache_wrote(w->inodes, span_str("e/y"), ver(2));
     assert_false(has_page(w, "e/", ""));
     put_page(w, "", "", 100);
     put_page(w, "e/", "", 100);
     change(w, "e/", 3); /* its attributes, which only the listing above shows */
     assert_false(has_page(w, "", ""));
     assert_true(has_page(w, "e/", ""));
-    follow_live(w->follow, false);
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, false);
+    cache_on_live(w->inodes, true);
     assert_false(has_page(w, "e/", ""));
 }
 
@@ -563,10 +581,10 @@ static void a_page_under_way_during_a_change_is_not_kept(void **state)
     struct world *w = *state;
     struct list_args args = args_of("d/", "");
     struct list_result page = {.n = 1, .followed = true};
-    struct follow_mark mark;
+    struct cache_mark mark;
 
-    follow_live(w->follow, true);
-    mark = follow_mark_dir(w->follow, span_str("d/"));
+    cache_on_live(w->inodes, true);
+    mark = cache_mark_dir(w->inodes, span_str("d/"));
     change(w, "d/x", 1);
     listings_put(w->listings, &args, &page, &mark);
     assert_false(has_page(w, "d/", ""));
@@ -576,10 +594,10 @@ static void a_page_under_way_during_a_change_is_not_kept(void **state)
 static void a_change_that_was_read_before_it_was_told_drops_the_listing_that_lacks_it(void **state)
 {
     struct world *w = *state;
-    struct follow_mark mark;
+    struct cache_mark mark;
     struct inode *in, *top;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     top = keep(w, "d/", 0);
     put_page(w, "d/", "", 100);
     mark = mark_of(w, "d/");
@@ -587,7 +605,7 @@ static void a_change_that_was_read_before_it_was_told_drops_the_listing_that_lac
     w->n_forget = 0;
     change(w, "d/x", 5);
     assert_false(has_page(w, "d/", ""));
-    assert_false(follow_holds(w->follow, &mark));
+    assert_false(cache_mark_holds(w->inodes, &mark));
     assert_false(is_kept(w, top));
     assert_true(is_kept(w, in)); /* it has this version */
     assert_int_equal(w->n_forget, 1);
@@ -597,17 +615,17 @@ static void a_change_that_was_read_before_it_was_told_drops_the_listing_that_lac
 static void a_directory_read_before_it_was_reported_drops_the_listing_above(void **state)
 {
     struct world *w = *state;
-    struct follow_mark mark;
+    struct cache_mark mark;
     struct inode *in;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     put_page(w, "", "", 100);
-    mark = follow_mark_dir(w->follow, span_str(""));
+    mark = cache_mark_dir(w->inodes, span_str(""));
     in = keep(w, "d/", 5);
     w->n_forget = 0;
     change(w, "d/", 5);
     assert_false(has_page(w, "", ""));
-    assert_false(follow_holds(w->follow, &mark));
+    assert_false(cache_mark_holds(w->inodes, &mark));
     assert_true(is_kept(w, in));
     assert_int_equal(w->n_forget, 0);
 }
@@ -616,7 +634,7 @@ static void the_listing_read_longest_ago_makes_room(void **state)
 {
     struct world *w = *state;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     put_page(w, "a/", "", 1000);
     put_page(w, "b/", "", 1000);
     put_page(w, "c/", "", 1000);
@@ -635,21 +653,21 @@ static void the_listing_read_longest_ago_makes_room(void **state)
 static void of_what_a_listing_told_only_what_has_changed_since_no_longer_holds(void **state)
 {
     struct world *w = *state;
-    struct follow_mark listed, a, b;
+    struct cache_mark listed, a, b;
 
-    follow_live(w->follow, true);
+    cache_on_live(w->inodes, true);
     change(w, "d/a", 1);
     listed = mark_of(w, "d/");
     change(w, "d/b/x", 2);
-    a = follow_mark_then(&listed, span_str("d/a"), span_str("d/a/"));
-    b = follow_mark_then(&listed, span_str("d/b"), span_str("d/b/"));
-    assert_false(follow_holds(w->follow, &listed));
-    assert_true(follow_holds(w->follow, &a));
-    assert_false(follow_holds(w->follow, &b));
+    a = cache_mark_then(&listed, span_str("d/a"), span_str("d/a/"));
+    b = cache_mark_then(&listed, span_str("d/b"), span_str("d/b/"));
+    assert_false(cache_mark_holds(w->inodes, &listed));
+    assert_true(cache_mark_holds(w->inodes, &a));
+    assert_false(cache_mark_holds(w->inodes, &b));
     change(w, "d/a", 3);
-    assert_false(follow_holds(w->follow, &a));
-    a = follow_mark_then(&(struct follow_mark){0}, span_str("d/a"), span_str("d/a/"));
-    assert_false(follow_holds(w->follow, &a)); /* the feed was not live at that mark */
+    assert_false(cache_mark_holds(w->inodes, &a));
+    a = cache_mark_then(&(struct cache_mark){0}, span_str("d/a"), span_str("d/a/"));
+    assert_false(cache_mark_holds(w->inodes, &a)); /* the feed was not live at that mark */
 }
 
 int main(void)
@@ -666,14 +684,14 @@ int main(void)
         TEST(of_what_a_listing_told_only_what_has_changed_since_no_longer_holds),
         TEST(a_change_reaches_up_to_the_first_directory_with_a_marker),
         TEST(a_directory_that_comes_to_hide_a_file_drops_it),
-        TEST(the_kernel_looks_again_at_names_whose_type_may_have_changed),
-        TEST(a_file_that_others_extended_is_found_to_be_short_in_the_kernel),
+        TEST(names_that_others_may_have_changed_are_revoked),
+        TEST(an_older_kernel_keeps_directories_until_they_are_gone),
         TEST(a_file_read_while_a_directory_came_to_hide_it_is_not_kept),
         TEST(a_directory_that_is_known_to_exist_hides_a_new_file),
         TEST(a_directory_made_here_is_kept_unless_others_changed_it_meanwhile),
         TEST(pieces_of_long_names_are_not_kept),
         TEST(what_was_kept_under_an_old_key_does_not_count_under_a_new_one),
-        TEST(pages_are_of_one_version_only_when_nothing_was_mixed_in),
+        TEST(stale_pages_are_dropped_before_the_size_grows),
         TEST(pages_of_a_listing_stay_until_something_in_it_changes),
         TEST(a_page_under_way_during_a_change_is_not_kept),
         TEST(a_change_that_was_read_before_it_was_told_drops_the_listing_that_lacks_it),

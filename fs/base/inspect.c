@@ -1,0 +1,247 @@
+/* inspect.c - reads a thread's files in /proc. */
+#include "fs/base/inspect.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "fs/base/mountpoint.h"
+
+#define FDS_LOOKED_AT_MAX 64u
+#define RUNNING_TRIES 200u /* while the thread has sent its request, but is not asleep yet */
+#define RUNNING_PAUSE_NS 100000
+
+bool inspect_is_possible(pid_t thread)
+{
+    char self[16] = {0};
+
+    return thread != 0 && readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
+           strtol(self, NULL, 10) == getpid();
+}
+
+static FILE *open_proc(pid_t thread, const char *name)
+{
+    char path[384];
+
+    (void)snprintf(path, sizeof(path), "/proc/%d/task/%d/%s", (int)thread, (int)thread, name);
+    return fopen(path, "re");
+}
+
+/* Reads the beginning of a file as a string. */
+static bool read_proc(pid_t thread, const char *name, char *out, size_t size)
+{
+    FILE *f = open_proc(thread, name);
+    size_t n;
+
+    if (f == NULL)
+        return false;
+    n = fread(out, 1, size - 1, f);
+    (void)fclose(f);
+    out[n] = 0;
+    return n > 0;
+}
+
+/* Returns the number after a label, or 0. */
+static uint64_t field(const char *text, const char *label, int base)
+{
+    const char *at = strstr(text, label);
+
+    return at != NULL ? strtoull(at + strlen(label), NULL, base) : 0;
+}
+
+/* --- descriptors and mappings --- */
+
+static int has_descriptor(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset, bool writer)
+{
+    char path[320], text[512];
+    const struct dirent *e;
+    bool found = false;
+    unsigned n = 0;
+    DIR *d;
+
+    if (!inspect_is_possible(thread))
+        return -ESRCH;
+    (void)snprintf(path, sizeof(path), "/proc/%d/fdinfo", (int)thread);
+    d = opendir(path);
+    if (d == NULL)
+        return -errno;
+    while (!found && n < FDS_LOOKED_AT_MAX && (e = readdir(d)) != NULL) {
+        if (e->d_name[0] == '.')
+            continue;
+        n++;
+        (void)snprintf(path, sizeof(path), "fdinfo/%s", e->d_name);
+        found = read_proc(thread, path, text, sizeof(text)) &&
+                field(text, "\nino:", 10) == st_ino && field(text, "pos:", 10) >= offset &&
+                (!writer || (field(text, "flags:", 8) & O_ACCMODE) != O_RDONLY);
+        if (found && device != 0) {
+            (void)snprintf(path, sizeof(path), "/proc/%d/fd/%s", (int)thread, e->d_name);
+            found = mountpoint_device(path) == device;
+        }
+    }
+    closedir(d);
+    return found;
+}
+
+int inspect_holds_open(pid_t thread, dev_t device, uint64_t st_ino)
+{
+    return has_descriptor(thread, device, st_ino, 0, true);
+}
+
+int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset)
+{
+    return has_descriptor(thread, device, st_ino, offset, false);
+}
+
+int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
+{
+    FILE *f = inspect_is_possible(thread) ? open_proc(thread, "maps") : NULL;
+    char file[64], *line = NULL;
+    size_t cap = 0;
+    bool found = false;
+
+    if (f == NULL)
+        return -ESRCH;
+    (void)snprintf(file, sizeof(file), " %02x:%02x %llu ", major(device), minor(device),
+                   (unsigned long long)st_ino);
+    while (!found && getline(&line, &cap, f) > 0) /* "START-END rw-s OFFSET DEVICE INODE PATH" */
+        found = strstr(line, file) != NULL && strchr(line, ' ')[4] == 's';
+    free(line);
+    (void)fclose(f);
+    return found;
+}
+
+/* --- the thread --- */
+
+void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent)
+{
+    char text[512];
+
+    if (inspect_is_possible(thread) && read_proc(thread, "status", text, sizeof(text))) {
+        *process = (pid_t)field(text, "\nTgid:", 10);
+        *parent = (pid_t)field(text, "\nPPid:", 10);
+    }
+}
+
+bool inspect_is_in_group(pid_t thread, gid_t group)
+{
+    FILE *f = inspect_is_possible(thread) ? open_proc(thread, "status") : NULL;
+    char *line = NULL, *save = NULL;
+    size_t cap = 0;
+    bool found = false;
+
+    while (f != NULL && getline(&line, &cap, f) > 0) {
+        const char *word = strtok_r(line, " \t\n", &save);
+
+        if (word == NULL || strcmp(word, "Groups:") != 0)
+            continue;
+        while ((word = strtok_r(NULL, " \t\n", &save)) != NULL)
+            found |= strtoul(word, NULL, 10) == group;
+    }
+    free(line);
+    if (f != NULL)
+        (void)fclose(f);
+    return found;
+}
+
+uint64_t inspect_n_writes(pid_t thread)
+{
+    char text[256];
+
+    if (!inspect_is_possible(thread) || !read_proc(thread, "io", text, sizeof(text)))
+        return 0;
+    return field(text, "syscw:", 10);
+}
+
+/* --- its system call --- */
+
+static enum syscall_class by_path_unless(bool by_descriptor)
+{
+    return by_descriptor ? SYSCALL_OTHER : SYSCALL_BY_PATH;
+}
+
+static enum syscall_class classify(long number, const uint64_t args[6])
+{
+    switch (number) {
+#ifdef SYS_open /* newer architectures have only the *at() calls */
+    case SYS_open:
+    case SYS_creat:
+    case SYS_stat:
+    case SYS_lstat:
+    case SYS_access:
+    case SYS_chmod:
+    case SYS_chown:
+    case SYS_lchown:
+    case SYS_utimes:
+#endif
+    case SYS_openat:
+    case SYS_openat2:
+    case SYS_execve:
+    case SYS_truncate:
+    case SYS_faccessat:
+    case SYS_fchmodat:
+    case SYS_getxattr:
+    case SYS_lgetxattr:
+    case SYS_setxattr:
+    case SYS_lsetxattr:
+    case SYS_listxattr:
+    case SYS_llistxattr:
+    case SYS_removexattr:
+    case SYS_lremovexattr:
+        return SYSCALL_BY_PATH;
+    case SYS_statx:
+        return by_path_unless(args[2] & AT_EMPTY_PATH);
+#ifdef SYS_newfstatat
+    case SYS_newfstatat:
+#endif
+    case SYS_faccessat2:
+        return by_path_unless(args[3] & AT_EMPTY_PATH);
+    case SYS_fchownat:
+        return by_path_unless(args[4] & AT_EMPTY_PATH);
+    case SYS_utimensat:
+        return by_path_unless(args[1] == 0 || (args[3] & AT_EMPTY_PATH));
+    case SYS_write:
+    case SYS_pwrite64:
+    case SYS_writev:
+    case SYS_pwritev:
+    case SYS_pwritev2:
+    case SYS_io_submit:
+        return SYSCALL_WRITE;
+    case SYS_fstat:
+    case SYS_fchmod:
+    case SYS_fchown:
+    case SYS_fgetxattr:
+    case SYS_fsetxattr:
+    case SYS_flistxattr:
+    case SYS_fremovexattr:
+        return SYSCALL_OTHER;
+    default:
+        return SYSCALL_UNKNOWN;
+    }
+}
+
+enum syscall_class inspect_syscall(pid_t thread)
+{
+    char text[256] = "running", *at;
+    uint64_t args[7]; /* and the stack pointer */
+    long number;
+
+    for (unsigned i = 0; text[0] == 'r'; i++) {
+        if (i > 0)
+            (void)nanosleep(&(struct timespec){.tv_nsec = RUNNING_PAUSE_NS}, NULL);
+        if (i == RUNNING_TRIES || !inspect_is_possible(thread) ||
+            !read_proc(thread, "syscall", text, sizeof(text)))
+            return SYSCALL_UNKNOWN;
+    }
+    number = strtol(text, &at, 10);
+    for (unsigned i = 0; i < 7; i++)
+        args[i] = strtoull(at, &at, 16);
+    /* A program of another word size numbers its calls differently. */
+    return (args[6] > UINT32_MAX) == (sizeof(long) > 4) ? classify(number, args) : SYSCALL_UNKNOWN;
+}

@@ -1,0 +1,42 @@
+/*
+ * inspect.h - asks /proc what FUSE does not tell about a caller. That fails for a thread outside
+ * our pid namespace, and in part for that of another user. Any thread may call.
+ */
+#ifndef KVFS_FS_BASE_INSPECT_H
+#define KVFS_FS_BASE_INSPECT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+/* False for thread 0, and if /proc is missing or of another namespace, where ids differ. */
+bool inspect_is_possible(pid_t thread);
+
+/*
+ * Returns 1 if the thread's process has a descriptor that can write to the file with this st_ino,
+ * 0 if none was found, or -errno. A file has the same st_ino on all mounts, so only descriptors on
+ * `device` count, unless that is 0.
+ */
+int inspect_holds_open(pid_t thread, dev_t device, uint64_t st_ino);
+/* The same for any descriptor whose position is at least `offset`. */
+int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset);
+/* The same for a shared mapping. Blocks while the process is in execve(), so not for FLUSH. */
+int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino);
+
+/* Finds a thread's process and the parent of that. Leaves both alone if it cannot. */
+void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);
+/* True if the thread is known to have this supplementary group. */
+bool inspect_is_in_group(pid_t thread, gid_t group);
+/* Returns how many calls of the write(2) family the thread has completed; 0 if not known. */
+uint64_t inspect_n_writes(pid_t thread);
+
+enum syscall_class {
+    SYSCALL_UNKNOWN,
+    SYSCALL_BY_PATH, /* walks a path, and does so again after ESTALE */
+    SYSCALL_WRITE,
+    SYSCALL_OTHER,
+};
+/* Classifies the system call in which the thread waits for the mount. Not for FLUSH either. */
+enum syscall_class inspect_syscall(pid_t thread);
+
+#endif

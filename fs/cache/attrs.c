@@ -1,0 +1,188 @@
+/* attrs.c - decides which result is the newest, and whether it is still valid. */
+#include "fs/cache/table.h"
+
+#include "common/base/clock.h"
+
+static bool is_older(const struct inode *in, const struct found *found,
+                     const struct cache_mark *mark)
+{
+    const struct cached_attrs *have = &in->attrs;
+
+    if (in->state == INODE_NEW)
+        return found->source != SOURCE_WRITE;
+    /* Reads are linearizable. Versions alone would mislead once a tombstone is dropped. */
+    if (found->source != SOURCE_ONE && mark->clock >= have->updated)
+        return false;
+    return found_is_newer(&have->found, found) &&
+           (have->found.source != SOURCE_ONE || found->source == SOURCE_ONE);
+}
+
+static void install_locked(struct inode_table *t, struct inode *in, const struct found *found)
+{
+    struct found *have = &in->attrs.found;
+    unsigned hides = found->source == SOURCE_WRITE ? have->facts & FOUND_HIDES_FILE : 0;
+    bool repeated = in->kind == INODE_FILE && ballot_cmp(found->version, have->version) == 0 &&
+                    !ballot_is_none(found->version) && found_content_id(have) != 0;
+
+    if (repeated) { /* a listing knows less than a read */
+        if (found->source != SOURCE_ONE)
+            have->source = found->source;
+        return;
+    }
+    *have = *found;
+    have->facts |= hides | (in->key_len == 0 ? FOUND_MARKER : 0);
+    in->attrs.valid = 0;
+    in->attrs.updated = ++t->clock;
+}
+
+enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, struct found *found,
+                                       const struct cache_mark *mark)
+{
+    struct cached_attrs *have = &in->attrs;
+    bool same = found->source == SOURCE_WRITE || found_is_same_file(&have->found, found);
+
+    found->key_serial = have->found.key_serial;
+    if (is_older(in, found, mark))
+        return same ? UPDATE_OLDER : UPDATE_VOID;
+    if (found->source != SOURCE_ONE)
+        have->newest = ballot_max(have->newest, found->version);
+    if (!same) {
+        have->valid = 0;
+        return UPDATE_OTHER_FILE;
+    }
+    install_locked(t, in, found);
+    if (in->state == INODE_NEW)
+        in->state = INODE_LINKED;
+    /* Changes are not counted for the top directory and for pieces of long names. */
+    if (mark_vouches_locked(t, mark, found->source) &&
+        (in->kind == INODE_FILE || ends_in_slash(key_of(in)))) {
+        have->valid |= VALID_CACHED;
+        have->epoch = t->epoch;
+    }
+    return UPDATE_DONE;
+}
+
+enum update_result inode_update(struct inode_table *t, struct inode *in, struct span key,
+                                struct found *found, const struct cache_mark *mark)
+{
+    enum update_result result = UPDATE_VOID;
+
+    pthread_mutex_lock(&t->lock);
+    if (!inode_is_gone(in) && span_eq(key, key_of(in)))
+        result = attrs_update_locked(t, in, found, mark);
+    if (result == UPDATE_OTHER_FILE && in->kind == INODE_FILE)
+        table_set_state_locked(t, in, INODE_DISPLACED);
+    else if (result == UPDATE_OTHER_FILE)
+        kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
+    pthread_mutex_unlock(&t->lock);
+    return result;
+}
+
+void inode_adopt(struct inode_table *t, struct inode *in, struct found *successor)
+{
+    const struct inode *named;
+
+    pthread_mutex_lock(&t->lock);
+    named = table_find_locked(t, key_of(in), INODE_FILE);
+    in->state = named == NULL || named == in ? INODE_LINKED : INODE_DISPLACED;
+    successor->key_serial = in->attrs.found.key_serial + 1;
+    in->attrs.found = *successor;
+    in->attrs.valid = 0;
+    in->attrs.updated = ++t->clock;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch)
+{
+    pthread_mutex_lock(&t->lock);
+    meta_apply(&in->attrs.found.meta, ch);
+    pthread_mutex_unlock(&t->lock);
+}
+
+void inode_keep_xattrs(struct inode_table *t, struct inode *in, struct span list)
+{
+    pthread_mutex_lock(&t->lock);
+    buf_clear(&in->attrs.xattrs);
+    if (in->file != NULL && list.len > 0)
+        buf_add_span(&in->attrs.xattrs, list);
+    pthread_mutex_unlock(&t->lock);
+}
+
+int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out)
+{
+    int err;
+
+    pthread_mutex_lock(&t->lock);
+    buf_add_span(out, buf_span(&in->attrs.xattrs));
+    err = in->attrs.xattrs.err;
+    pthread_mutex_unlock(&t->lock);
+    return err < 0 ? err : out->err;
+}
+
+struct found inode_attrs(struct inode_table *t, struct inode *in)
+{
+    struct found found;
+
+    (void)inode_recall(t, in, 0, 0, &found);
+    return found;
+}
+
+struct ballot inode_newest(struct inode_table *t, struct inode *in)
+{
+    struct ballot newest;
+
+    pthread_mutex_lock(&t->lock);
+    newest = in->attrs.newest;
+    pthread_mutex_unlock(&t->lock);
+    return newest;
+}
+
+static bool is_outdated(const struct cached_attrs *a)
+{
+    bool implicit_dir = a->found.kind == INODE_DIR && ballot_is_none(a->found.version);
+
+    return !implicit_dir && ballot_cmp(a->found.version, a->newest) < 0;
+}
+
+bool attrs_are_cached_locked(const struct inode_table *t, const struct inode *in)
+{
+    return (in->attrs.valid & VALID_CACHED) && in->attrs.epoch == t->epoch &&
+           !is_outdated(&in->attrs);
+}
+
+enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wanted, pid_t thread,
+                            struct found *out)
+{
+    struct cached_attrs *a = &in->attrs;
+    enum freshness result;
+    unsigned once;
+
+    pthread_mutex_lock(&t->lock);
+    *out = a->found;
+    once = thread != 0 && thread == a->thread ? a->valid & wanted & ~(unsigned)VALID_CACHED : 0;
+    a->valid &= ~once;
+    if (((wanted & VALID_CACHED) && attrs_are_cached_locked(t, in)) ||
+        (once != 0 && clock_real()->mono_us(clock_real()) < a->until_us))
+        result = ATTRS_VALID;
+    else
+        result = is_outdated(a) ? ATTRS_OUTDATED : ATTRS_UNKNOWN;
+    pthread_mutex_unlock(&t->lock);
+    return result;
+}
+
+void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity use, pid_t thread,
+                 uint64_t until_us)
+{
+    pthread_mutex_lock(&t->lock);
+    in->attrs.valid = (in->attrs.valid & VALID_CACHED) | use;
+    in->attrs.thread = thread;
+    in->attrs.until_us = until_us;
+    pthread_mutex_unlock(&t->lock);
+}
+
+void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validities)
+{
+    pthread_mutex_lock(&t->lock);
+    in->attrs.valid &= ~validities;
+    pthread_mutex_unlock(&t->lock);
+}

@@ -1,0 +1,72 @@
+/*
+ * attrs.h - an inode's one record of attributes: the newest result for it, and what that may still
+ * be used for. inode_update() is the only way in. Any thread; nothing here blocks.
+ */
+#ifndef KVFS_FS_CACHE_ATTRS_H
+#define KVFS_FS_CACHE_ATTRS_H
+
+#include "fs/base/found.h"
+#include "fs/cache/invalidate.h"
+
+struct inode;
+
+/* Any change of the key that the mount hears of clears the whole mask. */
+enum attrs_validity {
+    VALID_CACHED = 1,    /* for stat, while the feed stays in `epoch` */
+    VALID_NEXT_CALL = 2, /* for one stat by `thread`, which is part of the same system call */
+    VALID_LISTED = 4,    /* for one lookup by `thread`, which has just listed the name */
+};
+
+struct cached_attrs {
+    struct found found;
+    uint64_t updated;     /* by the table's clock */
+    struct ballot newest; /* of its key, as far as the mount has heard */
+    unsigned valid;       /* enum attrs_validity */
+    uint64_t epoch;
+    pid_t thread;
+    uint64_t until_us; /* for the thread; monotonic */
+    struct buf xattrs; /* only while the file is open, since its handles outlive the record */
+};
+
+enum update_result {
+    UPDATE_DONE,
+    UPDATE_OLDER,      /* the same file, but the inode has a newer result already */
+    UPDATE_OTHER_FILE, /* the key has another file or none: the inode of a file is displaced */
+    UPDATE_VOID,       /* the result says nothing about the inode any more */
+};
+
+/* Takes in what was found under `key`, after the mark was taken. Sets found->key_serial. */
+enum update_result inode_update(struct inode_table *t, struct inode *in, struct span key,
+                                struct found *found, const struct cache_mark *mark);
+/*
+ * Makes the inode stand for the file that has taken its name. Only for an inode that is not open,
+ * on behalf of a call that has just looked it up. Sets successor->key_serial.
+ */
+void inode_adopt(struct inode_table *t, struct inode *in, struct found *successor);
+/* Applies a change that is not stored: to a gone inode, or to the times of the top directory. */
+void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch);
+
+/* Copies the attribute list of the record that inode_update() took, if the file is open. */
+void inode_keep_xattrs(struct inode_table *t, struct inode *in, struct span list);
+/* Appends that list. 0 or -ENOMEM. */
+int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out);
+
+/* Returns the record, valid or not. */
+struct found inode_attrs(struct inode_table *t, struct inode *in);
+/* Returns the newest version of the inode's key that the mount has heard of, or none. */
+struct ballot inode_newest(struct inode_table *t, struct inode *in);
+
+enum freshness {
+    ATTRS_VALID,
+    ATTRS_UNKNOWN,
+    ATTRS_OUTDATED, /* a newer version is known to exist */
+};
+/* Sets *out to the record. wanted: the validities that will do; those of a thread serve once. */
+enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wanted, pid_t thread,
+                            struct found *out);
+/* Makes the record VALID_NEXT_CALL or VALID_LISTED for a thread, until a monotonic time. */
+void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity use, pid_t thread,
+                 uint64_t until_us);
+void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validities);
+
+#endif

@@ -1,0 +1,99 @@
+/*
+ * kernel.h - what the kernel has been told about each inode, and how that is revoked.
+ *
+ * Names, and the attributes of directories, are revoked in the background when a change is
+ * reported. Pages and sizes are revoked by the call that is about to show a new version, before it
+ * replies: see kernel_sync(). The attributes of files get no timeout, because the kernel discards
+ * all that it learns about an inode while that is being invalidated, even that a read was short.
+ *
+ * Any thread may call. Only kernel_sync() and kernel_await_names() block.
+ */
+#ifndef KVFS_FS_CACHE_KERNEL_H
+#define KVFS_FS_CACHE_KERNEL_H
+
+#include "fs/base/found.h"
+#include "fs/cache/invalidate.h"
+
+struct inode;
+
+#define PAGES_NONE UINT64_MAX /* as the offset from which pages are stale */
+
+struct kernel_ops {
+    /* These two are called under the table's lock, and must not block. name: borrowed. */
+    void (*revoke_name)(void *arg, uint64_t parent, struct span name);
+    void (*revoke_attrs)(void *arg, uint64_t id);
+    /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */
+    void (*await_names)(void *arg);
+    /* Writes back and drops pages, and makes the kernel ignore replies that are on their way. */
+    void (*drop_pages)(void *arg, uint64_t id, uint64_t from);
+    void (*extend)(void *arg, uint64_t id, uint64_t size, uint8_t last_byte);
+    void *arg;
+    /* Revoking a name leaves working directories and mounts on it alone (Linux 6.2). */
+    bool expires_names;
+};
+/* Copies the callbacks. {0}, as at first, is a kernel that caches nothing. */
+void kernel_set_ops(struct inode_table *t, struct kernel_ops ops);
+
+enum name_state { NAME_UNCACHED, NAME_CACHED, NAME_REVOKED };
+
+struct kernel_state {
+    enum name_state name;
+    uint64_t name_until_us;  /* by clock_awake_us() */
+    bool has_attrs;          /* with a timeout */
+    uint32_t mode, uid, gid; /* by which it checks permissions; mode 0: it was told nothing yet */
+    /* Replies overtake each other, so its size is only known to be within these bounds. */
+    uint64_t size_min, size_max;
+    bool has_pages;
+    uint64_t content_id; /* of the version under its pages */
+    uint64_t stale_from; /* pages from this offset on may differ from what the mount would read */
+    unsigned n_changes;  /* of stale_from */
+};
+
+/* --- names and attributes --- */
+
+/*
+ * Returns for how many seconds the kernel may use the inode's name without asking. It was found,
+ * or made, under the mark.
+ */
+unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
+                           enum found_source source);
+/* True if a call may have reached the inode without a lookup, by a name that it had. */
+bool kernel_may_have_name(struct inode_table *t, struct inode *in);
+/* The kernel has moved the inode's name to the key of another file. */
+void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct span key);
+/* Waits a moment at most for the names that were revoked so far. */
+void kernel_await_names(struct inode_table *t);
+/* True if the attributes of a directory may get a timeout; they are in `shown`. */
+bool kernel_grant_attrs(struct inode_table *t, struct inode *in, struct found *shown);
+/* Call before a reply with attributes. */
+void kernel_tell(struct inode_table *t, struct inode *in, const struct meta *m);
+/* True if the kernel may have checked permissions against another mode or owner. */
+bool kernel_has_other_permissions(struct inode_table *t, struct inode *in, const struct meta *m);
+
+/* --- pages and size; the caller holds the lock of the open file --- */
+
+/* The kernel reads or writes its pages. */
+void kernel_fills_pages(struct inode_table *t, struct inode *in);
+/* The kernel has itself extended the file to at least `end`, or truncated it. */
+void kernel_extended(struct inode_table *t, struct inode *in, uint64_t end);
+void kernel_truncated(struct inode_table *t, struct inode *in, uint64_t size);
+/* The file's bytes from this offset on have changed without the kernel's pages. */
+void kernel_pages_changed(struct inode_table *t, struct inode *in, uint64_t from);
+/* The open file now rests on a version with this found_content_id(). same_bytes: as before. */
+void kernel_set_content(struct inode_table *t, struct inode *in, uint64_t id, bool same_bytes);
+struct kernel_state kernel_state(struct inode_table *t, struct inode *in);
+
+static inline bool kernel_has_size(const struct kernel_state *k, uint64_t size)
+{
+    return k->size_min == size && k->size_max == size;
+}
+
+/*
+ * Drops the pages that were stale in `seen`, and then gives the kernel the size that the file had
+ * at that time. last_byte: of the file, if it is longer than seen->size_min. Hold no lock that a
+ * read or write needs. Calls for one inode must not overlap.
+ */
+void kernel_sync(struct inode_table *t, struct inode *in, const struct kernel_state *seen,
+                 uint64_t size, const uint8_t *last_byte);
+
+#endif

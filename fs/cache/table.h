@@ -1,0 +1,80 @@
+/* table.h - the inode table's state and its one lock; private to this folder. */
+#ifndef KVFS_FS_CACHE_TABLE_H
+#define KVFS_FS_CACHE_TABLE_H
+
+#include <pthread.h>
+
+#include "fs/cache/inode.h"
+
+#define CHANGE_SLOTS 8192u /* keys that share one are only cached less often */
+#define OWN_SLOTS 1024u
+#define PROPOSERS_MAX 8u /* a mount has one for each I/O thread */
+
+/* When a key or prefix with some hash was last changed, by the table's clock. */
+struct change_slot {
+    uint64_t changed, changed_by_others, renamed_here;
+};
+
+/* A write of this mount, as the feed will report it. */
+struct own_write {
+    uint64_t hash;
+    struct ballot version;
+};
+
+struct inode_table {
+    struct cache_listener listener; /* constant while calls are under way */
+
+    pthread_mutex_t lock; /* guards all below, and the inodes' fields */
+    struct inode **by_id, **by_key;
+    size_t n_buckets; /* a power of two */
+    size_t n_inodes;
+    size_t n_peak; /* the most inodes since memory was last given back */
+    uint64_t next_id;
+    struct inode *root;
+    struct list files; /* struct file, the open ones */
+
+    uint64_t clock;        /* counts changes, updates and renames */
+    uint64_t tree_renamed; /* when this mount last moved a directory */
+    uint64_t epoch;        /* of the live feed; 0: it is not live */
+    uint64_t last_epoch, n_resets;
+    struct change_slot slots[CHANGE_SLOTS];
+    struct own_write own[OWN_SLOTS];
+    uint64_t proposers[PROPOSERS_MAX]; /* the latest ones of this mount's writes */
+    unsigned n_proposers;              /* seen so far */
+
+    struct kernel_ops kernel;
+};
+
+static inline struct span key_of(const struct inode *in)
+{
+    return span_of(in->key, in->key_len);
+}
+
+static inline bool ends_in_slash(struct span key)
+{
+    return key.len > 0 && key.data[key.len - 1] == '/';
+}
+
+/* inode.c */
+/* Returns the next inode with this key that is not gone, or NULL. after: NULL at first. */
+struct inode *table_next_locked(struct inode_table *t, struct inode *after, struct span key,
+                                enum inode_kind kind);
+struct inode *table_find_locked(struct inode_table *t, struct span key, enum inode_kind kind);
+void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state);
+
+/* attrs.c */
+enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, struct found *found,
+                                       const struct cache_mark *mark);
+bool attrs_are_cached_locked(const struct inode_table *t, const struct inode *in);
+
+/* invalidate.c */
+/* True if a result from this source, read under the mark, may be cached. */
+bool mark_vouches_locked(const struct inode_table *t, const struct cache_mark *m,
+                         enum found_source source);
+
+/* kernel.c */
+enum name_doubt { NAME_MAY_BE_WRONG, NAME_IS_WRONG };
+void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
+void kernel_revoke_attrs_locked(struct inode_table *t, struct inode *in);
+
+#endif

@@ -1,0 +1,151 @@
+/* walks.c - a table of slots by thread id. A thread that loses its slot starts afresh. */
+#include "fs/cache/walks.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+#include "common/base/hash.h"
+
+#define N_SLOTS 1024u
+#define PAUSE_US 1000000u /* requests that are further apart are unrelated */
+#define STREAK_MIN 3u
+#define REPEATS_MAX 3u /* one walk may check a cached name, look it up, and check it again */
+
+struct walk {
+    pid_t thread;
+    uint64_t last_us;  /* of its last lookup or refusal */
+    uint64_t key_hash; /* of `lookup`; 0: it was taken */
+    struct lookup_result lookup;
+    enum retry retry;
+    uint64_t retry_id;  /* the inode that `retry` speaks of */
+    unsigned n_repeats; /* of the retry's last lookup */
+    bool walking;       /* the retry has not reached the end of its path */
+    unsigned n_created; /* since a lookup last found a file */
+};
+
+struct walks {
+    pthread_mutex_t lock; /* innermost */
+    struct walk slots[N_SLOTS];
+};
+
+struct walks *walks_new(void)
+{
+    struct walks *w = calloc(1, sizeof(*w));
+
+    if (w != NULL)
+        pthread_mutex_init(&w->lock, NULL);
+    return w;
+}
+
+void walks_free(struct walks *w)
+{
+    if (w != NULL)
+        pthread_mutex_destroy(&w->lock);
+    free(w);
+}
+
+static uint64_t now_us(void)
+{
+    return clock_real()->mono_us(clock_real());
+}
+
+static struct walk *lock_walk(struct walks *w, pid_t thread)
+{
+    struct walk *walk = &w->slots[(unsigned)thread % N_SLOTS];
+
+    pthread_mutex_lock(&w->lock);
+    if (walk->thread != thread || now_us() > walk->last_us + PAUSE_US)
+        *walk = (struct walk){.thread = thread};
+    return walk;
+}
+
+static bool is_retrying(const struct walk *walk, struct span key)
+{
+    return walk->walking || (walk->retry == RETRY_LOOKED_UP && walk->n_repeats < REPEATS_MAX &&
+                             walk->key_hash == hash_xxh3(key));
+}
+
+void walks_looked_up(struct walks *w, pid_t thread, struct span key, const struct lookup_result *r)
+{
+    struct walk *walk = lock_walk(w, thread);
+    bool retrying = is_retrying(walk, key);
+
+    walk->last_us = now_us();
+    walk->key_hash = hash_xxh3(key);
+    walk->lookup = *r;
+    if (r->id != 0 && r->found.kind == INODE_FILE)
+        walk->n_created = 0;
+    if (retrying) {
+        walk->n_repeats = walk->walking ? 0 : walk->n_repeats + 1;
+        walk->retry = RETRY_LOOKED_UP;
+        walk->retry_id = r->id;
+        walk->walking = S_ISDIR(r->found.meta.mode) || S_ISLNK(r->found.meta.mode);
+    } else {
+        walk->retry = walk->retry == RETRY_LOOKED_UP ? RETRY_EARLIER : RETRY_NONE;
+    }
+    pthread_mutex_unlock(&w->lock);
+}
+
+bool walks_take_lookup(struct walks *w, pid_t thread, struct span key, struct lookup_result *out)
+{
+    struct walk *walk = lock_walk(w, thread);
+    bool known = walk->key_hash == hash_xxh3(key);
+
+    if (known)
+        *out = walk->lookup;
+    walk->key_hash = 0;
+    pthread_mutex_unlock(&w->lock);
+    return known;
+}
+
+void walks_refused(struct walks *w, pid_t thread, uint64_t id)
+{
+    struct walk *walk = lock_walk(w, thread);
+
+    walk->last_us = now_us();
+    walk->retry = RETRY_SAME;
+    walk->retry_id = id;
+    walk->walking = true;
+    pthread_mutex_unlock(&w->lock);
+}
+
+enum retry walks_retry(struct walks *w, pid_t thread, uint64_t id)
+{
+    const struct walk *walk = lock_walk(w, thread);
+    enum retry retry = walk->retry_id == id ? walk->retry : RETRY_NONE;
+
+    pthread_mutex_unlock(&w->lock);
+    return retry;
+}
+
+bool walks_is_retrying(struct walks *w, pid_t thread, struct span key)
+{
+    bool is = is_retrying(lock_walk(w, thread), key);
+
+    pthread_mutex_unlock(&w->lock);
+    return is;
+}
+
+void walks_end(struct walks *w, pid_t thread)
+{
+    struct walk *walk = lock_walk(w, thread);
+
+    walk->retry = RETRY_NONE;
+    walk->walking = false;
+    pthread_mutex_unlock(&w->lock);
+}
+
+void walks_created(struct walks *w, pid_t thread)
+{
+    lock_walk(w, thread)->n_created++;
+    pthread_mutex_unlock(&w->lock);
+}
+
+bool walks_is_creating(struct walks *w, pid_t thread)
+{
+    bool is = lock_walk(w, thread)->n_created >= STREAK_MIN;
+
+    pthread_mutex_unlock(&w->lock);
+    return is;
+}

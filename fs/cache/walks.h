@@ -1,0 +1,56 @@
+/*
+ * walks.h - what each thread's last path walk has led to. FUSE splits one system call into several
+ * requests, and does not say which belong together.
+ *
+ * The last LOOKUP: the kernel always looks a new name up before CREATE or RENAME, so the cluster
+ * need not be asked for it again.
+ *
+ * The last refusal: after -ESTALE the kernel walks the path afresh and repeats the call, once. A
+ * second refusal would reach the program.
+ *
+ * Whether the thread is creating one name after another, so that its next LOOKUP precedes a write.
+ *
+ * All callers outside our pid namespace count as thread 0. Any thread may call; nothing blocks.
+ */
+#ifndef KVFS_FS_CACHE_WALKS_H
+#define KVFS_FS_CACHE_WALKS_H
+
+#include "fs/base/found.h"
+#include "fs/cache/invalidate.h"
+
+struct walks;
+
+struct walks *walks_new(void); /* NULL: out of memory */
+void walks_free(struct walks *w);
+
+struct lookup_result {
+    struct found found;
+    struct cache_mark mark;
+    uint64_t id; /* of the inode; 0: the name is free */
+};
+
+/* Notes a LOOKUP of the name whose file has this key. */
+void walks_looked_up(struct walks *w, pid_t thread, struct span key, const struct lookup_result *r);
+/* Takes the result of the LOOKUP that began this system call. False: it is not known. */
+bool walks_take_lookup(struct walks *w, pid_t thread, struct span key, struct lookup_result *out);
+
+enum retry {
+    RETRY_NONE,
+    RETRY_SAME,      /* on the refused inode, without a lookup: the path is /proc/PID/fd/N */
+    RETRY_LOOKED_UP, /* on the inode that the retry's last lookup has found */
+    RETRY_EARLIER,   /* a lookup has followed that one, as that of a rename's target does */
+};
+/* Notes that a call on the inode fails with -ESTALE. */
+void walks_refused(struct walks *w, pid_t thread, uint64_t id);
+/* Tells whether a call on the inode, or with id 0 on a free name, is the kernel's second try. */
+enum retry walks_retry(struct walks *w, pid_t thread, uint64_t id);
+/* True if the thread's next LOOKUP, of this key, is part of a retry. */
+bool walks_is_retrying(struct walks *w, pid_t thread, struct span key);
+/* Notes that the system call has ended without a refusal. */
+void walks_end(struct walks *w, pid_t thread);
+
+/* Notes that the thread has given a file a new name. */
+void walks_created(struct walks *w, pid_t thread);
+bool walks_is_creating(struct walks *w, pid_t thread);
+
+#endif

@@ -1,0 +1,353 @@
+/* bound.c - the one place that decides whether a record is that of an inode's file. */
+#include "fs/file/bound.h"
+
+#include <errno.h>
+
+#include "fs/base/inspect.h"
+#include "fs/core/dirtime.h"
+#include "fs/file/internal.h"
+
+#define TRIES_MAX 16u
+#define OTHER_FILE (-EIDRM) /* the failed condition of a write */
+
+/* Where a call looks for its record. */
+enum route {
+    ROUTE_NAME, /* under the inode's name */
+    ROUTE_FILE, /* wherever the file is */
+    /*
+     * Under the name, whichever file has it. The file has been replaced again since the kernel's
+     * second lookup, and the call cannot be refused twice. Nobody else has seen much of the inode.
+     */
+    ROUTE_SUCCESSOR,
+    ROUTE_REFUSED,
+};
+
+static bool is_in_use(struct fs *fs, struct inode *in)
+{
+    struct file *f = inode_file(fs->inodes, in);
+    bool in_use = file_status(f).in_use;
+
+    file_put(fs, f);
+    return in_use;
+}
+
+/* For an inode that has lost its name. */
+static enum route choose_route(struct fs *fs, struct caller *who, struct inode *in,
+                               enum reach reach)
+{
+    enum retry retry = walks_retry(fs->walks, who->pid, in->id);
+    bool in_use = is_in_use(fs, in), has_name = kernel_may_have_name(fs->inodes, in);
+    enum syscall_class call;
+
+    if (reach == REACH_HANDLE)
+        return ROUTE_FILE;
+    if (retry == RETRY_LOOKED_UP && !in_use)
+        return ROUTE_SUCCESSOR;
+    if (reach == REACH_NAME)
+        return ROUTE_REFUSED;
+    /* Among callers without a pid, the refusal may have been another one's. */
+    if (retry == RETRY_LOOKED_UP || (retry == RETRY_SAME && (who->pid != 0 || !has_name)))
+        return ROUTE_FILE;
+    if (reach == REACH_OPEN)
+        return ROUTE_REFUSED;
+    call = has_name || !in_use ? inspect_syscall(who->pid) : SYSCALL_UNKNOWN;
+    if (call == SYSCALL_UNKNOWN)
+        return in_use ? ROUTE_FILE : ROUTE_REFUSED;
+    return call == SYSCALL_BY_PATH ? ROUTE_REFUSED : ROUTE_FILE;
+}
+
+/* -ESTALE: the call is refused. -ENOENT: there is nowhere to look. */
+static int find_route(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+                      enum route *out)
+{
+    *out = inode_is_named(in) ? ROUTE_NAME : choose_route(fs, who, in, reach);
+    if (*out == ROUTE_REFUSED)
+        return core_refuse(fs, who, in->id);
+    return *out == ROUTE_FILE && inode_is_gone(in) ? -ENOENT : 0;
+}
+
+int bound_check(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
+{
+    enum route route;
+
+    return find_route(fs, who, in, reach, &route) == -ESTALE ? -ESTALE : 0;
+}
+
+bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
+{
+    return choose_route(fs, who, in, reach) == ROUTE_REFUSED;
+}
+
+/* --- taking in a record --- */
+
+/* The kernel has checked the call against the old file, so the new one must permit the same. */
+static bool adopt(struct fs *fs, struct inode *in, struct found *successor)
+{
+    struct meta old = inode_attrs(fs->inodes, in).meta;
+    const struct meta *m = &successor->meta;
+    struct file *f;
+    bool adopted;
+
+    if ((m->mode & S_IFMT) != (old.mode & S_IFMT) ||
+        (fs->checks_permissions && (m->mode != old.mode || m->uid != old.uid || m->gid != old.gid)))
+        return false;
+    if (file_get(fs, in, &f) < 0)
+        return false;
+    pthread_mutex_lock(&f->lock);
+    adopted = !file_in_use_locked(f);
+    if (adopted)
+        inode_adopt(fs->inodes, in, successor);
+    pthread_mutex_unlock(&f->lock);
+    file_put(fs, f);
+    return adopted;
+}
+
+/* What a request for `key` has found, at the end of the forwards that it followed. */
+struct sighting {
+    enum route route;
+    struct span key, moved_to;
+    struct cache_mark mark;
+    struct found found;
+    struct span xattrs;
+};
+
+static bool is_bound_to(struct fs *fs, struct inode *in, const struct found *found)
+{
+    struct found file = inode_attrs(fs->inodes, in);
+
+    return found->source == SOURCE_WRITE || found_is_same_file(&file, found);
+}
+
+/* 0: it is the inode's file. -ENOENT: that is gone. -EAGAIN: look again, by the inode's state. */
+static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
+{
+    bool same = is_bound_to(fs, in, &s->found);
+    enum update_result result = UPDATE_OTHER_FILE;
+
+    if (!same && s->route == ROUTE_SUCCESSOR) {
+        if (!adopt(fs, in, &s->found))
+            return is_in_use(fs, in) ? -EAGAIN : -ENOENT;
+        inode_keep_xattrs(fs->inodes, in, s->xattrs);
+        return 0;
+    }
+    if (s->moved_to.len == 0) {
+        result = inode_update(fs->inodes, in, s->key, &s->found, &s->mark);
+    } else if (same) {
+        struct cache_mark uncached = {.clock = s->mark.clock};
+
+        if (inode_relocate(fs->inodes, in, s->key, s->moved_to) < 0)
+            return -ENOMEM;
+        result = inode_update(fs->inodes, in, s->moved_to, &s->found, &uncached);
+    }
+    if (result == UPDATE_DONE)
+        inode_keep_xattrs(fs->inodes, in, s->xattrs);
+    if (result == UPDATE_OTHER_FILE && s->route == ROUTE_FILE) {
+        inode_set_state(fs->inodes, in, INODE_STALE);
+        return -ENOENT;
+    }
+    return result == UPDATE_DONE || result == UPDATE_OLDER ? 0 : -EAGAIN;
+}
+
+/* --- reading --- */
+
+/* Waits for a rename or unlink by this mount that may explain a result. False: there was none. */
+static bool waited_for_own_change(struct fs *fs, struct caller *who, struct inode *in,
+                                  uint64_t n_moves_ended)
+{
+    struct file *f = inode_file(fs->inodes, in);
+    bool held = false;
+
+    if (f != NULL) {
+        pthread_mutex_lock(&f->lock);
+        held = f->state == FILE_HELD;
+        (void)file_wait_unheld_locked(who, f);
+        pthread_mutex_unlock(&f->lock);
+    }
+    file_put(fs, f);
+    return held || fs_has_moved(fs, who, in, n_moves_ended);
+}
+
+static int try_read(struct fs *fs, struct caller *who, struct inode *in, enum route route,
+                    struct read_args args, struct read_result *res, struct found *found)
+{
+    uint64_t n_moves_ended = dir_moves_ended(&fs->moves);
+    struct found file = inode_attrs(fs->inodes, in);
+    struct sighting s = {.route = route};
+    struct buf key = {0};
+    int err = inode_last_key(fs->inodes, in, &key);
+
+    args.key = s.key = buf_span(&key);
+    args.at_least = inode_newest(fs->inodes, in);
+    if (route == ROUTE_FILE) {
+        args.file = found_file_id(&file);
+        args.from = READ_MAJORITY;
+    }
+    s.mark = cache_mark(fs->inodes, s.key, s.key);
+    if (err == 0)
+        err = core_read(fs, who, &args, res);
+    if (err == -EAGAIN)
+        err = -EHOSTDOWN;
+    if (err == 0) {
+        s.moved_to = buf_span(&res->moved_to);
+        s.xattrs = res->rec.rec.attrs;
+        s.found = found_of_record(&fs->defaults, &res->rec.rec, INODE_FILE,
+                                  found_source_of(res->followed, res->lone));
+        if (!is_bound_to(fs, in, &s.found) && waited_for_own_change(fs, who, in, n_moves_ended))
+            err = -EAGAIN;
+        else
+            err = caller_stopped(who) ? -EINTR : take_in(fs, in, &s);
+        *found = s.found;
+    }
+    buf_fini(&key);
+    return err;
+}
+
+int bound_read(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+               struct read_args args, struct read_result *res, struct found *found)
+{
+    int err = -EAGAIN;
+
+    *found = (struct found){0};
+    for (unsigned i = 0; err == -EAGAIN && i < TRIES_MAX; i++) {
+        enum route route;
+
+        read_result_fini(res);
+        *res = (struct read_result){0};
+        err = in->state == INODE_NEW ? -ENOENT : find_route(fs, who, in, reach, &route);
+        if (err == 0)
+            err = try_read(fs, who, in, route, args, res, found);
+    }
+    return err == -EAGAIN ? -ESTALE : err;
+}
+
+/* --- writing --- */
+
+static int checked_edit(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    const struct bound_write *w = ctx;
+    struct found found = found_of_record(&w->fs->defaults, cur, INODE_FILE, SOURCE_QUORUM);
+    bool creates = w->state == INODE_NEW && span_eq(next->key, w->args.key);
+    int err = core_fence(w->fs, w->term);
+
+    if (err < 0)
+        return err;
+    if (!creates && !found_is_same_file(&w->file, &found))
+        return OTHER_FILE;
+    return w->edit(w->ctx, cur, cur_value, next);
+}
+
+int bound_write_init(struct bound_write *w, struct fs *fs, struct inode *in, uint64_t term,
+                     const struct write_args *args)
+{
+    int err;
+
+    *w = (struct bound_write){.args = *args,
+                              .fs = fs,
+                              .in = in,
+                              .term = term,
+                              .edit = args->edit,
+                              .ctx = args->ctx,
+                              .state = in->state,
+                              .file = inode_attrs(fs->inodes, in)};
+    err = inode_last_key(fs->inodes, in, &w->key);
+    w->args.key = buf_span(&w->key);
+    w->args.edit = checked_edit;
+    w->args.ctx = w;
+    w->args.file = found_file_id(&w->file);
+    w->mark = cache_mark(fs->inodes, w->args.key, w->args.key);
+    return err;
+}
+
+void bound_write_fini(struct bound_write *w)
+{
+    buf_fini(&w->key);
+}
+
+/* Tells the caches of a write, and returns what it has found. */
+static struct sighting sight(const struct bound_write *w, const struct write_result *res,
+                             enum route route)
+{
+    bool ours = res->err == 0 && res->rec_is != WRITE_SUPERSEDED;
+    struct sighting s = {.route = route,
+                         .key = w->args.key,
+                         .moved_to = buf_span(&res->moved_to),
+                         .mark = w->mark,
+                         .xattrs = res->rec.rec.attrs,
+                         .found = found_of_record(&w->fs->defaults, &res->rec.rec, INODE_FILE,
+                                                  ours ? SOURCE_WRITE : SOURCE_QUORUM)};
+
+    core_wrote(w->fs, s.moved_to.len > 0 ? s.moved_to : s.key, res);
+    return s;
+}
+
+int bound_write_end(struct bound_write *w, const struct write_result *res,
+                    const struct meta *drafted, struct found *now)
+{
+    struct sighting s = sight(w, res, ROUTE_FILE);
+    bool has_record = !ballot_is_none(s.found.version);
+
+    *now = (struct found){0};
+    if (res->err == OTHER_FILE) {
+        inode_set_state(w->fs->inodes, w->in, INODE_STALE);
+        return -ESTALE;
+    }
+    if (res->err < 0)
+        return res->err;
+    if (w->state == INODE_NEW && s.found.source != SOURCE_WRITE) {
+        struct found stored = {.source = SOURCE_WRITE, .meta = *drafted};
+
+        (void)inode_update(w->fs->inodes, w->in, s.key, &stored, &(struct cache_mark){0});
+    }
+    if (w->state == INODE_NEW && !res->existed)
+        dirtime_appeared(w->fs, s.key);
+    if (s.found.source != SOURCE_WRITE) /* nothing has followed the file beyond that record */
+        s.route = ROUTE_NAME;
+    if (has_record && take_in(w->fs, w->in, &s) == 0)
+        *now = s.found;
+    return 0;
+}
+
+static int try_write(struct fs *fs, struct caller *who, struct inode *in, enum route route,
+                     const struct write_args *args)
+{
+    struct write_result res = {0};
+    struct bound_write w;
+    int err = bound_write_init(&w, fs, in, who->term, args);
+
+    if (route != ROUTE_FILE)
+        w.args.file = 0;
+    if (err == 0) {
+        struct sighting s;
+
+        err = cluster_write(fs->cluster, &w.args, who->waiter, &res);
+        s = sight(&w, &res, route);
+        if (err == OTHER_FILE) {
+            err = take_in(fs, in, &s);
+            err = err == 0 ? -EAGAIN : err;
+        } else if (err < 0) {
+            who->why = res.why;
+            err = err == -EAGAIN ? -EHOSTDOWN : err;
+        } else if (s.found.source == SOURCE_WRITE && s.found.meta.mode != 0) {
+            (void)take_in(fs, in, &s);
+        }
+    }
+    write_result_fini(&res);
+    bound_write_fini(&w);
+    return err;
+}
+
+int bound_write(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+                const struct write_args *args)
+{
+    int err = -EAGAIN;
+
+    for (unsigned i = 0; err == -EAGAIN && i < TRIES_MAX; i++) {
+        enum route route;
+
+        err = find_route(fs, who, in, reach, &route);
+        if (err == 0)
+            err = try_write(fs, who, in, route, args);
+    }
+    return err == -EAGAIN ? -ESTALE : err;
+}

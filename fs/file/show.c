@@ -1,0 +1,144 @@
+/* show.c - brings an open file up to date, and the kernel with it, before its attributes show. */
+#include "fs/file/internal.h"
+
+#include <errno.h>
+
+/* --- the file --- */
+
+int file_poll_locked(struct caller *who, struct file *f, enum reach reach)
+{
+    struct fs *fs = f->fs;
+    struct inode *in = f->entry.inode;
+    struct read_args args = {0};
+    struct found now;
+    enum freshness freshness =
+        inode_recall(fs->inodes, in, VALID_CACHED | VALID_NEXT_CALL, who->pid, &now);
+    bool clean = f->n_batches == 0;
+    /* A new base would move unstored appends away from where their writer expects them. */
+    bool asks = freshness == ATTRS_OUTDATED && (clean || reach != REACH_HANDLE);
+    enum advance how;
+    int err;
+
+    if (f->state != FILE_IDLE || in->state == INODE_NEW || inode_is_gone(in))
+        return 0;
+    /* Without the feed, reading to the end of a file is no reason to ask. */
+    if (clean && freshness == ATTRS_UNKNOWN)
+        asks = reach != REACH_HANDLE || cache_is_live(fs->inodes);
+    if (!asks && !(clean && base_is_behind_locked(f, &now)))
+        return 0;
+    how = tail_all_wait_locked(f) ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED;
+    if (!asks && how != ADVANCE_ALL && base_is_pinned_locked(f, &now))
+        return 0;
+    if (file_users_locked(f).n_writers == 0)
+        args.from = fs_attrs_from(fs);
+    err = base_refresh_locked(who, f, reach, args, how);
+    /* A descriptor outlives its file, and a writer's view needs no cluster. */
+    if (err == -ENOENT || (err != -ESTALE && (!clean || reach == REACH_HANDLE)))
+        return 0;
+    return err;
+}
+
+bool file_is_pinned(struct file *f)
+{
+    struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
+    bool pinned;
+
+    pthread_mutex_lock(&f->lock);
+    pinned = file_in_use_locked(f) && base_is_pinned_locked(f, &now);
+    pthread_mutex_unlock(&f->lock);
+    return pinned;
+}
+
+int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum reach reach)
+{
+    struct inode *in = f->entry.inode;
+
+    if (reach == REACH_HANDLE || !inode_is_named(in) || !file_is_pinned(f) ||
+        !bound_would_refuse(fs, who, in, reach))
+        return 0;
+    inode_set_state(fs->inodes, in, INODE_DISPLACED);
+    return core_refuse(fs, who, in->id);
+}
+
+int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reach reach,
+                    struct handle *h)
+{
+    int err = bound_check(fs, who, f->entry.inode, reach);
+
+    if (err < 0)
+        return err;
+    pthread_mutex_lock(&f->lock);
+    if (h != NULL || reach != REACH_HANDLE)
+        tail_count_poll_locked(f, who->pid, h);
+    err = file_poll_locked(who, f, reach);
+    pthread_mutex_unlock(&f->lock);
+    return err < 0 ? err : file_check_pinned(fs, who, f, reach);
+}
+
+/* --- the kernel --- */
+
+bool file_may_be_mapped_locked(const struct file *f)
+{
+    return file_users_locked(f).n_mappers > 0 &&
+           kernel_state(f->fs->inodes, f->entry.inode).has_pages;
+}
+
+bool file_may_be_mapped(struct file *f)
+{
+    bool may;
+
+    pthread_mutex_lock(&f->lock);
+    may = file_may_be_mapped_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    return may;
+}
+
+/* Samples the view together with the kernel's state. True if they disagree. */
+static bool sample(struct file *f, enum sync_what what, struct meta *view, struct kernel_state *k)
+{
+    pthread_mutex_lock(&f->lock);
+    *view = file_meta_locked(f);
+    view->ino = file_st_ino_locked(f);
+    *k = kernel_state(f->fs->inodes, f->entry.inode);
+    if (what == SYNC_MAPPINGS && file_may_be_mapped_locked(f))
+        k->stale_from = 0;
+    pthread_mutex_unlock(&f->lock);
+    return k->stale_from != PAGES_NONE || (what == SYNC_SIZE && !kernel_has_size(k, view->size));
+}
+
+static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enum sync_what what,
+                          struct meta *view)
+{
+    struct handle reader = {.file = f};
+    struct kernel_state k;
+    struct value last = {0};
+
+    if (!sample(f, what, view, &k))
+        return false;
+    if (view->size > k.size_min) /* if this fails, the kernel learns the size from a later reply */
+        (void)file_read(fs, who, &reader, view->size - 1, 1, &last);
+    kernel_sync(fs->inodes, f->entry.inode, &k, view->size, last.len > 0 ? last.data : NULL);
+    value_fini(&last);
+    return true;
+}
+
+enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
+                                  enum sync_what what, struct meta *view)
+{
+    enum sync_result result = SYNC_NOT_NEEDED;
+    struct kernel_state k;
+
+    if (!sample(f, what, view, &k))
+        return SYNC_NOT_NEEDED;
+    /* The kernel waits for reads of these pages, so one thread must remain to serve them. */
+    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK) {
+        result = SYNC_POSTPONED;
+    } else {
+        pthread_mutex_lock(&f->sync_lock);
+        if (sync_serially(fs, who, f, what, view))
+            result = SYNC_DONE;
+        pthread_mutex_unlock(&f->sync_lock);
+    }
+    fs->n_syncing--;
+    return result;
+}

@@ -1,0 +1,76 @@
+/*
+ * tail.c - tells whether the readers of a file wait at its end, as `tail -f` does. Requests do not
+ * carry the file position, so that is inferred: from reads past the end, or from periodic fstat
+ * unless /proc shows that the reader is not at the end.
+ */
+#include "fs/file/internal.h"
+
+#include "fs/base/inspect.h"
+
+#define END_READS_MIN 3u /* one returns the last bytes, one reports the end, one asks for more */
+#define POLLS_MIN 3u
+#define POLL_PAUSE_US 50000u /* calls of stat in quicker succession count as one poll */
+
+static struct handle *handle_at(struct list *link)
+{
+    return container_of(link, struct handle, file_link);
+}
+
+bool tail_all_wait_locked(struct file *f)
+{
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
+        const struct handle *h = handle_at(l);
+
+        if (h->mode.write || h->tailing.n_end_reads >= END_READS_MIN)
+            continue;
+        if (h->tailing.n_polls < POLLS_MIN ||
+            inspect_has_reached(h->opener, f->fs->device, file_st_ino_locked(f),
+                                f->base.found.meta.size) == 0)
+            return false;
+    }
+    return true;
+}
+
+void tail_count_poll_locked(struct file *f, pid_t thread, struct handle *h)
+{
+    uint64_t now_us = core_now_us();
+
+    if (h != NULL) {
+        /* Otherwise the read has only passed an earlier end. */
+        if (kernel_state(f->fs->inodes, f->entry.inode).size_max >= file_size_locked(f))
+            h->tailing.n_end_reads++;
+        return;
+    }
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
+        struct tailing *t = &handle_at(l)->tailing;
+
+        if (handle_at(l)->opener == thread && now_us >= t->polled_us + POLL_PAUSE_US) {
+            t->polled_us = now_us;
+            t->n_polls++;
+        }
+    }
+}
+
+bool tail_count_read_locked(struct handle *h, uint64_t end)
+{
+    uint64_t size = file_size_locked(h->file);
+
+    /* The kernel may have learned the new size late, and asked for it at the earlier end. */
+    if (h->tailing.end_moved || end < size)
+        h->tailing.n_end_reads = 0;
+    h->tailing.end_moved = false;
+    if (end < size)
+        h->tailing.n_polls = 0;
+    if (end <= size || h->page_use != PAGES_BYPASS) /* others ask for the size first */
+        return false;
+    h->tailing.n_end_reads++;
+    return true;
+}
+
+void tail_end_moved_locked(struct file *f)
+{
+    for (struct list *l = f->handles.next; l != &f->handles; l = l->next) {
+        handle_at(l)->tailing.n_end_reads = 0;
+        handle_at(l)->tailing.end_moved = true;
+    }
+}

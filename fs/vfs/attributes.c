@@ -1,0 +1,230 @@
+/* attributes.c - stat, access, chmod, chown, utimens and truncate. */
+#include "fs/vfs/impl.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "fs/base/inspect.h"
+#include "fs/core/dirtime.h"
+#include "fs/core/root.h"
+#include "fs/vfs/change.h"
+
+/* --- showing --- */
+
+static struct file *file_in_use(struct fs *fs, struct inode *in)
+{
+    struct file *f = inode_file(fs->inodes, in);
+
+    if (file_status(f).in_use)
+        return f;
+    file_put(fs, f);
+    return NULL;
+}
+
+/* A key has one name, and subdirectories are not counted. */
+static void to_stat(struct fs *fs, struct inode *in, const struct meta *m, struct stat *out)
+{
+    meta_to_stat(m, m->ino == 0 ? inode_path_ino(fs->inodes, in) : 0, !inode_is_gone(in), out);
+}
+
+void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *out)
+{
+    struct found found = inode_attrs(fs->inodes, in);
+    struct file *f = file_in_use(fs, in);
+
+    if (in->kind == INODE_DIR) {
+        dirtime_show(fs, in, found.version, &found.meta);
+        (void)fs_steady_dir_times(fs, who->pid, in, &found.meta);
+    } else if (f == NULL) {
+        /* An open that comes meanwhile either sees what was told, or is seen here. */
+        kernel_tell(fs->inodes, in, &found.meta);
+        f = file_in_use(fs, in);
+    }
+    /* The kernel ignores this reply after a sync, but then has the size already. */
+    if (f != NULL && file_sync_kernel(fs, who, f, SYNC_PAGES, &found.meta) != SYNC_DONE)
+        kernel_tell(fs->inodes, in, &found.meta);
+    file_put(fs, f);
+    to_stat(fs, in, &found.meta, out);
+}
+
+bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st)
+{
+    struct inode *in = S_ISDIR(st->st_mode) ? inode_get(fs->inodes, id) : NULL;
+    struct found found;
+    struct stat now;
+    bool holds = in != NULL && kernel_grant_attrs(fs->inodes, in, &found);
+
+    if (holds) {
+        dirtime_show(fs, in, found.version, &found.meta);
+        to_stat(fs, in, &found.meta, &now);
+        holds = memcmp(&now, st, sizeof(now)) == 0 && !fs_steady_dir_times(fs, -1, in, &found.meta);
+    }
+    inode_put(fs->inodes, in);
+    return holds;
+}
+
+/* Brings the inode's record up to date, as far as stat needs. h: as for fs_getattr(). */
+static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struct handle *h)
+{
+    struct read_args args = {.from = fs_attrs_from(fs)};
+    struct file *f = file_in_use(fs, in);
+    struct read_result res = {0};
+    struct found found;
+    int err = 0;
+
+    if (f != NULL) {
+        err = file_revalidate(fs, who, f, h != NULL ? REACH_HANDLE : REACH_EITHER, h);
+        file_put(fs, f);
+    } else if (in->id == INODE_ROOT) {
+        root_refresh(fs, who, in);
+    } else if (inode_recall(fs->inodes, in, VALID_CACHED | VALID_NEXT_CALL, who->pid, &found) ==
+               ATTRS_VALID) {
+        err = bound_check(fs, who, in, REACH_EITHER);
+    } else if (in->kind == INODE_FILE) {
+        err = bound_read(fs, who, in, REACH_EITHER, args, &res, &found);
+        read_result_fini(&res);
+    } else if (!inode_is_gone(in)) {
+        err = fs_refresh_dir(fs, who, in, args.from);
+    }
+    return err == -ENOENT ? 0 : err; /* it is gone, and shows its last attributes */
+}
+
+int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    int err = in != NULL ? revalidate(fs, who, in, h) : -ESTALE;
+
+    if (err == 0)
+        fs_show(fs, who, in, out);
+    inode_put(fs->inodes, in);
+    return err;
+}
+
+int fs_access(struct fs *fs, struct caller *who, uint64_t id, int mask)
+{
+    struct stat st;
+    int err = fs_getattr(fs, who, id, NULL, &st);
+
+    if (err == 0 && (mask & X_OK) && S_ISREG(st.st_mode) && (st.st_mode & 0111) == 0)
+        err = -EACCES;
+    return err;
+}
+
+/* --- changing --- */
+
+/* An mtime that is set overrides that of earlier changes in the directory, stored or not. */
+static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
+                      const struct attr_change *ch)
+{
+    int64_t pending_ns = ch->set & CHANGE_MTIME ? dirtime_clear(fs, in) : 0;
+    int err = in->id == INODE_ROOT && fs->subdir.len == 0
+                  ? root_change(fs, who, in, ch)
+                  : change_store(fs, who, in, REACH_EITHER, &(struct record_change){.attrs = ch});
+
+    if (err < 0)
+        dirtime_give_back(fs, in, pending_ns);
+    if (err == -ENOENT)
+        return core_refuse(fs, who, in->id);
+    return err == -EOPNOTSUPP ? -EPERM : err;
+}
+
+static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
+                       const struct attr_change *ch)
+{
+    struct file *f = inode_file(fs->inodes, in);
+    bool deferred = false;
+    int err = bound_check(fs, who, in, reach);
+
+    if (err == 0 && f != NULL)
+        err = file_change_fresh(fs, who, f, ch, &deferred);
+    if (err == 0 && !deferred)
+        err = change_store(fs, who, in, reach, &(struct record_change){.attrs = ch});
+    if (err == -ENOENT) { /* only its handles can see the file any more */
+        inode_change_locally(fs->inodes, in, ch);
+        if (f != NULL)
+            file_attrs_changed(f, ch);
+        err = 0;
+    }
+    file_put(fs, f);
+    return err;
+}
+
+/*
+ * After a direct write has failed, the kernel truncates the file to the size that it knows, in
+ * fuse_do_truncate(). That would cut off what other mounts have appended.
+ */
+static bool undoes_failed_write(struct fs *fs, struct caller *who, struct inode *in, uint64_t size)
+{
+    struct kernel_state k = kernel_state(fs->inodes, in);
+
+    return size >= k.size_min && size <= k.size_max && inspect_syscall(who->pid) == SYSCALL_WRITE;
+}
+
+/* Stores the new size at once, with all that is dirty in the file already. */
+static int truncate_by_path(struct fs *fs, struct caller *who, struct inode *in, uint64_t size)
+{
+    struct handle *h;
+    /* The kernel holds page write-back for this call, so the handle must leave its pages alone. */
+    int err = fs_open_inode(fs, who, in, O_WRONLY, &h);
+
+    if (err < 0)
+        return err;
+    err = file_truncate(fs, who, h->file, size, true);
+    if (err == 0)
+        err = fs_fsync(fs, who, h);
+    (void)fs_release(fs, who, h);
+    return err;
+}
+
+/* Through a handle, the new size is stored like a write. */
+static int change_size(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
+                       uint64_t size)
+{
+    int err;
+
+    if (h == NULL)
+        return truncate_by_path(fs, who, in, size);
+    if (undoes_failed_write(fs, who, in, size))
+        return 0;
+    err = file_truncate(fs, who, h->file, size, false);
+    return err == 0 && h->mode.sync ? fs_fsync(fs, who, h) : err;
+}
+
+/* The kernel takes this reply as it is, and drops its pages if the size has changed. */
+static void show_changed(struct fs *fs, struct caller *who, struct inode *in, struct stat *out)
+{
+    struct file *f = file_in_use(fs, in);
+    struct file_status status = file_status(f);
+
+    if (f == NULL) {
+        fs_show(fs, who, in, out);
+        return;
+    }
+    kernel_tell(fs->inodes, in, &status.meta);
+    status.meta.ino = status.st_ino;
+    to_stat(fs, in, &status.meta, out);
+    file_put(fs, f);
+}
+
+int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
+               const struct attr_change *asked, uint64_t size, struct stat *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    enum reach reach = h != NULL || size != UINT64_MAX ? REACH_HANDLE : REACH_EITHER;
+    struct attr_change ch = *asked;
+    int err = 0;
+
+    if (in == NULL)
+        return -ESTALE;
+    ch.ctime_ns = attr_now_ns();
+    if (size != UINT64_MAX)
+        err = change_size(fs, who, in, h, size);
+    if (err == 0 && ch.set != 0)
+        err = in->kind == INODE_DIR ? change_dir(fs, who, in, &ch)
+                                    : change_file(fs, who, in, reach, &ch);
+    if (err == 0)
+        show_changed(fs, who, in, out);
+    inode_put(fs->inodes, in);
+    return err;
+}
