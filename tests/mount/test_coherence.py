@@ -1,0 +1,218 @@
+"""test_coherence.py - the kernel's pages, sizes and names follow the mount, which sees what the kernel holds."""
+import contextlib
+import ctypes
+import fcntl
+import itertools
+import mmap
+import os
+import pathlib
+import platform
+import stat
+import struct
+import subprocess
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, Skip, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
+from users import failure
+
+MIB = 1 << 20
+LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
+AIO_CALLS = {"x86_64": (206, 209, 208, 207), "aarch64": (0, 2, 4, 1)}  # setup, submit, getevents, destroy
+libc = ctypes.CDLL(None, use_errno=True)
+libc.mmap.restype = ctypes.c_void_p
+
+
+def stored(key):
+    return c.http("GET", f"/kv/{key}").body
+
+
+def gauge(mount, name):
+    return metric((mount / ".kvfs/metrics").read_text(), name)
+
+
+def address(buffer):
+    return ctypes.addressof(ctypes.c_char.from_buffer(buffer))
+
+
+def write_asynchronously(fd, at, length):
+    """Returns the result of io_submit(2) for one write: a length or -errno."""
+    if platform.machine() not in AIO_CALLS:
+        raise Skip("needs the numbers of the AIO calls")
+    setup, submit, getevents, destroy = AIO_CALLS[platform.machine()]
+    context, event, one = ctypes.c_ulong(), (ctypes.c_int64 * 4)(), ctypes.c_long(1)
+    request = ctypes.create_string_buffer(struct.pack("=16xHhIQQq16x", 1, 0, fd, at, length, 0))
+    eq(libc.syscall(setup, one, ctypes.byref(context)), 0)
+    eq(libc.syscall(submit, context, one, ctypes.byref(ctypes.pointer(request))), 1)
+    eq(libc.syscall(getevents, context, one, one, event, None), 1)
+    libc.syscall(destroy, context)
+    return event[2]
+
+
+def follow_log(name, writer, reader):
+    lines = [b"%099d\n" % i for i in range(300)]
+    first = b"old line\n" * (MIB // 4)
+    (writer / name).write_bytes(first)
+    with contextlib.ExitStack() as stack:
+        files = [stack.enter_context(open(reader / name, "rb", buffering=0)) for _ in range(3)]
+        got = [bytearray() for _ in files]
+        log = stack.enter_context(open(writer / name, "ab", buffering=0))
+        with meanwhile(len(files), lambda i, _: got[i].extend(files[i].read(65536))):
+            for line in lines:
+                log.write(line)
+                os.fsync(log.fileno())
+            wait_until(lambda: all(len(g) == len(first) + 100 * len(lines) for g in got), LIMIT_S, "all is read")
+    eq([g == first + b"".join(lines) for g in got], [True] * len(files))
+
+
+with Claims() as t, Cluster(base_port=23720, fsync="never") as c:
+    mounts = [c.mount(name, [f"timeout={LIMIT_S}"]) for name in "mn"]
+    m, n = (mount.path for mount in mounts)
+    for mount in m, n:
+        wait_feed(mount, c.n)
+    (m / "server.log").write_bytes(b"old")
+    # The last test waits for its warning.
+    server = subprocess.Popen(["sh", "-c", 'exec cat > "$0"', m / "server.log"], stdin=subprocess.PIPE, bufsize=0)
+    server.stdin.write(b"new")
+
+    with t.claim("programs that follow a log read only what was written, on the writer's mount and on another"):
+        follow_log("log", m, n)
+        follow_log("own-log", m, m)
+
+    with t.claim("once fstat shows that another mount has written in place, cached and mapped pages are new"):
+        for size, new_size in (100, 100), (4 * MIB, 4 * MIB), (4 * MIB, 3 * MIB + 1), (5000, 9000):
+            (m / "table").write_bytes(b"o" * size)
+            with open(n / "table", "rb", buffering=0) as f, mmap.mmap(f.fileno(), 100, prot=mmap.PROT_READ) as pages:
+                mtime = os.fstat(f.fileno()).st_mtime_ns
+                eq((f.readall(), pages[:1]), (b"o" * size, b"o"))
+                with open(m / "table", "r+b", buffering=0) as writer:
+                    writer.write(b"n" * new_size)
+                    writer.truncate()
+                soon(lambda: (st := os.fstat(f.fileno())).st_size == new_size and st.st_mtime_ns != mtime, True)
+                eq((os.pread(f.fileno(), 5 * MIB, 0) == b"n" * new_size, pages[:1]), (True, b"n"), str(size))
+
+    with t.claim("a name that changes its type elsewhere acts as the new type, without a stat"):
+        makers = {stat.S_IFREG: lambda p: p.write_bytes(b""), stat.S_IFDIR: os.mkdir, stat.S_IFIFO: os.mkfifo,
+                  stat.S_IFLNK: lambda p: os.symlink("nowhere", p)}
+        calls = (os.readlink, os.listdir, lambda p: os.stat(p / "below"))
+        for (old, new), (i, call) in itertools.product(itertools.permutations(makers, 2), enumerate(calls)):
+            name = f"type-{old}-{new}-{i}"
+            makers[old](n / name)
+            wait_until(lambda: os.path.lexists(m / name), LIMIT_S, "it shows")
+            (os.rmdir if old == stat.S_IFDIR else os.unlink)(n / name)
+            makers[new](n / name)
+            soon(lambda: failure(call, m / name), failure(call, n / name), LIMIT_S)
+
+    with t.claim("names are revoked that have changed while the mount was frozen"):
+        (n / "slept").write_bytes(b"")
+        os.stat(m / "slept")
+        resets = wait_feed(m, c.n)
+        mounts[0].sigstop()
+        os.unlink(n / "slept")
+        os.symlink("target", n / "slept")
+        for i in c.nodes():  # so that no node can resume the feed
+            c.stop(i)
+            c.start(i)
+        mounts[0].sigcont()
+        wait_until(lambda: wait_feed(m, c.n) > resets, LIMIT_S, "the feed starts anew")
+        soon(lambda: failure(os.readlink, m / "slept"), None, LIMIT_S)
+        for mount in mounts:
+            mount.wait_alive(*c.nodes())
+
+    with t.claim("data that was stored into a mapped hole is found by SEEK_DATA, and has blocks"):
+        with open(m / "sparse", "w+b") as f:
+            f.truncate(8 * MIB)
+            with mmap.mmap(f.fileno(), 8 * MIB) as pages:
+                pages[5 * MIB] = 1
+                assert os.fstat(f.fileno()).st_blocks > 0
+                assert os.lseek(f.fileno(), 0, os.SEEK_DATA) <= 5 * MIB
+            eq([failure(os.lseek, f.fileno(), -1, whence) for whence in (os.SEEK_DATA, os.SEEK_HOLE)], ["ENXIO"] * 2)
+
+    with t.claim("a mapping that outlives its descriptor is stored when munmap returns"):
+        for i in range(10):
+            with open(m / "mapped", "w+b") as f:
+                f.truncate(MIB)
+                at = ctypes.c_void_p(libc.mmap(None, ctypes.c_size_t(MIB), mmap.PROT_WRITE, mmap.MAP_SHARED, f.fileno(),
+                                               ctypes.c_long(0)))
+            ctypes.memset(at, i, MIB)
+            libc.munmap(at, ctypes.c_size_t(MIB))
+            eq(stored("mapped") == bytes([i]) * MIB, True, str(i))
+
+    with t.claim("an unlock stores the holder's mapped pages, also those of another file"):
+        for lock, counter in (fcntl.flock, "lock"), (fcntl.lockf, "lock"), (fcntl.flock, "counter"):
+            for name in "lock", "counter":
+                (m / name).write_bytes(bytes(4096))
+            with contextlib.ExitStack() as stack:
+                locks = [stack.enter_context(open(mount / "lock", "r+b")) for mount in (m, n)]
+                files = [stack.enter_context(open(mount / counter, "r+b")) for mount in (m, n)]
+                pages = [stack.enter_context(mmap.mmap(f.fileno(), 4096)) for f in files]
+                for i in range(20):
+                    lock(locks[i % 2], fcntl.LOCK_EX)
+                    pages[i % 2][0] += 1
+                    lock(locks[i % 2], fcntl.LOCK_UN)
+                eq(stored(counter)[0], 20, f"{lock.__name__}, {counter}")
+
+    with t.claim("an asynchronous append keeps its order"):
+        buffer = mmap.mmap(-1, 6 * MIB)
+        buffer.write(os.urandom(6 * MIB))
+        for i in range(5):
+            with open(m / f"aio{i}", "ab") as f:
+                eq(write_asynchronously(f.fileno(), address(buffer), 6 * MIB), 6 * MIB)
+            eq(stored(f"aio{i}") == buffer[:], True)
+
+    with t.claim("a write that fails does not cut off what another mount has appended"):
+        (m / "kept").write_bytes(b"m")
+        with open(m / "kept", "ab") as f:
+            c.http("POST", "/kv/kept?append", b"n")
+            assert write_asynchronously(f.fileno(), 4096, 10) < 0  # from an address that is not mapped
+        eq(stored("kept"), b"mn")
+
+    with t.claim("a steady stream of appends of whole MiBs is written back, each append whole"):
+        frame = mmap.mmap(-1, 2 * MIB)  # aligned, so that no short request marks the end of a write
+        with open(m / "stream", "ab", buffering=0) as f:
+            for _ in range(40):
+                f.write(frame)
+                size = int(c.http("HEAD", "/kv/stream").headers.get("Content-Length", 0))
+                if size >= MIB:
+                    break
+                time.sleep(0.2)  # the recorder's pace, which never pauses long enough to end a write
+            eq((size >= MIB, size % (2 * MIB)), (True, 0))
+
+    with t.claim("a directory's time that arrives late does not change under a program that has just opened it"):
+        os.mkdir(m / "tree")
+        (m / "tree/last").write_bytes(b"")
+        fd = os.open(n / "tree", os.O_RDONLY)
+        seen = os.fstat(fd).st_ctime_ns
+        Threads(1, lambda _: soon(lambda: os.stat(n / "tree").st_ctime_ns, os.stat(m / "tree").st_ctime_ns)).join()
+        eq(os.fstat(fd).st_ctime_ns, seen)
+        (m / "tree/later").write_bytes(b"")
+        soon(lambda: os.fstat(fd).st_ctime_ns > seen, True)
+        os.close(fd)
+
+    with t.claim("files that are open but not read are fetched only up to a budget"):
+        (m / "many0").write_bytes(os.urandom(MIB))
+        for i in range(1, 80):
+            with open(m / "many0", "rb") as source, open(m / f"many{i}", "wb") as copy:
+                os.copy_file_range(source.fileno(), copy.fileno(), MIB)
+        with contextlib.ExitStack() as stack:
+            before = sum(c.metric(i, "kvnode_block_bytes_served_total") for i in c.nodes())
+            files = [stack.enter_context(open(n / f"many{i}", "rb")) for i in range(80)]
+            fetched = sum(c.metric(i, "kvnode_block_bytes_served_total") for i in c.nodes()) - before
+            assert MIB < fetched < 60 * MIB, fetched
+            eq(files[-1].read() == stored("many0"), True)
+
+    with t.claim("kvfs_dirty_bytes counts what was written, not the size of the file"):
+        idle = c.mount("idle", ["writeback=3600"]).path
+        with open(idle / "many0", "r+b", buffering=0) as f:
+            for _ in range(2):
+                os.pwrite(f.fileno(), b"abc", 7)
+            eq(gauge(idle, "kvfs_dirty_bytes"), 3)
+
+    with t.claim("an overwrite that stays open is logged once, with the option that stores it"):
+        wait_until(lambda: "overwrite-withheld" in mounts[0].log(), LIMIT_S, "the warning")
+        server.stdin.write(b" output")
+        eq(stored("server.log"), b"old")
+        server.communicate()
+        warnings = [x for x in mounts[0].log().splitlines() if "overwrite-withheld" in x and "server.log" in x]
+        eq((len(warnings), "overwrite=inplace" in warnings[0], stored("server.log")), (1, True, b"new output"))
