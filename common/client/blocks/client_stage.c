@@ -7,6 +7,7 @@
 
 #include "common/client/blocks/lease.h"
 #include "common/client/blocks/tree_builder.h"
+#include "common/client/format1/format1.h"
 #include "common/client/round/job.h"
 #include "common/io/spool.h"
 

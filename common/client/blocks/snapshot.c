@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/client/blocks/lease.h"
+#include "common/client/format1/format1.h"
 #include "common/client/round/job.h"
 
 static struct snapshot *snapshot_new(enum snapshot_kind kind, uint64_t size)

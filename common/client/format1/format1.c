@@ -2,9 +2,9 @@
  * format1.c - the fallback for a cluster that has not been upgraded. Its nodes store only whole,
  * flat values, so a patch is expanded in this process, and staging goes to a temporary file.
  */
-#include <inttypes.h>
+#include "common/client/format1/format1.h"
 
-#include "common/client/round/job.h"
+#include <inttypes.h>
 
 bool format1_in_use(const struct client *c)
 {

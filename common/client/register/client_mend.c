@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/client/format1/format1.h"
 #include "common/client/rename/intent.h"
 
 /* The key may change again and again meanwhile, but each writer brings its version to all. */

@@ -27,6 +27,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/client/format1/format1.h"
 
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u

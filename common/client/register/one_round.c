@@ -2,6 +2,7 @@
  * one_round.c - how READs and WRITEs make and use reservations. A try that uses one is an ordinary
  * try that has paused after its PREPARE, except that its record may be older than the operation.
  */
+#include "common/client/format1/format1.h"
 #include "common/client/register/read.h"
 #include "common/client/register/reservations.h"
 #include "common/client/register/write.h"

@@ -8,6 +8,7 @@
 
 #include <string.h>
 
+#include "common/client/format1/format1.h"
 #include "common/client/round/job.h"
 #include "common/ring/membership.h"
 

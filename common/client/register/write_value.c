@@ -4,6 +4,7 @@
  * next one uses as much of it as still applies.
  */
 #include "common/base/hash.h"
+#include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
 
 /* Building again and again under contention is no progress: later builds get no extra time. */

@@ -10,6 +10,7 @@
  */
 #include <assert.h>
 
+#include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
 #include "common/client/rename/intent.h"
 

@@ -97,12 +97,4 @@ struct flatten_args {
 struct op *flatten(struct op *parent, const struct flatten_args *args, job_done_fn *done,
                    void *arg);
 
-/* --- format1.c -------------------------------------------------------------------------------- */
-
-/* True if the cluster may have nodes that know neither trees nor generations. */
-bool format1_in_use(const struct client *c);
-/* Takes the place of building a tree there: flatten(), or -EFBIG if no such node would take it. */
-struct op *format1_expand(struct op *parent, const struct flatten_args *args, job_done_fn *done,
-                          void *arg);
-
 #endif
