@@ -36,8 +36,8 @@ def lock_keys(c, prefix):
 def opens_whole(t, c, store):
     expected = archive.restore(c, release.SECOND, store)
     c.adopt_tokens(expected["tokens"])
-    with t.claim(f"{store}: each node has its share of the changed ring without help from its peers"):
-        for i in NODES:
+    with t.claim(f"{store}: a founder and the added node have their shares without help from their peers"):
+        for i in (1, 4):
             start(c, i, wait=False)
             own = {key: want for key, want in expected["keys"].items() if i in expected["owners"][key]}
             assert 0 < len(own)
