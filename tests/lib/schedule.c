@@ -283,6 +283,17 @@ static uint64_t converge(struct workload *w)
     return s->now_us - began_us;
 }
 
+/* A replica may have refused a write, as when it began an era. Anti-entropy brings it later. */
+static void spread_writes(struct sim *s)
+{
+    uint64_t limit_us = s->now_us + CONVERGE_WITHIN_US;
+    struct err why;
+
+    sim_run(s, s->net.delay_us);
+    while (!sim_converged(s, &why) && s->now_us < limit_us)
+        sim_run(s, CONVERGE_STEP_US);
+}
+
 static void note_result(const struct workload *w, const struct chaos *c,
                         struct schedule_result *result)
 {
@@ -384,7 +395,7 @@ void schedule_run(const struct schedule *sc, FILE *out, struct schedule_result *
     cold_write(s, n_cold);
     s->net = sim_opts.net;
     if (sc->dead_node)
-        sim_run(s, s->net.delay_us); /* the last write reaches all replicas */
+        spread_writes(s);
     etags = cold_versions(s, n_cold);
     workload_start(&w, s, &workload_opts);
     sim_upgrade_within(s, w.opts.n_ops * (w.opts.think_us / 2 + 2 * s->net.delay_us));
