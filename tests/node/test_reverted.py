@@ -102,6 +102,7 @@ def one_node(t, c):
 
 def whole_cluster(t, c):
     with t.claim("snapshots of all nodes from different moments wait, keep their data, and start with --reinstate"):
+        put_all(c, b"overwritten")
         for i in c.nodes():
             put_all(c, b"%d" % i)
             snapshot_stopped(c, i)
@@ -118,7 +119,8 @@ def whole_cluster(t, c):
         c.start(extra=["--reinstate"])
         c.stop()
         c.start()
-        eq({value for _, _, value in c.wait_same(KEYS, 60, "the replicas agree").values()}, {b"3"})
+        values = {value for _, _, value in c.wait_same(KEYS, 60, "the replicas agree").values()}
+        assert values <= {b"1", b"2", b"3"}, values  # later writes may be in a minority of the snapshots
 
 
 def ring_change(t, c):
