@@ -118,7 +118,7 @@ void migration_report(const struct migration *m, struct repair_progress *out)
         if (m->interrupted_at == n_listed(m))
             (void)snprintf(out->move_waits_for, WAITS_FOR_LEN, "%.*s", WAITS_FOR_LEN - 1,
                            m->interruption.msg);
-        pull_explain(m->pull, out->move_waits_for);
+        pull_explain(m->pull, out->move_waits_for, out->key_failure);
     }
 }
 

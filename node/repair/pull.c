@@ -135,7 +135,7 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
     return 0;
 }
 
-void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN])
+void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN], char anonymous[WAITS_FOR_LEN])
 {
     for (struct list *at = p->rescues.next; at != &p->rescues; at = at->next) {
         const struct rescue *r = rescue_of(at);
@@ -145,6 +145,7 @@ void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN])
             continue;
         (void)snprintf(text, WAITS_FOR_LEN, "key %s: %s",
                        log_quote(key.data, min_u64(key.len, KEY_SHOWN_MAX)), rescue_why(r));
+        (void)snprintf(anonymous, WAITS_FOR_LEN, "a key: %s", rescue_why(r));
         return;
     }
 }

@@ -44,7 +44,10 @@ void pull_close(struct pull *p);
 void pull_from(struct pull *p, bool (*is_source)(void *arg, unsigned node));
 void pull_wake(struct pull *p);
 
-/* Names a key that keeps failing, and the reason. Leaves text alone if there is none. */
-void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN]);
+/*
+ * Names a key that keeps failing, and the reason; `anonymous` gets the reason alone. Leaves both
+ * alone if there is none.
+ */
+void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN], char anonymous[WAITS_FOR_LEN]);
 
 #endif

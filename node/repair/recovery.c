@@ -500,5 +500,5 @@ void recovery_progress(const struct recovery *rc, struct repair_progress *out)
     out->n_found = rc->n_expected > n_begun ? rc->n_expected : n_begun;
     memcpy(out->waits_for, rc->waits_for, sizeof(out->waits_for));
     if (rc->waits_for[0] == '\0' && rc->pull != NULL)
-        pull_explain(rc->pull, out->waits_for);
+        pull_explain(rc->pull, out->waits_for, out->key_failure);
 }

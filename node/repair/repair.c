@@ -105,6 +105,12 @@ void repair_get_progress(struct repair *rp, struct repair_progress *out)
     pthread_mutex_unlock(&rp->lock);
 }
 
+void repair_hide_keys(struct repair_progress *p)
+{
+    if (p->key_failure[0] != '\0')
+        memcpy(p->recovering ? p->waits_for : p->move_waits_for, p->key_failure, WAITS_FOR_LEN);
+}
+
 uint64_t repair_old_counter(const struct repair *rp)
 {
     return repair_old_counter_of(&rp->opts);

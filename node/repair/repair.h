@@ -70,6 +70,7 @@ struct repair_progress {
     /* recovering: for whom, and why; superseded: what to do; or empty */
     char waits_for[WAITS_FOR_LEN];
     char move_waits_for[WAITS_FOR_LEN]; /* what holds up this node's migration, or empty */
+    char key_failure[WAITS_FOR_LEN];    /* if one of those names a key: the same without it */
     uint64_t keys_copied, bytes_copied; /* to this node in bulk, since the start */
     uint64_t n_compared;      /* completed comparisons with peers */
     uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
@@ -78,5 +79,7 @@ struct repair_progress {
     uint64_t last_same_us; /* wall clock: each peer was found the same since; 0: not yet */
 };
 void repair_get_progress(struct repair *rp, struct repair_progress *out);
+/* Leaves no name of a key in the texts, for a caller that may not list all keys. */
+void repair_hide_keys(struct repair_progress *p);
 
 #endif

@@ -49,6 +49,8 @@ static void reply_no_vote(struct service *s, struct exchange *x)
     struct buf text = {0};
 
     upkeep_get(s->upkeep, &p, &scrub);
+    if (s->keyring != NULL) /* /health needs no token */
+        repair_hide_keys(&p);
     if (replica_superseded(s->replica)) {
         reply_problem(x, 503, "superseded: %s", p.waits_for);
         return;

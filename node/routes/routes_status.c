@@ -8,7 +8,8 @@
 #include "node/routes/routes.h"
 
 #define RELAY_TIMEOUT_MS 2000U
-#define RING_SAMPLES 1024U /* a ring may have millions of points */
+#define HIDE_KEYS "keys=hidden" /* a query */
+#define RING_SAMPLES 1024U      /* a ring may have millions of points */
 
 static void add_number(struct json *j, const char *name, uint64_t n)
 {
@@ -62,12 +63,14 @@ static void add_self(struct json *j, struct service *s)
 }
 
 /* Adds the state of the node's background work. */
-static void add_repair(struct json *j, struct service *s)
+static void add_repair(struct json *j, struct service *s, bool hide_keys)
 {
     struct repair_progress p;
     struct scrub_progress scrub;
 
     upkeep_get(s->upkeep, &p, &scrub);
+    if (hide_keys)
+        repair_hide_keys(&p);
     json_key(j, "repair");
     json_begin(j, '{');
     json_key(j, "recovering");
@@ -167,15 +170,23 @@ static void add_process(struct json *j, struct service *s)
     metrics_json(s->metrics, j);
 }
 
-struct task *status_begin(struct service *s, struct exchange *x, struct span rest)
+static bool asks_to_hide_keys(const struct exchange *x)
 {
+    return span_eq(exchange_query(x), span_str(HIDE_KEYS));
+}
+
+static bool has_prefix(const struct task *t)
+{
+    return t->grant.scope.prefix_len > 0;
+}
+
+static void send_status(struct task *t)
+{
+    struct service *s = t->service;
     const struct layout *l = cluster_layout(s->cluster);
     struct buf text = {0};
     struct json j = {.out = &text};
 
-    (void)rest;
-    if (!only_get(x) || !no_query(x))
-        return NULL;
     json_begin(&j, '{');
     json_key(&j, "nodes");
     json_begin(&j, '[');
@@ -203,14 +214,29 @@ struct task *status_begin(struct service *s, struct exchange *x, struct span res
     if (s->replica != NULL)
         add_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
     if (s->upkeep != NULL)
-        add_repair(&j, s);
+        add_repair(&j, s, has_prefix(t) || asks_to_hide_keys(t->x));
     add_process(&j, s);
     json_key(&j, "node");
     json_str(&j, span_str(s->name));
     json_key(&j, "version");
     json_str(&j, span_str(KVFS_VERSION));
     json_end(&j, '}');
-    return reply_json(x, &text);
+    (void)reply_json(t->x, &text);
+}
+
+static void free_task(struct task *t)
+{
+    free(t);
+}
+
+struct task *status_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = send_status, .free = free_task};
+
+    (void)rest;
+    if (!only_get(x) || (!asks_to_hide_keys(x) && !no_query(x)))
+        return NULL;
+    return task_new(sizeof(struct task), &ops, s, x);
 }
 
 /* --- another node's status -------------------------------------------------------------------- */
@@ -220,30 +246,40 @@ struct status_relay {
     struct get_args args;
 };
 
+static void on_relayed(void *arg, struct get_result *res);
+
+static void relay_to(struct status_relay *relay, const char *target)
+{
+    int err;
+
+    relay->args.target = target;
+    err = cluster_get_async(relay->task.service->cluster, &relay->args, on_relayed, relay);
+    if (err < 0)
+        reply_problem(relay->task.x, 503, "%s", strerror(-err));
+}
+
 static void on_relayed(void *arg, struct get_result *res)
 {
-    struct task *t = arg;
+    struct status_relay *relay = arg;
     struct response r = {0};
 
+    /* An older node knows no query. It would show the same to the caller, if asked directly. */
+    if (res->err == -EINVAL && strchr(relay->args.target, '?') != NULL) {
+        relay_to(relay, "/status");
+        return;
+    }
     if (res->err == 0)
         response_json(&r, 200, &res->body);
     else
         response_problem(&r, 503, "%s", res->why.msg);
-    exchange_reply(t->x, &r);
+    exchange_reply(relay->task.x, &r);
 }
 
+/* The other node sees this process's token, not the caller's. */
 static void start_relay(struct task *t)
 {
-    struct status_relay *relay = container_of(t, struct status_relay, task);
-    int err = cluster_get_async(t->service->cluster, &relay->args, on_relayed, t);
-
-    if (err < 0)
-        reply_problem(t->x, 503, "%s", strerror(-err));
-}
-
-static void free_relay(struct task *t)
-{
-    free(t);
+    relay_to(container_of(t, struct status_relay, task),
+             has_prefix(t) ? "/status?" HIDE_KEYS : "/status");
 }
 
 /* Returns the index of the node with this percent-encoded id, or -errno. */
@@ -261,7 +297,7 @@ static int find_node(const struct layout *l, struct span encoded)
 
 struct task *status_begin_relay(struct service *s, struct exchange *x, struct span rest)
 {
-    static const struct task_ops ops = {.end = start_relay, .free = free_relay};
+    static const struct task_ops ops = {.end = start_relay, .free = free_task};
     struct status_relay *relay;
     int node;
 
@@ -279,8 +315,7 @@ struct task *status_begin_relay(struct service *s, struct exchange *x, struct sp
     relay = task_new(sizeof(*relay), &ops, s, x);
     if (relay == NULL)
         return NULL;
-    relay->args = (struct get_args){
-        .node = (unsigned)node, .target = "/status", .timeout_ms = RELAY_TIMEOUT_MS};
+    relay->args = (struct get_args){.node = (unsigned)node, .timeout_ms = RELAY_TIMEOUT_MS};
     return &relay->task;
 }
 
