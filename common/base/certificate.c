@@ -105,17 +105,52 @@ static int check_dates(gnutls_x509_crt_t leaf, struct err *err)
     return err_set(err, -EINVAL, "the certificate expired on %s", date);
 }
 
-static int check_trust(const struct certificates *chain, const struct certificates *cas,
-                       const char *host, struct err *err)
+/* Unlike GnuTLS, OpenSSL does not take anyExtendedKeyUsage for serverAuth. */
+static bool allows_server_auth(gnutls_x509_crt_t certificate)
+{
+    return gnutls_x509_crt_check_key_purpose(certificate, GNUTLS_KP_TLS_WWW_SERVER,
+                                             GNUTLS_KP_FLAG_DISALLOW_ANY);
+}
+
+static int check_usage(const struct certificates *chain, struct err *err)
+{
+    unsigned usage;
+
+    for (unsigned i = 0; i < chain->n; i++)
+        if (!allows_server_auth(chain->list[i]))
+            return err_set(err, -EINVAL, "the %s's extended key usage lacks serverAuth",
+                           i == 0 ? "certificate" : "intermediate CA");
+    if (gnutls_x509_crt_get_key_usage(chain->list[0], &usage, NULL) >= 0 &&
+        !(usage & GNUTLS_KEY_DIGITAL_SIGNATURE))
+        return err_set(err, -EINVAL, "the certificate's key usage lacks digitalSignature");
+    return 0;
+}
+
+static unsigned verify(const struct certificates *chain, const struct certificates *cas,
+                       unsigned flags)
 {
     unsigned status = 0;
 
+    if (gnutls_x509_crt_list_verify(chain->list, chain->n, cas->list, cas->n, NULL, 0, flags,
+                                    &status) < 0)
+        return GNUTLS_CERT_INVALID;
+    return status;
+}
+
+/* Peers verify with libcurl's OpenSSL, whose security level 2 equals the profile MEDIUM. */
+static int check_trust(const struct certificates *chain, const struct certificates *cas,
+                       const char *host, struct err *err)
+{
+    unsigned status = verify(chain, cas, GNUTLS_PROFILE_TO_VFLAGS(GNUTLS_PROFILE_MEDIUM));
+
     if (!gnutls_x509_crt_check_hostname(chain->list[0], host))
         return err_set(err, -EINVAL, "the certificate is not valid for the host %s", host);
-    if (!gnutls_x509_crt_check_key_purpose(chain->list[0], GNUTLS_KP_TLS_WWW_SERVER, 0))
-        return err_set(err, -EINVAL, "the certificate's extended key usage lacks serverAuth");
-    if (gnutls_x509_crt_list_verify(chain->list, chain->n, cas->list, cas->n, NULL, 0, 0, &status))
-        status = GNUTLS_CERT_INVALID;
+    if (check_usage(chain, err) < 0)
+        return -EINVAL;
+    if (status != 0 && verify(chain, cas, GNUTLS_VERIFY_ALLOW_BROKEN) == 0)
+        return err_set(err, -EINVAL,
+                       "the certificate is too weak: its chain needs SHA-256 signatures, and keys "
+                       "as strong as RSA 2048");
     if (status & (GNUTLS_CERT_EXPIRED | GNUTLS_CERT_NOT_ACTIVATED))
         return err_set(err, -EINVAL, "a CA of the certificate has expired or is not valid yet");
     if (status != 0)

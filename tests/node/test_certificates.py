@@ -31,13 +31,13 @@ def openssl(c, words, data=None):
     return subprocess.run(["openssl", *words.split()], cwd=c.dir, input=data, capture_output=True, check=True).stdout
 
 
-def make(c, name, issuer, extension, days=30, key="ec -pkeyopt ec_paramgen_curve:P-256"):
+def make(c, name, issuer, extension, days=30, key="ec -pkeyopt ec_paramgen_curve:P-256", usage=None, digest="sha256"):
     """Writes NAME.pem and NAME.key with OpenSSL. Without an issuer it is self-signed."""
-    usage = "keyCertSign" if extension == CA else "digitalSignature"
+    usage = usage or ("keyCertSign" if extension.startswith(CA) else "digitalSignature")
     csr = openssl(c, f"req -new -nodes -newkey {key} -keyout {name}.key -subj /CN={name} "
                      f"-addext {extension} -addext keyUsage=critical,{usage}")
     signer = f"-CA {issuer}.pem -CAkey {issuer}.key" if issuer else f"-key {name}.key"
-    openssl(c, f"x509 -req {signer} -copy_extensions copy -days {days} -out {name}.pem", csr)
+    openssl(c, f"x509 -req -{digest} {signer} -copy_extensions copy -days {days} -out {name}.pem", csr)
 
 
 def refusal(c, *args):
@@ -50,6 +50,7 @@ def refusal(c, *args):
 def stand_in(c, name):
     """Serves this certificate at the address of node 1, since a node would refuse to."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.set_ciphers("DEFAULT:@SECLEVEL=0")
     context.load_cert_chain(c.dir / f"{name}.pem", c.dir / f"{name}.key")
     with http.server.HTTPServer(("127.0.0.1", c.port(1)), lambda *_: None) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
@@ -121,6 +122,27 @@ with Claims() as t, SecuredCluster(1, 23430, store="memory", start=False) as c:
                 has(problem["cause"], message)
                 has(problem["next_step"], "kvctl cert")
 
+    make(c, "rsa1024", "ca", LOCALHOST, key="rsa:1024")
+    make(c, "sha1", "ca", LOCALHOST, digest="sha1")
+    make(c, "any-purpose", "ca", f"{LOCALHOST} -addext extendedKeyUsage=anyExtendedKeyUsage")
+    make(c, "no-signing", "ca", LOCALHOST, usage="nonRepudiation")
+    make(c, "root", None, CA)  # kvctl's CA allows no intermediate ones
+    with open(c.dir / "ca.pem", "ab") as cas:
+        cas.write((c.dir / "root.pem").read_bytes())
+    make(c, "weak-ca", "root", CA, key="rsa:1024")
+    make(c, "client-ca", "root", f"{CA} -addext extendedKeyUsage=clientAuth")
+    for issuer in "weak-ca", "client-ca":
+        make(c, f"of-{issuer}", issuer, LOCALHOST)
+        with open(c.dir / f"of-{issuer}.pem", "ab") as chain:
+            chain.write((c.dir / f"{issuer}.pem").read_bytes())
+    for name, message in {"rsa1024": "too weak", "sha1": "too weak", "of-weak-ca": "too weak",
+                          "any-purpose": "lacks serverAuth", "of-client-ca": "lacks serverAuth",
+                          "no-signing": "lacks digitalSignature"}.items():
+        with t.claim(f"a node refuses the certificate {name}, as its peers would"):
+            with stand_in(c, name):
+                has(kvctl(c, "upgrade", code=3).stderr.decode(), "is not trusted")
+            has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), message)
+
     with t.claim("an IP address is verified like a name"), stand_in(c, "node-1"):
         by_ip = {**c.config, "nodes": [{"id": "node-1", "addr": f"127.0.0.1:{c.port(1)}"}]}
         (c.dir / "ip.json").write_text(json.dumps(by_ip))
@@ -134,6 +156,10 @@ with Claims() as t, SecuredCluster(1, 23430, store="memory", start=False) as c:
         before = served(c)
         shutil.copy(c.dir / "untrusted.pem", c.dir / "node-1.pem")
         wait_until(lambda: "reload-failed" in c.log(1), 30, "it logs the problem")
+        eq(served(c), before)
+        for part in "key", "pem":
+            shutil.copy(c.dir / f"rsa1024.{part}", c.dir / f"node-1.{part}")
+        wait_until(lambda: "too weak" in c.log(1), 30, "it logs the problem")
         eq(served(c), before)
         (c.dir / "node-1.key").chmod(0o640)
         kvctl(c, "cert", "node-1", "alias.example", "--days", "3")
