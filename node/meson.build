@@ -122,4 +122,5 @@ node_core = declare_dependency(link_with: node_lib, dependencies: [common, hired
 
 kvnode = executable('kvnode', 'address.c', 'backing.c', 'endpoint.c', 'enrollment.c', 'main.c', 'options.c',
   'separation.c',
+  '../common/io/epoll_guard.c', # not in a library, where a sanitizer's epoll_wait() would displace it
   dependencies: node_core, install: true)

@@ -25,10 +25,7 @@
 #define SILENT_MAX 64u
 #define TLS_HANDSHAKE_RECORD 22
 #define FIRST_BYTES_WAIT_US 20000u /* without TLS, they matter only for speed */
-/*
- * Further connections go to the main daemon. A thread of libmicrohttpd that gets exactly 128 events
- * from epoll waits for more before it handles them.
- */
+/* Further connections go to the main daemon, which has more threads. */
 #define FRONT_CONNECTIONS_MAX 100
 
 enum daemon_kind { DAEMON_MAIN, DAEMON_TLS, DAEMON_FRONT };
