@@ -11,6 +11,9 @@ endforeach
 configure_file(input: 'systemd/kvnode@.service.in', output: 'kvnode@.service',
   configuration: {'bindir': get_option('prefix') / get_option('bindir')},
   install_dir: get_option('unitdir'))
+install_data('systemd/kvnode.target', install_dir: get_option('unitdir'))
+install_data('systemd/kvfs-generator', install_mode: 'rwxr-xr-x',
+  install_dir: import('fs').parent(get_option('unitdir')) / 'system-generators')
 install_data('systemd/sysusers.conf', rename: 'kvfs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/mnt-kv.mount', install_dir: datadir / 'doc/kvfs/examples')
 

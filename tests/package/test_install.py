@@ -101,6 +101,23 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
     with t.claim("systemd-analyze verifies the units"):
         run("systemd-analyze", "verify", "--recursive-errors=no", service,
             prefix / "share/doc/kvfs/examples/mnt-kv.mount")
+    with t.claim("kvfs mounts follow the node, and a data disk on the network forms no ordering cycle"):
+        units = stage / "units"
+        units.mkdir()
+        (stage / "fstab").write_text("/dev/iscsi /var/lib/kvfs ext4 _netdev 0 0\n"
+                                     "/etc/kvfs/cluster.json /mnt/my\\040kv fuse.kvfs _netdev,nofail 0 0\n")
+        run("env", f"SYSTEMD_FSTAB={stage}/fstab", next(stage.rglob("kvfs-generator")), units)
+        eq((units / "mnt-my\\x20kv.mount.d/kvfs.conf").read_text(), "[Unit]\nAfter=kvnode.target\n")
+        assert not (units / "var-lib-kvfs.mount.d").exists() and "\nBefore=kvnode.target" in service.read_text()
+        (units / "var-lib-kvfs.mount").write_text("[Mount]\nWhat=/dev/iscsi\nWhere=/var/lib/kvfs\nOptions=_netdev\n")
+        (units / service.name).write_text(service.read_text())
+        run("env", f"SYSTEMD_UNIT_PATH={units}:{next(stage.rglob('kvnode.target')).parent}:",
+            "systemd-analyze", "verify", units / service.name)
+    with t.claim("needrestart is told to leave nodes alone"):
+        verdicts = 'do $ARGV[0]; for $unit (@ARGV[1, 2]) { $unit =~ $_ and print "$unit=$nrconf{override_rc}{$_}"' \
+                   " for keys %{$nrconf{override_rc}} }"
+        eq(run("perl", "-e", verdicts, ROOT / (ROOT / "debian/install").read_text().split()[0], "kvnode@a.service",
+               "ssh.service"), "kvnode@a.service=0")
     with t.claim("the service is hardened, and has a user of its own"):
         run("systemd-analyze", "security", "--offline=yes", "--threshold=20", service)
         user = re.search(r"^User=(.+)", service.read_text(), re.M)[1]
