@@ -7,10 +7,13 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 
 #define NAME "reserve"
 /*
@@ -19,12 +22,15 @@
  */
 #define SIZE_MAX_LEN (64u << 20)
 #define SIZE_PART 8u
+#define STEP_LEN (8u << 20) /* written per reserve_tend(), where space cannot be allocated */
+#define PIECE_LEN (16u << 10)
 
 struct reserve {
     const char *dir; /* for the log */
     int fd;
     uint64_t size;
-    atomic_bool held, full;     /* full: a value was refused, and that is logged */
+    _Atomic uint64_t held_len;  /* what the file takes */
+    atomic_bool full;           /* a value was refused, and that is logged */
     _Atomic uint64_t rewriting; /* what compaction needs, and what has come in since */
     pthread_mutex_t lock;       /* held while the file is emptied or filled */
 };
@@ -37,25 +43,65 @@ static uint64_t room(const struct reserve *r)
     return fstatvfs(r->fd, &fs) < 0 ? UINT64_MAX : (uint64_t)fs.f_bavail * fs.f_frsize;
 }
 
+static void empty_locked(struct reserve *r)
+{
+    if (ftruncate(r->fd, 0) == 0)
+        atomic_store(&r->held_len, 0);
+}
+
+/* 0, or -EOPNOTSUPP also if fallocate() succeeds but sets nothing aside, as on ZFS. */
+static int allocate_locked(struct reserve *r)
+{
+    struct stat st;
+
+    if (fallocate(r->fd, 0, 0, (off_t)r->size) < 0 || fstat(r->fd, &st) < 0)
+        return -errno;
+    if ((uint64_t)st.st_blocks * 512 < r->size / 2)
+        return -EOPNOTSUPP;
+    atomic_store(&r->held_len, r->size);
+    return 0;
+}
+
+/* Writes the next part of the file. Random bytes, because zeros would be compressed away. */
+static int write_step_locked(struct reserve *r)
+{
+    uint64_t end = min_u64(atomic_load(&r->held_len) + STEP_LEN, r->size);
+    uint8_t bytes[PIECE_LEN];
+
+    while (atomic_load(&r->held_len) < end) {
+        ssize_t n = getrandom(bytes, sizeof(bytes), 0);
+
+        if (n > 0)
+            n = pwrite(r->fd, bytes, (size_t)n, (off_t)atomic_load(&r->held_len));
+        if (n <= 0)
+            return -EIO;
+        atomic_fetch_add(&r->held_len, (uint64_t)n);
+    }
+    return 0;
+}
+
 void reserve_tend(struct reserve *r)
 {
-    if (atomic_load(&r->held) || room(r) < 2 * r->size + r->size / 2 + atomic_load(&r->rewriting))
+    uint64_t held_len = atomic_load(&r->held_len);
+    int err;
+
+    if (held_len >= r->size ||
+        room(r) < 2 * r->size + r->size / 2 - held_len + atomic_load(&r->rewriting))
         return;
     pthread_mutex_lock(&r->lock);
-    atomic_store(&r->held, fallocate(r->fd, 0, 0, (off_t)r->size) == 0);
-    if (!atomic_load(&r->held))
-        (void)!ftruncate(r->fd, 0); /* some of it may have been allocated */
+    err = atomic_load(&r->held_len) == 0 ? allocate_locked(r) : -EOPNOTSUPP;
+    if (err == -EOPNOTSUPP)
+        err = write_step_locked(r);
+    if (err < 0)
+        empty_locked(r); /* some of it may have been allocated */
     pthread_mutex_unlock(&r->lock);
 }
 
 static void give_up(struct reserve *r)
 {
-    if (!atomic_load(&r->held))
-        return;
     pthread_mutex_lock(&r->lock);
-    if (atomic_load(&r->held)) {
-        if (ftruncate(r->fd, 0) == 0)
-            atomic_store(&r->held, false);
+    if (atomic_load(&r->held_len) > 0) {
+        empty_locked(r);
         log_event(LOG_LEVEL_WARN, "disk-full",
                   "dir=%s effect=\"the last reserve is used, for deletes\"",
                   log_quote(r->dir, strlen(r->dir)));
@@ -65,7 +111,7 @@ static void give_up(struct reserve *r)
 
 void reserve_yield(struct reserve *r)
 {
-    if (atomic_load(&r->held) && room(r) < r->size / 2)
+    if (atomic_load(&r->held_len) > 0 && room(r) < r->size / 2)
         give_up(r);
 }
 
@@ -90,8 +136,7 @@ bool reserve_suffices(struct reserve *r, unsigned part)
 
     pthread_mutex_lock(&r->lock);
     is_there = fallocate(r->fd, 0, 0, (off_t)(r->size / part)) == 0;
-    (void)!ftruncate(r->fd, 0);
-    atomic_store(&r->held, false);
+    empty_locked(r);
     pthread_mutex_unlock(&r->lock);
     return is_there;
 }

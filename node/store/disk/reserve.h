@@ -19,8 +19,8 @@
 struct reserve;
 
 /*
- * Opens DIR/reserve. The file holds nothing until reserve_tend() finds room for it, on a file
- * system that can allocate space. dir is borrowed until reserve_close().
+ * Opens DIR/reserve. The file holds nothing until reserve_tend() finds room for it. dir is
+ * borrowed until reserve_close().
  */
 int reserve_open(const char *dir, struct reserve **out, struct err *err);
 void reserve_close(struct reserve *r); /* accepts NULL; the file stays */
@@ -53,7 +53,7 @@ bool reserve_is_full(struct reserve *r);
  * nearly full.
  */
 void reserve_yield(struct reserve *r);
-/* Call from time to time: fills the file again once there is room. */
+/* Call from time to time: fills the file again once there is room. Writes 8 MiB at most. */
 void reserve_tend(struct reserve *r);
 
 #endif
