@@ -238,8 +238,16 @@ class Revert(_Loss):
     other fault begins until they have."""
 
     def pick(self):
-        super().pick()
+        """Prefers a node that holds keys: one that joins or leaves has no witnesses."""
         self.incarnation = None
+        for self.i in self.rng.sample(self.world.nodes(), len(self.world.nodes())):
+            if self.holds_keys(self.own_entry()):
+                break
+        self.parts = {self.world.name(self.i)}
+
+    @staticmethod
+    def holds_keys(entry):
+        return entry and entry["membership"] == "active" and not entry["recovering"]
 
     def own_entry(self):
         """Returns what the node says about itself as a member; {} if it is none, and None while it does not respond."""
@@ -262,8 +270,7 @@ class Revert(_Loss):
         time.sleep(self.rng.uniform(0, 2))  # for writes that it will lose
         after = self.own_entry()
         self.world.kill9(self.i)
-        # A node that holds no keys, as one that joins or leaves, has no witnesses.
-        if all(e and e["membership"] == "active" and not e["recovering"] for e in (before, after)):
+        if self.holds_keys(before) and self.holds_keys(after):
             self.incarnation = after["incarnation"]
             self.world.wipe(self.i)
             copy.rename(folder)
