@@ -3,8 +3,8 @@
  *
  *   archive/    the file format of backups
  *   base/       the command line, output, the connection to the cluster
- *   backup/     keeps a window of calls under way, and moves values by download and upload
  *   status/     surveys the nodes, and diagnoses what they report
+ *   backup/     keeps a window of calls under way, and moves values by download and upload
  *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
  *   security/   the CA, certificates and tokens
  */
