@@ -1,13 +1,13 @@
 """How nodes agree on the format and the cluster id. Needs no released program."""
 import json
 import pathlib
-import shutil
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import wire
 from kvtest import Claims, Cluster, Gateway, eq, soon, together
-from release import formats, upgrade, wait_format_2, wait_logged
+from release import formats, own_status, upgrade, wait_format_2, wait_logged
 
 PORT = 27160
 FORMAT_1 = ["--format", "1"]
@@ -72,8 +72,6 @@ def upgrading(t, c):
     with t.claim("the upgrade takes a POST, and is refused by name while a node is away"):
         eq(c.http("GET", "/admin/upgrade").status, 405)
         c.stop(2, 3)
-        for i in (2, 3):
-            shutil.copytree(c.data_dir(i), c.dir / f"volume-{i}")
         c.start(2)
         refusal = upgrade(c)
         assert refusal.status == 503 and b"not upgraded: node-3" in refusal.body, refusal
@@ -86,22 +84,30 @@ def upgrading(t, c):
         cluster_id = wait_format_2(c)
         eq([a.json() for a in (*answers, upgrade(c))], [{"format": 2, "cluster_id": cluster_id}] * 4)
         assert b"\nkvfs_cluster_format 2\n" in g.http("GET", "/metrics").body
-    with t.claim("an upgrade that reached only the first node before a crash completes by itself"):
-        c.kill9()
-        for i in (2, 3):
-            restore(c, i)
-        c.start(2, 3)
-        eq(formats(c), [1, 1])
-        c.start(1)
-        eq(c.http("POST", "/kv/k?append", b"+").status, 200)
-        eq(wait_format_2(c), cluster_id)
     with t.claim("a wiped node learns the id before it votes, whatever --format says"):
         for i, flags in ((1, []), (2, FORMAT_1)):
             c.stop(i)
             c.wipe(i)
             c.start(i, extra=flags)
             eq(formats(c), [2, 2, 2])
-            eq((wait_format_2(c), c.replica(i, "k")[2]), (cluster_id, b"v+"))
+            eq((wait_format_2(c), c.replica(i, "k")[2]), (cluster_id, b"v"))
+
+
+def interrupted_upgrade(t):
+    with t.claim("an upgrade that reached only the first node before a crash completes by itself"):
+        with Cluster(3, PORT, args=FORMAT_1) as c:
+            eq(c.http("PUT", "/kv/k", b"v").status, 201)
+            c.stop(2, 3)
+            ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+            c.http("POST", "/replica", wire.message(ring, "HELLO", flag="UPGRADE"))
+            cluster_id = own_status(c, 1)["cluster_id"]
+            eq(formats(c), [2])
+            c.kill9()
+            c.start(2, 3)
+            eq(formats(c), [1, 1])
+            c.start(1)
+            eq(c.http("POST", "/kv/k?append", b"+").status, 200)
+            eq((wait_format_2(c), c.http("GET", "/kv/k").body), (cluster_id, b"v+"))
 
 
 def mistaken_start(t):
@@ -142,4 +148,5 @@ with Claims() as t:
     founding(t)
     with Cluster(3, PORT, start=False) as c:
         upgrading(t, c)
+    interrupted_upgrade(t)
     mistaken_start(t)
