@@ -559,7 +559,7 @@ static int serve(struct program *p)
     err = session_new(p);
     if (err < 0)
         return fail("starting", strerror(-err));
-    p->mount.notifier = notifier_new(p->session, p->mount.callers);
+    p->mount.notifier = notifier_new(p->session, &p->mount);
     err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
     if (err < 0)
         return fail("starting", strerror(-err));

@@ -59,7 +59,7 @@ bool kernel_may_have_name(struct inode_table *t, struct inode *in)
     return k.name != NAME_UNCACHED && clock_awake_us() < k.name_until_us;
 }
 
-static void revoke_key_locked(struct inode_table *t, struct span key)
+static void revoke_key_locked(struct inode_table *t, struct span key, uint64_t id)
 {
     struct span prefix = span_of(key.data, key.len - 1);
     const struct inode *parent;
@@ -71,7 +71,7 @@ static void revoke_key_locked(struct inode_table *t, struct span key)
     parent = table_find_locked(t, prefix, INODE_DIR);
     if (parent != NULL && t->kernel.revoke_name != NULL &&
         subtree_name(key_of(t->root), &name, prefix, key, &is_dir) == 0)
-        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name));
+        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name), id);
     buf_fini(&name);
 }
 
@@ -84,14 +84,23 @@ void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum nam
         return;
     in->kernel.name = NAME_REVOKED;
     if (clock_awake_us() < in->kernel.name_until_us)
-        revoke_key_locked(t, key_of(in));
+        revoke_key_locked(t, key_of(in), in->id);
+}
+
+bool kernel_is_granted_again(struct inode_table *t, uint64_t id)
+{
+    struct inode *in = inode_get(t, id);
+    bool granted = in != NULL && kernel_state(t, in).name == NAME_CACHED;
+
+    inode_put(t, in);
+    return granted;
 }
 
 void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct span key)
 {
     pthread_mutex_lock(&t->lock);
     if (in->kernel.name != NAME_UNCACHED)
-        revoke_key_locked(t, key);
+        revoke_key_locked(t, key, 0);
     pthread_mutex_unlock(&t->lock);
 }
 

@@ -19,8 +19,11 @@ struct inode;
 #define PAGES_NONE UINT64_MAX /* as the offset from which pages are stale */
 
 struct kernel_ops {
-    /* These two are called under the table's lock, and must not block. name: borrowed. */
-    void (*revoke_name)(void *arg, uint64_t parent, struct span name);
+    /*
+     * These two are called under the table's lock, and must not block. name: borrowed. id: for
+     * kernel_is_granted_again().
+     */
+    void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id);
     void (*revoke_attrs)(void *arg, uint64_t id);
     /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */
     void (*await_names)(void *arg);
@@ -59,6 +62,8 @@ unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct
                            enum found_source source);
 /* True if a call may have reached the inode without a lookup, by a name that it had. */
 bool kernel_may_have_name(struct inode_table *t, struct inode *in);
+/* True if a revocation that is still queued has been overtaken, and would only cost a lookup. */
+bool kernel_is_granted_again(struct inode_table *t, uint64_t id);
 /* The kernel has moved the inode's name to the key of another file. */
 void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct span key);
 /* Waits a moment at most for the names that were revoked so far. */

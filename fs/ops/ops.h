@@ -55,8 +55,8 @@ int ops_init_io(struct fuse_session *session);
 
 /* ops_notify.c: revokes what the kernel has cached. The steps of its life, in order: */
 struct notifier;
-/* NULL: out of memory. */
-struct notifier *notifier_new(struct fuse_session *session, struct callers *callers);
+/* Borrows the mount until notifier_stop(). NULL: out of memory. */
+struct notifier *notifier_new(struct fuse_session *session, const struct mount *m);
 int notifier_start(struct notifier *n); /* after mounting */
 struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *conn);
 /* Begins no more notifications. Until it returns true, requests must still be served. */

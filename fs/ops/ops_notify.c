@@ -22,7 +22,8 @@
 struct notice {
     struct list link;
     uint64_t id;
-    size_t name_len; /* 0: the notice is of the inode's attributes, else of a name in it */
+    uint64_t parent; /* 0: the notice is of the inode's attributes, else of its name */
+    size_t name_len;
     char name[];
 };
 
@@ -37,7 +38,7 @@ struct lane {
 
 struct notifier {
     struct fuse_session *session;
-    struct callers *callers;
+    const struct mount *mount;
     pthread_mutex_t lock; /* guards all below; innermost */
     pthread_cond_t changed;
     struct lane names, attrs;
@@ -65,13 +66,14 @@ static void leave_kernel(struct notifier *n)
 
 /* --- in the background --- */
 
-static void enqueue(struct lane *lane, uint64_t id, struct span name)
+static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span name)
 {
     struct notice *notice = calloc(1, sizeof(*notice) + name.len + 1);
 
     if (notice == NULL)
         return; /* its timeout will end it */
     notice->id = id;
+    notice->parent = parent;
     notice->name_len = name.len;
     if (name.len > 0)
         memcpy(notice->name, name.data, name.len);
@@ -91,34 +93,38 @@ static struct notice *take_first(struct list *queue)
     return container_of(first, struct notice, link);
 }
 
-static void revoke_name(void *arg, uint64_t parent, struct span name)
+static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id)
 {
-    enqueue(&((struct notifier *)arg)->names, parent, name);
+    enqueue(&((struct notifier *)arg)->names, id, parent, name);
 }
 
 static void revoke_attrs(void *arg, uint64_t id)
 {
-    enqueue(&((struct notifier *)arg)->attrs, id, span_of(NULL, 0));
+    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0));
+}
+
+static void expire_name(struct fuse_session *session, const struct notice *notice)
+{
+    const char *name = notice->name;
+#if FUSE_VERSION >= FUSE_MAKE_VERSION(3, 16)
+    int err = fuse_lowlevel_notify_expire_entry(session, notice->parent, name, notice->name_len);
+#else
+    int err = fuse_lowlevel_notify_expire_entry(session, notice->parent, name, notice->name_len,
+                                                FUSE_LL_EXPIRE_ONLY);
+#endif
+
+    if (err == -ENOSYS)
+        (void)fuse_lowlevel_notify_inval_entry(session, notice->parent, name, notice->name_len);
 }
 
 static void send_notice(struct notifier *n, const struct notice *notice)
 {
-    const char *name = notice->name;
-    int err;
-
     if (!enter_kernel(n))
         return;
-    if (notice->name_len == 0)
-        err = fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
-    else
-#if FUSE_VERSION >= FUSE_MAKE_VERSION(3, 16)
-        err = fuse_lowlevel_notify_expire_entry(n->session, notice->id, name, notice->name_len);
-#else
-        err = fuse_lowlevel_notify_expire_entry(n->session, notice->id, name, notice->name_len,
-                                                FUSE_LL_EXPIRE_ONLY);
-#endif
-    if (err == -ENOSYS && notice->name_len > 0)
-        (void)fuse_lowlevel_notify_inval_entry(n->session, notice->id, name, notice->name_len);
+    if (notice->parent == 0)
+        (void)fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
+    else if (!kernel_is_granted_again(fs_inodes(n->mount->fs), notice->id))
+        expire_name(n->session, notice);
     leave_kernel(n);
 }
 
@@ -168,7 +174,7 @@ static void *run_lane(void *arg)
         notice = take_first(&lane->queue);
         pthread_mutex_unlock(&n->lock);
         /* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
-        if (notice->name_len > 0 && callers_wait_in(n->callers, notice->id, STUCK_US)) {
+        if (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US)) {
             list_insert(&lane->deferred, &notice->link);
         } else {
             send_notice(n, notice);
@@ -236,14 +242,14 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
                                .expires_names = conn->capable & FUSE_CAP_EXPIRE_ONLY};
 }
 
-struct notifier *notifier_new(struct fuse_session *session, struct callers *callers)
+struct notifier *notifier_new(struct fuse_session *session, const struct mount *m)
 {
     struct notifier *n = calloc(1, sizeof(*n));
 
     if (n == NULL)
         return NULL;
     n->session = session;
-    n->callers = callers;
+    n->mount = m;
     pthread_mutex_init(&n->lock, NULL);
     pthread_cond_init(&n->changed, NULL);
     n->names.notifier = n->attrs.notifier = n;

@@ -29,8 +29,9 @@ static void on_forget(void *arg, uint64_t id)
     w->forgot = id;
 }
 
-static void on_revoke_name(void *arg, uint64_t parent, struct span key)
+static void on_revoke_name(void *arg, uint64_t parent, struct span key, uint64_t id)
 {
+    (void)id;
     struct world *w = arg;
 
     (void)parent;
@@ -352,8 +353,16 @@ static void assert_revoked(struct world *w, const char *name)
 static void names_that_others_may_have_changed_are_revoked(void **state)
 {
     struct world *w = *state;
+    struct inode *in;
 
     cache_on_live(w->inodes, true);
+    in = keep(w, "g", 1);
+    change(w, "g", 2);
+    assert_revoked(w, "g");
+    assert_false(kernel_is_granted_again(w->inodes, in->id));
+    keep(w, "g", 2);
+    assert_true(kernel_is_granted_again(w->inodes, in->id));
+
     keep(w, "a", 1);
     change(w, "a/x", 2); /* a file became a directory */
     assert_revoked(w, "a");
