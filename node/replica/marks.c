@@ -139,7 +139,7 @@ static bool begin_save(struct marks *m, bool reverted, struct buf *out)
     differs = m->unsaved || reverted != m->reverted;
     m->unsaved = false;
     buf_u8(out, reverted);
-    for (struct row *row = m->rows; row < m->rows + m->n_rows; row++) {
+    for (struct row *row = m->rows; row != NULL && row < m->rows + m->n_rows; row++) {
         bool due = row->link == LINK_CONFIRMED && row->covered != n_changes;
 
         row->raising = due ? n_changes : 0;
@@ -158,7 +158,7 @@ static void end_save(struct marks *m, int err)
 {
     pthread_mutex_lock(&m->lock);
     m->unsaved |= err < 0;
-    for (struct row *row = m->rows; row < m->rows + m->n_rows; row++) {
+    for (struct row *row = m->rows; row != NULL && row < m->rows + m->n_rows; row++) {
         if (row->raising == 0)
             continue;
         if (err < 0) {
