@@ -30,7 +30,7 @@ class ClockCluster(TokenCluster):
         for i in self.nodes():
             self.clocks.set(f"node-{i}", seconds)
         for i in self.nodes():
-            soon(lambda: abs(self.metric(i, "kvfs_clock_skew_seconds")) < 0.5, True)
+            soon(lambda: abs(self.http("GET", "/status", node=i).json().get("clock_skew_s", 1)) < 0.5, True)
 
 
 def version(key):
