@@ -8,7 +8,7 @@
 #include "common/base/hash.h"
 
 #define N_SLOTS 1024u
-#define PAUSE_US 1000000u /* requests that are further apart are unrelated */
+#define PAUSE_US 1000000u /* a request this long after the last reply is unrelated */
 #define STREAK_MIN 3u
 #define REPEATS_MAX 3u /* one walk may check a cached name, look it up, and check it again */
 
@@ -50,13 +50,13 @@ static uint64_t now_us(void)
     return clock_real()->mono_us(clock_real());
 }
 
-static struct walk *lock_walk(struct walks *w, pid_t thread)
+static struct walk *lock_walk(struct walks *w, const struct caller *who)
 {
-    struct walk *walk = &w->slots[(unsigned)thread % N_SLOTS];
+    struct walk *walk = &w->slots[(unsigned)who->pid % N_SLOTS];
 
     pthread_mutex_lock(&w->lock);
-    if (walk->thread != thread || now_us() > walk->last_us + PAUSE_US)
-        *walk = (struct walk){.thread = thread};
+    if (walk->thread != who->pid || who->begun_us > walk->last_us + PAUSE_US)
+        *walk = (struct walk){.thread = who->pid};
     return walk;
 }
 
@@ -66,9 +66,10 @@ static bool is_retrying(const struct walk *walk, struct span key)
                              walk->key_hash == hash_xxh3(key));
 }
 
-void walks_looked_up(struct walks *w, pid_t thread, struct span key, const struct lookup_result *r)
+void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
+                     const struct lookup_result *r)
 {
-    struct walk *walk = lock_walk(w, thread);
+    struct walk *walk = lock_walk(w, who);
     bool retrying = is_retrying(walk, key);
 
     walk->last_us = now_us();
@@ -87,9 +88,10 @@ void walks_looked_up(struct walks *w, pid_t thread, struct span key, const struc
     pthread_mutex_unlock(&w->lock);
 }
 
-bool walks_take_lookup(struct walks *w, pid_t thread, struct span key, struct lookup_result *out)
+bool walks_take_lookup(struct walks *w, const struct caller *who, struct span key,
+                       struct lookup_result *out)
 {
-    struct walk *walk = lock_walk(w, thread);
+    struct walk *walk = lock_walk(w, who);
     bool known = walk->key_hash == hash_xxh3(key);
 
     if (known)
@@ -99,52 +101,53 @@ bool walks_take_lookup(struct walks *w, pid_t thread, struct span key, struct lo
     return known;
 }
 
-void walks_refused(struct walks *w, pid_t thread, uint64_t id)
+void walks_refused(struct walks *w, const struct caller *who, uint64_t id)
 {
-    struct walk *walk = lock_walk(w, thread);
+    struct walk *walk = lock_walk(w, who);
 
     walk->last_us = now_us();
-    walk->retry = RETRY_SAME;
+    /* A second refusal ends the system call, so the next call on this inode is a first try. */
+    walk->retry = walk->retry != RETRY_NONE && walk->retry_id == id ? RETRY_NONE : RETRY_SAME;
     walk->retry_id = id;
     walk->walking = true;
     pthread_mutex_unlock(&w->lock);
 }
 
-enum retry walks_retry(struct walks *w, pid_t thread, uint64_t id)
+enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id)
 {
-    const struct walk *walk = lock_walk(w, thread);
+    const struct walk *walk = lock_walk(w, who);
     enum retry retry = walk->retry_id == id ? walk->retry : RETRY_NONE;
 
     pthread_mutex_unlock(&w->lock);
     return retry;
 }
 
-bool walks_is_retrying(struct walks *w, pid_t thread, struct span key)
+bool walks_is_retrying(struct walks *w, const struct caller *who, struct span key)
 {
-    bool is = is_retrying(lock_walk(w, thread), key);
+    bool is = is_retrying(lock_walk(w, who), key);
 
     pthread_mutex_unlock(&w->lock);
     return is;
 }
 
-void walks_end(struct walks *w, pid_t thread)
+void walks_end(struct walks *w, const struct caller *who)
 {
-    struct walk *walk = lock_walk(w, thread);
+    struct walk *walk = lock_walk(w, who);
 
     walk->retry = RETRY_NONE;
     walk->walking = false;
     pthread_mutex_unlock(&w->lock);
 }
 
-void walks_created(struct walks *w, pid_t thread)
+void walks_created(struct walks *w, const struct caller *who)
 {
-    lock_walk(w, thread)->n_created++;
+    lock_walk(w, who)->n_created++;
     pthread_mutex_unlock(&w->lock);
 }
 
-bool walks_is_creating(struct walks *w, pid_t thread)
+bool walks_is_creating(struct walks *w, const struct caller *who)
 {
-    bool is = lock_walk(w, thread)->n_created >= STREAK_MIN;
+    bool is = lock_walk(w, who)->n_created >= STREAK_MIN;
 
     pthread_mutex_unlock(&w->lock);
     return is;

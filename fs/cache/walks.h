@@ -15,6 +15,7 @@
 #ifndef KVFS_FS_CACHE_WALKS_H
 #define KVFS_FS_CACHE_WALKS_H
 
+#include "fs/base/caller.h"
 #include "fs/base/found.h"
 #include "fs/cache/invalidate.h"
 
@@ -30,9 +31,11 @@ struct lookup_result {
 };
 
 /* Notes a LOOKUP of the name whose file has this key. */
-void walks_looked_up(struct walks *w, pid_t thread, struct span key, const struct lookup_result *r);
+void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
+                     const struct lookup_result *r);
 /* Takes the result of the LOOKUP that began this system call. False: it is not known. */
-bool walks_take_lookup(struct walks *w, pid_t thread, struct span key, struct lookup_result *out);
+bool walks_take_lookup(struct walks *w, const struct caller *who, struct span key,
+                       struct lookup_result *out);
 
 enum retry {
     RETRY_NONE,
@@ -41,16 +44,16 @@ enum retry {
     RETRY_EARLIER,   /* a lookup has followed that one, as that of a rename's target does */
 };
 /* Notes that a call on the inode fails with -ESTALE. */
-void walks_refused(struct walks *w, pid_t thread, uint64_t id);
+void walks_refused(struct walks *w, const struct caller *who, uint64_t id);
 /* Tells whether a call on the inode, or with id 0 on a free name, is the kernel's second try. */
-enum retry walks_retry(struct walks *w, pid_t thread, uint64_t id);
+enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id);
 /* True if the thread's next LOOKUP, of this key, is part of a retry. */
-bool walks_is_retrying(struct walks *w, pid_t thread, struct span key);
+bool walks_is_retrying(struct walks *w, const struct caller *who, struct span key);
 /* Notes that the system call has ended without a refusal. */
-void walks_end(struct walks *w, pid_t thread);
+void walks_end(struct walks *w, const struct caller *who);
 
 /* Notes that the thread has given a file a new name. */
-void walks_created(struct walks *w, pid_t thread);
-bool walks_is_creating(struct walks *w, pid_t thread);
+void walks_created(struct walks *w, const struct caller *who);
+bool walks_is_creating(struct walks *w, const struct caller *who);
 
 #endif

@@ -61,7 +61,7 @@ static inline enum read_from fs_attrs_from(struct fs *fs)
 /* Returns -ESTALE for a call on this inode, upon which the kernel walks its path again. */
 static inline int core_refuse(struct fs *fs, const struct caller *who, uint64_t id)
 {
-    walks_refused(fs->walks, who->pid, id);
+    walks_refused(fs->walks, who, id);
     return -ESTALE;
 }
 

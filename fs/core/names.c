@@ -343,7 +343,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
     struct read_args args = {.key = buf_span(&n->file),
                              .peek = n->subdir.len > 0,
                              .from = from,
-                             .prepare = walks_is_creating(fs->walks, who->pid)};
+                             .prepare = walks_is_creating(fs->walks, who)};
 
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), from, out);

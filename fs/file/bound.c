@@ -35,7 +35,7 @@ static bool is_in_use(struct fs *fs, struct inode *in)
 static enum route choose_route(struct fs *fs, struct caller *who, struct inode *in,
                                enum reach reach)
 {
-    enum retry retry = walks_retry(fs->walks, who->pid, in->id);
+    enum retry retry = walks_retry(fs->walks, who, in->id);
     bool in_use = is_in_use(fs, in), has_name = kernel_may_have_name(fs->inodes, in);
     enum syscall_class call;
 

@@ -51,7 +51,7 @@ static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int f
         free(h);
         return err;
     }
-    walks_end(fs->walks, who->pid);
+    walks_end(fs->walks, who);
     pthread_mutex_lock(&fs->open_lock);
     list_insert(&fs->open_files, &h->link);
     pthread_mutex_unlock(&fs->open_lock);
@@ -99,7 +99,7 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 
     if (err < 0)
         return err;
-    walks_created(fs->walks, who->pid);
+    walks_created(fs->walks, who);
     in = inode_get(fs->inodes, entry->id);
     err = handle_new(fs, who, in, flags, &made, out);
     if (err < 0) { /* the kernel will not hear of it */

@@ -90,14 +90,16 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     /* If a retry's name stays uncached, no later system call can be mistaken for that retry. */
     terms.caches_name =
         name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir) &&
-        (r.found.kind == INODE_DIR || !walks_is_retrying(fs->walks, who->pid, buf_span(&n->file)));
+        (r.found.kind == INODE_DIR || !walks_is_retrying(fs->walks, who, buf_span(&n->file)));
     if (err == 0)
         err = fs_entry_of(fs, who, buf_span(r.found.kind == INODE_DIR ? &n->subdir : &n->file),
                           &r.found, &terms, out);
     if (err == 0)
         r.id = out->id;
     if (err == 0 || err == -ENOENT)
-        walks_looked_up(fs->walks, who->pid, buf_span(&n->file), &r);
+        walks_looked_up(fs->walks, who, buf_span(&n->file), &r);
+    else if (err != -EAGAIN)
+        walks_end(fs->walks, who);
     return err;
 }
 

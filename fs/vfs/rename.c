@@ -67,7 +67,7 @@ static void expect_files(struct fs *fs, struct caller *who, const struct name *f
     struct found found;
 
     if (moved != NULL && (fs_is_guarded_dir(fs, who, from->dir) ||
-                          walks_retry(fs->walks, who->pid, file_inode(moved)->id) == RETRY_NONE)) {
+                          walks_retry(fs->walks, who, file_inode(moved)->id) == RETRY_NONE)) {
         found = inode_attrs(fs->inodes, file_inode(moved));
         m->source_id = found_file_id(&found);
     }
@@ -160,7 +160,7 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
 {
     struct lookup_result looked;
 
-    if (noreplace || !walks_take_lookup(fs->walks, who->pid, buf_span(&to->file), &looked))
+    if (noreplace || !walks_take_lookup(fs->walks, who, buf_span(&to->file), &looked))
         return find_name(fs, who, to, out, NULL);
     *out = looked.found;
     return looked.id != 0 ? 0 : -ENOENT;
@@ -222,7 +222,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     if (err == 0) {
         dirtime_touch(fs, from.dir);
         dirtime_touch(fs, to.dir);
-        walks_created(fs->walks, who->pid);
+        walks_created(fs->walks, who);
     }
     read_result_fini(&read);
     name_fini(fs, &to);

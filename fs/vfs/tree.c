@@ -34,7 +34,7 @@ static int create_or_open(struct fs *fs, struct caller *who, const struct meta *
         int err = key_create(fs, who, key, span_of(NULL, 0), made);
 
         /* A second try cannot be refused. Its commit will check the rights to the winner's file. */
-        if (err != -EEXIST || walks_retry(fs->walks, who->pid, 0) != RETRY_LOOKED_UP)
+        if (err != -EEXIST || walks_retry(fs->walks, who, 0) != RETRY_LOOKED_UP)
             return err;
     }
     made->source = SOURCE_UNSTORED;
@@ -55,7 +55,7 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     struct found pending;
     int err = 0;
 
-    if (!walks_take_lookup(fs->walks, who->pid, buf_span(&n->file), &looked))
+    if (!walks_take_lookup(fs->walks, who, buf_span(&n->file), &looked))
         looked = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
     inherit_group(&dir, &made->meta);
     if (fs_find_pending(fs, n, &pending))

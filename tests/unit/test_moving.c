@@ -478,11 +478,11 @@ static void after_half_a_move_old_names_do_not_reach_the_new_files(void **state)
 
     move_half(w, &f, NULL);
     assert_int_equal(fs_open(w->a.fs, &w->a.root, f, O_WRONLY | O_TRUNC, &h), -ESTALE);
-    walks_end(w->a.fs->walks, w->a.root.pid);
+    walks_end(w->a.fs->walks, &w->a.root);
     assert_int_equal(fs_open(w->a.fs, &w->a.root, f, O_RDONLY, &h), -ESTALE);
-    walks_end(w->a.fs->walks, w->a.root.pid);
+    walks_end(w->a.fs->walks, &w->a.root);
     assert_int_equal(fs_setattr(w->a.fs, &w->a.root, f, NULL, &mode, 0, &st), -ESTALE);
-    walks_end(w->a.fs->walks, w->a.root.pid);
+    walks_end(w->a.fs->walks, &w->a.root);
     assert_int_equal(fs_getattr(w->a.fs, &w->a.root, f, NULL, &st), -ESTALE);
     assert_holds(w, "e/f", "f");
     f = look(w, look(w, ROOT, "e"), "f");

@@ -272,13 +272,13 @@ static void assert_looked_up_again(struct mounted *m, uint64_t f)
     struct buf got = {0};
     struct stat st;
 
-    walks_end(m->fs->walks, m->root.pid);
+    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_setattr(m->fs, &m->root, f, NULL, &chmod, UINT64_MAX, &st), -ESTALE);
-    walks_end(m->fs->walks, m->root.pid);
+    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_setxattr(m->fs, &m->root, f, "user.x", span_str("1"), 0), -ESTALE);
-    walks_end(m->fs->walks, m->root.pid);
+    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_getxattr(m->fs, &m->root, f, "user.x", &got), -ESTALE);
-    walks_end(m->fs->walks, m->root.pid);
+    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_listxattr(m->fs, &m->root, f, &got), -ESTALE);
     buf_fini(&got);
 }
