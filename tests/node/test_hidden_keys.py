@@ -35,8 +35,6 @@ def check_hidden(stuck, field):
     wait_until(lambda: SECRET in obstacle("admin", path, field), 60, "an admin is told the key")
     assert SECRET in obstacle("reader", path, field)
     assert obstacle("guest", path, field).startswith("a key: ")
-    for token in "guest", "nobody":
-        eq([(i, p) for i in c.procs for p in PATHS if b"private" in c.call(token, "GET", p, node=i).body], [])
 
 
 with Claims() as t, TokenCluster(rf=2, base_port=31280, fsync="never") as c:
@@ -51,6 +49,8 @@ with Claims() as t, TokenCluster(rf=2, base_port=31280, fsync="never") as c:
     with t.claim("a key that holds up a move is hidden from a token for another prefix"):
         run(c, "ring", "set", "replication_factor=3", "--no-wait")
         check_hidden(min(set(c.nodes()) - owners), "move_waits_for")
+        for token in "guest", "nobody":
+            eq([(i, p) for i in c.procs for p in PATHS if b"private" in c.call(token, "GET", p, node=i).body], [])
         run(c, "ring", "abort")
 
     with t.claim("so is one that holds up a recovery, also in /health, which needs no token"):
