@@ -442,12 +442,11 @@ def attributes():
         fails(errno.ENODATA, os.getxattr, mnt, "user.a")
         fails(errno.EOPNOTSUPP, os.setxattr, mnt, "user.a", b"1")
 
-    with t.claim("an unlinked file that is still open has no extended attributes any more"):
+    with t.claim("an unlinked file that is still open keeps its extended attributes"):
         with opened(mnt / "xattr-gone", os.O_CREAT | os.O_RDWR) as fd:
             os.setxattr(fd, "user.a", b"1")
             os.unlink(mnt / "xattr-gone")
-            fails(errno.ENODATA, os.getxattr, fd, "user.a")
-            eq(os.listxattr(fd), [])
+            eq((os.getxattr(fd, "user.a"), os.listxattr(fd)), (b"1", ["user.a"]))
 
     with t.claim("POSIX ACLs and attributes other than user.* are refused, which cp -a and rsync -aX accept"):
         p = put("acl")
