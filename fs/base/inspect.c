@@ -17,6 +17,8 @@
 #define FDS_LOOKED_AT_MAX 64u
 #define RUNNING_TRIES 200u /* while the thread has sent its request, but is not asleep yet */
 #define RUNNING_PAUSE_NS 100000
+#define STAT_MINFLT 10u /* numbers of fields, as in proc(5) */
+#define STAT_MAJFLT 12u
 
 bool inspect_is_possible(pid_t thread)
 {
@@ -115,6 +117,24 @@ int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
     free(line);
     (void)fclose(f);
     return found;
+}
+
+uint64_t inspect_n_faults(pid_t process)
+{
+    char text[512];
+    const char *at;
+    uint64_t n = 0;
+
+    /* The process's own file, which counts all of its threads. */
+    if (!inspect_is_possible(process) || !read_proc(process, "../../stat", text, sizeof(text)))
+        return 0;
+    at = strrchr(text, ')'); /* ends the second field, which may have spaces */
+    for (unsigned i = 3; i <= STAT_MAJFLT && at != NULL; i++) {
+        at = strchr(at + 1, ' ');
+        if (at != NULL && (i == STAT_MINFLT || i == STAT_MAJFLT))
+            n += strtoull(at, NULL, 10);
+    }
+    return n;
 }
 
 /* --- the thread --- */

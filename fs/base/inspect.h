@@ -22,6 +22,8 @@ int inspect_holds_open(pid_t thread, dev_t device, uint64_t st_ino);
 int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset);
 /* The same for a shared mapping. Blocks while the process is in execve(), so not for FLUSH. */
 int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino);
+/* Returns how many page faults the process has had; 0: unknown. */
+uint64_t inspect_n_faults(pid_t process);
 
 /* Finds a thread's process and the parent of that. Leaves both alone if it cannot. */
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);

@@ -22,7 +22,8 @@ struct locks {
     struct list holders;
     struct list endings;
     pthread_cond_t ended;
-    atomic_size_t n_holders; /* also read without it */
+    atomic_size_t n_holders;    /* also read without it */
+    _Atomic uint64_t collected; /* the process and fault count of the last collect_mapped() */
     struct lineage_cache lineages;
 };
 

@@ -5,6 +5,8 @@
 
 #include "fs/base/inspect.h"
 
+#define PID_BITS 22u /* PID_MAX_LIMIT */
+
 static bool is_written_under(struct file *f, const struct holding *held)
 {
     bool inherited = held->whole.flags & LOCK_FLOCK;
@@ -18,10 +20,16 @@ void collect_mapped(struct locks *ls, struct caller *who, struct span key,
 {
     struct fs *fs = ls->fs;
     struct file **files = NULL;
+    uint64_t n_faults, state;
     size_t n = 0;
 
-    if (held->strongest == LOCK_EXCLUSIVE && !is_wal_index(key))
-        (void)inode_files(fs->inodes, &files, &n);
+    if (held->strongest != LOCK_EXCLUSIVE || is_wal_index(key))
+        return;
+    /* Reading a process's mappings is slow, and it cannot dirty a clean page without a fault. */
+    n_faults = inspect_n_faults(held->process);
+    state = n_faults << PID_BITS | (uint64_t)held->process;
+    if ((n_faults != 0 && ls->collected == state) || inode_files(fs->inodes, &files, &n) < 0)
+        return;
     for (size_t i = 0; i < n; i++) {
         struct meta view;
 
@@ -33,6 +41,7 @@ void collect_mapped(struct locks *ls, struct caller *who, struct span key,
         file_put(fs, files[i]);
     }
     free(files);
+    ls->collected = state;
 }
 
 int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held)
