@@ -5,6 +5,8 @@
 #include <stdint.h>
 
 #define KEY_LEN_MAX 4096u                   /* bytes of a key; the minimum is 1 */
+#define DERIVED_HEAD_LEN 23u                /* what a derived key has in front, see key_class.h */
+#define STORED_KEY_LEN_MAX (DERIVED_HEAD_LEN + KEY_LEN_MAX)
 #define VALUE_SIZE_LIMIT (1ull << 40)       /* the default of max_value_size, and its maximum */
 #define FLAT_SIZE_DEFAULT_MAX (1ull << 30)  /* its default in format 1 */
 #define CHUNK_SIZE (1u << 20)               /* a value has one checksum per chunk of this size */

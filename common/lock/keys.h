@@ -2,10 +2,10 @@
 #ifndef KVFS_COMMON_LOCK_KEYS_H
 #define KVFS_COMMON_LOCK_KEYS_H
 
-#include "common/base/buf.h"
+#include "common/proto/key_class.h"
 
-#define LOCK_TABLE_PREFIX span_of("\0lock/", 6)
-#define LOCK_LEASE_PREFIX span_of("\0lease/", 7)
+#define LOCK_TABLE_PREFIX (key_rules(KEY_LOCK)->prefix)
+#define LOCK_LEASE_PREFIX (key_rules(KEY_LEASE)->prefix)
 #define LOCK_FEED_QUERY "prefix_base64=AGxvY2sv" /* selects LOCK_TABLE_PREFIX */
 
 struct lock_key {

@@ -73,13 +73,6 @@ int key_check(struct span key)
     return memchr(key.data, 0, key.len) == NULL ? 0 : -EINVAL;
 }
 
-int key_check_stored(struct span key)
-{
-    if (key_is_internal(key) && key.len <= KEY_LEN_MAX)
-        key = span_of(key.data + 1, key.len - 1);
-    return key_check(key);
-}
-
 static bool is_str(struct span s, const char *str)
 {
     return span_eq(s, span_str(str));

@@ -8,21 +8,10 @@
 #include <stdbool.h>
 
 #include "common/base/buf.h"
+#include "common/proto/key_class.h"
 
 /* Checks that this can be a key: 1..KEY_LEN_MAX bytes without NUL. 0, -EINVAL, -ENAMETOOLONG. */
 int key_check(struct span key);
-
-/*
- * An internal key is a NUL byte followed by a valid key, so no URL or file name can reach it.
- * Replicas store and repair it like any other, but only in format 2. A listing or change feed
- * includes it only if its prefix is internal, too.
- */
-static inline bool key_is_internal(struct span key)
-{
-    return key.len > 0 && key.data[0] == 0;
-}
-/* Like key_check(), but also accepts internal keys. */
-int key_check_stored(struct span key);
 
 /*
  * Decodes text from a URL, once; '+' is a plus. -EINVAL: bad escape, NUL (%00). -ENAMETOOLONG: more

@@ -233,15 +233,15 @@ static bool message_is_well_formed(const struct message *m)
     case MSG_READ:
         return key_check_stored(m->key) == 0;
     case MSG_LIST: /* a prefix and a position may be any bytes */
-        return m->key.len <= KEY_LEN_MAX && m->start_after.len <= KEY_LEN_MAX && m->limit >= 1 &&
-               m->limit <= LIST_LIMIT_MAX;
+        return m->key.len <= STORED_KEY_LEN_MAX && m->start_after.len <= STORED_KEY_LEN_MAX &&
+               m->limit >= 1 && m->limit <= LIST_LIMIT_MAX;
     case MSG_HELLO:
         return m->key.len == 0 &&
                (m->recovering <= NODE_RECOVERING || m->recovering == NODE_ANNOUNCING);
     case MSG_DIGEST:
         return m->key.len == 0 && (m->group < DIGEST_GROUPS || m->group == MESSAGE_GROUP_NONE);
     case MSG_KEYS:
-        return m->key.len == 0 && m->start_after.len <= KEY_LEN_MAX && m->limit >= 1 &&
+        return m->key.len == 0 && m->start_after.len <= STORED_KEY_LEN_MAX && m->limit >= 1 &&
                m->limit <= LIST_LIMIT_MAX &&
                (m->buckets.len == 0 || m->buckets.len == DIGEST_BUCKETS / 8);
     }
@@ -423,7 +423,7 @@ static bool answer_is_well_formed(const struct answer *a)
     if (a->kind == ANS_DIGEST && (a->n_digests != (a->same ? 0 : DIGEST_GROUPS) ||
                                   a->digests.len != (size_t)DIGEST_LEN * a->n_digests))
         return false;
-    if (a->kind == ANS_KEYS && (a->more != (a->next.len > 0) || a->next.len > KEY_LEN_MAX))
+    if (a->kind == ANS_KEYS && (a->more != (a->next.len > 0) || a->next.len > STORED_KEY_LEN_MAX))
         return false;
     if ((a->has_peek || a->promised) && a->kind != ANS_STATE)
         return false;

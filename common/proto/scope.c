@@ -15,9 +15,6 @@
 #define ID_DIGITS 16U
 #define ID_DIGITS_WATCHED 4U /* enough to wake a waiter, too few to name the lock */
 
-static const struct span locks = {(const uint8_t *)"\0lock/", 6};
-static const struct span leases = {(const uint8_t *)"\0lease/", 7};
-
 const char *role_name(enum role role)
 {
     static const char *const names[] = {"revoked", "read-only", "read-write", "admin"};
@@ -38,41 +35,43 @@ int scope_init(struct scope *out, enum role role, struct span prefix)
 
 bool scope_allows_key(const struct scope *s, enum role needed, struct span key)
 {
-    if (key_is_internal(key))
+    struct span subject;
+
+    if (!key_subject(key, &subject) ||
+        (needed > ROLE_READ_ONLY && key_rules(key_class_of(key))->writers == KEY_WRITERS_NONE))
         return s->role == ROLE_ADMIN;
-    return s->role >= needed && span_has_prefix(key, scope_prefix(s));
+    return s->role >= needed && span_has_prefix(subject, scope_prefix(s));
 }
 
 bool scope_allows_list(const struct scope *s, struct span prefix)
 {
-    if (span_has_prefix(prefix, locks) || span_has_prefix(prefix, leases))
+    if (key_rules(key_class_of(prefix))->writers == KEY_WRITERS_ALL)
         return s->role != ROLE_NONE && s->prefix_len == 0;
     return scope_allows_key(s, ROLE_READ_ONLY, prefix);
 }
 
 bool scope_allows_watch(const struct scope *s, struct span prefix)
 {
-    if (prefix.len == 0 || span_eq(prefix, locks))
+    if (prefix.len == 0 || span_eq(prefix, key_rules(KEY_LOCK)->prefix))
         return s->role != ROLE_NONE;
     return scope_allows_list(s, prefix);
 }
 
-static bool is_id_below(struct span key, struct span prefix)
+/* Readers take locks too, so every role may write these. */
+static bool is_lock_register(struct span key)
 {
-    return span_has_prefix(key, prefix) && key.len == prefix.len + ID_DIGITS;
+    const struct key_rules *rules = key_rules(key_class_of(key));
+
+    return rules->writers == KEY_WRITERS_ALL && key.len == rules->prefix.len + ID_DIGITS;
 }
 
 struct span scope_watched_key(const struct scope *s, struct span key)
 {
     if (scope_allows_list(s, key))
         return key;
-    return span_of(key.data, is_id_below(key, locks) ? locks.len + ID_DIGITS_WATCHED : 0);
-}
-
-/* Readers take locks too, so every role may write these. */
-static bool is_lock_register(struct span key)
-{
-    return is_id_below(key, locks) || is_id_below(key, leases);
+    if (key_class_of(key) == KEY_LOCK && is_lock_register(key))
+        return span_of(key.data, key.len - ID_DIGITS + ID_DIGITS_WATCHED);
+    return span_of(key.data, 0);
 }
 
 static bool allows_accept(const struct scope *s, struct span key, const struct record *rec)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/key_class.h"
 
 /*
  * The ring is the circle of 64-bit hashes. Each node puts virtual_nodes points on it. A key belongs
@@ -536,7 +537,7 @@ unsigned ring_n_points(const struct ring *r)
 
 const unsigned *ring_replicas(const struct ring *r, struct span key)
 {
-    return ring_replicas_at(r, place(r->spec.hash, key));
+    return ring_replicas_at(r, place(r->spec.hash, key_placed_as(key)));
 }
 
 const unsigned *ring_replicas_at(const struct ring *r, uint64_t hash)

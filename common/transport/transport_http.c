@@ -35,7 +35,7 @@
 #define SMALL_BODY_KEEP_MAX (8u << 10) /* memory that an idle handle may keep */
 #define RECEIVE_BUFFER_SIZE (128L << 10)
 #define SEND_BUFFER_SIZE (256L << 10)
-#define ENTRY_LEN_MAX (KEY_LEN_MAX + 256u)
+#define ENTRY_LEN_MAX (STORED_KEY_LEN_MAX + 256u)
 
 _Static_assert(SMALL_BODY_MAX <= 64u << 10, "curl copies them into its own buffer");
 

@@ -19,9 +19,9 @@
 
 /* number, version, deleted, length of the key */
 #define CHANGE_HEAD_LEN (8u + 20u + 1u + 2u)
-#define CHANGE_LEN_MAX (CHANGE_HEAD_LEN + KEY_LEN_MAX)
+#define CHANGE_LEN_MAX (CHANGE_HEAD_LEN + STORED_KEY_LEN_MAX)
 
-_Static_assert(KEY_LEN_MAX <= UINT16_MAX, "the length of a key fits");
+_Static_assert(STORED_KEY_LEN_MAX <= UINT16_MAX, "the length of a key fits");
 _Static_assert(CHANGES_BYTES_MAX >= 100 * CHANGE_LEN_MAX, "room for many of the longest");
 
 struct changes {
@@ -119,8 +119,9 @@ static void add_locked(struct changes *c, struct span key, struct ballot version
 {
     uint8_t head[CHANGE_HEAD_LEN];
     struct buf b = {.data = head, .cap = sizeof(head)};
+    bool at_once = key_rules(key_class_of(key))->feed == KEY_FEED_AT_ONCE;
 
-    assert(key.len <= KEY_LEN_MAX);
+    assert(key.len <= STORED_KEY_LEN_MAX);
     buf_u64(&b, c->latest + 1); /* fits into head: allocates nothing */
     buf_u64(&b, version.counter);
     buf_u64(&b, version.proposer);
@@ -134,8 +135,8 @@ static void add_locked(struct changes *c, struct span key, struct ballot version
     c->at[c->latest % c->n_max] = c->end;
     put_locked(c, head, sizeof(head));
     put_locked(c, key.data, key.len);
-    c->urgent |= key_is_internal(key);
-    if (c->latest > c->awaited || key_is_internal(key)) {
+    c->urgent |= at_once;
+    if (c->latest > c->awaited || at_once) {
         c->awaited = UINT64_MAX;
         pthread_cond_signal(&c->wake);
     }
@@ -143,6 +144,8 @@ static void add_locked(struct changes *c, struct span key, struct ballot version
 
 void changes_add(struct changes *c, struct span key, struct ballot version, bool deleted)
 {
+    if (key_rules(key_class_of(key))->feed == KEY_FEED_NEVER)
+        return;
     pthread_mutex_lock(&c->lock);
     add_locked(c, key, version, deleted);
     pthread_mutex_unlock(&c->lock);

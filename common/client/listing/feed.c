@@ -31,7 +31,7 @@
 /* The pause after a node has refused us, or was not the one that we mean. */
 #define AGAIN_REFUSED_US 2000000u
 /* Every byte of a key as \u0000, plus the rest of the line. */
-#define LINE_LEN_MAX (6u * KEY_LEN_MAX + 1024u)
+#define LINE_LEN_MAX (6u * STORED_KEY_LEN_MAX + 1024u)
 
 enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, N_MEMBERS };
 

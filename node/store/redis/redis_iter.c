@@ -147,7 +147,7 @@ static int take_told(struct store_iter *it, struct span before, bool above, stru
 
     if (c < 0 || (c == 0 && above))
         return -EIO;
-    if (key.len == 0 || key.len > KEY_LEN_MAX)
+    if (key.len == 0 || key.len > STORED_KEY_LEN_MAX)
         return 0; /* no key of ours */
     return add_told(it, key, stored);
 }

@@ -1,0 +1,105 @@
+/* key_class.c - the table of key classes, and the form of derived keys. */
+#include "common/proto/key_class.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <string.h>
+
+#include "common/proto/keypath.h"
+
+#define N_DIGITS 16u
+#define PREFIX(s) {(const uint8_t *)(s), sizeof(s) - 1}
+
+static const char digits[] = "0123456789abcdef";
+
+static const struct key_rules classes[] = {
+    [KEY_USER] = {PREFIX(""), false, KEY_WRITERS_OF_SUBJECT, KEY_FEED_BATCHED},
+    [KEY_LOCK] = {PREFIX("\0lock/"), false, KEY_WRITERS_ALL, KEY_FEED_AT_ONCE},
+    [KEY_LEASE] = {PREFIX("\0lease/"), false, KEY_WRITERS_ALL, KEY_FEED_AT_ONCE},
+    [KEY_HOME] = {PREFIX("\0home/"), true, KEY_WRITERS_OF_SUBJECT, KEY_FEED_BATCHED},
+    /* They never change, and one snapshot would push every other change out of the feed. */
+    [KEY_SNAPSHOT] = {PREFIX("\0snap/"), true, KEY_WRITERS_NONE, KEY_FEED_NEVER},
+    [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, KEY_FEED_AT_ONCE},
+};
+
+enum key_class key_class_of(struct span key)
+{
+    enum key_class class = KEY_USER;
+
+    if (key_is_internal(key))
+        for (class = KEY_USER + 1; !span_has_prefix(key, classes[class].prefix);)
+            class++;
+    return class;
+}
+
+const struct key_rules *key_rules(enum key_class class)
+{
+    return &classes[class];
+}
+
+/* Splits a derived key. False: it is of another class, or has no whole number. */
+static bool split(struct span key, uint64_t *number, struct span *subject)
+{
+    const struct key_rules *rules = key_rules(key_class_of(key));
+    size_t head_len = rules->prefix.len + N_DIGITS + 1;
+    uint64_t n = 0;
+
+    if (!rules->derived || key.len < head_len || key.data[head_len - 1] != '/')
+        return false;
+    for (size_t i = rules->prefix.len; i < head_len - 1; i++) {
+        const char *digit = memchr(digits, key.data[i], sizeof(digits) - 1);
+
+        if (digit == NULL)
+            return false;
+        n = n << 4 | (uint64_t)(digit - digits);
+    }
+    *number = n;
+    *subject = span_of(key.data + head_len, key.len - head_len);
+    return true;
+}
+
+bool key_subject(struct span key, struct span *out)
+{
+    uint64_t number;
+
+    if (key_is_internal(key))
+        return split(key, &number, out);
+    *out = key;
+    return true;
+}
+
+struct span key_placed_as(struct span key)
+{
+    struct span subject;
+
+    return key_subject(key, &subject) ? subject : key;
+}
+
+uint64_t key_number(struct span key)
+{
+    struct span subject;
+    uint64_t number;
+
+    return split(key, &number, &subject) ? number : 0;
+}
+
+void key_derive(struct buf *out, enum key_class class, uint64_t number, struct span subject)
+{
+    assert(classes[class].derived && classes[class].prefix.len + N_DIGITS + 1 == DERIVED_HEAD_LEN);
+    buf_add_span(out, classes[class].prefix);
+    for (unsigned i = 0; i < N_DIGITS; i++)
+        buf_u8(out, (uint8_t)digits[number >> (60 - 4 * i) & 15]);
+    buf_u8(out, '/');
+    buf_add_span(out, subject);
+}
+
+int key_check_stored(struct span key)
+{
+    struct span subject;
+
+    if (key_subject(key, &subject))
+        return key_check(subject);
+    if (key_rules(key_class_of(key))->derived)
+        return -EINVAL;
+    return key.len > KEY_LEN_MAX ? -ENAMETOOLONG : key_check(span_of(key.data + 1, key.len - 1));
+}

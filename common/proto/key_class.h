@@ -1,0 +1,70 @@
+/*
+ * key_class.h - the classes of stored keys, and what follows from a key's class. Pure.
+ *
+ * An internal key begins with a NUL byte, so no URL or file name can reach it. Replicas store and
+ * repair it like any other, but not in format 1. A listing or change feed includes it only if its
+ * prefix is internal, too.
+ *
+ * A *derived* key is its class's prefix, a number in 16 hex digits, '/', and a user's key: its
+ * *subject*. It is placed on the ring as the subject is, so the two can share blocks, and a token
+ * may read it if it may read the subject.
+ */
+#ifndef KVFS_COMMON_PROTO_KEY_CLASS_H
+#define KVFS_COMMON_PROTO_KEY_CLASS_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/base/limits.h"
+
+enum key_class {
+    KEY_USER,
+    KEY_LOCK,     /* the lock table of a file */
+    KEY_LEASE,    /* the lease of a process that holds locks */
+    KEY_HOME,     /* derived: a file with several names, by its inode number */
+    KEY_SNAPSHOT, /* derived: a key as it was in a snapshot, by the snapshot's number */
+    KEY_SYSTEM,   /* any other internal key, such as the layout and the tokens */
+};
+
+/* Which tokens other than an admin's may write the keys of a class. */
+enum key_writers {
+    KEY_WRITERS_NONE,
+    KEY_WRITERS_OF_SUBJECT,
+    KEY_WRITERS_ALL, /* whoever knows the key's random id, read-only tokens included */
+};
+
+/* How the change feed reports the keys of a class. */
+enum key_feed { KEY_FEED_NEVER, KEY_FEED_BATCHED, KEY_FEED_AT_ONCE };
+
+struct key_rules {
+    struct span prefix;
+    bool derived;
+    enum key_writers writers;
+    enum key_feed feed;
+};
+
+static inline bool key_is_internal(struct span key)
+{
+    return key.len > 0 && key.data[0] == 0;
+}
+
+/* These also take the prefix of a listing, which has a class once it has the class's prefix. */
+enum key_class key_class_of(struct span key);
+const struct key_rules *key_rules(enum key_class class);
+/*
+ * Finds the user's key that decides who has access: the key itself, or the subject of a derived
+ * one, which is empty in the prefix of a whole number. False: there is none.
+ */
+bool key_subject(struct span key, struct span *out);
+/* Returns the bytes whose hash places the key on the ring. */
+struct span key_placed_as(struct span key);
+/* Returns the number of a derived key; 0 for any other. */
+uint64_t key_number(struct span key);
+
+/* Appends a derived key, or with a prefix as the subject, the prefix of such keys. */
+void key_derive(struct buf *out, enum key_class class, uint64_t number, struct span subject);
+
+/* Like key_check(), but also accepts internal keys, of up to STORED_KEY_LEN_MAX bytes. */
+int key_check_stored(struct span key);
+
+#endif
