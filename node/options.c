@@ -49,7 +49,7 @@ static const char usage[] =
     "                       keys that were deleted since it was last used may return\n"
     "  --separate           for one start: make a copied data directory part of a new cluster,\n"
     "                       with the cluster_id and the addresses of the configuration\n"
-    "  --format N           of a new cluster: 2 (default), or 1, which version 0.1.0 can use\n"
+    "  --format N           of a new cluster: 3 (default), 2 for version 0.2.0, 1 for 0.1.0\n"
     "  --gateway HOST:PORT  serve clients at this address, keep nothing\n"
     "  --help, --version\n"
     "\n"
@@ -222,8 +222,8 @@ static int take_option(int opt, struct options *o)
     case OPT_BLOCK_LEASE:
         return take_seconds("block-lease", optarg, &o->block_lease_s);
     case OPT_FORMAT:
-        if (strcmp(optarg, "1") != 0 && strcmp(optarg, "2") != 0)
-            return complain("--format %s: it is 1 or 2", optarg);
+        if (strlen(optarg) != 1 || strchr("123", optarg[0]) == NULL)
+            return complain("--format %s: it is 1, 2 or 3", optarg);
         o->format = (unsigned)(optarg[0] - '0');
         return -1;
     case OPT_TLS_CERT:

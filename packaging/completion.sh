@@ -19,7 +19,7 @@ _kvnode() {
     --data) _filedir -d ;;
     --store) _kvfs_offer 'rocksdb memory' ;;
     --fsync) _kvfs_offer 'always everysec never' ;;
-    --format) _kvfs_offer '1 2' ;;
+    --format) _kvfs_offer '1 2 3' ;;
     *) [[ $cur != -* ]] || _kvfs_offer_options "$1" ;;
     esac
 }

@@ -64,9 +64,9 @@ void peers_json_member(struct json *j, const struct layout *l, unsigned node)
     }
 }
 
-void peers_json_format(struct json *j, uint64_t cluster)
+void peers_json_format(struct json *j, unsigned format, uint64_t cluster)
 {
-    add_number(j, "format", cluster != 0 ? 2 : 1);
+    add_number(j, "format", format);
     if (cluster != 0)
         peers_json_hex(j, "cluster_id", cluster);
 }
@@ -113,8 +113,8 @@ void peers_json_state(struct json *j, struct cluster *c, unsigned node)
         json_key(j, "store");
         json_str(j, span_str(about.store));
     }
-    peers_json_format(j, h.cluster);
-    add_number(j, "max_format", h.legacy ? 1 : 2);
+    peers_json_format(j, h.format, h.cluster);
+    add_number(j, "max_format", frame_number(h.frame));
     add_number(j, "latency_us", h.latency_us);
     peers_json_hex(j, "incarnation", h.incarnation);
     json_key(j, "recovering");

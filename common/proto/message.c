@@ -17,8 +17,7 @@
 #include "common/proto/rename_note.h"
 #include "common/proto/keypath.h"
 
-#define FRAME_LEGACY 1u
-#define FRAME_FORMAT 2u
+#define FRAME_NUMBER_BITS 4u /* of the version byte; from frame 3 on, the others hold the format */
 #define FRAME_MAGIC_LEN 3u
 #define FRAME_FIXED_LEN 8u /* magic, version, length of the head */
 #define FRAME_SUM_LEN 8u
@@ -41,19 +40,39 @@ static void patch_u32(struct buf *out, size_t at, size_t v)
         out->data[at + i] = (uint8_t)(v >> (8 * i));
 }
 
-static size_t frame_begin(struct buf *out, const uint8_t magic[FRAME_MAGIC_LEN], bool legacy,
-                          uint64_t cluster, uint32_t epoch)
+/* What requests and answers begin with. */
+struct envelope {
+    enum frame_version frame;
+    uint8_t format;
+    uint64_t cluster;
+    uint32_t epoch;
+};
+
+static size_t frame_begin(struct buf *out, const uint8_t magic[FRAME_MAGIC_LEN], struct envelope e)
 {
+    unsigned format = e.frame == FRAME_3 ? e.format : 0;
     size_t start = out->len;
 
     buf_add(out, magic, FRAME_MAGIC_LEN);
-    buf_u8(out, legacy ? FRAME_LEGACY : FRAME_FORMAT);
+    buf_u8(out, (uint8_t)(frame_number(e.frame) | format << FRAME_NUMBER_BITS));
     buf_u32(out, 0);
-    if (!legacy) {
-        buf_u64(out, cluster);
-        buf_u32(out, epoch);
+    if (e.frame != FRAME_1) {
+        buf_u64(out, e.cluster);
+        buf_u32(out, e.epoch);
     }
     return start;
+}
+
+static int frame_read_version(unsigned version, struct envelope *out)
+{
+    unsigned number = version % (1u << FRAME_NUMBER_BITS), format = version >> FRAME_NUMBER_BITS;
+
+    if (version == 0)
+        return -EBADMSG;
+    if (number > FORMAT_NEWEST || format > FORMAT_NEWEST || (format != 0 && number < 3))
+        return -EPROTO;
+    *out = (struct envelope){.frame = FORMAT_NEWEST - number, .format = (uint8_t)format};
+    return 0;
 }
 
 static void frame_end(struct buf *out, size_t start)
@@ -74,11 +93,12 @@ static void frame_end(struct buf *out, size_t start)
  * the checksum.
  */
 static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], struct cursor *out,
-                      size_t *head_len, bool *legacy, uint64_t *cluster, uint32_t *epoch)
+                      size_t *head_len, struct envelope *e)
 {
     size_t n_magic = bytes.len < FRAME_MAGIC_LEN ? bytes.len : FRAME_MAGIC_LEN, len;
     struct cursor c = cursor_of(bytes), end;
-    unsigned format;
+    unsigned version;
+    int err;
 
     if (n_magic > 0 && memcmp(bytes.data, magic, n_magic) != 0)
         return -EBADMSG;
@@ -87,7 +107,7 @@ static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], s
         return -EAGAIN;
     }
     (void)cursor_bytes(&c, FRAME_MAGIC_LEN);
-    format = cursor_u8(&c);
+    version = cursor_u8(&c);
     len = cursor_u32(&c);
     if (len > MESSAGE_HEAD_MAX)
         return -EFBIG;
@@ -100,13 +120,13 @@ static int frame_open(struct span bytes, const uint8_t magic[FRAME_MAGIC_LEN], s
     end = cursor_of(span_of(bytes.data + len - FRAME_SUM_LEN, FRAME_SUM_LEN));
     if (cursor_u64(&end) != hash_xxh3(span_of(bytes.data, len - FRAME_SUM_LEN)))
         return -EBADMSG;
-    if (format != FRAME_FORMAT && format != FRAME_LEGACY)
-        return format > FRAME_FORMAT ? -EPROTO : -EBADMSG;
+    err = frame_read_version(version, e);
+    if (err < 0)
+        return err;
     *out = cursor_of(span_of(bytes.data + FRAME_FIXED_LEN, len - FRAME_FIXED_LEN - FRAME_SUM_LEN));
-    *legacy = format == FRAME_LEGACY;
-    if (!*legacy) {
-        *cluster = cursor_u64(out);
-        *epoch = cursor_u32(out);
+    if (e->frame != FRAME_1) {
+        e->cluster = cursor_u64(out);
+        e->epoch = cursor_u32(out);
     }
     *head_len = len;
     return 0;
@@ -129,16 +149,16 @@ static struct ballot get_ballot(struct cursor *c, uint32_t epoch)
     return b;
 }
 
-static void add_head_ballot(struct buf *out, struct ballot b, bool legacy)
+static void add_head_ballot(struct buf *out, struct ballot b, enum frame_version frame)
 {
-    if (!legacy)
+    if (frame != FRAME_1)
         buf_u32(out, b.epoch);
     add_ballot(out, b);
 }
 
-static struct ballot get_head_ballot(struct cursor *c, bool legacy)
+static struct ballot get_head_ballot(struct cursor *c, enum frame_version frame)
 {
-    return get_ballot(c, legacy ? 0 : cursor_u32(c));
+    return get_ballot(c, frame == FRAME_1 ? 0 : cursor_u32(c));
 }
 
 static bool get_bool(struct cursor *c)
@@ -253,7 +273,8 @@ void message_encode(struct buf *out, const struct message *m)
     size_t start;
 
     assert(message_is_well_formed(m));
-    start = frame_begin(out, request_magic, m->legacy, m->cluster, m->epoch);
+    start = frame_begin(out, request_magic,
+                        (struct envelope){m->frame, m->format, m->cluster, m->epoch});
     buf_u8(out, (uint8_t)m->kind);
     buf_u32(out, m->flags);
     buf_u64(out, m->ring);
@@ -262,14 +283,14 @@ void message_encode(struct buf *out, const struct message *m)
     buf_bytes16(out, m->key);
     switch (m->kind) {
     case MSG_PREPARE:
-        add_head_ballot(out, m->ballot, m->legacy);
+        add_head_ballot(out, m->ballot, m->frame);
         buf_u64(out, m->length);
         if (m->flags & MSG_GRACE)
             buf_u32(out, m->grace_ms);
         break;
     case MSG_ACCEPT:
         if (m->flags & MSG_SAME_VALUE)
-            add_head_ballot(out, m->pin, m->legacy);
+            add_head_ballot(out, m->pin, m->frame);
         add_record(out, m->key, &m->record);
         if (record_is_tree(&m->record))
             buf_u32(out, (uint32_t)m->length);
@@ -282,11 +303,11 @@ void message_encode(struct buf *out, const struct message *m)
         buf_bytes32(out, m->refs);
         break;
     case MSG_READ:
-        add_head_ballot(out, m->pin, m->legacy);
+        add_head_ballot(out, m->pin, m->frame);
         buf_u64(out, m->offset);
         buf_u64(out, m->length);
         if (m->flags & MSG_PROMISE)
-            add_head_ballot(out, m->ballot, m->legacy);
+            add_head_ballot(out, m->ballot, m->frame);
         break;
     case MSG_LIST:
         buf_bytes16(out, m->start_after);
@@ -296,7 +317,7 @@ void message_encode(struct buf *out, const struct message *m)
         buf_u32(out, m->node);
         buf_u64(out, m->incarnation);
         buf_u8(out, m->recovering);
-        if (!m->legacy)
+        if (m->frame != FRAME_1)
             buf_bytes32(out, m->layout);
         if (m->flags & MSG_MARK)
             buf_u64(out, m->mark);
@@ -313,7 +334,7 @@ void message_encode(struct buf *out, const struct message *m)
         buf_u32(out, m->limit);
         break;
     case MSG_DROP:
-        add_head_ballot(out, m->ballot, m->legacy);
+        add_head_ballot(out, m->ballot, m->frame);
         break;
     }
     frame_end(out, start);
@@ -329,14 +350,14 @@ static void get_message_fields(struct cursor *c, struct message *m)
     m->key = cursor_bytes16(c);
     switch (m->kind) {
     case MSG_PREPARE:
-        m->ballot = get_head_ballot(c, m->legacy);
+        m->ballot = get_head_ballot(c, m->frame);
         m->length = cursor_u64(c);
         if (m->flags & MSG_GRACE)
             m->grace_ms = cursor_u32(c);
         break;
     case MSG_ACCEPT:
         if (m->flags & MSG_SAME_VALUE)
-            m->pin = get_head_ballot(c, m->legacy);
+            m->pin = get_head_ballot(c, m->frame);
         get_record(c, m->key, &m->record);
         if (record_is_tree(&m->record))
             m->length = cursor_u32(c);
@@ -349,11 +370,11 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->refs = cursor_bytes32(c);
         break;
     case MSG_READ:
-        m->pin = get_head_ballot(c, m->legacy);
+        m->pin = get_head_ballot(c, m->frame);
         m->offset = cursor_u64(c);
         m->length = cursor_u64(c);
         if (m->flags & MSG_PROMISE)
-            m->ballot = get_head_ballot(c, m->legacy);
+            m->ballot = get_head_ballot(c, m->frame);
         break;
     case MSG_LIST:
         m->start_after = cursor_bytes16(c);
@@ -363,7 +384,7 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->node = cursor_u32(c);
         m->incarnation = cursor_u64(c);
         m->recovering = cursor_u8(c);
-        if (!m->legacy)
+        if (m->frame != FRAME_1)
             m->layout = cursor_bytes32(c);
         if (m->flags & MSG_MARK)
             m->mark = cursor_u64(c);
@@ -380,23 +401,26 @@ static void get_message_fields(struct cursor *c, struct message *m)
         m->limit = cursor_u32(c);
         break;
     case MSG_DROP:
-        m->ballot = get_head_ballot(c, m->legacy);
+        m->ballot = get_head_ballot(c, m->frame);
         break;
     }
 }
 
 int message_decode(struct span bytes, struct message *out, size_t *head_len)
 {
-    struct message m = {0};
+    struct envelope e;
+    struct message m;
     struct cursor c;
     size_t len;
     int err;
 
-    err = frame_open(bytes, request_magic, &c, &len, &m.legacy, &m.cluster, &m.epoch);
+    err = frame_open(bytes, request_magic, &c, &len, &e);
     if (err == -EAGAIN)
         *head_len = len;
     if (err < 0)
         return err;
+    m = (struct message){
+        .frame = e.frame, .format = e.format, .cluster = e.cluster, .epoch = e.epoch};
     get_message_fields(&c, &m);
     if (c.err != 0)
         return c.err;
@@ -487,7 +511,7 @@ static void get_hello_extension(struct cursor *c, struct answer *a)
 
 static void add_known(struct buf *out, const struct answer *a)
 {
-    bool has_clock = a->kind == ANS_HELLO && !a->legacy && a->wall_us != 0;
+    bool has_clock = a->kind == ANS_HELLO && a->frame != FRAME_1 && a->wall_us != 0;
 
     buf_u32(out, a->n_known + has_clock);
     buf_add_span(out, a->known);
@@ -502,7 +526,7 @@ static void get_known(struct cursor *c, struct answer *a)
 
     a->n_known = cursor_u32(c);
     a->known = cursor_bytes(c, (size_t)KNOWN_LEN * a->n_known);
-    if (c->err != 0 || a->kind != ANS_HELLO || a->legacy || a->n_known == 0)
+    if (c->err != 0 || a->kind != ANS_HELLO || a->frame == FRAME_1 || a->n_known == 0)
         return;
     answer_known(a, a->n_known - 1, &index, &value);
     if (index == KNOWN_WALL_CLOCK && value != 0) {
@@ -517,7 +541,8 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
     size_t start;
 
     assert(answer_is_well_formed(a));
-    start = frame_begin(out, answer_magic, a->legacy, a->cluster, a->epoch);
+    start = frame_begin(out, answer_magic,
+                        (struct envelope){a->frame, a->format, a->cluster, a->epoch});
     buf_u8(out, (uint8_t)a->kind);
     buf_u64(out, a->clock_ms);
     buf_u64(out, a->incarnation);
@@ -528,7 +553,7 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         add_state(out, key, a);
         break;
     case ANS_REFUSE:
-        add_head_ballot(out, a->ballot, a->legacy);
+        add_head_ballot(out, a->ballot, a->frame);
         break;
     case ANS_ACCEPTED:
     case ANS_NEED_VALUE:
@@ -546,7 +571,7 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_u8(out, a->recovering);
         buf_bytes16(out, a->store);
         buf_bytes16(out, a->ailment);
-        if (!a->legacy)
+        if (a->frame != FRAME_1)
             add_hello_extension(out, a);
         break;
     case ANS_ERROR:
@@ -585,7 +610,7 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         get_state(c, key, a);
         break;
     case ANS_REFUSE:
-        a->ballot = get_head_ballot(c, a->legacy);
+        a->ballot = get_head_ballot(c, a->frame);
         break;
     case ANS_ACCEPTED:
     case ANS_NEED_VALUE:
@@ -603,7 +628,7 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->recovering = cursor_u8(c);
         a->store = cursor_bytes16(c);
         a->ailment = cursor_bytes16(c);
-        if (!a->legacy)
+        if (a->frame != FRAME_1)
             get_hello_extension(c, a);
         break;
     case ANS_ERROR:
@@ -631,16 +656,19 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
 
 int answer_decode(struct span bytes, struct span key, struct answer *out, size_t *head_len)
 {
-    struct answer a = {0};
+    struct envelope e;
+    struct answer a;
     struct cursor c;
     size_t len;
     int err;
 
-    err = frame_open(bytes, answer_magic, &c, &len, &a.legacy, &a.cluster, &a.epoch);
+    err = frame_open(bytes, answer_magic, &c, &len, &e);
     if (err == -EAGAIN)
         *head_len = len;
     if (err < 0)
         return err;
+    a = (struct answer){
+        .frame = e.frame, .format = e.format, .cluster = e.cluster, .epoch = e.epoch};
     get_answer_fields(&c, key, &a);
     if (c.err != 0)
         return c.err;

@@ -5,8 +5,8 @@
  * A message is a head (all fields, then a checksum), followed by value bytes (which record_verify()
  * checks). Byte tables: docs/protocol.md. All spans here are borrowed.
  *
- * A cluster is in format 2 once it has an id. Programs use the frame that carries this id even
- * before that, and the legacy frame only with version 0.1.0. An answer has its request's frame.
+ * Programs use the newest frame in every format, and an older one only with a node that knows no
+ * other. An answer has its request's frame.
  */
 #ifndef KVFS_COMMON_PROTO_MESSAGE_H
 #define KVFS_COMMON_PROTO_MESSAGE_H
@@ -14,6 +14,21 @@
 #include "common/base/buf.h"
 #include "common/proto/ballot.h"
 #include "common/proto/record.h"
+
+#define FORMAT_NEWEST 3u
+
+/* Newest first, so that a zeroed message is in the frame of this program. */
+enum frame_version {
+    FRAME_3, /* also names the sender's format */
+    FRAME_2, /* of version 0.2.0 */
+    FRAME_1, /* of version 0.1.0: no cluster id and no epoch */
+};
+
+/* Returns the frame's number, which is also the newest format that its programs know. */
+static inline unsigned frame_number(enum frame_version frame)
+{
+    return FORMAT_NEWEST - (unsigned)frame;
+}
 
 enum message_kind {
     MSG_PREPARE = 1, /* key, ballot, length */
@@ -45,7 +60,7 @@ enum message_flags {
     MSG_RESTORE = 16,
     /* PREPARE, READ without MSG_WANT_VALUE: the record will do, even if its value is damaged */
     MSG_RECORD_ONLY = 32,
-    /* HELLO: enter format 2 with the request's cluster id. Without one: format_upgrade(). */
+    /* HELLO: enter the request's format, and expect the newest of its frame: format_upgrade(). */
     MSG_UPGRADE = 64,
     /* READ, from a client that may not write: answer with the record of a quorum read. */
     MSG_SETTLE = 128,
@@ -89,18 +104,18 @@ enum node_state {
 /* With this bit in the asking node's index, the number is the last mark of that incarnation. */
 #define KNOWN_MARK (1u << 28)
 /*
- * HELLO, in frame 2: the index of a last pair that carries wall_us. Programs that predate it ignore
- * it as a node that they do not know. Only the codec sees this pair.
+ * HELLO, from frame 2 on: the index of a last pair that carries wall_us. Programs that predate it
+ * ignore it as a node that they do not know. Only the codec sees this pair.
  */
 #define KNOWN_WALL_CLOCK (KNOWN_WHOLE - 1)
-/* HELLO, in frame 2: a pair with this index says that the node has just run out of space. */
+/* HELLO, from frame 2 on: a pair with this index says that the node has just run out of space. */
 #define KNOWN_DISK_FULL (KNOWN_WHOLE - 2)
 
 #define HELLO_TEXT_MAX 255u
 
 /*
- * The statuses, in a legacy frame, with which a node refuses a request for its frame. Version 0.1.0
- * sends the first. It shows the text of the second, whereas it would take 426 for damaged data.
+ * The statuses with which a node refuses a request for its frame. The first comes in the node's own
+ * frame. Older programs show the text of the second; 0.1.0 would take 426 for damaged data.
  */
 #define STATUS_FRAME_TOO_NEW 501u
 #define STATUS_FRAME_TOO_OLD 405u
@@ -108,7 +123,8 @@ enum node_state {
 struct message {
     enum message_kind kind;
     uint32_t flags;
-    bool legacy;        /* in the frame of version 0.1.0, which has no cluster id */
+    enum frame_version frame;
+    uint8_t format;     /* of the cluster, as the sender knows it; 0: the frame does not tell */
     uint64_t cluster;   /* the id of the sender's cluster; 0: it knows of none */
     uint32_t epoch;     /* of the sender's layout */
     uint64_t ring;      /* fingerprint of the sender's ring */
@@ -198,7 +214,8 @@ struct phase_progress {
 
 struct answer {
     enum answer_kind kind;
-    bool legacy;          /* as in a request */
+    enum frame_version frame;
+    uint8_t format;       /* as in a request; an undecided node names the one that it would found */
     uint64_t cluster;     /* the id of the node's cluster; 0: the node is in format 1 */
     uint32_t epoch;       /* of the node's layout */
     uint64_t clock_ms;    /* the node's own clock, in which deadline_ms of later messages counts */
@@ -239,6 +256,12 @@ struct answer {
     bool phase_done;     /* HELLO: the node has done its part in this epoch */
     struct phase_progress progress; /* HELLO */
 };
+
+/* Returns the format of the node that answered. */
+static inline unsigned answer_format(const struct answer *a)
+{
+    return a->cluster == 0 ? 1 : a->format > 2 ? a->format : 2;
+}
 
 /* Encodes the head of a request; the caller sends the value bytes after it. */
 void message_encode(struct buf *out, const struct message *m);

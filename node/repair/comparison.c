@@ -216,7 +216,8 @@ static bool peer_catches_up(const struct comparison *c)
 {
     const struct repair_opts *o = c->part->opts;
 
-    return c->opts.peer < o->self || !health_get(client_health(o->client), c->opts.peer).legacy;
+    return c->opts.peer < o->self ||
+           health_get(client_health(o->client), c->opts.peer).frame != FRAME_1;
 }
 
 /* Decides who repairs a key. False: it is to be mended, but there was no room. */

@@ -425,7 +425,11 @@ static void hear_of_others(struct recovery *rc, unsigned node, const struct hell
 /* Keeps this node's requests, from the first HELLO on, within the cluster of its store. */
 static void pin_cluster(const struct recovery *rc)
 {
-    health_pin_cluster(client_health(opts_of(rc)->client), replica_cluster(opts_of(rc)->replica));
+    struct health *health = client_health(opts_of(rc)->client);
+    const struct replica *r = opts_of(rc)->replica;
+
+    health_pin_cluster(health, replica_cluster(r));
+    health_note_format(health, replica_cluster(r), replica_format(r));
 }
 
 int recovery_set_layout(struct recovery *rc, const struct layout *l)

@@ -9,27 +9,33 @@
 
 #include "common/base/hash.h"
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 #include "common/proto/keypath.h"
 
-/* u64 cluster id, u8 undecided, u64 ring fingerprint. Version 0.1.0 ignores it. */
+/* u64 cluster id, u8 undecided, u64 ring fingerprint, u8 format if above 2. 0.1.0 ignores it. */
 #define STATE_CLUSTER "cluster"
 /* One byte. A program refuses to open a store whose format it does not know. */
 #define STATE_FORMAT "format"
+
+struct state {
+    uint64_t cluster;
+    unsigned number;
+    bool undecided;
+    uint64_t ring;
+};
+
+#define UNDECIDED ((struct state){.number = 1, .undecided = true})
+#define FORMAT_1 ((struct state){.number = 1})
 
 struct format {
     const struct replica_opts *opts;
     const struct layout *first; /* the replica's, when it was opened */
     pthread_mutex_t lock;       /* for changes */
     _Atomic uint64_t cluster;
+    _Atomic unsigned number;
     _Atomic bool undecided;
-    _Atomic bool expects_id; /* see format_upgrade() */
-    bool peer_undecided[];   /* by node index */
-};
-
-struct state {
-    uint64_t cluster;
-    bool undecided;
-    uint64_t ring;
+    _Atomic unsigned expected; /* see format_upgrade() */
+    uint8_t offers[];          /* by node: the format that it would found; 0: it has not said */
 };
 
 static int write_state(struct store *s, struct state state)
@@ -40,12 +46,14 @@ static int write_state(struct store *s, struct state state)
     buf_u64(&bytes, state.cluster);
     buf_u8(&bytes, state.undecided);
     buf_u64(&bytes, state.ring);
+    if (state.number > 2)
+        buf_u8(&bytes, (uint8_t)state.number);
     err = bytes.err != 0 ? bytes.err : s->ops->state_put(s, STATE_CLUSTER, buf_span(&bytes));
     buf_fini(&bytes);
     return err;
 }
 
-/* -ENOENT leaves zeros in *out. */
+/* -ENOENT leaves format 1 in *out. */
 static int read_state(struct store *s, struct state *out)
 {
     struct buf bytes = {0};
@@ -55,6 +63,7 @@ static int read_state(struct store *s, struct state *out)
     out->cluster = cursor_u64(&c);
     out->undecided = cursor_u8(&c) != 0;
     out->ring = cursor_u64(&c);
+    out->number = out->cluster == 0 ? 1 : cursor_left(&c) > 0 ? cursor_u8(&c) : 2;
     if (err == 0 && (c.err != 0 || cursor_left(&c) > 0))
         err = -EBADMSG;
     buf_fini(&bytes);
@@ -81,17 +90,23 @@ int format_replace_cluster(struct store *s, uint64_t cluster)
     return err < 0 ? err : write_state(s, state);
 }
 
-static int save(struct format *f, uint64_t cluster, bool undecided)
+/* In the reverse order of format_describe(), which thus never reports a state in between. */
+static void publish(struct format *f, struct state state)
 {
-    struct state state = {cluster, undecided, ring_fingerprint(f->first->ring)};
-    int err = write_state(f->opts->store, state);
+    atomic_store(&f->number, state.number);
+    atomic_store(&f->cluster, state.cluster);
+    atomic_store(&f->undecided, state.undecided);
+}
 
-    if (err < 0)
-        return err;
-    /* In this order, so that a concurrent answer never claims format 1 in between. */
-    atomic_store(&f->cluster, cluster);
-    atomic_store(&f->undecided, undecided);
-    return 0;
+static int save(struct format *f, struct state state)
+{
+    int err;
+
+    state.ring = ring_fingerprint(f->first->ring);
+    err = write_state(f->opts->store, state);
+    if (err == 0)
+        publish(f, state);
+    return err;
 }
 
 static int load(struct format *f)
@@ -100,35 +115,42 @@ static int load(struct format *f)
     int err = read_state(f->opts->store, &state);
     bool same_ring = state.ring == ring_fingerprint(f->first->ring), leaves;
 
-    f->cluster = state.cluster;
-    f->undecided = state.undecided;
+    publish(f, state);
     /* A store without keys takes a new ring (placement.h), and so leaves its cluster. */
     if (f->first->epoch == 0)
         leaves = !same_ring && f->opts->placed_by.len == 0;
     else
         leaves = f->opts->rejoins && f->cluster != f->first->cluster;
     if (err == 0 && f->cluster != 0 && leaves)
-        err = save(f, 0, true);
+        err = save(f, UNDECIDED);
     return err;
 }
 
-/* Older programs are locked out first. After a crash in between, the node is still in format 1. */
-static int enter_format_2(struct format *f, uint64_t cluster)
+/* Older programs are locked out first. After a crash in between, the node is in its old format. */
+static int enter_locked(struct format *f, unsigned number, uint64_t cluster)
 {
     struct store *s = f->opts->store;
-    const uint8_t format = 2;
-    int err = s->ops->state_put(s, STATE_FORMAT, span_of(&format, 1));
+    const uint8_t byte = (uint8_t)number;
+    int err;
 
+    if (format_cluster(f) != 0 && (format_cluster(f) != cluster || format_number(f) >= number))
+        return 0;
+    err = s->ops->state_put(s, STATE_FORMAT, span_of(&byte, 1));
     if (err == 0)
-        err = save(f, cluster, false);
+        err = save(f, (struct state){.cluster = cluster, .number = number});
     if (err == 0)
-        log_event(LOG_LEVEL_INFO, "format", "format=2 cluster_id=%016" PRIx64, cluster);
+        log_event(LOG_LEVEL_INFO, "format", "format=%u cluster_id=%016" PRIx64, number, cluster);
     return err;
 }
 
-static int choose_id(struct format *f)
+static uint64_t new_id(const struct format *f)
 {
-    return enter_format_2(f, hash_fmix64(~f->opts->seed) | 1);
+    return hash_fmix64(~f->opts->seed) | 1;
+}
+
+static unsigned own_offer(const struct format *f)
+{
+    return f->opts->format != 0 ? f->opts->format : FORMAT_NEWEST;
 }
 
 static bool may_found(const struct format *f)
@@ -143,12 +165,11 @@ static bool is_unexpected(const struct format *f, uint64_t cluster)
 
 static int found_if_all_undecided(struct format *f)
 {
-    if (f->opts->self != 0)
-        return 0;
+    unsigned number = own_offer(f);
+
     for (unsigned i = 1; i < f->first->n_nodes; i++)
-        if (!f->peer_undecided[i])
-            return 0;
-    return choose_id(f);
+        number = (unsigned)min_u64(number, f->offers[i]);
+    return f->opts->self == 0 && number != 0 ? enter_locked(f, number, new_id(f)) : 0;
 }
 
 /* A store without the state is in format 1, unless it was never used. */
@@ -162,13 +183,13 @@ static int init_state(struct format *f)
     buf_fini(&incarnation);
     if (err == -ENOENT)
         err = store_is_empty(s, &empty);
-    return err == 0 && empty ? save(f, 0, true) : err;
+    return err == 0 && empty ? save(f, UNDECIDED) : err;
 }
 
 int format_open(const struct replica_opts *opts, const struct layout *first, struct format **out,
                 struct err *err)
 {
-    struct format *f = calloc(1, sizeof(*f) + first->n_nodes * sizeof(bool));
+    struct format *f = calloc(1, sizeof(*f) + first->n_nodes * sizeof(f->offers[0]));
     int ret;
 
     if (f == NULL)
@@ -180,7 +201,7 @@ int format_open(const struct replica_opts *opts, const struct layout *first, str
     if (ret == -ENOENT)
         ret = init_state(f);
     if (ret == 0 && format_undecided(f) && may_found(f))
-        ret = opts->format == 1 ? save(f, 0, false) : found_if_all_undecided(f);
+        ret = opts->format == 1 ? save(f, FORMAT_1) : found_if_all_undecided(f);
     if (ret < 0) {
         format_close(f);
         return err_set(err, ret, "cannot read or write this store's cluster id: %s",
@@ -216,17 +237,46 @@ bool format_undecided(const struct format *f)
     return atomic_load(&f->undecided);
 }
 
-int format_upgrade(struct format *f, uint64_t cluster)
+unsigned format_number(const struct format *f)
 {
-    int err = 0;
+    return atomic_load(&f->number);
+}
+
+void format_describe(const struct format *f, struct answer *a)
+{
+    a->undecided = format_undecided(f);
+    a->cluster = format_cluster(f);
+    a->format = (uint8_t)(a->undecided && a->cluster == 0 ? own_offer(f) : format_number(f));
+}
+
+bool format_locks_out(const struct format *f, enum frame_version frame)
+{
+    return frame_number(frame) < format_number(f);
+}
+
+const char *format_refusal(const struct format *f)
+{
+    return format_number(f) == 2
+               ? "the cluster is in format 2: update this program to 0.2.0 or later"
+               : "the cluster is in format 3: update this program to 0.3.0 or later";
+}
+
+int format_enter(struct format *f, unsigned number, uint64_t cluster)
+{
+    int err;
 
     pthread_mutex_lock(&f->lock);
-    if (cluster == 0 && f->opts->self != 0)
-        atomic_store(&f->expects_id, true);
-    else if (format_cluster(f) == 0)
-        err = cluster != 0 ? enter_format_2(f, cluster) : choose_id(f);
+    err = enter_locked(f, number, cluster);
     pthread_mutex_unlock(&f->lock);
     return err;
+}
+
+int format_upgrade(struct format *f, const struct message *hello)
+{
+    atomic_store(&f->expected, frame_number(hello->frame));
+    if (hello->cluster != 0)
+        return format_enter(f, (unsigned)max_u64(hello->format, 2), hello->cluster);
+    return f->opts->self == 0 ? format_enter(f, 2, new_id(f)) : 0;
 }
 
 int format_learn(struct format *f, unsigned node, const struct answer *hello, bool knows_us)
@@ -235,38 +285,47 @@ int format_learn(struct format *f, unsigned node, const struct answer *hello, bo
 
     if (is_unexpected(f, hello->cluster) || (hello->cluster == 0 && !may_found(f)))
         return 0;
-    if (hello->cluster != 0)
-        return knows_us || format_undecided(f) ? format_upgrade(f, hello->cluster) : 0;
+    if (hello->cluster != 0) {
+        bool belongs = knows_us || format_undecided(f) || format_cluster(f) == hello->cluster;
+
+        return belongs ? format_enter(f, answer_format(hello), hello->cluster) : 0;
+    }
     pthread_mutex_lock(&f->lock);
-    f->peer_undecided[node] = hello->undecided;
+    f->offers[node] = hello->undecided ? (uint8_t)max_u64(hello->format, 2) : 0;
     if (format_undecided(f))
-        err = hello->undecided ? found_if_all_undecided(f) : save(f, 0, false);
+        err = hello->undecided ? found_if_all_undecided(f) : save(f, FORMAT_1);
     pthread_mutex_unlock(&f->lock);
     return err;
 }
 
-static bool stores_format_2(const struct message *m)
+/* Returns the format that a node must be in to carry out the request. */
+static unsigned format_needed(const struct message *m)
 {
-    return m->kind == MSG_STAGE ||
-           (m->kind == MSG_ACCEPT && (m->record.generation != 0 || key_is_internal(m->key)));
+    if (m->format > 2 && m->kind != MSG_HELLO && m->kind != MSG_READ && m->kind != MSG_LIST)
+        return m->format;
+    if (m->kind == MSG_ACCEPT)
+        return m->record.generation != 0 || key_is_internal(m->key) ? 2 : 1;
+    return m->kind == MSG_STAGE ? 2 : 1;
 }
 
 int format_admit(struct format *f, const struct message *m, struct err *why)
 {
-    uint64_t own = format_cluster(f);
+    unsigned named = m->cluster != 0 ? (unsigned)max_u64(m->format, 2) : 1;
+    uint64_t own;
 
+    if (named > format_number(f) && named <= atomic_load(&f->expected) &&
+        !is_unexpected(f, m->cluster))
+        (void)format_enter(f, named, m->cluster); /* if not, the request is refused below */
+    own = format_cluster(f);
     if (own == 0 && is_unexpected(f, m->cluster))
         own = f->opts->cluster;
-    if (own == 0 && m->cluster != 0 && atomic_load(&f->expects_id) &&
-        format_upgrade(f, m->cluster) == 0)
-        own = format_cluster(f);
-    if (own == 0)
-        return stores_format_2(m) ? err_set(why, -EAGAIN, "this node is still in format 1") : 0;
-    if (m->legacy && m->kind != MSG_HELLO) /* which has a refusal of its own */
-        return err_set(why, -EOPNOTSUPP, FORMAT_REFUSAL);
-    if (m->cluster != 0 && m->cluster != own)
+    if (format_locks_out(f, m->frame) && m->kind != MSG_HELLO) /* which has a refusal of its own */
+        return err_set(why, -EOPNOTSUPP, "%s", format_refusal(f));
+    if (own != 0 && m->cluster != 0 && m->cluster != own)
         return err_set(why, -EMEDIUMTYPE,
                        "the request is for cluster %016" PRIx64 ", this node is in %016" PRIx64,
                        m->cluster, own);
+    if (format_needed(m) > format_number(f))
+        return err_set(why, -EAGAIN, "this node is still in format %u", format_number(f));
     return 0;
 }

@@ -53,7 +53,7 @@ static int open_state(struct replica *r, struct err *err)
     promises_enter_epoch(r->promises, l->epoch);
     if (opts->changes != NULL)
         changes_gap(opts->changes, l);
-    ret = format_upgrade(r->format, l->cluster);
+    ret = format_enter(r->format, 2, l->cluster);
     if (ret == 0)
         ret = epoch_save(r);
     return ret < 0 ? err_set(err, ret, "cannot store the layout: %s", strerror(-ret)) : 0;
@@ -141,9 +141,14 @@ bool replica_undecided(const struct replica *r)
     return format_undecided(r->format);
 }
 
-int replica_upgrade(struct replica *r, uint64_t cluster)
+unsigned replica_format(const struct replica *r)
 {
-    return format_upgrade(r->format, cluster);
+    return format_number(r->format);
+}
+
+int replica_upgrade(struct replica *r, unsigned format, uint64_t cluster)
+{
+    return format_enter(r->format, format, cluster);
 }
 
 static bool is_peer(const struct replica *r, const struct layout *l, uint32_t node)
@@ -311,11 +316,11 @@ static void add_lives(const struct replica *r, const struct layout *l, uint32_t 
         add_known(i, i == asker ? incarnations_highest(in, i) : incarnations_get(in, i), a, known);
         add_known(i | KNOWN_WHOLE, incarnations_whole(in, i), a, known);
     }
-    if (!a->legacy && is_peer(r, l, asker)) {
+    if (a->frame != FRAME_1 && is_peer(r, l, asker)) {
         answer_add_known(known, asker | KNOWN_MARK, freshness_remembered(r, l, asker));
         a->n_known++;
     }
-    if (!a->legacy && collector_disk_is_full(r->collector))
+    if (a->frame != FRAME_1 && collector_disk_is_full(r->collector))
         add_known(KNOWN_DISK_FULL, 1, a, known);
 }
 
@@ -331,9 +336,8 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
 
     a->clock_ms = r->opts.clock->mono_us(r->opts.clock) / 1000;
     a->incarnation = replica_incarnation(r);
-    a->legacy = rq->m.legacy;
-    a->undecided = replica_undecided(r);
-    a->cluster = replica_cluster(r);
+    a->frame = rq->m.frame;
+    format_describe(r->format, a);
     a->epoch = rq->layout->epoch;
     if (a->kind == ANS_HELLO)
         add_lives(r, rq->layout, rq->m.node, a, &known);
@@ -431,7 +435,7 @@ void replica_answer_error(struct replica_request *rq, struct reply *out)
     struct buf json = {0};
 
     *out = REPLY_NONE;
-    if (rq->err == -ECHRNG && !rq->m.legacy && answer_layout(rq, out) == 0)
+    if (rq->err == -ECHRNG && rq->m.frame != FRAME_1 && answer_layout(rq, out) == 0)
         return;
     if (rq->err == -EREMCHG && rq->m.key.len > 0)
         layout_owners_json(rq->layout, rq->m.key, &json);
@@ -509,15 +513,17 @@ static struct span hello_ailment(struct replica *r, int stats_err, struct err *w
 }
 
 /*
- * Version 0.1.0 logs a peer's ailment and shows it in /status, but not a failed HELLO. The answer
+ * Older programs log a peer's ailment and show it in /status, but not a failed HELLO. The answer
  * names no incarnations, so such a node cannot begin to recover.
  */
-static int refuse_legacy_hello(struct replica_request *rq, struct reply *out)
+static int refuse_old_hello(struct replica_request *rq, struct reply *out)
 {
     struct answer a = {.kind = ANS_HELLO,
-                       .legacy = true,
+                       .frame = rq->m.frame,
+                       .cluster = replica_cluster(rq->r),
+                       .epoch = rq->m.epoch,
                        .incarnation = replica_incarnation(rq->r),
-                       .ailment = span_str(FORMAT_REFUSAL)};
+                       .ailment = span_str(format_refusal(rq->r->format))};
 
     answer_encode(&out->head, (struct span){0}, &a);
     return out->head.err < 0 ? request_fail(rq, out->head.err, "no memory for the answer") : 0;
@@ -529,8 +535,8 @@ static int upgrade(struct replica_request *rq)
 
     if (!replica_votes(rq->r))
         return request_fail(rq, -EAGAIN, "this node does not vote");
-    err = replica_upgrade(rq->r, rq->m.cluster);
-    return err < 0 ? request_fail(rq, err, "cannot enter format 2: %s", strerror(-err)) : 0;
+    err = format_upgrade(rq->r->format, &rq->m);
+    return err < 0 ? request_fail(rq, err, "cannot store the format: %s", strerror(-err)) : 0;
 }
 
 static int hello(struct replica_request *rq, struct reply *out)
@@ -542,8 +548,8 @@ static int hello(struct replica_request *rq, struct reply *out)
     struct err ailment;
     int err = 0;
 
-    if (m->legacy && replica_cluster(r) != 0)
-        return refuse_legacy_hello(rq, out);
+    if (format_locks_out(r->format, m->frame))
+        return refuse_old_hello(rq, out);
     if ((m->flags & MSG_UPGRADE) && upgrade(rq) < 0)
         return rq->err;
     if (m->node != MESSAGE_NODE_NONE && m->node >= rq->layout->n_nodes)

@@ -82,7 +82,7 @@ struct replica_opts {
      * node, and no new cluster may begin with it: its keys would be "not found".
      */
     bool replaces;
-    unsigned format; /* 1: a cluster founded with this store stays in format 1 */
+    unsigned format; /* the newest in which a cluster may be founded with this store; 0: any */
     /*
      * An empty store with one copy per key votes without hearing a peer, but its file may be stale.
      * For this long it has clients retry, so that a cluster that has grown can find it first.
@@ -125,10 +125,11 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
 void replica_prepare_restart(struct replica *r);
 void replica_close(struct replica *r); /* no request or reply may be left; the store stays open */
 uint64_t replica_incarnation(const struct replica *r);
-/* See format_cluster(), format_undecided() and format_upgrade() in format.h. */
+/* See format_cluster(), format_undecided(), format_number() and format_enter() in format.h. */
 uint64_t replica_cluster(const struct replica *r);
 bool replica_undecided(const struct replica *r);
-int replica_upgrade(struct replica *r, uint64_t cluster);
+unsigned replica_format(const struct replica *r);
+int replica_upgrade(struct replica *r, unsigned format, uint64_t cluster);
 
 /* --- layouts ------------------------------------------------------------------------- */
 

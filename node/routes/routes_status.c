@@ -53,8 +53,8 @@ static void add_self(struct json *j, struct service *s)
     }
     json_key(j, "ring_agrees");
     json_bool(j, !cluster_ring_differs(s->cluster, s->self, &why));
-    peers_json_format(j, replica_cluster(s->replica));
-    add_number(j, "max_format", 2);
+    peers_json_format(j, replica_format(s->replica), replica_cluster(s->replica));
+    add_number(j, "max_format", FORMAT_NEWEST);
     peers_json_hex(j, "incarnation", replica_incarnation(s->replica));
     json_key(j, "recovering");
     json_bool(j, !replica_votes(s->replica) ||
@@ -203,7 +203,8 @@ static void send_status(struct task *t)
     }
     json_end(&j, ']');
     peers_json_ring(&j, l);
-    peers_json_format(&j, health_cluster(cluster_health(s->cluster)));
+    peers_json_format(&j, health_format(cluster_health(s->cluster)),
+                      health_cluster(cluster_health(s->cluster)));
     add_phase(&j, l);
     json_key(&j, "state");
     json_text(&j, service_state(s, l));

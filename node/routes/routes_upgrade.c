@@ -1,8 +1,9 @@
 /*
- * routes_upgrade.c - POST /admin/upgrade: moves the cluster to format 2.
+ * routes_upgrade.c - POST /admin/upgrade: moves the cluster to the newest format.
  *
- * Three passes over the nodes, each ending with node 0, whose choice of an id commits the upgrade
- * (format.h). From then on requests and probes spread it, so this process may fail at any point.
+ * Three passes over the members, each ending with node 0. The first node that stores a format
+ * commits it (format.h). From then on requests and probes spread it, so this process may fail at
+ * any point.
  */
 #include "node/routes/routes.h"
 
@@ -13,8 +14,8 @@
 
 enum pass {
     PASS_CHECK,   /* each node is new and votes */
-    PASS_COMMIT,  /* the others expect an id, and node 0 chooses it */
-    PASS_CONFIRM, /* each node has stored it */
+    PASS_PREPARE, /* each expects the upgrade; in format 1, node 0 chooses the id */
+    PASS_COMMIT,  /* each stores the format */
 };
 
 struct upgrade {
@@ -34,7 +35,7 @@ static void reply_upgraded(const struct upgrade *u, uint64_t cluster)
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    peers_json_format(&j, cluster);
+    peers_json_format(&j, FORMAT_NEWEST, cluster);
     json_end(&j, '}');
     buf_u8(&text, '\n');
     if (text.err != 0) {
@@ -49,8 +50,8 @@ static void reply_upgraded(const struct upgrade *u, uint64_t cluster)
 /* Says what state a request that fails now leaves the cluster in. */
 static const char *outcome(const struct upgrade *u)
 {
-    if (health_format(cluster_health(u->task.service->cluster)) == 2)
-        return "the cluster is in format 2, but not every node has confirmed it";
+    if (health_format(cluster_health(u->task.service->cluster)) == FORMAT_NEWEST)
+        return "the cluster is in format 3, but not every node has confirmed it";
     return u->pass != PASS_CHECK ? "the upgrade may have begun; repeat the request"
                                  : "not upgraded";
 }
@@ -65,8 +66,9 @@ static bool check_answer(const struct upgrade *u, const struct ask_result *res)
     if (res->err < 0)
         reply_problem(x, 503, "%s: %s", outcome(u),
                       res->why.msg[0] != '\0' ? res->why.msg : strerror(-res->err));
-    else if (a->legacy)
-        reply_problem(x, 409, "%s: %s runs version 0.1.0; update it first", outcome(u), id);
+    else if (a->frame != FRAME_3)
+        reply_problem(x, 409, "%s: %s runs version 0.%u.0; update it first", outcome(u), id,
+                      frame_number(a->frame));
     else if (a->recovering == NODE_RECOVERING || a->ailment.len > 0)
         reply_problem(x, 503, "%s: %s does not vote; see its /health", outcome(u), id);
     else
@@ -74,37 +76,50 @@ static bool check_answer(const struct upgrade *u, const struct ask_result *res)
     return false;
 }
 
-static void ask_node(struct task *t)
+/* Asks the next member. A new layout may have members that were not checked, so all starts anew. */
+static void ask_next(struct task *t)
 {
     struct upgrade *u = container_of(t, struct upgrade, task);
     const struct layout *newest = cluster_layout(t->service->cluster);
     int err;
 
-    if (newest->epoch > 0) { /* only format 2 has layouts */
-        reply_upgraded(u, newest->cluster);
-        return;
+    if (u->layout != newest) {
+        u->layout = newest;
+        u->pass = PASS_CHECK;
+        u->ask.node = newest->n_nodes;
     }
+    do
+        u->ask.node--;
+    while (!layout_is_member(newest, u->ask.node));
+    u->hello.flags = u->pass != PASS_CHECK ? MSG_UPGRADE : 0;
+    u->hello.format = u->pass == PASS_COMMIT ? FORMAT_NEWEST : 0;
     err = cluster_ask_async(t->service->cluster, &u->ask, on_answer, u);
     if (err < 0)
         reply_problem(t->x, 503, "%s: %s", outcome(u), strerror(-err));
+}
+
+static bool ends_pass(const struct upgrade *u)
+{
+    for (unsigned i = 0; i < u->ask.node; i++)
+        if (layout_is_member(u->layout, i))
+            return false;
+    return true;
 }
 
 static void on_answer(void *arg, struct ask_result *res)
 {
     struct upgrade *u = arg;
 
-    if (!check_answer(u, res))
+    if (u->layout == cluster_layout(u->task.service->cluster) && !check_answer(u, res))
         return;
-    if (u->ask.node == 0) {
-        if (u->pass++ == PASS_CONFIRM) {
+    if (res->err == 0 && ends_pass(u)) {
+        if (u->pass++ == PASS_COMMIT) {
             reply_upgraded(u, res->answer->cluster);
             return;
         }
-        u->hello.flags = MSG_UPGRADE;
         u->ask.node = u->layout->n_nodes;
     }
-    u->ask.node--;
-    ask_node(&u->task);
+    ask_next(&u->task);
 }
 
 static void upgrade_free(struct task *t)
@@ -114,7 +129,7 @@ static void upgrade_free(struct task *t)
 
 struct task *upgrade_begin(struct service *s, struct exchange *x, struct span rest)
 {
-    static const struct task_ops ops = {.end = ask_node, .free = upgrade_free};
+    static const struct task_ops ops = {.end = ask_next, .free = upgrade_free};
     struct upgrade *u;
 
     (void)rest;
@@ -128,7 +143,6 @@ struct task *upgrade_begin(struct service *s, struct exchange *x, struct span re
     if (u == NULL)
         return NULL;
     u->hello = (struct message){.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
-    u->layout = cluster_layout(s->cluster);
-    u->ask = (struct ask_args){.node = u->layout->n_nodes - 1, .m = &u->hello};
+    u->ask.m = &u->hello;
     return &u->task;
 }

@@ -61,9 +61,9 @@ def formats(c):
     return [own_status(c, i)["format"] for i in sorted(c.procs)]
 
 
-def wait_format_2(c):
+def wait_format(c, number=3):
     """Returns the cluster id, which all nodes must share."""
-    soon(lambda: formats(c), [2] * c.n)
+    soon(lambda: formats(c), [number] * c.n)
     ids = {own_status(c, i)["cluster_id"] for i in c.nodes()}
     eq(len(ids), 1, "cluster ids")
     return ids.pop()

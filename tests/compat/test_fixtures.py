@@ -40,7 +40,7 @@ def opens_whole(t, c, store):
         c.check_stores_kept()
 
 
-def in_format_2(t, c, store):
+def after_upgrade(t, c, store):
     expected = archive.restore(c, release.FIRST, store)
     c.start()
     with t.claim(f"{store}: the cluster keeps format 1 until it is upgraded, which changes no value or ETag"):
@@ -69,6 +69,6 @@ def in_format_2(t, c, store):
 
 with Claims() as t:
     for store, cluster in release.CLUSTERS.items():
-        for check in (opens_whole, in_format_2):
+        for check in (opens_whole, after_upgrade):
             with cluster(base_port=27120, start=False) as c:
                 check(t, c, store)

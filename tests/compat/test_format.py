@@ -7,7 +7,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import wire
 from kvtest import Claims, Cluster, Gateway, eq, soon, together
-from release import formats, own_status, upgrade, wait_format_2, wait_logged
+from release import formats, own_status, upgrade, wait_format, wait_logged
 
 PORT = 27160
 FORMAT_1 = ["--format", "1"]
@@ -30,32 +30,37 @@ def start_on_empty_directories(c):
 
 
 def founding(t):
-    with t.claim("a new cluster is in format 2 once healthy; a gateway follows when it is founded anew"):
+    with t.claim("a new cluster is in format 3 once healthy; a gateway follows when it is founded anew"):
         with Cluster(3, PORT, store="memory") as c, gateway(c) as g:
-            eq(formats(c), [2, 2, 2])
-            first = wait_format_2(c)
+            eq(formats(c), [3, 3, 3])
+            first = wait_format(c)
             eq(g.wait_ready().http("PUT", "/kv/k", b"v").status, 201)
             c.kill9()
             c.start()
-            second = wait_format_2(c)
+            second = wait_format(c)
             assert second != first
             eq(g.http("PUT", "/kv/k", b"v").status, 201)
             eq(g.http("GET", "/status").json()["cluster_id"], second)
+    with t.claim("one founder with --format 2 decides"), Cluster(3, PORT, store="memory", start=False) as c:
+        c.start(1, 2, wait=False)
+        c.start(3, extra=["--format", "2"])
+        cluster_id = wait_format(c, 2)
+        eq((upgrade(c).json(), formats(c)), ({"format": 3, "cluster_id": cluster_id}, [3, 3, 3]))
     with t.claim("nodes that share no keys serve at once, and agree when all have started"):
         with Cluster(3, PORT, rf=1, store="memory", start=False) as c:
             c.start(1, 2)
             eq(formats(c), [1, 1])
             c.start(3)
-            wait_format_2(c)
+            wait_format(c)
     with t.claim("empty nodes that first ran alone by mistake form one cluster"), Cluster(3, PORT, start=False) as c:
         for i in c.nodes():
             c.config_path.write_text(json.dumps({"nodes": [c.config["nodes"][i - 1]], "replication_factor": 1}))
             c.start(i)
-            eq(formats(c), [2])
+            eq(formats(c), [3])
             c.stop(i)
         c.config_path.write_text(json.dumps(c.config))
         c.start()
-        wait_format_2(c)
+        wait_format(c)
 
 
 def upgrading(t, c):
@@ -80,17 +85,17 @@ def upgrading(t, c):
     with t.claim("concurrent and repeated upgrades give one cluster id"), gateway(c) as g:
         g.wait_ready()
         answers = together(lambda: upgrade(g), lambda: upgrade(c, node=2), lambda: upgrade(c, node=3))
-        eq(formats(c), [2, 2, 2])
-        cluster_id = wait_format_2(c)
-        eq([a.json() for a in (*answers, upgrade(c))], [{"format": 2, "cluster_id": cluster_id}] * 4)
-        assert b"\nkvfs_cluster_format 2\n" in g.http("GET", "/metrics").body
+        eq(formats(c), [3, 3, 3])
+        cluster_id = wait_format(c)
+        eq([a.json() for a in (*answers, upgrade(c))], [{"format": 3, "cluster_id": cluster_id}] * 4)
+        assert b"\nkvfs_cluster_format 3\n" in g.http("GET", "/metrics").body
     with t.claim("a wiped node learns the id before it votes, whatever --format says"):
         for i, flags in ((1, []), (2, FORMAT_1)):
             c.stop(i)
             c.wipe(i)
             c.start(i, extra=flags)
-            eq(formats(c), [2, 2, 2])
-            eq((wait_format_2(c), c.replica(i, "k")[2]), (cluster_id, b"v"))
+            eq(formats(c), [3, 3, 3])
+            eq((wait_format(c), c.replica(i, "k")[2]), (cluster_id, b"v"))
 
 
 def interrupted_upgrade(t):
@@ -107,14 +112,21 @@ def interrupted_upgrade(t):
             eq(formats(c), [1, 1])
             c.start(1)
             eq(c.http("POST", "/kv/k?append", b"+").status, 200)
-            eq((wait_format_2(c), c.http("GET", "/kv/k").body), (cluster_id, b"v+"))
+            eq((wait_format(c, 2), c.http("GET", "/kv/k").body), (cluster_id, b"v+"))
+            c.stop(2, 3)
+            c.http("POST", "/replica", wire.message(ring, "HELLO", flag="UPGRADE", cluster=int(cluster_id, 16), form=3))
+            eq(formats(c), [3])
+            c.kill9()
+            c.start()
+            eq(c.http("POST", "/kv/k?append", b"+", node=2).status, 200)
+            eq((wait_format(c), c.http("GET", "/kv/k").body), (cluster_id, b"v++"))
 
 
 def mistaken_start(t):
-    with t.claim("format 2: after a start on empty directories, the right ones work again; nothing mixes"):
+    with t.claim("format 3: after a start on empty directories, the right ones work again; nothing mixes"):
         with Cluster(3, PORT) as c, gateway(c) as g:
             eq(g.wait_ready().http("PUT", "/kv/k", b"right").status, 201)
-            cluster_id = wait_format_2(c)
+            cluster_id = wait_format(c)
             start_on_empty_directories(c)
             eq(g.http("PUT", "/kv/k", b"wrong").status, 201)
             for i, value in ((1, b"wrong"), (2, b"right"), (3, b"right")):
@@ -125,7 +137,7 @@ def mistaken_start(t):
                 if i < 3:
                     wait_logged(c, i, "belongs to another cluster")
                 eq(g.http("GET", "/kv/k").body, value)
-            eq(wait_format_2(c), cluster_id)
+            eq(wait_format(c), cluster_id)
             soon(lambda: [c.replica(i, "k")[2] for i in c.nodes()], [b"right"] * 3)
     with t.claim("format 1: a start on empty directories does not upgrade the right ones"):
         with Cluster(3, PORT, start=False) as c:
@@ -133,7 +145,7 @@ def mistaken_start(t):
             eq(c.http("PUT", "/kv/k", b"right").status, 201)
             c.wait_same(["k"], 60, "all nodes have it")
             start_on_empty_directories(c)
-            eq(formats(c), [2, 2, 2])
+            eq(formats(c), [3, 3, 3])
             for i in c.nodes():
                 c.stop(i)
                 restore(c, i)

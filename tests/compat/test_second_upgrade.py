@@ -12,11 +12,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import dataset
 import elastic
 import release
+from kvctl import kvctl
 from kvtest import Claims, Threads, eq, need_fuse, soon
 from load import roll
 from lockers import Lockers
 
 PORT = 27200
+REFUSAL = "the cluster is in format 3: update this program"
 LARGE = dataset.pattern(9 * dataset.MIB)
 
 
@@ -100,6 +102,34 @@ def upgrade(t, c):
     with t.claim("an old kvctl and an old gateway work with new nodes"), c.old_kvctl(), c.old_gateway() as gateway:
         eq(elastic.run(c, "ring", "status")["phase"], "stable")
         eq(gateway.wait_ready().http("POST", "/kv/open?append", b"+").status, 200)
+    with t.claim("the upgrade is refused by name while an old node runs"):
+        for i in (1, 2):
+            c.stop(i)
+            c.upgraded.remove(i)
+            c.start(i)
+            done = kvctl(c, "upgrade", code=1, text=True)
+            assert f"node-{i}" in done.stderr and "not upgraded" in done.stderr, done
+            refusal = release.upgrade(c, node=3)
+            assert refusal.status == 409 and f"node-{i} runs version 0.2.0".encode() in refusal.body, refusal
+            c.stop(i)
+            c.start_upgraded(i)
+        eq(release.formats(c), [2, 2, 2])
+    with t.claim("format 3: old gateways and mounts fail, and say why"), c.old_gateway() as gateway:
+        gateway.wait_ready()
+        kvctl(c, "upgrade")
+        eq(release.formats(c), [3, 3, 3])
+        answer = gateway.http("PUT", "/kv/open", b"lost")
+        assert answer.status == 503 and REFUSAL.encode() in answer.body, answer
+        soon(lambda: REFUSAL in old.log(), True)
+        eq((new.path / "open").read_bytes(), LARGE + b"after+")
+    with t.claim("format 3: the release refuses the store, also after more blocks"):
+        (new.path / "blocks").write_bytes(LARGE)
+        c.stop(1)
+        c.upgraded.remove(1)
+        done = subprocess.run(c.command(1), capture_output=True, text=True, timeout=30, check=False)
+        assert done.returncode == 1 and "written by a newer kvnode" in done.stderr, done.stderr
+        c.start_upgraded(1)
+        c.check_stores_kept()
     with t.claim("mounts and nodes exit with 0"):
         eq([old.stop(), new.stop(), *c.stop()], [0] * 5)
 

@@ -1,4 +1,4 @@
-"""A rolling upgrade from the first release under load, with old and new mounts attached; then format 2."""
+"""A rolling upgrade from the first release under load, with old and new mounts attached; then format 3."""
 import errno
 import os
 import pathlib
@@ -12,7 +12,7 @@ import release
 from kvtest import Claims, eq, need_fuse, together, wait_until
 from load import Load, file_client, key_client, roll
 
-REFUSAL = "the cluster is in format 2: update this program"
+REFUSAL = "the cluster is in format 3: update this program"
 
 
 def check_refusal(c, i):
@@ -45,7 +45,7 @@ def edit_files(old, new):
         (new.path / name).unlink()
 
 
-def enter_format_2(c, new):
+def enter_format_3(c, new):
     with c.mount("second", ["timeout=60"]) as second, open(new.path / "open", "wb", buffering=0) as f:
         f.write(dataset.pattern(3 * dataset.MIB))
         with Load({"http-c": key_client(c, "http-c", lambda: 3), "mounts": file_client("mounts", new, second)}) as load:
@@ -55,7 +55,7 @@ def enter_format_2(c, new):
         f.write(b"after")
     load.check_logs(c)
     eq(c.http("GET", "/kv/open").body, dataset.pattern(3 * dataset.MIB) + b"after")
-    eq(release.formats(c), [2, 2, 2])
+    eq(release.formats(c), [3, 3, 3])
 
 
 def refusals(t, c):
@@ -63,7 +63,7 @@ def refusals(t, c):
         c.upgraded = {1, 2}
         c.start()
         eq([release.own_status(c, i)["format"] for i in (1, 2)], [1, 1])
-    with t.claim("format 2: running old mounts and gateways fail, and say why"), c.old_gateway() as gateway:
+    with t.claim("format 3: running old mounts and gateways fail, and say why"), c.old_gateway() as gateway:
         old = c.old_mount(options=["timeout=2"])
         eq(gateway.wait_ready().http("PUT", "/kv/k", b"v").status, 201)
         c.stop(3)
@@ -74,12 +74,12 @@ def refusals(t, c):
         eq(error.errno, errno.EHOSTDOWN)
         wait_until(lambda: REFUSAL in old.log(), 60, "the mount logs the refusal")
         eq(c.http("GET", "/kv/k").body, b"v")
-    with t.claim("format 2: an old mount does not start, and says why"):
+    with t.claim("format 3: an old mount does not start, and says why"):
         old.stop()
         done = subprocess.run([c.old_build / "fs/kvfs", c.config_path, old.path, "-f", "-o", "timeout=2"],
                               capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 32 and REFUSAL in done.stderr.splitlines()[-1], done
-    with t.claim("format 2: an old node with an empty store says why it cannot join, and joins once updated"):
+    with t.claim("format 3: an old node with an empty store says why it cannot join, and joins once updated"):
         c.stop(3)
         c.wipe(3)
         c.upgraded.remove(3)
@@ -88,7 +88,7 @@ def refusals(t, c):
         eq(c.http("GET", "/health", node=3).status, 503)
         c.stop(3)
         c.start_upgraded(3)
-        eq((release.formats(c), c.replica(3, "k")[2]), ([2, 2, 2], b"v"))
+        eq((release.formats(c), c.replica(3, "k")[2]), ([3, 3, 3], b"v"))
 
 
 def upgrade(t, c, store):
@@ -125,11 +125,11 @@ def upgrade(t, c, store):
             c.stop(1)
             c.start_upgraded(1)
         eq(old.stop(), 0)
-    with t.claim(f"{store}: no operation fails while the cluster enters format 2, and no ETag changes"):
-        enter_format_2(c, new)
+    with t.claim(f"{store}: no operation fails while the cluster enters format 3, and no ETag changes"):
+        enter_format_3(c, new)
         dataset.check_keys(c, expected)
         dataset.check_files(new, expected)
-    with t.claim(f"{store}: the release refuses a store of format 2, and leaves it whole"):
+    with t.claim(f"{store}: the release refuses a store of format 3, and leaves it whole"):
         before = release.own_status(c, 1)
         for stop in (c.kill9, c.stop):
             stop(1)

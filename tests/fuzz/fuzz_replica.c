@@ -82,7 +82,7 @@ static void world_init(struct world *w, unsigned how)
     world_open(w);
     w->upgraded = how & 2;
     if (w->upgraded)
-        CLAIM(replica_upgrade(w->r, GRAMMAR_CLUSTER) == 0);
+        CLAIM(replica_upgrade(w->r, 2, GRAMMAR_CLUSTER) == 0);
     w->recovering = recovering;
     CLAIM(replica_recovering(w->r));
     if (!recovering)
@@ -216,9 +216,13 @@ static bool accept_is_wrong(const struct world *w, const struct model *k, const 
 
 static bool fits_format(const struct world *w, const struct message *m)
 {
+    if (m->format > 2 && m->kind != MSG_HELLO && m->kind != MSG_READ && m->kind != MSG_LIST)
+        return false;
     if (!w->upgraded)
         return m->record.generation == 0;
-    return m->legacy ? m->kind == MSG_HELLO : m->cluster == 0 || m->cluster == GRAMMAR_CLUSTER;
+    if (m->frame == FRAME_1)
+        return m->kind == MSG_HELLO;
+    return m->cluster == 0 || m->cluster == GRAMMAR_CLUSTER;
 }
 
 /* True if this whole request must be answered by an error. */
@@ -243,7 +247,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
         return accept_is_wrong(w, k != NULL ? k : &unknown, m, value);
     if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)))
         return true;
-    if (m->kind == MSG_HELLO && (m->node == MESSAGE_NODE_NONE || (m->legacy && w->upgraded)))
+    if (m->kind == MSG_HELLO && (m->node == MESSAGE_NODE_NONE || (m->frame == FRAME_1 && w->upgraded)))
         return false;
     return (m->kind == MSG_HELLO || m->kind == MSG_DIGEST || m->kind == MSG_KEYS) &&
            m->node >= ring_n_nodes(w->cfg->ring);
@@ -491,8 +495,8 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
 
     if (k == NULL)
         k = &unknown;
-    CLAIM(got->a.legacy == m->legacy);
-    CLAIM(got->a.cluster == (w->upgraded && !m->legacy ? GRAMMAR_CLUSTER : 0));
+    CLAIM(got->a.frame == m->frame);
+    CLAIM(got->a.cluster == (w->upgraded && m->frame != FRAME_1 ? GRAMMAR_CLUSTER : 0));
     switch (m->kind) {
     case MSG_PREPARE:
         claim_prepare(w, k, m, got);
@@ -507,7 +511,7 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
         claim_list(w, m, got);
         break;
     case MSG_HELLO:
-        if (m->legacy && w->upgraded) {
+        if (m->frame == FRAME_1 && w->upgraded) {
             CLAIM(got->a.ailment.len > 0 && got->a.n_known == 0);
             break;
         }

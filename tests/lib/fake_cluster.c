@@ -77,6 +77,12 @@ struct cluster *fake_cluster_new(uint64_t max_value_size)
     return c;
 }
 
+void fake_cluster_upgrade(struct cluster *c, unsigned format)
+{
+    health_pin_cluster(c->health, 1);
+    health_note_format(c->health, 1, format);
+}
+
 void fake_cluster_free(struct cluster *c)
 {
     for (size_t i = 0; i < c->n; i++) {

@@ -10,6 +10,7 @@
 
 struct cluster *fake_cluster_new(uint64_t max_value_size);
 void fake_cluster_free(struct cluster *c);
+void fake_cluster_upgrade(struct cluster *c, unsigned format); /* it starts in format 1 */
 
 /* False: the key is not live. value: borrowed; may be NULL. */
 bool fake_cluster_get(struct cluster *c, const char *key, struct span *value);

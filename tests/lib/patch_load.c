@@ -272,7 +272,7 @@ static void start_write(struct actor *a, unsigned key)
 /* A client that has not heard of format 2 would stage a huge value in a temporary file. */
 static bool knows_format(const struct actor *a)
 {
-    return a->cl->sim->opts.format != SIM_FORMAT_2 || health_format(a->cl->health) == 2;
+    return health_format(a->cl->health) >= sim_first_format(a->cl->sim->opts.format);
 }
 
 static void on_next(struct timer *t)

@@ -257,7 +257,6 @@ void script_init(struct script *sc, struct sim_opts opts)
 
     *sc = (struct script){.tap = {route, serve}, .names = {sc->name}};
     opts.replication_factor = opts.n_nodes;
-    opts.format = SIM_FORMAT_2;
     opts.net.delay_us = 100;
     opts.clocks_apart_us = 1;
     opts.repair = true;

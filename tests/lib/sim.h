@@ -78,11 +78,20 @@ struct sim_lies {
 };
 
 /* SIM_UPGRADE: format 1 until sim_upgrade_within() takes effect. */
-enum sim_format { SIM_FORMAT_1, SIM_FORMAT_2, SIM_UPGRADE };
+enum sim_format { SIM_FORMAT_3, SIM_FORMAT_2, SIM_FORMAT_1, SIM_UPGRADE };
+
+/* Returns the format in which the cluster starts. */
+static inline unsigned sim_first_format(enum sim_format format)
+{
+    return format == SIM_FORMAT_3 ? 3 : format == SIM_FORMAT_2 ? 2 : 1;
+}
 
 static inline enum sim_format sim_format_of_seed(uint64_t seed)
 {
-    return (enum sim_format)(seed % 3);
+    static const enum sim_format formats[] = {SIM_FORMAT_1, SIM_FORMAT_3, SIM_UPGRADE,
+                                              SIM_FORMAT_3, SIM_FORMAT_2, SIM_UPGRADE};
+
+    return formats[seed % 6];
 }
 
 struct sim_opts {
@@ -337,7 +346,7 @@ void sim_node_fini(struct sim_node *n);
 void sim_node_crash(struct sim_node *n, uint64_t down_us);
 void sim_node_start(struct sim_node *n); /* does nothing if it is up, or dead */
 void sim_node_kill(struct sim_node *n);
-/* With SIM_UPGRADE: the nodes enter format 2 one by one, from a random time on. */
+/* With SIM_UPGRADE: the nodes enter format 3 one by one, from a random time on. */
 void sim_upgrade_within(struct sim *s, uint64_t within_us);
 /* Freezes the client in it, too. */
 void sim_node_freeze(struct sim_node *n, uint64_t until_us);

@@ -8,6 +8,7 @@
 #include "common/proto/batch_frame.h"
 #include "node/replica/batch.h"
 #include "node/replica/marks.h"
+#include "node/replica/replica_impl.h"
 #include "tests/lib/sim.h"
 
 #define INDEX_WITHIN_US 50000u /* how soon after a start the digests are counted */
@@ -270,21 +271,23 @@ static void on_trapped(struct timer *t)
     sim_node_crash(n, rng_below(&n->sim->rng, 50000));
 }
 
-static bool try_upgrade(struct sim_node *n, uint64_t cluster)
+static bool can_upgrade(const struct sim_node *n)
 {
-    return n->replica != NULL && replica_votes(n->replica) &&
-           replica_upgrade(n->replica, cluster) == 0;
+    return n->replica != NULL && replica_votes(n->replica);
 }
 
 /* With repair, a node that misses the upgrade learns of it from its peers. */
 static void on_upgrade(struct timer *t)
 {
     struct sim_node *n = container_of(t, struct sim_node, upgrade);
+    struct sim *s = n->sim;
 
-    for (unsigned i = 1; n->index == 0 && i < n->sim->opts.n_nodes; i++)
-        (void)try_upgrade(&n->sim->nodes[i], 0); /* announces it, as POST /admin/upgrade does */
-    if (!try_upgrade(n, SIM_CLUSTER_ID) && !n->sim->opts.repair)
-        sim_timer_set(n->sim, t, n->sim->now_us + UPGRADE_STEP_US, NULL);
+    for (unsigned i = 1; n->index == 0 && i < s->opts.n_nodes; i++)
+        if (can_upgrade(&s->nodes[i])) /* announces it, as POST /admin/upgrade does */
+            (void)format_upgrade(s->nodes[i].replica->format, &(struct message){0});
+    if ((!can_upgrade(n) || replica_upgrade(n->replica, FORMAT_NEWEST, SIM_CLUSTER_ID) < 0) &&
+        !s->opts.repair)
+        sim_timer_set(s, t, s->now_us + UPGRADE_STEP_US, NULL);
 }
 
 void sim_upgrade_within(struct sim *s, uint64_t within_us)
@@ -372,7 +375,7 @@ void sim_node_start(struct sim_node *n)
         .distrusted = n->power_lost,
         .origin = n->origin,
         .probes = n->sim->opts.repair && n->n_starts > 0,
-        .format = format == SIM_FORMAT_2 || (format == SIM_UPGRADE && n->n_starts > 0) ? 0 : 1,
+        .format = format == SIM_UPGRADE && n->n_starts > 0 ? 0 : sim_first_format(format),
         .lease_us = n->sim->opts.lease_us,
         .collect_batch = 1 + (n->index + n->n_starts) % 4, /* requests come in mid-cycle */
         .on_damage = on_damage,
@@ -404,8 +407,8 @@ void sim_node_start(struct sim_node *n)
     n->reverted &= n->origin != ORIGIN_REVERTED;
     n->origin = ORIGIN_AS_STORED;
     err = replica_open(&opts, &n->replica, &why);
-    if (err == 0 && format == SIM_FORMAT_2 && is_trusted(n))
-        err = replica_upgrade(n->replica, SIM_CLUSTER_ID);
+    if (err == 0 && sim_first_format(format) > 1 && is_trusted(n))
+        err = replica_upgrade(n->replica, sim_first_format(format), SIM_CLUSTER_ID);
     if (err == 0 && replica_recovering(n->replica) && is_trusted(n))
         err = replica_found(n->replica, NULL, 0);
     if (err < 0) {

@@ -48,7 +48,7 @@ class TokenCluster(Cluster):
         def sees_all(i):
             status = self.call("node", "GET", "/status", node=i).json()
             self.ring = int(status["ring"]["fingerprint"], 16)
-            voting = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"] and n.get("format") == 2}
+            voting = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"] and "cluster_id" in n}
             return {f"node-{k}" for k in self.procs} <= voting
 
         wait_until(lambda: all(map(sees_all, self.procs)), START_LIMIT_S, "the nodes see each other")

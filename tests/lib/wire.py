@@ -38,7 +38,8 @@ def record(key, counter, value, notes, tree):
     return head + checksum(checksum(key) + checksum(head))
 
 
-def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False):
+def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
+            form=0):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
     counter = int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
@@ -56,7 +57,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "FETCH": sized(block_ref(b"x")),
         "HOLD": sized(block_ref(b"x")),
     }[kind]
-    head = struct.pack("<QIBIQIQ", 0, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
+    head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
     head += sized(key, "H") + fields
-    head = b"KVM\2" + struct.pack("<I", len(head) + 16) + head
+    head = b"KVM" + bytes([3 + 16 * form]) + struct.pack("<I", len(head) + 16) + head
     return head + checksum(head) + body

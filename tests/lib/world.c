@@ -148,11 +148,12 @@ void world_reset_counts(struct world *w)
     }
 }
 
-void world_upgrade(struct world *w)
+void world_upgrade(struct world *w, unsigned format)
 {
     for (unsigned i = 0; i < ring_n_nodes(w->ring); i++)
-        assert_int_equal(replica_upgrade(w->nodes[i].replica, CLUSTER_ID), 0);
+        assert_int_equal(replica_upgrade(w->nodes[i].replica, format, CLUSTER_ID), 0);
     health_pin_cluster(w->health, CLUSTER_ID);
+    health_note_format(w->health, CLUSTER_ID, format);
 }
 
 void world_open(struct world *w, unsigned n_nodes, unsigned format)
@@ -181,8 +182,8 @@ void world_open(struct world *w, unsigned n_nodes, unsigned format)
         assert_int_equal(replica_open(&ro, &node->replica, &err), 0);
         assert_int_equal(replica_found(node->replica, NULL, 0), 0);
     }
-    if (format == 2)
-        world_upgrade(w);
+    if (format > 1)
+        world_upgrade(w, format);
     opts.transport = &w->transport;
     opts.health = w->health;
     assert_int_equal(client_new(&opts, &w->client), 0);

@@ -42,7 +42,7 @@ struct world {
 /* Each key has three replicas. */
 void world_open(struct world *w, unsigned n_nodes, unsigned format);
 void world_close(struct world *w);
-void world_upgrade(struct world *w); /* to format 2 */
+void world_upgrade(struct world *w, unsigned format);
 /* Goes to the next event. False: there is none. */
 bool world_step(struct world *w);
 void world_run(struct world *w, uint64_t for_us);

@@ -89,8 +89,8 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
     with t.claim("status suggests the upgrade, which can be repeated"):
         soon(lambda: diagnosis(c), (5, ["cluster old_format"], [1, 2, 3]))
         kvctl(c, "upgrade")
-        eq(c.http("GET", "/status").json()["format"], 2)
-        eq(json.loads(kvctl(c, "--json", "upgrade").stdout)["format"], 2)
+        eq(c.http("GET", "/status").json()["format"], 3)
+        eq(json.loads(kvctl(c, "--json", "upgrade").stdout)["format"], 3)
         soon(lambda: diagnosis(c), (0, [], [1, 2, 3]))
     healthy = {i: c.http("GET", "/status", node=i).body for i in c.nodes()}
 

@@ -181,7 +181,7 @@ static struct patch_load_opts draw_load(const struct scenario *sc, struct rng *r
     };
 
     /* Format 1 stores the zeros too. */
-    opts.size_max = sizes[sc->format == SIM_FORMAT_2 ? rng_below(rng, 4) : rng_chance(rng, 100)];
+    opts.size_max = sizes[sc->format == SIM_FORMAT_3 ? rng_below(rng, 4) : rng_chance(rng, 100)];
     opts.think_us = rng_chance(rng, 300) ? 5000 : 2 * SHORT_LEASE_US;
     return opts;
 }
@@ -309,7 +309,7 @@ static void write_range(struct workload *w, uint64_t offset, uint64_t length)
 /* Returns the bytes that a replica receives for 4 KiB that it missed of a value with 6 MiB. */
 static uint64_t catch_up_bytes(struct sim_lies lies, uint64_t seed)
 {
-    struct scenario sc = {.n_nodes = 3, .format = SIM_FORMAT_2};
+    struct scenario sc = {.n_nodes = 3, .format = SIM_FORMAT_3};
     struct workload_opts client = {.n_clients = 1, .n_keys = 1, .timeout_ms = 3000};
     struct sim *s = make_cluster(&sc, seed);
     struct sim_node *late = &s->nodes[seed % 3];
@@ -344,24 +344,24 @@ static void catching_up_costs_what_was_missed(void **state)
     ((struct CMUnitTest){                                                                          \
         .name = (title), .test_func = (test), .initial_state = &(struct scenario){__VA_ARGS__}})
 #define HONEST(title, ...) SCENARIO(title, all_checks_pass, __VA_ARGS__)
-#define PLANTED(title, ...) SCENARIO(title, a_check_fails, .format = SIM_FORMAT_2, __VA_ARGS__)
+#define PLANTED(title, ...) SCENARIO(title, a_check_fails, .format = SIM_FORMAT_3, __VA_ARGS__)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        HONEST("no_faults", 5, 0, LEASES_RENEWED, SIM_FORMAT_2, .count = 20),
-        HONEST("one_faulty_node", 4, OUTAGES & ~CHAOS_FREEZE_CLIENT, LEASES_RENEWED, SIM_FORMAT_2,
+        HONEST("no_faults", 5, 0, LEASES_RENEWED, SIM_FORMAT_3, .count = 20),
+        HONEST("one_faulty_node", 4, OUTAGES & ~CHAOS_FREEZE_CLIENT, LEASES_RENEWED, SIM_FORMAT_3,
                .one_in_trouble = true, .count = 20),
-        HONEST("outages", 3, OUTAGES, LEASES_RENEWED, SIM_FORMAT_2, .count = 30),
-        HONEST("expiring_leases", 3, OUTAGES, LEASES_EXPIRE, SIM_FORMAT_2, .count = 100),
-        HONEST("wipes_and_damage", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_2, .count = 100),
-        HONEST("five_nodes", 5, LOSSES, LEASES_EXPIRE, SIM_FORMAT_2, .count = 50),
-        HONEST("unsynced_writes", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_2, .everysec = true,
+        HONEST("outages", 3, OUTAGES, LEASES_RENEWED, SIM_FORMAT_3, .count = 30),
+        HONEST("expiring_leases", 3, OUTAGES, LEASES_EXPIRE, SIM_FORMAT_3, .count = 100),
+        HONEST("wipes_and_damage", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .count = 100),
+        HONEST("five_nodes", 5, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .count = 50),
+        HONEST("unsynced_writes", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .everysec = true,
                .count = 50),
         HONEST("format_1", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_1, .count = 20),
         HONEST("upgrade", 4, LOSSES, LEASES_EXPIRE, SIM_UPGRADE, .count = 50),
-        HONEST("changes", 3, 0, LEASES_RENEWED, SIM_FORMAT_2, .changes = true, .count = 10),
-        HONEST("changes_and_faults", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_2, .changes = true,
+        HONEST("changes", 3, 0, LEASES_RENEWED, SIM_FORMAT_3, .changes = true, .count = 10),
+        HONEST("changes_and_faults", 3, LOSSES, LEASES_EXPIRE, SIM_FORMAT_3, .changes = true,
                .count = 20),
         PLANTED("planted_lost_record", .n_nodes = 3, .leases = LEASES_EXPIRE, .lies.skip_put = 500,
                 .caught_as = "not linearizable"),

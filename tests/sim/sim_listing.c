@@ -398,7 +398,7 @@ static bool run_one(struct sim_opts so, uint64_t seed, bool quiet, struct totals
     draw(&rng, quiet, &so, &wo, &trouble.chaos);
     so.format = sim_format_of_seed(seed);
     if (so.least_factor > 0) {
-        so.format = SIM_FORMAT_2;
+        so.format = SIM_FORMAT_3;
         wo.think_us = 100000;
         trouble.chaos.gap_us *= 10;
     }

@@ -335,7 +335,7 @@ static void run(uint64_t seed, enum planted planted, bool changes, struct findin
         .repair = changes,
         .scrub_us = 10 * LEASE_US,
         .repair_timeout_ms = 1000,
-        .format = SIM_FORMAT_2,
+        .format = SIM_FORMAT_3,
         .slow_nodes = seed % 2, /* then only ballots stop late writes */
         .net = {.delay_us = 1000,
                 .lose = seed % 3 * 10,
@@ -513,7 +513,7 @@ static void dine(struct table *t, unsigned long long seed)
     struct sim_opts opts = {.seed = seed,
                             .n_nodes = N_NODES,
                             .replication_factor = N_NODES,
-                            .format = SIM_FORMAT_2,
+                            .format = SIM_FORMAT_3,
                             .clocks_apart_us = seed % 2 * 1000000,
                             .net.delay_us = 1000};
     struct mount mounts[N_MOUNTS] = {0};

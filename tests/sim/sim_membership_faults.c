@@ -469,7 +469,7 @@ static void random_schedules_reveal_a_missing_majority(void **state)
     struct schedule sc = {.n_nodes = 1,
                           .replication_factor = 1,
                           .least_factor = 1,
-                          .format = SIM_FORMAT_2,
+                          .format = SIM_FORMAT_3,
                           .repair = true,
                           .shape = SHAPE_LATE};
     struct schedule_result r = {0};

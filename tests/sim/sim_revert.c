@@ -103,7 +103,7 @@ static void stores_are_reverted_while_the_ring_changes(void **state)
 
     (void)state;
     sc.least_factor = 3;
-    sc.format = SIM_FORMAT_2;
+    sc.format = SIM_FORMAT_3;
     for (unsigned i = 0; i < count; i++) {
         struct schedule_result r;
 
@@ -184,7 +184,7 @@ static struct sim *cluster_with_snapshot(void)
     struct sim_opts opts = {.seed = 1,
                             .n_nodes = 3,
                             .replication_factor = 3,
-                            .format = SIM_FORMAT_2,
+                            .format = SIM_FORMAT_3,
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000,
                             .repair = true,

@@ -209,7 +209,7 @@ static void requests_stay_within_bounds(void **state)
     struct sim_opts opts = {.n_nodes = n,
                             .replication_factor = 3,
                             .virtual_nodes = 100,
-                            .format = SIM_FORMAT_2,
+                            .format = SIM_FORMAT_3,
                             .net.delay_us = 100,
                             .clocks_apart_us = 1000,
                             .repair = n <= ALL_ACTIVE_MAX,

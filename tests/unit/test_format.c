@@ -9,12 +9,14 @@
 
 #include "tests/lib/layouts.h"
 
-static void only_an_expected_id_is_taken_from_a_request(void **state)
+static void only_an_expected_format_is_taken_from_a_request(void **state)
 {
     const char *const ids[] = {"a", "b", "c"};
     const struct message stage = {.kind = MSG_STAGE, .cluster = 7};
     const struct message accept = {.kind = MSG_ACCEPT, .cluster = 7, .record.generation = 1};
-    const struct message legacy = {.kind = MSG_ACCEPT, .legacy = true};
+    const struct message legacy = {.kind = MSG_ACCEPT, .frame = FRAME_1};
+    const struct message second = {.kind = MSG_ACCEPT, .frame = FRAME_2, .cluster = 7};
+    const struct message third = {.kind = MSG_ACCEPT, .format = 3, .cluster = 7};
     const struct message foreign = {.kind = MSG_HELLO, .cluster = 8};
     struct replica_opts opts = {.self = 1, .format = 1};
     struct format *f;
@@ -28,7 +30,7 @@ static void only_an_expected_id_is_taken_from_a_request(void **state)
     assert_int_equal(format_admit(f, &stage, &why), -EAGAIN);
     assert_int_equal(format_admit(f, &accept, &why), -EAGAIN);
 
-    assert_int_equal(format_upgrade(f, 0), 0);
+    assert_int_equal(format_upgrade(f, &(struct message){.frame = FRAME_2}), 0);
     assert_int_equal(format_admit(f, &legacy, &why), 0);
     assert_int_equal(format_admit(f, &accept, &why), 0);
     assert_int_equal(format_admit(f, &foreign, &why), -EMEDIUMTYPE);
@@ -37,6 +39,15 @@ static void only_an_expected_id_is_taken_from_a_request(void **state)
     assert_int_equal(format_open(&opts, layout, &f, &why), 0);
     assert_int_equal(format_cluster(f), 7);
     assert_int_equal(format_admit(f, &legacy, &why), -EOPNOTSUPP);
+
+    assert_int_equal(format_admit(f, &third, &why), -EAGAIN);
+    assert_int_equal(format_upgrade(f, &(struct message){.cluster = 7, .format = 2}), 0);
+    assert_int_equal(format_admit(f, &second, &why), 0);
+    assert_int_equal(format_admit(f, &third, &why), 0);
+    format_close(f);
+    assert_int_equal(format_open(&opts, layout, &f, &why), 0);
+    assert_int_equal(format_number(f), 3);
+    assert_int_equal(format_admit(f, &second, &why), -EOPNOTSUPP);
     format_close(f);
     opts.store->ops->close(opts.store);
     membership_free(opts.membership);
@@ -46,7 +57,7 @@ static void only_an_expected_id_is_taken_from_a_request(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_an_expected_id_is_taken_from_a_request),
+        cmocka_unit_test(only_an_expected_format_is_taken_from_a_request),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

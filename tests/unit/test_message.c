@@ -454,7 +454,7 @@ static void a_message_from_the_future_is_not_damage(void **state)
     decode_fn *decode;
 
     for (unsigned i = 0; encode_nth(*state, i, &b, &decode); i++) {
-        b.data[AT_FORMAT] = 3;
+        b.data[AT_FORMAT] = FORMAT_NEWEST + 1;
         assert_int_equal(decode_resealed(&b, decode), -EPROTO);
         b.data[AT_FORMAT] = 0;
         assert_int_equal(decode_resealed(&b, decode), -EBADMSG);

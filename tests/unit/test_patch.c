@@ -409,7 +409,7 @@ static void format_1_expands_patches_until_the_upgrade(void **state)
     assert_int_equal(f->rec.generation, 0);
     assert_false(snapshot_is_retained(f->snapshot));
     assert_value(f);
-    world_upgrade(&f->w);
+    world_upgrade(&f->w, FORMAT_NEWEST);
     append(f, 100);
     assert_true(record_is_tree(&f->rec));
     assert_value(f);

@@ -31,7 +31,7 @@ static int setup(void **state)
     int err = rig_setup(state);
 
     f = *state;
-    return err != 0 ? err : replica_upgrade(f->r, CLUSTER);
+    return err != 0 ? err : replica_upgrade(f->r, 2, CLUSTER);
 }
 
 static int teardown(void **state)

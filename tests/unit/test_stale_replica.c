@@ -302,7 +302,7 @@ static void listings_skip_deleted_keys_until_they_are_written_again(void **state
     unsigned n_entries = 0;
 
     (void)state;
-    cluster_start_as(5, 3, SIM_FORMAT_2);
+    cluster_start_as(5, 3, SIM_FORMAT_3);
     store_many(9000, "a", &tombstone, all);
     store("04000/b", &value, all);
     for (unsigned i = 0; i < 5; i++) {
@@ -325,7 +325,7 @@ static void listings_skip_deleted_keys_until_they_are_written_again(void **state
 static void a_tombstone_of_a_minority_stays_listed(void **state)
 {
     (void)state;
-    cluster_start_as(3, 3, SIM_FORMAT_2);
+    cluster_start_as(3, 3, SIM_FORMAT_3);
     store_many(200, "a", &tombstone, A | B);
     store("00100/b", &value, A | C);
     store("00100/b", &tombstone, A);
@@ -364,7 +364,7 @@ static void in_cleanup_a_node_scans_once_it_has_erased(void **state)
     struct cleanup cleanup = {0};
 
     (void)state;
-    cluster_start_as(4, 4, SIM_FORMAT_2);
+    cluster_start_as(4, 4, SIM_FORMAT_3);
     store_many(2000, "a", &tombstone, A | B | C | D);
     enter_cleanup_with(3);
     cleanup.replica = sim->nodes[0].replica;

@@ -304,8 +304,9 @@ static void an_upgrade_raises_the_format(void **state)
 {
     struct fixture *f = *state;
 
-    assert_int_equal(f->s->ops->state_put(f->s, "format", span_str("\2")), 0);
-    assert_int_equal(format_after_reopening(f), 2);
+    assert_int_equal(f->s->ops->state_put(f->s, "format", span_str("\3")), 0);
+    assert_int_equal(sample_put(f->s, f->small, true), 0);
+    assert_int_equal(format_after_reopening(f), 3);
 }
 
 static void a_full_redis_refuses_blocks_but_reads_and_drops_them(void **state)

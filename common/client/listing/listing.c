@@ -411,7 +411,7 @@ static void list_decide(struct list_op *l, struct round *r)
     l->n_settled += l->n_doubtful;
     /* A tombstone that only some nodes skip is doubtful. A full page decides many at once. */
     l->no_skip = l->n_doubtful > 0 && l->n_settled > SETTLE_PARALLEL_MAX &&
-                 health_format(l->op.c->opts.health) == 2;
+                 health_format(l->op.c->opts.health) >= 2;
     l->res.followed &= round_followed(r);
     l->merging = true;
     op_wake_at(&l->op, UINT64_MAX);

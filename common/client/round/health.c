@@ -30,6 +30,7 @@ struct health {
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
     _Atomic uint64_t commonest_cluster; /* changed under the table's lock */
+    _Atomic uint64_t in_format_3;       /* our cluster's id, once it is known to be */
 };
 
 static int table_follow(struct table *t, const struct layout *l)
@@ -42,7 +43,7 @@ static int table_follow(struct table *t, const struct layout *l)
         if (t->layout != NULL && layout_same_node(t->layout, l, i))
             rows[i] = t->rows[i];
         else
-            rows[i].info.up = true;
+            rows[i].info = (struct health_info){.up = true, .format = 1};
     }
     free(t->rows);
     t->rows = rows;
@@ -264,7 +265,15 @@ void health_follow(struct health *h, unsigned node, uint64_t since_us)
 
 unsigned health_format(struct health *h)
 {
-    return health_cluster(h) != 0 ? 2 : 1;
+    uint64_t cluster = health_cluster(h);
+
+    return cluster == 0 ? 1 : cluster == atomic_load(&h->in_format_3) ? 3 : 2;
+}
+
+void health_note_format(struct health *h, uint64_t cluster, unsigned format)
+{
+    if (format >= 3 && cluster == health_cluster(h))
+        atomic_store(&h->in_format_3, cluster);
 }
 
 uint64_t health_cluster(const struct health *h)
@@ -333,17 +342,20 @@ void health_note_frame(struct health *h, unsigned node, const struct answer *a)
 {
     struct health_info *n = &lock_row(h, node)->info;
 
-    n->legacy = a->legacy && a->status != STATUS_FRAME_TOO_OLD;
+    n->frame = a->status == STATUS_FRAME_TOO_OLD ? FRAME_3 : a->frame;
     note_epoch(n, a);
     /* A store never loses its id, so an answer without it was sent before the upgrade. */
     if (a->cluster != 0 || a->incarnation != n->cluster_incarnation) {
         bool changed = n->cluster != a->cluster;
 
+        if (changed || a->incarnation != n->cluster_incarnation || answer_format(a) > n->format)
+            n->format = answer_format(a);
         n->cluster = a->cluster;
         n->cluster_incarnation = a->incarnation;
         if (changed && membership_cluster(h->membership) == 0)
             elect_cluster_locked(h);
     }
+    health_note_format(h, a->cluster, a->format);
     unlock(h);
 }
 

@@ -28,7 +28,8 @@ struct health_info {
     uint64_t n_requests;       /* sent to it, without probes */
     uint64_t incarnation;
     uint64_t cluster, cluster_incarnation; /* its cluster id (0: none), and which store said so */
-    bool legacy;                           /* it runs version 0.1.0 */
+    unsigned format;                       /* of that store */
+    enum frame_version frame;                      /* the newest that its program knows */
     uint64_t disk_free, disk_total, n_keys, n_bytes; /* from the last ANS_HELLO */
     bool recovering; /* by that, too: it does not vote, and is asked last */
     bool ailing;     /* its store does not work (health_get_about() tells why): asked last, too */
@@ -95,8 +96,8 @@ void health_sent(struct health *h, unsigned node); /* counts a request */
 void health_follow(struct health *h, unsigned node, uint64_t since_us);
 
 /*
- * Returns the cluster's format, 1 or 2. It is 2 as soon as any node has answered in format 2, so a
- * write reads it after its PREPARE. During an upgrade, nodes that lag answer 503 for a moment.
+ * Returns the cluster's format: the newest in which any of its nodes has answered. A write thus
+ * reads it after its PREPARE. During an upgrade, nodes that lag answer 503 for a moment.
  */
 unsigned health_format(struct health *h);
 /*
@@ -106,7 +107,9 @@ unsigned health_format(struct health *h);
 uint64_t health_cluster(const struct health *h);
 /* Fixes the id, as a node does with that of its store. 0 changes nothing. */
 void health_pin_cluster(struct health *h, uint64_t cluster);
-/* Notes the frame, cluster id and epoch of an answer, and the progress in an ANS_HELLO. */
+/* Notes that the cluster with this id has reached the format, if it is ours. */
+void health_note_format(struct health *h, uint64_t cluster, unsigned format);
+/* Notes the frame, format, cluster id and epoch of an answer, and the progress in a HELLO. */
 void health_note_frame(struct health *h, unsigned node, const struct answer *a);
 
 bool health_up(const struct health *h, unsigned node);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/client/blocks/tree.h"
 #include "common/io/spool.h"
 #include "common/proto/status.h"
@@ -215,7 +216,8 @@ static int leg_encode(struct leg *leg, struct message *m)
     }
     left_ms = deadline_us > now ? (deadline_us - now + 999) / 1000 : 1;
     /* probes notice that a node was updated */
-    m->legacy = health_get(c->opts.health, leg->node).legacy && m->kind != MSG_HELLO;
+    m->frame = m->kind == MSG_HELLO ? FRAME_3 : health_get(c->opts.health, leg->node).frame;
+    m->format = (uint8_t)max_u64(m->format, health_format(c->opts.health));
     m->cluster = health_cluster(c->opts.health);
     m->ring = ring_fingerprint(r->layout->ring);
     m->epoch = r->layout->epoch;
@@ -558,7 +560,15 @@ static void leg_reopen(struct leg *leg)
     leg->err = 0;
 }
 
-/* If the node refused the request's frame, sends it again in the other one and returns true. */
+/* Returns the frame that the answer asks for, which is the request's unless it refuses that. */
+static enum frame_version frame_wanted(const struct answer *a, enum frame_version sent)
+{
+    if (a->status == STATUS_FRAME_TOO_OLD)
+        return FRAME_3;
+    return frame_number(a->frame) < frame_number(sent) ? a->frame : sent;
+}
+
+/* If the node refused the request's frame, sends it again in another one and returns true. */
 static bool leg_resend(struct leg *leg)
 {
     struct transport *t = leg->round->c->opts.transport;
@@ -567,11 +577,12 @@ static bool leg_resend(struct leg *leg)
     struct message m;
     size_t head_len;
 
-    if (leg->ans.kind != ANS_ERROR || !leg->ans.legacy || now >= leg->call.deadline_us ||
+    if (leg->ans.kind != ANS_ERROR || now >= leg->call.deadline_us ||
+        (leg->ans.status != STATUS_FRAME_TOO_OLD && leg->ans.status != STATUS_FRAME_TOO_NEW) ||
         message_decode(buf_span(&leg->head), &m, &head_len) < 0 ||
-        leg->ans.status != (m.legacy ? STATUS_FRAME_TOO_OLD : STATUS_FRAME_TOO_NEW))
+        frame_wanted(&leg->ans, m.frame) == m.frame)
         return false;
-    m.legacy = !m.legacy;
+    m.frame = frame_wanted(&leg->ans, m.frame);
     m.budget_ms = (uint32_t)((leg->call.deadline_us - now + 999) / 1000);
     message_encode(&head, &m);
     if (head.err != 0) {

@@ -40,14 +40,26 @@ static int discard(struct change *c, struct block_ref ref)
     return 0;
 }
 
+static int raise_format(struct change *c)
+{
+    static const uint8_t needed = DISK_FORMAT_BLOCKS;
+    struct buf format = {0};
+    int err = disk_state_get(&c->disk->base, "format", &format);
+
+    if (err == 0 && format.data[0] < needed)
+        rocks_batch_put(c->batch, ROCKS_STATE, span_str("format"), span_of(&needed, 1),
+                        (struct span){0});
+    buf_fini(&format);
+    return err;
+}
+
 /* Adds the rows of blocks. pack: the file that has their data blocks; NULL: all are inline. */
 static int add_rows(struct change *c, const struct block *blocks, unsigned n,
                     const struct store_file *pack)
 {
-    static const uint8_t format = DISK_FORMAT_BLOCKS;
     struct buf packed = {0};
     uint32_t offset = 0;
-    int err = 0;
+    int err = raise_format(c);
 
     for (unsigned i = 0; i < n && err == 0; i++) {
         const struct block *b = &blocks[i];
@@ -65,8 +77,6 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
     }
     if (pack != NULL)
         row_put(c->batch, row_of_pack(value_file_id(pack)), buf_span(&packed));
-    rocks_batch_put(c->batch, ROCKS_STATE, span_str("format"), span_of(&format, 1),
-                    (struct span){0});
     if (err == 0)
         err = packed.err;
     buf_fini(&packed);

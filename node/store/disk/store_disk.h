@@ -17,9 +17,9 @@
 
 /*
  * The state "format". The first block raises it, because a program that knows no blocks would take
- * the packs for orphans and remove them.
+ * the packs for orphans and remove them. An upgrade sets it to the cluster's format.
  */
-enum { DISK_FORMAT_FLAT = 1, DISK_FORMAT_BLOCKS };
+enum { DISK_FORMAT_FLAT = 1, DISK_FORMAT_BLOCKS, DISK_FORMAT_NEWEST };
 
 /* If a value is replaced this often while it is being read, something else is wrong. */
 #define GET_TRIES 100

@@ -64,7 +64,7 @@ static int check_format(struct disk *s, bool *fresh, struct err *err)
 
     if (ret == -ENOENT)
         *fresh = true;
-    else if (ret == 0 && (text.len != 1 || text.data[0] == 0 || text.data[0] > DISK_FORMAT_BLOCKS))
+    else if (ret == 0 && (text.len != 1 || text.data[0] == 0 || text.data[0] > DISK_FORMAT_NEWEST))
         ret = -EPROTO;
     else if (ret == 0)
         format = text.data[0];

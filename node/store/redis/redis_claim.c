@@ -107,7 +107,7 @@ static int ask_owner(struct redis_link *l, struct owner *out, struct err *err)
         o.seq = seq > 0 ? (uint64_t)seq : 0;
         redis_copy_text(o.session, sizeof(o.session), redis_reply_bytes(redis_reply_at(r[1], 1)));
         o.has_data = redis_reply_number(r[2]) > 0;
-        if (o.there && format != 1 && format != 2)
+        if (o.there && (format < 1 || format > 3))
             ret = err_set(err, -EPROTO, "its data was written by a newer kvnode");
         *out = o;
     }

@@ -103,7 +103,9 @@ static const char state_put[] =
     "  redis.call('SET', " BLOCK ", ARGV[i + 1])\n"                                                \
     "  redis.call('ZADD', 'kvfs:blocks', 0, ARGV[i])\n"                                            \
     "end\n"                                                                                        \
-    "redis.call('HSET', 'kvfs:owner', 'format', 2)\n"                                              \
+    "if redis.call('HGET', 'kvfs:owner', 'format') == '1' then\n"                                  \
+    "  redis.call('HSET', 'kvfs:owner', 'format', 2)\n"                                            \
+    "end\n"                                                                                        \
     "return {" COUNTED "}\n"
 static const char blocks_put[] = GUARD BLOCKS_PUT;
 static const char blocks_put_essential[] = GUARD LIGHT BLOCKS_PUT;
