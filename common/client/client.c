@@ -8,6 +8,7 @@
  *   register/   READ (read.h), WRITE (write.h) and repair of one key; agreement on layouts
  *   blocks/     large values: patches, block trees, staging, leases
  *   rename/     the rename protocol (intent.h)
+ *   names/      parent records, and the lookups that rely on them
  *   listing/    listings and the change feed
  *   format1/    what only a cluster in format 1 needs
  */
@@ -19,6 +20,7 @@
 
 #include "common/base/minmax.h"
 #include "common/client/blocks/lease.h"
+#include "common/client/names/known_dirs.h"
 #include "common/client/rename/outcomes.h"
 #include "common/client/round/op.h"
 
@@ -55,7 +57,10 @@ int client_new(const struct client_opts *opts, struct client **out)
         c->opts.cache = c->own_cache = tree_cache_new();
     if (opts->outcomes == NULL)
         c->opts.outcomes = c->own_outcomes = outcomes_new();
-    if (c->renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL) {
+    if (opts->known_dirs == NULL)
+        c->opts.known_dirs = c->own_dirs = known_dirs_new();
+    if (c->renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL ||
+        c->opts.known_dirs == NULL) {
         client_free(c);
         return -ENOMEM;
     }
@@ -76,6 +81,7 @@ void client_free(struct client *c)
     renewer_unref(c->renewer);
     tree_cache_free(c->own_cache);
     outcomes_free(c->own_outcomes);
+    known_dirs_free(c->own_dirs);
     free(c);
 }
 

@@ -23,6 +23,7 @@
 #include "common/transport/transport.h"
 
 struct client;
+struct known_dirs;
 struct outcomes;
 struct reservations;
 
@@ -35,6 +36,7 @@ struct client_opts {
     uint32_t timeout_ms;                 /* for operations that set none */
     struct tree_cache *cache;            /* borrowed; NULL: the client has one of its own */
     struct outcomes *outcomes;           /* likewise */
+    struct known_dirs *known_dirs;       /* likewise */
     int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
     uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
     /* For one-round writes, which need a proposer with step 0. Borrowed; NULL: there are none. */
@@ -88,7 +90,12 @@ struct read_args {
      * end. The answer is widened to whole chunks.
      */
     uint64_t offset, length;
-    bool peek; /* also find out whether a live key exists below key + "/" */
+    /*
+     * Also find out whether a live key exists below key + "/". If only the key or only what is
+     * below has a quorum, a live key in that half may be the result, with the other half empty.
+     */
+    bool peek;
+    bool strict_peek; /* with peek: fail instead */
     /*
      * If set, only the value of this version will do; any replica may supply it. -ESTALE: it is
      * gone. pin_value: its record_value_id(), so that it is recognised under a newer version, too;

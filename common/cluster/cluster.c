@@ -345,6 +345,7 @@ static int io_init(struct io *io, struct cluster *c)
         .timeout_ms = c->opts.timeout_ms,
         .cache = c->cache,
         .outcomes = c->outcomes,
+        .known_dirs = c->known_dirs,
         .reservations = c->reservations,
         .thrifty = true,
         .secure_random = random_u64,
@@ -477,8 +478,9 @@ static int cluster_init(struct cluster *c, unsigned n_threads)
     pthread_condattr_destroy(&attr);
     c->cache = tree_cache_new();
     c->outcomes = outcomes_new();
+    c->known_dirs = known_dirs_new();
     c->reservations = reservations_new(CONTENDED_US);
-    if (c->cache == NULL || c->outcomes == NULL || c->reservations == NULL)
+    if (c->cache == NULL || c->outcomes == NULL || c->known_dirs == NULL || c->reservations == NULL)
         return -ENOMEM;
     if (c->opts.membership == NULL) {
         if (membership_new(c->opts.cfg->layout, &c->own_membership) < 0)
@@ -640,6 +642,7 @@ void cluster_close(struct cluster *c)
     health_free(c->health);
     tree_cache_free(c->cache);
     outcomes_free(c->outcomes);
+    known_dirs_free(c->known_dirs);
     reservations_free(c->reservations);
     pthread_cond_destroy(&c->ready_changed);
     pthread_mutex_destroy(&c->ready_lock);

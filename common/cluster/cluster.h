@@ -7,6 +7,7 @@
 #define KVFS_COMMON_CLUSTER_CLUSTER_H
 
 #include "common/client/client.h"
+#include "common/client/register/propose.h"
 #include "common/io/loop.h"
 #include "common/io/workers.h"
 #include "common/ring/config.h"
@@ -102,6 +103,11 @@ int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_f
 int cluster_get_async(struct cluster *c, const struct get_args *args, get_done_fn *done, void *arg);
 int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
                        void *arg);
+/* parents_store() for args->key. The result has no record. */
+int cluster_store_parents_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                                void *arg);
+int cluster_propose_async(struct cluster *c, const struct layout *next, layout_done_fn *done,
+                          void *arg);
 
 /*
  * Blocking calls: like the client's, with the result moved to *out, which the caller finishes (the

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "common/base/hash.h"
+#include "common/client/names/parents.h"
 #include "common/transport/transport_http.h"
 
 /* --- tasks ------------------------------------------------------------------------------------ */
@@ -71,6 +72,11 @@ static void on_read(void *arg, struct read_result *res)
     task_ended(task, &res->err, &res->why);
     task->done.read(task->arg, res);
     task_release(task);
+}
+
+static void on_parents(void *arg, int err, const struct err *why)
+{
+    on_read(arg, &(struct read_result){.err = err, .why = *why});
 }
 
 static void on_write(void *arg, struct write_result *res)
@@ -150,6 +156,7 @@ static void task_fail(struct task *task)
         on_get(task, &(struct get_result){.err = -ENOMEM});
         break;
     case TASK_READ:
+    case TASK_PARENTS:
         on_read(task, &read);
         break;
     case TASK_WRITE:
@@ -210,6 +217,10 @@ static void task_start(struct loop_job *job)
         break;
     case TASK_STAGE:
         task->op = client_stage(io->client, task->args, on_stage, task);
+        break;
+    case TASK_PARENTS:
+        task->op = parents_store(io->client, ((const struct read_args *)task->args)->key, 0,
+                                 on_parents, task);
         break;
     case TASK_PROPOSE:
         task->op = client_propose(io->client, task->args, on_layout, task);
@@ -326,6 +337,20 @@ int cluster_list_async(struct cluster *c, const struct list_args *args, list_don
 {
     return task_submit_copy(
         c, &(struct task){.kind = TASK_LIST, .args = args, .done.list = done, .arg = arg});
+}
+
+int cluster_store_parents_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                                void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_PARENTS, .args = args, .done.read = done, .arg = arg});
+}
+
+int cluster_propose_async(struct cluster *c, const struct layout *next, layout_done_fn *done,
+                          void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_PROPOSE, .args = next, .done.layout = done, .arg = arg});
 }
 
 /* --- waiting ---------------------------------------------------------------------------------- */

@@ -22,6 +22,7 @@
 
 #include "common/client/register/propose.h"
 #include "common/client/register/reservations.h"
+#include "common/client/names/known_dirs.h"
 #include "common/client/rename/outcomes.h"
 #include "common/client/round/prober.h"
 #include "common/cluster/cluster.h"
@@ -64,6 +65,7 @@ struct cluster {
     struct health *health;
     struct tree_cache *cache;
     struct outcomes *outcomes;
+    struct known_dirs *known_dirs;
     struct reservations *reservations;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
@@ -94,6 +96,7 @@ enum task_kind {
     TASK_FETCH,
     TASK_STAGE,
     TASK_LIST,
+    TASK_PARENTS,
     TASK_PROPOSE,
     TASK_REFRESH,
 };

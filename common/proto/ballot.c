@@ -1,10 +1,12 @@
-/* ballot.c - a ballot as text and back. */
+/* ballot.c - a ballot as text and back, and in digests. */
 #include "common/proto/ballot.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+
+#include "common/base/hash.h"
 
 #define HEX_DIGITS 16
 
@@ -45,4 +47,16 @@ int ballot_parse(const char *s, struct ballot *out)
         return -EINVAL;
     *out = b;
     return 0;
+}
+
+uint64_t digest_of_hash(uint64_t key_hash, struct ballot version)
+{
+    uint64_t h = hash_fmix64(version.counter ^ hash_fmix64(version.proposer));
+
+    return ballot_is_none(version) ? 0 : hash_fmix64(key_hash ^ h);
+}
+
+uint64_t digest_of(struct span key, struct ballot version)
+{
+    return digest_of_hash(hash_xxh3(key), version);
 }

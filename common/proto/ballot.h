@@ -8,6 +8,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/base/buf.h"
+
 struct ballot {
     uint64_t counter;
     uint64_t proposer;
@@ -99,5 +101,9 @@ static inline bool ballot_is_from_clock(struct ballot b)
 void ballot_text(struct ballot b, char out[BALLOT_TEXT_LEN]);
 /* Parses exactly that text, as a ballot of epoch 0; 0 or -EINVAL. */
 int ballot_parse(const char *s, struct ballot *out);
+
+/* What a version of a key adds to a digest, which is the XOR of these. Version none: 0. */
+uint64_t digest_of(struct span key, struct ballot version);
+uint64_t digest_of_hash(uint64_t key_hash, struct ballot version); /* by hash_xxh3() of the key */
 
 #endif

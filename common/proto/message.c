@@ -201,7 +201,8 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_ACCEPT:
         return MSG_SAME_VALUE | MSG_RESTORE;
     case MSG_READ:
-        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE | MSG_PROMISE;
+        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE | MSG_PROMISE |
+               MSG_PARENTS;
     case MSG_LIST:
         return MSG_DELIMITER | MSG_NO_SKIP;
     case MSG_HELLO:

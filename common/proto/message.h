@@ -69,6 +69,7 @@ enum message_flags {
     MSG_NO_SKIP = 1024, /* LIST: leave out no tombstone, except within a rolled-up prefix */
     MSG_GRACE = 2048,   /* PREPARE: refuse other PREPAREs until the ACCEPT, for up to grace_ms */
     MSG_MARK = 4096,    /* HELLO: remember `mark`. Only to nodes whose responses have KNOWN_MARK */
+    MSG_PARENTS = 8192, /* with MSG_SETTLE: instead store the key's parent records */
 };
 
 #define GRACE_MS_MAX 2000u /* well below the timeout of those who wait */

@@ -97,6 +97,8 @@ bool scope_allows_message(const struct scope *s, const struct message *m)
     case MSG_HELLO:
         return m->node == MESSAGE_NODE_NONE;
     case MSG_READ:
+        if (m->flags & MSG_PARENTS)
+            return scope_allows_key(s, ROLE_READ_WRITE, m->key);
         return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_ONLY, m->key);
     case MSG_PREPARE:
         return is_lock_register(m->key) || scope_allows_key(s, ROLE_READ_WRITE, m->key);

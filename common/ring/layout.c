@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/key_class.h"
+
 const char *layout_phase_name(enum layout_phase phase)
 {
     static const char *const names[] = {"stable", "joining", "moving", "cleanup"};
@@ -45,6 +47,19 @@ bool layout_same_node(const struct layout *a, const struct layout *b, unsigned n
     return node < a->n_nodes && node < b->n_nodes &&
            a->nodes[node].addr_hash == b->nodes[node].addr_hash &&
            strcmp(a->nodes[node].id, b->nodes[node].id) == 0;
+}
+
+enum parents layout_parents(const struct layout *l, unsigned format)
+{
+    if (l->epoch > 0)
+        return l->parents;
+    return format >= 3 && !ring_is_full(l->ring) ? PARENTS_TRUSTED : PARENTS_OFF;
+}
+
+bool parents_protect(enum parents parents, struct span key)
+{
+    return parents != PARENTS_OFF && key.len > 0 && key.data[key.len - 1] == '/' &&
+           !key_is_internal(key);
 }
 
 unsigned layout_replicas(const struct layout *l, struct span key, unsigned *nodes)

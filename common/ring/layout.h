@@ -28,6 +28,13 @@ enum layout_phase {
     LAYOUT_CLEANUP, /* nodes erase the keys that are no longer theirs */
 };
 
+/* How far the cluster is with its parent records (docs/protocol.md). Only format 3 has any. */
+enum parents {
+    PARENTS_OFF,     /* not needed while every node holds every key */
+    PARENTS_KEPT,    /* writers store them, and the next CLEANUP adds those of older keys */
+    PARENTS_TRUSTED, /* all exist, and lookups rely on that */
+};
+
 enum member_state {
     MEMBER_ACTIVE,
     MEMBER_JOINING, /* only in the target ring */
@@ -51,6 +58,7 @@ struct layout {
     uint64_t cluster; /* 0 in epoch 0 */
     uint32_t epoch;   /* 0: as in the cluster.json that founded the cluster */
     enum layout_phase phase;
+    enum parents parents; /* from epoch 1 on: see layout_parents() */
     bool aborted;     /* the last change was */
     unsigned n_nodes; /* removed ones included */
     const struct member *nodes;
@@ -77,6 +85,14 @@ bool layout_is_member(const struct layout *l, unsigned node);
 unsigned layout_n_members(const struct layout *l);
 /* True if both layouts have this number, with the same id and address. */
 bool layout_same_node(const struct layout *a, const struct layout *b, unsigned node);
+
+/*
+ * A cluster that is founded in format 3 has its parent records from the start. An upgrade leaves
+ * epoch 0 first, unless the ring needs none.
+ */
+enum parents layout_parents(const struct layout *l, unsigned format);
+/* True if a tombstone of this key may be a parent record, and must then stay for good. */
+bool parents_protect(enum parents parents, struct span key);
 
 /* The rest is about `ring` and `next` together. */
 

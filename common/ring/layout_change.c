@@ -179,7 +179,7 @@ static int change_nodes(struct edit *e, const struct layout_change *change, stru
     return 0;
 }
 
-static int start_joining(struct edit *e, struct err *why)
+static int start_joining(struct edit *e, unsigned format, struct err *why)
 {
     unsigned n = 0;
 
@@ -193,6 +193,8 @@ static int start_joining(struct edit *e, struct err *why)
     e->draft.fields.phase = LAYOUT_JOINING;
     e->draft.fields.aborted = false;
     e->draft.target = &e->wanted;
+    if (format >= 3 && e->draft.fields.parents == PARENTS_OFF && e->wanted.replication_factor < n)
+        e->draft.fields.parents = PARENTS_KEPT;
     return 0;
 }
 
@@ -206,6 +208,7 @@ static int apply(struct edit *e, const struct layout_change *change, struct err 
     if (change->cluster == 0 || (l->cluster != 0 && l->cluster != change->cluster))
         return err_set(why, -EINVAL, "the cluster id is missing, or that of another cluster");
     e->draft.fields.cluster = change->cluster;
+    e->draft.fields.parents = layout_parents(l, change->format);
     if (change->replication_factor != 0)
         e->wanted.replication_factor = change->replication_factor;
     if (change->virtual_nodes != 0)
@@ -215,7 +218,7 @@ static int apply(struct edit *e, const struct layout_change *change, struct err 
     if (change->copy_rate != NULL)
         e->draft.fields.copy_rate = *change->copy_rate;
     if (!ring_matches(final_ring(l), &e->wanted))
-        return start_joining(e, why);
+        return start_joining(e, change->format, why);
     if (!e->moved && e->draft.fields.copy_rate == l->copy_rate)
         return err_set(why, -EALREADY, "nothing would change");
     return 0;
@@ -249,6 +252,41 @@ int layout_separate(const struct layout *l, const struct layout *file, uint64_t 
     return edit_finish(&e, err, out, why);
 }
 
+int layout_leave_first_epoch(const struct layout *l, uint64_t cluster, struct layout **out,
+                             struct err *why)
+{
+    struct edit e;
+    int err = edit_start(&e, l, 0, why);
+
+    e.draft.fields.cluster = cluster;
+    return edit_finish(&e, err, out, why);
+}
+
+bool layout_lacks_parents(const struct layout *l, unsigned format)
+{
+    return format >= 3 && l->phase == LAYOUT_STABLE && !ring_is_full(l->ring) &&
+           layout_parents(l, format) == PARENTS_OFF;
+}
+
+int layout_add_parents(const struct layout *l, struct layout **out, struct err *why)
+{
+    struct edit e;
+    int err = edit_start(&e, l, 0, why);
+
+    e.draft.fields.phase = LAYOUT_CLEANUP;
+    e.draft.fields.parents = PARENTS_KEPT;
+    return edit_finish(&e, err, out, why);
+}
+
+static void start_cleanup(struct edit *e, const struct ring *ring)
+{
+    e->draft.fields.phase = LAYOUT_CLEANUP;
+    e->draft.ring = ring_spec(ring);
+    e->draft.target = NULL;
+    if (ring_is_full(ring))
+        e->draft.fields.parents = PARENTS_OFF;
+}
+
 int layout_advance(const struct layout *l, struct layout **out, struct err *why)
 {
     struct edit e;
@@ -258,10 +296,10 @@ int layout_advance(const struct layout *l, struct layout **out, struct err *why)
         return err_set(why, -EALREADY, "no change is under way");
     err = edit_start(&e, l, 0, why);
     e.draft.fields.phase = l->phase == LAYOUT_CLEANUP ? LAYOUT_STABLE : l->phase + 1;
-    if (l->phase == LAYOUT_MOVING) {
-        e.draft.ring = ring_spec(l->target);
-        e.draft.target = NULL;
-    }
+    if (l->phase == LAYOUT_MOVING)
+        start_cleanup(&e, l->target);
+    else if (l->phase == LAYOUT_CLEANUP && l->parents == PARENTS_KEPT)
+        e.draft.fields.parents = PARENTS_TRUSTED;
     return edit_finish(&e, err, out, why);
 }
 
@@ -273,8 +311,7 @@ int layout_abort(const struct layout *l, struct layout **out, struct err *why)
     if (l->target == NULL)
         return err_set(why, -EALREADY, "no change is under way");
     err = edit_start(&e, l, 0, why);
-    e.draft.fields.phase = LAYOUT_CLEANUP;
+    start_cleanup(&e, l->ring);
     e.draft.fields.aborted = true;
-    e.draft.target = NULL;
     return edit_finish(&e, err, out, why);
 }

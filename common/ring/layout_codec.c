@@ -7,6 +7,7 @@
 
 #define VERSION 1U
 #define FLAG_ABORTED 1U
+#define PARENTS_SHIFT 1U /* in the flags */
 #define STATE_ADDR_ASSIGNED 0x80U
 
 static void encode_ring(struct buf *out, const struct ring *ring, unsigned n_nodes)
@@ -29,7 +30,7 @@ void layout_encode(struct buf *out, const struct layout *l)
     buf_u64(out, l->cluster);
     buf_u32(out, l->epoch);
     buf_u8(out, (uint8_t)l->phase);
-    buf_u8(out, l->aborted ? FLAG_ABORTED : 0);
+    buf_u8(out, (uint8_t)((l->aborted ? FLAG_ABORTED : 0) | l->parents << PARENTS_SHIFT));
     buf_u64(out, l->copy_rate);
     buf_u32(out, l->n_nodes);
     for (unsigned i = 0; i < l->n_nodes; i++) {
@@ -103,11 +104,12 @@ static int decode_head(struct cursor *in, struct layout *l, struct err *why)
     l->phase = cursor_u8(in);
     flags = cursor_u8(in);
     l->aborted = (flags & FLAG_ABORTED) != 0;
+    l->parents = flags >> PARENTS_SHIFT;
     l->copy_rate = cursor_u64(in);
     l->n_nodes = cursor_u32(in);
     if (in->err != 0)
         return err_set(why, -EINVAL, "truncated");
-    if (version != VERSION || (flags & ~FLAG_ABORTED) != 0)
+    if (version != VERSION || l->parents > PARENTS_TRUSTED)
         return err_set(why, -EINVAL, "unknown version %u or flags %#x", version, flags);
     if (l->n_nodes > LAYOUT_NODES_MAX || cursor_left(in) > LAYOUT_LEN_MAX)
         return err_set(why, -EINVAL, "over %u nodes or %u bytes", LAYOUT_NODES_MAX, LAYOUT_LEN_MAX);

@@ -530,6 +530,11 @@ unsigned ring_n_nodes(const struct ring *r)
     return r->spec.n_nodes;
 }
 
+bool ring_is_full(const struct ring *r)
+{
+    return ring_n_replicas(r) == ring_n_members(r);
+}
+
 unsigned ring_n_points(const struct ring *r)
 {
     return r->n_points;
@@ -558,7 +563,12 @@ const unsigned *ring_replicas_at(const struct ring *r, uint64_t hash)
 
 bool ring_is_replica(const struct ring *r, struct span key, unsigned node)
 {
-    const unsigned *replicas = ring_replicas(r, key);
+    return ring_is_replica_at(r, place(r->spec.hash, key_placed_as(key)), node);
+}
+
+bool ring_is_replica_at(const struct ring *r, uint64_t hash, unsigned node)
+{
+    const unsigned *replicas = ring_replicas_at(r, hash);
 
     for (unsigned i = 0; i < r->n_replicas; i++) {
         if (replicas[i] == node)

@@ -67,6 +67,7 @@ unsigned ring_n_replicas(const struct ring *r);
 unsigned ring_majority(const struct ring *r); /* ring_n_replicas / 2 + 1 */
 unsigned ring_n_nodes(const struct ring *r);  /* its highest number + 1 */
 unsigned ring_n_members(const struct ring *r); /* the numbers that it has */
+bool ring_is_full(const struct ring *r);       /* each of them holds every key */
 unsigned ring_n_points(const struct ring *r);
 
 /*
@@ -76,6 +77,7 @@ unsigned ring_n_points(const struct ring *r);
 const unsigned *ring_replicas(const struct ring *r, struct span key);
 const unsigned *ring_replicas_at(const struct ring *r, uint64_t hash); /* the same by position */
 bool ring_is_replica(const struct ring *r, struct span key, unsigned node);
+bool ring_is_replica_at(const struct ring *r, uint64_t hash, unsigned node);
 
 /*
  * True if the nodes with answered[i] set hold a majority of every replica set. Only then is a

@@ -55,6 +55,7 @@ static void start_read(struct backup *b, const struct entry *e, struct span next
         .want_value = true,
         .length = min_u64(e->size + 1, CHUNK_SIZE),
         .peek = r->may_be_shadowed && b->salvage == NULL,
+        .strict_peek = true,
         .from = b->salvage != NULL ? READ_ONE : READ_MAJORITY,
         .raw = b->salvage != NULL, /* the outcome of a rename takes a quorum */
     };

@@ -45,6 +45,17 @@ static int derive(const struct change *c, const struct layout *from, struct layo
                              : layout_abort(from, out, err);
 }
 
+static void describe_cluster(const struct change *c)
+{
+    c->wanted->cluster = c->now.cluster;
+    for (unsigned i = 0; i < c->now.layout->n_nodes; i++) {
+        const struct node_report *r = &c->now.reports[i];
+
+        if (r->cluster == c->now.cluster && r->format > c->wanted->format)
+            c->wanted->format = (unsigned)r->format;
+    }
+}
+
 /* --- checks ----------------------------------------------------------------------------------- */
 
 static bool can_vote(const struct survey *s, unsigned node)
@@ -107,7 +118,7 @@ static int check_all_move(const struct change *c, struct err *err)
     survey_catch_up(c->ctl, &c->now);
     if (ctl_layout(c->ctl)->epoch == 0)
         return err_set(err, -EACCES, "displaced nodes give their layout only to an admin token");
-    c->wanted->cluster = c->now.cluster;
+    describe_cluster(c);
     rc = derive(c, ctl_layout(c->ctl), &next, err);
     stray = rc == 0 ? config_find_stray(c->ctl->cfg, next) : -ENOENT;
     if (stray >= 0)
@@ -152,7 +163,7 @@ static int prepare(struct change *c, struct err *err)
     if (c->now.cluster == 0)
         return err_set(err, -EOPNOTSUPP, "the cluster is in format 1: run 'kvctl upgrade' first");
     if (c->wanted != NULL)
-        c->wanted->cluster = c->now.cluster;
+        describe_cluster(c);
     rc = derive(c, c->base, &c->next, err);
     if (rc == 0)
         rc = survey_planned(c->ctl, c->next, &c->planned);

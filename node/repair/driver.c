@@ -35,6 +35,7 @@ struct driver {
     bool closed;
     unsigned n_ops;
 
+    bool polls; /* the layout is to have a successor */
     struct timer poll_timer;
     unsigned n_awaited;
     struct op *proposal;
@@ -95,15 +96,7 @@ static bool is_required(const struct layout *l, unsigned node)
 {
     if (l->phase == LAYOUT_JOINING)
         return l->nodes[node].state == MEMBER_JOINING;
-    return l->phase == LAYOUT_CLEANUP && l->nodes[node].state != MEMBER_LEAVING;
-}
-
-static bool is_replica_at(const struct ring *ring, uint64_t hash, unsigned node)
-{
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
-        if (ring_replicas_at(ring, hash)[i] == node)
-            return true;
-    return false;
+    return l->phase != LAYOUT_MOVING && l->nodes[node].state != MEMBER_LEAVING;
 }
 
 static bool gains_keys(const struct layout *l, unsigned node)
@@ -111,7 +104,7 @@ static bool gains_keys(const struct layout *l, unsigned node)
     for (unsigned i = 0; i < GAIN_SAMPLES; i++) {
         uint64_t hash = i * (UINT64_MAX / GAIN_SAMPLES);
 
-        if (is_replica_at(l->target, hash, node) && !is_replica_at(l->ring, hash, node))
+        if (ring_is_replica_at(l->target, hash, node) && !ring_is_replica_at(l->ring, hash, node))
             return true;
     }
     return false;
@@ -160,12 +153,21 @@ static void end_poll(struct driver *d)
     struct layout *next = NULL;
     struct op *op = NULL;
     struct err why;
+    bool stable = d->layout->phase == LAYOUT_STABLE;
 
-    if (phase_is_over(d) && layout_advance(d->layout, &next, &why) == 0)
+    if (phase_is_over(d) && (stable ? layout_add_parents(d->layout, &next, &why)
+                                    : layout_advance(d->layout, &next, &why)) == 0)
         op = client_propose(d->part->opts->client, next, on_proposed, d);
     layout_free(next);
     if (!op_began(d, &d->proposal, op))
         poll_later(d);
+}
+
+static bool has_done_its_part(const struct layout *l, const struct answer *a)
+{
+    if (l->phase == LAYOUT_STABLE)
+        return answer_format(a) >= 3;
+    return l->phase == LAYOUT_JOINING || a->phase_done;
 }
 
 static void take_response(struct driver *d, struct polled *p, const struct answer *a)
@@ -184,7 +186,7 @@ static void take_response(struct driver *d, struct polled *p, const struct answe
     d->part->peers[p - d->nodes].voted_us = repair_now_us(d->part);
     p->standing =
         answer_find_known(a, KNOWN_DISK_FULL, &(uint64_t){0}) ? NODE_OUT_OF_SPACE : NODE_WORKING;
-    if (a->epoch == d->layout->epoch && (a->phase_done || d->layout->phase == LAYOUT_JOINING))
+    if (a->epoch == d->layout->epoch && has_done_its_part(d->layout, a))
         p->standing = NODE_DONE;
 }
 
@@ -218,6 +220,15 @@ static void begin_poll(struct timer *t)
     }
     if (d->n_awaited == 0)
         poll_later(d);
+}
+
+void driver_poll(struct driver *d)
+{
+    if (d->polls || (d->layout->phase == LAYOUT_STABLE &&
+                     !layout_lacks_parents(d->layout, replica_format(d->part->opts->replica))))
+        return;
+    d->polls = true;
+    poll_later(d);
 }
 
 /* --- a layout that nobody has adopted --------------------------------------------------------- */
@@ -289,8 +300,7 @@ int driver_new(const struct repair_part *part, const struct layout *l, struct dr
     d->check_timer.fire = begin_check;
     for (unsigned i = 0; i < l->n_nodes; i++)
         d->nodes[i].driver = d;
-    if (l->phase != LAYOUT_STABLE)
-        poll_later(d);
+    driver_poll(d);
     if (replica_cluster(part->opts->replica) != 0)
         driver_check(d);
     *out = d;

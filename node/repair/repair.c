@@ -8,6 +8,7 @@
  *   mending.[ch]      keys that differ, and those that are damaged here
  *   tree_repair.[ch]  the blocks of one value, for a rescue or a heal
  *   tombstones.[ch]   old ones that may be dropped; dead_scan.[ch]: those that listings skip
+ *   parent_scan.[ch]  the parent records of keys that may lack them
  *
  * All but the recovery begin when the node votes.
  */
@@ -24,6 +25,7 @@
 #include "node/repair/driver.h"
 #include "node/repair/mending.h"
 #include "node/repair/migration.h"
+#include "node/repair/parent_scan.h"
 #include "node/repair/recovery.h"
 #include "node/repair/tombstones.h"
 #include "node/replica/era.h"
@@ -43,6 +45,7 @@ struct repair {
     struct mending *mending;
     struct tombstones *tombstones;
     struct dead_scan *dead_scan;
+    struct parent_scan *parent_scan;
     struct copy_totals copied;
 
     /* These belong to one layout, as do the comparisons in part.peers. */
@@ -239,8 +242,11 @@ static void update_epoch(struct repair *rp)
         begin_epoch(rp);
     if (rp->migration != NULL)
         migration_poll(rp->migration);
-    if (rp->driver != NULL)
-        dead_scan_poll(rp->dead_scan);
+    if (rp->driver == NULL)
+        return;
+    driver_poll(rp->driver);
+    dead_scan_poll(rp->dead_scan);
+    parent_scan_poll(rp->parent_scan);
 }
 
 static int follow_layout(struct repair *rp)
@@ -290,6 +296,8 @@ static void note_peer(struct repair *rp, struct repair_peer *p, const struct hel
         return;
     if (p->comparison != NULL && (!was_whole || p->incarnation != res->answer.incarnation))
         comparison_hurry(p->comparison);
+    if (p->incarnation != 0 && p->incarnation != res->answer.incarnation)
+        parent_scan_repeat(rp->parent_scan);
     p->epoch = res->answer.epoch;
     p->incarnation = res->answer.incarnation;
     p->voted_us = repair_now_us(&rp->part);
@@ -357,6 +365,8 @@ static int make_parts(struct repair *rp)
         err = tombstones_new(&rp->part, &rp->tombstones);
     if (err == 0)
         err = dead_scan_new(&rp->part, &rp->dead_scan);
+    if (err == 0)
+        err = parent_scan_new(&rp->part, &rp->parent_scan);
     return err;
 }
 
@@ -408,6 +418,7 @@ void repair_stop(struct repair *rp, void (*on_idle)(void *arg), void *arg)
     mending_stop(rp->mending);
     tombstones_stop(rp->tombstones);
     dead_scan_stop(rp->dead_scan);
+    parent_scan_stop(rp->parent_scan);
     end_epoch(rp);
     rp->work.n--; /* if it is idle now, nobody needs to be told */
 }
@@ -425,6 +436,7 @@ void repair_free(struct repair *rp)
     free(rp->part.peers);
     tombstones_free(rp->tombstones);
     dead_scan_free(rp->dead_scan);
+    parent_scan_free(rp->parent_scan);
     mending_free(rp->mending);
     recovery_free(rp->recovery);
     pthread_mutex_destroy(&rp->lock);

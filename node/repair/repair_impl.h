@@ -2,6 +2,7 @@
 #ifndef KVFS_NODE_REPAIR_REPAIR_IMPL_H
 #define KVFS_NODE_REPAIR_REPAIR_IMPL_H
 
+#include "common/client/names/parents.h"
 #include "node/repair/repair.h"
 
 /*
@@ -151,7 +152,8 @@ static inline bool repair_is_behind(const struct repair_part *p, const struct en
     if ((own->flags & ENTRY_DAMAGED) || ballot_cmp(other->version, own->version) <= 0)
         return false;
     return !ballot_is_none(own->version) || !(other->flags & RECORD_TOMBSTONE) ||
-           ballot_time_us(other->version.counter) >= repair_old_counter_of(p->opts);
+           ballot_time_us(other->version.counter) >= repair_old_counter_of(p->opts) ||
+           parents_keep_tombstone(p->opts->client, repair_layout(p), other->key);
 }
 
 /* Returns the timeout of an operation that moves so many bytes. */

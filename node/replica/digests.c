@@ -94,18 +94,6 @@ unsigned digest_bucket(struct span key)
     return (unsigned)(hash_xxh3(key) % DIGEST_BUCKETS);
 }
 
-static uint64_t digest_of_hash(uint64_t key_hash, struct ballot version)
-{
-    uint64_t h = hash_fmix64(version.counter ^ hash_fmix64(version.proposer));
-
-    return ballot_is_none(version) ? 0 : hash_fmix64(key_hash ^ h);
-}
-
-uint64_t digest_of(struct span key, struct ballot version)
-{
-    return digest_of_hash(hash_xxh3(key), version);
-}
-
 void digests_change(struct digests *d, struct span key, struct ballot from, struct ballot to)
 {
     const unsigned *nodes = ring_replicas(d->ring, key);

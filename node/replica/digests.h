@@ -26,8 +26,6 @@ struct digests *digests_replace(struct digests *old, struct digests *fresh);
 const struct ring *digests_ring(const struct digests *d);
 
 unsigned digest_bucket(struct span key);
-/* Returns 0 for version none: a key that is not there. */
-uint64_t digest_of(struct span key, struct ballot version);
 
 /* Counts a change of this node's record of the key; version none: it was, or is now, not there. */
 void digests_change(struct digests *d, struct span key, struct ballot from, struct ballot to);

@@ -191,6 +191,7 @@ void replica_report(struct replica *r, uint32_t epoch, bool done,
 
 bool replica_reported(struct replica *r, uint32_t epoch, struct phase_progress *progress)
 {
+    const struct layout *l = replica_layout(r);
     struct phase_report report = {0};
 
     pthread_mutex_lock(&r->report_lock);
@@ -198,5 +199,11 @@ bool replica_reported(struct replica *r, uint32_t epoch, struct phase_progress *
         report = r->report;
     pthread_mutex_unlock(&r->report_lock);
     *progress = report.progress;
-    return report.done;
+    return report.done && (l->phase != LAYOUT_CLEANUP || l->parents != PARENTS_KEPT ||
+                           atomic_load(&r->parents_epoch) == epoch);
+}
+
+void replica_report_parents(struct replica *r, uint32_t epoch)
+{
+    atomic_store(&r->parents_epoch, epoch);
 }

@@ -271,8 +271,18 @@ int format_enter(struct format *f, unsigned number, uint64_t cluster)
     return err;
 }
 
+/* True if format 3 would claim that the cluster has had parent records from its start. */
+static bool implies_parents(const struct format *f)
+{
+    const struct layout *l = membership_layout(f->opts->membership);
+
+    return l->epoch == 0 && layout_parents(l, FORMAT_NEWEST) == PARENTS_TRUSTED;
+}
+
 int format_upgrade(struct format *f, const struct message *hello)
 {
+    if (hello->format > 2 && format_number(f) <= 2 && implies_parents(f))
+        return -EINVAL;
     atomic_store(&f->expected, frame_number(hello->frame));
     if (hello->cluster != 0)
         return format_enter(f, (unsigned)max_u64(hello->format, 2), hello->cluster);
@@ -325,6 +335,9 @@ int format_admit(struct format *f, const struct message *m, struct err *why)
         return err_set(why, -EMEDIUMTYPE,
                        "the request is for cluster %016" PRIx64 ", this node is in %016" PRIx64,
                        m->cluster, own);
+    if (m->kind == MSG_ACCEPT && m->frame != FRAME_3 && format_undecided(f) && own_offer(f) > 2 &&
+        implies_parents(f) && memchr(m->key.data, '/', m->key.len) != NULL)
+        return err_set(why, -EAGAIN, "this new cluster has yet to choose its format");
     if (format_needed(m) > format_number(f))
         return err_set(why, -EAGAIN, "this node is still in format %u", format_number(f));
     return 0;

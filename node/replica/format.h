@@ -46,6 +46,7 @@ int format_enter(struct format *f, unsigned number, uint64_t cluster);
  * Carries out a HELLO with MSG_UPGRADE: enters its format, for which node 0 chooses an id if there
  * is none. The node will then take any format that this frame allows from the first request that
  * names it. It forgets this at a restart, after which a client might be of another cluster.
+ * -EINVAL: the cluster has to leave epoch 0 first (layout_parents()).
  */
 int format_upgrade(struct format *f, const struct message *hello);
 /*

@@ -145,6 +145,8 @@ void replica_report(struct replica *r, uint32_t epoch, bool done,
                     const struct phase_progress *progress);
 /* Returns `done` and the progress that were reported for this epoch; else false and zeros. */
 bool replica_reported(struct replica *r, uint32_t epoch, struct phase_progress *progress);
+/* Notes that the keys of this node had parent records in that epoch, which a cleanup may await. */
+void replica_report_parents(struct replica *r, uint32_t epoch);
 
 /* A pass over the store. It starts as {0}; the caller finishes pos. */
 struct erasure {

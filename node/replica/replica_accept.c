@@ -145,6 +145,13 @@ static int put_begin_locked(struct accept *a)
     return 0;
 }
 
+/* True for the tombstone that stands for a directory which was never written. */
+static bool is_bare_parent(const struct message *m)
+{
+    return m->record.seq == 0 && !record_is_live(&m->record) &&
+           parents_protect(PARENTS_KEPT, m->key);
+}
+
 /*
  * Reports the change under the key's lock, and so in the order of the versions. A failed put is
  * reported too, since it may be on disk.
@@ -156,7 +163,7 @@ static void put_end_locked(struct accept *a)
     const struct message *m = &rq->m;
 
     present_put_end(r, &a->before, &a->put);
-    if (r->opts.changes != NULL)
+    if (r->opts.changes != NULL && !is_bare_parent(m))
         changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
     if (span_eq(m->key, LAYOUT_KEY))
         epoch_notify(r, LAYOUT_PROPOSED);

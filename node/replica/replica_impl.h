@@ -33,6 +33,7 @@ struct replica {
     _Atomic(const struct layout *) layout; /* changes under install_lock and all slots */
     pthread_mutex_t install_lock, report_lock;
     struct phase_report report;
+    _Atomic uint32_t parents_epoch; /* see replica_report_parents() */
     _Atomic uint64_t foreign_use_us;
     _Atomic uint64_t held_until_us; /* see opts.discovery_us; 0: requests were never held */
     struct format *format;

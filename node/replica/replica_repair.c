@@ -285,7 +285,8 @@ static bool is_old_tombstone(const struct replica *r, struct span key, const str
     const struct layout *l = replica_layout(r);
 
     return (rec->flags & RECORD_TOMBSTONE) && ballot_time_us(rec->version.counter) < old_counter &&
-           l->phase == LAYOUT_STABLE && ring_replicas(l->ring, key)[0] == r->opts.self;
+           l->phase == LAYOUT_STABLE && ring_replicas(l->ring, key)[0] == r->opts.self &&
+           !parents_protect(layout_parents(l, replica_format(r)), key);
 }
 
 static bool is_postdated(const struct replica *r, struct span key, const struct record *rec,

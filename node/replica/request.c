@@ -139,6 +139,16 @@ uint64_t replica_foreign_use_us(const struct replica *r)
     return atomic_load(&r->foreign_use_us);
 }
 
+static int check_drop(struct replica_request *rq)
+{
+    /* Until then, a former or future replica may hold the deleted value. */
+    if (rq->layout->phase != LAYOUT_STABLE)
+        return request_fail(rq, -EINVAL, "tombstones stay until the ring change is complete");
+    if (parents_protect(layout_parents(rq->layout, replica_format(rq->r)), rq->m.key))
+        return request_fail(rq, -EINVAL, "the tombstone of a directory stays for good");
+    return 0;
+}
+
 /* Checks everything that can be told from the head alone. */
 static int check_head(struct replica_request *rq)
 {
@@ -153,9 +163,8 @@ static int check_head(struct replica_request *rq)
     /* A peek asks every node what is below the key, even one that is no replica of it. */
     if (of_key && !(m->flags & MSG_PEEK) && check_owner(rq) < 0)
         return rq->err;
-    /* Until then, a former or future replica may hold the deleted value. */
-    if (m->kind == MSG_DROP && !(m->flags & MSG_RESTORE) && rq->layout->phase != LAYOUT_STABLE)
-        return request_fail(rq, -EINVAL, "tombstones stay until the ring change is complete");
+    if (m->kind == MSG_DROP && !(m->flags & MSG_RESTORE) && check_drop(rq) < 0)
+        return rq->err;
     if (replica_superseded(rq->r) && m->kind != MSG_HELLO)
         return request_fail(rq, -EAGAIN, "superseded: there is a newer store of this node");
     if (replica_recovering(rq->r) && !is_for_recovering(rq))

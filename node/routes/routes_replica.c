@@ -290,7 +290,9 @@ static void raw_settle(struct raw *w)
     struct read_result res = {0};
 
     w->settle = (struct read_args){.key = m->key, .raw = true, .resolve = m->flags & MSG_RESOLVE};
-    res.err = cluster_read_async(w->task.service->cluster, &w->settle, on_settled, w);
+    res.err = m->flags & MSG_PARENTS
+                  ? cluster_store_parents_async(w->task.service->cluster, &w->settle, on_settled, w)
+                  : cluster_read_async(w->task.service->cluster, &w->settle, on_settled, w);
     if (res.err < 0)
         on_settled(w, &res);
 }

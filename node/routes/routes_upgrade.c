@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "common/cluster/peers.h"
+#include "common/ring/layout_change.h"
 
 enum pass {
     PASS_CHECK,   /* each node is new and votes */
@@ -21,6 +22,7 @@ enum pass {
 struct upgrade {
     struct task task;
     const struct layout *layout;
+    struct layout *proposal; /* owned */
     enum pass pass;
     struct message hello;
     struct ask_args ask;
@@ -106,6 +108,33 @@ static bool ends_pass(const struct upgrade *u)
     return true;
 }
 
+/* In epoch 0, format 3 would claim parent records that older programs have not written. */
+static bool needs_new_epoch(const struct upgrade *u, const struct answer *a)
+{
+    return u->layout->epoch == 0 && !ring_is_full(u->layout->ring) && answer_format(a) < 3;
+}
+
+static void on_proposed(void *arg, struct layout_result *res)
+{
+    struct upgrade *u = arg;
+
+    if (u->layout != cluster_layout(u->task.service->cluster))
+        ask_next(&u->task);
+    else
+        reply_problem(u->task.x, 503, "%s: %s", outcome(u), res->why.msg);
+}
+
+static void leave_first_epoch(struct upgrade *u, uint64_t cluster)
+{
+    struct err why;
+    int err = layout_leave_first_epoch(u->layout, cluster, &u->proposal, &why);
+
+    if (err == 0)
+        err = cluster_propose_async(u->task.service->cluster, u->proposal, on_proposed, u);
+    if (err < 0)
+        reply_problem(u->task.x, 503, "%s: %s", outcome(u), strerror(-err));
+}
+
 static void on_answer(void *arg, struct ask_result *res)
 {
     struct upgrade *u = arg;
@@ -118,12 +147,17 @@ static void on_answer(void *arg, struct ask_result *res)
             return;
         }
         u->ask.node = u->layout->n_nodes;
+        if (u->pass == PASS_COMMIT && needs_new_epoch(u, res->answer)) {
+            leave_first_epoch(u, res->answer->cluster);
+            return;
+        }
     }
     ask_next(&u->task);
 }
 
 static void upgrade_free(struct task *t)
 {
+    layout_free(container_of(t, struct upgrade, task)->proposal);
     free(t);
 }
 

@@ -346,7 +346,9 @@ void sim_node_fini(struct sim_node *n);
 void sim_node_crash(struct sim_node *n, uint64_t down_us);
 void sim_node_start(struct sim_node *n); /* does nothing if it is up, or dead */
 void sim_node_kill(struct sim_node *n);
-/* With SIM_UPGRADE: the nodes enter format 3 one by one, from a random time on. */
+/* The nodes enter format 3 one by one. A fixed layout whose ring is not full gets to format 2. */
+void sim_upgrade_at(struct sim *s, uint64_t at_us);
+/* With SIM_UPGRADE: the same from a random time on. */
 void sim_upgrade_within(struct sim *s, uint64_t within_us);
 /* Freezes the client in it, too. */
 void sim_node_freeze(struct sim_node *n, uint64_t until_us);

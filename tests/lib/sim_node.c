@@ -276,27 +276,43 @@ static bool can_upgrade(const struct sim_node *n)
     return n->replica != NULL && replica_votes(n->replica);
 }
 
+/* As POST /admin/upgrade, which first has all nodes leave epoch 0 unless the ring is full. */
+static bool may_enter_format_3(const struct sim *s)
+{
+    if (s->layout->epoch == 0)
+        return ring_is_full(s->ring);
+    for (unsigned i = 0; i < s->opts.n_nodes; i++)
+        if (layout_is_member(s->layout, i) &&
+            (!can_upgrade(&s->nodes[i]) || replica_layout(s->nodes[i].replica)->epoch == 0))
+            return false;
+    return true;
+}
+
 /* With repair, a node that misses the upgrade learns of it from its peers. */
 static void on_upgrade(struct timer *t)
 {
     struct sim_node *n = container_of(t, struct sim_node, upgrade);
     struct sim *s = n->sim;
+    unsigned format = may_enter_format_3(s) ? 3 : 2;
 
+    if (format == 2 && s->opts.least_factor > 0)
+        sim_timer_set(s, t, s->now_us + 10 * UPGRADE_STEP_US, NULL);
     for (unsigned i = 1; n->index == 0 && i < s->opts.n_nodes; i++)
         if (can_upgrade(&s->nodes[i])) /* announces it, as POST /admin/upgrade does */
             (void)format_upgrade(s->nodes[i].replica->format, &(struct message){0});
-    if ((!can_upgrade(n) || replica_upgrade(n->replica, FORMAT_NEWEST, SIM_CLUSTER_ID) < 0) &&
+    if ((!can_upgrade(n) || replica_upgrade(n->replica, format, SIM_CLUSTER_ID) < 0) &&
         !s->opts.repair)
         sim_timer_set(s, t, s->now_us + UPGRADE_STEP_US, NULL);
 }
 
 void sim_upgrade_within(struct sim *s, uint64_t within_us)
 {
-    uint64_t at_us;
+    if (s->opts.format == SIM_UPGRADE)
+        sim_upgrade_at(s, s->now_us + rng_between(&s->rng, 0, within_us));
+}
 
-    if (s->opts.format != SIM_UPGRADE)
-        return;
-    at_us = s->now_us + rng_between(&s->rng, 0, within_us);
+void sim_upgrade_at(struct sim *s, uint64_t at_us)
+{
     for (unsigned i = 0; i < s->opts.n_nodes; i++) {
         sim_timer_set(s, &s->nodes[i].upgrade, at_us, NULL);
         at_us += rng_below(&s->rng, UPGRADE_STEP_US);

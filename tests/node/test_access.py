@@ -77,7 +77,7 @@ READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "REC
          ("LIST", None), ("LIST", "DELIMITER"),
          ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
-          ("PREPARE", {"flag": "GRACE"}), ("STAGE", {"value": b"x"})]
+          ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (TABLE, ADMINS)]),

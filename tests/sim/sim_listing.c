@@ -259,7 +259,7 @@ static void peek_done(void *arg, struct read_result *res)
 
 static void ask_peek(struct lister *l)
 {
-    struct read_args args = {.peek = true};
+    struct read_args args = {.peek = true, .strict_peek = true};
     struct op *op;
 
     l->peeked = (unsigned)rng_below(&l->w->sim->rng, N_NAMES);

@@ -99,6 +99,23 @@ static bool group_is_dead(const struct list_op *l, struct span name)
 }
 
 /*
+ * True if each node has at most one tombstone below name, and a majority agrees on that. So it is
+ * with a directory that was removed long ago, whose own tombstone stays.
+ */
+static bool group_is_one_tombstone(const struct list_op *l, struct span name)
+{
+    for (unsigned i = 0; i < l->n_sources; i++) {
+        const struct entry *e = &l->sources[i].entry;
+
+        if (l->sources[i].have && span_eq(list_entry_name(e), name) &&
+            (e->flags != RECORD_TOMBSTONE || e->rdev != digest_of(e->key, e->version) ||
+             !is_confirmed(l, e)))
+            return false;
+    }
+    return true;
+}
+
+/*
  * Judges a prefix. It is shown if the first live key below it that any node names is confirmed.
  * Where there are more nodes than replicas, others may agree on a later key, but the first may be
  * the marker of a directory. Deletions below it that not all nodes know of may hide such a key, or
@@ -130,7 +147,7 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
         *out = first;
         return first->flags & ENTRY_INTENT ? ITEM_DOUBTFUL : ITEM_SHOW;
     }
-    return group_is_dead(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
+    return group_is_dead(l, name) || group_is_one_tombstone(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
 }
 
 static bool is_damaged(const struct list_op *l, const struct ring *ring, struct span name)

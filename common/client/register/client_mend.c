@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "common/client/format1/format1.h"
+#include "common/client/names/parents.h"
 #include "common/client/rename/intent.h"
 
 /* The key may change again and again meanwhile, but each writer brings its version to all. */
@@ -70,7 +71,8 @@ static bool is_old_tombstone(const struct mend_op *m)
 
     return (top->flags & RECORD_TOMBSTONE) &&
            ballot_time_us(top->version.counter) < m->old_counter &&
-           m->op.layout->next == NULL;
+           m->op.layout->next == NULL &&
+           !parents_keep_tombstone(m->op.c, m->op.layout, buf_span(&m->op.key));
 }
 
 static void mend_finish(struct mend_op *m, int err);

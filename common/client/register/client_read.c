@@ -23,8 +23,10 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/client/names/lookup.h"
 #include "common/client/register/reservations.h"
 #include "common/client/round/delegate.h"
+#include "common/proto/key_class.h"
 
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
@@ -772,8 +774,8 @@ static bool read_outdated(struct op *op)
     return true;
 }
 
-struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
-                       void *arg)
+static struct op *read_start(struct client *c, const struct read_args *args, read_done_fn *done,
+                             void *arg)
 {
     struct read_op *rd = calloc(1, sizeof *rd);
     bool pinned = !ballot_is_none(args->pin);
@@ -813,4 +815,12 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
     else
         read_try(rd);
     return &rd->op;
+}
+
+struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
+                       void *arg)
+{
+    if (args->peek && !key_is_internal(args->key) && lookup_is_in_use(c->opts.health))
+        return lookup_start(c, args, done, arg);
+    return read_start(c, args, done, arg);
 }

@@ -54,6 +54,7 @@ struct write_attempt {
     uint64_t prepared_us; /* when the PREPARE of its ballot began */
     unsigned n_asked;     /* of the write's replicas, in the present round */
     bool reserved;        /* the ballot and cur are from a reservation */
+    bool has_parents;     /* it has stored those of the key */
 
     struct record_copy cur;  /* the record that it builds on */
     bool agreed;             /* a majority of the promises named cur, so it was chosen */
@@ -185,6 +186,11 @@ void write_reserve_next(struct write_op *w); /* call once, when a quorum has sto
 /* Removes an intent from cur. False: another try follows, or the write has ended. */
 bool write_resolve_intent(struct write_op *w);
 void write_intent_chosen(struct write_op *w); /* call when a majority has stored the draft */
+
+/* --- write_parents.c: a key that is being created --------------------------------------------- */
+
+/* False: parent records are being stored, and write_accept() follows, or the write has ended. */
+bool write_has_parents(struct write_op *w);
 
 /* --- write_forward.c: a file that was renamed ------------------------------------------------- */
 

@@ -174,6 +174,8 @@ void write_accept(struct write_op *w)
     uint64_t flat_size = record_flat_size(&w->at.draft.rec);
     struct round *r;
 
+    if (!write_has_parents(w))
+        return;
     if (write_omits_value(w) && w->setbacks.damage == DAMAGE_TOLERATED) {
         /* too few replicas may be able to keep theirs */
         write_fetch(w, w->at.cur.rec.version);

@@ -84,3 +84,8 @@ struct op *delegate_resolve(struct op *parent, job_done_fn *done, void *arg)
 {
     return delegate(parent, MSG_SETTLE | MSG_RESOLVE, NULL, done, arg);
 }
+
+struct op *delegate_parents(struct op *parent, job_done_fn *done, void *arg)
+{
+    return delegate(parent, MSG_SETTLE | MSG_PARENTS, NULL, done, arg);
+}

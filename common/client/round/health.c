@@ -30,6 +30,7 @@ struct health {
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
     _Atomic uint64_t commonest_cluster; /* changed under the table's lock */
+    _Atomic uint32_t n_new_stores;
     _Atomic uint64_t in_format_3;       /* our cluster's id, once it is known to be */
 };
 
@@ -152,6 +153,7 @@ void health_answered(struct health *h, unsigned node, uint64_t now_us, uint64_t 
         n->since_us = now_us;
     n->seen_us = now_us;
     n->last_err = 0;
+    h->n_new_stores += n->incarnation != 0 && n->incarnation != incarnation;
     n->incarnation = incarnation;
     if (!large) { /* a large answer may have taken long to arrive: its clock is that of its head */
         n->node_clock_ms = node_clock_ms;
@@ -270,6 +272,24 @@ unsigned health_format(struct health *h)
     return cluster == 0 ? 1 : cluster == atomic_load(&h->in_format_3) ? 3 : 2;
 }
 
+enum parents health_parents(struct health *h, const struct layout *l)
+{
+    bool founding = false;
+
+    if (l->epoch > 0 || health_format(h) >= 3 || ring_is_full(l->ring))
+        return layout_parents(l, health_format(h));
+    (void)lock_row(h, 0);
+    for (unsigned i = 0; i < h->table->layout->n_nodes; i++)
+        founding |= h->table->rows[i].info.founding;
+    unlock(h);
+    return founding || health_format(h) >= 3 ? PARENTS_KEPT : PARENTS_OFF;
+}
+
+uint32_t health_n_new_stores(const struct health *h)
+{
+    return atomic_load(&h->n_new_stores);
+}
+
 void health_note_format(struct health *h, uint64_t cluster, unsigned format)
 {
     if (format >= 3 && cluster == health_cluster(h))
@@ -345,11 +365,12 @@ void health_note_frame(struct health *h, unsigned node, const struct answer *a)
     n->frame = a->status == STATUS_FRAME_TOO_OLD ? FRAME_3 : a->frame;
     note_epoch(n, a);
     /* A store never loses its id, so an answer without it was sent before the upgrade. */
-    if (a->cluster != 0 || a->incarnation != n->cluster_incarnation) {
+    if (a->cluster != 0 || n->cluster == 0 || a->incarnation != n->cluster_incarnation) {
         bool changed = n->cluster != a->cluster;
 
         if (changed || a->incarnation != n->cluster_incarnation || answer_format(a) > n->format)
             n->format = answer_format(a);
+        n->founding = a->cluster == 0 && a->format >= 3;
         n->cluster = a->cluster;
         n->cluster_incarnation = a->incarnation;
         if (changed && membership_cluster(h->membership) == 0)

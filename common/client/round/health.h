@@ -29,6 +29,7 @@ struct health_info {
     uint64_t incarnation;
     uint64_t cluster, cluster_incarnation; /* its cluster id (0: none), and which store said so */
     unsigned format;                       /* of that store */
+    bool founding;                         /* it is undecided, and offers format 3 */
     enum frame_version frame;                      /* the newest that its program knows */
     uint64_t disk_free, disk_total, n_keys, n_bytes; /* from the last ANS_HELLO */
     bool recovering; /* by that, too: it does not vote, and is asked last */
@@ -107,6 +108,13 @@ unsigned health_format(struct health *h);
 uint64_t health_cluster(const struct health *h);
 /* Fixes the id, as a node does with that of its store. 0 changes nothing. */
 void health_pin_cluster(struct health *h, uint64_t cluster);
+/*
+ * Returns layout_parents(). While a cluster is being founded, writers keep them in case it will be
+ * in format 3.
+ */
+enum parents health_parents(struct health *h, const struct layout *l);
+/* Counts the times that a node has answered in another incarnation. */
+uint32_t health_n_new_stores(const struct health *h);
 /* Notes that the cluster with this id has reached the format, if it is ours. */
 void health_note_format(struct health *h, uint64_t cluster, unsigned format);
 /* Notes the frame, format, cluster id and epoch of an answer, and the progress in a HELLO. */

@@ -47,6 +47,7 @@ struct client {
     struct renewer *renewer;
     struct tree_cache *own_cache; /* opts.cache, if the caller gave none */
     struct outcomes *own_outcomes; /* likewise */
+    struct known_dirs *own_dirs;   /* likewise */
     struct list clearings;         /* of intents, in the background (intent.c) */
 };
 

@@ -46,9 +46,19 @@ bool placement_has_quorum(const struct layout *l, struct span key, const struct 
            (placement_quorum(l, key).next == 0 || has_majority(l->next, key, h, test));
 }
 
+bool placement_covers(const struct layout *l, const struct health *h,
+                      bool (*test)(const struct health *h, unsigned node))
+{
+    bool passes[LAYOUT_NODES_MAX];
+
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        passes[i] = test(h, i);
+    return layout_covered(l, passes);
+}
+
 bool placement_is_full(const struct layout *l)
 {
-    return l->next == NULL && ring_n_replicas(l->ring) == ring_n_members(l->ring);
+    return l->next == NULL && ring_is_full(l->ring);
 }
 
 static void move_forward(struct lineup *u, unsigned from, unsigned to)

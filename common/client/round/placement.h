@@ -22,6 +22,9 @@ bool placement_is_settled(const struct layout *l, struct span key, struct headco
 /* True if the key's replicas that pass the test are a quorum. */
 bool placement_has_quorum(const struct layout *l, struct span key, const struct health *h,
                           bool (*test)(const struct health *h, unsigned node));
+/* The same for every replica set. */
+bool placement_covers(const struct layout *l, const struct health *h,
+                      bool (*test)(const struct health *h, unsigned node));
 /* True if each node of the ring is a replica of all keys, and none is being migrated. */
 bool placement_is_full(const struct layout *l);
 

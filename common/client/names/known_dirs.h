@@ -1,0 +1,23 @@
+/*
+ * known_dirs.h - the directory keys that this process has found to have a record (parents.h).
+ * Shared by its clients. Any entry may be evicted at any time. Any thread.
+ */
+#ifndef KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
+#define KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
+
+#include "common/client/round/health.h"
+
+struct known_dirs;
+
+struct known_dirs *known_dirs_new(void);    /* NULL: out of memory */
+void known_dirs_free(struct known_dirs *k); /* accepts NULL */
+
+/*
+ * Returns the present *term*. An entry holds only in the term in which its read began: tombstones
+ * may be dropped in another epoch, and a node with a new store may have lost the only copy.
+ */
+uint64_t known_dirs_term(const struct health *h);
+void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t term);
+bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t term);
+
+#endif

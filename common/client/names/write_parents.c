@@ -1,0 +1,49 @@
+/* write_parents.c - the step of a WRITE that stores the parents of a key before its ACCEPT. */
+#include "common/client/names/parents.h"
+#include "common/client/register/write.h"
+
+/*
+ * A live record of this epoch was stored by the same rule, and a chosen one is seen by the pass
+ * that precedes PARENTS_TRUSTED. Any other may be one that only this write brings to life.
+ */
+static bool inherits_parents(const struct write_op *w)
+{
+    const struct record *cur = &w->at.cur.rec;
+
+    return record_is_live(cur) && (w->at.agreed || cur->version.epoch == w->op.layout->epoch);
+}
+
+static void on_stored(void *arg, int err, const struct err *why)
+{
+    struct write_op *w = arg;
+
+    w->sub = NULL;
+    if (err < 0)
+        w->res.why = *why;
+    if (w->ending != 0 || err < 0) {
+        write_finish(w, w->ending != 0 ? w->ending : err);
+        return;
+    }
+    w->at.has_parents = true;
+    write_accept(w);
+}
+
+bool write_has_parents(struct write_op *w)
+{
+    struct op *op = &w->op;
+    struct span key = buf_span(&op->key);
+
+    if (w->at.has_parents || !record_is_live(&w->at.draft.rec) || inherits_parents(w) ||
+        health_parents(op->c->opts.health, op->layout) == PARENTS_OFF ||
+        parents_are_known(op->c, key))
+        return true;
+    w->phase = WRITE_DRAFTING;
+    round_drop(op);
+    op_wake_at(op, UINT64_MAX);
+    w->sub = parents_store(op->c, key, op_left_ms(op), on_stored, w);
+    if (w->sub == NULL)
+        write_finish(w, -ENOMEM);
+    else
+        w->sub->parent = op;
+    return false;
+}

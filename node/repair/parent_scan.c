@@ -1,0 +1,196 @@
+/*
+ * parent_scan.c - lists the keys page by page, and stores the parents of one key of each directory.
+ * Tombstones count too: one that was never chosen may hide a live key that was.
+ */
+#include "node/repair/parent_scan.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/log.h"
+#include "common/client/names/parents.h"
+
+#define PAGE_KEYS 1000U
+#define PARALLEL 8U
+#define RETRY_US 1000000U
+
+struct lane {
+    struct parent_scan *scan;
+    struct op *op;
+};
+
+struct parent_scan {
+    const struct repair_part *part;
+    const struct layout *layout; /* of the pass, also after its end */
+    bool due;                    /* it has not ended */
+    bool repeats;                /* another was asked for */
+    uint64_t retry_us;
+
+    struct buf after, next; /* where the page began, and where the next one does */
+    struct buf keys;        /* of the page, one of each directory, as u16 bytes */
+    struct cursor rest;     /* of those */
+    int err;                /* the first of this page */
+    struct op *listing;
+    unsigned n_storing;
+    struct lane lanes[PARALLEL];
+};
+
+static void on_stored(void *arg, int err, const struct err *why);
+
+static void note_failure(struct parent_scan *s, int err, const struct err *why)
+{
+    if (s->err == 0 && s->retry_us == 0 && !s->part->work->stopped &&
+        s->layout == repair_layout(s->part))
+        log_event(LOG_LEVEL_WARN, "parent-records-wait", "error=%s",
+                  log_quote(why->msg, strlen(why->msg)));
+    s->err = err;
+}
+
+static void end_page(struct parent_scan *s)
+{
+    struct buf done = s->after;
+
+    s->retry_us = s->err < 0 ? repair_now_us(s->part) + RETRY_US : 0;
+    if (s->err == 0) {
+        s->after = s->next;
+        s->next = done;
+        s->due = s->after.len > 0;
+    }
+    if (!s->due)
+        replica_report_parents(s->part->opts->replica, s->layout->epoch);
+    parent_scan_poll(s);
+    work_end(s->part->work);
+}
+
+static void store_more(struct parent_scan *s)
+{
+    for (struct lane *l = s->lanes; l < s->lanes + PARALLEL; l++) {
+        if (l->op != NULL || s->err < 0 || cursor_left(&s->rest) == 0)
+            continue;
+        l->op = parents_store(s->part->opts->client, cursor_bytes16(&s->rest), REPAIR_TIMEOUT_MS,
+                              on_stored, l);
+        if (l->op == NULL)
+            s->err = -ENOMEM;
+        else
+            s->n_storing++;
+    }
+    if (s->n_storing == 0)
+        end_page(s);
+}
+
+static void on_stored(void *arg, int err, const struct err *why)
+{
+    struct lane *l = arg;
+
+    l->op = NULL;
+    l->scan->n_storing--;
+    if (err < 0)
+        note_failure(l->scan, err, why);
+    store_more(l->scan);
+}
+
+static int take_page(struct parent_scan *s, const struct ask_result *res)
+{
+    struct cursor c = cursor_of(res->entries);
+    struct span dir = {0};
+    struct entry e;
+    int got;
+
+    while ((got = entry_next(&c, &e)) > 0) {
+        if (span_eq(key_parent(e.key), dir))
+            continue;
+        dir = key_parent(e.key);
+        if (!parents_are_known(s->part->opts->client, e.key))
+            buf_bytes16(&s->keys, e.key);
+    }
+    buf_clear(&s->next);
+    buf_add_span(&s->next, res->answer->next);
+    return got < 0 ? got : s->keys.err < 0 ? s->keys.err : s->next.err;
+}
+
+static void on_page(void *arg, struct ask_result *res)
+{
+    struct parent_scan *s = arg;
+
+    s->listing = NULL;
+    buf_clear(&s->keys);
+    if (res->err < 0)
+        note_failure(s, res->err, &res->why);
+    else
+        s->err = take_page(s, res);
+    s->rest = cursor_of(buf_span(&s->keys));
+    store_more(s);
+}
+
+/* Starts over if the layout needs a pass, or has cut one short, or another was asked for. */
+static void plan(struct parent_scan *s)
+{
+    const struct layout *l = repair_layout(s->part);
+    bool awaited = l->parents == PARENTS_KEPT && l->phase == LAYOUT_CLEANUP;
+
+    if (l == s->layout && !s->repeats)
+        return;
+    s->due = (s->due || s->repeats || awaited) &&
+             health_parents(client_health(s->part->opts->client), l) != PARENTS_OFF;
+    s->layout = l;
+    s->repeats = false;
+    s->retry_us = 0;
+    buf_clear(&s->after);
+}
+
+void parent_scan_poll(struct parent_scan *s)
+{
+    const struct repair_opts *o = s->part->opts;
+    struct message m = {.kind = MSG_KEYS, .node = o->self, .limit = PAGE_KEYS};
+    struct ask_args args = {.node = o->self, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
+
+    if (s->listing != NULL || s->n_storing > 0 || s->part->work->stopped)
+        return;
+    plan(s);
+    if (!s->due || repair_now_us(s->part) < s->retry_us)
+        return;
+    m.start_after = buf_span(&s->after);
+    args.layout = s->layout;
+    s->err = 0;
+    s->listing = client_ask(o->client, &args, on_page, s);
+    if (s->listing != NULL)
+        work_begin(s->part->work);
+}
+
+void parent_scan_repeat(struct parent_scan *s)
+{
+    s->repeats = true;
+}
+
+int parent_scan_new(const struct repair_part *part, struct parent_scan **out)
+{
+    struct parent_scan *s = calloc(1, sizeof(*s));
+
+    if (s == NULL)
+        return -ENOMEM;
+    s->part = part;
+    for (unsigned i = 0; i < PARALLEL; i++)
+        s->lanes[i].scan = s;
+    *out = s;
+    return 0;
+}
+
+void parent_scan_stop(struct parent_scan *s)
+{
+    if (s->listing != NULL)
+        op_cancel(s->listing);
+    for (unsigned i = 0; i < PARALLEL; i++)
+        if (s->lanes[i].op != NULL)
+            op_cancel(s->lanes[i].op);
+}
+
+void parent_scan_free(struct parent_scan *s)
+{
+    if (s == NULL)
+        return;
+    buf_fini(&s->after);
+    buf_fini(&s->next);
+    buf_fini(&s->keys);
+    free(s);
+}
