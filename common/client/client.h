@@ -68,6 +68,8 @@ void client_free(struct client *c);
 struct op;
 /* Ends it soon with -EINTR. What was sent may still take effect: see write_result.certain. */
 void op_cancel(struct op *op);
+/* The done() of an operation whose result is 0 or an error, which `why` may explain. */
+typedef void op_done_fn(void *arg, int err, const struct err *why);
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
@@ -304,6 +306,7 @@ struct fetch_args {
     enum fetch_what what;
     uint64_t offset, length; /* length: FETCH_LEN_MAX at most */
     uint32_t timeout_ms;     /* 0: the client's */
+    bool in_cut;             /* views of the replicas keep the value, even in format 1 (cut.h) */
 };
 struct fetch_result {
     int err; /* 0, -ESTALE (its lease was lost), -EHOSTDOWN, -EBADMSG, -EINTR, -ENOMEM */

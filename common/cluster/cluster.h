@@ -132,6 +132,10 @@ int cluster_stage(struct cluster *c, const struct stage_args *args, struct waite
                   struct stage_result *out);
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                  struct list_result *out);
+/* Runs the operation that start() makes. All of these share one I/O thread and client. */
+typedef struct op *cluster_start_fn(struct client *c, void *ctx, op_done_fn *done, void *arg);
+int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
+                struct err *why);
 /* As in propose.h. */
 int cluster_propose(struct cluster *c, const struct layout *next, struct err *why);
 int cluster_refresh_layout(struct cluster *c, struct err *why);

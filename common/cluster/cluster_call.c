@@ -134,6 +134,23 @@ static void on_layout(void *arg, struct layout_result *res)
     task_release(task);
 }
 
+struct run_args {
+    cluster_start_fn *start;
+    void *ctx;
+};
+
+static void on_run(void *arg, int err, const struct err *why)
+{
+    on_layout(arg, &(struct layout_result){err, *why});
+}
+
+static struct op *start_run(struct task *task)
+{
+    const struct run_args *run = task->args;
+
+    return run->start(task->io->client, run->ctx, on_run, task);
+}
+
 /* True if the task continues a write that may have taken effect. */
 static bool resumes_earlier(const struct task *task)
 {
@@ -176,6 +193,7 @@ static void task_fail(struct task *task)
         break;
     case TASK_PROPOSE:
     case TASK_REFRESH:
+    case TASK_RUN:
         on_layout(task, &(struct layout_result){.err = -ENOMEM});
         break;
     case TASK_LIST:
@@ -228,6 +246,9 @@ static void task_start(struct loop_job *job)
     case TASK_REFRESH:
         task->op = client_refresh_layout(io->client, on_layout, task);
         break;
+    case TASK_RUN:
+        task->op = start_run(task);
+        break;
     case TASK_LIST:
         task->op = client_list(io->client, task->args, on_list, task);
         break;
@@ -248,6 +269,8 @@ static unsigned io_for(struct cluster *c, const struct task *task)
         return (unsigned)(hash_fnv1a(((const struct rename_args *)task->args)->to) % c->n_ios);
     if (task->kind == TASK_STAGE) /* its write must not overtake it: see delivery.h */
         return (unsigned)(hash_fnv1a(((const struct stage_args *)task->args)->key) % c->n_ios);
+    if (task->kind == TASK_RUN)
+        return 0;
     return atomic_fetch_add(&c->next_io, 1) % c->n_ios;
 }
 
@@ -613,6 +636,20 @@ int cluster_propose(struct cluster *c, const struct layout *next, struct err *wh
 int cluster_refresh_layout(struct cluster *c, struct err *why)
 {
     return wait_for_layout(c, TASK_REFRESH, NULL, why);
+}
+
+int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
+                struct err *why)
+{
+    struct run_args args = {start, ctx};
+    struct layout_result res = {0};
+    struct wait wait = {
+        .task = {.kind = TASK_RUN, .args = &args, .done.layout = keep_layout, .arg = &res}};
+    int err = wait_for(c, &wait, w);
+
+    if (err < 0)
+        return explain_unsent(why, err);
+    return res.err < 0 ? err_set(why, res.err, "%s", res.why.msg) : 0;
 }
 
 int waiter_new(struct waiter **out)

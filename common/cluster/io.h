@@ -99,6 +99,7 @@ enum task_kind {
     TASK_PARENTS,
     TASK_PROPOSE,
     TASK_REFRESH,
+    TASK_RUN,
 };
 
 struct task {

@@ -209,7 +209,11 @@ static uint32_t flags_of_kind(enum message_kind kind)
         return MSG_UPGRADE | MSG_MARK;
     case MSG_DIGEST:
     case MSG_KEYS:
+    case MSG_PAUSE:
+    case MSG_RESUME:
         return 0;
+    case MSG_VIEW:
+        return MSG_UNSETTLED;
     case MSG_DROP:
     case MSG_STAGE:
     case MSG_FETCH:
@@ -253,6 +257,10 @@ static bool message_is_well_formed(const struct message *m)
                !((m->flags & MSG_SAME_VALUE) && ballot_is_none(m->pin));
     case MSG_READ:
         return key_check_stored(m->key) == 0;
+    case MSG_PAUSE:
+    case MSG_RESUME:
+        return m->key.len == 0 && m->cut != 0;
+    case MSG_VIEW:
     case MSG_LIST: /* a prefix and a position may be any bytes */
         return m->key.len <= STORED_KEY_LEN_MAX && m->start_after.len <= STORED_KEY_LEN_MAX &&
                m->limit >= 1 && m->limit <= LIST_LIMIT_MAX;
@@ -267,6 +275,28 @@ static bool message_is_well_formed(const struct message *m)
                (m->buckets.len == 0 || m->buckets.len == DIGEST_BUCKETS / 8);
     }
     return false;
+}
+
+static void add_cut_fields(struct buf *out, const struct message *m)
+{
+    buf_u64(out, m->cut);
+    if (m->kind == MSG_RESUME)
+        buf_u64(out, m->view);
+    if (m->kind == MSG_VIEW) {
+        buf_bytes16(out, m->start_after);
+        buf_u32(out, m->limit);
+    }
+}
+
+static void get_cut_fields(struct cursor *c, struct message *m)
+{
+    m->cut = cursor_u64(c);
+    if (m->kind == MSG_RESUME)
+        m->view = cursor_u64(c);
+    if (m->kind == MSG_VIEW) {
+        m->start_after = cursor_bytes16(c);
+        m->limit = cursor_u32(c);
+    }
 }
 
 void message_encode(struct buf *out, const struct message *m)
@@ -309,6 +339,11 @@ void message_encode(struct buf *out, const struct message *m)
         buf_u64(out, m->length);
         if (m->flags & MSG_PROMISE)
             add_head_ballot(out, m->ballot, m->frame);
+        break;
+    case MSG_PAUSE:
+    case MSG_RESUME:
+    case MSG_VIEW:
+        add_cut_fields(out, m);
         break;
     case MSG_LIST:
         buf_bytes16(out, m->start_after);
@@ -377,6 +412,11 @@ static void get_message_fields(struct cursor *c, struct message *m)
         if (m->flags & MSG_PROMISE)
             m->ballot = get_head_ballot(c, m->frame);
         break;
+    case MSG_PAUSE:
+    case MSG_RESUME:
+    case MSG_VIEW:
+        get_cut_fields(c, m);
+        break;
     case MSG_LIST:
         m->start_after = cursor_bytes16(c);
         m->limit = cursor_u32(c);
@@ -437,7 +477,7 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
 static bool answer_is_well_formed(const struct answer *a)
 {
     if (a->known.len != (size_t)KNOWN_LEN * a->n_known || a->kind < ANS_PROMISE ||
-        a->kind > ANS_LAYOUT || a->states.len > BLOCK_REFS_MAX)
+        a->kind > ANS_VIEW || a->states.len > BLOCK_REFS_MAX)
         return false;
     for (size_t i = 0; i < a->states.len; i++)
         if (a->states.data[i] > BLOCK_DAMAGED)
@@ -448,7 +488,8 @@ static bool answer_is_well_formed(const struct answer *a)
     if (a->kind == ANS_DIGEST && (a->n_digests != (a->same ? 0 : DIGEST_GROUPS) ||
                                   a->digests.len != (size_t)DIGEST_LEN * a->n_digests))
         return false;
-    if (a->kind == ANS_KEYS && (a->more != (a->next.len > 0) || a->next.len > STORED_KEY_LEN_MAX))
+    if ((a->kind == ANS_KEYS || a->kind == ANS_VIEW) &&
+        (a->more != (a->next.len > 0) || a->next.len > STORED_KEY_LEN_MAX))
         return false;
     if ((a->has_peek || a->promised) && a->kind != ANS_STATE)
         return false;
@@ -591,9 +632,12 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         buf_bytes32(out, a->layout);
         break;
     case ANS_KEYS:
+    case ANS_VIEW:
         buf_u8(out, a->more);
         buf_bytes16(out, a->next);
         buf_u32(out, a->n_entries);
+        if (a->kind == ANS_VIEW)
+            buf_u64(out, a->view);
         break;
     }
     frame_end(out, start);
@@ -648,9 +692,12 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->layout = cursor_bytes32(c);
         break;
     case ANS_KEYS:
+    case ANS_VIEW:
         a->more = get_bool(c);
         a->next = cursor_bytes16(c);
         a->n_entries = cursor_u32(c);
+        if (a->kind == ANS_VIEW)
+            a->view = cursor_u64(c);
         break;
     }
 }

@@ -43,6 +43,10 @@ enum message_kind {
     MSG_STAGE, /* key, length: store and lease the block list that follows the head */
     MSG_FETCH, /* key, refs: return these blocks */
     MSG_HOLD,  /* key, refs: renew the leases of these trees, and tell which are here */
+    /* Cuts (docs/protocol.md, Cuts). */
+    MSG_PAUSE,  /* cut: stop storing, and open a view of the store */
+    MSG_RESUME, /* cut, view: go on storing, and keep the view for a lease time, or close it */
+    MSG_VIEW,   /* cut, key = prefix, start_after, limit: return records of the view */
 };
 
 enum message_flags {
@@ -70,8 +74,11 @@ enum message_flags {
     MSG_GRACE = 2048,   /* PREPARE: refuse other PREPAREs until the ACCEPT, for up to grace_ms */
     MSG_MARK = 4096,    /* HELLO: remember `mark`. Only to nodes whose responses have KNOWN_MARK */
     MSG_PARENTS = 8192, /* with MSG_SETTLE: instead store the key's parent records */
+    MSG_UNSETTLED = 1 << 16, /* VIEW: only records that are part of a rename or directory move */
 };
 
+#define CUT_PAUSE_MS 250u   /* after which a node resumes by itself */
+#define CUT_LEASE_MS 30000u /* of a view */
 #define GRACE_MS_MAX 2000u /* well below the timeout of those who wait */
 
 #define MESSAGE_NODE_NONE UINT32_MAX  /* the sender is not a node of the ring */
@@ -159,6 +166,8 @@ struct message {
     uint32_t group;       /* DIGEST: which group, or MESSAGE_GROUP_NONE for all of them */
     uint64_t digest;      /* DIGEST: the sender's own digest of it */
     struct span buckets;  /* KEYS: a bitmap of DIGEST_BUCKETS bits, lowest first; empty: all */
+    uint64_t cut;         /* PAUSE, RESUME, VIEW: random, not 0 */
+    uint64_t view;        /* RESUME: the token in the answer to the PAUSE; 0: close the view */
 };
 
 enum answer_kind {
@@ -174,6 +183,7 @@ enum answer_kind {
     ANS_KEYS,       /* entries follow the head, as in LIST; more, next */
     ANS_BLOCKS,     /* FETCH, HOLD: states; for FETCH a list of the present blocks follows */
     ANS_LAYOUT,     /* to a request of an earlier epoch, which was not carried out: layout */
+    ANS_VIEW,       /* view; for VIEW, rows follow the head (view_page.h): n_entries, more, next */
 };
 
 enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
@@ -238,6 +248,7 @@ struct answer {
     /* LIST: stopped at the limit, complete up to the last entry. KEYS: complete up to next */
     bool more;
     struct span next; /* KEYS: start_after of the next page; this page may have no entries at all */
+    uint64_t view;    /* VIEW: its token */
     uint64_t wall_us; /* HELLO: the node's wall clock; 0: it does not report one */
     uint64_t floor;   /* HELLO: after a restart, counters below this count as promised */
     uint64_t disk_free, disk_total, n_keys, n_bytes;

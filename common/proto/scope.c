@@ -110,7 +110,11 @@ bool scope_allows_message(const struct scope *s, const struct message *m)
     case MSG_HOLD:
         return scope_allows_key(s, ROLE_READ_ONLY, m->key);
     case MSG_LIST:
+    case MSG_VIEW:
         return scope_allows_list(s, m->key);
+    case MSG_PAUSE: /* for a backup; the node limits how often */
+    case MSG_RESUME:
+        return true;
     case MSG_DIGEST:
     case MSG_KEYS:
     case MSG_DROP:

@@ -1,31 +1,30 @@
-/* backup.c - kvctl backup: lists the keys page by page, and reads many ahead of the archive. */
+/* backup.c - kvctl backup: lists the files page by page, and reads many ahead of the archive. */
 #include <inttypes.h>
 
-#include "common/base/minmax.h"
 #include "ctl/backup/destination.h"
 #include "ctl/backup/download.h"
-#include "ctl/backup/salvage.h"
+#include "ctl/backup/source.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/window.h"
 
 #define N_READS 64u
-#define N_TRIES 20u
+#define N_TRIES 20u   /* of a key */
+#define N_ATTEMPTS 3u /* of an archive that can be written again */
 #define KEY_WEIGHT (32u << 10) /* for the progress bar: a key takes as long as this many bytes */
 
 struct key_read {
-    struct read_args args; /* the key is borrowed from the page */
+    size_t row; /* in the page */
+    struct read_args args;
     struct read_result res;
-    bool shadowed;
-    bool may_be_shadowed; /* the next key does not tell: "a.txt" lies between "a" and "a/b" */
     sem_t *done;
 };
 
 struct backup {
     struct download to;
-    struct span prefix;
-    struct salvage *salvage; /* NULL: the keys are read from a quorum */
-    uint64_t n_unreadable;   /* skipped by a salvage */
+    struct source source;
+    struct cut_page page;
+    uint64_t n_unreadable; /* skipped by a salvage */
     struct window window;
     struct key_read reads[N_READS];
 };
@@ -39,30 +38,21 @@ static void on_read(void *arg, struct read_result *res)
     sem_post(r->done);
 }
 
-/* `next` is the following key of the page, or empty. */
-static void start_read(struct backup *b, const struct entry *e, struct span next)
+static void start_read(struct backup *b, size_t row)
 {
     unsigned slot = window_push(&b->window);
     struct key_read *r = &b->reads[slot];
-    bool extends = next.len > e->key.len && span_has_prefix(next, e->key);
+    const struct record *rec = &b->page.rows[row].rec.rec;
     int rc;
 
+    r->row = row;
     r->done = &b->window.done[slot];
-    r->shadowed = extends && next.data[e->key.len] == '/';
-    r->may_be_shadowed = next.len == 0 || (extends && next.data[e->key.len] < '/');
-    r->args = (struct read_args){
-        .key = e->key,
-        .want_value = true,
-        .length = min_u64(e->size + 1, CHUNK_SIZE),
-        .peek = r->may_be_shadowed && b->salvage == NULL,
-        .strict_peek = true,
-        .from = b->salvage != NULL ? READ_ONE : READ_MAJORITY,
-        .raw = b->salvage != NULL, /* the outcome of a rename takes a quorum */
-    };
-    /* This version has just been listed, so one replica may supply it. */
-    if (b->salvage != NULL || (!r->args.peek && e->size <= INLINE_VALUE_MAX))
-        r->args.pin = e->version;
-    if (b->salvage != NULL && (e->flags & ENTRY_DAMAGED))
+    r->args = source_read_args(&b->source, &b->page.rows[row]);
+    if (b->source.kind == SOURCE_CUT && rec->size == 0) {
+        on_read(r, &(struct read_result){0});
+        return;
+    }
+    if (b->source.kind == SOURCE_SALVAGE && ballot_is_none(rec->version))
         rc = -EBADMSG;
     else
         rc = cluster_read_async(b->to.cluster, &r->args, on_read, r);
@@ -86,10 +76,9 @@ static int retain_value(struct cluster *cluster, struct key_read *r)
     return copy.err;
 }
 
-static int save_key(struct backup *b, struct key_read *r)
+/* Without a cut, a value that has changed since it was listed is read as it is now. */
+static int read_present(struct backup *b, struct key_read *r)
 {
-    struct progress *progress = b->to.progress;
-    uint64_t done = progress->done;
     int rc = retain_value(b->to.cluster, r);
 
     for (unsigned n = 1; rc == -ESTALE && n < N_TRIES; n++) {
@@ -99,18 +88,32 @@ static int save_key(struct backup *b, struct key_read *r)
         rc = retain_value(b->to.cluster, r);
     }
     if (rc == -ESTALE)
-        return err_set(b->to.err, rc, "it changes faster than format 1 lets it be read");
+        return err_set(&r->res.why, rc, "it changes faster than format 1 lets it be read");
+    return rc;
+}
+
+static int save_key(struct backup *b, struct key_read *r)
+{
+    const struct cut_row *row = &b->page.rows[r->row];
+    struct progress *progress = b->to.progress;
+    uint64_t done = progress->done;
+    bool in_cut = b->source.kind == SOURCE_CUT;
+    int rc = in_cut ? r->res.err : read_present(b, r);
+    struct writer_key k = {.key = buf_span(&row->name),
+                           .rec = in_cut ? &row->rec.rec : &r->res.rec.rec,
+                           .head = value_span(r->res.value)};
+
+    if (rc == -ESTALE && in_cut)
+        return err_set(b->to.err, rc, "the nodes have lost the value that it had at the start");
     if (rc < 0)
         *b->to.err = r->res.why;
-    if (rc < 0 || !record_is_live(&r->res.rec.rec))
+    if (rc < 0 || !record_is_live(k.rec))
         return rc;
-    if (b->salvage != NULL && r->may_be_shadowed)
-        rc = salvage_has_child(b->salvage, r->args.key, &r->shadowed, b->to.err);
-    if (rc < 0)
-        return rc;
-    rc = download_key(&b->to, r->args.key, &r->res, r->shadowed || r->res.has_child);
+    rc = source_has_child(&b->source, &b->page, r->row, &k.shadowed, b->to.err);
+    if (rc == 0)
+        rc = download_key(&b->to, k, &r->res);
     progress->n_keys++;
-    progress->done = done + KEY_WEIGHT + r->res.rec.rec.size;
+    progress->done = done + KEY_WEIGHT + k.rec->size;
     progress_update(progress);
     return rc;
 }
@@ -119,77 +122,69 @@ static int save_key(struct backup *b, struct key_read *r)
 static int finish_read(struct backup *b, int rc)
 {
     struct key_read *r = &b->reads[window_pop(&b->window)];
+    struct span name = buf_span(&b->page.rows[r->row].name);
 
-    if (rc == 0 && b->salvage != NULL && (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
-        output_warn("skipped '%.*s': no remaining node can read it", (int)r->args.key.len,
-                    r->args.key.data);
+    if (rc == 0 && b->source.kind == SOURCE_SALVAGE &&
+        (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
+        output_warn("skipped '%.*s': no remaining node can read it", (int)name.len, name.data);
         b->n_unreadable++;
     } else if (rc == 0) {
-        rc = output_blame_key(b->to.err, save_key(b, r), r->args.key);
+        rc = output_blame_key(b->to.err, save_key(b, r), name);
     }
     read_result_fini(&r->res);
     return rc;
 }
 
-static int save_page(struct backup *b, struct cursor entries)
+static int save_page(struct backup *b)
 {
-    struct entry e, next;
-    int rc = 0, more = entry_next(&entries, &next);
+    int rc = 0;
 
-    while (rc == 0 && more == 1) {
-        e = next;
-        more = entry_next(&entries, &next);
-        start_read(b, &e, more == 1 ? next.key : (struct span){0});
+    for (size_t i = 0; rc == 0 && i < b->page.n; i++) {
+        start_read(b, i);
         if (window_is_full(&b->window))
             rc = finish_read(b, rc);
     }
     while (b->window.n > 0)
         rc = finish_read(b, rc);
-    return rc < 0 ? rc : more;
+    return rc;
 }
 
-static int measure_page(struct backup *b, struct cursor entries)
+static int measure_page(struct backup *b)
 {
-    struct entry e;
-
-    while (entry_next(&entries, &e) == 1)
-        b->to.progress->total += KEY_WEIGHT + e.size;
+    for (size_t i = 0; i < b->page.n; i++)
+        b->to.progress->total += KEY_WEIGHT + b->page.rows[i].rec.rec.size;
     progress_update(b->to.progress);
     return 0;
 }
 
-static int each_page(struct backup *b, int (*visit)(struct backup *b, struct cursor entries))
+static int each_page(struct backup *b, int (*visit)(struct backup *b))
 {
-    struct list_args args = {.prefix = b->prefix, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
-    struct list_result page = {.more = true};
-    int rc = 0;
+    int rc;
 
-    while (rc == 0 && page.more) {
-        struct list_result previous = page;
-
-        args.start_after = buf_span(&previous.next);
-        page = (struct list_result){0};
-        rc = b->salvage != NULL ? salvage_list(b->salvage, &args, &page)
-                                : cluster_list(b->to.cluster, &args, NULL, &page);
-        list_result_fini(&previous);
-        if (rc < 0)
-            err_set(b->to.err, rc, "cannot list the keys: %s", page.why.msg);
-        else
-            rc = visit(b, cursor_of(buf_span(&page.entries)));
-    }
-    list_result_fini(&page);
+    do {
+        rc = source_next_page(&b->source, b->source.prefix, 0, &b->page, b->to.err);
+        if (rc == 0)
+            rc = visit(b);
+    } while (rc == 0 && b->page.more);
+    cut_page_fini(&b->page);
     return rc;
 }
 
 static int write_archive(struct backup *b, FILE *file)
 {
-    int rc = writer_new(file, b->to.err, &b->to.writer);
+    int rc;
 
+    b->to.cluster = b->source.cluster;
+    b->to.in_cut = b->source.kind == SOURCE_CUT;
+    b->to.writer = NULL;
+    rc = writer_new(file, b->to.err, &b->to.writer);
     window_init(&b->window, N_READS);
     if (rc == 0 && b->to.progress->visible)
         rc = each_page(b, measure_page);
     if (rc == 0)
         rc = each_page(b, save_page);
+    if (rc == 0)
+        rc = source_confirm(&b->source, b->to.err);
     if (rc == 0)
         rc = writer_finish(b->to.writer);
     window_fini(&b->window);
@@ -197,23 +192,49 @@ static int write_archive(struct backup *b, FILE *file)
     return rc;
 }
 
+static int open_source(struct ctl *ctl, struct source *s, struct span prefix, struct err *err)
+{
+    if (ctl_option(ctl, "without-quorum") != NULL)
+        return source_open_salvage(s, ctl, prefix, err);
+    return source_open(s, ctl, prefix, err);
+}
+
+static int save_all(struct ctl *ctl, struct backup *b, struct span prefix, struct destination *to)
+{
+    struct err *err = b->to.err;
+
+    for (unsigned n = 1;; n++) {
+        int rc = open_source(ctl, &b->source, prefix, err);
+
+        if (rc == 0)
+            rc = write_archive(b, to->file);
+        if (rc != -ESTALE || n == N_ATTEMPTS || !destination_rewind(to))
+            return rc;
+        output_warn("starting again: %s", err->msg);
+        *err = (struct err){0};
+        source_close(&b->source);
+        progress_start(b->to.progress);
+    }
+}
+
 static int report(const struct ctl *ctl, const struct backup *b, FILE *to)
 {
     const struct progress *progress = b->to.progress;
+    bool instant = b->source.kind != SOURCE_LIVE && b->source.kind != SOURCE_SALVAGE;
     struct json j = {.out = &(struct buf){0}};
 
     if (!ctl->json) {
         progress_print(progress, to, "Saved");
-        fputs("Each key is one whole version; the archive is not a snapshot across keys.\n", to);
+        if (!instant)
+            fputs("Each key is one whole version; the archive is not of one instant.\n", to);
         return 0;
     }
     json_begin(&j, '{');
     progress_json(progress, &j);
-    if (b->salvage != NULL) {
-        json_key(&j, "may_be_stale");
-        json_bool(&j, true);
-        json_key(&j, "skipped");
-        json_u64(&j, b->n_unreadable);
+    field_flag(&j, "one_instant", instant);
+    if (b->source.kind == SOURCE_SALVAGE) {
+        field_flag(&j, "may_be_stale", true);
+        field_number(&j, "skipped", b->n_unreadable);
     }
     json_end(&j, '}');
     return output_json(to, &j);
@@ -224,7 +245,7 @@ static int warn_of_salvage(const struct backup *b, struct err *err)
 {
     output_warn("the archive may be stale: without a quorum it may lack acknowledged writes, and "
                 "hold deleted keys or failed writes");
-    if (!salvage_is_complete(b->salvage))
+    if (!salvage_is_complete(b->source.salvage))
         return err_set(err, EXIT_ATTENTION, "keys whose replicas are all gone are missing");
     if (b->n_unreadable > 0)
         return err_set(err, EXIT_ATTENTION, "unreadable keys skipped: %" PRIu64, b->n_unreadable);
@@ -233,35 +254,30 @@ static int warn_of_salvage(const struct backup *b, struct err *err)
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    const char *prefix = ctl_option(ctl, "prefix");
+    const char *option = ctl_option(ctl, "prefix");
+    struct span prefix = span_str(option != NULL ? option : "");
     struct progress progress;
-    struct backup b = {.to = {.progress = &progress, .err = err},
-                       .prefix = span_str(prefix != NULL ? prefix : "")};
+    struct backup b = {.to = {.progress = &progress, .err = err}};
     struct destination destination;
     int rc;
 
-    if (b.prefix.len > KEY_LEN_MAX)
+    if (prefix.len > KEY_LEN_MAX)
         return err_set(err, EXIT_USAGE, "--prefix is longer than %u bytes", KEY_LEN_MAX);
     progress_start(&progress);
     rc = destination_open(&destination, ctl->operands[0], err);
-    if (rc == 0 && ctl_option(ctl, "without-quorum") != NULL)
-        rc = salvage_open(ctl, &b.salvage, err);
-    else if (rc == 0)
-        rc = ctl_connect(ctl, err);
-    b.to.cluster = ctl->cluster;
     if (rc == 0)
-        rc = write_archive(&b, destination.file);
+        rc = save_all(ctl, &b, prefix, &destination);
     if (rc == 0)
         rc = destination_commit(&destination, err);
     destination_close(&destination);
     progress_end(&progress);
-    if (rc == 0 && progress.n_keys == 0 && prefix != NULL)
-        output_warn("no key begins with '%s'", prefix);
+    if (rc == 0 && progress.n_keys == 0 && option != NULL)
+        output_warn("no key begins with '%s'", option);
     if (rc == 0)
         rc = report(ctl, &b, destination.is_stdout ? stderr : stdout);
-    if (rc == 0 && b.salvage != NULL)
+    if (rc == 0 && b.source.kind == SOURCE_SALVAGE)
         rc = warn_of_salvage(&b, err);
-    salvage_free(b.salvage);
+    source_close(&b.source);
     return rc;
 }
 
@@ -269,8 +285,8 @@ const struct command backup_command = {
     .name = "backup",
     .operands = "FILE|-",
     .summary = "save the keys in a tar archive",
-    .details = "The cluster stays in use. Each key is one whole version, but the archive is\n"
-               "not a snapshot across keys. FILE is replaced only by a complete archive.",
+    .details = "The archive shows all keys at one instant, while the cluster stays in use.\n"
+               "FILE is replaced only by a complete archive.",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .options = {{"prefix", "PREFIX", "only the keys that begin with it"},

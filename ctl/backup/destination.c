@@ -90,6 +90,12 @@ int destination_open(struct destination *d, const char *path, struct err *err)
     return 0;
 }
 
+bool destination_rewind(struct destination *d)
+{
+    return d->path != NULL && fseek(d->file, 0, SEEK_SET) == 0 &&
+           ftruncate(fileno(d->file), 0) == 0;
+}
+
 int destination_commit(struct destination *d, struct err *err)
 {
     if (fsync(fileno(d->file)) != 0 && errno != EINVAL)

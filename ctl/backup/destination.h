@@ -18,6 +18,8 @@ struct destination {
 
 /* "-" is standard output. Call destination_close() even after a failure. */
 int destination_open(struct destination *d, const char *path, struct err *err);
+/* Empties a regular file, to write it again. False: it is a stream, or that failed. */
+bool destination_rewind(struct destination *d);
 /* The file must be flushed. */
 int destination_commit(struct destination *d, struct err *err);
 /* Removes a file that was not committed, as do SIGINT, SIGTERM and SIGHUP. */

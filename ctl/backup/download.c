@@ -103,8 +103,10 @@ static int copy_data(const struct download *d, const struct writer_key *k,
         for (uint64_t at = k->data[i].offset; rc == 0 && at < end; at += PART_LEN) {
             unsigned slot = window_push(&window);
 
-            parts[slot].args = (struct fetch_args){
-                .from = found->snapshot, .offset = at, .length = min_u64(end - at, PART_LEN)};
+            parts[slot].args = (struct fetch_args){.from = found->snapshot,
+                                                   .offset = at,
+                                                   .length = min_u64(end - at, PART_LEN),
+                                                   .in_cut = d->in_cut};
             parts[slot].done = &window.done[slot];
             start_part(d, &parts[slot], found->value);
             if (window_is_full(&window))
@@ -117,20 +119,13 @@ static int copy_data(const struct download *d, const struct writer_key *k,
     return rc;
 }
 
-int download_key(const struct download *d, struct span key, const struct read_result *found,
-                 bool shadowed)
+int download_key(const struct download *d, struct writer_key k, const struct read_result *found)
 {
     struct buf map = {0};
     int rc = map_data(d, found, &map);
-    struct writer_key k = {
-        .key = key,
-        .rec = &found->rec.rec,
-        .head = value_span(found->value),
-        .data = (const void *)map.data,
-        .n_data = map.len / sizeof(struct extent),
-        .shadowed = shadowed,
-    };
 
+    k.data = (const void *)map.data;
+    k.n_data = map.len / sizeof(struct extent);
     if (rc == 0)
         rc = writer_begin_key(d->writer, &k);
     if (rc == 0)

@@ -11,10 +11,10 @@ struct download {
     struct writer *writer;
     struct progress *progress;
     struct err *err;
+    bool in_cut; /* see fetch_args */
 };
 
-/* Writes the version that a read from offset 0 has found. Blocks; 0 or -errno. */
-int download_key(const struct download *d, struct span key, const struct read_result *found,
-                 bool shadowed);
+/* Writes k, whose data a read from offset 0 has found. Blocks; 0 or -errno. */
+int download_key(const struct download *d, struct writer_key k, const struct read_result *found);
 
 #endif

@@ -7,9 +7,7 @@
 #include "ctl/base/output.h"
 #include "ctl/status/survey.h"
 
-#define CHILD_PAGE 16U
-
-struct source {
+struct holder {
     bool in_use;
     sem_t *done;
     /* Its latest page: */
@@ -25,7 +23,7 @@ struct salvage {
     struct cluster *cluster;
     const struct layout *layout;
     sem_t done;
-    struct source sources[]; /* by node */
+    struct holder sources[]; /* by node */
 };
 
 static unsigned count_sources(const struct salvage *s)
@@ -53,7 +51,7 @@ static int choose_sources(struct ctl *ctl, const struct survey *survey, struct s
     }
     if (count_sources(s) == 0)
         return err_set(err, -EHOSTDOWN, "no node that responds has usable data");
-    return ctl_open_cluster(ctl, err);
+    return ctl->cluster != NULL ? 0 : ctl_open_cluster(ctl, err);
 }
 
 int salvage_open(struct ctl *ctl, struct salvage **out, struct err *err)
@@ -106,7 +104,7 @@ bool salvage_is_complete(const struct salvage *s)
 
 static void on_page(void *arg, struct ask_result *res)
 {
-    struct source *src = arg;
+    struct holder *src = arg;
 
     buf_clear(&src->page);
     buf_add_span(&src->page, res->entries);
@@ -118,7 +116,7 @@ static void on_page(void *arg, struct ask_result *res)
 
 static int fetch_page(struct salvage *s, unsigned node, const struct list_args *args)
 {
-    struct source *src = &s->sources[node];
+    struct holder *src = &s->sources[node];
     /* A tombstone that one node skips may hide a value on another. */
     struct message m = {.kind = MSG_LIST,
                         .flags = MSG_NO_SKIP,
@@ -126,8 +124,11 @@ static int fetch_page(struct salvage *s, unsigned node, const struct list_args *
                         .start_after = args->start_after,
                         .limit = args->limit};
     struct ask_args ask = {.node = node, .m = &m};
-    int rc = cluster_ask_async(s->cluster, &ask, on_page, src);
+    int rc;
 
+    if (health_format(cluster_health(s->cluster)) == 1)
+        m.flags = 0; /* none is skipped, and version 0.1.0 does not know the flag */
+    rc = cluster_ask_async(s->cluster, &ask, on_page, src);
     if (rc < 0)
         return err_set(&src->why, rc, "%s", strerror(-rc));
     while (sem_wait(&s->done) < 0)
@@ -139,7 +140,7 @@ static int fetch_page(struct salvage *s, unsigned node, const struct list_args *
 static int fetch_pages(struct salvage *s, const struct list_args *args, struct err *why)
 {
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
-        struct source *src = &s->sources[i];
+        struct holder *src = &s->sources[i];
         int rc = src->in_use ? fetch_page(s, i, args) : 0;
 
         src->has_entry = false;
@@ -161,7 +162,7 @@ static int find_lowest(struct salvage *s, struct entry *out, bool *more)
 {
     bool found = false;
 
-    for (struct source *src = s->sources; src < s->sources + s->layout->n_nodes; src++) {
+    for (struct holder *src = s->sources; src < s->sources + s->layout->n_nodes; src++) {
         int rc = src->in_use && !src->has_entry ? entry_next(&src->rest, &src->entry) : 0, order;
 
         src->has_entry |= rc == 1;
@@ -186,42 +187,14 @@ int salvage_list(struct salvage *s, const struct list_args *args, struct list_re
     if (rc < 0)
         return rc;
     while ((rc = find_lowest(s, &e, &out->more)) == 1) {
-        for (struct source *src = s->sources; src < s->sources + s->layout->n_nodes; src++)
+        for (struct holder *src = s->sources; src < s->sources + s->layout->n_nodes; src++)
             src->has_entry = src->has_entry && !span_eq(src->entry.key, e.key);
         buf_clear(&out->next);
         buf_add_span(&out->next, e.key);
-        if (e.flags & RECORD_TOMBSTONE)
-            continue;
         entry_encode(&out->entries, &e);
         out->n++;
     }
     if (rc < 0 || (out->more && out->next.len == 0))
         return err_set(&out->why, -EBADMSG, "a node has sent a corrupt page");
     return out->entries.err < 0 ? out->entries.err : out->next.err;
-}
-
-int salvage_has_child(struct salvage *s, struct span key, bool *out, struct err *err)
-{
-    struct list_result page = {.more = key.len < KEY_LEN_MAX};
-    struct buf prefix = {0};
-    int rc;
-
-    buf_add_span(&prefix, key);
-    buf_u8(&prefix, '/');
-    for (rc = prefix.err; rc == 0 && page.more && page.n == 0;) {
-        struct list_result previous = page;
-        struct list_args args = {
-            .prefix = buf_span(&prefix), .start_after = buf_span(&page.next), .limit = CHILD_PAGE};
-
-        page = (struct list_result){0};
-        rc = salvage_list(s, &args, &page);
-        list_result_fini(&previous);
-    }
-    if (rc < 0)
-        *err = page.why;
-    else
-        *out = page.n > 0;
-    list_result_fini(&page);
-    buf_fini(&prefix);
-    return rc;
 }

@@ -14,12 +14,10 @@ int salvage_open(struct ctl *ctl, struct salvage **out, struct err *err);
 void salvage_free(struct salvage *s); /* accepts NULL */
 
 /*
- * Like cluster_list(), for a prefix and start_after. The page may be empty although there is more.
- * A node that fails is left out from then on, with a warning, unless it is the last.
+ * Like cluster_list(), for a prefix and start_after, but with tombstones. A node that fails is left
+ * out from then on, with a warning, unless it is the last.
  */
 int salvage_list(struct salvage *s, const struct list_args *args, struct list_result *out);
-/* Sets *out to whether a live key begins with key + "/". */
-int salvage_has_child(struct salvage *s, struct span key, bool *out, struct err *err);
 /* True if the nodes that were listed include a replica of every key. */
 bool salvage_is_complete(const struct salvage *s);
 

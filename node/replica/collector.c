@@ -219,6 +219,12 @@ static int compact_step(struct collector *c)
     return 0;
 }
 
+/* A cycle that began before a view was opened marks all that the view names: see leases.h. */
+static bool is_resting(const struct collector *c, uint64_t at_us)
+{
+    return at_us < c->next_cycle_us || cuts_hold_blocks(c->r->cuts);
+}
+
 /* Returns false if there is nothing to do now. */
 static bool step_locked(struct collector *c)
 {
@@ -227,7 +233,7 @@ static bool step_locked(struct collector *c)
 
     switch (c->phase) {
     case IDLE:
-        if ((start_us < c->next_cycle_us && !collector_disk_is_full(c)) ||
+        if ((is_resting(c, start_us) && !collector_disk_is_full(c)) ||
             !leases_begin_cycle(c->r->leases))
             return false;
         ret = begin_cycle(c);
@@ -277,6 +283,7 @@ static void expire_leases(struct collector *c)
 {
     enum disk_pressure pressure = disk_pressure(c);
 
+    cuts_expire(c->r->cuts);
     sessions_review(c->r->sessions);
     leases_expire(c->r->leases, pressure);
     retained_expire(c->r->retained, pressure);

@@ -45,6 +45,8 @@ int present_load_retained(struct replica *r, struct span key, struct ballot vers
     struct store_item item;
     int err = retained_get(r->retained, key, version, &item);
 
+    if (err == -ENOENT)
+        err = cuts_get(r->cuts, key, version, &item);
     if (err < 0)
         return err == -ENOENT ? 0 : err;
     present_fini(p);

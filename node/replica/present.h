@@ -28,7 +28,7 @@ struct present {
 /* Loads a key, with or without its lock. 0, also if it is damaged; -EIO, -ENOMEM, -EPROTO, ... */
 int present_load(struct replica *r, struct span key, bool want_value, struct present *out);
 void present_fini(struct present *p);
-/* Replaces *p by an earlier version of the key, if that is retained (retained.h). 0 or -errno. */
+/* Replaces *p by an earlier version of the key, if retained.h or a view has it. 0 or -errno. */
 int present_load_retained(struct replica *r, struct span key, struct ballot version,
                           struct present *p);
 /* True if the key's record can be read, and names this root. */

@@ -81,6 +81,8 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
         ret = replica_blocks_open(r);
     if (ret == 0)
         ret = dead_ranges_new(&r->dead);
+    if (ret == 0)
+        ret = cuts_new(r, &r->cuts);
     if (ret < 0)
         err_set(err, ret, "no memory for the replica");
     if (ret == 0)
@@ -112,6 +114,7 @@ void replica_close(struct replica *r)
         return;
     if (r->opts.membership != NULL)
         membership_set_check(r->opts.membership, NULL, NULL);
+    cuts_free(r->cuts);
     promises_close(r->promises);
     incarnations_close(r->incarnations);
     marks_close(r->marks);
@@ -358,7 +361,7 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
 static bool reads_unlocked(const struct message *m)
 {
     return m->kind == MSG_READ || m->kind == MSG_LIST || m->kind == MSG_KEYS ||
-           m->kind == MSG_DIGEST || m->kind == MSG_HELLO;
+           m->kind == MSG_DIGEST || m->kind == MSG_HELLO || m->kind == MSG_RESUME;
 }
 
 int replica_answer(struct replica_request *rq, struct span key, struct answer *a, struct reply *out)
@@ -611,6 +614,12 @@ int replica_perform(struct replica_request *rq, struct reply *out)
         return replica_fetch(rq, out);
     case MSG_HOLD:
         return replica_hold(rq, out);
+    case MSG_PAUSE:
+        return replica_pause(rq, out);
+    case MSG_RESUME:
+        return replica_resume(rq, out);
+    case MSG_VIEW:
+        return replica_view(rq, out);
     }
     return request_fail(rq, -EINVAL, "unknown kind of request");
 }

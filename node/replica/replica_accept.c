@@ -101,7 +101,7 @@ static bool decide_locked(struct accept *a)
     const struct message *m = &rq->m;
     int err, verdict;
 
-    if (rq->err < 0 || request_check_current(rq) < 0)
+    if (rq->err < 0 || request_check_current(rq) < 0 || cuts_check_unpaused(rq) < 0)
         return false;
     err = present_load(rq->r, m->key, false, &a->before);
     if (err < 0) {

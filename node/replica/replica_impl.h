@@ -10,6 +10,7 @@
 #include "common/base/hash.h"
 #include "node/replica/buffer_pool.h"
 #include "node/replica/collector.h"
+#include "node/replica/cuts.h"
 #include "node/replica/damage.h"
 #include "node/replica/era.h"
 #include "node/replica/format.h"
@@ -50,6 +51,7 @@ struct replica {
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;
     struct dead_ranges *dead;
+    struct cuts *cuts;
     /*
      * digests: exact while `indexed`. fresh: being counted by a
      * replica_index() that is running, else NULL. Writes update both under the key's slot;

@@ -268,6 +268,8 @@ static int drop_locked(struct replica_request *rq, unsigned slot, struct answer 
     int err = request_check_current(rq);
 
     if (err == 0)
+        err = cuts_check_unpaused(rq);
+    if (err == 0)
         err = replica_check_certain(rq);
     if (err == 0)
         err = load_good_locked(rq, false, &p);

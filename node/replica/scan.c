@@ -75,7 +75,7 @@ int scan_seek_above(struct store *s, struct store_iter *it, struct span key)
     return err;
 }
 
-static int seek_start(struct store *s, struct store_iter *it, const struct message *m)
+int scan_seek_start(struct store *s, struct store_iter *it, const struct message *m)
 {
     size_t given;
 
@@ -245,7 +245,7 @@ int scan_list(struct replica_request *rq, struct buf *entries, uint32_t *n_entri
         return err;
     if (limit > LIST_LIMIT_MAX)
         limit = LIST_LIMIT_MAX;
-    err = seek_start(s, it, m);
+    err = scan_seek_start(s, it, m);
     while (err == 0 && !full && s->ops->iter_valid(it) &&
            span_has_prefix(s->ops->iter_key(it), m->key)) {
         size_t len = entries->len;

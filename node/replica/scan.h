@@ -13,6 +13,8 @@ struct replica_request;
 bool scan_is_left_over(const struct replica *r, struct span key);
 /* Seeks to the first key above `key` (empty: to the first of all). 0 or -ENOMEM. */
 int scan_seek_above(struct store *s, struct store_iter *it, struct span key);
+/* Seeks to where the page begins that m asks for by prefix and start_after. 0 or -ENOMEM. */
+int scan_seek_start(struct store *s, struct store_iter *it, const struct message *m);
 
 /*
  * Appends the page that rq, a MSG_LIST, asks for: encoded entries in key order. *more: the page

@@ -147,6 +147,14 @@ struct store_ops {
     struct span (*iter_record)(struct store_iter *it);
     int (*iter_err)(struct store_iter *it); /* why it is invalid; 0: it reached the end */
     void (*iter_free)(struct store_iter *it);
+    /*
+     * A view is an iterator that keeps the values too, except on a full disk. It shows one moment
+     * for the keys that had no put in flight when it was made. view_get() is get() with the value,
+     * as of then; seek after it. -ENOBUFS, also from iter_err(): too much has changed since.
+     */
+    int (*view_new)(struct store *s, struct store_iter **out);
+    int (*view_get)(struct store *s, struct store_iter *view, struct span key,
+                    struct store_item *out);
 
     /*
      * Values of the node itself: identity, incarnations, floor. state_put() syncs whatever the

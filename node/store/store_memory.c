@@ -349,9 +349,8 @@ static struct tree *memory_snapshot(struct memory *m)
 
 /* --- keys ------------------------------------------------------------------------------ */
 
-static int memory_get(struct store *s, struct span key, bool want_value, struct store_item *out)
+static int get_from(struct tree *root, struct span key, bool want_value, struct store_item *out)
 {
-    struct tree *root = memory_snapshot(memory_of(s));
     const struct item *item = tree_find(root, key);
     struct store_item got = STORE_ITEM_NONE;
     int err = 0;
@@ -365,11 +364,19 @@ static int memory_get(struct store *s, struct span key, bool want_value, struct 
     else if (err == 0 && want_value)
         got.value = value_ref(item->value);
 out:
-    tree_unref(root);
     if (err < 0)
         store_item_fini(&got);
     else
         *out = got;
+    return err;
+}
+
+static int memory_get(struct store *s, struct span key, bool want_value, struct store_item *out)
+{
+    struct tree *root = memory_snapshot(memory_of(s));
+    int err = get_from(root, key, want_value, out);
+
+    tree_unref(root);
     return err;
 }
 
@@ -596,6 +603,13 @@ static int memory_iter_err(struct store_iter *it)
     return 0;
 }
 
+static int memory_view_get(struct store *s, struct store_iter *view, struct span key,
+                           struct store_item *out)
+{
+    (void)s;
+    return get_from(view->root, key, true, out);
+}
+
 static void memory_iter_free(struct store_iter *it)
 {
     if (it == NULL)
@@ -743,6 +757,8 @@ static const struct store_ops memory_ops = {
     .iter_record = memory_iter_record,
     .iter_err = memory_iter_err,
     .iter_free = memory_iter_free,
+    .view_new = memory_iter_new,
+    .view_get = memory_view_get,
     .state_get = memory_state_get,
     .state_put = memory_state_put,
     .stats = memory_stats,

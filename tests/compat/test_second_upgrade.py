@@ -12,6 +12,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import dataset
 import elastic
 import release
+from backups import check_without_cuts
 from kvctl import kvctl
 from kvtest import Claims, Threads, eq, need_fuse, soon
 from load import roll
@@ -75,6 +76,8 @@ def upgrade(t, c):
     with t.claim("a new mount and a new kvctl work with old nodes"):
         dataset.check_files(new, expected)
         eq(elastic.run(c, "ring", "status")["phase"], "stable")
+    with t.claim("a backup of old nodes fails rather than omit a renamed file"):
+        check_without_cuts(c, old)
     with t.claim("an old mount respects 600 shared locks of a new one"):
         share_crowded_lock(old, new)
     with t.claim("old and new mounts wait for each other's locks"):

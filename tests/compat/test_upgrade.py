@@ -9,6 +9,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import dataset
 import release
+from backups import check_without_cuts
 from kvtest import Claims, eq, need_fuse, together, wait_until
 from load import Load, file_client, key_client, roll
 
@@ -99,6 +100,8 @@ def upgrade(t, c, store):
     with t.claim(f"{store}: a new mount reads everything from old nodes"):
         dataset.check_files(new, expected)
     if store == "rocksdb":
+        with t.claim("a backup of old nodes fails rather than omit a renamed file"):
+            check_without_cuts(c, old)
         with t.claim("a new mount patches, truncates, copies and renames files on old nodes"):
             edit_files(old, new)
     with t.claim(f"{store}: no operation fails during a rolling upgrade, and an open file stays usable"):

@@ -530,6 +530,9 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_STAGE:
     case MSG_FETCH:
     case MSG_HOLD:
+    case MSG_PAUSE:
+    case MSG_RESUME:
+    case MSG_VIEW:
         abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);

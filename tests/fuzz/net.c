@@ -166,6 +166,10 @@ static enum answer_kind fitting(enum message_kind kind)
     case MSG_FETCH:
     case MSG_HOLD:
         return ANS_BLOCKS;
+    case MSG_PAUSE:
+    case MSG_RESUME:
+    case MSG_VIEW:
+        return ANS_VIEW;
     }
     return ANS_ERROR;
 }

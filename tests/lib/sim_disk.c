@@ -594,7 +594,7 @@ static const struct store_ops *disk_ops(const struct store_ops *inner)
     ops.blocks_has = disk_blocks_has;
     ops.blocks_get = disk_blocks_get;
     ops.blocks_list = disk_blocks_list;
-    ops.iter_new = disk_iter_new;
+    ops.iter_new = ops.view_new = disk_iter_new;
     ops.state_get = disk_state_get;
     ops.state_put = disk_state_put;
     ops.stats = disk_stats;

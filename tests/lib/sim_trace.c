@@ -85,7 +85,7 @@ static void print_answer(const struct answer *a)
 {
     static const char *const kinds[] = {"",           "PROMISE", "REFUSE", "ACCEPTED", "STATE",
                                         "NEED_VALUE", "LIST",    "HELLO",  "ERROR",    "DIGEST",
-                                        "KEYS",       "BLOCKS",  "LAYOUT"};
+                                        "KEYS",       "BLOCKS",  "LAYOUT", "VIEW"};
 
     printf(" -> %s e%u", kinds[a->kind], a->epoch);
     print_ballot(a->ballot);
@@ -99,7 +99,8 @@ void sim_trace_exchange(const struct sim_node *n, const struct sim_client *from,
                         struct span request, const struct blob *answer)
 {
     static const char *const kinds[] = {"",       "PREPARE", "ACCEPT", "READ",  "LIST",  "HELLO",
-                                        "DIGEST", "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD"};
+                                        "DIGEST", "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD",
+                                        "PAUSE",  "RESUME",  "VIEW"};
     bool of_node = from->node != SIM_NO_NODE;
     struct message m;
     struct answer a;

@@ -17,6 +17,7 @@ import sys
 import tarfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from backups import check_one_instant, files_of, paused_backup, tar_of  # noqa: E402
 from kvctl import KVCTL, kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from secured import SecuredCluster  # noqa: E402
@@ -92,33 +93,12 @@ def untar(archive, into, *options):
     return into
 
 
-def tar_of(*files):
-    out = io.BytesIO()
-    with tarfile.open(fileobj=out, mode="w") as tar:
-        for name, data in files:
-            info = tarfile.TarInfo(name)
-            info.size = len(data)
-            tar.addfile(info, io.BytesIO(data))
-    return out.getvalue()
-
-
 def check_sparse(top):
     for name, (size, offsets) in SPARSE.items():
         with open(top / name, "rb") as file:
             eq(os.fstat(file.fileno()).st_size, size, name)
             for offset in offsets[-50:]:
                 eq(os.pread(file.fileno(), 4, offset), b"data", name)
-
-
-@contextlib.contextmanager
-def paused_backup(cluster, prefix, result):
-    """Runs the block while a backup waits for its reader. Then appends its exit code and output to result."""
-    command = [KVCTL, "--config", cluster.config_path, "backup", "-", "--prefix", prefix]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        first = process.stdout.read(1)
-        yield
-        archive = first + process.stdout.read()
-    result += [process.returncode, archive]
 
 
 with (Claims() as t,
@@ -252,21 +232,20 @@ with (Claims() as t,
         eq(get(target, "x/twice"), b"19")
         assert b"x/../y" in kvctl(target, "restore", "-", input=tar_of(("x/../y", b"")), code=1).stderr
 
-    for name, cluster in (("2", target), ("1", old)):
-        with t.claim(f"keys that change during a backup in format {name} are saved whole"):
-            files = {"live/0": rng.randbytes(12 * MIB), "live/1": bytes([1]) * (2 * MIB),
-                     **{f"live/k{n:04}": b"before" for n in range(1100)}}
-            kvctl(cluster, "restore", "-", input=tar_of(*files.items()))
-            result = []
-            with paused_backup(cluster, "live/", result):
-                for key in ("live/0", "live/1", "live/k0500"):
-                    put(cluster, key, b"after")
-                eq(cluster.http("DELETE", url("live/k0600")).status, 204)
-            eq(result[0], 0)
-            out = untar(result[1], work / f"live-{name}")
-            for key, value in files.items():
-                if key != "live/k0600" or (out / key).exists():
-                    assert (out / key).read_bytes() in (value, b"after"), key
+    for name, cluster in (("memory", target), ("format 1", old), ("RocksDB", source)):
+        with t.claim(f"a backup shows the keys as they were when it began ({name})"):
+            check_one_instant(cluster)
+
+    with t.claim("a directory that is renamed during a backup is in it under its old name"):
+        files = {"moving/m-large": rng.randbytes(12 * MIB), **{f"moving/n{n:04}": b"" for n in range(1100)},
+                 **{f"moving/z-inbox/{n}": b"%d" % n for n in range(20)}}
+        kvctl(target, "restore", "-", input=tar_of(*files.items()))
+        wait_until((there / "moving/z-inbox").exists, 30, "the mount sees the directory")
+        result = []
+        with paused_backup(target, "moving/", result):
+            os.rename(there / "moving/z-inbox", there / "moving/a-done")
+        eq(result[0], 0)
+        assert files_of(result[1]) == files
 
     with t.claim("only a terminal gets a progress bar, and none gets an archive"):
         master, terminal = os.openpty()

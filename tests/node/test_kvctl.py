@@ -73,7 +73,7 @@ FAULTS = [
 with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format", "1"]) as c:
     with t.claim("help and version need no cluster"):
         assert b"restore FILE|-" in kvctl(None, "--help").stdout
-        assert b"not a snapshot" in kvctl(None, "backup", "--help").stdout
+        assert b"one instant" in kvctl(None, "backup", "--help").stdout
         eq(kvctl(None, "--version").stdout.decode().split(), ["kvctl", c.http("GET", "/health").json()["version"]])
 
     with t.claim("a wrong command line exits with 2 and names the mistake"):

@@ -9,6 +9,7 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from backups import check_one_instant  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import STOP_LIMIT_S, Claims, Threads, eq, wait_until  # noqa: E402
 
@@ -94,6 +95,8 @@ def everything(t, c):
         eq(c.http("GET", "/kv?delimiter=/", node=3).json()["prefixes"], ["a/"])
         eq(c.http("DELETE", odd, node=3).status, 204)
         eq(c.http("GET", odd, node=1).status, 404)
+    with t.claim("a backup shows the keys as they were when it began"):
+        check_one_instant(c)
     with t.claim("the node's records are in its Redis under the expected names, and /status shows their number"):
         wait_until(lambda: c.redis[1].ask("EXISTS", "kvfs:r:a/small") == 1, 30, "node-1 has it")
         eq(c.redis[1].ask("HGET", "kvfs:owner", "node"), b"node-1")

@@ -130,7 +130,7 @@ struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_d
     f->args.length = args->what == FETCH_BYTES ? min_u64(args->length, size - f->args.offset) : 0;
     assert(f->args.length <= FETCH_LEN_MAX);
     f->pool.cache = c->opts.cache;
-    f->any_version = !snapshot_is_retained(args->from);
+    f->any_version = !snapshot_is_retained(args->from) && !args->in_cut;
     f->done = done;
     f->arg = arg;
     return &f->job.op;

@@ -53,6 +53,18 @@ void *job_new_child(const struct job_type *type, struct op *parent, job_done_fn 
     return job;
 }
 
+void *job_new_untimed(const struct job_type *type, struct client *c, job_done_fn *done, void *arg)
+{
+    struct job *job = job_new(type, c, (struct span){0}, 0);
+
+    if (job != NULL) {
+        job->op.deadline_us = UINT64_MAX;
+        job->done = done;
+        job->arg = arg;
+    }
+    return job;
+}
+
 void job_finish(struct job *job, int err)
 {
     assert(job->child == NULL);

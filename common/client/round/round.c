@@ -336,6 +336,10 @@ static bool answers(enum answer_kind kind, enum message_kind asked)
     case MSG_FETCH:
     case MSG_HOLD:
         return kind == ANS_BLOCKS;
+    case MSG_PAUSE:
+    case MSG_RESUME:
+    case MSG_VIEW:
+        return kind == ANS_VIEW;
     }
     return false;
 }
@@ -476,7 +480,8 @@ static int leg_decode(struct leg *leg, struct blob *body)
         leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
         return record_is_tree(&leg->ans.record) ? unpack_chunk(leg) : verify_rest(leg);
     }
-    if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH)
+    if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH ||
+        leg->asked == MSG_VIEW)
         leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
     else if (head_len != body->len)
         return -EBADMSG;

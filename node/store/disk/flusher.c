@@ -19,6 +19,8 @@ struct flusher {
     bool stopping, dirty;
     bool working;    /* syncs the log or removes a file: the lock is free meanwhile */
     bool failed;     /* the last sync */
+    unsigned n_holds;
+    bool hurried;    /* the disk is full: holds do not count for the files queued */
     uint64_t due_us; /* while dirty: when the log is to be synced */
     /* Ids (u64) of files to remove: now, and once the log is synced. */
     struct buf settled, unsettled;
@@ -79,6 +81,7 @@ static void remove_locked(struct flusher *f)
 static void rest_locked(struct flusher *f, uint64_t now)
 {
     f->working = false;
+    f->hurried &= f->unsettled.len > 0;
     pthread_cond_broadcast(&f->rests);
     if (f->dirty) {
         struct timespec due = clock_after_us(f->due_us - now);
@@ -101,7 +104,7 @@ static void *flusher_main(void *arg)
         f->working = true;
         if (f->dirty && now >= f->due_us)
             sync_locked(f);
-        else if (f->settled.len > 0)
+        else if (f->settled.len > 0 && (f->n_holds == 0 || f->hurried))
             remove_locked(f);
         else
             rest_locked(f, now);
@@ -147,7 +150,7 @@ void flusher_stop(struct flusher *f)
     if (f == NULL)
         return;
     pthread_mutex_lock(&f->lock);
-    f->stopping = true;
+    f->stopping = f->hurried = true;
     pthread_cond_signal(&f->wake);
     pthread_mutex_unlock(&f->lock);
     pthread_join(f->thread, NULL);
@@ -176,11 +179,28 @@ void flusher_remove(struct flusher *f, uint64_t id, bool settled)
     buf_fini(&bytes);
 }
 
+void flusher_hold(struct flusher *f)
+{
+    pthread_mutex_lock(&f->lock);
+    f->n_holds++;
+    pthread_mutex_unlock(&f->lock);
+}
+
+void flusher_release(struct flusher *f)
+{
+    pthread_mutex_lock(&f->lock);
+    f->n_holds--;
+    pthread_cond_signal(&f->wake);
+    pthread_mutex_unlock(&f->lock);
+}
+
 void flusher_wait(struct flusher *f)
 {
     struct timespec end = clock_after_us(WAIT_US);
 
     pthread_mutex_lock(&f->lock);
+    f->hurried = true;
+    pthread_cond_signal(&f->wake);
     while ((f->working || f->settled.len > 0 || (f->unsettled.len > 0 && !f->failed)) &&
            pthread_cond_clockwait(&f->rests, &f->lock, CLOCK_MONOTONIC, &end) != ETIMEDOUT)
         ;

@@ -24,6 +24,9 @@ void flusher_wrote(struct flusher *f);
  * as long as that takes. Never blocks. Any thread.
  */
 void flusher_remove(struct flusher *f, uint64_t id, bool settled);
+/* Between these two, files are removed only for flusher_wait(). Any thread. */
+void flusher_hold(struct flusher *f);
+void flusher_release(struct flusher *f);
 /*
  * Waits until the files that are to be removed are gone, for 2 s at most. Does not wait for those
  * that stay because the log cannot be synced.

@@ -121,22 +121,24 @@ static int get_occupant(struct disk *s, struct span key, struct occupant *out)
     return err;
 }
 
-/* -EAGAIN: the value has another id than the record names. */
+/* -EAGAIN: the row is absent, or has another id than the record names. */
+static int take_inline(struct span row, uint64_t id, struct value *out)
+{
+    struct cursor c = cursor_of(row);
+
+    if (cursor_u64(&c) != id || c.err < 0)
+        return -EAGAIN;
+    return value_copy(cursor_bytes(&c, cursor_left(&c)), out);
+}
+
 static int get_inline(struct disk *s, struct span key, uint64_t id, struct value *out)
 {
     struct rocks_slice data;
-    struct cursor c;
     int err = rocks_get(s->rocks, ROCKS_DATA, key, &data);
 
     if (err < 0)
         return err;
-    if (data.bytes.data == NULL)
-        return -EAGAIN;
-    c = cursor_of(data.bytes);
-    if (cursor_u64(&c) != id || c.err < 0)
-        err = -EAGAIN;
-    else
-        err = value_copy(cursor_bytes(&c, cursor_left(&c)), out);
+    err = take_inline(data.bytes, id, out);
     rocks_slice_fini(&data);
     return err;
 }
@@ -402,6 +404,9 @@ int disk_file_begin(struct store *base, uint64_t size, struct store_file **out)
 
 struct store_iter {
     struct rocks_iter *it;
+    /* of a view: */
+    struct rocks_iter *data;
+    struct flusher *flusher;
 };
 
 static int disk_iter_new(struct store *base, struct store_iter **out)
@@ -458,7 +463,63 @@ static void disk_iter_free(struct store_iter *it)
     if (it == NULL)
         return;
     rocks_iter_free(it->it);
+    rocks_iter_free(it->data);
+    if (it->flusher != NULL)
+        flusher_release(it->flusher);
     free(it);
+}
+
+static int disk_view_new(struct store *base, struct store_iter **out)
+{
+    struct disk *s = disk_of(base);
+    struct store_iter *view;
+    int err = disk_iter_new(base, &view);
+
+    if (err < 0)
+        return err;
+    view->data = rocks_iter_new(s->rocks, ROCKS_DATA);
+    if (view->data == NULL) {
+        disk_iter_free(view);
+        return -ENOMEM;
+    }
+    view->flusher = s->flusher;
+    flusher_hold(view->flusher);
+    *out = view;
+    return 0;
+}
+
+/* *out stays empty if the key is absent. */
+static int seek_row(struct rocks_iter *it, struct span key, struct span *out)
+{
+    rocks_iter_seek(it, key);
+    if (rocks_iter_valid(it) && span_eq(rocks_iter_key(it), key))
+        *out = rocks_iter_value(it);
+    return rocks_iter_err(it);
+}
+
+static int disk_view_get(struct store *base, struct store_iter *view, struct span key,
+                         struct store_item *out)
+{
+    struct store_item item = STORE_ITEM_NONE;
+    struct span meta = {0}, record = {0}, data = {0};
+    struct where where = {0};
+    int err = seek_row(view->it, key, &meta);
+
+    if (err == 0 && meta.data != NULL)
+        err = where_decode(meta, &where, &record);
+    buf_add_span(&item.record, record);
+    if (err == 0)
+        err = item.record.err;
+    if (err == 0 && where.place == PLACE_INLINE)
+        err = seek_row(view->data, key, &data);
+    if (err == 0 && where.place != PLACE_NONE)
+        err = where.place == PLACE_FILE ? get_file(disk_of(base), where.id, &item.large)
+                                        : take_inline(data, where.id, &item.value);
+    if (err < 0)
+        store_item_fini(&item);
+    else
+        *out = item;
+    return err == -EAGAIN ? -EBADMSG : err;
 }
 
 /* --- values of the node ---------------------------------------------------------------- */
@@ -665,6 +726,8 @@ const struct store_ops disk_ops = {
     .iter_record = disk_iter_record,
     .iter_err = disk_iter_err,
     .iter_free = disk_iter_free,
+    .view_new = disk_view_new,
+    .view_get = disk_view_get,
     .state_get = disk_state_get,
     .state_put = disk_state_put,
     .stats = disk_stats,

@@ -24,6 +24,8 @@ struct store_iter {
     struct redis_pool *pool;
     struct views *views;
     struct view *view;
+    struct redis_values *values; /* set if the view keeps them: `look` holds the large ones */
+    struct redis_look look;
     unsigned count; /* keys of the next page */
     int err;
     struct buf from; /* where the page begins */
@@ -291,7 +293,14 @@ int redis_iter_err(struct store_iter *it)
     return it->err;
 }
 
-int redis_iter_new(struct redis_pool *pool, struct views *views, struct store_iter **out)
+int redis_iter_before(struct store_iter *it, struct span key, struct buf *stored,
+                      struct value *value)
+{
+    return views_get(it->views, it->view, key, stored, value);
+}
+
+int redis_iter_new(struct redis_pool *pool, struct views *views, struct redis_values *values,
+                   struct store_iter **out)
 {
     struct store_iter *it = calloc(1, sizeof(*it));
 
@@ -300,11 +309,14 @@ int redis_iter_new(struct redis_pool *pool, struct views *views, struct store_it
     it->pool = pool;
     it->views = views;
     it->count = PAGE_FIRST;
-    it->view = views_open(views);
+    it->view = values != NULL ? views_open_with_values(views) : views_open(views);
     if (it->view == NULL) {
         free(it);
         return -ENOMEM;
     }
+    it->values = values;
+    if (values != NULL)
+        redis_values_look(values, &it->look);
     *out = it;
     return 0;
 }
@@ -314,6 +326,8 @@ void redis_iter_free(struct store_iter *it)
     if (it == NULL)
         return;
     views_close(it->views, it->view);
+    if (it->values != NULL)
+        redis_values_looked(it->values, &it->look);
     buf_fini(&it->from);
     buf_fini(&it->last);
     buf_fini(&it->bytes);

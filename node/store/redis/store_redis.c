@@ -27,7 +27,7 @@
 #include "node/store/redis/views.h"
 
 #define TRIES 5u                /* of a read that met the end of a session */
-#define VIEWS_BYTES (64u << 20) /* for old records of what changes during walks */
+#define VIEWS_BYTES (64u << 20) /* for what was there before changes during walks */
 
 struct redis {
     struct store base;
@@ -232,6 +232,7 @@ static int change_keys(struct redis *s, enum redis_script script, size_t n_keys,
 {
     struct views_change changes[STORE_DROP_MAX];
     struct span words[STORE_DROP_MAX + 1];
+    struct store_item replaced = STORE_ITEM_NONE;
     struct redis_reply *r = NULL;
     bool wanted = false;
     uint64_t session;
@@ -241,6 +242,9 @@ static int change_keys(struct redis *s, enum redis_script script, size_t n_keys,
     assert(n_keys <= n && n <= STORE_DROP_MAX);
     for (size_t i = 0; i < n_keys; i++)
         wanted |= views_begin(s->views, args[i], &changes[i]);
+    /* Only a put replaces a value that a view may need. Its reader verifies what it gets. */
+    if (sign > 0 && changes[0].wants_value && redis_get(&s->base, args[0], true, &replaced) == 0)
+        changes[0].value = value_span(replaced.value);
     memcpy(words, args, n * sizeof(words[0]));
     words[n] = span_str(wanted ? "1" : "0");
     err = redis_values_run(s->values, script, words, n + 1, &r, &session);
@@ -258,6 +262,7 @@ static int change_keys(struct redis *s, enum redis_script script, size_t n_keys,
         if (!keep && old.len >= REDIS_WHERE_MAX && old.data[0] == REDIS_PIECES)
             redis_values_forget(s->values, span_of(old.data + 1, REDIS_WHERE_MAX - 1));
     }
+    store_item_fini(&replaced);
     redis_reply_free(r);
     return err;
 }
@@ -311,7 +316,47 @@ static int redis_store_iter_new(struct store *base, struct store_iter **out)
 {
     struct redis *s = redis_of(base);
 
-    return redis_iter_new(s->pool, s->views, out);
+    return redis_iter_new(s->pool, s->views, NULL, out);
+}
+
+static int redis_view_new(struct store *base, struct store_iter **out)
+{
+    struct redis *s = redis_of(base);
+
+    return redis_iter_new(s->pool, s->views, s->values, out);
+}
+
+/* Asks Redis first: a change that its answer may show was announced before, and so is known. */
+static int redis_view_get(struct store *base, struct store_iter *view, struct span key,
+                          struct store_item *out)
+{
+    struct store_item now = STORE_ITEM_NONE, then = STORE_ITEM_NONE;
+    enum redis_place place = REDIS_NOWHERE;
+    struct span name = {0}, record = {0};
+    struct buf stored = {0};
+    int err = redis_get(base, key, true, &now);
+    int changed = redis_iter_before(view, key, &stored, &then.value);
+
+    if (changed == 0 && err == 0) {
+        *out = now;
+        return 0;
+    }
+    if (changed != 0)
+        err = changed < 0 ? changed : 0;
+    if (err == 0 && stored.len > 0)
+        err = redis_where_decode(buf_span(&stored), &place, &name, &record);
+    buf_add_span(&then.record, record);
+    if (err == 0)
+        err = then.record.err;
+    if (err == 0 && place == REDIS_PIECES)
+        err = redis_values_open(redis_of(base)->values, name, &then.large);
+    if (err < 0)
+        store_item_fini(&then);
+    else
+        *out = then;
+    store_item_fini(&now);
+    buf_fini(&stored);
+    return err;
 }
 
 /* --- blocks ----------------------------------------------------------------------------------- */
@@ -543,6 +588,8 @@ static const struct store_ops redis_ops = {
     .iter_record = redis_iter_record,
     .iter_err = redis_iter_err,
     .iter_free = redis_iter_free,
+    .view_new = redis_view_new,
+    .view_get = redis_view_get,
     .state_get = redis_state_get,
     .state_put = redis_state_put,
     .stats = redis_stats,

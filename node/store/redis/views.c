@@ -24,8 +24,8 @@ struct entry {
     struct view *view;
     uint64_t priority;
     enum entry_state state;
-    struct buf before;
-    size_t key_len;
+    struct buf before; /* the record, and then the value if the view keeps those */
+    size_t record_len, key_len;
     uint8_t key[];
 };
 
@@ -33,7 +33,7 @@ struct view {
     struct list link;
     struct entry *root;
     size_t bytes;
-    bool given_up;
+    bool with_values, given_up;
     struct buf at;    /* where its walk is */
     struct buf floor; /* what has changed below is no longer known */
 };
@@ -160,16 +160,27 @@ void views_free(struct views *vs)
     free(vs);
 }
 
-struct view *views_open(struct views *vs)
+static struct view *open_view(struct views *vs, bool with_values)
 {
     struct view *v = calloc(1, sizeof(*v));
 
     if (v == NULL)
         return NULL;
+    v->with_values = with_values;
     pthread_mutex_lock(&vs->lock);
     list_insert(&vs->open, &v->link);
     pthread_mutex_unlock(&vs->lock);
     return v;
+}
+
+struct view *views_open(struct views *vs)
+{
+    return open_view(vs, false);
+}
+
+struct view *views_open_with_values(struct views *vs)
+{
+    return open_view(vs, true);
 }
 
 /* Frees the entries of v. Changes under way then no longer report to it. */
@@ -268,6 +279,7 @@ static bool note_locked(struct views *vs, struct view *v, struct span key, struc
     e->key_len = key.len;
     memcpy(e->key, key.data, key.len);
     list_insert(&c->entries, &e->link);
+    c->wants_value |= v->with_values;
     v->root = insert(v->root, e);
     count_locked(vs, v, sizeof(*e) + key.len);
     return true;
@@ -277,6 +289,7 @@ bool views_begin(struct views *vs, struct span key, struct views_change *c)
 {
     bool wanted = false;
 
+    *c = (struct views_change){0};
     list_init(&c->entries);
     pthread_mutex_lock(&vs->lock);
     for (struct list *l = vs->open.next; l != &vs->open; l = l->next)
@@ -288,7 +301,7 @@ bool views_begin(struct views *vs, struct span key, struct views_change *c)
 }
 
 static void settle_locked(struct views *vs, struct entry *e, enum views_outcome outcome,
-                          struct span before)
+                          struct span before, struct span value)
 {
     if (outcome == VIEWS_UNCHANGED) { /* so that a later change is noted anew */
         forget_locked(vs, e);
@@ -297,6 +310,9 @@ static void settle_locked(struct views *vs, struct entry *e, enum views_outcome 
     list_remove(&e->link);
     if (outcome == VIEWS_CHANGED)
         buf_add_span(&e->before, before);
+    e->record_len = e->before.len;
+    if (e->view->with_values)
+        buf_add_span(&e->before, value);
     e->state = outcome == VIEWS_CHANGED && e->before.err == 0 ? KNOWN : UNKNOWN;
     count_locked(vs, e->view, e->before.cap);
 }
@@ -309,7 +325,8 @@ void views_end(struct views *vs, struct views_change *c, enum views_outcome outc
     pthread_mutex_lock(&vs->lock);
     any = !list_empty(&c->entries);
     while (!list_empty(&c->entries))
-        settle_locked(vs, container_of(c->entries.next, struct entry, link), outcome, before);
+        settle_locked(vs, container_of(c->entries.next, struct entry, link), outcome, before,
+                      c->value);
     if (any)
         pthread_cond_broadcast(&vs->settled);
     while (vs->bytes > vs->bytes_max)
@@ -317,28 +334,54 @@ void views_end(struct views *vs, struct views_change *c, enum views_outcome outc
     pthread_mutex_unlock(&vs->lock);
 }
 
+/* Sets *out to the entry that views_next() is about, or NULL. Errors as there. */
+static int await_locked(struct views *vs, struct view *v, struct span from, bool above,
+                        const struct entry **out)
+{
+    /* Seek anew after each wait: the view may have been discarded meanwhile. */
+    while ((*out = seek(v->root, from, above)) != NULL && (*out)->state == PENDING)
+        pthread_cond_wait(&vs->settled, &vs->lock);
+    if (v->given_up || span_cmp(from, buf_span(&v->floor)) < 0)
+        return -ENOBUFS;
+    return *out != NULL && (*out)->state == UNKNOWN ? -EIO : 0;
+}
+
 int views_next(struct views *vs, struct view *v, struct span from, bool above, struct buf *key,
                struct buf *before)
 {
-    struct entry *e;
-    int ret = 0;
+    const struct entry *e;
+    int ret;
 
     buf_clear(key);
     buf_clear(before);
     pthread_mutex_lock(&vs->lock);
     buf_clear(&v->at);
-    buf_add_span(&v->at, from); /* without memory it is at the start, and nothing is behind it */
-    /* Seek anew after each wait: the view may have been discarded meanwhile. */
-    while ((e = seek(v->root, from, above)) != NULL && e->state == PENDING)
-        pthread_cond_wait(&vs->settled, &vs->lock);
-    if (v->given_up || span_cmp(from, buf_span(&v->floor)) < 0) {
-        ret = -ENOBUFS;
-    } else if (e != NULL && e->state == UNKNOWN) {
-        ret = -EIO;
-    } else if (e != NULL) {
+    if (!v->with_values) /* whose reader comes back for them */
+        buf_add_span(&v->at, from); /* without memory it is at the start */
+    ret = await_locked(vs, v, from, above, &e);
+    if (ret == 0 && e != NULL) {
         buf_add_span(key, key_of(e));
-        buf_add_span(before, buf_span(&e->before));
+        buf_add(before, e->before.data, e->record_len);
         ret = key->err < 0 ? key->err : before->err < 0 ? before->err : 1;
+    }
+    pthread_mutex_unlock(&vs->lock);
+    return ret;
+}
+
+int views_get(struct views *vs, struct view *v, struct span key, struct buf *before,
+              struct value *value)
+{
+    const struct entry *e;
+    int ret;
+
+    pthread_mutex_lock(&vs->lock);
+    ret = await_locked(vs, v, key, false, &e);
+    if (ret == 0 && e != NULL && span_eq(key_of(e), key)) {
+        struct cursor c = cursor_of(buf_span(&e->before));
+
+        buf_add_span(before, cursor_bytes(&c, e->record_len));
+        ret = value_copy(cursor_bytes(&c, cursor_left(&c)), value);
+        ret = ret < 0 ? ret : before->err < 0 ? before->err : 1;
     }
     pthread_mutex_unlock(&vs->lock);
     return ret;

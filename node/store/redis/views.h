@@ -22,12 +22,15 @@ struct view;
 /* One change of one key, from views_begin() to views_end(). The caller provides the memory. */
 struct views_change {
     struct list entries;
+    bool wants_value;  /* set by views_begin(): some view needs the old value, too ... */
+    struct span value; /* ... which the caller puts here if it is inline */
 };
 
 int views_new(size_t bytes_max, struct views **out);
 void views_free(struct views *vs); /* all views are closed */
 
 struct view *views_open(struct views *vs); /* NULL without memory */
+struct view *views_open_with_values(struct views *vs);
 void views_close(struct views *vs, struct view *v);
 
 /*
@@ -51,5 +54,8 @@ void views_end(struct views *vs, struct views_change *c, enum views_outcome outc
  */
 int views_next(struct views *vs, struct view *v, struct span from, bool above, struct buf *key,
                struct buf *before);
+/* The same for one key of a view with values: 1, and copies of what it had; or 0: no change. */
+int views_get(struct views *vs, struct view *v, struct span key, struct buf *before,
+              struct value *value);
 
 #endif

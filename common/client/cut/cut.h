@@ -1,0 +1,63 @@
+/*
+ * cut.h - all keys below a prefix as they were at one instant (docs/protocol.md, Cuts). The nodes
+ * keep views of their stores for as long as the cut is open.
+ *
+ *   cut.c    pauses and resumes the nodes, and renews their views
+ *   scan.c   merges the views into the newest record of each key
+ *   plan.c   finds the renames and directory moves that were under way
+ *   walk.c   lists the files under the names that they had
+ *
+ * These are operations like those of client.h; arguments and outputs are in use until done(). A cut
+ * belongs to its client's thread. -ESTALE: too many nodes have lost their views; open another.
+ */
+#ifndef KVFS_COMMON_CLIENT_CUT_CUT_H
+#define KVFS_COMMON_CLIENT_CUT_CUT_H
+
+#include "common/client/client.h"
+
+struct cut;
+
+/* Sets *out on success. -EOPNOTSUPP: too many nodes run a version without cuts. */
+struct op *cut_open(struct client *c, struct span prefix, struct cut **out, op_done_fn *done,
+                    void *arg);
+/* Has the nodes close their views, and frees the cut, even if it returns NULL. Never fails. */
+struct op *cut_close(struct cut *cut, op_done_fn *done, void *arg);
+/* The same without waiting for the nodes. Accepts NULL. No operation may be using the cut. */
+void cut_free(struct cut *cut);
+
+/* Unless its size is 0, the value is that of a raw READ of `key` which pins rec's version. */
+struct cut_row {
+    struct buf name; /* empty in a page of cut_scan() */
+    struct buf key;
+    struct record_copy rec;
+};
+
+/* {0} is empty. A page may have no rows although there are more. */
+struct cut_page {
+    struct cut_row *rows; /* in order of name */
+    size_t n, cap;
+    bool more;
+    struct buf next; /* if more: start_after of the next page */
+};
+/* Appends a row with copies of key and rec. NULL: no memory. */
+struct cut_row *cut_page_add(struct cut_page *page, struct span key, const struct record *rec);
+void cut_page_fini(struct cut_page *page);
+
+struct cut_range {
+    struct span prefix, start_after;
+    uint32_t limit; /* of the records that each node sends; 0: the default */
+};
+
+/*
+ * Replaces *out by a page of the files. A rename or directory move shows as complete if it had
+ * committed, and as not begun otherwise. The prefix must extend the cut's; a shorter one that ends
+ * in '/' is only good for finding that marker. -EBADMSG: too many copies of a record are
+ * corrupt. -EBUSY: a file was in the way of a directory move.
+ */
+struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_page *out,
+                    op_done_fn *done, void *arg);
+/* The same for records as they were stored, tombstones included, under any prefix. */
+struct op *cut_scan(struct cut *cut, const struct cut_range *range, struct cut_page *out,
+                    op_done_fn *done, void *arg);
+
+#endif

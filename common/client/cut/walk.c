@@ -1,0 +1,276 @@
+/*
+ * walk.c - one page of the files of a cut.
+ *
+ * The names below a prefix come from the keys there, and from the source of each directory move
+ * that leads there. A page of each is collected, as far as all of them reach. Then the renames of
+ * single keys are resolved, and the rows sorted by name.
+ */
+#include "common/client/cut/cut_impl.h"
+
+#include <stdlib.h>
+
+#include "common/base/log.h"
+#include "common/base/minmax.h"
+#include "common/proto/keypath.h"
+#include "common/proto/marker.h"
+#include "common/proto/rename_note.h"
+
+struct walk {
+    struct job job;
+    struct cut *cut;
+    struct cut_range range;
+    struct cut_page *out;
+    size_t n_collected;             /* sources: the prefix itself, and then each move */
+    struct buf prefix, start_after; /* of the source being scanned */
+    size_t n_resolved;              /* rows */
+    struct cut_page page;           /* of the last scan or lookup */
+};
+
+/* --- collecting ------------------------------------------------------------------------------- */
+
+static const struct cut_move *source_of(const struct walk *w)
+{
+    return w->n_collected > 0 ? &w->cut->moves[w->n_collected - 1] : NULL;
+}
+
+static void name_key(struct buf *out, const struct cut_move *m, struct span key)
+{
+    cut_rebase(out, key, m != NULL ? m->from : (struct span){0},
+               m != NULL ? buf_span(&m->to) : (struct span){0});
+}
+
+/* Adds a live record to the page if its name is in the range. The target stands for a source. */
+static int collect(struct walk *w, struct span key, const struct record *rec)
+{
+    const struct cut_move *m = cut_move_of(w->cut, key);
+    struct cut_row *row;
+    struct buf name = {0};
+    int err;
+
+    if (!record_is_live(rec) || key_is_internal(key) || (m != NULL && key.len == m->from.len))
+        return 0;
+    name_key(&name, m, key);
+    err = name.err;
+    if (err == 0 && name.len > KEY_LEN_MAX)
+        err = err_set(&w->job.why, -EBUSY, "%s is too long for the directory that it is moving to",
+                      log_quote(key.data, key.len));
+    if (err == 0 && span_has_prefix(buf_span(&name), w->range.prefix) &&
+        span_cmp(buf_span(&name), w->range.start_after) > 0) {
+        row = cut_page_add(w->out, key, rec);
+        if (row != NULL) {
+            row->name = name;
+            return 0;
+        }
+        err = -ENOMEM;
+    }
+    buf_fini(&name);
+    return err;
+}
+
+/* Ends the page at the name of this key of the present source, unless it ends sooner. */
+static int limit_page(struct walk *w, struct span key)
+{
+    struct buf name = {0};
+
+    name_key(&name, source_of(w), key);
+    if (name.err == 0 && w->out->more && span_cmp(buf_span(&name), buf_span(&w->out->next)) >= 0) {
+        buf_fini(&name);
+        return 0;
+    }
+    buf_fini(&w->out->next);
+    w->out->next = name;
+    w->out->more = true;
+    return name.err;
+}
+
+static void on_scanned(void *arg, int err, const struct err *why)
+{
+    struct walk *w = arg;
+
+    w->job.why = *why;
+    for (size_t i = 0; err == 0 && i < w->page.n; i++) {
+        struct span key = buf_span(&w->page.rows[i].key);
+
+        if (cut_move_of(w->cut, key) == source_of(w) && cut_fixed(w->cut, key) == NULL)
+            err = collect(w, key, &w->page.rows[i].rec.rec);
+    }
+    if (err == 0 && w->page.more)
+        err = limit_page(w, buf_span(&w->page.next));
+    w->n_collected++;
+    job_resume(&w->job, err, &w->job.why);
+}
+
+/* Translates the range into keys of the present source. False: it has none in the range. */
+static bool aim_at_source(struct walk *w)
+{
+    const struct cut_move *m = source_of(w);
+    struct span from = m != NULL ? m->from : (struct span){0};
+    struct span to = m != NULL ? buf_span(&m->to) : (struct span){0};
+    struct span prefix = w->range.prefix, after = w->range.start_after;
+
+    if (span_has_prefix(to, prefix))
+        prefix = to;
+    if (!span_has_prefix(prefix, to) || (!span_has_prefix(after, to) && span_cmp(after, to) > 0))
+        return false;
+    cut_rebase(&w->prefix, prefix, to, from);
+    buf_clear(&w->start_after);
+    if (span_has_prefix(after, to))
+        cut_rebase(&w->start_after, after, to, from);
+    w->start_after.len = min_u64(w->start_after.len, KEY_LEN_MAX);
+    return w->prefix.len <= KEY_LEN_MAX;
+}
+
+static int collect_fixed(struct walk *w)
+{
+    const struct cut_page *fixed = &w->cut->fixed;
+    int err = 0;
+
+    for (size_t i = 0; err == 0 && i < fixed->n; i++)
+        err = collect(w, buf_span(&fixed->rows[i].key), &fixed->rows[i].rec.rec);
+    return err;
+}
+
+/* --- resolving -------------------------------------------------------------------------------- */
+
+static bool is_in_page(const struct walk *w, const struct cut_row *row)
+{
+    return !w->out->more || span_cmp(buf_span(&row->name), buf_span(&w->out->next)) <= 0;
+}
+
+/* Returns the key's record; or NULL, and the walk goes on once it has been looked up. */
+static const struct record *need(struct walk *w, struct span key)
+{
+    const struct record *fixed = cut_fixed(w->cut, key);
+
+    if (fixed != NULL)
+        return fixed;
+    if (w->page.n == 1 && span_eq(buf_span(&w->page.rows[0].key), key))
+        return &w->page.rows[0].rec.rec;
+    job_await(&w->job, cut_look_up(w->cut, key, &w->page, job_resume, &w->job));
+    return NULL;
+}
+
+/* A directory that has arrived gets its number, and none keeps the attributes of a move. */
+static int resolve_marker(const struct cut *cut, struct cut_row *row)
+{
+    struct record rec = row->rec.rec;
+    struct move_origin origin = marker_origin(&rec);
+    const struct cut_move *m = origin.number != 0 ? cut_move_of(cut, origin.from) : NULL;
+    const struct record *source = origin.number != 0 ? cut_fixed(cut, origin.from) : NULL;
+    struct record_copy copy;
+    struct buf attrs = {0};
+    int err = marker_set_claim(rec.attrs, (struct move_claim){0}, &attrs);
+
+    if (source != NULL &&
+        (source->rdev != origin.number || (m != NULL && span_eq(m->from, origin.from))))
+        rec.rdev = origin.number;
+    rec.attrs = buf_span(&attrs);
+    if (err == 0)
+        err = record_copy(&rec, &copy);
+    if (err == 0) {
+        record_copy_fini(&row->rec);
+        row->rec = copy;
+    }
+    buf_fini(&attrs);
+    return err;
+}
+
+/* 0, -ENOMEM, or -EINPROGRESS: see need(). */
+static int resolve(struct walk *w, struct cut_row *row)
+{
+    struct note intent;
+    int err = 0;
+
+    if (record_intent(&row->rec.rec, &intent)) {
+        const struct record *target = need(w, intent.key);
+
+        if (target == NULL)
+            return -EINPROGRESS;
+        err = record_resolve(&row->rec, record_outcome(target, intent.id) == RENAME_COMMITTED);
+    }
+    if (err == 0 && key_is_marker(buf_span(&row->name)) && row->rec.rec.attrs.len > 0)
+        err = resolve_marker(w->cut, row);
+    return err;
+}
+
+/* --- the page --------------------------------------------------------------------------------- */
+
+static int compare_names(const void *a, const void *b)
+{
+    return span_cmp(buf_span(&((const struct cut_row *)a)->name),
+                    buf_span(&((const struct cut_row *)b)->name));
+}
+
+static int finish_page(struct walk *w)
+{
+    struct cut_page *out = w->out;
+    size_t n = 0;
+
+    for (size_t i = 0; i < out->n; i++) {
+        if (is_in_page(w, &out->rows[i]) && record_is_live(&out->rows[i].rec.rec))
+            out->rows[n++] = out->rows[i];
+        else
+            cut_row_fini(&out->rows[i]);
+    }
+    out->n = n;
+    if (n > 1 && w->cut->fixed.n > 0)
+        qsort(out->rows, n, sizeof(out->rows[0]), compare_names);
+    for (size_t i = 1; i < n; i++)
+        if (compare_names(&out->rows[i - 1], &out->rows[i]) == 0)
+            return err_set(&w->job.why, -EBUSY, "%s is in the way of a directory move",
+                           log_quote(out->rows[i].name.data, out->rows[i].name.len));
+    return 0;
+}
+
+static void walk_step(struct job *job)
+{
+    struct walk *w = container_of(job, struct walk, job);
+    int err = 0;
+
+    while (w->n_collected <= w->cut->n_moves && !aim_at_source(w))
+        w->n_collected++;
+    if (w->prefix.err < 0 || w->start_after.err < 0) {
+        job_finish(job, -ENOMEM);
+        return;
+    }
+    if (w->n_collected <= w->cut->n_moves) {
+        struct cut_range range = {buf_span(&w->prefix), buf_span(&w->start_after), w->range.limit};
+
+        job_await(job, cut_scan(w->cut, &range, &w->page, on_scanned, w));
+        return;
+    }
+    for (; err == 0 && w->n_resolved < w->out->n; w->n_resolved += err == 0)
+        if (is_in_page(w, &w->out->rows[w->n_resolved]))
+            err = resolve(w, &w->out->rows[w->n_resolved]);
+    if (err != -EINPROGRESS)
+        job_finish(job, err < 0 ? err : finish_page(w));
+}
+
+static void walk_finish(struct job *job, int err)
+{
+    struct walk *w = container_of(job, struct walk, job);
+
+    (void)err;
+    buf_fini(&w->prefix);
+    buf_fini(&w->start_after);
+    cut_page_fini(&w->page);
+}
+
+struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_page *out,
+                    op_done_fn *done, void *arg)
+{
+    static const struct job_type type = {sizeof(struct walk), OP_OF_NODE, walk_step, walk_finish};
+    struct walk *w = job_new_untimed(&type, cut->c, done, arg);
+    int err;
+
+    if (w == NULL)
+        return NULL;
+    w->cut = cut;
+    w->range = *range;
+    w->out = out;
+    cut_page_fini(out);
+    err = collect_fixed(w);
+    if (err < 0)
+        op_fail_soon(&w->job.op, err);
+    return &w->job.op;
+}

@@ -1,0 +1,51 @@
+/* cluster_cut.c - runs the operations of a cut on the I/O thread that it belongs to. */
+#include "common/cluster/cluster_cut.h"
+
+struct open_call {
+    struct span prefix;
+    struct cut **out;
+};
+
+static struct op *start_open(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    const struct open_call *call = ctx;
+
+    return cut_open(c, call->prefix, call->out, done, arg);
+}
+
+int cluster_cut_open(struct cluster *c, struct span prefix, struct cut **out, struct err *why)
+{
+    return cluster_run(c, start_open, &(struct open_call){prefix, out}, NULL, why);
+}
+
+struct list_call {
+    struct cut *cut;
+    const struct cut_range *range;
+    struct cut_page *out;
+};
+
+static struct op *start_list(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    const struct list_call *call = ctx;
+
+    (void)c;
+    return cut_list(call->cut, call->range, call->out, done, arg);
+}
+
+int cluster_cut_list(struct cluster *c, struct cut *cut, const struct cut_range *range,
+                     struct cut_page *out, struct err *why)
+{
+    return cluster_run(c, start_list, &(struct list_call){cut, range, out}, NULL, why);
+}
+
+static struct op *start_close(struct client *c, void *cut, op_done_fn *done, void *arg)
+{
+    (void)c;
+    return cut_close(cut, done, arg);
+}
+
+void cluster_cut_close(struct cluster *c, struct cut *cut)
+{
+    if (cut != NULL)
+        (void)cluster_run(c, start_close, cut, NULL, NULL);
+}

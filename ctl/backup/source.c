@@ -1,0 +1,155 @@
+/* source.c - gives cuts and listings one form: pages of named rows. */
+#include "ctl/backup/source.h"
+
+#include "common/base/minmax.h"
+
+#define CHILD_PAGE 16U
+
+int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct err *err)
+{
+    int rc = ctl->cluster != NULL ? 0 : ctl_connect(ctl, err);
+
+    *s = (struct source){.kind = SOURCE_CUT, .cluster = ctl->cluster, .prefix = prefix};
+    if (rc < 0)
+        return rc;
+    rc = cluster_cut_open(s->cluster, prefix, &s->cut, err);
+    if (rc != -EOPNOTSUPP)
+        return rc < 0 ? err_wrap(err, rc, "cannot list the keys") : 0;
+    s->kind = SOURCE_LIVE;
+    *err = (struct err){0};
+    rc = salvage_open(ctl, &s->salvage, err);
+    return rc < 0 ? rc : roll_call_take(&s->roll_call, s->salvage, prefix, err);
+}
+
+int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, struct err *err)
+{
+    int rc;
+
+    *s = (struct source){.kind = SOURCE_SALVAGE, .prefix = prefix};
+    rc = salvage_open(ctl, &s->salvage, err);
+    s->cluster = ctl->cluster;
+    return rc;
+}
+
+void source_close(struct source *s)
+{
+    cluster_cut_close(s->cluster, s->cut);
+    roll_call_fini(&s->roll_call);
+    salvage_free(s->salvage);
+    *s = (struct source){0};
+}
+
+static int add_entries(const struct list_result *listed, struct cut_page *out)
+{
+    struct cursor c = cursor_of(buf_span(&listed->entries));
+    struct entry e;
+    int rc;
+
+    while ((rc = entry_next(&c, &e)) == 1) {
+        struct cut_row *row;
+
+        if (e.flags & RECORD_TOMBSTONE)
+            continue;
+        row = cut_page_add(out, e.key, &(struct record){.version = e.version, .size = e.size});
+        if (row == NULL)
+            return -ENOMEM;
+        buf_add_span(&row->name, e.key);
+        if (row->name.err < 0)
+            return row->name.err;
+    }
+    out->more = listed->more;
+    buf_add_span(&out->next, buf_span(&listed->next));
+    return rc < 0 ? rc : out->next.err;
+}
+
+static int list_keys(struct source *s, const struct cut_range *range, struct cut_page *out,
+                     struct err *err)
+{
+    struct list_args args = {.prefix = range->prefix,
+                             .start_after = range->start_after,
+                             .may_pause = true,
+                             .limit = range->limit != 0 ? range->limit : LIST_LIMIT_DEFAULT};
+    struct list_result listed = {0};
+    int rc = s->kind == SOURCE_SALVAGE ? salvage_list(s->salvage, &args, &listed)
+                                       : cluster_list(s->cluster, &args, NULL, &listed);
+
+    if (rc == 0)
+        rc = add_entries(&listed, out);
+    else
+        *err = listed.why;
+    list_result_fini(&listed);
+    return rc;
+}
+
+int source_next_page(struct source *s, struct span prefix, uint32_t limit, struct cut_page *page,
+                     struct err *err)
+{
+    struct cut_page previous = *page;
+    struct cut_range range = {prefix, buf_span(&previous.next), limit};
+    int rc;
+
+    *page = (struct cut_page){0};
+    rc = s->kind == SOURCE_CUT ? cluster_cut_list(s->cluster, s->cut, &range, page, err)
+                               : list_keys(s, &range, page, err);
+    cut_page_fini(&previous);
+    return rc < 0 ? err_wrap(err, rc, "cannot list the keys") : 0;
+}
+
+struct read_args source_read_args(const struct source *s, const struct cut_row *row)
+{
+    const struct record *rec = &row->rec.rec;
+    bool is_live = s->kind == SOURCE_LIVE;
+
+    return (struct read_args){
+        .key = buf_span(&row->key),
+        .want_value = true,
+        .length = min_u64(rec->size + 1, CHUNK_SIZE),
+        /* One replica may supply a listed version. A large one may be gone before it is read. */
+        .pin = is_live && rec->size > INLINE_VALUE_MAX ? BALLOT_NONE : rec->version,
+        .from = s->kind == SOURCE_SALVAGE ? READ_ONE : READ_MAJORITY,
+        .raw = !is_live,
+    };
+}
+
+static int list_children(struct source *s, struct span prefix, bool *out, struct err *err)
+{
+    struct cut_page page = {0};
+    int rc;
+
+    do
+        rc = source_next_page(s, prefix, CHILD_PAGE, &page, err);
+    while (rc == 0 && page.more && page.n == 0);
+    *out = page.n > 0;
+    cut_page_fini(&page);
+    return rc;
+}
+
+int source_has_child(struct source *s, const struct cut_page *page, size_t i, bool *out,
+                     struct err *err)
+{
+    struct span name = buf_span(&page->rows[i].name);
+    struct buf prefix = {0};
+    int rc;
+
+    *out = false;
+    while (++i < page->n) { /* "a.txt" lies between "a" and "a/b" */
+        struct span next = buf_span(&page->rows[i].name);
+
+        if (!span_has_prefix(next, name) || next.data[name.len] >= '/') {
+            *out = span_has_prefix(next, name) && next.data[name.len] == '/';
+            return 0;
+        }
+    }
+    if (!page->more || name.len == KEY_LEN_MAX)
+        return 0;
+    buf_add_span(&prefix, name);
+    buf_u8(&prefix, '/');
+    rc = prefix.err < 0 ? prefix.err : list_children(s, buf_span(&prefix), out, err);
+    buf_fini(&prefix);
+    return rc;
+}
+
+int source_confirm(struct source *s, struct err *err)
+{
+    return s->kind == SOURCE_LIVE ? roll_call_check(&s->roll_call, s->salvage, s->prefix, err) : 0;
+}

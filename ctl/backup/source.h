@@ -1,0 +1,44 @@
+/* source.h - where a backup finds its files. Calls block; 0, or -errno with a text in err. */
+#ifndef KVFS_CTL_BACKUP_SOURCE_H
+#define KVFS_CTL_BACKUP_SOURCE_H
+
+#include "common/cluster/cluster_cut.h"
+#include "ctl/backup/roll_call.h"
+#include "ctl/backup/salvage.h"
+
+enum source_kind {
+    SOURCE_CUT,     /* one instant */
+    SOURCE_LIVE,    /* each key as it is when it is read: the nodes are too old for a cut */
+    SOURCE_SALVAGE, /* what single nodes have */
+};
+
+/* Starts as {0}, and is closed even if opening fails. */
+struct source {
+    enum source_kind kind;
+    struct cluster *cluster;
+    struct span prefix;
+    struct cut *cut;
+    struct salvage *salvage; /* also of SOURCE_LIVE, whose roll call needs it */
+    struct roll_call roll_call;
+};
+
+/* Makes a cut or, if the nodes cannot, a SOURCE_LIVE. Borrows the prefix. */
+int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct err *err);
+int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, struct err *err);
+void source_close(struct source *s);
+
+/*
+ * Replaces *page by the next one, or {0} by the first, as cut_list() does. The records of other
+ * sources than a cut have only a version, which is none if it is corrupt, and a size.
+ */
+int source_next_page(struct source *s, struct span prefix, uint32_t limit, struct cut_page *page,
+                     struct err *err);
+/* Returns the READ that brings a row's record and the first bytes of its value. */
+struct read_args source_read_args(const struct source *s, const struct cut_row *row);
+/* Sets *out to whether some name begins with that of row i of the page, and '/'. */
+int source_has_child(struct source *s, const struct cut_page *page, size_t i, bool *out,
+                     struct err *err);
+/* Call after the last read. -ESTALE: a file may have been missed. */
+int source_confirm(struct source *s, struct err *err);
+
+#endif

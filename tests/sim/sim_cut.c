@@ -1,0 +1,335 @@
+/*
+ * sim_cut.c - cuts are taken while files change, amid faults. Each must show one instant between
+ * its start and its end (chronicle.h), or fail.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "common/client/cut/cut_impl.h"
+#include "node/replica/cuts.h"
+#include "tests/lib/admin.h"
+#include "tests/lib/chronicle.h"
+#include "tests/lib/schedule.h"
+
+#define ALL_KINDS (~0u)
+
+/* --- planted faults --------------------------------------------------------------------------- */
+
+static enum { HONEST, NO_PAUSE, ONE_VIEW, NOTHING_FIXED, BLOCKS_NOT_HELD } planted;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(cuts_check_unpaused) __real_cuts_check_unpaused, __wrap_cuts_check_unpaused;
+__typeof__(cuts_hold_blocks) __real_cuts_hold_blocks, __wrap_cuts_hold_blocks;
+__typeof__(cut_is_covered) __real_cut_is_covered, __wrap_cut_is_covered;
+__typeof__(cut_scan_unsettled) __real_cut_scan_unsettled, __wrap_cut_scan_unsettled;
+
+int __wrap_cuts_check_unpaused(struct replica_request *rq)
+{
+    return planted == NO_PAUSE ? 0 : __real_cuts_check_unpaused(rq);
+}
+
+bool __wrap_cuts_hold_blocks(const struct cuts *c)
+{
+    return planted != BLOCKS_NOT_HELD && __real_cuts_hold_blocks(c);
+}
+
+bool __wrap_cut_is_covered(struct cut *cut, const struct round *r)
+{
+    return __real_cut_is_covered(cut, r) || planted == ONE_VIEW;
+}
+
+struct op *__wrap_cut_scan_unsettled(struct cut *cut, const struct cut_range *range,
+                                     struct cut_page *out, op_done_fn *done, void *arg)
+{
+    struct cut_range empty = {.prefix = span_str("nothing")};
+
+    return __real_cut_scan_unsettled(cut, planted == NOTHING_FIXED ? &empty : range, out, done,
+                                     arg);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* --- taking images ---------------------------------------------------------------------------- */
+
+struct run {
+    struct sim *sim;
+    struct chronicle chronicle;
+    struct sim_client *client;
+    bool done;
+    int err;
+    struct value value;
+    unsigned n_images, n_failed;
+    const char *violation;
+};
+
+static void on_done(void *arg, int err, const struct err *why)
+{
+    struct run *run = arg;
+
+    (void)why;
+    run->err = err;
+    run->done = true;
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    ((struct run *)arg)->value = value_ref(res->value);
+    on_done(arg, res->err, &res->why);
+}
+
+static int await(struct run *run, const struct op *op)
+{
+    assert_non_null(op);
+    for (run->done = false; !run->done;)
+        sim_step(run->sim);
+    return run->err;
+}
+
+static int add_row(struct run *run, struct image *im, const struct cut_row *row)
+{
+    struct read_args args = {.key = buf_span(&row->key),
+                             .want_value = true,
+                             .length = READ_ALL,
+                             .pin = row->rec.rec.version,
+                             .raw = true};
+    int err = 0;
+
+    if (row->rec.rec.size > 0)
+        err = await(run, client_read(run->client->client, &args, on_read, run));
+    if (err == 0)
+        image_add(im, buf_span(&row->name), &row->rec.rec, value_span(run->value));
+    value_fini(&run->value);
+    return err;
+}
+
+/* Small pages, so that different nodes answer for different keys. */
+static int read_cut(struct run *run, struct cut *cut, struct image *im)
+{
+    struct cut_page page = {0};
+    int err;
+
+    do {
+        struct cut_page previous = page;
+        struct cut_range range = {.start_after = buf_span(&previous.next),
+                                  .limit = (uint32_t)rng_between(&run->sim->rng, 1, 6)};
+
+        page = (struct cut_page){0};
+        err = await(run, cut_list(cut, &range, &page, on_done, run));
+        for (size_t i = 0; err == 0 && i < page.n; i++)
+            err = add_row(run, im, &page.rows[i]);
+        cut_page_fini(&previous);
+    } while (err == 0 && page.more);
+    cut_page_fini(&page);
+    return err;
+}
+
+static int take_image(struct run *run, uint64_t hold_us)
+{
+    uint64_t from_us = run->sim->now_us, until_us;
+    struct image im = {0};
+    struct cut *cut;
+    int err = await(run, cut_open(run->client->client, (struct span){0}, &cut, on_done, run));
+
+    until_us = run->sim->now_us;
+    if (err == 0) {
+        sim_run(run->sim, hold_us);
+        err = read_cut(run, cut, &im);
+        assert_int_equal(await(run, cut_close(cut, on_done, run)), 0);
+    }
+    if (err == 0 && run->violation == NULL)
+        run->violation = chronicle_judge(&run->chronicle, &im, from_us, until_us);
+    run->n_images += err == 0;
+    run->n_failed += err != 0;
+    return err;
+}
+
+/* --- runs ------------------------------------------------------------------------------------- */
+
+enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
+
+static void run_init(struct run *run, uint64_t seed, enum trouble trouble)
+{
+    struct sim_opts opts = {.seed = seed,
+                            .n_nodes = seed % 2 ? 3 : 5,
+                            .replication_factor = 3,
+                            .least_factor = trouble == FAULTS_AND_CHANGES ? 3 : 0,
+                            .net = {.delay_us = 1000},
+                            .clocks_apart_us = 1000000,
+                            .repair = true,
+                            .may_batch = true,
+                            .scrub_us = 2000000,
+                            .repair_timeout_ms = 1000};
+
+    *run = (struct run){.chronicle = {.kinds = ALL_KINDS, .think_us = 20000}};
+    assert_int_equal(sim_new(&opts, &run->sim), 0);
+    run->chronicle.sim = run->sim;
+    run->client = sim_client_start(run->sim, 2000);
+}
+
+static void run_end(struct run *run)
+{
+    chronicle_finish(&run->chronicle);
+    sim_run(run->sim, 3000000); /* for the clearing of renames */
+    sim_free(run->sim);
+}
+
+static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
+{
+    struct chaos chaos = {.faults = CHAOS_ALL & ~(CHAOS_SET_CLOCK | CHAOS_KILL_CLIENT),
+                          .gap_us = trouble == FAULTS ? 200000 : 300000,
+                          .length_us = 300000,
+                          .only_node = CHAOS_ANY_NODE,
+                          .loss = 100};
+    struct admin admin = {.n_left = 3, .gap_us = 300000};
+
+    run_init(run, seed, trouble);
+    chaos.sim = admin.sim = run->sim;
+    admin_start(&admin);
+    if (trouble != NO_TROUBLE) {
+        run->sim->net = (struct sim_net){.delay_us = 1000,
+                                         .lose = 10,
+                                         .duplicate = 50,
+                                         .linger = 50,
+                                         .linger_us = 100000,
+                                         .straggle = 100};
+        chaos_start(&chaos);
+    }
+    chronicle_start(&run->chronicle, trouble != NO_TROUBLE ? 400 : 5000);
+    for (unsigned i = 0; i < 20 && run->chronicle.n_busy > 0; i++) {
+        sim_run(run->sim, rng_between(&run->sim->rng, 0, 100000));
+        (void)take_image(run, 0);
+    }
+    chaos_end(&chaos);
+    admin_assert_finished(&admin, seed);
+    run_end(run);
+}
+
+static void run_batch(unsigned usual, enum trouble trouble)
+{
+    unsigned n_images = 0, n_failed = 0;
+    struct run run;
+
+    planted = HONEST;
+    for (unsigned i = 0; i < schedule_count(usual); i++) {
+        uint64_t seed = schedule_first_seed(1) + i;
+
+        run_random(&run, seed, trouble);
+        if (run.violation != NULL)
+            fail_msg("KVFS_SIM_SEED=%" PRIu64 ": %s", seed, run.violation);
+        n_images += run.n_images;
+        n_failed += run.n_failed;
+        if (trouble == NO_TROUBLE) {
+            assert_int_equal(run.n_failed + run.chronicle.n_failed, 0);
+            assert_in_range(run.chronicle.longest_us, 0, 100000);
+        }
+    }
+    print_message("%u images, %u cuts failed\n", n_images, n_failed);
+    assert_true(n_images > n_failed);
+}
+
+/* --- tests ------------------------------------------------------------------------------------ */
+
+static void cuts_neither_fail_nor_hold_up_writes(void **state)
+{
+    (void)state;
+    run_batch(100, NO_TROUBLE);
+}
+
+static void each_cut_is_one_instant_amid_faults(void **state)
+{
+    (void)state;
+    run_batch(300, FAULTS);
+}
+
+static void each_cut_is_one_instant_amid_changes_of_the_ring(void **state)
+{
+    (void)state;
+    run_batch(40, FAULTS_AND_CHANGES);
+}
+
+static void the_checker_catches_planted_faults(void **state)
+{
+    (void)state;
+    for (planted = NO_PAUSE; planted <= NOTHING_FIXED; planted++) {
+        struct run run = {0};
+        uint64_t seed = 1;
+
+        while (seed < 1000 && run.violation == NULL)
+            run_random(&run, seed++, FAULTS);
+        assert_non_null(run.violation);
+        print_message("fault %d, seed %" PRIu64 ": %s\n", planted, seed - 1, run.violation);
+    }
+}
+
+static int read_after_many_leases(void)
+{
+    struct run run;
+    int err;
+
+    run_init(&run, 1, NO_TROUBLE);
+    run.chronicle.kinds = 1u << STEP_WRITE;
+    chronicle_start(&run.chronicle, 5000);
+    while (run.chronicle.writers[0].at < 7) /* the last step has written a tree */
+        sim_step(run.sim);
+    err = take_image(&run, 3 * BLOCK_LEASE_MS * UINT64_C(1000));
+    assert_null(run.violation);
+    run_end(&run);
+    return err;
+}
+
+static void a_cut_keeps_its_values_while_it_is_open(void **state)
+{
+    (void)state;
+    planted = HONEST;
+    assert_int_equal(read_after_many_leases(), 0);
+    planted = BLOCKS_NOT_HELD;
+    assert_int_not_equal(read_after_many_leases(), 0);
+}
+
+static enum sim_fate lose_resume(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                                 const struct message *m, bool is_answer)
+{
+    (void)tap, (void)from, (void)node, (void)is_answer;
+    return m->kind == MSG_RESUME ? SIM_RESET : SIM_DELIVER;
+}
+
+static void nodes_resume_by_themselves(void **state)
+{
+    struct sim_tap tap = {.route = lose_resume};
+    struct run run;
+    struct cut *cut;
+    struct op *op;
+
+    (void)state;
+    planted = HONEST;
+    run_init(&run, 1, NO_TROUBLE);
+    run.sim->tap = &tap;
+    chronicle_start(&run.chronicle, 5000);
+    op = cut_open(run.client->client, (struct span){0}, &cut, on_done, &run);
+    sim_run(run.sim, 50000);
+    op_cancel(op);
+    assert_int_equal(await(&run, op), -EINTR);
+    run_end(&run);
+    assert_int_equal(run.chronicle.n_failed, 0);
+    assert_in_range(run.chronicle.longest_us, CUT_PAUSE_MS * 800, CUT_PAUSE_MS * 1200);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(cuts_neither_fail_nor_hold_up_writes),
+        cmocka_unit_test(nodes_resume_by_themselves),
+        cmocka_unit_test(a_cut_keeps_its_values_while_it_is_open),
+        cmocka_unit_test(each_cut_is_one_instant_amid_faults),
+        cmocka_unit_test(each_cut_is_one_instant_amid_changes_of_the_ring),
+        cmocka_unit_test(the_checker_catches_planted_faults),
+    };
+
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
+    return cmocka_run_group_tests_name("cut", tests, NULL, NULL);
+}
