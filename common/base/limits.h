@@ -27,9 +27,11 @@
 #define FILE_NAME_LEN_MAX 255u /* NAME_MAX of the mount */
 
 #define TIMEOUT_DEFAULT_MS 5000u
-#define NOTES_LEN_MAX (108u << 10) /* rename notes of one record, encoded */
-#define RECORD_LEN_MAX \
-    (ATTRS_LEN_MAX + NOTES_LEN_MAX + 4096u + 8u * (uint32_t)(VALUE_SIZE_LIMIT / CHUNK_SIZE))
+#define LINKS_MAX 10000u           /* names of one file; each takes 8 bytes of its record */
+#define NOTES_LEN_MAX (112u << 10) /* rename notes of one record, encoded */
+#define RECORD_LEN_MAX                                        \
+    (ATTRS_LEN_MAX + NOTES_LEN_MAX + 8u * LINKS_MAX + 4096u + \
+     8u * (uint32_t)(VALUE_SIZE_LIMIT / CHUNK_SIZE))
 #define MESSAGE_HEAD_MAX (RECORD_LEN_MAX + 2u * KEY_LEN_MAX + 4096u)
 
 _Static_assert(CHUNK_SIZE % 4096 == 0, "a chunk is whole pages");

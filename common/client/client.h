@@ -6,6 +6,11 @@
  * Each operation calls done() exactly once, never from inside the call that started it, and within
  * its timeout plus the time that large values need. Requests that are still under way then (to
  * replicas that the quorum did not need) end on their own.
+ *
+ * Every name of a file with hard links (links.h) stands for the file: reads, edits, conditions and
+ * listings get the record of its home, never an alias. A result names the home's key if that is
+ * another. Versions, pins and the feed's reports are those of that key, which may be internal, and
+ * can be read and written with `file` like any other.
  */
 #ifndef KVFS_COMMON_CLIENT_CLIENT_H
 #define KVFS_COMMON_CLIENT_CLIENT_H
@@ -17,6 +22,8 @@
 #include "common/client/blocks/tree_cache.h"
 #include "common/client/register/resume.h"
 #include "common/client/round/health.h"
+#include "common/proto/effect.h"
+#include "common/proto/links.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
 #include "common/ring/layout.h"
@@ -26,6 +33,7 @@ struct client;
 struct known_dirs;
 struct outcomes;
 struct reservations;
+struct scope;
 
 struct client_opts {
     struct transport *transport; /* borrowed, as is health */
@@ -109,12 +117,16 @@ struct read_args {
     enum read_from from;    /* ignored with a pin */
     struct ballot at_least; /* a single replica with an older version counts as having none */
     uint32_t timeout_ms;    /* 0: the client's */
-    bool raw;               /* return the record as stored, even with a rename intent */
+    bool raw;               /* return the record as stored, even with an intent or an alias */
     bool resolve;           /* first finish the renames that the record names */
     /* If not 0, follow the forwards of the file with this record_file_id(). Not with peek. */
     uint64_t file;
     /* A hint: this process is about to write the key, which can then take one round. */
     bool prepare;
+    /* For a node that reads on a token's behalf: -EACCES if a home is beyond it. Borrowed. */
+    const struct scope *scope;
+    /* For the client's own reads: */
+    uint64_t group; /* find the home of this group, at the key or else at its internal key */
 };
 #define READ_ALL UINT64_MAX
 
@@ -139,13 +151,20 @@ struct read_result {
      */
     bool followed;
     bool lone; /* the word of a single replica: nothing may be decided by it */
-    struct buf moved_to; /* the key of rec, if a forward was followed */
+    /* If a forward was followed, the key at which that ended; internal if the name is gone. */
+    struct buf moved_to;
+    struct buf home;  /* if the key (or moved_to) is an alias: the key of rec ... */
+    uint64_t link_id; /* ... and the alias's id */
 };
 /* The client frees what *res holds after done(). To keep a field, copy it and zero it in *res. */
 typedef void read_done_fn(void *arg, struct read_result *res);
 struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
                        void *arg);
 void read_result_fini(struct read_result *r);
+/* Returns the key of r->rec, for a read of `key`. Borrows from one of the two. */
+struct span read_result_key(const struct read_result *r, struct span key);
+/* Returns the alias that was followed, with the present key of its home; {0} if none. Borrows. */
+struct alias read_result_alias(const struct read_result *r);
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
@@ -177,6 +196,9 @@ struct draft {
  * ignored. cur->version is none for a key never written. cur_value is the whole value with
  * want_value, else empty. *next starts out live, with cur's attributes (attrs borrowed from it) and
  * an empty value.
+ *
+ * With hard links, a tombstone removes the name and leaves the file to its other names. Any other
+ * draft changes the file, which keeps its number and links.
  */
 typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
                     struct draft *next);
@@ -195,9 +217,11 @@ struct write_args {
     /*
      * If not 0, follow the forwards of the file with this record_file_id(). edit sees only the
      * record at the end of the chain, which may be a tombstone or another file. The timeout starts
-     * anew at each key, and the result has no reports. Not for client_write_then().
+     * anew at each key. Not for client_write_then(), nor for deletions: the chain may end at
+     * another name of the file.
      */
     uint64_t file;
+    const struct scope *scope; /* as in read_args */
     /*
      * If set, the write continues the earlier ones that were given this state, and they take effect
      * once in all, wherever the file has moved. If one was applied, it succeeds without an edit, as
@@ -215,7 +239,7 @@ struct write_args {
     struct ballot rename; /* the rename whose target this writes, if any */
     uint64_t avoid;       /* id of a write whose holders the first PREPARE does without; or 0 */
     bool ahead;           /* stop once it is prepared, until write_proceed() */
-    bool raw;         /* leave the intent of a pending rename in place */
+    bool raw;         /* leave a pending intent in place, and take aliases as they are */
     bool out_of_turn; /* take no part in turns.h */
     bool one_try;     /* fail instead of retrying */
     bool thrifty;     /* send the first PREPARE to a majority; to the others only in need */
@@ -255,6 +279,9 @@ struct write_result {
     unsigned n_reports; /* one per replica, in ring order; borrowed until done() returns */
     const struct report *reports;
     struct buf moved_to; /* if a forward was followed, the key at which it ended; also on errors */
+    struct buf home;     /* as in read_result. After a deletion rec is the name's tombstone. */
+    uint32_t n_links_left; /* success: the names left to the file that was deleted or replaced */
+    bool same_file;        /* success of a rename: both are names of one file; nothing was done */
 };
 typedef void write_done_fn(void *arg, struct write_result *res);
 struct op *client_write(struct client *c, const struct write_args *args, write_done_fn *done,
@@ -272,7 +299,17 @@ struct op *client_write_then(struct client *c, const struct write_args args[2],
 
 /* --- renaming (intent.h) ---------------------------------------------------------------------- */
 
-/* The callbacks run once per try, like an edit_fn; an error from them ends the rename. */
+/* What takes the place of the file under its old name, in the same step. */
+enum leaves {
+    LEAVES_NOTHING,
+    LEAVES_REMNANT, /* rename_args.remnant, as for RENAME_WHITEOUT */
+    LEAVES_TARGET,  /* the file that had the new name, which must exist: RENAME_EXCHANGE */
+};
+
+/*
+ * The callbacks run at least once per try, like an edit_fn; an error from them ends the rename.
+ * They get the records of files, also for aliases. A linked file ignores what edit does to *next.
+ */
 struct rename_args {
     struct span from, to;                                 /* different keys */
     int (*check)(void *ctx, const struct record *source); /* before it is claimed; may be NULL */
@@ -281,14 +318,31 @@ struct rename_args {
                 struct record *next);
     void *ctx;
     uint32_t timeout_ms; /* of each write; 0: the client's */
+    enum leaves leaves;
+    struct remnant remnant;
+    int64_t ctime_ns; /* for a linked file that moves; 0: it keeps its own */
 };
 /*
  * Moves a value to another key atomically. args is borrowed until done(), which gets the result of
  * writing the target. Further errors: -ENOENT, -EBUSY (other writers kept aborting it), -EOPNOTSUPP
- * (the cluster is in format 1).
+ * (the cluster is in format 1, or in format 2 and something is to be left).
  */
 struct op *client_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
                          void *arg);
+
+struct link_args {
+    struct span from, to;
+    uint64_t file;       /* if not 0, link this file, wherever its forwards lead from `from` */
+    uint64_t number;     /* the rdev that the file gets if it has none; 0: a random one */
+    uint32_t timeout_ms; /* of each write; 0: the client's */
+};
+/*
+ * Gives a file another name, atomically. args is borrowed until done(), whose result has the file's
+ * record, and `home` unless that is at `to`. Further errors: -ENOENT, -EEXIST, -EPERM (a
+ * directory), -EMLINK (it has LINKS_MAX names), -EBUSY, -EOPNOTSUPP (not in format 3).
+ */
+struct op *client_link(struct client *c, const struct link_args *args, write_done_fn *done,
+                       void *arg);
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 
@@ -376,6 +430,7 @@ struct list_args {
     bool may_pause;
     uint32_t limit; /* 1..LIST_LIMIT_MAX */
     uint32_t timeout_ms;
+    const struct scope *scope; /* as in read_args; such an alias is listed without attributes */
 };
 
 struct list_result {
@@ -385,7 +440,8 @@ struct list_result {
     /*
      * n encoded entries (read them with entry_next()): live keys and prefixes in byte order. No
      * name is listed both as a key and as a prefix. ENTRY_DAMAGED: a key, live or not, that too
-     * many replicas find damaged for the others to settle it.
+     * many replicas find damaged for the others to settle it. The feed reports changes of an entry
+     * that has a `home` under that key.
      */
     struct buf entries;
     bool more;

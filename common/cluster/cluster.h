@@ -123,6 +123,8 @@ int cluster_settle(struct cluster *c, const struct settle_args *args, struct wai
                    struct write_result *out);
 int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
                    struct write_result *out);
+int cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
+                 struct write_result *out);
 /* Runs both writes, see client_write_then(). Returns the first error. */
 int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
                        struct write_result out[2]);

@@ -179,6 +179,7 @@ static void task_fail(struct task *task)
     case TASK_WRITE:
     case TASK_SETTLE:
     case TASK_RENAME:
+    case TASK_LINK:
         write.certain = !resumes_earlier(task);
         on_write(task, &write);
         break;
@@ -230,6 +231,9 @@ static void task_start(struct loop_job *job)
     case TASK_RENAME:
         task->op = client_rename(io->client, task->args, on_write, task);
         break;
+    case TASK_LINK:
+        task->op = client_link(io->client, task->args, on_write, task);
+        break;
     case TASK_FETCH:
         task->op = client_fetch(io->client, task->args, on_fetch, task);
         break;
@@ -267,6 +271,8 @@ static unsigned io_for(struct cluster *c, const struct task *task)
         return (unsigned)(hash_fnv1a(((const struct write_args *)task->args)->key) % c->n_ios);
     if (task->kind == TASK_RENAME)
         return (unsigned)(hash_fnv1a(((const struct rename_args *)task->args)->to) % c->n_ios);
+    if (task->kind == TASK_LINK)
+        return (unsigned)(hash_fnv1a(((const struct link_args *)task->args)->to) % c->n_ios);
     if (task->kind == TASK_STAGE) /* its write must not overtake it: see delivery.h */
         return (unsigned)(hash_fnv1a(((const struct stage_args *)task->args)->key) % c->n_ios);
     if (task->kind == TASK_RUN)
@@ -527,6 +533,12 @@ int cluster_rename(struct cluster *c, const struct rename_args *args, struct wai
                    struct write_result *out)
 {
     return wait_for_write(c, TASK_RENAME, args, w, out);
+}
+
+int cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
+                 struct write_result *out)
+{
+    return wait_for_write(c, TASK_LINK, args, w, out);
 }
 
 static void keep_write_then(void *arg, struct write_result res[2])

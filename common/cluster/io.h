@@ -93,6 +93,7 @@ enum task_kind {
     TASK_WRITE_THEN,
     TASK_SETTLE,
     TASK_RENAME,
+    TASK_LINK,
     TASK_FETCH,
     TASK_STAGE,
     TASK_LIST,

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/links.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/keypath.h"
 
@@ -23,6 +24,7 @@
 #define FRAME_SUM_LEN 8u
 #define KNOWN_LEN 12u /* node index, incarnation */
 #define DIGEST_LEN 8u
+#define ENTRY_FORMAT_3 (1u << 28) /* in the encoded flags: enum record_fields follow */
 #define ENTRY_FORMAT_2 (1u << 30) /* in the encoded flags: epoch, generation, hole_len follow */
 
 static const uint8_t request_magic[FRAME_MAGIC_LEN] = {'K', 'V', 'M'};
@@ -773,6 +775,8 @@ static bool entry_is_well_formed(const struct entry *e)
 {
     if (key_check_stored(e->key) < 0 || e->prefix_len > e->key.len)
         return false;
+    if ((e->group == 0) != (e->n_links == 0) || (e->home.len > 0 && key_check_stored(e->home) < 0))
+        return false;
     if (e->flags == ENTRY_DAMAGED)
         return ballot_is_none(e->version) && e->size == 0 && e->rdev == 0;
     if (ballot_is_none(e->version))
@@ -817,6 +821,7 @@ void entry_encode(struct buf *out, const struct entry *e)
 {
     size_t start = out->len;
     struct entry wire = *e;
+    uint32_t fields = e->group != 0 ? FIELD_LINKS : 0;
 
     assert(entry_is_well_formed(e));
     if (e->no_xattrs)
@@ -824,7 +829,8 @@ void entry_encode(struct buf *out, const struct entry *e)
     buf_bytes16(out, e->key);
     buf_u32(out, e->prefix_len);
     add_ballot(out, e->version);
-    buf_u32(out, e->flags | (entry_needs_format_2(e) ? ENTRY_FORMAT_2 : 0));
+    buf_u32(out, e->flags | (entry_needs_format_2(e) ? ENTRY_FORMAT_2 : 0) |
+                     (fields != 0 ? ENTRY_FORMAT_3 : 0));
     buf_u64(out, e->size);
     buf_u32(out, wire.mode);
     buf_u32(out, wire.uid);
@@ -838,8 +844,29 @@ void entry_encode(struct buf *out, const struct entry *e)
         buf_u64(out, e->generation);
         buf_u64(out, e->hole_len);
     }
+    if (fields != 0)
+        buf_u32(out, fields);
+    if (fields & FIELD_LINKS) {
+        buf_u64(out, e->group);
+        buf_u32(out, e->n_links);
+        buf_bytes16(out, e->home);
+    }
     if (out->err == 0)
         buf_u32(out, (uint32_t)hash_xxh3(span_of(out->data + start, out->len - start)));
+}
+
+static void get_entry_fields(struct cursor *c, struct entry *e)
+{
+    uint32_t fields = cursor_u32(c);
+
+    if (fields & FIELD_LINKS) {
+        e->group = cursor_u64(c);
+        e->n_links = cursor_u32(c);
+        e->home = cursor_bytes16(c);
+    }
+    if (fields == 0 || (fields & ~(uint32_t)FIELDS_KNOWN) ||
+        ((fields & FIELD_LINKS) && e->group == 0))
+        c->err = -EBADMSG;
 }
 
 int entry_next(struct cursor *c, struct entry *out)
@@ -870,6 +897,10 @@ int entry_next(struct cursor *c, struct entry *out)
         if (!entry_needs_format_2(&e))
             c->err = -EBADMSG;
     }
+    if (e.flags & ENTRY_FORMAT_3) {
+        e.flags &= ~ENTRY_FORMAT_3;
+        get_entry_fields(c, &e);
+    }
     len = (size_t)(c->pos - start);
     if (cursor_u32(c) != (uint32_t)hash_xxh3(span_of(start, len)) || !entry_is_well_formed(&e))
         c->err = -EBADMSG;
@@ -883,10 +914,12 @@ int entry_next(struct cursor *c, struct entry *out)
 
 void entry_of_record(struct entry *out, struct span key, const struct record *r)
 {
+    bool indirect = record_is_alias(r) || notes_count(r->notes, NOTE_INTENT) > 0;
+
     *out = (struct entry){
         .key = key,
         .version = r->version,
-        .flags = notes_count(r->notes, NOTE_INTENT) ? ENTRY_INTENT : r->flags & RECORD_TOMBSTONE,
+        .flags = indirect ? ENTRY_INTENT : r->flags & RECORD_TOMBSTONE,
         .size = r->size,
         .mode = r->mode,
         .uid = r->uid,
@@ -898,6 +931,8 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
         .no_xattrs = record_is_live(r) && has_no_xattrs(r),
         .generation = r->generation,
         .hole_len = record_is_tree(r) ? block_hole_len(r->root, r->size) : 0,
+        .group = record_is_home(r) ? r->links.group : 0,
+        .n_links = record_is_home(r) ? record_n_links(r) : 0,
     };
 }
 

@@ -194,7 +194,7 @@ enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
  * and no version. It says nothing about the key, which the other replicas must settle.
  */
 #define ENTRY_DAMAGED (1u << 31)
-/* The record is live, but has a rename intent: only a READ can tell whether the key exists. */
+/* The record is live, but has a rename intent or is an alias: only a READ can tell what it is. */
 #define ENTRY_INTENT (1u << 29)
 
 /* One entry of a listing: a key, or all keys below a common prefix. */
@@ -215,6 +215,10 @@ struct entry {
     uint64_t generation; /* 0: not known, the record is of format 1 */
     uint64_t hole_len;   /* block_hole_len() of a tree; otherwise 0 */
     bool no_xattrs; /* the record has no extended attributes; false: it has, or that is unknown */
+    /* Of a file with a home (links.h); otherwise all zero: */
+    uint64_t group;
+    uint32_t n_links;
+    struct span home; /* in a client's listing: the key whose record this describes, if another */
 };
 
 /* A node's work in the phase of its layout: copying keys, or erasing them. */

@@ -18,9 +18,10 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/links.h"
 #include "common/proto/rename_note.h"
 
-#define RECORD_FORMAT_MAX 2u
+#define RECORD_FORMAT_MAX 3u
 #define RECORD_MAGIC_LEN 4u /* with the format version */
 #define RECORD_SUM_LEN 8u
 #define RECORD_FIXED_LEN 85u /* from the magic to n_recent */
@@ -30,7 +31,8 @@
 static const uint8_t record_magic[] = {'K', 'V', 'R'};
 
 _Static_assert(RECORD_FIXED_LEN + 8u * RECENT_MAX + 4u + ATTRS_LEN_MAX + 4u + NOTES_LEN_MAX + 4u +
-                       CHUNK_SUM_LEN * (VALUE_SIZE_LIMIT / CHUNK_SIZE) + RECORD_SUM_LEN <=
+                       8u * LINKS_MAX + CHUNK_SUM_LEN * (VALUE_SIZE_LIMIT / CHUNK_SIZE) +
+                       RECORD_SUM_LEN <=
                    RECORD_LEN_MAX,
                "the largest record is within its limit");
 _Static_assert(ATTR_NAME_LEN_MAX <= UINT8_MAX, "the length of an attribute's name is one byte");
@@ -110,9 +112,22 @@ static bool is_bare(const struct record *r)
            r->atime_ns == 0 && r->attrs.len == 0 && r->generation == 0 && r->version.epoch == 0;
 }
 
-static bool needs_format_2(const struct record *r)
+static uint32_t fields_of(const struct record *r)
 {
-    return r->generation != 0 || r->version.epoch != 0;
+    return r->links.role != LINK_NONE ? FIELD_LINKS : 0;
+}
+
+bool record_needs_format_3(const struct record *r)
+{
+    return fields_of(r) != 0 || notes_count(r->notes, NOTE_EFFECT) > 0;
+}
+
+/* Returns the oldest format that can hold the record, which is the one that it is encoded in. */
+static int format_of(const struct record *r)
+{
+    if (record_needs_format_3(r))
+        return 3;
+    return r->generation != 0 || r->version.epoch != 0 ? 2 : 1;
 }
 
 static bool value_is_well_formed(const struct record *r)
@@ -137,18 +152,20 @@ static bool is_well_formed(const struct record *r)
     if (r->notes.len > 0 && (r->generation == 0 || !notes_are_well_formed(r->notes) ||
                              (!record_is_live(r) && notes_count(r->notes, NOTE_INTENT) > 0)))
         return false;
-    return r->n_recent <= RECENT_MAX && value_is_well_formed(r) && attrs_are_well_formed(r->attrs);
+    return r->n_recent <= RECENT_MAX && value_is_well_formed(r) &&
+           attrs_are_well_formed(r->attrs) && links_are_well_formed(r);
 }
 
 void record_encode(struct buf *out, struct span key, const struct record *r)
 {
     size_t start = out->len;
+    int format = format_of(r);
 
     assert(is_well_formed(r));
     buf_reserve(out, RECORD_FIXED_LEN + 8u * r->n_recent + 4 + r->attrs.len + 4 + r->sums.len +
                          RECORD_SUM_LEN);
     buf_add(out, record_magic, sizeof(record_magic));
-    buf_u8(out, needs_format_2(r) ? 2 : 1);
+    buf_u8(out, (uint8_t)format);
     buf_u32(out, r->flags | (r->notes.len > 0 ? RECORD_HAS_NOTES : 0));
     buf_u64(out, r->version.counter);
     buf_u64(out, r->version.proposer);
@@ -166,7 +183,7 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
         buf_u64(out, r->recent[i]);
     buf_bytes32(out, r->attrs);
     buf_bytes32(out, r->sums);
-    if (needs_format_2(r)) {
+    if (format >= 2) {
         buf_u32(out, r->version.epoch);
         buf_u64(out, r->generation);
     }
@@ -174,6 +191,10 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
         block_ref_encode(out, r->root);
     if (r->notes.len > 0)
         buf_bytes32(out, r->notes);
+    if (format >= 3)
+        buf_u32(out, fields_of(r));
+    if (fields_of(r) & FIELD_LINKS)
+        links_encode(out, &r->links);
     if (out->err == 0)
         buf_u64(out, checksum(key, span_of(out->data + start, out->len - start)));
 }
@@ -206,6 +227,7 @@ int record_decode(struct span bytes, struct span key, struct record *out)
     struct record r = {0};
     struct cursor c;
     int format = open_frame(bytes, key, &c);
+    uint32_t fields;
 
     if (format < 0)
         return format;
@@ -228,11 +250,9 @@ int record_decode(struct span bytes, struct span key, struct record *out)
         r.recent[i] = cursor_u64(&c);
     r.attrs = cursor_bytes32(&c);
     r.sums = cursor_bytes32(&c);
-    if (format == 2) {
+    if (format >= 2) {
         r.version.epoch = cursor_u32(&c);
         r.generation = cursor_u64(&c);
-        if (!needs_format_2(&r))
-            return -EBADMSG;
     }
     if (record_is_tree(&r))
         r.root = block_ref_decode(&c);
@@ -240,7 +260,12 @@ int record_decode(struct span bytes, struct span key, struct record *out)
         r.notes = cursor_bytes32(&c);
     if (r.notes.len > 0)
         r.flags &= ~RECORD_HAS_NOTES;
-    if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r))
+    fields = format >= 3 ? cursor_u32(&c) : 0;
+    if (fields & ~(uint32_t)FIELDS_KNOWN)
+        return -EPROTO;
+    if (fields & FIELD_LINKS)
+        r.links = links_decode(&c);
+    if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r) || format != format_of(&r))
         return -EBADMSG;
     *out = r;
     return 0;
@@ -278,22 +303,31 @@ int record_verify(const struct record *r, uint64_t offset, struct span data)
 
 int record_copy(const struct record *r, struct record_copy *out)
 {
-    struct buf own = {0};
+    struct record_copy copy = {.rec = *r};
+    struct span *spans[] = {&copy.rec.attrs, &copy.rec.sums, &copy.rec.notes, &copy.rec.links.ids,
+                            &copy.rec.links.home};
+    size_t n = sizeof(spans) / sizeof(spans[0]), at = 0;
 
-    buf_add_span(&own, r->attrs);
-    buf_add_span(&own, r->sums);
-    buf_add_span(&own, r->notes);
-    if (own.err != 0) {
-        buf_fini(&own);
+    for (size_t i = 0; i < n; i++)
+        buf_add_span(&copy.own, *spans[i]);
+    if (copy.own.err != 0) {
+        buf_fini(&copy.own);
         return -ENOMEM;
     }
-    out->rec = *r;
-    out->rec.attrs = span_of(own.data, r->attrs.len);
-    out->rec.sums =
-        r->sums.len > 0 ? span_of(own.data + r->attrs.len, r->sums.len) : span_of(NULL, 0);
-    if (r->notes.len > 0)
-        out->rec.notes.data = own.data + own.len - r->notes.len;
-    out->own = own; /* the copy owns it now */
+    for (size_t i = 0; i < n; at += spans[i++]->len)
+        spans[i]->data = spans[i]->len > 0 ? copy.own.data + at : NULL;
+    *out = copy;
+    return 0;
+}
+
+int record_replace(struct record_copy *c, const struct record *r)
+{
+    struct record_copy copy;
+
+    if (record_copy(r, &copy) < 0)
+        return -ENOMEM;
+    record_copy_fini(c);
+    *c = copy;
     return 0;
 }
 

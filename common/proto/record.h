@@ -16,10 +16,30 @@ enum record_flags {
     RECORD_TREE = 2,      /* the value is the tree below `root`; otherwise it is flat, with sums */
 };
 
+/* The optional fields of format 3, in records and listing entries. Those set follow in order. */
+enum record_fields { FIELD_LINKS = 1, FIELDS_KNOWN = FIELD_LINKS };
+
 /* The kinds of attributes in `attrs`. */
 enum attr_kind {
     ATTR_CONTENT_TYPE = 1, /* without a name; value: the media type */
     ATTR_XATTR = 2,        /* name: with its namespace ("user.x"); value: any bytes */
+};
+
+/* The numbers are stored. */
+enum link_role {
+    LINK_NONE,          /* the file has this one name */
+    LINK_HOME,          /* it has this name, and aliases */
+    LINK_INTERNAL_HOME, /* it has only aliases */
+    LINK_ALIAS,
+};
+
+/* See links.h. All zero with LINK_NONE; the spans are borrowed like a record's attrs. */
+struct links {
+    enum link_role role;
+    uint64_t group;
+    struct span ids;  /* of a home: one u64 for each alias */
+    uint64_t id;      /* of an alias ... */
+    struct span home; /* ... and the key at which to look for its home first */
 };
 
 /*
@@ -49,6 +69,7 @@ struct record {
     uint64_t generation;
     struct block_ref root; /* with RECORD_TREE; a hole if the whole value is zeros */
     struct span notes;     /* see rename_note.h; borrowed like attrs; needs a generation */
+    struct links links;    /* needs a generation, and format 3 */
 };
 
 static inline bool record_is_tree(const struct record *r)
@@ -80,6 +101,9 @@ static inline bool record_is_live(const struct record *r)
 bool record_same_write(const struct record *a, const struct record *b);
 /* True if both have the same value in the same form. */
 bool record_same_value(const struct record *a, const struct record *b);
+
+/* True if only programs of format 3 can decode the record. */
+bool record_needs_format_3(const struct record *r);
 
 /* Returns r as a tombstone, which keeps its version, history, mtime and notes. */
 struct record record_tombstone(const struct record *r);
@@ -113,13 +137,15 @@ void record_sums(struct buf *out, struct span value);
  */
 int record_verify(const struct record *r, uint64_t offset, struct span data);
 
-/* A record that owns its memory: attrs, sums and notes point into `own`. {0} is none. */
+/* A record that owns its memory: all its spans point into `own`. {0} is none. */
 struct record_copy {
     struct record rec;
     struct buf own;
 };
 /* Makes a deep copy; 0 or -ENOMEM. Overwrites *out, which must not own memory. */
 int record_copy(const struct record *r, struct record_copy *out);
+/* Replaces *c by a deep copy of r, which may borrow from it. 0, or -ENOMEM with *c unchanged. */
+int record_replace(struct record_copy *c, const struct record *r);
 void record_copy_fini(struct record_copy *c);
 
 /* Appends an attribute to an encoded list. Asserts the limits. */

@@ -3,7 +3,11 @@
 
 #include <errno.h>
 
-_Static_assert((2 + RECEIPTS_MAX + FORWARDS_MAX) * (19 + KEY_LEN_MAX) <= NOTES_LEN_MAX,
+#define NOTE_HEAD_LEN 19u
+
+_Static_assert((2 + RECEIPTS_MAX + FORWARDS_MAX) * (NOTE_HEAD_LEN + STORED_KEY_LEN_MAX) +
+                       NOTE_HEAD_LEN + EFFECT_LEN_MAX <=
+                   NOTES_LEN_MAX,
                "the longest list of notes is within its limit");
 
 void note_add(struct buf *notes, const struct note *n)
@@ -16,6 +20,49 @@ void note_add(struct buf *notes, const struct note *n)
         buf_u64(notes, n->id.proposer);
     }
     buf_bytes16(notes, n->key);
+}
+
+void notes_add_intent(struct buf *notes, struct rename_ref ref, const struct effect *effect)
+{
+    struct buf bytes = {0};
+
+    note_add(notes, &(struct note){.kind = NOTE_INTENT, .id = ref.id, .key = ref.to});
+    if (effect->kind == EFFECT_DELETE)
+        return;
+    effect_encode(&bytes, effect);
+    note_add(notes, &(struct note){.kind = NOTE_EFFECT, .id = ref.id, .key = buf_span(&bytes)});
+    if (bytes.err < 0)
+        notes->err = bytes.err;
+    buf_fini(&bytes);
+}
+
+/* Appends the notes that outlast an intent, with at most so many forwards. */
+static void add_lasting(struct buf *notes, struct span older, unsigned n_forwards)
+{
+    struct note n;
+
+    for (struct cursor c = cursor_of(older); note_next(&c, &n);) {
+        if (n.kind == NOTE_INTENT || n.kind == NOTE_EFFECT ||
+            (n.kind == NOTE_FORWARD && n_forwards == 0))
+            continue;
+        n_forwards -= n.kind == NOTE_FORWARD;
+        note_add(notes, &n);
+    }
+}
+
+void notes_add_forward(struct buf *notes, uint64_t file, struct span to, struct span older)
+{
+    note_add(notes, &(struct note){.kind = NOTE_FORWARD, .file = file, .key = to});
+    add_lasting(notes, older, FORWARDS_MAX - 1);
+}
+
+static bool has_sound_key(const struct note *n)
+{
+    struct effect effect;
+
+    if (n->kind == NOTE_EFFECT)
+        return effect_decode(n->key, &effect);
+    return n->key.len <= STORED_KEY_LEN_MAX && (n->key.len == 0) == (n->kind == NOTE_FENCE);
 }
 
 bool note_next(struct cursor *c, struct note *out)
@@ -32,9 +79,8 @@ bool note_next(struct cursor *c, struct note *out)
         n.id.proposer = cursor_u64(c);
     }
     n.key = cursor_bytes16(c);
-    if (n.kind < NOTE_INTENT || n.kind > NOTE_FORWARD || (n.file == 0 && ballot_is_none(n.id)) ||
-        n.id.counter > BALLOT_COUNTER_MAX || n.key.len > KEY_LEN_MAX ||
-        (n.key.len == 0) != (n.kind == NOTE_FENCE))
+    if (n.kind < NOTE_INTENT || n.kind > NOTE_EFFECT || (n.file == 0 && ballot_is_none(n.id)) ||
+        n.id.counter > BALLOT_COUNTER_MAX || !has_sound_key(&n))
         c->err = -EBADMSG;
     if (c->err == 0)
         *out = n;
@@ -56,7 +102,8 @@ bool notes_are_well_formed(struct span notes)
     unsigned room[] = {[NOTE_INTENT] = 1,
                        [NOTE_RECEIPT] = RECEIPTS_MAX,
                        [NOTE_FENCE] = 1,
-                       [NOTE_FORWARD] = FORWARDS_MAX};
+                       [NOTE_FORWARD] = FORWARDS_MAX,
+                       [NOTE_EFFECT] = 1};
     struct cursor c = cursor_of(notes);
     struct note n;
 
@@ -64,7 +111,7 @@ bool notes_are_well_formed(struct span notes)
         if (room[n.kind]-- == 0)
             return false;
     }
-    return c.err == 0;
+    return c.err == 0 && room[NOTE_INTENT] <= room[NOTE_EFFECT]; /* no effect without an intent */
 }
 
 static bool next_of_kind(struct cursor *c, enum note_kind kind, struct note *out)
@@ -93,6 +140,17 @@ bool record_has_intent(const struct record *r, struct rename_ref ref)
     struct note n;
 
     return record_intent(r, &n) && ballot_cmp(n.id, ref.id) == 0 && span_eq(n.key, ref.to);
+}
+
+struct effect record_effect(const struct record *r)
+{
+    struct effect effect = {.kind = EFFECT_DELETE};
+    struct cursor c = cursor_of(r->notes);
+    struct note n;
+
+    if (next_of_kind(&c, NOTE_EFFECT, &n))
+        (void)effect_decode(n.key, &effect);
+    return effect;
 }
 
 bool record_forward(const struct record *r, uint64_t file, struct span *to)
@@ -132,28 +190,23 @@ enum rename_outcome record_outcome(const struct record *target, struct ballot id
 int record_resolve(struct record_copy *source, bool moved)
 {
     struct record r = source->rec;
-    struct record_copy resolved;
-    struct buf notes = {0};
-    unsigned n_forwards = 0;
-    struct note n;
+    struct effect effect = record_effect(&r);
+    struct buf notes = {0}, scratch = {0};
+    struct note intent = {0};
     int err;
 
-    if (moved && record_intent(&r, &n)) {
-        note_add(&notes,
-                 &(struct note){.kind = NOTE_FORWARD, .file = record_file_id(&r), .key = n.key});
-        n_forwards++;
-        r = record_tombstone(&r);
-    }
-    for (struct cursor c = cursor_of(r.notes); note_next(&c, &n);) {
-        if (n.kind == NOTE_FORWARD ? n_forwards++ < FORWARDS_MAX : n.kind != NOTE_INTENT)
-            note_add(&notes, &n);
-    }
+    moved = moved && record_intent(&r, &intent);
+    if (moved && effect.kind != EFFECT_RELINK)
+        notes_add_forward(&notes, record_file_id(&r), intent.key, r.notes);
+    else
+        add_lasting(&notes, r.notes, FORWARDS_MAX);
     r.notes = buf_span(&notes);
-    err = notes.err < 0 ? notes.err : record_copy(&r, &resolved);
+    err = notes.err;
+    if (err == 0 && moved)
+        err = effect_apply(&effect, intent.id, &r, &scratch);
+    if (err == 0)
+        err = record_replace(source, &r);
     buf_fini(&notes);
-    if (err < 0)
-        return err;
-    record_copy_fini(source);
-    *source = resolved;
-    return 0;
+    buf_fini(&scratch);
+    return err;
 }

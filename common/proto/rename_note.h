@@ -7,7 +7,7 @@
 #ifndef KVFS_COMMON_PROTO_RENAME_NOTE_H
 #define KVFS_COMMON_PROTO_RENAME_NOTE_H
 
-#include "common/proto/record.h"
+#include "common/proto/effect.h"
 
 #define RECEIPTS_MAX 8u
 #define FORWARDS_MAX 16u
@@ -17,6 +17,7 @@ enum note_kind {
     NOTE_RECEIPT,    /* rename `id` has arrived from `key` */
     NOTE_FENCE,      /* no further rename up to `id` may arrive */
     NOTE_FORWARD,    /* `file` has moved to `key` */
+    NOTE_EFFECT,     /* `key` is no key, but the encoded effect of the intent `id` */
 };
 
 struct note {
@@ -36,6 +37,9 @@ enum rename_outcome { RENAME_PENDING, RENAME_COMMITTED, RENAME_ABORTED };
 
 /* Appends to an encoded list, which is ordered from newest to oldest. */
 void note_add(struct buf *notes, const struct note *n);
+void notes_add_intent(struct buf *notes, struct rename_ref ref, const struct effect *effect);
+/* Appends a forward and then the `older` notes, without the forwards that no longer fit. */
+void notes_add_forward(struct buf *notes, uint64_t file, struct span to, struct span older);
 /* False at the end of the list, and if it is malformed: c->err is set then. */
 bool note_next(struct cursor *c, struct note *out);
 unsigned notes_count(struct span notes, enum note_kind kind);
@@ -46,14 +50,16 @@ uint64_t record_file_id(const struct record *r);
 /* Finds the intent. Its key is the only one that a record can cause others to write. */
 bool record_intent(const struct record *r, struct note *out);
 bool record_has_intent(const struct record *r, struct rename_ref ref);
+/* Returns the effect of the intent, which borrows from r. */
+struct effect record_effect(const struct record *r);
 bool record_forward(const struct record *r, uint64_t file, struct span *to);
 struct ballot record_fence(const struct record *r);
 /* Reads a rename's outcome from its target. Valid while the source has the intent. */
 enum rename_outcome record_outcome(const struct record *target, struct ballot id);
 
 /*
- * Removes the intent, which must be there. If `moved`, the record becomes a tombstone with a
- * forward. The version stays. 0, or -ENOMEM with *source unchanged.
+ * Removes the intent, which must be there. If `moved`, it has its effect, and a file that leaves
+ * the key gets a forward. The version stays. 0, or -ENOMEM with *source unchanged.
  */
 int record_resolve(struct record_copy *source, bool moved);
 

@@ -74,16 +74,26 @@ struct span scope_watched_key(const struct scope *s, struct span key)
     return span_of(key.data, 0);
 }
 
+static bool allows_alias(const struct scope *s, struct alias a)
+{
+    return a.id == 0 || scope_allows_key(s, ROLE_READ_WRITE, a.home);
+}
+
 static bool allows_accept(const struct scope *s, struct span key, const struct record *rec)
 {
+    struct effect effect = record_effect(rec);
     struct note intent;
 
     /* Others would write the target with their own rights. */
     if (record_intent(rec, &intent) && !scope_allows_key(s, ROLE_READ_WRITE, intent.key))
         return false;
+    /* Likewise they would read and write the home. */
+    if (!allows_alias(s, record_alias(rec)) ||
+        (effect.kind == EFFECT_ALIAS && !allows_alias(s, effect.alias)))
+        return false;
     if (is_lock_register(key))
         return !record_is_tree(rec) && rec->size <= INLINE_VALUE_MAX && rec->attrs.len == 0 &&
-               rec->notes.len == 0;
+               rec->notes.len == 0 && rec->links.role == LINK_NONE;
     return scope_allows_key(s, ROLE_READ_WRITE, key);
 }
 

@@ -13,6 +13,9 @@
  * All steps lie in one stable epoch: at other times a node outside the key's replicas may hold an
  * older value.
  *
+ * The scrub also brings old aliases and records with an intent. These only get a READ, which
+ * removes what a client that crashed has left of them.
+ *
  * If anything goes wrong the candidate is discarded; a later scrub or comparison finds it again.
  */
 #include "node/repair/tombstones.h"
@@ -164,6 +167,21 @@ static bool candidate_ask_all(struct candidate *c)
 
 /* --- looking at it ---------------------------------------------------------------------------- */
 
+static void on_read(void *arg, struct read_result *res)
+{
+    (void)res;
+    candidate_leave(arg, false);
+}
+
+static void candidate_read(struct candidate *c)
+{
+    struct read_args args = {.key = key_of(c), .timeout_ms = REPAIR_TIMEOUT_MS};
+
+    c->op = client_read(c->all->part->opts->client, &args, on_read, c);
+    if (c->op == NULL)
+        candidate_leave(c, false);
+}
+
 static void on_seen(void *arg, struct mend_result *res)
 {
     struct candidate *c = arg;
@@ -171,7 +189,9 @@ static void on_seen(void *arg, struct mend_result *res)
                 c->layout == repair_layout(c->all->part);
 
     c->op = NULL;
-    if (held && !c->rested && res->n_empty == 0)
+    if (res->err == 0 && !(res->flags & RECORD_TOMBSTONE) && !c->all->part->work->stopped)
+        candidate_read(c);
+    else if (held && !c->rested && res->n_empty == 0)
         candidate_leave(c, true);
     else if (!held || c->all->part->work->stopped || !candidate_ask_all(c))
         candidate_leave(c, false);

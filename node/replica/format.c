@@ -313,6 +313,8 @@ static unsigned format_needed(const struct message *m)
 {
     if (m->format > 2 && m->kind != MSG_HELLO && m->kind != MSG_READ && m->kind != MSG_LIST)
         return m->format;
+    if (m->kind == MSG_ACCEPT && record_needs_format_3(&m->record))
+        return 3;
     if (m->kind == MSG_ACCEPT)
         return m->record.generation != 0 || key_is_internal(m->key) ? 2 : 1;
     return m->kind == MSG_STAGE ? 2 : 1;

@@ -257,8 +257,9 @@ const struct digests *replica_digests(const struct replica *r);
  * tree may take many calls. out->done: the end was reached. Damaged keys are reported to
  * on_damage(); unless only blocks are bad, they are refused until they are stored anew. Calls
  * on_tombstone(arg, key, version) for every tombstone dated before old_counter of which
- * this node is the first replica. Blocks on the disk; holds no lock for long. stop: as for
- * replica_index(). -EBADMSG: the store itself is damaged.
+ * this node is the first replica, and likewise for aliases and records with an intent. Blocks on
+ * the disk; holds no lock for long. stop: as for replica_index(). -EBADMSG: the store itself is
+ * damaged.
  */
 struct scrub_result {
     uint64_t n_keys, n_bytes, n_damaged;
@@ -269,7 +270,7 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
                   scrub_tombstone_fn *on_tombstone, void *arg, const _Atomic bool *stop,
                   struct scrub_result *out);
 /*
- * Calls on_tombstone() as replica_scrub() does, but looks only at records: some 10 ms of them, from
+ * Finds tombstones as replica_scrub() does, but looks only at records: some 10 ms of them, from
  * behind *pos. *pos is empty again when the end was reached. 0 or -errno.
  */
 int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,

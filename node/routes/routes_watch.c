@@ -116,7 +116,12 @@ static void add_change(struct watch_task *w, const struct change *c)
 
     ballot_text(c->version, version);
     line_begin(&j, w);
-    json_field_key(&j, "key", c->key);
+    if (key_class_of(c->key) == KEY_HOME && !key_is_internal(w->prefix)) {
+        peers_json_hex(&j, "link", key_number(c->key));
+        json_field_key(&j, "home", key_placed_as(c->key));
+    } else {
+        json_field_key(&j, "key", c->key);
+    }
     json_key(&j, "version");
     json_str(&j, span_str(version));
     json_epoch(&j, c->version.epoch);
@@ -151,6 +156,14 @@ static void greet(struct watch_task *w)
         add_gap(w, l->epoch, "the position has not been reached yet");
 }
 
+/* The names of a file with an internal home may be below any prefix. */
+static bool is_watched(const struct watch_task *w, struct span key)
+{
+    if (key_is_internal(key) == key_is_internal(w->prefix))
+        return span_has_prefix(key, w->prefix);
+    return key_class_of(key) == KEY_HOME;
+}
+
 /* Adds lines for the next changes, if there are any. Returns 0 or -ENOMEM. */
 static int fill_changes(struct watch_task *w)
 {
@@ -179,8 +192,7 @@ static int fill_changes(struct watch_task *w)
                 continue;
             }
             c.key = scope_watched_key(&w->task.grant.scope, c.key);
-            if (c.key.len > 0 && span_has_prefix(c.key, w->prefix) &&
-                key_is_internal(c.key) == key_is_internal(w->prefix))
+            if (c.key.len > 0 && is_watched(w, c.key))
                 add_change(w, &c);
         }
     } while (w->batch.len > 0 && w->lines.len == 0);

@@ -26,14 +26,18 @@ static void check_round_trip(const struct record *rec)
 
 static void check_resolved(const struct record *rec, struct span target, bool moved)
 {
+    enum effect_kind effect = record_effect(rec).kind;
     struct record_copy copy;
     struct span to;
 
     CLAIM(record_copy(rec, &copy) == 0 && record_resolve(&copy, moved) == 0);
-    CLAIM(record_is_live(&copy.rec) != moved && notes_count(copy.rec.notes, NOTE_INTENT) == 0);
+    CLAIM(record_is_live(&copy.rec) != (moved && effect == EFFECT_DELETE));
+    CLAIM(record_is_alias(&copy.rec) == (moved && effect == EFFECT_ALIAS));
+    CLAIM(notes_count(copy.rec.notes, NOTE_INTENT) == 0);
     CLAIM(notes_count(copy.rec.notes, NOTE_RECEIPT) == notes_count(rec->notes, NOTE_RECEIPT));
     CLAIM(ballot_cmp(record_fence(&copy.rec), record_fence(rec)) == 0);
-    CLAIM(!moved || (record_forward(&copy.rec, record_file_id(rec), &to) && span_eq(to, target)));
+    if (moved && effect == EFFECT_DELETE)
+        CLAIM(record_forward(&copy.rec, record_file_id(rec), &to) && span_eq(to, target));
     check_round_trip(&copy.rec);
     record_copy_fini(&copy);
 }

@@ -690,6 +690,13 @@ int cluster_rename(struct cluster *c, const struct rename_args *args, struct wai
     return out->err;
 }
 
+int cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
+                 struct write_result *out)
+{
+    (void)args;
+    return cluster_rename(c, NULL, w, out);
+}
+
 void fake_cluster_hold(struct cluster *c)
 {
     c->holds = true;

@@ -27,12 +27,19 @@ static const char *const names[N_NAMES] = {"a", "b", "c/x", "d/x"};
 
 /* --- planted faults --------------------------------------------------------------------------- */
 
-static enum { HONEST, FENCE_IGNORED, RECEIPT_DROPPED_EARLY, RECEIPT_UNCONFIRMED } planted;
+static enum {
+    HONEST,
+    FENCE_IGNORED,
+    RECEIPT_DROPPED_EARLY,
+    READS_CLEAR_NOTHING, /* no fault: the scrub has not come to the source yet */
+    RECEIPT_UNCONFIRMED, /* in addition */
+} planted;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(record_outcome) __real_record_outcome, __wrap_record_outcome;
 __typeof__(outcomes_get) __real_outcomes_get, __wrap_outcomes_get;
 __typeof__(receipts_confirm) __real_receipts_confirm, __wrap_receipts_confirm;
+__typeof__(intent_clear_soon) __real_intent_clear_soon, __wrap_intent_clear_soon;
 
 /* Only whoever stored a fence sees it, so a late renamer writes its target after the rollback. */
 enum rename_outcome __wrap_record_outcome(const struct record *target, struct ballot id)
@@ -63,6 +70,12 @@ struct op *__wrap_receipts_confirm(struct op *parent, const struct record *targe
 
     return __real_receipts_confirm(parent, planted == RECEIPT_UNCONFIRMED ? &none : target, done,
                                    arg);
+}
+
+void __wrap_intent_clear_soon(struct client *c, struct rename_ref ref, enum clear_urgency urgency)
+{
+    if (planted < READS_CLEAR_NOTHING || urgency != CLEARS_IF_IDLE)
+        __real_intent_clear_soon(c, ref, urgency);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
@@ -502,7 +515,7 @@ static const char *overflow_receipts_of_target(void)
 static void an_intent_does_not_outlive_its_receipt(void **state)
 {
     (void)state;
-    planted = HONEST;
+    planted = READS_CLEAR_NOTHING;
     assert_null(drop_tombstone_of_target());
     assert_null(overflow_receipts_of_target());
     planted = RECEIPT_UNCONFIRMED;

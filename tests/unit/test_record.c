@@ -308,7 +308,7 @@ static void a_record_of_another_key_is_damage(void **state)
 
 static void a_record_from_the_future_is_not_damage(void **state)
 {
-    assert_refused(*state, AT_FORMAT, "\3", 1, -EPROTO);
+    assert_refused(*state, AT_FORMAT, "\4", 1, -EPROTO);
     assert_refused(*state, AT_FORMAT, "\377", 1, -EPROTO);
     assert_refused(*state, AT_FORMAT, "\0", 1, -EBADMSG);
 }

@@ -33,7 +33,8 @@
 /* Every byte of a key as \u0000, plus the rest of the line. */
 #define LINE_LEN_MAX (6u * STORED_KEY_LEN_MAX + 1024u)
 
-enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, N_MEMBERS };
+enum { POSITION, LATEST, NODE, RING, CLUSTER, EPOCH, GAP, KEY, VERSION, KIND, LINK, HOME };
+#define N_MEMBERS (HOME + 1)
 
 struct follow {
     struct feed *feed;
@@ -252,6 +253,21 @@ static int take_greeting(struct follow *fl, struct ballot position)
     return 0;
 }
 
+/* An internal home is reported as its group and its first key. This gives the line its key. */
+static int name_home(struct json_member *m)
+{
+    char text[sizeof("0123456789abcdef")] = {0}, *end;
+    uint64_t group;
+
+    if (m[LINK].value.len != sizeof(text) - 1)
+        return -EBADMSG;
+    memcpy(text, m[LINK].value.data, m[LINK].value.len);
+    group = strtoull(text, &end, 16);
+    buf_clear(&m[KEY].value);
+    link_internal_key(&m[KEY].value, group, buf_span(&m[HOME].value));
+    return *end != '\0' ? -EBADMSG : m[KEY].value.err;
+}
+
 static int take_change(struct follow *fl, struct ballot position)
 {
     struct feed *f = fl->feed;
@@ -291,7 +307,9 @@ static int take_line(struct follow *fl, struct span line)
     }
     if (position.counter != fl->position.counter || position.proposer < fl->position.proposer)
         return -EBADMSG;
-    if (m[KEY].given)
+    if (m[HOME].given && (err = name_home(m)) < 0)
+        return err;
+    if (m[KEY].given || m[HOME].given)
         return take_change(fl, position);
     /* a heartbeat, or something that a newer node sends besides changes */
     fl->position = position;
@@ -457,6 +475,8 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->members[KEY] = (struct json_member){.name = "key", .coded = true};
     f->members[VERSION].name = "version";
     f->members[KIND].name = "kind";
+    f->members[LINK].name = "link";
+    f->members[HOME] = (struct json_member){.name = "home", .coded = true};
     f->members[CLUSTER].name = "cluster_id";
     f->members[EPOCH] = (struct json_member){.name = "epoch", .number = &f->line_epoch};
     *out = f;

@@ -136,11 +136,17 @@ static void item_settled(struct item *item, int err, const struct err *why)
 static void on_key_settled(void *arg, struct read_result *res)
 {
     struct item *item = arg;
+    bool stopped_at_alias = record_is_alias(&res->rec.rec);
     struct entry e;
 
     item->list->res.followed &= res->err == 0 && res->followed;
+    item->damaged |= stopped_at_alias && res->err == -EBADMSG;
+    if (stopped_at_alias && res->err == -EACCES) /* the name may be seen, but not its file */
+        res->err = 0;
     if (res->err == 0 && record_is_live(&res->rec.rec)) {
         entry_of_record(&e, buf_span(&item->bytes), &res->rec.rec);
+        e.flags = 0;
+        e.home = buf_span(&res->home);
         item_show(item, &e);
     } else if (res->err == 0) {
         item->state = ITEM_GONE;
@@ -183,13 +189,15 @@ static void list_settle_next(struct list_op *l)
         if (item->state != ITEM_DOUBTFUL)
             continue;
         if (item->is_prefix) {
-            struct list_args args = {
-                .prefix = buf_span(&item->bytes), .limit = 1, .timeout_ms = op_left_ms(&l->op)};
+            struct list_args args = {.prefix = buf_span(&item->bytes),
+                                     .limit = 1,
+                                     .timeout_ms = op_left_ms(&l->op),
+                                     .scope = l->scope};
 
             item->sub = client_list(l->op.c, &args, on_prefix_settled, item);
         } else {
-            struct read_args args = {.key = buf_span(&item->bytes),
-                                     .timeout_ms = op_left_ms(&l->op)};
+            struct read_args args = {
+                .key = buf_span(&item->bytes), .timeout_ms = op_left_ms(&l->op), .scope = l->scope};
 
             /* It may be healed in time. If not, there must be time left to end the listing. */
             if (item->damaged)
@@ -519,6 +527,7 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
     }
     l->pause_us = args->may_pause ? l->op.deadline_us - op_left_ms(&l->op) * 500ull : UINT64_MAX;
     l->delimiter = args->delimiter;
+    l->scope = args->scope;
     l->limit = args->limit;
     l->ask = args->limit + 1;
     l->done = done;

@@ -48,6 +48,7 @@ static void read_free_arrays(struct read_op *rd)
 static void read_free(struct read_op *rd)
 {
     overlay_fini(&rd->range);
+    buf_fini(&rd->alias.home);
     lineup_fini(&rd->to);
     read_free_arrays(rd);
     free(rd);
@@ -72,9 +73,11 @@ static bool wants_bytes(const struct read_op *rd)
 void read_finish(struct read_op *rd, int err)
 {
     const struct record *rec = &rd->res.rec.rec;
-    struct ballot version = rec->version;
-    uint64_t size = record_flat_size(rec);
+    struct ballot version = rd->res.home.len > 0 ? rd->alias.version : rec->version;
+    uint64_t size = rd->res.home.len > 0 ? 0 : record_flat_size(rec);
 
+    if (err == 0 && read_follow_alias(rd))
+        return;
     if (err == 0 && rd->want_snapshot && rd->res.snapshot == NULL)
         err = snapshot_of_record(rd->op.c, buf_span(&rd->op.key), rec, rd->res.value,
                                  &rd->res.snapshot);
@@ -97,8 +100,25 @@ void read_result_fini(struct read_result *r)
     value_fini(&r->value);
     buf_fini(&r->child_key);
     buf_fini(&r->moved_to);
+    buf_fini(&r->home);
     snapshot_unref(r->snapshot);
     r->snapshot = NULL;
+}
+
+struct span read_result_key(const struct read_result *r, struct span key)
+{
+    if (r->home.len > 0)
+        return buf_span(&r->home);
+    return r->moved_to.len > 0 ? buf_span(&r->moved_to) : key;
+}
+
+struct alias read_result_alias(const struct read_result *r)
+{
+    const struct record *file = &r->rec.rec;
+
+    if (r->link_id == 0)
+        return (struct alias){0};
+    return (struct alias){record_file_id(file), file->links.group, r->link_id, buf_span(&r->home)};
 }
 
 static void read_end(struct op *op, int err)
@@ -293,7 +313,7 @@ void read_settled(struct read_op *rd)
 {
     const struct record *rec = &rd->res.rec.rec;
 
-    if (!read_resolve_intent(rd) || read_follow_forward(rd))
+    if (!read_resolve_intent(rd) || read_follow_forward(rd) || read_seek_home(rd))
         return;
     if (rd->want_snapshot && rec->size <= INLINE_VALUE_MAX &&
         rd->res.value.len < record_flat_size(rec)) {
@@ -801,6 +821,9 @@ static struct op *read_start(struct client *c, const struct read_args *args, rea
     rd->resolve = args->resolve;
     rd->raw = args->raw || pinned;
     rd->file = args->file;
+    rd->group = args->group;
+    rd->alias.args = *args;
+    rd->alias.args.key = (struct span){0};
     rd->pin = args->pin;
     rd->pin_value = args->pin_value;
     rd->from = pinned ? READ_MAJORITY : args->from;

@@ -39,6 +39,7 @@ void write_result_fini(struct write_result *r)
     snapshot_unref(r->snapshot);
     r->snapshot = NULL;
     buf_fini(&r->moved_to);
+    buf_fini(&r->home);
 }
 
 void write_result_take(struct write_result *to, struct write_result *from)
@@ -82,6 +83,7 @@ void write_finish(struct write_op *w, int err)
     value_fini(&w->at.draft.value);
     write_value_fini(w);
     buf_fini(&w->at.notes);
+    buf_fini(&w->at.resolved_to);
     lineup_fini(&w->to);
     free(w->reports);
     free(w);
@@ -285,6 +287,7 @@ static bool attempt_renew(struct write_op *w)
         write_count_refused_reservation(w);
     value_fini(&lost.draft.value);
     buf_fini(&lost.notes);
+    buf_fini(&lost.resolved_to);
     w->at = (struct write_attempt){.began_us = transport_now_us(w->op.c->opts.transport),
                                    .cur = lost.cur,
                                    .cur_value = lost.cur_value};
@@ -447,7 +450,7 @@ struct op *client_write(struct client *c, const struct write_args *args, write_d
 {
     if (args->resume != NULL)
         return write_resuming(c, args, done, arg);
-    if (args->file != 0)
-        return write_following(c, args, done, arg);
-    return write_begin(c, args, done, arg);
+    if (args->raw)
+        return write_begin(c, args, done, arg);
+    return write_following(c, args, done, arg);
 }

@@ -2,11 +2,19 @@
 #ifndef KVFS_COMMON_CLIENT_REGISTER_READ_H
 #define KVFS_COMMON_CLIENT_REGISTER_READ_H
 
-#include "common/client/round/job.h"
+#include "common/client/link/link.h"
 
 struct holder {
     bool stale, agrees;   /* it named an older version, or the newest ... */
     uint64_t incarnation; /* ... in this incarnation */
+};
+
+/* What a read needs in order to follow an alias. */
+struct alias_read {
+    struct read_args args;    /* as given, without the key */
+    struct ballot version;    /* of the alias, once res.rec is the home's record */
+    struct dangling dangling; /* an alias whose id a majority's home lacked; it borrows ... */
+    struct buf home;          /* ... this */
 };
 
 struct read_op {
@@ -49,6 +57,8 @@ struct read_op {
     struct ballot unreceipted; /* an intent whose target had no receipt before this try */
     uint64_t file;
     unsigned n_hops;
+    uint64_t group;
+    struct alias_read alias;
     struct read_result res;
 };
 
@@ -73,6 +83,15 @@ void read_reserve(struct read_op *rd, const struct round *r);
 bool read_resolve_intent(struct read_op *rd);
 /* True if the read goes on under another key, or has ended. */
 bool read_follow_forward(struct read_op *rd);
+void read_again(struct read_op *rd);   /* begins another try from the loop */
+void read_move_on(struct read_op *rd); /* the same, under the key res.moved_to */
+
+/* --- link/read_alias.c: both return true if the read goes on elsewhere, or has ended ---------- */
+
+/* For a read with a group: turns to the internal key, unless res.rec is the home. */
+bool read_seek_home(struct read_op *rd);
+/* Call once all about the key itself is known. */
+bool read_follow_alias(struct read_op *rd);
 
 /* --- read_pinned.c: a version that is known --------------------------------------------------- */
 

@@ -23,6 +23,10 @@ static void on_decided(void *arg, struct read_result *got)
     int err = rd->ending != 0 ? rd->ending : got->err;
 
     rd->sub = NULL;
+    if (got->moved_to.len == 0) {
+        got->moved_to = rd->res.moved_to;
+        rd->res.moved_to = (struct buf){0};
+    }
     read_result_fini(&rd->res);
     rd->res = *got;
     *got = (struct read_result){0};
@@ -38,9 +42,15 @@ static void ask_majority(struct read_op *rd)
         .offset = rd->offset,
         .length = rd->length,
         .peek = rd->peek,
+        .raw = rd->raw,
+        .file = rd->file,
+        .scope = rd->alias.args.scope,
+        .group = rd->group,
         .timeout_ms = op_left_ms(&rd->op),
     };
 
+    if (read_seek_home(rd))
+        return;
     round_drop(&rd->op);
     op_wake_at(&rd->op, UINT64_MAX);
     rd->sub = client_read(rd->op.c, &args, on_decided, rd);

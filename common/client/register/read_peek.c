@@ -91,6 +91,7 @@ static int read_set_child(struct read_op *rd, const struct entry *e)
         return -ENOMEM;
     rd->res.child = *e;
     rd->res.child.key = buf_span(&rd->res.child_key);
+    rd->res.child.home = (struct span){0};
     rd->res.has_child = true;
     return 0;
 }

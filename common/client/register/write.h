@@ -21,6 +21,12 @@ enum write_phase {
     WRITE_STORED,    /* a majority has it; the op goes on only for the reports */
 };
 
+/*
+ * For the client's own edits: ends the write without settling cur if nothing was sent yet. The
+ * result then has no record. Not an errno.
+ */
+#define WRITE_WITHDRAWN (-5000)
+
 enum accept_for {
     FOR_WRITE,       /* the new record */
     FOR_DONE_BEFORE, /* settle cur: it contains an earlier try of this very operation */
@@ -60,7 +66,8 @@ struct write_attempt {
     bool agreed;             /* a majority of the promises named cur, so it was chosen */
     struct value cur_value;  /* all its bytes, or none */
     struct ballot fetch_pin; /* the version under which they are being fetched */
-    struct ballot resolved;  /* a committed rename whose intent it removes, if any */
+    struct ballot resolved;  /* a committed rename whose intent it removes, if any ... */
+    struct buf resolved_to;  /* ... and its target */
 
     enum accept_for purpose;
     int condition; /* FOR_CONDITION: what edit returned */
@@ -192,9 +199,9 @@ void write_intent_chosen(struct write_op *w); /* call when a majority has stored
 /* False: parent records are being stored, and write_accept() follows, or the write has ended. */
 bool write_has_parents(struct write_op *w);
 
-/* --- write_forward.c: a file that was renamed ------------------------------------------------- */
+/* --- link/write_chase.c: a file that was renamed, or has several names ------------------------ */
 
-/* Does what client_write() does if args->file is set. */
+/* Does what client_write() does unless args->resume or args->raw is set. */
 struct op *write_following(struct client *c, const struct write_args *args, write_done_fn *done,
                            void *arg);
 

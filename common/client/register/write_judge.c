@@ -99,7 +99,9 @@ void write_judge(struct write_op *w)
                        &w->at.draft);
     if (err < 0) {
         w->at.condition = err;
-        if (w->at.agreed && w->at.reserved) /* cur may have been replaced before the write began */
+        if (err == WRITE_WITHDRAWN && w->trace->fate == FATE_UNSENT)
+            write_finish(w, err);
+        else if (w->at.agreed && w->at.reserved) /* cur may be older than the write */
             write_try(w);
         else if (w->at.agreed &&
                  w->trace->fate == FATE_UNSENT) /* otherwise a minority may hold something newer */

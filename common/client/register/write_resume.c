@@ -81,11 +81,9 @@ static struct op *start_write(struct resumption *r)
     if (resume->trace.fate == FATE_IN_DOUBT && !span_eq(buf_span(&resume->key), args.key)) {
         args.key = buf_span(&resume->key);
         args.edit = refuse;
-        args.file = 0;
+        return write_begin(r->job.op.c, &args, on_written, r);
     }
-    if (args.file != 0)
-        return write_following(r->job.op.c, &args, on_written, r);
-    return write_begin(r->job.op.c, &args, on_written, r);
+    return write_following(r->job.op.c, &args, on_written, r);
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -107,6 +105,7 @@ static struct op *start_read(struct resumption *r, uint64_t offset)
 {
     struct read_args args = {.key = r->args.key,
                              .file = r->args.file,
+                             .scope = r->args.scope,
                              .want_value = true,
                              .offset = offset,
                              .length = APPEND_SAMPLE_LEN,
@@ -143,7 +142,7 @@ static int take_head(struct resumption *r, const struct patch *patch, uint64_t s
 static int describe_append(struct resumption *r)
 {
     const struct record *cur = &r->read.rec.rec;
-    struct span key = r->read.moved_to.len > 0 ? buf_span(&r->read.moved_to) : r->args.key;
+    struct span key = read_result_key(&r->read, r->args.key);
     struct buf notes = {0};
     struct draft draft = write_draft_of(key, cur, &notes);
     int err = r->args.edit(r->args.ctx, cur, (struct value){0}, &draft);
@@ -238,9 +237,10 @@ static void report_applied(struct resumption *r)
     r->res.rec = r->read.rec;
     r->res.snapshot = r->read.snapshot;
     r->res.moved_to = r->read.moved_to;
+    r->res.home = r->read.home;
     r->read.rec = (struct record_copy){0};
     r->read.snapshot = NULL;
-    r->read.moved_to = (struct buf){0};
+    r->read.moved_to = r->read.home = (struct buf){0};
 }
 
 static void resumption_finish(struct job *job, int err)

@@ -103,7 +103,7 @@ static void clearing_step(struct job *job)
     case CLEAR_TRY:
     case CLEAR_WRITE:
         intent_decided(c, cl->ref, cl->outcome); /* it may have been evicted */
-        job_await(job, client_write(c, &write, on_source_written, cl));
+        job_await(job, write_begin(c, &write, on_source_written, cl));
         break;
     case CLEAR_DONE:
         job_finish(job, 0);
@@ -154,14 +154,14 @@ static bool has_room_for(struct client *c, struct rename_ref ref)
     return true;
 }
 
-void intent_clear_soon(struct client *c, struct rename_ref ref, bool own)
+void intent_clear_soon(struct client *c, struct rename_ref ref, enum clear_urgency urgency)
 {
     enum rename_outcome outcome = outcomes_get(c->opts.outcomes, ref).outcome;
     struct clearing *cl;
 
-    if (c->background.stopped || (!own && !has_room_for(c, ref)))
+    if (c->background.stopped || (urgency == CLEARS_IF_IDLE && !has_room_for(c, ref)))
         return;
-    cl = clearing_new(c, ref, outcome, own ? CLEAR_TRY : CLEAR_PAUSE);
+    cl = clearing_new(c, ref, outcome, urgency == CLEARS_AT_ONCE ? CLEAR_TRY : CLEAR_PAUSE);
     if (cl == NULL)
         return;
     list_insert(&c->clearings, &cl->link);

@@ -1,10 +1,9 @@
 /*
  * intent.h - the client's side of the rename protocol (docs/protocol.md, Rename).
  *
- *   rename.c         claims the source and writes the target
+ *   transaction.c    claims the sources and writes the target
  *   read_intent.c    a READ that meets an intent or follows a forward
  *   write_intent.c   a WRITE that meets an intent
- *   write_forward.c  a WRITE that follows a forward
  *   intent.c         removes intents from their sources
  */
 #ifndef KVFS_COMMON_CLIENT_RENAME_INTENT_H
@@ -21,11 +20,13 @@ void intent_decided(struct client *c, struct rename_ref ref, enum rename_outcome
 /* Call when a record of the source was chosen after the intent, and without it. */
 void intent_cleared(struct client *c, struct rename_ref ref);
 
-/*
- * Removes an intent in the background, aborting its rename if that is pending. Best effort. own:
- * this client stored it, so nobody else is about to remove it.
- */
-void intent_clear_soon(struct client *c, struct rename_ref ref, bool own);
+enum clear_urgency {
+    CLEARS_AT_ONCE,
+    CLEARS_LATE,    /* after a pause, in which the next write of the key may do it */
+    CLEARS_IF_IDLE, /* likewise, unless many are under way: it is another client's intent */
+};
+/* Removes an intent in the background, aborting its rename if that is pending. Best effort. */
+void intent_clear_soon(struct client *c, struct rename_ref ref, enum clear_urgency urgency);
 void intents_stop(struct client *c);
 
 /* A job that clears the intents of the receipts under the parent's key, so that they may go. */

@@ -11,7 +11,7 @@
 #define COPY_BYTES_PER_US 8u
 #define HOPS_MAX 256u
 
-static void read_again(struct read_op *rd)
+void read_again(struct read_op *rd)
 {
     round_drop(&rd->op);
     op_wake_at(&rd->op, transport_now_us(rd->op.c->opts.transport));
@@ -100,12 +100,27 @@ bool read_resolve_intent(struct read_op *rd)
         return false;
     }
     if (moved || age_us > ABANDONED_US + rd->res.rec.rec.size / COPY_BYTES_PER_US)
-        intent_clear_soon(rd->op.c, intent, false);
+        intent_clear_soon(rd->op.c, intent, CLEARS_IF_IDLE);
     rd->res.followed &= moved; /* the feed reports the commit under the other key */
     if (record_resolve(&rd->res.rec, moved) == 0)
         return true;
     read_finish(rd, -ENOMEM);
     return false;
+}
+
+void read_move_on(struct read_op *rd)
+{
+    buf_clear(&rd->op.key);
+    buf_add_span(&rd->op.key, buf_span(&rd->res.moved_to));
+    if (rd->op.key.err < 0 || rd->res.moved_to.err < 0) {
+        read_finish(rd, -ENOMEM);
+    } else if (rd->op.scope == OP_OF_REPLICA && rd->from != READ_MAJORITY) {
+        round_drop(&rd->op);
+        record_copy_fini(&rd->res.rec);
+        read_one(rd);
+    } else {
+        read_again(rd);
+    }
 }
 
 bool read_follow_forward(struct read_op *rd)
@@ -115,13 +130,8 @@ bool read_follow_forward(struct read_op *rd)
     if (rd->file == 0 || !record_forward(&rd->res.rec.rec, rd->file, &to) ||
         rd->n_hops++ >= HOPS_MAX)
         return false;
-    buf_clear(&rd->op.key);
-    buf_add_span(&rd->op.key, to);
     buf_clear(&rd->res.moved_to);
     buf_add_span(&rd->res.moved_to, to);
-    if (rd->op.key.err < 0 || rd->res.moved_to.err < 0)
-        read_finish(rd, -ENOMEM);
-    else
-        read_again(rd);
+    read_move_on(rd);
     return true;
 }

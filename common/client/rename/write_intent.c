@@ -110,24 +110,23 @@ bool write_resolve_intent(struct write_op *w)
         ask_target(w, intent.to, wounds || age_us >= min_u64(GRACE_US, w->op.timeout_us / 4));
         return false;
     }
-    if (record_resolve(&w->at.cur, outcome == RENAME_COMMITTED) < 0) {
+    buf_add_span(&w->at.resolved_to, intent.to);
+    if (w->at.resolved_to.err < 0 || record_resolve(&w->at.cur, outcome == RENAME_COMMITTED) < 0) {
         write_finish(w, -ENOMEM);
         return false;
     }
     w->at.agreed = false; /* so that it is stored even if the condition fails */
-    if (outcome == RENAME_COMMITTED) {
+    if (outcome == RENAME_COMMITTED)
         w->at.resolved = intent.id;
+    if (w->at.cur.rec.size == 0)
         value_fini(&w->at.cur_value);
-    }
     return true;
 }
 
 void write_intent_chosen(struct write_op *w)
 {
-    struct cursor c = cursor_of(w->at.cur.rec.notes);
-    struct note forward;
+    struct rename_ref ref = {w->at.resolved, buf_span(&w->op.key), buf_span(&w->at.resolved_to)};
 
-    if (!ballot_is_none(w->at.resolved) && note_next(&c, &forward))
-        intent_cleared(w->op.c,
-                       (struct rename_ref){w->at.resolved, buf_span(&w->op.key), forward.key});
+    if (!ballot_is_none(ref.id))
+        intent_cleared(w->op.c, ref);
 }

@@ -1,0 +1,81 @@
+/*
+ * link.h - the client's side of hard links (docs/protocol.md, Hard links).
+ *
+ *   read_alias.c    a READ that meets an alias
+ *   write_chase.c   a WRITE that meets an alias or a forward, or deletes a name of a linked file
+ *   naming.c        the job that changes names, by the plans of link.c and rename.c
+ *   home.c          the transactions that move a home
+ *   alias.c         the removal of an alias that dangles
+ */
+#ifndef KVFS_COMMON_CLIENT_LINK_LINK_H
+#define KVFS_COMMON_CLIENT_LINK_LINK_H
+
+#include "common/client/rename/transaction.h"
+#include "common/client/round/job.h"
+
+/* The failed condition of a step that finds other records than expected. Not an errno. */
+#define LINKS_CHANGED (-5020)
+
+/* Returns a group number or link id: random, and never 0. */
+static inline uint64_t link_random(struct client *c)
+{
+    return client_random(c) | 1;
+}
+
+static inline int64_t link_now_ns(const struct client *c)
+{
+    return (int64_t)client_time(c).now_us * 1000;
+}
+
+/* --- home.c ----------------------------------------------------------------------------------- */
+
+/* A transaction and its state. It must stay in place while that runs, and borrows its keys. */
+struct home_move {
+    struct transaction txn;
+    struct ballot version_before; /* of a home that has left its key */
+    /* Private: */
+    uint64_t group; /* that the source must have; 0: it has one name */
+    uint64_t file;  /* that it must be; 0: any */
+    uint64_t number;
+    int64_t ctime_ns;
+    struct alias alias; /* that is left at the source, or is replaced at the target */
+    struct buf key, ids;
+};
+
+/*
+ * These set up m->txn, which fails with LINKS_CHANGED if a key does not hold what they assume. *m
+ * is {0}, or was set up before.
+ */
+
+/* The first link of the file at `from`: it moves to args->to, and leaves an alias. */
+void home_plan_link(struct home_move *m, struct client *c, struct span from,
+                    const struct link_args *args);
+/*
+ * Moves the file at `key` to its internal key, and leaves an alias. No name changes. group: that
+ * it has, or 0. Returns 0 or -ENOMEM.
+ */
+int home_plan_eviction(struct home_move *m, struct client *c, struct span key, uint64_t group,
+                       uint32_t timeout_ms);
+/* Makes an ordinary record of the alias at `key`, which is the last one of an internal home. */
+void home_plan_return(struct home_move *m, struct span key, const struct alias *a,
+                      uint32_t timeout_ms);
+void home_move_fini(struct home_move *m);
+
+/* Returns the inode number that the file has once it is linked. offered: as in link_args. */
+uint64_t home_number(const struct record *file, uint64_t offered);
+
+/* --- alias.c ---------------------------------------------------------------------------------- */
+
+/* An alias whose id the home has lost. alias.home is where its file is now, as far as is known. */
+struct dangling {
+    struct alias alias;
+    int64_t deleted_ns;
+};
+
+/* Turns a copy of the alias into the tombstone that it stands for. 0 or -ENOMEM. */
+int dangling_hide(const struct dangling *d, struct record_copy *alias);
+/* Stores that tombstone; LINKS_CHANGED if the alias is gone. *d is borrowed until done(). */
+struct op *dangling_remove(struct client *c, struct span key, struct dangling *d,
+                           uint32_t timeout_ms, write_done_fn *done, void *arg);
+
+#endif

@@ -1,0 +1,207 @@
+/*
+ * rename.c - plans a RENAME. The old name is the transaction's first source, and the new one its
+ * target. If either is an alias, its home is a further source, so that the link id changes in the
+ * same step: an alias that moves gets a new id, and one that is replaced loses its own.
+ *
+ * A name that holds a home first becomes an alias. So does the target of an exchange, because an
+ * intent has room for an alias, but not for a value.
+ */
+#include <assert.h>
+
+#include "common/client/link/naming.h"
+
+struct renaming {
+    struct naming naming;
+    const struct rename_args *args;
+    struct transaction txn;
+    /* The aliases at the two names, and what they become. Id 0: there is none. */
+    struct alias from, to;
+    struct alias from_moved, to_moved;
+};
+
+static bool is_as_planned(const struct record *cur, const struct alias *a)
+{
+    return a->id != 0 ? record_is_alias_of(cur, a) : cur->links.role == LINK_NONE;
+}
+
+static int check_source(const struct rename_args *args, const struct record *source)
+{
+    if (!record_is_live(source))
+        return -ENOENT;
+    return args->check != NULL ? args->check(args->ctx, source) : 0;
+}
+
+/* --- the transaction -------------------------------------------------------------------------- */
+
+static int claim_name(const struct renaming *r, const struct record *cur, struct effect *effect)
+{
+    if (r->args->leaves == LEAVES_REMNANT)
+        *effect = (struct effect){.kind = EFFECT_REMNANT, .remnant = r->args->remnant};
+    else if (r->args->leaves == LEAVES_TARGET)
+        *effect = (struct effect){.kind = EFFECT_ALIAS, .alias = r->to_moved};
+    if (!is_as_planned(cur, &r->from))
+        return LINKS_CHANGED;
+    return r->from.id != 0 ? 0 : check_source(r->args, cur);
+}
+
+static int claim(void *ctx, unsigned i, const struct record *cur, struct record *next,
+                 struct effect *effect)
+{
+    const struct renaming *r = ctx;
+    bool of_from = i == 1 && r->from.id != 0;
+    const struct alias *old = of_from ? &r->from : &r->to;
+
+    (void)next;
+    if (i == 0)
+        return claim_name(r, cur, effect);
+    if (!record_has_link(cur, old->group, old->id))
+        return LINKS_CHANGED;
+    *effect = (struct effect){
+        .kind = EFFECT_RELINK,
+        .relink = {.dropped = old->id,
+                   .added = of_from ? r->from_moved.id : r->to_moved.id,
+                   .ctime_ns = of_from ? r->args->ctime_ns : link_now_ns(r->naming.job.op.c)}};
+    return of_from ? check_source(r->args, cur) : 0;
+}
+
+static int publish(void *ctx, const struct write_result *sources, const struct record *target,
+                   struct publication *out)
+{
+    const struct renaming *r = ctx;
+    const struct record *moved = &sources[r->from.id != 0].rec.rec;
+    int err;
+
+    if (!is_as_planned(target, &r->to))
+        return LINKS_CHANGED;
+    if (r->to.id != 0) {
+        target = &sources[r->txn.n_sources - 1].rec.rec;
+        out->forward.file = record_file_id(target);
+        out->forward.key = r->to_moved.id != 0 ? r->args->from : r->to.home;
+    }
+    *out->rec = *moved;
+    err = r->args->edit(r->args->ctx, moved, target, out->rec);
+    if (r->from.id != 0)
+        *out->rec = record_as_alias(moved, &r->from_moved);
+    return err;
+}
+
+static struct alias renewed(struct client *c, struct alias a)
+{
+    a.id = link_random(c);
+    return a;
+}
+
+/* False if a key would take part twice: the names have changed between their READs. */
+static bool plan_transaction(struct renaming *r)
+{
+    struct client *c = r->naming.job.op.c;
+    struct transaction *t = &r->txn;
+
+    *t = (struct transaction){.sources = {r->args->from},
+                              .n_sources = 1,
+                              .target = r->args->to,
+                              .claim = claim,
+                              .publish = publish,
+                              .ctx = r,
+                              .timeout_ms = r->args->timeout_ms};
+    if (r->from.id != 0) {
+        t->sources[t->n_sources++] = r->from.home;
+        r->from_moved = renewed(c, r->from);
+    }
+    if (r->to.id != 0)
+        t->sources[t->n_sources++] = r->to.home;
+    if (r->args->leaves == LEAVES_TARGET)
+        r->to_moved = renewed(c, r->to);
+    r->naming.txn = t;
+    for (unsigned i = 1; i < t->n_sources; i++) {
+        if (span_eq(t->sources[i], t->target) || span_eq(t->sources[i], t->sources[0]) ||
+            span_eq(t->sources[i], t->sources[i - 1]))
+            return false;
+    }
+    return true;
+}
+
+/* --- the plan --------------------------------------------------------------------------------- */
+
+/* Asks the caller before anything is moved for its sake. */
+static int judge_names(const struct renaming *r)
+{
+    const struct record *source = &r->naming.from.found.rec.rec;
+    const struct record *target = &r->naming.to.found.rec.rec;
+    struct record next = *source;
+    int err = check_source(r->args, source);
+
+    if (err == 0 && r->args->leaves == LEAVES_TARGET && !record_is_live(target))
+        err = -ENOENT;
+    return err < 0 ? err : r->args->edit(r->args->ctx, source, target, &next);
+}
+
+/* The target was read last. Its record tells whether the source was still a name at that moment. */
+static int plan_same_file(struct renaming *r)
+{
+    struct naming *n = &r->naming;
+    struct read_result *file = &n->to.found;
+
+    if (r->from.id != 0 ? !record_has_link(&file->rec.rec, r->from.group, r->from.id)
+                        : file->rec.rec.links.role != LINK_HOME)
+        return NAMING_READ_FROM;
+    n->res = (struct write_result){.rec = file->rec,
+                                   .home = file->home,
+                                   .rec_is = WRITE_SUPERSEDED,
+                                   .n_links_left = record_n_links(&file->rec.rec),
+                                   .same_file = true};
+    file->rec = (struct record_copy){0};
+    file->home = (struct buf){0};
+    return NAMING_DONE;
+}
+
+static int plan(struct naming *n)
+{
+    struct renaming *r = (struct renaming *)n;
+    const struct links *source = &n->from.found.rec.rec.links, *target = &n->to.found.rec.rec.links;
+    bool exchanges = r->args->leaves == LEAVES_TARGET;
+    int err = n->n_looks > 0 ? judge_names(r) : 0;
+
+    if (err < 0)
+        return err;
+    if (exchanges && n->n_looks == 0)
+        return NAMING_READ_FROM;
+    r->from = read_result_alias(&n->from.found);
+    r->to = read_result_alias(&n->to.found);
+    if (source->group != 0 && source->group == target->group)
+        return plan_same_file(r);
+    if (r->from.id == 0 && source->group != 0)
+        return naming_evict(n, &n->from);
+    if (r->to.id == 0 && (target->group != 0 || exchanges))
+        return naming_evict(n, &n->to);
+    return plan_transaction(r) ? NAMING_COMMIT : NAMING_READ_FROM;
+}
+
+static enum naming_phase report(struct naming *n, struct write_result *sources)
+{
+    const struct renaming *r = (const struct renaming *)n;
+
+    if (r->to.id != 0)
+        n->res.n_links_left = record_n_links(&sources[r->txn.n_sources - 1].rec.rec);
+    if (r->from.id != 0)
+        naming_report_home(n, r->from.home, &sources[1]);
+    if (r->to_moved.id == 0 || n->res.n_links_left != 1)
+        return NAMING_DONE;
+    home_plan_return(&n->move, r->args->from, &r->to_moved, n->timeout_ms);
+    n->txn = &n->move.txn;
+    return NAMING_TIDY;
+}
+
+struct op *client_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
+                         void *arg)
+{
+    static const struct naming_type type = {
+        {sizeof(struct renaming), OP_OF_KEY, naming_step, naming_finish}, plan, report};
+    struct renaming *r = naming_new(&type, c, args->from, args->to, args->timeout_ms, done, arg);
+
+    assert(!span_eq(args->from, args->to));
+    if (r == NULL)
+        return NULL;
+    r->args = args;
+    return &r->naming.job.op;
+}
