@@ -14,10 +14,9 @@
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (stop_on_signal() below). "kvfs-lock" threads finish lock calls. A directory move starts threads
- * of its own (rename_dir.c). "kv-credentials" reloads the CAs and the token, and "resolver" threads
- * look up host names. The option metrics adds libmicrohttpd's (exporter.h). watchdog.h starts
- * a process.
+ * (stop_on_signal() below). "kvfs-lock" threads finish lock calls, and "tracker" follows moved
+ * directories. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up host
+ * names. The option metrics adds libmicrohttpd's (exporter.h). watchdog.h starts a process.
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -48,6 +47,7 @@
 #include "fs/daemon.h"
 #include "fs/exporter.h"
 #include "fs/options.h"
+#include "fs/vfs/tracker.h"
 #include "fs/watchdog.h"
 
 #define EXIT_USAGE 1 /* exit codes of mount(8) */
@@ -72,7 +72,7 @@ struct program {
     struct exporter *exporter; /* NULL without the option metrics */
     struct mount mount;
     struct fuse_session *session;
-    dev_t device; /* of the mounted file system */
+    struct tracker *tracker;
     pid_t watchdog; /* not positive: there is none */
     struct buf tmpdir; /* $TMPDIR as an absolute path, if it is a relative one */
     int ready_fd; /* -1: in the foreground */
@@ -179,7 +179,7 @@ static int flush_and_join(struct program *p)
  */
 static void unmount_own(struct program *p)
 {
-    bool safe = mountpoint_device(p->opts.mountpoint) == p->device;
+    bool safe = mountpoint_device(p->opts.mountpoint) == p->mount.device;
     int fds[2];
 
     if (!safe && pipe(fds) == 0) {
@@ -437,6 +437,7 @@ static int make_core(struct program *p)
         .cluster = p->cluster,
         .subdir = buf_span(&p->opts.subdir),
         .read_one = p->opts.read_one,
+        .read_only = p->opts.read_only || cluster_is_read_only(p->cluster),
         .nocto = p->opts.nocto,
         .checks_permissions = p->opts.default_permissions,
         .max_threads = threads_max(p->opts.max_threads),
@@ -457,6 +458,7 @@ static int make_core(struct program *p)
         err = make_control(p);
     if (err < 0)
         return fail("starting", strerror(-err));
+    p->mount.path = p->opts.mountpoint;
     p->mount.attr_timeout_s = p->opts.attr_timeout_s;
     p->mount.max_threads = opts.max_threads;
     p->mount.sync = p->opts.sync;
@@ -522,17 +524,19 @@ static int serve_mounted(struct program *p)
 {
     int err;
 
-    p->device = mountpoint_device(p->opts.mountpoint);
-    fs_set_device(p->mount.fs, p->device);
+    p->mount.device = mountpoint_device(p->opts.mountpoint);
+    fs_set_device(p->mount.fs, p->mount.device);
     if (p->opts.nosymfollow && !HAVE_LIBFUSE_3_17) {
         err = mountpoint_set_nosymfollow(p->opts.mountpoint);
         if (err < 0)
             return fail("nosymfollow needs libfuse 3.17, or root and Linux 5.14", strerror(-err));
     }
-    p->watchdog = watchdog_start(p->device);
+    p->watchdog = watchdog_start(p->mount.device);
     err = ops_init_io(p->session);
     if (err == 0)
         err = notifier_start(p->mount.notifier);
+    if (err == 0)
+        err = tracker_start(p->mount.fs, p->mount.callers, &p->tracker);
     if (err == 0 && p->opts.attr_timeout_s > 0) /* from now on, what was read can be cached */
         feeding_begin(&p->feeding, p->cluster, fs_inodes(p->mount.fs));
     if (err == 0)
@@ -565,6 +569,7 @@ static int serve(struct program *p)
         return fail("starting", strerror(-err));
     mounted = fuse_session_mount(p->session, p->opts.mountpoint) == 0;
     code = mounted ? serve_mounted(p) : fail(p->opts.mountpoint, "cannot be mounted");
+    tracker_stop(p->tracker);
     notifier_stop(p->mount.notifier);
     if (flush_and_join(p) < 0)
         code = fail(p->opts.mountpoint, "changes to open files were not stored (see not_stored)");

@@ -370,6 +370,7 @@ static int parse_option(struct options *o, char *text, struct err *err)
         set_toggle(&o->noatime, text, "noatime", "atime");
         set_toggle(&o->nosymfollow, text, "nosymfollow", "symfollow");
         o->default_permissions |= strcmp(text, "default_permissions") == 0;
+        o->read_only = strcmp(text, "ro") == 0 || (o->read_only && strcmp(text, "rw") != 0);
         if (kinds[i].pass)
             buf_addf(&o->fuse, "%s,", text);
         return 0;

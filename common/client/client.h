@@ -325,7 +325,7 @@ struct rename_args {
 /*
  * Moves a value to another key atomically. args is borrowed until done(), which gets the result of
  * writing the target. Further errors: -ENOENT, -EBUSY (other writers kept aborting it), -EOPNOTSUPP
- * (the cluster is in format 1, or in format 2 and something is to be left).
+ * (something is to be left, and the cluster is not in format 3). In format 1 it is not atomic.
  */
 struct op *client_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
                          void *arg);

@@ -7,6 +7,7 @@
 #define KVFS_COMMON_CLUSTER_CLUSTER_H
 
 #include "common/client/client.h"
+#include "common/client/move/move.h"
 #include "common/client/register/propose.h"
 #include "common/io/loop.h"
 #include "common/io/workers.h"
@@ -125,9 +126,6 @@ int cluster_rename(struct cluster *c, const struct rename_args *args, struct wai
                    struct write_result *out);
 int cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
                  struct write_result *out);
-/* Runs both writes, see client_write_then(). Returns the first error. */
-int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
-                       struct write_result out[2]);
 int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waiter *w,
                   struct fetch_result *out);
 int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
@@ -138,6 +136,11 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
 typedef struct op *cluster_start_fn(struct client *c, void *ctx, op_done_fn *done, void *arg);
 int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
                 struct err *why);
+/* As in move.h. */
+int cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w,
+                 struct err *why);
+int cluster_await_move(struct cluster *c, const struct await_args *args, struct waiter *w,
+                       struct err *why);
 /* As in propose.h. */
 int cluster_propose(struct cluster *c, const struct layout *next, struct err *why);
 int cluster_refresh_layout(struct cluster *c, struct err *why);

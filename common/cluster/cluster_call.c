@@ -88,16 +88,6 @@ static void on_write(void *arg, struct write_result *res)
     task_release(task);
 }
 
-static void on_write_then(void *arg, struct write_result res[2])
-{
-    struct task *task = arg;
-    struct write_result *failed = &res[res[0].err < 0 ? 0 : 1];
-
-    task_ended(task, &failed->err, &failed->why);
-    task->done.write_then(task->arg, res);
-    task_release(task);
-}
-
 static void on_fetch(void *arg, struct fetch_result *res)
 {
     struct task *task = arg;
@@ -163,7 +153,7 @@ static bool resumes_earlier(const struct task *task)
 static void task_fail(struct task *task)
 {
     struct read_result read = {.err = -ENOMEM};
-    struct write_result write = {.err = -ENOMEM, .certain = true}, both[2] = {write, write};
+    struct write_result write = {.err = -ENOMEM, .certain = true};
 
     switch (task->kind) {
     case TASK_ASK:
@@ -182,9 +172,6 @@ static void task_fail(struct task *task)
     case TASK_LINK:
         write.certain = !resumes_earlier(task);
         on_write(task, &write);
-        break;
-    case TASK_WRITE_THEN:
-        on_write_then(task, both);
         break;
     case TASK_FETCH:
         on_fetch(task, &(struct fetch_result){.err = -ENOMEM});
@@ -222,9 +209,6 @@ static void task_start(struct loop_job *job)
     case TASK_WRITE:
         task->op = client_write(io->client, task->args, on_write, task);
         break;
-    case TASK_WRITE_THEN:
-        task->op = client_write_then(io->client, task->args, on_write_then, task);
-        break;
     case TASK_SETTLE:
         task->op = client_settle(io->client, task->args, on_write, task);
         break;
@@ -261,13 +245,10 @@ static void task_start(struct loop_job *job)
         task_fail(task);
 }
 
-/*
- * Writes of one key go to the same client, which makes them take turns; all else goes round robin.
- * If two keys are written together, the first decides.
- */
+/* Writes of one key go to one client, which makes them take turns; all else goes round robin. */
 static unsigned io_for(struct cluster *c, const struct task *task)
 {
-    if (task->kind == TASK_WRITE || task->kind == TASK_WRITE_THEN)
+    if (task->kind == TASK_WRITE)
         return (unsigned)(hash_fnv1a(((const struct write_args *)task->args)->key) % c->n_ios);
     if (task->kind == TASK_RENAME)
         return (unsigned)(hash_fnv1a(((const struct rename_args *)task->args)->to) % c->n_ios);
@@ -539,29 +520,6 @@ int cluster_link(struct cluster *c, const struct link_args *args, struct waiter 
                  struct write_result *out)
 {
     return wait_for_write(c, TASK_LINK, args, w, out);
-}
-
-static void keep_write_then(void *arg, struct write_result res[2])
-{
-    struct write_result *out = arg;
-
-    keep_write(&out[0], &res[0]);
-    keep_write(&out[1], &res[1]);
-}
-
-int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
-                       struct write_result out[2])
-{
-    struct wait wait = {
-        .task = {
-            .kind = TASK_WRITE_THEN, .args = args, .done.write_then = keep_write_then, .arg = out}};
-    int err = wait_for(c, &wait, w);
-
-    if (err < 0) {
-        out[0] = out[1] = (struct write_result){.err = err, .certain = true};
-        explain_unsent(&out[0].why, err);
-    }
-    return out[0].err < 0 ? out[0].err : out[1].err;
 }
 
 static void keep_fetch(void *arg, struct fetch_result *res)

@@ -90,7 +90,6 @@ enum task_kind {
     TASK_GET,
     TASK_READ,
     TASK_WRITE,
-    TASK_WRITE_THEN,
     TASK_SETTLE,
     TASK_RENAME,
     TASK_LINK,
@@ -111,7 +110,6 @@ struct task {
         get_done_fn *get;
         read_done_fn *read;
         write_done_fn *write;
-        write_then_done_fn *write_then;
         fetch_done_fn *fetch;
         stage_done_fn *stage;
         list_done_fn *list;

@@ -59,7 +59,7 @@ bool found_is_same_file(const struct found *file, const struct found *later)
 
     if ((a->mode & S_IFMT) != (b->mode & S_IFMT))
         return false;
-    if (file->kind == INODE_DIR) /* directories are identified by their path */
+    if (file->kind == INODE_DIR && a->ino == 0)
         return true;
     if (a->ino != 0 || b->ino != 0)
         return a->ino == b->ino;

@@ -2,6 +2,7 @@
 #ifndef KVFS_FS_BASE_FOUND_H
 #define KVFS_FS_BASE_FOUND_H
 
+#include "common/proto/marker.h"
 #include "fs/base/attr.h"
 
 enum inode_kind { INODE_FILE, INODE_DIR };
@@ -19,6 +20,7 @@ enum found_facts {
     FOUND_MARKER = 1,     /* a directory that outlives the last key in it */
     FOUND_HIDES_FILE = 2, /* a directory that hides a key of the same name */
     FOUND_NO_XATTRS = 4,
+    FOUND_NAMED_HERE = 8, /* by this mount, and no other client is known to have written it since */
 };
 
 struct found {
@@ -41,7 +43,8 @@ enum found_source found_source_of(bool followed, bool lone);
 
 /*
  * True if `later`, found under the file's key or at the end of its forwards, is that file. A key
- * stored over HTTP has no number, and stays the same file until a rename involves it.
+ * stored over HTTP has no number, and stays the same file until a rename involves it. A directory
+ * without a number adopts the first that it sees.
  */
 bool found_is_same_file(const struct found *file, const struct found *later);
 /* Orders two results for one inode. */

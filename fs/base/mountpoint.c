@@ -3,9 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/openat2.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
+#include <unistd.h>
 
 dev_t mountpoint_device(const char *path)
 {
@@ -21,4 +24,19 @@ int mountpoint_set_nosymfollow(const char *path)
     struct mount_attr attr = {.attr_set = MOUNT_ATTR_NOSYMFOLLOW};
 
     return mount_setattr(AT_FDCWD, path, 0, &attr, sizeof(attr)) < 0 ? -errno : 0;
+}
+
+void mountpoint_visit(const char *path, dev_t device, const char *directory)
+{
+    struct open_how how = {.flags = O_PATH | O_DIRECTORY | O_CLOEXEC,
+                           .resolve = RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
+    int root = mountpoint_device(path) == device ? open(path, O_PATH | O_CLOEXEC) : -1;
+    long fd;
+
+    if (root < 0)
+        return;
+    fd = syscall(SYS_openat2, root, directory, &how, sizeof(how));
+    if (fd >= 0)
+        close((int)fd);
+    close(root);
 }

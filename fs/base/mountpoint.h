@@ -1,12 +1,14 @@
-/* mountpoint.h - inspects and configures the mount at a path, without sending it a request. */
+/* mountpoint.h - inspects and configures the mount at a path. */
 #ifndef KVFS_FS_BASE_MOUNTPOINT_H
 #define KVFS_FS_BASE_MOUNTPOINT_H
 
 #include <sys/types.h>
 
-/* Returns the device number of the topmost file system at path, or 0 if it cannot be read. */
+/* Returns the device number of the topmost file system at path, or 0. Sends it no request. */
 dev_t mountpoint_device(const char *path);
 /* Sets nosymfollow on the mount at path. Needs CAP_SYS_ADMIN and Linux 5.14. 0 or -errno. */
 int mountpoint_set_nosymfollow(const char *path);
+/* Walks to a directory below it, following no symlink, if `device` is mounted there. Blocks. */
+void mountpoint_visit(const char *path, dev_t device, const char *directory);
 
 #endif

@@ -20,9 +20,13 @@ static bool is_older(const struct inode *in, const struct found *found,
 static void install_locked(struct inode_table *t, struct inode *in, const struct found *found)
 {
     struct found *have = &in->attrs.found;
-    unsigned hides = found->source == SOURCE_WRITE ? have->facts & FOUND_HIDES_FILE : 0;
-    bool repeated = in->kind == INODE_FILE && ballot_cmp(found->version, have->version) == 0 &&
-                    !ballot_is_none(found->version) && found_content_id(have) != 0;
+    bool same_version = ballot_cmp(found->version, have->version) == 0;
+    bool repeated = in->kind == INODE_FILE && same_version && !ballot_is_none(found->version) &&
+                    found_content_id(have) != 0;
+    unsigned kept =
+        have->facts & (found->source == SOURCE_WRITE ? FOUND_HIDES_FILE | FOUND_NAMED_HERE
+                       : same_version                ? FOUND_NAMED_HERE
+                                                     : 0);
 
     if (repeated) { /* a listing knows less than a read */
         if (found->source != SOURCE_ONE)
@@ -30,16 +34,27 @@ static void install_locked(struct inode_table *t, struct inode *in, const struct
         return;
     }
     *have = *found;
-    have->facts |= hides | (in->key_len == 0 ? FOUND_MARKER : 0);
+    have->facts |= kept | (in->key_len == 0 ? FOUND_MARKER : 0);
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
+    table_renumber_locked(t, in);
+}
+
+/* Unlike the attributes, the place does not depend on the changes below the directory. */
+static bool proves_place(const struct inode_table *t, const struct inode *in,
+                         const struct found *found, const struct cache_mark *mark)
+{
+    return in->kind == INODE_DIR && in->number != 0 && mark->epoch == t->epoch &&
+           (found->source == SOURCE_FEED || found->source == SOURCE_WRITE) &&
+           in->attrs.unplaced <= mark->clock;
 }
 
 enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, struct found *found,
                                        const struct cache_mark *mark)
 {
     struct cached_attrs *have = &in->attrs;
-    bool same = found->source == SOURCE_WRITE || found_is_same_file(&have->found, found);
+    bool same =
+        found->source == SOURCE_WRITE || in == t->root || found_is_same_file(&have->found, found);
 
     found->key_serial = have->found.key_serial;
     if (is_older(in, found, mark))
@@ -53,9 +68,11 @@ enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, 
     install_locked(t, in, found);
     if (in->state == INODE_NEW)
         in->state = INODE_LINKED;
+    if (proves_place(t, in, found, mark))
+        have->place_epoch = t->epoch;
     /* Changes are not counted for the top directory and for pieces of long names. */
     if (mark_vouches_locked(t, mark, found->source) &&
-        (in->kind == INODE_FILE || ends_in_slash(key_of(in)))) {
+        (in->kind == INODE_FILE || key_is_marker(key_of(in)))) {
         have->valid |= VALID_CACHED;
         have->epoch = t->epoch;
     }
@@ -83,12 +100,13 @@ void inode_adopt(struct inode_table *t, struct inode *in, struct found *successo
     const struct inode *named;
 
     pthread_mutex_lock(&t->lock);
-    named = table_find_locked(t, key_of(in), INODE_FILE);
+    named = table_find_locked(t, key_of(in), in->kind);
     in->state = named == NULL || named == in ? INODE_LINKED : INODE_DISPLACED;
     successor->key_serial = in->attrs.found.key_serial + 1;
     in->attrs.found = *successor;
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
+    table_renumber_locked(t, in);
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -184,5 +202,43 @@ void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validiti
 {
     pthread_mutex_lock(&t->lock);
     in->attrs.valid &= ~validities;
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* --- the place of a directory --- */
+
+void attrs_unplace_locked(struct inode_table *t, struct inode *in)
+{
+    if (in->kind == INODE_DIR) {
+        in->attrs.place_epoch = in->attrs.until_us = 0;
+        in->attrs.unplaced = ++t->clock;
+    }
+}
+
+void attrs_track_locked(struct inode_table *t, struct inode *in)
+{
+    if (t->track != NULL)
+        t->track(t->track_arg, in->id);
+}
+
+bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread)
+{
+    const struct cached_attrs *a = &dir->attrs;
+    bool placed;
+
+    pthread_mutex_lock(&t->lock);
+    placed = dir->number != 0 && ((t->epoch != 0 && a->place_epoch == t->epoch) ||
+                                  (thread != 0 && thread == a->thread && a->unplaced < a->updated &&
+                                   clock_real()->mono_us(clock_real()) < a->until_us));
+    pthread_mutex_unlock(&t->lock);
+    return placed;
+}
+
+void inode_doubt_place(struct inode_table *t, struct inode *dir)
+{
+    pthread_mutex_lock(&t->lock);
+    dir->attrs.valid = 0;
+    attrs_unplace_locked(t, dir);
+    attrs_track_locked(t, dir);
     pthread_mutex_unlock(&t->lock);
 }

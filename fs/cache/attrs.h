@@ -25,6 +25,9 @@ struct cached_attrs {
     uint64_t epoch;
     pid_t thread;
     uint64_t until_us; /* for the thread; monotonic */
+    /* A directory is in its place while the feed stays in this epoch; 0: that is not known. */
+    uint64_t place_epoch;
+    uint64_t unplaced; /* when its marker was last doubted, by the table's clock */
     struct buf xattrs; /* only while the file is open, since its handles outlive the record */
 };
 
@@ -39,8 +42,8 @@ enum update_result {
 enum update_result inode_update(struct inode_table *t, struct inode *in, struct span key,
                                 struct found *found, const struct cache_mark *mark);
 /*
- * Makes the inode stand for the file that has taken its name. Only for an inode that is not open,
- * on behalf of a call that has just looked it up. Sets successor->key_serial.
+ * Makes the inode stand for what has its name now. Only for a file that is not open, on behalf of a
+ * call that has just looked it up, or for a directory that has lost its marker. Sets key_serial.
  */
 void inode_adopt(struct inode_table *t, struct inode *in, struct found *successor);
 /* Applies a change that is not stored: to a gone inode, or to the times of the top directory. */
@@ -68,5 +71,13 @@ enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wa
 void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity use, pid_t thread,
                  uint64_t until_us);
 void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validities);
+
+/*
+ * True if a directory with a number is known to be at its key, and not moving: by the feed, or
+ * because the thread has just looked it up. thread: may be 0.
+ */
+bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread);
+/* Ends that, and tells the tracker (invalidate.h). */
+void inode_doubt_place(struct inode_table *t, struct inode *dir);
 
 #endif

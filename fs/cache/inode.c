@@ -1,4 +1,4 @@
-/* inode.c - the table of inodes: found by id and by key, in one critical section each. */
+/* inode.c - the table of inodes: found by id, key or number, in one critical section each. */
 #include "fs/cache/table.h"
 
 #include <assert.h>
@@ -54,6 +54,41 @@ static void unchain_key_locked(struct inode_table *t, struct inode *in)
     *p = in->next_by_key;
 }
 
+static struct inode **number_chain(const struct inode_table *t, uint64_t number)
+{
+    return &t->by_number[hash_fmix64(number) & (t->n_buckets - 1)];
+}
+
+static void chain_number_locked(struct inode_table *t, struct inode *in)
+{
+    if (in->number != 0) {
+        in->next_by_number = *number_chain(t, in->number);
+        *number_chain(t, in->number) = in;
+    }
+}
+
+static void unchain_number_locked(struct inode_table *t, struct inode *in)
+{
+    struct inode **p = number_chain(t, in->number);
+
+    if (in->number == 0)
+        return;
+    while (*p != in)
+        p = &(*p)->next_by_number;
+    *p = in->next_by_number;
+}
+
+void table_renumber_locked(struct inode_table *t, struct inode *in)
+{
+    uint64_t number = in != t->root ? in->attrs.found.meta.ino : 0;
+
+    if (number != in->number) {
+        unchain_number_locked(t, in);
+        in->number = number;
+        chain_number_locked(t, in);
+    }
+}
+
 static struct inode *find_id_locked(struct inode_table *t, uint64_t id)
 {
     struct inode *in = t->by_id[id_bucket(t, id)];
@@ -89,13 +124,17 @@ static void rehash_locked(struct inode_table *t, size_t n_buckets)
     struct inode **old = t->by_id;
     struct inode **by_id = calloc(n_buckets, sizeof(*by_id));
     struct inode **by_key = calloc(n_buckets, sizeof(*by_key));
+    struct inode **by_number = calloc(n_buckets, sizeof(*by_number));
 
-    if (by_id == NULL || by_key == NULL) {
+    if (by_id == NULL || by_key == NULL || by_number == NULL) {
         free(by_id);
         free(by_key);
+        free(by_number);
         return;
     }
     free(t->by_key);
+    free(t->by_number);
+    t->by_number = by_number;
     t->by_id = by_id;
     t->by_key = by_key;
     t->n_buckets = n_buckets;
@@ -106,6 +145,7 @@ static void rehash_locked(struct inode_table *t, size_t n_buckets)
             next = in->next_by_id;
             chain_id_locked(t, in);
             chain_key_locked(t, in);
+            chain_number_locked(t, in);
         }
     }
     free(old);
@@ -166,6 +206,7 @@ static void release_locked(struct inode_table *t, struct inode *in)
         p = &(*p)->next_by_id;
     *p = in->next_by_id;
     unchain_key_locked(t, in);
+    unchain_number_locked(t, in);
     t->n_inodes--;
     free(in->key);
     free(in);
@@ -180,6 +221,7 @@ void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_
     kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
     in->state = state;
     in->attrs.valid = 0;
+    attrs_unplace_locked(t, in);
 }
 
 void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state)
@@ -195,7 +237,7 @@ static void supplant_locked(struct inode_table *t, struct inode *in)
     if (in != NULL && in->kernel.name == NAME_CACHED)
         in->kernel.name = NAME_REVOKED;
     if (in != NULL)
-        table_set_state_locked(t, in, in->kind == INODE_DIR ? INODE_UNLINKED : INODE_DISPLACED);
+        table_set_state_locked(t, in, in->kind == INODE_DIR ? INODE_STALE : INODE_DISPLACED);
 }
 
 /* --- table ------------------------------------------------------------------------------------ */
@@ -204,17 +246,19 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
                     struct inode_table **out)
 {
     struct inode_table *t = calloc(1, sizeof(*t));
-    struct inode *root;
+    struct inode *root = NULL;
 
     if (t == NULL)
         return -ENOMEM;
     t->n_buckets = BUCKETS_MIN;
     t->by_id = calloc(t->n_buckets, sizeof(*t->by_id));
     t->by_key = calloc(t->n_buckets, sizeof(*t->by_key));
+    t->by_number = calloc(t->n_buckets, sizeof(*t->by_number));
     t->next_id = INODE_ROOT;
     list_init(&t->files);
     pthread_mutex_init(&t->lock, NULL);
-    root = t->by_id != NULL && t->by_key != NULL ? add_locked(t, root_prefix, INODE_DIR) : NULL;
+    if (t->by_id != NULL && t->by_key != NULL && t->by_number != NULL)
+        root = add_locked(t, root_prefix, INODE_DIR);
     if (root == NULL) {
         inode_table_free(t);
         return -ENOMEM;
@@ -242,6 +286,7 @@ void inode_table_free(struct inode_table *t)
     }
     free(t->by_id);
     free(t->by_key);
+    free(t->by_number);
     pthread_mutex_destroy(&t->lock);
     free(t);
 }
@@ -280,6 +325,41 @@ struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind
     return in;
 }
 
+struct inode *inode_anchor(struct inode_table *t, struct span key)
+{
+    struct inode *in = NULL;
+
+    pthread_mutex_lock(&t->lock);
+    for (; key.len > t->root->key_len && (in == NULL || in->number == 0); key.len--)
+        in = key_is_marker(key) ? table_find_locked(t, key, INODE_DIR) : NULL;
+    if (in != NULL && in->number != 0)
+        in->refs++;
+    else
+        in = NULL;
+    pthread_mutex_unlock(&t->lock);
+    return in;
+}
+
+struct inode *inode_rival(struct inode_table *t, struct span prefix, const struct found *found)
+{
+    uint64_t number = found->kind == INODE_DIR ? found->meta.ino : 0;
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = table_find_locked(t, prefix, INODE_DIR);
+    if (in != NULL && in->number != 0) {
+        in = in->number != number ? in : NULL;
+    } else {
+        in = number != 0 ? *number_chain(t, number) : NULL;
+        while (in != NULL && (in->number != number || in->kind != INODE_DIR || inode_is_gone(in)))
+            in = in->next_by_number;
+    }
+    if (in != NULL)
+        in->refs++;
+    pthread_mutex_unlock(&t->lock);
+    return in;
+}
+
 struct inode *inode_ref(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);
@@ -309,8 +389,8 @@ static int remember_locked(struct inode_table *t, struct span key, struct found 
 {
     struct inode *in = table_find_locked(t, key, found.kind);
 
-    if (in != NULL && ((is_created(&found) && found.kind == INODE_FILE) ||
-                       attrs_update_locked(t, in, &found, mark) == UPDATE_OTHER_FILE)) {
+    if (in != NULL &&
+        (is_created(&found) || attrs_update_locked(t, in, &found, mark) == UPDATE_OTHER_FILE)) {
         supplant_locked(t, in);
         in = NULL;
     }
@@ -318,7 +398,11 @@ static int remember_locked(struct inode_table *t, struct span key, struct found 
         in = add_locked(t, key, found.kind);
         if (in == NULL)
             return -ENOMEM;
-        in->attrs.found = (struct found){.kind = found.kind, .meta = found.meta};
+        in->attrs.found = (struct found){.kind = found.kind,
+                                         .meta = found.meta,
+                                         .facts = is_created(&found) ? FOUND_NAMED_HERE : 0};
+        if (!mark_vouches_locked(t, mark, found.source))
+            attrs_unplace_locked(t, in); /* it has missed the changes since the mark */
         (void)attrs_update_locked(t, in, &found, mark);
         if (found.source == SOURCE_UNSTORED)
             in->state = INODE_NEW;
@@ -420,6 +504,7 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     in->attrs.updated = ++t->clock;
     in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
     in->attrs.found.key_serial++;
+    attrs_unplace_locked(t, in);
     return 0;
 }
 
@@ -443,36 +528,43 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
     pthread_mutex_lock(&t->lock);
     slot_of(t, from)->renamed_here = slot_of(t, to)->renamed_here = ++t->clock;
     supplant_locked(t, table_find_locked(t, to, INODE_FILE));
-    if (in != NULL)
+    if (in != NULL) {
         err = rekey_locked(t, in, to);
+        in->attrs.found.facts |= FOUND_NAMED_HERE;
+    }
     supplant_locked(t, table_find_locked(t, from, INODE_FILE));
     pthread_mutex_unlock(&t->lock);
     return err;
 }
 
-static int move_below_locked(struct inode_table *t, struct inode *in, struct span to, bool into)
+static int move_below_locked(struct inode_table *t, struct inode *in, struct span to,
+                             enum mover mover)
 {
     struct inode *there = table_find_locked(t, to, in->kind);
-    bool taken = there != NULL && there->file != NULL;
+    bool is_open = in->file != NULL && in->state != INODE_NEW;
 
-    if (in->file == NULL && (into || taken)) {
-        table_set_state_locked(t, in, INODE_STALE);
+    if ((mover == MOVED_ELSEWHERE && is_open) || (there != NULL && there->file != NULL)) {
+        table_set_state_locked(t, in, in->state == INODE_NEW ? INODE_STALE : INODE_DISPLACED);
         return 0;
     }
-    if (taken)
-        return 0;
+    if (mover == MOVED_ELSEWHERE && there != NULL)
+        kernel_revoke_name_locked(t, there, NAME_IS_WRONG);
     supplant_locked(t, there);
+    in->n_foreign_moves += mover == MOVED_ELSEWHERE;
     return rekey_locked(t, in, to);
 }
 
-int inode_move_tree(struct inode_table *t, struct span from, struct span to, bool into)
+int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,
+                    enum mover mover)
 {
     struct buf key = {0};
+    size_t n_buckets;
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
     t->tree_renamed = ++t->clock;
-    for (size_t i = 0; i < t->n_buckets && err == 0; i++) {
+    n_buckets = span_eq(key_of(dir), from) && !span_has_prefix(to, from) ? t->n_buckets : 0;
+    for (size_t i = 0; i < n_buckets && err == 0; i++) {
         for (struct inode *in = t->by_id[i]; in != NULL && err == 0; in = in->next_by_id) {
             /* A displaced file finds its own way, by the forwards under its key. */
             if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
@@ -480,7 +572,7 @@ int inode_move_tree(struct inode_table *t, struct span from, struct span to, boo
             buf_clear(&key);
             buf_add_span(&key, to);
             buf_add(&key, in->key + from.len, in->key_len - from.len);
-            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), into);
+            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), mover);
         }
     }
     pthread_mutex_unlock(&t->lock);

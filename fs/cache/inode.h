@@ -9,8 +9,8 @@
  *           for the root). A rename changes it.
  *   st_ino  the number that programs see, see attr.h.
  *
- * The inode of a file stands for that file, whatever becomes of its name. That of a directory
- * stands for its path. Any thread may call; nothing here blocks.
+ * An inode stands for its file or directory, whatever becomes of the name. Only the root, and a
+ * directory without a number, stand for their paths. Any thread may call; nothing here blocks.
  */
 #ifndef KVFS_FS_CACHE_INODE_H
 #define KVFS_FS_CACHE_INODE_H
@@ -63,11 +63,15 @@ struct dirtime {
     struct list link; /* while queued */
 };
 
-/* Other folders may read id, kind and state. The table's lock guards all but `time`. */
+enum mover { MOVED_HERE, MOVED_ELSEWHERE };
+
+/* Other folders may read id, kind and the atomic fields. The table's lock guards all but `time`. */
 struct inode {
     uint64_t id;
     enum inode_kind kind;
     _Atomic enum inode_state state;
+    atomic_uint n_foreign_moves; /* of a directory that it is in, or of itself */
+    uint64_t number;             /* by which it is indexed; 0: it is not */
     uint8_t *key;
     size_t key_len;
     uint64_t nlookup;  /* entry replies that the kernel has not forgotten */
@@ -76,7 +80,7 @@ struct inode {
     struct cached_attrs attrs;
     struct kernel_state kernel;
     struct dirtime time;
-    struct inode *next_by_id, *next_by_key; /* hash chains */
+    struct inode *next_by_id, *next_by_key, *next_by_number; /* hash chains */
 };
 
 static inline bool inode_is_named(const struct inode *in)
@@ -98,6 +102,13 @@ size_t inode_count(struct inode_table *t);
 /* Return the inode with a new reference, or NULL if there is none. */
 struct inode *inode_get(struct inode_table *t, uint64_t id);
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind);
+/* The nearest directory with a number whose prefix begins the key, other than the root. */
+struct inode *inode_anchor(struct inode_table *t, struct span key);
+/*
+ * A directory that must have moved or gone if `found` is what has this prefix: one with another
+ * number there, or one with that number elsewhere. found: mode 0 if there is no directory.
+ */
+struct inode *inode_rival(struct inode_table *t, struct span prefix, const struct found *found);
 struct inode *inode_ref(struct inode_table *t, struct inode *in);
 void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
 
@@ -129,13 +140,11 @@ int inode_relocate(struct inode_table *t, struct inode *in, struct span from, st
  */
 int inode_move(struct inode_table *t, struct inode *in, struct span from, struct span to);
 /*
- * The same for a directory and all that is below it. An open file is never gone, for it may not be
- * stored yet. So if a file is open under its new name already, the inode of the old one is gone; or
- * if that is open, too, it keeps the old name. into: as for fs_rename_dir(); the kernel takes the
- * old names to be in the new directory, where they are not, so all that moves and is not open is
- * gone.
+ * Moves a directory and all inodes below it, unless it has left `from`. 0 or -ENOMEM. If another
+ * client has moved it, stored files that are open find their own way: they may have left before.
  */
-int inode_move_tree(struct inode_table *t, struct span from, struct span to, bool into);
+int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,
+                    enum mover mover);
 
 /* --- the open files (file.c) ------------------------------------------------------------------ */
 

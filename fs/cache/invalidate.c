@@ -47,11 +47,16 @@ static void change_inode_locked(struct inode_table *t, const struct change *c, s
         in->attrs.found.source != SOURCE_ONE)
         return;
     invalidate_locked(t, c, in);
+    if (c->author == AUTHOR_OTHER || c->deleted || ballot_is_none(c->version))
+        attrs_unplace_locked(t, in);
+    if (in->kind == INODE_DIR && c->author == AUTHOR_OTHER && c->deleted &&
+        ballot_cmp(c->version, in->attrs.newest) > 0)
+        attrs_track_locked(t, in);
     in->attrs.newest = ballot_max(in->attrs.newest, c->version);
     if (c->deleted) {
         in->attrs.found.facts &= ~(unsigned)FOUND_MARKER;
         doubt_name_locked(t, c, in, NAME_IS_WRONG);
-    } else if (in->kind == INODE_FILE) { /* the feed does not say whether it is the same file */
+    } else { /* the feed does not say whether it is the same file, or a directory is to move */
         doubt_name_locked(t, c, in, NAME_MAY_BE_WRONG);
     }
 }
@@ -115,7 +120,7 @@ static bool is_prefix_end(struct span key, size_t len)
 /* Returns the length of the shortest prefix whose listing may have changed. */
 static size_t apply_locked(struct inode_table *t, const struct change *c)
 {
-    enum inode_kind kind = ends_in_slash(c->key) ? INODE_DIR : INODE_FILE;
+    enum inode_kind kind = key_is_marker(c->key) ? INODE_DIR : INODE_FILE;
 
     count_locked(t, c, c->key);
     if (kind == INODE_FILE)
@@ -242,6 +247,14 @@ void cache_set_listener(struct inode_table *t, struct cache_listener listener)
     t->listener = listener;
 }
 
+void cache_set_tracker(struct inode_table *t, void (*track)(void *arg, uint64_t id), void *arg)
+{
+    pthread_mutex_lock(&t->lock);
+    t->track = track;
+    t->track_arg = arg;
+    pthread_mutex_unlock(&t->lock);
+}
+
 /* --- marks --- */
 
 struct cache_mark cache_mark(struct inode_table *t, struct span key, struct span prefix)
@@ -268,7 +281,7 @@ struct cache_mark cache_mark_dir(struct inode_table *t, struct span prefix)
     struct cache_mark m =
         cache_mark(t, span_of(prefix.data, prefix.len - (prefix.len > 0)), prefix);
 
-    if (prefix.len > 0 && !ends_in_slash(prefix))
+    if (prefix.len > 0 && !key_is_marker(prefix))
         m.epoch = 0; /* a piece of a long name: changes are not counted for it */
     return m;
 }

@@ -66,5 +66,7 @@ struct cache_listener {
 };
 /* Copies the listener; {0} is none. No callback may be under way. */
 void cache_set_listener(struct inode_table *t, struct cache_listener listener);
+/* track() gets each directory that may have moved or gone, under the table's lock. May be NULL. */
+void cache_set_tracker(struct inode_table *t, void (*track)(void *arg, uint64_t id), void *arg);
 
 #endif

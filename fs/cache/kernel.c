@@ -66,7 +66,7 @@ static void revoke_key_locked(struct inode_table *t, struct span key, uint64_t i
     struct buf name = {0};
     bool is_dir;
 
-    while (prefix.len > 0 && !ends_in_slash(prefix))
+    while (prefix.len > 0 && !key_is_marker(prefix))
         prefix.len--;
     parent = table_find_locked(t, prefix, INODE_DIR);
     if (parent != NULL && t->kernel.revoke_name != NULL &&
@@ -108,6 +108,29 @@ void kernel_await_names(struct inode_table *t)
 {
     if (t->kernel.await_names != NULL)
         t->kernel.await_names(t->kernel.arg);
+}
+
+void kernel_expire_name(struct inode_table *t, struct inode *dir)
+{
+    if (!kernel_may_have_name(t, dir))
+        return;
+    pthread_mutex_lock(&t->lock);
+    dir->kernel.name = NAME_REVOKED;
+    revoke_key_locked(t, key_of(dir), 0);
+    pthread_mutex_unlock(&t->lock);
+    kernel_await_names(t);
+}
+
+void kernel_visit(struct inode_table *t, struct inode *dir)
+{
+    struct buf path = {0};
+
+    pthread_mutex_lock(&t->lock);
+    key_to_path(&path, subtree_relative(key_of(t->root), key_of(dir)));
+    if (path.err == 0 && t->kernel.visit != NULL)
+        t->kernel.visit(t->kernel.arg, buf_span(&path));
+    pthread_mutex_unlock(&t->lock);
+    buf_fini(&path);
 }
 
 /* --- attributes --- */

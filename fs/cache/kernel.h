@@ -6,7 +6,7 @@
  * replies: see kernel_sync(). The attributes of files get no timeout, because the kernel discards
  * all that it learns about an inode while that is being invalidated, even that a read was short.
  *
- * Any thread may call. Only kernel_sync() and kernel_await_names() block.
+ * Any thread may call. Only kernel_sync(), kernel_await_names() and kernel_expire_name() block.
  */
 #ifndef KVFS_FS_CACHE_KERNEL_H
 #define KVFS_FS_CACHE_KERNEL_H
@@ -20,11 +20,12 @@ struct inode;
 
 struct kernel_ops {
     /*
-     * These two are called under the table's lock, and must not block. name: borrowed. id: for
-     * kernel_is_granted_again().
+     * These three are called under the table's lock, and must not block. Spans are borrowed.
+     * id: for kernel_is_granted_again().
      */
     void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id);
     void (*revoke_attrs)(void *arg, uint64_t id);
+    void (*visit)(void *arg, struct span path); /* from the root */
     /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */
     void (*await_names)(void *arg);
     /* Writes back and drops pages, and makes the kernel ignore replies that are on their way. */
@@ -68,6 +69,10 @@ bool kernel_is_granted_again(struct inode_table *t, uint64_t id);
 void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct span key);
 /* Waits a moment at most for the names that were revoked so far. */
 void kernel_await_names(struct inode_table *t);
+/* Revokes the name of a directory even if that was done before, and waits likewise. */
+void kernel_expire_name(struct inode_table *t, struct inode *dir);
+/* Has the kernel look up a directory's new name soon, which makes it move its entry there. */
+void kernel_visit(struct inode_table *t, struct inode *dir);
 /* True if the attributes of a directory may get a timeout; they are in `shown`. */
 bool kernel_grant_attrs(struct inode_table *t, struct inode *in, struct found *shown);
 /* Call before a reply with attributes. */

@@ -25,7 +25,7 @@ struct inode_table {
     struct cache_listener listener; /* constant while calls are under way */
 
     pthread_mutex_t lock; /* guards all below, and the inodes' fields */
-    struct inode **by_id, **by_key;
+    struct inode **by_id, **by_key, **by_number;
     size_t n_buckets; /* a power of two */
     size_t n_inodes;
     size_t n_peak; /* the most inodes since memory was last given back */
@@ -43,16 +43,13 @@ struct inode_table {
     unsigned n_proposers;              /* seen so far */
 
     struct kernel_ops kernel;
+    void (*track)(void *arg, uint64_t id); /* see cache_set_tracker() */
+    void *track_arg;
 };
 
 static inline struct span key_of(const struct inode *in)
 {
     return span_of(in->key, in->key_len);
-}
-
-static inline bool ends_in_slash(struct span key)
-{
-    return key.len > 0 && key.data[key.len - 1] == '/';
 }
 
 /* inode.c */
@@ -61,11 +58,15 @@ struct inode *table_next_locked(struct inode_table *t, struct inode *after, stru
                                 enum inode_kind kind);
 struct inode *table_find_locked(struct inode_table *t, struct span key, enum inode_kind kind);
 void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state);
+/* Indexes the inode by the number in its attributes. */
+void table_renumber_locked(struct inode_table *t, struct inode *in);
 
 /* attrs.c */
 enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, struct found *found,
                                        const struct cache_mark *mark);
 bool attrs_are_cached_locked(const struct inode_table *t, const struct inode *in);
+void attrs_unplace_locked(struct inode_table *t, struct inode *in);
+void attrs_track_locked(struct inode_table *t, struct inode *in);
 
 /* invalidate.c */
 /* True if a result from this source, read under the mark, may be cached. */

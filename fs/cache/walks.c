@@ -122,6 +122,14 @@ enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id)
     return retry;
 }
 
+bool walks_has_refused(struct walks *w, const struct caller *who)
+{
+    bool has = lock_walk(w, who)->retry != RETRY_NONE;
+
+    pthread_mutex_unlock(&w->lock);
+    return has;
+}
+
 bool walks_is_retrying(struct walks *w, const struct caller *who, struct span key)
 {
     bool is = is_retrying(lock_walk(w, who), key);

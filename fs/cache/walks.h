@@ -47,6 +47,8 @@ enum retry {
 void walks_refused(struct walks *w, const struct caller *who, uint64_t id);
 /* Tells whether a call on the inode, or with id 0 on a free name, is the kernel's second try. */
 enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id);
+/* True if the thread is in a second try, whose names the kernel has just looked up. */
+bool walks_has_refused(struct walks *w, const struct caller *who);
 /* True if the thread's next LOOKUP, of this key, is part of a retry. */
 bool walks_is_retrying(struct walks *w, const struct caller *who, struct span key);
 /* Notes that the system call has ended without a refusal. */

@@ -108,18 +108,6 @@ int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
     return wrote(fs, who, args, out);
 }
 
-int core_write_then(struct fs *fs, struct caller *who, const struct write_args args[2],
-                    struct write_result out[2])
-{
-    struct fenced_write w = {fs, who->term, &args[0]};
-    struct write_args checked[2] = {fenced(&w), args[1]};
-    int err;
-
-    (void)cluster_write_then(fs->cluster, checked, who->waiter, out);
-    err = wrote(fs, who, &args[0], &out[0]);
-    return err < 0 ? err : wrote(fs, who, &args[1], &out[1]);
-}
-
 struct fenced_rename {
     struct fs *fs;
     uint64_t term;
@@ -158,10 +146,66 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
     return keep_reason(who, out->err, &out->why);
 }
 
+struct moving {
+    struct fs *fs;
+    uint64_t term;
+};
+
+static int may_commit(void *ctx)
+{
+    const struct moving *m = ctx;
+
+    return core_fence(m->fs, m->term);
+}
+
+static void on_moved(void *ctx, struct span key, const struct write_result *res)
+{
+    core_wrote(((struct moving *)ctx)->fs, key, res);
+}
+
+int core_move(struct fs *fs, struct caller *who, struct move_args *args)
+{
+    struct moving m = {fs, who->term};
+    struct err why = {0};
+    int err;
+
+    args->may_commit = may_commit;
+    args->wrote = on_moved;
+    args->ctx = &m;
+    err = cluster_move(fs->cluster, args, who->waiter, &why);
+    args->ctx = NULL;
+    cache_invalidate(fs->inodes, args->from); /* the listing of the old name goes too */
+    return keep_reason(who, err, &why);
+}
+
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out)
 {
     return keep_reason(who, cluster_list(fs->cluster, args, who->waiter, out), &out->why);
+}
+
+int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
+                  int (*visit)(void *ctx, const struct entry *e), void *ctx)
+{
+    struct list_args args = {.prefix = prefix, .may_pause = true, .limit = 2};
+    struct list_result page = {0};
+    int err;
+
+    do { /* most callers need only the first keys */
+        struct list_result last = page;
+        struct cursor c;
+        struct entry e;
+
+        args.start_after = buf_span(&last.next);
+        err = core_list(fs, who, &args, &page);
+        list_result_fini(&last);
+        c = cursor_of(buf_span(&page.entries));
+        while (err == 0 && (err = entry_next(&c, &e)) > 0)
+            err = visit(ctx, &e);
+        args.limit = page.n > 0 ? LIST_LIMIT_DEFAULT : args.limit;
+    } while (err == 0 && page.more);
+    list_result_fini(&page);
+    return err;
 }
 
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,

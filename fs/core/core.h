@@ -27,7 +27,7 @@ struct fs {
     struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
-    bool read_one, checks_permissions; /* see fs_opts */
+    bool read_one, read_only, checks_permissions; /* see fs_opts */
     unsigned max_threads;
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */
@@ -106,19 +106,11 @@ int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char
 void name_fini(struct fs *fs, struct name *n);
 /* Takes a mark for whatever has the name. */
 struct cache_mark name_mark(struct fs *fs, const struct name *n);
-/*
- * True if a directory with this prefix can have a marker, whose key is the prefix. The root has
- * none. Nor has a piece of a long name: its prefix may be the key of a file.
- */
-static inline bool prefix_is_marker(struct span prefix)
-{
-    return prefix.len > 0 && prefix.data[prefix.len - 1] == '/';
-}
 /* True if the name can be told from its key alone, which revoking it needs. */
 static inline bool name_is_ordinary(struct span prefix, const struct buf *file,
                                     const struct buf *subdir)
 {
-    return file->len > 0 && subdir->len > 0 && (prefix.len == 0 || prefix_is_marker(prefix));
+    return file->len > 0 && subdir->len > 0 && (prefix.len == 0 || key_is_marker(prefix));
 }
 /*
  * The key of an inode. key_enter() waits like name_resolve(); the key then stays right until
@@ -147,7 +139,7 @@ bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t 
 
 /* Reads the key of a file from a majority. -ENOENT: it is not live. */
 int key_find_file(struct fs *fs, struct caller *who, struct span key, struct found *out);
-/* Finds the directory with this prefix. -ENOENT: there is none. */
+/* Finds the directory with this prefix; waits if it is moving, as all lookups do. Or -ENOENT. */
 int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum read_from from,
                  struct found *out);
 /* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
@@ -156,22 +148,25 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
 /* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
               struct found *out);
-/* The same, from a majority, before a rename. If it finds a file, *read gets its record and a
- * snapshot, for read_result_fini(); otherwise *read is left alone. read may be NULL. */
-int name_read(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
-              struct read_result *read);
+/* Returns 0 if the name exists under the last path of a directory that is gone. */
+int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text);
+/* The same as name_find(), from a majority, before a write. */
+int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct found *out);
 
 /* Calls of the cluster. They block, and leave the reason of a failure in who->why. (calls.c) */
 int core_read(struct fs *fs, struct caller *who, const struct read_args *args,
               struct read_result *out);
 int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
                struct write_result *out);
-int core_write_then(struct fs *fs, struct caller *who, const struct write_args args[2],
-                    struct write_result out[2]);
 int core_rename(struct fs *fs, struct caller *who, const struct rename_args *args,
                 struct write_result *out);
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
+/* Sets the callbacks of *args. */
+int core_move(struct fs *fs, struct caller *who, struct move_args *args);
+/* Calls visit() for the keys with a prefix, until it returns other than 0. Returns that. */
+int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
+                  int (*visit)(void *ctx, const struct entry *e), void *ctx);
 /* Starts the first round of a write that is expected soon. Never blocks; failures are ignored. */
 void core_prepare(struct fs *fs, struct span key);
 /* Tells invalidate.h of a write that did not go through core_write(), before it counts as done. Any
@@ -190,24 +185,9 @@ int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *arg
 /* Stores a new record with made->meta, and completes *made. -EEXIST: a live one is there. */
 int key_create(struct fs *fs, struct caller *who, struct span key, struct span value,
                struct found *made);
-/* Deletes a key. -ENOENT: it is not live. only: delete nothing but what that write made, else
- * -ECANCELED; NULL: delete whatever is there. */
-int key_delete(struct fs *fs, struct caller *who, struct span key, const struct record *only);
-/* key_delete() as an edit, to be part of a larger write. */
-struct deletion {
-    const struct record *only;
-    struct record_copy *taken; /* gets the record that the last try would delete; may be NULL */
-};
-int deletion_edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next);
-/* marker_take() deletes a directory's marker and returns it in *taken, which is {0} before and for
- * record_copy_fini() afterwards. marker_give_back() stores it again, unless there is a new one. */
-int marker_take(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *taken);
-int marker_give_back(struct fs *fs, struct caller *who, struct span prefix, struct record *taken);
-/* Updates a directory's inode after its marker was written under the mark. */
-void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
-                const struct write_result *res, const struct cache_mark *mark);
-/* Stores the marker of a directory that has none, so that the directory outlives its last key. */
-int dir_keep(struct fs *fs, struct caller *who, struct inode *dir);
+/* Deletes a key. -ENOENT: it is not live. */
+int key_delete(struct fs *fs, struct caller *who, struct span key);
+edit_fn deletion_edit; /* the same as an edit */
 /* Returns 0 if there is nothing below prefix but the directory's marker, -ENOTEMPTY if there is,
  * and -ENOENT if not even the marker is there. */
 int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix);

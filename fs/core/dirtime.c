@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/base/log.h"
+#include "fs/core/marker.h"
 
 #define STORING_MAX 16u
 #define RETRY_MS 5000u         /* while some cannot be stored */
@@ -202,6 +203,8 @@ static int time_edit(void *ctx, const struct record *cur, struct value cur_value
     struct meta m;
 
     (void)cur_value;
+    if (marker_check(next->key, cur, dir_number(s->fs, s->in)) < 0)
+        return -ESTALE;
     if (!record_is_live(cur))
         return -ENOENT;
     m = meta_of_record(&s->fs->defaults, cur, true);
@@ -267,7 +270,7 @@ static void settle_locked(struct dirtimes *d, const struct storing *s,
     struct dirtime *t = &s->in->time;
     int err = res->err;
 
-    if (err < 0 && err != -EALREADY && err != -ENOENT)
+    if (err < 0 && err != -EALREADY && err != -ENOENT && err != -ESTALE)
         log_failure_locked(d, s, err, &res->why);
     if (there && err == 0 && res->rec_is == WRITE_AS_DRAFTED)
         joined_locked(t, &s->joined, res->rec.rec.version);
@@ -275,7 +278,7 @@ static void settle_locked(struct dirtimes *d, const struct storing *s,
         joined_locked(t, &s->joined, s->joined.version);
     else if (there && (err == -ENOENT || err == -EBADMSG))
         t->kept_here = true;
-    if (d->ending && is_pending(t) && err < 0 && err != -EALREADY)
+    if (d->ending && is_pending(t) && err < 0 && err != -EALREADY && err != -ESTALE)
         d->n_lost++;
 }
 
@@ -286,6 +289,8 @@ static void finish(struct storing *s, const struct write_result *res)
 
     if (res->err == 0)
         dir_stored(s->fs, s->in, s->args.key, res, &s->mark);
+    else if (res->err == -ESTALE && there) /* the time is stored once the directory is found */
+        inode_doubt_place(s->fs->inodes, s->in);
     pthread_mutex_lock(&d->lock);
     settle_locked(d, s, res, there);
     pthread_mutex_unlock(&d->lock);

@@ -8,6 +8,7 @@
 
 #include "common/client/round/health.h"
 #include "common/proto/keypath.h"
+#include "fs/core/marker.h"
 #include "fs/core/root.h"
 
 #define HAS_DIR_MS 500u
@@ -25,7 +26,8 @@ static void name_free(struct fs *fs, struct name *n)
 }
 
 /* Finds the keys of a name, as its directory is called just now. */
-static int name_keys(struct fs *fs, uint64_t parent, const char *text, struct name *out)
+static int name_keys(struct fs *fs, uint64_t parent, const char *text,
+                     __typeof__(inode_key) *key_of_dir, struct name *out)
 {
     struct span name = span_str(text);
     int err;
@@ -35,7 +37,7 @@ static int name_keys(struct fs *fs, uint64_t parent, const char *text, struct na
         return -EROFS;
 
     *out = (struct name){.dir = inode_get(fs->inodes, parent)};
-    err = out->dir == NULL ? -ENOENT : inode_key(fs->inodes, out->dir, &out->prefix);
+    err = out->dir == NULL ? -ENOENT : key_of_dir(fs->inodes, out->dir, &out->prefix);
     if (err == 0) {
         int file = subtree_key(fs->subdir, &out->file, buf_span(&out->prefix), name, false);
         int dir = subtree_key(fs->subdir, &out->subdir, buf_span(&out->prefix), name, true);
@@ -69,7 +71,7 @@ int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char 
 
     do {
         n_ended = dir_moves_ended(&fs->moves);
-        err = name_keys(fs, parent, text, out);
+        err = name_keys(fs, parent, text, inode_key, out);
         if (err < 0)
             return err;
         out->use.prefix = buf_span(&out->prefix);
@@ -88,10 +90,10 @@ int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char
 
     do {
         n_ended = dir_moves_ended(&fs->moves);
-        err = name_keys(fs, parent, text, from);
+        err = name_keys(fs, parent, text, inode_key, from);
         if (err < 0)
             return err == -EINVAL ? -ENOENT : err;
-        err = name_keys(fs, to_parent, to_text, to);
+        err = name_keys(fs, to_parent, to_text, inode_key, to);
         if (err < 0) {
             name_free(fs, from);
             return err;
@@ -182,10 +184,22 @@ static bool beside(struct span prefix, struct span *key)
     return true;
 }
 
+/* The listed marker has extended attributes, which may be those of a move. -EAGAIN: it changed. */
+static int check_marker(struct fs *fs, struct caller *who, const struct entry *e)
+{
+    struct record_copy marker = {0};
+    int err = marker_read(fs, who, e->key, &marker);
+
+    if (err == 0 && ballot_cmp(marker.rec.version, e->version) != 0)
+        err = -EAGAIN;
+    record_copy_fini(&marker);
+    return err;
+}
+
 /* Reads `key` once to find the file, the directory key + "/", or both. If both are there, the
- * directory wins. *read: gets the result if it is a file; may be NULL. */
+ * directory wins. */
 static int read_both(struct fs *fs, struct caller *who, const struct read_args *args,
-                     bool want_file, struct found *out, struct read_result *read)
+                     bool want_file, struct found *out)
 {
     struct span key = args->key;
     struct read_result res = {0};
@@ -193,6 +207,11 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
     enum found_source source;
     bool live;
 
+    if (err == -EAGAIN)
+        err = -EHOSTDOWN;
+    if (err == 0 && res.has_child && res.child.key.len == key.len + 1 && !res.child.no_xattrs &&
+        !res.lone)
+        err = check_marker(fs, who, &res.child);
     if (err < 0)
         goto out;
     live = record_is_live(&res.rec.rec);
@@ -211,9 +230,6 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         err = -ENOENT;
     } else if (root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
         err = -EPERM; /* or whoever may write in the root could reset its owner */
-    } else if (read != NULL) {
-        *read = res;
-        res = (struct read_result){0};
     }
 out:
     read_result_fini(&res);
@@ -223,7 +239,12 @@ out:
 static int find_both(struct fs *fs, struct caller *who, const struct read_args *args,
                      bool want_file, struct found *out)
 {
-    return read_both(fs, who, args, want_file, out, NULL);
+    int err;
+
+    do
+        err = read_both(fs, who, args, want_file, out);
+    while (err == -EAGAIN);
+    return err;
 }
 
 int key_find_file(struct fs *fs, struct caller *who, struct span key, struct found *out)
@@ -244,7 +265,7 @@ static int first_proof(struct span prefix, const struct list_result *page, struc
 
         if (got < 0)
             err = got;
-        else if (e->key.len == prefix.len && prefix_is_marker(prefix))
+        else if (e->key.len == prefix.len && key_is_marker(prefix))
             err = 0;
         else
             err = key_name_in(&name, prefix, e->key, &is_dir);
@@ -350,13 +371,23 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
     return find_both(fs, who, &args, true, out);
 }
 
-int name_read(struct fs *fs, struct caller *who, const struct name *n, struct found *out,
-              struct read_result *read)
+int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
 {
-    struct read_args args = {.key = buf_span(&n->file),
-                             .peek = n->subdir.len > 0,
-                             .want_value = read != NULL,
-                             .prepare = true};
+    struct found found;
+    struct name n;
+    int err = name_keys(fs, parent, text, inode_last_key, &n);
+
+    if (err == 0) {
+        err = name_find(fs, who, &n, READ_MAJORITY, &found);
+        name_free(fs, &n);
+    }
+    return err;
+}
+
+int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct found *out)
+{
+    struct read_args args = {
+        .key = buf_span(&n->file), .peek = n->subdir.len > 0, .want_value = true, .prepare = true};
     struct inode *in = inode_find(fs->inodes, args.key, INODE_FILE);
 
     if (in == NULL || inode_attrs(fs->inodes, in).meta.size <= INLINE_VALUE_MAX)
@@ -364,7 +395,7 @@ int name_read(struct fs *fs, struct caller *who, const struct name *n, struct fo
     inode_put(fs->inodes, in);
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), READ_MAJORITY, out);
-    return read_both(fs, who, &args, true, out, read);
+    return find_both(fs, who, &args, true, out);
 }
 
 /* --- making and removing ---------------------------------------------------------------------- */
@@ -408,23 +439,14 @@ int key_create(struct fs *fs, struct caller *who, struct span key, struct span v
 
 int deletion_edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
-    const struct deletion *d = (const struct deletion *)ctx;
-
-    (void)cur_value;
-    if (!record_is_live(cur))
-        return -ENOENT;
-    if (d->only != NULL && !record_same_write(d->only, cur))
-        return -ECANCELED;
+    (void)ctx, (void)cur_value;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE};
-    if (d->taken == NULL)
-        return 0;
-    record_copy_fini(d->taken);
-    return record_copy(cur, d->taken);
+    return record_is_live(cur) ? 0 : -ENOENT;
 }
 
-static int delete_key(struct fs *fs, struct caller *who, struct span key, struct deletion *d)
+int key_delete(struct fs *fs, struct caller *who, struct span key)
 {
-    struct write_args args = {.key = key, .edit = deletion_edit, .ctx = d};
+    struct write_args args = {.key = key, .edit = deletion_edit};
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 
@@ -432,115 +454,30 @@ static int delete_key(struct fs *fs, struct caller *who, struct span key, struct
     return err;
 }
 
-int key_delete(struct fs *fs, struct caller *who, struct span key, const struct record *only)
+struct emptiness {
+    size_t prefix_len;
+    bool has_marker;
+};
+
+static int expect_marker(void *ctx, const struct entry *e)
 {
-    return delete_key(fs, who, key, &(struct deletion){.only = only});
-}
+    struct emptiness *seen = ctx;
 
-int marker_take(struct fs *fs, struct caller *who, struct span prefix, struct record_copy *taken)
-{
-    return delete_key(fs, who, prefix, &(struct deletion){.taken = taken});
-}
-
-static int give_back_edit(void *ctx, const struct record *cur, struct value cur_value,
-                          struct draft *next)
-{
-    const struct record *taken = (const struct record *)ctx;
-
-    (void)cur_value;
-    if (record_is_live(cur))
-        return -EEXIST;
-    next->rec.mode = taken->mode;
-    next->rec.uid = taken->uid;
-    next->rec.gid = taken->gid;
-    next->rec.rdev = taken->rdev;
-    next->rec.mtime_ns = taken->mtime_ns;
-    next->rec.ctime_ns = taken->ctime_ns;
-    next->rec.atime_ns = taken->atime_ns;
-    next->rec.attrs = taken->attrs;
-    return 0;
-}
-
-int marker_give_back(struct fs *fs, struct caller *who, struct span prefix, struct record *taken)
-{
-    struct write_args args = {.key = prefix, .edit = give_back_edit, .ctx = taken};
-    struct write_result res = {0};
-    int err = core_write(fs, who, &args, &res);
-
-    write_result_fini(&res);
-    return err == -EEXIST ? 0 : err;
-}
-
-void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
-                const struct write_result *res, const struct cache_mark *mark)
-{
-    struct found found =
-        found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR,
-                        res->rec_is == WRITE_SUPERSEDED ? SOURCE_QUORUM : SOURCE_WRITE);
-
-    if (record_is_live(&res->rec.rec))
-        (void)inode_update(fs->inodes, dir, prefix, &found, mark);
-}
-
-int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
-{
-    struct found made = {.kind = INODE_DIR, .facts = FOUND_MARKER};
-    struct buf prefix = {0};
-    int err;
-
-    if (inode_attrs(fs->inodes, dir).facts & FOUND_MARKER)
-        return 0;
-    err = inode_key(fs->inodes, dir, &prefix);
-    if (err == 0 && prefix_is_marker(buf_span(&prefix))) {
-        struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));
-
-        made.meta = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
-        err = key_create(fs, who, buf_span(&prefix), span_of(NULL, 0), &made);
-        if (err == 0)
-            (void)inode_update(fs->inodes, dir, buf_span(&prefix), &made, &mark);
-    }
-    buf_fini(&prefix);
-    return err == -EEXIST ? 0 : err; /* another mount was faster */
+    seen->has_marker = e->key.len == seen->prefix_len;
+    return seen->has_marker ? 0 : -ENOTEMPTY;
 }
 
 int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
 {
-    struct buf position = {0};
+    struct emptiness seen = {.prefix_len = prefix.len};
     struct found found;
-    unsigned n = 0;
-    bool marker = false, more = true;
-    int err = 0;
+    int err;
 
-    if (!prefix_is_marker(prefix)) { /* it exists only through the keys in it */
+    if (!key_is_marker(prefix)) { /* it exists only through the keys in it */
         err = find_by_listing(fs, who, prefix, &found);
         return err == 0 ? -ENOTEMPTY : err;
     }
-    while (err == 0 && n < 2 && more) {
-        struct list_args args = {
-            .prefix = prefix, .start_after = buf_span(&position), .may_pause = true, .limit = 2};
-        struct list_result page = {0};
-        struct cursor c;
-        struct entry e;
-
-        err = core_list(fs, who, &args, &page);
-        c = cursor_of(buf_span(&page.entries));
-        while (err == 0 && (err = entry_next(&c, &e)) > 0) {
-            n++;
-            marker = marker || e.key.len == prefix.len;
-            err = 0;
-        }
-        more = page.more;
-        buf_clear(&position);
-        buf_add_span(&position, buf_span(&page.next));
-        if (position.err < 0)
-            err = position.err;
-        list_result_fini(&page);
-    }
-    buf_fini(&position);
-    if (err < 0)
-        return err;
+    err = core_each_key(fs, who, prefix, expect_marker, &seen);
     cache_invalidate(fs->inodes, prefix); /* the cached listing may be older than this one */
-    if (n == 0)
-        return -ENOENT;
-    return n > 1 || !marker ? -ENOTEMPTY : 0;
+    return err == 0 && !seen.has_marker ? -ENOENT : err;
 }

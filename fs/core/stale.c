@@ -28,7 +28,7 @@ void stale_check_read(struct fs *fs, const struct read_args *args, const struct 
     bool cached;
 
     if (res->err < 0 || res->lone || !ballot_is_none(args->pin) || res->moved_to.len > 0 ||
-        key_is_internal(key) || prefix_is_marker(key))
+        key_is_internal(key) || key_is_marker(key))
         return;
     cached = has_cached_attributes(fs, key, INODE_FILE);
     check_name(fs, key, cached, record_is_live(&res->rec.rec));

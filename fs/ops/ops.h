@@ -19,6 +19,8 @@ struct mount {
     struct callers *callers;
     struct metrics *metrics;
     struct notifier *notifier;
+    const char *path;            /* absolute */
+    dev_t device;                /* set once it is mounted */
     double attr_timeout_s;       /* for attributes known to hold, see fs_attrs_hold() */
     unsigned max_threads;        /* threads that serve calls */
     void (*on_ready)(void *arg); /* called at INIT: the mount answers from now on */

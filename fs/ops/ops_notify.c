@@ -2,9 +2,10 @@
  * ops_notify.c - the notifications behind kernel.h.
  *
  * To revoke a name, the kernel locks its directory, whose holder may be waiting for this mount. So
- * a thread does that, and another one revokes attributes, which must not wait behind it. No
- * notification may be under way once requests are no longer served: see notifier_leave(), and
- * watchdog.h for a mount that is killed.
+ * a thread does that, and another one revokes attributes, which must not wait behind it. FUSE has
+ * no notification of a rename, so a third thread visits the new path of a directory. None of this
+ * may be under way once requests are no longer served: see notifier_leave(), and watchdog.h for a
+ * mount that is killed.
  */
 #include "fs/ops/ops.h"
 
@@ -15,6 +16,7 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "fs/base/mountpoint.h"
 
 #define AWAIT_US 200000u /* the waiting call may itself hold the directory */
 #define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
@@ -22,13 +24,14 @@
 struct notice {
     struct list link;
     uint64_t id;
-    uint64_t parent; /* 0: the notice is of the inode's attributes, else of its name */
+    uint64_t parent; /* of a name; else 0 */
     size_t name_len;
-    char name[];
+    char name[]; /* or a path to visit */
 };
 
 struct lane {
     struct notifier *notifier;
+    void (*send)(struct notifier *n, const struct notice *notice);
     pthread_t thread;
     bool started;
     struct list queue;
@@ -41,7 +44,7 @@ struct notifier {
     const struct mount *mount;
     pthread_mutex_t lock; /* guards all below; innermost */
     pthread_cond_t changed;
-    struct lane names, attrs;
+    struct lane names, attrs, visits;
     unsigned n_active; /* notifications that are in the kernel */
     bool leaving;
 };
@@ -103,6 +106,11 @@ static void revoke_attrs(void *arg, uint64_t id)
     enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0));
 }
 
+static void visit(void *arg, struct span path)
+{
+    enqueue(&((struct notifier *)arg)->visits, 0, 0, path);
+}
+
 static void expire_name(struct fuse_session *session, const struct notice *notice)
 {
     const char *name = notice->name;
@@ -117,15 +125,20 @@ static void expire_name(struct fuse_session *session, const struct notice *notic
         (void)fuse_lowlevel_notify_inval_entry(session, notice->parent, name, notice->name_len);
 }
 
-static void send_notice(struct notifier *n, const struct notice *notice)
+static void send_name(struct notifier *n, const struct notice *notice)
 {
-    if (!enter_kernel(n))
-        return;
-    if (notice->parent == 0)
-        (void)fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
-    else if (!kernel_is_granted_again(fs_inodes(n->mount->fs), notice->id))
+    if (!kernel_is_granted_again(fs_inodes(n->mount->fs), notice->id))
         expire_name(n->session, notice);
-    leave_kernel(n);
+}
+
+static void send_attrs(struct notifier *n, const struct notice *notice)
+{
+    (void)fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
+}
+
+static void send_visit(struct notifier *n, const struct notice *notice)
+{
+    mountpoint_visit(n->mount->path, n->mount->device, notice->name);
 }
 
 /*
@@ -161,7 +174,7 @@ static void *run_lane(void *arg)
     struct lane *lane = arg;
     struct notifier *n = lane->notifier;
 
-    if (lane == &n->names)
+    if (lane != &n->attrs)
         keep_only(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
     while (!n->leaving) {
@@ -177,7 +190,10 @@ static void *run_lane(void *arg)
         if (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US)) {
             list_insert(&lane->deferred, &notice->link);
         } else {
-            send_notice(n, notice);
+            if (enter_kernel(n)) {
+                lane->send(n, notice);
+                leave_kernel(n);
+            }
             free(notice);
         }
         pthread_mutex_lock(&n->lock);
@@ -235,11 +251,20 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
 {
     return (struct kernel_ops){.revoke_name = revoke_name,
                                .revoke_attrs = revoke_attrs,
+                               .visit = visit,
                                .await_names = await_names,
                                .drop_pages = drop_pages,
                                .extend = extend,
                                .arg = n,
                                .expires_names = conn->capable & FUSE_CAP_EXPIRE_ONLY};
+}
+
+static void init_lane(struct notifier *n, struct lane *lane,
+                      void (*send)(struct notifier *n, const struct notice *notice))
+{
+    *lane = (struct lane){.notifier = n, .send = send};
+    list_init(&lane->queue);
+    list_init(&lane->deferred);
 }
 
 struct notifier *notifier_new(struct fuse_session *session, const struct mount *m)
@@ -252,11 +277,9 @@ struct notifier *notifier_new(struct fuse_session *session, const struct mount *
     n->mount = m;
     pthread_mutex_init(&n->lock, NULL);
     pthread_cond_init(&n->changed, NULL);
-    n->names.notifier = n->attrs.notifier = n;
-    list_init(&n->names.queue);
-    list_init(&n->names.deferred);
-    list_init(&n->attrs.queue);
-    list_init(&n->attrs.deferred);
+    init_lane(n, &n->names, send_name);
+    init_lane(n, &n->attrs, send_attrs);
+    init_lane(n, &n->visits, send_visit);
     return n;
 }
 
@@ -274,7 +297,9 @@ int notifier_start(struct notifier *n)
 {
     int err = start_lane(&n->names);
 
-    return err < 0 ? err : start_lane(&n->attrs);
+    if (err == 0)
+        err = start_lane(&n->attrs);
+    return err < 0 ? err : start_lane(&n->visits);
 }
 
 bool notifier_leave(struct notifier *n)
@@ -296,6 +321,8 @@ void notifier_stop(struct notifier *n)
         pthread_join(n->names.thread, NULL);
     if (n->attrs.started)
         pthread_join(n->attrs.thread, NULL);
+    if (n->visits.started)
+        pthread_join(n->visits.thread, NULL);
 }
 
 static void free_queue(struct list *queue)
@@ -311,6 +338,7 @@ void notifier_free(struct notifier *n)
     free_queue(&n->names.queue);
     free_queue(&n->names.deferred);
     free_queue(&n->attrs.queue);
+    free_queue(&n->visits.queue);
     pthread_cond_destroy(&n->changed);
     pthread_mutex_destroy(&n->lock);
     free(n);

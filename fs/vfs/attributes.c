@@ -9,6 +9,7 @@
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
 #include "fs/vfs/change.h"
+#include "fs/vfs/place.h"
 
 /* --- showing --- */
 
@@ -84,8 +85,8 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
     } else if (in->kind == INODE_FILE) {
         err = bound_read(fs, who, in, REACH_EITHER, args, &res, &found);
         read_result_fini(&res);
-    } else if (!inode_is_gone(in)) {
-        err = fs_refresh_dir(fs, who, in, args.from);
+    } else {
+        err = place_refresh(fs, who, in, REACH_EITHER);
     }
     return err == -ENOENT ? 0 : err; /* it is gone, and shows its last attributes */
 }
@@ -124,8 +125,10 @@ static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
 
     if (err < 0)
         dirtime_give_back(fs, in, pending_ns);
-    if (err == -ENOENT)
-        return core_refuse(fs, who, in->id);
+    if (err == -ENOENT) { /* only those who are in it can see the directory any more */
+        inode_change_locally(fs->inodes, in, ch);
+        return 0;
+    }
     return err == -EOPNOTSUPP ? -EPERM : err;
 }
 

@@ -4,6 +4,8 @@
 #include <errno.h>
 
 #include "fs/core/dirtime.h"
+#include "fs/core/marker.h"
+#include "fs/vfs/place.h"
 
 struct changing {
     struct fs *fs;
@@ -23,6 +25,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (!live && !dir)
         return -ENOENT;
+    if (dir && marker_check(next->key, cur, dir_number(c->fs, c->in)) < 0)
+        return -EAGAIN;
     next->same_value = live;
     if (dir)
         (void)dirtime_join(c->fs, c->in, cur->version, &m, &c->time);
@@ -33,12 +37,13 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     return change->edit != NULL ? change->edit(change->ctx, cur, &next->rec) : 0;
 }
 
-static int change_dir(struct changing *c, struct caller *who, struct write_args *args)
+/* -EAGAIN: the directory has left its key, or is about to. */
+static int change_marker(struct changing *c, struct caller *who, struct write_args *args)
 {
     struct fs *fs = c->fs;
     struct cache_mark mark = cache_mark(fs->inodes, args->key, args->key);
     struct write_result res = {0};
-    int err = prefix_is_marker(args->key) ? core_write(fs, who, args, &res) : -EOPNOTSUPP;
+    int err = key_is_marker(args->key) ? core_write(fs, who, args, &res) : -EOPNOTSUPP;
 
     if (err == 0)
         dir_stored(fs, c->in, args->key, &res, &mark);
@@ -67,19 +72,44 @@ static int change_file(struct changing *c, struct caller *who, enum reach reach,
     return err;
 }
 
+static int change_entered(struct changing *c, struct caller *who, enum reach reach)
+{
+    struct write_args args = {.edit = edit, .ctx = c};
+    struct key_use k;
+    int err = key_enter(c->fs, who, c->in, &k);
+
+    args.key = buf_span(&k.key);
+    if (c->in->kind == INODE_FILE && (err == 0 || err == -ENOENT))
+        err = change_file(c, who, reach, &args);
+    else if (err == 0)
+        err = change_marker(c, who, &args);
+    key_leave(c->fs, &k);
+    return err;
+}
+
 int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                  const struct record_change *change)
 {
     struct changing c = {.fs = fs, .in = in, .change = change};
-    struct write_args args = {.edit = edit, .ctx = &c};
-    struct key_use k;
-    int err = key_enter(fs, who, in, &k);
+    struct found found;
+    bool may_be_gone;
+    int err;
 
-    args.key = buf_span(&k.key);
-    if (in->kind == INODE_FILE && (err == 0 || err == -ENOENT))
-        err = change_file(&c, who, reach, &args);
-    else if (err == 0)
-        err = change_dir(&c, who, &args);
-    key_leave(fs, &k);
+    if (in->kind == INODE_FILE)
+        return change_entered(&c, who, reach);
+    if (in->id == INODE_ROOT) {
+        err = change_entered(&c, who, reach);
+        return err == -EAGAIN ? -EBUSY : err;
+    }
+    /* Without a number to check, the edit would bring a removed directory back. */
+    may_be_gone = inode_is_gone(in) ||
+                  (inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) != ATTRS_VALID &&
+                   found.meta.ino == 0);
+    err = may_be_gone ? -EAGAIN : change_entered(&c, who, reach);
+    while (err == -EAGAIN) {
+        err = place_refresh(fs, who, in, reach);
+        if (err == 0)
+            err = change_entered(&c, who, reach);
+    }
     return err;
 }

@@ -21,8 +21,10 @@
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
 #include "fs/core/dirtime.h"
+#include "fs/core/marker.h"
 #include "fs/core/root.h"
 #include "fs/file/file.h"
+#include "fs/vfs/place.h"
 
 #define DOTS 2u
 /* Few enough to be removed before their reservations expire: */
@@ -179,7 +181,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
         return 0;
     err = subtree_name(d->root, &d->names, buf_span(&d->prefix), e->key, &is_dir);
     if (err == -ENOENT) {
-        d->exists = d->exists || prefix_is_marker(buf_span(&d->prefix));
+        d->exists = d->exists || key_is_marker(buf_span(&d->prefix));
         return 0; /* the directory's own marker, or of a piece: not in it */
     }
     if (err < 0)
@@ -295,41 +297,73 @@ static void take_mark(struct dir_handle *d, const struct cache_mark *page, bool 
         d->mark.epoch = 0;
 }
 
-static int fetch_entered(struct fs *fs, struct caller *who, struct dir_handle *d)
+/*
+ * The target of a move is there beside its source, and has no number yet. -EAGAIN: the page had
+ * one, and that move has ended.
+ */
+static int await_arrivals(struct fs *fs, struct caller *who, const struct list_result *page)
 {
-    struct list_args args = {.prefix = buf_span(&d->prefix),
-                             .start_after = buf_span(&d->position),
-                             .delimiter = true,
-                             .may_pause = true,
-                             .limit = LIST_LIMIT_DEFAULT};
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    struct record_copy marker = {0};
+    struct entry e;
+    int err = 0;
+
+    while (err == 0 && entry_next(&c, &e) > 0) {
+        if (e.prefix_len != e.key.len || e.rdev != 0 || e.no_xattrs || (e.flags & ENTRY_DAMAGED))
+            continue;
+        err = marker_read(fs, who, e.key, &marker);
+        if (err == 0 && ballot_cmp(marker.rec.version, e.version) != 0) {
+            cache_invalidate(fs->inodes, e.key);
+            err = -EAGAIN;
+        }
+    }
+    record_copy_fini(&marker);
+    return err;
+}
+
+/* -EAGAIN: the page may show a part of a move. */
+static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
+                     struct list_result *page, struct cache_mark *mark)
+{
+    struct list_args args = {.delimiter = true, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
+    struct dir_use use;
+    int err = enter(fs, who, d, &use);
+
+    if (err < 0)
+        return err;
+    args.prefix = buf_span(&d->prefix);
+    args.start_after = buf_span(&d->position);
+    d->read_us = core_now_us();
+    err = core_list_dir(fs, who, &args, page, mark);
+    dir_moves_leave(&fs->moves, &use);
+    if (err < 0)
+        return err == -EAGAIN ? -EHOSTDOWN : err;
+    err = place_recheck(fs, who, d->in, args.prefix, REACH_HANDLE);
+    return err < 0 ? err : await_arrivals(fs, who, page);
+}
+
+static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
+{
     struct list_result page = {0};
     struct cache_mark mark;
-    int err;
+    int err = d->broken;
 
-    d->read_us = core_now_us();
-    err = core_list_dir(fs, who, &args, &page, &mark);
-    take_mark(d, &mark, args.start_after.len == 0);
-    if (err == 0)
+    if (err < 0)
+        return err;
+    do {
+        list_result_fini(&page);
+        page = (struct list_result){0};
+        err = list_page(fs, who, d, &page, &mark);
+    } while (err == -EAGAIN);
+    if (err == 0) {
+        take_mark(d, &mark, d->position.len == 0);
         err = d->broken = take_page(fs, d, &page);
+    }
     if (err == 0 && d->complete && d->n == 0 && !d->exists) {
         d->started = false; /* the next call starts again */
         err = -ENOENT;
     }
     list_result_fini(&page);
-    return err;
-}
-
-static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
-{
-    struct dir_use use;
-    int err = d->broken;
-
-    if (err == 0)
-        err = enter(fs, who, d, &use);
-    if (err == 0) {
-        err = fetch_entered(fs, who, d);
-        dir_moves_leave(&fs->moves, &use);
-    }
     return err;
 }
 
@@ -441,8 +475,8 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
 
     if (in == NULL)
         return -ESTALE;
-    err = in->kind == INODE_DIR ? fs_check_dir(fs, who, in) : -ENOTDIR;
-    if (err == 0) {
+    err = in->kind == INODE_DIR ? fs_check_dir(fs, who, id) : -ENOTDIR;
+    if (err == 0 || err == -ENOENT) { /* one that is gone lists as empty */
         d = (struct dir_handle *)calloc(1, sizeof(*d));
         err = d == NULL ? -ENOMEM : 0;
     }
@@ -622,6 +656,15 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *
     return err == -ENOMEM ? err : 0;
 }
 
+/* Only a lookup reads the marks of a move, and corrects the inodes after one. */
+static bool may_have_moved(struct fs *fs, struct span key, const struct found *found)
+{
+    struct inode *rival = found->kind == INODE_DIR ? inode_rival(fs->inodes, key, found) : NULL;
+
+    inode_put(fs->inodes, rival);
+    return rival != NULL || (found->kind == INODE_DIR && !(found->facts & FOUND_NO_XATTRS));
+}
+
 int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
                         struct fs_entry *out)
 {
@@ -641,7 +684,8 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     if (err == 0)
         open = fs_file_of_key(fs, buf_span(&key));
     /* The kernel has to ask for a file that is open, or known to have changed since. */
-    if (err == 0 && (open != NULL || cache_has_changed(fs->inodes, &mark) ||
+    if (err == 0 && (open != NULL || may_have_moved(fs, buf_span(&key), &e->found) ||
+                     cache_has_changed(fs->inodes, &mark) ||
                      (mark.epoch != 0 && !cache_mark_holds(fs->inodes, &mark))))
         err = -EAGAIN;
     if (err == 0)

@@ -45,6 +45,7 @@ struct fs_opts {
      * at any replica that answers.
      */
     bool read_one;
+    bool read_only;
     bool nocto; /* an open for reading trusts the change feed */
     bool checks_permissions; /* the kernel does, by default_permissions */
     unsigned max_threads;    /* that serve calls; 0: no limit */

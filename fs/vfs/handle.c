@@ -12,6 +12,7 @@
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/vfs/impl.h"
+#include "fs/vfs/place.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */
 #define SHARE_MAX (1u << 30) /* the same if blocks are shared: the reply has 32 bits */
@@ -265,9 +266,39 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
     return is_redirection(fs, who, h) ? 0 : fs_fsync(fs, who, h);
 }
 
+/* The first commit creates the name, in a directory that may have left since the open. */
+static int store_new(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct inode *in = file_inode(f);
+    struct key_use k;
+    struct buf key = {0};
+    int err;
+
+    if (inode_key(fs->inodes, in, &key) == 0)
+        place_follow(fs, who, buf_span(&key));
+    buf_fini(&key);
+    err = key_enter(fs, who, in, &k);
+    if (err == 0 || err == -ENOENT)
+        err = file_flush(fs, who, f);
+    if (err == 0 && k.entered && in->state == INODE_LINKED)
+        err = place_confirm(fs, who, buf_span(&k.key));
+    else if (err == -EAGAIN)
+        err = -EHOSTDOWN;
+    if (err == -ENOENT)
+        inode_set_state(fs->inodes, in, INODE_STALE);
+    if (err == -EAGAIN)
+        buf_add_span(&key, buf_span(&k.key));
+    key_leave(fs, &k);
+    if (key.len > 0)
+        place_follow(fs, who, buf_span(&key));
+    buf_fini(&key);
+    return err == -EAGAIN ? 0 : err == -ENOENT ? -ESTALE : err;
+}
+
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
-    int err = file_flush(fs, who, h->file);
+    int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
+                                                      : file_flush(fs, who, h->file);
 
     return atomic_exchange(&h->lost_data, false) ? -ENOLCK : err;
 }

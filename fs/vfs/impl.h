@@ -43,35 +43,23 @@ struct entry_terms {
     bool caches_name;
 };
 /* Fills *out, the reply for a file or directory that was found under a key, and counts it as a
- * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next two) */
+ * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next) */
 int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct found *found,
                 const struct entry_terms *terms, struct fs_entry *out);
-/* Asks the cluster for a directory. -ESTALE: it is gone, and the kernel walks the path again. */
-int fs_refresh_dir(struct fs *fs, struct caller *who, struct inode *in, enum read_from from);
-/* The same, but only if the kernel may have used its name without asking, and no cached result
- * vouches for it. The second is for a call that makes, moves or removes a name in dir. */
-int fs_check_dir(struct fs *fs, struct caller *who, struct inode *dir);
-static inline int fs_check_dir_exists(struct fs *fs, struct caller *who, struct inode *dir)
-{
-    return fs_check_dir(fs, who, dir) == -ESTALE ? -ESTALE : 0; /* other errors will recur */
-}
+/*
+ * place_check(), and for a directory without a number also that it exists, if the kernel may have
+ * used its name without asking. For a call that lists it, or makes, moves or removes a name in it.
+ */
+int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id);
 /* True if the caller may remove only its own files from dir, which is sticky. (tree.c) */
 bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir);
 /* Fills *out with the attributes that programs see: the inode's, with changes made here that the
  * cluster does not have yet. May wait for the kernel, see file_sync_kernel(). (attributes.c) */
 void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *out);
 
-/*
- * Moves a directory, with all keys below it, from one prefix to another. parent: the directory it
- * is in. into: the program asked to move it into `new`, under its own name, and that completes an
- * interrupted move to `new`. (rename_dir.c)
- */
-int fs_rename_dir(struct fs *fs, struct caller *who, struct inode *parent, struct span old,
-                  struct span new, bool noreplace, bool into);
-/* Returns 1 if this rename, of a directory into another one under its own name, completes an
- * interrupted move of `from` to the directory that `to` is in. Else 0, or an error. */
-int fs_rename_is_resumed(struct fs *fs, struct caller *who, const struct name *from,
-                         const struct name *to);
+/* Moves the directory `source`, which has the first name, with all below it. (rename_dir.c) */
+int fs_rename_dir(struct fs *fs, struct caller *who, const struct name *from, const struct name *to,
+                  const struct found *source, bool noreplace);
 /* Returns the open file of a key, with a reference; NULL: it is not open here. (tree.c) */
 struct file *fs_file_of_key(struct fs *fs, struct span key);
 /* The same for a call that will hold the file. Whoever opens a file while it is renamed or removed
@@ -83,8 +71,7 @@ int fs_file_to_hold(struct fs *fs, struct span key, struct file **out);
 int fs_hold_key(struct fs *fs, struct caller *who, struct span key, struct file **out);
 /* Ends file_hold() and drops the reference. Accepts NULL. (tree.c) */
 void fs_unhold(struct fs *fs, struct file *f);
-/* Like dir_check_empty(), but files that were created here and are not stored yet count too.
- * (tree.c) */
-int fs_check_empty(struct fs *fs, struct caller *who, struct span prefix);
+/* True if a file below the prefix was created here, and is not stored yet. (tree.c) */
+bool fs_has_pending(struct fs *fs, struct span prefix);
 
 #endif

@@ -4,6 +4,10 @@
 #include <errno.h>
 
 #include "fs/core/root.h"
+#include "fs/vfs/place.h"
+
+/* One with the name and one with the number. A restored copy of a directory stays a rival. */
+#define RIVALS_MAX 2u
 
 /* Errors as inode_remember(). An inode whose readers keep an overwritten version stays theirs. */
 static int remember(struct fs *fs, struct caller *who, struct span key, const struct found *found,
@@ -77,7 +81,9 @@ static bool find_listed(struct fs *fs, struct caller *who, const struct buf *key
     return listed;
 }
 
-static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct fs_entry *out)
+/* -EAGAIN: look again, after *rival, if that is set, has been corrected. rival: may be NULL. */
+static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **rival,
+                   struct fs_entry *out)
 {
     struct lookup_result r = {.mark = name_mark(fs, n)};
     struct entry_terms terms = {.mark = &r.mark, .use = VALID_NEXT_CALL};
@@ -86,6 +92,9 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     if (!find_listed(fs, who, &n->subdir, INODE_DIR, &r.found) &&
         !find_listed(fs, who, &n->file, INODE_FILE, &r.found) && !fs_find_pending(fs, n, &r.found))
         err = name_find(fs, who, n, fs_from(fs, READ_ONE_IN_NEED), &r.found);
+    if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
+        (*rival = inode_rival(fs->inodes, buf_span(&n->subdir), &r.found)) != NULL)
+        return -EAGAIN;
     terms.until_us = core_now_us() + NEXT_CALL_US;
     /* If a retry's name stays uncached, no later system call can be mistaken for that retry. */
     terms.caches_name =
@@ -103,20 +112,56 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     return err;
 }
 
-int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
-              struct fs_entry *out)
+static int look_up_in_place(struct fs *fs, struct caller *who, struct inode *dir, const char *text,
+                            struct fs_entry *out)
 {
+    unsigned n_rivals = 0;
     struct name n;
     int err;
 
     do {
-        err = name_resolve(fs, who, parent, text, &n);
+        struct inode *rival = NULL;
+
+        err = place_check(fs, who, dir, REACH_HANDLE);
+        if (err == 0)
+            err = name_resolve(fs, who, dir->id, text, &n);
         if (err < 0)
             return err == -EINVAL ? -ENOENT : err; /* a name that nothing can have does not exist */
-        err = look_up(fs, who, &n, out);
-        name_fini(fs, &n);
+        err = look_up(fs, who, &n, n_rivals < RIVALS_MAX ? &rival : NULL, out);
+        err = name_leave(fs, who, &n, REACH_HANDLE, err);
+        if (rival != NULL) {
+            int failed = place_correct(fs, who, rival);
+
+            err = failed < 0 ? failed : err;
+            n_rivals++;
+            inode_put(fs->inodes, rival);
+        }
     } while (err == -EAGAIN && !caller_stopped(who));
     return err == -EAGAIN ? -EINTR : err;
+}
+
+/*
+ * If the directory has lost its name (place.h), only a lookup that finds something is refused:
+ * mkdir, mknod, symlink and link do not try again after their last lookup.
+ */
+int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+              struct fs_entry *out)
+{
+    struct inode *dir = inode_get(fs->inodes, parent);
+    bool is_retry = walks_has_refused(fs->walks, who);
+    unsigned n_moves = dir != NULL ? dir->n_foreign_moves : 0;
+    int err = dir != NULL ? look_up_in_place(fs, who, dir, text, out) : -ESTALE;
+
+    if (err == 0 && !is_retry && dir->n_foreign_moves != n_moves) {
+        inode_forget(fs->inodes, out->id, 1);
+        err = core_refuse(fs, who, parent);
+    } else if (err == -ENOENT && !is_retry && dir->state == INODE_STALE &&
+               kernel_may_have_name(fs->inodes, dir) &&
+               name_find_in_successor(fs, who, parent, text) == 0) {
+        err = core_refuse(fs, who, parent);
+    }
+    inode_put(fs->inodes, dir);
+    return err;
 }
 
 void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup)
@@ -126,43 +171,19 @@ void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup)
 
 /* --- directories --- */
 
-int fs_refresh_dir(struct fs *fs, struct caller *who, struct inode *in, enum read_from from)
+int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
 {
-    struct buf key = {0};
-    struct cache_mark mark;
+    struct inode *dir = inode_get(fs->inodes, id);
     struct found found;
-    uint64_t n_ended;
-    int err;
-
-    do {
-        n_ended = dir_moves_ended(&fs->moves);
-        found = (struct found){0};
-        buf_clear(&key);
-        err = inode_last_key(fs->inodes, in, &key);
-        mark = cache_mark_dir(fs->inodes, buf_span(&key));
-        /* READ_ONE saves nothing: nearly all nodes are asked for keys below the prefix anyway. */
-        if (err == 0)
-            err = key_find_dir(fs, who, buf_span(&key), from == READ_ONE ? READ_ONE_IN_NEED : from,
-                               &found);
-    } while (err == -ENOENT && fs_has_moved(fs, who, in, n_ended));
-    if (err == 0 || err == -ENOENT)
-        (void)inode_update(fs->inodes, in, buf_span(&key), &found, &mark);
-    buf_fini(&key);
-    if (err != -ENOENT)
-        return err;
-    kernel_await_names(fs->inodes); /* or the caller's next path might lead here again */
-    return core_refuse(fs, who, in->id);
-}
-
-int fs_check_dir(struct fs *fs, struct caller *who, struct inode *dir)
-{
-    struct found found;
+    int err = dir != NULL ? place_check(fs, who, dir, REACH_NAME) : 0;
 
     /* No lookup refreshes the root, whose group new files may inherit. */
-    if (dir->id == INODE_ROOT && cache_is_live(fs->inodes))
+    if (id == INODE_ROOT && cache_is_live(fs->inodes))
         root_refresh(fs, who, dir);
-    if (!kernel_may_have_name(fs->inodes, dir) || inode_is_gone(dir) ||
-        inode_recall(fs->inodes, dir, VALID_CACHED, 0, &found) == ATTRS_VALID)
-        return 0;
-    return fs_refresh_dir(fs, who, dir, READ_MAJORITY);
+    if (err == 0 && dir != NULL && kernel_may_have_name(fs->inodes, dir) &&
+        inode_recall(fs->inodes, dir, VALID_CACHED, 0, &found) != ATTRS_VALID &&
+        found.meta.ino == 0)
+        err = place_refresh(fs, who, dir, REACH_NAME);
+    inode_put(fs->inodes, dir);
+    return err;
 }

@@ -6,7 +6,17 @@
 #include <string.h>
 
 #include "fs/core/dirtime.h"
+#include "fs/core/marker.h"
 #include "fs/file/file.h"
+#include "fs/vfs/place.h"
+
+static int name_enter_to_change(struct fs *fs, struct caller *who, uint64_t parent,
+                                const char *text, struct name *out)
+{
+    int err = fs_check_dir(fs, who, parent);
+
+    return err < 0 ? err : name_resolve(fs, who, parent, text, out);
+}
 
 /* --- making ----------------------------------------------------------------------------------- */
 
@@ -41,9 +51,10 @@ static int create_or_open(struct fs *fs, struct caller *who, const struct meta *
     return 0;
 }
 
+/* *unconfirmed: gets the key, if the directory may have left. */
 static int make_named(struct fs *fs, struct caller *who, const struct name *n,
                       enum creation_mode mode, struct span value, struct found *made,
-                      struct fs_entry *out)
+                      struct buf *unconfirmed, struct fs_entry *out)
 {
     struct span key = buf_span(made->kind == INODE_DIR ? &n->subdir : &n->file);
     struct meta dir = inode_attrs(fs->inodes, n->dir).meta;
@@ -66,6 +77,11 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
         err = key_create(fs, who, key, value, made);
     if (err < 0)
         return err == -EEXIST && mode == CREATE_OR_OPEN ? core_refuse(fs, who, 0) : err;
+    err = made->source == SOURCE_WRITE ? place_confirm(fs, who, key) : 0;
+    if (err == -EAGAIN)
+        buf_add_span(unconfirmed, key);
+    else if (err < 0)
+        return err;
     dirtime_touch(fs, n->dir);
     terms.until_us = core_now_us() + NEXT_CALL_US;
     err = fs_entry_of(fs, who, key, made, &terms, out);
@@ -76,20 +92,22 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
 int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
             enum creation_mode mode, struct span value, struct found *made, struct fs_entry *out)
 {
+    struct buf unconfirmed = {0};
     struct name n;
-    int err = name_resolve(fs, who, parent, text, &n);
+    int err = name_enter_to_change(fs, who, parent, text, &n);
 
     if (err < 0)
         return err;
     err = made->kind == INODE_DIR ? n.subdir_err : n.file_err;
-    if (err == 0 && made->kind == INODE_DIR && !prefix_is_marker(buf_span(&n.subdir)))
+    if (err == 0 && made->kind == INODE_DIR && !key_is_marker(buf_span(&n.subdir)))
         err = -EINVAL; /* a piece of a long name */
     if (err == 0)
-        err = fs_check_dir_exists(fs, who, n.dir);
-    if (err == 0)
-        err = make_named(fs, who, &n, mode, value, made, out);
-    name_fini(fs, &n);
-    return err;
+        err = make_named(fs, who, &n, mode, value, made, &unconfirmed, out);
+    err = name_leave(fs, who, &n, REACH_NAME, err);
+    if (unconfirmed.len > 0)
+        place_follow(fs, who, buf_span(&unconfirmed));
+    buf_fini(&unconfirmed);
+    return err == -EAGAIN ? core_refuse(fs, who, 0) : err;
 }
 
 int fs_mknod(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
@@ -188,13 +206,13 @@ bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *di
 /* Deletes the file that the kernel has looked up. If it is open, its handles keep their version. */
 static int unlink_name(struct fs *fs, struct caller *who, const struct name *n, struct file *f)
 {
-    struct write_args args = {.edit = deletion_edit, .ctx = &(struct deletion){0}};
+    struct write_args args = {.edit = deletion_edit};
     struct inode *in = f != NULL ? file_inode(f) : NULL;
     int err;
 
     if (in == NULL) /* the kernel has the inode of an earlier file */
         return fs_is_guarded_dir(fs, who, n->dir) ? core_refuse(fs, who, 0)
-                                                  : key_delete(fs, who, buf_span(&n->file), NULL);
+                                                  : key_delete(fs, who, buf_span(&n->file));
     err = file_retain(fs, who, f);
     if (err == 0)
         err = bound_write(fs, who, in, REACH_NAME, &args);
@@ -205,58 +223,48 @@ static int unlink_name(struct fs *fs, struct caller *who, const struct name *n, 
     return err;
 }
 
-int fs_unlink(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
+static int unlink_entered(struct fs *fs, struct caller *who, const struct name *n, const char *text)
 {
     struct file *f = NULL;
-    struct name n;
-    int err = name_resolve(fs, who, parent, text, &n);
+    int err = n->file.len > 0 ? dir_keep(fs, who, n->dir) : -ENOENT;
 
-    if (err < 0)
-        return err == -EINVAL ? -ENOENT : err;
-    err = n.file.len == 0 ? -ENOENT : fs_check_dir_exists(fs, who, n.dir);
     if (err == 0)
-        err = dir_keep(fs, who, n.dir);
-    if (err == 0)
-        err = fs_hold_key(fs, who, buf_span(&n.file), &f);
+        err = fs_hold_key(fs, who, buf_span(&n->file), &f);
     if (err == 0) {
-        fs_prepare_unlinks(fs, n.dir, text);
-        err = unlink_name(fs, who, &n, f);
+        fs_prepare_unlinks(fs, n->dir, text);
+        err = unlink_name(fs, who, n, f);
     }
-    if (err == 0)
-        dirtime_touch(fs, n.dir);
     fs_unhold(fs, f);
-    name_fini(fs, &n);
     return err;
 }
 
-int fs_check_empty(struct fs *fs, struct caller *who, struct span prefix)
+bool fs_has_pending(struct fs *fs, struct span prefix)
 {
     struct file **files;
     bool pending = false;
     size_t n;
-    int err = inode_files_below(fs->inodes, prefix, &files, &n);
 
-    if (err < 0)
-        return err;
+    if (inode_files_below(fs->inodes, prefix, &files, &n) < 0)
+        return true;
     for (size_t i = 0; i < n; i++) {
         pending = pending || file_status(files[i]).pending;
         file_put(fs, files[i]);
     }
     free(files);
-    return pending ? -ENOTEMPTY : dir_check_empty(fs, who, prefix);
+    return pending;
 }
 
 /*
  * Deletes the marker of a directory that was found empty. If somebody has made something in it
- * since, the directory still exists through its keys, and gets its marker back: -ENOTEMPTY, or the
+ * since, the directory still exists through its keys, and gets its marker back: -EAGAIN, or the
  * error that kept us from finding out. But if there is a marker again, ours is gone, and somebody
  * has made a new directory: it is theirs.
  */
-static int remove_dir(struct fs *fs, struct caller *who, struct span prefix)
+static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uint64_t number)
 {
     struct record_copy marker = {0};
     struct found found;
-    int err = marker_take(fs, who, prefix, &marker);
+    int err = marker_take(fs, who, prefix, number, &marker);
 
     if (err == 0) {
         err = key_find_dir(fs, who, prefix, READ_MAJORITY, &found);
@@ -265,36 +273,63 @@ static int remove_dir(struct fs *fs, struct caller *who, struct span prefix)
         } else { /* also if it cannot be known */
             int given = marker_give_back(fs, who, prefix, &marker.rec);
 
-            err = err < 0 ? err : given < 0 ? given : -ENOTEMPTY;
+            err = err < 0 ? err : given < 0 ? given : -EAGAIN;
         }
     }
     record_copy_fini(&marker);
     return err;
 }
 
-int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
+static int rmdir_entered(struct fs *fs, struct caller *who, const struct name *n, const char *text)
+{
+    struct span prefix = buf_span(&n->subdir);
+    struct inode *in;
+    int err;
+
+    if (prefix.len == 0)
+        return -ENOTDIR;
+    in = inode_find(fs->inodes, prefix, INODE_DIR);
+    do { /* whoever has stored a key meanwhile may have withdrawn it: see place_confirm() */
+        err = fs_has_pending(fs, prefix) ? -ENOTEMPTY : dir_check_empty(fs, who, prefix);
+        if (err == 0)
+            err = dir_keep(fs, who, n->dir);
+        if (err == 0) {
+            fs_prepare_unlinks(fs, n->dir, text);
+            err = remove_dir(fs, who, prefix, in != NULL ? dir_number(fs, in) : 0);
+        }
+    } while (err == -EAGAIN);
+    if (err == 0)
+        inode_set_state(fs->inodes, in, INODE_UNLINKED);
+    inode_put(fs->inodes, in);
+    return err == -ESTALE ? core_refuse(fs, who, 0) : err;
+}
+
+typedef int removal_fn(struct fs *fs, struct caller *who, const struct name *n, const char *text);
+
+static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                       removal_fn *remove)
 {
     struct name n;
-    int err = name_resolve(fs, who, parent, text, &n);
+    int err;
 
-    if (err < 0)
-        return err == -EINVAL ? -ENOENT : err;
-    err = n.subdir.len == 0 ? -ENOTDIR : fs_check_dir_exists(fs, who, n.dir);
-    if (err == 0)
-        err = fs_check_empty(fs, who, buf_span(&n.subdir));
-    if (err == 0)
-        err = dir_keep(fs, who, n.dir);
-    if (err == 0) {
-        fs_prepare_unlinks(fs, n.dir, text);
-        err = remove_dir(fs, who, buf_span(&n.subdir));
-    }
-    if (err == 0) {
-        struct inode *in = inode_find(fs->inodes, buf_span(&n.subdir), INODE_DIR);
-
-        inode_set_state(fs->inodes, in, INODE_UNLINKED);
-        inode_put(fs->inodes, in);
-        dirtime_touch(fs, n.dir);
-    }
-    name_fini(fs, &n);
+    do {
+        err = name_enter_to_change(fs, who, parent, text, &n);
+        if (err < 0)
+            return err == -EINVAL ? -ENOENT : err;
+        err = remove(fs, who, &n, text);
+        if (err == 0)
+            dirtime_touch(fs, n.dir);
+        err = name_leave(fs, who, &n, REACH_NAME, err == -EAGAIN ? -EHOSTDOWN : err);
+    } while (err == -EAGAIN);
     return err;
+}
+
+int fs_unlink(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
+{
+    return remove_name(fs, who, parent, text, unlink_entered);
+}
+
+int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
+{
+    return remove_name(fs, who, parent, text, rmdir_entered);
 }

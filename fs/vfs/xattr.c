@@ -14,7 +14,7 @@
 #include "common/base/limits.h"
 #include "fs/file/file.h"
 #include "fs/vfs/change.h"
-#include "fs/vfs/move_mark.h"
+#include "fs/vfs/place.h"
 
 #define PREFIX "user."
 #define OWN_PREFIX "user.kvfs."
@@ -36,13 +36,16 @@ static int read_marker(struct fs *fs, struct caller *who, struct inode *in, stru
                        struct read_result *out)
 {
     struct key_use k;
-    int err = key_enter(fs, who, in, &k);
+    int err = place_check(fs, who, in, REACH_EITHER);
 
+    if (err < 0)
+        return err;
+    err = key_enter(fs, who, in, &k);
     args->key = buf_span(&k.key);
-    if (err == 0 && prefix_is_marker(args->key))
+    if (err == 0 && key_is_marker(args->key))
         err = core_read(fs, who, args, out);
     key_leave(fs, &k);
-    return err == -ENOENT ? core_refuse(fs, who, in->id) : err;
+    return err;
 }
 
 /* Reads the record that holds the attributes. -ENOENT: the file is gone, or not stored yet. */
@@ -181,7 +184,8 @@ int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out
         while ((err = attr_next(buf_span(&list), &pos, &kind, &name, &value)) > 0) {
             if (span_eq(name, span_str(LOCK_ID_ATTR)))
                 continue;
-            if (kind != ATTR_XATTR || span_eq(name, span_str(MOVE_ATTR)))
+            if (kind != ATTR_XATTR || span_eq(name, span_str(ORIGIN_ATTR)) ||
+                span_eq(name, span_str(CLAIM_ATTR)))
                 continue;
             buf_add_span(out, name);
             buf_u8(out, 0);

@@ -9,6 +9,7 @@
 
 #include "common/base/log.h"
 #include "node/repair/cleanup.h"
+#include "node/repair/move_watch.h"
 #include "node/repair/redating.h"
 #include "node/repair/stepper.h"
 
@@ -24,10 +25,11 @@ struct upkeep {
     struct stepper *collector, *redater;
     struct cleanup cleanup;
     struct redating redating;
+    struct move_watch *moves;
     /* Set by upkeep_start(), while other threads run already: */
     _Atomic(struct cluster *) cluster;
     _Atomic(struct scrub *) scrub;
-    _Atomic(struct stepper *) cleaner, marker;
+    _Atomic(struct stepper *) cleaner, marker, mover;
     _Atomic unsigned n_notes;
 };
 
@@ -96,6 +98,14 @@ void upkeep_damaged(void *arg, struct span key)
 {
     log_event(LOG_LEVEL_ERROR, "damaged", "key=%s", log_quote(key.data, key.len));
     post_note(arg, NOTE_DAMAGED, key, BALLOT_NONE);
+}
+
+void upkeep_marker(void *arg, struct span key, bool moving)
+{
+    struct upkeep *up = arg;
+
+    if (move_watch_note(up->moves, key, moving))
+        stepper_wake(atomic_load(&up->mover));
 }
 
 static void on_indexed(void *arg)
@@ -233,6 +243,11 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
     if (up == NULL)
         return -ENOMEM;
     up->opts = *opts;
+    up->moves = move_watch_new();
+    if (up->moves == NULL) {
+        free(up);
+        return -ENOMEM;
+    }
     *out = up;
     return 0;
 }
@@ -250,6 +265,13 @@ static uint64_t clean_up(void *cleanup)
 static uint64_t redate(void *redating)
 {
     return redating_step(redating);
+}
+
+static uint64_t complete_moves(void *arg)
+{
+    struct upkeep *up = arg;
+
+    return move_watch_step(up->moves, atomic_load(&up->cluster));
 }
 
 static uint64_t save_marks(void *arg)
@@ -282,6 +304,8 @@ static int start_steppers(struct upkeep *up)
 
     if (err == 0)
         err = start_shared("kv-marks", save_marks, up, &up->marker);
+    if (err == 0)
+        err = start_shared("kv-moves", complete_moves, up, &up->mover);
     up->redating = (struct redating){.replica = up->replica, .cluster = atomic_load(&up->cluster)};
     if (err == 0)
         err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
@@ -322,6 +346,8 @@ void upkeep_stop(struct upkeep *up)
     stepper_stop(atomic_load(&up->cleaner));
     stepper_stop(atomic_load(&up->marker));
     (void)replica_save_marks(up->replica, &(bool){false}); /* what peers have told it since */
+    move_watch_interrupt(up->moves);
+    stepper_stop(atomic_load(&up->mover));
     stepper_stop(up->collector);
     stepper_stop(up->redater);
 }
@@ -333,6 +359,8 @@ void upkeep_free(struct upkeep *up)
     scrub_free(atomic_load(&up->scrub));
     stepper_free(atomic_load(&up->cleaner));
     stepper_free(atomic_load(&up->marker));
+    stepper_free(atomic_load(&up->mover));
+    move_watch_free(up->moves);
     stepper_free(up->collector);
     stepper_free(up->redater);
     redating_fini(&up->redating);

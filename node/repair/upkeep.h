@@ -20,14 +20,15 @@ struct upkeep_opts {
 };
 
 /*
- * Call them in this order. At the start: upkeep_new(); replica_open(), with upkeep_damaged() and
- * upkeep_layout() as its callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(),
- * with the options that it filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster
- * is stopped; upkeep_free(), after it is closed.
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with the next three as its
+ * callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(), with the options that it
+ * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
+ * upkeep_free(), after it is closed.
  */
 int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
 void upkeep_damaged(void *arg, struct span key);
 void upkeep_layout(void *arg, enum layout_event event);
+void upkeep_marker(void *arg, struct span key, bool moving);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
 int upkeep_start(struct upkeep *up, struct cluster *cluster);
 void upkeep_stop(struct upkeep *up); /* NULL is allowed, as below */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/proto/keypath.h"
+#include "common/proto/marker.h"
 #include "node/replica/replica_impl.h"
 
 int present_load(struct replica *r, struct span key, bool want_value, struct present *out)
@@ -263,5 +264,7 @@ int present_count(struct replica *r, struct span key, struct span record)
         return count_damaged(r, key);
     if (err == 0)
         count_in(r->fresh, key, &absent, &rec);
+    if (err == 0 && r->opts.on_marker != NULL && marker_is_moving(key, &rec))
+        r->opts.on_marker(r->opts.on_damage_arg, key, true);
     return err == -EPROTO ? 0 : err; /* a newer program's, which nothing here can change */
 }

@@ -101,7 +101,9 @@ struct replica_opts {
     void (*on_store_damage)(void *arg);
     /* On any thread, perhaps under a lock; must not block or call back. May be NULL. */
     void (*on_layout)(void *arg, enum layout_event event);
-    void *on_damage_arg; /* for these three callbacks */
+    /* Likewise, for each marker that is stored, and for those that replica_index() finds moving. */
+    void (*on_marker)(void *arg, struct span key, bool moving);
+    void *on_damage_arg; /* for these four callbacks */
     /*
      * The membership was refused a layout, because this node has another number in it or began to
      * vote without knowing the cluster; or the store was reverted.

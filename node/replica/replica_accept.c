@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/proto/batch_frame.h"
+#include "common/proto/marker.h"
 #include "node/replica/epoch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
@@ -165,6 +166,8 @@ static void put_end_locked(struct accept *a)
     present_put_end(r, &a->before, &a->put);
     if (r->opts.changes != NULL && !is_bare_parent(m))
         changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
+    if (r->opts.on_marker != NULL && key_is_marker(m->key))
+        r->opts.on_marker(r->opts.on_damage_arg, m->key, marker_is_moving(m->key, &m->record));
     if (span_eq(m->key, LAYOUT_KEY))
         epoch_notify(r, LAYOUT_PROPOSED);
     if (a->put.store.err < 0)

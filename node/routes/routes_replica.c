@@ -17,6 +17,7 @@
 #include "common/base/limits.h"
 #include "common/io/relay.h"
 #include "common/proto/batch_frame.h"
+#include "common/proto/marker.h"
 #include "common/proto/status.h"
 #include "node/replica/batch.h"
 
@@ -279,6 +280,8 @@ static void on_settled(void *arg, struct read_result *res)
     struct raw *w = arg;
     struct reply reply;
 
+    if (w->settle.resolve && marker_is_moving(w->settle.key, &res->rec.rec))
+        upkeep_marker(w->task.service->upkeep, w->settle.key, true);
     replica_end_settled(w->rq, res->err, &res->rec.rec, &reply);
     w->rq = NULL;
     send_reply(&w->task, &reply);

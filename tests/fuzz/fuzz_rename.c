@@ -5,9 +5,8 @@
  */
 #include "tests/fuzz/fuzz.h"
 
+#include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
-#include "fs/vfs/dir_claim.h"
-#include "fs/vfs/move_mark.h"
 
 static void check_round_trip(const struct record *rec)
 {
@@ -46,17 +45,22 @@ static void check_marker(struct span value)
 {
     struct record marker = {.version = {1, 1, 0}};
     struct span from = span_str("a/");
-    struct buf attrs = {0};
-    struct dir_claim claim;
-    uint64_t number;
+    struct buf attrs = {0}, again = {0};
+    struct move_claim claim;
+    struct move_origin origin;
 
     attr_add(&attrs, ATTR_XATTR, span_str(CLAIM_ATTR), value);
-    attr_add(&attrs, ATTR_XATTR, span_str(MOVE_ATTR), value);
+    attr_add(&attrs, ATTR_XATTR, span_str(ORIGIN_ATTR), value);
     marker.attrs = buf_span(&attrs);
-    claim = dir_claim_of(from, &marker);
-    CLAIM(claim.id == 0 || (prefix_is_marker(claim.to) && !span_has_prefix(claim.to, from)));
-    CLAIM(!move_mark_of(&marker, &number, &from) || prefix_is_marker(from));
+    claim = marker_claim(from, &marker);
+    origin = marker_origin(&marker);
+    CLAIM(claim.id == 0 || (key_is_marker(claim.to) && !span_has_prefix(claim.to, from)));
+    CLAIM(origin.number == 0 || key_is_marker(origin.from));
+    CLAIM(marker_set_claim(marker.attrs, claim, &again) == 0);
+    marker.attrs = buf_span(&again);
+    CLAIM(marker_claim(from, &marker).id == claim.id && marker_origin(&marker).number == 0);
     buf_fini(&attrs);
+    buf_fini(&again);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

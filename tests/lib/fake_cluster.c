@@ -24,7 +24,7 @@ struct waiter {
 };
 
 struct cluster {
-    pthread_mutex_t lock; /* all but `delayed`: a rename uses several threads */
+    pthread_mutex_t lock; /* all but `delayed` */
     struct config *cfg;
     struct membership *membership;
     struct health *health;
@@ -217,7 +217,7 @@ static void supersede(struct cluster *c, struct span key, struct write_result *o
     out->rec_is = WRITE_SUPERSEDED;
 }
 
-/* These take the lock, since the threads of a rename may be at work. */
+/* These take the lock, since other threads may be at work. */
 void fake_cluster_put(struct cluster *c, const char *key, const char *text)
 {
     pthread_mutex_lock(&c->lock);
@@ -262,27 +262,28 @@ static void keep_forwards(struct buf *out, const struct item *it, uint64_t but_o
             note_add(out, &n);
 }
 
-void fake_cluster_move(struct cluster *c, const char *from, const char *to)
+/* rec: the attributes under the new name. */
+static void move_locked(struct cluster *c, struct span from, struct span to, struct record rec)
 {
     struct buf notes = {0}, kept = {0};
-    struct draft moved = {.same_value = true, .notes = &kept};
+    struct draft moved = {.rec = rec, .same_value = true, .notes = &kept};
     struct draft left = {.rec.flags = RECORD_TOMBSTONE, .notes = &notes};
-    struct item *it;
 
-    pthread_mutex_lock(&c->lock);
-    it = find(c, span_str(from));
-    moved.rec = it->rec.rec;
     /* The file must not meet its own forward when it is deleted under its new name. */
-    keep_forwards(&kept, find(c, span_str(to)), record_file_id(&moved.rec));
-    note_add(&notes, &(struct note){.kind = NOTE_FORWARD,
-                                    .file = record_file_id(&moved.rec),
-                                    .key = span_str(to)});
-    buf_add_span(&notes, moved.rec.notes);
-    store(c, span_str(to), &moved, it->value);
-    store(c, span_str(from), &left, (struct value){0});
-    pthread_mutex_unlock(&c->lock);
+    keep_forwards(&kept, find(c, to), record_file_id(&rec));
+    note_add(&notes, &(struct note){.kind = NOTE_FORWARD, .file = record_file_id(&rec), .key = to});
+    keep_forwards(&notes, find(c, from), record_file_id(&rec));
+    store(c, to, &moved, find(c, from)->value);
+    store(c, from, &left, (struct value){0});
     buf_fini(&notes);
     buf_fini(&kept);
+}
+
+void fake_cluster_move(struct cluster *c, const char *from, const char *to)
+{
+    pthread_mutex_lock(&c->lock);
+    move_locked(c, span_str(from), span_str(to), find(c, span_str(from))->rec.rec);
+    pthread_mutex_unlock(&c->lock);
 }
 
 unsigned fake_cluster_n_live(struct cluster *c)
@@ -673,28 +674,120 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
     return out->err;
 }
 
-int cluster_write_then(struct cluster *c, const struct write_args args[2], struct waiter *w,
-                       struct write_result out[2])
+static int rename_locked(struct cluster *c, const struct rename_args *args)
 {
-    out[1] = (struct write_result){.err = -ECANCELED, .certain = true};
-    return cluster_write(c, &args[0], w, &out[0]) < 0 ? out[0].err
-                                                      : cluster_write(c, &args[1], w, &out[1]);
+    const struct record *source = record_at(c, args->from);
+    struct record next = *source;
+    int err = record_is_live(source) ? 0 : -ENOENT;
+
+    if (err == 0 && args->check != NULL)
+        err = args->check(args->ctx, source);
+    if (err == 0 && args->edit != NULL)
+        err = args->edit(args->ctx, source, record_at(c, args->to), &next);
+    if (err == 0)
+        move_locked(c, args->from, args->to, next);
+    return err;
 }
 
-/* This cluster reports format 1, in which a mount copies and deletes. */
 int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
                    struct write_result *out)
 {
-    (void)c, (void)args, (void)w;
-    *out = (struct write_result){.err = -EOPNOTSUPP, .certain = true};
+    int fault, err = 0;
+
+    begin_call(c);
+    fault = next_fault(c, w);
+    *out = (struct write_result){.certain = fault == 0 || !c->fail_applied};
+    if (fault == 0 || (c->fail_applied && fault == c->fail_err))
+        err = rename_locked(c, args);
+    out->err = fault != 0 ? fault : err;
+    if (out->err == 0) {
+        assert(record_copy(record_at(c, args->to), &out->rec) == 0);
+        out->snapshot = fake_snapshot_stored(value_at(c, args->to));
+    }
+    pthread_mutex_unlock(&c->lock);
+    pass_moment(c);
     return out->err;
 }
 
 int cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
                  struct write_result *out)
 {
-    (void)args;
-    return cluster_rename(c, NULL, w, out);
+    (void)c, (void)args, (void)w;
+    *out = (struct write_result){.err = -EOPNOTSUPP, .certain = true};
+    return out->err;
+}
+
+/* Appends the first live key that is longer than the prefix. False: there is none. */
+static bool first_below(struct cluster *c, struct span prefix, size_t longer_than, struct buf *out)
+{
+    bool found = false;
+
+    pthread_mutex_lock(&c->lock);
+    for (size_t i = position(c, prefix); i < c->n && !found; i++) {
+        struct span key = buf_span(&c->items[i].key);
+
+        found = span_has_prefix(key, prefix) && key.len > longer_than &&
+                record_is_live(&c->items[i].rec.rec);
+        if (found && out != NULL)
+            buf_add_span(out, key);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return found;
+}
+
+static int check_move(struct cluster *c, const struct move_args *args)
+{
+    const struct record *source = record_at(c, args->from);
+
+    if (!record_is_live(source) || (args->number != 0 && source->rdev != args->number))
+        return -ENOENT;
+    if (args->noreplace && first_below(c, args->to, 0, NULL))
+        return -EEXIST;
+    if (first_below(c, args->from, KEY_LEN_MAX + args->from.len - args->to.len, NULL))
+        return -ENAMETOOLONG;
+    return first_below(c, args->to, args->to.len, NULL) ? -ENOTEMPTY : 0;
+}
+
+/* Each key takes a call. Only the first can fail: after that a node would complete the move. */
+int cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w, struct err *why)
+{
+    struct buf from = {0}, to = {0};
+    int err;
+
+    (void)why;
+    begin_call(c);
+    err = next_fault(c, w);
+    pthread_mutex_unlock(&c->lock);
+    if (err == 0)
+        err = check_move(c, args);
+    while (err == 0 && first_below(c, args->from, 0, &from)) {
+        struct write_result res = {0};
+
+        buf_add_span(&to, args->to);
+        buf_add(&to, from.data + args->from.len, from.len - args->from.len);
+        begin_call(c);
+        (void)next_fault(c, NULL);
+        (void)rename_locked(c, &(struct rename_args){.from = buf_span(&from), .to = buf_span(&to)});
+        assert(record_copy(record_at(c, buf_span(&to)), &res.rec) == 0);
+        pthread_mutex_unlock(&c->lock);
+        pass_moment(c);
+        args->wrote(args->ctx, buf_span(&from), &(struct write_result){.err = -ENOENT});
+        args->wrote(args->ctx, buf_span(&to), &res);
+        write_result_fini(&res);
+        buf_clear(&from);
+        buf_clear(&to);
+    }
+    buf_fini(&from);
+    buf_fini(&to);
+    return err;
+}
+
+/* No marker here has a claim. */
+int cluster_await_move(struct cluster *c, const struct await_args *args, struct waiter *w,
+                       struct err *why)
+{
+    (void)c, (void)args, (void)w;
+    return err_set(why, -ENOSYS, "the fake cluster has no moves to wait for");
 }
 
 void fake_cluster_hold(struct cluster *c)

@@ -235,7 +235,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             fd = os.open(b / "goes", os.O_PATH)
             try:
                 os.rmdir(a / "goes")
-                wait_until(lambda fd=fd: fails(os.fstat, fd) == errno.ESTALE, 30, "the mount hears of the removal")
+                wait_until(lambda fd=fd: os.fstat(fd).st_nlink == 0, 30, "the mount hears of the removal")
             finally:
                 os.close(fd)
             eq((fails(call, b / "goes/new"), os.path.exists(a / "goes")), (errno.ENOENT, False))
@@ -258,7 +258,7 @@ with Claims() as t, Cluster(base_port=21200) as c:
             try:
                 os.rmdir(a / name)
                 replace(a / name)
-                wait_until(lambda fd=fd: fails(os.fstat, fd) == errno.ESTALE, 30, "the mount hears of the replacement")
+                wait_until(lambda fd=fd: os.fstat(fd).st_nlink == 0, 30, "the mount hears of the replacement")
             finally:
                 os.close(fd)
             eq((fails(make, b / name / "new"), os.path.lexists(a / "d/new")), (want, want == 0))

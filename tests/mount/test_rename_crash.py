@@ -1,5 +1,4 @@
-"""test_rename_crash.py - moves that are interrupted, and completed by the same mv; moves by two mounts at once."""
-import contextlib
+"""test_rename_crash.py - moves that are interrupted; moves by two mounts at once."""
 import errno
 import os
 import pathlib
@@ -9,16 +8,10 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, together, wait_until
+from kvtest import Claims, Cluster, eq, soon, together, wait_until
 
 N = int(os.environ.get("RENAME_FILES", "120"))
-KILLS = int(os.environ.get("RENAME_KILLS", "6"))
 SEED = int(os.environ.get("RENAME_SEED", str(random.SystemRandom().randrange(1 << 32))))
-WAYS = {
-    "mv old new": lambda m: subprocess.run(["mv", "old", "new"], cwd=m).returncode,
-    "mv -T old new": lambda m: subprocess.run(["mv", "-T", "old", "new"], cwd=m).returncode,
-    "rename(2)": lambda m: os.rename(m / "old", m / "new") or 0,
-}
 
 
 def contents():
@@ -53,20 +46,6 @@ def check_tree(m, want):
     eq([name for name in want if got[name] != want[name]], [])
 
 
-def whole(m, want):
-    """Checks that each file is whole under either name. Returns how many have only the new one."""
-    n = 0
-    for name, data in want.items():
-        found = []
-        for p in (m / "old" / name, m / "new" / name):  # in this order: a request of the mover may still take effect
-            with contextlib.suppress(FileNotFoundError):
-                eq(p.read_bytes(), data, f"{name} is whole")
-                found.append(p)
-        eq(bool(found), True, f"{name} is somewhere")
-        n += found == [m / "new" / name]
-    return n
-
-
 def kill_in_the_middle(c, mount, left_max):
     """Starts mv, and kills the mount when at most left_max keys are left under the old name."""
     mv = subprocess.Popen(["mv", "old", "new"], cwd=mount.path, stderr=subprocess.DEVNULL)
@@ -82,86 +61,33 @@ with Claims() as t, Cluster(base_port=21600) as c:
     rng = random.Random(SEED)
     print(f"# RENAME_SEED={SEED}", flush=True)
 
-    for way, mv in WAYS.items():
-        with t.claim(f"if the mount is killed during mv, no file is lost or torn, and {way} completes the move"):
-            tries = cut = 0
-            while tries < KILLS // len(WAYS) or cut == 0:
-                eq(tries < KILLS + 20, True, "a kill comes in the middle of the move")
-                make_tree(m, want)
-                kill_in_the_middle(c, mount, rng.randrange(N + 3))
-                mount.start()
-                tries += 1
-                cut += 0 < whole(m, want) < N
-                if (m / "old").exists():
-                    eq(mv(m), 0)
-                check_tree(m, want)
-                subprocess.run(["rm", "-r", m / "new"], check=True)
+    other = c.mount("other")
 
-    with t.claim("a move that was killed four times in a row can still be completed"):
-        make_tree(m, want)
-        for k in range(4):
-            kill_in_the_middle(c, mount, N * (3 - k) // 4)
-            mount.start()
-            whole(m, want)
-        if (m / "old").exists():
-            os.rename(m / "old", m / "new")
-        check_tree(m, want)
-        subprocess.run(["rm", "-r", m / "new"], check=True)
-
-    with t.claim("another mount can complete a move, even while a file in the directory is open"):
-        other = c.mount("other")
-        make_tree(m, want)
-        kill_in_the_middle(c, mount, N // 2)
-        whole(other.path, want)
-        left = [name for name in sorted(want, reverse=True) if (other.path / "old" / name).exists()]  # last to move first
-        with open(other.path / "old" / left[0], "ab") if left else open(os.devnull, "ab") as f:
-            f.write(b"more")
-            if (other.path / "old").exists():  # the move may have been complete when the kill came
-                os.rename(other.path / "old", other.path / "new")
-            if left:
-                want[left[0]] += b"more"
-        check_tree(other.path, want)
-        mount.start()
-        check_tree(m, want)
-        subprocess.run(["rm", "-r", m / "new"], check=True)
-        want = contents()
-
-    with t.claim("after a move that stopped half way, a write to a file's old name does not replace the moved file"):
-        left = []
-        while len(left) < 20:  # else the kill came too late
-            subprocess.run(["rm", "-rf", m / "old", m / "new"], check=True)
+    with t.claim("if the mount is killed during mv, no file is lost or torn, and the move is completed"):
+        for _ in range(2):
             make_tree(m, want)
-            kill_in_the_middle(c, mount, N - 1)
-            left = [key.removeprefix("old/") for key in keys_below(c, "old/") if not key.endswith("/")]
-            if len(left) < 20:
-                mount.start()
-        in_the_way, closed, opened = left[-3:]  # the first ones may just be moving
-        eq((other.path / "old" / closed).read_bytes(), want[closed])  # now the kernel knows the name
-        with open(other.path / "old" / opened, "r+b") as f:
-            c.http("PUT", f"/kv/new/{in_the_way}", b"theirs")
-            try:
-                os.rename(other.path / "old", other.path / "new")
-            except OSError as e:
-                eq(e.errno, errno.ENOTEMPTY)
-            for name in (closed, opened):
-                eq(c.http("GET", f"/kv/old/{name}").status, 404)
-            (other.path / "old" / closed).write_bytes(b"another")
-            eq(c.http("GET", f"/kv/old/{closed}").body, b"another")
-            eq(c.http("GET", f"/kv/new/{closed}").body, want[closed])
-            f.write(b"more")
-        eq(c.http("GET", f"/kv/new/{opened}").body, b"more" + want[opened][4:])
-        mount.start()
-        subprocess.run(["rm", "-r", m / "old", m / "new"], check=True)
+            kill_in_the_middle(c, mount, rng.randrange(N))
+            mount.start()
+            check_tree(m, want)
+            subprocess.run(["rm", "-r", m / "new"], check=True)
 
-    with t.claim("the same command completes a move that was interrupted by Ctrl-C"):
+    with t.claim("another mount completes a move, even while it has a file in the directory open"):
+        make_tree(m, want)
+        last = max(want)
+        with open(other.path / "old" / last, "ab") as f:
+            kill_in_the_middle(c, mount, N - 1)
+            f.write(b"more")
+        soon(lambda: os.listdir(other.path), ["new"])
+        check_tree(other.path, {**want, last: want[last] + b"more"})
+        mount.start()
+        subprocess.run(["rm", "-r", m / "new"], check=True)
+
+    with t.claim("a move that was interrupted by Ctrl-C is completed"):
         make_tree(m, want)
         mv = subprocess.Popen(["mv", "old", "new"], cwd=m, stderr=subprocess.DEVNULL)
         wait_until(lambda: mv.poll() is not None or len(keys_below(c, "old/")) <= N - N // 4, 60, "keys move")
         mv.send_signal(2)
         mv.wait(10)
-        whole(m, want)
-        if (m / "old").exists():
-            eq(subprocess.run(["mv", "old", "new"], cwd=m).returncode, 0)
         check_tree(m, want)
         subprocess.run(["rm", "-r", m / "new"], check=True)
 

@@ -36,9 +36,9 @@ def race(*renames):
     return [e.errno if e else 0 for e in results]
 
 
-def winner(*renames):
+def winner(*renames, errors=(errno.ENOENT,)):
     results = race(*renames)
-    eq(sorted(results), [0, errno.ENOENT])
+    assert min(results) == 0 and max(results) in errors, results
     return results.index(0)
 
 
@@ -105,7 +105,7 @@ with Claims() as t, Cluster(base_port=21660) as c:
 
     with t.claim("of two directories that are moved into each other, one stays"):
         for m, n in scenes("cycle", ["a/1", "b/2"]):
-            won = winner((m / "a", m / "b/a"), (n / "b", n / "a/b"))
+            won = winner((m / "a", m / "b/a"), (n / "b", n / "a/b"), errors=(errno.ENOENT, errno.EINVAL))
             eq(keys(m), (["b/", "b/2", "b/a/", "b/a/1"], ["a/", "a/1", "a/b/", "a/b/2"])[won])
 
     with t.claim("a directory is not split by a move of its new parent"):

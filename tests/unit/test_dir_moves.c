@@ -383,7 +383,7 @@ static void who_moves_a_directory_that_is_in_use_can_be_stopped(void **state)
     dir_moves_leave(&w->a.fs->moves, &use);
 }
 
-struct mover {
+struct moving {
     struct world *w;
     struct dir_move move;
     int err;
@@ -391,7 +391,7 @@ struct mover {
 
 static void *move_in_thread(void *arg)
 {
-    struct mover *m = arg;
+    struct moving *m = arg;
 
     m->err = dir_moves_begin(&m->w->a.fs->moves, &m->w->a.root, &m->move, span_str("d/"));
     return NULL;
@@ -403,7 +403,7 @@ static void while_the_mover_waits_for_calls_in_it_a_directory_has_not_moved(void
     struct world *w = *state;
     struct dir_moves *moves = &w->a.fs->moves;
     struct dir_use use = {.prefix = span_str("d/sub/")};
-    struct mover m = {.w = w};
+    struct moving m = {.w = w};
     pthread_t thread;
     bool too_early;
 

@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "common/base/log.h"
+#include "fs/vfs/place.h"
 
 #define ROOT 1u
 #define KEEP UINT64_MAX /* the size of a file, for fs_setattr() */
@@ -154,10 +155,10 @@ static void what_could_not_be_stored_is_tried_again(void **state)
     struct dir_handle *h;
 
     make_in(&w->a, dir, "1");
+    assert_int_equal(fs_opendir(w->a.fs, &w->a.root, dir, &h), 0);
     fake_cluster_fail(w->cluster, 0, -EHOSTDOWN, true, false);
     assert_int_equal(cost_of_round(w), 1);
     assert_int_equal(cost_of_round(w), 1);
-    assert_int_equal(fs_opendir(w->a.fs, &w->a.root, dir, &h), 0);
     assert_int_equal(fs_fsyncdir(w->a.fs, &w->a.root, h), 0); /* a failure costs only the time */
     fs_releasedir(w->a.fs, h);
     fake_cluster_heal(w->cluster);
@@ -258,6 +259,15 @@ static void a_file_that_appears_while_the_time_is_being_stored_moves_it_again(vo
 
 /* --- directories that were removed or moved --------------------------------------------------- */
 
+/* Does what the tracker's thread would. */
+static void track(struct mounted *m, uint64_t id)
+{
+    struct inode *in = inode_get(m->fs->inodes, id);
+
+    assert_int_equal(place_track(m->fs, &m->root, in), 0);
+    inode_put(m->fs->inodes, in);
+}
+
 static void a_directory_that_was_removed_does_not_come_back(void **state)
 {
     struct world *w = *state;
@@ -267,6 +277,7 @@ static void a_directory_that_was_removed_does_not_come_back(void **state)
     assert_int_equal(fs_rmdir(w->b.fs, &w->b.root, ROOT, "d"), 0); /* by another mount */
     assert_int_equal(cost_of_round(w), 1);
     assert_false(fake_cluster_get(w->cluster, "d/", NULL));
+    track(&w->a, dir);
     assert_int_equal(cost_of_round(w), 0);
     dir = make_dir(&w->a, ROOT, "e");
     make_in(&w->a, dir, "x");
@@ -277,23 +288,20 @@ static void a_directory_that_was_removed_does_not_come_back(void **state)
     assert_false(fake_cluster_get(w->cluster, "e/", NULL));
 }
 
-static void the_time_goes_to_the_directory_that_has_the_name_by_then(void **state)
+static void the_time_follows_a_directory_that_another_mount_moves(void **state)
 {
     struct world *w = *state;
-    uint64_t b;
-    int64_t made;
+    int64_t before = mtime_of(&w->b, "d"), made;
 
-    for (int set = 0; set < 2; set++) {
-        assert_int_equal(fs_rmdir(w->b.fs, &w->b.root, ROOT, "d"), 0);
-        b = make_dir(&w->b, ROOT, "d"); /* mount a does not know that */
-        if (set)
-            change(&w->b, b, time_of(5));
-        made = mtime_of(&w->b, "d");
-        make_in(&w->a, dir, "x");
-        (void)cost_of_round(w);
-        assert_true(mtime_of(&w->b, "d") > made);
-        assert_int_equal(fs_unlink(w->a.fs, &w->a.root, dir, "x"), 0);
-    }
+    make_in(&w->a, dir, "x");
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, ROOT, "d", ROOT, "e", false), 0);
+    (void)make_dir(&w->b, ROOT, "d");
+    made = mtime_of(&w->b, "d");
+    (void)cost_of_round(w);
+    track(&w->a, dir);
+    (void)cost_of_round(w);
+    assert_true(mtime_of(&w->b, "d") == made);
+    assert_true(mtime_of(&w->b, "e") > before);
 }
 
 static void run_round(void *arg)
@@ -344,7 +352,7 @@ static void what_moves_takes_its_time_along(void **state)
         *state = w;
         more = move_it(w, n++);
     }
-    assert_true(n > 10);
+    assert_true(n > 5);
 }
 
 static void a_directory_of_keys_alone_gets_no_record(void **state)
@@ -442,7 +450,7 @@ static void what_changes_while_it_is_stored_is_stored_later(void **state)
 
     make_in(&w->a, dir, "1");
     fake_cluster_meanwhile(w->cluster, make_more, w);
-    assert_int_equal(cost_of_round(w), 2); /* the store, and the creation of "more" */
+    assert_int_equal(cost_of_round(w), 4); /* the store; "more", between two checks of its place */
     here = mtime_of(&w->a, "d");
     assert_true(mtime_of(&w->b, "d") < here);
     assert_int_equal(cost_of_round(w), 1);
@@ -493,7 +501,7 @@ int main(void)
         TEST(a_file_that_others_see_later_than_the_time_moves_it_again),
         TEST(a_file_that_appears_while_the_time_is_being_stored_moves_it_again),
         TEST(a_directory_that_was_removed_does_not_come_back),
-        TEST(the_time_goes_to_the_directory_that_has_the_name_by_then),
+        TEST(the_time_follows_a_directory_that_another_mount_moves),
         TEST(what_moves_takes_its_time_along),
         TEST(a_directory_of_keys_alone_gets_no_record),
         TEST(a_time_that_is_set_later_stays),

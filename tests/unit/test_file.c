@@ -417,18 +417,6 @@ static void what_was_made_here_and_written_by_others_at_once_is_theirs(void **st
     assert_holds(w, "g", "miners");
 }
 
-static void a_copy_replaced_at_once_is_not_taken_for_ours(void **state)
-{
-    struct world *w = *state;
-
-    mounted_put(&w->a, "f", "f");
-    /* Another mount moves f away before we delete it (call 3), so we have to remove our copy. */
-    fake_cluster_supersede(w->cluster, "theirs");
-    fake_cluster_meddle(w->cluster, 3, "f", NULL);
-    assert_int_equal(rename_it(&w->a, "f", "g"), -ENOENT);
-    assert_holds(w, "g", "theirs");
-}
-
 static void an_append_still_under_way_when_its_view_is_given_up_does_no_harm(void **state)
 {
     struct world *w = *state;
@@ -654,6 +642,7 @@ static void what_is_stored_in_a_directory_that_moves_waits_for_its_new_name(void
     struct fs_entry dir, e;
     struct on_handle c = {.m = &w->a};
     struct dir_move move;
+    struct inode *in;
     pthread_t thread;
 
     assert_int_equal(fs_mkdir(w->a.fs, &w->a.root, 1, "d", 0700, &dir), 0);
@@ -663,7 +652,11 @@ static void what_is_stored_in_a_directory_that_moves_waits_for_its_new_name(void
     assert_int_equal(dir_moves_begin(&w->a.fs->moves, &w->a.root, &move, span_str("d/")), 0);
     assert_int_equal(pthread_create(&thread, NULL, close_in_thread, &c), 0);
     assert_false(ended_early(thread));
-    assert_int_equal(inode_move_tree(w->a.fs->inodes, span_str("d/"), span_str("n/"), false), 0);
+    fake_cluster_move(w->cluster, "d/", "n/");
+    in = inode_get(w->a.fs->inodes, dir.id);
+    assert_int_equal(
+        inode_move_tree(w->a.fs->inodes, in, span_str("d/"), span_str("n/"), MOVED_HERE), 0);
+    inode_put(w->a.fs->inodes, in);
     dir_moves_end(&w->a.fs->moves, &move);
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_holds(w, "d/f", NULL);
@@ -806,6 +799,13 @@ static void pages_written_back_after_the_close_are_stored_though_others_still_re
     mounted_close(&w->a, reader);
 }
 
+/* A rename in format 1 leaves no forward. */
+static void rotate_by_copy(struct world *w)
+{
+    fake_cluster_put(w->cluster, "f.1", "old");
+    fake_cluster_delete(w->cluster, "f");
+}
+
 static void
 what_is_written_to_a_file_whose_name_another_mount_gave_away_is_not_taken_for_stored(void **state)
 {
@@ -819,7 +819,7 @@ what_is_written_to_a_file_whose_name_another_mount_gave_away_is_not_taken_for_st
         mounted_put(&w->a, "f", "old");
         h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
         mounted_write(&w->a, h, 0, "new");
-        assert_int_equal(rename_it(&w->b, "f", "f.1"), 0);
+        rotate_by_copy(w);
         if (how == 0) {
             mounted_close(&w->a, mounted_create(&w->a, "f", 0644, O_EXCL, NULL));
         } else if (how == 1) {
@@ -886,7 +886,7 @@ static void a_reader_hears_nothing_of_what_a_writer_could_not_store(void **state
     reader = mounted_open(&w->a, "f", O_RDONLY, NULL);
     h = mounted_open(&w->a, "f", O_WRONLY | O_APPEND, NULL);
     mounted_write(&w->a, h, 0, "new");
-    assert_int_equal(rename_it(&w->b, "f", "f.1"), 0);
+    rotate_by_copy(w);
     mounted_close(&w->a, mounted_create(&w->a, "f", 0644, O_EXCL, NULL));
     assert_int_equal(fs_flush(w->a.fs, &w->a.root, h), -ESTALE);
     (void)fs_release(w->a.fs, &w->a.root, h);
@@ -1104,46 +1104,6 @@ static void what_was_made_since_its_name_was_listed_is_stored(void **state)
     }
 }
 
-/* Mount b begins to move d to e, and fails when e/f is there. copied: d/f still is, too. */
-static void cut_move_short(struct world *w, bool copied)
-{
-    for (unsigned n = 0; !fake_cluster_get(w->cluster, "e/f", NULL) ||
-                         fake_cluster_get(w->cluster, "d/f", NULL) != copied;
-         n++) {
-        fake_cluster_fail(w->cluster, n, -EHOSTDOWN, true, false);
-        assert_int_equal(rename_it(&w->b, "d", "e"), -EHOSTDOWN);
-        fake_cluster_heal(w->cluster);
-    }
-}
-
-static void what_is_written_where_a_move_is_completed_is_stored(void **state)
-{
-    (void)state;
-    for (int copied = 0; copied < 2; copied++) {
-        void *fresh = NULL;
-        struct fs_entry dir, f;
-        struct handle *h;
-        struct world *w;
-
-        assert_int_equal(mounts_setup(&fresh), 0);
-        w = fresh;
-        fake_cluster_put(w->cluster, "d/", "");
-        fake_cluster_put(w->cluster, "d/f", "old");
-        assert_int_equal(fs_lookup(w->a.fs, &w->a.root, 1, "d", &dir), 0);
-        assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir.id, "f", &f), 0);
-        cut_move_short(w, copied);
-        assert_int_equal(fs_lookup(w->a.fs, &w->a.root, 1, "e", &dir), 0);
-        assert_int_equal(fs_lookup(w->a.fs, &w->a.root, dir.id, "f", &f), 0);
-        assert_int_equal(fs_open(w->a.fs, &w->a.root, f.id, O_WRONLY, &h), 0);
-        assert_int_equal(rename_it(&w->a, "d", "e"), 0);
-        mounted_write(&w->a, h, 0, "new");
-        mounted_close(&w->a, h);
-        assert_holds(w, "e/f", "new");
-        assert_holds(w, "d/f", NULL);
-        assert_int_equal(mounts_teardown(&fresh), 0);
-    }
-}
-
 /* Even if somebody still reads the file that had the new name before, and was deleted since. */
 static void what_is_written_in_a_directory_that_moves_is_stored(void **state)
 {
@@ -1226,7 +1186,6 @@ int main(int argc, char **argv)
         TEST(who_was_deleted_at_once_does_not_come_back),
         TEST(what_was_made_here_and_deleted_at_once_does_not_come_back),
         TEST(what_was_made_here_and_written_by_others_at_once_is_theirs),
-        TEST(a_copy_replaced_at_once_is_not_taken_for_ours),
         TEST(an_append_still_under_way_when_its_view_is_given_up_does_no_harm),
         TEST(an_append_of_unknown_outcome_merged_into_the_view_spoils_no_later_one),
         TEST(an_append_of_unknown_outcome_is_known_by_its_id_and_not_by_its_bytes),
@@ -1254,7 +1213,6 @@ int main(int argc, char **argv)
         TEST(a_reader_hears_nothing_of_what_a_writer_could_not_store),
         TEST(who_cannot_read_changes_the_newest_version_whatever_pages_the_kernel_has),
         TEST(a_file_that_a_link_replaces_here_is_closed_without_an_error),
-        TEST(what_is_written_where_a_move_is_completed_is_stored),
         TEST(what_is_written_in_a_directory_that_moves_is_stored),
         TEST(a_hole_of_any_length_is_punched_up_to_the_end_of_the_file),
         TEST(a_rmdir_that_cannot_look_again_leaves_the_directory),

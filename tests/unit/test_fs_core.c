@@ -457,7 +457,10 @@ static void prepare_tree(struct world *w)
 
 static int rename_d(struct world *w)
 {
-    return fs_rename(w->fs, &w->who, 1, "d", 1, "e", false);
+    uint64_t id;
+    int err = find(w, "d", &id);
+
+    return err < 0 ? err : fs_rename(w->fs, &w->who, 1, "d", 1, "e", false);
 }
 
 static void each_key_is_somewhere(struct world *w, int err)
@@ -496,159 +499,6 @@ static void a_directory_move_that_fails_anywhere_leaves_each_key_whole_and_compl
     sweep_all(prepare_tree, rename_d, each_key_is_somewhere);
 }
 
-/* Begins to move d to e; the n-th request and all later ones fail. */
-static struct world *interrupted(unsigned n)
-{
-    struct world *w = world_new();
-
-    prepare_tree(w);
-    fake_cluster_fail(w->cluster, n, -EHOSTDOWN, true, false);
-    assert_int_equal(rename_d(w), -EHOSTDOWN);
-    fake_cluster_heal(w->cluster);
-    assert_true(fake_cluster_get(w->cluster, "d/", NULL));
-    assert_true(fake_cluster_get(w->cluster, "e/", NULL));
-    return w;
-}
-
-#define MID_MOVE 40u /* requests after which some keys have moved, and some have not */
-
-/* As e exists by then, the second `mv d e` renames d to e/d. */
-static void repeating_an_interrupted_mv_completes_it(void **state)
-{
-    struct world *w = interrupted(MID_MOVE);
-    struct stat st;
-    uint64_t e, in_e;
-
-    (void)state;
-    assert_int_equal(find(w, "e", &e), 0);
-    assert_int_equal(find(w, "e/0", &in_e), 0);
-    assert_int_equal(fs_rename(w->fs, &w->who, 1, "d", e, "d", true), 0);
-    each_key_is_somewhere(w, 0);
-    assert_int_equal(fs_getattr(w->fs, &w->who, e, NULL, &st), 0);
-    assert_int_equal(st.st_nlink, 1);
-    assert_int_equal(fs_getattr(w->fs, &w->who, in_e, NULL, &st), 0);
-    assert_int_equal(st.st_nlink, 1);
-    world_free(w);
-}
-
-static void only_the_rest_of_a_directory_can_be_moved_onto_its_unfinished_part(void **state)
-{
-    struct world *w = interrupted(MID_MOVE);
-
-    (void)state;
-    fake_cluster_put(w->cluster, "other/", "");
-    fake_cluster_put(w->cluster, "other/x", "");
-    assert_int_equal(fs_rename(w->fs, &w->who, 1, "other", 1, "e", false), -ENOTEMPTY);
-    assert_stored(w, "other/x", "");
-    /* The same before any key has arrived. */
-    world_free(w);
-    w = interrupted(8);
-    fake_cluster_put(w->cluster, "other/", "");
-    assert_int_equal(fs_rename(w->fs, &w->who, 1, "other", 1, "e", false), -ENOTEMPTY);
-    /* Once the old directory is gone, its claim on e ends, even if there is a new d. */
-    for (int i = 0; i < N_KEYS; i++) {
-        char key[32];
-
-        snprintf(key, sizeof(key), "d/%d/k%d", i % 3, i);
-        fake_cluster_delete(w->cluster, key);
-        snprintf(key, sizeof(key), "e/%d/k%d", i % 3, i);
-        fake_cluster_delete(w->cluster, key);
-    }
-    fake_cluster_delete(w->cluster, "d/");
-    fake_cluster_put(w->cluster, "d/", "");
-    assert_int_equal(fs_rename(w->fs, &w->who, 1, "other", 1, "e", false), 0);
-    world_free(w);
-}
-
-static int64_t mtime_ns_of(struct world *w, const char *path)
-{
-    struct stat st;
-    uint64_t id;
-
-    assert_int_equal(find(w, path, &id), 0);
-    assert_int_equal(fs_getattr(w->fs, &w->who, id, NULL, &st), 0);
-    return st.st_mtim.tv_sec * 1000000000ll + st.st_mtim.tv_nsec;
-}
-
-static void a_move_goes_on_past_a_directory_in_which_something_was_made(void **state)
-{
-    unsigned n = 0, n_both = 0;
-    int err;
-
-    (void)state;
-    do {
-        struct world *w = world_new();
-        struct fs_entry d, sub, x;
-        int64_t time_ns = 0;
-
-        assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "d", 0755, &d), 0);
-        assert_int_equal(fs_mkdir(w->fs, &w->who, d.id, "sub", 0755, &sub), 0);
-        fake_cluster_fail(w->cluster, n++, -EHOSTDOWN, true, false);
-        err = rename_d(w);
-        fake_cluster_heal(w->cluster);
-        if (err != 0 && fake_cluster_get(w->cluster, "d/sub/", NULL) &&
-            fake_cluster_get(w->cluster, "e/sub/", NULL)) {
-            n_both++;
-            assert_int_equal(find(w, "e/sub", &sub.id), 0);
-            assert_int_equal(fs_symlink(w->fs, &w->who, "to", sub.id, "x", &x), 0);
-            (void)fake_cluster_run_delayed(w->cluster);
-            time_ns = mtime_ns_of(w, "e/sub");
-        }
-        if (err != 0)
-            assert_int_equal(rename_d(w), 0);
-        assert_false(fake_cluster_get(w->cluster, "d/sub/", NULL));
-        assert_true(mtime_ns_of(w, "e/sub") >= time_ns);
-        world_free(w);
-    } while (err != 0);
-    assert_true(n_both > 0);
-}
-
-static void what_others_stored_in_an_unfinished_move_is_not_replaced(void **state)
-{
-    char old[32], new[32], value[32];
-    struct world *w = interrupted(MID_MOVE);
-    int at = -1;
-
-    (void)state;
-    for (int i = 0; i < N_KEYS && at < 0; i++) {
-        snprintf(old, sizeof(old), "d/%d/k%d", i % 3, i);
-        snprintf(new, sizeof(new), "e/%d/k%d", i % 3, i);
-        snprintf(value, sizeof(value), "v%d", i);
-        if (fake_cluster_get(w->cluster, old, NULL))
-            at = i;
-    }
-    assert_true(at >= 0);
-    fake_cluster_put(w->cluster, new, "theirs");
-    assert_int_equal(rename_d(w), -ENOTEMPTY);
-    assert_stored(w, old, value);
-    assert_stored(w, new, "theirs");
-    assert_int_equal(fake_cluster_n_live(w->cluster), N_KEYS + 3);
-    fake_cluster_delete(w->cluster, new);
-    assert_int_equal(rename_d(w), 0);
-    assert_stored(w, new, value);
-    world_free(w);
-}
-
-/* A file was created in e, the part that has arrived, and is not stored yet. */
-static void what_is_being_written_in_an_unfinished_move_is_not_replaced(void **state)
-{
-    struct world *w = interrupted(MID_MOVE);
-    struct fs_entry dir, e;
-    struct handle *h;
-
-    (void)state;
-    assert_int_equal(find(w, "e", &dir.id), 0);
-    fake_cluster_put(w->cluster, "d/new", "old");
-    assert_int_equal(fs_create(w->fs, &w->who, dir.id, "new", 0600, O_CREAT | O_WRONLY, &e, &h), 0);
-    assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("here"), false), 0);
-    assert_int_equal(rename_d(w), -ENOTEMPTY);
-    assert_int_equal(fs_flush(w->fs, &w->who, h), 0);
-    assert_int_equal(fs_release(w->fs, &w->who, h), 0);
-    assert_stored(w, "d/new", "old");
-    assert_stored(w, "e/new", "here");
-    world_free(w);
-}
-
 /* The kernel has just looked up both names. */
 static void a_rename_asks_nothing_twice(void **state)
 {
@@ -663,11 +513,11 @@ static void a_rename_asks_nothing_twice(void **state)
     assert_int_equal(find(w, "g", &id), -ENOENT);
     before = fake_cluster_n_calls(w->cluster);
     assert_int_equal(rename_f(w), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 3); /* read, copy, delete */
+    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 2); /* read, rename */
     assert_stored(w, "g", "old");
     before = fake_cluster_n_calls(w->cluster);
     assert_int_equal(fs_rename(w->fs, &w->who, 1, "g", 1, "h", false), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 4); /* h was not looked up */
+    assert_int_equal(fake_cluster_n_calls(w->cluster) - before, 3); /* h was not looked up */
     world_free(w);
 }
 
@@ -795,10 +645,12 @@ static void a_directory_made_anew_while_it_is_removed_is_theirs(void **state)
     (void)state;
     for (unsigned n = 0; n < 10; n++) {
         struct world *w = world_new();
+        int err;
 
         assert_int_equal(fs_mkdir(w->fs, &w->who, 1, "d", 0750, &(struct fs_entry){0}), 0);
         fake_cluster_meddle(w->cluster, n, "d/", "");
-        assert_int_equal(fs_rmdir(w->fs, &w->who, 1, "d"), 0);
+        err = fs_rmdir(w->fs, &w->who, 1, "d");
+        assert_true(err == 0 || (err == -ESTALE && fake_cluster_n_live(w->cluster) == 1));
         n_theirs += fake_cluster_n_live(w->cluster);
         world_free(w);
     }
@@ -1081,14 +933,14 @@ static void in_a_directory_that_another_mount_removed_nothing_is_made_found_or_r
     delete_elsewhere(w, "d/f");
     delete_elsewhere(w, "d/");
     assert_int_equal(fs_lookup(w->fs, who, dir, "f", &e), -ENOENT);
-    /* -ESTALE makes the kernel walk the path again. */
+    /* -ESTALE makes the kernel walk the path again. If that leads here too, it began here. */
     assert_int_equal(fs_mkdir(w->fs, who, dir, "n", 0755, &e), -ESTALE);
-    assert_int_equal(fs_mknod(w->fs, who, dir, "n", 0644, 0, &e), -ESTALE);
-    assert_int_equal(fs_symlink(w->fs, who, "to", dir, "n", &e), -ESTALE);
-    assert_int_equal(fs_create(w->fs, who, dir, "n", 0644, O_WRONLY, &e, &h), -ESTALE);
-    assert_int_equal(fs_rename(w->fs, who, 1, "e", dir, "n", false), -ESTALE);
-    assert_int_equal(fs_unlink(w->fs, who, dir, "f"), -ESTALE);
-    assert_int_equal(fs_rmdir(w->fs, who, dir, "f"), -ESTALE);
+    assert_int_equal(fs_mknod(w->fs, who, dir, "n", 0644, 0, &e), -ENOENT);
+    assert_int_equal(fs_symlink(w->fs, who, "to", dir, "n", &e), -ENOENT);
+    assert_int_equal(fs_create(w->fs, who, dir, "n", 0644, O_WRONLY, &e, &h), -ENOENT);
+    assert_int_equal(fs_rename(w->fs, who, 1, "e", dir, "n", false), -ENOENT);
+    assert_int_equal(fs_unlink(w->fs, who, dir, "f"), -ENOENT);
+    assert_int_equal(fs_rmdir(w->fs, who, dir, "f"), -ENOENT);
     assert_int_equal(fake_cluster_n_live(w->cluster), 1);
     assert_stored(w, "e", "y");
     world_free(w);
@@ -1186,11 +1038,6 @@ int main(void)
         cmocka_unit_test(a_rename_asks_nothing_twice),
         cmocka_unit_test(a_new_name_that_others_made_a_directory_is_not_taken_for_missing),
         cmocka_unit_test(a_directory_move_that_fails_anywhere_leaves_each_key_whole_and_completes),
-        cmocka_unit_test(repeating_an_interrupted_mv_completes_it),
-        cmocka_unit_test(only_the_rest_of_a_directory_can_be_moved_onto_its_unfinished_part),
-        cmocka_unit_test(a_move_goes_on_past_a_directory_in_which_something_was_made),
-        cmocka_unit_test(what_others_stored_in_an_unfinished_move_is_not_replaced),
-        cmocka_unit_test(what_is_being_written_in_an_unfinished_move_is_not_replaced),
         cmocka_unit_test(of_two_who_move_one_file_exactly_one_gets_it),
         cmocka_unit_test(a_move_copies_again_what_was_written_meanwhile),
         cmocka_unit_test(a_directory_hides_the_file_of_its_name_across_pages),

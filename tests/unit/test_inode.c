@@ -125,6 +125,14 @@ static void a_rename_takes_the_place_of_what_was_there(void **state)
     inode_put(t, old);
 }
 
+static void move_tree(struct inode_table *t, uint64_t id, const char *from, const char *to)
+{
+    struct inode *dir = inode_get(t, id);
+
+    assert_int_equal(inode_move_tree(t, dir, span_str(from), span_str(to), MOVED_HERE), 0);
+    inode_put(t, dir);
+}
+
 static void a_directory_takes_all_below_it_along_and_nothing_else(void **state)
 {
     struct inode_table *t = *state;
@@ -132,7 +140,7 @@ static void a_directory_takes_all_below_it_along_and_nothing_else(void **state)
              in = look_up(t, "d/s/f", &a_file);
     uint64_t beside = look_up(t, "d", &a_file), other = look_up(t, "dd/f", &a_file);
 
-    assert_int_equal(inode_move_tree(t, span_str("d/"), span_str("longer/name/"), false), 0);
+    move_tree(t, dir, "d/", "longer/name/");
     assert_key(t, dir, "longer/name/");
     assert_key(t, sub, "longer/name/s/");
     assert_key(t, in, "longer/name/s/f");
@@ -152,7 +160,7 @@ static void what_was_looked_up_before_a_rename_is_looked_up_again(void **state)
     /* Other names need not be, or lookups would never end while many files are renamed. */
     assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), 0);
     inode_put(t, in);
-    assert_int_equal(inode_move_tree(t, span_str("d/"), span_str("e/"), false), 0);
+    move_tree(t, look_up(t, "d/", &a_dir), "d/", "e/");
     assert_int_equal(inode_remember(t, span_str("z"), &a_file, &mark, &in), -EAGAIN);
 }
 

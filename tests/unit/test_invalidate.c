@@ -374,8 +374,9 @@ static void names_that_others_may_have_changed_are_revoked(void **state)
     assert_revoked(w, NULL);
 
     keep(w, "e/", 1);
-    change(w, "e/", 2);
-    assert_revoked(w, NULL);
+    change(w, "e/", 2); /* it may be about to move */
+    assert_revoked(w, "e");
+    keep(w, "e/", 2);
     cache_on_change(w->inodes, span_str("e/"), ver(3), FEED_DELETE); /* a file may be made there */
     assert_revoked(w, "e");
 

@@ -12,5 +12,8 @@ bool format1_in_use(const struct client *c);
 /* Takes the place of building a tree there: flatten(), or -EFBIG if no such node would take it. */
 struct op *format1_expand(struct op *parent, const struct flatten_args *args, job_done_fn *done,
                           void *arg);
+/* client_rename() there, which is not atomic. (rename_by_copy.c) */
+struct op *format1_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
+                          void *arg);
 
 #endif

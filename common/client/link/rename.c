@@ -10,6 +10,7 @@
 
 #include "common/client/link/naming.h"
 
+#include "common/client/format1/format1.h"
 struct renaming {
     struct naming naming;
     const struct rename_args *args;
@@ -197,9 +198,12 @@ struct op *client_rename(struct client *c, const struct rename_args *args, write
 {
     static const struct naming_type type = {
         {sizeof(struct renaming), OP_OF_KEY, naming_step, naming_finish}, plan, report};
-    struct renaming *r = naming_new(&type, c, args->from, args->to, args->timeout_ms, done, arg);
+    struct renaming *r;
 
     assert(!span_eq(args->from, args->to));
+    if (format1_in_use(c) && args->leaves == LEAVES_NOTHING)
+        return format1_rename(c, args, done, arg);
+    r = naming_new(&type, c, args->from, args->to, args->timeout_ms, done, arg);
     if (r == NULL)
         return NULL;
     r->args = args;

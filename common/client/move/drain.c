@@ -1,0 +1,380 @@
+/*
+ * drain.c - lists the keys below a directory's marker, and renames them, many at a time.
+ *
+ * A page goes in waves, one for each depth. So while the marker of a subdirectory is in its place,
+ * so is everything below it, and a mount needs to watch no other key.
+ *
+ * The old name may belong to a new directory by the time a slow mover gets to a key. A rename is
+ * therefore conditional on the version that was listed before the claim was last checked.
+ */
+#include <stdlib.h>
+
+#include "common/client/move/steps.h"
+#include "common/proto/rename_note.h"
+
+#define WINDOW_KEYS 128U
+#define WINDOW_BYTES (64U << 20) /* a larger value moves alone */
+#define PASSES_MAX 8U /* then the keys that HTTP clients keep adding count as written afterwards */
+#define HEARTBEAT_US (MOVE_ABANDONED_US / 4)
+#define CHANGED (-ESTALE)
+
+enum phase { PHASE_LIST, PHASE_AWAIT_INNER, PHASE_CHECK_CLAIM, PHASE_RENAME };
+
+enum item_state {
+    ITEM_LISTED,
+    ITEM_CHANGED, /* written since it was listed */
+    ITEM_CLEARED, /* the claim was checked after that: any version moves */
+    ITEM_DONE,
+};
+
+struct item {
+    struct drain *drain;
+    struct entry entry;
+    unsigned depth;
+    enum item_state state;
+    struct op *op; /* while it is being renamed */
+    struct rename_args rename;
+    struct buf to, attrs;
+};
+
+struct drain {
+    struct job job;
+    const struct move_args *args;
+    uint64_t claim_id; /* 0: the keys are only measured */
+    enum phase phase;
+    uint64_t heartbeat_us; /* when the claim was last stored */
+    struct await_args inner;
+
+    unsigned n_passes, n_seen, n_kept; /* the last two of this pass */
+    struct list_result page;
+    struct item *items; /* by depth */
+    unsigned n_items, next;
+    unsigned n_running, n_changed;
+    uint64_t running_bytes;
+    int err; /* of a rename */
+};
+
+static uint64_t now_us(const struct drain *d)
+{
+    return transport_now_us(d->job.op.c->opts.transport);
+}
+
+/* --- one key ---------------------------------------------------------------------------------- */
+
+static int check_source(void *ctx, const struct record *source)
+{
+    const struct item *it = ctx;
+
+    if (it->state == ITEM_LISTED && ballot_cmp(source->version, it->entry.version) != 0)
+        return CHANGED;
+    /* Another move has just begun here. The next pass waits until that has withdrawn. */
+    return it->state == ITEM_CLEARED && marker_origin(source).number != 0 ? -EBUSY : 0;
+}
+
+/* In format 1 a rename that was interrupted leaves the file under both names. */
+static bool is_copy(const struct record *a, const struct record *b)
+{
+    return a->rdev == b->rdev && a->mode == b->mode && a->size == b->size &&
+           (record_is_tree(b) ? record_generation(a) == record_generation(b)
+                              : record_value_id(a) == record_value_id(b));
+}
+
+static int edit_target(void *ctx, const struct record *source, const struct record *target,
+                       struct record *next)
+{
+    struct item *it = ctx;
+    int err = 0;
+
+    if (record_is_live(target) && !is_copy(source, target))
+        return -EEXIST;
+    if (marker_is_moving(it->entry.key, source)) { /* that move will meet ours, and withdraw */
+        err = marker_set_claim(source->attrs, (struct move_claim){0}, &it->attrs);
+        next->attrs = buf_span(&it->attrs);
+    }
+    return err;
+}
+
+static void rename_some(struct drain *d);
+
+static void on_renamed(void *arg, struct write_result *res)
+{
+    struct item *it = arg;
+    struct drain *d = it->drain;
+
+    it->op = NULL;
+    it->state = res->err == CHANGED && it->state == ITEM_LISTED ? ITEM_CHANGED : ITEM_DONE;
+    d->n_running--;
+    d->running_bytes -= it->entry.size;
+    d->n_changed += it->state == ITEM_CHANGED;
+    d->n_kept += res->err == -EEXIST || res->same_file;
+    if (d->args->wrote != NULL) {
+        d->args->wrote(d->args->ctx, it->rename.from, &(struct write_result){.err = -ENOENT});
+        d->args->wrote(d->args->ctx, it->rename.to, res);
+    }
+    /* What is left after a conflict shows in the next pass. */
+    if (res->err < 0 && res->err != CHANGED && res->err != -EEXIST && res->err != -ENOENT &&
+        res->err != -EBUSY && d->err == 0)
+        d->err = err_set(&d->job.why, res->err, "%s", res->why.msg);
+    if (!d->job.ending)
+        rename_some(d);
+}
+
+static int start_rename(struct drain *d, struct item *it)
+{
+    struct span key = it->entry.key;
+
+    buf_clear(&it->to);
+    buf_add_span(&it->to, d->args->to);
+    buf_add(&it->to, key.data + d->args->from.len, key.len - d->args->from.len);
+    it->rename = (struct rename_args){.from = key,
+                                      .to = buf_span(&it->to),
+                                      .check = check_source,
+                                      .edit = edit_target,
+                                      .ctx = it};
+    it->op = it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, it) : NULL;
+    if (it->op == NULL)
+        return -ENOMEM;
+    d->n_running++;
+    d->running_bytes += it->entry.size;
+    return 0;
+}
+
+/* --- one page --------------------------------------------------------------------------------- */
+
+static bool is_heartbeat_due(const struct drain *d)
+{
+    return now_us(d) >= d->heartbeat_us + HEARTBEAT_US;
+}
+
+static bool may_start(const struct drain *d, const struct item *it)
+{
+    bool same_wave = d->next > 0 && it[-1].depth == it->depth;
+
+    if (d->n_running == 0)
+        return d->n_changed == 0 || same_wave;
+    return same_wave && d->n_running < WINDOW_KEYS &&
+           d->running_bytes + it->entry.size <= WINDOW_BYTES;
+}
+
+static void rename_some(struct drain *d)
+{
+    bool pauses = d->phase == PHASE_RENAME && is_heartbeat_due(d);
+
+    d->phase = PHASE_RENAME;
+    while (d->err == 0 && !pauses && d->next < d->n_items && may_start(d, &d->items[d->next])) {
+        struct item *it = &d->items[d->next++];
+
+        d->err = it->state != ITEM_DONE ? start_rename(d, it) : 0;
+    }
+    if (d->n_running > 0)
+        return;
+    if (d->err < 0) {
+        job_finish(&d->job, d->err);
+        return;
+    }
+    d->phase = d->next < d->n_items || d->n_changed > 0 ? PHASE_CHECK_CLAIM : PHASE_LIST;
+    job_yield(&d->job);
+}
+
+static void resume_renaming(struct drain *d, const struct record *marker, int err,
+                            const struct err *why)
+{
+    d->job.child = NULL;
+    if (err == 0 && marker_claim(d->args->from, marker).id != d->claim_id)
+        err = CLAIM_LOST;
+    if (err < 0 || d->job.ending) {
+        job_resume(d, err, why);
+        return;
+    }
+    for (unsigned i = 0; i < d->n_items; i++) {
+        if (d->items[i].state == ITEM_CHANGED)
+            d->items[i].state = ITEM_CLEARED;
+    }
+    d->next = d->n_changed = 0;
+    rename_some(d);
+}
+
+static void on_claim_read(void *arg, struct read_result *res)
+{
+    resume_renaming(arg, &res->rec.rec, res->err, &res->why);
+}
+
+static void on_claim_stored(void *arg, struct write_result *res)
+{
+    resume_renaming(arg, &res->rec.rec, res->err, &res->why);
+}
+
+static int heartbeat_edit(void *ctx, const struct record *cur, struct value cur_value,
+                          struct draft *next)
+{
+    const struct drain *d = ctx;
+
+    (void)cur_value;
+    next->same_value = true;
+    return marker_claim(d->args->from, cur).id == d->claim_id ? 0 : CLAIM_LOST;
+}
+
+static void check_claim(struct drain *d)
+{
+    struct read_args read = {.key = d->args->from};
+    struct write_args write = {.key = d->args->from, .edit = heartbeat_edit, .ctx = d};
+
+    if (is_heartbeat_due(d)) {
+        d->heartbeat_us = now_us(d);
+        job_await(&d->job, client_write(d->job.op.c, &write, on_claim_stored, d));
+    } else {
+        job_await(&d->job, client_read(d->job.op.c, &read, on_claim_read, d));
+    }
+}
+
+/* A subdirectory that is part of another move stays whole only if that move ends first. */
+static void await_inner_move(struct drain *d)
+{
+    while (d->next < d->n_items) {
+        const struct entry *e = &d->items[d->next++].entry;
+
+        if (key_is_marker(e->key) && !e->no_xattrs) {
+            d->inner.key = e->key;
+            job_await(&d->job, client_await_move(d->job.op.c, &d->inner, job_resume, d));
+            return;
+        }
+    }
+    d->phase = PHASE_CHECK_CLAIM;
+    check_claim(d);
+}
+
+/* --- listing ---------------------------------------------------------------------------------- */
+
+static void free_items(struct drain *d)
+{
+    for (unsigned i = 0; i < d->n_items; i++) {
+        if (d->items[i].op != NULL)
+            op_end_now(d->items[i].op);
+        buf_fini(&d->items[i].to);
+        buf_fini(&d->items[i].attrs);
+    }
+    free(d->items);
+    d->items = NULL;
+    d->n_items = d->next = 0;
+}
+
+static unsigned depth_of(struct span key)
+{
+    unsigned depth = 0;
+
+    for (size_t i = 0; i + 1 < key.len; i++)
+        depth += key.data[i] == '/';
+    return depth;
+}
+
+static int by_depth(const void *a, const void *b)
+{
+    const struct item *x = a, *y = b;
+
+    return x->depth != y->depth ? (x->depth > y->depth) - (x->depth < y->depth)
+                                : span_cmp(x->entry.key, y->entry.key);
+}
+
+static int take_page(struct drain *d)
+{
+    struct cursor c = cursor_of(buf_span(&d->page.entries));
+    size_t from_len = d->args->from.len;
+    struct entry e;
+    int got;
+
+    d->items = calloc(d->page.n + 1, sizeof(*d->items));
+    if (d->items == NULL)
+        return -ENOMEM;
+    while ((got = entry_next(&c, &e)) > 0) {
+        if (e.key.len - from_len + d->args->to.len > KEY_LEN_MAX)
+            return -ENAMETOOLONG;
+        if (e.key.len > from_len && d->claim_id != 0)
+            d->items[d->n_items++] = (struct item){d, e, .depth = depth_of(e.key)};
+    }
+    qsort(d->items, d->n_items, sizeof(*d->items), by_depth);
+    d->n_seen += d->n_items;
+    return got;
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    struct drain *d = arg;
+    int err = res->err;
+
+    list_result_fini(&d->page);
+    d->page = *res;
+    *res = (struct list_result){0};
+    if (err == 0)
+        err = take_page(d);
+    d->phase = d->n_items > 0 ? PHASE_AWAIT_INNER : PHASE_LIST;
+    job_resume(d, err, &d->page.why);
+}
+
+static void list_on(struct drain *d)
+{
+    struct list_args args = {
+        .prefix = d->args->from, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
+
+    free_items(d);
+    if (d->page.more) {
+        args.start_after = buf_span(&d->page.next);
+    } else if (d->n_passes > 0 && (d->n_seen == d->n_kept || d->n_passes == PASSES_MAX)) {
+        job_finish(&d->job, d->n_kept > 0 ? -ENOTEMPTY : 0);
+        return;
+    } else {
+        d->n_passes++;
+        d->n_seen = d->n_kept = 0;
+    }
+    job_await(&d->job, client_list(d->job.op.c, &args, on_listed, d));
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void drain_step(struct job *job)
+{
+    struct drain *d = (struct drain *)job;
+
+    switch (d->phase) {
+    case PHASE_LIST:
+        list_on(d);
+        break;
+    case PHASE_AWAIT_INNER:
+        await_inner_move(d);
+        break;
+    case PHASE_CHECK_CLAIM:
+        check_claim(d);
+        break;
+    case PHASE_RENAME: /* driven by the renames that end */
+        break;
+    }
+}
+
+static void drain_finish(struct job *job, int err)
+{
+    struct drain *d = (struct drain *)job;
+
+    (void)err;
+    free_items(d);
+    list_result_fini(&d->page);
+}
+
+struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t claim_id,
+                      job_done_fn *done, void *arg)
+{
+    static const struct job_type type = {sizeof(struct drain), OP_OF_RING, drain_step,
+                                         drain_finish};
+    struct drain *d = move_job_new(&type, c, args->from, done, arg);
+
+    if (d == NULL)
+        return NULL;
+    d->args = args;
+    d->claim_id = claim_id;
+    d->heartbeat_us = now_us(d);
+    return &d->job.op;
+}
+
+struct op *measure_keys(struct client *c, const struct move_args *args, job_done_fn *done,
+                        void *arg)
+{
+    return drain_keys(c, args, 0, done, arg);
+}

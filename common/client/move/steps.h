@@ -1,0 +1,53 @@
+/* steps.h - the jobs that a directory move consists of (job.h); private to this folder. */
+#ifndef KVFS_COMMON_CLIENT_MOVE_STEPS_H
+#define KVFS_COMMON_CLIENT_MOVE_STEPS_H
+
+#include "common/client/move/move.h"
+#include "common/client/round/job.h"
+#include "common/proto/marker.h"
+
+#define CLAIM_LOST (-ECANCELED) /* somebody else has completed or withdrawn the move */
+
+/* A move goes through the first five in order. */
+enum move_stage {
+    STAGE_NONE,
+    STAGE_CLAIMED,   /* the source has a claim */
+    STAGE_RESERVED,  /* the target has the origin */
+    STAGE_COMMITTED, /* keys are moving */
+    STAGE_RETIRED,   /* the source is gone; the target lacks only its number */
+    STAGE_WITHDRAWN, /* the target has the origin, but the source has no claim to it any more */
+};
+
+/* {0} is none. */
+struct move_survey {
+    enum move_stage stage;
+    struct buf from, to;
+    struct record_copy source, target; /* STAGE_NONE: `target` is the marker that was asked for */
+};
+
+static inline bool survey_is_claimed(const struct move_survey *s)
+{
+    return s->stage >= STAGE_CLAIMED && s->stage <= STAGE_COMMITTED;
+}
+
+/* A job without a deadline, whose key is that of a marker. */
+void *move_job_new(const struct job_type *type, struct client *c, struct span key,
+                   job_done_fn *done, void *arg);
+
+/* Replaces *out by the move from or to a directory. -EACCES: one end is not ours to read. */
+struct op *survey_move(struct client *c, struct span key, struct move_survey *out,
+                       job_done_fn *done, void *arg);
+void move_survey_fini(struct move_survey *s);
+
+/* Takes a surveyed move to its end, or withdraws it if that is not possible. */
+struct op *complete_move(struct client *c, const struct move_survey *s, job_done_fn *done,
+                         void *arg);
+
+/* Fails with -ENAMETOOLONG if a key would become too long. */
+struct op *measure_keys(struct client *c, const struct move_args *args, job_done_fn *done,
+                        void *arg);
+/* Renames all keys below the marker. CLAIM_LOST; -ENOTEMPTY, -ENAMETOOLONG: some have to stay. */
+struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t claim_id,
+                      job_done_fn *done, void *arg);
+
+#endif

@@ -1,0 +1,156 @@
+/* marker.c - reads and changes the markers of directories. */
+#include "fs/core/marker.h"
+
+#include <errno.h>
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
+{
+    struct read_result res = {0};
+    int err = core_read(fs, who, &(struct read_args){.key = key}, &res);
+
+    record_copy_fini(out);
+    *out = res.rec;
+    res.rec = (struct record_copy){0};
+    read_result_fini(&res);
+    return err == -EAGAIN ? -EHOSTDOWN : err;
+}
+
+/* A marker that stays the same through a wait is left over from a move that was withdrawn. */
+int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)
+{
+    struct await_args args = {key, fs->read_only ? AWAIT_READ_ONLY : AWAIT_OR_COMPLETE};
+    struct ballot awaited = BALLOT_NONE;
+    int err = marker_peek(fs, who, key, out);
+
+    while (err == 0 && marker_is_moving(key, &out->rec) &&
+           ballot_cmp(out->rec.version, awaited) != 0) {
+        awaited = out->rec.version;
+        err = cluster_await_move(fs->cluster, &args, who->waiter, &who->why);
+        if (err == 0)
+            err = marker_peek(fs, who, key, out);
+        if (err == 0 && ballot_cmp(out->rec.version, awaited) != 0)
+            cache_invalidate(fs->inodes, key); /* the feed may be behind */
+    }
+    return err == -EAGAIN ? -EHOSTDOWN : err;
+}
+
+int marker_await_ancestors(struct fs *fs, struct caller *who, struct span key)
+{
+    struct record_copy marker = {0};
+    int err = 0;
+
+    for (size_t len = fs->subdir.len + 1; len < key.len && err == 0; len++) {
+        if (key.data[len - 1] == '/')
+            err = marker_read(fs, who, span_of(key.data, len), &marker);
+    }
+    record_copy_fini(&marker);
+    return err;
+}
+
+int marker_check(struct span key, const struct record *marker, uint64_t number)
+{
+    bool is_other = number != 0 && (!record_is_live(marker) || marker->rdev != number);
+
+    return is_other || marker_claim(key, marker).id != 0 ? -ESTALE : 0;
+}
+
+/* --- removing --------------------------------------------------------------------------------- */
+
+struct taking {
+    uint64_t number;
+    struct record_copy *taken;
+};
+
+static int take_edit(void *ctx, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    const struct taking *t = ctx;
+    int err = deletion_edit(NULL, cur, cur_value, next);
+
+    if (err == 0)
+        err = marker_check(next->key, cur, t->number);
+    record_copy_fini(t->taken);
+    return err < 0 ? err : record_copy(cur, t->taken);
+}
+
+int marker_take(struct fs *fs, struct caller *who, struct span key, uint64_t number,
+                struct record_copy *taken)
+{
+    struct write_args args = {
+        .key = key, .edit = take_edit, .ctx = &(struct taking){number, taken}};
+    struct write_result res = {0};
+    int err = core_write(fs, who, &args, &res);
+
+    write_result_fini(&res);
+    return err;
+}
+
+static int give_back_edit(void *ctx, const struct record *cur, struct value cur_value,
+                          struct draft *next)
+{
+    const struct record *taken = (const struct record *)ctx;
+
+    (void)cur_value;
+    if (record_is_live(cur))
+        return -EEXIST;
+    next->rec.mode = taken->mode;
+    next->rec.uid = taken->uid;
+    next->rec.gid = taken->gid;
+    next->rec.rdev = taken->rdev;
+    next->rec.mtime_ns = taken->mtime_ns;
+    next->rec.ctime_ns = taken->ctime_ns;
+    next->rec.atime_ns = taken->atime_ns;
+    next->rec.attrs = taken->attrs;
+    return 0;
+}
+
+int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken)
+{
+    struct write_args args = {.key = key, .edit = give_back_edit, .ctx = taken};
+    struct write_result res = {0};
+    int err = core_write(fs, who, &args, &res);
+
+    write_result_fini(&res);
+    return err == -EEXIST ? 0 : err;
+}
+
+/* --- the directory's inode -------------------------------------------------------------------- */
+
+uint64_t dir_number(struct fs *fs, struct inode *dir)
+{
+    return dir->id != INODE_ROOT ? inode_attrs(fs->inodes, dir).meta.ino : 0;
+}
+
+void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
+                const struct write_result *res, const struct cache_mark *mark)
+{
+    struct found found =
+        found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR,
+                        res->rec_is == WRITE_SUPERSEDED ? SOURCE_QUORUM : SOURCE_WRITE);
+
+    if (record_is_live(&res->rec.rec))
+        (void)inode_update(fs->inodes, dir, prefix, &found, mark);
+}
+
+int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    struct found made = {.kind = INODE_DIR, .facts = FOUND_MARKER};
+    struct buf prefix = {0};
+    int err;
+
+    if ((inode_attrs(fs->inodes, dir).facts & FOUND_MARKER) || dir_number(fs, dir) != 0)
+        return 0;
+    err = inode_key(fs->inodes, dir, &prefix);
+    if (err == 0 && key_is_marker(buf_span(&prefix))) {
+        struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));
+
+        made.meta = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
+        err = key_create(fs, who, buf_span(&prefix), span_of(NULL, 0), &made);
+        if (err == 0)
+            (void)inode_update(fs->inodes, dir, buf_span(&prefix), &made, &mark);
+    }
+    buf_fini(&prefix);
+    return err == -EEXIST ? 0 : err; /* another mount was faster */
+}

@@ -1,0 +1,37 @@
+/*
+ * marker.h - reads and changes the markers of directories. Functions that take a caller block, and
+ * may fail with -EINTR or an error of the cluster.
+ */
+#ifndef KVFS_FS_CORE_MARKER_H
+#define KVFS_FS_CORE_MARKER_H
+
+#include "common/proto/marker.h"
+#include "fs/core/core.h"
+
+/* Replaces *out by the marker, which need not be live. */
+int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
+/* The same, once no move leads from or to it. */
+int marker_read(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
+/* Waits for the moves of the directories above a key. */
+int marker_await_ancestors(struct fs *fs, struct caller *who, struct span key);
+/* For an edit. -ESTALE: the marker has a claim, or another number than this (0: any). */
+int marker_check(struct span key, const struct record *marker, uint64_t number);
+
+/*
+ * Deletes the marker of a directory. *taken, which is {0} before, gets it. -ENOENT; -ESTALE as
+ * above.
+ */
+int marker_take(struct fs *fs, struct caller *who, struct span key, uint64_t number,
+                struct record_copy *taken);
+/* Stores its attributes again, unless there is a new marker. */
+int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken);
+
+/* Returns the number that marker_check() expects for an inode. The root stands for its path. */
+uint64_t dir_number(struct fs *fs, struct inode *dir);
+/* Updates a directory's inode after its marker was written under the mark. */
+void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
+                const struct write_result *res, const struct cache_mark *mark);
+/* Stores the marker of a directory that has none, so that the directory outlives its last key. */
+int dir_keep(struct fs *fs, struct caller *who, struct inode *dir);
+
+#endif

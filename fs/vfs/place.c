@@ -1,0 +1,458 @@
+/* place.c - finds out where a directory is, and moves its inode there. */
+#include "fs/vfs/place.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "common/proto/rename_note.h"
+#include "fs/base/inspect.h"
+#include "fs/core/marker.h"
+
+#define HOPS_MAX 64U /* ends the search if forwards form a cycle */
+
+/* How the kernel learns that a directory has lost its old name. */
+enum telling { TELL_BY_NOTICE, TELL_BY_REPLY };
+
+struct search {
+    struct fs *fs;
+    struct caller *who;
+    struct inode *dir;
+    enum telling telling;
+    uint64_t number;
+    uint64_t n_moves_ended;
+    struct buf key, moved_to;
+    struct found found;    /* under the key */
+    struct ballot deleted; /* the version of the marker there, if that is not live */
+};
+
+/* --- keys that were stored under the old name too late ---------------------------------------- */
+
+/* True if this mount has given the listed record its name, and nobody has moved it since. */
+static bool is_stray(struct fs *fs, const struct entry *e)
+{
+    struct inode *in =
+        inode_find(fs->inodes, e->key, key_is_marker(e->key) ? INODE_DIR : INODE_FILE);
+    struct found known = in != NULL ? inode_attrs(fs->inodes, in) : (struct found){0};
+
+    inode_put(fs->inodes, in);
+    return (known.facts & FOUND_NAMED_HERE) && ballot_cmp(known.version, e->version) == 0;
+}
+
+static int keep_target(void *ctx, const struct record *source, const struct record *target,
+                       struct record *next)
+{
+    (void)ctx, (void)source, (void)next;
+    return record_is_live(target) ? -EEXIST : 0;
+}
+
+static int move_stray(void *ctx, const struct entry *e)
+{
+    struct search *s = ctx;
+    struct rename_args args = {.from = e->key, .edit = keep_target};
+    struct write_result res = {0};
+    struct buf to = {0};
+    int err;
+
+    if (!is_stray(s->fs, e))
+        return 0;
+    buf_add_span(&to, buf_span(&s->moved_to));
+    buf_add(&to, e->key.data + s->key.len, e->key.len - s->key.len);
+    args.to = buf_span(&to);
+    err = to.err < 0 || to.len > KEY_LEN_MAX ? to.err : core_rename(s->fs, s->who, &args, &res);
+    write_result_fini(&res);
+    buf_fini(&to);
+    return err == -EEXIST || err == -ENOENT ? 0 : err;
+}
+
+static int is_late_stray(void *ctx, const struct entry *e)
+{
+    const struct search *s = ctx;
+
+    return is_stray(s->fs, e) && ballot_cmp(e->version, s->deleted) > 0 ? 1 : -ENOENT;
+}
+
+/* --- changing the inodes, while no call is in the directory ----------------------------------- */
+
+/* Waits for the commits under way below the key, and makes files that are not stored stale. */
+static int quiesce(struct search *s, bool ends)
+{
+    struct file **files = NULL;
+    size_t n = 0;
+    int err = inode_files_below(s->fs->inodes, buf_span(&s->key), &files, &n);
+
+    for (size_t i = 0; i < n; i++) {
+        if (err == 0 && (err = file_hold(s->who, files[i])) == 0) {
+            if (ends && file_status(files[i]).pending)
+                inode_set_state(s->fs->inodes, file_inode(files[i]), INODE_STALE);
+            file_unhold(files[i]);
+        }
+        file_put(s->fs, files[i]);
+    }
+    free(files);
+    return err;
+}
+
+static int relocate(struct search *s)
+{
+    struct inode_table *t = s->fs->inodes;
+    int err = quiesce(s, false);
+
+    if (err == 0)
+        err = core_each_key(s->fs, s->who, buf_span(&s->key), move_stray, s);
+    if (err < 0)
+        return err;
+    if (s->telling == TELL_BY_NOTICE)
+        kernel_expire_name(t, s->dir);
+    err = inode_move_tree(t, s->dir, buf_span(&s->key), buf_span(&s->moved_to), MOVED_ELSEWHERE);
+    if (err == 0)
+        kernel_visit(t, s->dir);
+    return err;
+}
+
+/*
+ * The marker is deleted, but there are keys below it. If this mount has stored them after an rmdir
+ * that it had not heard of, they must not show in a directory that is open to all.
+ */
+static int outlive_marker(struct search *s)
+{
+    struct meta meta = inode_attrs(s->fs->inodes, s->dir).meta;
+    struct record marker = {0};
+    int err = core_each_key(s->fs, s->who, buf_span(&s->key), is_late_stray, s);
+
+    if (err > 0) {
+        meta_to_record(&meta, &marker);
+        return marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
+    }
+    if (err == 0 || err == -ENOENT)
+        inode_adopt(s->fs->inodes, s->dir, &s->found);
+    return err == -ENOENT ? 0 : err;
+}
+
+static bool is_unchanged(struct search *s)
+{
+    struct buf key = {0};
+    bool same = inode_key(s->fs->inodes, s->dir, &key) == 0 &&
+                span_eq(buf_span(&key), buf_span(&s->key)) &&
+                inode_attrs(s->fs->inodes, s->dir).meta.ino == s->number;
+
+    buf_fini(&key);
+    return same;
+}
+
+static int apply(struct search *s)
+{
+    struct dir_move move;
+    int err = dir_moves_begin(&s->fs->moves, s->who, &move, buf_span(&s->key));
+
+    if (err < 0)
+        return err;
+    if (!is_unchanged(s)) {
+        err = 0; /* another thread was faster */
+    } else if (s->moved_to.len > 0) {
+        err = relocate(s);
+    } else if (s->found.meta.mode != 0 && !(s->found.facts & FOUND_MARKER)) {
+        err = outlive_marker(s);
+    } else {
+        err = quiesce(s, true);
+        if (s->telling == TELL_BY_NOTICE)
+            kernel_expire_name(s->fs->inodes, s->dir);
+        inode_set_state(s->fs->inodes, s->dir, INODE_STALE);
+    }
+    dir_moves_end(&s->fs->moves, &move);
+    return err;
+}
+
+/* --- searching -------------------------------------------------------------------------------- */
+
+/* Sets moved_to if the forwards lead to the directory. -EAGAIN: it is back under its key. */
+static int follow_forwards(struct search *s)
+{
+    struct record_copy marker = {0};
+    struct buf at = {0};
+    struct span to = buf_span(&s->key);
+    int err = 0;
+
+    for (unsigned hops = 0; err == 0 && s->number != 0 && hops < HOPS_MAX; hops++) {
+        buf_clear(&at);
+        buf_add_span(&at, to);
+        err = at.err < 0 ? at.err : marker_read(s->fs, s->who, buf_span(&at), &marker);
+        if (err == 0 && hops == 0)
+            s->deleted = marker.rec.version;
+        if (err == 0 && record_is_live(&marker.rec) && marker.rec.rdev == s->number) {
+            err = span_eq(buf_span(&at), buf_span(&s->key)) ? -EAGAIN : 0;
+            s->moved_to = at;
+            at = (struct buf){0};
+            break;
+        }
+        /* A directory that has left this mount's subtree is gone. */
+        if (!record_forward(&marker.rec, s->number, &to) || !key_is_marker(to) ||
+            !span_has_prefix(to, s->fs->subdir))
+            break;
+    }
+    record_copy_fini(&marker);
+    buf_fini(&at);
+    return err == 0 ? marker_await_ancestors(s->fs, s->who, buf_span(&s->moved_to)) : err;
+}
+
+static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum telling telling);
+
+/* If a directory further up has moved, moving that one takes all others along. */
+static int locate_ancestor(struct search *s)
+{
+    struct inode_table *t = s->fs->inodes;
+    int err = 0;
+
+    for (size_t len = s->fs->subdir.len + 1; len < s->key.len && err == 0 && is_unchanged(s);
+         len++) {
+        struct span prefix = span_of(s->key.data, len);
+        struct inode *above = key_is_marker(prefix) ? inode_find(t, prefix, INODE_DIR) : NULL;
+
+        if (above != NULL && inode_attrs(t, above).meta.ino != 0 && !inode_is_placed(t, above, 0))
+            err = locate(s->fs, s->who, above, TELL_BY_NOTICE);
+        inode_put(t, above);
+    }
+    return err;
+}
+
+/* 0: the inode is up to date. -EAGAIN: look again. -ENOENT: nothing is below its path just now. */
+static int search(struct search *s)
+{
+    struct fs *fs = s->fs;
+    struct span key = buf_span(&s->key);
+    struct cache_mark mark = cache_mark_dir(fs->inodes, key);
+    int err = key_find_dir(fs, s->who, key, fs_from(fs, READ_ONE_IN_NEED), &s->found);
+
+    if (err < 0 && err != -ENOENT)
+        return err;
+    if (err == 0 && (s->number == 0 || s->found.meta.ino == s->number))
+        return inode_update(fs->inodes, s->dir, key, &s->found, &mark) == UPDATE_VOID ? -EAGAIN : 0;
+    if (s->found.source == SOURCE_ONE)
+        return 0; /* a single replica decides nothing */
+    if (fs_has_moved(fs, s->who, s->dir, s->n_moves_ended))
+        return -EAGAIN;
+    err = locate_ancestor(s);
+    if (err == 0 && is_unchanged(s)) {
+        if (s->number == 0 && ballot_is_none(inode_newest(fs->inodes, s->dir))) {
+            (void)inode_update(fs->inodes, s->dir, key, &s->found, &mark);
+            return -ENOENT; /* it never had a marker, and comes back with its next key */
+        }
+        err = follow_forwards(s);
+        if (err == 0)
+            err = apply(s);
+    }
+    return err < 0 ? err : -EAGAIN;
+}
+
+static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum telling telling)
+{
+    int err = -EAGAIN;
+
+    while (err == -EAGAIN && !inode_is_gone(dir)) {
+        struct search s = {fs, who, dir, telling, .n_moves_ended = dir_moves_ended(&fs->moves)};
+
+        s.number = inode_attrs(fs->inodes, dir).meta.ino;
+        err = caller_stopped(who) ? -EINTR : inode_last_key(fs->inodes, dir, &s.key);
+        if (err == 0)
+            err = search(&s);
+        buf_fini(&s.key);
+        buf_fini(&s.moved_to);
+    }
+    return err == -EAGAIN ? 0 : err;
+}
+
+int place_correct(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    int err = locate(fs, who, dir, TELL_BY_REPLY);
+
+    return err == -ENOENT ? 0 : err;
+}
+
+int place_track(struct fs *fs, struct caller *who, struct inode *dir)
+{
+    bool settled = dir->id == INODE_ROOT || inode_is_placed(fs->inodes, dir, 0);
+
+    return settled ? 0 : locate(fs, who, dir, TELL_BY_NOTICE);
+}
+
+/* --- calls ------------------------------------------------------------------------------------ */
+
+/* Locates the directory whose place vouches for this key, unless the thread knows that place. */
+static int locate_anchor(struct fs *fs, struct caller *who, struct span key, pid_t thread)
+{
+    struct inode *anchor = inode_anchor(fs->inodes, key);
+    int err = 0;
+
+    if (anchor != NULL && !inode_is_placed(fs->inodes, anchor, thread))
+        err = locate(fs, who, anchor, TELL_BY_NOTICE);
+    inode_put(fs->inodes, anchor);
+    return err;
+}
+
+/* Refuses a call that may have come by a name that the directory has lost, if it will recur. */
+static int refuse_or(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach,
+                     int err)
+{
+    enum syscall_class call = reach == REACH_EITHER ? inspect_syscall(who->pid) : SYSCALL_BY_PATH;
+
+    if (reach == REACH_HANDLE || walks_has_refused(fs->walks, who) ||
+        (call != SYSCALL_BY_PATH && call != SYSCALL_UNKNOWN))
+        return err;
+    return core_refuse(fs, who, dir->id);
+}
+
+/* moved: what to return if the directory is not at `prefix`. */
+static int judge(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
+                 enum reach reach, int moved)
+{
+    struct buf key = {0};
+    int err = inode_key(fs->inodes, dir, &key);
+
+    if (err == -ENOENT && dir->state == INODE_STALE && kernel_may_have_name(fs->inodes, dir))
+        err = refuse_or(fs, who, dir, reach, -ENOENT);
+    else if (err == 0 && !span_eq(buf_span(&key), prefix))
+        err = dir->n_foreign_moves > 0 ? refuse_or(fs, who, dir, reach, moved) : moved;
+    buf_fini(&key);
+    return err;
+}
+
+enum doubt { TRUST_CACHE, ASK_CLUSTER };
+
+static int check(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach,
+                 enum doubt doubt)
+{
+    struct buf key = {0};
+    int err;
+
+    if (dir->id == INODE_ROOT ||
+        (doubt == TRUST_CACHE && inode_is_placed(fs->inodes, dir, who->pid)))
+        return 0;
+    err = inode_last_key(fs->inodes, dir, &key);
+    if (err == 0 && !inode_is_gone(dir))
+        err = doubt == ASK_CLUSTER ? locate(fs, who, dir, TELL_BY_NOTICE)
+                                   : locate_anchor(fs, who, buf_span(&key), who->pid);
+    if (err == 0) {
+        err = judge(fs, who, dir, buf_span(&key), reach, 0);
+    } else if (err == -ENOENT) {
+        kernel_await_names(fs->inodes); /* or the caller's next path might lead here again */
+        err = core_refuse(fs, who, dir->id);
+    }
+    buf_fini(&key);
+    return err;
+}
+
+int place_check(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach)
+{
+    return check(fs, who, dir, reach, TRUST_CACHE);
+}
+
+int place_refresh(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach)
+{
+    return check(fs, who, dir, reach, ASK_CLUSTER);
+}
+
+int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
+                  enum reach reach)
+{
+    int err = locate_anchor(fs, who, prefix, 0);
+
+    return err < 0 ? err : judge(fs, who, dir, prefix, reach, -EAGAIN);
+}
+
+static struct span parent_of(struct span key)
+{
+    return span_of(key.data, key.len - 1); /* inode_anchor() goes up from there */
+}
+
+static int is_other_key(void *ctx, const struct entry *e)
+{
+    return !span_eq(e->key, *(const struct span *)ctx);
+}
+
+struct withdrawal {
+    struct read_result taken;
+    struct extent extent;
+    struct patch patch;
+};
+
+static int put_back_edit(void *ctx, const struct record *cur, struct value cur_value,
+                         struct draft *next)
+{
+    struct withdrawal *w = ctx;
+    const struct record *taken = &w->taken.rec.rec;
+
+    (void)cur_value;
+    w->extent = (struct extent){.length = taken->size, .source = w->taken.snapshot};
+    w->patch = (struct patch){0, taken->size, &w->extent, taken->size > 0};
+    next->rec = *taken;
+    next->patch = &w->patch;
+    return record_is_live(cur) ? -ENOENT : 0;
+}
+
+/*
+ * Deletes a key whose directory has no marker. -EAGAIN: rmdir has met the key and put the marker
+ * back, so the key is back too. If rmdir does that later, it looks again and finds no key.
+ */
+static int withdraw(struct fs *fs, struct caller *who, struct span key, struct span prefix)
+{
+    struct withdrawal w = {0};
+    struct write_args put_back = {.key = key, .edit = put_back_edit, .ctx = &w};
+    struct record_copy marker = {0};
+    struct write_result res = {0};
+    int err = core_read(fs, who, &(struct read_args){.key = key, .want_value = true}, &w.taken);
+
+    if (err == 0)
+        err = key_delete(fs, who, key);
+    if (err == 0)
+        err = marker_peek(fs, who, prefix, &marker);
+    if (err == 0)
+        err = record_is_live(&marker.rec) ? core_write(fs, who, &put_back, &res) : -ENOENT;
+    write_result_fini(&res);
+    record_copy_fini(&marker);
+    read_result_fini(&w.taken);
+    return err == 0 ? -EAGAIN : err;
+}
+
+int place_confirm(struct fs *fs, struct caller *who, struct span key)
+{
+    struct inode *anchor = inode_anchor(fs->inodes, parent_of(key));
+    uint64_t number = anchor != NULL ? dir_number(fs, anchor) : 0;
+    struct record_copy marker = {0};
+    struct buf prefix = {0};
+    struct span to;
+    int err = 0;
+
+    /* If the marker cannot be read, storing the directory's time checks it later. */
+    if (anchor != NULL && !inode_is_placed(fs->inodes, anchor, 0) &&
+        inode_last_key(fs->inodes, anchor, &prefix) == 0 &&
+        marker_peek(fs, who, buf_span(&prefix), &marker) == 0 &&
+        marker_check(buf_span(&prefix), &marker.rec, number) < 0) {
+        bool removed = !record_is_live(&marker.rec) && !record_forward(&marker.rec, number, &to) &&
+                       core_each_key(fs, who, buf_span(&prefix), is_other_key, &key) == 0;
+
+        err = removed ? withdraw(fs, who, key, buf_span(&prefix)) : -EAGAIN;
+    }
+    record_copy_fini(&marker);
+    buf_fini(&prefix);
+    inode_put(fs->inodes, anchor);
+    return err;
+}
+
+void place_follow(struct fs *fs, struct caller *who, struct span key)
+{
+    (void)locate_anchor(fs, who, parent_of(key), 0);
+}
+
+int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err)
+{
+    struct inode *dir = inode_ref(fs->inodes, n->dir);
+    struct buf prefix = n->prefix;
+    int moved = 0;
+
+    n->prefix = (struct buf){0};
+    name_fini(fs, n);
+    if (err == -ENOENT)
+        moved = place_recheck(fs, who, dir, buf_span(&prefix), reach);
+    buf_fini(&prefix);
+    inode_put(fs->inodes, dir);
+    return moved < 0 ? moved : err;
+}

@@ -1,0 +1,48 @@
+/*
+ * place.h - keeps the inode of a directory at the key that the directory has.
+ *
+ * A directory is known by the number in its marker. While the change feed reports nothing about
+ * that marker, the directory is in its place, and so is all below it (common/client/move/drain.c).
+ * Otherwise a call asks the cluster, waits for a move that is under way, and follows the forwards.
+ * A directory without a number stands for its path below the nearest one that has a number.
+ *
+ * The kernel may still have the old name, and must not reach the moved directory by it. So that
+ * name is revoked before the inode moves, and the call that found out is refused with -ESTALE: the
+ * kernel walks its path again, and comes back only if that began in the directory.
+ *
+ * All of this may block, and fail with -EINTR or an error of the cluster. Except for
+ * place_confirm(), the caller has entered no directory (dir_moves.h).
+ */
+#ifndef KVFS_FS_VFS_PLACE_H
+#define KVFS_FS_VFS_PLACE_H
+
+#include "fs/vfs/impl.h"
+
+/* Call before using a directory. -ENOENT: it is gone. -ESTALE: see above; not for REACH_HANDLE. */
+int place_check(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach);
+/* The same, but asks the cluster in any case, and so refreshes the attributes. */
+int place_refresh(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach);
+/*
+ * Call after a name under `prefix` was missing, or a page was listed. -EAGAIN or -ESTALE: the
+ * directory had left, so that result means nothing.
+ */
+int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
+                  enum reach reach);
+
+/*
+ * Call after creating a key, while still in its directory. 0: it is in the right place. -EAGAIN:
+ * call place_follow() after leaving. -ENOENT: the directory is removed, and so is the key now.
+ */
+int place_confirm(struct fs *fs, struct caller *who, struct span key);
+/* Takes along what this mount has named in a directory while that left. Ignores errors. */
+void place_follow(struct fs *fs, struct caller *who, struct span key);
+
+/* Moves or ends the inode that a LOOKUP has contradicted, whose reply corrects the kernel. */
+int place_correct(struct fs *fs, struct caller *who, struct inode *dir);
+/* The same without a call, for a change that the feed has reported. */
+int place_track(struct fs *fs, struct caller *who, struct inode *dir);
+
+/* name_fini(). Returns err, unless that is -ENOENT and place_recheck() fails. */
+int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err);
+
+#endif

@@ -1,0 +1,52 @@
+"""tripwire.py - relays a client's connections to the nodes, and cuts it off before its n-th write."""
+import contextlib
+import json
+import socket
+import threading
+
+RECORD_MAGIC = b"KVR"  # of all requests, only an ACCEPT has a record
+
+
+class Tripwire:
+    """The client is to use config_path. Writes are counted at each node, since all get each write."""
+
+    def __init__(self, cluster):
+        self.tripped = threading.Event()
+        self.limit, self.counts = None, {}
+        self.listeners = [socket.create_server(("127.0.0.1", 0)) for _ in cluster.config["nodes"]]
+        nodes = [{**node, "addr": f"127.0.0.1:{s.getsockname()[1]}"}
+                 for node, s in zip(cluster.config["nodes"], self.listeners)]
+        self.config_path = cluster.dir / "tripwire.json"
+        self.config_path.write_text(json.dumps({**cluster.config, "nodes": nodes}))
+        for i, listener in enumerate(self.listeners, 1):
+            threading.Thread(target=self._accept, args=(listener, cluster.port(i)), daemon=True).start()
+
+    def arm(self, n):
+        """None lets everything through."""
+        self.limit, self.counts = n, {}
+        self.tripped.clear()
+
+    def close(self):
+        for listener in self.listeners:
+            listener.close()
+
+    def _accept(self, listener, port):
+        with contextlib.suppress(OSError):
+            while True:
+                client = listener.accept()[0]
+                node = socket.create_connection(("localhost", port))
+                for s in client, node:
+                    s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                threading.Thread(target=self._copy, args=(client, node, port), daemon=True).start()
+                threading.Thread(target=self._copy, args=(node, client, None), daemon=True).start()
+
+    def _copy(self, source, sink, counted_at):
+        with contextlib.suppress(OSError), source:
+            while data := source.recv(1 << 20):
+                if counted_at and self.limit is not None:
+                    self.counts[counted_at] = self.counts.get(counted_at, 0) + data.count(RECORD_MAGIC)
+                    if self.counts[counted_at] >= self.limit:
+                        self.tripped.set()
+                if not (counted_at and self.tripped.is_set()):
+                    sink.sendall(data)
+            sink.shutdown(socket.SHUT_RDWR)

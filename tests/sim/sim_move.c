@@ -1,0 +1,587 @@
+/*
+ * sim_move.c - clients move directories into each other, amid faults, and are killed at each step.
+ * Every directory has a number, and one file, whose number is FILE_BASE more.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "common/client/move/steps.h"
+#include "tests/lib/admin.h"
+#include "tests/lib/schedule.h"
+
+#define N_DIRS 5U
+#define N_ACTORS 3U
+#define N_MOVES 6U /* of each actor */
+#define FILE_BASE 100U
+#define KEYS_MAX 64U
+#define PATH_LEN 64U
+
+static const char *const first_tree[N_DIRS] = {"a/", "a/s/", "a/s/t/", "b/", "c/"};
+
+/* --- planted faults --------------------------------------------------------------------------- */
+
+static enum { HONEST, INNER_MOVES_IGNORED, OTHER_CLAIMS_IGNORED } planted;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(entry_next) __real_entry_next, __wrap_entry_next;
+__typeof__(survey_move) __real_survey_move, __wrap_survey_move;
+
+int __wrap_entry_next(struct cursor *c, struct entry *out)
+{
+    int got = __real_entry_next(c, out);
+
+    if (got > 0 && planted == INNER_MOVES_IGNORED)
+        out->no_xattrs = true;
+    return got;
+}
+
+struct op *__wrap_survey_move(struct client *c, struct span key, struct move_survey *out,
+                              job_done_fn *done, void *arg)
+{
+    return __real_survey_move(c, planted == OTHER_CLAIMS_IGNORED ? span_str("none/") : key, out,
+                              done, arg);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* --- single operations ------------------------------------------------------------------------ */
+
+struct outcome {
+    bool done;
+    int err;
+};
+
+struct tree {
+    struct outcome outcome;
+    unsigned n;
+    char keys[KEYS_MAX][PATH_LEN];
+    uint64_t numbers[KEYS_MAX];
+};
+
+static int wait_for(struct sim_client *cl, const struct op *op, const struct outcome *o)
+{
+    assert_non_null(op);
+    while (!o->done)
+        sim_step(cl->sim);
+    return o->err;
+}
+
+static void on_ended(void *arg, int err, const struct err *why)
+{
+    (void)why;
+    *(struct outcome *)arg = (struct outcome){true, err};
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    on_ended(arg, res->err, NULL);
+}
+
+static int put_edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    (void)cur, (void)cur_value;
+    next->rec.rdev = *(const uint64_t *)ctx;
+    next->rec.flags = next->rec.rdev == 0 ? RECORD_TOMBSTONE : 0;
+    return 0;
+}
+
+/* Number 0 deletes the key. */
+static void put(struct sim_client *cl, const char *key, uint64_t number)
+{
+    struct write_args args = {.key = span_str(key), .edit = put_edit, .ctx = &number};
+    struct outcome o = {0};
+
+    assert_int_equal(wait_for(cl, client_write(cl->client, &args, on_written, &o), &o), 0);
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    struct cursor c = cursor_of(buf_span(&res->entries));
+    struct tree *t = arg;
+    struct entry e;
+
+    for (t->n = 0; res->err == 0 && entry_next(&c, &e) > 0; t->n++) {
+        (void)snprintf(t->keys[t->n], PATH_LEN, "%.*s", (int)e.key.len, e.key.data);
+        t->numbers[t->n] = e.rdev;
+    }
+    t->outcome = (struct outcome){true, res->err};
+}
+
+static void list_tree(struct sim_client *cl, struct tree *t)
+{
+    struct list_args all = {.limit = KEYS_MAX};
+
+    t->outcome.done = false;
+    assert_int_equal(wait_for(cl, client_list(cl->client, &all, on_listed, t), &t->outcome), 0);
+}
+
+static int await_move(struct sim_client *cl, const char *key, enum await_role role)
+{
+    struct await_args args = {span_str(key), role};
+    struct outcome o = {0};
+
+    return wait_for(cl, client_await_move(cl->client, &args, on_ended, &o), &o);
+}
+
+static int move(struct sim_client *cl, const char *from, const char *to, bool noreplace)
+{
+    struct move_args args = {.from = span_str(from), .to = span_str(to), .noreplace = noreplace};
+    struct outcome o = {0};
+
+    return wait_for(cl, client_move(cl->client, &args, on_ended, &o), &o);
+}
+
+static const char *keys_of(struct sim_client *cl)
+{
+    static char text[KEYS_MAX * PATH_LEN];
+    struct tree t;
+    size_t len = 0;
+
+    list_tree(cl, &t);
+    text[0] = 0;
+    for (unsigned i = 0; i < t.n; i++)
+        len += (size_t)snprintf(text + len, sizeof(text) - len, i > 0 ? " %s" : "%s", t.keys[i]);
+    return text;
+}
+
+#define FIRST_KEYS "a/ a/f a/s/ a/s/f a/s/t/ a/s/t/f b/ b/f c/ c/f"
+#define MOVED_KEYS "b/ b/f b/x/ b/x/f b/x/s/ b/x/s/f b/x/s/t/ b/x/s/t/f c/ c/f"
+
+static struct sim_client *plant_tree(uint64_t seed, enum sim_format format, bool repair)
+{
+    struct sim_opts opts = {.seed = seed,
+                            .n_nodes = seed % 2 ? 3 : 5,
+                            .replication_factor = 3,
+                            .format = format,
+                            .net = {.delay_us = 1000},
+                            .clocks_apart_us = 1000000,
+                            .repair = repair,
+                            .may_batch = true,
+                            .scrub_us = 20000000,
+                            .tombstone_age_us = 200000000,
+                            .repair_timeout_ms = 1000};
+    struct sim_client *cl;
+    struct sim *sim;
+    char key[PATH_LEN];
+
+    assert_int_equal(sim_new(&opts, &sim), 0);
+    cl = sim_client_start(sim, 20000);
+    for (unsigned i = 0; i < N_DIRS; i++) {
+        (void)snprintf(key, sizeof(key), "%sf", first_tree[i]);
+        put(cl, first_tree[i], i + 1);
+        put(cl, key, FILE_BASE + i + 1);
+    }
+    return cl;
+}
+
+/* --- the checker ------------------------------------------------------------------------------ */
+
+static uint64_t number_of_parent(const struct tree *t, const char *key)
+{
+    size_t len = strlen(key) - 1;
+
+    while (len > 0 && key[len - 1] != '/')
+        len--;
+    for (unsigned i = 0; i < t->n; i++) {
+        if (strlen(t->keys[i]) == len && strncmp(t->keys[i], key, len) == 0)
+            return t->numbers[i];
+    }
+    return len == 0 ? UINT64_MAX : 0;
+}
+
+/* Ends the moves that were abandoned, as a mount does that walks the tree. */
+static const char *check_tree(struct sim_client *cl)
+{
+    unsigned n_names[FILE_BASE + N_DIRS + 1] = {0};
+    struct tree t;
+
+    for (unsigned pass = 0; pass < 2; pass++) {
+        list_tree(cl, &t);
+        for (unsigned i = 0; i < t.n; i++) {
+            if (key_is_marker(span_str(t.keys[i])))
+                assert_int_equal(await_move(cl, t.keys[i], AWAIT_OR_COMPLETE), 0);
+        }
+    }
+    list_tree(cl, &t);
+    for (unsigned i = 0; i < t.n; i++) {
+        uint64_t parent = number_of_parent(&t, t.keys[i]);
+
+        if (t.numbers[i] == 0 || parent == 0)
+            return "a directory is left without a number or a marker";
+        if (t.numbers[i] > FILE_BASE && t.numbers[i] - FILE_BASE != parent)
+            return "a file is in another directory";
+        if (n_names[t.numbers[i]]++ > 0)
+            return "something has two names";
+    }
+    return t.n == 2 * N_DIRS ? NULL : "something has no name";
+}
+
+/* --- random moves ----------------------------------------------------------------------------- */
+
+struct actor {
+    struct run *run;
+    struct sim_client *client;
+    unsigned n_left;
+    struct tree tree;
+    struct move_args args;
+    char to[2 * PATH_LEN];
+};
+
+struct run {
+    struct actor actors[N_ACTORS];
+    unsigned n_busy, n_moved, n_failed;
+};
+
+static void look(struct actor *a);
+
+static void on_moved(void *arg, int err, const struct err *why)
+{
+    struct actor *a = arg;
+
+    (void)why;
+    a->run->n_moved += err == 0;
+    a->run->n_failed += err < 0 && err != -ENOENT && err != -ENOTEMPTY;
+    look(a);
+}
+
+static bool is_directory(const struct tree *t, unsigned i)
+{
+    return i < t->n && t->numbers[i] != 0 && t->numbers[i] < FILE_BASE;
+}
+
+static void on_looked(void *arg, struct list_result *res)
+{
+    struct actor *a = arg;
+    struct rng *rng = &a->client->sim->rng;
+    struct tree *t = &a->tree;
+
+    on_listed(t, res);
+    for (unsigned tries = 0; tries < 20; tries++) {
+        unsigned from = rng_next(rng) % (t->n + 1), parent = rng_next(rng) % (t->n + 1);
+        bool in_root = !is_directory(t, parent);
+
+        (void)snprintf(a->to, sizeof(a->to), "%s%c/", in_root ? "" : t->keys[parent],
+                       (char)('x' + rng_next(rng) % 2));
+        if (!is_directory(t, from) || span_has_prefix(span_str(a->to), span_str(t->keys[from])))
+            continue;
+        a->args = (struct move_args){
+            .from = span_str(t->keys[from]), .to = span_str(a->to), .number = t->numbers[from]};
+        if (!in_root && planted != OTHER_CLAIMS_IGNORED)
+            a->args.parent_number = t->numbers[parent];
+        assert_non_null(client_move(a->client->client, &a->args, on_moved, a));
+        return;
+    }
+    look(a);
+}
+
+static void look(struct actor *a)
+{
+    struct list_args all = {.limit = KEYS_MAX};
+
+    if (a->n_left-- > 0 && !a->client->killed)
+        assert_non_null(client_list(a->client->client, &all, on_looked, a));
+    else
+        a->run->n_busy--;
+}
+
+static void on_kill(struct chaos *c, struct sim_client *cl)
+{
+    (void)c, (void)cl; /* its operations time out */
+}
+
+enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
+
+static const char *run_random(struct run *run, uint64_t seed, enum trouble trouble)
+{
+    struct sim *sim = plant_tree(seed, seed % 3 ? SIM_FORMAT_3 : SIM_FORMAT_2, true)->sim;
+    struct chaos chaos = {.sim = sim,
+                          .faults = CHAOS_WITHOUT_LOSS & ~CHAOS_SET_CLOCK,
+                          .gap_us = 150000,
+                          .length_us = 300000,
+                          .only_node = CHAOS_ANY_NODE,
+                          .n_kills = 2,
+                          .on_kill = on_kill};
+    struct admin admin = {.sim = sim, .n_left = 2, .gap_us = 200000};
+    const char *violation;
+
+    *run = (struct run){.n_busy = N_ACTORS};
+    if (trouble == FAULTS_AND_CHANGES) {
+        sim->opts.least_factor = 3;
+        admin_start(&admin);
+    }
+    if (trouble != NO_TROUBLE) {
+        sim->net = (struct sim_net){
+            .delay_us = 1000, .lose = 5, .duplicate = 50, .linger = 20, .linger_us = 300000};
+        chaos_start(&chaos);
+    }
+    for (unsigned i = 0; i < N_ACTORS; i++) {
+        run->actors[i] = (struct actor){
+            run, sim_client_start(sim, trouble != NO_TROUBLE ? 600 : 5000), .n_left = N_MOVES};
+        look(&run->actors[i]);
+    }
+    while (run->n_busy > 0)
+        sim_step(sim);
+    chaos_end(&chaos);
+    admin_assert_finished(&admin, seed);
+    sim_run(sim, trouble != NO_TROUBLE ? 6000000 : 0); /* repair decides what a minority has */
+    planted = HONEST;
+    violation = check_tree(sim_client_start(sim, 20000));
+    sim_free(sim);
+    if (violation == NULL && trouble == NO_TROUBLE && run->n_failed > 0)
+        return "a move failed without a fault";
+    return violation;
+}
+
+static void run_batch(unsigned usual, enum trouble trouble)
+{
+    unsigned n_moved = 0, n_failed = 0;
+    struct run run;
+
+    for (unsigned i = 0; i < schedule_count(usual); i++) {
+        uint64_t seed = schedule_first_seed(1) + i;
+        const char *violation = run_random(&run, seed, trouble);
+
+        if (violation != NULL)
+            fail_msg("KVFS_SIM_SEED=%" PRIu64 ": %s", seed, violation);
+        n_moved += run.n_moved;
+        n_failed += run.n_failed;
+    }
+    assert_true(n_moved > 0 && (n_failed > 0 || trouble != FAULTS));
+}
+
+static void crossing_and_nested_moves_leave_a_tree(void **state)
+{
+    (void)state;
+    run_batch(100, NO_TROUBLE);
+}
+
+static void the_tree_is_whole_after_faults(void **state)
+{
+    (void)state;
+    run_batch(200, FAULTS);
+}
+
+static void the_tree_is_whole_after_changes_of_the_ring(void **state)
+{
+    (void)state;
+    run_batch(20, FAULTS_AND_CHANGES);
+}
+
+static void the_checker_catches_planted_faults(void **state)
+{
+    (void)state;
+    for (unsigned fault = INNER_MOVES_IGNORED; fault <= OTHER_CLAIMS_IGNORED; fault++) {
+        const char *violation = NULL;
+        struct run run;
+
+        for (uint64_t seed = 1; seed < 300 && violation == NULL; seed++) {
+            planted = fault;
+            violation = run_random(&run, seed, NO_TROUBLE);
+        }
+        assert_non_null(violation);
+    }
+}
+
+/* --- a mover that stops at each step ---------------------------------------------------------- */
+
+struct stopper {
+    struct sim_tap tap;
+    struct sim_client *mover;
+    unsigned n_left;   /* requests */
+    uint64_t pause_us; /* 0: it is killed */
+};
+
+static enum sim_fate count_down(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                                const struct message *m, bool is_answer)
+{
+    struct stopper *s = container_of(tap, struct stopper, tap);
+
+    (void)node, (void)m;
+    if (from == s->mover && !is_answer && s->n_left > 0 && --s->n_left == 0) {
+        s->mover->killed = s->pause_us == 0;
+        s->mover->thaw_us = s->mover->sim->now_us + s->pause_us;
+    }
+    return SIM_DELIVER;
+}
+
+/* Begins to move a/ to b/x/, and returns when the mover has stopped. False: it has finished. */
+static bool stop_mover(struct sim *sim, struct stopper *s, struct outcome *o)
+{
+    static const struct move_args args = {.from = {(const uint8_t *)"a/", 2},
+                                          .to = {(const uint8_t *)"b/x/", 4}};
+
+    s->tap.route = count_down;
+    s->mover = sim_client_start(sim, s->pause_us > 0 ? 60000 : 500);
+    sim->tap = &s->tap;
+    assert_non_null(client_move(s->mover->client, &args, on_ended, o));
+    while (s->n_left > 0 && !o->done)
+        sim_step(sim);
+    sim_run(sim, 10000); /* what it has sent arrives */
+    return s->n_left == 0;
+}
+
+static void sweep_kills(enum sim_format format, const char *met_at)
+{
+    unsigned n_old = 0, n_new = 0;
+    bool stopped = true;
+
+    for (unsigned n = 1; stopped; n++) {
+        struct sim_client *cl = plant_tree(1, format, true);
+        struct stopper s = {.n_left = n};
+        struct outcome o = {0};
+        const char *keys;
+
+        stopped = stop_mover(cl->sim, &s, &o);
+        sim_run(cl->sim, 6000000);
+        assert_int_equal(await_move(cl, met_at, AWAIT_OR_COMPLETE), 0);
+        keys = keys_of(cl);
+        n_old += strcmp(keys, FIRST_KEYS) == 0;
+        n_new += strcmp(keys, MOVED_KEYS) == 0;
+        if (n_old + n_new != n)
+            fail_msg("killed at request %u: %s", n, keys);
+        assert_null(check_tree(cl));
+        sim_free(cl->sim);
+    }
+    assert_true(n_old > 0 && n_new > 20);
+}
+
+static void after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new(void **state)
+{
+    (void)state;
+    sweep_kills(SIM_FORMAT_3, "a/");
+    sweep_kills(SIM_FORMAT_3, "b/x/");
+    sweep_kills(SIM_FORMAT_1, "a/");
+}
+
+/* Another client takes the move over, and then makes a new directory of the old name. */
+static void a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing(void **state)
+{
+    unsigned n_taken_over = 0;
+    bool stopped = true;
+
+    (void)state;
+    for (unsigned n = 1; stopped; n++) {
+        struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+        struct stopper s = {.n_left = n, .pause_us = 5000000};
+        struct outcome o = {0};
+        bool moved;
+
+        stopped = stop_mover(cl->sim, &s, &o);
+        assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
+        moved = strcmp(keys_of(cl), MOVED_KEYS) == 0;
+        if (moved) {
+            n_taken_over++;
+            put(cl, "a/", 50);
+            put(cl, "a/f", 51);
+        }
+        while (!o.done)
+            sim_step(cl->sim);
+        assert_int_equal(o.err, 0);
+        assert_string_equal(keys_of(cl), moved ? "a/ a/f " MOVED_KEYS : MOVED_KEYS);
+        sim_free(cl->sim);
+    }
+    assert_true(n_taken_over > 20);
+}
+
+/* --- refusals --------------------------------------------------------------------------------- */
+
+static void a_move_that_is_refused_leaves_nothing_behind(void **state)
+{
+    struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, false);
+    char far[KEY_LEN_MAX] = {0};
+
+    (void)state;
+    memset(far, 'x', sizeof(far) - 2);
+    far[sizeof(far) - 2] = '/';
+    assert_int_equal(move(cl, "a/", "b/", false), -ENOTEMPTY);
+    assert_int_equal(move(cl, "none/", "x/", false), -ENOENT);
+    assert_int_equal(move(cl, "a/", far, false), -ENAMETOOLONG);
+    put(cl, "b/x/", 50);
+    assert_int_equal(move(cl, "a/", "b/x/", true), -EEXIST);
+    assert_int_equal(await_move(cl, "a/", AWAIT_IF_ABANDONED), 0);
+    assert_true(cl->sim->now_us < MOVE_ABANDONED_US); /* no claim was left to wait for */
+    assert_int_equal(move(cl, "a/", "b/x/", false), 0);
+    assert_string_equal(keys_of(cl), MOVED_KEYS);
+    assert_null(check_tree(cl));
+    sim_free(cl->sim);
+}
+
+static void a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated(void **state)
+{
+    struct sim_client *cl = NULL;
+    struct outcome o;
+    struct stopper s;
+
+    (void)state;
+    for (unsigned n = 1; cl == NULL || strstr(keys_of(cl), "b/x/") == NULL; n++) {
+        if (cl != NULL) {
+            sim_run(cl->sim, 2000000);
+            sim_free(cl->sim);
+        }
+        cl = plant_tree(1, SIM_FORMAT_3, false);
+        s = (struct stopper){.n_left = n};
+        o = (struct outcome){0};
+        assert_true(stop_mover(cl->sim, &s, &o));
+    }
+    put(cl, "b/x/f", 60); /* as an HTTP client would, which does not wait for moves */
+    assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
+    assert_string_equal(keys_of(cl), "a/ a/f " MOVED_KEYS);
+    assert_int_equal(move(cl, "c/", "b/x/", false), -ENOTEMPTY);
+    put(cl, "b/x/f", 0);
+    assert_int_equal(move(cl, "a/", "b/x/", false), 0);
+    assert_null(check_tree(cl));
+    sim_free(cl->sim);
+}
+
+/* --- format 1 --------------------------------------------------------------------------------- */
+
+static int take_free_name(void *ctx, const struct record *source, const struct record *target,
+                          struct record *next)
+{
+    (void)ctx, (void)source, (void)next;
+    return record_is_live(target) ? -EEXIST : 0;
+}
+
+static void of_two_renames_by_copy_the_loser_takes_its_copy_back(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 20; seed++) {
+        struct sim_client *cl = plant_tree(seed, SIM_FORMAT_1, false);
+        struct rename_args x = {span_str("c/f"), span_str("c/x"), .edit = take_free_name};
+        struct rename_args y = {span_str("c/f"), span_str("c/y"), .edit = take_free_name};
+        struct outcome to_x = {0}, to_y = {0};
+        struct op *other =
+            client_rename(sim_client_start(cl->sim, 5000)->client, &y, on_written, &to_y);
+
+        (void)wait_for(cl, client_rename(cl->client, &x, on_written, &to_x), &to_x);
+        (void)wait_for(cl, other, &to_y);
+        assert_int_equal(to_x.err + to_y.err, -ENOENT);
+        assert_string_equal(strstr(keys_of(cl), "c/"), to_x.err == 0 ? "c/ c/x" : "c/ c/y");
+        sim_free(cl->sim);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_move_that_is_refused_leaves_nothing_behind),
+        cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
+        cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
+        cmocka_unit_test(a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing),
+        cmocka_unit_test(of_two_renames_by_copy_the_loser_takes_its_copy_back),
+        cmocka_unit_test(crossing_and_nested_moves_leave_a_tree),
+        cmocka_unit_test(the_tree_is_whole_after_faults),
+        cmocka_unit_test(the_tree_is_whole_after_changes_of_the_ring),
+        cmocka_unit_test(the_checker_catches_planted_faults),
+    };
+
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
+    return cmocka_run_group_tests_name("move", tests, NULL, NULL);
+}
