@@ -204,7 +204,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
         return MSG_SAME_VALUE | MSG_RESTORE;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE | MSG_PROMISE |
-               MSG_PARENTS;
+               MSG_PARENTS | MSG_LOOKUP;
     case MSG_LIST:
         return MSG_DELIMITER | MSG_NO_SKIP;
     case MSG_HELLO:

@@ -74,6 +74,7 @@ enum message_flags {
     MSG_GRACE = 2048,   /* PREPARE: refuse other PREPAREs until the ACCEPT, for up to grace_ms */
     MSG_MARK = 4096,    /* HELLO: remember `mark`. Only to nodes whose responses have KNOWN_MARK */
     MSG_PARENTS = 8192, /* with MSG_SETTLE: instead store the key's parent records */
+    MSG_LOOKUP = 16384, /* READ: of a name. MSG_WANT_VALUE is only for up to INLINE_VALUE_MAX */
     MSG_UNSETTLED = 1 << 16, /* VIEW: only records that are part of a rename or directory move */
 };
 

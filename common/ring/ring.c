@@ -577,18 +577,30 @@ bool ring_is_replica_at(const struct ring *r, uint64_t hash, unsigned node)
     return false;
 }
 
+static bool set_is_covered(const struct ring *r, uint32_t set, const bool *answered)
+{
+    const unsigned *nodes = rows_get(&r->sets, set);
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < r->n_replicas; i++)
+        n += answered[nodes[i]];
+    return n >= ring_majority(r);
+}
+
 bool ring_covered(const struct ring *r, const bool *answered)
 {
-    for (uint32_t set = 0; set < r->sets.n; set++) {
-        const unsigned *nodes = rows_get(&r->sets, set);
-        unsigned n = 0;
-
-        for (unsigned i = 0; i < r->n_replicas; i++)
-            n += answered[nodes[i]];
-        if (n < ring_majority(r))
+    for (uint32_t set = 0; set < r->sets.n; set++)
+        if (!set_is_covered(r, set, answered))
             return false;
-    }
     return true;
+}
+
+bool ring_covers_any(const struct ring *r, const bool *answered)
+{
+    for (uint32_t set = 0; set < r->sets.n; set++)
+        if (set_is_covered(r, set, answered))
+            return true;
+    return false;
 }
 
 uint32_t ring_n_sets(const struct ring *r)

@@ -84,6 +84,7 @@ bool ring_is_replica_at(const struct ring *r, uint64_t hash, unsigned node);
  * listing complete.
  */
 bool ring_covered(const struct ring *r, const bool *answered);
+bool ring_covers_any(const struct ring *r, const bool *answered); /* the same for any one set */
 
 /*
  * The distinct replica sets: the sets of nodes that are the replicas of some key. ring_set()

@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/base/hash.h"
 #include "fs/base/mountpoint.h"
 
 #define FDS_LOOKED_AT_MAX 64u
@@ -246,22 +247,47 @@ static enum syscall_class classify(long number, const uint64_t args[6])
     }
 }
 
-enum syscall_class inspect_syscall(pid_t thread)
+struct syscall {
+    long number;
+    uint64_t args[8]; /* and the stack pointer, and the program counter */
+};
+
+static bool read_syscall(pid_t thread, struct syscall *out)
 {
     char text[256] = "running", *at;
-    uint64_t args[7]; /* and the stack pointer */
-    long number;
 
     for (unsigned i = 0; text[0] == 'r'; i++) {
         if (i > 0)
             (void)nanosleep(&(struct timespec){.tv_nsec = RUNNING_PAUSE_NS}, NULL);
         if (i == RUNNING_TRIES || !inspect_is_possible(thread) ||
             !read_proc(thread, "syscall", text, sizeof(text)))
-            return SYSCALL_UNKNOWN;
+            return false;
     }
-    number = strtol(text, &at, 10);
-    for (unsigned i = 0; i < 7; i++)
-        args[i] = strtoull(at, &at, 16);
+    out->number = strtol(text, &at, 10);
+    for (unsigned i = 0; i < 8; i++)
+        out->args[i] = strtoull(at, &at, 16);
     /* A program of another word size numbers its calls differently. */
-    return (args[6] > UINT32_MAX) == (sizeof(long) > 4) ? classify(number, args) : SYSCALL_UNKNOWN;
+    return (out->args[6] > UINT32_MAX) == (sizeof(long) > 4);
+}
+
+enum syscall_class inspect_syscall(pid_t thread)
+{
+    struct syscall call;
+
+    return read_syscall(thread, &call) ? classify(call.number, call.args) : SYSCALL_UNKNOWN;
+}
+
+uint64_t inspect_open_call(pid_t thread)
+{
+    const uint64_t not_plain = O_ACCMODE | O_TRUNC | O_PATH | O_DIRECTORY;
+    struct syscall call;
+    bool reads;
+
+    if (!read_syscall(thread, &call))
+        return 0;
+    reads = call.number == SYS_openat && (call.args[2] & not_plain) == 0;
+#ifdef SYS_open
+    reads |= call.number == SYS_open && (call.args[1] & not_plain) == 0;
+#endif
+    return reads ? hash_xxh3(span_of(call.args, sizeof(call.args))) | 1U : 0;
 }

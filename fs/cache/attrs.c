@@ -45,7 +45,7 @@ static bool proves_place(const struct inode_table *t, const struct inode *in,
                          const struct found *found, const struct cache_mark *mark)
 {
     return in->kind == INODE_DIR && in->number != 0 && mark->epoch == t->epoch &&
-           (found->source == SOURCE_FEED || found->source == SOURCE_WRITE) &&
+           (found->source == SOURCE_FEED || (found->source == SOURCE_WRITE && !t->partial)) &&
            in->attrs.unplaced <= mark->clock;
 }
 

@@ -30,6 +30,7 @@ static void start(struct loop_job *job)
                              .transport = f->transport,
                              .changed = cache_on_change,
                              .live = cache_on_live,
+                             .partial = cache_on_partial,
                              .arg = f->inodes};
 
     if (!f->stopped && feed_new(&opts, &f->feed) < 0)

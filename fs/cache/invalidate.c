@@ -215,6 +215,7 @@ void cache_on_live(void *arg, bool live)
 
     pthread_mutex_lock(&t->lock);
     t->epoch = live ? ++t->last_epoch : 0;
+    t->partial = false;
     t->n_resets += !live;
     for (size_t i = 0; !live && i < t->n_buckets; i++) {
         for (struct inode *in = t->by_id[i]; in != NULL; in = in->next_by_id) {
@@ -227,9 +228,24 @@ void cache_on_live(void *arg, bool live)
         t->listener.changed_all(t->listener.arg);
 }
 
+void cache_on_partial(void *arg)
+{
+    struct inode_table *t = arg;
+
+    pthread_mutex_lock(&t->lock);
+    t->epoch = ++t->last_epoch;
+    t->partial = true;
+    pthread_mutex_unlock(&t->lock);
+}
+
 bool cache_is_live(struct inode_table *t)
 {
-    return cache_mark(t, span_of(NULL, 0), span_of(NULL, 0)).epoch != 0;
+    bool live;
+
+    pthread_mutex_lock(&t->lock);
+    live = t->epoch != 0 && !t->partial;
+    pthread_mutex_unlock(&t->lock);
+    return live;
 }
 
 uint64_t cache_n_resets(struct inode_table *t)
@@ -297,7 +313,7 @@ bool mark_vouches_locked(const struct inode_table *t, const struct cache_mark *m
     if (m->epoch == 0 || m->epoch != t->epoch)
         return false;
     if (source == SOURCE_WRITE || source == SOURCE_UNSTORED)
-        return t->slots[m->slot[0]].changed_by_others <= m->clock &&
+        return !t->partial && t->slots[m->slot[0]].changed_by_others <= m->clock &&
                t->slots[m->slot[1]].changed_by_others <= m->clock;
     return source == SOURCE_FEED && !has_changed_locked(t, m);
 }

@@ -26,6 +26,7 @@ struct inode_table;
 /* The callbacks of the feed (feed_opts), whose arg is the inode table. */
 void cache_on_change(void *arg, struct span key, struct ballot version, enum feed_kind kind);
 void cache_on_live(void *arg, bool live);
+void cache_on_partial(void *arg);
 bool cache_is_live(struct inode_table *t);
 /* How often the feed has invalidated everything, even if it was live again at once. */
 uint64_t cache_n_resets(struct inode_table *t);
@@ -43,7 +44,7 @@ void cache_invalidate(struct inode_table *t, struct span key);
 void cache_invalidate_all(struct inode_table *t);
 
 struct cache_mark {
-    uint64_t epoch;    /* 0: the feed is not live */
+    uint64_t epoch;    /* 0: the feed is neither live nor partial */
     uint64_t clock;    /* of the table */
     uint64_t resolved; /* the same; later for a cached listing: when a name was turned into a key */
     uint32_t slot[2];  /* hashes of the key and the prefix */

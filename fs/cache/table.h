@@ -35,7 +35,8 @@ struct inode_table {
 
     uint64_t clock;        /* counts changes, updates and renames */
     uint64_t tree_renamed; /* when this mount last moved a directory */
-    uint64_t epoch;        /* of the live feed; 0: it is not live */
+    uint64_t epoch;        /* of the live or partial feed; 0: it is neither */
+    bool partial;          /* so some changes go unreported */
     uint64_t last_epoch, n_resets;
     struct change_slot slots[CHANGE_SLOTS];
     struct own_write own[OWN_SLOTS];

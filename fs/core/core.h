@@ -12,6 +12,7 @@
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
+#include "fs/cache/prefetch.h"
 #include "fs/cache/value_cache.h"
 #include "fs/cache/walks.h"
 
@@ -23,6 +24,7 @@ struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
     struct walks *walks;
+    struct prefetch *prefetch;
     struct listings *listings;
     struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;

@@ -230,6 +230,8 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         err = -ENOENT;
     } else if (root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
         err = -EPERM; /* or whoever may write in the root could reset its owner */
+    } else if (!args->want_value && !res.lone) {
+        prefetch_put(fs->prefetch, who->pid, out, res.value);
     }
 out:
     read_result_fini(&res);

@@ -154,19 +154,35 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
     return err == -EAGAIN ? -ESTALE : err;
 }
 
+/* Consumes next->snapshot, which may be NULL. */
+static bool advance_unasked_locked(struct file *f, struct base *next)
+{
+    bool advanced = next->snapshot != NULL && f->state == FILE_IDLE &&
+                    advance_locked(f, next, ADVANCE_UNLESS_PINNED) == 0;
+
+    snapshot_unref(next->snapshot);
+    return advanced;
+}
+
 bool base_recall_locked(struct file *f)
 {
     struct fs *fs = f->fs;
     struct inode *in = f->entry.inode;
     struct base cached = {0};
-    bool recalled;
 
     if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &cached.found) == ATTRS_VALID)
         cached.snapshot = value_cache_get(fs->values, in->id, found_content_id(&cached.found));
-    recalled = cached.snapshot != NULL && f->state == FILE_IDLE &&
-               advance_locked(f, &cached, ADVANCE_UNLESS_PINNED) == 0;
-    snapshot_unref(cached.snapshot);
-    return recalled;
+    return advance_unasked_locked(f, &cached);
+}
+
+bool base_take_prefetched_locked(struct caller *who, struct file *f)
+{
+    struct inode *in = f->entry.inode;
+    struct base next = {.found = inode_attrs(f->fs->inodes, in)};
+
+    if (inode_is_named(in))
+        next.snapshot = prefetch_take(f->fs->prefetch, who->pid, &next.found);
+    return advance_unasked_locked(f, &next);
 }
 
 /* --- losing and changing the key --- */

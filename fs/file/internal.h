@@ -114,6 +114,8 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
                         enum advance how);
 /* The same from the value cache. False: that does not have the current version. */
 bool base_recall_locked(struct file *f);
+/* The same for an open, from the lookup of the same system call. */
+bool base_take_prefetched_locked(struct caller *who, struct file *f);
 /* Replaces the base. same_view: the view's bytes stay. The snapshot is borrowed, or NULL. */
 void base_set_locked(struct file *f, const struct found *found, struct snapshot *snapshot,
                      bool same_view);

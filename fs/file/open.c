@@ -12,13 +12,14 @@ static int refresh_locked(struct fs *fs, struct caller *who, const struct handle
     bool cached = fs->values != NULL && !h->mode.write;
     struct read_args args = {.want_value = h->mode.read && !h->mode.truncate,
                              .prepare = h->mode.truncate};
-    int err;
+    int err = 0;
 
     if (cached && base_recall_locked(f))
         return 0;
     if (!h->mode.write && file_users_locked(f).n_writers == 0)
         args.from = fs_from(fs, READ_ONE);
-    err = base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
+    if (h->mode.write || !base_take_prefetched_locked(who, f))
+        err = base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
     if (err == 0 && cached)
         value_cache_put(fs->values, f->entry.inode->id, found_content_id(&f->base.found),
                         f->base.snapshot);

@@ -40,11 +40,12 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
     fs->walks = walks_new();
+    fs->prefetch = prefetch_new();
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->values = opts->nocto ? value_cache_new(VALUE_CACHE_BYTES_MAX) : NULL;
-    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL ||
-        (opts->nocto && fs->values == NULL))
+    if (fs->walks == NULL || fs->prefetch == NULL || fs->read_cache == NULL ||
+        fs->writeback == NULL || (opts->nocto && fs->values == NULL))
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -73,6 +74,7 @@ void fs_free(struct fs *fs)
     value_cache_free(fs->values);
     listings_free(fs->listings);
     walks_free(fs->walks);
+    prefetch_free(fs->prefetch);
     inode_table_free(fs->inodes);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);

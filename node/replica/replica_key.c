@@ -61,6 +61,8 @@ static struct wanted wanted_of(const struct message *m, const struct record *rec
         return (struct wanted){0};
     if (m->kind == MSG_PREPARE)
         return (struct wanted){rec->size <= m->length, 0, UINT64_MAX};
+    if (m->flags & MSG_LOOKUP)
+        return (struct wanted){rec->size <= INLINE_VALUE_MAX, 0, UINT64_MAX};
     if (record_is_tree(rec) && (m->length == 0 || m->offset >= rec->size))
         return (struct wanted){0};
     return (struct wanted){ballot_is_none(m->pin) || ballot_cmp(m->pin, rec->version) == 0,
@@ -80,7 +82,8 @@ static int defer_if_large(struct replica_request *rq, const struct record *rec)
 /* The client of any READ but a lookup may go on to read a large value from this replica. */
 static void note_use(const struct replica_request *rq, const struct record *rec)
 {
-    if (rq->m.kind != MSG_READ || (rq->m.flags & MSG_PEEK) || rec->size <= INLINE_VALUE_MAX)
+    if (rq->m.kind != MSG_READ || (rq->m.flags & (MSG_PEEK | MSG_LOOKUP)) ||
+        rec->size <= INLINE_VALUE_MAX)
         return;
     sessions_note_use(rq->r->sessions,
                       record_is_tree(rec) ? block_id(rec->root) : retained_id(rec->version));

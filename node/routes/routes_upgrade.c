@@ -22,6 +22,7 @@ enum pass {
 struct upgrade {
     struct task task;
     const struct layout *layout;
+    struct buf encoded;      /* the layout, for nodes that lack it */
     struct layout *proposal; /* owned */
     enum pass pass;
     struct message hello;
@@ -89,6 +90,9 @@ static void ask_next(struct task *t)
         u->layout = newest;
         u->pass = PASS_CHECK;
         u->ask.node = newest->n_nodes;
+        buf_clear(&u->encoded);
+        layout_encode(&u->encoded, newest);
+        u->hello.layout = span_of(u->encoded.data, u->encoded.err == 0 ? u->encoded.len : 0);
     }
     do
         u->ask.node--;
@@ -157,8 +161,11 @@ static void on_answer(void *arg, struct ask_result *res)
 
 static void upgrade_free(struct task *t)
 {
-    layout_free(container_of(t, struct upgrade, task)->proposal);
-    free(t);
+    struct upgrade *u = container_of(t, struct upgrade, task);
+
+    buf_fini(&u->encoded);
+    layout_free(u->proposal);
+    free(u);
 }
 
 struct task *upgrade_begin(struct service *s, struct exchange *x, struct span rest)

@@ -30,6 +30,8 @@
 #define N_DOUBLED 4u
 /* The pause after a node has refused us, or was not the one that we mean. */
 #define AGAIN_REFUSED_US 2000000u
+/* Nodes come and go together, and each change resets a partial feed. */
+#define SETTLE_US 200000u
 /* Every byte of a key as \u0000, plus the rest of the line. */
 #define LINE_LEN_MAX (6u * STORED_KEY_LEN_MAX + 1024u)
 
@@ -54,12 +56,16 @@ struct follow {
     struct buf in; /* an unfinished line */
 };
 
+enum feed_state { STATE_DOWN, STATE_PARTIAL, STATE_LIVE };
+
 struct feed {
     struct feed_opts opts;
     const struct layout *layout;
     struct timer restart; /* goes on to the newest layout */
     struct health *health;
-    bool live, stopped;
+    enum feed_state state;
+    struct timer settled; /* since the last change of nodes that left the feed down */
+    bool stopped;
     struct json_member members[N_MEMBERS]; /* scratch: of the line being read */
     uint32_t line_epoch;                   /* likewise */
     bool *counting;                        /* scratch */
@@ -74,19 +80,41 @@ static uint64_t now_us(const struct feed *f)
 
 /* --- which nodes count ------------------------------------------------------------------------ */
 
-static bool covered(struct feed *f)
+static const bool *counting(struct feed *f)
 {
     for (unsigned i = 0; i < f->n; i++)
         f->counting[i] = f->nodes[i].counts;
-    return layout_covered(f->layout, f->counting);
+    return f->counting;
 }
 
-static void set_live(struct feed *f, bool live)
+static void go_down(struct feed *f)
 {
-    if (f->live == live)
+    if (f->state == STATE_DOWN)
         return;
-    f->live = live;
-    f->opts.live(f->opts.arg, live);
+    f->state = STATE_DOWN;
+    f->opts.live(f->opts.arg, false);
+}
+
+static void go_up(struct feed *f)
+{
+    struct transport *t = f->opts.transport;
+
+    if (f->state == STATE_DOWN && layout_covered(f->layout, counting(f))) {
+        f->state = STATE_LIVE;
+        f->opts.live(f->opts.arg, true);
+    } else if (f->state == STATE_DOWN && f->opts.partial != NULL) {
+        t->ops->timer_set(t, &f->settled, now_us(f) + SETTLE_US);
+    }
+}
+
+static void on_settled(struct timer *timer)
+{
+    struct feed *f = container_of(timer, struct feed, settled);
+
+    if (f->state != STATE_DOWN || !ring_covers_any(f->layout->ring, counting(f)))
+        return;
+    f->state = STATE_PARTIAL;
+    f->opts.partial(f->opts.arg);
 }
 
 /* A filtered feed does not vouch for the results of reads. */
@@ -104,8 +132,8 @@ static void lose(struct follow *fl)
         return;
     fl->counts = false;
     set_followed(f, fl->node, 0); /* first, so that no new result relies on it */
-    set_live(f, false);
-    set_live(f, covered(f));
+    go_down(f);
+    go_up(f);
 }
 
 static void gain(struct follow *fl)
@@ -114,7 +142,9 @@ static void gain(struct follow *fl)
 
     fl->counts = true;
     set_followed(f, fl->node, now_us(f));
-    set_live(f, covered(f));
+    if (f->state == STATE_PARTIAL)
+        go_down(f);
+    go_up(f);
 }
 
 /* --- streams ---------------------------------------------------------------------------------- */
@@ -401,6 +431,7 @@ static void stop_streams(struct feed *f)
 {
     struct transport *t = f->opts.transport;
 
+    t->ops->timer_clear(t, &f->settled);
     for (unsigned i = 0; i < f->n; i++) {
         struct follow *fl = &f->nodes[i];
 
@@ -449,7 +480,7 @@ static void on_restart(struct timer *timer)
     struct feed *f = container_of(timer, struct feed, restart);
 
     stop_streams(f);
-    set_live(f, false);
+    go_down(f);
     if (start_streams(f) < 0)
         f->opts.transport->ops->timer_set(f->opts.transport, timer, now_us(f) + AGAIN_MAX_US);
 }
@@ -463,6 +494,7 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->opts = *opts;
     f->health = client_options(opts->client)->health;
     f->restart.fire = on_restart;
+    f->settled.fire = on_settled;
     if (start_streams(f) < 0) {
         free(f);
         return -ENOMEM;

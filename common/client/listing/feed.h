@@ -4,14 +4,14 @@
  *
  * What may be cached, and for how long:
  *
- *   - Nothing, while the feed is not live.
+ *   - Nothing, while the feed is neither live nor partial.
  *   - The result of a read or listing that says `followed` (client.h): the feed has followed every
  *     node that answered since before it was asked. changed() reports every write that the result
  *     does not show and that is ever acknowledged, unless live(false) comes first. Other results
  *     may be used, but not cached.
  *   - The result of the caller's own write, if the write began while the feed was live.
- *   - Nothing that was fetched while changed() reported its key, or while live() was called. To
- *     notice, compare a generation that was taken before the fetch began.
+ *   - Nothing that was fetched while changed() reported its key, or while live() or partial() was
+ *     called. To notice, compare a generation that was taken before the fetch began.
  *
  * The proof is in docs/caching.md, "Why cached results are safe".
  */
@@ -48,6 +48,11 @@ struct feed_opts {
      * block, nor call into the feed.
      */
     void (*live)(void *arg, bool live);
+    /*
+     * The feed is not live, but follows a majority of some replica sets. live(false) ends this as
+     * soon as a node is lost or gained. Restricted like live(); may be NULL.
+     */
+    void (*partial)(void *arg);
     void *arg;
     /* A filter such as "prefix=a"; borrowed. Nothing may be cached by such a feed. NULL: none. */
     const char *query;

@@ -84,7 +84,7 @@ void read_finish(struct read_op *rd, int err)
     if (rd->op.c->opts.reservations != NULL)
         reservations_note_read(rd->op.c->opts.reservations, buf_span(&rd->op.key), version);
     rd->res.err = err;
-    if (err < 0 || !wants_bytes(rd))
+    if (err < 0 || !(wants_bytes(rd) || rd->in_lookup))
         value_fini(&rd->res.value);
     rd->done(rd->arg, &rd->res); /* may take the record out of res */
     read_result_fini(&rd->res);
@@ -635,6 +635,8 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
     }
     if (rd->peek)
         m.flags |= MSG_PEEK;
+    if (rd->in_lookup)
+        m.flags |= MSG_LOOKUP | (i == 0 && !rd->apart ? MSG_WANT_VALUE : 0);
     round_send(r, i, &m);
 }
 
@@ -817,6 +819,7 @@ static struct op *read_start(struct client *c, const struct read_args *args, rea
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;
     rd->peek = args->peek;
+    rd->in_lookup = args->in_lookup && !args->want_value;
     rd->prepare = args->prepare && !alone;
     rd->resolve = args->resolve;
     rd->raw = args->raw || pinned;
