@@ -16,7 +16,9 @@ from idle import idle
 from costs import CountingTrial
 from locks import locks
 from membership import membership
+from ring_size import ring_size
 from sandbox import Failure, run
+from source_tree import GIT_COMMIT, UNTAR, pack_tree
 from systems import NODES, Feature, fetch
 from trial import Group, Load, Sizes, Trial, reporting_failure
 
@@ -72,16 +74,11 @@ def small(t: Trial) -> None:
 
 
 def tree(t: Trial) -> None:
-    include = Path("/usr/include")
-    files = sorted(p.relative_to(include) for p in include.glob("linux/**/*.h"))
-    files = files[:t.sizes.tree_files]
-    run("tar", "-C", include, "-chf", t.box.dir / "tree.tar", *files)
     for row, command in (
-        (f"untar {len(files)} files", "tar --no-same-owner -xf ../tree.tar"),
+        (f"untar {pack_tree(t)} files", UNTAR),
         ("grep -r", "grep -rc define linux"),
         ("ls -lR", "ls -lR linux"),
-        ("git add + commit", "cd linux && git init -q && git add . && "
-         "git -c user.name=bench -c user.email= commit -qm tree"),
+        ("git add + commit", GIT_COMMIT),
         ("git status", "git -C linux status -s"),
         ("mv of the repository", "mv linux moved"),
         ("rm -r of the repository", "rm -r moved"),
@@ -324,6 +321,7 @@ GROUPS = {
     "disk": Group(disk, Feature.KVFS, timeout_s=900, default=False),
     "keys": Group(keys, Feature.KVFS, timeout_s=1800, default=False),
     "membership": Group(membership, Feature.KVFS, timeout_s=600, default=False),
+    "ring-size": Group(ring_size, Feature.KVFS, rounds=3, timeout_s=600, default=False),
     "copy-small": Group(copy_small, Feature.KVFS, timeout_s=900, default=False),
     "copy-large": Group(copy_large, Feature.KVFS, default=False),
     "backup": Group(backup, Feature.KVFS, default=False),

@@ -1,0 +1,16 @@
+"""The source tree that workloads unpack and commit. The commands run in a mount."""
+from pathlib import Path
+
+from sandbox import run
+from trial import Trial
+
+UNTAR = "tar --no-same-owner -xf ../tree.tar"
+GIT_COMMIT = "cd linux && git init -q && git add . && git -c user.name=bench -c user.email= commit -qm tree"
+
+
+def pack_tree(t: Trial) -> int:
+    """Writes the archive for UNTAR, and returns how many files it has."""
+    include = Path("/usr/include")
+    files = sorted(p.relative_to(include) for p in include.glob("linux/**/*.h"))[:t.sizes.tree_files]
+    run("tar", "-C", include, "-chf", t.box.dir / "tree.tar", *files)
+    return len(files)
