@@ -260,7 +260,7 @@ static int session_new(struct program *p)
 
     options_add_escaped(&list, "fsname", name); /* a later fsname= overrides it */
     buf_add_span(&list, buf_span(&p->opts.fuse));
-    if (p->opts.nosymfollow && HAVE_LIBFUSE_3_17)
+    if ((p->opts.flags & MS_NOSYMFOLLOW) && HAVE_LIBFUSE_3_17)
         buf_add_str(&list, "nosymfollow,");
     if (cluster_is_read_only(p->cluster))
         buf_add_str(&list, "ro,");
@@ -437,7 +437,7 @@ static int make_core(struct program *p)
         .cluster = p->cluster,
         .subdir = buf_span(&p->opts.subdir),
         .read_one = p->opts.read_one,
-        .read_only = p->opts.read_only || cluster_is_read_only(p->cluster),
+        .read_only = (p->opts.flags & MS_RDONLY) || cluster_is_read_only(p->cluster),
         .nocto = p->opts.nocto,
         .checks_permissions = p->opts.default_permissions,
         .max_threads = threads_max(p->opts.max_threads),
@@ -461,7 +461,8 @@ static int make_core(struct program *p)
     p->mount.path = p->opts.mountpoint;
     p->mount.attr_timeout_s = p->opts.attr_timeout_s;
     p->mount.max_threads = opts.max_threads;
-    p->mount.sync = p->opts.sync;
+    p->mount.checks_permissions = opts.checks_permissions;
+    p->mount.sync = p->opts.flags & MS_SYNCHRONOUS;
     p->mount.on_ready = on_ready;
     p->mount.on_ready_arg = p;
     return 0;
@@ -526,7 +527,7 @@ static int serve_mounted(struct program *p)
 
     p->mount.device = mountpoint_device(p->opts.mountpoint);
     fs_set_device(p->mount.fs, p->mount.device);
-    if (p->opts.nosymfollow && !HAVE_LIBFUSE_3_17) {
+    if ((p->opts.flags & MS_NOSYMFOLLOW) && !HAVE_LIBFUSE_3_17) {
         err = mountpoint_set_nosymfollow(p->opts.mountpoint);
         if (err < 0)
             return fail("nosymfollow needs libfuse 3.17, or root and Linux 5.14", strerror(-err));
@@ -636,6 +637,20 @@ static int mount_and_serve(struct program *p)
     return code;
 }
 
+/* The flags belong to the kernel, so the process that serves the mount need not know. */
+static int remount(const struct options *o)
+{
+    char *path = realpath(o->mountpoint, NULL);
+    int code = 0;
+
+    if (path != NULL && !is_mounted(path))
+        code = fail(path, "no kvfs is mounted here");
+    else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | o->flags, NULL) < 0)
+        code = fail(o->mountpoint, strerror(errno));
+    free(path);
+    return code;
+}
+
 int main(int argc, char **argv)
 {
     struct program p = {.ready_fd = -1};
@@ -654,6 +669,8 @@ int main(int argc, char **argv)
         fputs(options_usage, stdout);
     } else if (p.opts.version) {
         puts("kvfs " KVFS_VERSION);
+    } else if (p.opts.remount) {
+        code = remount(&p.opts);
     } else {
         code = mount_and_serve(&p);
     }

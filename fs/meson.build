@@ -1,4 +1,5 @@
 fs_lib = static_library('kvfscore',
+  'base/acl.c',
   'base/attr.c',
   'base/caller.c',
   'base/dir_moves.c',

@@ -27,6 +27,7 @@ const char options_usage[] =
     "  -f                    stay in the foreground, log to stderr\n"
     "  -d                    the same, and log calls that fail with EHOSTDOWN, EIO or ENOMEM\n"
     "  -o ro                 read only\n"
+    "  -o remount            change ro, rw, suid, dev or exec of the mount that is there\n"
     "  -o subdir=PATH        mount only this directory, which must exist\n"
     "  -o token_file=FILE    the access token (the token_file of CONFIG)\n"
     "  -o allow_other        for all users; file modes decide (as with default_permissions)\n"
@@ -215,11 +216,11 @@ static int set_allow_other(struct options *o, const char *value, struct err *err
     return 0;
 }
 
-static int refuse_remount(struct options *o, const char *value, struct err *err)
+/* mount(8) reads these two in /proc/self/mountinfo, and passes them on with remount. */
+static int ignore(struct options *o, const char *value, struct err *err)
 {
-    (void)o;
-    (void)value;
-    return err_set(err, -EINVAL, "a mount cannot be changed: unmount it, and mount it again");
+    (void)o, (void)value, (void)err;
+    return 0;
 }
 
 /* --- the table -------------------------------------------------------------------------------- */
@@ -249,7 +250,9 @@ static const struct option_kind {
     {"subdir", set_subdir, false, true},
     {"token_file", set_token_file, false, true},
     {"allow_other", set_allow_other, false, false},
-    {"remount", refuse_remount, false, false},
+    {"user_id", ignore, false, true},
+    {"group_id", ignore, false, true},
+    {"remount", NULL, false, false},
     {"default_permissions", NULL, true, false},
     {"ro", NULL, true, false},
     {"rw", NULL, true, false},
@@ -343,6 +346,27 @@ static void set_toggle(bool *flag, const char *name, const char *on, const char 
         *flag = strcmp(name, on) == 0;
 }
 
+static void set_flag(unsigned long *flags, const char *name)
+{
+    static const struct {
+        unsigned long flag;
+        const char *on, *off;
+    } known[] = {{MS_RDONLY, "ro", "rw"},
+                 {MS_NOSUID, "nosuid", "suid"},
+                 {MS_NODEV, "nodev", "dev"},
+                 {MS_NOEXEC, "noexec", "exec"},
+                 {MS_SYNCHRONOUS, "sync", "async"},
+                 {MS_NOATIME, "noatime", "atime"},
+                 {MS_NOSYMFOLLOW, "nosymfollow", "symfollow"}};
+
+    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+        if (strcmp(name, known[i].on) == 0)
+            *flags |= known[i].flag;
+        else if (strcmp(name, known[i].off) == 0)
+            *flags &= ~known[i].flag;
+    }
+}
+
 /* Parses one option, NAME or NAME=VALUE. Modifies the text. */
 static int parse_option(struct options *o, char *text, struct err *err)
 {
@@ -364,13 +388,11 @@ static int parse_option(struct options *o, char *text, struct err *err)
             return kinds[i].set(o, value, err);
         if (kinds[i].value)
             return pass_value(o, text, value, err);
-        set_toggle(&o->sync, text, "sync", "async");
         set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
         set_toggle(&o->nocto, text, "nocto", "cto");
-        set_toggle(&o->noatime, text, "noatime", "atime");
-        set_toggle(&o->nosymfollow, text, "nosymfollow", "symfollow");
         o->default_permissions |= strcmp(text, "default_permissions") == 0;
-        o->read_only = strcmp(text, "ro") == 0 || (o->read_only && strcmp(text, "rw") != 0);
+        o->remount |= strcmp(text, "remount") == 0;
+        set_flag(&o->flags, text);
         if (kinds[i].pass)
             buf_addf(&o->fuse, "%s,", text);
         return 0;
@@ -454,6 +476,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     *out = (struct options){.uid = getuid(),
                             .gid = getgid(),
                             .umask = 022,
+                            .flags = MS_NOSUID | MS_NODEV,
                             .attr_timeout_s = ATTR_TIMEOUT_DEFAULT_S,
                             .timeout_ms = TIMEOUT_DEFAULT_MS,
                             .max_threads = MAX_THREADS_DEFAULT};
@@ -468,9 +491,9 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     out->mountpoint = argv[optind + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */
         out->config += 5;
-    if (out->sync)
+    if (out->flags & MS_SYNCHRONOUS)
         buf_add_str(&out->fuse, "sync,");
-    if (out->noatime)
+    if (out->flags & MS_NOATIME)
         buf_add_str(&out->fuse, "noatime,");
     return out->fuse.err;
 }

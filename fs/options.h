@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/mount.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
@@ -17,7 +18,8 @@ struct options {
     uint32_t timeout_ms, writeback_ms, lock_lease_ms;
     bool overwrite_in_place, local_lock, nocto, default_permissions;
     unsigned max_threads;
-    bool read_one, read_only, sync, noatime, nosymfollow;
+    bool read_one, remount;
+    unsigned long flags; /* of mount(2) */
     char *token_file;  /* absolute; NULL: the one that the configuration names */
     char *metrics_host; /* NULL: metrics are not served */
     uint16_t metrics_port;

@@ -17,6 +17,7 @@
  */
 
 #define LOCK_ID_ATTR "kvfs.lock" /* hidden; identifies the locks of a file without a number */
+#define CAPABILITY_ATTR "security.capability" /* goes with any change of contents or owner */
 
 /* Attributes shown for keys that have none (stored over HTTP), and for directories that exist only
  * through keys. */

@@ -184,6 +184,7 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     atomic_init(&who->stopped, false);
     atomic_init(&who->dir, 0);
     who->moves = false;
+    who->umask = 0;
     who->why.msg[0] = 0;
     who->term = 0;
     who->lineage.n = 0;
@@ -260,4 +261,10 @@ size_t callers_list(struct callers *c, struct call_info *out, size_t max)
     }
     pthread_mutex_unlock(&c->lock);
     return n;
+}
+
+bool caller_may_set_gid(const struct caller *who, gid_t group)
+{
+    return caller_keeps_privileges(who) || who->gid == group ||
+           inspect_is_in_group(who->pid, group);
 }

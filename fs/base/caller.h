@@ -26,6 +26,7 @@ struct caller {
     uint64_t begun_us; /* monotonic */
     uid_t uid;
     gid_t gid;
+    mode_t umask;
     pid_t pid;             /* the calling thread; 0: none, or outside our pid namespace */
     struct waiter *waiter; /* NULL: cannot be interrupted */
     atomic_bool stopped;
@@ -66,6 +67,8 @@ static inline bool caller_stopped(const struct caller *who)
     return atomic_load(&who->stopped);
 }
 
+/* True if the caller may have a set-group-ID bit on a file of this group. May read /proc. */
+bool caller_may_set_gid(const struct caller *who, gid_t group);
 /* True if a write by this caller leaves a program its set-user-ID bit. The kernel only tells the
  * user, so root stands for CAP_FSETID, and for the kernel itself when it writes pages back. */
 static inline bool caller_keeps_privileges(const struct caller *who)

@@ -1,7 +1,11 @@
 /* attrs.c - decides which result is the newest, and whether it is still valid. */
 #include "fs/cache/table.h"
 
+#include <errno.h>
+
 #include "common/base/clock.h"
+
+#define XATTRS_KEPT_MAX 1024U /* enough for ACLs, which the kernel asks for with each open */
 
 static bool is_older(const struct inode *in, const struct found *found,
                      const struct cache_mark *mark)
@@ -33,6 +37,7 @@ static void install_locked(struct inode_table *t, struct inode *in, const struct
             have->source = found->source;
         return;
     }
+    in->attrs.has_xattrs &= same_version && !ballot_is_none(found->version);
     *have = *found;
     have->facts |= kept | (in->key_len == 0 ? FOUND_MARKER : 0);
     in->attrs.valid = 0;
@@ -104,6 +109,7 @@ void inode_adopt(struct inode_table *t, struct inode *in, struct found *successo
     in->state = named == NULL || named == in ? INODE_LINKED : INODE_DISPLACED;
     successor->key_serial = in->attrs.found.key_serial + 1;
     in->attrs.found = *successor;
+    in->attrs.has_xattrs = false;
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
     table_renumber_locked(t, in);
@@ -117,24 +123,46 @@ void inode_change_locally(struct inode_table *t, struct inode *in, const struct 
     pthread_mutex_unlock(&t->lock);
 }
 
-void inode_keep_xattrs(struct inode_table *t, struct inode *in, struct span list)
+void attrs_trim_locked(struct inode *in)
 {
+    if (in->file == NULL && in->attrs.xattrs.cap > XATTRS_KEPT_MAX) {
+        buf_fini(&in->attrs.xattrs);
+        in->attrs.has_xattrs = false;
+    }
+}
+
+void inode_keep_xattrs(struct inode_table *t, struct inode *in, const struct found *found,
+                       struct span list)
+{
+    struct cached_attrs *a = &in->attrs;
+
     pthread_mutex_lock(&t->lock);
-    buf_clear(&in->attrs.xattrs);
-    if (in->file != NULL && list.len > 0)
-        buf_add_span(&in->attrs.xattrs, list);
+    if (found == NULL || (found->key_serial == a->found.key_serial &&
+                          ballot_cmp(found->version, a->found.version) == 0)) {
+        buf_fini(&a->xattrs);
+        if (list.len > 0)
+            buf_add_span(&a->xattrs, list);
+        a->has_xattrs = a->xattrs.err == 0;
+        a->found.facts =
+            (a->found.facts & ~(unsigned)FOUND_NO_XATTRS) | (list.len == 0 ? FOUND_NO_XATTRS : 0);
+        attrs_trim_locked(in);
+    }
     pthread_mutex_unlock(&t->lock);
 }
 
 int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out)
 {
+    const struct cached_attrs *a = &in->attrs;
+    bool none;
     int err;
 
     pthread_mutex_lock(&t->lock);
-    buf_add_span(out, buf_span(&in->attrs.xattrs));
-    err = in->attrs.xattrs.err;
+    none = a->found.facts & FOUND_NO_XATTRS;
+    if (!none)
+        buf_add_span(out, buf_span(&a->xattrs));
+    err = none || a->has_xattrs ? 0 : -ENODATA;
     pthread_mutex_unlock(&t->lock);
-    return err < 0 ? err : out->err;
+    return out->err < 0 ? out->err : err;
 }
 
 struct found inode_attrs(struct inode_table *t, struct inode *in)

@@ -28,7 +28,8 @@ struct cached_attrs {
     /* A directory is in its place while the feed stays in this epoch; 0: that is not known. */
     uint64_t place_epoch;
     uint64_t unplaced; /* when its marker was last doubted, by the table's clock */
-    struct buf xattrs; /* only while the file is open, since its handles outlive the record */
+    struct buf xattrs; /* also for the handles of a file that has no record */
+    bool has_xattrs;   /* they are those of `found` */
 };
 
 enum update_result {
@@ -49,9 +50,13 @@ void inode_adopt(struct inode_table *t, struct inode *in, struct found *successo
 /* Applies a change that is not stored: to a gone inode, or to the times of the top directory. */
 void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch);
 
-/* Copies the attribute list of the record that inode_update() took, if the file is open. */
-void inode_keep_xattrs(struct inode_table *t, struct inode *in, struct span list);
-/* Appends that list. 0 or -ENOMEM. */
+/*
+ * Copies the attribute list of a record, if inode_update() took that last. found NULL: of a file
+ * that has no record. A long list is kept only while the file is open.
+ */
+void inode_keep_xattrs(struct inode_table *t, struct inode *in, const struct found *found,
+                       struct span list);
+/* Appends the last list that was kept. -ENODATA: the record may have another by now; -ENOMEM. */
 int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out);
 
 /* Returns the record, valid or not. */

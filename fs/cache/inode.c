@@ -195,6 +195,13 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     return in;
 }
 
+static void inode_free(struct inode *in)
+{
+    buf_fini(&in->attrs.xattrs);
+    free(in->key);
+    free(in);
+}
+
 static void release_locked(struct inode_table *t, struct inode *in)
 {
     struct inode **p = &t->by_id[id_bucket(t, in->id)];
@@ -208,8 +215,7 @@ static void release_locked(struct inode_table *t, struct inode *in)
     unchain_key_locked(t, in);
     unchain_number_locked(t, in);
     t->n_inodes--;
-    free(in->key);
-    free(in);
+    inode_free(in);
 }
 
 void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
@@ -280,8 +286,7 @@ void inode_table_free(struct inode_table *t)
 
         for (; in != NULL; in = next) {
             next = in->next_by_id;
-            free(in->key);
-            free(in);
+            inode_free(in);
         }
     }
     free(t->by_id);
@@ -627,7 +632,7 @@ bool inode_detach(struct inode_table *t, struct file *f)
     if (last) {
         list_remove(&entry_of(f)->link);
         in->file = NULL;
-        buf_fini(&in->attrs.xattrs);
+        attrs_trim_locked(in);
         in->refs--;
         release_locked(t, in);
     }

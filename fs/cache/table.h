@@ -66,6 +66,7 @@ void table_renumber_locked(struct inode_table *t, struct inode *in);
 enum update_result attrs_update_locked(struct inode_table *t, struct inode *in, struct found *found,
                                        const struct cache_mark *mark);
 bool attrs_are_cached_locked(const struct inode_table *t, const struct inode *in);
+void attrs_trim_locked(struct inode *in); /* when its file is closed */
 void attrs_unplace_locked(struct inode_table *t, struct inode *in);
 void attrs_track_locked(struct inode_table *t, struct inode *in);
 

@@ -4,7 +4,18 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/base/log.h"
 #include "fs/core/stale.h"
+
+bool core_has_format_3(struct fs *fs, const char *feature)
+{
+    bool has = health_format(cluster_health(fs->cluster)) >= 3;
+
+    if (!has && atomic_exchange(&fs->refused_feature, feature) != feature)
+        log_event(LOG_LEVEL_WARN, "needs-format-3", "feature=\"%s\" remedy=\"kvctl upgrade\"",
+                  feature);
+    return has;
+}
 
 struct ballot write_version(const struct write_result *res)
 {

@@ -33,6 +33,7 @@ struct fs {
     unsigned max_threads;
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */
+    _Atomic(const char *) refused_feature; /* the last that core_has_format_3() logged */
     dev_t device; /* st_dev of the mount; 0: not known */
     uint64_t max_value_size;
     struct read_cache *read_cache;
@@ -155,6 +156,9 @@ int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, c
 /* The same as name_find(), from a majority, before a write. */
 int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct found *out);
 
+/* If the cluster has an older format, logs what needs `kvctl upgrade`, once. (calls.c) */
+bool core_has_format_3(struct fs *fs, const char *feature);
+
 /* Calls of the cluster. They block, and leave the reason of a failure in who->why. (calls.c) */
 int core_read(struct fs *fs, struct caller *who, const struct read_args *args,
               struct read_result *out);
@@ -184,8 +188,11 @@ struct ballot write_version(const struct write_result *res);
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
                   struct list_result *out, struct cache_mark *mark);
 
+struct contents {
+    struct span value, xattrs;
+};
 /* Stores a new record with made->meta, and completes *made. -EEXIST: a live one is there. */
-int key_create(struct fs *fs, struct caller *who, struct span key, struct span value,
+int key_create(struct fs *fs, struct caller *who, struct span key, const struct contents *contents,
                struct found *made);
 /* Deletes a key. -ENOENT: it is not live. */
 int key_delete(struct fs *fs, struct caller *who, struct span key);

@@ -130,8 +130,9 @@ void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
         found_of_record(&fs->defaults, &res->rec.rec, INODE_DIR,
                         res->rec_is == WRITE_SUPERSEDED ? SOURCE_QUORUM : SOURCE_WRITE);
 
-    if (record_is_live(&res->rec.rec))
-        (void)inode_update(fs->inodes, dir, prefix, &found, mark);
+    if (record_is_live(&res->rec.rec) &&
+        inode_update(fs->inodes, dir, prefix, &found, mark) == UPDATE_DONE)
+        inode_keep_xattrs(fs->inodes, dir, &found, res->rec.rec.attrs);
 }
 
 int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
@@ -147,7 +148,7 @@ int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
         struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));
 
         made.meta = meta_of_implicit_dir(&fs->defaults, attr_now_ns());
-        err = key_create(fs, who, buf_span(&prefix), span_of(NULL, 0), &made);
+        err = key_create(fs, who, buf_span(&prefix), &(struct contents){0}, &made);
         if (err == 0)
             (void)inode_update(fs->inodes, dir, buf_span(&prefix), &made, &mark);
     }

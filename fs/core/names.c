@@ -404,7 +404,7 @@ int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct
 
 struct creation {
     const struct meta *meta;
-    struct span value;
+    const struct contents *contents;
 };
 
 static int create_edit(void *ctx, const struct record *cur, struct value cur_value,
@@ -416,18 +416,18 @@ static int create_edit(void *ctx, const struct record *cur, struct value cur_val
     if (record_is_live(cur))
         return -EEXIST;
     meta_to_record(c->meta, &next->rec);
-    next->rec.attrs = span_of(NULL, 0);
-    return value_copy(c->value, &next->value);
+    next->rec.attrs = c->contents->xattrs;
+    return value_copy(c->contents->value, &next->value);
 }
 
-int key_create(struct fs *fs, struct caller *who, struct span key, struct span value,
+int key_create(struct fs *fs, struct caller *who, struct span key, const struct contents *contents,
                struct found *made)
 {
-    struct creation c = {.meta = &made->meta, .value = value};
+    struct creation c = {.meta = &made->meta, .contents = contents};
     struct write_args args = {.key = key,
                               .edit = create_edit,
                               .ctx = &c,
-                              .size_hint = value.len,
+                              .size_hint = contents->value.len,
                               .reserve = S_ISREG(made->meta.mode)}; /* its contents follow */
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);

@@ -44,8 +44,10 @@ static void install(struct fs *fs, const struct read_result *res, const struct c
         struct meta stored = meta_of(fs, &res->rec.rec);
         struct attr_change ch;
 
-        found = (struct found){
-            .kind = INODE_DIR, .source = source, .meta = inode_attrs(fs->inodes, root).meta};
+        found = (struct found){.kind = INODE_DIR,
+                               .source = source,
+                               .facts = FOUND_NO_XATTRS,
+                               .meta = inode_attrs(fs->inodes, root).meta};
         ch = permissions_of(&stored, found.meta.ctime_ns);
         meta_apply(&found.meta, &ch);
     }

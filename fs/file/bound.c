@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "fs/base/acl.h"
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/file/internal.h"
@@ -80,8 +81,22 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
 
 /* --- taking in a record --- */
 
+static bool has_same_acl(struct fs *fs, struct inode *in, struct span xattrs)
+{
+    struct span old = {0}, now = {0};
+    struct buf kept = {0};
+    bool same;
+
+    (void)inode_kept_xattrs(fs->inodes, in, &kept);
+    (void)xattr_find(buf_span(&kept), ACL_ACCESS_ATTR, &old);
+    (void)xattr_find(xattrs, ACL_ACCESS_ATTR, &now);
+    same = span_eq(old, now);
+    buf_fini(&kept);
+    return same;
+}
+
 /* The kernel has checked the call against the old file, so the new one must permit the same. */
-static bool adopt(struct fs *fs, struct inode *in, struct found *successor)
+static bool adopt(struct fs *fs, struct inode *in, struct found *successor, struct span xattrs)
 {
     struct meta old = inode_attrs(fs->inodes, in).meta;
     const struct meta *m = &successor->meta;
@@ -89,7 +104,8 @@ static bool adopt(struct fs *fs, struct inode *in, struct found *successor)
     bool adopted;
 
     if ((m->mode & S_IFMT) != (old.mode & S_IFMT) ||
-        (fs->checks_permissions && (m->mode != old.mode || m->uid != old.uid || m->gid != old.gid)))
+        (fs->checks_permissions && (m->mode != old.mode || m->uid != old.uid || m->gid != old.gid ||
+                                    !has_same_acl(fs, in, xattrs))))
         return false;
     if (file_get(fs, in, &f) < 0)
         return false;
@@ -125,9 +141,9 @@ static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
     enum update_result result = UPDATE_OTHER_FILE;
 
     if (!same && s->route == ROUTE_SUCCESSOR) {
-        if (!adopt(fs, in, &s->found))
+        if (!adopt(fs, in, &s->found, s->xattrs))
             return is_in_use(fs, in) ? -EAGAIN : -ENOENT;
-        inode_keep_xattrs(fs->inodes, in, s->xattrs);
+        inode_keep_xattrs(fs->inodes, in, &s->found, s->xattrs);
         return 0;
     }
     if (s->moved_to.len == 0) {
@@ -140,7 +156,7 @@ static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
         result = inode_update(fs->inodes, in, s->moved_to, &s->found, &uncached);
     }
     if (result == UPDATE_DONE)
-        inode_keep_xattrs(fs->inodes, in, s->xattrs);
+        inode_keep_xattrs(fs->inodes, in, &s->found, s->xattrs);
     if (result == UPDATE_OTHER_FILE && s->route == ROUTE_FILE) {
         inode_set_state(fs->inodes, in, INODE_STALE);
         return -ENOENT;

@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "fs/base/acl.h"
+
 /* Results of the edit: */
 #define NOTHING_TO_DO (-EALREADY)
 #define NAME_IS_TAKEN (-EEXIST)
@@ -26,10 +28,12 @@ struct commit {
     struct found base;
     enum batch_policy policy;
     struct creator creator;
+    struct buf new_xattrs; /* of a file that is not stored yet */
 
     struct bound_write write;
     struct patch patch;
     struct extent *extents;
+    struct buf xattrs;
     bool merges; /* the last try has patched other bytes than the base's */
 };
 
@@ -45,7 +49,7 @@ bool commit_has_sealed_locked(const struct file *f, const struct batch *b)
  * Another mount has stored a file under the name of our new one. True if both have simply opened
  * the same new name, and our creator could have opened theirs.
  */
-static bool may_join(const struct commit *c, const struct found *theirs)
+static bool may_join(const struct commit *c, const struct found *theirs, struct span xattrs)
 {
     const struct creator *by = &c->creator;
     bool sets_permissions = c->batch->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
@@ -56,6 +60,8 @@ static bool may_join(const struct commit *c, const struct found *theirs)
         return false;
     if (!c->file->fs->checks_permissions || by->uid == 0)
         return true;
+    if (theirs->meta.uid != by->uid && xattr_find(xattrs, ACL_ACCESS_ATTR, NULL))
+        return false; /* the mode does not tell */
     return meta_permits(&theirs->meta, by->uid, by->gid, by->access) &&
            (!sets_permissions || theirs->meta.uid == by->uid);
 }
@@ -72,6 +78,17 @@ static bool is_overwritten(const struct commit *c, const struct found *cur)
     return base->generation != 0 ? now->generation != base->generation : now->size != 0;
 }
 
+static int edit_xattrs(struct commit *c, struct span old, bool overwrites, struct draft *next)
+{
+    buf_clear(&c->xattrs);
+    buf_add_span(&c->xattrs, old);
+    if (overwrites)
+        xattr_remove(&c->xattrs, CAPABILITY_ATTR);
+    acl_apply_mode(&c->xattrs, c->batch->drafted.mode);
+    next->rec.attrs = buf_span(&c->xattrs);
+    return c->xattrs.err;
+}
+
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     struct commit *c = ctx;
@@ -81,7 +98,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     bool changes = !batch_is_blank(b) || b->kind == BATCH_REPLACE || b->attrs.set != 0;
 
     (void)cur_value;
-    if (live && !found_is_same_file(&c->write.file, &found) && !may_join(c, &found))
+    if (live && !found_is_same_file(&c->write.file, &found) && !may_join(c, &found, cur->attrs))
         return NAME_IS_TAKEN;
     b->drafted = live ? found.meta : c->write.file.meta;
     if (live && !changes)
@@ -103,9 +120,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         meta_to_record(&b->drafted, &next->rec);
     next->rec.mtime_ns = b->drafted.mtime_ns;
     next->rec.ctime_ns = b->drafted.ctime_ns;
-    if (!live)
-        next->rec.attrs = span_of(NULL, 0);
-    return 0;
+    return edit_xattrs(c, live ? cur->attrs : buf_span(&c->new_xattrs), live, next);
 }
 
 /* --- the outcome --- */
@@ -150,6 +165,8 @@ static void finish_locked(struct commit *c)
     writeback_ended_locked(f->fs, f, c->cause, core_now_us() - c->sent_us);
     pthread_cond_broadcast(&f->changed);
     bound_write_fini(&c->write);
+    buf_fini(&c->new_xattrs);
+    buf_fini(&c->xattrs);
     free(c->extents);
     free(c);
 }
@@ -234,6 +251,9 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
                                                 .appends = b->kind == BATCH_APPEND,
                                                 .patches = b->kind != BATCH_REPLACE,
                                                 .timeout_ms = timeout_ms});
+    if (err == 0 && c->write.state == INODE_NEW &&
+        inode_kept_xattrs(fs->inodes, f->entry.inode, &c->new_xattrs) == -ENOMEM)
+        err = -ENOMEM;
     if (err == 0 && inode_is_gone(f->entry.inode))
         err = -ESTALE;
     if (err == 0 && b->policy == BATCH_WITHHELD)

@@ -6,8 +6,6 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "fs/base/inspect.h"
-
 #define STAGE_LEN (4u << 20)        /* unstaged bytes that are sent off together */
 #define DIRTY_FILE_MIN (256u << 10) /* a file may keep this much even if the mount is over budget */
 
@@ -24,7 +22,7 @@ static unsigned privileges_lost_locked(const struct caller *who, const struct fi
     if (caller_keeps_privileges(who))
         return 0;
     m = file_meta_locked(f);
-    if ((m.mode & S_ISGID) && m.gid != who->gid && !inspect_is_in_group(who->pid, m.gid))
+    if ((m.mode & S_ISGID) && !caller_may_set_gid(who, m.gid))
         return CHANGE_DROP_PRIVILEGES | CHANGE_DROP_SETGID;
     return CHANGE_DROP_PRIVILEGES;
 }

@@ -8,11 +8,11 @@
  */
 #include "fs/lock/internal.h"
 
+#include "common/proto/attr_list.h"
 #include "fs/vfs/change.h"
 
 struct stamp {
     uint64_t path_ino, id;
-    struct buf attrs;
 };
 
 /* Sets s->id. True: the record stores it. */
@@ -26,20 +26,17 @@ static bool read_id(struct stamp *s, const struct record *rec)
     return stored;
 }
 
-static int edit_stamp(void *ctx, const struct record *cur, struct record *next)
+static int edit_stamp(void *ctx, const struct record *cur, struct buf *xattrs, struct meta *m)
 {
     struct stamp *s = ctx;
     uint8_t bytes[8];
     struct buf value = {.data = bytes, .cap = sizeof(bytes)};
 
+    (void)m;
     if (read_id(s, cur))
         return -EALREADY;
     buf_u64(&value, s->id);
-    buf_clear(&s->attrs);
-    buf_add_span(&s->attrs, cur->attrs);
-    attr_add(&s->attrs, ATTR_XATTR, span_str(LOCK_ID_ATTR), buf_span(&value));
-    next->attrs = buf_span(&s->attrs);
-    return s->attrs.len > ATTRS_LEN_MAX ? -ENOSPC : s->attrs.err;
+    return xattr_set(xattrs, LOCK_ID_ATTR, buf_span(&value));
 }
 
 static int stamp(struct fs *fs, struct caller *who, struct inode *in, uint64_t *id)
@@ -54,7 +51,6 @@ static int stamp(struct fs *fs, struct caller *who, struct inode *in, uint64_t *
                            &(struct record_change){.edit = edit_stamp, .ctx = &s});
     *id = s.id;
     read_result_fini(&res);
-    buf_fini(&s.attrs);
     return err == -EALREADY || err == -ENOENT || err == -EACCES ? 0 : err;
 }
 

@@ -36,6 +36,7 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who)
     const struct fuse_ctx *ctx = fuse_req_ctx(req);
 
     caller_begin(mount_of(req)->callers, call, ctx->uid, ctx->gid, ctx->pid, who);
+    who->umask = ctx->umask;
     fuse_req_interrupt_func(req, on_interrupt, who);
     if (changes_by_name(call))
         locks_guard(mount_of(req)->locks, who, NULL);

@@ -25,6 +25,7 @@ struct mount {
     unsigned max_threads;        /* threads that serve calls */
     void (*on_ready)(void *arg); /* called at INIT: the mount answers from now on */
     void *on_ready_arg;
+    bool checks_permissions;
     bool sync;            /* mounted with -o sync */
     bool parallel_dirops; /* the kernel supports it, see ops_init.c */
     atomic_bool greeted;

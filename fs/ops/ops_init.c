@@ -29,7 +29,9 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
      */
     conn->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_HANDLE_KILLPRIV |
                               FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_DIO);
-    conn->want |= conn->capable & FUSE_CAP_READDIRPLUS;
+    /* DONT_MASK: a default ACL overrides the umask. POSIX_ACL implies default_permissions. */
+    conn->want |= conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_DONT_MASK |
+                                   (m->checks_permissions ? FUSE_CAP_POSIX_ACL : 0));
     if (m->locks == NULL)
         conn->want &= ~(unsigned)(FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
 #if HAVE_LIBFUSE_3_17

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "fs/base/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/vfs/place.h"
@@ -12,6 +13,7 @@ struct changing {
     struct inode *in;
     const struct record_change *change;
     struct dirtime_joined time; /* that the last try took along */
+    struct buf xattrs;
 };
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -21,6 +23,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     bool dir = c->in->kind == INODE_DIR, live = record_is_live(cur);
     struct meta m = live ? meta_of_record(&c->fs->defaults, cur, dir)
                          : meta_of_implicit_dir(&c->fs->defaults, attr_now_ns());
+    int err;
 
     (void)cur_value;
     if (!live && !dir)
@@ -30,11 +33,18 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->same_value = live;
     if (dir)
         (void)dirtime_join(c->fs, c->in, cur->version, &m, &c->time);
-    if (change->attrs != NULL) {
+    buf_clear(&c->xattrs);
+    buf_add_span(&c->xattrs, cur->attrs);
+    if (change->attrs != NULL)
         meta_apply(&m, change->attrs);
+    if (change->attrs != NULL && !dir && (change->attrs->set & (CHANGE_UID | CHANGE_GID)))
+        xattr_remove(&c->xattrs, CAPABILITY_ATTR);
+    err = change->edit != NULL ? change->edit(change->ctx, cur, &c->xattrs, &m) : 0;
+    acl_apply_mode(&c->xattrs, m.mode);
+    if (change->attrs != NULL)
         meta_to_record(&m, &next->rec);
-    }
-    return change->edit != NULL ? change->edit(change->ctx, cur, &next->rec) : 0;
+    next->rec.attrs = buf_span(&c->xattrs);
+    return err < 0 ? err : c->xattrs.err;
 }
 
 /* -EAGAIN: the directory has left its key, or is about to. */
@@ -84,6 +94,7 @@ static int change_entered(struct changing *c, struct caller *who, enum reach rea
     else if (err == 0)
         err = change_marker(c, who, &args);
     key_leave(c->fs, &k);
+    buf_fini(&c->xattrs);
     return err;
 }
 

@@ -7,8 +7,11 @@
 
 struct record_change {
     const struct attr_change *attrs; /* may be NULL */
-    /* Changes extended attributes in *next, once per try, as an edit_fn does; may be NULL. */
-    int (*edit)(void *ctx, const struct record *cur, struct record *next);
+    /*
+     * Changes the list of extended attributes and the mode, once per try, as an edit_fn does; may
+     * be NULL.
+     */
+    int (*edit)(void *ctx, const struct record *cur, struct buf *xattrs, struct meta *m);
     void *ctx;
 };
 

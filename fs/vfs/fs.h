@@ -161,7 +161,7 @@ void fs_releasedir(struct fs *fs, struct dir_handle *d);
  * returns when that is stored. 0, even if the cluster does not answer, or -EINTR. */
 int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d);
 
-/* Extended attributes, user.* only. Errors: -ENODATA, -EOPNOTSUPP (another namespace, or nothing
+/* Extended attributes and ACLs. Errors: -ENODATA, -EOPNOTSUPP (an unknown namespace, or nothing
  * that can have attributes), -ERANGE (the name is too long). flags: XATTR_CREATE, XATTR_REPLACE. */
 int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out);
 int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out);

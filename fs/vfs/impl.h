@@ -23,6 +23,21 @@ void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name
  */
 bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct meta *m);
 
+enum xattrs_age {
+    XATTRS_FRESH,
+    XATTRS_CACHED,   /* as fresh as stat */
+    XATTRS_AS_SHOWN, /* those of the attributes that the kernel was given last */
+};
+/* Appends the list of extended attributes. May block. (xattr.c) */
+int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_age age,
+              struct buf *out);
+/*
+ * Completes the attributes of a new file from its directory: the group, the mode, and the ACLs,
+ * which it appends. May block. (tree.c)
+ */
+int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta *m,
+               struct buf *xattrs);
+
 /* When the record of a new name is stored. */
 enum creation_mode {
     CREATE_EXCLUSIVE, /* at once: -EEXIST if the name is taken */

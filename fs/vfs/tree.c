@@ -5,27 +5,29 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/base/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/file/file.h"
 #include "fs/vfs/place.h"
 
-static int name_enter_to_change(struct fs *fs, struct caller *who, uint64_t parent,
-                                const char *text, struct name *out)
-{
-    int err = fs_check_dir(fs, who, parent);
-
-    return err < 0 ? err : name_resolve(fs, who, parent, text, out);
-}
-
 /* --- making ----------------------------------------------------------------------------------- */
 
-static void inherit_group(const struct meta *dir, struct meta *m)
+int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta *m,
+               struct buf *xattrs)
 {
-    if (dir->mode & S_ISGID) {
-        m->gid = dir->gid;
+    struct meta of_dir = inode_attrs(fs->inodes, dir).meta;
+    struct buf dir_xattrs = {0};
+    int err = fs_xattrs(fs, who, dir, XATTRS_AS_SHOWN, &dir_xattrs);
+
+    if (of_dir.mode & S_ISGID) {
+        m->gid = of_dir.gid;
         m->mode |= S_ISDIR(m->mode) ? S_ISGID : 0;
     }
+    if (err == 0)
+        err = acl_inherit(xattrs, buf_span(&dir_xattrs), who->umask, &m->mode);
+    buf_fini(&dir_xattrs);
+    return err;
 }
 
 /*
@@ -38,10 +40,10 @@ static bool may_defer(const struct caller *who, const struct meta *dir)
 }
 
 static int create_or_open(struct fs *fs, struct caller *who, const struct meta *dir,
-                          struct span key, struct found *made)
+                          struct span key, const struct contents *contents, struct found *made)
 {
     if (!may_defer(who, dir)) {
-        int err = key_create(fs, who, key, span_of(NULL, 0), made);
+        int err = key_create(fs, who, key, contents, made);
 
         /* A second try cannot be refused. Its commit will check the rights to the winner's file. */
         if (err != -EEXIST || walks_retry(fs->walks, who, 0) != RETRY_LOOKED_UP)
@@ -53,7 +55,7 @@ static int create_or_open(struct fs *fs, struct caller *who, const struct meta *
 
 /* *unconfirmed: gets the key, if the directory may have left. */
 static int make_named(struct fs *fs, struct caller *who, const struct name *n,
-                      enum creation_mode mode, struct span value, struct found *made,
+                      enum creation_mode mode, const struct contents *contents, struct found *made,
                       struct buf *unconfirmed, struct fs_entry *out)
 {
     struct span key = buf_span(made->kind == INODE_DIR ? &n->subdir : &n->file);
@@ -68,13 +70,12 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
 
     if (!walks_take_lookup(fs->walks, who, buf_span(&n->file), &looked))
         looked = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
-    inherit_group(&dir, &made->meta);
     if (fs_find_pending(fs, n, &pending))
         err = -EEXIST;
     else if (mode == CREATE_OR_OPEN)
-        err = create_or_open(fs, who, &dir, key, made);
+        err = create_or_open(fs, who, &dir, key, contents, made);
     else
-        err = key_create(fs, who, key, value, made);
+        err = key_create(fs, who, key, contents, made);
     if (err < 0)
         return err == -EEXIST && mode == CREATE_OR_OPEN ? core_refuse(fs, who, 0) : err;
     err = made->source == SOURCE_WRITE ? place_confirm(fs, who, key) : 0;
@@ -85,6 +86,12 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     dirtime_touch(fs, n->dir);
     terms.until_us = core_now_us() + NEXT_CALL_US;
     err = fs_entry_of(fs, who, key, made, &terms, out);
+    if (err == 0) {
+        struct inode *in = inode_get(fs->inodes, out->id);
+
+        inode_keep_xattrs(fs->inodes, in, made, contents->xattrs);
+        inode_put(fs->inodes, in);
+    }
     made->arrival = looked.found.arrival;
     return err;
 }
@@ -92,21 +99,31 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
 int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
             enum creation_mode mode, struct span value, struct found *made, struct fs_entry *out)
 {
-    struct buf unconfirmed = {0};
+    struct inode *dir = inode_get(fs->inodes, parent);
+    struct buf unconfirmed = {0}, xattrs = {0};
     struct name n;
-    int err = name_enter_to_change(fs, who, parent, text, &n);
+    int err = fs_check_dir(fs, who, parent);
 
-    if (err < 0)
+    if (err == 0 && dir != NULL)
+        err = fs_inherit(fs, who, dir, &made->meta, &xattrs);
+    inode_put(fs->inodes, dir);
+    if (err == 0)
+        err = name_resolve(fs, who, parent, text, &n);
+    if (err < 0) {
+        buf_fini(&xattrs);
         return err;
+    }
     err = made->kind == INODE_DIR ? n.subdir_err : n.file_err;
     if (err == 0 && made->kind == INODE_DIR && !key_is_marker(buf_span(&n.subdir)))
         err = -EINVAL; /* a piece of a long name */
     if (err == 0)
-        err = make_named(fs, who, &n, mode, value, made, &unconfirmed, out);
+        err = make_named(fs, who, &n, mode, &(struct contents){value, buf_span(&xattrs)}, made,
+                         &unconfirmed, out);
     err = name_leave(fs, who, &n, REACH_NAME, err);
     if (unconfirmed.len > 0)
         place_follow(fs, who, buf_span(&unconfirmed));
     buf_fini(&unconfirmed);
+    buf_fini(&xattrs);
     return err == -EAGAIN ? core_refuse(fs, who, 0) : err;
 }
 
@@ -313,7 +330,9 @@ static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const
     int err;
 
     do {
-        err = name_enter_to_change(fs, who, parent, text, &n);
+        err = fs_check_dir(fs, who, parent);
+        if (err == 0)
+            err = name_resolve(fs, who, parent, text, &n);
         if (err < 0)
             return err == -EINVAL ? -ENOENT : err;
         err = remove(fs, who, &n, text);

@@ -1,5 +1,6 @@
 /*
- * xattr.c - extended attributes: user.*, kept in the record beside the value.
+ * xattr.c - extended attributes, kept in the record beside the value. The kernel checks the
+ * privileges that each namespace needs, except for listing.
  *
  * Names that begin with user.kvfs. are answered by the mount: the version that the cluster has, and
  * the nodes that keep the key. They are not listed, so that programs which copy attributes leave
@@ -12,19 +13,35 @@
 #include <sys/xattr.h>
 
 #include "common/base/limits.h"
+#include "fs/base/acl.h"
 #include "fs/file/file.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"
 
-#define PREFIX "user."
 #define OWN_PREFIX "user.kvfs."
+
+enum space { SPACE_NONE, SPACE_USER, SPACE_TRUSTED, SPACE_SECURITY, SPACE_ACL };
+
+/* The mount's own attributes, such as kvfs.lock, are in no namespace. */
+static enum space space_of(struct span name)
+{
+    if (span_has_prefix(name, span_str("user.")))
+        return SPACE_USER;
+    if (span_has_prefix(name, span_str("trusted.")))
+        return SPACE_TRUSTED;
+    if (span_has_prefix(name, span_str("security.")))
+        return SPACE_SECURITY;
+    if (span_eq(name, span_str(ACL_ACCESS_ATTR)) || span_eq(name, span_str(ACL_DEFAULT_ATTR)))
+        return SPACE_ACL;
+    return SPACE_NONE;
+}
 
 /* Returns 0, or why nothing can have an attribute of this name. */
 static int check_name(const char *name)
 {
-    if (strncmp(name, PREFIX, strlen(PREFIX)) != 0)
+    if (space_of(span_str(name)) == SPACE_NONE)
         return -EOPNOTSUPP;
-    if (name[strlen(PREFIX)] == 0)
+    if (strchr(name, '.')[1] == 0)
         return -EINVAL;
     return strlen(name) <= ATTR_NAME_LEN_MAX ? 0 : -ERANGE;
 }
@@ -44,6 +61,12 @@ static int read_marker(struct fs *fs, struct caller *who, struct inode *in, stru
     args->key = buf_span(&k.key);
     if (err == 0 && key_is_marker(args->key))
         err = core_read(fs, who, args, out);
+    if (err == 0) {
+        struct found found = {.version = out->rec.rec.version,
+                              .key_serial = inode_attrs(fs->inodes, in).key_serial};
+
+        inode_keep_xattrs(fs->inodes, in, &found, out->rec.rec.attrs);
+    }
     key_leave(fs, &k);
     return err;
 }
@@ -58,26 +81,59 @@ static int read_record(struct fs *fs, struct caller *who, struct inode *in, stru
                                  : bound_read(fs, who, in, REACH_EITHER, args, out, &found);
 }
 
-/* Appends the list of attributes. */
-static int read_list(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+static int read_list(struct fs *fs, struct caller *who, struct inode *in, struct buf *out)
 {
-    struct inode *in = inode_get(fs->inodes, id);
     struct read_result res = {0};
     struct file *f = NULL; /* keeps the list of a file that goes, though its handles close */
-    int err = in != NULL ? 0 : -ESTALE;
+    int err = in->kind == INODE_FILE ? file_get(fs, in, &f) : 0;
 
-    if (err == 0 && in->kind == INODE_FILE)
-        err = file_get(fs, in, &f);
     if (err == 0)
         err = read_record(fs, who, in, &res);
     if (err == 0)
         buf_add_span(out, res.rec.rec.attrs);
-    if (err == -ENOENT)
-        err = inode_kept_xattrs(fs->inodes, in, out);
+    if (err == -ENOENT) {
+        (void)inode_kept_xattrs(fs->inodes, in, out);
+        err = 0;
+    }
     read_result_fini(&res);
     file_put(fs, f);
-    inode_put(fs->inodes, in);
     return err < 0 ? err : out->err;
+}
+
+int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_age age,
+              struct buf *out)
+{
+    struct found found;
+    enum freshness freshness = inode_recall(fs->inodes, in, VALID_CACHED, 0, &found);
+    bool recalls = age == XATTRS_AS_SHOWN
+                       ? freshness != ATTRS_OUTDATED
+                       : age == XATTRS_CACHED && freshness == ATTRS_VALID && inode_is_named(in);
+    int err = recalls ? inode_kept_xattrs(fs->inodes, in, out) : -ENODATA;
+
+    if (err != -ENODATA)
+        return err;
+    buf_clear(out);
+    return read_list(fs, who, in, out);
+}
+
+/* Appends the list as programs see it, with the changes here that the cluster does not have yet. */
+static int show_list(struct fs *fs, struct caller *who, uint64_t id, enum xattrs_age age,
+                     struct buf *out)
+{
+    struct inode *in = inode_get(fs->inodes, id);
+    int err = in != NULL ? fs_xattrs(fs, who, in, age, out) : -ESTALE;
+
+    if (err == 0 && out->len > 0) {
+        struct file *f = inode_file(fs->inodes, in);
+        struct file_status status = file_status(f);
+
+        if (status.dirty && !inode_is_gone(in))
+            xattr_remove(out, CAPABILITY_ATTR);
+        acl_apply_mode(out, (status.in_use ? status.meta : inode_attrs(fs->inodes, in).meta).mode);
+        file_put(fs, f);
+    }
+    inode_put(fs->inodes, in);
+    return err;
 }
 
 static bool is_own(const char *name)
@@ -139,15 +195,20 @@ static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *n
 
 int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out)
 {
+    /* The kernel asks for ACLs and capabilities by itself, and `ls -l` does for each entry. */
+    static const enum xattrs_age ages[] = {[SPACE_USER] = XATTRS_FRESH,
+                                           [SPACE_TRUSTED] = XATTRS_CACHED,
+                                           [SPACE_SECURITY] = XATTRS_AS_SHOWN,
+                                           [SPACE_ACL] = XATTRS_AS_SHOWN};
     struct buf list = {0};
     struct span value;
     int err = check_name(name);
 
-    if (err == 0 && is_own(name))
-        return get_own(fs, who, id, name, out);
-    if (err < 0) /* security.capability before each write: not worth a request */
+    if (err < 0)
         return err;
-    err = read_list(fs, who, id, &list);
+    if (is_own(name))
+        return get_own(fs, who, id, name, out);
+    err = show_list(fs, who, id, ages[space_of(span_str(name))], &list);
     if (err == 0)
         err = attr_find(buf_span(&list), ATTR_XATTR, span_str(name), &value);
     if (err == 0) {
@@ -158,96 +219,73 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
     return err;
 }
 
-/* `ls -l` lists the attributes of every entry, and the directory listing has told most answers. */
-static bool is_cached_without_xattrs(struct fs *fs, uint64_t id)
-{
-    struct inode *in = inode_get(fs->inodes, id);
-    struct found found;
-    bool none = in != NULL && inode_is_named(in) &&
-                inode_recall(fs->inodes, in, VALID_CACHED, 0, &found) == ATTRS_VALID &&
-                (found.facts & FOUND_NO_XATTRS);
-
-    inode_put(fs->inodes, in);
-    return none;
-}
-
 int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
 {
     struct buf list = {0};
-    int err = is_cached_without_xattrs(fs, id) ? 0 : read_list(fs, who, id, &list);
+    struct span name, value;
+    enum attr_kind kind;
+    size_t pos = 0;
+    int err = show_list(fs, who, id, XATTRS_CACHED, &list);
 
-    if (err == 0) {
-        struct span name, value;
-        enum attr_kind kind;
-        size_t pos = 0;
+    while (err >= 0 && (err = attr_next(buf_span(&list), &pos, &kind, &name, &value)) > 0) {
+        enum space space = kind == ATTR_XATTR ? space_of(name) : SPACE_NONE;
 
-        while ((err = attr_next(buf_span(&list), &pos, &kind, &name, &value)) > 0) {
-            if (span_eq(name, span_str(LOCK_ID_ATTR)))
-                continue;
-            if (kind != ATTR_XATTR || span_eq(name, span_str(ORIGIN_ATTR)) ||
-                span_eq(name, span_str(CLAIM_ATTR)))
-                continue;
+        if (space != SPACE_NONE && (space != SPACE_TRUSTED || who->uid == 0)) {
             buf_add_span(out, name);
             buf_u8(out, 0);
         }
-        if (err == 0)
-            err = out->err;
     }
     buf_fini(&list);
-    return err;
+    return err < 0 ? err : out->err;
 }
 
 /* --- changing --------------------------------------------------------------------------------- */
 
 struct xattr_edit {
-    struct span name, value;
+    const char *name;
+    struct span value;
     bool remove;
     int flags;
-    struct buf attrs; /* of the last try */
+    bool drops_setgid;
 };
 
-/* Copies all attributes but `drop`. *had: it was there. */
-static int copy_others(struct span list, struct span drop, struct buf *out, bool *had)
+static int xattr_edit(void *ctx, const struct record *cur, struct buf *xattrs, struct meta *m)
 {
-    struct span name, value;
-    enum attr_kind kind;
-    size_t pos = 0;
-    int err;
+    const struct xattr_edit *e = ctx;
+    bool is_acl = space_of(span_str(e->name)) == SPACE_ACL;
+    bool had = xattr_remove(xattrs, e->name);
 
-    *had = false;
-    while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
-        if (kind == ATTR_XATTR && span_eq(name, drop))
-            *had = true;
-        else
-            attr_add(out, kind, name, value);
-    }
-    return err < 0 ? err : out->err;
-}
-
-static int xattr_edit(void *ctx, const struct record *cur, struct record *next)
-{
-    struct xattr_edit *e = (struct xattr_edit *)ctx;
-    bool had = false;
-    int err;
-
-    buf_clear(&e->attrs);
-    err = copy_others(cur->attrs, e->name, &e->attrs, &had);
-    if (err < 0)
-        return err;
-    if ((e->remove || (e->flags & XATTR_REPLACE)) && !had)
+    (void)cur;
+    if ((e->remove || (e->flags & XATTR_REPLACE)) && !had && !is_acl)
         return -ENODATA;
     if ((e->flags & XATTR_CREATE) && had)
         return -EEXIST;
-    if (!e->remove) {
-        /* The list has a limit, and each attribute takes a few bytes beside its name and value. */
-        if (e->attrs.len + e->name.len + e->value.len + 16 > ATTRS_LEN_MAX)
-            return -ENOSPC;
-        attr_add(&e->attrs, ATTR_XATTR, e->name, e->value);
+    if (e->remove)
+        return 0;
+    if (strcmp(e->name, ACL_ACCESS_ATTR) != 0)
+        return xattr_set(xattrs, e->name, e->value);
+    if (e->drops_setgid)
+        m->mode &= ~(uint32_t)S_ISGID;
+    return acl_set_access(xattrs, e->value, &m->mode);
+}
+
+/* Only its handles can see the file. */
+static int change_locally(struct fs *fs, struct inode *in, struct xattr_edit *e)
+{
+    struct meta m = inode_attrs(fs->inodes, in).meta;
+    struct buf list = {0};
+    int err;
+
+    (void)inode_kept_xattrs(fs->inodes, in, &list);
+    err = list.err < 0 ? list.err : xattr_edit(e, NULL, &list, &m);
+    if (err == 0) {
+        inode_keep_xattrs(fs->inodes, in, NULL, buf_span(&list));
+        inode_change_locally(
+            fs->inodes, in,
+            &(struct attr_change){.set = CHANGE_MODE, .mode = m.mode, .ctime_ns = attr_now_ns()});
     }
-    if (e->attrs.err < 0)
-        return e->attrs.err;
-    next->attrs = buf_span(&e->attrs);
-    return 0;
+    buf_fini(&list);
+    return err;
 }
 
 static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_edit *e)
@@ -255,19 +293,22 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
     struct inode *in = inode_get(fs->inodes, id);
     struct record_change ch = {
         .attrs = &(struct attr_change){.ctime_ns = attr_now_ns()}, .edit = xattr_edit, .ctx = e};
+    struct meta m;
     struct file *f;
-    int err;
+    int err = 0;
 
     if (in == NULL)
         return -ESTALE;
     f = inode_file(fs->inodes, in);
-    /* The attribute needs a record. Storing the file makes one, with the file's owner and mode. */
-    err = file_status(f).fresh ? file_flush(fs, who, f) : 0;
+    /* The attribute needs a record; and storing earlier writes later would remove a capability. */
+    if (file_status(f).fresh || (f != NULL && strcmp(e->name, CAPABILITY_ATTR) == 0))
+        err = file_flush(fs, who, f);
+    m = inode_attrs(fs->inodes, in).meta;
+    e->drops_setgid = (m.mode & S_ISGID) && !caller_may_set_gid(who, m.gid);
     if (err == 0)
         err = change_store(fs, who, in, REACH_EITHER, &ch);
     if (err == -ENOENT)
-        err = core_refuse(fs, who, id);
-    buf_fini(&e->attrs);
+        err = change_locally(fs, in, e);
     file_put(fs, f);
     inode_put(fs->inodes, in);
     return err;
@@ -276,22 +317,37 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
 int fs_setxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct span value,
                 int flags)
 {
-    struct xattr_edit e = {.name = span_str(name), .value = value, .flags = flags};
+    struct xattr_edit e = {.name = name, .value = value, .flags = flags};
+    enum space space = space_of(span_str(name));
     int err = check_name(name);
 
-    if (err == 0 && is_own(name))
-        err = -EPERM;
-    if (err == 0 && value.len > ATTR_VALUE_LEN_MAX)
-        err = -E2BIG;
-    return err < 0 ? err : change(fs, who, id, &e);
+    if (err < 0)
+        return err;
+    if (is_own(name))
+        return -EPERM;
+    if (value.len > ATTR_VALUE_LEN_MAX)
+        return -E2BIG;
+    if (space == SPACE_ACL && !acl_is_valid(value))
+        return -EINVAL;
+    /* Older mounts would neither enforce an ACL nor remove a capability. */
+    if (space != SPACE_USER && !core_has_format_3(fs, "ACLs and privileged attributes"))
+        return -EOPNOTSUPP;
+    return change(fs, who, id, &e);
 }
 
 int fs_removexattr(struct fs *fs, struct caller *who, uint64_t id, const char *name)
 {
-    struct xattr_edit e = {.name = span_str(name), .remove = true};
+    struct xattr_edit e = {.name = name, .remove = true};
+    struct buf value = {0};
     int err = check_name(name);
 
     if (err == 0 && is_own(name))
         err = -EPERM;
-    return err < 0 ? err : change(fs, who, id, &e);
+    /* Programs that copy permissions remove a default ACL from each directory, just in case. */
+    if (err == 0 && space_of(span_str(name)) == SPACE_ACL)
+        err = fs_getxattr(fs, who, id, name, &value);
+    buf_fini(&value);
+    if (err < 0)
+        return err == -ENODATA ? 0 : err;
+    return change(fs, who, id, &e);
 }

@@ -79,7 +79,7 @@ with Claims() as t, Cluster(base_port=18370) as c:
         refused(1, "umask: '999' is not an octal number from 0 to 777", c.config_path, mnt, "-o", "umask=999")
         refused(1, "timeout: 'soon'", c.config_path, mnt, "-o", "timeout=soon")
         refused(1, "ro takes no value", c.config_path, mnt, "-o", "ro=1")
-        refused(1, "unmount it, and mount it again", c.config_path, mnt, "-o", "remount,ro")
+        refused(32, "no kvfs is mounted here", c.config_path, mnt, "-o", "remount,ro")
 
     with t.claim("a bad config or mount point ends with exit code 32 and the reason"):
         refused(32, "No such file", c.dir / "none.json", mnt)
