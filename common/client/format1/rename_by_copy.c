@@ -9,7 +9,7 @@
 #define TRIES_LIMIT_US 10000000U /* for a key that others keep writing */
 #define CHANGED (-ECANCELED)
 
-enum phase { PHASE_READ, PHASE_COPY, PHASE_TAKE_BACK, PHASE_DONE };
+enum phase { PHASE_READ, PHASE_COPY, PHASE_TAKE_BACK, PHASE_UPGRADED, PHASE_DONE };
 
 struct copying {
     struct job job; /* has no deadline: each read and write has one */
@@ -106,11 +106,27 @@ static void on_copied(void *arg, struct write_result res[2])
     job_resume(cp, err, &why);
 }
 
+static void on_renamed(void *arg, struct write_result *res)
+{
+    struct copying *cp = arg;
+
+    write_result_take(&cp->copy, res);
+    if (cp->copy.err == 0)
+        cp->phase = PHASE_DONE;
+    job_resume(cp, cp->copy.err, &cp->copy.why);
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct copying *cp = arg;
     int err = res->err;
 
+    /* A client assumes format 1 until a node has told it otherwise. */
+    if (err == 0 && !has_copied(cp) && !format1_in_use(cp->job.op.c)) {
+        cp->phase = PHASE_UPGRADED;
+        job_resume(cp, 0, NULL);
+        return;
+    }
     read_result_fini(&cp->source);
     cp->source = *res;
     *res = (struct read_result){0};
@@ -151,6 +167,9 @@ static void copying_step(struct job *job)
     case PHASE_TAKE_BACK:
         job_await(job, client_write(job->op.c, &deletion, on_taken_back, cp));
         break;
+    case PHASE_UPGRADED:
+        job_await(job, client_rename(job->op.c, a, on_renamed, cp));
+        break;
     case PHASE_DONE:
         job_finish(job, 0);
         break;
@@ -161,8 +180,9 @@ static void copying_finish(struct job *job, int err)
 {
     struct copying *cp = (struct copying *)job;
 
-    cp->copy.certain = err < 0 && cp->phase == PHASE_READ && !has_copied(cp) &&
-                       ballot_is_none(cp->source.rec.rec.version);
+    if (cp->phase != PHASE_UPGRADED)
+        cp->copy.certain = err < 0 && cp->phase == PHASE_READ && !has_copied(cp) &&
+                           ballot_is_none(cp->source.rec.rec.version);
     cp->copy.err = err;
     cp->copy.why = job->why;
     cp->done(cp->arg, &cp->copy);
