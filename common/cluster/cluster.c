@@ -189,10 +189,19 @@ static void on_wake(struct loop_job *job)
     struct cluster *c = container_of(job, struct cluster, wake);
 
     atomic_store(&c->wake_posted, false);
-    prober_wake(c->prober);
+    if (atomic_exchange(&c->wakes_all, false))
+        prober_wake(c->prober);
+    else
+        prober_follow(c->prober);
 }
 
 void cluster_wake(struct cluster *c)
+{
+    atomic_store(&c->wakes_all, true);
+    cluster_seek_layout(c);
+}
+
+void cluster_seek_layout(struct cluster *c)
 {
     if (!atomic_exchange(&c->wake_posted, true) && !cluster_post(c, &c->wake))
         atomic_store(&c->wake_posted, false);
@@ -200,7 +209,7 @@ void cluster_wake(struct cluster *c)
 
 static void on_layout_changed(struct membership_watcher *w)
 {
-    cluster_wake(container_of(w, struct cluster, watcher));
+    cluster_seek_layout(container_of(w, struct cluster, watcher));
 }
 
 /* Names the first node that holds another ring; usually all others say the same. */

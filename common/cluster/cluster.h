@@ -65,6 +65,7 @@ const struct layout *cluster_layout(const struct cluster *c);
 struct time_reading cluster_now(struct cluster *c);
 /* Probes all nodes now, because one of them has a newer layout. Any thread; does not block. */
 void cluster_wake(struct cluster *c);
+void cluster_seek_layout(struct cluster *c); /* the same for prober_follow() */
 /* Returns the largest value that the cluster takes, as far as its format is known. */
 uint64_t cluster_value_size_max(struct cluster *c);
 /*

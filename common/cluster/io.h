@@ -79,7 +79,7 @@ struct cluster {
 
     struct membership_watcher watcher;
     struct loop_job wake;
-    _Atomic bool wake_posted;
+    _Atomic bool wake_posted, wakes_all;
 
     unsigned n_ios;
     struct io ios[];

@@ -203,8 +203,8 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_ACCEPT:
         return MSG_SAME_VALUE | MSG_RESTORE;
     case MSG_READ:
-        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE | MSG_PROMISE |
-               MSG_PARENTS | MSG_LOOKUP;
+        return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
+               MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP;
     case MSG_LIST:
         return MSG_DELIMITER | MSG_NO_SKIP;
     case MSG_HELLO:
@@ -237,7 +237,8 @@ static bool refs_are_well_formed(struct span refs, unsigned n_max)
 
 static bool message_is_well_formed(const struct message *m)
 {
-    if (m->flags & ~flags_of_kind(m->kind) || m->grace_ms > GRACE_MS_MAX ||
+    if (m->flags & ~(flags_of_kind(m->kind) | (m->frame == FRAME_3 ? MSG_ROSTER : 0)) ||
+        m->grace_ms > GRACE_MS_MAX ||
         ((m->flags & MSG_WANT_VALUE) && (m->flags & MSG_RECORD_ONLY)))
         return false;
     switch (m->kind) {
@@ -375,6 +376,8 @@ void message_encode(struct buf *out, const struct message *m)
         add_head_ballot(out, m->ballot, m->frame);
         break;
     }
+    if (m->flags & MSG_ROSTER)
+        buf_u64(out, m->roster);
     frame_end(out, start);
 }
 
@@ -465,6 +468,8 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
     m = (struct message){
         .frame = e.frame, .format = e.format, .cluster = e.cluster, .epoch = e.epoch};
     get_message_fields(&c, &m);
+    if (m.flags & MSG_ROSTER)
+        m.roster = cursor_u64(&c);
     if (c.err != 0)
         return c.err;
     if (cursor_left(&c) != 0 || !message_is_well_formed(&m))

@@ -75,6 +75,7 @@ enum message_flags {
     MSG_MARK = 4096,    /* HELLO: remember `mark`. Only to nodes whose responses have KNOWN_MARK */
     MSG_PARENTS = 8192, /* with MSG_SETTLE: instead store the key's parent records */
     MSG_LOOKUP = 16384, /* READ: of a name. MSG_WANT_VALUE is only for up to INLINE_VALUE_MAX */
+    MSG_ROSTER = 32768, /* any kind, in frame 3: name no members if `roster` is their digest */
     MSG_UNSETTLED = 1 << 16, /* VIEW: only records that are part of a rename or directory move */
 };
 
@@ -119,6 +120,12 @@ enum node_state {
 #define KNOWN_WALL_CLOCK (KNOWN_WHOLE - 1)
 /* HELLO, from frame 2 on: a pair with this index says that the node has just run out of space. */
 #define KNOWN_DISK_FULL (KNOWN_WHOLE - 2)
+/*
+ * With MSG_ROSTER (roster.h): the responding node's number, and the digest of the members' pairs.
+ * If only the first is there, those pairs are left out.
+ */
+#define KNOWN_SELF (KNOWN_WHOLE - 3)
+#define KNOWN_ROSTER (KNOWN_WHOLE - 4)
 
 #define HELLO_TEXT_MAX 255u
 
@@ -163,6 +170,7 @@ struct message {
     uint64_t incarnation; /* HELLO of a node: its incarnation; of a mount: session_tag.h */
     uint8_t recovering;   /* HELLO of a node: enum node_state */
     uint64_t mark;        /* MSG_MARK: how far the sender's store has come */
+    uint64_t roster;      /* MSG_ROSTER */
     struct span layout;   /* HELLO: the sender's, encoded, if the receiver may lack it */
     uint32_t group;       /* DIGEST: which group, or MESSAGE_GROUP_NONE for all of them */
     uint64_t digest;      /* DIGEST: the sender's own digest of it */

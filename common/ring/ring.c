@@ -55,6 +55,8 @@ struct ring {
     struct point *points; /* by hash, ties by node */
     struct rows lists;    /* replicas in ring order */
     struct rows sets;     /* replicas in order of their index */
+    /* The sets of node i are sets_of[starts[i]] up to sets_of[starts[i + 1]], exclusive. */
+    uint32_t *starts, *sets_of;
     double *shares;       /* of each node */
     uint64_t fingerprint;
 };
@@ -428,6 +430,24 @@ int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes, enum ri
     return err;
 }
 
+/* A counting sort of the sets' members. 0 or -ENOMEM. */
+static int index_sets(struct ring *r)
+{
+    size_t n_slots = (size_t)r->sets.n * r->n_replicas;
+
+    r->starts = calloc(r->spec.n_nodes + 1, sizeof(*r->starts));
+    r->sets_of = calloc(n_slots, sizeof(*r->sets_of));
+    if (r->starts == NULL || r->sets_of == NULL)
+        return -ENOMEM;
+    for (size_t slot = 0; slot < n_slots; slot++)
+        r->starts[r->sets.items[slot]]++;
+    for (unsigned i = 0; i < r->spec.n_nodes; i++)
+        r->starts[i + 1] += r->starts[i];
+    for (size_t slot = n_slots; slot-- > 0;)
+        r->sets_of[--r->starts[r->sets.items[slot]]] = (uint32_t)(slot / r->n_replicas);
+    return 0;
+}
+
 int ring_build(const struct ring_spec *spec, struct ring **out)
 {
     struct ring *r = calloc(1, sizeof(*r));
@@ -448,7 +468,7 @@ int ring_build(const struct ring_spec *spec, struct ring **out)
     if (rows_init(&r->lists, r->n_replicas, r->n_points) != 0 ||
         rows_init(&r->sets, r->n_replicas, r->n_points) != 0)
         goto out;
-    if (build_points(r) != 0 || build_lists(r) != 0)
+    if (build_points(r) != 0 || build_lists(r) != 0 || index_sets(r) != 0)
         goto out;
     build_shares(r);
     err = build_fingerprint(r);
@@ -473,6 +493,8 @@ void ring_free(struct ring *r)
     free(r->nodes);
     rows_fini(&r->lists);
     rows_fini(&r->sets);
+    free(r->starts);
+    free(r->sets_of);
     free(r->points);
     free(r->shares);
     free(r);
@@ -538,6 +560,11 @@ bool ring_is_full(const struct ring *r)
 unsigned ring_n_points(const struct ring *r)
 {
     return r->n_points;
+}
+
+uint64_t ring_point(const struct ring *r, unsigned i)
+{
+    return r->points[i].hash;
 }
 
 const unsigned *ring_replicas(const struct ring *r, struct span key)
@@ -616,16 +643,14 @@ const unsigned *ring_set(const struct ring *r, uint32_t i)
 
 bool ring_shares(const struct ring *r, unsigned a, unsigned b)
 {
-    for (uint32_t set = 0; set < r->sets.n; set++) {
-        const unsigned *nodes = rows_get(&r->sets, set);
-        bool has_a = false, has_b = false;
+    if (!ring_has(r, a))
+        return false;
+    for (uint32_t at = r->starts[a]; at < r->starts[a + 1]; at++) {
+        const unsigned *nodes = rows_get(&r->sets, r->sets_of[at]);
 
-        for (unsigned i = 0; i < r->n_replicas; i++) {
-            has_a |= nodes[i] == a;
-            has_b |= nodes[i] == b;
-        }
-        if (has_a && has_b)
-            return true;
+        for (unsigned i = 0; i < r->n_replicas; i++)
+            if (nodes[i] == b)
+                return true;
     }
     return false;
 }

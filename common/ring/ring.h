@@ -69,6 +69,7 @@ unsigned ring_n_nodes(const struct ring *r);  /* its highest number + 1 */
 unsigned ring_n_members(const struct ring *r); /* the numbers that it has */
 bool ring_is_full(const struct ring *r);       /* each of them holds every key */
 unsigned ring_n_points(const struct ring *r);
+uint64_t ring_point(const struct ring *r, unsigned i); /* its position */
 
 /*
  * Returns the node indexes of the key's replicas in ring order, ring_n_replicas() of them, borrowed

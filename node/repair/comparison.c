@@ -446,6 +446,14 @@ static void on_timer(struct timer *t)
         comparison_begin(c);
 }
 
+void comparison_schedule(struct comparison *c)
+{
+    unsigned n = c->opts.layout->n_nodes, turn = (c->opts.peer + c->part->opts->self) % n;
+
+    if (c->step == IDLE && c->timer.slot == 0)
+        comparison_rest(c, period_us(c) * (turn + 1) / n);
+}
+
 void comparison_hurry(struct comparison *c)
 {
     c->n_failed = c->n_in_vain = 0;

@@ -39,6 +39,8 @@ void comparison_close(struct comparison *c); /* cancels and frees it; NULL is al
  * without a second look. Nothing is compared before the first call.
  */
 void comparison_hurry(struct comparison *c);
+/* Gives one that has not begun its turn at the usual pace. */
+void comparison_schedule(struct comparison *c);
 /* found() has room again. */
 void comparison_go_on(struct comparison *c);
 

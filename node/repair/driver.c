@@ -14,7 +14,8 @@
 #define POLL_MIN_US 50000U
 #define POLL_MAX_US 1000000U
 #define POLL_TIMEOUT_MS 1000U
-#define STAGGER_US 2000000U   /* added for each live node with a lower number */
+#define STAGGER_US 2000000U   /* behind a live node with a lower number; doubles with each */
+#define STAGGER_DOUBLINGS_MAX 16U
 #define ABSENCE_US 3000000U   /* before a phase ends without a node; it may only be restarting */
 #define KEY_CHECK_US 1000000U /* a live proposer has spread its layout by then */
 #define GAIN_SAMPLES 65536U
@@ -31,7 +32,7 @@ struct polled {
 struct driver {
     const struct repair_part *part;
     const struct layout *layout;
-    uint64_t begun_us;
+    uint64_t begun_us, polled_us;
     bool closed;
     unsigned n_ops;
 
@@ -80,15 +81,22 @@ static bool op_ended(struct driver *d, struct op **slot)
 
 /* --- advancing the phase ---------------------------------------------------------------------- */
 
+static void set_poll_timer(struct driver *d)
+{
+    uint64_t pause = min_u64(POLL_MIN_US + (d->polled_us - d->begun_us) / 16, POLL_MAX_US);
+    unsigned n_before = 0;
+
+    for (unsigned i = 0; i < d->part->opts->self && n_before < STAGGER_DOUBLINGS_MAX; i++)
+        n_before += layout_is_member(d->layout, i) && d->part->peers[i].whole;
+    if (n_before > 0)
+        pause += (uint64_t)STAGGER_US << (n_before - 1);
+    repair_timer_set(d->part, &d->poll_timer, d->polled_us + pause);
+}
+
 static void poll_later(struct driver *d)
 {
-    uint64_t now = repair_now_us(d->part);
-    uint64_t pause = min_u64(POLL_MIN_US + (now - d->begun_us) / 16, POLL_MAX_US);
-
-    for (unsigned i = 0; i < d->part->opts->self; i++)
-        if (layout_is_member(d->layout, i) && d->part->peers[i].whole)
-            pause += STAGGER_US;
-    repair_timer_set(d->part, &d->poll_timer, now + pause);
+    d->polled_us = repair_now_us(d->part);
+    set_poll_timer(d);
 }
 
 /* True if the phase cannot end without this node, even if it is dead. */
@@ -224,6 +232,8 @@ static void begin_poll(struct timer *t)
 
 void driver_poll(struct driver *d)
 {
+    if (d->poll_timer.slot != 0)
+        set_poll_timer(d);
     if (d->polls || (d->layout->phase == LAYOUT_STABLE &&
                      !layout_lacks_parents(d->layout, replica_format(d->part->opts->replica))))
         return;

@@ -13,7 +13,7 @@ struct driver;
 
 /* 0 or -ENOMEM. */
 int driver_new(const struct repair_part *part, const struct layout *l, struct driver **out);
-/* Notices that an upgrade has left a stable layout without its parent records. */
+/* Notices nodes that have died, and an upgrade that calls for parent records. Call it often. */
 void driver_poll(struct driver *d);
 void driver_close(struct driver *d); /* cancels and frees it; NULL is allowed */
 /* This node's copy of LAYOUT_KEY has changed: finds out soon whether it was chosen. */

@@ -1,4 +1,4 @@
-/* migration.c - runs one pull from a majority of every replica set of the old ring. */
+/* migration.c - runs one pull from a majority of the old replicas of the keys that move. */
 #include "node/repair/migration.h"
 
 #include <errno.h>
@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/ring/move.h"
 #include "node/repair/pull.h"
 
 #define RETRY_US 250000U
@@ -17,6 +18,7 @@ enum migration_state { MIGRATION_WAITING, MIGRATION_PAUSED, MIGRATION_COPYING, M
 struct migration {
     const struct repair_part *part;
     const struct layout *layout;
+    struct move *move;
     enum migration_state state;
     struct timer pause;
     struct pull *pull;
@@ -36,7 +38,7 @@ static bool is_source(void *arg, unsigned node)
 {
     const struct migration *m = arg;
 
-    return m->part->peers[node].whole && !m->failed[node] && ring_has(m->layout->ring, node);
+    return m->part->peers[node].whole && !m->failed[node] && move_needs(m->move, node);
 }
 
 /*
@@ -48,7 +50,7 @@ static bool sources_suffice(struct migration *m)
     for (unsigned i = 0; i < m->layout->n_nodes; i++)
         m->usable[i] = i == m->part->opts->self ||
                        (is_source(m, i) && m->part->peers[i].epoch == m->layout->epoch);
-    return ring_covered(m->layout->ring, m->usable);
+    return move_covered(m->move, m->usable);
 }
 
 void migration_poll(struct migration *m)
@@ -61,6 +63,9 @@ void migration_poll(struct migration *m)
         m->state = MIGRATION_COPYING;
         pull_from(m->pull, is_source);
     }
+    for (unsigned i = 0; i < m->layout->n_nodes && m->state == MIGRATION_WAITING; i++)
+        if (!m->usable[i] && move_needs(m->move, i))
+            health_want_probe(client_health(m->part->opts->client), i, true);
     m->part->changed(m->part->arg);
 }
 
@@ -104,7 +109,7 @@ static void name_missing_nodes(const struct migration *m, char text[WAITS_FOR_LE
     int len = snprintf(text, WAITS_FOR_LEN, "a quorum of the old ring; unavailable:");
 
     for (unsigned i = 0; i < m->layout->n_nodes && len < WAITS_FOR_LEN; i++)
-        if (!m->usable[i] && ring_has(m->layout->ring, i))
+        if (!m->usable[i] && move_needs(m->move, i))
             len += snprintf(text + len, WAITS_FOR_LEN - len, " %s", m->layout->nodes[i].id);
 }
 
@@ -135,7 +140,9 @@ int migration_new(const struct repair_part *part, const struct layout *l, struct
     if (m == NULL)
         return -ENOMEM;
     pull.counts = &m->counts;
-    if (pull_new(&pull, &m->pull) < 0) {
+    m->move = move_new(l, part->opts->self);
+    if (m->move == NULL || pull_new(&pull, &m->pull) < 0) {
+        move_free(m->move);
         free(m);
         return -ENOMEM;
     }
@@ -144,8 +151,10 @@ int migration_new(const struct repair_part *part, const struct layout *l, struct
     m->pause.fire = on_paused;
     m->failed = m->flags;
     m->usable = m->flags + l->n_nodes;
-    if (!ring_has(l->next, part->opts->self))
-        m->state = MIGRATION_DONE;
+    m->state = MIGRATION_DONE;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (move_needs(m->move, i))
+            m->state = MIGRATION_WAITING;
     *out = m;
     return 0;
 }
@@ -156,5 +165,6 @@ void migration_close(struct migration *m)
         return;
     repair_timer_clear(m->part, &m->pause);
     pull_close(m->pull);
+    move_free(m->move);
     free(m);
 }

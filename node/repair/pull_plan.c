@@ -5,6 +5,7 @@
 #include "node/repair/pull_plan.h"
 
 #include "common/base/minmax.h"
+#include "common/ring/move.h"
 
 #define NO_SOURCE UINT32_MAX
 
@@ -154,7 +155,7 @@ static struct key_plan plan_migration(const struct pull_opts *o, const struct li
     const struct entry *own = &k->entries[k->n_peers];
     unsigned source;
 
-    if (!ring_is_replica(o->layout->next, k->key, o->part->opts->self))
+    if (!move_concerns(o->layout, k->key, o->part->opts->self))
         return keep;
     source = chosen_source(o, k);
     if (source != NO_SOURCE && is_newer(&k->entries[source], own))

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/round/prober.h"
 #include "node/repair/comparison.h"
 #include "node/repair/dead_scan.h"
 #include "node/repair/driver.h"
@@ -47,6 +48,7 @@ struct repair {
     struct dead_scan *dead_scan;
     struct parent_scan *parent_scan;
     struct copy_totals copied;
+    const struct layout *first_compared; /* in which comparisons began after the start */
 
     /* These belong to one layout, as do the comparisons in part.peers. */
     const struct layout *layout; /* NULL before the first probe */
@@ -121,11 +123,19 @@ uint64_t repair_old_counter(const struct repair *rp)
 
 /* --- how the parts work together -------------------------------------------------------------- */
 
+/* A large cluster does not hurry after each new layout, or every node would ask all its peers. */
 static void compare_all(struct repair *rp)
 {
     for (unsigned i = 0; i < rp->n_peers; i++) {
-        if (rp->part.peers[i].comparison != NULL && rp->part.peers[i].whole)
-            comparison_hurry(rp->part.peers[i].comparison);
+        struct comparison *c = rp->part.peers[i].comparison;
+
+        if (c == NULL || !rp->part.peers[i].whole)
+            continue;
+        if (rp->first_compared == rp->layout ||
+            layout_n_members(rp->layout) <= PROBER_SMALL_CLUSTER)
+            comparison_hurry(c);
+        else
+            comparison_schedule(c);
     }
 }
 
@@ -212,6 +222,8 @@ static int make_comparisons(struct repair *rp)
     };
     int err = 0;
 
+    if (rp->first_compared == NULL)
+        rp->first_compared = rp->layout;
     for (opts.peer = 0; opts.peer < rp->n_peers && err == 0; opts.peer++) {
         if (opts.peer != rp->opts.self && layout_shares(rp->layout, rp->opts.self, opts.peer))
             err = comparison_new(&opts, &rp->part.peers[opts.peer].comparison);

@@ -186,6 +186,8 @@ void upkeep_layout(void *arg, enum layout_event event)
         post_note(up, NOTE_LAYOUT, span_of(NULL, 0), BALLOT_NONE);
         break;
     case LAYOUT_MISSED:
+        cluster_seek_layout(cluster);
+        break;
     case LAYOUT_REACHED:
         cluster_wake(cluster);
         break;

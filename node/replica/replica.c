@@ -18,6 +18,7 @@
 #include "node/replica/freshness.h"
 #include "node/replica/guard.h"
 #include "node/replica/identity.h"
+#include "node/replica/known.h"
 #include "node/replica/present.h"
 #include "node/replica/scan.h"
 
@@ -276,63 +277,10 @@ int replica_found(struct replica *r, const struct founder *others, unsigned n)
 
 /* --- answers ------------------------------------------------------------------------- */
 
-/*
- * From epoch 1 on, a peer is named even if nothing is known of it, as may be so of a new one: that
- * tells a client who meant to ask that peer that the address is wrong.
- */
-static void add_known(uint32_t node, uint64_t incarnation, struct answer *a, struct buf *known)
-{
-    if (incarnation == 0 && (a->epoch == 0 || (node & KNOWN_WHOLE)))
-        return;
-    answer_add_known(known, node, incarnation);
-    a->n_known++;
-}
-
-/* Adds what is known of the key's other replicas or, without a key, of all other nodes. */
-static void add_all_known(const struct replica *r, const struct layout *l, struct span key,
-                          struct answer *a, struct buf *known)
-{
-    const unsigned *nodes = key.len > 0 ? ring_replicas(l->ring, key) : NULL;
-    const unsigned *next = key.len > 0 && l->next != NULL ? ring_replicas(l->next, key) : NULL;
-    unsigned n = nodes != NULL ? ring_n_replicas(l->ring) : l->n_nodes;
-
-    for (unsigned i = 0; i < n; i++) {
-        unsigned node = nodes != NULL ? nodes[i] : i;
-
-        if (is_peer(r, l, node))
-            add_known(node, incarnations_get(r->incarnations, node), a, known);
-    }
-    for (unsigned i = 0; next != NULL && i < ring_n_replicas(l->next); i++)
-        if (next[i] != r->opts.self && !ring_is_replica(l->ring, key, next[i]))
-            add_known(next[i], incarnations_get(r->incarnations, next[i]), a, known);
-}
-
-/* The same for an answer to HELLO, which also names the incarnations that are whole. */
-static void add_lives(const struct replica *r, const struct layout *l, uint32_t asker,
-                      struct answer *a, struct buf *known)
-{
-    const struct incarnations *in = r->incarnations;
-
-    for (unsigned i = 0; i < l->n_nodes; i++) {
-        if (!is_peer(r, l, i))
-            continue;
-        add_known(i, i == asker ? incarnations_highest(in, i) : incarnations_get(in, i), a, known);
-        add_known(i | KNOWN_WHOLE, incarnations_whole(in, i), a, known);
-    }
-    if (a->frame != FRAME_1 && is_peer(r, l, asker)) {
-        answer_add_known(known, asker | KNOWN_MARK, freshness_remembered(r, l, asker));
-        a->n_known++;
-    }
-    if (a->frame != FRAME_1 && collector_disk_is_full(r->collector))
-        add_known(KNOWN_DISK_FULL, 1, a, known);
-}
-
 /* Encodes an answer about key (empty: about no key in particular). */
 static int encode_answer(struct replica_request *rq, struct span key, struct answer *a,
                          struct reply *out)
 {
-    /* Any node may hold what is below a key. */
-    struct span about = rq->m.flags & MSG_PEEK ? (struct span){0} : key;
     const struct replica *r = rq->r;
     struct buf known = {0};
     int err;
@@ -342,12 +290,7 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
     a->frame = rq->m.frame;
     format_describe(r->format, a);
     a->epoch = rq->layout->epoch;
-    if (a->kind == ANS_HELLO)
-        add_lives(r, rq->layout, rq->m.node, a, &known);
-    else if (a->kind != ANS_ERROR && a->epoch == rq->m.epoch)
-        add_all_known(r, rq->layout, about, a, &known);
-    a->known = buf_span(&known);
-    err = known.err;
+    err = known_fill(rq, key, a, &known);
     if (err == 0) {
         answer_encode(&out->head,
                       a->kind == ANS_PROMISE || a->kind == ANS_STATE ? key : (struct span){0}, a);

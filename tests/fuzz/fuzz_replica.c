@@ -62,6 +62,7 @@ static void world_open(struct world *w)
                                 .store = w->store,
                                 .clock = &w->clock,
                                 .seed = 1,
+                                .format = 2,
                                 .floor_ahead_us = 1};
     struct err err = {""};
 
@@ -247,7 +248,8 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
         return accept_is_wrong(w, k != NULL ? k : &unknown, m, value);
     if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)))
         return true;
-    if (m->kind == MSG_HELLO && (m->node == MESSAGE_NODE_NONE || (m->frame == FRAME_1 && w->upgraded)))
+    if (m->kind == MSG_HELLO &&
+        (m->node == MESSAGE_NODE_NONE || (m->frame == FRAME_1 && w->upgraded)))
         return false;
     return (m->kind == MSG_HELLO || m->kind == MSG_DIGEST || m->kind == MSG_KEYS) &&
            m->node >= ring_n_nodes(w->cfg->ring);
@@ -586,7 +588,8 @@ static bool is_of_model(struct world *w, struct span bytes)
 
     if (message_decode(bytes, &m, &head_len) < 0)
         return true;
-    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) || (m.flags & (MSG_UPGRADE | MSG_GRACE)) ||
+    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) ||
+        (m.flags & (MSG_UPGRADE | MSG_GRACE | MSG_LOOKUP | MSG_ROSTER)) ||
         (m.kind == MSG_DROP && (m.flags & MSG_RESTORE)))
         return false;
     if (model_of(w, m.key) != NULL)

@@ -120,7 +120,7 @@ static void on_adopted(struct membership_watcher *w)
     s->steps.n_skips += l->epoch > v->epoch + 1;
     v->epoch = l->epoch;
     if (v->prober != NULL)
-        prober_wake(v->prober);
+        prober_follow(v->prober);
     if (l->epoch == s->layout->epoch + 1)
         choose(s, l);
     else if (!sim_was_chosen(s, l))

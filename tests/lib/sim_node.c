@@ -154,7 +154,9 @@ static void on_layout(void *arg, enum layout_event event)
 
     if (n->agent == NULL || n->agent->killed)
         return;
-    if (event == LAYOUT_MISSED || event == LAYOUT_REACHED) {
+    if (event == LAYOUT_MISSED) {
+        prober_follow(n->prober);
+    } else if (event == LAYOUT_REACHED) {
         prober_wake(n->prober);
     } else if (event == LAYOUT_PROPOSED) {
         sim_timer_set(s, &n->proposed_timer, s->now_us, n->agent);

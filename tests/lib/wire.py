@@ -58,6 +58,6 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "HOLD": sized(block_ref(b"x")),
     }[kind]
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
-    head += sized(key, "H") + fields
+    head += sized(key, "H") + fields + bytes(8 * (flag == "ROSTER"))
     head = b"KVM" + bytes([3 + 16 * form]) + struct.pack("<I", len(head) + 16) + head
     return head + checksum(head) + body

@@ -73,7 +73,7 @@ NODE_REQUESTS = [
     ("GET /watch?prefix_base64=AA%3D%3D", ADMINS),
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
-         ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"),
+         ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
          ("LIST", None), ("LIST", "DELIMITER"),
          ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),

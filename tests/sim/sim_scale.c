@@ -1,8 +1,8 @@
 /*
  * sim_scale.c - counts requests and bytes by cluster size, for docs/membership.md, and checks that
- * reads, writes and idle probes do not take more requests in a larger cluster.
+ * lookups, reads, writes and idle probes do not grow with it, and listings and changes linearly.
  *
- * sim_scale [NODES...]; the default is 3 and 12.
+ * sim_scale [NODES...]; the default is 3, 12, 24 and 100.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,7 +16,7 @@
 #include "tests/lib/workload.h"
 
 #define SECOND_US 1000000ull
-#define ALL_ACTIVE_MAX 100u /* in a larger cluster only one node probes */
+#define ALL_ACTIVE_MAX 30u /* in a larger cluster the idle count is that of one node */
 
 struct meter {
     struct sim_tap tap;
@@ -82,6 +82,59 @@ static uint64_t count_read(struct sim_client *cl, struct read_args args, const c
     return report(m, what, 1);
 }
 
+static int store_contents(void *ctx, const struct record *cur, struct value cur_value,
+                          struct draft *next)
+{
+    (void)ctx, (void)cur, (void)cur_value;
+    return value_copy(span_str("contents"), &next->value);
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    *(int *)arg = res->err;
+}
+
+static void write_key(struct sim_client *cl, const char *key)
+{
+    struct write_args args = {.key = span_str(key), .edit = store_contents};
+    int err = 1;
+
+    assert_non_null(client_write(cl->client, &args, on_written, &err));
+    sim_run(cl->sim, SECOND_US / 100);
+    assert_int_equal(err, 0);
+}
+
+static void on_looked_up(void *arg, struct read_result *res)
+{
+    assert_int_equal(res->err, 0);
+    *(size_t *)arg = res->value.len;
+}
+
+/* The requests that a mount makes: a lookup, and then a write, or a read unless the value came. */
+static void count_files(struct sim_client *cl)
+{
+    struct read_args lookup = {.key = span_str("dir/file"), .peek = true, .prepare = true};
+    struct read_args read = {.key = lookup.key, .want_value = true, .length = READ_ALL};
+    struct meter *m;
+    size_t len = 0;
+
+    write_key(cl, "dir/");
+    write_key(cl, "dir/first");
+    m = measure(cl->sim, cl);
+    assert_non_null(client_read(cl->client, &lookup, on_looked_up, &len));
+    sim_run(cl->sim, SECOND_US / 100);
+    write_key(cl, "dir/file");
+    assert_in_range(report(m, "create", 1), 5, 8);
+    m = measure(cl->sim, cl);
+    lookup.prepare = false;
+    for (unsigned i = 0; i < 2 && len == 0; i++) {
+        assert_non_null(client_read(cl->client, i == 0 ? &lookup : &read, on_looked_up, &len));
+        sim_run(cl->sim, SECOND_US / 100);
+    }
+    assert_int_equal(len, 8);
+    assert_int_equal(report(m, "first read", 1), 4);
+}
+
 static void count_operations(struct workload *w, struct sim_client *cl)
 {
     struct sim *s = w->sim;
@@ -95,12 +148,16 @@ static void count_operations(struct workload *w, struct sim_client *cl)
     assert_in_range(report(m, "write", 1), 5, 6);
     assert_int_equal(count_read(cl, read, "read"), 2);
     read.peek = true;
-    assert_in_range(count_read(cl, read, "lookup with peek"), 2, s->opts.n_nodes + 2);
+    assert_int_equal(count_read(cl, read, "lookup"), s->opts.n_nodes > 3 ? 4 : 2);
+    count_files(cl);
+    assert_non_null(client_list(cl->client, &(struct list_args){.limit = 100}, on_listed, &err));
+    sim_run(s, SECOND_US / 10); /* which brings the roster, as a mount's probes do */
     m = measure(s, cl);
     assert_non_null(client_list(cl->client, &(struct list_args){.limit = 100}, on_listed, &err));
     sim_run(s, SECOND_US / 10);
     assert_int_equal(err, 0);
     assert_in_range(report(m, "listing", 1), 2, s->opts.n_nodes);
+    assert_in_range(m->n_bytes, 1, 300 * s->opts.n_nodes + 1200);
 }
 
 static unsigned n_streams;
@@ -187,6 +244,7 @@ static void count_change(struct sim_client *cl)
 {
     struct sim *s = cl->sim;
     struct meter *m = measure(s, NULL);
+    uint64_t began_us = s->now_us;
     struct sim_change c = {0};
     struct layout *next;
 
@@ -198,36 +256,54 @@ static void count_change(struct sim_client *cl)
         assert_true(i < 1000);
         sim_run(s, SECOND_US / 10);
     }
-    report(m, "adding a node", 1);
+    assert_in_range(report(m, "adding a node", 1), 1, 100 * s->opts.n_nodes);
+    print_message("%-26s %10.1f s\n", "which takes", (double)(s->now_us - began_us) / SECOND_US);
     print_message("%-26s %8zu bytes\n", "layout", s->chosen[s->layout->epoch].len);
 }
 
-static void requests_stay_within_bounds(void **state)
+static struct sim *start(unsigned n, bool repair, struct workload *w)
 {
-    unsigned n = *(unsigned *)*state;
     struct workload_opts client = {.n_clients = 1, .n_actors = 1, .n_keys = 1, .timeout_ms = 5000};
-    struct sim_opts opts = {.n_nodes = n,
+    struct sim_opts opts = {.seed = 2, /* its client has reservations, like a mount */
+                            .n_nodes = n,
                             .replication_factor = 3,
                             .virtual_nodes = 100,
-                            .format = SIM_FORMAT_3,
                             .net.delay_us = 100,
                             .clocks_apart_us = 1000,
-                            .repair = n <= ALL_ACTIVE_MAX,
+                            .repair = repair,
                             .scrub_us = 3600 * SECOND_US,
                             .repair_timeout_ms = 5000};
-    struct workload w;
     struct sim *s;
 
-    print_message("%u nodes\n", n);
     assert_int_equal(sim_new(&opts, &s), 0);
-    workload_start(&w, s, &client);
-    workload_finish(&w);
+    for (unsigned i = 0; repair && i < n; i++) /* or all first probes are in memory at once */
+        s->nodes[i].agent->thaw_us = s->now_us + i * SECOND_US / n;
+    workload_start(w, s, &client);
+    workload_finish(w);
     client_stop_background(s->clients[0]->client);
+    return s;
+}
+
+static void operations_stay_within_bounds(void **state)
+{
+    unsigned n = *(unsigned *)*state;
+    struct workload w;
+    struct sim *s = start(n, n <= ALL_ACTIVE_MAX, &w);
+
     count_operations(&w, s->clients[0]);
     count_streams(s->clients[0]);
     count_idle(s);
-    if (opts.repair)
-        count_change(s->clients[0]);
+    workload_fini(&w);
+    sim_free(s);
+}
+
+static void a_change_takes_linear_requests(void **state)
+{
+    struct workload w;
+    struct sim *s = start(*(unsigned *)*state, true, &w);
+
+    sim_run(s, 3 * SECOND_US);
+    count_change(s->clients[0]);
     workload_fini(&w);
     sim_free(s);
 }
@@ -235,15 +311,17 @@ static void requests_stay_within_bounds(void **state)
 static int run(unsigned n_nodes)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_prestate(requests_stay_within_bounds, &n_nodes),
+        cmocka_unit_test_prestate(operations_stay_within_bounds, &n_nodes),
+        cmocka_unit_test_prestate(a_change_takes_linear_requests, &n_nodes),
     };
 
+    print_message("%u nodes\n", n_nodes);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
 
 int main(int argc, char **argv)
 {
-    int n_failed = argc > 1 ? 0 : run(3) + run(12);
+    int n_failed = argc > 1 ? 0 : run(3) + run(12) + run(24) + run(100);
 
     for (int i = 1; i < argc; i++)
         n_failed += run((unsigned)strtoul(argv[i], NULL, 10));

@@ -494,8 +494,8 @@ static void flags_of_another_kind_are_refused(void **state)
     struct world *w = *state;
     static const uint32_t allowed[] = {
         [MSG_PREPARE] = MSG_WANT_VALUE | MSG_RECORD_ONLY,
-        [MSG_READ] = MSG_PARENTS | MSG_LOOKUP |
-                     MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE,
+        [MSG_READ] = MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
+                     MSG_PARENTS | MSG_LOOKUP,
         [MSG_LIST] = MSG_DELIMITER | MSG_NO_SKIP,
         [MSG_HELLO] = MSG_UPGRADE,
         [MSG_DIGEST] = 0,

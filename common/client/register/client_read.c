@@ -70,6 +70,15 @@ static bool wants_bytes(const struct read_op *rd)
     return rd->want_value && rd->offset < rd->res.rec.rec.size;
 }
 
+/* The record may have been replaced by that of a home since the value came. */
+static bool has_small_value(const struct read_op *rd)
+{
+    const struct record *rec = &rd->res.rec.rec;
+
+    return rd->in_lookup && rd->res.value.len > 0 && rd->res.value.len == record_flat_size(rec) &&
+           record_verify(rec, 0, value_span(rd->res.value)) == 0;
+}
+
 void read_finish(struct read_op *rd, int err)
 {
     const struct record *rec = &rd->res.rec.rec;
@@ -84,7 +93,7 @@ void read_finish(struct read_op *rd, int err)
     if (rd->op.c->opts.reservations != NULL)
         reservations_note_read(rd->op.c->opts.reservations, buf_span(&rd->op.key), version);
     rd->res.err = err;
-    if (err < 0 || !(wants_bytes(rd) || rd->in_lookup))
+    if (err < 0 || !(wants_bytes(rd) || has_small_value(rd)))
         value_fini(&rd->res.value);
     rd->done(rd->arg, &rd->res); /* may take the record out of res */
     read_result_fini(&rd->res);

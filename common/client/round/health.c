@@ -26,6 +26,7 @@ struct health {
     struct membership *membership;
     struct table *table;        /* a pointer, so that a const health can be read */
     struct cluster_time *time;
+    struct roster_cache *rosters;
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
@@ -75,9 +76,11 @@ int health_new(struct membership *membership, struct health **out)
     struct health *h = calloc(1, sizeof(*h));
     struct table *t = calloc(1, sizeof(*t));
     struct cluster_time *time = cluster_time_new();
+    struct roster_cache *rosters = roster_cache_new();
 
-    if (h == NULL || t == NULL || time == NULL ||
+    if (h == NULL || t == NULL || time == NULL || rosters == NULL ||
         table_follow(t, membership_layout(membership)) < 0) {
+        roster_cache_free(rosters);
         cluster_time_free(time);
         free(t);
         free(h);
@@ -87,6 +90,7 @@ int health_new(struct membership *membership, struct health **out)
     h->membership = membership;
     h->table = t;
     h->time = time;
+    h->rosters = rosters;
     *out = h;
     return 0;
 }
@@ -99,6 +103,7 @@ void health_free(struct health *h)
     free(h->table->rows);
     free(h->table);
     cluster_time_free(h->time);
+    roster_cache_free(h->rosters);
     free(h);
 }
 
@@ -115,6 +120,11 @@ const struct layout *health_layout(const struct health *h)
 struct cluster_time *health_time(const struct health *h)
 {
     return h->time;
+}
+
+struct roster_cache *health_rosters(const struct health *h)
+{
+    return h->rosters;
 }
 
 void health_watch(struct health *h, health_changed_fn *changed, void *arg)
@@ -250,6 +260,12 @@ void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_b
 void health_refused(struct health *h, unsigned node)
 {
     lock_row(h, node)->info.doubtful = true;
+    unlock(h);
+}
+
+void health_want_probe(struct health *h, unsigned node, bool wanted)
+{
+    lock_row(h, node)->info.wanted = wanted;
     unlock(h);
 }
 

@@ -11,6 +11,7 @@
 
 #include "common/base/buf.h"
 #include "common/client/round/cluster_time.h"
+#include "common/client/round/roster.h"
 #include "common/proto/message.h"
 #include "common/ring/membership.h"
 
@@ -35,6 +36,7 @@ struct health_info {
     bool recovering; /* by that, too: it does not vote, and is asked last */
     bool ailing;     /* its store does not work (health_get_about() tells why): asked last, too */
     bool doubtful;   /* it has failed a request since the last HELLO; the next one tells why */
+    bool wanted;     /* see health_want_probe() */
     uint64_t followed_us; /* monotonic: the feed has followed it ever since (feed.h); 0: no */
     uint32_t epoch;       /* of its layout, by its answers */
     bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
@@ -49,7 +51,8 @@ int health_new(struct membership *membership, struct health **out);
 void health_free(struct health *h);
 struct membership *health_membership(const struct health *h);
 const struct layout *health_layout(const struct health *h); /* the newest */
-struct cluster_time *health_time(const struct health *h);   /* borrowed */
+struct cluster_time *health_time(const struct health *h);   /* borrowed, as is the next */
+struct roster_cache *health_rosters(const struct health *h);
 
 /* What a node says about itself, as text. */
 struct health_about {
@@ -86,6 +89,8 @@ void health_failed(struct health *h, unsigned node, uint64_t now_us, int err);
 void health_slow(struct health *h, unsigned node, uint64_t now_us);
 /* Notes an answer that it cannot serve: it is recovering (503), or its disk fails (500). */
 void health_refused(struct health *h, unsigned node);
+/* Has the prober ask the node within HEALTH_PROBE_US. The prober resets this. */
+void health_want_probe(struct health *h, unsigned node, bool wanted);
 void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t disk_total,
                   uint64_t n_keys, bool recovering);
 /* Notes what the node says about its store. Unprintable bytes are replaced, long texts are cut. */

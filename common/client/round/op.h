@@ -148,6 +148,8 @@ struct leg {
     struct list waiting;       /* in client.waiting */
     struct call call;
     struct buf head;
+    struct roster *roster; /* that the head names, or NULL */
+    struct buf known;      /* of ans, if restored from that */
     uint64_t newest; /* the newest incarnation of its node that an answer of the round names */
     int err;         /* once ended: 0, or why there is no usable answer */
     /* valid if err is 0, and for ANS_ERROR (err then reflects its status); borrows from body */
@@ -179,6 +181,7 @@ struct round {
     unsigned in_flight;
     struct tally tally; /* of the first n_votes legs */
     unsigned n_votes, n;
+    const struct roster *applied; /* whose incarnations are counted already */
     bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
     struct value body; /* sent after each head */
     struct rope blocks; /* and after that */

@@ -22,6 +22,8 @@
 /* Most phases of a change are short, so nodes ask for progress more often when one begins. */
 #define PHASE_START_US 2000000u
 
+#define N_NEIGHBOURS 3u
+
 /* One node: waiting for its timer, or for the answer. Neither, if it is no member. */
 struct probe {
     struct prober *prober;
@@ -32,6 +34,7 @@ struct probe {
     uint64_t sent_us;            /* and when */
     bool pushed;                 /* it carries the layout */
     bool forced;                 /* the next one is due at once */
+    bool tended;                 /* this process sees to it that the node gets the layout */
     uint64_t heard_us;           /* when its last HELLO was answered; 0: never */
 };
 
@@ -47,7 +50,9 @@ struct prober {
     uint64_t quiet_us;           /* how long a healthy node may go unheard */
     uint64_t eager_us;           /* between probes while news is awaited */
     uint64_t retry_us;           /* the latest time given out by pace_retry() */
+    uint8_t state;               /* of this node, as last told to all */
     struct timer wake;
+    bool wakes_all;
     uint64_t woken_us;
     unsigned n_probes;
     struct probe **probes; /* by node */
@@ -73,16 +78,26 @@ static bool is_probed(const struct prober *p, unsigned node)
     return node == p->opts.self || layout_is_member(health_layout(p->opts.health), node);
 }
 
-/* Only nodes may pass a layout on. */
-static bool needs_layout(const struct prober *p, const struct health_info *info)
+static bool is_small(const struct prober *p)
 {
-    return p->opts.self != MESSAGE_NODE_NONE && info->epoch < health_layout(p->opts.health)->epoch;
+    return p->quiet_us == HEALTH_PROBE_US;
 }
 
+/* Only nodes may pass a layout on. One that was not heard since has most likely got it by now. */
+static bool needs_layout(const struct probe *pr, const struct health_info *info)
+{
+    const struct prober *p = pr->prober;
+
+    return p->opts.self != MESSAGE_NODE_NONE &&
+           info->epoch < health_layout(p->opts.health)->epoch &&
+           (pr->tended || info->seen_us > p->layout_us);
+}
+
+/* For /status only: a driver polls by itself. */
 static bool is_progress_awaited(const struct prober *p, const struct health_info *info)
 {
     return p->opts.self != MESSAGE_NODE_NONE && p->layout->phase != LAYOUT_STABLE &&
-           !info->phase_done;
+           !info->phase_done && is_small(p);
 }
 
 /* In a large cluster all probes share the same ticks, so that the loop wakes no more often. */
@@ -100,7 +115,7 @@ static uint64_t next_probe_us(const struct probe *pr, uint64_t now)
     struct prober *p = pr->prober;
     struct health_info info = health_get(p->opts.health, pr->node);
 
-    if (pr->forced || (needs_layout(p, &info) && !pr->pushed))
+    if (pr->forced || (needs_layout(pr, &info) && !pr->pushed))
         return now;
     if (self_state(p, pr->node, &(struct message){0}) || info.recovering)
         return now + p->eager_us;
@@ -115,7 +130,7 @@ static uint64_t next_probe_us(const struct probe *pr, uint64_t now)
  */
 static uint64_t pace_retry(struct prober *p, uint64_t due_us)
 {
-    if (p->quiet_us == HEALTH_PROBE_US)
+    if (is_small(p))
         return due_us;
     p->retry_us = max_u64(due_us, p->retry_us + RETRY_GAP_US);
     return p->retry_us;
@@ -126,8 +141,8 @@ static uint64_t spared_until_us(const struct probe *pr, const struct health_info
 {
     const struct prober *p = pr->prober;
 
-    if (pr->forced || !health_alive(info) || info->recovering || info->doubtful ||
-        info->seen_us == 0 || needs_layout(p, info) || is_progress_awaited(p, info))
+    if (pr->forced || !health_alive(info) || info->recovering || info->doubtful || info->wanted ||
+        info->seen_us == 0 || needs_layout(pr, info) || is_progress_awaited(p, info))
         return 0;
     return min_u64(info->seen_us + p->quiet_us, pr->heard_us + max_u64(REFRESH_US, p->quiet_us));
 }
@@ -135,7 +150,18 @@ static uint64_t spared_until_us(const struct probe *pr, const struct health_info
 static void notice_layout(struct prober *p)
 {
     if (p->layout != health_layout(p->opts.health))
+        prober_follow(p);
+}
+
+/* Each step of a recovery waits for all nodes, which a large cluster would probe only slowly. */
+static void notice_state(struct prober *p)
+{
+    struct message hello = {0};
+
+    (void)self_state(p, p->opts.self, &hello);
+    if (hello.recovering != p->state && !is_small(p))
         prober_wake(p);
+    p->state = hello.recovering;
 }
 
 static void on_hello(void *arg, struct ask_result *asked)
@@ -166,6 +192,7 @@ static void on_hello(void *arg, struct ask_result *asked)
     if (is_probed(p, pr->node) &&
         layout_same_node(pr->layout, health_layout(p->opts.health), pr->node))
         p->opts.on_result(p->opts.arg, pr->node, &res);
+    notice_state(p);
 }
 
 static void send_hello(struct probe *pr, struct message m, bool push)
@@ -178,6 +205,7 @@ static void send_hello(struct probe *pr, struct message m, bool push)
     pr->sent_us = transport_now_us(p->opts.transport);
     pr->pushed = push;
     pr->forced = false;
+    health_want_probe(p->opts.health, pr->node, false);
     if (push)
         layout_encode(&encoded, pr->layout);
     m.layout = buf_span(&encoded);
@@ -205,7 +233,7 @@ static void on_timer(struct timer *t)
     if (!is_probed(p, pr->node))
         return;
     if (urgent || now >= until)
-        send_hello(pr, m, needs_layout(p, &info));
+        send_hello(pr, m, needs_layout(pr, &info));
     else /* at each tick, in case other traffic finds the node failing */
         probe_again_at(pr, p->quiet_us > HEALTH_PROBE_US ? next_tick_us(p, now) : until);
 }
@@ -234,23 +262,60 @@ uint64_t prober_idle_interval_us(const struct layout *l, uint64_t small_us)
     return n > PROBER_SMALL_CLUSTER ? small_us * n / 3 : small_us;
 }
 
-static int probe_all(struct prober *p)
+static void force(struct probe *pr)
 {
-    const struct layout *l = health_layout(p->opts.health);
+    pr->forced = pr->tended = true;
+    if (pr->op == NULL)
+        probe_again_at(pr, 0);
+}
+
+/*
+ * The neighbours of node i are the first live members from i + 1, 2i and 2i + 1 on. Passed from
+ * each node to its neighbours, a layout reaches all in about log2(N) steps (a de Bruijn graph).
+ */
+static void force_neighbours(struct prober *p)
+{
+    const unsigned self = p->opts.self, n = p->n_probes;
+    const unsigned firsts[N_NEIGHBOURS] = {self + 1, 2 * self, 2 * self + 1};
+
+    force(p->probes[self]);
+    for (unsigned k = 0; k < N_NEIGHBOURS; k++) {
+        for (unsigned i = 0; i < n; i++) {
+            unsigned node = (firsts[k] + i) % n;
+
+            if (node != self && is_probed(p, node) && health_up(p->opts.health, node)) {
+                force(p->probes[node]);
+                break;
+            }
+        }
+    }
+}
+
+static int probe_now(struct prober *p)
+{
+    const struct layout *l = health_layout(p->opts.health), *old = p->layout;
+    bool all;
 
     if (l->n_nodes > p->n_probes && add_probes(p, l->n_nodes) < 0)
         return -ENOMEM;
     p->woken_us = transport_now_us(p->opts.transport);
-    if (l != p->layout)
+    if (l != old)
         p->layout_us = p->woken_us;
     p->layout = l;
     p->quiet_us = prober_idle_interval_us(l, HEALTH_PROBE_US);
     p->eager_us = prober_idle_interval_us(l, HEALTH_PROBE_RECOVERING_US);
+    all = p->wakes_all || is_small(p) || self_state(p, p->opts.self, &(struct message){0});
+    p->wakes_all = false;
     for (unsigned i = 0; i < p->n_probes; i++) {
-        p->probes[i]->forced = true;
-        if (p->probes[i]->op == NULL)
-            probe_again_at(p->probes[i], 0);
+        struct probe *pr = p->probes[i];
+        bool rests = pr->op == NULL && pr->timer.slot == 0; /* it was no member */
+
+        pr->tended &= l == old;
+        if (all || !layout_same_node(old, l, i) || (rests && is_probed(p, i)))
+            force(pr);
     }
+    if (p->opts.self < p->n_probes)
+        force_neighbours(p);
     return 0;
 }
 
@@ -259,17 +324,23 @@ static void on_wake(struct timer *timer)
     struct prober *p = container_of(timer, struct prober, wake);
     struct transport *t = p->opts.transport;
 
-    if (probe_all(p) < 0)
+    if (probe_now(p) < 0)
         t->ops->timer_set(t, timer, transport_now_us(t) + HEALTH_PROBE_US);
 }
 
-void prober_wake(struct prober *p)
+void prober_follow(struct prober *p)
 {
     struct transport *t = p->opts.transport;
     bool is_new = p->layout != health_layout(p->opts.health);
 
     if (!p->stopped)
         t->ops->timer_set(t, &p->wake, is_new ? 0 : p->woken_us + WAKE_GAP_US);
+}
+
+void prober_wake(struct prober *p)
+{
+    p->wakes_all = true;
+    prober_follow(p);
 }
 
 int prober_new(const struct prober_opts *opts, struct prober **out)
@@ -280,7 +351,8 @@ int prober_new(const struct prober_opts *opts, struct prober **out)
         return -ENOMEM;
     p->opts = *opts;
     p->wake.fire = on_wake;
-    if (probe_all(p) < 0) {
+    p->wakes_all = true;
+    if (probe_now(p) < 0) {
         prober_free(p);
         return -ENOMEM;
     }

@@ -40,10 +40,14 @@ struct prober_opts {
 /* Creates a prober. It probes every node as soon as the loop runs. Returns 0 or -ENOMEM. */
 int prober_new(const struct prober_opts *opts, struct prober **out);
 /*
- * Probes every member now: there is a new layout, here or at some peer. Only sets a timer, and
- * calls in quick succession share their probes.
+ * Probes every member now. Only sets a timer, and calls in quick succession share their probes.
  */
 void prober_wake(struct prober *p);
+/*
+ * The same for a new layout, here or at some peer. In a large cluster it probes only new members,
+ * and from a voting node three neighbours.
+ */
+void prober_follow(struct prober *p);
 /*
  * Sends no more but the end of its session, and cancels what is under way. on_idle(arg) is called
  * when that has ended; not if prober_idle() is true already.

@@ -92,6 +92,8 @@ static void round_free(struct round *r)
 {
     for (unsigned i = 0; i < r->n; i++) {
         buf_fini(&r->legs[i].head);
+        buf_fini(&r->legs[i].known);
+        roster_unref(r->legs[i].roster);
         blob_unref(r->legs[i].body);
         value_fini(&r->legs[i].chunk);
     }
@@ -199,6 +201,21 @@ static void slow_watch(struct leg *leg)
 
 /* --- sending and receiving -------------------------------------------------------------------- */
 
+/* Where every node holds every key, a response about one key names them all as well. */
+static void name_roster(struct leg *leg, struct message *m)
+{
+    const struct round *r = leg->round;
+
+    m->flags &= ~(uint32_t)MSG_ROSTER;
+    if (m->frame != FRAME_3 || ring_is_full(r->layout->ring) ||
+        (r->key.len > 0 && m->kind != MSG_LIST && !(m->flags & MSG_PEEK)))
+        return;
+    if (leg->roster == NULL)
+        leg->roster = roster_get(health_rosters(r->c->opts.health));
+    m->flags |= MSG_ROSTER;
+    m->roster = roster_digest(leg->roster);
+}
+
 /* Completes m for the leg's node, as of now, and makes it the leg's head. 0, -ENOMEM, -EFBIG. */
 static int leg_encode(struct leg *leg, struct message *m)
 {
@@ -226,6 +243,7 @@ static int leg_encode(struct leg *leg, struct message *m)
     m->key = buf_span(&r->key);
     if (m->kind == MSG_STAGE || m->kind == MSG_ACCEPT)
         m->length = r->body.len + r->blocks.len;
+    name_roster(leg, m);
     message_encode(&head, m);
     buf_fini(&leg->head);
     leg->head = head;
@@ -460,9 +478,12 @@ static int leg_decode(struct leg *leg, struct blob *body)
         leg->ans = (struct answer){0};
         return -EPROTO;
     }
-    if (is_of_another(leg)) {
+    err = is_of_another(leg) ? -ENOTUNIQ
+                             : roster_take(health_rosters(leg->round->c->opts.health), leg->roster,
+                                           leg->node, &leg->ans, &leg->known);
+    if (err < 0) {
         leg->ans = (struct answer){0};
-        return -ENOTUNIQ;
+        return err;
     }
     health_note_frame(leg->round->c->opts.health, leg->node, &leg->ans);
     if (is_of_another_cluster(leg)) {
@@ -488,6 +509,24 @@ static int leg_decode(struct leg *leg, struct blob *body)
     return 0;
 }
 
+static void note_known(struct round *r, const struct answer *a)
+{
+    for (uint32_t k = 0; k < a->n_known; k++) {
+        uint32_t node;
+        uint64_t known;
+
+        answer_known(a, k, &node, &known);
+        for (unsigned j = 0; j < r->n && node < r->layout->n_nodes; j++) {
+            if (r->legs[j].node != node)
+                continue;
+            if (known > r->legs[j].newest)
+                r->legs[j].newest = known;
+            if (j < r->n_votes)
+                tally_known(&r->tally, j, known);
+        }
+    }
+}
+
 static void leg_count(struct round *r, struct leg *leg)
 {
     unsigned i = (unsigned)(leg - r->legs);
@@ -495,21 +534,13 @@ static void leg_count(struct round *r, struct leg *leg)
     uint64_t incarnation = 0;
 
     if (leg->body != NULL) {
-        incarnation = leg->ans.incarnation;
-        for (uint32_t k = 0; k < leg->ans.n_known; k++) {
-            uint32_t node;
-            uint64_t known;
+        const struct roster *restored = leg->known.len > 0 ? leg->roster : NULL;
 
-            answer_known(&leg->ans, k, &node, &known);
-            for (unsigned j = 0; j < r->n; j++) {
-                if (r->legs[j].node != node)
-                    continue;
-                if (known > r->legs[j].newest)
-                    r->legs[j].newest = known;
-                if (j < r->n_votes)
-                    tally_known(&r->tally, j, known);
-            }
-        }
+        incarnation = leg->ans.incarnation;
+        /* A roster names the same each time, and its first sender as that has named itself. */
+        if (restored == NULL || restored != r->applied)
+            note_known(r, &leg->ans);
+        r->applied = restored;
     }
     if (leg->err == 0)
         vote = leg->ans.kind == ANS_REFUSE || leg->ans.kind == ANS_NEED_VALUE ? VOTE_NO : VOTE_YES;
@@ -560,6 +591,7 @@ static void leg_reopen(struct leg *leg)
 {
     blob_unref(leg->body);
     leg->body = NULL;
+    buf_clear(&leg->known);
     leg->ans = (struct answer){0};
     leg->ended = false;
     leg->err = 0;
@@ -588,6 +620,7 @@ static bool leg_resend(struct leg *leg)
         frame_wanted(&leg->ans, m.frame) == m.frame)
         return false;
     m.frame = frame_wanted(&leg->ans, m.frame);
+    name_roster(leg, &m);
     m.budget_ms = (uint32_t)((leg->call.deadline_us - now + 999) / 1000);
     message_encode(&head, &m);
     if (head.err != 0) {

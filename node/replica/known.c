@@ -1,0 +1,123 @@
+/* known.c - names the other replicas of a key, or all members unless the client has that list. */
+#include "node/replica/known.h"
+
+#include "common/base/hash.h"
+#include "node/replica/freshness.h"
+#include "node/replica/replica_impl.h"
+
+struct naming {
+    const struct replica *r;
+    const struct layout *layout;
+    struct buf *pairs;
+    uint32_t n;
+    uint64_t digest; /* the sum over the pairs, whatever their order */
+};
+
+static uint64_t digest_of_pair(uint32_t index, uint64_t incarnation)
+{
+    return hash_fmix64(incarnation ^ hash_fmix64(index + UINT64_C(1)));
+}
+
+static void add_pair(struct naming *n, uint32_t index, uint64_t number)
+{
+    answer_add_known(n->pairs, index, number);
+    n->n++;
+    n->digest += digest_of_pair(index, number);
+}
+
+static bool is_peer(const struct naming *n, uint32_t node)
+{
+    return node != n->r->opts.self && layout_is_member(n->layout, node);
+}
+
+/*
+ * From epoch 1 on, a peer is named even if nothing is known of it, as may be so of a new one: that
+ * tells a client who meant to ask that peer that the address is wrong.
+ */
+static void add_newest(struct naming *n, uint32_t node, uint64_t incarnation)
+{
+    if (is_peer(n, node) && (incarnation != 0 || n->layout->epoch > 0))
+        add_pair(n, node, incarnation);
+}
+
+static void add_replicas(struct naming *n, struct span key)
+{
+    const struct layout *l = n->layout;
+    const unsigned *nodes = ring_replicas(l->ring, key);
+    const unsigned *next = l->next != NULL ? ring_replicas(l->next, key) : NULL;
+
+    for (unsigned i = 0; i < ring_n_replicas(l->ring); i++)
+        add_newest(n, nodes[i], incarnations_get(n->r->incarnations, nodes[i]));
+    for (unsigned i = 0; next != NULL && i < ring_n_replicas(l->next); i++)
+        if (!ring_is_replica(l->ring, key, next[i]))
+            add_newest(n, next[i], incarnations_get(n->r->incarnations, next[i]));
+}
+
+/*
+ * asker: a peer that is told what it must not be below, or MESSAGE_NODE_NONE. Returns false if
+ * that makes the list differ from the one that others get.
+ */
+static bool add_members(struct naming *n, uint32_t asker, bool with_whole)
+{
+    const struct incarnations *in = n->r->incarnations;
+    bool usual = true;
+
+    for (unsigned i = 0; i < n->layout->n_nodes; i++) {
+        uint64_t newest, named, whole;
+
+        if (!is_peer(n, i))
+            continue;
+        newest = incarnations_get(in, i);
+        named = i == asker ? incarnations_highest(in, i) : newest;
+        whole = incarnations_whole(in, i);
+        usual &= named == newest;
+        add_newest(n, i, named);
+        if (with_whole && whole != 0)
+            add_pair(n, i | KNOWN_WHOLE, whole);
+    }
+    return usual;
+}
+
+/* With this node's own pairs, the lists of nodes that know the same have the same digest. */
+static void offer_roster(struct naming *n, uint64_t incarnation, uint64_t of_client)
+{
+    uint32_t self = n->r->opts.self;
+    uint64_t digest = n->digest + digest_of_pair(self, incarnation) +
+                      digest_of_pair(self | KNOWN_WHOLE, incarnation);
+
+    if (digest == of_client && digest != 0) {
+        buf_clear(n->pairs);
+        n->n = 0;
+    } else {
+        add_pair(n, KNOWN_ROSTER, digest);
+    }
+    add_pair(n, KNOWN_SELF, self);
+}
+
+static void add_hello_facts(struct naming *n, uint32_t asker)
+{
+    if (is_peer(n, asker))
+        add_pair(n, asker | KNOWN_MARK, freshness_remembered(n->r, n->layout, asker));
+    if (collector_disk_is_full(n->r->collector))
+        add_pair(n, KNOWN_DISK_FULL, 1);
+}
+
+int known_fill(const struct replica_request *rq, struct span key, struct answer *a, struct buf *own)
+{
+    const struct message *m = &rq->m;
+    struct naming n = {.r = rq->r, .layout = rq->layout, .pairs = own};
+    bool is_hello = a->kind == ANS_HELLO, has_roster = m->flags & MSG_ROSTER;
+
+    if (!is_hello && (a->kind == ANS_ERROR || a->epoch != m->epoch))
+        return 0;
+    if (key.len > 0 && !(m->flags & MSG_PEEK)) /* any node may hold what is below a key */
+        add_replicas(&n, key);
+    else if (add_members(&n, is_hello ? m->node : MESSAGE_NODE_NONE, is_hello || has_roster) &&
+             has_roster && own->err == 0)
+        offer_roster(&n, a->incarnation, m->roster);
+    if (is_hello && a->frame != FRAME_1)
+        add_hello_facts(&n, m->node);
+    a->known = buf_span(own);
+    a->n_known = n.n;
+    return own->err;
+}

@@ -1,0 +1,87 @@
+/* test_roster.c - a response that leaves out the members' incarnations reads like a whole one. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "tests/lib/world.h"
+
+#define N_NODES 5U
+
+struct seen {
+    bool ended, restored;
+    uint64_t named[N_NODES];
+};
+
+static void on_listed(void *arg, struct ask_result *res)
+{
+    struct seen *seen = arg;
+
+    assert_int_equal(res->err, 0);
+    for (uint32_t i = 0; i < N_NODES; i++)
+        (void)answer_find_known(res->answer, i, &seen->named[i]);
+    seen->restored = !answer_find_known(res->answer, KNOWN_ROSTER, &(uint64_t){0});
+    seen->ended = true;
+}
+
+static struct seen list(struct world *w, unsigned node)
+{
+    struct message m = {.kind = MSG_LIST, .limit = 1};
+    struct seen seen = {0};
+
+    assert_non_null(
+        client_ask(w->client, &(struct ask_args){.node = node, .m = &m}, on_listed, &seen));
+    while (!seen.ended)
+        assert_true(world_step(w));
+    return seen;
+}
+
+static uint64_t incarnation(const struct world *w, unsigned node)
+{
+    return replica_incarnation(w->nodes[node].replica);
+}
+
+static void tell(struct world *w, unsigned node, unsigned of, uint64_t number)
+{
+    struct answer hello = {.kind = ANS_HELLO, .incarnation = number};
+
+    assert_int_equal(replica_learn(w->nodes[node].replica, of, &hello), 0);
+}
+
+static void only_what_differs_from_the_roster_travels(void **state)
+{
+    static struct world w;
+    struct seen seen;
+
+    (void)state;
+    world_open(&w, N_NODES, 3);
+    for (unsigned i = 0; i < N_NODES * N_NODES; i++)
+        if (i / N_NODES != i % N_NODES)
+            tell(&w, i / N_NODES, i % N_NODES, incarnation(&w, i % N_NODES));
+    for (unsigned node = 0; node < N_NODES; node++) {
+        seen = list(&w, node);
+        assert_int_equal(seen.restored, node > 0);
+        for (unsigned i = 0; i < N_NODES; i++)
+            assert_int_equal(seen.named[i], i == node ? 0 : incarnation(&w, i));
+    }
+
+    tell(&w, 1, 2, incarnation(&w, 2) + 1);
+    seen = list(&w, 1);
+    assert_false(seen.restored);
+    assert_int_equal(seen.named[2], incarnation(&w, 2) + 1);
+    assert_true(list(&w, 1).restored);
+    assert_false(list(&w, 2).restored); /* the older store does not fit that roster */
+    assert_int_equal(list(&w, 3).named[2], incarnation(&w, 2));
+    world_close(&w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_what_differs_from_the_roster_travels),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
