@@ -5,6 +5,7 @@
  *   base/       the command line, output, the connection to the cluster
  *   status/     surveys the nodes, and diagnoses what they report
  *   backup/     keeps a window of calls under way, and moves values by download and upload
+ *   snapshot/   edits the catalog; a restore compares a cut with a snapshot, and rolls keys back
  *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
  *   security/   the CA, certificates and tokens
  */
@@ -26,6 +27,8 @@ extern const struct command token_create_command, token_list_command, token_revo
 extern const struct command node_add_command, node_remove_command, node_move_command;
 extern const struct command node_set_command, config_command;
 extern const struct command ring_set_command, ring_status_command, ring_abort_command;
+extern const struct command snapshot_create_command, snapshot_list_command, snapshot_delete_command;
+extern const struct command snapshot_restore_command, snapshot_schedule_command;
 
 static const struct command *const commands[] = {
     &init_command,
@@ -43,6 +46,11 @@ static const struct command *const commands[] = {
     &token_create_command,
     &token_list_command,
     &token_revoke_command,
+    &snapshot_create_command,
+    &snapshot_list_command,
+    &snapshot_delete_command,
+    &snapshot_restore_command,
+    &snapshot_schedule_command,
     &backup_command,
     &restore_command,
     &verify_command,

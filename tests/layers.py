@@ -12,7 +12,7 @@ LAYERS = {
     "common": ["base", "proto", "ring", "io", "transport", "client", "lock", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica", "repair", "http", "routes", ""],
     "fs": ["base", "cache", "core", "file", "vfs", "lock", "ops", ""],
-    "ctl": ["archive", "base", "status", "backup", "ring", "security", ""],
+    "ctl": ["archive", "base", "status", "backup", "snapshot", "ring", "security", ""],
 }
 
 

@@ -19,6 +19,7 @@ int cluster_cut_open(struct cluster *c, struct span prefix, struct cut **out, st
 }
 
 struct list_call {
+    __typeof__(cut_list) *start;
     struct cut *cut;
     const struct cut_range *range;
     struct cut_page *out;
@@ -29,13 +30,19 @@ static struct op *start_list(struct client *c, void *ctx, op_done_fn *done, void
     const struct list_call *call = ctx;
 
     (void)c;
-    return cut_list(call->cut, call->range, call->out, done, arg);
+    return call->start(call->cut, call->range, call->out, done, arg);
 }
 
 int cluster_cut_list(struct cluster *c, struct cut *cut, const struct cut_range *range,
                      struct cut_page *out, struct err *why)
 {
-    return cluster_run(c, start_list, &(struct list_call){cut, range, out}, NULL, why);
+    return cluster_run(c, start_list, &(struct list_call){cut_list, cut, range, out}, NULL, why);
+}
+
+int cluster_cut_scan(struct cluster *c, struct cut *cut, const struct cut_range *range,
+                     struct cut_page *out, struct err *why)
+{
+    return cluster_run(c, start_list, &(struct list_call){cut_scan, cut, range, out}, NULL, why);
 }
 
 static struct op *start_close(struct client *c, void *cut, op_done_fn *done, void *arg)

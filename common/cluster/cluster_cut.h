@@ -8,6 +8,8 @@
 int cluster_cut_open(struct cluster *c, struct span prefix, struct cut **out, struct err *why);
 int cluster_cut_list(struct cluster *c, struct cut *cut, const struct cut_range *range,
                      struct cut_page *out, struct err *why);
+int cluster_cut_scan(struct cluster *c, struct cut *cut, const struct cut_range *range,
+                     struct cut_page *out, struct err *why);
 /* Must precede cluster_stop(). Accepts NULL. */
 void cluster_cut_close(struct cluster *c, struct cut *cut);
 

@@ -19,6 +19,7 @@ static const struct key_rules classes[] = {
     [KEY_HOME] = {PREFIX("\0home/"), true, KEY_WRITERS_OF_SUBJECT, KEY_FEED_BATCHED},
     /* They never change, and one snapshot would push every other change out of the feed. */
     [KEY_SNAPSHOT] = {PREFIX("\0snap/"), true, KEY_WRITERS_NONE, KEY_FEED_NEVER},
+    [KEY_CATALOG] = {PREFIX("\0snapshots"), false, KEY_WRITERS_NONE, KEY_FEED_AT_ONCE},
     [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, KEY_FEED_AT_ONCE},
 };
 

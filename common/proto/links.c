@@ -11,6 +11,8 @@ uint32_t record_n_links(const struct record *r)
 {
     if (!record_is_live(r))
         return 0;
+    if (r->links.role == LINK_COPY)
+        return (uint32_t)r->links.id;
     return (uint32_t)(r->links.ids.len / ID_LEN) + (r->links.role != LINK_INTERNAL_HOME);
 }
 
@@ -79,6 +81,8 @@ void links_encode(struct buf *out, const struct links *l)
     if (l->role == LINK_ALIAS) {
         buf_u64(out, l->id);
         buf_bytes16(out, l->home);
+    } else if (l->role == LINK_COPY) {
+        buf_u32(out, (uint32_t)l->id);
     } else {
         buf_bytes32(out, l->ids);
     }
@@ -92,6 +96,8 @@ struct links links_decode(struct cursor *c)
     if (l.role == LINK_ALIAS) {
         l.id = cursor_u64(c);
         l.home = cursor_bytes16(c);
+    } else if (l.role == LINK_COPY) {
+        l.id = cursor_u32(c);
     } else {
         l.ids = cursor_bytes32(c);
     }
@@ -119,6 +125,8 @@ bool links_are_well_formed(const struct record *r)
         return false;
     if (l->role == LINK_ALIAS)
         return alias_is_well_formed(&alias) && r->size == 0 && r->attrs.len == 0;
+    if (l->role == LINK_COPY)
+        return l->group != 0 && l->id > 1;
     return record_is_home(r) && l->group != 0 && l->ids.len > 0 && l->ids.len % ID_LEN == 0 &&
            l->ids.len <= ID_LEN * LINKS_MAX;
 }

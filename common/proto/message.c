@@ -920,6 +920,7 @@ int entry_next(struct cursor *c, struct entry *out)
 void entry_of_record(struct entry *out, struct span key, const struct record *r)
 {
     bool indirect = record_is_alias(r) || notes_count(r->notes, NOTE_INTENT) > 0;
+    bool is_linked = r->links.group != 0 && !record_is_alias(r);
 
     *out = (struct entry){
         .key = key,
@@ -936,8 +937,8 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
         .no_xattrs = record_is_live(r) && has_no_xattrs(r),
         .generation = r->generation,
         .hole_len = record_is_tree(r) ? block_hole_len(r->root, r->size) : 0,
-        .group = record_is_home(r) ? r->links.group : 0,
-        .n_links = record_is_home(r) ? record_n_links(r) : 0,
+        .group = is_linked ? r->links.group : 0,
+        .n_links = is_linked ? record_n_links(r) : 0,
     };
 }
 

@@ -76,7 +76,7 @@ enum message_flags {
     MSG_PARENTS = 8192, /* with MSG_SETTLE: instead store the key's parent records */
     MSG_LOOKUP = 16384, /* READ: of a name. MSG_WANT_VALUE is only for up to INLINE_VALUE_MAX */
     MSG_ROSTER = 32768, /* any kind, in frame 3: name no members if `roster` is their digest */
-    MSG_UNSETTLED = 1 << 16, /* VIEW: only records that are part of a rename or directory move */
+    MSG_UNSETTLED = 1 << 16, /* VIEW: only homes, and records in a rename or directory move */
 };
 
 #define CUT_PAUSE_MS 250u   /* after which a node resumes by itself */

@@ -31,6 +31,7 @@ enum link_role {
     LINK_HOME,          /* it has this name, and aliases */
     LINK_INTERNAL_HOME, /* it has only aliases */
     LINK_ALIAS,
+    LINK_COPY, /* in a snapshot each name has the whole file; `id` counts the names that it had */
 };
 
 /* See links.h. All zero with LINK_NONE; the spans are borrowed like a record's attrs. */

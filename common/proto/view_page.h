@@ -2,7 +2,14 @@
 #ifndef KVFS_COMMON_PROTO_VIEW_PAGE_H
 #define KVFS_COMMON_PROTO_VIEW_PAGE_H
 
-#include "common/proto/record.h"
+#include "common/proto/marker.h"
+#include "common/proto/rename_note.h"
+
+/* True if the record is part of a rename or of a directory move. */
+static inline bool record_is_in_transit(struct span key, const struct record *rec)
+{
+    return notes_count(rec->notes, NOTE_INTENT) > 0 || marker_is_moving(key, rec);
+}
 
 /* A record that the node cannot read is sent as no bytes. */
 struct view_row {

@@ -194,6 +194,8 @@ static int write_archive(struct backup *b, FILE *file)
 
 static int open_source(struct ctl *ctl, struct source *s, struct span prefix, struct err *err)
 {
+    if (ctl_option(ctl, "snapshot") != NULL)
+        return source_open_snapshot(s, ctl, ctl_option(ctl, "snapshot"), prefix, err);
     if (ctl_option(ctl, "without-quorum") != NULL)
         return source_open_salvage(s, ctl, prefix, err);
     return source_open(s, ctl, prefix, err);
@@ -254,15 +256,18 @@ static int warn_of_salvage(const struct backup *b, struct err *err)
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    const char *option = ctl_option(ctl, "prefix");
-    struct span prefix = span_str(option != NULL ? option : "");
+    const char *snapshot = ctl_option(ctl, "snapshot");
+    struct span prefix;
     struct progress progress;
     struct backup b = {.to = {.progress = &progress, .err = err}};
     struct destination destination;
     int rc;
 
-    if (prefix.len > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "--prefix is longer than %u bytes", KEY_LEN_MAX);
+    if (ctl_option_prefix(ctl, &prefix, err) != EXIT_OK ||
+        (snapshot != NULL && snap_check_name(span_str(snapshot), err) < 0))
+        return EXIT_USAGE;
+    if (snapshot != NULL && ctl_option(ctl, "without-quorum") != NULL)
+        return err_set(err, EXIT_USAGE, "--snapshot needs a quorum");
     progress_start(&progress);
     rc = destination_open(&destination, ctl->operands[0], err);
     if (rc == 0)
@@ -271,8 +276,8 @@ static int run(struct ctl *ctl, struct err *err)
         rc = destination_commit(&destination, err);
     destination_close(&destination);
     progress_end(&progress);
-    if (rc == 0 && progress.n_keys == 0 && option != NULL)
-        output_warn("no key begins with '%s'", option);
+    if (rc == 0 && progress.n_keys == 0 && prefix.len > 0)
+        output_warn("no key begins with '%s'", ctl_option(ctl, "prefix"));
     if (rc == 0)
         rc = report(ctl, &b, destination.is_stdout ? stderr : stdout);
     if (rc == 0 && b.source.kind == SOURCE_SALVAGE)
@@ -290,6 +295,7 @@ const struct command backup_command = {
     .n_operands_min = 1,
     .n_operands_max = 1,
     .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
+                {"snapshot", "NAME", "save this snapshot instead of the present"},
                 {"without-quorum", NULL, "save what the remaining nodes have; it may be stale"}},
     .run = run,
 };

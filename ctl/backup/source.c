@@ -21,6 +21,18 @@ int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct er
     return rc < 0 ? rc : roll_call_take(&s->roll_call, s->salvage, prefix, err);
 }
 
+int source_open_snapshot(struct source *s, struct ctl *ctl, const char *name, struct span prefix,
+                         struct err *err)
+{
+    int rc = ctl->cluster != NULL ? 0 : ctl_connect(ctl, err);
+
+    *s = (struct source){.kind = SOURCE_SNAPSHOT, .cluster = ctl->cluster};
+    if (rc == 0)
+        rc = saved_range_find(&s->saved, s->cluster, name, prefix, err);
+    s->prefix = s->saved.prefix;
+    return rc;
+}
+
 int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, struct err *err)
 {
     int rc;
@@ -34,6 +46,7 @@ int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, s
 void source_close(struct source *s)
 {
     cluster_cut_close(s->cluster, s->cut);
+    saved_range_fini(&s->saved);
     roll_call_fini(&s->roll_call);
     salvage_free(s->salvage);
     *s = (struct source){0};
@@ -53,7 +66,7 @@ static int add_entries(const struct list_result *listed, struct cut_page *out)
         row = cut_page_add(out, e.key, &(struct record){.version = e.version, .size = e.size});
         if (row == NULL)
             return -ENOMEM;
-        buf_add_span(&row->name, e.key);
+        buf_add_span(&row->name, key_placed_as(e.key));
         if (row->name.err < 0)
             return row->name.err;
     }
@@ -81,6 +94,19 @@ static int list_keys(struct source *s, const struct cut_range *range, struct cut
     return rc;
 }
 
+static int list_snapshot(struct source *s, struct cut_range range, struct cut_page *out,
+                         struct err *err)
+{
+    struct buf prefix = {0};
+    int rc;
+
+    key_derive(&prefix, KEY_SNAPSHOT, s->saved.number, range.prefix);
+    range.prefix = buf_span(&prefix);
+    rc = prefix.err < 0 ? prefix.err : list_keys(s, &range, out, err);
+    buf_fini(&prefix);
+    return rc;
+}
+
 int source_next_page(struct source *s, struct span prefix, uint32_t limit, struct cut_page *page,
                      struct err *err)
 {
@@ -89,8 +115,12 @@ int source_next_page(struct source *s, struct span prefix, uint32_t limit, struc
     int rc;
 
     *page = (struct cut_page){0};
-    rc = s->kind == SOURCE_CUT ? cluster_cut_list(s->cluster, s->cut, &range, page, err)
-                               : list_keys(s, &range, page, err);
+    if (s->kind == SOURCE_CUT)
+        rc = cluster_cut_list(s->cluster, s->cut, &range, page, err);
+    else if (s->kind == SOURCE_SNAPSHOT)
+        rc = list_snapshot(s, range, page, err);
+    else
+        rc = list_keys(s, &range, page, err);
     cut_page_fini(&previous);
     return rc < 0 ? err_wrap(err, rc, "cannot list the keys") : 0;
 }
@@ -151,5 +181,7 @@ int source_has_child(struct source *s, const struct cut_page *page, size_t i, bo
 
 int source_confirm(struct source *s, struct err *err)
 {
+    if (s->kind == SOURCE_SNAPSHOT)
+        return saved_range_confirm(&s->saved, s->cluster, err);
     return s->kind == SOURCE_LIVE ? roll_call_check(&s->roll_call, s->salvage, s->prefix, err) : 0;
 }

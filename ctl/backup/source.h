@@ -5,9 +5,11 @@
 #include "common/cluster/cluster_cut.h"
 #include "ctl/backup/roll_call.h"
 #include "ctl/backup/salvage.h"
+#include "ctl/backup/saved_range.h"
 
 enum source_kind {
     SOURCE_CUT,     /* one instant */
+    SOURCE_SNAPSHOT,
     SOURCE_LIVE,    /* each key as it is when it is read: the nodes are too old for a cut */
     SOURCE_SALVAGE, /* what single nodes have */
 };
@@ -18,12 +20,15 @@ struct source {
     struct cluster *cluster;
     struct span prefix;
     struct cut *cut;
+    struct saved_range saved;
     struct salvage *salvage; /* also of SOURCE_LIVE, whose roll call needs it */
     struct roll_call roll_call;
 };
 
 /* Makes a cut or, if the nodes cannot, a SOURCE_LIVE. Borrows the prefix. */
 int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct err *err);
+int source_open_snapshot(struct source *s, struct ctl *ctl, const char *name, struct span prefix,
+                         struct err *err);
 int source_open_salvage(struct source *s, struct ctl *ctl, struct span prefix, struct err *err);
 void source_close(struct source *s);
 
@@ -38,7 +43,7 @@ struct read_args source_read_args(const struct source *s, const struct cut_row *
 /* Sets *out to whether some name begins with that of row i of the page, and '/'. */
 int source_has_child(struct source *s, const struct cut_page *page, size_t i, bool *out,
                      struct err *err);
-/* Call after the last read. -ESTALE: a file may have been missed. */
+/* Call after the last read. An error means that a file may have been missed. */
 int source_confirm(struct source *s, struct err *err);
 
 #endif

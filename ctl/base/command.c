@@ -2,13 +2,15 @@
 #include "ctl/base/command.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
+#include "common/base/limits.h"
 #include "common/base/nearest.h"
 
 #define OPTION_BASE 256 /* getopt_long() returns this plus the option's index */
@@ -55,6 +57,31 @@ const char *ctl_option(const struct ctl *ctl, const char *name)
         i++;
     assert(i < n);
     return ctl->values[i];
+}
+
+int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err)
+{
+    const char *text = ctl_option(ctl, "prefix");
+
+    *out = span_str(text != NULL ? text : "");
+    if (out->len > KEY_LEN_MAX)
+        return err_set(err, EXIT_USAGE, "--prefix is longer than %u bytes", KEY_LEN_MAX);
+    return EXIT_OK;
+}
+
+int ctl_confirm(const struct ctl *ctl, struct err *err)
+{
+    char line[16];
+
+    if (ctl_option(ctl, "yes") != NULL || ctl->json || !isatty(STDIN_FILENO) ||
+        !isatty(STDERR_FILENO))
+        return 0;
+    fputs("Proceed? [y/N] ", stderr);
+    fflush(stderr);
+    if (fgets(line, sizeof(line), stdin) != NULL &&
+        (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0))
+        return 0;
+    return err_set(err, -ECANCELED, "nothing was changed");
 }
 
 static void print_item(const char *dashes, const char *name, const char *value, const char *help)

@@ -71,5 +71,9 @@ const char *ctl_option(const struct ctl *ctl, const char *name);
 /* Reads an option from 1 to max into *out, if it was given. Returns EXIT_OK or EXIT_USAGE. */
 int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
                       struct err *err);
+/* Reads --prefix into *out, which is empty without it. Returns EXIT_OK or EXIT_USAGE. */
+int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err);
+/* Asks whether to proceed, on a terminal and without --yes or --json. 0 or -ECANCELED. */
+int ctl_confirm(const struct ctl *ctl, struct err *err);
 
 #endif

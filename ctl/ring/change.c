@@ -245,20 +245,6 @@ static int print_plan(const struct change *c)
     return rc;
 }
 
-static int confirm(const struct change *c, struct err *err)
-{
-    char line[16];
-
-    if (has_option(c, "yes") || c->ctl->json || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
-        return 0;
-    fputs("Proceed? [y/N] ", stderr);
-    fflush(stderr);
-    if (fgets(line, sizeof(line), stdin) != NULL &&
-        (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0))
-        return 0;
-    return err_set(err, -ECANCELED, "nothing was changed");
-}
-
 /* --- carrying it out -------------------------------------------------------------------------- */
 
 static bool same_ring(const struct ring *a, const struct ring *b)
@@ -330,7 +316,7 @@ static void warn_of_single_copy_files(const struct change *c)
 static int carry_out(struct change *c, struct err *err)
 {
     bool takes_time = moves_data(c) || c->wanted == NULL;
-    int rc = confirm(c, err);
+    int rc = ctl_confirm(c->ctl, err);
 
     if (rc == 0)
         rc = propose(c, err);

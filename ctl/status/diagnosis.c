@@ -13,6 +13,7 @@
 #define MINUTE_S 60
 #define HOUR_S 3600
 #define DAY_S 86400
+#define SNAPSHOT_WARNING_S 1800
 #define CERTIFICATE_WARNING_DAYS 30
 #define DISK_WARNING_BYTES (4ull << 30) /* or a tenth of the disk, if that is less */
 
@@ -41,6 +42,11 @@ static const struct advice partition = {
 static const struct advice damaged = {
     "damaged", "Check its disk. If the count does not fall, restore the keys that its log names."};
 static const struct advice low_space = {"low_space", "Add space or delete data."};
+static const struct advice held_space = {
+    "low_space", "Add space, or delete snapshots ('kvctl snapshot list'): deleting files frees "
+                 "nothing that a snapshot holds."};
+static const struct advice snapshot_overdue = {
+    "snapshot_overdue", "Look for snapshot-failed in the nodes' logs."};
 static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
 static const struct advice clock_skew = {
@@ -102,6 +108,31 @@ static struct advice advice_for_state(const struct node_report *r)
     return advice;
 }
 
+static void check_space(struct buf *problems, const char *id, const struct node_report *r)
+{
+    char held[64] = "";
+
+    if (r->disk_room >= r->disk_total / 10 || r->disk_room >= DISK_WARNING_BYTES)
+        return;
+    if (r->n_snapshots > 0)
+        snprintf(held, sizeof(held), "; snapshots hold %s", output_size(r->snapshot_bytes).text);
+    add(problems, r->n_snapshots > 0 ? held_space : low_space, id,
+        "only %s of %s are left for new data%s", output_size(r->disk_room).text,
+        output_size(r->disk_total).text, held);
+}
+
+static void check_schedule(struct buf *problems, const struct node_report *reports, unsigned n)
+{
+    uint64_t overdue_s = 0;
+
+    for (const struct node_report *r = reports; r < reports + n; r++)
+        if (r->state == STATE_UP && r->snapshot_overdue_s > overdue_s)
+            overdue_s = r->snapshot_overdue_s;
+    if (overdue_s > SNAPSHOT_WARNING_S)
+        add(problems, snapshot_overdue, NULL, "a scheduled snapshot has been due for %s",
+            duration((double)overdue_s).text);
+}
+
 static void check_node(struct buf *problems, const char *id, const struct node_report *r,
                        time_t now)
 {
@@ -113,9 +144,7 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
         add(problems, advice_for_state(r), id, "%s: %s", by_state[r->state].kind, r->why.msg);
     if (r->damaged > 0)
         add(problems, damaged, id, "corrupt keys that await repair: %" PRIu64, r->damaged);
-    if (r->disk_room < r->disk_total / 10 && r->disk_room < DISK_WARNING_BYTES)
-        add(problems, low_space, id, "only %s of %s are left for new data",
-            output_size(r->disk_room).text, output_size(r->disk_total).text);
+    check_space(problems, id, r);
     if (r->certificate_expires != 0 && r->certificate_expires <= now)
         add(problems, certificate, id, "its certificate has expired");
     else if (r->certificate_expires != 0 && days_left < CERTIFICATE_WARNING_DAYS)
@@ -220,6 +249,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
         check_links(&problems, l, reports, i);
     }
     check_versions(&problems, reports, l->n_nodes);
+    check_schedule(&problems, reports, l->n_nodes);
     if (check_balance(&problems, l) < 0)
         problems.err = -ENOMEM;
     free(voting);

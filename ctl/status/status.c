@@ -44,6 +44,19 @@ static int print_nodes(const struct layout *l, const struct node_report *reports
     return table_print(&t);
 }
 
+static void print_snapshots(const struct layout *l, const struct node_report *reports)
+{
+    uint64_t n = 0, n_bytes = 0;
+
+    for (const struct node_report *r = reports; r < reports + l->n_nodes; r++) {
+        n = r->n_snapshots > n ? r->n_snapshots : n;
+        n_bytes += r->snapshot_bytes;
+    }
+    if (n > 0)
+        output_line("%" PRIu64 " snapshot%s about %s, counting all replicas.", n,
+                    n == 1 ? " holds" : "s hold", output_size(n_bytes).text);
+}
+
 static int print_text(const struct layout *l, const struct node_report *reports,
                       const struct diagnosis *d)
 {
@@ -54,6 +67,7 @@ static int print_text(const struct layout *l, const struct node_report *reports,
         if (d->may_stop[i] && reports[i].state == STATE_UP)
             buf_addf(&spare, "%s%s", spare.len > 0 ? ", " : "", l->nodes[i].id);
     putchar('\n');
+    print_snapshots(l, reports);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
     if (d->may_stop_any)
@@ -87,6 +101,7 @@ static void put_details(struct json *j, const struct node_report *r)
     field_number(j, "disk_free", r->disk_free);
     field_number(j, "disk_room", r->disk_room);
     field_number(j, "disk_total", r->disk_total);
+    field_number(j, "snapshot_bytes", r->snapshot_bytes);
     field_number(j, "behind", r->behind);
     field_number(j, "damaged", r->damaged);
     json_key(j, "clock_skew_s");

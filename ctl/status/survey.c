@@ -48,6 +48,7 @@ static time_t moment(const json_t *object, const char *name)
 static void read_details(const json_t *status, const json_t *self, struct node_report *r)
 {
     const json_t *repair = json_object_get(status, "repair");
+    const json_t *snapshots = json_object_get(status, "snapshots");
     bool has_count = json_object_get(status, "live_keys") != NULL;
 
     snprintf(r->version, sizeof(r->version), "%s", text(status, "version"));
@@ -61,6 +62,9 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->disk_total = number(self, "disk_total");
     r->behind = number(repair, "behind");
     r->damaged = number(repair, "damaged");
+    r->n_snapshots = number(snapshots, "count");
+    r->snapshot_bytes = number(snapshots, "held_bytes");
+    r->snapshot_overdue_s = number(snapshots, "overdue_s");
     r->certificate_expires = moment(status, "certificate_expires");
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));

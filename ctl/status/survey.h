@@ -26,6 +26,7 @@ struct node_report {
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
     uint64_t disk_room;                          /* of disk_free: what it would still admit */
     uint64_t behind, damaged;
+    uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s;
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */
     bool exposed;

@@ -30,6 +30,7 @@ struct upkeep {
     _Atomic(struct cluster *) cluster;
     _Atomic(struct scrub *) scrub;
     _Atomic(struct stepper *) cleaner, marker, mover;
+    _Atomic(struct curator *) curator;
     _Atomic unsigned n_notes;
 };
 
@@ -328,6 +329,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .arg = up,
     };
 
+    struct curator *curator = NULL;
     struct scrub *scrub;
     int err;
 
@@ -335,6 +337,9 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     err = scrub_new(&opts, &scrub);
     if (err == 0)
         atomic_store(&up->scrub, scrub);
+    if (err == 0)
+        err = curator_start(up->replica, cluster, up->opts.clock, &curator);
+    atomic_store(&up->curator, curator);
     return err < 0 ? err : start_steppers(up);
 }
 
@@ -345,6 +350,7 @@ void upkeep_stop(struct upkeep *up)
     if (scrub == NULL)
         return;
     scrub_stop(scrub);
+    curator_stop(atomic_load(&up->curator));
     stepper_stop(atomic_load(&up->cleaner));
     stepper_stop(atomic_load(&up->marker));
     (void)replica_save_marks(up->replica, &(bool){false}); /* what peers have told it since */
@@ -359,6 +365,7 @@ void upkeep_free(struct upkeep *up)
     if (up == NULL)
         return;
     scrub_free(atomic_load(&up->scrub));
+    curator_free(atomic_load(&up->curator));
     stepper_free(atomic_load(&up->cleaner));
     stepper_free(atomic_load(&up->marker));
     stepper_free(atomic_load(&up->mover));
@@ -383,4 +390,9 @@ void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_
     *scrub = (struct scrub_progress){0};
     if (s != NULL)
         scrub_get_progress(s, scrub);
+}
+
+struct curator_report upkeep_snapshots(struct upkeep *up)
+{
+    return curator_report(atomic_load(&up->curator));
 }

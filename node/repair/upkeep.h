@@ -6,6 +6,7 @@
 #define KVFS_NODE_REPAIR_UPKEEP_H
 
 #include "common/cluster/cluster.h"
+#include "node/repair/curator.h"
 #include "node/repair/repair.h"
 #include "node/repair/scrub.h"
 
@@ -36,5 +37,6 @@ void upkeep_free(struct upkeep *up);
 
 /* Any thread, while the cluster is open. */
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
+struct curator_report upkeep_snapshots(struct upkeep *up);
 
 #endif

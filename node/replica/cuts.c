@@ -16,8 +16,7 @@
 
 #include "common/base/minmax.h"
 #include "common/proto/key_class.h"
-#include "common/proto/marker.h"
-#include "common/proto/rename_note.h"
+#include "common/proto/links.h"
 #include "common/proto/view_page.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
@@ -282,12 +281,11 @@ static void add_row(const struct message *m, struct view_row row, struct answer 
                     struct buf *rows)
 {
     struct record rec;
-    struct note intent;
 
     if (record_decode(row.record, row.key, &rec) < 0)
         row.record = (struct span){0};
-    else if ((m->flags & MSG_UNSETTLED) && !record_intent(&rec, &intent) &&
-             !marker_is_moving(row.key, &rec))
+    else if ((m->flags & MSG_UNSETTLED) && !record_is_in_transit(row.key, &rec) &&
+             !record_is_home(&rec))
         return;
     view_row_add(rows, row);
     a->n_entries++;

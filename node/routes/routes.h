@@ -2,13 +2,17 @@
 #ifndef KVFS_NODE_ROUTES_ROUTES_H
 #define KVFS_NODE_ROUTES_ROUTES_H
 
+#include "common/proto/catalog.h"
 #include "node/http/conditions.h"
+#include "node/http/query.h"
 #include "node/routes/service.h"
 
 /* routes_kv.c: /kv/{key}; passes writes on to routes_write.c */
 route_begin_fn kv_begin, kv_write_begin;
 /* routes_list.c: /kv */
 route_begin_fn list_begin;
+/* routes_snapshots.c: /snapshots */
+route_begin_fn snapshots_begin;
 /* routes_replica.c: POST /replica, GET /replica/{key} */
 route_begin_fn replica_begin_raw, replica_begin_peek;
 /* routes_join.c: POST /replica on a waiting node */
@@ -52,5 +56,24 @@ void reply_not_here(struct service *s, struct exchange *x, struct span key);
  * stored: ").
  */
 void reply_failed(struct exchange *x, int err, const char *prefix, const struct err *why);
+
+/* The parameter snapshot=NAME of a task (routes_snapshots.c). {0}: the live keys. */
+struct snapshot_choice {
+    char name[CATALOG_NAME_LEN_MAX + 1];
+    uint64_t number; /* once it is resolved */
+    struct task *task;
+    void (*then)(struct task *t);
+    struct read_args args;
+};
+/* 0, or -EINVAL with the reason in why. */
+int snapshot_choice_take(struct snapshot_choice *c, const struct query_param *p, struct err *why);
+/*
+ * Looks the name up, and then calls then(t), or replies with an error. A second call checks that
+ * the snapshot has not been deleted since the first.
+ */
+void snapshot_choice_resolve(struct snapshot_choice *c, struct task *t,
+                             void (*then)(struct task *t));
+/* Replaces a user's key or prefix by the chosen snapshot's. 0 or -ENOMEM. */
+int snapshot_choice_apply(const struct snapshot_choice *c, struct buf *key);
 
 #endif

@@ -27,6 +27,7 @@
 struct kv_get {
     struct task task;
     struct buf key;
+    struct snapshot_choice snapshot;
     struct conditions cond;
     struct range range;
     bool head;
@@ -357,9 +358,21 @@ static void get_done(void *arg, struct read_result *res)
     }
 }
 
+static void read_chosen(struct task *t)
+{
+    struct kv_get *g = container_of(t, struct kv_get, task);
+
+    if (snapshot_choice_apply(&g->snapshot, &g->key) < 0) {
+        reply_problem(t->x, 503, "out of memory");
+        return;
+    }
+    g->args.key = buf_span(&g->key);
+    start_read(g);
+}
+
 static void get_end(struct task *t)
 {
-    start_read(container_of(t, struct kv_get, task));
+    snapshot_choice_resolve(&container_of(t, struct kv_get, task)->snapshot, t, read_chosen);
 }
 
 static void get_free(struct task *t)
@@ -375,18 +388,20 @@ static void get_free(struct task *t)
 
 static const struct task_ops get_ops = {NULL, get_end, get_free};
 
-/* Parses ?read=one or ?read=quorum. Returns false if it has replied. */
-static bool take_from(struct exchange *x, enum read_from *out)
+/* Parses read=one or read=quorum, and snapshot=NAME. Returns false if it has replied. */
+static bool take_query(struct exchange *x, enum read_from *out, struct snapshot_choice *snapshot)
 {
-    struct query_param read = {.name = "read", .max = sizeof("quorum")};
+    struct query_param p[] = {{.name = "read", .max = sizeof("quorum")}, {.name = "snapshot"}};
     struct err why;
-    int err = query_parse(exchange_query(x), &read, 1, &why);
-    struct span value = buf_span(&read.value);
+    int err = query_parse(exchange_query(x), p, 2, &why);
+    struct span value = buf_span(&p[0].value);
     bool one = span_eq(value, span_str("one"));
 
-    if (err == 0 && read.given && !one && !span_eq(value, span_str("quorum")))
+    if (err == 0 && p[0].given && !one && !span_eq(value, span_str("quorum")))
         err = err_set(&why, -EINVAL, "read is one or quorum");
-    query_fini(&read, 1);
+    if (err == 0)
+        err = snapshot_choice_take(snapshot, &p[1], &why);
+    query_fini(p, 2);
     if (err != 0)
         reply_bad_query(x, err, &why);
     *out = one ? READ_ONE : READ_MAJORITY;
@@ -396,6 +411,7 @@ static bool take_from(struct exchange *x, enum read_from *out)
 struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
 {
     const char *method = exchange_method(x);
+    struct snapshot_choice snapshot = {0};
     enum read_from from;
     struct buf key = {0};
     struct kv_get *g;
@@ -406,7 +422,7 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
         reply_not_allowed(x, "GET, HEAD, PUT, DELETE, POST");
         return NULL;
     }
-    if (!take_from(x, &from) || !kv_take_key(s, x, rest, &key))
+    if (!take_query(x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
         return NULL;
     g = task_new(sizeof(*g), &get_ops, s, x);
     if (g == NULL) {
@@ -414,7 +430,7 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
         return NULL;
     }
     g->key = key;
-    g->args.key = buf_span(&g->key);
+    g->snapshot = snapshot;
     g->args.from = from;
     g->head = strcmp(method, "HEAD") == 0;
     if (!g->head && exchange_header_count(x, "Range") == 1)

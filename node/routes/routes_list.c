@@ -1,6 +1,6 @@
 /*
- * routes_list.c - GET /kv?prefix=&delimiter=/&start_after=&cursor=&limit=: one page of the
- * existing keys, as JSON.
+ * routes_list.c - GET /kv?prefix=&delimiter=/&start_after=&cursor=&limit=&snapshot=: one page of
+ * the existing keys, as JSON.
  */
 #include "node/routes/routes.h"
 
@@ -12,25 +12,43 @@
 #include "common/base/json.h"
 #include "node/http/query.h"
 
-enum { PREFIX, PREFIX_BASE64, START_AFTER, START_AFTER_BASE64, CURSOR, DELIMITER, LIMIT, N_PARAMS };
+enum {
+    PREFIX,
+    PREFIX_BASE64,
+    START_AFTER,
+    START_AFTER_BASE64,
+    CURSOR,
+    DELIMITER,
+    LIMIT,
+    SNAPSHOT,
+    N_PARAMS
+};
 
 struct kv_list {
     struct task task;
     struct query_param params[N_PARAMS];
     struct list_args args;
+    struct snapshot_choice snapshot;
+    struct buf page;
     uint64_t taken; /* from the budget */
 };
 
 /* --- the answer ------------------------------------------------------------------------------- */
 
-static void add_key(struct json *j, const struct entry *e)
+/* Returns a key or position as the client knows it. */
+static struct span shown(const struct kv_list *l, struct span key)
+{
+    return l->snapshot.number != 0 ? key_placed_as(key) : key;
+}
+
+static void add_key(const struct kv_list *l, struct json *j, const struct entry *e)
 {
     char version[BALLOT_TEXT_LEN], mtime[LIST_DATE_LEN];
 
     ballot_text(e->version, version);
     list_date(e->mtime_ns, mtime);
     json_begin(j, '{');
-    json_field_key(j, "key", e->key);
+    json_field_key(j, "key", shown(l, e->key));
     json_key(j, "size");
     json_u64(j, e->size);
     json_key(j, "version");
@@ -45,7 +63,7 @@ static void add_key(struct json *j, const struct entry *e)
 }
 
 /* Returns 0, or -EBADMSG if these are not entries. */
-static int add_keys(struct json *j, struct span entries)
+static int add_keys(const struct kv_list *l, struct json *j, struct span entries)
 {
     struct cursor c = cursor_of(entries);
     struct entry e;
@@ -55,7 +73,7 @@ static int add_keys(struct json *j, struct span entries)
     json_begin(j, '[');
     while ((r = entry_next(&c, &e)) == 1)
         if (e.prefix_len == 0)
-            add_key(j, &e);
+            add_key(l, j, &e);
     json_end(j, ']');
     return r;
 }
@@ -64,7 +82,8 @@ static int add_keys(struct json *j, struct span entries)
  * Writes the prefixes that are UTF-8 as "prefixes", or the others as "prefixes_base64", which only
  * appears if needed. *n_other: how many were left out because they are of the other kind.
  */
-static void add_prefixes(struct json *j, struct span entries, bool as_base64, unsigned *n_other)
+static void add_prefixes(const struct kv_list *l, struct json *j, struct span entries,
+                         bool as_base64, unsigned *n_other)
 {
     struct cursor c = cursor_of(entries);
     struct buf text = {0};
@@ -74,7 +93,7 @@ static void add_prefixes(struct json *j, struct span entries, bool as_base64, un
     json_key(j, as_base64 ? "prefixes_base64" : "prefixes");
     json_begin(j, '[');
     while (entry_next(&c, &e) == 1) {
-        struct span prefix = span_of(e.key.data, e.prefix_len);
+        struct span prefix = shown(l, span_of(e.key.data, e.prefix_len));
 
         if (e.prefix_len == 0)
             continue;
@@ -121,13 +140,13 @@ static int make_page(const struct kv_list *l, const struct list_result *res, str
     int err;
 
     json_begin(&j, '{');
-    err = add_keys(&j, entries);
-    add_prefixes(&j, entries, false, &n_other);
+    err = add_keys(l, &j, entries);
+    add_prefixes(l, &j, entries, false, &n_other);
     if (n_other > 0)
-        add_prefixes(&j, entries, true, &n_other);
+        add_prefixes(l, &j, entries, true, &n_other);
     if (res->more) {
-        json_field_key(&j, "next", buf_span(&res->next));
-        add_cursor(&j, buf_span(&res->next));
+        json_field_key(&j, "next", shown(l, buf_span(&res->next)));
+        add_cursor(&j, shown(l, buf_span(&res->next)));
     } else {
         json_key(&j, "next");
         json_none(&j);
@@ -140,45 +159,57 @@ static int make_page(const struct kv_list *l, const struct list_result *res, str
     return err != 0 ? err : out->err;
 }
 
+static void send_page(struct task *t)
+{
+    struct response r = {0};
+
+    response_json(&r, 200, &container_of(t, struct kv_list, task)->page);
+    exchange_reply(t->x, &r);
+}
+
+/* The page of a snapshot that has been deleted may lack keys. */
 static void list_done(void *arg, struct list_result *res)
 {
     struct kv_list *l = arg;
-    struct response r = {0};
-    struct buf json = {0};
     int err;
 
     if (res->err != 0) {
         reply_failed(l->task.x, res->err, "", &res->why);
         return;
     }
-    err = make_page(l, res, &json);
-    if (err != 0) {
-        buf_fini(&json);
+    err = make_page(l, res, &l->page);
+    if (err != 0)
         reply_problem(l->task.x, 503, "cannot make the listing: %s", strerror(-err));
-        return;
-    }
-    if (!answer_take_room(&l->task, json.len, &l->taken)) {
-        buf_fini(&json);
-        return;
-    }
-    response_json(&r, 200, &json);
-    exchange_reply(l->task.x, &r);
+    else if (answer_take_room(&l->task, l->page.len, &l->taken))
+        snapshot_choice_resolve(&l->snapshot, &l->task, send_page);
 }
 
 /* --- the request ------------------------------------------------------------------------------ */
 
+static void list_chosen(struct task *t)
+{
+    struct kv_list *l = container_of(t, struct kv_list, task);
+    struct buf *prefix = &l->params[PREFIX].value, *after = &l->params[START_AFTER].value;
+    int err = snapshot_choice_apply(&l->snapshot, prefix);
+
+    if (err == 0 && after->len > 0)
+        err = snapshot_choice_apply(&l->snapshot, after);
+    l->args.prefix = buf_span(prefix);
+    l->args.start_after = buf_span(after);
+    if (err == 0)
+        err = cluster_list_async(t->service->cluster, &l->args, list_done, l);
+    if (err != 0)
+        reply_problem(t->x, 503, "cannot list: %s", strerror(-err));
+}
+
 static void list_end(struct task *t)
 {
     struct kv_list *l = container_of(t, struct kv_list, task);
-    int err;
 
-    if (!scope_allows_list(&t->grant.scope, l->args.prefix)) {
+    if (scope_allows_list(&t->grant.scope, l->args.prefix))
+        snapshot_choice_resolve(&l->snapshot, t, list_chosen);
+    else
         access_deny(t->x, &t->grant.scope);
-        return;
-    }
-    err = cluster_list_async(t->service->cluster, &l->args, list_done, l);
-    if (err != 0)
-        reply_problem(t->x, 503, "cannot list: %s", strerror(-err));
 }
 
 static void list_free(struct task *t)
@@ -187,6 +218,7 @@ static void list_free(struct task *t)
 
     budget_give(&t->service->memory, l->taken);
     query_fini(l->params, N_PARAMS);
+    buf_fini(&l->page);
     free(l);
 }
 
@@ -228,7 +260,7 @@ static int take_args(struct kv_list *l, struct span query, struct err *why)
 {
     static const char *const names[N_PARAMS] = {
         "prefix", "prefix_base64", "start_after", "start_after_base64",
-        "cursor", "delimiter",     "limit"};
+        "cursor", "delimiter",     "limit",       "snapshot"};
     struct query_param *p = l->params;
     int err;
 
@@ -245,6 +277,8 @@ static int take_args(struct kv_list *l, struct span query, struct err *why)
         err = take_cursor(l, why);
     if (err == 0)
         err = take_limit(&p[LIMIT], &l->args.limit, why);
+    if (err == 0)
+        err = snapshot_choice_take(&l->snapshot, &p[SNAPSHOT], why);
     if (err != 0)
         return err;
     l->args.may_pause = true;

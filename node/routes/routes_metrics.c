@@ -79,6 +79,18 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                  p.n_failed);
 }
 
+static void write_snapshots(struct curator_report r, struct buf *out)
+{
+    prom_gauge(out, "kvfs_snapshots", "Complete snapshots that this node knows of.", r.n_complete);
+    prom_gauge(out, "kvfs_snapshot_held_bytes",
+               "Space on this node that deleting all snapshots would free (an estimate).",
+               (double)r.held_bytes);
+    prom_gauge(out, "kvfs_snapshot_overdue_seconds",
+               "For how long a scheduled snapshot has been due.", (double)r.overdue_us / 1e6);
+    prom_counter(out, "kvfs_snapshot_failures_total",
+                 "Scheduled snapshots that this node failed to create.", r.n_failed);
+}
+
 struct task *metrics_begin(struct service *s, struct exchange *x, struct span rest)
 {
     const struct credential_set *credentials = credentials_get(s->credentials);
@@ -112,6 +124,7 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
     if (s->replica != NULL) {
         write_replica(s->replica, out);
         write_repair(s->upkeep, out);
+        write_snapshots(upkeep_snapshots(s->upkeep), out);
     }
     peers_metrics(out, s->cluster, s->self);
     if (out->err != 0) {

@@ -108,6 +108,16 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
     json_end(j, '}');
 }
 
+static void add_snapshots(struct json *j, struct curator_report r)
+{
+    json_key(j, "snapshots");
+    json_begin(j, '{');
+    add_number(j, "count", r.n_complete);
+    add_number(j, "held_bytes", r.held_bytes);
+    add_number(j, "overdue_s", r.overdue_us / 1000000);
+    json_end(j, '}');
+}
+
 static void add_phase(struct json *j, const struct layout *l)
 {
     add_number(j, "epoch", l->epoch);
@@ -214,8 +224,10 @@ static void send_status(struct task *t)
         add_store(&j, s);
     if (s->replica != NULL)
         add_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
-    if (s->upkeep != NULL)
+    if (s->upkeep != NULL) {
         add_repair(&j, s, has_prefix(t) || asks_to_hide_keys(t->x));
+        add_snapshots(&j, upkeep_snapshots(s->upkeep));
+    }
     add_process(&j, s);
     json_key(&j, "node");
     json_str(&j, span_str(s->name));

@@ -198,8 +198,9 @@ extern const char *const store_fsync_names[]; /* as --fsync names them; ends wit
 int store_memory_open(struct store **out);
 
 /*
- * True for the keys that only administration writes: the layout and the tokens. They may use the
- * space that a full store keeps for deletes, since they are needed to end the shortage.
+ * True for the keys that only administration writes: the layout, the tokens and the catalog of
+ * snapshots. They may use the space that a full store keeps for deletes, since they are needed to
+ * end the shortage.
  */
 bool store_key_is_essential(struct span key);
 /* Calls put_many() if there is one and n > 1, or else put() for each. */

@@ -28,9 +28,9 @@ def files_of(archive):
 
 
 @contextlib.contextmanager
-def paused_backup(cluster, prefix, result):
+def paused_backup(cluster, prefix, result, *options):
     """Runs the block while a backup waits for its reader. Then appends its exit code and output to result."""
-    command = [KVCTL, "--config", cluster.config_path, "backup", "-", "--prefix", prefix]
+    command = [KVCTL, "--config", cluster.config_path, "backup", "-", "--prefix", prefix, *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         first = process.stdout.read(1)
         yield

@@ -6,10 +6,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/minmax.h"
 
-#define N_KINDS (STEP_RENAME + 1)
+#define N_KINDS (STEP_MOVE + 1)
 
 static size_t size_of(unsigned stamp)
 {
@@ -20,21 +21,46 @@ static size_t size_of(unsigned stamp)
 
 /* --- drawing steps ---------------------------------------------------------------------------- */
 
+static void count_links(struct dir_state *d)
+{
+    for (struct name_state *a = d->names; a < d->names + CHRONICLE_NAMES; a++) {
+        a->n_links = 0;
+        for (const struct name_state *b = d->names; b < d->names + CHRONICLE_NAMES; b++)
+            a->n_links += a->stamp != 0 && a->stamp == b->stamp;
+    }
+}
+
 /* Completes s->after, which is the state before. False: the step is not possible there. */
 static bool apply(struct step *s, unsigned number)
 {
-    struct name_state *name = &s->after.names[s->name], *to = &s->after.names[s->to];
+    struct name_state *names = s->after.names;
+    unsigned stamp = names[s->name].stamp;
 
-    if (s->kind == STEP_WRITE) {
-        name->stamp = number;
+    switch (s->kind) {
+    case STEP_WRITE:
+        for (unsigned i = 0; i < CHRONICLE_NAMES; i++)
+            if (i == s->name || (stamp != 0 && names[i].stamp == stamp))
+                names[i].stamp = number;
         return true;
+    case STEP_MOVE:
+        s->after.place = 'a' + 'z' - s->after.place;
+        return true;
+    case STEP_LINK:
+        if (names[s->to].stamp != 0)
+            return false;
+        names[s->to].stamp = stamp;
+        break;
+    case STEP_RENAME:
+        if (names[s->to].stamp == stamp)
+            return false;
+        names[s->to].stamp = stamp;
+        names[s->name].stamp = 0;
+        break;
+    case STEP_DELETE:
+        names[s->name].stamp = 0;
+        break;
     }
-    if (name->stamp == 0 || name == to)
-        return false;
-    if (s->kind == STEP_RENAME)
-        *to = *name;
-    *name = (struct name_state){0};
-    return true;
+    return stamp != 0;
 }
 
 static bool same_state(const struct dir_state *a, const struct dir_state *b)
@@ -53,6 +79,7 @@ static bool draw_step(struct chronicler *w, unsigned number)
     s->to = rng_next(rng) % CHRONICLE_NAMES;
     if (!(w->all->kinds & 1u << s->kind) || !apply(s, number))
         return false;
+    count_links(&s->after);
     for (unsigned i = 0; i < number; i++)
         if (same_state(&w->steps[i].after, &s->after))
             return false;
@@ -82,7 +109,23 @@ static void end_attempt(struct chronicler *w, int err)
 /* A condition fails only because an earlier attempt has taken effect. */
 static void on_written(void *arg, struct write_result *res)
 {
-    end_attempt(arg, res->err == -ENOENT ? 0 : res->err);
+    end_attempt(arg, res->err == -ENOENT || res->err == -EEXIST ? 0 : res->err);
+}
+
+static void on_moved(void *arg, int err, const struct err *why)
+{
+    (void)why;
+    end_attempt(arg, err);
+}
+
+/* The source's marker is gone a moment before the move has ended. */
+static void on_move_tried(void *arg, int err, const struct err *why)
+{
+    struct chronicler *w = arg;
+
+    w->await = (struct await_args){.key = span_str(w->to)};
+    if (err != -ENOENT || client_await_move(w->client->client, &w->await, on_moved, w) == NULL)
+        on_moved(w, err, why);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -100,6 +143,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     memset(bytes->data, (int)w->at, bytes->len);
     next->value = (struct value){bytes, bytes->data, bytes->len};
     next->rec.mtime_ns = w->at;
+    next->rec.rdev = record_is_live(cur) ? cur->rdev : rng_next(&w->all->sim->rng) | 1;
     next->replaces = true;
     return 0;
 }
@@ -111,40 +155,76 @@ static int replace_any(void *ctx, const struct record *source, const struct reco
     return 0;
 }
 
+static struct op *start_step(struct chronicler *w, const struct step *s, unsigned index)
+{
+    struct client *c = w->client->client;
+    struct write_args write = {.edit = edit, .ctx = w};
+
+    if (s->kind == STEP_MOVE) {
+        snprintf(w->from, sizeof(w->from), "%c%u/", s[-1].after.place, index);
+        snprintf(w->to, sizeof(w->to), "%c%u/", s->after.place, index);
+        w->move = (struct move_args){.from = span_str(w->from), .to = span_str(w->to)};
+        return client_move(c, &w->move, on_move_tried, w);
+    }
+    snprintf(w->from, sizeof(w->from), "%c%u/%u", s->after.place, index, s->name);
+    snprintf(w->to, sizeof(w->to), "%c%u/%u", s->after.place, index, s->to);
+    write.key = span_str(w->from);
+    w->rename = (struct rename_args){write.key, span_str(w->to), .edit = replace_any};
+    w->link = (struct link_args){.from = write.key, .to = span_str(w->to)};
+    if (s->kind == STEP_RENAME)
+        return client_rename(c, &w->rename, on_written, w);
+    return s->kind == STEP_LINK ? client_link(c, &w->link, on_written, w)
+                                : client_write(c, &write, on_written, w);
+}
+
 static void attempt(struct timer *timer)
 {
     struct chronicler *w = container_of(timer, struct chronicler, next);
     struct step *s = &w->steps[w->at];
-    struct client *c = w->client->client;
-    unsigned index = (unsigned)(w - w->all->writers);
-    struct op *op;
+    struct op *op = start_step(w, s, (unsigned)(w - w->all->writers));
 
-    s->began_us = min_u64(s->began_us, w->all->sim->now_us);
-    snprintf(w->from, sizeof(w->from), "a%u/%u", index, s->name);
-    snprintf(w->to, sizeof(w->to), "a%u/%u", index, s->to);
-    w->rename = (struct rename_args){span_str(w->from), span_str(w->to), .edit = replace_any};
-    if (s->kind == STEP_RENAME)
-        op = client_rename(c, &w->rename, on_written, w);
-    else
-        op =
-            client_write(c, &(struct write_args){span_str(w->from), edit, .ctx = w}, on_written, w);
     assert(op != NULL);
+    s->began_us = min_u64(s->began_us, w->all->sim->now_us);
+}
+
+static int make_marker(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    (void)cur, (void)cur_value;
+    next->rec.mode = S_IFDIR;
+    next->rec.rdev = 1 + ((const struct chronicle *)ctx)->n_busy;
+    return 0;
+}
+
+static void on_made(void *arg, struct write_result *res)
+{
+    assert(res->err == 0);
+    ((struct chronicle *)arg)->n_busy++;
 }
 
 void chronicle_start(struct chronicle *c, uint32_t timeout_ms)
 {
-    for (struct chronicler *w = c->writers; w < c->writers + CHRONICLE_WRITERS; w++) {
+    for (unsigned i = 0; i < CHRONICLE_WRITERS; i++) {
+        struct chronicler *w = &c->writers[i];
+        struct write_args mkdir = {.edit = make_marker, .ctx = c, .timeout_ms = 10000};
+
         *w = (struct chronicler){.all = c, .next.fire = attempt, .at = 1};
         w->client = sim_client_start(c->sim, timeout_ms);
+        w->steps[0].after.place = 'a';
         for (unsigned number = 1; number <= CHRONICLE_STEPS;)
             number += draw_step(w, number);
         for (unsigned name = 0; name < CHRONICLE_NAMES; name++) {
-            snprintf(w->from, sizeof(w->from), "a%u/%u", c->n_busy, name);
+            snprintf(w->from, sizeof(w->from), "a%u/%u", i, name);
             sim_use_key(c->sim, span_str(w->from));
         }
-        c->n_busy++;
-        attempt(&w->next);
+        mkdir.key = span_of(w->from, strlen("a0/"));
+        if (client_write(w->client->client, &mkdir, on_made, c) == NULL)
+            abort();
+        while (c->n_busy == i)
+            sim_step(c->sim);
     }
+    for (unsigned i = 0; i < CHRONICLE_WRITERS; i++)
+        attempt(&c->writers[i].next);
 }
 
 void chronicle_finish(struct chronicle *c)
@@ -161,11 +241,17 @@ void image_add(struct image *im, struct span name, const struct record *rec, str
     struct dir_state *dir = &im->dirs[name.data[1] - '0'];
     bool intact = value.len == size_of(stamp) && rec->size == value.len;
 
+    if (name.len == strlen("a0/")) {
+        if (rec->rdev != 0) /* otherwise it is the target of a move that may never commit */
+            dir->place = dir->place == 0 ? name.data[0] : '?';
+        return;
+    }
+    im->places[dir - im->dirs] |= 1u << (name.data[0] - 'a');
     for (size_t i = 0; i < value.len; i++)
         intact &= value.data[i] == stamp;
     if (!intact)
         im->violation = "a value does not belong to its record";
-    dir->names[name.data[3] - '0'].stamp = stamp;
+    dir->names[name.data[3] - '0'] = (struct name_state){stamp, record_n_links(rec)};
 }
 
 const char *chronicle_judge(const struct chronicle *c, const struct image *im, uint64_t from_us,
@@ -179,6 +265,8 @@ const char *chronicle_judge(const struct chronicle *c, const struct image *im, u
             i++;
         if (i > CHRONICLE_STEPS)
             return "a directory never was in that state";
+        if (im->places[k] & ~(1u << (im->dirs[k].place - 'a')))
+            return "a directory is split";
         from_us = max_u64(from_us, steps[i].began_us);
         if (i < CHRONICLE_STEPS)
             until_us = min_u64(until_us, steps[i + 1].ended_us);

@@ -9,19 +9,22 @@
 #ifndef KVFS_TESTS_LIB_CHRONICLE_H
 #define KVFS_TESTS_LIB_CHRONICLE_H
 
+#include "common/client/move/move.h"
 #include "tests/lib/sim.h"
 
 #define CHRONICLE_WRITERS 3u
 #define CHRONICLE_NAMES 5u /* in a directory */
 #define CHRONICLE_STEPS 40u
 
-enum step_kind { STEP_WRITE, STEP_DELETE, STEP_RENAME };
+enum step_kind { STEP_WRITE, STEP_DELETE, STEP_RENAME, STEP_LINK, STEP_MOVE };
 
 /* A file's stamp is the step that wrote its value, and its mtime. */
 struct dir_state {
     struct name_state {
-        unsigned stamp; /* 0: absent */
+        unsigned stamp; /* 0: absent; equal for the names of one file */
+        unsigned n_links;
     } names[CHRONICLE_NAMES];
+    unsigned place; /* the first letter of the directory */
 };
 
 struct step {
@@ -39,6 +42,9 @@ struct chronicler {
     unsigned at;
     char from[16], to[16];
     struct rename_args rename;
+    struct link_args link;
+    struct move_args move;
+    struct await_args await;
 };
 
 struct chronicle {
@@ -53,6 +59,7 @@ struct chronicle {
 /* Starts as {0}. */
 struct image {
     struct dir_state dirs[CHRONICLE_WRITERS];
+    unsigned places[CHRONICLE_WRITERS]; /* one bit for each that has files */
     const char *violation;
 };
 

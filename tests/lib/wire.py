@@ -10,7 +10,8 @@ _xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
 _xxh3.argtypes, _xxh3.restype = [ctypes.c_char_p, ctypes.c_size_t], ctypes.c_uint64
 _header = (ROOT / "common/proto/message.h").read_text()
 KINDS = re.findall(r"^ +MSG_(\w+)", re.search(r"enum message_kind {.*?};", _header, re.S)[0], re.M)
-FLAGS = {name: int(bit) for name, bit in re.findall(r"^ +MSG_(\w+) = (\d+)", _header, re.M) if name not in KINDS}
+FLAGS = {name: int(bit) << int(shift or 0)
+         for name, bit, shift in re.findall(r"^ +MSG_(\w+) = (\d+)(?: << (\d+))?", _header, re.M) if name not in KINDS}
 NONE = 0xFFFFFFFF
 
 
@@ -56,6 +57,9 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "STAGE": struct.pack("<I", len(body)),
         "FETCH": sized(block_ref(b"x")),
         "HOLD": sized(block_ref(b"x")),
+        "PAUSE": struct.pack("<Q", 1),
+        "RESUME": struct.pack("<QQ", 2, 0),
+        "VIEW": struct.pack("<QHI", 2, 0, 100),
     }[kind]
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
     head += sized(key, "H") + fields + bytes(8 * (flag == "ROSTER"))

@@ -27,6 +27,7 @@ TEAM_WRITERS = WRITERS | {"team-writer"}
 VALID = READERS | {"team-writer", "team-reader"}
 ANYONE = VALID | {"nobody", "unknown", "revoked", "stored-hash"}
 LOCK, LEASE, TABLE = b"\0lock/" + b"a" * 16, b"\0lease/" + b"a" * 16, b"\0tokens"
+SNAPSHOT = b"\0snap/0000000000000001/"
 
 # Each row ends with those who succeed. Other valid tokens get 403, and the rest 401.
 REQUESTS = [
@@ -40,6 +41,7 @@ REQUESTS = [
     ("GET /layout", VALID),
     ("GET /metrics", VALID),
     ("GET /token", VALID),
+    ("GET /snapshots", VALID),
     ("POST /admin/upgrade", ADMINS),
     ("GET /admin/layout", ADMINS),
     ("GET /kv/team/a", VALID),
@@ -95,6 +97,14 @@ MESSAGES = [
     ("PREPARE", TABLE, {}, ADMINS),
     ("LIST", b"", {}, READERS),
     ("LIST", b"\0lock/", {}, READERS),
+    *((kind, b"", {}, VALID) for kind in ("PAUSE", "RESUME")),
+    *(("VIEW", key, {"flag": flag}, who) for flag in (None, "UNSETTLED")
+      for key, who in [(b"team/", VALID), (b"team", READERS), (TABLE, ADMINS)]),
+    ("READ", b"\0snapshots", {}, VALID),
+    ("PREPARE", b"\0snapshots", {}, ADMINS),
+    ("READ", SNAPSHOT + b"team/a", {}, VALID),
+    ("READ", SNAPSHOT + b"team", {}, READERS),
+    ("PREPARE", SNAPSHOT + b"team/a", {}, ADMINS),
     ("HELLO", b"", {}, VALID),
     ("HELLO", b"", {"node": 0}, ADMINS),
     ("HELLO", b"", {"flag": "UPGRADE"}, ADMINS),
@@ -155,7 +165,13 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
 
     with t.claim("so do replica messages"):
         for kind, key, fields, allowed in MESSAGES:
-            check((kind, key, fields), allowed, lambda name: c.send(name, kind, key, **fields).status)
+            absent = {404: 200} if kind in ("RESUME", "VIEW") else {}  # no cut is open
+
+            def status_for(name):
+                status = c.send(name, kind, key, **fields).status
+                return absent.get(status, status)
+
+            check((kind, key, fields), allowed, status_for)
 
     with t.claim("a READ gets a promise only with a token that may write the key"):
         for name in sorted(VALID):

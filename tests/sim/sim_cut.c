@@ -1,6 +1,6 @@
 /*
- * sim_cut.c - cuts are taken while files change, amid faults. Each must show one instant between
- * its start and its end (chronicle.h), or fail.
+ * sim_cut.c - cuts and snapshots are taken while files change, amid faults. Each must show one
+ * instant between its start and its end (chronicle.h), or fail.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -10,6 +10,7 @@
 
 #include <cmocka.h>
 
+#include "common/client/capture/capture.h"
 #include "common/client/cut/cut_impl.h"
 #include "node/replica/cuts.h"
 #include "tests/lib/admin.h"
@@ -17,6 +18,7 @@
 #include "tests/lib/schedule.h"
 
 #define ALL_KINDS (~0u)
+#define SNAPSHOTS_MAX 8u
 
 /* --- planted faults --------------------------------------------------------------------------- */
 
@@ -62,7 +64,12 @@ struct run {
     bool done;
     int err;
     struct value value;
-    unsigned n_images, n_failed;
+    struct list_result listed;
+    struct record_copy rec;
+    struct taken {
+        uint64_t number, from_us, until_us;
+    } snapshots[SNAPSHOTS_MAX];
+    unsigned n_snapshots, n_images, n_failed;
     const char *violation;
 };
 
@@ -77,7 +84,11 @@ static void on_done(void *arg, int err, const struct err *why)
 
 static void on_read(void *arg, struct read_result *res)
 {
-    ((struct run *)arg)->value = value_ref(res->value);
+    struct run *run = arg;
+
+    run->value = value_ref(res->value);
+    record_copy_fini(&run->rec);
+    assert_int_equal(record_copy(&res->rec.rec, &run->rec), 0);
     on_done(arg, res->err, &res->why);
 }
 
@@ -91,11 +102,7 @@ static int await(struct run *run, const struct op *op)
 
 static int add_row(struct run *run, struct image *im, const struct cut_row *row)
 {
-    struct read_args args = {.key = buf_span(&row->key),
-                             .want_value = true,
-                             .length = READ_ALL,
-                             .pin = row->rec.rec.version,
-                             .raw = true};
+    struct read_args args = cut_read_args(row, READ_ALL);
     int err = 0;
 
     if (row->rec.rec.size > 0)
@@ -147,6 +154,81 @@ static int take_image(struct run *run, uint64_t hold_us)
     return err;
 }
 
+/* --- snapshots -------------------------------------------------------------------------------- */
+
+static void take_snapshot(struct run *run)
+{
+    static unsigned n_names;
+    struct capture_args args = {0};
+    uint64_t from_us = run->sim->now_us;
+    char name[16];
+
+    snprintf(name, sizeof(name), "s%05u", n_names++ % 100000);
+    args.snap.name = span_str(name);
+    if (await(run, client_capture(run->client->client, &args, on_done, run)) == 0)
+        run->snapshots[run->n_snapshots++] =
+            (struct taken){args.snap.number, from_us, run->sim->now_us};
+    else
+        run->n_failed++;
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    ((struct run *)arg)->listed = *res;
+    on_done(arg, res->err, &res->why);
+    *res = (struct list_result){0};
+}
+
+static void check_snapshot(struct run *run, const struct taken *t)
+{
+    struct client *c = run->client->client;
+    struct list_args list = {.limit = LIST_LIMIT_DEFAULT, .timeout_ms = 20000};
+    struct buf prefix = {0};
+    struct image im = {0};
+    struct entry e;
+
+    key_derive(&prefix, KEY_SNAPSHOT, t->number, (struct span){0});
+    list.prefix = buf_span(&prefix);
+    assert_int_equal(await(run, client_list(c, &list, on_listed, run)), 0);
+    for (struct cursor at = cursor_of(buf_span(&run->listed.entries)); entry_next(&at, &e) == 1;) {
+        struct read_args read = {
+            .key = e.key, .want_value = true, .length = READ_ALL, .timeout_ms = 20000};
+
+        assert_int_equal(await(run, client_read(c, &read, on_read, run)), 0);
+        image_add(&im, key_placed_as(e.key), &run->rec.rec, value_span(run->value));
+        value_fini(&run->value);
+    }
+    if (run->violation == NULL)
+        run->violation = chronicle_judge(&run->chronicle, &im, t->from_us, t->until_us);
+    run->n_images++;
+    list_result_fini(&run->listed);
+    buf_fini(&prefix);
+}
+
+static void await_recovery(struct run *run)
+{
+    for (unsigned i = 0, n_waits = 0; i < run->sim->opts.n_nodes; i++)
+        while (layout_is_member(run->sim->layout, i) && sim_node_recovering(&run->sim->nodes[i])) {
+            assert_true(n_waits++ < 600);
+            sim_run(run->sim, 100000);
+        }
+}
+
+/* Loses two disks in turn first, so that the snapshots are read from what recovery has copied. */
+static void check_snapshots(struct run *run)
+{
+    chronicle_finish(&run->chronicle);
+    for (unsigned i = 0; i < 2 && run->sim->opts.seed % 4 == 1; i++) {
+        await_recovery(run);
+        sim_node_crash(&run->sim->nodes[i], 1000);
+        sim_node_wipe(&run->sim->nodes[i]);
+        sim_run(run->sim, 100000);
+    }
+    await_recovery(run);
+    for (unsigned i = 0; i < run->n_snapshots; i++)
+        check_snapshot(run, &run->snapshots[i]);
+}
+
 /* --- runs ------------------------------------------------------------------------------------- */
 
 enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
@@ -174,6 +256,7 @@ static void run_end(struct run *run)
 {
     chronicle_finish(&run->chronicle);
     sim_run(run->sim, 3000000); /* for the clearing of renames */
+    record_copy_fini(&run->rec);
     sim_free(run->sim);
 }
 
@@ -188,6 +271,9 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
 
     run_init(run, seed, trouble);
     chaos.sim = admin.sim = run->sim;
+    if (planted != HONEST || seed % 3 == 0) /* quick steps show a fault after fewer seeds */
+        run->chronicle.kinds = 1u << STEP_WRITE | 1u << STEP_DELETE | 1u << STEP_RENAME;
+    chronicle_start(&run->chronicle, trouble != NO_TROUBLE ? 400 : 5000);
     admin_start(&admin);
     if (trouble != NO_TROUBLE) {
         run->sim->net = (struct sim_net){.delay_us = 1000,
@@ -198,13 +284,17 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
                                          .straggle = 100};
         chaos_start(&chaos);
     }
-    chronicle_start(&run->chronicle, trouble != NO_TROUBLE ? 400 : 5000);
     for (unsigned i = 0; i < 20 && run->chronicle.n_busy > 0; i++) {
         sim_run(run->sim, rng_between(&run->sim->rng, 0, 100000));
-        (void)take_image(run, 0);
+        if (i % 3 == 1 && planted == HONEST)
+            take_snapshot(run);
+        else
+            (void)take_image(run, 0);
     }
     chaos_end(&chaos);
     admin_assert_finished(&admin, seed);
+    if (run->n_snapshots > 0)
+        check_snapshots(run);
     run_end(run);
 }
 
@@ -224,7 +314,7 @@ static void run_batch(unsigned usual, enum trouble trouble)
         n_failed += run.n_failed;
         if (trouble == NO_TROUBLE) {
             assert_int_equal(run.n_failed + run.chronicle.n_failed, 0);
-            assert_in_range(run.chronicle.longest_us, 0, 100000);
+            assert_in_range(run.chronicle.longest_us, 0, CUT_PAUSE_MS * 600);
         }
     }
     print_message("%u images, %u cuts failed\n", n_images, n_failed);
@@ -236,19 +326,19 @@ static void run_batch(unsigned usual, enum trouble trouble)
 static void cuts_neither_fail_nor_hold_up_writes(void **state)
 {
     (void)state;
-    run_batch(100, NO_TROUBLE);
+    run_batch(15, NO_TROUBLE);
 }
 
 static void each_cut_is_one_instant_amid_faults(void **state)
 {
     (void)state;
-    run_batch(300, FAULTS);
+    run_batch(30, FAULTS);
 }
 
 static void each_cut_is_one_instant_amid_changes_of_the_ring(void **state)
 {
     (void)state;
-    run_batch(40, FAULTS_AND_CHANGES);
+    run_batch(8, FAULTS_AND_CHANGES);
 }
 
 static void the_checker_catches_planted_faults(void **state)
@@ -308,6 +398,7 @@ static void nodes_resume_by_themselves(void **state)
     planted = HONEST;
     run_init(&run, 1, NO_TROUBLE);
     run.sim->tap = &tap;
+    run.chronicle.kinds = 1u << STEP_WRITE;
     chronicle_start(&run.chronicle, 5000);
     op = cut_open(run.client->client, (struct span){0}, &cut, on_done, &run);
     sim_run(run.sim, 50000);

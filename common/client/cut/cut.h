@@ -25,12 +25,21 @@ struct op *cut_close(struct cut *cut, op_done_fn *done, void *arg);
 /* The same without waiting for the nodes. Accepts NULL. No operation may be using the cut. */
 void cut_free(struct cut *cut);
 
-/* Unless its size is 0, the value is that of a raw READ of `key` which pins rec's version. */
 struct cut_row {
     struct buf name; /* empty in a page of cut_scan() */
-    struct buf key;
+    struct buf key;  /* at which the record is stored; for an alias, that of its home */
     struct record_copy rec;
 };
+
+/* Returns the READ of the first bytes of a row's value, unless its size is 0. Borrows the key. */
+static inline struct read_args cut_read_args(const struct cut_row *row, uint64_t length)
+{
+    return (struct read_args){.key = buf_span(&row->key),
+                              .want_value = true,
+                              .length = length < row->rec.rec.size ? length : row->rec.rec.size,
+                              .pin = row->rec.rec.version,
+                              .raw = true};
+}
 
 /* {0} is empty. A page may have no rows although there are more. */
 struct cut_page {
@@ -50,7 +59,8 @@ struct cut_range {
 
 /*
  * Replaces *out by a page of the files. A rename or directory move shows as complete if it had
- * committed, and as not begun otherwise. The prefix must extend the cut's; a shorter one that ends
+ * committed, and as not begun otherwise. An alias has its file's record.
+ * The prefix must extend the cut's; a shorter one that ends
  * in '/' is only good for finding that marker. -EBADMSG: too many copies of a record are
  * corrupt. -EBUSY: a file was in the way of a directory move.
  */

@@ -41,10 +41,21 @@ const struct cut_move *cut_move_of(const struct cut *cut, struct span key);
 /* Makes *out the key with `to` in place of its prefix `from`. */
 void cut_rebase(struct buf *out, struct span key, struct span from, struct span to);
 
-/* As cut_scan(), for the keys that some node has in a rename or move. Their records are void. */
+/*
+ * As cut_scan(), for the keys that some node has in a rename or move, and the homes on which the
+ * nodes differ. The rows' records are void.
+ */
 struct op *cut_scan_unsettled(struct cut *cut, const struct cut_range *range, struct cut_page *out,
                               op_done_fn *done, void *arg);
-/* Replaces *out by one row: the key's record, which is none if the token may not read it. */
+/* Stands for the record of a key that the token may not read. Otherwise it counts as none. */
+#define CUT_DENIED ((struct record){.flags = RECORD_TOMBSTONE})
+
+static inline bool cut_is_denied(const struct record *rec)
+{
+    return ballot_is_none(rec->version) && rec->flags != 0;
+}
+
+/* Replaces *out by one row, with the key's record. */
 struct op *cut_look_up(struct cut *cut, struct span key, struct cut_page *out, op_done_fn *done,
                        void *arg);
 /* Fills in `fixed` and `moves`. */

@@ -3,13 +3,14 @@
  *
  * It begins with the prefix's ancestors, and with the keys below it that some node has in a rename
  * or move. Each record that it fixes may name another. A move into the prefix makes it search the
- * source directory as well.
+ * source directory as well. The homes of linked files are fixed if a write was in flight.
  */
 #include "common/client/cut/cut_impl.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/key_class.h"
 #include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
 
@@ -191,7 +192,7 @@ static void on_searched(void *arg, int err, const struct err *why)
 {
     struct planning *p = arg;
 
-    if (err == -EACCES && p->prefixes.done_len > 0) { /* the token sees the move key by key */
+    if (err == -EACCES && p->prefixes.done_len > 0) { /* beyond the token's prefix */
         cut_page_fini(&p->page);
         err = 0;
     }
@@ -244,6 +245,7 @@ struct op *cut_plan(struct cut *cut, struct span prefix, op_done_fn *done, void 
         return NULL;
     p->cut = cut;
     buf_bytes16(&p->prefixes.keys, prefix);
+    buf_bytes16(&p->prefixes.keys, key_rules(KEY_HOME)->prefix);
     for (size_t len = 1; len < prefix.len; len++)
         if (prefix.data[len - 1] == '/')
             buf_bytes16(&p->keys.keys, span_of(prefix.data, len));

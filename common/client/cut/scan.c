@@ -8,6 +8,7 @@
 
 #include "common/base/log.h"
 #include "common/proto/key_class.h"
+#include "common/proto/links.h"
 #include "common/proto/view_page.h"
 
 struct scan {
@@ -15,6 +16,7 @@ struct scan {
     struct cut *cut;
     struct message m;
     bool of_key; /* cut_look_up() */
+    bool met_home;
     unsigned n_rounds;
     struct cut_page *out;
 };
@@ -80,35 +82,58 @@ static int advance(const struct scan *s, struct source *src)
                : -EPROTO;
 }
 
+/* What the sources have of one key. */
+struct copies {
+    struct record newest;
+    struct headcount intact; /* the replicas that can read their record, or have none */
+    bool damaged, in_transit, differ;
+};
+
+static void add_copy(struct copies *all, struct span key, const struct view_row *row, bool first,
+                     struct headcount weight)
+{
+    struct record rec = {0};
+
+    if (row != NULL && record_decode(row->record, key, &rec) < 0) {
+        all->damaged = true;
+        return;
+    }
+    headcount_add(&all->intact, weight);
+    all->in_transit |= record_is_in_transit(key, &rec);
+    all->differ |= !first && ballot_cmp(rec.version, all->newest.version) != 0;
+    if (ballot_cmp(rec.version, all->newest.version) > 0)
+        all->newest = rec;
+}
+
 /* Takes the key's rows from the sources. -EBADMSG: those that can read it are no quorum. */
 static int merge_key(struct scan *s, struct source *sources, size_t n, struct span key)
 {
     const struct layout *l = s->cut->layout;
-    struct record newest = {0}, rec;
-    struct headcount intact = {0};
-    bool damaged = false;
+    struct copies all = {0};
+    bool first = true;
     int err = 0;
 
-    for (struct source *src = sources; src < sources + n; src++) {
-        if (!span_eq(src->row.key, key))
-            continue;
-        if (record_decode(src->row.record, key, &rec) < 0)
-            damaged = true;
-        else if (ballot_cmp(rec.version, newest.version) > 0)
-            newest = rec;
-    }
     for (struct source *src = sources; err == 0 && src < sources + n; src++) {
+        struct headcount weight = placement_weight(l, key, src->node);
         bool has = span_eq(src->row.key, key);
 
-        if (damaged && (!has || record_decode(src->row.record, key, &rec) == 0))
-            headcount_add(&intact, placement_weight(l, key, src->node));
+        if (weight.ring + weight.next > 0) {
+            add_copy(&all, key, has ? &src->row : NULL, first, weight);
+            first = false;
+        }
         err = has ? advance(s, src) : 0;
     }
-    if (err == 0 && damaged && !(s->m.flags & MSG_UNSETTLED) &&
-        !headcount_meets(intact, placement_quorum(l, key)))
+    if (err < 0)
+        return err;
+    if (s->m.flags & MSG_UNSETTLED) {
+        s->met_home |= record_is_home(&all.newest);
+        if (!all.damaged && !all.in_transit && !all.differ)
+            return 0;
+    } else if (!headcount_meets(all.intact, placement_quorum(l, key))) {
         return err_set(&s->job.why, -EBADMSG, "too many copies of %s are corrupt",
                        log_quote(key.data, key.len));
-    return err == 0 && cut_page_add(s->out, key, &newest) == NULL ? -ENOMEM : err;
+    }
+    return cut_page_add(s->out, key, &all.newest) != NULL ? 0 : -ENOMEM;
 }
 
 static int merge_sources(struct scan *s, struct source *sources, size_t n)
@@ -172,13 +197,27 @@ static bool select_nodes(struct cut *cut, bool only_up)
 
 static void conclude(struct scan *s, int err)
 {
-    static const struct record none;
+    struct record none = err == -EACCES ? CUT_DENIED : (struct record){0};
 
     if (s->of_key && (err == -EACCES || (err == 0 && s->out->n == 0))) {
         cut_page_fini(s->out);
         err = cut_page_add(s->out, buf_span(&s->job.op.key), &none) != NULL ? 0 : -ENOMEM;
     }
     job_finish(&s->job, err);
+}
+
+/*
+ * A home is read once for each of its names. Either all views agree on it, or it is fixed. So the
+ * nodes that have not told which it is leave the cut.
+ */
+static bool has_compared_homes(struct scan *s, const struct round *r)
+{
+    if (s->met_home && round_has_time(r))
+        return false;
+    for (unsigned i = 0; s->met_home && i < s->cut->layout->n_nodes; i++)
+        if (!s->cut->scratch[i])
+            s->cut->views[i] = 0;
+    return true;
 }
 
 static void on_page(struct round *r, struct leg *leg)
@@ -191,7 +230,8 @@ static void on_page(struct round *r, struct leg *leg)
         s->cut->views[leg->node] = 0;
     if (err == -EHOSTDOWN || err == -EACCES)
         round_explain(r, &s->job.why);
-    if ((err == -EHOSTDOWN || err == -EBADMSG) && round_pending(r) > 0)
+    if (err == 0 ? !has_compared_homes(s, r)
+                 : (err == -EHOSTDOWN || err == -EBADMSG) && round_pending(r) > 0)
         return;
     if (err != -EHOSTDOWN) {
         conclude(s, err);
@@ -207,6 +247,11 @@ static void scan_step(struct job *job)
     struct scan *s = container_of(job, struct scan, job);
     struct round *r;
 
+    if (job->op.round != NULL && cut_is_covered(s->cut, job->op.round) &&
+        merge(s, job->op.round) == 0 && has_compared_homes(s, job->op.round)) {
+        conclude(s, 0);
+        return;
+    }
     job->op.layout = client_layout(job->op.c);
     if (!select_nodes(s->cut, true) && !select_nodes(s->cut, false)) {
         job_finish(job, job->why.msg[0] != '\0'

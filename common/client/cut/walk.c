@@ -2,8 +2,8 @@
  * walk.c - one page of the files of a cut.
  *
  * The names below a prefix come from the keys there, and from the source of each directory move
- * that leads there. A page of each is collected, as far as all of them reach. Then the renames of
- * single keys are resolved, and the rows sorted by name.
+ * that leads there. A page of each is collected, as far as all of them reach. Then renames of
+ * single keys and aliases are resolved, and the rows sorted by name.
  */
 #include "common/client/cut/cut_impl.h"
 
@@ -15,6 +15,9 @@
 #include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
 
+/* Whose record the row that is being resolved has. */
+enum stop { AT_NAME, AT_FIRST_HOME, AT_INTERNAL_HOME };
+
 struct walk {
     struct job job;
     struct cut *cut;
@@ -23,6 +26,8 @@ struct walk {
     size_t n_collected;             /* sources: the prefix itself, and then each move */
     struct buf prefix, start_after; /* of the source being scanned */
     size_t n_resolved;              /* rows */
+    enum stop stop;
+    struct record_copy alias; /* of that row, unless it is AT_NAME */
     struct cut_page page;           /* of the last scan or lookup */
 };
 
@@ -157,7 +162,6 @@ static int resolve_marker(const struct cut *cut, struct cut_row *row)
     struct move_origin origin = marker_origin(&rec);
     const struct cut_move *m = origin.number != 0 ? cut_move_of(cut, origin.from) : NULL;
     const struct record *source = origin.number != 0 ? cut_fixed(cut, origin.from) : NULL;
-    struct record_copy copy;
     struct buf attrs = {0};
     int err = marker_set_claim(rec.attrs, (struct move_claim){0}, &attrs);
 
@@ -166,29 +170,75 @@ static int resolve_marker(const struct cut *cut, struct cut_row *row)
         rec.rdev = origin.number;
     rec.attrs = buf_span(&attrs);
     if (err == 0)
-        err = record_copy(&rec, &copy);
-    if (err == 0) {
-        record_copy_fini(&row->rec);
-        row->rec = copy;
-    }
+        err = record_replace(&row->rec, &rec);
     buf_fini(&attrs);
     return err;
 }
 
-/* 0, -ENOMEM, or -EINPROGRESS: see need(). */
+/* These return 0, an error, or -EINPROGRESS: see need(). */
+static int resolve_intent(struct walk *w, struct cut_row *row)
+{
+    const struct record *target;
+    struct note intent;
+
+    if (!record_intent(&row->rec.rec, &intent))
+        return 0;
+    target = need(w, intent.key);
+    if (target == NULL)
+        return -EINPROGRESS;
+    return record_resolve(&row->rec, record_outcome(target, intent.id) == RENAME_COMMITTED);
+}
+
+/* Gives the row the next key at which its alias's home may be, and the record there. */
+static int go_to_home(struct walk *w, struct cut_row *row, struct alias alias)
+{
+    const struct record *home;
+
+    buf_clear(&row->key);
+    if (w->stop == AT_NAME)
+        buf_add_span(&row->key, alias.home);
+    else
+        link_internal_key(&row->key, alias.group, alias.home);
+    if (row->key.err < 0)
+        return row->key.err;
+    home = need(w, buf_span(&row->key));
+    if (home == NULL)
+        return -EINPROGRESS;
+    if (cut_is_denied(home))
+        return err_set(&w->job.why, -EACCES, "%s is linked to a file beyond the token's prefix",
+                       log_quote(row->name.data, row->name.len));
+    w->stop++;
+    return record_replace(&row->rec, home);
+}
+
+static int resolve_alias(struct walk *w, struct cut_row *row)
+{
+    int err = resolve_intent(w, row);
+
+    if (err == 0 && w->stop == AT_NAME)
+        err = record_is_alias(&row->rec.rec) ? record_replace(&w->alias, &row->rec.rec) : 1;
+    while (err == 0) {
+        struct alias alias = record_alias(&w->alias.rec);
+
+        if (record_has_link(&row->rec.rec, alias.group, alias.id))
+            return 0;
+        if (w->stop == AT_INTERNAL_HOME) /* it dangles */
+            return record_replace(&row->rec, &(struct record){0});
+        err = go_to_home(w, row, alias);
+        if (err == 0)
+            err = resolve_intent(w, row);
+    }
+    return err < 0 ? err : 0;
+}
+
 static int resolve(struct walk *w, struct cut_row *row)
 {
-    struct note intent;
-    int err = 0;
+    int err = resolve_alias(w, row);
 
-    if (record_intent(&row->rec.rec, &intent)) {
-        const struct record *target = need(w, intent.key);
-
-        if (target == NULL)
-            return -EINPROGRESS;
-        err = record_resolve(&row->rec, record_outcome(target, intent.id) == RENAME_COMMITTED);
-    }
-    if (err == 0 && key_is_marker(buf_span(&row->name)) && row->rec.rec.attrs.len > 0)
+    if (err < 0)
+        return err;
+    w->stop = AT_NAME;
+    if (key_is_marker(buf_span(&row->name)) && row->rec.rec.attrs.len > 0)
         err = resolve_marker(w->cut, row);
     return err;
 }
@@ -254,6 +304,7 @@ static void walk_finish(struct job *job, int err)
     buf_fini(&w->prefix);
     buf_fini(&w->start_after);
     cut_page_fini(&w->page);
+    record_copy_fini(&w->alias);
 }
 
 struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_page *out,

@@ -1,0 +1,23 @@
+/* catalog_io.h - the arguments with which any client reads and changes the catalog. */
+#ifndef KVFS_COMMON_CLIENT_CAPTURE_CATALOG_IO_H
+#define KVFS_COMMON_CLIENT_CAPTURE_CATALOG_IO_H
+
+#include "common/client/client.h"
+#include "common/proto/catalog.h"
+
+struct read_args catalog_read_args(void);
+/* Returns the error of that read or of catalog_decode(), and explains it in why. */
+int catalog_of_result(const struct read_result *res, struct catalog *out, struct err *why);
+
+struct catalog_change {
+    /* Called like an edit_fn, with the present catalog to change. */
+    int (*apply)(void *ctx, struct catalog *c);
+    void *ctx;
+};
+/* Borrows the change until the write's done(). The caller has checked for format 3. */
+struct write_args catalog_write_args(struct catalog_change *change);
+
+/* 0, or -EOPNOTSUPP with advice in why: the cluster's format has no snapshots. */
+int catalog_check_format(struct health *h, struct err *why);
+
+#endif

@@ -1,0 +1,25 @@
+/* copy.h - stores one file of a cut as a key of a snapshot. */
+#ifndef KVFS_COMMON_CLIENT_CAPTURE_COPY_H
+#define KVFS_COMMON_CLIENT_CAPTURE_COPY_H
+
+#include "common/client/cut/cut.h"
+
+/* True if the copy of this record makes new blocks, unless an earlier copy has them. */
+bool copy_needs_blocks(const struct record *rec);
+/* True if `copy` was made of this very version. */
+bool copy_is_of(const struct record *copy, const struct record *rec);
+/*
+ * Returns the rdev of a file's copy. It has an inode number of its own, or programs would take it
+ * for the live file.
+ */
+uint64_t copy_rdev(const struct record *rec, uint64_t number);
+
+struct copy_args {
+    uint64_t number;           /* of the snapshot, which nobody else writes */
+    const struct cut_row *row; /* borrowed until done(), and the cut stays open */
+    struct block_ref shared;   /* the root of an earlier copy of this version, or a hole */
+};
+/* An operation as in client.h. Errors are those of a write. */
+struct op *copy_start(struct client *c, const struct copy_args *args, op_done_fn *done, void *arg);
+
+#endif

@@ -1,0 +1,89 @@
+/* cluster_catalog.c - reads, changes and describes the catalog, and waits for a capture. */
+#include "common/cluster/cluster_catalog.h"
+
+#include "common/cluster/peers.h"
+#include "common/proto/tiers.h"
+
+int cluster_read_catalog(struct cluster *c, struct waiter *w, struct catalog *out, struct err *why)
+{
+    struct read_args args = catalog_read_args();
+    struct read_result res = {0};
+    int err;
+
+    if (catalog_check_format(cluster_health(c), NULL) == 0)
+        (void)cluster_read(c, &args, w, &res);
+    err = catalog_of_result(&res, out, why);
+    read_result_fini(&res);
+    return err;
+}
+
+int cluster_change_catalog(struct cluster *c, struct catalog_change change, struct waiter *w,
+                           struct err *why)
+{
+    struct write_args args = catalog_write_args(&change);
+    struct write_result res = {0};
+    int err = catalog_check_format(cluster_health(c), why);
+
+    if (err == 0)
+        err = cluster_write(c, &args, w, &res);
+    if (err < 0 && res.why.msg[0] != '\0')
+        err_set(why, err, "%s: %s",
+                res.certain ? "nothing was changed" : "the change may or may not have been made",
+                res.why.msg);
+    write_result_fini(&res);
+    return err;
+}
+
+static struct op *start_capture(struct client *c, void *args, op_done_fn *done, void *arg)
+{
+    return client_capture(c, args, done, arg);
+}
+
+int cluster_capture(struct cluster *c, struct capture_args *args, struct waiter *w, struct err *why)
+{
+    return cluster_run(c, start_capture, args, w, why);
+}
+
+static void snap_json(struct json *j, const struct snap *s, struct span scope)
+{
+    json_begin(j, '{');
+    json_key(j, "name");
+    json_str(j, s->name);
+    json_key(j, "state");
+    json_text(j, s->state == SNAP_COMPLETE ? "complete" : "creating");
+    json_key(j, "tier");
+    json_text(j, tier_word(s->tier));
+    json_field_key(j, "prefix", s->prefix);
+    if (s->state == SNAP_COMPLETE) {
+        json_key(j, "taken");
+        peers_json_wall(j, s->time_us);
+    }
+    if (span_has_prefix(s->prefix, scope)) {
+        json_key(j, "keys");
+        json_u64(j, s->n_keys);
+        json_key(j, "bytes");
+        json_u64(j, s->n_bytes);
+    }
+    json_end(j, '}');
+}
+
+void catalog_json(struct json *j, const struct catalog *c, struct span scope)
+{
+    json_begin(j, '{');
+    json_key(j, "snapshots");
+    json_begin(j, '[');
+    for (unsigned i = 0; i < c->n; i++)
+        if (snap_overlaps(&c->snaps[i], scope))
+            snap_json(j, &c->snaps[i], scope);
+    json_end(j, ']');
+    json_key(j, "schedule");
+    json_begin(j, '{');
+    for (enum tier t = TIER_HOURLY; t < N_TIERS; t++) {
+        if (c->keep[t] > 0) {
+            json_key(j, tier_word(t));
+            json_u64(j, c->keep[t]);
+        }
+    }
+    json_end(j, '}');
+    json_end(j, '}');
+}

@@ -1,0 +1,281 @@
+/* commands.c - kvctl snapshot create, list, delete and schedule. */
+#include <inttypes.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "common/cluster/cluster_catalog.h"
+#include "common/proto/tiers.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
+#include "ctl/base/progress.h"
+
+/* --- create ----------------------------------------------------------------------------------- */
+
+static atomic_bool interrupted;
+
+/* A second signal ends the process; the nodes then clean up. */
+static void on_signal(int signum)
+{
+    interrupted = true;
+    signal(signum, SIG_DFL);
+}
+
+static int on_tick(void *ctx, const struct snap *so_far)
+{
+    struct progress *progress = ctx;
+
+    progress->n_keys = so_far->n_keys;
+    progress->n_bytes = so_far->n_bytes;
+    progress_update(progress);
+    return interrupted ? -EINTR : 0;
+}
+
+static int report_created(const struct ctl *ctl, const struct snap *s, struct progress *progress)
+{
+    struct json j = {.out = &(struct buf){0}};
+    char verb[CATALOG_NAME_LEN_MAX + 32];
+
+    progress->n_keys = s->n_keys;
+    progress->n_bytes = s->n_bytes;
+    if (s->n_keys == 0 && s->prefix.len > 0)
+        output_warn("no key begins with '%s'", ctl_option(ctl, "prefix"));
+    if (!ctl->json) {
+        snprintf(verb, sizeof(verb), "Created the snapshot %s:", ctl->operands[0]);
+        progress_print(progress, stdout, verb);
+        return 0;
+    }
+    json_begin(&j, '{');
+    field_text(&j, "name", ctl->operands[0]);
+    progress_json(progress, &j);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+static int run_create(struct ctl *ctl, struct err *err)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+    struct progress progress;
+    struct capture_args args = {{.name = span_str(ctl->operands[0])}, on_tick, &progress};
+    enum tier tier = tier_of_name(args.snap.name);
+    int rc;
+
+    if (snap_check_name(args.snap.name, err) < 0 ||
+        ctl_option_prefix(ctl, &args.snap.prefix, err) != EXIT_OK)
+        return EXIT_USAGE;
+    if (tier != TIER_MANUAL)
+        return err_set(err, EXIT_USAGE, "names that begin with '%s-' are those of the schedule",
+                       tier_word(tier));
+    rc = ctl_connect(ctl, err);
+    if (rc < 0)
+        return rc;
+    for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
+        if (signal(signals[i], on_signal) == SIG_IGN)
+            signal(signals[i], SIG_IGN);
+    progress_start(&progress);
+    rc = cluster_capture(ctl->cluster, &args, NULL, err);
+    progress_end(&progress);
+    if (rc == -EINTR)
+        err_set(err, rc, "interrupted");
+    return rc < 0 ? err_wrap(err, rc, "cannot create the snapshot")
+                  : report_created(ctl, &args.snap, &progress);
+}
+
+const struct command snapshot_create_command = {
+    .name = "snapshot create",
+    .operands = "NAME",
+    .summary = "keep all keys as they are at this instant",
+    .details = "The cluster stays in use.",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .options = {{"prefix", "PREFIX", "only the keys that begin with it"}},
+    .run = run_create,
+};
+
+/* --- list ------------------------------------------------------------------------------------- */
+
+static void add_row(struct table *t, const struct snap *s)
+{
+    time_t seconds = (time_t)(s->time_us / 1000000);
+    char taken[40] = "being created";
+    struct tm tm;
+
+    if (s->state == SNAP_COMPLETE && gmtime_r(&seconds, &tm) != NULL)
+        (void)strftime(taken, sizeof(taken), "%FT%TZ", &tm);
+    table_cell(t, "%.*s", (int)s->name.len, s->name.data);
+    table_cell(t, "%s", taken);
+    table_cell(t, "%" PRIu64, s->n_keys);
+    table_cell(t, "%s", output_size(s->n_bytes).text);
+    table_cell(t, "%.*s", (int)s->prefix.len, s->prefix.data);
+}
+
+static int print_snapshots(const struct catalog *c)
+{
+    static const char *const headings[] = {"NAME", "TAKEN", ">KEYS", ">SIZE", "PREFIX", NULL};
+    struct table t;
+
+    table_init(&t, headings);
+    for (unsigned i = 0; i < c->n; i++)
+        add_row(&t, &c->snaps[i]);
+    return table_print(&t);
+}
+
+static int print_schedule(const struct catalog *c)
+{
+    unsigned n = 0;
+
+    for (enum tier t = TIER_HOURLY; t < N_TIERS; t++)
+        if (c->keep[t] > 0)
+            printf("%s %s=%" PRIu32, n++ == 0 ? "Schedule:" : "", tier_word(t), c->keep[t]);
+    puts(n > 0 ? "" : "There is no schedule.");
+    return 0;
+}
+
+/* With --json, prints the whole catalog. */
+static int show(struct ctl *ctl, int (*print)(const struct catalog *c), struct err *err)
+{
+    struct json j = {.out = &(struct buf){0}};
+    struct catalog c;
+    int rc = cluster_read_catalog(ctl->cluster, NULL, &c, err);
+
+    if (rc < 0)
+        return rc;
+    if (ctl->json)
+        catalog_json(&j, &c, (struct span){0});
+    rc = ctl->json ? output_json(stdout, &j) : print(&c);
+    catalog_fini(&c);
+    return rc;
+}
+
+static int run_list(struct ctl *ctl, struct err *err)
+{
+    int rc = ctl_connect(ctl, err);
+
+    return rc < 0 ? rc : show(ctl, print_snapshots, err);
+}
+
+const struct command snapshot_list_command = {
+    .name = "snapshot list",
+    .summary = "list the snapshots, oldest first",
+    .details = "SIZE is that of the files. 'kvctl status' shows the space that snapshots hold.",
+    .run = run_list,
+};
+
+/* --- delete ----------------------------------------------------------------------------------- */
+
+static int remove_named(void *name, struct catalog *c)
+{
+    struct snap *s = catalog_find(c, span_str(name));
+
+    if (s == NULL)
+        return -ENOENT;
+    catalog_remove(c, s);
+    return 0;
+}
+
+static int run_delete(struct ctl *ctl, struct err *err)
+{
+    struct json j = {.out = &(struct buf){0}};
+    char *name = ctl->operands[0];
+    int rc;
+
+    if (snap_check_name(span_str(name), err) < 0)
+        return EXIT_USAGE;
+    rc = ctl_connect(ctl, err);
+    if (rc == 0)
+        rc = cluster_change_catalog(ctl->cluster, (struct catalog_change){remove_named, name}, NULL,
+                                    err);
+    if (rc < 0)
+        return rc == -ENOENT ? err_set(err, rc, "there is no snapshot '%s'", name) : rc;
+    if (!ctl->json) {
+        output_line("Deleted the snapshot %s.", name);
+        return 0;
+    }
+    json_begin(&j, '{');
+    field_text(&j, "deleted", name);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+const struct command snapshot_delete_command = {
+    .name = "snapshot delete",
+    .operands = "NAME",
+    .summary = "delete a snapshot",
+    .details = "The nodes free its space in the background.",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .run = run_delete,
+};
+
+/* --- schedule --------------------------------------------------------------------------------- */
+
+static int parse_tier(const char *text, uint32_t keep[N_TIERS], struct err *err)
+{
+    for (enum tier t = TIER_HOURLY; t < N_TIERS; t++) {
+        size_t len = strlen(tier_word(t));
+        const char *count;
+        unsigned long n;
+
+        if (strncmp(text, tier_word(t), len) != 0 || text[len] != '=')
+            continue;
+        count = text + len + 1;
+        n = strtoul(count, NULL, 10);
+        if (count[strspn(count, "0123456789")] != '\0' || n < 1 || n > TIERS_KEEP_MAX)
+            return err_set(err, EXIT_USAGE, "%s: '%s' is not a number from 1 to %u", tier_word(t),
+                           count, TIERS_KEEP_MAX);
+        if (keep[t] != 0)
+            return err_set(err, EXIT_USAGE, "%s is given twice", tier_word(t));
+        keep[t] = (uint32_t)n;
+        return EXIT_OK;
+    }
+    return err_set(err, EXIT_USAGE, "'%s' is not hourly=N, daily=N or weekly=N, or 'off' alone",
+                   text);
+}
+
+static int parse_schedule(const struct ctl *ctl, uint32_t keep[N_TIERS], struct err *err)
+{
+    if (ctl->n_operands == 1 && strcmp(ctl->operands[0], "off") == 0)
+        return EXIT_OK;
+    for (unsigned i = 0; i < ctl->n_operands; i++)
+        if (parse_tier(ctl->operands[i], keep, err) != EXIT_OK)
+            return EXIT_USAGE;
+    if (keep[TIER_HOURLY] + keep[TIER_DAILY] + keep[TIER_WEEKLY] > TIERS_KEEP_MAX)
+        return err_set(err, EXIT_USAGE, "a schedule keeps at most %u snapshots", TIERS_KEEP_MAX);
+    return EXIT_OK;
+}
+
+static int set_schedule(void *ctx, struct catalog *c)
+{
+    const struct catalog *wanted = ctx;
+
+    if (memcmp(c->keep, wanted->keep, sizeof(c->keep)) != 0)
+        c->scheduled_us = wanted->scheduled_us;
+    memcpy(c->keep, wanted->keep, sizeof(c->keep));
+    return 0;
+}
+
+static int run_schedule(struct ctl *ctl, struct err *err)
+{
+    struct catalog wanted = {0};
+    int rc = parse_schedule(ctl, wanted.keep, err);
+
+    if (rc == 0)
+        rc = ctl_connect(ctl, err);
+    if (rc == 0 && ctl->n_operands > 0) {
+        wanted.scheduled_us = cluster_now(ctl->cluster).now_us;
+        rc = cluster_change_catalog(ctl->cluster, (struct catalog_change){set_schedule, &wanted},
+                                    NULL, err);
+    }
+    return rc != 0 ? rc : show(ctl, print_schedule, err);
+}
+
+const struct command snapshot_schedule_command = {
+    .name = "snapshot schedule",
+    .operands = "[TIER=N...|off]",
+    .summary = "have the cluster take snapshots, or show when it does",
+    .details = "TIER is hourly, daily or weekly, in UTC. The nodes keep the last N of each, and\n"
+               "delete older ones. The snapshots of a tier that is left out stay as they are.",
+    .n_operands_max = N_TIERS - 1,
+    .run = run_schedule,
+};

@@ -1,0 +1,173 @@
+/*
+ * restore.c - kvctl snapshot restore. It compares twice within one cut: to show the plan, and to
+ * carry it out. So it touches no other names than those that it has counted.
+ */
+#include <inttypes.h>
+
+#include "ctl/backup/saved_range.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/output.h"
+#include "ctl/snapshot/rollback.h"
+
+#define N_EXAMPLES 5u
+
+static const struct {
+    const char *verb, *field;
+} actions[N_DIFFERENCES] = {
+    [DIFF_NONE] = {"leave unchanged", "unchanged"},
+    [DIFF_MISSING] = {"bring back", "created"},
+    [DIFF_CHANGED] = {"replace", "replaced"},
+    [DIFF_EXTRA] = {"delete", "deleted"},
+};
+
+struct restoration {
+    struct comparison_args compare;
+    struct rollback *rollback;
+    struct progress progress;
+    uint64_t counts[N_DIFFERENCES];
+    struct buf examples[N_DIFFERENCES]; /* the first names, as u16 bytes */
+};
+
+static int count(void *ctx, const struct name_pair *p)
+{
+    struct restoration *r = ctx;
+
+    if (r->counts[p->difference]++ < N_EXAMPLES && p->difference != DIFF_NONE)
+        buf_bytes16(&r->examples[p->difference], p->name);
+    r->progress.n_keys++;
+    progress_update(&r->progress);
+    return rollback_note(r->rollback, p);
+}
+
+static int apply(void *ctx, const struct name_pair *p)
+{
+    struct restoration *r = ctx;
+
+    r->progress.n_keys += p->difference != DIFF_NONE;
+    r->progress.done = r->progress.n_keys;
+    progress_update(&r->progress);
+    return rollback_apply(r->rollback, p);
+}
+
+static uint64_t n_changes(const struct restoration *r)
+{
+    return r->counts[DIFF_MISSING] + r->counts[DIFF_CHANGED] + r->counts[DIFF_EXTRA];
+}
+
+static void print_plan(const struct restoration *r, const char *name)
+{
+    if (n_changes(r) == 0) {
+        output_line("Nothing differs from the snapshot %s.", name);
+        return;
+    }
+    output_line("To return to the snapshot %s, this will:", name);
+    for (enum difference d = DIFF_MISSING; d < N_DIFFERENCES; d++) {
+        struct cursor c = cursor_of(buf_span(&r->examples[d]));
+
+        output_line("  %s %" PRIu64 " key%s", actions[d].verb, r->counts[d],
+                    r->counts[d] == 1 ? "" : "s");
+        while (cursor_left(&c) > 0) {
+            struct span key = cursor_bytes16(&c);
+
+            output_line("    %.*s", (int)key.len, key.data);
+        }
+        if (r->counts[d] > N_EXAMPLES)
+            output_line("    ...");
+    }
+    fflush(stdout);
+}
+
+static int report(const struct ctl *ctl, const struct restoration *r, bool applied)
+{
+    struct json j = {.out = &(struct buf){0}};
+
+    if (!ctl->json) {
+        if (applied && n_changes(r) > 0)
+            progress_print(&r->progress, stdout, "Restored");
+        return 0;
+    }
+    json_begin(&j, '{');
+    for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)
+        field_number(&j, actions[d].field, r->counts[d]);
+    field_flag(&j, "applied", applied);
+    json_end(&j, '}');
+    return output_json(stdout, &j);
+}
+
+static int carry_out(struct restoration *r, struct err *err)
+{
+    int rc;
+
+    progress_start(&r->progress);
+    r->progress.total = n_changes(r);
+    r->compare.visit = apply;
+    rc = rollback_finish(r->rollback, n_changes(r) > 0 ? differences_visit(&r->compare, err) : 0);
+    progress_end(&r->progress);
+    return rc < 0 ? err_wrap(err, rc, "only some keys were restored; run it again") : 0;
+}
+
+static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *err)
+{
+    bool dry_run = ctl_option(ctl, "dry-run") != NULL;
+    int rc;
+
+    progress_start(&r->progress);
+    r->compare.visit = count;
+    rc = differences_visit(&r->compare, err);
+    progress_end(&r->progress);
+    if (rc < 0)
+        return err_wrap(err, rc, "nothing was changed");
+    if (!ctl->json)
+        print_plan(r, ctl->operands[0]);
+    if (!dry_run && n_changes(r) > 0)
+        rc = ctl_confirm(ctl, err);
+    if (rc == 0 && !dry_run)
+        rc = carry_out(r, err);
+    return rc < 0 ? rc : report(ctl, r, !dry_run);
+}
+
+static int run(struct ctl *ctl, struct err *err)
+{
+    struct restoration r = {.compare.ctx = &r};
+    struct saved_range saved = {0};
+    struct span prefix;
+    int rc;
+
+    if (snap_check_name(span_str(ctl->operands[0]), err) < 0 ||
+        ctl_option_prefix(ctl, &prefix, err) != EXIT_OK)
+        return EXIT_USAGE;
+    rc = ctl_connect(ctl, err);
+    if (rc == 0)
+        rc = saved_range_find(&saved, ctl->cluster, ctl->operands[0], prefix, err);
+    r.compare.cluster = ctl->cluster;
+    r.compare.number = saved.number;
+    r.compare.prefix = saved.prefix;
+    if (rc == 0)
+        rc = cluster_cut_open(ctl->cluster, saved.prefix, &r.compare.cut, err);
+    if (rc == 0) /* Then the cut has all its keys, whatever happens to it. */
+        rc = saved_range_confirm(&saved, ctl->cluster, err);
+    if (rc == 0)
+        rc = rollback_new(ctl->cluster, &r.progress, err, &r.rollback);
+    if (rc == 0)
+        rc = plan_and_restore(ctl, &r, err);
+    rollback_free(r.rollback);
+    cluster_cut_close(ctl->cluster, r.compare.cut);
+    saved_range_fini(&saved);
+    for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)
+        buf_fini(&r.examples[d]);
+    return rc;
+}
+
+const struct command snapshot_restore_command = {
+    .name = "snapshot restore",
+    .operands = "NAME",
+    .summary = "make the keys what they are in a snapshot",
+    .details = "It shows what it will bring back, replace and delete, and asks on a terminal.\n"
+               "Keys change one by one, so stop the programs that use them first.",
+    .n_operands_min = 1,
+    .n_operands_max = 1,
+    .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
+                {"dry-run", NULL, "only show the plan"},
+                {"yes", NULL, "do not ask"}},
+    .run = run,
+};

@@ -1,0 +1,25 @@
+/*
+ * rollback.h - makes live names what they are in a snapshot, many at a time. Large values share
+ * their blocks with it. Calls block, and return 0 or -errno with a text in err.
+ */
+#ifndef KVFS_CTL_SNAPSHOT_ROLLBACK_H
+#define KVFS_CTL_SNAPSHOT_ROLLBACK_H
+
+#include "ctl/base/progress.h"
+#include "ctl/snapshot/differences.h"
+
+struct rollback;
+
+/* Borrows its arguments. It counts the keys and bytes that it has changed in *progress. */
+int rollback_new(struct cluster *cluster, struct progress *progress, struct err *err,
+                 struct rollback **out);
+void rollback_free(struct rollback *r); /* accepts NULL */
+
+/* Call for every pair before any is applied: it finds the files that restored names link to. */
+int rollback_note(struct rollback *r, const struct name_pair *p);
+/* Begins to undo the pair's difference. */
+int rollback_apply(struct rollback *r, const struct name_pair *p);
+/* Waits for all that was begun, also after an error. Returns rc if that is one. */
+int rollback_finish(struct rollback *r, int rc);
+
+#endif

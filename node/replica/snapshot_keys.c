@@ -1,0 +1,226 @@
+/* snapshot_keys.c - erases the keys of dead snapshots, and measures what the others hold. */
+#include "node/replica/snapshot_keys.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/replica/present.h"
+#include "node/replica/replica_impl.h"
+#include "node/replica/scan.h"
+#include "node/replica/stored_tree.h"
+
+#define SURVEY_STEP 512u /* records or index blocks */
+
+static bool is_at_snapshot(struct store *s, struct store_iter *it)
+{
+    return s->ops->iter_valid(it) && key_class_of(s->ops->iter_key(it)) == KEY_SNAPSHOT;
+}
+
+int replica_has_snapshots(struct replica *r)
+{
+    struct store *s = r->opts.store;
+    struct store_iter *it;
+    int ret = s->ops->iter_new(s, &it);
+
+    if (ret < 0)
+        return ret;
+    s->ops->iter_seek(it, key_rules(KEY_SNAPSHOT)->prefix);
+    ret = is_at_snapshot(s, it) ? 1 : s->ops->iter_err(it);
+    s->ops->iter_free(it);
+    return ret;
+}
+
+/* --- erasing ---------------------------------------------------------------------------------- */
+
+struct doomed {
+    unsigned n;
+    struct buf names;
+    struct span keys[STORE_DROP_MAX]; /* in names */
+    unsigned slots[STORE_DROP_MAX];
+    struct present before[STORE_DROP_MAX];
+    struct block_ref roots[STORE_DROP_MAX];
+};
+
+/* A snapshot that lives costs one seek. */
+static int find_doomed(struct store *s, const struct catalog *c, struct buf *pos, struct doomed *d)
+{
+    struct store_iter *it;
+    int err = s->ops->iter_new(s, &it);
+
+    if (err < 0)
+        return err;
+    s->ops->iter_seek(it, pos->len > 0 ? buf_span(pos) : key_rules(KEY_SNAPSHOT)->prefix);
+    while (pos->err == 0 && d->n < STORE_DROP_MAX && is_at_snapshot(s, it)) {
+        struct span key = s->ops->iter_key(it);
+        uint64_t number = key_number(key);
+
+        buf_clear(pos);
+        if (catalog_is_dead(c, number)) {
+            buf_bytes16(&d->names, key);
+            d->n++;
+            buf_add_span(pos, key);
+            s->ops->iter_next(it);
+        } else if (number < c->last_number) {
+            key_derive(pos, KEY_SNAPSHOT, number + 1, (struct span){0});
+            s->ops->iter_seek(it, buf_span(pos));
+        } else {
+            break;
+        }
+    }
+    err = pos->err < 0 ? pos->err : d->names.err < 0 ? d->names.err : s->ops->iter_err(it);
+    s->ops->iter_free(it);
+    return err;
+}
+
+/* An erased tree gets a lease like a replaced one, for those who still read it. */
+static int drop_locked(struct replica *r, struct doomed *d)
+{
+    struct pin pin;
+    int err = 0;
+
+    for (unsigned i = 0; err == 0 && i < d->n; i++) {
+        err = present_load(r, d->keys[i], false, &d->before[i]);
+        d->roots[i] = d->before[i].rec.root;
+    }
+    if (err < 0)
+        return err;
+    leases_pin(r->leases, &pin, span_of(d->roots, d->n * sizeof(d->roots[0])));
+    err = store_drop_many(r->opts.store, d->keys, d->n);
+    for (unsigned i = 0; i < d->n; i++) {
+        present_dropped_locked(r, d->keys[i], &d->before[i], err);
+        replica_tree_repaired(r, d->keys[i]);
+        if (d->roots[i].level > 0)
+            leases_retire(r->leases, d->roots[i]);
+    }
+    leases_unpin(r->leases, &pin);
+    leases_collect_later(r->leases); /* a single block comes with the READ of its record */
+    return err;
+}
+
+int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct buf *pos)
+{
+    struct doomed *d = calloc(1, sizeof(*d));
+    struct cursor names;
+    int ret = d != NULL ? find_doomed(r->opts.store, c, pos, d) : -ENOMEM;
+
+    if (ret == 0 && d->n > 0) {
+        names = cursor_of(buf_span(&d->names));
+        for (unsigned i = 0; i < d->n; i++) {
+            d->keys[i] = cursor_bytes16(&names);
+            d->slots[i] = promises_slot(d->keys[i]);
+        }
+        pthread_mutex_lock(&r->install_lock); /* replica_erase() takes no key's lock */
+        promises_lock_many(r->promises, d->slots, d->n);
+        ret = drop_locked(r, d);
+        promises_unlock_many(r->promises, d->slots, d->n);
+        pthread_mutex_unlock(&r->install_lock);
+    }
+    if (ret < 0 || d->n < STORE_DROP_MAX)
+        buf_fini(pos);
+    if (d == NULL)
+        return ret;
+    for (unsigned i = 0; i < d->n; i++)
+        present_fini(&d->before[i]);
+    ret = ret < 0 ? ret : (int)d->n;
+    buf_fini(&d->names);
+    free(d);
+    return ret;
+}
+
+/* --- measuring -------------------------------------------------------------------------------- */
+
+static int visit_block(struct space_survey *t, struct block_ref ref, uint64_t len)
+{
+    uint64_t id = block_id(ref), bit = UINT64_C(1) << id % 64, seen = id_map_get(&t->seen, id | 63);
+
+    if (block_is_hole(ref) || (seen & bit))
+        return 0;
+    if (ref.level > 0)
+        buf_add(&t->unread, &ref, sizeof(ref));
+    else if (t->phase == SPACE_OF_SNAPSHOTS)
+        t->n_bytes += len;
+    return t->unread.err < 0 ? t->unread.err : id_map_set(&t->seen, id | 63, seen | bit);
+}
+
+/* A block that is gone or corrupt is left out. */
+static int visit_children(struct replica *r, struct space_survey *t)
+{
+    struct index_block index;
+    struct block_ref ref;
+    int err;
+
+    t->unread.len -= sizeof(ref);
+    memcpy(&ref, t->unread.data + t->unread.len, sizeof(ref));
+    err = index_block_load(r->opts.store, ref, &index);
+    for (unsigned i = 0; err == 0 && i < index.n; i++)
+        err = visit_block(t, index.children[i], BLOCK_LEN_MAX);
+    return err == -EBADMSG ? 0 : err;
+}
+
+static int visit_record(struct space_survey *t, struct span key, struct span encoded)
+{
+    struct record rec;
+
+    if (record_decode(encoded, key, &rec) < 0)
+        return 0;
+    if (t->phase == SPACE_OF_SNAPSHOTS)
+        t->n_bytes += key.len + encoded.len + record_flat_size(&rec);
+    return record_is_tree(&rec) ? visit_block(t, rec.root, rec.size) : 0;
+}
+
+/* Returns 1 at the end of the phase's keys. */
+static int visit_records(struct store *s, struct store_iter *it, struct space_survey *t)
+{
+    int err = 0;
+
+    if (t->pos.len == 0 && t->phase == SPACE_OF_SNAPSHOTS)
+        s->ops->iter_seek(it, key_rules(KEY_SNAPSHOT)->prefix);
+    else
+        err = scan_seek_above(s, it, buf_span(&t->pos));
+    for (unsigned n = 0; err == 0 && n < SURVEY_STEP; n++) {
+        if (t->phase == SPACE_OF_LIVE && is_at_snapshot(s, it))
+            s->ops->iter_seek(it, span_str("\1")); /* no internal key behind them has a file */
+        if (t->phase == SPACE_OF_LIVE ? !s->ops->iter_valid(it) : !is_at_snapshot(s, it))
+            return s->ops->iter_err(it) < 0 ? s->ops->iter_err(it) : 1;
+        buf_clear(&t->pos);
+        buf_add_span(&t->pos, s->ops->iter_key(it));
+        err = t->pos.err < 0 ? t->pos.err
+                             : visit_record(t, buf_span(&t->pos), s->ops->iter_record(it));
+        s->ops->iter_next(it);
+    }
+    return err;
+}
+
+int replica_measure_snapshots(struct replica *r, struct space_survey *t)
+{
+    struct store *s = r->opts.store;
+    struct store_iter *it;
+    int ret = 0;
+
+    if (t->unread.len > 0) {
+        for (unsigned n = 0; ret == 0 && n < SURVEY_STEP && t->unread.len > 0; n++)
+            ret = visit_children(r, t);
+        return ret;
+    }
+    ret = s->ops->iter_new(s, &it);
+    if (ret < 0)
+        return ret;
+    ret = visit_records(s, it, t);
+    s->ops->iter_free(it);
+    if (ret != 1 || t->unread.len > 0)
+        return ret < 0 ? ret : 0;
+    if (t->phase == SPACE_OF_SNAPSHOTS)
+        return 1;
+    t->phase = SPACE_OF_SNAPSHOTS;
+    buf_clear(&t->pos);
+    return 0;
+}
+
+void space_survey_fini(struct space_survey *t)
+{
+    buf_fini(&t->pos);
+    buf_fini(&t->unread);
+    id_map_fini(&t->seen);
+    *t = (struct space_survey){0};
+}

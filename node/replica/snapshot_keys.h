@@ -1,0 +1,33 @@
+/*
+ * snapshot_keys.h - what a node does by itself about the snapshots' keys in its store. These calls
+ * block on the disk for a short step each, on one thread.
+ */
+#ifndef KVFS_NODE_REPLICA_SNAPSHOT_KEYS_H
+#define KVFS_NODE_REPLICA_SNAPSHOT_KEYS_H
+
+#include "common/proto/catalog.h"
+#include "node/replica/id_map.h"
+#include "node/replica/replica.h"
+
+/* Returns 1 if the store has a key of any snapshot, else 0; or -errno. */
+int replica_has_snapshots(struct replica *r);
+/*
+ * Erases some keys of the snapshots that are dead by a chosen catalog, however old. It leaves no
+ * tombstones: a key that repair brings back is erased again. Returns how many, or -errno. *pos is
+ * where a pass has come to; it starts empty, and is so again at the end.
+ */
+int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct buf *pos);
+
+/* A pass that counts the bytes which deleting all snapshots would free. Starts as {0}. */
+struct space_survey {
+    enum { SPACE_OF_LIVE, SPACE_OF_SNAPSHOTS } phase;
+    uint64_t n_bytes; /* so far; a block below a root counts as full */
+    struct buf pos;
+    struct buf unread;  /* references of index blocks */
+    struct id_map seen; /* of blocks, 64 to a slot */
+};
+/* Returns 1 when n_bytes is final, 0 if there is more to do, or -errno. */
+int replica_measure_snapshots(struct replica *r, struct space_survey *t);
+void space_survey_fini(struct space_survey *t); /* leaves {0} */
+
+#endif

@@ -1,0 +1,227 @@
+"""kvctl snapshot, and snapshots over HTTP: their contents, errors, schedule and space, and what they survive."""
+import json
+import os
+import pathlib
+import random
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
+from clocks import WallClocks  # noqa: E402
+from disks import SmallDiskCluster  # noqa: E402
+from elastic import join, refusal, run  # noqa: E402
+from kvctl import kvctl  # noqa: E402
+from kvredis import RedisCluster  # noqa: E402
+from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from tokens import TokenCluster  # noqa: E402
+
+BASE = 32600
+rng = random.Random(1)
+FILES = {"a/empty": b"", "a/tiny": b"x", "a/small": rng.randbytes(3000), "a/two-blocks": rng.randbytes(50_000),
+         "a/zeros": bytes(1000), "a/large": rng.randbytes(3 * MIB + 1), "b/" + "k" * 200: b"long",
+         **{f"many/{n:04}": rng.randbytes(40) for n in range(1100)}}
+
+
+class ClockCluster(Cluster):
+    def __init__(self, **how):
+        super().__init__(start=False, **how)
+        self.clocks = WallClocks(self.dir)
+
+    def command(self, i, extra=()):
+        return self.clocks.prefix("all") + super().command(i, extra)
+
+    def pass_hours(self, n):
+        self.clocks.set("all", self.clocks.off["all"] + n * 3600)
+
+
+def store(c, files):
+    kvctl(c, "restore", "--overwrite", "-", input=tar_of(*files.items()))
+
+
+def contents(c, *options):
+    return files_of(kvctl(c, "backup", "-", *options).stdout)
+
+
+def names(c):
+    return [s["name"] for s in run(c, "snapshot", "list")["snapshots"]]
+
+
+def n_snapshot_keys(c):
+    return len(c.http("GET", "/kv?prefix_base64=AHNuYXAv&limit=10000").json()["keys"])
+
+
+def change(c):
+    store(c, {"a/small": b"new", "a/large": b"new", "a/extra": b"new", "many/0007": b"new"})
+    for key in ("a/tiny", "a/two-blocks", "many/1050"):
+        eq(c.http("DELETE", f"/kv/{key}").status, 204)
+
+
+def reading(t, c):
+    store(c, FILES)
+    longest = "/kv/" + "z" * 4096
+    eq(c.http("PUT", longest, b"z" * 100, {"Content-Type": "text/z"}).status, 201)
+    eq(run(c, "snapshot", "create", "one")["keys"], len(FILES) + 1)
+    eq(c.http("DELETE", longest).status, 204)
+    run(c, "snapshot", "create", "part", "--prefix", "a/")
+    change(c)
+    with t.claim("GET and HEAD read a snapshot, also in ranges"):
+        for key in list(FILES)[:8]:
+            assert c.http("GET", f"/kv/{key}?snapshot=one", node=2).body == FILES[key], key
+        response = c.http("GET", longest + "?snapshot=one")
+        eq((response.body, response.headers["Content-Type"]), (b"z" * 100, "text/z"))
+        eq(c.http("HEAD", "/kv/a/small?snapshot=part").headers["Content-Length"], "3000")
+        eq(c.http("GET", "/kv/a/two-blocks?snapshot=one", None, {"Range": "bytes=32760-32779"}).body,
+           FILES["a/two-blocks"][32760:32780])
+        eq([c.http(method, path).status for method, path in (
+            ("GET", "/kv/a/extra?snapshot=one"), ("GET", "/kv/many/0001?snapshot=part"), ("GET", "/kv?snapshot=no"),
+            ("GET", "/kv/a/small?snapshot=../x"), ("GET", "/kv?snapshot="), ("DELETE", "/kv/a/small?snapshot=one"))],
+           [404, 404, 404, 400, 400, 400])
+    with t.claim("a listing of a snapshot has the keys' own names, in pages"):
+        eq(c.http("GET", "/kv?snapshot=one&delimiter=/").json()["prefixes"], ["a/", "b/", "many/"])
+        first = c.http("GET", "/kv?snapshot=one&prefix=many/").json()
+        rest = c.http("GET", f"/kv?snapshot=one&prefix=many/&cursor={first['cursor']}").json()
+        eq((first["next"], [e["key"] for e in first["keys"] + rest["keys"]]), ("many/0999", list(FILES)[7:]))
+        eq([(s["name"], s["prefix"], s["keys"]) for s in c.http("GET", "/snapshots").json()["snapshots"]],
+           [("one", "", len(FILES) + 1), ("part", "a/", 6)])
+    with t.claim("backup saves a snapshot, and fails if that is deleted meanwhile"):
+        assert contents(c, "--snapshot=part") == dict(list(FILES.items())[:6])
+        assert "only keys" in refusal(c, "backup", "-", "--snapshot=part", "--prefix=b/")
+        result = []
+        with paused_backup(c, "a/", result, "--snapshot=part"):
+            run(c, "snapshot", "delete", "part")
+        eq(result[0], 1)
+
+
+def restoring(t, c):
+    changed = contents(c)
+    with t.claim("restore shows its plan, and changes nothing if the answer is no"):
+        master, terminal = os.openpty()
+        os.write(master, b"n\n")
+        plan = kvctl(c, "snapshot", "restore", "one", "--prefix=a/", stdin=terminal, stderr=terminal, code=1).stdout
+        eq(plan.decode().split()[8:], "bring back 2 keys a/tiny a/two-blocks replace 2 keys a/large a/small "
+                                      "delete 1 key a/extra".split())
+        eq(run(c, "snapshot", "restore", "one", "--dry-run")["applied"], False)
+        assert contents(c) == changed
+    with t.claim("restore makes the keys below a prefix what they were, and then finds nothing to do"):
+        stored = c.metric(1, "kvnode_block_bytes_stored_total")
+        run(c, "snapshot", "restore", "one", "--prefix=a/")
+        assert c.metric(1, "kvnode_block_bytes_stored_total") - stored < MIB
+        eq(c.http("GET", "/kv/many/0007").body, b"new")
+        run(c, "snapshot", "restore", "one", "--prefix=many/")
+        assert contents(c) == FILES
+        eq(run(c, "snapshot", "restore", "one", "--dry-run"),
+           {"unchanged": len(FILES), "created": 1, "replaced": 0, "deleted": 0, "applied": False})
+
+
+def space_and_errors(t, c):
+    with t.claim("a second snapshot of the same files stores no block"):
+        run(c, "snapshot", "create", "two")
+        stored = c.metric(1, "kvnode_blocks_stored_total")
+        run(c, "snapshot", "create", "three")
+        eq(c.metric(1, "kvnode_blocks_stored_total"), stored)
+    with t.claim("status shows the space of files that only snapshots have"):
+        eq(c.http("DELETE", "/kv/a/large").status, 204)
+        wait_until(lambda: all(3 * MIB < node["snapshot_bytes"] < 5 * MIB for node in run(c, "status")["nodes"]),
+                   60, "the nodes have measured it")
+        assert b"3 snapshots hold" in kvctl(c, "status").stdout
+    with t.claim("bad names and duplicates are refused"):
+        for name in ("", "a/b", "..", "-", "n" * 65, "caf\u00e9", "hourly-x"):
+            assert "name" in refusal(c, "snapshot", "create", "--", name, code=2), name
+        assert "already" in refusal(c, "snapshot", "create", "one")
+        for command in ("delete", "restore"):
+            assert "no snapshot 'four'" in refusal(c, "snapshot", command, "four")
+        for words in (["hourly"], ["hourly=0"], ["daily=1", "daily=2"], ["off", "daily=1"], ["hourly=900", "daily=1"]):
+            kvctl(c, "snapshot", "schedule", *words, code=2)
+        eq(names(c), ["one", "two", "three"])
+
+
+def surviving(t, c):
+    with t.claim("a snapshot outlives the one that it shares blocks with, lost disks and a change of the ring"):
+        for name in ("one", "two"):
+            run(c, "snapshot", "delete", name)
+        soon(lambda: n_snapshot_keys(c), len(FILES), 60)
+        c.kill9(1)
+        c.wipe(1)
+        c.start(1)
+        run(c, "node", "add", *join(c, 4))
+        c.kill9(2)
+        assert contents(c, "--snapshot=three") == FILES
+    with t.claim("a snapshot is made while a node is down"):
+        run(c, "snapshot", "create", "four", "--prefix=a/")
+        eq(c.http("GET", "/kv/a/small?snapshot=four").body, FILES["a/small"])
+
+
+def scheduling(t, c):
+    def hourly():
+        return [s["name"] for s in c.http("GET", "/snapshots", node=2).json()["snapshots"]
+                if s["tier"] == "hourly" and s["state"] == "complete"]
+
+    with t.claim("the nodes run the schedule, also without the first, and keep the last snapshots"):
+        c.start()
+        store(c, {"key": b"value"})
+        eq(run(c, "snapshot", "schedule", "hourly=2")["schedule"], {"hourly": 2})
+        first, = wait_until(hourly, 60, "the first snapshot is made")
+        c.kill9(1)
+        c.pass_hours(1)
+        wait_until(lambda: len(hourly()) == 2, 60, "the second is made")
+        c.pass_hours(1)
+        wait_until(lambda: first not in hourly(), 60, "the first is deleted")
+        eq([c.http("GET", f"/kv/key?snapshot={name}", node=2).body for name in hourly()], [b"value"] * 2)
+
+
+def full_disk(t, c):
+    with t.claim("a snapshot that does not fit leaves nothing behind, and status names the others"):
+        run(c, "snapshot", "create", "early")
+        n = 0
+        while c.http("PUT", f"/kv/{n}", rng.randbytes(60_000)).status == 201:
+            n += 1
+        assert "space" in refusal(c, "snapshot", "create", "late")
+        eq(names(c), ["early"])
+        soon(lambda: n_snapshot_keys(c), 0, 60)
+        problem, = json.loads(kvctl(c, "--json", "status", code=5).stdout)["problems"]
+        assert "snapshots hold" in problem["cause"], problem
+        run(c, "snapshot", "delete", "early")
+
+
+def tokens(t, c):
+    with t.claim("a token reads in a snapshot what it may read live, and changes no snapshot"):
+        c.start()
+        c.create("team", "--prefix=a/")
+        store(c, {"a/f": b"ours", "b/f": b"theirs"})
+        run(c, "snapshot", "create", "all")
+        run(c, "snapshot", "create", "theirs", "--prefix=b/")
+        eq([c.call("team", "GET", path).status for path in (
+            "/kv/a/f?snapshot=all", "/kv?prefix=a/&snapshot=all", "/kv/b/f?snapshot=all", "/kv?snapshot=all")],
+           [200, 200, 403, 403])
+        eq([(s["name"], "keys" in s) for s in c.call("team", "GET", "/snapshots").json()["snapshots"]],
+           [("all", False)])
+        for command in (["create", "x"], ["delete", "all"], ["schedule", "daily=1"]):
+            kvctl(c, "--token-file", c.file("team"), "snapshot", *command, code=4)
+        store(c, {"a/f": b"mistake"})
+        kvctl(c, "--token-file", c.file("team"), "snapshot", "restore", "all", "--prefix=a/")
+        eq(c.call("team", "GET", "/kv/a/f").body, b"ours")
+
+
+with Claims() as claims:
+    with Cluster(base_port=BASE, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
+        for part in reading, restoring, space_and_errors, surviving:
+            part(claims, cluster)
+    with ClockCluster(base_port=BASE, store="memory") as cluster:
+        scheduling(claims, cluster)
+    with TokenCluster(n=1, rf=1, base_port=BASE, store="memory") as cluster:
+        tokens(claims, cluster)
+    with claims.claim("snapshots work with Redis"), RedisCluster(n=1, rf=1, base_port=BASE, fsync="never") as cluster:
+        store(cluster, FILES)
+        run(cluster, "snapshot", "create", "one")
+        change(cluster)
+        run(cluster, "snapshot", "restore", "one")
+        assert contents(cluster) == FILES
+    with claims.claim("before the upgrade, snapshots are refused with advice"), \
+            Cluster(1, BASE, rf=1, store="memory", args=["--format", "2"]) as cluster:
+        assert "kvctl upgrade" in refusal(cluster, "snapshot", "create", "one")
+        eq(names(cluster), [])
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0:
+        with SmallDiskCluster(48, n=1, rf=1, base_port=BASE, fsync="never") as cluster:
+            full_disk(claims, cluster)
