@@ -171,6 +171,19 @@ def scheduling(t, c):
         eq([c.http("GET", f"/kv/key?snapshot={name}", node=2).body for name in hourly()], [b"value"] * 2)
 
 
+def overdue(t, c):
+    with t.claim("a snapshot that cannot be made shows as overdue"):
+        c.start()
+        store(c, {f"key-{n}": b"" for n in range(30)})
+        run(c, "snapshot", "schedule", "hourly=2")
+        soon(lambda: [c.metric(1, f"kvfs_{name}") for name in ("snapshots", "snapshot_overdue_seconds")], [1, 0], 60)
+        c.kill9(3)
+        c.pass_hours(3)
+        wait_until(lambda: c.metric(1, "kvfs_snapshot_overdue_seconds") > 3600, 20, "the metric rises")
+        problems = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"]
+        assert "snapshot_overdue" in [p["kind"] for p in problems]
+
+
 def full_disk(t, c):
     with t.claim("a snapshot that does not fit leaves nothing behind, and status names the others"):
         run(c, "snapshot", "create", "early")
@@ -210,6 +223,8 @@ with Claims() as claims:
             part(claims, cluster)
     with ClockCluster(base_port=BASE, store="memory") as cluster:
         scheduling(claims, cluster)
+    with ClockCluster(base_port=BASE, store="memory", rf=1) as cluster:
+        overdue(claims, cluster)
     with TokenCluster(n=1, rf=1, base_port=BASE, store="memory") as cluster:
         tokens(claims, cluster)
     with claims.claim("snapshots work with Redis"), RedisCluster(n=1, rf=1, base_port=BASE, fsync="never") as cluster:
