@@ -146,6 +146,16 @@ static bool is_heartbeat_due(const struct drain *d)
     return now_us(d) >= d->heartbeat_us + HEARTBEAT_US;
 }
 
+/* The renames of one file's names would queue at its home, and could time out there. */
+static bool shares_file_with_running(const struct drain *d, const struct item *it)
+{
+    for (unsigned i = 0; it->entry.group != 0 && i < d->next; i++) {
+        if (d->items[i].op != NULL && d->items[i].entry.group == it->entry.group)
+            return true;
+    }
+    return false;
+}
+
 static bool may_start(const struct drain *d, const struct item *it)
 {
     bool same_wave = d->next > 0 && it[-1].depth == it->depth;
@@ -153,7 +163,7 @@ static bool may_start(const struct drain *d, const struct item *it)
     if (d->n_running == 0)
         return d->n_changed == 0 || same_wave;
     return same_wave && d->n_running < WINDOW_KEYS &&
-           d->running_bytes + it->entry.size <= WINDOW_BYTES;
+           d->running_bytes + it->entry.size <= WINDOW_BYTES && !shares_file_with_running(d, it);
 }
 
 static void rename_some(struct drain *d)
