@@ -97,6 +97,8 @@ int cluster_read_async(struct cluster *c, const struct read_args *args, read_don
                        void *arg);
 int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
                         void *arg);
+int cluster_link_async(struct cluster *c, const struct link_args *args, write_done_fn *done,
+                       void *arg);
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                         void *arg);
 int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,

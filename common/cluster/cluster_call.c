@@ -328,6 +328,13 @@ int cluster_write_async(struct cluster *c, const struct write_args *args, write_
         c, &(struct task){.kind = TASK_WRITE, .args = args, .done.write = done, .arg = arg});
 }
 
+int cluster_link_async(struct cluster *c, const struct link_args *args, write_done_fn *done,
+                       void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_LINK, .args = args, .done.write = done, .arg = arg});
+}
+
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                         void *arg)
 {

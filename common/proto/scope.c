@@ -76,6 +76,11 @@ struct span scope_watched_key(const struct scope *s, struct span key)
     return span_of(key.data, 0);
 }
 
+bool scope_allows_record(const struct scope *s, const struct record *rec)
+{
+    return !record_is_alias(rec) || scope_allows_key(s, ROLE_READ_ONLY, rec->links.home);
+}
+
 static bool allows_alias(const struct scope *s, struct alias a)
 {
     return a.id == 0 || scope_allows_key(s, ROLE_READ_WRITE, a.home);

@@ -5,6 +5,7 @@
 #include "common/proto/message.h"
 
 #define SCOPE_PREFIX_MAX 255U
+#define SCOPE_HIDES_RECORD "the key is a hard link to a file beyond the token's prefix"
 
 /* Each role includes those before it. The numbers are stored. */
 enum role { ROLE_NONE, ROLE_READ_ONLY, ROLE_READ_WRITE, ROLE_ADMIN };
@@ -31,6 +32,8 @@ bool scope_allows_list(const struct scope *s, struct span prefix);
 bool scope_allows_watch(const struct scope *s, struct span prefix);
 /* Returns how much of a changed key an allowed watch may show; empty: none of it. */
 struct span scope_watched_key(const struct scope *s, struct span key);
+/* False for an alias whose home is beyond the scope: its record would reveal that key. */
+bool scope_allows_record(const struct scope *s, const struct record *rec);
 bool scope_allows_message(const struct scope *s, const struct message *m);
 
 #endif

@@ -17,8 +17,8 @@
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
 
-/* number, version, deleted, length of the key */
-#define CHANGE_HEAD_LEN (8u + 20u + 1u + 2u)
+/* number, version, deleted, group, length of the key */
+#define CHANGE_HEAD_LEN (8u + 20u + 1u + 8u + 2u)
 #define CHANGE_LEN_MAX (CHANGE_HEAD_LEN + STORED_KEY_LEN_MAX)
 
 _Static_assert(STORED_KEY_LEN_MAX <= UINT16_MAX, "the length of a key fits");
@@ -115,18 +115,20 @@ static void make_room_locked(struct changes *c, size_t len)
         c->n--;
 }
 
-static void add_locked(struct changes *c, struct span key, struct ballot version, bool deleted)
+static void add_locked(struct changes *c, struct change change)
 {
+    struct span key = change.key;
     uint8_t head[CHANGE_HEAD_LEN];
     struct buf b = {.data = head, .cap = sizeof(head)};
     bool at_once = key_rules(key_class_of(key))->feed == KEY_FEED_AT_ONCE;
 
     assert(key.len <= STORED_KEY_LEN_MAX);
     buf_u64(&b, c->latest + 1); /* fits into head: allocates nothing */
-    buf_u64(&b, version.counter);
-    buf_u64(&b, version.proposer);
-    buf_u32(&b, version.epoch);
-    buf_u8(&b, deleted);
+    buf_u64(&b, change.version.counter);
+    buf_u64(&b, change.version.proposer);
+    buf_u32(&b, change.version.epoch);
+    buf_u8(&b, change.deleted);
+    buf_u64(&b, change.group);
     buf_u16(&b, (uint16_t)key.len);
     assert(b.data == head && b.len == sizeof(head));
     make_room_locked(c, sizeof(head) + key.len);
@@ -142,12 +144,12 @@ static void add_locked(struct changes *c, struct span key, struct ballot version
     }
 }
 
-void changes_add(struct changes *c, struct span key, struct ballot version, bool deleted)
+void changes_add(struct changes *c, struct change change)
 {
-    if (key_rules(key_class_of(key))->feed == KEY_FEED_NEVER)
+    if (key_rules(key_class_of(change.key))->feed == KEY_FEED_NEVER)
         return;
     pthread_mutex_lock(&c->lock);
-    add_locked(c, key, version, deleted);
+    add_locked(c, change);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -157,7 +159,7 @@ void changes_gap(struct changes *c, const struct layout *installed)
         return;
     pthread_mutex_lock(&c->lock);
     c->layout = installed;
-    add_locked(c, span_str(""), (struct ballot){.epoch = installed->epoch}, false);
+    add_locked(c, (struct change){.key = span_str(""), .version.epoch = installed->epoch});
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -220,6 +222,7 @@ bool changes_next(struct cursor *from, struct change *out)
     out->version.proposer = cursor_u64(from);
     out->version.epoch = cursor_u32(from);
     out->deleted = cursor_u8(from);
+    out->group = cursor_u64(from);
     out->key = cursor_bytes16(from);
     assert(from->err == 0);
     return true;

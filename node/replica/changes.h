@@ -20,6 +20,7 @@ struct change {
     uint64_t number;
     struct ballot version;
     bool deleted;
+    uint64_t group;  /* of a file with several names (links.h); otherwise 0 */
     struct span key; /* empty: the layout of version.epoch was installed */
 };
 
@@ -35,7 +36,7 @@ uint64_t changes_life(const struct changes *c);
  * Adds a change and forgets the oldest ones if there is no room. Wakes only the thread in
  * changes_await(). Does not block.
  */
-void changes_add(struct changes *c, struct span key, struct ballot version, bool deleted);
+void changes_add(struct changes *c, struct change change); /* its number is ignored */
 /*
  * Tells watchers of a gap, before the node answers any request in this layout, which must outlive
  * them. Does nothing in epoch 0. Does not block.

@@ -313,6 +313,8 @@ int replica_answer(struct replica_request *rq, struct span key, struct answer *a
 
     if (reads_unlocked(&rq->m) && epoch_check(rq) < 0)
         return rq->err;
+    if (rq->scope != NULL && !scope_allows_record(rq->scope, &a->record))
+        return request_fail(rq, -EACCES, SCOPE_HIDES_RECORD);
     err = encode_answer(rq, key, a, out);
     return err < 0 ? request_fail(rq, err, "no memory for the answer") : 0;
 }

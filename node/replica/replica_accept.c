@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/proto/batch_frame.h"
+#include "common/proto/links.h"
 #include "common/proto/marker.h"
 #include "node/replica/epoch.h"
 #include "node/replica/present.h"
@@ -162,10 +163,14 @@ static void put_end_locked(struct accept *a)
     struct replica_request *rq = a->rq;
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
+    uint64_t group = record_is_home(&m->record) ? m->record.links.group : 0;
 
     present_put_end(r, &a->before, &a->put);
     if (r->opts.changes != NULL && !is_bare_parent(m))
-        changes_add(r->opts.changes, m->key, m->record.version, !record_is_live(&m->record));
+        changes_add(r->opts.changes, (struct change){.key = m->key,
+                                                     .version = m->record.version,
+                                                     .deleted = !record_is_live(&m->record),
+                                                     .group = group});
     if (r->opts.on_marker != NULL && key_is_marker(m->key))
         r->opts.on_marker(r->opts.on_damage_arg, m->key, marker_is_moving(m->key, &m->record));
     if (span_eq(m->key, LAYOUT_KEY))

@@ -136,6 +136,10 @@ void kv_add_version(struct service *s, struct response *r, const struct record *
         return;
     ballot_text(rec->version, version);
     response_header(r, "ETag", "\"%s\"", version);
+    if (rec->links.group != 0) {
+        response_header(r, "Kvfs-Links", "%" PRIu32, record_n_links(rec));
+        response_header(r, "Kvfs-Link-Id", "%016" PRIx64, rec->links.group);
+    }
     http_date((int64_t)now_us * 1000, date);
     if (date[0] != '\0')
         response_header(r, "Date", "%s", date);
@@ -432,6 +436,7 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
     g->key = key;
     g->snapshot = snapshot;
     g->args.from = from;
+    g->args.scope = &g->task.grant.scope;
     g->head = strcmp(method, "HEAD") == 0;
     if (!g->head && exchange_header_count(x, "Range") == 1)
         g->range = range_parse(exchange_header(x, "Range"));

@@ -10,6 +10,7 @@
 
 #include "common/base/base64.h"
 #include "common/base/json.h"
+#include "common/cluster/peers.h"
 #include "node/http/query.h"
 
 enum {
@@ -55,6 +56,11 @@ static void add_key(const struct kv_list *l, struct json *j, const struct entry 
     json_str(j, span_str(version));
     json_key(j, "mtime");
     json_str(j, span_str(mtime));
+    if (e->group != 0) {
+        json_key(j, "links");
+        json_u64(j, e->n_links);
+        peers_json_hex(j, "link_id", e->group);
+    }
     if (e->flags & ENTRY_DAMAGED) { /* on too many replicas: only the name is known */
         json_key(j, "damaged");
         json_bool(j, true);
@@ -196,6 +202,7 @@ static void list_chosen(struct task *t)
         err = snapshot_choice_apply(&l->snapshot, after);
     l->args.prefix = buf_span(prefix);
     l->args.start_after = buf_span(after);
+    l->args.scope = &t->grant.scope;
     if (err == 0)
         err = cluster_list_async(t->service->cluster, &l->args, list_done, l);
     if (err != 0)

@@ -109,19 +109,32 @@ static void add_gap(struct watch_task *w, uint32_t epoch, const char *why)
     line_end(&j);
 }
 
+static bool is_watched(const struct watch_task *w, struct span key)
+{
+    return span_has_prefix(key, w->prefix) && key_is_internal(key) == key_is_internal(w->prefix);
+}
+
+/*
+ * The other names of a linked file may be below any prefix. So its changes go to every watcher that
+ * may read it. `home` lets a mount tell the key of an internal home.
+ */
 static void add_change(struct watch_task *w, const struct change *c)
 {
+    bool is_internal_home = key_class_of(c->key) == KEY_HOME;
+    uint64_t group = is_internal_home ? key_number(c->key) : c->group;
     struct json j = {.out = &w->lines};
     char version[BALLOT_TEXT_LEN];
 
+    if (!is_watched(w, c->key) && (group == 0 || key_is_internal(w->prefix)))
+        return;
     ballot_text(c->version, version);
     line_begin(&j, w);
-    if (key_class_of(c->key) == KEY_HOME && !key_is_internal(w->prefix)) {
-        peers_json_hex(&j, "link", key_number(c->key));
-        json_field_key(&j, "home", key_placed_as(c->key));
-    } else {
+    if (is_watched(w, c->key))
         json_field_key(&j, "key", c->key);
-    }
+    else if (is_internal_home)
+        json_field_key(&j, "home", key_placed_as(c->key));
+    if (group != 0)
+        peers_json_hex(&j, "link_id", group);
     json_key(&j, "version");
     json_str(&j, span_str(version));
     json_epoch(&j, c->version.epoch);
@@ -156,14 +169,6 @@ static void greet(struct watch_task *w)
         add_gap(w, l->epoch, "the position has not been reached yet");
 }
 
-/* The names of a file with an internal home may be below any prefix. */
-static bool is_watched(const struct watch_task *w, struct span key)
-{
-    if (key_is_internal(key) == key_is_internal(w->prefix))
-        return span_has_prefix(key, w->prefix);
-    return key_class_of(key) == KEY_HOME;
-}
-
 /* Adds lines for the next changes, if there are any. Returns 0 or -ENOMEM. */
 static int fill_changes(struct watch_task *w)
 {
@@ -192,7 +197,7 @@ static int fill_changes(struct watch_task *w)
                 continue;
             }
             c.key = scope_watched_key(&w->task.grant.scope, c.key);
-            if (c.key.len > 0 && is_watched(w, c.key))
+            if (c.key.len > 0)
                 add_change(w, &c);
         }
     } while (w->batch.len > 0 && w->lines.len == 0);

@@ -250,6 +250,7 @@ static void start_write(struct task *t)
         .key = buf_span(&w->key),
         .edit = edit,
         .ctx = w,
+        .scope = &t->grant.scope,
         .patches = w->kind == APPEND,
         .report_wait_ms = w->kind == DELETE ? 0 : REPORT_WAIT_MS,
         .size_hint = exchange_bytes_in(t->x),

@@ -33,7 +33,8 @@ static void add(struct changes *c, uint64_t i, size_t len)
 
     memset(key, 'k', sizeof(key));
     memcpy(key, &i, sizeof(i));
-    changes_add(c, span_of(key, len), (struct ballot){i, 2 * i, 0}, i % 3 == 0);
+    changes_add(c, (struct change){
+                       .key = span_of(key, len), .version = {i, 2 * i, 0}, .deleted = i % 3 == 0});
 }
 
 /* Reads all changes after `after`, max bytes at a time, and checks that each is what add()

@@ -78,7 +78,7 @@ void home_plan_link(struct home_move *m, struct client *c, struct span from,
     home_move_fini(m);
     m->file = args->file;
     m->number = args->number != 0 ? args->number : link_random(c);
-    m->ctime_ns = link_now_ns(c);
+    m->ctime_ns = args->ctime_ns != 0 ? args->ctime_ns : link_now_ns(c);
     m->alias.group = link_random(c);
     m->alias.id = link_random(c);
     plan_departure(m, from, args->to, args->timeout_ms);

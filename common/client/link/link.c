@@ -3,6 +3,7 @@
  * usually remove the older name next. Each further one adds an alias, and its id to the home.
  */
 #include "common/client/link/naming.h"
+#include "common/proto/marker.h"
 
 struct linking {
     struct naming naming;
@@ -25,9 +26,9 @@ static int claim_home(void *ctx, unsigned i, const struct record *cur, struct re
     if (record_n_links(cur) >= LINKS_MAX)
         return -EMLINK;
     next->rdev = home_number(cur, l->number);
-    *effect = (struct effect){
-        .kind = EFFECT_RELINK,
-        .relink = {.added = l->added.id, .ctime_ns = link_now_ns(l->naming.job.op.c)}};
+    *effect = (struct effect){.kind = EFFECT_RELINK, .relink = {0, l->added.id, l->args->ctime_ns}};
+    if (effect->relink.ctime_ns == 0)
+        effect->relink.ctime_ns = link_now_ns(l->naming.job.op.c);
     return 0;
 }
 
@@ -59,18 +60,13 @@ static void plan_further(struct linking *l, struct span home, uint64_t group)
     l->naming.txn = &l->txn;
 }
 
-static bool is_marker(struct span key)
-{
-    return key.data[key.len - 1] == '/';
-}
-
 static int plan(struct naming *n)
 {
     struct linking *l = (struct linking *)n;
     const struct record *file = &n->from.found.rec.rec;
     struct span at = read_result_key(&n->from.found, n->from.key);
 
-    if (is_marker(at) || is_marker(n->to.key))
+    if (key_is_marker(at) || key_is_marker(n->to.key))
         return -EPERM;
     if (n->n_looks > 0 &&
         (!record_is_live(file) || (n->file != 0 && record_file_id(file) != n->file)))

@@ -125,9 +125,8 @@ bool read_follow_alias(struct read_op *rd)
 
     if (alias.id == 0 || rd->raw || rd->group != 0)
         return false;
-    if (scope != NULL && !scope_allows_key(scope, ROLE_READ_ONLY, alias.home)) {
-        err_set(&rd->res.why, 0, "the key is a hard link to a file beyond the token's prefix");
-        read_finish(rd, -EACCES);
+    if (scope != NULL && !scope_allows_record(scope, &rd->res.rec.rec)) {
+        read_finish(rd, err_set(&rd->res.why, -EACCES, SCOPE_HIDES_RECORD));
         return true;
     }
     round_drop(&rd->op);

@@ -507,7 +507,7 @@ int feed_new(const struct feed_opts *opts, struct feed **out)
     f->members[KEY] = (struct json_member){.name = "key", .coded = true};
     f->members[VERSION].name = "version";
     f->members[KIND].name = "kind";
-    f->members[LINK].name = "link";
+    f->members[LINK].name = "link_id";
     f->members[HOME] = (struct json_member){.name = "home", .coded = true};
     f->members[CLUSTER].name = "cluster_id";
     f->members[EPOCH] = (struct json_member){.name = "epoch", .number = &f->line_epoch};

@@ -195,6 +195,7 @@ static int add_item(struct list_op *l, struct span name, bool is_prefix)
     else
         buf_add_span(&item->bytes, name);
     item->renaming = e != NULL && (e->flags & ENTRY_INTENT);
+    item->version = e != NULL ? e->version : BALLOT_NONE;
     item->damaged = !is_prefix && (is_damaged(l, l->op.layout->ring, name) ||
                                    is_damaged(l, l->op.layout->next, name));
     l->n_items++;

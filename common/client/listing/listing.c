@@ -136,18 +136,17 @@ static void item_settled(struct item *item, int err, const struct err *why)
 static void on_key_settled(void *arg, struct read_result *res)
 {
     struct item *item = arg;
-    bool stopped_at_alias = record_is_alias(&res->rec.rec);
     struct entry e;
 
     item->list->res.followed &= res->err == 0 && res->followed;
-    item->damaged |= stopped_at_alias && res->err == -EBADMSG;
-    if (stopped_at_alias && res->err == -EACCES) /* the name may be seen, but not its file */
-        res->err = 0;
+    item->damaged |= res->err == -EBADMSG && record_is_alias(&res->rec.rec); /* its home is */
     if (res->err == 0 && record_is_live(&res->rec.rec)) {
         entry_of_record(&e, buf_span(&item->bytes), &res->rec.rec);
-        e.flags = 0;
         e.home = buf_span(&res->home);
         item_show(item, &e);
+    } else if (res->err == -EACCES && item->renaming) { /* the name may be seen, but not its file */
+        item_show(item, &(struct entry){.key = buf_span(&item->bytes), .version = item->version});
+        res->err = 0;
     } else if (res->err == 0) {
         item->state = ITEM_GONE;
     } else if (item->damaged && (res->err == -EBADMSG || res->err == -EHOSTDOWN)) {

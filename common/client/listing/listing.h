@@ -15,7 +15,8 @@ struct item {
     struct list_op *list;
     enum item_state state;
     bool is_prefix;
-    bool renaming;    /* listed with an intent */
+    bool renaming;    /* listed with an intent, or as an alias ... */
+    struct ballot version; /* ... in this version */
     bool damaged;     /* too many replicas find it damaged for a READ to settle it now */
     struct buf bytes; /* ITEM_SHOW: the encoded entry; else the key or prefix */
     struct op *sub;   /* settles it, while under way */

@@ -122,10 +122,10 @@ static int add_receipts(const struct run *r, const struct record *target,
         note_add(notes, &p->forward);
     for (struct cursor c = cursor_of(target->notes); note_next(&c, &n);) {
         struct rename_ref earlier = {n.id, n.key, r->t->target};
-        bool obsolete = n.kind == NOTE_RECEIPT
-                            ? outcomes_get(r->job.op.c->opts.outcomes, earlier).cleared
-                            : n.kind == NOTE_FORWARD &&
-                                  (n.file == arrived || n_forwards++ >= FORWARDS_MAX);
+        bool obsolete =
+            n.kind == NOTE_RECEIPT
+                ? outcomes_get(r->job.op.c->opts.outcomes, earlier).cleared
+                : n.kind == NOTE_FORWARD && (n.file == arrived || n_forwards++ >= FORWARDS_MAX);
 
         if (!obsolete)
             note_add(notes, &n);
