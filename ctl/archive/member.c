@@ -12,12 +12,23 @@
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
 
-#define FORMAT_VERSION 1u
+#define FORMAT_FILE 1u
+#define FORMAT_LINK 2u /* with copy_of. Archives without hard links stay readable by 0.2.0 */
+
+static bool is_users_xattr(struct span name)
+{
+    static const char *const spaces[] = {"user.", "security.", "trusted.", "system.posix_acl_"};
+
+    for (size_t i = 0; i < sizeof(spaces) / sizeof(spaces[0]); i++)
+        if (span_has_prefix(name, span_str(spaces[i])))
+            return memchr(name.data, 0, name.len) == NULL;
+    return false;
+}
 
 bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value)
 {
     if (kind == ATTR_XATTR)
-        return span_has_prefix(name, span_str("user.")) && memchr(name.data, 0, name.len) == NULL;
+        return is_users_xattr(name);
     for (size_t i = 0; i < value.len; i++)
         if (iscntrl(value.data[i])) /* a content type ends up in an HTTP header */
             return false;
@@ -36,7 +47,7 @@ int member_encode(struct buf *out, const struct tar_member *m)
     enum attr_kind kind;
     int rc;
 
-    buf_u8(&bytes, FORMAT_VERSION);
+    buf_u8(&bytes, m->copy_of.len > 0 ? FORMAT_LINK : FORMAT_FILE);
     buf_bytes16(&bytes, m->key);
     buf_u64(&bytes, m->rec.size);
     buf_u32(&bytes, m->rec.mode);
@@ -47,6 +58,8 @@ int member_encode(struct buf *out, const struct tar_member *m)
     buf_u64(&bytes, (uint64_t)m->rec.ctime_ns);
     buf_u64(&bytes, (uint64_t)m->rec.atime_ns);
     buf_bytes16(&bytes, m->symlink);
+    if (m->copy_of.len > 0)
+        buf_bytes16(&bytes, m->copy_of);
     for (size_t pos = 0; attr_next(m->rec.attrs, &pos, &kind, &name, &value) == 1;)
         if (member_keeps_attr(kind, name, value))
             attr_add(&bytes, kind, name, value);
@@ -74,8 +87,9 @@ static int decode_fields(struct span fields, struct tar_member *out)
 {
     struct cursor c = cursor_of(fields);
     struct tar_member m = {0};
+    unsigned format = cursor_u8(&c);
 
-    if (cursor_u8(&c) != FORMAT_VERSION)
+    if (format != FORMAT_FILE && format != FORMAT_LINK)
         return -EPROTO;
     m.key = cursor_bytes16(&c);
     m.rec.size = cursor_u64(&c);
@@ -87,6 +101,11 @@ static int decode_fields(struct span fields, struct tar_member *out)
     m.rec.ctime_ns = (int64_t)cursor_u64(&c);
     m.rec.atime_ns = (int64_t)cursor_u64(&c);
     m.symlink = cursor_bytes16(&c);
+    if (format == FORMAT_LINK) {
+        m.copy_of = cursor_bytes16(&c);
+        if (key_check(m.copy_of) < 0 || m.rec.size > 0)
+            return -EBADMSG;
+    }
     m.rec.attrs = cursor_bytes(&c, cursor_left(&c));
     if (c.err != 0 || key_check(m.key) < 0 || !attrs_are_valid(m.rec.attrs) ||
         m.rec.rdev != member_device(&m.rec) || (m.symlink.len > 0 && m.symlink.len != m.rec.size))

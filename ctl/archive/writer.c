@@ -13,6 +13,7 @@
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/proto/keypath.h"
+#include "ctl/archive/link_table.h"
 #include "ctl/archive/member.h"
 
 /* For keys without a usable path. In the root, this is the name of no key. */
@@ -29,6 +30,7 @@ struct writer {
     uint64_t n_spare;
     struct buf text;
     struct buf last_key;
+    struct link_table first_names; /* by group: the path with its NUL, and the key */
     bool is_file[KEY_LEN_MAX + 1]; /* by length: that prefix of last_key unpacks as no directory */
 };
 
@@ -204,10 +206,48 @@ static void set_sparse_map(struct archive_entry *entry, const struct writer_key 
             archive_entry_sparse_add_entry(entry, (int64_t)e->offset, (int64_t)e->length);
 }
 
+/* Call after set_path(). */
+static int note_first_name(struct writer *w, const struct writer_key *k)
+{
+    int rc;
+
+    if (k->rec->links.group == 0)
+        return 0;
+    buf_add_span(&w->text, k->key);
+    rc = w->text.err != 0
+             ? w->text.err
+             : link_table_add(&w->first_names, k->rec->links.group, buf_span(&w->text));
+    return rc < 0 ? err_set(w->err, rc, "cannot note a hard link: %s", strerror(-rc)) : 0;
+}
+
+int writer_link_key(struct writer *w, const struct writer_key *k)
+{
+    struct span first = link_table_find(&w->first_names, k->rec->links.group);
+    struct tar_member m = {.key = k->key, .rec = *k->rec};
+    size_t path_size;
+
+    if (first.len == 0)
+        return 0;
+    path_size = strlen((const char *)first.data) + 1;
+    m.copy_of = span_of(first.data + path_size, first.len - path_size);
+    m.rec.size = w->size = 0;
+    m.rec.attrs = span_of(NULL, 0);
+    archive_entry_clear(w->entry);
+    archive_entry_set_size(w->entry, 0);
+    set_stat(w->entry, k->rec, S_IFREG);
+    archive_entry_copy_hardlink(w->entry, (const char *)first.data);
+    if (set_path(w, k) < 0 || set_xattrs(w, &m) < 0)
+        return -ENOMEM;
+    if (check(w, archive_write_header(w->archive, w->entry)) < 0)
+        return -EIO;
+    return writer_end_key(w) < 0 ? -EIO : 1;
+}
+
 int writer_begin_key(struct writer *w, const struct writer_key *k)
 {
     struct tar_member m = {.key = k->key, .rec = *k->rec};
     mode_t type = type_of(k);
+    int rc;
 
     w->offset = 0;
     w->size = type == S_IFREG ? k->rec->size : 0;
@@ -223,8 +263,13 @@ int writer_begin_key(struct writer *w, const struct writer_key *k)
         memcpy(target, k->head.data, k->head.len);
         archive_entry_copy_symlink(w->entry, target);
     }
-    if (set_path(w, k) < 0 || set_xattrs(w, &m) < 0)
-        return -ENOMEM;
+    rc = set_path(w, k);
+    if (rc == 0)
+        rc = note_first_name(w, k);
+    if (rc == 0)
+        rc = set_xattrs(w, &m);
+    if (rc < 0)
+        return rc;
     w->state = IN_KEY;
     return check(w, archive_write_header(w->archive, w->entry));
 }
@@ -292,5 +337,6 @@ void writer_free(struct writer *w)
     hash_stream_free(w->checksum);
     buf_fini(&w->text);
     buf_fini(&w->last_key);
+    link_table_fini(&w->first_names);
     free(w);
 }

@@ -25,6 +25,11 @@ int writer_new(FILE *file, struct err *err, struct writer **out);
 int writer_begin_key(struct writer *w, const struct writer_key *k);
 int writer_data(struct writer *w, uint64_t offset, struct span bytes);
 int writer_end_key(struct writer *w);
+/*
+ * In place of these three: if the archive has the key's file under another name already, adds a
+ * hard link to that and returns 1. Otherwise returns 0 and does nothing. Needs no head or data.
+ */
+int writer_link_key(struct writer *w, const struct writer_key *k);
 /* Ends the archive and flushes the file. Without this call, tar too finds it truncated. */
 int writer_finish(struct writer *w);
 void writer_free(struct writer *w);

@@ -124,6 +124,8 @@ static int finish_read(struct backup *b, int rc)
     struct key_read *r = &b->reads[window_pop(&b->window)];
     struct span name = buf_span(&b->page.rows[r->row].name);
 
+    if (rc == 0)
+        source_follow_alias(&b->source, name, &r->res);
     if (rc == 0 && b->source.kind == SOURCE_SALVAGE &&
         (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
         output_warn("skipped '%.*s': no remaining node can read it", (int)name.len, name.data);

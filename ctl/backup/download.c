@@ -122,8 +122,11 @@ static int copy_data(const struct download *d, const struct writer_key *k,
 int download_key(const struct download *d, struct writer_key k, const struct read_result *found)
 {
     struct buf map = {0};
-    int rc = map_data(d, found, &map);
+    int rc = writer_link_key(d->writer, &k);
 
+    if (rc != 0)
+        return rc < 0 ? rc : 0;
+    rc = map_data(d, found, &map);
     k.data = (const void *)map.data;
     k.n_data = map.len / sizeof(struct extent);
     if (rc == 0)

@@ -4,6 +4,8 @@
  *
  * Files get new inode numbers, since the saved ones may live on under other names. These derive
  * from the key and a random seed, which also tells the keys of this run from those that existed.
+ *
+ * As in tar, a member replaces a name and never writes through it to the file's other names.
  */
 #include <fcntl.h>
 #include <inttypes.h>
@@ -12,6 +14,8 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/proto/rename_note.h"
+#include "ctl/archive/link_table.h"
 #include "ctl/backup/upload.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -19,6 +23,7 @@
 
 #define N_WRITES 64u
 #define WRITE_BYTES_MAX (16u << 20)
+#define NAME_IS_TAKEN (-EBUSY) /* the failed condition of a key that must be deleted first */
 
 struct key_write {
     const struct restore *restore;
@@ -27,6 +32,8 @@ struct key_write {
     uint64_t n_bytes; /* read from the archive */
     struct patch patch;
     struct write_args args;
+    struct buf link_to;    /* unless empty, the key becomes a hard link to this one, by ... */
+    struct link_args link; /* ... these */
     int rc;
     struct err why;
     sem_t *done;
@@ -38,6 +45,9 @@ struct restore {
     bool overwrite;
     uint64_t seed;
     uint64_t n_existing, n_broken_links;
+    /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
+    struct link_table stand_ins;
+    bool copies_links; /* the user was told that the cluster has no hard links */
     uint64_t n_bytes_writing;
     struct window window;
     struct key_write writes[N_WRITES];
@@ -72,6 +82,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (!may_replace(w->restore, w->args.key, cur))
         return -EEXIST;
+    if (record_is_home(cur))
+        return NAME_IS_TAKEN;
     next->rec.mode = rec->mode;
     next->rec.uid = rec->uid;
     next->rec.gid = rec->gid;
@@ -94,26 +106,79 @@ static void on_written(void *arg, struct write_result *res)
     sem_post(w->done);
 }
 
+static struct key_write *push_write(struct restore *r, struct span key)
+{
+    unsigned slot = window_push(&r->window);
+    struct key_write *w = &r->writes[slot];
+
+    *w = (struct key_write){.restore = r, .done = &r->window.done[slot]};
+    buf_add_span(&w->key, key);
+    w->args = (struct write_args){.key = buf_span(&w->key), .edit = edit, .ctx = w};
+    return w;
+}
+
 /* Takes *extents. */
 static void start_write(struct restore *r, const struct tar_member *m, struct buf *extents,
                         uint64_t n_bytes)
 {
-    unsigned slot = window_push(&r->window);
-    struct key_write *w = &r->writes[slot];
-    int rc;
+    struct key_write *w = push_write(r, m->key);
+    int rc = w->key.err != 0 ? w->key.err : record_copy(&m->rec, &w->rec);
 
-    *w = (struct key_write){.restore = r, .extents = *extents, .n_bytes = n_bytes};
+    w->extents = *extents;
     *extents = (struct buf){0};
+    w->n_bytes = n_bytes;
     r->n_bytes_writing += m->rec.size;
-    buf_add_span(&w->key, m->key);
     w->patch = extents_patch(&w->extents, m->rec.size);
-    w->args = (struct write_args){buf_span(&w->key), edit, w, .size_hint = m->rec.size};
-    w->done = &r->window.done[slot];
-    rc = w->key.err != 0 ? w->key.err : record_copy(&m->rec, &w->rec);
+    w->args.size_hint = m->rec.size;
     if (rc == 0)
         rc = cluster_write_async(r->from.cluster, &w->args, on_written, w);
     if (rc < 0)
         on_written(w, &(struct write_result){.err = rc});
+}
+
+static void start_link(struct restore *r, const struct tar_member *m, const struct record *file)
+{
+    struct key_write *w = push_write(r, m->key);
+    int rc;
+
+    buf_add_span(&w->link_to, m->copy_of);
+    w->link = (struct link_args){.from = buf_span(&w->link_to),
+                                 .to = w->args.key,
+                                 .file = record_file_id(file),
+                                 .ctime_ns = file->ctime_ns};
+    rc = w->key.err != 0 ? w->key.err : w->link_to.err;
+    if (rc == 0)
+        rc = cluster_link_async(r->from.cluster, &w->link, on_written, w);
+    if (rc < 0)
+        on_written(w, &(struct write_result){.err = rc});
+}
+
+static int edit_away(void *ctx, const struct record *cur, struct value cur_value,
+                     struct draft *next)
+{
+    const struct key_write *w = ctx;
+
+    (void)cur_value;
+    next->rec.flags = RECORD_TOMBSTONE;
+    return may_replace(w->restore, w->args.key, cur) ? 0 : -EEXIST;
+}
+
+/* Deletes the key, if it may be replaced, and tries again. */
+static void retry_on_free_name(struct restore *r, struct key_write *w)
+{
+    struct write_args away = {.key = w->args.key, .edit = edit_away, .ctx = w};
+    struct write_result res = {0};
+
+    if (cluster_write(r->from.cluster, &away, NULL, &res) == 0) {
+        write_result_fini(&res);
+        if (w->link_to.len > 0)
+            (void)cluster_link(r->from.cluster, &w->link, NULL, &res);
+        else
+            (void)cluster_write(r->from.cluster, &w->args, NULL, &res);
+    }
+    w->rc = res.err;
+    w->why = res.why;
+    write_result_fini(&res);
 }
 
 /* Waits for the oldest write. Returns its error, unless rc is one already. */
@@ -121,6 +186,8 @@ static int finish_write(struct restore *r, int rc)
 {
     struct key_write *w = &r->writes[window_pop(&r->window)];
 
+    if (rc == 0 && w->rc == (w->link_to.len > 0 ? -EEXIST : NAME_IS_TAKEN))
+        retry_on_free_name(r, w);
     if (w->rc == 0) {
         r->from.progress->n_keys++;
     } else if (w->rc == -EEXIST) {
@@ -134,13 +201,15 @@ static int finish_write(struct restore *r, int rc)
     extents_fini(&w->extents);
     record_copy_fini(&w->rec);
     buf_fini(&w->key);
+    buf_fini(&w->link_to);
     return rc;
 }
 
 static bool is_writing(const struct restore *r, struct span key)
 {
     for (unsigned i = 0; key.len > 0 && i < N_WRITES; i++)
-        if (span_eq(buf_span(&r->writes[i].key), key))
+        if (span_eq(buf_span(&r->writes[i].key), key) ||
+            span_eq(buf_span(&r->writes[i].link_to), key))
             return true;
     return false;
 }
@@ -170,7 +239,20 @@ static bool is_link_target(const struct restore *r, const struct tar_member *lin
             ((rec->mode ^ link->rec.mode) & ALLPERMS) == 0);
 }
 
-/* kvfs has no hard links, so the member becomes a copy. */
+/* If not, the member becomes a copy. */
+static bool can_link(struct restore *r, const struct tar_member *m, const struct record *file)
+{
+    bool has_links = health_format(cluster_health(r->from.cluster)) >= 3;
+
+    if (!has_links && !r->copies_links)
+        output_warn("hard links are restored as copies until kvctl upgrade");
+    else if (record_n_links(file) >= LINKS_MAX)
+        output_warn("restored '%.*s' as a copy: its file has %u names", (int)m->key.len,
+                    m->key.data, LINKS_MAX);
+    r->copies_links |= !has_links;
+    return has_links && record_n_links(file) < LINKS_MAX;
+}
+
 static int restore_link(struct restore *r, struct tar_member m, struct buf *extents)
 {
     struct read_result target = {0};
@@ -180,6 +262,8 @@ static int restore_link(struct restore *r, struct tar_member m, struct buf *exte
         output_warn("skipped '%.*s': it is a hard link to '%.*s', which was not restored",
                     (int)m.key.len, m.key.data, (int)m.copy_of.len, m.copy_of.data);
         r->n_broken_links++;
+    } else if (rc == 0 && can_link(r, &m, &target.rec.rec)) {
+        start_link(r, &m, &target.rec.rec);
     } else if (rc == 0) {
         m.rec = target.rec.rec;
         rc = m.rec.size > 0 ? extents_add(extents, 0, snapshot_ref(target.snapshot)) : 0;
@@ -214,12 +298,25 @@ static int restore_value(struct restore *r, const struct tar_member *m, struct b
     return rc;
 }
 
-static int restore_member(struct restore *r, const struct tar_member *m)
+/* Returns the key under which this run stores what the archive has under `key`. */
+static struct span key_here(const struct restore *r, struct span key)
 {
+    struct span stand_in = key.len > 0 && !span_has_prefix(key, r->prefix)
+                               ? link_table_find(&r->stand_ins, hash_xxh3(key))
+                               : span_of(NULL, 0);
+
+    return stand_in.len > 0 ? stand_in : key;
+}
+
+static int restore_member(struct restore *r, const struct tar_member *member)
+{
+    struct tar_member here = *member, *m = &here;
     struct buf extents = {0};
     int rc = 0;
 
-    if (!span_has_prefix(m->key, r->prefix))
+    m->key = key_here(r, m->key);
+    m->copy_of = key_here(r, m->copy_of);
+    if (!span_has_prefix(m->key, r->prefix) || span_eq(m->key, m->copy_of))
         return 0;
     while (window_is_full(&r->window) || r->n_bytes_writing > WRITE_BYTES_MAX ||
            is_writing(r, m->key) || is_writing(r, m->copy_of))
@@ -244,6 +341,9 @@ static int verify_member(struct restore *r, const struct tar_member *m)
         progress_update(progress);
     }
     progress->n_keys++;
+    if (rc == 0 && m->copy_of.len > 0 && span_has_prefix(m->key, r->prefix) &&
+        !span_has_prefix(m->copy_of, r->prefix))
+        rc = link_table_add(&r->stand_ins, hash_xxh3(m->copy_of), m->key);
     return output_blame_key(r->from.err, rc, m->key);
 }
 
@@ -347,6 +447,7 @@ static int run_restore(struct ctl *ctl, struct err *err)
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
     close(fd);
+    link_table_fini(&r.stand_ins);
     if (rc == 0)
         rc = report(ctl, &r, "Restored");
     if (rc == 0 && r.n_existing > 0)

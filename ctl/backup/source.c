@@ -141,6 +141,17 @@ struct read_args source_read_args(const struct source *s, const struct cut_row *
     };
 }
 
+void source_follow_alias(const struct source *s, struct span key, struct read_result *res)
+{
+    struct read_args args = {
+        .key = key, .want_value = true, .length = CHUNK_SIZE, .from = READ_ONE};
+
+    if (s->kind != SOURCE_SALVAGE || res->err < 0 || !record_is_alias(&res->rec.rec))
+        return;
+    read_result_fini(res);
+    (void)cluster_read(s->cluster, &args, NULL, res);
+}
+
 static int list_children(struct source *s, struct span prefix, bool *out, struct err *err)
 {
     struct cut_page page = {0};

@@ -40,6 +40,8 @@ int source_next_page(struct source *s, struct span prefix, uint32_t limit, struc
                      struct err *err);
 /* Returns the READ that brings a row's record and the first bytes of its value. */
 struct read_args source_read_args(const struct source *s, const struct cut_row *row);
+/* If that read has found an alias, replaces *res by its file, or by an error. */
+void source_follow_alias(const struct source *s, struct span key, struct read_result *res);
 /* Sets *out to whether some name begins with that of row i of the page, and '/'. */
 int source_has_child(struct source *s, const struct cut_page *page, size_t i, bool *out,
                      struct err *err);

@@ -203,7 +203,7 @@ with (Claims() as t,
         eq(json.loads(kvctl(target, "restore", "--json", "-", input=backup(source, "nothing")).stdout)["keys"], 0)
 
     for dialect, times in (("posix", ["st_mtime_ns"]), ("gnu", [])):
-        with t.claim(f"an ordinary {dialect} archive restores, with hard links as copies"):
+        with t.claim(f"an ordinary {dialect} archive restores, with its hard links"):
             top = work / dialect / dialect
             make_tree(top)
             for name in ("size-0", "size-1", "size-65537"):
