@@ -111,9 +111,9 @@ bool ns_is_linearizable(const struct ns_history *h)
 
 void ns_print(FILE *out, const struct ns_history *h)
 {
-    static const char *const kinds[NS_KINDS] = {
-        "read", "create", "append",    "append-to-file", "unlink",
-        "link", "rename", "noreplace", "whiteout",       "exchange"};
+    static const char *const kinds[NS_KINDS] = {"read",     "create",  "append", "append-to-file",
+                                                "unlink",   "link",    "rename", "noreplace",
+                                                "whiteout", "exchange"};
     static const char *const outcomes[] = {"unknown", "ok", "ENOENT", "EEXIST", "no effect"};
 
     for (const struct ns_op *op = h->ops; op < h->ops + h->n; op++)

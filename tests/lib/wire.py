@@ -31,23 +31,30 @@ def block_ref(data):
     return b"\0" + b"test-series" + bytes(4) + checksum(data)
 
 
-def record(key, counter, value, notes, tree):
+def alias(group, home, link_id=1):
+    return struct.pack("<IBQQ", 1, 3, group, link_id) + sized(home, "H")
+
+
+def record(key, counter, value, notes, tree, links=b""):
     size = 1 << 20 if tree else len(value)
-    head = b"KVR\2" + struct.pack("<I4Q3I4QBQ", 2 * tree + 4 * bool(notes), counter, 7, 1, size, *[0] * 7, 1, counter)
+    head = b"KVR\3" if links else b"KVR\2"
+    head += struct.pack("<I4Q3I4QBQ", 2 * tree + 4 * bool(notes), counter, 7, 1, size, 0, 0, 0, bool(links), 0, 0, 0, 1,
+                        counter)
     head += sized(b"") + sized(checksum(value) if value else b"") + struct.pack("<IQ", 0, 1) + bytes(24 * tree)
-    head += sized(notes) if notes else b""
+    head += (sized(notes) if notes else b"") + links
     return head + checksum(checksum(key) + checksum(head))
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0):
+            form=0, links=b""):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
     counter = int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
+    stored = record(key, counter, value, notes, tree, links)
     fields = {
         "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
-        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(record(key, counter, value, notes, tree)) + bytes(4 * tree),
+        "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(stored) + bytes(4 * tree),
         "READ": bytes(len(ballot) + 16) + ballot * (flag == "PROMISE"),
         "LIST": struct.pack("<HI", 0, 100),
         "HELLO": struct.pack("<IQB", node, 0, 0) + sized(b"") + bytes(8 * (flag == "MARK")),

@@ -588,6 +588,33 @@ static unsigned count_writes(const char *setting, const char *steps, struct stor
     return n;
 }
 
+/* --- a crowd of names ------------------------------------------------------------------------- */
+
+#define CROWD 100u
+
+struct guest {
+    struct run *run;
+    char name[8], moved[8];
+    struct link_args link;
+    struct rename_args rename;
+};
+
+static int edit_any(void *ctx, const struct record *source, const struct record *target,
+                    struct record *next)
+{
+    (void)ctx, (void)source, (void)target, (void)next;
+    return 0;
+}
+
+static void on_guest_done(void *arg, struct write_result *res)
+{
+    struct run *run = ((struct guest *)arg)->run;
+
+    if (res->err < 0)
+        fail_msg("%s: %s", strerror(-res->err), res->why.msg);
+    run->n_busy--;
+}
+
 /* --- tests ------------------------------------------------------------------------------------ */
 
 static void link_and_unlink_take_one_write_more_than_a_rename(void **state)
@@ -613,23 +640,63 @@ static void a_write_through_any_name_is_one_write(void **state)
     assert_int_equal(left.n_internal, 1);
 }
 
+static void changes_of_names_take_the_documented_writes(void **state)
+{
+    struct stored left;
+
+    (void)state;
+    assert_int_equal(count_writes("c0", "l01", &left), 3);
+    assert_int_equal(count_writes("c0 l01", "l02", &left), 3);
+    assert_int_equal(count_writes("c0 l01", "u0", &left), 2);
+    assert_int_equal(count_writes("c0 l01", "u1", &left), 4);
+    assert_int_equal(count_writes("c0 l01", "m02", &left), 5);
+    assert_int_equal(count_writes("c0 l01 c2", "m20", &left), 7);
+}
+
 static void an_exchange_leaves_ordinary_records(void **state)
 {
     struct stored left;
 
     (void)state;
-    (void)count_writes("c0 c1", "x01", &left);
+    assert_int_equal(count_writes("c0 c1", "x01", &left), 10);
     assert_int_equal(left.n_names, 2);
     assert_int_equal(left.n_ids + left.n_aliases + left.n_intents + left.n_internal, 0);
+}
+
+static void many_names_of_one_file_are_made_and_renamed_at_once(void **state)
+{
+    static struct guest crowd[CROWD];
+    struct client *c;
+    struct run run;
+
+    (void)state;
+    planted = HONEST;
+    run_init(&run, (struct sim_opts){.seed = schedule_first_seed(2), .may_batch = true}, 5000);
+    c = run.actors[0].client->client;
+    perform(&run.actors[0], NS_CREATE, 0, 0);
+    for (struct guest *m = crowd; m < crowd + CROWD; m++, run.n_busy++) {
+        m->run = &run;
+        snprintf(m->name, sizeof(m->name), "n%u", run.n_busy);
+        snprintf(m->moved, sizeof(m->moved), "m%u", run.n_busy);
+        m->link = (struct link_args){.from = span_str(names[0]), .to = span_str(m->name)};
+        m->rename = (struct rename_args){m->link.to, span_str(m->moved), .edit = edit_any};
+        assert_non_null(client_link(c, &m->link, on_guest_done, m));
+    }
+    await_actors(&run);
+    for (struct guest *m = crowd; m < crowd + CROWD; m++, run.n_busy++)
+        assert_non_null(client_rename(c, &m->rename, on_guest_done, m));
+    await_actors(&run);
+    assert_int_equal(perform(&run.actors[1], NS_READ, 0, 0)->seen.n_links, CROWD + 1);
+    snapshot_unref(run.byte);
+    sim_free(run.sim);
 }
 
 static void a_crash_at_any_step_loses_and_leaks_nothing(void **state)
 {
     static const char *const scripts[] = {
-        "c0 l01",            "c0 l01 l02",        "c0 l01 u0",        "c0 l01 u1",
-        "c0 l01 u1 u0",      "c0 l01 m02",        "c0 l01 m12",       "c0 l01 c2 m20",
-        "c0 l01 c2 m21",     "c0 l01 u1 c2 m20",  "c0 c1 x01",        "c0 w01",
-        "c0 l01 w02",        "c0 l01 c2 l23 x02", "c0 l01 c2 l23 m02"};
+        "c0 l01",     "c0 l01 l02", "c0 l01 u0",     "c0 l01 u1",         "c0 l01 u1 u0",
+        "c0 l01 m02", "c0 l01 m12", "c0 l01 c2 m20", "c0 l01 c2 m21",     "c0 l01 u1 c2 m20",
+        "c0 c1 x01",  "c0 w01",     "c0 l01 w02",    "c0 l01 c2 l23 x02", "c0 l01 c2 l23 m02"};
 
     (void)state;
     planted = HONEST;
@@ -677,7 +744,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(link_and_unlink_take_one_write_more_than_a_rename),
         cmocka_unit_test(a_write_through_any_name_is_one_write),
+        cmocka_unit_test(changes_of_names_take_the_documented_writes),
         cmocka_unit_test(an_exchange_leaves_ordinary_records),
+        cmocka_unit_test(many_names_of_one_file_are_made_and_renamed_at_once),
         cmocka_unit_test(a_crash_at_any_step_loses_and_leaks_nothing),
         cmocka_unit_test(concurrent_changes_of_names_are_linearizable),
         cmocka_unit_test(they_are_so_amid_faults),
