@@ -81,6 +81,13 @@ bool scope_allows_record(const struct scope *s, const struct record *rec)
     return !record_is_alias(rec) || scope_allows_key(s, ROLE_READ_ONLY, rec->links.home);
 }
 
+struct record scope_conceal_alias(const struct scope *s, struct record alias)
+{
+    alias.links.home = span_str(s->prefix[0] == '?' ? "!" : "?");
+    alias.notes = span_of(NULL, 0);
+    return alias;
+}
+
 static bool allows_alias(const struct scope *s, struct alias a)
 {
     return a.id == 0 || scope_allows_key(s, ROLE_READ_WRITE, a.home);

@@ -34,6 +34,8 @@ bool scope_allows_watch(const struct scope *s, struct span prefix);
 struct span scope_watched_key(const struct scope *s, struct span key);
 /* False for an alias whose home is beyond the scope: its record would reveal that key. */
 bool scope_allows_record(const struct scope *s, const struct record *rec);
+/* Returns such an alias without its notes, and with a made-up home that is beyond the scope too. */
+struct record scope_conceal_alias(const struct scope *s, struct record alias);
 bool scope_allows_message(const struct scope *s, const struct message *m);
 
 #endif

@@ -277,17 +277,26 @@ static struct view *get_open(struct cuts *c, uint64_t cut)
     return v;
 }
 
-static void add_row(const struct message *m, struct view_row row, struct answer *a,
+static void add_row(const struct replica_request *rq, struct view_row row, struct answer *a,
                     struct buf *rows)
 {
+    struct buf concealed = {0};
     struct record rec;
 
-    if (record_decode(row.record, row.key, &rec) < 0)
+    if (record_decode(row.record, row.key, &rec) < 0) {
         row.record = (struct span){0};
-    else if ((m->flags & MSG_UNSETTLED) && !record_is_in_transit(row.key, &rec) &&
-             !record_is_home(&rec))
+    } else if ((rq->m.flags & MSG_UNSETTLED) && !record_is_in_transit(row.key, &rec) &&
+               !record_is_home(&rec)) {
         return;
+    } else if (rq->scope != NULL && !scope_allows_record(rq->scope, &rec)) {
+        rec = scope_conceal_alias(rq->scope, rec);
+        record_encode(&concealed, row.key, &rec);
+        row.record = buf_span(&concealed);
+    }
     view_row_add(rows, row);
+    if (concealed.err < 0)
+        rows->err = concealed.err;
+    buf_fini(&concealed);
     a->n_entries++;
 }
 
@@ -308,7 +317,7 @@ static int read_page(struct replica_request *rq, const struct view *v, struct an
         if (a->more)
             break;
         if (layout_is_replica(v->layout, row.key, rq->r->opts.self))
-            add_row(m, row, a, rows);
+            add_row(rq, row, a, rows);
         buf_clear(next);
         buf_add_span(next, row.key);
         err = next->err;

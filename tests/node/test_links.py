@@ -37,10 +37,15 @@ def tar_of_links(*files):
     return out.getvalue()
 
 
+def settle(name):
+    """A failed write clears the intent that kvctl may have left, which would otherwise change the ETag later."""
+    eq(call("PUT", name, b"", **{"If-None-Match": "*"}).status, 412)
+
+
 def make(*files):
     kvctl(c, "restore", "-", input=tar_of_links(*files))
-    for _, name, *_ in files:  # a failed write clears the intents that kvctl has left, which would change the ETag
-        eq(call("PUT", name, b"", **{"If-None-Match": "*"}).status, 412)
+    for _, name, *_ in files:
+        settle(name)
 
 
 def call(method, key, body=None, token="admin", **headers):
@@ -151,6 +156,8 @@ with Claims() as t:
             for kind, flag in ("READ", None), ("READ", "SETTLE"), ("PREPARE", None):
                 answer = c.send("team", kind, b"team/window", flag)
                 eq((answer.status, b"other/" in answer.body), (403, False))
+            said = kvctl(c, "--token-file", c.file("team"), "backup", "--prefix=team/", "-", code=4).stderr
+            assert b"team/window" in said and b"beyond" in said, said
             eq(call("GET", "other/a").body, b"secret!")
 
         with t.claim("it cannot store an alias of such a file, and one with a wrong id leads nowhere"):
@@ -187,6 +194,7 @@ with Claims() as t:
             eq([call("GET", f"day/{day}/large").body for day in range(3)], [b"newer", b"newer", LARGE])
             kvctl(c, "restore", "--overwrite", path)
             eq(groups("day/"), before)
+            settle("day/0/large")
             check_one_file(["day/0/large", "day/1/large", "day/2/large"], LARGE)
 
         with t.claim("a salvage keeps the links"):

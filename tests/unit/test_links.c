@@ -139,6 +139,23 @@ static void a_token_cannot_have_others_make_its_alias(void **state)
     }
 }
 
+static void a_concealed_alias_names_no_key_and_stays_beyond_the_scope(void **state)
+{
+    struct alias secret = alias_to("secret");
+
+    (void)state;
+    for (const char *prefix = "t?!"; *prefix != '\0'; prefix++) {
+        struct record shown = record_as_alias(&plain, &secret);
+        struct scope s;
+
+        shown.notes = span_str("secret");
+        assert_int_equal(scope_init(&s, ROLE_READ_ONLY, span_of(prefix, 1)), 0);
+        shown = scope_conceal_alias(&s, shown);
+        assert_true(shown.links.home.len == 1 && shown.notes.len == 0);
+        assert_true(links_are_well_formed(&shown) && !scope_allows_record(&s, &shown));
+    }
+}
+
 /* --- the client ------------------------------------------------------------------------------- */
 
 struct awaited {
@@ -303,6 +320,7 @@ int main(void)
         cmocka_unit_test(entries_of_format_3_are_still_written_and_read),
         cmocka_unit_test(impossible_links_are_refused),
         cmocka_unit_test(a_token_cannot_have_others_make_its_alias),
+        cmocka_unit_test(a_concealed_alias_names_no_key_and_stays_beyond_the_scope),
         cmocka_unit_test(a_file_has_at_most_so_many_names),
         cmocka_unit_test(a_link_follows_its_file_and_refuses_what_posix_does),
         cmocka_unit_test(a_file_without_a_number_gets_one),
