@@ -137,7 +137,19 @@ def upgrade(t, c):
         eq([old.stop(), new.stop(), *c.stop()], [0] * 5)
 
 
+def mixed_change(t, c):
+    with t.claim("old and new nodes of a large ring list keys and change it together"):
+        c.upgraded = {1, 3, 4, 7, 8}
+        c.start()
+        release.wait_format(c, 2)
+        values = elastic.fill(c, node=2)
+        elastic.run(c, "node", "add", *elastic.join(c, 8, 9))
+        elastic.check_placement(c, values)
+
+
 with Claims() as t:
     need_fuse()
     with release.Mixed(release.build(release.SECOND), base_port=PORT) as c:
         upgrade(t, c)
+    with release.Mixed(release.build(release.SECOND), n=7, base_port=PORT, store="memory", start=False) as c:
+        mixed_change(t, c)
