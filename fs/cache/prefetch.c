@@ -12,7 +12,7 @@
 
 struct slot {
     pid_t thread;
-    uint64_t call; /* inspect_open_call() */
+    uint64_t call;         /* inspect_open_call() */
     struct ballot version; /* no other write of any key has it */
     uint64_t until_us;
     struct value contents;
@@ -80,8 +80,8 @@ struct snapshot *prefetch_take(struct prefetch *p, pid_t thread, const struct fo
     struct slot s = exchange(p, thread, (struct slot){0});
     struct snapshot *snapshot = NULL;
 
-    if (s.thread == thread && ballot_cmp(s.version, found->version) == 0 &&
-        now_us() < s.until_us && s.call == inspect_open_call(thread))
+    if (s.thread == thread && ballot_cmp(s.version, found->version) == 0 && now_us() < s.until_us &&
+        s.call == inspect_open_call(thread))
         snapshot = snapshot_of_value(s.contents);
     value_fini(&s.contents);
     return snapshot;

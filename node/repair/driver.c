@@ -14,7 +14,7 @@
 #define POLL_MIN_US 50000U
 #define POLL_MAX_US 1000000U
 #define POLL_TIMEOUT_MS 1000U
-#define STAGGER_US 2000000U   /* behind a live node with a lower number; doubles with each */
+#define STAGGER_US 2000000U /* behind a live node with a lower number; doubles with each */
 #define STAGGER_DOUBLINGS_MAX 16U
 #define ABSENCE_US 3000000U   /* before a phase ends without a node; it may only be restarting */
 #define KEY_CHECK_US 1000000U /* a live proposer has spread its layout by then */

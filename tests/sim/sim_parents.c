@@ -51,8 +51,8 @@ bool __wrap_parents_protect(enum parents parents, struct span key)
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
 struct totals {
-    unsigned n_failed;   /* schedules */
-    unsigned n_relied;   /* lookups by parent records that had to find a directory */
+    unsigned n_failed;    /* schedules */
+    unsigned n_relied;    /* lookups by parent records that had to find a directory */
     unsigned n_turned_on; /* schedules that began without parent records, and ended with them */
     uint64_t n_dropped;
 };

@@ -93,11 +93,27 @@ static void finish_with_error(struct lookup *lk, const struct read_result *faile
 
 static void begin_survey(struct lookup *lk);
 
+/* Settles for one half if the other is out of reach, or fails if nothing is left to wait for. */
+static void decide_without_quorum(struct lookup *lk, const struct read_result *failed)
+{
+    bool is_file = lk->file.err == 0 && record_is_live(&lk->file.rec.rec);
+    bool file_ended = lk->job.child == NULL;
+
+    if (lk->found.has_child && file_is_out_of_reach(lk))
+        finish_with_half(lk, &lk->file);
+    else if (is_file && below_is_out_of_reach(lk))
+        finish_with_half(lk, &lk->found);
+    else if (lk->lists && lk->survey == SURVEY_NOT_BEGUN && below_is_out_of_reach(lk) &&
+             (file_ended || file_is_out_of_reach(lk)))
+        begin_survey(lk);
+    else if (file_ended && lk->below == NULL && lk->survey != SURVEY_UNDER_WAY)
+        finish_with_error(lk, failed);
+}
+
 static void decide(struct job *job)
 {
     struct lookup *lk = container_of(job, struct lookup, job);
     const struct read_result *failed = lk->file.err < 0 ? &lk->file : &lk->found;
-    bool is_file = lk->file.err == 0 && record_is_live(&lk->file.rec.rec);
     bool is_dir = lk->found.has_child, file_ended = job->child == NULL;
 
     if (lk->survey == SURVEY_UNDER_WAY && !round_has_time(job->op.round))
@@ -107,17 +123,8 @@ static void decide(struct job *job)
         finish_with_error(lk, failed);
     else if (file_ended && failed->err == 0 && (is_dir || lk->below == NULL))
         job_finish(job, 0);
-    else if (lk->strict)
-        return;
-    else if (is_dir && file_is_out_of_reach(lk))
-        finish_with_half(lk, &lk->file);
-    else if (is_file && below_is_out_of_reach(lk))
-        finish_with_half(lk, &lk->found);
-    else if (lk->lists && lk->survey == SURVEY_NOT_BEGUN && below_is_out_of_reach(lk) &&
-             (file_ended || file_is_out_of_reach(lk)))
-        begin_survey(lk);
-    else if (file_ended && lk->below == NULL && lk->survey != SURVEY_UNDER_WAY)
-        finish_with_error(lk, failed);
+    else if (!lk->strict)
+        decide_without_quorum(lk, failed);
 }
 
 /* --- what is below ---------------------------------------------------------------------------- */
