@@ -1,6 +1,8 @@
 /* marker.c - encodes the claim and the origin of a directory move (docs/formats.md). */
 #include "common/proto/marker.h"
 
+#include <errno.h>
+
 #include "common/proto/attr_list.h"
 #include "common/proto/keypath.h"
 
@@ -21,7 +23,7 @@ static bool is_directory(struct span key)
 
 struct move_claim marker_claim(struct span key, const struct record *marker)
 {
-    struct move_claim claim;
+    struct move_claim claim = {0};
     struct cursor c;
 
     if (!find(marker, CLAIM_ATTR, &c))
@@ -31,6 +33,7 @@ struct move_claim marker_claim(struct span key, const struct record *marker)
     claim.to = cursor_bytes(&c, cursor_left(&c));
     if (c.err != 0 || claim.id == 0 || !is_directory(claim.to) || span_has_prefix(claim.to, key))
         return (struct move_claim){0};
+    (void)xattr_find(marker->attrs, SUCCESSOR_ATTR, &claim.successor);
     return claim;
 }
 
@@ -62,6 +65,7 @@ static int set_only(struct span attrs, const char *name, struct buf *value, stru
     buf_add_span(out, attrs);
     xattr_remove(out, CLAIM_ATTR);
     xattr_remove(out, ORIGIN_ATTR);
+    xattr_remove(out, SUCCESSOR_ATTR);
     if (err == 0)
         err = value->len > 0 ? xattr_set(out, name, buf_span(value)) : out->err;
     buf_fini(value);
@@ -71,13 +75,19 @@ static int set_only(struct span attrs, const char *name, struct buf *value, stru
 int marker_set_claim(struct span attrs, struct move_claim claim, struct buf *out)
 {
     struct buf value = {0};
+    int err;
 
     if (claim.id != 0) {
         buf_u64(&value, claim.id);
         buf_u8(&value, claim.committed);
         buf_add_span(&value, claim.to);
     }
-    return set_only(attrs, CLAIM_ATTR, &value, out);
+    err = set_only(attrs, CLAIM_ATTR, &value, out);
+    if (err < 0 || claim.successor.len == 0)
+        return err;
+    return claim.successor.len <= ATTR_VALUE_LEN_MAX
+               ? xattr_set(out, SUCCESSOR_ATTR, claim.successor)
+               : -ENOSPC;
 }
 
 int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *out)

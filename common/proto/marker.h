@@ -10,12 +10,14 @@
 /* Extended attributes that mounts hide. */
 #define CLAIM_ATTR "kvfs.claim"
 #define ORIGIN_ATTR "kvfs.moving"
+#define SUCCESSOR_ATTR "kvfs.successor"
 
 /* In the source's marker. */
 struct move_claim {
     uint64_t id;    /* random; 0: there is no claim */
     bool committed; /* keys may have moved, so the move can only go forward */
     struct span to;
+    struct span successor; /* encoded: the marker that the move leaves; empty: a tombstone */
 };
 
 /* In the target's marker, which gets the directory's number when the move ends. */

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/base/hash.h"
+#include "common/proto/links.h"
 
 #define NS_PER_S 1000000000ll
 #define BLOCK_SIZE 4096u
@@ -52,6 +53,7 @@ struct meta meta_of_record(const struct attr_defaults *d, const struct record *r
     struct meta m = {.mode = r->mode,
                      .uid = r->uid,
                      .gid = r->gid,
+                     .n_links = record_n_links(r),
                      .rdev = r->rdev,
                      .size = r->size,
                      .hole_len = record_is_tree(r) ? block_hole_len(r->root, r->size) : 0,
@@ -69,6 +71,7 @@ struct meta meta_of_entry(const struct attr_defaults *d, const struct entry *e, 
     struct meta m = {.mode = e->mode,
                      .uid = e->uid,
                      .gid = e->gid,
+                     .n_links = e->n_links,
                      .rdev = e->rdev,
                      .size = e->size,
                      .hole_len = e->hole_len,
@@ -135,14 +138,14 @@ static struct timespec ts_of_ns(int64_t ns)
     return ts;
 }
 
-void meta_to_stat(const struct meta *m, uint64_t path_ino, unsigned nlink, struct stat *out)
+void meta_to_stat(const struct meta *m, uint64_t path_ino, bool has_name, struct stat *out)
 {
     bool sparse = S_ISREG(m->mode) && m->hole_len <= m->size;
 
     *out = (struct stat){
         .st_ino = m->ino != 0 ? m->ino : path_ino,
         .st_mode = m->mode,
-        .st_nlink = nlink,
+        .st_nlink = has_name ? MAX(m->n_links, 1) : 0,
         .st_uid = m->uid,
         .st_gid = m->gid,
         .st_rdev = m->rdev,

@@ -29,6 +29,7 @@ struct attr_defaults {
 /* The attributes of one file or directory, without its name. */
 struct meta {
     uint32_t mode, uid, gid; /* mode includes the type */
+    uint32_t n_links;        /* 0 counts as 1 */
     uint64_t rdev, size;
     uint64_t hole_len; /* at least this many bytes of size take no space */
     uint64_t ino;      /* st_ino, kept through renames; 0: it has that of its path */
@@ -65,9 +66,8 @@ struct meta meta_of_implicit_dir(const struct attr_defaults *d, int64_t when_ns)
 struct meta meta_new(uint32_t mode, uint64_t rdev, uint32_t uid, uint32_t gid, int64_t now_ns);
 /* Writes all attributes but the size into a record. */
 void meta_to_record(const struct meta *m, struct record *r);
-/* path_ino: attr_st_ino() of its key, shown if it has no number of its own. nlink: 0 for a file
- * that has no name any more. */
-void meta_to_stat(const struct meta *m, uint64_t path_ino, unsigned nlink, struct stat *out);
+/* path_ino: attr_st_ino() of its key, shown if it has no number of its own. */
+void meta_to_stat(const struct meta *m, uint64_t path_ino, bool has_name, struct stat *out);
 /* Applies the change. A new owner or group takes away the privileges of a program. */
 void meta_apply(struct meta *m, const struct attr_change *ch);
 /* True if the mode grants all of `wanted` (R_OK, W_OK) to a user who is in no other group. */

@@ -20,7 +20,8 @@ static void note_renames(struct span notes, struct found *out)
 struct found found_of_record(const struct attr_defaults *d, const struct record *r,
                              enum inode_kind kind, enum found_source source)
 {
-    struct found f = {.kind = kind, .source = source, .version = r->version};
+    struct found f = {
+        .kind = kind, .source = source, .version = r->version, .group = r->links.group};
 
     if (record_is_live(r))
         f.meta = meta_of_record(d, r, kind == INODE_DIR);

@@ -29,6 +29,7 @@ struct found {
     unsigned facts;        /* enum found_facts */
     struct meta meta;      /* mode 0: the key is not live */
     struct ballot version; /* none: not stored yet, or a directory without a marker */
+    uint64_t group;        /* of a file that has, or has had, several names (links.h); else 0 */
     unsigned key_serial;   /* set by inode_update(): versions of two keys are not comparable */
     /* Identify the latest rename to and from the key. 0: none, or not known. */
     uint64_t arrival, departure;

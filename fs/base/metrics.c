@@ -26,6 +26,7 @@ static const char *const names[N_CALLS] = {
     [CALL_RMDIR] = "rmdir",       [CALL_RENAME] = "rename",
     [CALL_OPENDIR] = "opendir",   [CALL_READDIR] = "readdir",
     [CALL_STATFS] = "statfs",     [CALL_LOCK] = "lock",
+    [CALL_LINK] = "link",
 };
 
 struct metrics {

@@ -38,6 +38,7 @@ enum fs_call {
     CALL_READDIR,
     CALL_STATFS,
     CALL_LOCK,
+    CALL_LINK,
     N_CALLS
 };
 /* Returns the call's name in lower case. Static. */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/key_class.h"
 
 #define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
@@ -114,6 +115,35 @@ struct inode *table_find_locked(struct inode_table *t, struct span key, enum ino
 
     while (in != NULL && !inode_is_named(in))
         in = table_next_locked(t, in, key, kind);
+    return in;
+}
+
+/* Returns the next inode with this number that lookups may find, or NULL. after: NULL at first. */
+static struct inode *next_numbered_locked(struct inode_table *t, struct inode *after,
+                                          uint64_t number, enum inode_kind kind)
+{
+    struct inode *in = after != NULL ? after->next_by_number : *number_chain(t, number);
+
+    while (in != NULL && (in->number != number || in->kind != kind || in->state > INODE_SHARED))
+        in = in->next_by_number;
+    return in;
+}
+
+/* A restored copy of a file has its number, but another group, or else another key. */
+static struct inode *find_shared_locked(struct inode_table *t, struct span key,
+                                        const struct found *found)
+{
+    struct inode *in = NULL;
+
+    while ((in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE)) != NULL) {
+        bool same_place =
+            found->group != 0 && key_class_of(key) != KEY_SNAPSHOT
+                ? in->attrs.found.group == found->group && key_class_of(key_of(in)) != KEY_SNAPSHOT
+                : span_eq(key_of(in), key);
+
+        if (in->state == INODE_SHARED && same_place)
+            break;
+    }
     return in;
 }
 
@@ -345,7 +375,7 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
     return in;
 }
 
-struct inode *inode_rival(struct inode_table *t, struct span prefix, const struct found *found)
+struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const struct found *found)
 {
     uint64_t number = found->kind == INODE_DIR ? found->meta.ino : 0;
     struct inode *in;
@@ -355,9 +385,23 @@ struct inode *inode_rival(struct inode_table *t, struct span prefix, const struc
     if (in != NULL && in->number != 0) {
         in = in->number != number ? in : NULL;
     } else {
-        in = number != 0 ? *number_chain(t, number) : NULL;
-        while (in != NULL && (in->number != number || in->kind != INODE_DIR || inode_is_gone(in)))
-            in = in->next_by_number;
+        in = next_numbered_locked(t, NULL, number, INODE_DIR);
+    }
+    if (in != NULL)
+        in->refs++;
+    pthread_mutex_unlock(&t->lock);
+    return in;
+}
+
+struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found)
+{
+    struct inode *in = NULL;
+
+    pthread_mutex_lock(&t->lock);
+    if (find_shared_locked(t, key, found) == NULL) {
+        do
+            in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE);
+        while (in != NULL && found->group == 0 && in->state != INODE_SHARED);
     }
     if (in != NULL)
         in->refs++;
@@ -389,33 +433,84 @@ static bool is_created(const struct found *found)
     return found->source == SOURCE_WRITE || found->source == SOURCE_UNSTORED;
 }
 
-static int remember_locked(struct inode_table *t, struct span key, struct found found,
-                           const struct cache_mark *mark, struct inode **out)
+static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
 {
-    struct inode *in = table_find_locked(t, key, found.kind);
+    uint8_t *key = (uint8_t *)malloc(to.len + 1);
 
+    if (key == NULL)
+        return -ENOMEM;
+    memcpy(key, to.data, to.len);
+    unchain_key_locked(t, in);
+    free(in->key);
+    in->key = key;
+    in->key_len = to.len;
+    chain_key_locked(t, in);
+    in->attrs.valid = 0;
+    in->attrs.updated = ++t->clock;
+    in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
+    in->attrs.found.key_serial++;
+    attrs_unplace_locked(t, in);
+    return 0;
+}
+
+/* Returns the inode that `found` is a result for, after updating it; or NULL. */
+static struct inode *recognize_locked(struct inode_table *t, struct span key, struct found *found,
+                                      const struct cache_mark *mark)
+{
+    struct inode *in = found->group == 0 ? table_find_locked(t, key, found->kind) : NULL;
+
+    if (in == NULL && found->kind == INODE_FILE && !is_created(found) &&
+        (in = find_shared_locked(t, key, found)) != NULL) {
+        bool is_news = found->source != SOURCE_ONE && mark->clock >= in->attrs.updated;
+
+        if (!span_eq(key_of(in), key) && (!is_news || rekey_locked(t, in, key) < 0))
+            return in;
+        if (found->group == 0 && is_news)
+            in->state = INODE_LINKED;
+    }
     if (in != NULL &&
-        (is_created(&found) || attrs_update_locked(t, in, &found, mark) == UPDATE_OTHER_FILE)) {
+        (is_created(found) || attrs_update_locked(t, in, found, mark) == UPDATE_OTHER_FILE)) {
         supplant_locked(t, in);
-        in = NULL;
+        return NULL;
     }
-    if (in == NULL) {
-        in = add_locked(t, key, found.kind);
-        if (in == NULL)
-            return -ENOMEM;
-        in->attrs.found = (struct found){.kind = found.kind,
-                                         .meta = found.meta,
-                                         .facts = is_created(&found) ? FOUND_NAMED_HERE : 0};
-        if (!mark_vouches_locked(t, mark, found.source))
-            attrs_unplace_locked(t, in); /* it has missed the changes since the mark */
-        (void)attrs_update_locked(t, in, &found, mark);
-        if (found.source == SOURCE_UNSTORED)
-            in->state = INODE_NEW;
-    }
+    return in;
+}
+
+static struct inode *add_found_locked(struct inode_table *t, struct span key, struct found found,
+                                      const struct cache_mark *mark)
+{
+    struct inode *in = add_locked(t, key, found.kind);
+
+    if (in == NULL)
+        return NULL;
+    in->attrs.found = (struct found){
+        .kind = found.kind, .meta = found.meta, .facts = is_created(&found) ? FOUND_NAMED_HERE : 0};
+    if (!mark_vouches_locked(t, mark, found.source))
+        attrs_unplace_locked(t, in); /* it has missed the changes since the mark */
+    (void)attrs_update_locked(t, in, &found, mark);
+    if (found.source == SOURCE_UNSTORED)
+        in->state = INODE_NEW;
+    else if (found.group != 0)
+        in->state = INODE_SHARED;
+    return in;
+}
+
+static int hand_out_locked(struct inode *in, struct inode **out)
+{
+    if (in == NULL)
+        return -ENOMEM;
     in->nlookup++;
     in->refs++;
     *out = in;
     return 0;
+}
+
+static int remember_locked(struct inode_table *t, struct span key, struct found found,
+                           const struct cache_mark *mark, struct inode **out)
+{
+    struct inode *in = recognize_locked(t, key, &found, mark);
+
+    return hand_out_locked(in != NULL ? in : add_found_locked(t, key, found, mark), out);
 }
 
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
@@ -429,6 +524,28 @@ int inode_remember(struct inode_table *t, struct span key, const struct found *f
         err = remember_locked(t, key, *found, mark, out);
     pthread_mutex_unlock(&t->lock);
     return err;
+}
+
+int inode_add_nameless(struct inode_table *t, struct span key, const struct found *found,
+                       struct inode **out)
+{
+    struct inode *in;
+    int err;
+
+    pthread_mutex_lock(&t->lock);
+    in = add_found_locked(t, key, *found, &(struct cache_mark){0});
+    table_set_state_locked(t, in, INODE_UNLINKED);
+    err = hand_out_locked(in, out);
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
+uint64_t inode_count_lookup(struct inode_table *t, struct inode *in)
+{
+    pthread_mutex_lock(&t->lock);
+    in->nlookup++;
+    pthread_mutex_unlock(&t->lock);
+    return in->id;
 }
 
 void inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
@@ -493,24 +610,46 @@ uint64_t inode_dir_ino(struct inode_table *t, struct span prefix)
     return ino != 0 ? ino : attr_st_ino(prefix);
 }
 
-static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
+int inode_share(struct inode_table *t, struct inode *in, struct span home)
 {
-    uint8_t *key = (uint8_t *)malloc(to.len + 1);
+    int err = 0;
 
-    if (key == NULL)
-        return -ENOMEM;
-    memcpy(key, to.data, to.len);
-    unchain_key_locked(t, in);
-    free(in->key);
-    in->key = key;
-    in->key_len = to.len;
-    chain_key_locked(t, in);
-    in->attrs.valid = 0;
-    in->attrs.updated = ++t->clock;
-    in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
-    in->attrs.found.key_serial++;
-    attrs_unplace_locked(t, in);
-    return 0;
+    pthread_mutex_lock(&t->lock);
+    table_set_state_locked(t, in, INODE_SHARED);
+    if (!span_eq(key_of(in), home))
+        err = rekey_locked(t, in, home);
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
+int inode_name(struct inode_table *t, struct inode *in, struct span key)
+{
+    int err;
+
+    pthread_mutex_lock(&t->lock);
+    supplant_locked(t, table_find_locked(t, key, INODE_FILE));
+    err = rekey_locked(t, in, key);
+    if (err == 0)
+        in->state = INODE_NEW;
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
+void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links)
+{
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = file->group != 0 ? find_shared_locked(t, span_of(NULL, 0), file) : NULL;
+    if (in != NULL) {
+        in->attrs.found.meta.n_links = n_links;
+        in->attrs.found.meta.ctime_ns = attr_now_ns();
+        in->attrs.valid = 0;
+        in->attrs.updated = ++t->clock;
+    }
+    if (n_links == 0)
+        table_set_state_locked(t, in, INODE_UNLINKED);
+    pthread_mutex_unlock(&t->lock);
 }
 
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to)
@@ -519,7 +658,8 @@ int inode_relocate(struct inode_table *t, struct inode *in, struct span from, st
 
     pthread_mutex_lock(&t->lock);
     if (span_eq(key_of(in), from) && !span_eq(from, to)) {
-        table_set_state_locked(t, in, INODE_DISPLACED);
+        if (in->state != INODE_SHARED)
+            table_set_state_locked(t, in, INODE_DISPLACED);
         err = rekey_locked(t, in, to);
     }
     pthread_mutex_unlock(&t->lock);

@@ -38,10 +38,14 @@ static inline bool control_is_name(uint64_t parent, const char *name)
     return parent == INODE_ROOT && strcmp(name, KEY_CONTROL) == 0;
 }
 
-/* An inode only moves down this list, except by inode_adopt(). Lookups find the first two. */
+/*
+ * An inode moves down this list, except by inode_adopt() and inode_name(), and when a shared file
+ * has one name again. Lookups find the first two by key, and a shared one by number.
+ */
 enum inode_state {
     INODE_NEW,    /* created here, and not stored yet */
     INODE_LINKED, /* its key is its name */
+    INODE_SHARED, /* it may have several names, which the kernel does not cache */
     /*
      * That name leads to another inode, or to none. The file may still be under the key, or behind
      * a forward: another mount has renamed it, or has overwritten it under this inode's readers.
@@ -108,17 +112,23 @@ struct inode *inode_anchor(struct inode_table *t, struct span key);
  * A directory that must have moved or gone if `found` is what has this prefix: one with another
  * number there, or one with that number elsewhere. found: mode 0 if there is no directory.
  */
-struct inode *inode_rival(struct inode_table *t, struct span prefix, const struct found *found);
+struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const struct found *found);
+/* The inode of the file that was found at a key, if it has missed a link or an unlink. */
+struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found);
 struct inode *inode_ref(struct inode_table *t, struct inode *in);
 void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
 
 /*
- * Updates the inode that has this name, or else makes one, and counts a lookup by the kernel. A
+ * Updates the inode that has this name (or home), or else makes one, and counts a lookup by the kernel. A
  * file that was just created always gets a new one. *out has a reference. -ENOMEM. -EAGAIN: look
  * the name up again, since this mount has renamed the key, or any directory, after the mark.
  */
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
                    const struct cache_mark *mark, struct inode **out);
+/* Makes the inode of a file from O_TMPFILE, which is INODE_UNLINKED. Otherwise as above. */
+int inode_add_nameless(struct inode_table *t, struct span key, const struct found *found,
+                       struct inode **out);
+uint64_t inode_count_lookup(struct inode_table *t, struct inode *in); /* returns its id */
 void inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup);
 
 /* Appends the inode's key (or prefix). -ENOENT: it is gone; -ENOMEM. */
@@ -132,7 +142,13 @@ uint64_t inode_dir_ino(struct inode_table *t, struct span prefix);
 
 /* Moves the inode on to a state, unless it is past that. A name that it loses is revoked. */
 void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state);
-/* Displaces the inode from one key to another, unless it has left the first. 0 or -ENOMEM. */
+/* Makes it INODE_SHARED, likewise, with the key of its home. 0 or -ENOMEM. */
+int inode_share(struct inode_table *t, struct inode *in, struct span home);
+/* Makes a nameless inode INODE_NEW. 0 or -ENOMEM. */
+int inode_name(struct inode_table *t, struct inode *in, struct span key);
+/* This mount has changed the names of a file, which had these attributes. Ignores an unshared one. */
+void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links);
+/* Gives it another key, unless it has left the first. An unshared one is displaced. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);
 /*
  * This mount has renamed a file, whose inode is `in`; NULL: it has none. Any other inode of either

@@ -3,6 +3,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
+#include "common/proto/key_class.h"
 
 enum author {
     AUTHOR_SELF,
@@ -127,6 +128,8 @@ static size_t apply_locked(struct inode_table *t, const struct change *c)
         change_namesake_locked(t, c);
     for (struct inode *in = NULL; (in = table_next_locked(t, in, c->key, kind)) != NULL;)
         change_inode_locked(t, c, in);
+    if (key_class_of(c->key) == KEY_HOME) /* it is in no directory */
+        return c->key.len + 1;
     for (size_t len = c->key.len;; len--) {
         if (!is_prefix_end(c->key, len))
             continue;

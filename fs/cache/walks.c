@@ -101,6 +101,14 @@ bool walks_take_lookup(struct walks *w, const struct caller *who, struct span ke
     return known;
 }
 
+bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id)
+{
+    bool has = lock_walk(w, who)->lookup.id == id;
+
+    pthread_mutex_unlock(&w->lock);
+    return has;
+}
+
 void walks_refused(struct walks *w, const struct caller *who, uint64_t id)
 {
     struct walk *walk = lock_walk(w, who);

@@ -36,6 +36,8 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
 /* Takes the result of the LOOKUP that began this system call. False: it is not known. */
 bool walks_take_lookup(struct walks *w, const struct caller *who, struct span key,
                        struct lookup_result *out);
+/* True if the thread's last LOOKUP has led to this inode. */
+bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id);
 
 enum retry {
     RETRY_NONE,

@@ -71,10 +71,14 @@ void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
 {
     if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED)
         cache_proposed(fs->inodes, res->rec.rec.version);
-    if (res->err == 0)
-        cache_wrote(fs->inodes, key, write_version(res));
-    else if (!res->certain || is_conflict(res->err))
+    if (res->err == 0 && res->home.len > 0) { /* the version may be that of either key */
         cache_invalidate(fs->inodes, key);
+        cache_invalidate(fs->inodes, buf_span(&res->home));
+    } else if (res->err == 0) {
+        cache_wrote(fs->inodes, key, write_version(res));
+    } else if (!res->certain || is_conflict(res->err)) {
+        cache_invalidate(fs->inodes, key);
+    }
 }
 
 static int wrote(struct fs *fs, struct caller *who, const struct write_args *args,
@@ -157,6 +161,19 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
     return keep_reason(who, out->err, &out->why);
 }
 
+int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
+              struct write_result *out)
+{
+    int err = core_fence(fs, who->term);
+
+    if (err < 0)
+        return err;
+    (void)cluster_link(fs->cluster, args, who->waiter, out);
+    cache_invalidate(fs->inodes, args->from);
+    core_wrote(fs, args->to, out);
+    return keep_reason(who, out->err, &out->why);
+}
+
 struct moving {
     struct fs *fs;
     uint64_t term;
@@ -219,6 +236,19 @@ int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
     return err;
 }
 
+/* The changes of an alias are reported under the key of its home, which may be anywhere. */
+static bool has_aliases(const struct list_result *page)
+{
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    struct entry e;
+
+    while (entry_next(&c, &e) > 0) {
+        if (e.home.len > 0)
+            return true;
+    }
+    return false;
+}
+
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
                   struct list_result *out, struct cache_mark *mark)
 {
@@ -228,7 +258,7 @@ int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *arg
         return 0;
     *mark = cache_mark_dir(fs->inodes, args->prefix);
     err = core_list(fs, who, args, out);
-    if (err == 0 && out->followed)
+    if (err == 0 && out->followed && !has_aliases(out))
         listings_put(fs->listings, args, out, mark);
     else
         mark->epoch = 0;

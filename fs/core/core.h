@@ -148,9 +148,12 @@ int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum rea
 /* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
  * error if that cannot be found out within half a second. */
 int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
-/* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */
+/*
+ * Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. home: gets
+ * the key of the file's record if the name is an alias; may be NULL.
+ */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
-              struct found *out);
+              struct found *out, struct buf *home);
 /* Returns 0 if the name exists under the last path of a directory that is gone. */
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text);
 /* The same as name_find(), from a majority, before a write. */
@@ -166,6 +169,8 @@ int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
                struct write_result *out);
 int core_rename(struct fs *fs, struct caller *who, const struct rename_args *args,
                 struct write_result *out);
+int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
+              struct write_result *out);
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
 /* Sets the callbacks of *args. */

@@ -199,7 +199,7 @@ static int check_marker(struct fs *fs, struct caller *who, const struct entry *e
 /* Reads `key` once to find the file, the directory key + "/", or both. If both are there, the
  * directory wins. */
 static int read_both(struct fs *fs, struct caller *who, const struct read_args *args,
-                     bool want_file, struct found *out)
+                     bool want_file, struct found *out, struct buf *home)
 {
     struct span key = args->key;
     struct read_result res = {0};
@@ -230,6 +230,9 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         err = -ENOENT;
     } else if (root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
         err = -EPERM; /* or whoever may write in the root could reset its owner */
+    } else if (home != NULL && res.home.len > 0) {
+        buf_add_span(home, buf_span(&res.home));
+        err = home->err;
     } else if (!args->want_value && !res.lone) {
         prefetch_put(fs->prefetch, who->pid, out, res.value);
     }
@@ -239,19 +242,19 @@ out:
 }
 
 static int find_both(struct fs *fs, struct caller *who, const struct read_args *args,
-                     bool want_file, struct found *out)
+                     bool want_file, struct found *out, struct buf *home)
 {
     int err;
 
     do
-        err = read_both(fs, who, args, want_file, out);
+        err = read_both(fs, who, args, want_file, out, home);
     while (err == -EAGAIN);
     return err;
 }
 
 int key_find_file(struct fs *fs, struct caller *who, struct span key, struct found *out)
 {
-    return find_both(fs, who, &(struct read_args){.key = key}, true, out);
+    return find_both(fs, who, &(struct read_args){.key = key}, true, out, NULL);
 }
 
 /* Finds the first entry of a page that proves the directory to exist: its marker, or a key that
@@ -320,7 +323,7 @@ int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum rea
 
     /* The key beside the mount's root may lie outside the token's prefix. */
     if (!span_eq(prefix, fs->subdir) && beside(prefix, &args.key))
-        return find_both(fs, who, &args, false, out);
+        return find_both(fs, who, &args, false, out, NULL);
     return find_by_listing(fs, who, prefix, out);
 }
 
@@ -361,7 +364,7 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
 }
 
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
-              struct found *out)
+              struct found *out, struct buf *home)
 {
     struct read_args args = {.key = buf_span(&n->file),
                              .peek = n->subdir.len > 0,
@@ -370,7 +373,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
 
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), from, out);
-    return find_both(fs, who, &args, true, out);
+    return find_both(fs, who, &args, true, out, home);
 }
 
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
@@ -380,7 +383,7 @@ int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, c
     int err = name_keys(fs, parent, text, inode_last_key, &n);
 
     if (err == 0) {
-        err = name_find(fs, who, &n, READ_MAJORITY, &found);
+        err = name_find(fs, who, &n, READ_MAJORITY, &found, NULL);
         name_free(fs, &n);
     }
     return err;
@@ -397,7 +400,7 @@ int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct
     inode_put(fs->inodes, in);
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), READ_MAJORITY, out);
-    return find_both(fs, who, &args, true, out);
+    return find_both(fs, who, &args, true, out, NULL);
 }
 
 /* --- making and removing ---------------------------------------------------------------------- */

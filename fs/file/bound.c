@@ -32,7 +32,7 @@ static bool is_in_use(struct fs *fs, struct inode *in)
     return in_use;
 }
 
-/* For an inode that has lost its name. */
+/* For an inode that has lost its name, or has several. */
 static enum route choose_route(struct fs *fs, struct caller *who, struct inode *in,
                                enum reach reach)
 {
@@ -41,6 +41,10 @@ static enum route choose_route(struct fs *fs, struct caller *who, struct inode *
     enum syscall_class call;
 
     if (reach == REACH_HANDLE)
+        return ROUTE_FILE;
+    /* Only a name from before it was shared can lead to it without a lookup. */
+    if (in->state == INODE_SHARED && reach != REACH_NAME &&
+        (!has_name || walks_has_found(fs->walks, who, in->id)))
         return ROUTE_FILE;
     if (retry == RETRY_LOOKED_UP && !in_use)
         return ROUTE_SUCCESSOR;
@@ -121,7 +125,8 @@ static bool adopt(struct fs *fs, struct inode *in, struct found *successor, stru
 /* What a request for `key` has found, at the end of the forwards that it followed. */
 struct sighting {
     enum route route;
-    struct span key, moved_to;
+    struct span key;
+    struct span moved_to; /* or the home, if that ended at an alias */
     struct cache_mark mark;
     struct found found;
     struct span xattrs;
@@ -146,8 +151,12 @@ static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
         inode_keep_xattrs(fs->inodes, in, &s->found, s->xattrs);
         return 0;
     }
+    if (same && s->found.group != 0)
+        inode_set_state(fs->inodes, in, INODE_SHARED);
     if (s->moved_to.len == 0) {
         result = inode_update(fs->inodes, in, s->key, &s->found, &s->mark);
+    } else if (!same && s->route == ROUTE_NAME) { /* the name is an alias of another file */
+        inode_set_state(fs->inodes, in, INODE_DISPLACED);
     } else if (same) {
         struct cache_mark uncached = {.clock = s->mark.clock};
 
@@ -204,7 +213,7 @@ static int try_read(struct fs *fs, struct caller *who, struct inode *in, enum ro
     if (err == -EAGAIN)
         err = -EHOSTDOWN;
     if (err == 0) {
-        s.moved_to = buf_span(&res->moved_to);
+        s.moved_to = buf_span(res->home.len > 0 ? &res->home : &res->moved_to);
         s.xattrs = res->rec.rec.attrs;
         s.found = found_of_record(&fs->defaults, &res->rec.rec, INODE_FILE,
                                   found_source_of(res->followed, res->lone));
@@ -287,13 +296,13 @@ static struct sighting sight(const struct bound_write *w, const struct write_res
     bool ours = res->err == 0 && res->rec_is != WRITE_SUPERSEDED;
     struct sighting s = {.route = route,
                          .key = w->args.key,
-                         .moved_to = buf_span(&res->moved_to),
+                         .moved_to = buf_span(res->home.len > 0 ? &res->home : &res->moved_to),
                          .mark = w->mark,
                          .xattrs = res->rec.rec.attrs,
                          .found = found_of_record(&w->fs->defaults, &res->rec.rec, INODE_FILE,
                                                   ours ? SOURCE_WRITE : SOURCE_QUORUM)};
 
-    core_wrote(w->fs, s.moved_to.len > 0 ? s.moved_to : s.key, res);
+    core_wrote(w->fs, res->moved_to.len > 0 ? buf_span(&res->moved_to) : s.key, res);
     return s;
 }
 

@@ -56,7 +56,7 @@ static bool may_join(const struct commit *c, const struct found *theirs, struct 
     bool renamed_over =
         theirs->arrival != 0 && by->arrival != ARRIVAL_UNKNOWN && theirs->arrival != by->arrival;
 
-    if (!S_ISREG(theirs->meta.mode) || renamed_over)
+    if (!S_ISREG(theirs->meta.mode) || renamed_over || by->tmpfile)
         return false;
     if (!c->file->fs->checks_permissions || by->uid == 0)
         return true;

@@ -169,6 +169,7 @@ struct file_status file_status(struct file *f)
     s.blank = s.dirty && batch_is_blank(f->batches[f->n_batches - 1]);
     s.pending = f->entry.inode->state == INODE_NEW;
     s.fresh = is_fresh_locked(f);
+    s.nameless = s.fresh && f->creator.tmpfile && f->entry.inode->state == INODE_UNLINKED;
     s.queued = s.dirty && f->batches[0]->policy == BATCH_QUEUED;
     s.n_readers = file_users_locked(f).n_readers;
     s.n_writers = file_users_locked(f).n_writers;

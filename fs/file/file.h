@@ -71,6 +71,7 @@ struct file_status {
     bool blank;   /* dirty only because it was created or truncated to zero */
     bool pending; /* created here, and unknown to the cluster */
     bool fresh;   /* created here, and its attributes go with the next commit */
+    bool nameless; /* from O_TMPFILE, and not linked yet */
     bool queued;  /* its last close failed, and it is being retried */
     unsigned n_readers, n_writers;
     int last_err;     /* of the latest commit of what is dirty */
@@ -97,6 +98,8 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h);
 /* Adds the handle that has created the file. arrival: of its name, when that was looked up. */
 #define ARRIVAL_UNKNOWN UINT64_MAX
 int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint64_t arrival);
+/* Stores a nameless file whose inode has just been given a key. -EEXIST: it is nameless again. */
+int file_publish(struct fs *fs, struct caller *who, struct file *f);
 /* Removes the handle. The last writer flushes, and queues or discards what is not stored. */
 int file_close(struct fs *fs, struct caller *who, struct handle *h);
 

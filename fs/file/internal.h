@@ -22,6 +22,7 @@ struct creator {
     uint32_t uid, gid;
     int access;       /* R_OK, W_OK */
     uint64_t arrival; /* as in struct found */
+    bool tmpfile;     /* it was created without a name, and joins no other file */
 };
 
 /* A version of the file. */

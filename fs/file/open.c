@@ -95,7 +95,8 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint6
 {
     struct file *f = h->file;
     struct found created = inode_attrs(fs->inodes, f->entry.inode);
-    enum batch_kind kind = h->mode.append ? BATCH_APPEND : BATCH_PATCH;
+    bool tmpfile = inode_is_gone(f->entry.inode);
+    enum batch_kind kind = h->mode.append && !tmpfile ? BATCH_APPEND : BATCH_PATCH;
     int err = 0;
 
     pthread_mutex_lock(&f->lock);
@@ -104,8 +105,9 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint6
     f->creator = (struct creator){.uid = who->uid,
                                   .gid = who->gid,
                                   .access = (h->mode.read ? R_OK : 0) | (h->mode.write ? W_OK : 0),
-                                  .arrival = arrival};
-    if (f->entry.inode->state == INODE_NEW &&
+                                  .arrival = arrival,
+                                  .tmpfile = tmpfile};
+    if ((f->entry.inode->state == INODE_NEW || tmpfile) &&
         file_push_batch_locked(f, h->mode.truncate ? BATCH_REPLACE : kind) == NULL)
         err = -ENOMEM;
     if (f->n_batches > 0 && !h->mode.append)
@@ -119,6 +121,22 @@ int file_create(struct fs *fs, const struct caller *who, struct handle *h, uint6
         list_insert(&f->handles, &h->file_link);
     pthread_mutex_unlock(&f->lock);
     return err;
+}
+
+int file_publish(struct fs *fs, struct caller *who, struct file *f)
+{
+    int err;
+
+    pthread_mutex_lock(&f->lock);
+    writeback_update_locked(fs, f);
+    err = file_flush_locked(fs, who, f);
+    if (err < 0 && f->fresh && !commit_has_sealed_locked(f, f->batches[0])) {
+        inode_set_state(fs->inodes, f->entry.inode, INODE_UNLINKED);
+        f->failure.err = 0;
+        f->failure.reported = false;
+    }
+    pthread_mutex_unlock(&f->lock);
+    return err == -ESTALE ? -EEXIST : err;
 }
 
 /* True if no handle but h, and no queue, is responsible for the dirty data. */

@@ -27,7 +27,7 @@ static void on_interrupt(fuse_req_t req, void *arg)
 static bool changes_by_name(enum fs_call call)
 {
     return call == CALL_CREATE || call == CALL_MKDIR || call == CALL_MKNOD ||
-           call == CALL_SYMLINK || call == CALL_UNLINK || call == CALL_RMDIR ||
+           call == CALL_SYMLINK || call == CALL_LINK || call == CALL_UNLINK || call == CALL_RMDIR ||
            call == CALL_RENAME || call == CALL_SETXATTR || call == CALL_REMOVEXATTR;
 }
 
@@ -348,6 +348,9 @@ const struct fuse_lowlevel_ops ops_table = {
     .setxattr = on_setxattr,
     .removexattr = on_removexattr,
     .create = on_create,
+#if HAVE_LIBFUSE_3_17
+    .tmpfile = on_tmpfile,
+#endif
     .open = on_open,
     .read = on_read,
     .write = on_write,

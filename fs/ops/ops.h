@@ -9,6 +9,7 @@
 #include "fs/vfs/control.h"
 #include "fs/vfs/fs.h"
 
+#define TMPFILE_NAME "/" /* what the kernel calls a file from O_TMPFILE */
 #define HAVE_LIBFUSE_3_17 (FUSE_VERSION >= FUSE_MAKE_VERSION(3, 17))
 
 /* The session's userdata, which every request finds. */
@@ -77,6 +78,7 @@ void on_control_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, 
 /* ops_file.c */
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
                struct fuse_file_info *fi);
+void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi);
 void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi);
 void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off_t off,

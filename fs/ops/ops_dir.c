@@ -2,7 +2,6 @@
 #include "fs/ops/ops.h"
 
 #include <errno.h>
-#include <linux/fs.h>
 #include <stdlib.h>
 
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
@@ -40,10 +39,13 @@ void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const cha
 
 void on_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)
 {
-    (void)ino;
-    (void)parent;
-    (void)name;
-    fuse_reply_err(req, EPERM); /* a key has one name */
+    struct caller who;
+    struct fs_entry e;
+    int err;
+
+    request_begin(req, CALL_LINK, &who);
+    err = control_has(ino) ? -EPERM : fs_link(mount_of(req)->fs, &who, ino, parent, name, &e);
+    reply_entry(req, &who, err, &e);
 }
 
 void on_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -70,12 +72,10 @@ void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
                const char *new_name, unsigned flags)
 {
     struct caller who;
-    int err = -EINVAL;
+    int err;
 
     request_begin(req, CALL_RENAME, &who);
-    if ((flags & ~(unsigned)RENAME_NOREPLACE) == 0) /* two keys cannot be exchanged atomically */
-        err = fs_rename(mount_of(req)->fs, &who, parent, name, new_parent, new_name,
-                        flags & RENAME_NOREPLACE);
+    err = fs_rename(mount_of(req)->fs, &who, parent, name, new_parent, new_name, flags);
     fuse_reply_err(req, request_end(req, &who, err));
 }
 

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 #include <unistd.h>
 
 static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
@@ -28,7 +29,8 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     int err;
 
     request_begin(req, CALL_CREATE, &who);
-    err = fs_create(m->fs, &who, parent, name, mode, open_flags(m, fi), &e, &h);
+    err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
+                    open_flags(m, fi), &e, &h);
     err = request_end(req, &who, err);
     if (err != 0) {
         fuse_reply_err(req, err);
@@ -44,6 +46,11 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
         caller_end(&nobody);
         fs_forget(m->fs, e.id, 1);
     }
+}
+
+void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi)
+{
+    on_create(req, parent, TMPFILE_NAME, mode, fi);
 }
 
 void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)

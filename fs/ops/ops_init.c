@@ -81,10 +81,16 @@ static ssize_t write_answer(int fd, struct iovec *iov, int count, void *userdata
     return writev(fd, iov, count);
 }
 
+/* Nor does it know FUSE_TMPFILE (Linux 6.1), which is a CREATE of TMPFILE_NAME in all but name. */
 static ssize_t read_request(int fd, void *buf, size_t len, void *userdata)
 {
+    ssize_t n = read(fd, buf, len);
+    struct fuse_in_header *head = buf;
+
     (void)userdata;
-    return read(fd, buf, len);
+    if (n >= (ssize_t)sizeof(*head) && head->opcode == FUSE_TMPFILE)
+        head->opcode = FUSE_CREATE;
+    return n;
 }
 
 int ops_init_io(struct fuse_session *session)

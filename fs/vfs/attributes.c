@@ -23,7 +23,7 @@ static struct file *file_in_use(struct fs *fs, struct inode *in)
     return NULL;
 }
 
-/* A key has one name, and subdirectories are not counted. */
+/* Subdirectories are not counted: that would take a listing. */
 static void to_stat(struct fs *fs, struct inode *in, const struct meta *m, struct stat *out)
 {
     meta_to_stat(m, m->ino == 0 ? inode_path_ino(fs->inodes, in) : 0, !inode_is_gone(in), out);

@@ -192,6 +192,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     else
         found = (struct found){.meta = meta_of_entry(&fs->defaults, e, false),
                                .version = e->version,
+                               .group = e->group,
                                .facts = e->no_xattrs ? FOUND_NO_XATTRS : 0};
     found.facts |= hides ? FOUND_HIDES_FILE : 0;
     found.source = e->flags & ENTRY_DAMAGED ? SOURCE_QUORUM : SOURCE_FEED; /* d->mark decides */
@@ -607,7 +608,7 @@ static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, 
     err = entry_key(d, i, &key);
     if (err == 0) {
         *out = (struct fs_dirent){.name = name_of(d, i), .next_off = i + DOTS + 1};
-        meta_to_stat(&d->entries[i].found.meta, attr_st_ino(buf_span(&key)), 1, &out->st);
+        meta_to_stat(&d->entries[i].found.meta, attr_st_ino(buf_span(&key)), true, &out->st);
         d->last = i;
         err = 1;
     }
@@ -656,13 +657,15 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *
     return err == -ENOMEM ? err : 0;
 }
 
-/* Only a lookup reads the marks of a move, and corrects the inodes after one. */
-static bool may_have_moved(struct fs *fs, struct span key, const struct found *found)
+/* Only a lookup reads the marks of a move, finds a home, and corrects the inodes after either. */
+static bool needs_lookup(struct fs *fs, struct span key, const struct found *found)
 {
-    struct inode *rival = found->kind == INODE_DIR ? inode_rival(fs->inodes, key, found) : NULL;
+    struct inode *rival = found->kind == INODE_DIR ? inode_rival_dir(fs->inodes, key, found)
+                                                   : inode_rival_file(fs->inodes, key, found);
 
     inode_put(fs->inodes, rival);
-    return rival != NULL || (found->kind == INODE_DIR && !(found->facts & FOUND_NO_XATTRS));
+    return rival != NULL || found->group != 0 ||
+           (found->kind == INODE_DIR && !(found->facts & FOUND_NO_XATTRS));
 }
 
 int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
@@ -684,7 +687,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     if (err == 0)
         open = fs_file_of_key(fs, buf_span(&key));
     /* The kernel has to ask for a file that is open, or known to have changed since. */
-    if (err == 0 && (open != NULL || may_have_moved(fs, buf_span(&key), &e->found) ||
+    if (err == 0 && (open != NULL || needs_lookup(fs, buf_span(&key), &e->found) ||
                      cache_has_changed(fs->inodes, &mark) ||
                      (mark.epoch != 0 && !cache_mark_holds(fs->inodes, &mark))))
         err = -EAGAIN;

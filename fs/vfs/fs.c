@@ -106,6 +106,8 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
     err = inode_last_key(fs->inodes, in, &key);
     args.key = buf_span(&key);
     args.at_least = inode_newest(fs->inodes, in);
+    if (in->state == INODE_SHARED)
+        args.file = inode_attrs(fs->inodes, in).meta.ino;
     if (err == 0)
         err = core_read(fs, who, &args, &res);
     if (err == 0 && (!record_is_live(&res.rec.rec) || !S_ISLNK(res.rec.rec.mode))) {

@@ -94,14 +94,16 @@ int fs_mkdir(struct fs *fs, struct caller *who, uint64_t parent, const char *nam
              struct fs_entry *out);
 int fs_symlink(struct fs *fs, struct caller *who, const char *target, uint64_t parent,
                const char *name, struct fs_entry *out);
+int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, const char *name,
+            struct fs_entry *out);
 int fs_unlink(struct fs *fs, struct caller *who, uint64_t parent, const char *name);
 int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *name);
-/* noreplace: -EEXIST when the new name exists. */
+/* flags: as for renameat2(2). -EINVAL: two directories to exchange, and neither is empty. */
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
-              uint64_t new_parent, const char *new_name, bool noreplace);
+              uint64_t new_parent, const char *new_name, unsigned flags);
 int fs_statfs(struct fs *fs, struct statvfs *out);
 
-/* flags: open(2)'s. */
+/* flags: open(2)'s. name NULL: O_TMPFILE. */
 int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
               int flags, struct fs_entry *entry, struct handle **out);
 int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct handle **out);

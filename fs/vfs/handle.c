@@ -94,14 +94,21 @@ int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     struct found made = {
         .kind = INODE_FILE,
         .meta = meta_new(S_IFREG | (mode & 07777u), 0, who->uid, who->gid, attr_now_ns())};
-    struct inode *in;
-    int err = fs_make(fs, who, parent, text, flags & O_EXCL ? CREATE_EXCLUSIVE : CREATE_OR_OPEN,
-                      span_of(NULL, 0), &made, entry);
+    struct inode *in = NULL;
+    int err = text == NULL ? fs_make_nameless(fs, who, parent, &made, &in)
+                           : fs_make(fs, who, parent, text,
+                                     flags & O_EXCL ? CREATE_EXCLUSIVE : CREATE_OR_OPEN,
+                                     span_of(NULL, 0), &made, entry);
 
     if (err < 0)
         return err;
-    walks_created(fs->walks, who);
-    in = inode_get(fs->inodes, entry->id);
+    if (text == NULL) {
+        *entry = (struct fs_entry){.id = in->id};
+        fs_show(fs, who, in, &entry->st);
+    } else {
+        walks_created(fs->walks, who);
+        in = inode_get(fs->inodes, entry->id);
+    }
     err = handle_new(fs, who, in, flags, &made, out);
     if (err < 0) { /* the kernel will not hear of it */
         inode_set_state(fs->inodes, in, INODE_DISPLACED);

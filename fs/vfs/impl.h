@@ -50,6 +50,14 @@ enum creation_mode {
 int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
             enum creation_mode mode, struct span value, struct found *made, struct fs_entry *out);
 
+/* Makes the inode of a file from O_TMPFILE; counts as a lookup. *out has a reference. (link.c) */
+int fs_make_nameless(struct fs *fs, struct caller *who, uint64_t parent, struct found *made,
+                     struct inode **out);
+/* Stores the file, and gives it another key as a name. Blocks. -EEXIST, -ENOENT. (link.c) */
+int fs_link_key(struct fs *fs, struct caller *who, struct file *f, struct span to);
+/* Deletes a name, whichever file has it, and tells the inode of a shared one. (tree.c) */
+int fs_unlink_key(struct fs *fs, struct caller *who, const struct name *n);
+
 /* What an entry that is given to the kernel may be used for. */
 struct entry_terms {
     const struct cache_mark *mark; /* from before it was found */
@@ -68,13 +76,18 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
 int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id);
 /* True if the caller may remove only its own files from dir, which is sticky. (tree.c) */
 bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir);
+/* Returns the attributes of a whiteout that the caller leaves. (rename.c) */
+struct meta fs_whiteout(const struct caller *who);
 /* Fills *out with the attributes that programs see: the inode's, with changes made here that the
  * cluster does not have yet. May wait for the kernel, see file_sync_kernel(). (attributes.c) */
 void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *out);
 
 /* Moves the directory `source`, which has the first name, with all below it. (rename_dir.c) */
 int fs_rename_dir(struct fs *fs, struct caller *who, const struct name *from, const struct name *to,
-                  const struct found *source, bool noreplace);
+                  const struct found *source, unsigned flags);
+/* RENAME_EXCHANGE, if the first name is a directory's. (rename_dir.c) */
+int fs_exchange_dir(struct fs *fs, struct caller *who, const struct name *a, const struct name *b,
+                    const struct found *at_a, const struct found *at_b);
 /* Returns the open file of a key, with a reference; NULL: it is not open here. (tree.c) */
 struct file *fs_file_of_key(struct fs *fs, struct span key);
 /* The same for a call that will hold the file. Whoever opens a file while it is renamed or removed

@@ -6,7 +6,7 @@
 #include "fs/core/root.h"
 #include "fs/vfs/place.h"
 
-/* One with the name and one with the number. A restored copy of a directory stays a rival. */
+/* One with the name and one with the number. A restored copy stays a rival. */
 #define RIVALS_MAX 2u
 
 /* Errors as inode_remember(). An inode whose readers keep an overwritten version stays theirs. */
@@ -81,34 +81,71 @@ static bool find_listed(struct fs *fs, struct caller *who, const struct buf *key
     return listed;
 }
 
+static struct inode *find_rival(struct fs *fs, const struct name *n, struct span key,
+                                const struct found *found)
+{
+    struct inode *rival = inode_rival_dir(fs->inodes, buf_span(&n->subdir), found);
+
+    return rival == NULL && found->kind == INODE_FILE ? inode_rival_file(fs->inodes, key, found)
+                                                      : rival;
+}
+
+static int correct_rival(struct fs *fs, struct caller *who, struct inode *rival)
+{
+    struct read_result res = {0};
+    struct found found;
+    int err = rival->kind == INODE_DIR
+                  ? place_correct(fs, who, rival)
+                  : bound_read(fs, who, rival, REACH_HANDLE, (struct read_args){0}, &res, &found);
+
+    read_result_fini(&res);
+    return err == -ENOENT || err == -ESTALE ? 0 : err;
+}
+
+/* The name is that of a shared file, and so no longer that of another. */
+static void displace_name(struct fs *fs, const struct name *n)
+{
+    struct inode *in = inode_find(fs->inodes, buf_span(&n->file), INODE_FILE);
+
+    inode_set_state(fs->inodes, in, INODE_DISPLACED);
+    inode_put(fs->inodes, in);
+}
+
 /* -EAGAIN: look again, after *rival, if that is set, has been corrected. rival: may be NULL. */
 static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **rival,
                    struct fs_entry *out)
 {
     struct lookup_result r = {.mark = name_mark(fs, n)};
     struct entry_terms terms = {.mark = &r.mark, .use = VALID_NEXT_CALL};
+    struct buf home = {0};
+    struct span key;
     int err = 0;
 
     if (!find_listed(fs, who, &n->subdir, INODE_DIR, &r.found) &&
         !find_listed(fs, who, &n->file, INODE_FILE, &r.found) && !fs_find_pending(fs, n, &r.found))
-        err = name_find(fs, who, n, fs_from(fs, READ_ONE_IN_NEED), &r.found);
+        err = name_find(fs, who, n, fs_from(fs, READ_ONE_IN_NEED), &r.found, &home);
+    key = buf_span(home.len > 0 ? &home : r.found.kind == INODE_DIR ? &n->subdir : &n->file);
     if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
-        (*rival = inode_rival(fs->inodes, buf_span(&n->subdir), &r.found)) != NULL)
-        return -EAGAIN;
+        (*rival = find_rival(fs, n, key, &r.found)) != NULL)
+        err = -EAGAIN;
+    if (err == 0 && r.found.group != 0)
+        displace_name(fs, n);
+    if (home.len > 0)
+        r.mark.epoch = 0; /* it does not cover the home */
     terms.until_us = core_now_us() + NEXT_CALL_US;
     /* If a retry's name stays uncached, no later system call can be mistaken for that retry. */
     terms.caches_name =
         name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir) &&
         (r.found.kind == INODE_DIR || !walks_is_retrying(fs->walks, who, buf_span(&n->file)));
     if (err == 0)
-        err = fs_entry_of(fs, who, buf_span(r.found.kind == INODE_DIR ? &n->subdir : &n->file),
-                          &r.found, &terms, out);
+        err = fs_entry_of(fs, who, key, &r.found, &terms, out);
     if (err == 0)
         r.id = out->id;
     if (err == 0 || err == -ENOENT)
         walks_looked_up(fs->walks, who, buf_span(&n->file), &r);
     else if (err != -EAGAIN)
         walks_end(fs->walks, who);
+    buf_fini(&home);
     return err;
 }
 
@@ -130,7 +167,7 @@ static int look_up_in_place(struct fs *fs, struct caller *who, struct inode *dir
         err = look_up(fs, who, &n, n_rivals < RIVALS_MAX ? &rival : NULL, out);
         err = name_leave(fs, who, &n, REACH_HANDLE, err);
         if (rival != NULL) {
-            int failed = place_correct(fs, who, rival);
+            int failed = correct_rival(fs, who, rival);
 
             err = failed < 0 ? failed : err;
             n_rivals++;

@@ -38,6 +38,11 @@ static bool is_stray(struct fs *fs, const struct entry *e)
     return (known.facts & FOUND_NAMED_HERE) && ballot_cmp(known.version, e->version) == 0;
 }
 
+static int expect_file(void *ctx, const struct record *source)
+{
+    return record_file_id(source) == *(const uint64_t *)ctx ? 0 : -ENOENT;
+}
+
 static int keep_target(void *ctx, const struct record *source, const struct record *target,
                        struct record *next)
 {
@@ -45,23 +50,33 @@ static int keep_target(void *ctx, const struct record *source, const struct reco
     return record_is_live(target) ? -EEXIST : 0;
 }
 
-static int move_stray(void *ctx, const struct entry *e)
+/* Renames a key from below one prefix to below another, if it still has the file. */
+static int take_along(struct fs *fs, struct caller *who, struct span key, uint64_t file,
+                      struct span old, struct span new)
 {
-    struct search *s = ctx;
-    struct rename_args args = {.from = e->key, .edit = keep_target};
+    struct rename_args args = {
+        .from = key, .check = expect_file, .edit = keep_target, .ctx = &file};
     struct write_result res = {0};
     struct buf to = {0};
     int err;
 
-    if (!is_stray(s->fs, e))
-        return 0;
-    buf_add_span(&to, buf_span(&s->moved_to));
-    buf_add(&to, e->key.data + s->key.len, e->key.len - s->key.len);
+    buf_add_span(&to, new);
+    buf_add(&to, key.data + old.len, key.len - old.len);
     args.to = buf_span(&to);
-    err = to.err < 0 || to.len > KEY_LEN_MAX ? to.err : core_rename(s->fs, s->who, &args, &res);
+    err = to.err < 0 || to.len > KEY_LEN_MAX ? to.err : core_rename(fs, who, &args, &res);
     write_result_fini(&res);
     buf_fini(&to);
     return err == -EEXIST || err == -ENOENT ? 0 : err;
+}
+
+static int move_stray(void *ctx, const struct entry *e)
+{
+    const struct search *s = ctx;
+
+    if (!is_stray(s->fs, e))
+        return 0;
+    return take_along(s->fs, s->who, e->key, e->rdev != 0 ? e->rdev : e->generation,
+                      buf_span(&s->key), buf_span(&s->moved_to));
 }
 
 static int is_late_stray(void *ctx, const struct entry *e)
@@ -455,4 +470,23 @@ int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach rea
     buf_fini(&prefix);
     inode_put(fs->inodes, dir);
     return moved < 0 ? moved : err;
+}
+
+void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_t file)
+{
+    struct inode *dir = inode_ref(fs->inodes, n->dir);
+    struct buf old = n->prefix, key = n->file, new = {0};
+    unsigned n_moves = dir->n_foreign_moves;
+
+    n->prefix = n->file = (struct buf){0};
+    name_fini(fs, n);
+    /* Strays are known by their inodes, which a shared file does not have under this key. */
+    if (locate_anchor(fs, who, buf_span(&old), 0) == 0 && dir->n_foreign_moves != n_moves &&
+        key.len > old.len && inode_key(fs->inodes, dir, &new) == 0 &&
+        !span_eq(buf_span(&old), buf_span(&new)))
+        (void)take_along(fs, who, buf_span(&key), file, buf_span(&old), buf_span(&new));
+    buf_fini(&old);
+    buf_fini(&key);
+    buf_fini(&new);
+    inode_put(fs->inodes, dir);
 }

@@ -7,6 +7,7 @@
 #include "fs/vfs/impl.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/proto/rename_note.h"
@@ -17,23 +18,27 @@
 
 /* --- the key ---------------------------------------------------------------------------------- */
 
-/* What may be replaced under the new name. */
-enum replacing { REPLACE_ANY, REPLACE_NOTHING, REPLACE_KNOWN };
-
 struct renaming {
+    struct fs *fs;
+    const struct caller *who;
     struct span from, to;
-    enum replacing replacing;
-    uint64_t source_id, target_id; /* record_file_id() that they must have; a source of 0: any */
+    unsigned flags;
+    uint64_t source_id;                /* record_file_id() that it must have; 0: any */
+    bool guards_source, guards_target; /* only the caller's own file may lose that name */
 
     /* Of the last try: */
-    uint64_t moved_id, replaced_id; /* 0: nothing was */
+    struct found moved, replaced; /* mode 0: nothing was */
     struct file_move result;
+    uint32_t n_links_left; /* of the replaced file */
 };
 
 static int check_source(void *ctx, const struct record *source)
 {
-    const struct renaming *r = ctx;
+    struct renaming *r = ctx;
 
+    r->moved = found_of_record(&r->fs->defaults, source, INODE_FILE, SOURCE_QUORUM);
+    if (r->guards_source && r->moved.meta.uid != r->who->uid)
+        return -ESTALE;
     return r->source_id == 0 || r->source_id == record_file_id(source) ? 0 : -ESTALE;
 }
 
@@ -43,30 +48,49 @@ static int edit_target(void *ctx, const struct record *source, const struct reco
     struct renaming *r = ctx;
 
     r->result.from_value_id = record_value_id(source);
-    r->moved_id = record_file_id(source);
     next->ctime_ns = attr_now_ns();
     if (!record_is_live(target))
         return 0;
-    r->replaced_id = record_file_id(target);
-    if (r->replacing == REPLACE_KNOWN && r->replaced_id != r->target_id)
-        return -ESTALE;
-    return r->replacing == REPLACE_NOTHING ? -EEXIST : 0;
+    r->replaced = found_of_record(&r->fs->defaults, target, INODE_FILE, SOURCE_QUORUM);
+    if (r->flags & RENAME_NOREPLACE)
+        return -EEXIST;
+    return r->guards_target && r->replaced.meta.uid != r->who->uid ? -ESTALE : 0;
 }
 
-/* The caller unrefs r->result.snapshot. */
+struct meta fs_whiteout(const struct caller *who)
+{
+    return meta_new(S_IFCHR, 0, who->uid, who->gid, attr_now_ns());
+}
+
+/* The caller unrefs r->result.snapshot. -EALREADY: both names are of one file. */
 static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
 {
-    struct rename_args args = {
-        .from = r->from, .to = r->to, .check = check_source, .edit = edit_target, .ctx = r};
+    struct rename_args args = {.from = r->from,
+                               .to = r->to,
+                               .check = check_source,
+                               .edit = edit_target,
+                               .ctx = r,
+                               .leaves =
+                                   r->flags & RENAME_EXCHANGE ? LEAVES_TARGET : LEAVES_NOTHING,
+                               .ctime_ns = attr_now_ns()};
     struct write_result res = {0};
     int err;
 
+    if (r->flags & RENAME_WHITEOUT) {
+        struct meta m = fs_whiteout(who);
+
+        args.leaves = LEAVES_REMNANT;
+        args.remnant = (struct remnant){m.mode, m.uid, m.gid, m.ino, m.ctime_ns};
+    }
     r->result.mark = cache_mark(fs->inodes, r->to, r->to);
     err = core_rename(fs, who, &args, &res);
     if (err == 0 && res.rec_is != WRITE_SUPERSEDED) {
         r->result.to = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, SOURCE_WRITE);
         r->result.snapshot = snapshot_ref(res.snapshot);
     }
+    r->n_links_left = r->flags & RENAME_EXCHANGE ? r->replaced.meta.n_links : res.n_links_left;
+    if (err == 0 && res.same_file)
+        err = -EALREADY;
     write_result_fini(&res);
     return err == -EAGAIN ? -EHOSTDOWN : err;
 }
@@ -88,80 +112,93 @@ static int hold_two(struct caller *who, struct file *a, struct file *b)
     return err;
 }
 
-/* True unless the inode is known to stand for another file than `id`. */
-static bool may_be_file(struct fs *fs, struct inode *in, uint64_t id)
+/* Returns the inode of f, unless that is known to stand for another file. */
+static struct inode *inode_if(struct fs *fs, struct file *f, const struct found *file)
 {
-    struct found found = inode_attrs(fs->inodes, in);
+    struct found known = f != NULL ? inode_attrs(fs->inodes, file_inode(f)) : (struct found){0};
 
-    return id == 0 || found.meta.ino == 0 || found_file_id(&found) == id;
+    if (f == NULL || file->meta.mode == 0 ||
+        (known.meta.ino != 0 && found_file_id(&known) != found_file_id(file)))
+        return NULL;
+    return file_inode(f);
+}
+
+/* The replaced file lives on if it has other names, or has got the old one. */
+static void update_replaced(struct fs *fs, struct file *f, const struct renaming *r)
+{
+    struct inode *in = file_status(f).pending ? file_inode(f) : inode_if(fs, f, &r->replaced);
+
+    inode_set_state(fs->inodes, in, r->n_links_left > 0 ? INODE_SHARED : INODE_UNLINKED);
+    inode_relinked(fs->inodes, &r->replaced, r->n_links_left);
+    if (f != NULL && (r->flags & RENAME_EXCHANGE))
+        kernel_revoke_misplaced(fs->inodes, file_inode(f), r->from);
 }
 
 /* If another mount had renamed or replaced the file of f before, its inode stays behind. */
-static int move_inode(struct fs *fs, struct file *f, const struct renaming *r)
+static int update_moved(struct fs *fs, struct file *f, const struct renaming *r)
 {
-    struct inode *in = f != NULL ? file_inode(f) : NULL;
-    bool same = in != NULL && may_be_file(fs, in, r->moved_id);
-    int err = inode_move(fs->inodes, same ? in : NULL, r->from, r->to);
+    struct inode *in = inode_if(fs, f, &r->moved);
+    int err;
 
-    if (same)
+    if (r->moved.group != 0) {
+        inode_set_state(fs->inodes, in, INODE_SHARED);
+        inode_relinked(fs->inodes, &r->moved, r->moved.meta.n_links);
+        in = NULL;
+    }
+    err = inode_move(fs->inodes, in, r->from, r->to);
+    if (in != NULL)
         file_moved(fs, f, r->to, &r->result);
-    else if (in != NULL)
-        kernel_revoke_misplaced(fs->inodes, in, r->to);
+    else if (f != NULL)
+        kernel_revoke_misplaced(fs->inodes, file_inode(f), r->to);
     return err;
-}
-
-/*
- * The kernel has checked the caller's rights against the files that it knows. That must hold for
- * the source on the first try, which it can repeat; in a sticky directory, always and for both.
- */
-static void expect_files(struct fs *fs, struct caller *who, const struct name *from,
-                         const struct name *to, struct file *moved, struct file *replaced,
-                         struct renaming *r)
-{
-    struct found found;
-
-    if (moved != NULL && (fs_is_guarded_dir(fs, who, from->dir) ||
-                          walks_retry(fs->walks, who, file_inode(moved)->id) == RETRY_NONE)) {
-        found = inode_attrs(fs->inodes, file_inode(moved));
-        r->source_id = found_file_id(&found);
-    }
-    if (r->replacing == REPLACE_ANY && fs_is_guarded_dir(fs, who, to->dir)) {
-        found =
-            replaced != NULL ? inode_attrs(fs->inodes, file_inode(replaced)) : (struct found){0};
-        r->replacing = REPLACE_KNOWN;
-        r->target_id = found_file_id(&found);
-    }
 }
 
 /* Moves the key while the files of both names, which may be NULL, are held. */
 static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, struct file *moved,
                        struct file *replaced)
 {
-    bool pending = file_status(replaced).pending;
     int err = 0;
 
-    if (pending && r->replacing == REPLACE_NOTHING)
+    if (file_status(replaced).pending && (r->flags & RENAME_NOREPLACE))
         return -EEXIST;
+    /* The kernel would move its entry of another file. It can try again, but only once. */
+    if (moved != NULL && walks_retry(fs->walks, who, file_inode(moved)->id) == RETRY_NONE) {
+        struct found known = inode_attrs(fs->inodes, file_inode(moved));
+
+        r->source_id = found_file_id(&known);
+    }
     if (replaced != NULL) /* its handles keep the old contents */
         err = file_retain(fs, who, replaced);
     if (err == 0)
         err = rename_key(fs, who, r);
-    if (err == 0)
-        err = move_inode(fs, moved, r);
-    /* Otherwise another mount had taken the file away from that name before. */
-    if (err == 0 && replaced != NULL &&
-        (pending || (r->replaced_id != 0 && may_be_file(fs, file_inode(replaced), r->replaced_id))))
-        inode_set_state(fs->inodes, file_inode(replaced), INODE_UNLINKED);
+    if (err == 0) {
+        update_replaced(fs, replaced, r);
+        err = update_moved(fs, moved, r);
+    }
     snapshot_unref(r->result.snapshot);
+    if (err == -EALREADY) /* the kernel moves its entry all the same */
+        return walks_has_refused(fs->walks, who) ? 0 : core_refuse(fs, who, 0);
     return err == -ESTALE ? core_refuse(fs, who, 0) : err;
 }
 
-static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
-                       const struct name *to, bool noreplace)
+/* So that the record that moves has what is seen here. If the name is another file's, that moves. */
+static int store(struct fs *fs, struct caller *who, struct file *f)
 {
-    struct renaming r = {.from = buf_span(&from->file),
+    int err = f != NULL ? file_flush(fs, who, f) : 0;
+
+    return err == -ESTALE ? 0 : err;
+}
+
+static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
+                       const struct name *to, unsigned flags)
+{
+    struct renaming r = {.fs = fs,
+                         .who = who,
+                         .from = buf_span(&from->file),
                          .to = buf_span(&to->file),
-                         .replacing = noreplace ? REPLACE_NOTHING : REPLACE_ANY};
+                         .flags = flags,
+                         .guards_source = fs_is_guarded_dir(fs, who, from->dir),
+                         .guards_target = fs_is_guarded_dir(fs, who, to->dir)};
     struct file *moved = NULL, *replaced = NULL;
     int err;
 
@@ -172,10 +209,10 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         err = fs_file_to_hold(fs, r.to, &replaced);
     if (err == 0)
         err = to->file_err == 0 ? dir_keep(fs, who, from->dir) : to->file_err;
-    if (err == 0 && moved != NULL)
-        err = file_flush(fs, who, moved); /* so that the record that moves has what is seen here */
-    if (err == -ESTALE)
-        err = 0; /* the name is another file's now, which moves all the same */
+    if (err == 0)
+        err = store(fs, who, moved);
+    if (err == 0 && (flags & RENAME_EXCHANGE))
+        err = store(fs, who, replaced);
     if (err == 0)
         err = hold_two(who, moved, replaced);
     if (err < 0) {
@@ -183,7 +220,6 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         file_put(fs, replaced);
         return err;
     }
-    expect_files(fs, who, from, to, moved, replaced, &r);
     err = rename_held(fs, who, &r, moved, replaced);
     fs_unhold(fs, moved);
     fs_unhold(fs, replaced);
@@ -210,26 +246,29 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
     return looked.id != 0 ? 0 : -ENOENT;
 }
 
+/* *source: gets what has the old name. */
 static int rename_names(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, bool noreplace)
+                        const struct name *to, unsigned flags, struct found *source)
 {
-    struct found source, target;
-    int err = find_name(fs, who, from, &source);
+    struct found target;
+    int err = find_name(fs, who, from, source);
     int there;
 
     if (err < 0)
         return err;
-    there = find_target(fs, who, to, noreplace, &target);
-    if (there < 0 && there != -ENOENT)
+    there = find_target(fs, who, to, flags & RENAME_NOREPLACE, &target);
+    if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))
         return there;
-    if (there == 0 && noreplace)
+    if (there == 0 && (flags & RENAME_NOREPLACE))
         return -EEXIST;
-    if (there == 0 && source.kind != target.kind)
-        return source.kind == INODE_DIR ? -ENOTDIR : -EISDIR;
-    if (source.kind == INODE_FILE)
-        return rename_file(fs, who, from, to, noreplace);
-    return to->subdir_err < 0 ? to->subdir_err
-                              : fs_rename_dir(fs, who, from, to, &source, noreplace);
+    if ((flags & RENAME_EXCHANGE) && source->kind == INODE_DIR)
+        return fs_exchange_dir(fs, who, from, to, source, &target);
+    if ((flags & RENAME_EXCHANGE) && target.kind == INODE_DIR)
+        return fs_exchange_dir(fs, who, to, from, &target, source);
+    if (there == 0 && source->kind != target.kind)
+        return source->kind == INODE_DIR ? -ENOTDIR : -EISDIR;
+    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags)
+                                      : fs_rename_dir(fs, who, from, to, source, flags);
 }
 
 /* Leaves both directories, and only then asks whether one of them has moved. */
@@ -238,28 +277,29 @@ static int leave_both(struct fs *fs, struct caller *who, struct name *from, stru
 {
     struct inode *dir = inode_ref(fs->inodes, to->dir);
     struct buf prefix = to->prefix;
+    int moved = 0;
 
     to->prefix = (struct buf){0};
     name_fini(fs, to);
     err = name_leave(fs, who, from, REACH_NAME, err);
-    if (err == 0 || err == -ENOENT) {
-        /* A file that was moved into a directory that has left is taken along. */
-        int moved =
-            place_recheck(fs, who, dir, buf_span(&prefix), err == 0 ? REACH_HANDLE : REACH_NAME);
-
-        err = err < 0 && moved < 0 ? moved : err;
-    }
+    if (err == -ENOENT)
+        moved = place_recheck(fs, who, dir, buf_span(&prefix), REACH_NAME);
     buf_fini(&prefix);
     inode_put(fs->inodes, dir);
-    return err;
+    return moved < 0 ? moved : err;
 }
 
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
-              uint64_t new_parent, const char *new_text, bool noreplace)
+              uint64_t new_parent, const char *new_text, unsigned flags)
 {
+    struct found source = {0};
     struct name from, to;
     int err;
 
+    if ((flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) ||
+        ((flags & (RENAME_EXCHANGE | RENAME_WHITEOUT)) &&
+         !core_has_format_3(fs, "RENAME_EXCHANGE and RENAME_WHITEOUT")))
+        return -EINVAL;
     do {
         err = fs_check_dir(fs, who, parent);
         if (err == 0 && new_parent != parent)
@@ -269,13 +309,17 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         if (err < 0)
             return err;
         if (from.dir != to.dir || strcmp(text, new_text) != 0)
-            err = rename_names(fs, who, &from, &to, noreplace);
-        if (err == 0) {
-            dirtime_touch(fs, from.dir);
-            dirtime_touch(fs, to.dir);
-            walks_created(fs->walks, who);
-        }
+            err = rename_names(fs, who, &from, &to, flags, &source);
+        if (err == 0)
+            break;
         err = leave_both(fs, who, &from, &to, err == -EAGAIN ? -EHOSTDOWN : err);
     } while (err == -EAGAIN);
-    return err;
+    if (err < 0)
+        return err;
+    dirtime_touch(fs, from.dir);
+    dirtime_touch(fs, to.dir);
+    walks_created(fs->walks, who);
+    name_fini(fs, &from);
+    name_leave_named(fs, who, &to, found_file_id(&source));
+    return 0;
 }

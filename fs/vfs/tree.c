@@ -220,23 +220,50 @@ bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *di
     return fs->checks_permissions && (m.mode & S_ISVTX) && who->uid != 0 && who->uid != m.uid;
 }
 
-/* Deletes the file that the kernel has looked up. If it is open, its handles keep their version. */
-static int unlink_name(struct fs *fs, struct caller *who, const struct name *n, struct file *f)
-{
-    struct write_args args = {.edit = deletion_edit};
-    struct inode *in = f != NULL ? file_inode(f) : NULL;
-    int err;
+struct unlinking {
+    struct fs *fs;
+    const struct caller *owner; /* that the file must have; NULL: any */
+    struct found file;          /* as of the last try */
+};
 
-    if (in == NULL) /* the kernel has the inode of an earlier file */
-        return fs_is_guarded_dir(fs, who, n->dir) ? core_refuse(fs, who, 0)
-                                                  : key_delete(fs, who, buf_span(&n->file));
-    err = file_retain(fs, who, f);
+static int unlink_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    struct unlinking *u = ctx;
+
+    u->file = found_of_record(&u->fs->defaults, cur, INODE_FILE, SOURCE_QUORUM);
+    if (record_is_live(cur) && u->owner != NULL && u->file.meta.uid != u->owner->uid)
+        return -ESTALE;
+    return deletion_edit(NULL, cur, cur_value, next);
+}
+
+int fs_unlink_key(struct fs *fs, struct caller *who, const struct name *n)
+{
+    struct unlinking u = {.fs = fs, .owner = fs_is_guarded_dir(fs, who, n->dir) ? who : NULL};
+    struct write_args args = {.key = buf_span(&n->file), .edit = unlink_edit, .ctx = &u};
+    struct write_result res = {0};
+    int err = core_write(fs, who, &args, &res);
+
+    if (err == 0)
+        inode_relinked(fs->inodes, &u.file, res.n_links_left);
+    write_result_fini(&res);
+    return err == -ESTALE ? core_refuse(fs, who, 0) : err;
+}
+
+/* Deletes the file that the kernel has looked up. If it is open, its handles keep their version. */
+static int unlink_file(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct unlinking u = {.fs = fs};
+    struct write_args args = {.edit = unlink_edit, .ctx = &u};
+    struct inode *in = file_inode(f);
+    int err = file_retain(fs, who, f);
+
     if (err == 0)
         err = bound_write(fs, who, in, REACH_NAME, &args);
     if (err == -ENOENT && in->state == INODE_NEW)
         err = 0; /* it never was stored */
-    if (err == 0)
-        inode_set_state(fs->inodes, in, INODE_UNLINKED);
+    if (err == 0) /* another mount may just have linked it */
+        inode_set_state(fs->inodes, in, u.file.meta.n_links > 1 ? INODE_SHARED : INODE_UNLINKED);
     return err;
 }
 
@@ -249,7 +276,7 @@ static int unlink_entered(struct fs *fs, struct caller *who, const struct name *
         err = fs_hold_key(fs, who, buf_span(&n->file), &f);
     if (err == 0) {
         fs_prepare_unlinks(fs, n->dir, text);
-        err = unlink_name(fs, who, n, f);
+        err = f != NULL ? unlink_file(fs, who, f) : fs_unlink_key(fs, who, n);
     }
     fs_unhold(fs, f);
     return err;

@@ -52,7 +52,7 @@ struct move {
     struct await_args obstacle;
     size_t n_checked; /* bytes of from and then of to */
     int failure;      /* why it has withdrawn */
-    struct buf attrs;
+    struct buf attrs, successor;
 };
 
 static void go_to(struct move *m, enum step step, int err, const struct err *why)
@@ -99,7 +99,8 @@ static bool is_as_seen(const struct record *cur, const struct record *seen)
 /* An origin that has outlasted a wait is left over from a move that was withdrawn. */
 static int claim_edit(struct move *m, const struct record *cur, struct draft *next)
 {
-    struct move_claim claim = {.id = m->claim_id, .to = m->args.to};
+    struct move_claim claim = {
+        .id = m->claim_id, .to = m->args.to, .successor = buf_span(&m->successor)};
 
     if (!record_is_live(cur) || (m->args.number != 0 && cur->rdev != m->args.number))
         return -ENOENT;
@@ -112,50 +113,72 @@ static int claim_edit(struct move *m, const struct record *cur, struct draft *ne
     return keep_value(m, next, marker_set_claim(cur->attrs, claim, &m->attrs));
 }
 
+static struct record attributes_of(const struct record *r)
+{
+    return (struct record){.mode = r->mode,
+                           .uid = r->uid,
+                           .gid = r->gid,
+                           .mtime_ns = r->mtime_ns,
+                           .ctime_ns = r->ctime_ns,
+                           .atime_ns = r->atime_ns,
+                           .attrs = r->attrs};
+}
+
+static int add_forward(const struct record *cur, uint64_t number, struct span to, struct buf *notes)
+{
+    struct note n = {.kind = NOTE_FORWARD, .file = number, .key = to};
+    unsigned n_forwards = 1;
+
+    note_add(notes, &n);
+    for (struct cursor c = cursor_of(cur->notes); note_next(&c, &n);) {
+        if (n.kind != NOTE_FORWARD || (n.file != number && n_forwards++ < FORWARDS_MAX))
+            note_add(notes, &n);
+    }
+    return notes->err;
+}
+
 /* The target has no number yet, since programs take two directories with one number for one. */
 static int reserve_edit(struct move *m, const struct record *cur, struct draft *next)
 {
     const struct record *source = &m->source.rec;
+    const struct record *leaves = m->args.leaves;
     struct move_origin origin = {m->number, m->args.from};
     int err;
 
     if (!is_as_seen(cur, &m->target.rec))
         return OBSTRUCTED;
+    if (leaves != NULL && (!record_is_live(cur) || cur->rdev != leaves->rdev))
+        return -ENOENT;
     err = marker_set_origin(source->attrs, origin, &m->attrs);
-    next->rec = (struct record){.mode = source->mode,
-                                .uid = source->uid,
-                                .gid = source->gid,
-                                .mtime_ns = source->mtime_ns,
-                                .atime_ns = source->atime_ns,
-                                .ctime_ns = m->args.ctime_ns,
-                                .attrs = buf_span(&m->attrs)};
+    if (err == 0 && leaves != NULL && leaves->rdev != 0)
+        err = add_forward(cur, leaves->rdev, m->args.from, next->notes);
+    next->rec = attributes_of(source);
+    next->rec.ctime_ns = m->args.ctime_ns;
+    next->rec.attrs = buf_span(&m->attrs);
     return err;
 }
 
 static int commit_edit(struct move *m, const struct record *cur, struct draft *next)
 {
-    struct move_claim claim = {.id = m->claim_id, .committed = true, .to = m->args.to};
+    struct move_claim claim = marker_claim(m->args.from, cur);
     int err = m->args.may_commit != NULL ? m->args.may_commit(m->args.ctx) : 0;
 
-    if (err < 0 && !marker_claim(m->args.from, cur).committed)
+    if (err < 0 && !claim.committed)
         return err;
+    claim.committed = true;
     return keep_value(m, next, marker_set_claim(cur->attrs, claim, &m->attrs));
 }
 
 static int retire_edit(struct move *m, const struct record *cur, struct draft *next)
 {
-    struct note n = {.kind = NOTE_FORWARD, .file = m->number, .key = m->args.to};
-    unsigned n_forwards = 1;
+    struct record successor;
 
     next->rec = (struct record){.flags = RECORD_TOMBSTONE};
-    if (format1_in_use(m->job.op.c))
-        return 0;
-    note_add(next->notes, &n);
-    for (struct cursor c = cursor_of(cur->notes); note_next(&c, &n);) {
-        if (n.kind != NOTE_FORWARD || (n.file != m->number && n_forwards++ < FORWARDS_MAX))
-            note_add(next->notes, &n);
+    if (record_decode(marker_claim(m->args.from, cur).successor, m->args.from, &successor) == 0) {
+        next->rec = attributes_of(&successor);
+        next->rec.rdev = successor.rdev;
     }
-    return next->notes->err;
+    return format1_in_use(m->job.op.c) ? 0 : add_forward(cur, m->number, m->args.to, next->notes);
 }
 
 /* Only the mover removes the attribute: to a mover of 0.2.0 that means that another has won. */
@@ -442,6 +465,7 @@ static void move_finish(struct job *job, int err)
     record_copy_fini(&m->target);
     move_survey_fini(&m->other);
     buf_fini(&m->attrs);
+    buf_fini(&m->successor);
 }
 
 static struct move *move_new(struct client *c, const struct move_args *args, job_done_fn *done,
@@ -461,6 +485,14 @@ struct op *client_move(struct client *c, const struct move_args *args, op_done_f
 
     if (m == NULL)
         return NULL;
+    if (args->leaves != NULL) {
+        struct record successor = *args->leaves;
+
+        successor.notes = span_of(NULL, 0);
+        record_encode(&m->successor, args->from, &successor);
+    }
+    if (m->successor.err < 0)
+        op_fail_soon(&m->job.op, -ENOMEM);
     m->is_mover = true;
     m->step = args->to.len > args->from.len ? STEP_MEASURE : STEP_CLAIM;
     return &m->job.op;

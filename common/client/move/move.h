@@ -21,6 +21,8 @@ struct move_args {
     uint64_t number;        /* that the source must have; 0: any */
     uint64_t parent_number; /* likewise, for the directory that it moves into */
     bool noreplace;
+    /* Format 3: the marker of the empty target, which is to have the old name; or NULL. */
+    const struct record *leaves;
     int64_t ctime_ns; /* of the moved directory */
     /* These run on the client's thread, and may be NULL. */
     int (*may_commit)(void *ctx); /* an error ends the move with nothing moved */
