@@ -30,6 +30,7 @@ import threading
 import time
 
 import large_files
+import linked_files
 import moving_files
 from kvtest import connect, request
 from linear import NEVER, Op
@@ -497,13 +498,14 @@ def main():
     servers = [tuple(s) for s in told["servers"]]
     gates = {m["name"]: Gate(pathlib.Path(m["path"])) for m in told["mounts"]}
     clients, slots, versions = [], [], collections.defaultdict(list)
-    moved = []
+    moved, linked = [], []
     for k, m in enumerate(told["mounts"], 1):
         for j in "ab":
             clients.append(HttpClient(servers, book, f"h{k}{j}", m["net"], told["seed"], stop))
             clients.append(FileClient(gates[m["name"]], book, f"f{k}{j}", m["net"], told["seed"], stop))
-        mover = moving_files.Mover(f"m{k}", gates[m["name"]].path, moved)
-        clients.append(LargeFileClient(mover, gates[m["name"]], book, mover.name, m["net"], told["seed"], stop))
+        path = gates[m["name"]].path
+        for w in moving_files.Mover(f"m{k}", path, moved), linked_files.Linker(f"l{k}", path, linked):
+            clients.append(LargeFileClient(w, gates[m["name"]], book, w.name, m["net"], told["seed"], stop))
         for w in large_files.workloads([gate.path for gate in gates.values()], k - 1, versions, servers):
             clients.append(LargeFileClient(w, gates[m["name"]], book, w.name, m["net"], told["seed"], stop))
             slots += getattr(w, "slots", [])
@@ -525,7 +527,7 @@ def main():
     book.finish()
     with open(folder / "summary", "wb") as f:
         pickle.dump({"later": dict(book.later), "counts": book.counts, "successes": book.successes, "slots": slots,
-                     "versions": versions, "moved": moved, "errnos": book.errnos}, f)
+                     "versions": versions, "moved": moved, "linked": linked, "errnos": book.errnos}, f)
     tell(summary=str(folder / "summary"))
 
 

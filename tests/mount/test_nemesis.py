@@ -26,6 +26,7 @@ import time
 sys.dont_write_bytecode = True
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
+import linked_files
 import moving_files
 from clients import tokens_of
 from clocks import ERA_US, LEAD_MAX_S
@@ -165,8 +166,9 @@ class Run:
         for key in LARGE_KEYS:
             value = bytes(shared_size(N_CLIENTS)) if key == SHARED else version_bytes(FIRST_VERSION, 100_000)
             eq(self.world.http("PUT", f"/kv/{key}", value).status, 201)
-        for name, value in {"": b"", **moving_files.FILES}.items():
-            eq(self.world.http("PUT", f"/kv/{moving_files.FOLDER}{name}", value).status, 201)
+        for workload in moving_files, linked_files:
+            for name, value in {"": b"", **workload.FILES}.items():
+                eq(self.world.http("PUT", f"/kv/{workload.FOLDER}{name}", value).status, 201)
         self.clients.start()
         end = time.monotonic() + SECONDS
         try:
@@ -194,6 +196,12 @@ def read_key(world, key, node, parse=tokens_of):
     assert a.status in (200, 404), f"{key}: {a}"
     op.end, op.out, op.value = time.monotonic(), "ok", parse(a.body) if a.status == 200 else None
     return op
+
+
+def read_links(world, key):
+    a = wait_until(lambda: (a := world.http("GET", f"/kv/{key}", node=GATE)).status != 503 and a, 20, f"a read of {key}")
+    eq(a.status, 200)
+    return a.body, int(a.headers.get("Kvfs-Links", 1))
 
 
 def read_all(run, rng):
@@ -353,6 +361,13 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
         there |= {folder, *files}
         moving_files.check(clients.summary["moved"],
                            {key.removeprefix(folder): read_key(world, key, GATE, bytes).value for key in files})
+    with t.claim("the files that all mounts linked and unlinked have the names and link counts that they should"):
+        folder, *files = (key for key in listed(world, GATE) if key.startswith(linked_files.FOLDER))
+        there |= {folder, *files}
+        found = {key.removeprefix(folder): read_links(world, key) for key in files}
+        print(f"# {collections.Counter(event for event, _ in clients.summary['linked'])}", flush=True)
+        linked_files.check(clients.summary["linked"], found)
+        linked_files.check_checker(clients.summary["linked"], found)
     with t.claim("a listing contains exactly the keys that exist"):
         names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
