@@ -243,7 +243,8 @@ static int change_keys(struct redis *s, enum redis_script script, size_t n_keys,
     for (size_t i = 0; i < n_keys; i++)
         wanted |= views_begin(s->views, args[i], &changes[i]);
     /* Only a put replaces a value that a view may need. Its reader verifies what it gets. */
-    if (sign > 0 && changes[0].wants_value && redis_get(&s->base, args[0], true, &replaced) == 0)
+    if (sign > 0 && n_keys == 1 && changes[0].wants_value &&
+        redis_get(&s->base, args[0], true, &replaced) == 0)
         changes[0].value = value_span(replaced.value);
     memcpy(words, args, n * sizeof(words[0]));
     words[n] = span_str(wanted ? "1" : "0");
