@@ -119,9 +119,9 @@ struct inode *inode_ref(struct inode_table *t, struct inode *in);
 void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
 
 /*
- * Updates the inode that has this name (or home), or else makes one, and counts a lookup by the kernel. A
- * file that was just created always gets a new one. *out has a reference. -ENOMEM. -EAGAIN: look
- * the name up again, since this mount has renamed the key, or any directory, after the mark.
+ * Updates the inode that has this name (or home), or else makes one, and counts a lookup by the
+ * kernel. A file that was just created always gets a new one. *out has a reference. -ENOMEM.
+ * -EAGAIN: look again, since this mount has renamed the key, or any directory, after the mark.
  */
 int inode_remember(struct inode_table *t, struct span key, const struct found *found,
                    const struct cache_mark *mark, struct inode **out);
@@ -146,7 +146,7 @@ void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state s
 int inode_share(struct inode_table *t, struct inode *in, struct span home);
 /* Makes a nameless inode INODE_NEW. 0 or -ENOMEM. */
 int inode_name(struct inode_table *t, struct inode *in, struct span key);
-/* This mount has changed the names of a file, which had these attributes. Ignores an unshared one. */
+/* This mount has changed the names of a file with these attributes. Ignores an unshared one. */
 void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links);
 /* Gives it another key, unless it has left the first. An unshared one is displaced. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);

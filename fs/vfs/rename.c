@@ -181,7 +181,7 @@ static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, st
     return err == -ESTALE ? core_refuse(fs, who, 0) : err;
 }
 
-/* So that the record that moves has what is seen here. If the name is another file's, that moves. */
+/* So that the moving record has what is seen here. If the name is another file's, that moves. */
 static int store(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = f != NULL ? file_flush(fs, who, f) : 0;

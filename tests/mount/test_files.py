@@ -339,9 +339,6 @@ with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}
         (mnt / "fifo").write_bytes(b"through")
         eq(reader.communicate(timeout=10)[0], b"through")
 
-    with t.claim("hard links are refused"):
-        fails(errno.EPERM, os.link, mnt / "target", mnt / "hard")
-
     with t.claim("user.* attributes can be set, read, listed and removed, and survive writes and a rename"):
         p = put("xa", b"x")
         os.setxattr(p, "user.one", b"1")
@@ -355,7 +352,7 @@ with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}
         os.removexattr(mnt / "xb", "user.two")
         eq(os.listxattr(mnt / "xb"), ["user.one"])
         fails(errno.ENODATA, os.getxattr, mnt / "xb", "user.two")
-        fails(errno.EOPNOTSUPP, os.setxattr, mnt / "xb", "trusted.x", b"")
+        fails(errno.EOPNOTSUPP, os.setxattr, mnt / "xb", "other.x", b"")
         os.mkdir(mnt / "xd")
         os.setxattr(mnt / "xd", "user.d", b"dir")
         eq(os.getxattr(mnt / "xd", "user.d"), b"dir")
@@ -424,13 +421,14 @@ with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}
 
         eq(misses(swap, link.read_bytes, lambda: os.readlink(link)[:1].encode()), [])
 
-    with t.claim("RENAME_NOREPLACE never replaces a file, and RENAME_EXCHANGE is refused"):
+    with t.claim("RENAME_NOREPLACE never replaces a file, and RENAME_EXCHANGE swaps two"):
         put("n1", b"1")
         put("n2", b"2")
         fails(errno.EEXIST, renameat2, mnt / "n1", mnt / "n2", RENAME_NOREPLACE)
         renameat2(mnt / "n1", mnt / "n3", RENAME_NOREPLACE)
         eq(((mnt / "n3").read_bytes(), (mnt / "n2").read_bytes()), (b"1", b"2"))
-        fails(errno.EINVAL, renameat2, mnt / "n3", mnt / "n2", RENAME_EXCHANGE)
+        renameat2(mnt / "n3", mnt / "n2", RENAME_EXCHANGE)
+        eq(((mnt / "n3").read_bytes(), (mnt / "n2").read_bytes()), (b"2", b"1"))
 
     with t.claim("an open file follows its rename, and so do writes that are not stored yet"):
         with opened(mnt / "f1", os.O_RDWR | os.O_CREAT) as fd:

@@ -448,13 +448,9 @@ def attributes():
             os.unlink(mnt / "xattr-gone")
             eq((os.getxattr(fd, "user.a"), os.listxattr(fd)), (b"1", ["user.a"]))
 
-    with t.claim("POSIX ACLs and attributes other than user.* are refused, which cp -a and rsync -aX accept"):
+    with t.claim("attributes in no known namespace are refused, and cp -a and rsync -aX keep the others"):
         p = put("acl")
-        acl = bytes.fromhex("0200000001000600ffffffff04000400ffffffff20000400ffffffff")
-        for name in ("system.posix_acl_access", "system.posix_acl_default"):
-            at = p if name.endswith("access") else mkdir("acl-dir")
-            fails(errno.EOPNOTSUPP, os.setxattr, at, name, acl)
-        fails(errno.EOPNOTSUPP, os.setxattr, p, "trusted.a", b"")
+        fails(errno.EOPNOTSUPP, os.setxattr, p, "other.a", b"")
         os.setxattr(p, "user.kept", b"1")
         local = c.dir / "local"
         subprocess.run(["cp", "-a", p, local], check=True)
@@ -509,11 +505,9 @@ def kinds():
         for s in (server, client, accepted):
             s.close()
 
-    with t.claim("only root can create device nodes, and nobody hard links"):
+    with t.claim("only root can create device nodes"):
         mkdir("anyone", 0o777)
         fails(errno.EPERM, as_user, lambda: os.mknod("anyone/dev", stat.S_IFCHR, os.makedev(1, 3)))
-        put("one-name")
-        fails(errno.EPERM, os.link, mnt / "one-name", mnt / "second")
 
     with t.claim("a path can have 4,095 bytes, the most that Linux allows, and a name 255"):
         here = os.getcwd()
