@@ -186,6 +186,11 @@ struct draft {
      * rec.generation, which starts out as record_generation() of a live record; 0: a new one.
      */
     bool replaces;
+    /*
+     * If not 0, the client sets rec.expires_ns to this long from now (expire.h). With any expiry
+     * the write fails with -EOPNOTSUPP before format 3.
+     */
+    uint64_t ttl_ms;
     struct buf *notes; /* empty; if filled, replaces the rename notes of the present record */
 };
 
@@ -310,6 +315,7 @@ enum leaves {
 /*
  * The callbacks run at least once per try, like an edit_fn; an error from them ends the rename.
  * They get the records of files, also for aliases. A linked file ignores what edit does to *next.
+ * Once they have accepted a file, it keeps that version for them while only this rename writes it.
  */
 struct rename_args {
     struct span from, to;                                 /* different keys */
@@ -322,6 +328,9 @@ struct rename_args {
     enum leaves leaves;
     struct remnant remnant;
     int64_t ctime_ns; /* for a linked file that moves; 0: it keeps its own */
+    /* Ask the callbacks before anything is written, or a refusal changes the source's version. */
+    bool looks_first;
+    const struct scope *scope; /* as in read_args */
 };
 /*
  * Moves a value to another key atomically. args is borrowed until done(), which gets the result of

@@ -7,6 +7,7 @@
 #define KVFS_COMMON_CLUSTER_CLUSTER_H
 
 #include "common/client/client.h"
+#include "common/client/keys/copy.h"
 #include "common/client/move/move.h"
 #include "common/client/register/propose.h"
 #include "common/io/loop.h"
@@ -97,6 +98,10 @@ int cluster_read_async(struct cluster *c, const struct read_args *args, read_don
                        void *arg);
 int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
                         void *arg);
+int cluster_rename_async(struct cluster *c, const struct rename_args *args, write_done_fn *done,
+                         void *arg);
+int cluster_copy_async(struct cluster *c, const struct key_copy_args *args, write_done_fn *done,
+                       void *arg);
 int cluster_link_async(struct cluster *c, const struct link_args *args, write_done_fn *done,
                        void *arg);
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
@@ -112,6 +117,13 @@ int cluster_store_parents_async(struct cluster *c, const struct read_args *args,
                                 void *arg);
 int cluster_propose_async(struct cluster *c, const struct layout *next, layout_done_fn *done,
                           void *arg);
+/* Runs the operation that start() makes. All of these share one I/O thread and client. */
+typedef struct op *cluster_start_fn(struct client *c, void *ctx, op_done_fn *done, void *arg);
+struct run_args {
+    cluster_start_fn *start;
+    void *ctx;
+};
+int cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done, void *arg);
 
 /*
  * Blocking calls: like the client's, with the result moved to *out, which the caller finishes (the
@@ -135,8 +147,6 @@ int cluster_stage(struct cluster *c, const struct stage_args *args, struct waite
                   struct stage_result *out);
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
                  struct list_result *out);
-/* Runs the operation that start() makes. All of these share one I/O thread and client. */
-typedef struct op *cluster_start_fn(struct client *c, void *ctx, op_done_fn *done, void *arg);
 int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
                 struct err *why);
 /* As in move.h. */

@@ -124,14 +124,14 @@ static void on_layout(void *arg, struct layout_result *res)
     task_release(task);
 }
 
-struct run_args {
-    cluster_start_fn *start;
-    void *ctx;
-};
-
 static void on_run(void *arg, int err, const struct err *why)
 {
-    on_layout(arg, &(struct layout_result){err, *why});
+    struct task *task = arg;
+    struct err reason = *why;
+
+    task_ended(task, &err, &reason);
+    task->done.run(task->arg, err, &reason);
+    task_release(task);
 }
 
 static struct op *start_run(struct task *task)
@@ -170,6 +170,7 @@ static void task_fail(struct task *task)
     case TASK_SETTLE:
     case TASK_RENAME:
     case TASK_LINK:
+    case TASK_COPY:
         write.certain = !resumes_earlier(task);
         on_write(task, &write);
         break;
@@ -181,8 +182,10 @@ static void task_fail(struct task *task)
         break;
     case TASK_PROPOSE:
     case TASK_REFRESH:
-    case TASK_RUN:
         on_layout(task, &(struct layout_result){.err = -ENOMEM});
+        break;
+    case TASK_RUN:
+        on_run(task, -ENOMEM, &(struct err){""});
         break;
     case TASK_LIST:
         on_list(task, &(struct list_result){.err = -ENOMEM});
@@ -217,6 +220,9 @@ static void task_start(struct loop_job *job)
         break;
     case TASK_LINK:
         task->op = client_link(io->client, task->args, on_write, task);
+        break;
+    case TASK_COPY:
+        task->op = client_copy(io->client, task->args, on_write, task);
         break;
     case TASK_FETCH:
         task->op = client_fetch(io->client, task->args, on_fetch, task);
@@ -254,6 +260,8 @@ static unsigned io_for(struct cluster *c, const struct task *task)
         return (unsigned)(hash_fnv1a(((const struct rename_args *)task->args)->to) % c->n_ios);
     if (task->kind == TASK_LINK)
         return (unsigned)(hash_fnv1a(((const struct link_args *)task->args)->to) % c->n_ios);
+    if (task->kind == TASK_COPY)
+        return (unsigned)(hash_fnv1a(((const struct key_copy_args *)task->args)->to) % c->n_ios);
     if (task->kind == TASK_STAGE) /* its write must not overtake it: see delivery.h */
         return (unsigned)(hash_fnv1a(((const struct stage_args *)task->args)->key) % c->n_ios);
     if (task->kind == TASK_RUN)
@@ -328,6 +336,20 @@ int cluster_write_async(struct cluster *c, const struct write_args *args, write_
         c, &(struct task){.kind = TASK_WRITE, .args = args, .done.write = done, .arg = arg});
 }
 
+int cluster_rename_async(struct cluster *c, const struct rename_args *args, write_done_fn *done,
+                         void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_RENAME, .args = args, .done.write = done, .arg = arg});
+}
+
+int cluster_copy_async(struct cluster *c, const struct key_copy_args *args, write_done_fn *done,
+                       void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_COPY, .args = args, .done.write = done, .arg = arg});
+}
+
 int cluster_link_async(struct cluster *c, const struct link_args *args, write_done_fn *done,
                        void *arg)
 {
@@ -368,6 +390,12 @@ int cluster_propose_async(struct cluster *c, const struct layout *next, layout_d
 {
     return task_submit_copy(
         c, &(struct task){.kind = TASK_PROPOSE, .args = next, .done.layout = done, .arg = arg});
+}
+
+int cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done, void *arg)
+{
+    return task_submit_copy(
+        c, &(struct task){.kind = TASK_RUN, .args = args, .done.run = done, .arg = arg});
 }
 
 /* --- waiting ---------------------------------------------------------------------------------- */
@@ -615,13 +643,18 @@ int cluster_refresh_layout(struct cluster *c, struct err *why)
     return wait_for_layout(c, TASK_REFRESH, NULL, why);
 }
 
+static void keep_run(void *arg, int err, const struct err *why)
+{
+    *(struct layout_result *)arg = (struct layout_result){err, *why};
+}
+
 int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
                 struct err *why)
 {
     struct run_args args = {start, ctx};
     struct layout_result res = {0};
     struct wait wait = {
-        .task = {.kind = TASK_RUN, .args = &args, .done.layout = keep_layout, .arg = &res}};
+        .task = {.kind = TASK_RUN, .args = &args, .done.run = keep_run, .arg = &res}};
     int err = wait_for(c, &wait, w);
 
     if (err < 0)

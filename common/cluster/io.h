@@ -93,6 +93,7 @@ enum task_kind {
     TASK_SETTLE,
     TASK_RENAME,
     TASK_LINK,
+    TASK_COPY,
     TASK_FETCH,
     TASK_STAGE,
     TASK_LIST,
@@ -114,6 +115,7 @@ struct task {
         stage_done_fn *stage;
         list_done_fn *list;
         layout_done_fn *layout;
+        op_done_fn *run;
     } done;
     void *arg;
     void (*release)(struct task *task); /* called after done(); may free the task */

@@ -8,19 +8,24 @@
 #include "common/proto/keypath.h"
 
 #define N_DIGITS 16u
-#define PREFIX(s) {(const uint8_t *)(s), sizeof(s) - 1}
+#define PREFIX(s)                                                                                  \
+    {                                                                                              \
+        (const uint8_t *)(s), sizeof(s) - 1                                                        \
+    }
 
 static const char digits[] = "0123456789abcdef";
 
 static const struct key_rules classes[] = {
-    [KEY_USER] = {PREFIX(""), false, KEY_WRITERS_OF_SUBJECT, KEY_FEED_BATCHED},
-    [KEY_LOCK] = {PREFIX("\0lock/"), false, KEY_WRITERS_ALL, KEY_FEED_AT_ONCE},
-    [KEY_LEASE] = {PREFIX("\0lease/"), false, KEY_WRITERS_ALL, KEY_FEED_AT_ONCE},
-    [KEY_HOME] = {PREFIX("\0home/"), true, KEY_WRITERS_OF_SUBJECT, KEY_FEED_BATCHED},
+    [KEY_USER] = {PREFIX(""), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_BATCHED,
+                  .expires = true},
+    [KEY_LOCK] = {PREFIX("\0lock/"), false, KEY_WRITERS_ALL, .feed = KEY_FEED_AT_ONCE},
+    [KEY_LEASE] = {PREFIX("\0lease/"), false, KEY_WRITERS_ALL, .feed = KEY_FEED_AT_ONCE},
+    [KEY_HOME] = {PREFIX("\0home/"), true, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_BATCHED,
+                  .expires = true},
     /* They never change, and one snapshot would push every other change out of the feed. */
-    [KEY_SNAPSHOT] = {PREFIX("\0snap/"), true, KEY_WRITERS_NONE, KEY_FEED_NEVER},
-    [KEY_CATALOG] = {PREFIX("\0snapshots"), false, KEY_WRITERS_NONE, KEY_FEED_AT_ONCE},
-    [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, KEY_FEED_AT_ONCE},
+    [KEY_SNAPSHOT] = {PREFIX("\0snap/"), true, KEY_WRITERS_NONE, .feed = KEY_FEED_NEVER},
+    [KEY_CATALOG] = {PREFIX("\0snapshots"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
+    [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
 };
 
 enum key_class key_class_of(struct span key)
@@ -29,7 +34,7 @@ enum key_class key_class_of(struct span key)
 
     if (key_is_internal(key))
         for (class = KEY_USER + 1; !span_has_prefix(key, classes[class].prefix);)
-            class++;
+            class ++;
     return class;
 }
 

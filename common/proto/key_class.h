@@ -42,6 +42,7 @@ struct key_rules {
     bool derived;
     enum key_writers writers;
     enum key_feed feed;
+    bool expires; /* nodes delete its keys at their expires_ns; other classes only carry that */
 };
 
 static inline bool key_is_internal(struct span key)

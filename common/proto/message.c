@@ -778,7 +778,7 @@ void answer_add_known(struct buf *known, uint32_t node, uint64_t incarnation)
 
 static bool entry_is_well_formed(const struct entry *e)
 {
-    if (key_check_stored(e->key) < 0 || e->prefix_len > e->key.len)
+    if (key_check_stored(e->key) < 0 || e->prefix_len > e->key.len || e->expires_ns < 0)
         return false;
     if ((e->group == 0) != (e->n_links == 0) || (e->home.len > 0 && key_check_stored(e->home) < 0))
         return false;
@@ -822,11 +822,16 @@ static bool entry_needs_format_2(const struct entry *e)
     return e->generation != 0 || e->version.epoch != 0;
 }
 
+static uint32_t fields_of_entry(const struct entry *e)
+{
+    return (e->group != 0 ? FIELD_LINKS : 0) | (e->expires_ns != 0 ? FIELD_EXPIRY : 0);
+}
+
 void entry_encode(struct buf *out, const struct entry *e)
 {
     size_t start = out->len;
     struct entry wire = *e;
-    uint32_t fields = e->group != 0 ? FIELD_LINKS : 0;
+    uint32_t fields = fields_of_entry(e);
 
     assert(entry_is_well_formed(e));
     if (e->no_xattrs)
@@ -856,6 +861,8 @@ void entry_encode(struct buf *out, const struct entry *e)
         buf_u32(out, e->n_links);
         buf_bytes16(out, e->home);
     }
+    if (fields & FIELD_EXPIRY)
+        buf_u64(out, (uint64_t)e->expires_ns);
     if (out->err == 0)
         buf_u32(out, (uint32_t)hash_xxh3(span_of(out->data + start, out->len - start)));
 }
@@ -869,8 +876,9 @@ static void get_entry_fields(struct cursor *c, struct entry *e)
         e->n_links = cursor_u32(c);
         e->home = cursor_bytes16(c);
     }
-    if (fields == 0 || (fields & ~(uint32_t)FIELDS_KNOWN) ||
-        ((fields & FIELD_LINKS) && e->group == 0))
+    if (fields & FIELD_EXPIRY)
+        e->expires_ns = (int64_t)cursor_u64(c);
+    if (fields == 0 || fields != fields_of_entry(e))
         c->err = -EBADMSG;
 }
 
@@ -937,6 +945,7 @@ void entry_of_record(struct entry *out, struct span key, const struct record *r)
         .no_xattrs = record_is_live(r) && has_no_xattrs(r),
         .generation = r->generation,
         .hole_len = record_is_tree(r) ? block_hole_len(r->root, r->size) : 0,
+        .expires_ns = r->expires_ns,
         .group = is_linked ? r->links.group : 0,
         .n_links = is_linked ? record_n_links(r) : 0,
     };

@@ -223,6 +223,7 @@ struct entry {
     int64_t mtime_ns, ctime_ns, atime_ns;
     uint64_t generation; /* 0: not known, the record is of format 1 */
     uint64_t hole_len;   /* block_hole_len() of a tree; otherwise 0 */
+    int64_t expires_ns;
     bool no_xattrs; /* the record has no extended attributes; false: it has, or that is unknown */
     /* Of a file with a home (links.h); otherwise all zero: */
     uint64_t group;

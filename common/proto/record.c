@@ -31,7 +31,7 @@
 static const uint8_t record_magic[] = {'K', 'V', 'R'};
 
 _Static_assert(RECORD_FIXED_LEN + 8u * RECENT_MAX + 4u + ATTRS_LEN_MAX + 4u + NOTES_LEN_MAX + 4u +
-                       8u * LINKS_MAX + CHUNK_SUM_LEN * (VALUE_SIZE_LIMIT / CHUNK_SIZE) +
+                       8u * LINKS_MAX + 8u + CHUNK_SUM_LEN * (VALUE_SIZE_LIMIT / CHUNK_SIZE) +
                        RECORD_SUM_LEN <=
                    RECORD_LEN_MAX,
                "the largest record is within its limit");
@@ -57,6 +57,22 @@ uint64_t record_value_id(const struct record *r)
 uint64_t record_generation(const struct record *r)
 {
     return r->generation != 0 ? r->generation : (record_value_id(r) ^ hash_fmix64(r->rdev)) | 1;
+}
+
+uint64_t record_state_id(const struct record *r)
+{
+    const uint64_t state[] = {record_generation(r),
+                              record_value_id(r),
+                              hash_xxh3(r->attrs),
+                              r->mode,
+                              r->uid,
+                              r->gid,
+                              (uint64_t)r->mtime_ns,
+                              (uint64_t)r->ctime_ns,
+                              (uint64_t)r->atime_ns,
+                              (uint64_t)r->expires_ns};
+
+    return hash_xxh3(span_of(state, sizeof(state)));
 }
 
 struct record record_tombstone(const struct record *r)
@@ -114,7 +130,7 @@ static bool is_bare(const struct record *r)
 
 static uint32_t fields_of(const struct record *r)
 {
-    return r->links.role != LINK_NONE ? FIELD_LINKS : 0;
+    return (r->links.role != LINK_NONE ? FIELD_LINKS : 0) | (r->expires_ns != 0 ? FIELD_EXPIRY : 0);
 }
 
 bool record_needs_format_3(const struct record *r)
@@ -151,6 +167,9 @@ static bool is_well_formed(const struct record *r)
         return false;
     if (r->notes.len > 0 && (r->generation == 0 || !notes_are_well_formed(r->notes) ||
                              (!record_is_live(r) && notes_count(r->notes, NOTE_INTENT) > 0)))
+        return false;
+    if (r->expires_ns != 0 &&
+        (r->expires_ns < 0 || !record_is_live(r) || record_is_alias(r) || r->generation == 0))
         return false;
     return r->n_recent <= RECENT_MAX && value_is_well_formed(r) &&
            attrs_are_well_formed(r->attrs) && links_are_well_formed(r);
@@ -195,6 +214,8 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
         buf_u32(out, fields_of(r));
     if (fields_of(r) & FIELD_LINKS)
         links_encode(out, &r->links);
+    if (fields_of(r) & FIELD_EXPIRY)
+        buf_u64(out, (uint64_t)r->expires_ns);
     if (out->err == 0)
         buf_u64(out, checksum(key, span_of(out->data + start, out->len - start)));
 }
@@ -265,7 +286,10 @@ int record_decode(struct span bytes, struct span key, struct record *out)
         return -EPROTO;
     if (fields & FIELD_LINKS)
         r.links = links_decode(&c);
-    if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r) || format != format_of(&r))
+    if (fields & FIELD_EXPIRY)
+        r.expires_ns = (int64_t)cursor_u64(&c);
+    if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r) || format != format_of(&r) ||
+        fields != fields_of(&r))
         return -EBADMSG;
     *out = r;
     return 0;

@@ -17,7 +17,7 @@ enum record_flags {
 };
 
 /* The optional fields of format 3, in records and listing entries. Those set follow in order. */
-enum record_fields { FIELD_LINKS = 1, FIELDS_KNOWN = FIELD_LINKS };
+enum record_fields { FIELD_LINKS = 1, FIELD_EXPIRY = 2, FIELDS_KNOWN = FIELD_LINKS | FIELD_EXPIRY };
 
 /* The kinds of attributes in `attrs`. */
 enum attr_kind {
@@ -71,6 +71,8 @@ struct record {
     struct block_ref root; /* with RECORD_TREE; a hole if the whole value is zeros */
     struct span notes;     /* see rename_note.h; borrowed like attrs; needs a generation */
     struct links links;    /* needs a generation, and format 3 */
+    /* When nodes delete the file, in the cluster's time (expire.h); 0: never. Needs the same. */
+    int64_t expires_ns;
 };
 
 static inline bool record_is_tree(const struct record *r)
@@ -102,6 +104,12 @@ static inline bool record_is_live(const struct record *r)
 bool record_same_write(const struct record *a, const struct record *b);
 /* True if both have the same value in the same form. */
 bool record_same_value(const struct record *a, const struct record *b);
+
+/*
+ * Returns a number that two live records share if they are of one file in one state. Unlike the
+ * version it survives settling, the steps of a rename, and a move of the file's home.
+ */
+uint64_t record_state_id(const struct record *r);
 
 /* True if only programs of format 3 can decode the record. */
 bool record_needs_format_3(const struct record *r);

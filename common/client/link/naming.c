@@ -44,8 +44,11 @@ static void on_read(void *arg, struct read_result *res)
 
 static struct op *start_read(struct naming *n, const struct name *name, uint64_t file)
 {
-    struct read_args args = {
-        .key = name->key, .file = file, .prepare = true, .timeout_ms = n->timeout_ms};
+    struct read_args args = {.key = name->key,
+                             .file = file,
+                             .prepare = true,
+                             .scope = n->scope,
+                             .timeout_ms = n->timeout_ms};
 
     return client_read(n->job.op.c, &args, on_read, n);
 }

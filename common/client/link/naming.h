@@ -42,7 +42,8 @@ struct naming {
     write_done_fn *done;
     void *arg;
     uint32_t timeout_ms;
-    uint64_t file; /* whose forwards are followed from `from`; or 0 */
+    const struct scope *scope; /* as in read_args */
+    uint64_t file;             /* whose forwards are followed from `from`; or 0 */
 
     enum naming_phase phase;
     unsigned n_looks; /* how often the names were read */

@@ -8,9 +8,15 @@
  */
 #include <assert.h>
 
+#include "common/client/format1/format1.h"
 #include "common/client/link/naming.h"
 
-#include "common/client/format1/format1.h"
+/* A file as the caller's callbacks last accepted it. */
+struct accepted {
+    uint64_t state; /* record_state_id() */
+    struct ballot version;
+};
+
 struct renaming {
     struct naming naming;
     const struct rename_args *args;
@@ -18,6 +24,7 @@ struct renaming {
     /* The aliases at the two names, and what they become. Id 0: there is none. */
     struct alias from, to;
     struct alias from_moved, to_moved;
+    struct accepted source, target;
 };
 
 static bool is_as_planned(const struct record *cur, const struct alias *a)
@@ -25,16 +32,52 @@ static bool is_as_planned(const struct record *cur, const struct alias *a)
     return a->id != 0 ? record_is_alias_of(cur, a) : cur->links.role == LINK_NONE;
 }
 
-static int check_source(const struct rename_args *args, const struct record *source)
+/* --- the caller's conditions ------------------------------------------------------------------ */
+
+/* Evictions and claims give a file new versions, which must not fail a condition on the old one. */
+static struct record as_accepted(const struct accepted *a, const struct record *file)
 {
+    struct record shown = *file;
+
+    if (record_is_live(file) && !ballot_is_none(a->version) && record_state_id(file) == a->state)
+        shown.version = a->version;
+    return shown;
+}
+
+static struct accepted accepted_of(const struct record *shown)
+{
+    return (struct accepted){record_state_id(shown), shown->version};
+}
+
+static int check_source(struct renaming *r, const struct record *source)
+{
+    struct record shown = as_accepted(&r->source, source);
+    int err;
+
     if (!record_is_live(source))
         return -ENOENT;
-    return args->check != NULL ? args->check(args->ctx, source) : 0;
+    err = r->args->check != NULL ? r->args->check(r->args->ctx, &shown) : 0;
+    if (err == 0)
+        r->source = accepted_of(&shown);
+    return err;
+}
+
+static int edit_target(struct renaming *r, const struct record *source, const struct record *target,
+                       struct record *next)
+{
+    struct record moved = as_accepted(&r->source, source), shown = as_accepted(&r->target, target);
+    int err;
+
+    *next = *source;
+    err = r->args->edit(r->args->ctx, &moved, &shown, next);
+    if (err == 0)
+        r->target = accepted_of(&shown);
+    return err;
 }
 
 /* --- the transaction -------------------------------------------------------------------------- */
 
-static int claim_name(const struct renaming *r, const struct record *cur, struct effect *effect)
+static int claim_name(struct renaming *r, const struct record *cur, struct effect *effect)
 {
     if (r->args->leaves == LEAVES_REMNANT)
         *effect = (struct effect){.kind = EFFECT_REMNANT, .remnant = r->args->remnant};
@@ -42,13 +85,13 @@ static int claim_name(const struct renaming *r, const struct record *cur, struct
         *effect = (struct effect){.kind = EFFECT_ALIAS, .alias = r->to_moved};
     if (!is_as_planned(cur, &r->from))
         return LINKS_CHANGED;
-    return r->from.id != 0 ? 0 : check_source(r->args, cur);
+    return r->from.id != 0 ? 0 : check_source(r, cur);
 }
 
 static int claim(void *ctx, unsigned i, const struct record *cur, struct record *next,
                  struct effect *effect)
 {
-    const struct renaming *r = ctx;
+    struct renaming *r = ctx;
     bool of_from = i == 1 && r->from.id != 0;
     const struct alias *old = of_from ? &r->from : &r->to;
 
@@ -62,13 +105,13 @@ static int claim(void *ctx, unsigned i, const struct record *cur, struct record 
         .relink = {.dropped = old->id,
                    .added = of_from ? r->from_moved.id : r->to_moved.id,
                    .ctime_ns = of_from ? r->args->ctime_ns : link_now_ns(r->naming.job.op.c)}};
-    return of_from ? check_source(r->args, cur) : 0;
+    return of_from ? check_source(r, cur) : 0;
 }
 
 static int publish(void *ctx, const struct write_result *sources, const struct record *target,
                    struct publication *out)
 {
-    const struct renaming *r = ctx;
+    struct renaming *r = ctx;
     const struct record *moved = &sources[r->from.id != 0].rec.rec;
     int err;
 
@@ -79,8 +122,7 @@ static int publish(void *ctx, const struct write_result *sources, const struct r
         out->forward.file = record_file_id(target);
         out->forward.key = r->to_moved.id != 0 ? r->args->from : r->to.home;
     }
-    *out->rec = *moved;
-    err = r->args->edit(r->args->ctx, moved, target, out->rec);
+    err = edit_target(r, moved, target, out->rec);
     if (r->from.id != 0)
         *out->rec = record_as_alias(moved, &r->from_moved);
     return err;
@@ -125,16 +167,16 @@ static bool plan_transaction(struct renaming *r)
 /* --- the plan --------------------------------------------------------------------------------- */
 
 /* Asks the caller before anything is moved for its sake. */
-static int judge_names(const struct renaming *r)
+static int judge_names(struct renaming *r)
 {
     const struct record *source = &r->naming.from.found.rec.rec;
     const struct record *target = &r->naming.to.found.rec.rec;
-    struct record next = *source;
-    int err = check_source(r->args, source);
+    struct record next;
+    int err = check_source(r, source);
 
     if (err == 0 && r->args->leaves == LEAVES_TARGET && !record_is_live(target))
         err = -ENOENT;
-    return err < 0 ? err : r->args->edit(r->args->ctx, source, target, &next);
+    return err < 0 ? err : edit_target(r, source, target, &next);
 }
 
 /* The target was read last. Its record tells whether the source was still a name at that moment. */
@@ -165,7 +207,7 @@ static int plan(struct naming *n)
 
     if (err < 0)
         return err;
-    if (exchanges && n->n_looks == 0)
+    if ((exchanges || r->args->looks_first) && n->n_looks == 0)
         return NAMING_READ_FROM;
     r->from = read_result_alias(&n->from.found);
     r->to = read_result_alias(&n->to.found);
@@ -207,5 +249,6 @@ struct op *client_rename(struct client *c, const struct rename_args *args, write
     if (r == NULL)
         return NULL;
     r->args = args;
+    r->naming.scope = args->scope;
     return &r->naming.job.op;
 }

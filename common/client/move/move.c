@@ -121,7 +121,8 @@ static struct record attributes_of(const struct record *r)
                            .mtime_ns = r->mtime_ns,
                            .ctime_ns = r->ctime_ns,
                            .atime_ns = r->atime_ns,
-                           .attrs = r->attrs};
+                           .attrs = r->attrs,
+                           .expires_ns = r->expires_ns};
 }
 
 static int add_forward(const struct record *cur, uint64_t number, struct span to, struct buf *notes)

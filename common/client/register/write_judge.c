@@ -2,7 +2,10 @@
  * write_judge.c - the step of a WRITE (client_write.c) after its PREPARE: detects whether an
  * earlier attempt was applied, fetches the bytes that are needed, and calls the edit.
  */
+#include "common/client/keys/expire.h"
 #include "common/client/register/write.h"
+
+#define CLOCKS_PAUSE_US 10000u
 
 /*
  * Sends cur, unchanged but for this try's ballot, to be accepted. A key never written becomes a
@@ -76,6 +79,31 @@ struct draft write_draft_of(struct span key, const struct record *cur, struct bu
     return d;
 }
 
+/* Gives the draft the expiry that it asks for. False: another attempt follows. */
+static bool date_draft(struct write_op *w)
+{
+    struct draft *d = &w->at.draft;
+
+    if (d->ttl_ms == 0)
+        return true;
+    d->rec.expires_ns = expiry_after(client_time(w->op.c), d->ttl_ms);
+    if (d->rec.expires_ns != 0)
+        return true;
+    err_set(&w->res.why, 0, "a majority of the nodes has not reported its clocks yet");
+    round_drop(&w->op);
+    write_pause(w, CLOCKS_PAUSE_US);
+    return false;
+}
+
+static int check_format(struct write_op *w)
+{
+    const struct draft *d = &w->at.draft;
+
+    if ((d->ttl_ms == 0 && d->rec.expires_ns == 0) || health_format(w->op.c->opts.health) >= 3)
+        return 0;
+    return err_set(&w->res.why, -EOPNOTSUPP, "keys can expire only in format 3: run kvctl upgrade");
+}
+
 void write_judge(struct write_op *w)
 {
     const struct record *cur = &w->at.cur.rec;
@@ -97,6 +125,8 @@ void write_judge(struct write_op *w)
     w->at.draft = write_draft_of(w->args.key, cur, &w->at.notes);
     err = w->args.edit(w->args.ctx, cur, w->args.want_value ? w->at.cur_value : (struct value){0},
                        &w->at.draft);
+    if (err >= 0)
+        err = check_format(w);
     if (err < 0) {
         w->at.condition = err;
         if (err == WRITE_WITHDRAWN && w->trace->fate == FATE_UNSENT)
@@ -111,7 +141,8 @@ void write_judge(struct write_op *w)
         return;
     }
     w->at.purpose = FOR_WRITE;
-    draft_complete(w);
+    if (date_draft(w))
+        draft_complete(w);
 }
 
 /* Tries again, without the replicas whose value is damaged: its bytes are needed after all. */

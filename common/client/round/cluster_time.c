@@ -163,10 +163,11 @@ struct time_reading cluster_time_read(struct cluster_time *t, struct clock *own)
     r.latest_us = r.now_us;
     if (r.basis != TIME_OWN_CLOCK) {
         r.skew_us = offset_of(r.now_us, mono_us) - t->reached_us;
+        r.reached_us = time_at(mono_us, t->reached_us);
         r.latest_us = time_at(mono_us, t->latest_us);
     }
     if (llabs(r.skew_us) > OWN_CLOCK_TOLERANCE_US)
-        r.now_us = time_at(mono_us, t->reached_us);
+        r.now_us = r.reached_us;
     if (judge_locked(t, r.skew_us) && t->on_skew != NULL)
         t->on_skew(t->on_skew_arg, t->skewed ? r.skew_us : 0);
     pthread_mutex_unlock(&t->lock);

@@ -23,8 +23,9 @@ enum time_basis {
 struct time_reading {
     enum time_basis basis;
     uint64_t now_us;
-    uint64_t latest_us; /* a majority of the clocks show no more than this */
-    int64_t skew_us;    /* the process's own clock, less the time that a majority has reached */
+    uint64_t reached_us; /* a majority of the clocks show at least this; 0 with TIME_OWN_CLOCK */
+    uint64_t latest_us;  /* a majority of the clocks show no more than this */
+    int64_t skew_us;     /* the process's own clock, less the time that a majority has reached */
 };
 
 /* A node's response to HELLO. The other two times are monotonic, and this process's. */
