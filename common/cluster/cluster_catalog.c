@@ -1,4 +1,4 @@
-/* cluster_catalog.c - reads, changes and describes the catalog, and waits for a capture. */
+/* cluster_catalog.c - reads, changes and describes the catalog. */
 #include "common/cluster/cluster_catalog.h"
 
 #include "common/cluster/peers.h"
@@ -32,16 +32,6 @@ int cluster_change_catalog(struct cluster *c, struct catalog_change change, stru
                 res.why.msg);
     write_result_fini(&res);
     return err;
-}
-
-static struct op *start_capture(struct client *c, void *args, op_done_fn *done, void *arg)
-{
-    return client_capture(c, args, done, arg);
-}
-
-int cluster_capture(struct cluster *c, struct capture_args *args, struct waiter *w, struct err *why)
-{
-    return cluster_run(c, start_capture, args, w, why);
 }
 
 static void snap_json(struct json *j, const struct snap *s, struct span scope)

@@ -56,3 +56,13 @@ void cluster_cut_close(struct cluster *c, struct cut *cut)
     if (cut != NULL)
         (void)cluster_run(c, start_close, cut, NULL, NULL);
 }
+
+static struct op *start_capture(struct client *c, void *args, op_done_fn *done, void *arg)
+{
+    return client_capture(c, args, done, arg);
+}
+
+int cluster_capture(struct cluster *c, struct capture_args *args, struct waiter *w, struct err *why)
+{
+    return cluster_run(c, start_capture, args, w, why);
+}

@@ -2,6 +2,7 @@
 #ifndef KVFS_COMMON_CLUSTER_CLUSTER_CUT_H
 #define KVFS_COMMON_CLUSTER_CLUSTER_CUT_H
 
+#include "common/client/capture/capture.h"
 #include "common/client/cut/cut.h"
 #include "common/cluster/cluster.h"
 
@@ -12,5 +13,8 @@ int cluster_cut_scan(struct cluster *c, struct cut *cut, const struct cut_range 
                      struct cut_page *out, struct err *why);
 /* Must precede cluster_stop(). Accepts NULL. */
 void cluster_cut_close(struct cluster *c, struct cut *cut);
+/* As in capture.h. */
+int cluster_capture(struct cluster *c, struct capture_args *args, struct waiter *w,
+                    struct err *why);
 
 #endif

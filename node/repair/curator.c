@@ -9,6 +9,7 @@
 
 #include "common/base/log.h"
 #include "common/cluster/cluster_catalog.h"
+#include "common/cluster/cluster_cut.h"
 #include "common/proto/tiers.h"
 #include "node/repair/stepper.h"
 #include "node/replica/snapshot_keys.h"
@@ -24,6 +25,7 @@ struct curator {
     struct replica *replica;
     struct cluster *cluster;
     struct clock *clock;
+    unsigned self;
 
     pthread_mutex_t lock;
     struct catalog catalog; /* lock; only the follower changes it, and reads it without */
@@ -63,7 +65,23 @@ static struct ballot own_version(struct curator *c)
     return version;
 }
 
-/* A cluster that has never had a snapshot sends no message for them. */
+static bool is_creating(const struct catalog *catalog)
+{
+    for (unsigned i = 0; i < catalog->n; i++)
+        if (catalog->snaps[i].state == SNAP_CREATING)
+            return true;
+    return false;
+}
+
+/* True if this node's own store says that the cluster has never had a snapshot. */
+static bool knows_of_none(struct curator *c, struct ballot version)
+{
+    return ballot_is_none(version) && c->catalog.bytes.len == 0 &&
+           layout_is_replica(cluster_layout(c->cluster), CATALOG_KEY, c->self) &&
+           replica_has_snapshots(c->replica) != 1;
+}
+
+/* A replica of the catalog sees each change in its store. The other nodes have to ask. */
 static void refresh(struct curator *c)
 {
     struct ballot version = own_version(c);
@@ -72,13 +90,12 @@ static void refresh(struct curator *c)
     c->look_us = now_us(c) + LOOK_US;
     if (ballot_cmp(version, c->own_version) == 0 && now_us(c) < c->refresh_us)
         return;
-    if (ballot_is_none(version) && c->catalog.bytes.len == 0 &&
-        replica_has_snapshots(c->replica) != 1)
+    if (knows_of_none(c, version))
         return;
     if (cluster_read_catalog(c->cluster, c->follower_waiter, &fresh, NULL) < 0)
         return;
     c->own_version = version;
-    c->refresh_us = now_us(c) + REFRESH_US;
+    c->refresh_us = now_us(c) + (is_creating(&fresh) ? LOOK_US : REFRESH_US);
     c->erasing = true;
     pthread_mutex_lock(&c->lock);
     catalog_fini(&c->catalog);
@@ -177,7 +194,7 @@ static uint64_t schedule(void *arg)
 
 /* --- life ------------------------------------------------------------------------------------- */
 
-int curator_start(struct replica *r, struct cluster *cluster, struct clock *clock,
+int curator_start(struct replica *r, struct cluster *cluster, struct clock *clock, unsigned self,
                   struct curator **out)
 {
     struct curator *c = calloc(1, sizeof(*c));
@@ -188,6 +205,7 @@ int curator_start(struct replica *r, struct cluster *cluster, struct clock *cloc
     c->replica = r;
     c->cluster = cluster;
     c->clock = clock;
+    c->self = self;
     pthread_mutex_init(&c->lock, NULL);
     err = waiter_new(&c->follower_waiter);
     if (err == 0)

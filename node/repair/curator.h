@@ -12,7 +12,7 @@
 struct curator;
 
 /* Borrows its arguments. 0 or -errno. */
-int curator_start(struct replica *r, struct cluster *cluster, struct clock *clock,
+int curator_start(struct replica *r, struct cluster *cluster, struct clock *clock, unsigned self,
                   struct curator **out);
 /* These accept NULL. Stop it before the cluster. */
 void curator_stop(struct curator *c);

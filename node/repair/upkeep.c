@@ -338,7 +338,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     if (err == 0)
         atomic_store(&up->scrub, scrub);
     if (err == 0)
-        err = curator_start(up->replica, cluster, up->opts.clock, &curator);
+        err = curator_start(up->replica, cluster, up->opts.clock, up->opts.self, &curator);
     atomic_store(&up->curator, curator);
     return err < 0 ? err : start_steppers(up);
 }

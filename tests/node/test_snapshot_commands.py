@@ -172,8 +172,12 @@ def scheduling(t, c):
 
 
 def overdue(t, c):
-    with t.claim("a snapshot that cannot be made shows as overdue"):
+    with t.claim("a node that holds neither the catalog nor a key of a snapshot counts it too"):
         c.start()
+        run(c, "snapshot", "create", "empty")
+        soon(lambda: [c.metric(i, "kvfs_snapshots") for i in c.nodes()], [1] * 3, 60)
+        run(c, "snapshot", "delete", "empty")
+    with t.claim("a snapshot that cannot be made shows as overdue"):
         store(c, {f"key-{n}": b"" for n in range(30)})
         run(c, "snapshot", "schedule", "hourly=2")
         soon(lambda: [c.metric(1, f"kvfs_{name}") for name in ("snapshots", "snapshot_overdue_seconds")], [1, 0], 60)
