@@ -30,6 +30,14 @@ struct found found_of_record(const struct attr_defaults *d, const struct record 
     return f;
 }
 
+struct found found_of_file_entry(const struct attr_defaults *d, const struct entry *e)
+{
+    return (struct found){.meta = meta_of_entry(d, e, false),
+                          .version = e->version,
+                          .group = e->group,
+                          .facts = e->no_xattrs ? FOUND_NO_XATTRS : 0};
+}
+
 struct found found_of_dir_entry(const struct attr_defaults *d, const struct entry *e, bool marker)
 {
     struct found f = {.kind = INODE_DIR, .facts = !marker || e->no_xattrs ? FOUND_NO_XATTRS : 0};

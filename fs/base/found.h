@@ -38,6 +38,7 @@ struct found {
 /* Describes the record of a file, which need not be live, or the live one of a marker. */
 struct found found_of_record(const struct attr_defaults *d, const struct record *r,
                              enum inode_kind kind, enum found_source source);
+struct found found_of_file_entry(const struct attr_defaults *d, const struct entry *e);
 /* Describes the directory that a listed key proves to exist. marker: that key is its marker. */
 struct found found_of_dir_entry(const struct attr_defaults *d, const struct entry *e, bool marker);
 enum found_source found_source_of(bool followed, bool lone);

@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "common/proto/key_class.h"
 
 #define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
@@ -137,9 +136,7 @@ static struct inode *find_shared_locked(struct inode_table *t, struct span key,
 
     while ((in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE)) != NULL) {
         bool same_place =
-            found->group != 0 && key_class_of(key) != KEY_SNAPSHOT
-                ? in->attrs.found.group == found->group && key_class_of(key_of(in)) != KEY_SNAPSHOT
-                : span_eq(key_of(in), key);
+            found->group != 0 ? in->attrs.found.group == found->group : span_eq(key_of(in), key);
 
         if (in->state == INODE_SHARED && same_place)
             break;

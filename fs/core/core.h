@@ -145,6 +145,9 @@ int key_find_file(struct fs *fs, struct caller *who, struct span key, struct fou
 /* Finds the directory with this prefix; waits if it is moving, as all lookups do. Or -ENOENT. */
 int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum read_from from,
                  struct found *out);
+/* The same without waiting, for any prefix. */
+int key_find_dir_by_listing(struct fs *fs, struct caller *who, struct span prefix,
+                            struct found *out);
 /* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
  * error if that cannot be found out within half a second. */
 int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);

@@ -283,7 +283,8 @@ static int first_proof(struct span prefix, const struct list_result *page, struc
  * Finds a directory that no single read can find, such as a piece of a long name. Names that are
  * not cut may begin with the bytes of the piece, too: they prove nothing, and are passed over.
  */
-static int find_by_listing(struct fs *fs, struct caller *who, struct span prefix, struct found *out)
+int key_find_dir_by_listing(struct fs *fs, struct caller *who, struct span prefix,
+                            struct found *out)
 {
     struct buf position = {0};
     bool more = true;
@@ -324,7 +325,7 @@ int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum rea
     /* The key beside the mount's root may lie outside the token's prefix. */
     if (!span_eq(prefix, fs->subdir) && beside(prefix, &args.key))
         return find_both(fs, who, &args, false, out, NULL);
-    return find_by_listing(fs, who, prefix, out);
+    return key_find_dir_by_listing(fs, who, prefix, out);
 }
 
 /* True if enough nodes are up to answer a read that asks them all. */
@@ -479,7 +480,7 @@ int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix)
     int err;
 
     if (!key_is_marker(prefix)) { /* it exists only through the keys in it */
-        err = find_by_listing(fs, who, prefix, &found);
+        err = key_find_dir_by_listing(fs, who, prefix, &found);
         return err == 0 ? -ENOTEMPTY : err;
     }
     err = core_each_key(fs, who, prefix, expect_marker, &seen);

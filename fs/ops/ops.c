@@ -88,7 +88,9 @@ void fill_entry(const struct mount *m, const struct fs_entry *e, struct fuse_ent
 {
     double attr_s = 0;
 
-    if (m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, e->id, &e->st))
+    if (snapfs_has(e->id))
+        attr_s = SNAPFS_CACHE_S;
+    else if (m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, e->id, &e->st))
         attr_s =
             m->attr_timeout_s < NEW_ATTR_TIMEOUT_MAX_S ? m->attr_timeout_s : NEW_ATTR_TIMEOUT_MAX_S;
     *out = (struct fuse_entry_param){
@@ -176,7 +178,9 @@ static void reply_attr(fuse_req_t req, struct caller *who, int err, fuse_ino_t i
     int code = request_end(req, who, err);
     double attr_s = 0;
 
-    if (code == 0 && asked && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
+    if (snapfs_has(ino))
+        attr_s = SNAPFS_CACHE_S;
+    else if (code == 0 && asked && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
         attr_s = m->attr_timeout_s;
     if (code != 0)
         fuse_reply_err(req, code);
@@ -255,7 +259,8 @@ static void on_readlink(fuse_req_t req, fuse_ino_t ino)
     int err;
 
     request_begin(req, CALL_READLINK, &who);
-    err = fs_readlink(mount_of(req)->fs, &who, ino, &target);
+    err = snapfs_has(ino) ? snapfs_readlink(snapfs_of(req), &who, ino, &target)
+                          : fs_readlink(mount_of(req)->fs, &who, ino, &target);
     buf_u8(&target, 0);
     if (err == 0)
         err = target.err;
@@ -293,7 +298,10 @@ static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t
     int err;
 
     request_begin(req, CALL_GETXATTR, &who);
-    err = control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, &who, ino, name, &value);
+    if (snapfs_has(ino))
+        err = snapfs_getxattr(snapfs_of(req), &who, ino, name, &value);
+    else
+        err = control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, &who, ino, name, &value);
     reply_xattr(req, &who, err, &value, size);
     buf_fini(&value);
 }
@@ -305,7 +313,10 @@ static void on_listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
     int err;
 
     request_begin(req, CALL_LISTXATTR, &who);
-    err = control_has(ino) ? 0 : fs_listxattr(mount_of(req)->fs, &who, ino, &names);
+    if (snapfs_has(ino))
+        err = snapfs_listxattr(snapfs_of(req), &who, ino, &names);
+    else
+        err = control_has(ino) ? 0 : fs_listxattr(mount_of(req)->fs, &who, ino, &names);
     reply_xattr(req, &who, err, &names, size);
     buf_fini(&names);
 }

@@ -52,6 +52,17 @@ static inline struct handle *handle_of(const struct fuse_file_info *fi)
     return fi != NULL ? (struct handle *)(uintptr_t)fi->fh : NULL;
 }
 
+/* These two are for ids with snapfs_has(). */
+static inline struct snapfs *snapfs_of(fuse_req_t req)
+{
+    return control_snapshots(mount_of(req)->control);
+}
+
+static inline struct snapfs_file *snapfs_file_of(const struct fuse_file_info *fi)
+{
+    return (struct snapfs_file *)(uintptr_t)fi->fh;
+}
+
 /* ops_init.c */
 void on_init(void *userdata, struct fuse_conn_info *conn);
 /* Call it after mounting and before the loop. */
@@ -74,6 +85,14 @@ void on_control_read(fuse_req_t req, size_t size, off_t off, struct fuse_file_in
 void on_control_release(fuse_req_t req, struct fuse_file_info *fi);
 void on_control_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void on_control_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, bool plus);
+
+/* ops_snapfs.c: likewise for ids with snapfs_has(), which comes first. */
+void on_snapfs_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void on_snapfs_release(fuse_req_t req, struct fuse_file_info *fi);
+void on_snapfs_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void on_snapfs_readdir(fuse_req_t req, size_t size, off_t off, struct fuse_file_info *fi,
+                       bool plus);
+void on_snapfs_releasedir(fuse_req_t req, struct fuse_file_info *fi);
 
 /* ops_file.c */
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -100,6 +119,16 @@ void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct 
 void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op);
 
 /* ops_dir.c */
+struct dirent_buffer { /* the reply to READDIR or READDIRPLUS */
+    fuse_req_t req;
+    bool plus;
+    char *data;
+    size_t cap, len;
+};
+bool dirent_fits(const struct dirent_buffer *b, const struct fs_dirent *e);
+/* e must fit. entry NULL: the kernel gets only the name, and counts no lookup. */
+void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e, const struct fs_entry *entry);
+
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode);
 void on_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev);
 void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name);

@@ -65,27 +65,17 @@ void on_control_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *f
 
 void on_control_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, bool plus)
 {
-    struct mount *m = mount_of(req);
-    char *buf = malloc(size);
-    struct fs_dirent e;
-    size_t used = 0;
-    int got = buf != NULL ? 0 : -ENOMEM;
+    struct dirent_buffer b = {req, plus, malloc(size), size, 0};
+    struct fs_dirent e = {.next_off = (uint64_t)off};
+    int got = -ENOMEM;
 
-    while (buf != NULL && (got = control_readdir(m->control, ino, (uint64_t)off, &e)) > 0) {
-        struct fuse_entry_param param = {.attr = e.st}; /* id 0: only a name for the kernel */
-        size_t need = plus ? fuse_add_direntry_plus(req, buf + used, size - used, e.name, &param,
-                                                    (off_t)e.next_off)
-                           : fuse_add_direntry(req, buf + used, size - used, e.name, &e.st,
-                                               (off_t)e.next_off);
-
-        if (need > size - used)
-            break;
-        used += need;
-        off = (off_t)e.next_off;
-    }
-    if (got < 0 && used == 0)
+    while (b.data != NULL &&
+           (got = control_readdir(mount_of(req)->control, ino, e.next_off, &e)) > 0 &&
+           dirent_fits(&b, &e))
+        dirent_add(&b, &e, NULL);
+    if (got < 0 && b.len == 0)
         fuse_reply_err(req, -got);
     else
-        fuse_reply_buf(req, buf, used);
-    free(buf);
+        fuse_reply_buf(req, b.data, b.len);
+    free(b.data);
 }

@@ -93,6 +93,10 @@ void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct caller who;
     int err;
 
+    if (snapfs_has(ino)) {
+        on_snapfs_opendir(req, ino, fi);
+        return;
+    }
     if (control_has(ino)) {
         on_control_opendir(req, ino, fi);
         return;
@@ -109,62 +113,72 @@ void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         fs_releasedir(m->fs, d);
 }
 
-/*
- * Fills buf with entries from off on. Returns the number of bytes used, or an error. Waits for the
- * cluster only before the first entry: the kernel drops an error that follows entries, so a signal
- * that interrupted the wait would be lost.
- */
-static ssize_t fill_dir(fuse_req_t req, struct caller *who, struct dir_handle *d, uint64_t off,
-                        bool plus, char *buf, size_t size)
+bool dirent_fits(const struct dirent_buffer *b, const struct fs_dirent *e)
 {
-    struct mount *m = mount_of(req);
+    size_t need = b->plus ? fuse_add_direntry_plus(b->req, NULL, 0, e->name, NULL, 0)
+                          : fuse_add_direntry(b->req, NULL, 0, e->name, NULL, 0);
+
+    return need <= b->cap - b->len;
+}
+
+void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e, const struct fs_entry *entry)
+{
+    struct fuse_entry_param param = {.attr = e->st};
+    char *at = b->data + b->len;
+    size_t room = b->cap - b->len;
+
+    if (entry != NULL)
+        fill_entry(mount_of(b->req), entry, &param);
+    b->len += b->plus
+                  ? fuse_add_direntry_plus(b->req, at, room, e->name, &param, (off_t)e->next_off)
+                  : fuse_add_direntry(b->req, at, room, e->name, &e->st, (off_t)e->next_off);
+}
+
+/*
+ * Fills b with entries from off on. Waits for the cluster only before the first entry: the kernel
+ * drops an error that follows entries, so a signal that interrupted the wait would be lost.
+ */
+static int fill_dir(struct caller *who, struct dir_handle *d, uint64_t off, struct dirent_buffer *b)
+{
+    struct fs *fs = mount_of(b->req)->fs;
     struct fs_dirent e;
-    size_t used = 0;
     int got;
 
-    while ((got = fs_readdir(m->fs, who, d, off, used == 0, &e)) > 0) {
-        struct fuse_entry_param param = {.attr = e.st}; /* id 0: only a name for the kernel */
+    while ((got = fs_readdir(fs, who, d, off, b->len == 0, &e)) > 0 && dirent_fits(b, &e)) {
         struct fs_entry entry;
-        size_t need = plus ? fuse_add_direntry_plus(req, NULL, 0, e.name, NULL, 0)
-                           : fuse_add_direntry(req, NULL, 0, e.name, NULL, 0);
+        bool known = b->plus && !e.dots && fs_readdir_remember(fs, who, d, &entry) == 0;
 
-        if (need > size - used)
-            break;
-        if (!plus) {
-            fuse_add_direntry(req, buf + used, size - used, e.name, &e.st, (off_t)e.next_off);
-        } else {
-            if (!e.dots && fs_readdir_remember(m->fs, who, d, &entry) == 0)
-                fill_entry(m, &entry, &param);
-            fuse_add_direntry_plus(req, buf + used, size - used, e.name, &param, (off_t)e.next_off);
-        }
-        used += need;
+        dirent_add(b, &e, known ? &entry : NULL);
         off = e.next_off;
     }
-    return got < 0 && used == 0 ? got : (ssize_t)used;
+    return got < 0 && b->len == 0 ? got : 0;
 }
 
 static void read_dir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
                      struct fuse_file_info *fi, bool plus)
 {
-    char *buf;
+    struct dirent_buffer b = {req, plus, .cap = size};
     struct caller who;
-    ssize_t used;
     int err;
 
+    if (snapfs_has(ino)) {
+        on_snapfs_readdir(req, size, off, fi, plus);
+        return;
+    }
     if (control_has(ino)) {
         on_control_readdir(req, ino, size, off, plus);
         return;
     }
-    buf = malloc(size);
+    b.data = malloc(size);
     request_begin(req, CALL_READDIR, &who);
     who.dir = ino;
-    used = buf != NULL ? fill_dir(req, &who, dir_of(fi), (uint64_t)off, plus, buf, size) : -ENOMEM;
-    err = request_end(req, &who, used < 0 ? (int)used : 0);
+    err = b.data != NULL ? fill_dir(&who, dir_of(fi), (uint64_t)off, &b) : -ENOMEM;
+    err = request_end(req, &who, err);
     if (err != 0)
         fuse_reply_err(req, err);
     else
-        fuse_reply_buf(req, buf, (size_t)used);
-    free(buf);
+        fuse_reply_buf(req, b.data, b.len);
+    free(b.data);
 }
 
 void on_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
@@ -180,6 +194,10 @@ void on_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
 void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
+    if (snapfs_has(ino)) {
+        on_snapfs_releasedir(req, fi);
+        return;
+    }
     if (!control_has(ino))
         fs_releasedir(mount_of(req)->fs, dir_of(fi));
     fuse_reply_err(req, 0);

@@ -60,6 +60,10 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct handle *h;
     int err;
 
+    if (snapfs_has(ino)) {
+        on_snapfs_open(req, ino, fi);
+        return;
+    }
     if (control_has(ino)) {
         on_control_open(req, ino, fi);
         return;
@@ -89,13 +93,14 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
     struct caller who;
     int err;
 
-    if (control_has(ino)) {
+    if (control_has(ino) && !snapfs_has(ino)) {
         on_control_read(req, size, off, fi);
         return;
     }
     request_begin(req, CALL_READ, &who);
-    err = locks_check(mount_of(req)->locks, handle_of(fi));
-    if (err == 0)
+    if (snapfs_has(ino))
+        err = snapfs_read(snapfs_file_of(fi), &who, (uint64_t)off, size, &v);
+    else if ((err = locks_check(mount_of(req)->locks, handle_of(fi))) == 0)
         err = fs_read(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
     err = request_end(req, &who, err);
     if (err != 0) {
@@ -167,6 +172,10 @@ void on_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct caller who;
     int err;
 
+    if (snapfs_has(ino)) {
+        on_snapfs_release(req, fi);
+        return;
+    }
     if (control_has(ino)) {
         on_control_release(req, fi);
         return;
@@ -192,6 +201,7 @@ void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len
 
 void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse_file_info *fi)
 {
+    bool seeks = whence == SEEK_DATA || whence == SEEK_HOLE;
     uint64_t found = 0;
     struct caller who;
     int err = -EINVAL;
@@ -199,7 +209,9 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
     request_begin(req, CALL_LSEEK, &who);
     if (off < 0)
         err = -ENXIO;
-    else if (!control_has(ino) && (whence == SEEK_DATA || whence == SEEK_HOLE))
+    else if (seeks && snapfs_has(ino))
+        err = snapfs_lseek(snapfs_file_of(fi), &who, (uint64_t)off, whence == SEEK_HOLE, &found);
+    else if (seeks && !control_has(ino))
         err = fs_lseek(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, whence == SEEK_HOLE,
                        &found);
     err = request_end(req, &who, err);
@@ -220,8 +232,11 @@ void on_copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
     (void)ino_out;
     request_begin(req, CALL_COPY, &who);
     locks_guard(mount_of(req)->locks, &who, handle_of(fi_out));
-    if (control_has(ino_in)) /* the target cannot be in .kvfs */
-        err = -EXDEV;        /* the kernel copies instead */
+    if (snapfs_has(ino_in) && flags == 0)
+        err = snapfs_copy_range(snapfs_file_of(fi_in), &who, (uint64_t)off_in, handle_of(fi_out),
+                                (uint64_t)off_out, len, &done);
+    else if (control_has(ino_in)) /* the target cannot be in .kvfs */
+        err = -EXDEV;             /* the kernel copies instead */
     else if (flags == 0)
         err = fs_copy_range(mount_of(req)->fs, &who, handle_of(fi_in), (uint64_t)off_in,
                             handle_of(fi_out), (uint64_t)off_out, len, &done);

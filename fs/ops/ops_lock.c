@@ -76,7 +76,7 @@ static void set_lock(fuse_req_t req, fuse_ino_t ino, struct handle *h, struct lo
 {
     struct caller who;
 
-    if (control_has(ino)) { /* each open has a private copy of the text */
+    if (control_has(ino)) { /* nothing there changes under a reader */
         fuse_reply_err(req, 0);
     } else if (lock.type != LOCK_NONE) {
         acquire(req, h, lock, wait);

@@ -25,9 +25,9 @@
 #include "fs/vfs/report.h"
 
 /*
- * All ids have the highest bit set. If the next bit is set too, the rest is an enum fixed.
- * Otherwise it is an id in an inode table of our own, where a file is a key that somebody asked
- * for, and a directory is a prefix of such keys. The root of that table is replicas/.
+ * All ids have the highest bit set. If the next bit is set too, the rest is an enum fixed. Unless
+ * it is one of snapfs.h, any other is an id in an inode table of our own, where a file is a key
+ * that somebody asked for, and a directory is a prefix of such keys. Its root is replicas/.
  */
 #define ID_BIT (1ull << 63)
 #define FIXED_BIT (1ull << 62)
@@ -50,6 +50,7 @@ static const char *const fixed_names[N_FIXED] = {
     [FIXED_LOCKS] = "locks",
 };
 #define REPLICAS "replicas"
+#define SNAPSHOTS "snapshots"
 #define REPLICAS_ID (ID_BIT | INODE_ROOT)
 #define DOTS 2u
 #define N_WISHES 64u
@@ -68,6 +69,7 @@ struct control {
     struct wish wishes[N_WISHES];
     unsigned next_wish;
     struct inode_table *keys; /* below replicas/ */
+    struct snapfs *snapshots;
     int64_t since_ns;         /* when the mount began */
     uint64_t since_us;        /* the same moment, monotonic */
 };
@@ -77,6 +79,8 @@ int control_new(const struct control_opts *opts, struct control **out)
     struct control *c = calloc(1, sizeof(*c));
     int err = c != NULL ? inode_table_new(opts->fs->subdir, &(struct meta){0}, &c->keys) : -ENOMEM;
 
+    if (err == 0 && (err = snapfs_new(opts->fs, &c->snapshots)) < 0)
+        inode_table_free(c->keys);
     if (err < 0) {
         free(c);
         return err;
@@ -93,9 +97,15 @@ void control_free(struct control *c)
 {
     if (c == NULL)
         return;
+    snapfs_free(c->snapshots);
     inode_table_free(c->keys);
     pthread_mutex_destroy(&c->lock);
     free(c);
+}
+
+struct snapfs *control_snapshots(struct control *c)
+{
+    return c->snapshots;
 }
 
 /* --- what an id is ---------------------------------------------------------------------------- */
@@ -249,17 +259,27 @@ static bool has_wish(struct control *c, struct caller *who, struct span prefix)
 
 /* --- names ------------------------------------------------------------------------------------ */
 
+int control_getattr(struct control *c, uint64_t id, struct stat *out)
+{
+    struct item it;
+    int err;
+
+    if (snapfs_has(id))
+        return snapfs_getattr(c->snapshots, id, out);
+    err = find_item(c, id, &it);
+    if (err == 0)
+        err = stat_item(c, &it, out);
+    item_fini(&it);
+    return err;
+}
+
 static int entry_of(struct control *c, uint64_t id, struct fs_entry *out)
 {
     struct fs_entry e = {.id = id};
-    struct item it;
-    int err = find_item(c, id, &it);
+    int err = control_getattr(c, id, &e.st);
 
     if (err == 0)
-        err = stat_item(c, &it, &e.st);
-    if (err == 0)
         *out = e;
-    item_fini(&it);
     return err;
 }
 
@@ -268,6 +288,8 @@ static int lookup_fixed(struct control *c, const char *name, struct fs_entry *ou
     for (unsigned i = FIXED_TOP + 1; i < N_FIXED; i++)
         if (strcmp(name, fixed_names[i]) == 0)
             return entry_of(c, ID_BIT | FIXED_BIT | i, out);
+    if (strcmp(name, SNAPSHOTS) == 0)
+        return entry_of(c, SNAPFS_TOP, out);
     return strcmp(name, REPLICAS) == 0 ? entry_of(c, REPLICAS_ID, out) : -ENOENT;
 }
 
@@ -324,23 +346,17 @@ int control_lookup(struct control *c, struct caller *who, uint64_t parent, const
         return entry_of(c, ID_BIT | FIXED_BIT | FIXED_TOP, out);
     if (parent == (ID_BIT | FIXED_BIT | FIXED_TOP))
         return lookup_fixed(c, name, out);
+    if (snapfs_has(parent))
+        return snapfs_lookup(c->snapshots, who, parent, name, out);
     return parent & FIXED_BIT ? -ENOTDIR : lookup_key(c, who, parent, name, out);
 }
 
 void control_forget(struct control *c, uint64_t id, uint64_t nlookup)
 {
-    if (!(id & FIXED_BIT) && id != REPLICAS_ID)
+    if (snapfs_has(id))
+        snapfs_forget(c->snapshots, id, nlookup);
+    else if (!(id & FIXED_BIT) && id != REPLICAS_ID)
         inode_forget(c->keys, id & ~ID_BIT, nlookup);
-}
-
-int control_getattr(struct control *c, uint64_t id, struct stat *out)
-{
-    struct fs_entry e;
-    int err = entry_of(c, id, &e);
-
-    if (err == 0)
-        *out = e.st;
-    return err;
 }
 
 int control_access(struct control *c, uint64_t id, int mask)
@@ -350,7 +366,7 @@ int control_access(struct control *c, uint64_t id, int mask)
 
     if (err == 0 && (mask & W_OK))
         err = -EROFS;
-    if (err == 0 && (mask & X_OK) && !S_ISDIR(st.st_mode))
+    if (err == 0 && (mask & X_OK) && !S_ISDIR(st.st_mode) && (st.st_mode & 0111) == 0)
         err = -EACCES;
     return err;
 }
@@ -391,6 +407,7 @@ int control_opendir(struct control *c, struct caller *who, uint64_t id, int flag
 int control_readdir(struct control *c, uint64_t id, uint64_t off, struct fs_dirent *out)
 {
     bool top = id == (ID_BIT | FIXED_BIT | FIXED_TOP);
+    uint64_t i = off - DOTS + 1; /* the fixed files come first, then the directories */
     struct fs_entry e;
     int err;
 
@@ -400,10 +417,9 @@ int control_readdir(struct control *c, uint64_t id, uint64_t off, struct fs_dire
         out->st.st_mode = S_IFDIR;
         return control_getattr(c, id, &out->st) == 0; /* for ".." any will do */
     }
-    if (!top || off - DOTS >= N_FIXED)
+    if (!top || i > N_FIXED + 1)
         return 0;
-    /* The fixed files come first, then replicas. */
-    out->name = off - DOTS + 1 < N_FIXED ? fixed_names[off - DOTS + 1] : REPLICAS;
+    out->name = i < N_FIXED ? fixed_names[i] : i == N_FIXED ? REPLICAS : SNAPSHOTS;
     err = lookup_fixed(c, out->name, &e);
     if (err < 0)
         return err;

@@ -1,7 +1,7 @@
 /*
  * control.h - the directory .kvfs in the root, in which the mount reports on itself. No FUSE types;
- * 0 or -errno. Nothing here waits for the cluster except control_lookup() below replicas/ and the
- * opening of locks, and those only briefly.
+ * 0 or -errno. Outside snapshots/, nothing here waits for the cluster except control_lookup() below
+ * replicas/ and the opening of locks, and those only briefly.
  *
  *   version       of kvfs
  *   status        JSON: nodes, ring, open and dirty files, calls under way
@@ -10,6 +10,7 @@
  *   locks         JSON: holders and waiters
  *   replicas/KEY  the same as GET /replicas/KEY at a node. KEY is written as the path of its file:
  *                 names mean what they mean in the mount. The key need not exist.
+ *   snapshots/    see snapfs.h, whose own functions open what is there
  *
  * Its inode ids have the highest bit set. The core never sees them, except that it refuses with
  * -EROFS to create anything in such a directory. A file's text is made when the file is opened.
@@ -19,7 +20,7 @@
 
 #include "fs/base/metrics.h"
 #include "fs/cache/inode.h"
-#include "fs/vfs/fs.h"
+#include "fs/vfs/snapfs.h"
 
 struct control;
 
@@ -35,6 +36,7 @@ struct control_opts { /* all borrowed */
 };
 int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);
+struct snapfs *control_snapshots(struct control *c); /* borrowed */
 /* Appends the text of the file `metrics`. Any thread. */
 void control_metrics(struct control *c, struct buf *out);
 

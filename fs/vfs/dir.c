@@ -190,10 +190,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     if (is_dir)
         found = found_of_dir_entry(&fs->defaults, e, marker);
     else
-        found = (struct found){.meta = meta_of_entry(&fs->defaults, e, false),
-                               .version = e->version,
-                               .group = e->group,
-                               .facts = e->no_xattrs ? FOUND_NO_XATTRS : 0};
+        found = found_of_file_entry(&fs->defaults, e);
     found.facts |= hides ? FOUND_HIDES_FILE : 0;
     found.source = e->flags & ENTRY_DAMAGED ? SOURCE_QUORUM : SOURCE_FEED; /* d->mark decides */
     err = add_entry(d, start, &found);

@@ -225,6 +225,26 @@ static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uin
     return err < 0 ? err : (int)e.length;
 }
 
+static int end_copy(struct fs *fs, struct caller *who, struct handle *to, uint64_t off, uint64_t n,
+                    uint64_t *done)
+{
+    if (n > 0)
+        kernel_extended(fs->inodes, file_inode(to->file), off + n);
+    *done = n;
+    return to->mode.sync ? fs_fsync(fs, who, to) : 0;
+}
+
+int fs_share_range(struct fs *fs, struct caller *who, struct extent range, struct handle *to,
+                   uint64_t to_off, uint64_t *done)
+{
+    int err;
+
+    range.offset = to_off;
+    range.length = MIN(range.length, SHARE_MAX);
+    err = is_shareable(&range, to_off) ? file_splice(fs, who, to->file, range) : -EXDEV;
+    return err < 0 ? err : end_copy(fs, who, to, to_off, range.length, done);
+}
+
 int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64_t from_off,
                   struct handle *to, uint64_t to_off, uint64_t len, uint64_t *done)
 {
@@ -235,12 +255,7 @@ int fs_copy_range(struct fs *fs, struct caller *who, struct handle *from, uint64
         got = copy_some(fs, who, from, from_off + n, to, to_off + n, len - n);
         n += (uint64_t)MAX(got, 0);
     }
-    if (got < 0 && n == 0)
-        return got;
-    if (n > 0)
-        kernel_extended(fs->inodes, file_inode(to->file), to_off + n);
-    *done = n;
-    return to->mode.sync ? fs_fsync(fs, who, to) : 0;
+    return got < 0 && n == 0 ? got : end_copy(fs, who, to, to_off, n, done);
 }
 
 /*

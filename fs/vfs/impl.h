@@ -10,6 +10,9 @@ bool fs_find_pending(struct fs *fs, const struct name *n, struct found *out);
 /* Like fs_open(), but does not wait for the kernel. (handle.c) */
 int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags,
                   struct handle **out);
+/* Like fs_copy_range(), from a source of its own. -EXDEV: no blocks would be shared. (handle.c) */
+int fs_share_range(struct fs *fs, struct caller *who, struct extent range, struct handle *to,
+                   uint64_t to_off, uint64_t *done);
 /* Close all files and directories that are still open when the mount ends. No call may be under
  * way. (handle.c, dir.c) */
 void fs_close_files(struct fs *fs);
@@ -31,6 +34,11 @@ enum xattrs_age {
 /* Appends the list of extended attributes. May block. (xattr.c) */
 int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_age age,
               struct buf *out);
+/* Returns 0, or why nothing can have an attribute of this name. (xattr.c, like the next two) */
+int xattr_check_name(const char *name);
+/* These append what getxattr(2) and listxattr(2) show of a list. */
+int xattr_show_value(struct span list, const char *name, struct buf *out);
+int xattr_show_names(struct span list, const struct caller *who, struct buf *out);
 /*
  * Completes the attributes of a new file from its directory: the group, the mode, and the ACLs,
  * which it appends. May block. (tree.c)

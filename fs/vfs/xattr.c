@@ -36,8 +36,7 @@ static enum space space_of(struct span name)
     return SPACE_NONE;
 }
 
-/* Returns 0, or why nothing can have an attribute of this name. */
-static int check_name(const char *name)
+int xattr_check_name(const char *name)
 {
     if (space_of(span_str(name)) == SPACE_NONE)
         return -EOPNOTSUPP;
@@ -193,6 +192,16 @@ static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *n
     return strcmp(name, "version") == 0 ? get_version(fs, who, id, out) : -ENODATA;
 }
 
+int xattr_show_value(struct span list, const char *name, struct buf *out)
+{
+    struct span value;
+    int err = attr_find(list, ATTR_XATTR, span_str(name), &value);
+
+    if (err == 0)
+        buf_add_span(out, value);
+    return err < 0 ? err : out->err;
+}
+
 int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name, struct buf *out)
 {
     /* The kernel asks for ACLs and capabilities by itself, and `ls -l` does for each entry. */
@@ -201,8 +210,7 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
                                            [SPACE_SECURITY] = XATTRS_AS_SHOWN,
                                            [SPACE_ACL] = XATTRS_AS_SHOWN};
     struct buf list = {0};
-    struct span value;
-    int err = check_name(name);
+    int err = xattr_check_name(name);
 
     if (err < 0)
         return err;
@@ -210,24 +218,19 @@ int fs_getxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
         return get_own(fs, who, id, name, out);
     err = show_list(fs, who, id, ages[space_of(span_str(name))], &list);
     if (err == 0)
-        err = attr_find(buf_span(&list), ATTR_XATTR, span_str(name), &value);
-    if (err == 0) {
-        buf_add_span(out, value);
-        err = out->err;
-    }
+        err = xattr_show_value(buf_span(&list), name, out);
     buf_fini(&list);
     return err;
 }
 
-int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+int xattr_show_names(struct span list, const struct caller *who, struct buf *out)
 {
-    struct buf list = {0};
     struct span name, value;
     enum attr_kind kind;
     size_t pos = 0;
-    int err = show_list(fs, who, id, XATTRS_CACHED, &list);
+    int err;
 
-    while (err >= 0 && (err = attr_next(buf_span(&list), &pos, &kind, &name, &value)) > 0) {
+    while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
         enum space space = kind == ATTR_XATTR ? space_of(name) : SPACE_NONE;
 
         if (space != SPACE_NONE && (space != SPACE_TRUSTED || who->uid == 0)) {
@@ -235,8 +238,18 @@ int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out
             buf_u8(out, 0);
         }
     }
-    buf_fini(&list);
     return err < 0 ? err : out->err;
+}
+
+int fs_listxattr(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct buf list = {0};
+    int err = show_list(fs, who, id, XATTRS_CACHED, &list);
+
+    if (err == 0)
+        err = xattr_show_names(buf_span(&list), who, out);
+    buf_fini(&list);
+    return err;
 }
 
 /* --- changing --------------------------------------------------------------------------------- */
@@ -319,7 +332,7 @@ int fs_setxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
 {
     struct xattr_edit e = {.name = name, .value = value, .flags = flags};
     enum space space = space_of(span_str(name));
-    int err = check_name(name);
+    int err = xattr_check_name(name);
 
     if (err < 0)
         return err;
@@ -339,7 +352,7 @@ int fs_removexattr(struct fs *fs, struct caller *who, uint64_t id, const char *n
 {
     struct xattr_edit e = {.name = name, .remove = true};
     struct buf value = {0};
-    int err = check_name(name);
+    int err = xattr_check_name(name);
 
     if (err == 0 && is_own(name))
         err = -EPERM;

@@ -102,7 +102,8 @@ static void assert_text_has(struct world *w, const char *path, const char *part)
 static void the_directory_lists_what_it_has(void **state)
 {
     static const char *const want[] = {".",       "..",     "version", "status",
-                                       "metrics", "config", "locks", "replicas"};
+                                       "metrics", "config", "locks", "replicas",
+                                       "snapshots"};
     struct world *w = world_new();
     struct fs_dirent d;
     struct fs_entry e, again;

@@ -1,0 +1,320 @@
+/* snapfs.c - finds the names in .kvfs/snapshots, and tells their attributes. */
+#include "fs/vfs/snapfs_impl.h"
+
+#include <limits.h>
+#include <stdlib.h>
+
+#include "common/cluster/cluster_catalog.h"
+#include "fs/base/acl.h"
+#include "fs/core/root.h"
+
+int snapfs_new(struct fs *fs, struct snapfs **out)
+{
+    const struct attr_defaults *d = &fs->defaults;
+    struct meta top = meta_new(S_IFDIR | 0555, 0, d->uid, d->gid, attr_now_ns());
+    struct snapfs *s = malloc(sizeof(*s));
+
+    top.ino = attr_st_ino(CATALOG_KEY);
+    if (s == NULL || inode_table_new((struct span){0}, &top, &s->inodes) < 0) {
+        free(s);
+        return -ENOMEM;
+    }
+    s->fs = fs;
+    *out = s;
+    return 0;
+}
+
+void snapfs_free(struct snapfs *s)
+{
+    if (s != NULL)
+        inode_table_free(s->inodes);
+    free(s);
+}
+
+/* --- inodes ----------------------------------------------------------------------------------- */
+
+int snapfs_item(struct snapfs *s, uint64_t id, struct snapfs_item *out)
+{
+    struct inode *in = inode_get(s->inodes, id & ~SNAPFS_BITS);
+    int err;
+
+    *out = (struct snapfs_item){0};
+    if (in == NULL)
+        return -ESTALE;
+    out->found = inode_attrs(s->inodes, in);
+    err = inode_last_key(s->inodes, in, &out->key);
+    inode_put(s->inodes, in);
+    return err;
+}
+
+int snapfs_remember(struct snapfs *s, struct span key, struct found found, struct fs_entry *out)
+{
+    struct inode *in;
+    int err;
+
+    /* Each name of a linked file gets an inode: st_ino and st_nlink tell programs the rest. */
+    found.group = 0;
+    found.source = SOURCE_QUORUM;
+    err = inode_remember(s->inodes, key, &found, &(struct cache_mark){0}, &in);
+    if (err < 0)
+        return err;
+    *out = (struct fs_entry){.id = SNAPFS_BITS | in->id, .name_s = SNAPFS_CACHE_S};
+    meta_to_stat(&found.meta, attr_st_ino(key), true, &out->st);
+    inode_put(s->inodes, in);
+    return 0;
+}
+
+void snapfs_forget(struct snapfs *s, uint64_t id, uint64_t nlookup)
+{
+    if (id != SNAPFS_TOP)
+        inode_forget(s->inodes, id & ~SNAPFS_BITS, nlookup);
+}
+
+int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out)
+{
+    struct snapfs_item it;
+    int err = snapfs_item(s, id, &it);
+
+    if (err == 0)
+        meta_to_stat(&it.found.meta, attr_st_ino(buf_span(&it.key)), true, out);
+    buf_fini(&it.key);
+    return err;
+}
+
+/* --- the catalog ------------------------------------------------------------------------------ */
+
+int snapfs_read_catalog(struct snapfs *s, struct caller *who, struct catalog *out)
+{
+    return cluster_read_catalog(s->fs->cluster, who->waiter, out, &who->why);
+}
+
+bool snapfs_shows(const struct snapfs *s, const struct snap *snap)
+{
+    return snap != NULL && snap->state == SNAP_COMPLETE && snap_overlaps(snap, s->fs->subdir);
+}
+
+int snapfs_confirm(struct snapfs *s, struct caller *who, struct span key)
+{
+    struct catalog catalog;
+    int err = snapfs_read_catalog(s, who, &catalog);
+
+    if (err < 0)
+        return err;
+    err = catalog_find_number(&catalog, key_number(key)) != NULL ? 0 : -ESTALE;
+    catalog_fini(&catalog);
+    return err;
+}
+
+/* --- names ------------------------------------------------------------------------------------ */
+
+/* A tree's root has the attributes that the mount's root had (root.h). */
+static int find_root(struct snapfs *s, struct caller *who, const struct snap *snap,
+                     struct found *out)
+{
+    struct fs *fs = s->fs;
+    bool has_marker = fs->subdir.len > 0;
+    int64_t taken_ns = (int64_t)snap->time_us * 1000;
+    struct read_result res = {0};
+    const struct record *rec = &res.rec.rec;
+    struct buf key = {0};
+    int err;
+
+    key_derive(&key, KEY_SNAPSHOT, snap->number, has_marker ? fs->subdir : span_str(ROOT_KEY));
+    err = key.err;
+    if (err == 0)
+        err = core_read(fs, who, &(struct read_args){.key = buf_span(&key)}, &res);
+    if (err == 0 && !record_is_live(rec))
+        err = snapfs_confirm(s, who, buf_span(&key));
+    if (has_marker ? record_is_live(rec) : root_is_record(span_str(ROOT_KEY), rec->mode, rec->size))
+        *out = found_of_record(&fs->defaults, rec, INODE_DIR, SOURCE_QUORUM);
+    else
+        *out = (struct found){INODE_DIR, .facts = FOUND_NO_XATTRS,
+                              .meta = meta_of_implicit_dir(&fs->defaults, 0)};
+    if (!has_marker || !record_is_live(rec))
+        out->meta.mtime_ns = out->meta.ctime_ns = out->meta.atime_ns = taken_ns;
+    out->meta.ino = 0; /* so that listing the top needs only the catalog */
+    read_result_fini(&res);
+    buf_fini(&key);
+    return err;
+}
+
+static int look_up_tree(struct snapfs *s, struct caller *who, const char *name,
+                        struct fs_entry *out)
+{
+    struct catalog catalog;
+    const struct snap *snap;
+    struct found found;
+    struct buf prefix = {0};
+    int err = snapfs_read_catalog(s, who, &catalog);
+
+    if (err < 0)
+        return err;
+    snap = catalog_find(&catalog, span_str(name));
+    err = -ENOENT;
+    if (snapfs_shows(s, snap)) {
+        key_derive(&prefix, KEY_SNAPSHOT, snap->number, s->fs->subdir);
+        err = prefix.err < 0 ? prefix.err : find_root(s, who, snap, &found);
+    }
+    if (err == 0)
+        err = snapfs_remember(s, buf_span(&prefix), found, out);
+    if (err == 0)
+        out->name_s = 0; /* the name may pass to another snapshot */
+    buf_fini(&prefix);
+    catalog_fini(&catalog);
+    return err;
+}
+
+int snapfs_key(const struct snapfs *s, struct buf *out, struct span prefix, const char *name,
+               bool as_dir)
+{
+    struct buf subject = {0};
+    int err = subtree_key(s->fs->subdir, &subject, key_placed_as(prefix), span_str(name), as_dir);
+
+    if (err == 0)
+        key_derive(out, KEY_SNAPSHOT, key_number(prefix), buf_span(&subject));
+    buf_fini(&subject);
+    return err < 0 ? err : out->err;
+}
+
+int snapfs_find(struct snapfs *s, struct caller *who, struct span key, bool or_dir,
+                struct found *out)
+{
+    struct read_result res = {0};
+    const struct record *rec = &res.rec.rec;
+    int err = core_read(s->fs, who, &(struct read_args){.key = key, .peek = or_dir}, &res);
+    bool is_file = record_is_live(rec) && !root_is_record(key_placed_as(key), rec->mode, rec->size);
+
+    if (err == 0 && res.has_child) {
+        *out = found_of_dir_entry(&s->fs->defaults, &res.child, res.child.key.len == key.len + 1);
+        out->facts |= is_file ? FOUND_HIDES_FILE : 0;
+    } else if (err == 0 && is_file) {
+        *out = found_of_record(&s->fs->defaults, rec, INODE_FILE, SOURCE_QUORUM);
+    } else if (err == 0) {
+        err = -ENOENT;
+    }
+    read_result_fini(&res);
+    return err;
+}
+
+/* Sets *key to that of the file, or to the prefix of the directory. */
+static int find_name(struct snapfs *s, struct caller *who, struct span prefix, const char *name,
+                     struct buf *key, struct found *out)
+{
+    struct buf file = {0};
+    int file_err = snapfs_key(s, &file, prefix, name, false);
+    int dir_err = snapfs_key(s, key, prefix, name, true), err;
+
+    if (file_err == -ENOMEM || dir_err == -ENOMEM)
+        err = -ENOMEM;
+    else if (file_err == 0)
+        err = snapfs_find(s, who, buf_span(&file), dir_err == 0, out);
+    else if (dir_err == 0)
+        err = key_find_dir_by_listing(s->fs, who, buf_span(key), out);
+    else
+        err = file_err == -ENAMETOOLONG || dir_err == -ENAMETOOLONG ? -ENAMETOOLONG : -ENOENT;
+    if (err == 0 && out->kind == INODE_FILE) {
+        buf_fini(key);
+        *key = file;
+    } else {
+        buf_fini(&file);
+    }
+    return err;
+}
+
+int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const char *name,
+                  struct fs_entry *out)
+{
+    struct snapfs_item dir;
+    struct found found;
+    struct buf key = {0};
+    int err;
+
+    if (parent == SNAPFS_TOP)
+        return look_up_tree(s, who, name, out);
+    err = snapfs_item(s, parent, &dir);
+    if (err == 0)
+        err = find_name(s, who, buf_span(&dir.key), name, &key, &found);
+    /* A directory whose marker was erased must not open up to other users. */
+    if (err == -ENOENT || (err == 0 && found.kind == INODE_DIR && !(found.facts & FOUND_MARKER))) {
+        int confirmed = snapfs_confirm(s, who, buf_span(&dir.key));
+
+        err = confirmed < 0 ? confirmed : err;
+    }
+    if (err == 0)
+        err = snapfs_remember(s, buf_span(&key), found, out);
+    buf_fini(&key);
+    buf_fini(&dir.key);
+    return err;
+}
+
+/* --- records ---------------------------------------------------------------------------------- */
+
+int snapfs_read_record(struct snapfs *s, struct caller *who, uint64_t id, struct read_args args,
+                       struct read_result *out)
+{
+    struct snapfs_item it;
+    int err = snapfs_item(s, id, &it);
+
+    args.key = buf_span(&it.key);
+    if (err == 0)
+        err = core_read(s->fs, who, &args, out);
+    buf_fini(&it.key);
+    return err == 0 && !record_is_live(&out->rec.rec) ? -ESTALE : err;
+}
+
+int snapfs_readlink(struct snapfs *s, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct read_args args = {.want_value = true, .length = PATH_MAX};
+    struct read_result res = {0};
+    int err = snapfs_read_record(s, who, id, args, &res);
+
+    if (err == 0 && res.value.len >= PATH_MAX)
+        err = -ENAMETOOLONG;
+    if (err == 0)
+        buf_add_span(out, value_span(res.value));
+    read_result_fini(&res);
+    return err < 0 ? err : out->err;
+}
+
+static int read_xattrs(struct snapfs *s, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct read_result res = {0};
+    struct snapfs_item it;
+    int err = snapfs_item(s, id, &it);
+
+    buf_fini(&it.key);
+    if (err < 0 || id == SNAPFS_TOP || (it.found.facts & FOUND_NO_XATTRS))
+        return err;
+    err = snapfs_read_record(s, who, id, (struct read_args){0}, &res);
+    if (err == 0) {
+        buf_add_span(out, res.rec.rec.attrs);
+        acl_apply_mode(out, it.found.meta.mode);
+    }
+    read_result_fini(&res);
+    return err < 0 ? err : out->err;
+}
+
+int snapfs_getxattr(struct snapfs *s, struct caller *who, uint64_t id, const char *name,
+                    struct buf *out)
+{
+    struct buf list = {0};
+    int err = xattr_check_name(name);
+
+    if (err == 0)
+        err = read_xattrs(s, who, id, &list);
+    if (err == 0)
+        err = xattr_show_value(buf_span(&list), name, out);
+    buf_fini(&list);
+    return err;
+}
+
+int snapfs_listxattr(struct snapfs *s, struct caller *who, uint64_t id, struct buf *out)
+{
+    struct buf list = {0};
+    int err = read_xattrs(s, who, id, &list);
+
+    if (err == 0)
+        err = xattr_show_names(buf_span(&list), who, out);
+    buf_fini(&list);
+    return err;
+}
