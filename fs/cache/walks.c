@@ -17,6 +17,7 @@ struct walk {
     uint64_t last_us;  /* of its last lookup or refusal */
     uint64_t key_hash; /* of `lookup`; 0: it was taken */
     struct lookup_result lookup;
+    uint64_t found_id; /* of walks_has_found(); the walk to a link's new name leaves it */
     enum retry retry;
     uint64_t retry_id;  /* the inode that `retry` speaks of */
     unsigned n_repeats; /* of the retry's last lookup */
@@ -75,8 +76,10 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
     walk->last_us = now_us();
     walk->key_hash = hash_xxh3(key);
     walk->lookup = *r;
-    if (r->id != 0 && r->found.kind == INODE_FILE)
+    if (r->id != 0 && r->found.kind == INODE_FILE) {
+        walk->found_id = r->is_cached ? 0 : r->id;
         walk->n_created = 0;
+    }
     if (retrying) {
         walk->n_repeats = walk->walking ? 0 : walk->n_repeats + 1;
         walk->retry = RETRY_LOOKED_UP;
@@ -103,7 +106,7 @@ bool walks_take_lookup(struct walks *w, const struct caller *who, struct span ke
 
 bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id)
 {
-    bool has = lock_walk(w, who)->lookup.id == id;
+    bool has = lock_walk(w, who)->found_id == id;
 
     pthread_mutex_unlock(&w->lock);
     return has;

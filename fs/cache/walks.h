@@ -27,7 +27,8 @@ void walks_free(struct walks *w);
 struct lookup_result {
     struct found found;
     struct cache_mark mark;
-    uint64_t id; /* of the inode; 0: the name is free */
+    uint64_t id;    /* of the inode; 0: the name is free */
+    bool is_cached; /* the kernel may use the name again without a LOOKUP */
 };
 
 /* Notes a LOOKUP of the name whose file has this key. */
@@ -36,7 +37,7 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
 /* Takes the result of the LOOKUP that began this system call. False: it is not known. */
 bool walks_take_lookup(struct walks *w, const struct caller *who, struct span key,
                        struct lookup_result *out);
-/* True if the thread's last LOOKUP has led to this inode. */
+/* True if this is the last file that the thread has looked up, under a name that is not cached. */
 bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id);
 
 enum retry {

@@ -180,6 +180,21 @@ static int truncate_by_path(struct fs *fs, struct caller *who, struct inode *in,
     return err;
 }
 
+/* overlayfs passes no handle even for ftruncate, whose file may have lost its name. */
+static int truncate_inode(struct fs *fs, struct caller *who, struct inode *in, uint64_t size)
+{
+    struct file *f = inode_file(fs->inodes, in);
+    int err;
+
+    if (inode_is_named(in) || file_status(f).n_writers == 0 ||
+        bound_would_refuse(fs, who, in, REACH_EITHER))
+        err = truncate_by_path(fs, who, in, size);
+    else if ((err = file_truncate(fs, who, f, size, true)) == 0)
+        err = file_flush(fs, who, f);
+    file_put(fs, f);
+    return err;
+}
+
 /* Through a handle, the new size is stored like a write. */
 static int change_size(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                        uint64_t size)
@@ -187,7 +202,7 @@ static int change_size(struct fs *fs, struct caller *who, struct inode *in, stru
     int err;
 
     if (h == NULL)
-        return truncate_by_path(fs, who, in, size);
+        return truncate_inode(fs, who, in, size);
     if (undoes_failed_write(fs, who, in, size))
         return 0;
     err = file_truncate(fs, who, h->file, size, false);

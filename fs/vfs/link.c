@@ -78,6 +78,8 @@ static int publish(struct fs *fs, struct caller *who, struct file *f, struct spa
 
 static int link_entered(struct fs *fs, struct caller *who, struct inode *in, const struct name *n)
 {
+    /* Otherwise the kernel may have cached the old name, which may be another file's by now. */
+    bool looked_up = walks_has_found(fs->walks, who, in->id);
     struct found pending;
     struct file *f;
     int err = n->file_err < 0 ? n->file_err : file_get(fs, in, &f);
@@ -90,10 +92,10 @@ static int link_entered(struct fs *fs, struct caller *who, struct inode *in, con
         err = publish(fs, who, f, buf_span(&n->file));
     else if (!core_has_format_3(fs, "hard links"))
         err = -EPERM; /* which programs take for "not supported" */
-    else if ((err = bound_check(fs, who, in, REACH_OPEN)) == 0)
+    else if (looked_up || (err = bound_check(fs, who, in, REACH_OPEN)) == 0)
         err = fs_link_key(fs, who, f, buf_span(&n->file));
-    if (err == -ENOENT && !walks_has_refused(fs->walks, who))
-        err = core_refuse(fs, who, in->id); /* the old name may be another file's by now */
+    if (err == -ENOENT && !looked_up && !walks_has_refused(fs->walks, who))
+        err = core_refuse(fs, who, in->id);
     file_put(fs, f);
     return err;
 }

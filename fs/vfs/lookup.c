@@ -139,8 +139,10 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
         (r.found.kind == INODE_DIR || !walks_is_retrying(fs->walks, who, buf_span(&n->file)));
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);
-    if (err == 0)
+    if (err == 0) {
         r.id = out->id;
+        r.is_cached = out->name_s > 0;
+    }
     if (err == 0 || err == -ENOENT)
         walks_looked_up(fs->walks, who, buf_span(&n->file), &r);
     else if (err != -EAGAIN)

@@ -50,6 +50,15 @@ def extract(path):
         os.fchmod(f.fileno(), 0o600)
 
 
+def rename(path):
+    os.rename(path, f"{path}.new")
+
+
+def link_and_unlink(path):
+    os.link(path, f"{path}.new")
+    os.unlink(path)
+
+
 def read(path):
     fd = os.open(path, os.O_RDONLY)
     eq(os.read(fd, 100), b"contents")
@@ -67,6 +76,8 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
         ("read", "d", read, 1),
         ("create without O_TRUNC", "plain", lambda path: write(path, 0), 2),
         ("exclusive create with times and mode", "tar", extract, 3),
+        ("rename", "plain", rename, 4),
+        ("link and unlink, as git stores an object", "tar", link_and_unlink, 8),
     ):
         with t.claim(f"rounds of {what}: {rounds}"):
             eq(least(requests_sent, a / directory, operation), rounds)
@@ -87,6 +98,13 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
         with t.claim(f"FUSE calls of {what}: at most {most}"):
             calls = least(calls_served, a / "calls", operation) - least(calls_served, a / "calls", lambda _: None)
             assert 0 < calls <= most, calls
+
+    with t.claim("a write takes one FUSE call and no request: nobody asks for security.capability"):
+        with open(a / "calls/many", "wb", buffering=0) as f:
+            f.write(b"first")
+            idle = least(calls_served, a / "calls", lambda _: None)
+            eq([least(counter, a / "calls", lambda _: f.write(b"x")) for counter in (calls_served, requests_sent)],
+               [idle + 1, 0])
 
     with t.claim("with nocto, only the first read of a file costs requests"):
         assert least(requests_sent, nocto / "d", read) > 0

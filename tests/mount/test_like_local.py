@@ -12,6 +12,7 @@ import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, need_root, soon, wait_feed, wait_until
+from renames import EXCHANGE, renameat2
 from users import ALICE, BOB, ROOT, acting_as, failure
 
 SEED = int(os.environ.get("SEED", 1))
@@ -150,6 +151,19 @@ class Run:
     def step_rename(self):
         self.by_path(os.rename, *self.rnd.sample(NAMES, 2))
 
+    def step_exchange(self):
+        def exchange(a, b):
+            renameat2(a, b, EXCHANGE)
+
+        self.by_path(exchange, *self.rnd.sample(NAMES, 2))
+
+    def step_link(self):
+        def link(old, new):
+            os.link(old, new, follow_symlinks=False)
+
+        self.settle()  # protected_hardlinks judges by the attributes
+        self.by_path(link, *self.rnd.sample(NAMES, 2))
+
     def step_unlink(self):
         self.by_path(os.unlink)
 
@@ -171,7 +185,8 @@ class Run:
 
     def run(self, n_steps):
         steps = [self.step_open] * 6 + [self.step_write, self.step_change, self.step_rename] * 5 + [
-            self.step_close, self.step_unlink, self.step_unlink, self.step_symlink]
+            self.step_close, self.step_unlink, self.step_unlink, self.step_symlink,
+            self.step_exchange, self.step_link, self.step_link]
         self.was = {}
         try:
             for i in range(n_steps):
