@@ -428,6 +428,7 @@ static int open_server(struct node *n, struct err *err)
         .ctx = &n->service,
         .clock = n->service.clock,
         .listener = n->endpoint.listener,
+        .has_front = true,
         .connections_max = connections_max(),
         .credentials = n->service.credentials,
     };

@@ -19,11 +19,7 @@ static bool is_continuation(uint8_t c)
     return (c & 0xc0) == 0x80;
 }
 
-/*
- * Returns the length of the character at the start of s, or 0 if it is invalid by RFC 3629, which
- * excludes overlong forms, surrogates and code points above U+10FFFF.
- */
-static size_t utf8_char_len(struct span s)
+size_t utf8_char_len(struct span s)
 {
     const uint8_t *p = s.data;
 

@@ -32,6 +32,11 @@ void json_none(struct json *j); /* null; the name json_null is jansson's */
 /* Writes "name":"key" if the key is UTF-8, else "name_base64":"...". */
 void json_field_key(struct json *j, const char *name, struct span key);
 bool json_is_utf8(struct span s);
+/*
+ * Returns the length of the character at the start of s, or 0 if it is invalid by RFC 3629, which
+ * excludes overlong forms, surrogates and code points above U+10FFFF. s is not empty.
+ */
+size_t utf8_char_len(struct span s);
 
 /*
  * A string member to read from an object, into value. With `coded`, the object may have it as

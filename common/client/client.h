@@ -179,6 +179,8 @@ struct draft {
     struct record rec;
     struct value value; /* owned by the draft */
     bool same_value;    /* keep the present value; it does not travel */
+    /* If set, 8 bytes of rec.attrs that get the value's record_value_id() once that is known. */
+    uint8_t *value_id;
     /* If set, it describes the value. Borrowed like attrs, as are its extents. */
     const struct patch *patch;
     /*

@@ -45,6 +45,7 @@ struct conns {
     unsigned soft_max; /* lock */
     unsigned kept_max; /* with more of conn_keep() open, the waiting ones are not spared */
     struct span farewell;
+    response_problem_fn *problem;
     _Atomic bool closing; /* conns_close_waiting() */
     bool closing_kept;    /* lock */
     bool shed;            /* lock; conns_shed_slow() */
@@ -101,7 +102,7 @@ static void time_out_locked(struct conn *c, enum conn_cut why)
     struct response r = {0};
     struct buf out = {0};
 
-    response_problem(&r, 408, "nothing was stored: %s", conn_cut_text(why));
+    c->owner->problem(&r, 408, "nothing was stored: %s", conn_cut_text(why));
     response_write(&r, &out);
     dismiss_locked(c, span_of(out.data, out.err == 0 ? out.len : 0));
     buf_fini(&out);
@@ -271,7 +272,8 @@ static void *conns_thread(void *arg)
     return NULL;
 }
 
-int conns_new(struct clock *clock, unsigned soft_max, struct span farewell, struct conns **out)
+int conns_new(struct clock *clock, unsigned soft_max, struct span farewell,
+              response_problem_fn *problem, struct conns **out)
 {
     struct conns *cs = calloc(1, sizeof(*cs));
     int err;
@@ -282,6 +284,7 @@ int conns_new(struct clock *clock, unsigned soft_max, struct span farewell, stru
     cs->soft_max = soft_max;
     cs->kept_max = soft_max / 2;
     cs->farewell = farewell;
+    cs->problem = problem;
     atomic_store(&cs->next_us, UINT64_MAX);
     list_init(&cs->all);
     pthread_mutex_init(&cs->lock, NULL);

@@ -18,6 +18,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/clock.h"
+#include "node/http/response.h"
 
 struct conns;
 struct conn;
@@ -29,8 +30,9 @@ struct tls;
 /* Why a connection was shut down in the middle of a request. */
 enum conn_cut { CUT_NONE, CUT_HEADER, CUT_INACTIVE, CUT_SHED };
 
-/* farewell is borrowed. */
-int conns_new(struct clock *clock, unsigned soft_max, struct span farewell, struct conns **out);
+/* farewell is borrowed; problem makes the 408. */
+int conns_new(struct clock *clock, unsigned soft_max, struct span farewell,
+              response_problem_fn *problem, struct conns **out);
 void conns_free(struct conns *cs); /* joins the thread; no connection may be left */
 unsigned conns_count(struct conns *cs);
 /*

@@ -510,19 +510,19 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
     if (header_cost(x) > HEADER_MAX) {
         struct response r = {0};
 
-        response_problem(&r, 431, "the header is too long");
+        s->opts.problem(&r, 431, "the header is too long");
         exchange_reply(x, &r);
         return refuse_by_hand(x);
     }
     if (why != NULL) {
         struct response r = {.close = true};
 
-        response_problem(&r, 400, "%s", why);
+        s->opts.problem(&r, 400, "%s", why);
         exchange_reply(x, &r);
     } else if (lacks_tls(x)) {
         struct response r = {.close = true};
 
-        response_problem(&r, 426, "this port requires TLS: use https://");
+        s->opts.problem(&r, 426, "this port requires TLS: use https://");
         response_header(&r, "Upgrade", "TLS/1.2, HTTP/1.1");
         exchange_reply(x, &r);
     }
@@ -732,6 +732,27 @@ struct span exchange_query(const struct exchange *x)
 const char *exchange_header(const struct exchange *x, const char *name)
 {
     return MHD_lookup_connection_value(x->connection, MHD_HEADER_KIND, name);
+}
+
+struct visitor {
+    exchange_header_fn *visit;
+    void *arg;
+};
+
+static enum MHD_Result visit_header(void *cls, enum MHD_ValueKind kind, const char *name,
+                                    const char *value)
+{
+    struct visitor *v = cls;
+
+    (void)kind;
+    v->visit(v->arg, name, value);
+    return MHD_YES;
+}
+
+void exchange_headers(const struct exchange *x, exchange_header_fn *visit, void *arg)
+{
+    MHD_get_connection_values(x->connection, MHD_HEADER_KIND, visit_header,
+                              &(struct visitor){visit, arg});
 }
 
 struct count {

@@ -9,9 +9,22 @@
 #include "common/base/json.h"
 #include "common/proto/status.h"
 
-void response_header(struct response *r, const char *name, const char *fmt, ...)
+void response_header_span(struct response *r, const char *name, struct span value)
 {
     size_t start = r->headers.len;
+
+    for (size_t i = 0; i < value.len; i++)
+        if (value.data[i] < ' ' || value.data[i] == 0x7f)
+            return;
+    buf_add(&r->headers, name, strlen(name) + 1);
+    buf_add_span(&r->headers, value);
+    buf_u8(&r->headers, 0);
+    if (r->headers.err != 0)
+        r->headers.len = start;
+}
+
+void response_header(struct response *r, const char *name, const char *fmt, ...)
+{
     va_list ap;
     char value[1024];
     int n;
@@ -20,13 +33,7 @@ void response_header(struct response *r, const char *name, const char *fmt, ...)
     n = vsnprintf(value, sizeof(value), fmt, ap);
     va_end(ap);
     assert(n >= 0 && (size_t)n < sizeof(value));
-    for (const char *p = value; *p != '\0'; p++)
-        if ((unsigned char)*p < ' ' || *p == 0x7f)
-            return;
-    buf_add(&r->headers, name, strlen(name) + 1);
-    buf_add(&r->headers, value, (size_t)n + 1);
-    if (r->headers.err != 0)
-        r->headers.len = start;
+    response_header_span(r, name, span_of(value, (size_t)n));
 }
 
 bool response_next_header(const struct response *r, size_t *pos, const char **name,

@@ -38,6 +38,8 @@ struct response {
 /* Adds a header; name is without ':'. Skips values that hold control characters. */
 void response_header(struct response *r, const char *name, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
+/* The same for a value of any length. */
+void response_header_span(struct response *r, const char *name, struct span value);
 void response_fini(struct response *r);
 uint64_t response_len(const struct response *r);
 /*
@@ -60,6 +62,9 @@ void response_json(struct response *r, unsigned status, struct buf *json);
  * not be UTF-8: what is not becomes '?'.
  */
 void response_problem(struct response *r, unsigned status, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Makes r an error in the form of some API. */
+typedef void response_problem_fn(struct response *r, unsigned status, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 
 #endif

@@ -124,7 +124,7 @@ static struct MHD_Daemon *plain_daemon_for(struct server *s, int fd)
 {
     char start[sizeof("DELETE /kv/")] = "";
 
-    if (atomic_load(&s->n_front) < FRONT_CONNECTIONS_MAX &&
+    if (s->front != NULL && atomic_load(&s->n_front) < FRONT_CONNECTIONS_MAX &&
         recv(fd, start, sizeof(start) - 1, MSG_PEEK) > 0 && strstr(start, " /kv/") != NULL)
         return s->front;
     return s->daemon;
@@ -189,7 +189,7 @@ static int make_farewell(struct server *s)
 {
     struct response r = {0};
 
-    response_problem(&r, 503, "nothing was stored: too many connections are open already");
+    s->opts.problem(&r, 503, "nothing was stored: too many connections are open already");
     response_write(&r, &s->farewell);
     response_fini(&r);
     return s->farewell.err;
@@ -206,6 +206,8 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
     s->opts = *opts;
     if (s->opts.n_threads == 0)
         s->opts.n_threads = N_THREADS;
+    if (s->opts.problem == NULL)
+        s->opts.problem = response_problem;
     pthread_mutex_init(&s->lock, NULL);
     pthread_condattr_init(&attr);
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
@@ -215,15 +217,15 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
     r = make_farewell(s);
     if (r == 0)
         r = conns_new(opts->clock, s->opts.connections_max / 4 * 3, buf_span(&s->farewell),
-                      &s->conns);
+                      s->opts.problem, &s->conns);
     if (r != 0) {
         err_set(err, r, "cannot start the server: %s", strerror(-r));
         goto fail;
     }
     s->daemon = start_daemon(s, DAEMON_MAIN);
-    if (s->daemon != NULL)
+    if (s->daemon != NULL && opts->has_front)
         s->front = start_daemon(s, DAEMON_FRONT);
-    if (s->front == NULL) {
+    if (s->daemon == NULL || (opts->has_front && s->front == NULL)) {
         r = err_set(err, -ENOMEM, "cannot start the server: %s", strerror(errno));
         goto fail;
     }

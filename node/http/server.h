@@ -52,6 +52,8 @@ struct server_opts {
     struct clock *clock;
     struct listener *listener; /* listening but not started; taken on success */
     unsigned n_threads;        /* 0: the default, 8 */
+    bool has_front;            /* connections that begin with /kv/ get threads of their own */
+    response_problem_fn *problem; /* makes the server's own errors; NULL: response_problem() */
     unsigned connections_max;
     const struct credentials *credentials; /* of a server; borrowed; NULL: plain HTTP only */
 };
@@ -82,6 +84,9 @@ struct span exchange_path(const struct exchange *x);
 struct span exchange_query(const struct exchange *x);
 /* Returns the first header of this name, in any case, or NULL. */
 const char *exchange_header(const struct exchange *x, const char *name);
+/* Calls visit() for each header line, in order. */
+typedef void exchange_header_fn(void *arg, const char *name, const char *value);
+void exchange_headers(const struct exchange *x, exchange_header_fn *visit, void *arg);
 unsigned exchange_header_count(const struct exchange *x, const char *name);
 /* Appends the value of a list that may be spread over several header lines, joined by commas. */
 void exchange_header_list(const struct exchange *x, const char *name, struct buf *out);

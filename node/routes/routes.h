@@ -43,11 +43,7 @@ bool kv_take_conditions(struct exchange *x, struct conditions *out);
 void kv_add_version(struct service *s, struct response *r, const struct record *rec);
 /* Adds the headers that keep a browser from running a value or using a stale copy of it. */
 void kv_add_browser_policy(struct response *r);
-/*
- * Charges an answer of len bytes to the memory for bodies; *taken: how much of that is charged
- * already. The task gives it back. Returns false if there is no room and it has replied. Clients
- * may take an hour to fetch large values, so a quarter of the memory is left for request bodies.
- */
+/* service_take_room() for a task. Returns false if there is no room and it has replied. */
 bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken);
 /* Replies 421 with the replicas of the key as JSON. */
 void reply_not_here(struct service *s, struct exchange *x, struct span key);

@@ -1,10 +1,4 @@
-/*
- * routes_kv.c - GET and HEAD of /kv/{key}, and what they share with writes.
- *
- * A read brings the record, a snapshot of the value, and the first chunk of the requested range,
- * which is usually all of it. The rest is streamed from the snapshot (value_stream.h). If the
- * snapshot is lost before the response has begun, the request starts again.
- */
+/* routes_kv.c - GET and HEAD of /kv/{key}, and what they share with writes. */
 #include "node/routes/routes.h"
 
 #include <errno.h>
@@ -14,14 +8,8 @@
 
 #include "common/proto/status.h"
 #include "node/http/query.h"
-#include "node/routes/value_stream.h"
+#include "node/routes/download.h"
 
-/* Answers up to this size are not charged to the budget: the number of clients limits them. */
-#define FREE_LEN (64u << 10)
-#define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
-#define READ_AHEAD_PARTS 4u
-/* Up to this size an answer is complete before it is sent, so that any error has a status. */
-#define WHOLE_LEN MEMORY_BLOB_MAX
 #define TYPE_LEN_MAX 255
 
 struct kv_get {
@@ -29,13 +17,7 @@ struct kv_get {
     struct buf key;
     struct snapshot_choice snapshot;
     struct conditions cond;
-    struct range range;
-    bool head;
-    unsigned tries;
-    uint64_t taken; /* from the budget */
-    struct read_args args;
-    struct value_stream *stream;
-    struct response response; /* while it waits for the stream's first bytes */
+    struct download download;
 };
 
 /* --- shared with writes ----------------------------------------------------------------------- */
@@ -57,17 +39,10 @@ void reply_not_here(struct service *s, struct exchange *x, struct span key)
 
 bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken)
 {
-    struct budget *room = &t->service->memory;
-
-    if (len <= *taken || len <= FREE_LEN)
+    if (service_take_room(t->service, t->x, len, taken))
         return true;
-    if (!budget_take_below(room, len - *taken, room->max / 4 * 3)) {
-        exchange_shed_slow(t->x);
-        reply_problem(t->x, 503, "too many large answers are under way at the moment");
-        return false;
-    }
-    *taken = len;
-    return true;
+    reply_problem(t->x, 503, NO_ROOM_TEXT);
+    return false;
 }
 
 void reply_failed(struct exchange *x, int err, const char *prefix, const struct err *why)
@@ -168,199 +143,52 @@ static void add_type(struct response *r, const struct record *rec)
         response_header(r, "Content-Type", "application/octet-stream");
 }
 
-static void add_headers(struct kv_get *g, struct response *r, const struct record *rec,
-                        uint64_t offset, uint64_t length)
+static void add_version(struct kv_get *g, struct response *r, const struct record *rec)
 {
     kv_add_version(g->task.service, r, rec);
     kv_add_browser_policy(r);
-    add_type(r, rec);
-    response_header(r, "Accept-Ranges", "bytes");
-    if (r->status == 206)
-        response_header(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, offset,
-                        offset + length - 1, rec->size);
 }
 
-static void reply_value(struct kv_get *g, const struct record *rec, unsigned status,
-                        uint64_t offset, struct value value)
+static const struct range *accept_record(struct download *d, const struct record *rec,
+                                         struct response *r)
 {
-    struct response r = {.status = status};
+    static const struct range whole;
+    struct kv_get *g = container_of(d, struct kv_get, download);
 
-    add_headers(g, &r, rec, offset, value.len);
-    if (g->head)
-        r.body_len = rec->size;
+    if (!record_is_live(rec)) {
+        reply_problem(d->x, g->cond.if_match != NULL ? 412 : 404, "there is no such key");
+        return NULL;
+    }
+    g->cond.now_us = cluster_now(d->service->cluster).now_us;
+    add_version(g, r, rec);
+    r->status = conditions_read(&g->cond, rec);
+    if (r->status == 0) {
+        add_type(r, rec);
+        return conditions_range(&g->cond, rec) ? &d->range : &whole;
+    }
+    if (r->status == 304) /* announced, not sent: caches take it for the size of their copy */
+        r->body_len = rec->size;
     else
-        r.value = value_ref(value);
-    exchange_reply(g->task.x, &r);
+        response_problem(r, 412, "the condition does not hold for the present version");
+    exchange_reply(d->x, r);
+    return NULL;
 }
 
-static void reply_without_value(struct kv_get *g, const struct record *rec, unsigned status)
+static void reply_unsatisfiable(struct download *d, const struct record *rec, struct response *r)
 {
-    struct response r = {.status = status};
-
-    kv_add_version(g->task.service, &r, rec);
-    kv_add_browser_policy(&r);
-    if (status == 304)
-        r.body_len = rec->size; /* announced, not sent: caches take it for the size of their copy */
-    if (status == 416)
-        response_header(&r, "Content-Range", "bytes */%" PRIu64, rec->size);
-    if (status == 412)
-        response_problem(&r, status, "the condition does not hold for the present version");
-    if (status == 416)
-        response_problem(&r, status, "the value has %" PRIu64 " bytes", rec->size);
-    exchange_reply(g->task.x, &r);
+    add_version(container_of(d, struct kv_get, download), r, rec);
+    response_problem(r, 416, "the value has %" PRIu64 " bytes", rec->size);
+    exchange_reply(d->x, r);
 }
 
-/* --- reading ---------------------------------------------------------------------------------- */
-
-static void get_done(void *arg, struct read_result *res);
-
-/* Returns how many bytes there are from offset to the end of their chunk. */
-static uint64_t left_in_chunk(uint64_t offset)
+static void reply_unread(struct download *d, int err, const struct err *why)
 {
-    return CHUNK_SIZE - offset % CHUNK_SIZE;
+    reply_failed(d->x, err, "", why);
 }
 
-static void start_read(struct kv_get *g)
-{
-    const struct range *r = &g->range;
-    uint64_t offset = r->kind == RANGE_FROM ? r->first : 0, length = left_in_chunk(offset);
-    int err;
+static const struct download_ops download_ops = {accept_record, reply_unsatisfiable, reply_unread};
 
-    if (r->kind == RANGE_FROM && r->last - r->first < length)
-        length = r->last - r->first + 1;
-    if (r->kind == RANGE_SUFFIX) /* the start depends on the size */
-        length = 0;
-    if (++g->tries > TRIES_MAX) {
-        length = WHOLE_LEN;
-        if (!answer_take_room(&g->task, length, &g->taken))
-            return;
-    }
-    g->args.offset = offset;
-    g->args.length = g->head ? 0 : length;
-    g->args.want_value = !g->head;
-    err = cluster_read_async(g->task.service->cluster, &g->args, get_done, g);
-    if (err != 0)
-        reply_problem(g->task.x, 503, "cannot read: %s", strerror(-err));
-}
-
-static void retry_or_fail(struct kv_get *g, int err, const struct err *why)
-{
-    value_stream_free(g->stream);
-    g->stream = NULL;
-    response_fini(&g->response);
-    if (err == -ESTALE && g->tries <= TRIES_MAX)
-        start_read(g);
-    else
-        reply_failed(g->task.x, err, "", why);
-}
-
-static int64_t read_stream(void *arg, uint64_t pos, void *out, size_t cap)
-{
-    return value_stream_read(arg, pos, out, cap);
-}
-
-/* Begins the response once enough of it has arrived, and keeps it going afterwards. */
-static void on_more(void *arg)
-{
-    struct kv_get *g = arg;
-    uint64_t length = g->response.body_len;
-    struct err why;
-    int r;
-
-    if (exchange_replied(g->task.x)) {
-        exchange_wake(g->task.x);
-        return;
-    }
-    r = value_stream_poll(g->stream, length <= WHOLE_LEN ? length : 1, &why);
-    if (r > 0)
-        exchange_reply(g->task.x, &g->response);
-    else if (r < 0)
-        retry_or_fail(g, r, &why);
-}
-
-static void start_stream(struct kv_get *g, const struct read_result *res, unsigned status,
-                         uint64_t offset, uint64_t length, struct value first)
-{
-    const struct value_stream_opts opts = {
-        .cluster = g->task.service->cluster,
-        .from = res->snapshot,
-        .offset = offset,
-        .length = length,
-        .first = first,
-        /* Two more: `first`, and the range need not start with a chunk. */
-        .n_parts = length <= WHOLE_LEN ? WHOLE_LEN / CHUNK_SIZE + 2 : READ_AHEAD_PARTS,
-        .more = on_more,
-        .arg = g,
-    };
-
-    if (value_stream_new(&opts, &g->stream) < 0) {
-        reply_problem(g->task.x, 503, "out of memory");
-        return;
-    }
-    g->response = (struct response){
-        .status = status, .read = read_stream, .read_arg = g->stream, .body_len = length};
-    add_headers(g, &g->response, &res->rec.rec, offset, length);
-    on_more(g);
-}
-
-/* Returns those of the wanted bytes that res has, from the first one on. */
-static struct value take_part(const struct read_result *res, uint64_t offset, uint64_t length)
-{
-    uint64_t skip = offset - res->value_offset;
-
-    if (offset < res->value_offset || skip >= res->value.len)
-        return (struct value){0};
-    if (length > res->value.len - skip)
-        length = res->value.len - skip;
-    return value_slice(res->value, (size_t)skip, (size_t)length);
-}
-
-/* Handles a live record: replies, or starts the stream. */
-static void answer(struct kv_get *g, struct read_result *res)
-{
-    const struct record *rec = &res->rec.rec;
-    uint64_t offset, length, held;
-    struct value part;
-    unsigned status = conditions_read(&g->cond, rec);
-    const struct range whole = {0}, *range = conditions_range(&g->cond, rec) ? &g->range : &whole;
-
-    if (status != 0) {
-        reply_without_value(g, rec, status);
-        return;
-    }
-    if (g->head) {
-        reply_value(g, rec, 200, 0, (struct value){0});
-        return;
-    }
-    status = range_resolve(range, rec->size, &offset, &length);
-    if (status == 416) {
-        reply_without_value(g, rec, status);
-        return;
-    }
-    held = length <= WHOLE_LEN ? length : READ_AHEAD_PARTS * CHUNK_SIZE;
-    if (!answer_take_room(&g->task, held, &g->taken))
-        return;
-    part = take_part(res, offset, length);
-    if (part.len == length)
-        reply_value(g, rec, status, offset, part);
-    else
-        start_stream(g, res, status, offset, length, part);
-    value_fini(&part);
-}
-
-static void get_done(void *arg, struct read_result *res)
-{
-    struct kv_get *g = arg;
-
-    if (res->err != 0) {
-        retry_or_fail(g, res->err, &res->why);
-    } else if (!record_is_live(&res->rec.rec)) {
-        reply_problem(g->task.x, g->cond.if_match != NULL ? 412 : 404, "there is no such key");
-    } else {
-        g->cond.now_us = cluster_now(g->task.service->cluster).now_us;
-        answer(g, res);
-    }
-}
+/* --- the request ------------------------------------------------------------------------------ */
 
 static void read_chosen(struct task *t)
 {
@@ -370,8 +198,8 @@ static void read_chosen(struct task *t)
         reply_problem(t->x, 503, "out of memory");
         return;
     }
-    g->args.key = buf_span(&g->key);
-    start_read(g);
+    g->download.args.key = buf_span(&g->key);
+    download_start(&g->download);
 }
 
 static void get_end(struct task *t)
@@ -383,8 +211,7 @@ static void get_free(struct task *t)
 {
     struct kv_get *g = container_of(t, struct kv_get, task);
 
-    budget_give(&t->service->memory, g->taken);
-    value_stream_free(g->stream);
+    download_fini(&g->download);
     conditions_fini(&g->cond);
     buf_fini(&g->key);
     free(g);
@@ -435,12 +262,16 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
     }
     g->key = key;
     g->snapshot = snapshot;
-    g->args.from = from;
-    g->args.scope = &g->task.grant.scope;
-    g->head = strcmp(method, "HEAD") == 0;
-    if (!g->head && exchange_header_count(x, "Range") == 1)
-        g->range = range_parse(exchange_header(x, "Range"));
     (void)kv_take_conditions(x, &g->cond);
-    g->args.at_least = conditions_newest(&g->cond); /* read=one must not fall behind these */
+    g->download = (struct download){
+        .ops = &download_ops,
+        .service = s,
+        .x = x,
+        /* read=one must not fall behind the conditions */
+        .args = {.from = from,
+                 .scope = &g->task.grant.scope,
+                 .at_least = conditions_newest(&g->cond)},
+        .range = download_range(x),
+    };
     return &g->task;
 }

@@ -374,24 +374,6 @@ static bool take_type(struct exchange *x, struct kv_write *w)
     return true;
 }
 
-/*
- * False if len bytes exceed the capacity of too many of the key's replicas. Their free space would
- * not tell: replaced values make way when a disk fills.
- */
-static bool may_fit(const struct service *s, struct span key, uint64_t len)
-{
-    const struct ring *ring = cluster_layout(s->cluster)->ring;
-    const unsigned *replicas = ring_replicas(ring, key);
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++) {
-        uint64_t capacity = health_get(cluster_health(s->cluster), replicas[i]).disk_total;
-
-        n += capacity == 0 || len <= capacity; /* 0: not known */
-    }
-    return n >= ring_majority(ring);
-}
-
 /* Begins the upload, or replies why there can be none. */
 static void take_body(struct exchange *x, struct kv_write *w)
 {
@@ -413,10 +395,7 @@ static void take_body(struct exchange *x, struct kv_write *w)
         reply_problem(x, 411, "the length of the value is missing");
     else if (announced > w->size_max)
         reply_too_large(w);
-    else if (announced > UPLOAD_PART_LEN && !may_fit(s, opts.key, announced))
-        err = err_set(&why, -ENOSPC, "%llu bytes exceed the capacity of this key's replicas",
-                      (unsigned long long)announced);
-    else
+    else if ((err = upload_check_capacity(&opts, &why)) == 0)
         err = upload_new(&opts, &w->upload);
     if (err < 0)
         reply_upload_failed(w, err, &why);

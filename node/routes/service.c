@@ -13,6 +13,8 @@
 
 /* If a request should have no body, at most this much of one is read. */
 #define UNWANTED_BODY_MAX (64u << 10)
+/* Answers up to this size are not charged to the budget: the number of clients limits them. */
+#define FREE_LEN (64u << 10)
 
 /* --- routing ---------------------------------------------------------------------------------- */
 
@@ -56,8 +58,7 @@ static struct task *not_found(struct service *s, struct exchange *x, struct span
 
 static const struct route_entry nowhere = {"", ROUTE_NONE, true, ACCESS_MONITOR, not_found};
 
-/* Returns the path, also if a proxy sent "http://host/path". */
-static struct span path_of(const struct exchange *x)
+struct span request_path(const struct exchange *x)
 {
     struct span path = exchange_path(x);
     const struct span scheme = span_str("http://");
@@ -94,8 +95,7 @@ static void refuse_body(struct exchange *x)
     reply_problem(x, 413, "this request takes no body");
 }
 
-/* True for a write that a browser sends on behalf of a page from another origin. */
-static bool is_cross_origin_write(const struct exchange *x)
+bool is_cross_origin_write(const struct exchange *x)
 {
     const char *method = exchange_method(x), *origin = exchange_header(x, "Origin");
     const char *site, *host, *authority;
@@ -121,13 +121,20 @@ static bool is_served_if_displaced(const struct route_entry *r)
            r->route == ROUTE_METRICS;
 }
 
+bool service_admit(struct service *s, struct exchange *x)
+{
+    if (atomic_fetch_add(&s->n_clients, 1) < s->clients_max)
+        return true;
+    exchange_shed_slow(x);
+    return false;
+}
+
 /* Counts the request until on_gone(). Returns false if there are too many and it has replied. */
 static bool count_request(struct service *s, struct exchange *x, const struct route_entry *r)
 {
     metrics_started(s->metrics, r->route);
-    if (r->reserved || atomic_fetch_add(&s->n_clients, 1) < s->clients_max)
+    if (r->reserved || service_admit(s, x))
         return true;
-    exchange_shed_slow(x);
     reply_problem(x, 503, "nothing was stored: %u requests are under way already", s->clients_max);
     return false;
 }
@@ -136,7 +143,7 @@ static void on_begin(void *ctx, struct exchange *x)
 {
     struct service *s = ctx;
     struct span rest;
-    const struct route_entry *r = find_route(path_of(x), &rest);
+    const struct route_entry *r = find_route(request_path(x), &rest);
     uint64_t body = exchange_body_length(x);
     struct grant grant;
     struct task *t;
@@ -186,7 +193,7 @@ static void on_gone(void *ctx, struct exchange *x)
 {
     struct service *s = ctx;
     struct span rest;
-    const struct route_entry *r = find_route(path_of(x), &rest);
+    const struct route_entry *r = find_route(request_path(x), &rest);
     struct task *t = exchange_user(x);
 
     if (!r->reserved)
@@ -209,6 +216,18 @@ const char *service_state(const struct service *s, const struct layout *l)
     if (s->self != MESSAGE_NODE_NONE)
         return member_state_name(l->nodes[s->self].state);
     return service_is_waiting(s) ? "waiting" : "gateway";
+}
+
+bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint64_t *taken)
+{
+    if (len <= *taken || len <= FREE_LEN)
+        return true;
+    if (!budget_take_below(&s->memory, len - *taken, s->memory.max / 4 * 3)) {
+        exchange_shed_slow(x);
+        return false;
+    }
+    *taken = len;
+    return true;
 }
 
 void *task_new(size_t size, const struct task_ops *ops, struct service *s, struct exchange *x)

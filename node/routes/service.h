@@ -62,6 +62,23 @@ static inline bool service_is_member(const struct service *s)
 /* Returns "gateway", "waiting", "displaced", or this node's member_state_name() in l. */
 const char *service_state(const struct service *s, const struct layout *l);
 
+/*
+ * Counts a client's request in n_clients, from which the caller subtracts it in any case. False:
+ * too many are under way, and it must be refused.
+ */
+bool service_admit(struct service *s, struct exchange *x);
+/*
+ * Charges a response of len bytes to the memory for bodies; *taken: how much of that is charged
+ * already. The caller gives it back. Returns false if there is no room. Clients may take an hour to
+ * fetch large values, so a quarter of the memory is left for request bodies.
+ */
+bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint64_t *taken);
+#define NO_ROOM_TEXT "too many large answers are under way at the moment"
+/* Returns the path, also if a proxy sent "http://host/path". */
+struct span request_path(const struct exchange *x);
+/* True for a write that a browser sends on behalf of a page from another origin. */
+bool is_cross_origin_write(const struct exchange *x);
+
 struct task {
     const struct task_ops *ops;
     struct service *service;

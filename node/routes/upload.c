@@ -290,6 +290,33 @@ static int next_part(struct upload *u)
 
 /* --- the owner's calls ------------------------------------------------------------------------ */
 
+/*
+ * False if len bytes exceed the capacity of too many of the key's replicas. Their free space would
+ * not tell: replaced values make way when a disk fills.
+ */
+static bool may_fit(struct cluster *c, struct span key, uint64_t len)
+{
+    const struct ring *ring = cluster_layout(c)->ring;
+    const unsigned *replicas = ring_replicas(ring, key);
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++) {
+        uint64_t capacity = health_get(cluster_health(c), replicas[i]).disk_total;
+
+        n += capacity == 0 || len <= capacity; /* 0: not known */
+    }
+    return n >= ring_majority(ring);
+}
+
+int upload_check_capacity(const struct upload_opts *opts, struct err *why)
+{
+    if (opts->length != UINT64_MAX && opts->length > UPLOAD_PART_LEN &&
+        !may_fit(opts->cluster, opts->key, opts->length))
+        return err_set(why, -ENOSPC, "%llu bytes exceed the capacity of this key's replicas",
+                       (unsigned long long)opts->length);
+    return 0;
+}
+
 int upload_new(const struct upload_opts *opts, struct upload **out)
 {
     struct upload *u = calloc(1, sizeof(*u));

@@ -28,6 +28,8 @@ struct upload_opts {
     void *arg;
 };
 
+/* Returns 0, or -ENOSPC and *why if the body is larger than the disks of the key's replicas. */
+int upload_check_capacity(const struct upload_opts *opts, struct err *why);
 /*
  * Returns 0, -ENOMEM, or -EAGAIN if the budget is exhausted. An upload that was admitted waits for
  * memory instead of failing; one of unknown length is admitted in steps, up to its second part.

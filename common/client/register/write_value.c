@@ -3,6 +3,9 @@
  * draft's value or patch into a flat value or a tree. The result outlasts a refused try, and the
  * next one uses as much of it as still applies.
  */
+#include <endian.h>
+#include <string.h>
+
 #include "common/base/hash.h"
 #include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
@@ -53,6 +56,18 @@ void write_value_lost(struct write_op *w, int err)
                                 err == -ESTALE ? "has expired" : "is damaged on every replica"));
 }
 
+static void accept_draft(struct write_op *w)
+{
+    const struct draft *d = &w->at.draft;
+
+    if (d->value_id != NULL) {
+        uint64_t id = htole64(record_value_id(&d->rec));
+
+        memcpy(d->value_id, &id, sizeof(id));
+    }
+    write_accept(w);
+}
+
 static void accept_new_value(struct write_op *w)
 {
     struct record *rec = &w->at.draft.rec;
@@ -67,7 +82,7 @@ static void accept_new_value(struct write_op *w)
     }
     value_fini(&w->at.draft.value);
     w->at.draft.value = value_ref(v->flat);
-    write_accept(w);
+    accept_draft(w);
 }
 
 static void on_built(void *arg, int err, const struct err *why)
@@ -182,7 +197,7 @@ void write_value(struct write_op *w)
         rec->size = cur->size;
         rec->sums = cur->sums;
         rec->root = cur->root;
-        write_accept(w);
+        accept_draft(w);
         return;
     }
     err = plan_new_value(w);

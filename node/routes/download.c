@@ -1,0 +1,201 @@
+/*
+ * download.c - reads a value for a response.
+ *
+ * A read brings the record, a snapshot of the value, and the first chunk of the requested range,
+ * which is usually all of it. The rest is streamed from the snapshot (value_stream.h). If the
+ * snapshot is lost before the response has begun, the download starts again.
+ */
+#include "node/routes/download.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "node/routes/value_stream.h"
+
+#define TRIES_MAX 3u /* then the read itself brings WHOLE_LEN bytes */
+#define READ_AHEAD_PARTS 4u
+/* Up to this size a response is complete before it is sent, so that any error has a status. */
+#define WHOLE_LEN MEMORY_BLOB_MAX
+
+static bool is_head(const struct exchange *x)
+{
+    return strcmp(exchange_method(x), "HEAD") == 0;
+}
+
+struct range download_range(const struct exchange *x)
+{
+    if (is_head(x) || exchange_header_count(x, "Range") != 1)
+        return (struct range){0};
+    return range_parse(exchange_header(x, "Range"));
+}
+
+static void fail(struct download *d, int err, const char *text)
+{
+    struct err why;
+
+    err_set(&why, err, "%s", text);
+    d->ops->fail(d, err, &why);
+}
+
+static bool take_room(struct download *d, uint64_t len)
+{
+    if (service_take_room(d->service, d->x, len, &d->taken))
+        return true;
+    fail(d, -EAGAIN, NO_ROOM_TEXT);
+    return false;
+}
+
+static void retry_or_fail(struct download *d, int err, const struct err *why)
+{
+    value_stream_free(d->stream);
+    d->stream = NULL;
+    response_fini(&d->response);
+    if (err == -ESTALE && d->tries <= TRIES_MAX)
+        download_start(d);
+    else
+        d->ops->fail(d, err, why);
+}
+
+static int64_t read_stream(void *arg, uint64_t pos, void *out, size_t cap)
+{
+    return value_stream_read(arg, pos, out, cap);
+}
+
+/* Begins the response once enough of it has arrived, and keeps it going afterwards. */
+static void on_more(void *arg)
+{
+    struct download *d = arg;
+    uint64_t length = d->response.body_len;
+    struct err why;
+    int r;
+
+    if (exchange_replied(d->x)) {
+        exchange_wake(d->x);
+        return;
+    }
+    r = value_stream_poll(d->stream, length <= WHOLE_LEN ? length : 1, &why);
+    if (r > 0)
+        exchange_reply(d->x, &d->response);
+    else if (r < 0)
+        retry_or_fail(d, r, &why);
+}
+
+/* Returns those of the wanted bytes that res has, from the first one on. */
+static struct value take_part(const struct read_result *res, uint64_t offset, uint64_t length)
+{
+    uint64_t skip = offset - res->value_offset;
+
+    if (offset < res->value_offset || skip >= res->value.len)
+        return (struct value){0};
+    if (length > res->value.len - skip)
+        length = res->value.len - skip;
+    return value_slice(res->value, (size_t)skip, (size_t)length);
+}
+
+/* Replies with these bytes as the body of *r, or starts their stream. Takes *r if it succeeds. */
+static void send_bytes(struct download *d, const struct read_result *res, uint64_t offset,
+                       uint64_t length, struct response *r)
+{
+    struct value_stream_opts opts = {
+        .cluster = d->service->cluster,
+        .from = res->snapshot,
+        .offset = offset,
+        .length = length,
+        /* Two more: `first`, and the range need not start with a chunk. */
+        .n_parts = length <= WHOLE_LEN ? WHOLE_LEN / CHUNK_SIZE + 2 : READ_AHEAD_PARTS,
+        .more = on_more,
+        .arg = d,
+    };
+
+    if (!take_room(d, length <= WHOLE_LEN ? length : (uint64_t)READ_AHEAD_PARTS * CHUNK_SIZE))
+        return;
+    opts.first = take_part(res, offset, length);
+    if (opts.first.len == length) {
+        r->value = value_ref(opts.first);
+        exchange_reply(d->x, r);
+    } else if (value_stream_new(&opts, &d->stream) < 0) {
+        fail(d, -ENOMEM, "out of memory");
+    } else {
+        r->read = read_stream;
+        r->read_arg = d->stream;
+        r->body_len = length;
+        d->response = *r;
+        *r = (struct response){0};
+        on_more(d);
+    }
+    value_fini(&opts.first);
+}
+
+static void respond(struct download *d, const struct read_result *res, const struct range *range,
+                    struct response *r)
+{
+    const struct record *rec = &res->rec.rec;
+    uint64_t offset, length;
+
+    r->status = range_resolve(range, rec->size, &offset, &length);
+    if (r->status == 416) {
+        response_fini(r);
+        response_header(r, "Content-Range", "bytes */%" PRIu64, rec->size);
+        d->ops->unsatisfiable(d, rec, r);
+        return;
+    }
+    response_header(r, "Accept-Ranges", "bytes");
+    if (r->status == 206)
+        response_header(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, offset,
+                        offset + length - 1, rec->size);
+    if (is_head(d->x)) {
+        r->body_len = length;
+        exchange_reply(d->x, r);
+    } else {
+        send_bytes(d, res, offset, length, r);
+    }
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct download *d = arg;
+    struct response r = {0};
+    const struct range *range;
+
+    if (res->err != 0) {
+        retry_or_fail(d, res->err, &res->why);
+        return;
+    }
+    range = d->ops->accept(d, &res->rec.rec, &r);
+    if (range != NULL)
+        respond(d, res, range, &r);
+    response_fini(&r);
+}
+
+void download_start(struct download *d)
+{
+    const struct range *r = &d->range;
+    uint64_t offset = r->kind == RANGE_FROM ? r->first : 0;
+    uint64_t length = CHUNK_SIZE - offset % CHUNK_SIZE;
+    struct err why;
+    int err;
+
+    if (r->kind == RANGE_FROM && r->last - r->first < length)
+        length = r->last - r->first + 1;
+    if (r->kind == RANGE_SUFFIX) /* the start depends on the size */
+        length = 0;
+    if (++d->tries > TRIES_MAX) {
+        length = WHOLE_LEN;
+        if (!take_room(d, length))
+            return;
+    }
+    d->args.want_value = !is_head(d->x);
+    d->args.offset = d->args.want_value ? offset : 0;
+    d->args.length = d->args.want_value ? length : 0;
+    err = cluster_read_async(d->service->cluster, &d->args, on_read, d);
+    if (err != 0)
+        d->ops->fail(d, err_set(&why, err, "cannot read: %s", strerror(-err)), &why);
+}
+
+void download_fini(struct download *d)
+{
+    if (d->taken > 0)
+        budget_give(&d->service->memory, d->taken);
+    value_stream_free(d->stream);
+}

@@ -1,0 +1,46 @@
+/*
+ * download.h - responds to a request with a key's value, or a range of it, in bounded memory.
+ *
+ * The route supplies the status, the headers and the form of errors. Its functions run on any
+ * thread, one at a time. Nothing here blocks.
+ */
+#ifndef KVFS_NODE_ROUTES_DOWNLOAD_H
+#define KVFS_NODE_ROUTES_DOWNLOAD_H
+
+#include "node/http/conditions.h"
+#include "node/routes/service.h"
+
+struct download;
+
+struct download_ops {
+    /*
+     * Sees the record, live or not. Returns the range to send, and adds the headers that describe
+     * the value to *r; or else replies, and returns NULL. Called anew if the value is lost early.
+     */
+    const struct range *(*accept)(struct download *d, const struct record *rec, struct response *r);
+    /* Replies that the range begins past the end; takes *r, which has its Content-Range. */
+    void (*unsatisfiable)(struct download *d, const struct record *rec, struct response *r);
+    /* Replies with an error of the read; -EAGAIN: there is no room for the response. */
+    void (*fail)(struct download *d, int err, const struct err *why);
+};
+
+/* The route zeroes it and sets the first five fields, of `args` all but the wanted bytes. */
+struct download {
+    const struct download_ops *ops;
+    struct service *service;
+    struct exchange *x;
+    struct read_args args;
+    struct range range; /* as requested */
+
+    unsigned tries;
+    uint64_t taken; /* from the budget */
+    struct value_stream *stream;
+    struct response response; /* while it waits for the stream's first bytes */
+};
+
+/* Returns the range of a GET with exactly one Range header; otherwise RANGE_NONE. */
+struct range download_range(const struct exchange *x);
+void download_start(struct download *d); /* ends with a reply */
+void download_fini(struct download *d);  /* once the exchange is gone; also if never started */
+
+#endif
