@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ROW_FORMAT 1U
+enum row_format { ROW_BEARER = 1, ROW_S3 = 2 };
 
 bool token_name_is_valid(struct span name)
 {
@@ -18,12 +18,13 @@ bool token_name_is_valid(struct span name)
 
 void token_row_encode(struct buf *out, const struct token_row *row)
 {
-    buf_u8(out, ROW_FORMAT);
+    buf_u8(out, row->secret[0] != '\0' ? ROW_S3 : ROW_BEARER);
     buf_add(out, row->hash, TOKEN_HASH_LEN);
     buf_u8(out, (uint8_t)row->scope.role);
     buf_bytes16(out, scope_prefix(&row->scope));
     buf_bytes16(out, span_str(row->name));
     buf_u64(out, row->created_s);
+    buf_add_str(out, row->secret);
 }
 
 static int decode_row(struct cursor *c, struct buf *rows)
@@ -34,10 +35,16 @@ static int decode_row(struct cursor *c, struct buf *rows)
     struct span prefix = cursor_bytes16(c);
     struct span name = cursor_bytes16(c);
     struct token_row row = {.created_s = cursor_u64(c)};
+    struct span secret = cursor_bytes(c, format == ROW_S3 ? SECRET_KEY_SIZE - 1 : 0);
 
-    if (c->err < 0 || format != ROW_FORMAT || role > ROLE_ADMIN || !token_name_is_valid(name) ||
-        scope_init(&row.scope, (enum role)role, prefix) < 0)
+    if (c->err < 0 || (format != ROW_BEARER && format != ROW_S3) || role > ROLE_ADMIN ||
+        !token_name_is_valid(name) || scope_init(&row.scope, (enum role)role, prefix) < 0)
         return -EBADMSG;
+    for (size_t i = 0; i < secret.len; i++) {
+        if (!isxdigit(secret.data[i]))
+            return -EBADMSG;
+        row.secret[i] = (char)secret.data[i];
+    }
     memcpy(row.hash, hash.data, hash.len);
     memcpy(row.name, name.data, name.len);
     buf_add(rows, &row, sizeof(row));

@@ -20,7 +20,8 @@ struct token_row {
     uint8_t hash[TOKEN_HASH_LEN];
     char name[TOKEN_NAME_MAX + 1];
     struct scope scope;
-    uint64_t created_s; /* since the epoch */
+    uint64_t created_s;           /* since the epoch */
+    char secret[SECRET_KEY_SIZE]; /* of S3 credentials, which need format 3; else empty */
 };
 
 /* {0} is an empty table. */

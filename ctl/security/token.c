@@ -34,6 +34,7 @@ static int explain(struct err *err, int code, const struct err *why)
 
 struct change {
     const struct config *cfg;
+    struct health *health;
     const char *name;
     const struct token_row *added; /* NULL: revoke the name */
     bool was_last_admin;           /* set by the change */
@@ -66,9 +67,10 @@ static bool is_last_admin(const struct change *c, const struct token_table *tabl
 
     for (size_t i = 0; i < table->n; i++) {
         const struct token_row *row = &table->rows[i];
+        bool administers = row->scope.role == ROLE_ADMIN && row->secret[0] == '\0';
 
-        n_admins += row->scope.role == ROLE_ADMIN;
-        is_admin |= row->scope.role == ROLE_ADMIN && strcmp(row->name, c->name) == 0;
+        n_admins += administers;
+        is_admin |= administers && strcmp(row->name, c->name) == 0;
     }
     return is_admin && n_admins == 1;
 }
@@ -92,6 +94,8 @@ static int edit_table(void *ctx, const struct record *cur, struct value value, s
         err = -EEXIST;
     else if (table.n >= TOKEN_TABLE_ROWS_MAX)
         err = -E2BIG;
+    else if (c->added->secret[0] != '\0' && health_format(c->health) < 3)
+        err = -EOPNOTSUPP; /* older nodes could no longer read the table */
     else
         token_row_encode(&bytes, c->added);
     if (err == 0)
@@ -112,6 +116,7 @@ static int change_table(struct ctl *ctl, const struct token_row *added, struct e
     if (ret < 0)
         return ret;
     c.cfg = ctl->cfg;
+    c.health = cluster_health(ctl->cluster);
     ret = cluster_write(ctl->cluster, &args, NULL, &res);
     if (ret == -ENOENT)
         err_set(err, ret, "no token is named %s", c.name);
@@ -119,7 +124,9 @@ static int change_table(struct ctl *ctl, const struct token_row *added, struct e
         err_set(err, ret, "a token named %s exists already", c.name);
     else if (ret == -E2BIG)
         err_set(err, ret, "a cluster has at most %u tokens", TOKEN_TABLE_ROWS_MAX);
-    else if (ret == -EHOSTDOWN && health_format(cluster_health(ctl->cluster)) == 1)
+    else if (ret == -EOPNOTSUPP)
+        err_set(err, ret, "S3 credentials need format 3: run kvctl upgrade");
+    else if (ret == -EHOSTDOWN && health_format(c.health) == 1)
         ret = err_set(err, -EOPNOTSUPP, "tokens need format 2: run kvctl upgrade");
     else if (ret < 0)
         (void)explain(err, ret, &res.why);
@@ -142,8 +149,8 @@ static int check_name(const struct ctl *ctl, struct err *err)
                    TOKEN_NAME_MAX);
 }
 
-/* Prints {"name": NAME, member: text}. */
-static int print_result(const struct ctl *ctl, const char *member, const char *text)
+/* Prints {"name": NAME, ...} with these members and their texts, which end with NULL. */
+static int print_result(const struct ctl *ctl, const char *const *members)
 {
     struct buf out = {0};
     struct json j = {.out = &out};
@@ -151,8 +158,10 @@ static int print_result(const struct ctl *ctl, const char *member, const char *t
     json_begin(&j, '{');
     json_key(&j, "name");
     json_text(&j, ctl->operands[0]);
-    json_key(&j, member);
-    json_text(&j, text);
+    for (; members[0] != NULL; members += 2) {
+        json_key(&j, members[0]);
+        json_text(&j, members[1]);
+    }
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -181,6 +190,24 @@ static int parse_scope(const struct ctl *ctl, struct scope *out, struct err *err
     return EXIT_OK;
 }
 
+/* Makes a bearer token, or an access key whose secret is in the row. 0 or -EIO. */
+static int generate(const struct ctl *ctl, struct token_row *row, char out[TOKEN_TEXT_SIZE])
+{
+    if (ctl_option(ctl, "s3") == NULL)
+        return token_generate(out) < 0 ? -EIO : token_hash(span_str(out), row->hash);
+    return token_generate_s3(out, row->secret) < 0 ? -EIO : token_hash_access_key(out, row->hash);
+}
+
+static int print_credentials(const struct ctl *ctl, const char *access_key, const char *secret)
+{
+    if (ctl->json)
+        return print_result(ctl,
+                            (const char *[]){"access_key", access_key, "secret_key", secret, NULL});
+    output_line("AWS_ACCESS_KEY_ID=%s", access_key);
+    output_line("AWS_SECRET_ACCESS_KEY=%s", secret);
+    return EXIT_OK;
+}
+
 static int run_create(struct ctl *ctl, struct err *err)
 {
     struct token_row row = {.created_s = (uint64_t)time(NULL)};
@@ -190,15 +217,17 @@ static int run_create(struct ctl *ctl, struct err *err)
     if (check_name(ctl, err) != EXIT_OK || parse_scope(ctl, &row.scope, err) != EXIT_OK)
         return EXIT_USAGE;
     (void)snprintf(row.name, sizeof(row.name), "%s", ctl->operands[0]);
-    if (token_generate(token) < 0 || token_hash(span_str(token), row.hash) < 0)
+    if (generate(ctl, &row, token) < 0)
         return err_set(err, -EIO, "GnuTLS cannot generate a token");
     ret = change_table(ctl, &row, err);
     if (ret < 0)
         return ret;
     if (!ctl->cfg->auth.enabled || ctl->cfg->auth.allow_anonymous)
         output_warn("%s does not require tokens yet", ctl->cfg->path);
+    if (row.secret[0] != '\0')
+        return print_credentials(ctl, token, row.secret);
     if (ctl->json)
-        return print_result(ctl, "token", token);
+        return print_result(ctl, (const char *[]){"token", token, NULL});
     output_line("%s", token);
     return EXIT_OK;
 }
@@ -207,11 +236,12 @@ const struct command token_create_command = {
     .name = "token create",
     .operands = "NAME",
     .summary = "create a token and print it",
-    .details = "The cluster stores only its hash, so it cannot be shown again.",
+    .details = "It cannot be shown again. The cluster stores its hash, or with --s3 its secret.",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .options = {{"role", "ROLE", "admin, read-write (default) or read-only"},
-                {"prefix", "PREFIX", "allow only keys that begin with PREFIX"}},
+                {"prefix", "PREFIX", "allow only keys that begin with PREFIX"},
+                {"s3", NULL, "print an access key and a secret for S3 instead"}},
     .run = run_create,
 };
 
@@ -227,7 +257,7 @@ static int run_revoke(struct ctl *ctl, struct err *err)
         return ret;
     (void)poll(NULL, 0, TOKEN_TABLE_FRESH_MS); /* until the cached tables have expired */
     if (ctl->json)
-        return print_result(ctl, "role", role_name(ROLE_NONE));
+        return print_result(ctl, (const char *[]){"role", role_name(ROLE_NONE), NULL});
     output_line("Revoked %s.", ctl->operands[0]);
     return EXIT_OK;
 }
@@ -256,7 +286,7 @@ static void add_row(const struct token_row *row, struct json *j, struct table *t
         (void)strftime(created, sizeof(created), "%FT%TZ", &tm);
     if (j == NULL) {
         table_cell(t, "%s", row->name);
-        table_cell(t, "%s", role_name(row->scope.role));
+        table_cell(t, "%s%s", role_name(row->scope.role), row->secret[0] != '\0' ? ",s3" : "");
         table_cell(t, "%s", created);
         table_cell(t, "%.*s", (int)prefix.len, (const char *)prefix.data);
         return;
@@ -267,6 +297,10 @@ static void add_row(const struct token_row *row, struct json *j, struct table *t
     json_key(j, "role");
     json_text(j, role_name(row->scope.role));
     json_field_key(j, "prefix", prefix);
+    if (row->secret[0] != '\0') {
+        json_key(j, "s3");
+        json_bool(j, true);
+    }
     if (seconds != 0) {
         json_key(j, "created");
         json_text(j, created);

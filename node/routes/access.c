@@ -47,10 +47,15 @@ static bool hash_bearer(const struct exchange *x, uint8_t hash[TOKEN_HASH_LEN])
     return token_hash(span_str(value + strspn(value, " ")), hash) == 0;
 }
 
-static bool admit_anonymous(struct service *s, struct exchange *x, struct grant *grant)
+bool access_admit_anonymous(struct service *s)
 {
     atomic_fetch_add(&s->n_anonymous, 1);
-    if (s->keyring != NULL && !s->cfg->auth.allow_anonymous) {
+    return s->keyring == NULL || s->cfg->auth.allow_anonymous;
+}
+
+static bool admit_anonymous(struct service *s, struct exchange *x, struct grant *grant)
+{
+    if (!access_admit_anonymous(s)) {
         reply_unauthorized(x, false);
         return false;
     }
@@ -58,25 +63,34 @@ static bool admit_anonymous(struct service *s, struct exchange *x, struct grant 
     return true;
 }
 
+enum admission access_admit(struct service *s, struct exchange *x, enum token_state state)
+{
+    if (state == TOKEN_VALID)
+        return ADMISSION_GRANTED;
+    if (!exchange_was_deferred(x)) {
+        if (keyring_await(s->keyring, x))
+            return ADMISSION_DEFERRED;
+    } else if (state == TOKEN_STALE) {
+        return ADMISSION_GRANTED; /* the refresh was slow, but began after this request */
+    }
+    return state == TOKEN_UNKNOWN ? ADMISSION_UNKNOWN : ADMISSION_UNVERIFIABLE;
+}
+
 static bool admit_token(struct service *s, struct exchange *x, enum access access,
                         struct grant *grant)
 {
-    enum token_state state = keyring_find(s->keyring, grant->hash, &grant->scope);
+    enum token_state state = keyring_find(s->keyring, grant->hash, &grant->scope, NULL);
+    enum admission admission;
 
     /* The operator of a new cluster must be able to see why it has no quorum. */
-    if (state == TOKEN_VALID || (state == TOKEN_UNCONFIRMED && access == ACCESS_MONITOR))
+    if (state == TOKEN_UNCONFIRMED && access == ACCESS_MONITOR)
         return true;
-    if (!exchange_was_deferred(x)) {
-        if (keyring_await(s->keyring, x))
-            return false;
-    } else if (state == TOKEN_STALE) {
-        return true; /* the refresh was slow, but began after this request */
-    }
-    if (state == TOKEN_UNKNOWN)
+    admission = access_admit(s, x, state);
+    if (admission == ADMISSION_UNKNOWN)
         reply_unauthorized(x, true);
-    else
+    else if (admission == ADMISSION_UNVERIFIABLE)
         reply_problem(x, 503, "nothing was stored: the token table cannot be read; see /ready");
-    return false;
+    return admission == ADMISSION_GRANTED;
 }
 
 static bool check_key(struct exchange *x, const struct scope *scope, struct span path)
@@ -118,7 +132,7 @@ bool access_is_revoked(struct service *s, const struct grant *grant)
 
     if (!grant->has_token)
         return false;
-    (void)keyring_find(s->keyring, grant->hash, &scope);
+    (void)keyring_find(s->keyring, grant->hash, &scope, NULL);
     return scope.role == ROLE_NONE;
 }
 

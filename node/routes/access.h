@@ -25,6 +25,13 @@ struct grant {
 /* In the server's begin(). Returns false if it has replied, or has deferred the request. */
 bool access_check(struct service *s, struct exchange *x, enum access access, struct span rest,
                   struct grant *out);
+
+enum admission { ADMISSION_GRANTED, ADMISSION_DEFERRED, ADMISSION_UNKNOWN, ADMISSION_UNVERIFIABLE };
+
+/* In the server's begin(): judges what keyring_find() said. In doubt, defers the request once. */
+enum admission access_admit(struct service *s, struct exchange *x, enum token_state state);
+/* Counts a request without a token. True if it has all rights, false if none. */
+bool access_admit_anonymous(struct service *s);
 /* For responses that stay open. */
 bool access_is_revoked(struct service *s, const struct grant *grant);
 /* Replies 403, naming the scope. */

@@ -272,7 +272,7 @@ void keyring_close(struct keyring *k)
 
 /* Comparisons need not take constant time: part of a hash says nothing about its token. */
 static enum token_state find_locked(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
-                                    struct scope *out)
+                                    struct scope *out, char secret[SECRET_KEY_SIZE])
 {
     static const struct scope admin = {.role = ROLE_ADMIN};
     const struct token_row *row;
@@ -292,18 +292,20 @@ static enum token_state find_locked(struct keyring *k, const uint8_t hash[TOKEN_
     if (row != NULL && row->scope.role == ROLE_NONE)
         return TOKEN_UNKNOWN;
     *out = row != NULL ? row->scope : admin;
+    if (row != NULL && secret != NULL)
+        memcpy(secret, row->secret, SECRET_KEY_SIZE);
     if (k->read_err == 0 && now_us() - k->read_us > TOKEN_TABLE_FRESH_MS * 1000)
         return TOKEN_STALE;
     return TOKEN_VALID;
 }
 
 enum token_state keyring_find(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
-                              struct scope *out)
+                              struct scope *out, char secret[SECRET_KEY_SIZE])
 {
     enum token_state state;
 
     pthread_mutex_lock(&k->lock);
-    state = find_locked(k, hash, out);
+    state = find_locked(k, hash, out, secret);
     pthread_mutex_unlock(&k->lock);
     return state;
 }

@@ -29,9 +29,9 @@ enum token_state {
     TOKEN_UNVERIFIABLE, /* unknown, but the table cannot be read now */
 };
 
-/* Sets *out in the first two states. Never blocks. */
+/* Sets *out in the first two states, and `secret` unless that is NULL. Never blocks. */
 enum token_state keyring_find(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
-                              struct scope *out);
+                              struct scope *out, char secret[SECRET_KEY_SIZE]);
 /* Defers x (see exchange_defer()) until after a refresh. False: it cannot wait. Never blocks. */
 bool keyring_await(struct keyring *k, struct exchange *x);
 
