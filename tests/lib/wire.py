@@ -35,6 +35,10 @@ def alias(group, home, link_id=1):
     return struct.pack("<IBQQ", 1, 3, group, link_id) + sized(home, "H")
 
 
+def home(group, link_ids):
+    return struct.pack("<IBQ", 1, 1, group) + sized(struct.pack(f"<{len(link_ids)}Q", *link_ids))
+
+
 def record(key, counter, value, notes, tree, links=b""):
     size = 1 << 20 if tree else len(value)
     head = b"KVR\3" if links else b"KVR\2"
@@ -46,9 +50,9 @@ def record(key, counter, value, notes, tree, links=b""):
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0, links=b""):
+            form=0, links=b"", counter=None):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
-    counter = int((time.time() + ahead_s) * 1e6)
+    counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
     stored = record(key, counter, value, notes, tree, links)

@@ -5,9 +5,11 @@ import pathlib
 import random
 import subprocess
 import sys
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import wire  # noqa: E402
 from backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
 from clocks import WallClocks  # noqa: E402
 from disks import SmallDiskCluster  # noqa: E402
@@ -126,7 +128,7 @@ def space_and_errors(t, c):
         wait_until(lambda: all(3 * MIB < node["snapshot_bytes"] < 5 * MIB for node in run(c, "status")["nodes"]),
                    60, "the nodes have measured it")
         assert b"3 snapshots hold" in kvctl(c, "status").stdout
-    with t.claim("bad names and duplicates are refused"):
+    with t.claim("bad names and duplicates are refused, and leave nothing behind"):
         for name in ("", "a/b", "..", "-", "n" * 65, "caf\u00e9", "hourly-x"):
             assert "name" in refusal(c, "snapshot", "create", "--", name, code=2), name
         assert "already" in refusal(c, "snapshot", "create", "one")
@@ -134,17 +136,28 @@ def space_and_errors(t, c):
             assert "no snapshot 'four'" in refusal(c, "snapshot", command, "four")
         for words in (["hourly"], ["hourly=0"], ["daily=1", "daily=2"], ["off", "daily=1"], ["hourly=900", "daily=1"]):
             kvctl(c, "snapshot", "schedule", *words, code=2)
-        eq(names(c), ["one", "two", "three"])
+        eq((names(c), n_snapshot_keys(c)), (["one", "two", "three"], 3 * len(FILES) + 1))
 
 
 def surviving(t, c):
-    with t.claim("a snapshot outlives the one that it shares blocks with, lost disks and a change of the ring"):
+    with t.claim("a snapshot outlives the one that it shares blocks with"):
         for name in ("one", "two"):
             run(c, "snapshot", "delete", name)
         soon(lambda: n_snapshot_keys(c), len(FILES), 60)
-        c.kill9(1)
-        c.wipe(1)
-        c.start(1)
+    with t.claim("the scrub repairs a file that only a snapshot has, with another block corrupt on each node"):
+        c.stop()
+        for i in c.nodes():
+            sample = FILES["a/large"][i * MIB - 1000:][:64]
+            pack, = (path for path in (c.data_dir(i) / "values").rglob("*")
+                     if path.is_file() and sample in path.read_bytes())
+            pack.write_bytes(pack.read_bytes().replace(sample, bytes(64)))
+        c.start(extra=["--scrub-period", "1"])
+        wait_until(lambda: all(c.repair(i)["healed"] for i in c.nodes()), 60, "each node repairs its block")
+    with t.claim("it outlives the loss of each disk in turn, and a change of the ring"):
+        for i in c.nodes():
+            c.kill9(i)
+            c.wipe(i)
+            c.start(i)
         run(c, "node", "add", *join(c, 4))
         c.kill9(2)
         assert contents(c, "--snapshot=three") == FILES
@@ -176,11 +189,10 @@ def overdue(t, c):
         c.start()
         run(c, "snapshot", "create", "empty")
         soon(lambda: [c.metric(i, "kvfs_snapshots") for i in c.nodes()], [1] * 3, 60)
-        run(c, "snapshot", "delete", "empty")
     with t.claim("a snapshot that cannot be made shows as overdue"):
         store(c, {f"key-{n}": b"" for n in range(30)})
         run(c, "snapshot", "schedule", "hourly=2")
-        soon(lambda: [c.metric(1, f"kvfs_{name}") for name in ("snapshots", "snapshot_overdue_seconds")], [1, 0], 60)
+        soon(lambda: [c.metric(1, f"kvfs_{name}") for name in ("snapshots", "snapshot_overdue_seconds")], [2, 0], 60)
         c.kill9(3)
         c.pass_hours(3)
         wait_until(lambda: c.metric(1, "kvfs_snapshot_overdue_seconds") > 3600, 20, "the metric rises")
@@ -221,6 +233,24 @@ def tokens(t, c):
         eq(c.call("team", "GET", "/kv/a/f").body, b"ours")
 
 
+def disputed_homes(t, c):
+    with t.claim("the names of a linked file agree, although a write is under way to its home outside the prefix"):
+        c.start()
+        ids, homes, before = range(1, 41), {1: b"out/1", 2: b"out/2"}, int(time.time() * 1e6)
+        for group, home in homes.items():
+            for node in c.nodes():
+                for n in ids:
+                    name, alias = b"in/%02d-%d" % (n, group), wire.alias(group, home, n)
+                    eq(c.send("admin", "ACCEPT", name, links=alias, to=node, counter=before).status, 200)
+                eq(c.send("admin", "ACCEPT", home, value=b"old", links=wire.home(group, ids), to=node,
+                          counter=before).status, 200)
+        for group, home in homes.items():
+            eq(c.send("admin", "ACCEPT", home, value=b"newer", links=wire.home(group, ids), to=group + 1).status, 200)
+        run(c, "snapshot", "create", "in", "--prefix=in/")
+        sizes = [entry["size"] for entry in c.call("admin", "GET", "/kv?snapshot=in").json()["keys"]]
+        eq((len(sizes), len(set(sizes[::2])), len(set(sizes[1::2]))), (2 * len(ids), 1, 1))
+
+
 with Claims() as claims:
     with Cluster(base_port=BASE, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
         for part in reading, restoring, space_and_errors, surviving:
@@ -231,6 +261,8 @@ with Claims() as claims:
         overdue(claims, cluster)
     with TokenCluster(n=1, rf=1, base_port=BASE, store="memory") as cluster:
         tokens(claims, cluster)
+    with TokenCluster(base_port=BASE, store="memory") as cluster:
+        disputed_homes(claims, cluster)
     with claims.claim("snapshots work with Redis"), RedisCluster(n=1, rf=1, base_port=BASE, fsync="never") as cluster:
         store(cluster, FILES)
         run(cluster, "snapshot", "create", "one")

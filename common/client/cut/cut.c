@@ -115,6 +115,7 @@ void cut_free(struct cut *cut)
         buf_fini(&cut->moves[i].to);
     free(cut->moves);
     cut_page_fini(&cut->fixed);
+    cut_page_fini(&cut->disputed);
     free(cut->views);
     free(cut->scratch);
     free(cut);

@@ -29,6 +29,7 @@ struct cut_row {
     struct buf name; /* empty in a page of cut_scan() */
     struct buf key;  /* at which the record is stored; for an alias, that of its home */
     struct record_copy rec;
+    bool is_disputed; /* the views that were merged differ on it */
 };
 
 /* Returns the READ of the first bytes of a row's value, unless its size is 0. Borrows the key. */

@@ -23,6 +23,7 @@ struct cut {
      * minority had. So the keys whose records depend on each other are read once, and kept here.
      */
     struct cut_page fixed;
+    struct cut_page disputed; /* likewise for other keys that aliases and intents have led to */
     struct cut_move *moves;
     size_t n_moves;
 };
@@ -34,8 +35,15 @@ struct round *cut_round(struct cut *cut, struct op *op,
 bool cut_is_covered(struct cut *cut, const struct round *r);
 
 void cut_row_fini(struct cut_row *row);
-/* Returns the fixed record of a key, or NULL. */
-const struct record *cut_fixed(const struct cut *cut, struct span key);
+/* These two are for a page in order of key. Returns NULL if it lacks the key. */
+const struct record *cut_page_find(const struct cut_page *page, struct span key);
+int cut_page_insert(struct cut_page *page, struct span key, const struct record *rec);
+
+static inline const struct record *cut_fixed(const struct cut *cut, struct span key)
+{
+    return cut_page_find(&cut->fixed, key);
+}
+
 /* Returns the innermost move that has the key below its source, or NULL. */
 const struct cut_move *cut_move_of(const struct cut *cut, struct span key);
 /* Makes *out the key with `to` in place of its prefix `from`. */
@@ -55,9 +63,12 @@ static inline bool cut_is_denied(const struct record *rec)
     return ballot_is_none(rec->version) && rec->flags != 0;
 }
 
-/* Replaces *out by one row, with the key's record. */
-struct op *cut_look_up(struct cut *cut, struct span key, struct cut_page *out, op_done_fn *done,
-                       void *arg);
+/*
+ * Replaces *out by one row, with the key's record. With `compare` it hears every view, so that the
+ * result is always the same unless the row is disputed.
+ */
+struct op *cut_look_up(struct cut *cut, struct span key, bool compare, struct cut_page *out,
+                       op_done_fn *done, void *arg);
 /* Fills in `fixed` and `moves`. */
 struct op *cut_plan(struct cut *cut, struct span prefix, op_done_fn *done, void *arg);
 

@@ -3,14 +3,13 @@
  *
  * It begins with the prefix's ancestors, and with the keys below it that some node has in a rename
  * or move. Each record that it fixes may name another. A move into the prefix makes it search the
- * source directory as well. The homes of linked files are fixed if a write was in flight.
+ * source directory as well. The homes of linked files that it meets are fixed if a write was in
+ * flight; walk.c sees to those that only aliases lead to.
  */
 #include "common/client/cut/cut_impl.h"
 
 #include <stdlib.h>
-#include <string.h>
 
-#include "common/proto/key_class.h"
 #include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
 
@@ -48,44 +47,6 @@ static void queue_pop(struct queue *q)
 
 /* --- fixed records ---------------------------------------------------------------------------- */
 
-/* Returns the index of the first row whose key is not below this one. */
-static size_t position_of(const struct cut_page *fixed, struct span key)
-{
-    size_t low = 0, high = fixed->n;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (span_cmp(buf_span(&fixed->rows[middle].key), key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
-const struct record *cut_fixed(const struct cut *cut, struct span key)
-{
-    size_t i = position_of(&cut->fixed, key);
-
-    if (i == cut->fixed.n || !span_eq(buf_span(&cut->fixed.rows[i].key), key))
-        return NULL;
-    return &cut->fixed.rows[i].rec.rec;
-}
-
-static int insert_fixed(struct cut_page *fixed, struct span key, const struct record *rec)
-{
-    size_t i = position_of(fixed, key);
-    struct cut_row *last = cut_page_add(fixed, key, rec), row;
-
-    if (last == NULL)
-        return -ENOMEM;
-    row = *last;
-    memmove(&fixed->rows[i + 1], &fixed->rows[i], (fixed->n - 1 - i) * sizeof(row));
-    fixed->rows[i] = row;
-    return 0;
-}
-
 static void search_too(struct planning *p, struct span prefix)
 {
     for (struct cursor c = cursor_of(buf_span(&p->prefixes.keys)); cursor_left(&c) > 0;)
@@ -108,7 +69,7 @@ static int fix(struct planning *p, struct span key, const struct record *rec)
         buf_bytes16(&p->keys.keys, origin.from);
         search_too(p, origin.from);
     }
-    return insert_fixed(&p->cut->fixed, key, rec);
+    return cut_page_insert(&p->cut->fixed, key, rec);
 }
 
 /* --- moves ------------------------------------------------------------------------------------ */
@@ -214,7 +175,8 @@ static void planning_step(struct job *job)
     if (p->keys.keys.err < 0 || p->prefixes.keys.err < 0) {
         job_finish(job, -ENOMEM);
     } else if (!queue_is_empty(&p->keys)) {
-        job_await(job, cut_look_up(p->cut, queue_first(&p->keys), &p->page, on_looked_up, p));
+        job_await(job,
+                  cut_look_up(p->cut, queue_first(&p->keys), false, &p->page, on_looked_up, p));
     } else if (!queue_is_empty(&p->prefixes)) {
         struct cut_range range = {queue_first(&p->prefixes), buf_span(&p->position), 0};
 
@@ -245,7 +207,6 @@ struct op *cut_plan(struct cut *cut, struct span prefix, op_done_fn *done, void 
         return NULL;
     p->cut = cut;
     buf_bytes16(&p->prefixes.keys, prefix);
-    buf_bytes16(&p->prefixes.keys, key_rules(KEY_HOME)->prefix);
     for (size_t len = 1; len < prefix.len; len++)
         if (prefix.data[len - 1] == '/')
             buf_bytes16(&p->keys.keys, span_of(prefix.data, len));

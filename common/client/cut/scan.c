@@ -5,6 +5,7 @@
 #include "common/client/cut/cut_impl.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/log.h"
 #include "common/proto/key_class.h"
@@ -15,8 +16,8 @@ struct scan {
     struct job job; /* its key is the prefix */
     struct cut *cut;
     struct message m;
-    bool of_key; /* cut_look_up() */
-    bool met_home;
+    bool of_key;   /* cut_look_up() */
+    bool compares; /* it needs the answers of all views */
     unsigned n_rounds;
     struct cut_page *out;
 };
@@ -58,6 +59,44 @@ struct cut_row *cut_page_add(struct cut_page *page, struct span key, const struc
     }
     page->rows[page->n] = row;
     return &page->rows[page->n++];
+}
+
+/* Returns the index of the first row whose key is not below this one. */
+static size_t position_of(const struct cut_page *page, struct span key)
+{
+    size_t low = 0, high = page->n;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (span_cmp(buf_span(&page->rows[middle].key), key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+const struct record *cut_page_find(const struct cut_page *page, struct span key)
+{
+    size_t i = position_of(page, key);
+
+    if (i == page->n || !span_eq(buf_span(&page->rows[i].key), key))
+        return NULL;
+    return &page->rows[i].rec.rec;
+}
+
+int cut_page_insert(struct cut_page *page, struct span key, const struct record *rec)
+{
+    size_t i = position_of(page, key);
+    struct cut_row *last = cut_page_add(page, key, rec), row;
+
+    if (last == NULL)
+        return -ENOMEM;
+    row = *last;
+    memmove(&page->rows[i + 1], &page->rows[i], (page->n - 1 - i) * sizeof(row));
+    page->rows[i] = row;
+    return 0;
 }
 
 /* --- merging ---------------------------------------------------------------------------------- */
@@ -126,14 +165,17 @@ static int merge_key(struct scan *s, struct source *sources, size_t n, struct sp
     if (err < 0)
         return err;
     if (s->m.flags & MSG_UNSETTLED) {
-        s->met_home |= record_is_home(&all.newest);
+        s->compares |= record_is_home(&all.newest);
         if (!all.damaged && !all.in_transit && !all.differ)
             return 0;
     } else if (!headcount_meets(all.intact, placement_quorum(l, key))) {
         return err_set(&s->job.why, -EBADMSG, "too many copies of %s are corrupt",
                        log_quote(key.data, key.len));
     }
-    return cut_page_add(s->out, key, &all.newest) != NULL ? 0 : -ENOMEM;
+    if (cut_page_add(s->out, key, &all.newest) == NULL)
+        return -ENOMEM;
+    s->out->rows[s->out->n - 1].is_disputed = all.differ;
+    return 0;
 }
 
 static int merge_sources(struct scan *s, struct source *sources, size_t n)
@@ -207,14 +249,14 @@ static void conclude(struct scan *s, int err)
 }
 
 /*
- * A home is read once for each of its names. Either all views agree on it, or it is fixed. So the
+ * A home is read once for each of its names. Either all views agree on it, or it is kept. So the
  * nodes that have not told which it is leave the cut.
  */
-static bool has_compared_homes(struct scan *s, const struct round *r)
+static bool has_compared(struct scan *s, const struct round *r)
 {
-    if (s->met_home && round_has_time(r))
+    if (s->compares && round_has_time(r))
         return false;
-    for (unsigned i = 0; s->met_home && i < s->cut->layout->n_nodes; i++)
+    for (unsigned i = 0; s->compares && i < s->cut->layout->n_nodes; i++)
         if (!s->cut->scratch[i])
             s->cut->views[i] = 0;
     return true;
@@ -230,7 +272,7 @@ static void on_page(struct round *r, struct leg *leg)
         s->cut->views[leg->node] = 0;
     if (err == -EHOSTDOWN || err == -EACCES)
         round_explain(r, &s->job.why);
-    if (err == 0 ? !has_compared_homes(s, r)
+    if (err == 0 ? !has_compared(s, r)
                  : (err == -EHOSTDOWN || err == -EBADMSG) && round_pending(r) > 0)
         return;
     if (err != -EHOSTDOWN) {
@@ -248,7 +290,7 @@ static void scan_step(struct job *job)
     struct round *r;
 
     if (job->op.round != NULL && cut_is_covered(s->cut, job->op.round) &&
-        merge(s, job->op.round) == 0 && has_compared_homes(s, job->op.round)) {
+        merge(s, job->op.round) == 0 && has_compared(s, job->op.round)) {
         conclude(s, 0);
         return;
     }
@@ -312,13 +354,14 @@ struct op *cut_scan_unsettled(struct cut *cut, const struct cut_range *range, st
     return &s->job.op;
 }
 
-struct op *cut_look_up(struct cut *cut, struct span key, struct cut_page *out, op_done_fn *done,
-                       void *arg)
+struct op *cut_look_up(struct cut *cut, struct span key, bool compare, struct cut_page *out,
+                       op_done_fn *done, void *arg)
 {
     struct scan *s = scan_new(cut, &(struct cut_range){.prefix = key, .limit = 1}, out, done, arg);
 
     if (s == NULL)
         return NULL;
     s->of_key = true;
+    s->compares = compare;
     return &s->job.op;
 }

@@ -28,7 +28,8 @@ struct walk {
     size_t n_resolved;              /* rows */
     enum stop stop;
     struct record_copy alias; /* of that row, unless it is AT_NAME */
-    struct cut_page page;           /* of the last scan or lookup */
+    struct cut_page page;     /* of the last scan or lookup */
+    bool has_looked_up;
 };
 
 /* --- collecting ------------------------------------------------------------------------------- */
@@ -142,17 +143,29 @@ static bool is_in_page(const struct walk *w, const struct cut_row *row)
     return !w->out->more || span_cmp(buf_span(&row->name), buf_span(&w->out->next)) <= 0;
 }
 
+static void on_looked_up(void *arg, int err, const struct err *why)
+{
+    struct walk *w = arg;
+    const struct cut_row *row = w->page.rows;
+
+    if (err == 0 && row->is_disputed)
+        err = cut_page_insert(&w->cut->disputed, buf_span(&row->key), &row->rec.rec);
+    w->has_looked_up = true;
+    job_resume(&w->job, err, why);
+}
+
 /* Returns the key's record; or NULL, and the walk goes on once it has been looked up. */
 static const struct record *need(struct walk *w, struct span key)
 {
-    const struct record *fixed = cut_fixed(w->cut, key);
+    const struct record *rec = cut_fixed(w->cut, key);
 
-    if (fixed != NULL)
-        return fixed;
-    if (w->page.n == 1 && span_eq(buf_span(&w->page.rows[0].key), key))
-        return &w->page.rows[0].rec.rec;
-    job_await(&w->job, cut_look_up(w->cut, key, &w->page, job_resume, &w->job));
-    return NULL;
+    if (rec == NULL)
+        rec = cut_page_find(&w->cut->disputed, key);
+    if (rec == NULL && w->has_looked_up)
+        rec = cut_page_find(&w->page, key);
+    if (rec == NULL)
+        job_await(&w->job, cut_look_up(w->cut, key, true, &w->page, on_looked_up, w));
+    return rec;
 }
 
 /* A directory that has arrived gets its number, and none keeps the attributes of a move. */
