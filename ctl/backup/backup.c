@@ -9,8 +9,8 @@
 #include "ctl/base/window.h"
 
 #define N_READS 64u
-#define N_TRIES 20u   /* of a key */
-#define N_ATTEMPTS 3u /* of an archive that can be written again */
+#define N_TRIES 20u            /* of a key */
+#define N_ATTEMPTS 3u          /* of an archive that can be written again */
 #define KEY_WEIGHT (32u << 10) /* for the progress bar: a key takes as long as this many bytes */
 
 struct key_read {
@@ -112,6 +112,8 @@ static int save_key(struct backup *b, struct key_read *r)
     rc = source_has_child(&b->source, &b->page, r->row, &k.shadowed, b->to.err);
     if (rc == 0)
         rc = download_key(&b->to, k, &r->res);
+    if (rc == 0)
+        rc = source_note_saved(&b->source, k.key, k.rec);
     progress->n_keys++;
     progress->done = done + KEY_WEIGHT + k.rec->size;
     progress_update(progress);
@@ -151,6 +153,21 @@ static int save_page(struct backup *b)
     return rc;
 }
 
+static int save_late(void *ctx, struct span key)
+{
+    struct backup *b = ctx;
+    struct cut_row *row = cut_page_add(&b->page, key, &(struct record){.size = CHUNK_SIZE});
+    int rc = -ENOMEM;
+
+    if (row != NULL) {
+        buf_add_span(&row->name, key);
+        b->page.more = true; /* keys may be below it */
+        rc = row->name.err < 0 ? row->name.err : save_page(b);
+    }
+    cut_page_fini(&b->page);
+    return rc;
+}
+
 static int measure_page(struct backup *b)
 {
     for (size_t i = 0; i < b->page.n; i++)
@@ -186,7 +203,7 @@ static int write_archive(struct backup *b, FILE *file)
     if (rc == 0)
         rc = each_page(b, save_page);
     if (rc == 0)
-        rc = source_confirm(&b->source, b->to.err);
+        rc = source_complete(&b->source, save_late, b, b->to.err);
     if (rc == 0)
         rc = writer_finish(b->to.writer);
     window_fini(&b->window);

@@ -1,25 +1,39 @@
 /*
- * roll_call.h - proves that no file left its name between two moments, on nodes that cannot make a
- * cut. A file that is renamed during a listing may be in it under neither name.
+ * roll_call.h - finds the files that a backup without a cut has missed. A file that is renamed
+ * during a listing may be in it under neither name.
  *
- * A key that a file has left has a new tombstone, or holds another file. Calls block.
+ * The keys are listed before the backup, and again after it. A file that the backup lacks has left
+ * its key, so that key has changed. From format 2 on its record says where the file went. Where a
+ * departure cannot be traced, the keys are listed once more, until a listing has no such doubt.
+ *
+ * Calls block; 0, or -errno with a text in err.
  */
 #ifndef KVFS_CTL_BACKUP_ROLL_CALL_H
 #define KVFS_CTL_BACKUP_ROLL_CALL_H
 
+#include "common/base/id_map.h"
 #include "ctl/backup/salvage.h"
 
-/* Starts as {0}. It takes 8 bytes a key. */
+/* The caller sets the first three, which are borrowed. Keys are known by their hashes. */
 struct roll_call {
-    struct buf marks; /* sorted u64, one for each file and tombstone */
-    uint64_t n_files;
+    struct cluster *cluster;
+    struct salvage *nodes;
+    struct span prefix;
+    struct id_map listed;   /* key: the mark of its entry in the last listing */
+    struct id_map saved;    /* file: the key under which it is in the archive */
+    struct id_map replaced; /* key: the file that was saved there late, over any other */
+    struct id_map found;    /* key that has changed: the file that it had then */
+    struct id_map forwards; /* those that were seen */
 };
 
-/* 0, or -errno with a text in err. */
-int roll_call_take(struct roll_call *r, struct salvage *nodes, struct span prefix, struct err *err);
-/* The same; -ESTALE: a file was renamed or deleted since. */
-int roll_call_check(struct roll_call *r, struct salvage *nodes, struct span prefix,
-                    struct err *err);
+int roll_call_take(struct roll_call *r, struct err *err);
+/* Call for each record that goes into the archive. 0 or -ENOMEM. */
+int roll_call_note_saved(struct roll_call *r, struct span key, const struct record *rec);
+
+/* Adds to the archive what the key has now, if anything. */
+typedef int roll_call_save_fn(void *ctx, struct span key);
+/* Saves the missing files, and others that have appeared. -ESTALE: names change too fast. */
+int roll_call_catch_up(struct roll_call *r, roll_call_save_fn *save, void *ctx, struct err *err);
 void roll_call_fini(struct roll_call *r);
 
 #endif

@@ -18,7 +18,8 @@ int source_open(struct source *s, struct ctl *ctl, struct span prefix, struct er
     s->kind = SOURCE_LIVE;
     *err = (struct err){0};
     rc = salvage_open(ctl, &s->salvage, err);
-    return rc < 0 ? rc : roll_call_take(&s->roll_call, s->salvage, prefix, err);
+    s->roll_call = (struct roll_call){s->cluster, s->salvage, .prefix = prefix};
+    return rc < 0 ? rc : roll_call_take(&s->roll_call, err);
 }
 
 int source_open_snapshot(struct source *s, struct ctl *ctl, const char *name, struct span prefix,
@@ -190,9 +191,14 @@ int source_has_child(struct source *s, const struct cut_page *page, size_t i, bo
     return rc;
 }
 
-int source_confirm(struct source *s, struct err *err)
+int source_note_saved(struct source *s, struct span key, const struct record *rec)
+{
+    return s->kind == SOURCE_LIVE ? roll_call_note_saved(&s->roll_call, key, rec) : 0;
+}
+
+int source_complete(struct source *s, roll_call_save_fn *save, void *ctx, struct err *err)
 {
     if (s->kind == SOURCE_SNAPSHOT)
         return saved_range_confirm(&s->saved, s->cluster, err);
-    return s->kind == SOURCE_LIVE ? roll_call_check(&s->roll_call, s->salvage, s->prefix, err) : 0;
+    return s->kind == SOURCE_LIVE ? roll_call_catch_up(&s->roll_call, save, ctx, err) : 0;
 }

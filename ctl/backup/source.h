@@ -8,7 +8,7 @@
 #include "ctl/backup/saved_range.h"
 
 enum source_kind {
-    SOURCE_CUT,     /* one instant */
+    SOURCE_CUT, /* one instant */
     SOURCE_SNAPSHOT,
     SOURCE_LIVE,    /* each key as it is when it is read: the nodes are too old for a cut */
     SOURCE_SALVAGE, /* what single nodes have */
@@ -45,7 +45,9 @@ void source_follow_alias(const struct source *s, struct span key, struct read_re
 /* Sets *out to whether some name begins with that of row i of the page, and '/'. */
 int source_has_child(struct source *s, const struct cut_page *page, size_t i, bool *out,
                      struct err *err);
-/* Call after the last read. An error means that a file may have been missed. */
-int source_confirm(struct source *s, struct err *err);
+/* Call for each record that goes into the archive. 0 or -ENOMEM. */
+int source_note_saved(struct source *s, struct span key, const struct record *rec);
+/* Call after the last page; saves files that were missed. After an error some may still be. */
+int source_complete(struct source *s, roll_call_save_fn *save, void *ctx, struct err *err);
 
 #endif

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "common/base/hash.h"
-#include "node/replica/id_map.h"
+#include "common/base/id_map.h"
 
 #define LEASES_MAX (1u << 20)
 #define RUN_MASK UINT64_C(63) /* the bits of a block id that select a bit in a word of marks */

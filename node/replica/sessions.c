@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/id_map.h"
 #include "common/base/minmax.h"
 #include "common/proto/session_tag.h"
-#include "node/replica/id_map.h"
 
 #define SESSIONS_MAX 16384U
 #define USES_MAX (1U << 20)

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/id_map.h"
 #include "node/replica/guard.h"
-#include "node/replica/id_map.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 

@@ -76,8 +76,8 @@ def upgrade(t, c):
     with t.claim("a new mount and a new kvctl work with old nodes"):
         dataset.check_files(new, expected)
         eq(elastic.run(c, "ring", "status")["phase"], "stable")
-    with t.claim("a backup of old nodes fails rather than omit a renamed file"):
-        check_without_cuts(c, old)
+    with t.claim("a backup of old nodes follows renamed files"):
+        check_without_cuts(c, old, has_forwards=True)
     with t.claim("an old mount respects 600 shared locks of a new one"):
         share_crowded_lock(old, new)
     with t.claim("old and new mounts wait for each other's locks"):

@@ -100,8 +100,8 @@ def upgrade(t, c, store):
     with t.claim(f"{store}: a new mount reads everything from old nodes"):
         dataset.check_files(new, expected)
     if store == "rocksdb":
-        with t.claim("a backup of old nodes fails rather than omit a renamed file"):
-            check_without_cuts(c, old)
+        with t.claim("a backup of old nodes follows renamed files"):
+            check_without_cuts(c, old, has_forwards=False)
         with t.claim("a new mount patches, truncates, copies and renames files on old nodes"):
             edit_files(old, new)
     with t.claim(f"{store}: no operation fails during a rolling upgrade, and an open file stays usable"):

@@ -2,8 +2,8 @@
  * id_map.h - a hash table of 64-bit ids to 64-bit values, 16 bytes a slot. Absent ids have the
  * value 0, and assigning 0 removes an id. Not thread-safe.
  */
-#ifndef KVFS_NODE_REPLICA_ID_MAP_H
-#define KVFS_NODE_REPLICA_ID_MAP_H
+#ifndef KVFS_COMMON_BASE_ID_MAP_H
+#define KVFS_COMMON_BASE_ID_MAP_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
 /* id_map.c - open addressing with linear probing. A removed id keeps its slot until a rehash. */
-#include "node/replica/id_map.h"
+#include "common/base/id_map.h"
 
 #include <assert.h>
 #include <errno.h>
