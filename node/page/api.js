@@ -37,6 +37,7 @@
  * @property {string} [phase]
  * @property {boolean} [aborted]
  * @property {Repair} [repair]
+ * @property {{count: number, held_bytes: number, overdue_s: number}} [snapshots]
  * @property {number} [uptime_s]
  * @property {number} [live_keys]
  * @property {number} [tombstones]

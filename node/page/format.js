@@ -1,4 +1,6 @@
-// format.js - numbers for people.
+// format.js - numbers and keys for people.
+
+/** @typedef {string} Bytes One character for each byte, since a key need not be UTF-8. */
 
 export const UNKNOWN = "–";
 
@@ -41,4 +43,26 @@ export function duration(s) {
 /** @param {string} rfc3339 */
 export function date(rfc3339) {
   return new Date(rfc3339).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
+}
+
+/** @param {string} text @returns {Bytes} */
+export const bytesOf = (text) => String.fromCharCode(...new TextEncoder().encode(text));
+
+/** @param {string} c */
+const hex = (c) => Number(c.codePointAt(0)).toString(16).padStart(2, "0");
+
+/** @param {Bytes} raw */
+export const percentEncode = (raw) => raw.replace(/[^\w-]/g, (c) => `%${hex(c)}`);
+
+/**
+ * Escapes invisible characters, and bytes that are not UTF-8.
+ * @param {Bytes} raw
+ */
+export function key(raw) {
+  try {
+    const text = decodeURIComponent(percentEncode(raw));
+    return text.replace(/[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${hex(c)}}`);
+  } catch {
+    return raw.replace(/[^ -~]/g, (c) => `\\x${hex(c)}`);
+  }
 }

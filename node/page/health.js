@@ -10,6 +10,7 @@ import * as format from "./format.js";
 const DISK_ROOM_MIN = 0.1;
 const CERTIFICATE_WARNING_MS = 30 * 86400e3;
 const CLOCK_SKEW_WARNING_S = 2;
+const SNAPSHOT_OVERDUE_S = 1800;
 
 /** @param {Peer} peer @returns {State} */
 export function stateOf(peer) {
@@ -51,7 +52,9 @@ export function* ownProblems(own) {
   const { node, repair, exposed, certificate_expires: expires, clock_skew_s: skew = 0 } = own;
   const { room, isLow } = spaceOf(own);
   if (isLow) {
-    const detail = `It refuses new data after ${format.bytes(room)}. Delete data or add space.`;
+    const held = own.snapshots && own.snapshots.held_bytes;
+    const detail = `It refuses new data after ${format.bytes(room)}. Delete data or add space.` +
+      (held ? ` Snapshots hold ${format.bytes(held)} of it.` : "");
     yield { level: "warn", label: `${node} is low on space`, detail };
   }
   if (Math.abs(skew) >= CLOCK_SKEW_WARNING_S) {
@@ -80,6 +83,17 @@ export function* ownProblems(own) {
     const label = `${node} has ${format.count(repair.damaged, "corrupt key")}`;
     yield { level: "warn", label, detail: "Repair is automatic, but check its disk." };
   }
+}
+
+/**
+ * @param {Status[]} statuses
+ * @returns {Iterable<Problem>}
+ */
+export function* scheduleProblems(statuses) {
+  const late = Math.max(0, ...statuses.map(({ snapshots }) => snapshots ? snapshots.overdue_s : 0));
+  if (late <= SNAPSHOT_OVERDUE_S) return;
+  const detail = `It is ${format.duration(late)} late. Look for snapshot-failed in the logs.`;
+  yield { level: "warn", label: "A scheduled snapshot is overdue", detail };
 }
 
 /**

@@ -4,35 +4,13 @@ import { byId, html, hue, inputById, onSubmit } from "./dom.js";
 import * as format from "./format.js";
 
 /**
- * @typedef {string} Bytes One character for each byte, since a key need not be UTF-8.
+ * @typedef {import("./format.js").Bytes} Bytes
  * @typedef {{key?: string, key_base64?: string, size?: number, mtime?: string}} Entry
  * @typedef {{keys: Entry[], prefixes?: string[], prefixes_base64?: string[],
  *   cursor: string | null}} Listing
  */
 
 const PAGE_SIZE = 50;
-
-/** @param {string} text @returns {Bytes} */
-const encode = (text) => String.fromCharCode(...new TextEncoder().encode(text));
-
-/** @param {string} c */
-const hex = (c) => Number(c.codePointAt(0)).toString(16).padStart(2, "0");
-
-/** @param {Bytes} bytes */
-const percentEncode = (bytes) => bytes.replace(/[^\w-]/g, (c) => `%${hex(c)}`);
-
-/**
- * Escapes invisible characters, and bytes that are not UTF-8.
- * @param {Bytes} bytes
- */
-function display(bytes) {
-  try {
-    const text = decodeURIComponent(percentEncode(bytes));
-    return text.replace(/[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${hex(c)}}`);
-  } catch {
-    return bytes.replace(/[^ -~]/g, (c) => `\\x${hex(c)}`);
-  }
-}
 
 export class KeyBrowser {
   /**
@@ -41,16 +19,30 @@ export class KeyBrowser {
    */
   constructor(nodeIds, { prefix = "", prefix_base64: base64 }) {
     this.nodeIds = nodeIds;
-    this.root = base64 ? atob(base64) : encode(prefix);
+    this.root = base64 ? atob(base64) : format.bytesOf(prefix);
     this.prefix = this.root;
+    this.snapshot = ""; // the name of the one that is shown; "": the present
     this.cursor = "";
     this.generation = 0; // of the latest request; responses to earlier ones are dropped
   }
 
   start() {
-    onSubmit("search", () => this.open(encode(inputById("prefix").value) || this.root));
+    onSubmit("search", () => this.open(format.bytesOf(inputById("prefix").value) || this.root));
     byId("more").addEventListener("click", () => this.loadPage());
+    byId("present").addEventListener("click", () => this.showSnapshot(""));
     this.open(this.root);
+  }
+
+  /**
+   * Stays in the current directory.
+   * @param {string} name
+   */
+  showSnapshot(name) {
+    this.snapshot = name;
+    byId("keys-title").textContent = name ? `Keys in ${name}` : "Keys";
+    byId("present").hidden = !name;
+    this.open(this.prefix);
+    byId("crumbs").focus();
   }
 
   /** @param {Bytes} prefix */
@@ -71,7 +63,8 @@ export class KeyBrowser {
 
   async loadPage() {
     const generation = ++this.generation;
-    const query = `prefix=${percentEncode(this.prefix)}&delimiter=/&limit=${PAGE_SIZE}`;
+    const query = `prefix=${format.percentEncode(this.prefix)}&delimiter=/&limit=${PAGE_SIZE}` +
+      (this.snapshot && `&snapshot=${this.snapshot}`);
     byId("keys-note").textContent = "Loading…";
     try {
       const listing = await get(`kv?${query}${this.cursor && `&cursor=${this.cursor}`}`);
@@ -85,7 +78,7 @@ export class KeyBrowser {
 
   /** @param {Listing} listing */
   append({ keys, prefixes = [], prefixes_base64: base64 = [], cursor }) {
-    const folders = [...prefixes.map(encode), ...base64.map((text) => atob(text))];
+    const folders = [...prefixes.map(format.bytesOf), ...base64.map((text) => atob(text))];
     byId("keys").append(
       ...folders.map((folder) =>
         html("tr", {}, html("th", { colspan: 4 }, this.link(this.nameOf(folder), folder)))),
@@ -105,7 +98,7 @@ export class KeyBrowser {
 
   /** @param {Bytes} name @param {Bytes} prefix */
   link(name, prefix) {
-    const button = html("button", { class: "link" }, html("bdi", {}, display(name)));
+    const button = html("button", { class: "link" }, html("bdi", {}, format.key(name)));
     button.addEventListener("click", () => {
       inputById("prefix").value = "";
       this.open(prefix);
@@ -116,13 +109,13 @@ export class KeyBrowser {
 
   /** @param {Entry} entry */
   row({ key: text = "", key_base64: base64, size, mtime }) {
-    const key = base64 ? atob(base64) : encode(text);
+    const key = base64 ? atob(base64) : format.bytesOf(text);
     const replicas = html("td", {});
     this.replicasOf(key).then(
       (content) => replicas.append(...content),
       (error) => replicas.append(explain(error)));
     return html("tr", {},
-      html("th", { scope: "row" }, html("bdi", {}, display(this.nameOf(key)))),
+      html("th", { scope: "row" }, html("bdi", {}, format.key(this.nameOf(key)))),
       html("td", {}, size === undefined ? "corrupt" : format.bytes(size)),
       html("td", {}, mtime ? format.date(mtime) : ""),
       replicas);
@@ -132,7 +125,7 @@ export class KeyBrowser {
   async replicasOf(key) {
     if (key === "." || key === "..") return [format.UNKNOWN]; // browsers resolve even %2E%2E
     /** @type {{replicas: {id: string}[]}} */
-    const { replicas } = await get(`replicas/${percentEncode(key)}`);
+    const { replicas } = await get(`replicas/${format.percentEncode(key)}`);
     return replicas.map(({ id }) =>
       html("span", { class: `node ${hue(this.nodeIds.indexOf(id))}` }, id));
   }

@@ -4,11 +4,14 @@
 // for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
 import { explain, get, getToken, hasStatus, setToken } from "./api.js";
 import { byId, html, inputById, onSubmit, update } from "./dom.js";
-import { ownProblems, peerProblems, ringProblems, stateOf, verdict } from "./health.js";
+import {
+  ownProblems, peerProblems, ringProblems, scheduleProblems, stateOf, verdict,
+} from "./health.js";
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
 import { renderRing } from "./ring.js";
+import { startSnapshots } from "./snapshots.js";
 import { renderTraffic } from "./traffic.js";
 
 /** @typedef {import("./api.js").Status} Status */
@@ -95,6 +98,7 @@ function render(cluster) {
   renderSummary(verdict(peers, cluster.hasQuorum), [
     ...peers.flatMap((peer) => [...peerProblems(peer)]),
     ...[...histories.values()].flatMap(([status]) => [...ownProblems(status)]),
+    ...scheduleProblems([...histories.values()].map(([status]) => status)),
     ...ringProblems(cluster.uneven),
   ]);
   renderDashboard(cluster, peers.map(stateOf));
@@ -150,7 +154,9 @@ async function fetchCluster(last) {
 
 async function startKeyBrowser() {
   const scope = getToken() ? await get("token") : {};
-  new KeyBrowser(nodeIds, scope).start();
+  const browser = new KeyBrowser(nodeIds, scope);
+  browser.start();
+  startSnapshots((name) => browser.showSnapshot(name));
 }
 
 /** @param {Cluster} [last] the result of the last poll that succeeded */

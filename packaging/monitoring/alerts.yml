@@ -70,6 +70,12 @@ groups:
         annotations:
           summary: Corrupt keys are not being repaired. Check the node's disk and the other replicas.
 
+      - alert: KvfsSnapshotOverdue
+        expr: max by (job) (kvfs_snapshot_overdue_seconds) > 1800
+        labels: {severity: warning}
+        annotations:
+          summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.
+
       - alert: KvfsCertificateExpiring
         expr: kvfs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: {severity: warning}

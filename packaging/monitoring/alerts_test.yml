@@ -164,3 +164,16 @@ tests:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
               summary: A machine's clock differs from the majority of the nodes. Check its NTP service.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kvfs_snapshot_overdue_seconds{job="kvfs", instance="a"}', values: 0+60x40}
+      - {series: 'kvfs_snapshot_overdue_seconds{job="kvfs", instance="b"}', values: 0x40}
+    alert_rule_test:
+      - {alertname: KvfsSnapshotOverdue, eval_time: 30m, exp_alerts: []}
+      - alertname: KvfsSnapshotOverdue
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.

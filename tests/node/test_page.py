@@ -96,6 +96,29 @@ def check_figures(c):
             screenshot(name)
 
 
+def check_snapshots(c):
+    with t.claim("snapshots are listed, newest first, and their keys can be browsed"):
+        put(c, "<b>/gone")
+        run(c, "snapshot", "create", "all")
+        run(c, "snapshot", "create", "part", "--prefix=<b>/")
+        eq(c.http("DELETE", "/kv/%3Cb%3E/gone").status, 204)
+        page.expect("#snapshots button", ["part", "all"])
+        page.expect("#snapshots bdi", ["<b>/", "all keys"])
+        submit("#snapshots button")
+        page.expect("#keys-title", ["Keys in part"])
+        page.expect(NAMES, ["<b>/"])
+        submit("#keys button")
+        page.expect(NAMES, ["gone"])
+        screenshot("snapshots")
+        submit("#present")
+        page.expect("#keys-note", ["No keys here."])
+
+    with t.claim("a scheduled snapshot that any node finds over 30 minutes late is one warning"):
+        script = "import('/page/health.js').then(m => [...m.scheduleProblems(arguments[0])].length)"
+        eq([page.eval(script, [{}, *({"snapshots": {"overdue_s": s}} for s in late)])
+            for late in ([0, 1800], [0, 1801, 1802])], [0, 1])
+
+
 def check_faults(c):
     with t.claim("a killed node turns red, in the table and on the ring"):
         start = time.monotonic()
@@ -187,6 +210,7 @@ with Claims() as t, chromium(BASE) as page:
                 page.open(f"http://localhost:{gateway.wait_ready().port}/")
                 page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
         check_move(cluster)
+        check_snapshots(cluster)
 
     with SecuredCluster(base_port=BASE + 5, fsync="never") as cluster:
         check_secured(cluster)
