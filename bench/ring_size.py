@@ -33,9 +33,13 @@ def program(t: Trial, daemon: str) -> str:
     return str(command[0])
 
 
+def first_port(size: int) -> int:
+    return 9000 + 100 * size
+
+
 @contextmanager
 def mounted_cluster(t: Trial, size: int) -> Iterator[Path]:
-    ports = {f"ring-{size}-{n}": 9000 + 100 * size + n for n in range(size)}
+    ports = {f"ring-{size}-{n}": first_port(size) + n for n in range(size)}
     config = t.box.write(f"ring-{size}.json", json.dumps({
         "nodes": [{"id": name, "addr": f"127.0.0.1:{port}"} for name, port in ports.items()],
         "replication_factor": 3,

@@ -18,6 +18,7 @@ from locks import locks
 from membership import membership
 from ring_size import ring_size
 from sandbox import Failure, run
+from snapshots import snapshots
 from source_tree import GIT_COMMIT, UNTAR, pack_tree
 from systems import NODES, Feature, fetch
 from trial import Group, Load, Sizes, Trial, reporting_failure
@@ -326,4 +327,5 @@ GROUPS = {
     "copy-large": Group(copy_large, Feature.KVFS, default=False),
     "backup": Group(backup, Feature.KVFS, default=False),
     "backup-keys": Group(backup_keys, Feature.KVFS, timeout_s=3600, default=False),
+    "snapshots": Group(snapshots, Feature.KVFS, timeout_s=600, default=False),
 }
