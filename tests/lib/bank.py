@@ -4,9 +4,11 @@ import itertools
 import random
 import select
 import sqlite3
+import subprocess
 import sys
 
 N_ACCOUNTS, BALANCE = 100, 1000
+LIMIT_S = 120
 
 
 def connect(path, mode="rw", timeout=60):
@@ -41,6 +43,30 @@ def audit(path, committed):
             missing.discard(name)
         assert not missing, f"committed transfers are missing: {sorted(missing)}"
         assert [b for b, in db.execute("select balance from account order by id")] == balances, "wrong balances"
+
+
+class Tellers:
+    """Runs this script on the database `name` in some mounts. ledger: a file for the ids of committed transfers."""
+
+    def __init__(self, name, ledger):
+        self.name, self.ledger, self.serial, self.procs = name, ledger, itertools.count(), {}
+
+    def hire(self, mountpoint):
+        with open(self.ledger, "a") as out:
+            command = [sys.executable, __file__, mountpoint / self.name, str(next(self.serial))]
+            self.procs[mountpoint] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out)
+
+    def dismiss(self, mountpoint):
+        self.procs[mountpoint].stdin.close()
+        code = self.procs[mountpoint].wait(LIMIT_S)
+        assert code == 0, f"a teller's exit code is {code}"
+
+    def close(self):
+        for teller in self.procs.values():
+            teller.kill()
+
+    def committed(self):
+        return self.ledger.read_text().split("\n")[:-1]
 
 
 def main(path, teller):

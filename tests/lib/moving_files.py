@@ -30,5 +30,9 @@ def check(moved, values):
     assert moved, "no rename succeeded"
     twice = [name for name, n in collections.Counter([*moved, *values]).items() if n > 1]
     assert not twice, f"renamed twice, or still there after a rename: {twice}"
+    check_names(values)
+
+
+def check_names(values):
     found = sorted((name.partition(".")[0], value) for name, value in values.items())
     assert found == sorted(FILES.items()), f"not exactly one name for each file: {sorted(values)}"

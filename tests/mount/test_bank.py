@@ -4,11 +4,9 @@
     BANK_SEED=7        repeats the choice of faults
 """
 import contextlib
-import itertools
 import os
 import pathlib
 import random
-import subprocess
 import sys
 import time
 
@@ -25,31 +23,15 @@ LIMIT_S = 120
 
 class Run:
     def __init__(self, cluster):
-        self.c, self.rng, self.serial = cluster, random.Random(SEED), itertools.count()
+        self.c, self.rng = cluster, random.Random(SEED)
         self.mounts = [cluster.mount(f"m{i}", [f"lock_lease={LEASE_S}", "timeout=1"]) for i in range(3)]
-        self.ledger, self.tellers = cluster.dir / "committed", {}
+        self.tellers = bank.Tellers("bank", cluster.dir / "committed")
         self.auditor = cluster.mount("auditor")
         bank.create(self.auditor.path / "bank")
 
-    def hire(self, mount):
-        with open(self.ledger, "a") as out:
-            command = [sys.executable, bank.__file__, mount.path / "bank", str(next(self.serial))]
-            self.tellers[mount] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out)
-
-    def dismiss(self, mount):
-        self.tellers[mount].stdin.close()
-        eq(self.tellers[mount].wait(LIMIT_S), 0, "a teller's exit code")
-
-    def close(self):
-        for teller in self.tellers.values():
-            teller.kill()
-
-    def committed(self):
-        return self.ledger.read_text().split()
-
     def await_progress(self):
-        goal = len(self.committed()) + self.rng.randrange(5, 15)
-        wait_until(lambda: len(self.committed()) >= goal, LIMIT_S, "more transfers are committed")
+        goal = len(self.tellers.committed()) + self.rng.randrange(5, 15)
+        wait_until(lambda: len(self.tellers.committed()) >= goal, LIMIT_S, "more transfers are committed")
 
     def kill_node(self, i):
         self.c.kill9(i + 1)
@@ -71,9 +53,9 @@ class Run:
 
     def kill_mount(self, i):
         self.mounts[i].kill9()
-        self.dismiss(self.mounts[i])
+        self.tellers.dismiss(self.mounts[i].path)
         self.mounts[i].start()
-        self.hire(self.mounts[i])
+        self.tellers.hire(self.mounts[i].path)
 
     def freeze_mount(self, i):
         self.mounts[i].sigstop()
@@ -88,19 +70,19 @@ class Run:
         return len(faults)
 
 
-with Claims() as t, Cluster(base_port=28540) as c, contextlib.closing(Run(c)) as run:
+with Claims() as t, Cluster(base_port=28540) as c, contextlib.closing((run := Run(c)).tellers):
     print(f"# seed {SEED}", flush=True)
     with t.claim("transfers go on through all faults, and each sees the same total"):
         end = time.monotonic() + SECONDS
         for m in run.mounts:
-            run.hire(m)
+            run.tellers.hire(m.path)
         n_faults = run.each_fault_once()
         while time.monotonic() < end:
             n_faults += run.each_fault_once()
         for m in run.mounts:
-            run.dismiss(m)
-        print(f"# {len(run.committed())} transfers, {n_faults} faults", flush=True)
+            run.tellers.dismiss(m.path)
+        print(f"# {len(run.tellers.committed())} transfers, {n_faults} faults", flush=True)
     with t.claim("no committed transfer is missing, the balances match, and integrity_check is ok"):
-        bank.audit(run.auditor.path / "bank", run.committed())
+        bank.audit(run.auditor.path / "bank", run.tellers.committed())
     with t.claim("the mounts stop cleanly"):
         eq([m.stop() for m in run.mounts], [0] * 3)

@@ -26,6 +26,7 @@ import time
 sys.dont_write_bytecode = True
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
+import bank
 import linked_files
 import moving_files
 from clients import tokens_of
@@ -36,6 +37,7 @@ from linear import Op
 from lockers import Lockers
 from machines import machines
 from nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
+from photographer import BANK, Photographer
 from world import GATE, REPAIRS, World
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
@@ -93,10 +95,11 @@ def wanted_faults(apart):
 
 
 class Clients:
-    """Runs clients.py in a process of its own."""
+    """Runs clients.py in a process of its own, and a bank's teller in each mount."""
 
     def __init__(self, world, judge):
         self.world, self.judge = world, judge
+        self.tellers = bank.Tellers(BANK, world.dir / "committed")
         self.proc = subprocess.Popen([sys.executable, LIB / "clients.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                      text=True)
         self.errors, self.rounds, self.drained, self.summary = [], [], set(), None
@@ -109,6 +112,8 @@ class Clients:
             "folder": str(w.dir), "seed": SEED, "servers": self.servers(),
             "mounts": [{"name": m.path.name, "path": str(m.path), "net": w.net_of_mount(m)} for m in w.mounts],
         }))
+        for m in w.mounts:
+            self.tellers.hire(m.path)
 
     def servers(self):
         return [(self.world.host(i), self.world.port(i)) for i in self.world.procs]
@@ -141,16 +146,21 @@ class Clients:
     def drain(self, mount):
         self.say(f"drain {mount}")
         wait_until(lambda: mount in self.drained, CALLS_LIMIT_S, f"calls through {mount} have ended with its process")
+        self.tellers.dismiss(self.world.dir / mount)
 
     def open(self, mount):
         self.say(f"open {mount}")
+        self.tellers.hire(self.world.dir / mount)
 
     def stop(self):
         self.say("stop")
         eq(self.proc.wait(CALLS_LIMIT_S), 0, "the clients' exit code")
         self.reader.join()
+        for m in self.world.mounts:
+            self.tellers.dismiss(m.path)
 
     def close(self):
+        self.tellers.close()
         self.proc.kill()
         self.proc.wait()
 
@@ -169,13 +179,19 @@ class Run:
         for workload in moving_files, linked_files:
             for name, value in {"": b"", **workload.FILES}.items():
                 eq(self.world.http("PUT", f"/kv/{workload.FOLDER}{name}", value).status, 201)
+        bank.create(self.world.dir / "bank")
+        eq(self.world.http("PUT", f"/kv/{BANK}", (self.world.dir / "bank").read_bytes()).status, 201)
         self.clients.start()
+        self.photographer = Photographer(self.world, self.clients.tellers)
         end = time.monotonic() + SECONDS
         try:
             while time.monotonic() < end and not self.judge.bad and not self.clients.errors:
                 self.nemesis.once()
             self.nemesis.operator.poll(wait=True)
+            wait_until(lambda: self.photographer.kept and self.clients.tellers.committed(), CALLS_LIMIT_S,
+                       "a snapshot is taken, and a transfer committed")
         finally:
+            self.photographer.stopping.set()
             self.clients.stop()
             self.counts, self.later, self.successes = (
                 self.clients.summary[x] for x in ("counts", "later", "successes"))
@@ -326,6 +342,13 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
         print(f"# {n_increments} increments under a lock", flush=True)
         eq(lockers.violations(), [], "values that two lock holders stored")
         assert read_key(world, COUNTER, GATE, int).value >= max(lockers.values())
+    patient = world.mount("auditor", ["timeout=60"]).path
+    with t.claim("the bank has every committed transfer, and the right total"):
+        bank.audit(patient / BANK, clients.tellers.committed())
+    with t.claim("each snapshot has a whole bank, and each renamed file under one name"):
+        run.photographer.stop()
+        print(f"# {len(clients.tellers.committed())} transfers; snapshots: {dict(run.photographer.counts)}", flush=True)
+        run.photographer.check_kept(patient)
     with t.claim("the mounts store or drop all queued data"):
         for m in world.mounts:
             soon(lambda: m.status()["files"]["dirty"], [], CALLS_LIMIT_S)
