@@ -395,6 +395,7 @@ struct stopper {
     struct sim_client *mover;
     unsigned n_left;   /* requests */
     uint64_t pause_us; /* 0: it is killed */
+    const struct record *leaves;
 };
 
 static enum sim_fate count_down(struct sim_tap *tap, const struct sim_client *from, unsigned node,
@@ -413,9 +414,9 @@ static enum sim_fate count_down(struct sim_tap *tap, const struct sim_client *fr
 /* Begins to move a/ to b/x/, and returns when the mover has stopped. False: it has finished. */
 static bool stop_mover(struct sim *sim, struct stopper *s, struct outcome *o)
 {
-    static const struct move_args args = {.from = {(const uint8_t *)"a/", 2},
-                                          .to = {(const uint8_t *)"b/x/", 4}};
+    static struct move_args args;
 
+    args = (struct move_args){.from = span_str("a/"), .to = span_str("b/x/"), .leaves = s->leaves};
     s->tap.route = count_down;
     s->mover = sim_client_start(sim, s->pause_us > 0 ? 60000 : 500);
     sim->tap = &s->tap;
@@ -457,6 +458,37 @@ static void after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_ne
     sweep_kills(SIM_FORMAT_3, "a/");
     sweep_kills(SIM_FORMAT_3, "b/x/");
     sweep_kills(SIM_FORMAT_1, "a/");
+}
+
+static void after_a_kill_at_any_step_an_exchange_has_lost_neither_directory(void **state)
+{
+    const struct record empty = {.version = {.counter = 1}, .rdev = 50};
+    unsigned n_swapped = 0;
+    bool stopped = true;
+
+    (void)state;
+    for (unsigned n = 1; stopped; n++) {
+        struct sim_client *cl = plant_tree(1, SIM_FORMAT_3, true);
+        struct stopper s = {.n_left = n, .leaves = &empty};
+        struct outcome o = {0};
+        struct tree t;
+        bool swapped;
+
+        put(cl, "b/x/", empty.rdev);
+        stopped = stop_mover(cl->sim, &s, &o);
+        sim_run(cl->sim, 6000000);
+        assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
+        assert_int_equal(await_move(cl, "b/x/", AWAIT_OR_COMPLETE), 0);
+        list_tree(cl, &t);
+        swapped = t.numbers[0] == empty.rdev;
+        n_swapped += swapped;
+        assert_string_equal(keys_of(cl),
+                            swapped ? "a/ " MOVED_KEYS
+                                    : "a/ a/f a/s/ a/s/f a/s/t/ a/s/t/f b/ b/f b/x/ c/ c/f");
+        assert_int_equal(t.numbers[swapped ? 3 : 8], swapped ? 1 : empty.rdev); /* of b/x/ */
+        sim_free(cl->sim);
+    }
+    assert_true(n_swapped > 20);
 }
 
 /* Another client takes the move over, and then makes a new directory of the old name. */
@@ -573,6 +605,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_move_that_is_refused_leaves_nothing_behind),
         cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
         cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
+        cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),
         cmocka_unit_test(a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing),
         cmocka_unit_test(of_two_renames_by_copy_the_loser_takes_its_copy_back),
         cmocka_unit_test(crossing_and_nested_moves_leave_a_tree),
