@@ -10,6 +10,7 @@
 #define N_SLOTS 1024u
 #define PAUSE_US 1000000u /* a request this long after the last reply is unrelated */
 #define STREAK_MIN 3u
+#define STREAK_MAX 5u
 #define REPEATS_MAX 3u /* one walk may check a cached name, look it up, and check it again */
 
 struct walk {
@@ -22,7 +23,7 @@ struct walk {
     uint64_t retry_id;  /* the inode that `retry` speaks of */
     unsigned n_repeats; /* of the retry's last lookup */
     bool walking;       /* the retry has not reached the end of its path */
-    unsigned n_created; /* since a lookup last found a file */
+    unsigned n_created; /* lately, less the files that its lookups have found */
 };
 
 struct walks {
@@ -78,7 +79,7 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
     walk->lookup = *r;
     if (r->id != 0 && r->found.kind == INODE_FILE) {
         walk->found_id = r->is_cached ? 0 : r->id;
-        walk->n_created = 0;
+        walk->n_created -= walk->n_created > 0;
     }
     if (retrying) {
         walk->n_repeats = walk->walking ? 0 : walk->n_repeats + 1;
@@ -160,7 +161,9 @@ void walks_end(struct walks *w, const struct caller *who)
 
 void walks_created(struct walks *w, const struct caller *who)
 {
-    lock_walk(w, who)->n_created++;
+    struct walk *walk = lock_walk(w, who);
+
+    walk->n_created += walk->n_created < STREAK_MAX;
     pthread_mutex_unlock(&w->lock);
 }
 

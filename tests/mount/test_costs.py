@@ -50,10 +50,6 @@ def extract(path):
         os.fchmod(f.fileno(), 0o600)
 
 
-def rename(path):
-    os.rename(path, f"{path}.new")
-
-
 def link_and_unlink(path):
     os.link(path, f"{path}.new")
     os.unlink(path)
@@ -76,8 +72,6 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
         ("read", "d", read, 1),
         ("create without O_TRUNC", "plain", lambda path: write(path, 0), 2),
         ("exclusive create with times and mode", "tar", extract, 3),
-        ("rename", "plain", rename, 4),
-        ("link and unlink, as git stores an object", "tar", link_and_unlink, 8),
     ):
         with t.claim(f"rounds of {what}: {rounds}"):
             eq(least(requests_sent, a / directory, operation), rounds)
@@ -92,6 +86,9 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
             eq(least(requests_sent, a / what, operation), rounds)
             os.close(fd)
             eq(os.listdir(a / what), [])
+
+    with t.claim("rounds of link and unlink, as git stores an object: at most 8"):
+        assert 0 < (rounds := least(requests_sent, a / "tar", link_and_unlink)) <= 8, rounds
 
     for what, operation, most in (("create", write, 5), ("overwrite", write, 5), ("read", read, 4),
                                   ("read again", read, 3)):

@@ -12,15 +12,17 @@
 
 #include "common/client/link/link.h"
 #include "common/client/register/write.h"
+#include "common/proto/scope.h"
 
 #define MOVES_MAX 256U /* ends the chase if forwards form a cycle */
 
 enum chase_phase {
     CHASE_WRITE,
-    CHASE_READ,   /* follows a forward, without disturbing the keys on the way */
-    CHASE_LOOK,   /* the same for an alias, with reservations */
-    CHASE_EVICT,  /* the name that is to be deleted holds the home */
-    CHASE_REMOVE, /* it is deleted, and its alias dangles */
+    CHASE_READ,    /* follows a forward, without disturbing the keys on the way */
+    CHASE_LOOK,    /* the same for an alias, with reservations */
+    CHASE_GO_HOME, /* writes the key that the alias names, without looking */
+    CHASE_EVICT,   /* the name that is to be deleted holds the home */
+    CHASE_REMOVE,  /* it is deleted, and its alias dangles */
     CHASE_DONE,
 };
 
@@ -35,6 +37,7 @@ struct chase {
     unsigned n_moves;
     struct buf moved_to;  /* empty: the file is sought under the job's key */
     struct buf home;      /* empty: that is not known to be an alias */
+    struct buf next_home; /* for CHASE_GO_HOME */
     struct dangling link; /* the name's alias, if it is one; otherwise only the group */
     struct buf ids;
     struct home_move eviction;
@@ -50,11 +53,27 @@ static struct span name_of(const struct chase *ch)
 
 /* --- the edit --------------------------------------------------------------------------------- */
 
-/* The first detour may rest on a record that was never chosen: a READ follows in any case. */
+/* The first detours may rest on a record that was never chosen: what follows checks it. */
 static int make_detour(struct chase *ch, enum chase_phase phase)
 {
     ch->detour = phase;
     return ch->n_moves == 0 && phase != CHASE_READ ? WRITE_WITHDRAWN : LINKS_CHANGED;
+}
+
+/*
+ * The alias needs no READ, even if it was never chosen: the write of its home is conditional on the
+ * link id, and a home has an id only while the name stands for it.
+ */
+static int go_home(struct chase *ch, const struct record *alias)
+{
+    if (ch->n_moves > 0 || (ch->args.scope != NULL && !scope_allows_record(ch->args.scope, alias)))
+        return make_detour(ch, CHASE_LOOK);
+    ch->link.alias = record_alias(alias);
+    if (ch->args.file != 0 && ch->link.alias.file != ch->args.file)
+        return make_detour(ch, CHASE_LOOK);
+    buf_clear(&ch->next_home);
+    buf_add_span(&ch->next_home, ch->link.alias.home);
+    return ch->next_home.err < 0 ? ch->next_home.err : make_detour(ch, CHASE_GO_HOME);
 }
 
 static int draft_unlink(struct chase *ch, const struct record *cur, struct draft *next)
@@ -82,8 +101,9 @@ static int edit_file(void *ctx, const struct record *cur, struct value cur_value
     ch->detour = CHASE_DONE;
     if (ch->home.len == 0 && ch->args.file != 0 && record_forward(cur, ch->args.file, &to))
         return make_detour(ch, CHASE_READ);
-    if (ch->home.len > 0 ? !record_has_link(cur, ch->link.alias.group, ch->link.alias.id)
-                         : record_is_alias(cur))
+    if (ch->home.len == 0 && record_is_alias(cur))
+        return go_home(ch, cur);
+    if (ch->home.len > 0 && !record_has_link(cur, ch->link.alias.group, ch->link.alias.id))
         return make_detour(ch, CHASE_LOOK);
     if (!ballot_is_none(ch->evicted) && ballot_cmp(cur->version, ch->evicted) == 0)
         shown.version = ch->eviction.version_before; /* our own step must not fail the condition */
@@ -235,6 +255,11 @@ static void chase_step(struct job *job)
     case CHASE_WRITE:
         job_await(job, start_write(ch));
         break;
+    case CHASE_GO_HOME:
+        take_buf(&ch->home, &ch->next_home);
+        ch->link.alias.home = buf_span(&ch->home);
+        job_await(job, start_write(ch));
+        break;
     case CHASE_READ:
     case CHASE_LOOK:
         if (ch->n_moves++ < MOVES_MAX)
@@ -267,6 +292,7 @@ static void chase_finish(struct job *job, int err)
     write_result_fini(&ch->res);
     home_move_fini(&ch->eviction);
     buf_fini(&ch->ids);
+    buf_fini(&ch->next_home);
     free(ch->reports);
 }
 
