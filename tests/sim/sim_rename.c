@@ -473,16 +473,44 @@ static void each_file_has_exactly_one_name_after_changes(void **state)
     run_batch(50, FAULTS_AND_CHANGES);
 }
 
-static void the_checker_catches_planted_faults(void **state)
+/* Freezes a renamer at each moment in turn, for long enough that an appender rolls it back. */
+static const char *freeze_renamer(void)
+{
+    struct run run = {0};
+
+    for (uint64_t at_us = 0; at_us < 10000 && run.violation == NULL; at_us += 500) {
+        run_init(&run, 1, 5000);
+        perform(&run.actors[0], CREATE, 0, 0);
+        run.actors[0].n_left = run.actors[1].n_left = 1;
+        run.n_busy = 2;
+        begin_action(&run.actors[0], RENAME, 0, 1);
+        sim_run(run.sim, at_us);
+        run.actors[0].client->thaw_us = run.sim->now_us + 2000000;
+        begin_action(&run.actors[1], APPEND, 0, 0);
+        await_actors(&run);
+        run_end(&run);
+    }
+    return run.violation;
+}
+
+static void a_late_renamer_meets_the_fence(void **state)
 {
     (void)state;
-    for (planted = FENCE_IGNORED; planted <= RECEIPT_DROPPED_EARLY; planted++) {
-        struct run run = {0};
+    planted = HONEST;
+    assert_null(freeze_renamer());
+    planted = FENCE_IGNORED;
+    assert_non_null(freeze_renamer());
+}
 
-        for (uint64_t seed = 1; seed < 1000 && run.violation == NULL; seed++)
-            run_random(&run, seed, FAULTS);
-        assert_non_null(run.violation);
-    }
+static void the_checker_catches_a_planted_fault(void **state)
+{
+    struct run run = {0};
+
+    (void)state;
+    planted = FENCE_IGNORED;
+    for (uint64_t seed = 1; seed < 1000 && run.violation == NULL; seed++)
+        run_random(&run, seed, FAULTS);
+    assert_non_null(run.violation);
 }
 
 static const char *drop_tombstone_of_target(void)
@@ -518,6 +546,8 @@ static void an_intent_does_not_outlive_its_receipt(void **state)
     planted = READS_CLEAR_NOTHING;
     assert_null(drop_tombstone_of_target());
     assert_null(overflow_receipts_of_target());
+    planted = RECEIPT_DROPPED_EARLY;
+    assert_non_null(overflow_receipts_of_target());
     planted = RECEIPT_UNCONFIRMED;
     assert_non_null(drop_tombstone_of_target());
 }
@@ -572,7 +602,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(crossing_renames_and_chains_all_complete),
         cmocka_unit_test(each_file_has_exactly_one_name_after_faults),
         cmocka_unit_test(each_file_has_exactly_one_name_after_changes),
-        cmocka_unit_test(the_checker_catches_planted_faults),
+        cmocka_unit_test(a_late_renamer_meets_the_fence),
+        cmocka_unit_test(the_checker_catches_a_planted_fault),
     };
 
     if (argc > 1)
