@@ -23,6 +23,7 @@
  *   kv-store-watch   probes the store, which has threads of its own
  *   kv-scrub         verifies the stored data
  *   kv-collect       frees unreferenced blocks
+ *   kv-expire        deletes the keys that are due
  *   kv-cleanup       erases the keys that a ring change gave to other nodes
  *   kv-marks         stores how far this node and its peers have come
  *   kv-keyring       refreshes the accepted tokens

@@ -295,6 +295,15 @@ int record_decode(struct span bytes, struct span key, struct record *out)
     return 0;
 }
 
+int64_t record_expiry_in(struct span bytes, struct span key)
+{
+    struct record r;
+
+    if (bytes.len < RECORD_MAGIC_LEN || bytes.data[sizeof(record_magic)] < 3)
+        return 0;
+    return record_decode(bytes, key, &r) == 0 ? r.expires_ns : 0;
+}
+
 void record_sums(struct buf *out, struct span value)
 {
     for (size_t off = 0; off < value.len; off += CHUNK_SIZE) {

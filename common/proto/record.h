@@ -117,6 +117,12 @@ bool record_needs_format_3(const struct record *r);
 /* Returns r as a tombstone, which keeps its version, history, mtime and notes. */
 struct record record_tombstone(const struct record *r);
 
+/* True if `dead` is the tombstone that expiring r stores, which is dated by r's expiry. */
+static inline bool record_expired_as(const struct record *r, const struct record *dead)
+{
+    return r->expires_ns != 0 && !record_is_live(dead) && dead->mtime_ns == r->expires_ns;
+}
+
 /* Returns the number of chunks of a value of this size; an empty value has none. */
 uint64_t record_n_chunks(uint64_t size);
 
@@ -137,6 +143,9 @@ void record_encode(struct buf *out, struct span key, const struct record *r);
  * another key). -EPROTO: a newer format version. Sets *out only on success.
  */
 int record_decode(struct span bytes, struct span key, struct record *out);
+
+/* Returns the expires_ns of an encoded record; 0 if it cannot be decoded. Cheap for most. */
+int64_t record_expiry_in(struct span bytes, struct span key);
 
 /* Appends the checksums of a whole value to `out`, 8 bytes per chunk. */
 void record_sums(struct buf *out, struct span value);

@@ -22,9 +22,11 @@ struct upkeep {
     struct replica *replica;
     struct client *client;
     struct repair *repair;
-    struct stepper *collector, *redater;
+    struct stepper *collector, *redater, *expiry;
     struct cleanup cleanup;
     struct redating redating;
+    struct expirer expirer;
+    struct waiter *expiring; /* of its batches */
     struct move_watch *moves;
     /* Set by upkeep_start(), while other threads run already: */
     _Atomic(struct cluster *) cluster;
@@ -213,6 +215,10 @@ static int guest_start(void *arg, struct client *client, struct transport *trans
     };
 
     up->client = client;
+    up->expirer = (struct expirer){.replica = up->replica,
+                                   .health = client_health(client),
+                                   .clock = up->opts.clock,
+                                   .self = up->opts.self};
     return repair_new(&opts, &up->repair);
 }
 
@@ -247,7 +253,8 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
         return -ENOMEM;
     up->opts = *opts;
     up->moves = move_watch_new();
-    if (up->moves == NULL) {
+    if (up->moves == NULL || waiter_new(&up->expiring) < 0) {
+        move_watch_free(up->moves);
         free(up);
         return -ENOMEM;
     }
@@ -268,6 +275,23 @@ static uint64_t clean_up(void *cleanup)
 static uint64_t redate(void *redating)
 {
     return redating_step(redating);
+}
+
+static struct op *start_expiring(struct client *c, void *batch, op_done_fn *done, void *arg)
+{
+    return client_expire(c, batch, done, arg);
+}
+
+static uint64_t expire(void *arg)
+{
+    struct upkeep *up = arg;
+    struct cluster *cluster = atomic_load(&up->cluster);
+    uint64_t pause_us = expirer_step(&up->expirer, cluster_now(cluster));
+    struct err why;
+
+    if (up->expirer.batch.keys.len > 0) /* what is left will be found again */
+        (void)cluster_run(cluster, start_expiring, &up->expirer.batch, up->expiring, &why);
+    return pause_us;
 }
 
 static uint64_t complete_moves(void *arg)
@@ -312,6 +336,8 @@ static int start_steppers(struct upkeep *up)
     up->redating = (struct redating){.replica = up->replica, .cluster = atomic_load(&up->cluster)};
     if (err == 0)
         err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
+    if (err == 0)
+        err = stepper_start("kv-expire", expire, up, &up->expiry);
     return err < 0 ? err : stepper_start("kv-collect", collect, up->replica, &up->collector);
 }
 
@@ -356,6 +382,8 @@ void upkeep_stop(struct upkeep *up)
     (void)replica_save_marks(up->replica, &(bool){false}); /* what peers have told it since */
     move_watch_interrupt(up->moves);
     stepper_stop(atomic_load(&up->mover));
+    waiter_interrupt(up->expiring);
+    stepper_stop(up->expiry);
     stepper_stop(up->collector);
     stepper_stop(up->redater);
 }
@@ -370,6 +398,9 @@ void upkeep_free(struct upkeep *up)
     stepper_free(atomic_load(&up->marker));
     stepper_free(atomic_load(&up->mover));
     move_watch_free(up->moves);
+    stepper_free(up->expiry);
+    waiter_free(up->expiring);
+    expirer_fini(&up->expirer);
     stepper_free(up->collector);
     stepper_free(up->redater);
     redating_fini(&up->redating);
@@ -390,6 +421,11 @@ void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_
     *scrub = (struct scrub_progress){0};
     if (s != NULL)
         scrub_get_progress(s, scrub);
+}
+
+const struct expirer *upkeep_expirer(const struct upkeep *up)
+{
+    return &up->expirer;
 }
 
 struct curator_report upkeep_snapshots(struct upkeep *up)

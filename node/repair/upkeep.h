@@ -7,6 +7,7 @@
 
 #include "common/cluster/cluster.h"
 #include "node/repair/curator.h"
+#include "node/repair/expirer.h"
 #include "node/repair/repair.h"
 #include "node/repair/scrub.h"
 
@@ -38,5 +39,6 @@ void upkeep_free(struct upkeep *up);
 /* Any thread, while the cluster is open. */
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
 struct curator_report upkeep_snapshots(struct upkeep *up);
+const struct expirer *upkeep_expirer(const struct upkeep *up); /* for its counters */
 
 #endif

@@ -6,6 +6,7 @@
 
 #include "common/proto/keypath.h"
 #include "common/proto/marker.h"
+#include "node/replica/expiries.h"
 #include "node/replica/replica_impl.h"
 
 int present_load(struct replica *r, struct span key, bool want_value, struct present *out)
@@ -197,6 +198,7 @@ void present_put_end(struct replica *r, const struct present *before, struct pre
     int err = put->store.err;
 
     marks_note_change(r->marks);
+    expiries_note(r, put->rec);
     if (err == -ENOSPC)
         collector_note_full(r->collector);
     if (err < 0)

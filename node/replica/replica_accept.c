@@ -163,7 +163,10 @@ static void put_end_locked(struct accept *a)
     struct replica_request *rq = a->rq;
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
-    uint64_t group = record_is_home(&m->record) ? m->record.links.group : 0;
+    /* All names of a linked file expire with its home, so their watchers must hear of that. */
+    const struct record *file =
+        record_expired_as(&a->before.rec, &m->record) ? &a->before.rec : &m->record;
+    uint64_t group = record_is_home(file) ? file->links.group : 0;
 
     present_put_end(r, &a->before, &a->put);
     if (r->opts.changes != NULL && !is_bare_parent(m))

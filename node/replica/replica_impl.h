@@ -52,6 +52,7 @@ struct replica {
     struct damage *damage;
     struct dead_ranges *dead;
     struct cuts *cuts;
+    _Atomic int64_t earliest_expiry_ns; /* see expiries_take_earliest(); 0: none */
     /*
      * digests: exact while `indexed`. fresh: being counted by a
      * replica_index() that is running, else NULL. Writes update both under the key's slot;

@@ -91,6 +91,19 @@ static void write_snapshots(struct curator_report r, struct buf *out)
                  "Scheduled snapshots that this node failed to create.", r.n_failed);
 }
 
+static void write_expiry(const struct expirer *e, struct time_reading now, struct buf *out)
+{
+    int64_t oldest_ns = e->oldest_ns, late_ns = (int64_t)now.reached_us * 1000 - oldest_ns;
+
+    prom_counter(out, "kvfs_expired_keys_total", "Keys that this node deleted at their expiry.",
+                 e->n_expired);
+    prom_counter(out, "kvfs_expiry_failures_total",
+                 "Such deletions that failed and will be retried.", e->n_failed);
+    prom_gauge(out, "kvfs_expiry_overdue_seconds",
+               "For how long the oldest expired key that is still here has been due.",
+               oldest_ns != 0 && late_ns > 0 ? (double)late_ns / 1e9 : 0);
+}
+
 struct task *metrics_begin(struct service *s, struct exchange *x, struct span rest)
 {
     const struct credential_set *credentials = credentials_get(s->credentials);
@@ -124,6 +137,7 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
     if (s->replica != NULL) {
         write_replica(s->replica, out);
         write_repair(s->upkeep, out);
+        write_expiry(upkeep_expirer(s->upkeep), cluster_now(s->cluster), out);
         write_snapshots(upkeep_snapshots(s->upkeep), out);
     }
     peers_metrics(out, s->cluster, s->self);

@@ -95,6 +95,16 @@ struct store_ops {
     void (*compact)(struct store *s, struct span from, struct span to);
 
     /*
+     * The index of expiries (expiry_row.h), which put() and drop() change in the same atomic step.
+     * This appends up to cap rows between `after` and `before`, both exclusive, each as by
+     * buf_bytes16(). It reads no record. Returns how many, or -errno.
+     */
+    int (*expiries_list)(struct store *s, struct span after, struct span before, unsigned cap,
+                         struct buf *out);
+    /* Removes a row that is left of a record which was damaged when it was replaced. No sync. */
+    int (*expiries_drop)(struct store *s, struct span row);
+
+    /*
      * A large value on its way in: written piece by piece, made durable by put(). One thread at a
      * time per file.
      */

@@ -27,6 +27,7 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/list.h"
+#include "node/store/expiry_row.h"
 
 /* A large value. An anonymous file would take a descriptor for as long as it is stored. */
 struct store_file {
@@ -67,6 +68,7 @@ struct memory {
     pthread_mutex_t lock;
     struct tree *root; /* protected by lock, as are the others */
     struct tree *blocks; /* the key is the reference, the record the block */
+    struct tree *expiries; /* the key is the row */
     uint64_t n_keys, n_bytes;
     struct list states;
 };
@@ -337,6 +339,32 @@ static struct item *tree_find(const struct tree *t, struct span key)
     return item != NULL && span_eq(item->key, key) ? item : NULL;
 }
 
+/* Replaces *t by itself with the item. 0 or -ENOMEM. */
+static int tree_add(struct tree **t, struct item *item)
+{
+    struct tree *root = item != NULL ? tree_put(*t, item) : NULL;
+
+    if (root == NULL)
+        return -ENOMEM;
+    tree_unref(*t);
+    *t = root;
+    return 0;
+}
+
+/* Replaces *t by itself without the key, if it has that. 0 or -ENOMEM. */
+static int tree_remove(struct tree **t, struct span key)
+{
+    struct tree *root;
+
+    if (tree_find(*t, key) == NULL)
+        return 0;
+    if (tree_drop(*t, key, &root) < 0)
+        return -ENOMEM;
+    tree_unref(*t);
+    *t = root;
+    return 0;
+}
+
 static struct tree *memory_snapshot(struct memory *m)
 {
     struct tree *root;
@@ -345,6 +373,74 @@ static struct tree *memory_snapshot(struct memory *m)
     root = tree_ref(m->root);
     pthread_mutex_unlock(&m->lock);
     return root;
+}
+
+/* --- expiries -------------------------------------------------------------------------- */
+
+/* Adds or removes the row of an item, which may be NULL. 0 or -ENOMEM. */
+static int index_item(struct tree **expiries, const struct item *item, bool add)
+{
+    int64_t expires_ns = item != NULL ? expiry_of_stored(item->key, item->record) : 0;
+    struct buf row = {0};
+    int err;
+
+    if (expires_ns == 0)
+        return 0;
+    expiry_row_add(&row, expires_ns, item->key);
+    err = row.err;
+    if (err == 0 && add) {
+        struct item *added = item_new(buf_span(&row), span_str(""));
+
+        err = tree_add(expiries, added);
+        item_unref(added);
+    } else if (err == 0) {
+        err = tree_remove(expiries, buf_span(&row));
+    }
+    buf_fini(&row);
+    return err;
+}
+
+/* Follows a change of a key; either item may be NULL. 0, or -ENOMEM and nothing has changed. */
+static int reindex_locked(struct memory *m, const struct item *old, const struct item *new)
+{
+    struct tree *root = tree_ref(m->expiries);
+    int err = index_item(&root, old, false);
+
+    if (err == 0)
+        err = index_item(&root, new, true);
+    tree_unref(err == 0 ? m->expiries : root);
+    if (err == 0)
+        m->expiries = root;
+    return err;
+}
+
+static int memory_expiries_list(struct store *s, struct span after, struct span before,
+                                unsigned cap, struct buf *out)
+{
+    struct memory *m = memory_of(s);
+    const struct item *item;
+    unsigned n = 0;
+
+    pthread_mutex_lock(&m->lock);
+    for (; n < cap && (item = tree_seek(m->expiries, after, true)) != NULL &&
+           span_cmp(item->key, before) < 0;
+         n++) {
+        after = item->key;
+        buf_bytes16(out, after);
+    }
+    pthread_mutex_unlock(&m->lock);
+    return out->err < 0 ? out->err : (int)n;
+}
+
+static int memory_expiries_drop(struct store *s, struct span row)
+{
+    struct memory *m = memory_of(s);
+    int err;
+
+    pthread_mutex_lock(&m->lock);
+    err = tree_remove(&m->expiries, row);
+    pthread_mutex_unlock(&m->lock);
+    return err;
 }
 
 /* --- keys ------------------------------------------------------------------------------ */
@@ -414,8 +510,9 @@ static int memory_put(struct store *s, struct span key, struct span record, stru
     if (err < 0)
         goto out;
     root = tree_put(m->root, item);
-    if (root == NULL) {
-        err = -ENOMEM;
+    err = root != NULL ? reindex_locked(m, present, item) : -ENOMEM;
+    if (err < 0) {
+        old = root;
         goto out;
     }
     if (file != NULL)
@@ -444,10 +541,12 @@ static int memory_drop(struct store *s, struct span key)
         err = tree_drop(m->root, key, &root);
     else
         root = tree_ref(m->root);
+    if (err == 0)
+        err = reindex_locked(m, present, NULL);
+    old = err == 0 ? m->root : root;
     if (err == 0) {
         m->n_keys -= present != NULL;
         m->n_bytes -= item_size(present);
-        old = m->root;
         m->root = root;
     }
     pthread_mutex_unlock(&m->lock);
@@ -732,6 +831,7 @@ static void memory_close(struct store *s)
     }
     tree_unref(m->root);
     tree_unref(m->blocks);
+    tree_unref(m->expiries);
     pthread_mutex_destroy(&m->lock);
     free(m);
 }
@@ -740,6 +840,8 @@ static const struct store_ops memory_ops = {
     .get = memory_get,
     .put = memory_put,
     .drop = memory_drop,
+    .expiries_list = memory_expiries_list,
+    .expiries_drop = memory_expiries_drop,
     .file_begin = memory_file_begin,
     .file_write = memory_file_write,
     .file_finish = memory_file_finish,

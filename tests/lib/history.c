@@ -88,6 +88,7 @@ static bool condition_holds(const struct history_op *op, struct state st)
     case HISTORY_TOUCH:
         return st.mark != 0;
     case HISTORY_CAS:
+    case HISTORY_EXPIRE:
         return st.mark == op->expect;
     default:
         return true;
@@ -104,6 +105,7 @@ static struct state effect(const struct history_op *op, struct state st)
     case HISTORY_APPEND:
         return (struct state){list_add(st.mark == 0 ? LIST_EMPTY : st.list, op->id), op->id};
     case HISTORY_DELETE:
+    case HISTORY_EXPIRE:
         return absent;
     case HISTORY_TOUCH:
         return (struct state){st.list, op->id};
@@ -392,7 +394,7 @@ static void print_seen(FILE *out, const struct history_seen *seen)
 static void print_op(FILE *out, const struct history_op *op, bool unexplained)
 {
     static const char *const kinds[] = {"read",   "set", "append", "create",
-                                        "delete", "cas", "touch"};
+                                        "delete", "cas", "touch", "expire"};
     static const char *const outcomes[] = {"ok", "failed", "none", "unknown"};
     char text[BALLOT_TEXT_LEN];
 

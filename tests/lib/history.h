@@ -27,6 +27,7 @@ enum history_kind {
     HISTORY_DELETE, /* only if present */
     HISTORY_CAS,    /* sets, only if the mark is `expect` */
     HISTORY_TOUCH,  /* changes only the mark, and only if present */
+    HISTORY_EXPIRE, /* deletes, only if the mark is `expect`; by the nodes, so it is UNKNOWN */
 };
 
 enum history_outcome {

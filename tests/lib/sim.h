@@ -34,6 +34,7 @@
 #include "common/client/round/prober.h"
 #include "common/ring/layout_change.h"
 #include "node/repair/cleanup.h"
+#include "node/repair/expirer.h"
 #include "node/repair/repair.h"
 #include "node/replica/replica.h"
 #include "tests/lib/rng.h"
@@ -110,6 +111,7 @@ struct sim_opts {
     unsigned fail_put; /* per mille of puts that fail, stored or not; this is no lie */
     uint64_t sync_us;  /* how often stores sync; 0: before each write is acknowledged */
     bool repair;       /* nodes run node/repair/repair.h */
+    bool expiry;       /* with repair: they also expire keys */
     bool may_batch;    /* a third of the seeds then batch messages, unless lies need them singly */
     bool new_cluster;  /* with repair: starts with new nodes that have yet to find each other */
     uint64_t scrub_us; /* how often a node scrubs */
@@ -335,6 +337,10 @@ struct sim_node {
     struct timer index_timer, scrub_timer, damage_timer;
     struct timer cleanup_timer, proposed_timer, marks_timer;
     struct cleanup cleanup;
+    struct expirer expirer;
+    struct timer expiry_timer;
+    struct op *expiring; /* its batch, or NULL */
+    uint64_t expiry_pause_us;
     struct buf scrubbed; /* how far the scrub is */
     struct buf *damaged; /* keys found damaged, which repair must be told */
     unsigned n_damaged;

@@ -452,6 +452,21 @@ static int disk_stats(struct store *s, struct store_stats *out)
     return 0;
 }
 
+static int disk_expiries_list(struct store *s, struct span after, struct span before, unsigned cap,
+                              struct buf *out)
+{
+    struct store *inner = disk_of(s)->inner;
+
+    return inner->ops->expiries_list(inner, after, before, cap, out);
+}
+
+static int disk_expiries_drop(struct store *s, struct span row)
+{
+    struct store *inner = disk_of(s)->inner;
+
+    return inner->ops->expiries_drop(inner, row);
+}
+
 static int disk_probe(struct store *s)
 {
     return disk_of(s)->broken || disk_of(s)->dead ? -EIO : 0;
@@ -588,6 +603,8 @@ static const struct store_ops *disk_ops(const struct store_ops *inner)
     ops.get = disk_get;
     ops.put = disk_put;
     ops.drop = disk_drop;
+    ops.expiries_list = disk_expiries_list;
+    ops.expiries_drop = disk_expiries_drop;
     ops.file_begin = disk_file_begin;
     ops.blocks_put = disk_blocks_put;
     ops.blocks_drop = disk_blocks_drop;

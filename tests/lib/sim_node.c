@@ -142,6 +142,27 @@ static void on_cleanup(struct timer *t)
     sim_timer_set(n->sim, t, n->sim->now_us + cleanup_step(&n->cleanup), n->agent);
 }
 
+static void on_expired(void *arg, int err, const struct err *why)
+{
+    struct sim_node *n = arg;
+
+    (void)err, (void)why;
+    n->expiring = NULL;
+    if (!n->agent->killed)
+        sim_timer_set(n->sim, &n->expiry_timer, n->sim->now_us + n->expiry_pause_us, n->agent);
+}
+
+static void on_expiry(struct timer *t)
+{
+    struct sim_node *n = container_of(t, struct sim_node, expiry_timer);
+
+    n->expiry_pause_us = expirer_step(&n->expirer, client_time(n->agent->client));
+    if (n->expirer.batch.keys.len > 0)
+        n->expiring = client_expire(n->agent->client, &n->expirer.batch, on_expired, n);
+    else
+        on_expired(n, 0, NULL);
+}
+
 static void on_proposed(struct timer *t)
 {
     repair_layout_proposed(container_of(t, struct sim_node, proposed_timer)->repair);
@@ -213,6 +234,9 @@ static void agent_start(struct sim_node *n)
     n->view.prober = n->prober;
     n->cleanup =
         (struct cleanup){.replica = n->replica, .clock = &agent->clock.clock, .self = n->index};
+    n->expirer = (struct expirer){n->replica, agent->health, &agent->clock.clock, .self = n->index};
+    if (opts->expiry)
+        sim_timer_set(n->sim, &n->expiry_timer, n->sim->now_us, agent);
     on_layout(n, LAYOUT_INSTALLED);
     sim_timer_set(n->sim, &n->marks_timer, n->sim->now_us, agent);
     reindex(n);
@@ -239,16 +263,20 @@ static void agent_end(struct sim_node *n)
     sim_timer_clear(n->sim, &n->cleanup_timer);
     sim_timer_clear(n->sim, &n->proposed_timer);
     sim_timer_clear(n->sim, &n->marks_timer);
+    sim_timer_clear(n->sim, &n->expiry_timer);
+    if (n->expiring != NULL)
+        op_cancel(n->expiring);
     cleanup_fini(&n->cleanup);
     n->view.prober = NULL;
     repair_stop(n->repair, nothing, NULL);
     prober_stop(n->prober, nothing, NULL);
     sim_client_hang_up(agent);
-    for (unsigned i = 0; !repair_idle(n->repair) || !prober_idle(n->prober); i++) {
+    for (unsigned i = 0; !repair_idle(n->repair) || !prober_idle(n->prober) || n->expiring; i++) {
         assert(i < SIM_STEPS_TO_END);
         sim_step(n->sim); /* what was cancelled ends at once */
         sim_client_hang_up(agent);
     }
+    expirer_fini(&n->expirer);
     repair_free(n->repair);
     prober_free(n->prober);
     sim_client_bury(agent);
@@ -334,6 +362,7 @@ void sim_node_init(struct sim_node *n, struct sim *s, unsigned index)
     n->damage_timer.fire = on_damage_timer;
     n->cleanup_timer.fire = on_cleanup;
     n->proposed_timer.fire = on_proposed;
+    n->expiry_timer.fire = on_expiry;
     n->marks_timer.fire = on_save_marks;
     n->disk = sim_disk_new(s);
     sim_clock_init(&n->clock, s);

@@ -10,6 +10,8 @@
 
 #define OVERDUE_US 1000u /* an operation may end this long after its timeout */
 
+#define CLOCK_ERROR_US 10000u /* of right clocks, as they are read over the network */
+
 #define OPS_RESERVED 5u /* room in each history for the reads at the end */
 
 /* A version that an actor has seen. A CAS builds on it. */
@@ -159,6 +161,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return 0;
     }
     next->rec.rdev = a->op->id;
+    next->rec.expires_ns = 0;
+    next->ttl_ms = a->op->id % 2 * a->w->opts.ttl_ms;
     if (a->op->kind == HISTORY_TOUCH) {
         next->same_value = true;
         return 0;
@@ -312,6 +316,10 @@ static void op_start(struct workload_actor *a, enum history_kind kind)
     }
     a->op = history_add(&w->histories[a->key], kind, a->index,
                         kind == HISTORY_READ ? 0 : ++w->last_id, w->sim->now_us);
+    if (w->opts.ttl_ms != 0 && a->op->id % 2 == 1)
+        history_add(&w->histories[a->key], HISTORY_EXPIRE, a->index, 0,
+                    w->sim->now_us + w->opts.ttl_ms * 1000 - CLOCK_ERROR_US)
+            ->expect = a->op->id;
     a->started_us = w->sim->now_us;
     a->n_edits = 0;
     a->op->seen.list_known = want_value;

@@ -22,6 +22,7 @@ struct workload_opts {
     uint64_t think_us;       /* longest pause before an operation */
     size_t padding;          /* bytes after the ids in each value */
     bool then;               /* each write follows one of a key that nobody reads */
+    uint64_t ttl_ms;         /* writes with an odd id set this expiry; the others clear it */
     const char *const *keys; /* n_keys names; NULL: "key-0" and so on */
 };
 

@@ -105,6 +105,29 @@ static void entries_of_format_3_are_still_written_and_read(void **state)
     buf_fini(&bytes);
 }
 
+static void an_expiry_follows_the_links_in_records_and_entries(void **state)
+{
+    struct record r = plain, home = home_with(span_str("a linkid"));
+    struct alias alias = alias_to("team/b");
+    struct buf bytes = {0};
+    struct cursor c;
+    struct entry e;
+
+    (void)state;
+    r.expires_ns = home.expires_ns = 0x6162636465666768;
+    assert_int_equal(round_trip("record_v3_expiry", r, &bytes).expires_ns, r.expires_ns);
+    assert_int_equal(record_as_alias(&r, &alias).expires_ns, 0);
+    buf_clear(&bytes);
+    entry_of_record(&e, KEY, &home);
+    e.home = span_str("team/b");
+    entry_encode(&bytes, &e);
+    assert_golden("entry_v3_expiry", &bytes);
+    c = cursor_of(buf_span(&bytes));
+    assert_int_equal(entry_next(&c, &e), 1);
+    assert_true(e.group == GROUP && e.expires_ns == r.expires_ns);
+    buf_fini(&bytes);
+}
+
 static void impossible_links_are_refused(void **state)
 {
     struct alias to_tokens = {1, 1, 1, span_of("\0tokens", 7)}, good = alias_to("b");
@@ -318,6 +341,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_of_format_3_are_still_written_and_read),
         cmocka_unit_test(entries_of_format_3_are_still_written_and_read),
+        cmocka_unit_test(an_expiry_follows_the_links_in_records_and_entries),
         cmocka_unit_test(impossible_links_are_refused),
         cmocka_unit_test(a_token_cannot_have_others_make_its_alias),
         cmocka_unit_test(a_concealed_alias_names_no_key_and_stays_beyond_the_scope),

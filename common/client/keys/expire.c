@@ -26,14 +26,13 @@ bool expiry_is_due(int64_t expires_ns, struct time_reading now)
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
-    struct time_reading now = client_time(ctx);
-
     (void)cur_value;
-    if (!expiry_is_due(cur->expires_ns, now) || !key_rules(key_class_of(next->key))->expires)
+    if (!expiry_is_due(cur->expires_ns, client_time(ctx)) ||
+        !key_rules(key_class_of(next->key))->expires)
         return NOT_DUE;
     if (marker_is_moving(next->key, cur)) /* it holds the state of that move */
         return -EBUSY;
-    next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = (int64_t)now.now_us * 1000};
+    next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = cur->expires_ns};
     return 0;
 }
 

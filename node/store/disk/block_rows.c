@@ -66,7 +66,8 @@ void row_delete(struct rocks_batch *b, struct row_key key)
 
 int row_list(struct rocks *r, struct row_key after, struct row_key *out, unsigned cap)
 {
-    struct rocks_iter *it = rocks_iter_new(r, ROCKS_STATE);
+    const uint8_t next_kind = after.bytes[0] + 1;
+    struct rocks_iter *it = rocks_iter_below(r, ROCKS_STATE, span_of(&next_kind, 1));
     struct span from = span_of(after.bytes, after.len);
     unsigned n = 0;
     int err;
@@ -76,8 +77,6 @@ int row_list(struct rocks *r, struct row_key after, struct row_key *out, unsigne
     for (rocks_iter_seek(it, from); n < cap && rocks_iter_valid(it); rocks_iter_next(it)) {
         struct span key = rocks_iter_key(it);
 
-        if (key.data[0] != after.bytes[0])
-            break;
         if (key.len <= sizeof(after.bytes) && !span_eq(key, from))
             out[n++] = key_of((enum row_kind)key.data[0], key.data + 1, key.len - 1);
     }

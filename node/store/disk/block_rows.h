@@ -16,7 +16,7 @@
 #include "common/proto/block.h"
 #include "node/store/disk/rocks.h"
 
-enum row_kind { ROW_BYTES = 1, ROW_LOCATION, ROW_PACK, ROW_GARBAGE };
+enum row_kind { ROW_BYTES = 1, ROW_LOCATION, ROW_PACK, ROW_GARBAGE, ROW_EXPIRY /* expiries.h */ };
 
 struct row_key {
     uint8_t len;

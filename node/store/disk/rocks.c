@@ -75,6 +75,7 @@ struct rocks_batch {
 struct rocks_iter {
     struct rocks *rocks;
     rocksdb_iterator_t *it;
+    rocksdb_readoptions_t *bounded; /* or NULL */
 };
 
 /* --- errors ---------------------------------------------------------------------------- */
@@ -529,11 +530,26 @@ struct rocks_iter *rocks_iter_new(struct rocks *r, enum rocks_family family)
     return it;
 }
 
+struct rocks_iter *rocks_iter_below(struct rocks *r, enum rocks_family family, struct span end)
+{
+    struct rocks_iter *it = calloc(1, sizeof(*it));
+
+    if (it == NULL)
+        return NULL;
+    it->rocks = r;
+    it->bounded = rocksdb_readoptions_create();
+    rocksdb_readoptions_set_iterate_upper_bound(it->bounded, (const char *)end.data, end.len);
+    it->it = rocksdb_create_iterator_cf(r->db, it->bounded, r->families[family]);
+    return it;
+}
+
 void rocks_iter_free(struct rocks_iter *it)
 {
     if (it == NULL)
         return;
     rocksdb_iter_destroy(it->it);
+    if (it->bounded != NULL)
+        rocksdb_readoptions_destroy(it->bounded);
     free(it);
 }
 

@@ -135,6 +135,11 @@ int rocks_damage(struct rocks *r, struct err *why);
 
 /* A consistent view of one family; NULL without memory. Seek before any other call. */
 struct rocks_iter *rocks_iter_new(struct rocks *r, enum rocks_family family);
+/*
+ * The same for the keys below `end`, which is borrowed as long as it lives. Without a bound, the
+ * step beyond the last wanted key walks over all deleted keys that follow.
+ */
+struct rocks_iter *rocks_iter_below(struct rocks *r, enum rocks_family family, struct span end);
 void rocks_iter_free(struct rocks_iter *it);
 void rocks_iter_seek(struct rocks_iter *it, struct span key);
 bool rocks_iter_valid(struct rocks_iter *it);

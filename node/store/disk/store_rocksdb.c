@@ -10,7 +10,7 @@
  *   DIR/damaged*      damaged stores, set aside  set_aside.c
  *   DIR/values/XX/ID  large values, packs        value_file.c
  *   DIR/db            RocksDB, three families:   rocks.c
- *       state   the node's own values, "format", and blocks (blocks.h)
+ *       state   the node's own values, "format", blocks (blocks.h) and expiries (expiries.h)
  *       meta    key -> where the value is (below), then the record. Listings and version reads
  *               need nothing else
  *       data    key -> u64 id, then the bytes of an inline value
@@ -33,6 +33,8 @@
 #include "common/proto/record.h"
 #include "node/store/data_dir.h"
 #include "node/store/disk/blocks.h"
+#include "node/store/disk/expiries.h"
+#include "node/store/expiry_row.h"
 
 /*
  * After so many tends in a row, WATCH_PERIOD_US apart, the library should have noticed that there
@@ -105,6 +107,7 @@ struct occupant {
     struct where where;
     size_t record_len;   /* 0: the key is absent */
     uint64_t inline_len; /* of a value in the tables */
+    int64_t expires_ns;  /* under which it is indexed */
 };
 
 static int get_occupant(struct disk *s, struct span key, struct occupant *out)
@@ -115,6 +118,7 @@ static int get_occupant(struct disk *s, struct span key, struct occupant *out)
     struct record rec;
 
     out->record_len = found.len;
+    out->expires_ns = expiry_of_stored(key, found);
     if (out->where.place == PLACE_INLINE && record_decode(found, key, &rec) == 0)
         out->inline_len = rec.size;
     rocks_slice_fini(&row);
@@ -219,13 +223,14 @@ struct move {
     struct where now;
 };
 
-/* Adds a key's rows of both families. 0, or -ENOMEM and nothing is added. */
+/* Adds a key's rows of all families. 0, or -ENOMEM and nothing is added. */
 static int add_key(struct rocks_batch *batch, const struct store_put *p, struct move m)
 {
     struct buf where = {0};
 
     where_encode(&where, m.now);
-    if (where.err < 0) {
+    if (where.err < 0 ||
+        expiries_change(batch, p->key, m.old.expires_ns, expiry_of_stored(p->key, p->record)) < 0) {
         buf_fini(&where);
         return -ENOMEM;
     }
@@ -353,11 +358,14 @@ static int disk_drop_many(struct store *base, const struct span *keys, unsigned 
     batch = rocks_batch_new(s->rocks);
     if (batch == NULL)
         return -ENOMEM;
-    for (unsigned i = 0; i < n; i++) {
+    err = 0;
+    for (unsigned i = 0; err == 0 && i < n; i++) {
         rocks_batch_delete(batch, ROCKS_META, keys[i]);
         rocks_batch_delete(batch, ROCKS_DATA, keys[i]);
+        err = expiries_change(batch, keys[i], old[i].expires_ns, 0);
     }
-    err = disk_write(s, batch);
+    if (err == 0)
+        err = disk_write(s, batch);
     rocks_batch_free(batch);
     for (unsigned i = 0; err == 0 && i < n; i++)
         if (old[i].where.place == PLACE_FILE)
@@ -707,6 +715,8 @@ const struct store_ops disk_ops = {
     .drop = disk_drop,
     .drop_many = disk_drop_many,
     .compact = disk_compact,
+    .expiries_list = disk_expiries_list,
+    .expiries_drop = disk_expiries_drop,
     .file_begin = disk_file_begin,
     .file_write = value_file_write,
     .file_finish = value_file_finish,

@@ -14,6 +14,15 @@
 /* A record may grow by so many bytes without memory: by the id of one more operation, say. */
 #define SLACK "16"
 
+/* Defines a function that takes a key out of the index of expiries. */
+#define UNINDEX                                                                                    \
+    "local function unindex(key)\n"                                                                \
+    "  local time = redis.call('HGET', 'kvfs:expiry', key)\n"                                      \
+    "  if not time then return end\n"                                                              \
+    "  redis.call('HDEL', 'kvfs:expiry', key)\n"                                                   \
+    "  redis.call('ZREM', 'kvfs:expiries', time .. key)\n"                                         \
+    "end\n"
+
 #define PUT                                                                                        \
     "local key, where, mode = ARGV[3], ARGV[4], ARGV[6]\n"                                         \
     "local r, v = 'kvfs:r:' .. key, 'kvfs:v:' .. key\n"                                            \
@@ -35,21 +44,28 @@
     "  redis.call('DEL', v)\n"                                                                     \
     "end\n"                                                                                        \
     "local added = redis.call('ZADD', 'kvfs:keys', 0, key)\n"                                      \
+    "unindex(key)\n"                                                                               \
+    "if ARGV[8] ~= '' then\n"                                                                      \
+    "  redis.call('HSET', 'kvfs:expiry', key, ARGV[8])\n"                                          \
+    "  redis.call('ZADD', 'kvfs:expiries', 0, ARGV[8] .. key)\n"                                   \
+    "end\n"                                                                                        \
     "if mode == 'file' then redis.call('SREM', 'kvfs:loose', string.sub(where, 2)) end\n"          \
     "if place == 2 and #old >= 49 and mode ~= 'keep' then\n"                                       \
     "  redis.call('SADD', 'kvfs:loose', string.sub(old, 2, 49))\n"                                 \
     "end\n"                                                                                        \
-    "if old and ARGV[8] ~= '1' then old = string.sub(old, 1, 49) end\n"                            \
+    "if old and ARGV[9] ~= '1' then old = string.sub(old, 1, 49) end\n"                            \
     "return {" COUNTED ", added, old}\n"
-static const char put[] = GUARD PUT;
-static const char put_essential[] = GUARD LIGHT PUT;
+static const char put[] = GUARD UNINDEX PUT;
+static const char put_essential[] = GUARD UNINDEX LIGHT PUT;
 
 static const char drop[] =
-    GUARD "local out = {0, 0}\n"
+    GUARD UNINDEX
+          "local out = {0, 0}\n"
           "for i = 3, #ARGV - 1 do\n"
           "  local r = 'kvfs:r:' .. ARGV[i]\n"
           "  local old = redis.call('GET', r)\n"
           "  redis.call('DEL', r, 'kvfs:v:' .. ARGV[i])\n"
+          "  unindex(ARGV[i])\n"
           "  out[2] = out[2] + redis.call('ZREM', 'kvfs:keys', ARGV[i])\n"
           "  if old and string.byte(old) == 2 and #old >= 49 then\n"
           "    redis.call('SADD', 'kvfs:loose', string.sub(old, 2, 49))\n"
@@ -132,6 +148,13 @@ static const char blocks_list[] = GUARD
     "local from = '(' .. ARGV[3]\n"
     "return {seq, redis.call('ZRANGEBYLEX', 'kvfs:blocks', from, '+', 'LIMIT', 0, ARGV[4])}\n";
 
+static const char expiries_list[] = GUARD
+    "local from, to = '(' .. ARGV[3], '(' .. ARGV[4]\n"
+    "return {seq, redis.call('ZRANGEBYLEX', 'kvfs:expiries', from, to, 'LIMIT', 0, ARGV[5])}\n";
+
+static const char expiries_drop[] = GUARD "redis.call('ZREM', 'kvfs:expiries', ARGV[3])\n"
+                                          "return {" COUNTED "}\n";
+
 static const char probe[] = GUARD LIGHT "return {" COUNTED "}\n";
 
 static const char take[] =
@@ -181,6 +204,8 @@ const char *redis_script_text(enum redis_script script)
         [REDIS_BLOCKS_LIST] = blocks_list,
         [REDIS_PUT_ESSENTIAL] = put_essential,
         [REDIS_BLOCKS_PUT_ESSENTIAL] = blocks_put_essential,
+        [REDIS_EXPIRIES_LIST] = expiries_list,
+        [REDIS_EXPIRIES_DROP] = expiries_drop,
         [REDIS_PROBE] = probe,
         [REDIS_TAKE] = take,
         [REDIS_AGAIN] = again,

@@ -12,6 +12,8 @@
  *   kvfs:loose    set of the (ID, size) of large values that no record names
  *   kvfs:blocks   sorted set of the references of all blocks, every score 0
  *   kvfs:b:REF    a block
+ *   kvfs:expiries sorted set of the rows of expiry_row.h, every score 0
+ *   kvfs:expiry   hash: the time in each key's row, by which a change finds it
  *   kvfs:state    hash of the node's own values
  *
  *   where:  0            nowhere: tombstones and empty values
@@ -32,10 +34,10 @@
  */
 enum redis_script {
     /*
-     * key, where, record, mode, value, "1" to get the old record. Mode: "value" inline, "file",
-     * "none", or "keep" what is there (KVFSNONE: there is nothing; KVFSDAMAGED). Also answers how
-     * many keys it added, and the old record with its where, or only as many bytes of it as where
-     * can take.
+     * key, where, record, mode, value, expiry or "", "1" to get the old record. Mode: "value"
+     * inline, "file", "none", or "keep" what is there (KVFSNONE: there is nothing; KVFSDAMAGED).
+     * Also answers how many keys it added, and the old record with its where, or only as many bytes
+     * of it as where can take.
      */
     REDIS_PUT,
     REDIS_DROP,        /* keys, "1" as of PUT. Answers as PUT: keys removed, the old records */
@@ -51,6 +53,8 @@ enum redis_script {
     REDIS_BLOCKS_LIST, /* reference, how many; answers a list of those after it */
     REDIS_PUT_ESSENTIAL, /* this and the next: the same, but also beyond maxmemory */
     REDIS_BLOCKS_PUT_ESSENTIAL,
+    REDIS_EXPIRIES_LIST, /* after, before, how many; answers a list of rows */
+    REDIS_EXPIRIES_DROP, /* row */
     REDIS_PROBE,
     REDIS_TAKE,  /* old token, session, fields of kvfs:owner. KVFSMOVED; answers key count */
     REDIS_AGAIN, /* token, number, lowest seq, run_id. KVFSLOST, KVFSTAKEN; answers as TAKE */

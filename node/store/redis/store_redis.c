@@ -19,6 +19,7 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "node/store/data_dir.h"
+#include "node/store/expiry_row.h"
 #include "node/store/redis/parallel_put.h"
 #include "node/store/redis/redis_blocks.h"
 #include "node/store/redis/redis_claim.h"
@@ -273,7 +274,8 @@ static int redis_put(struct store *base, struct span key, struct span record, st
 {
     struct redis *s = redis_of(base);
     const char *mode = keep ? "keep" : file != NULL ? "file" : value.len > 0 ? "value" : "none";
-    struct buf where = {0};
+    int64_t expires_ns = expiry_of_stored(key, record);
+    struct buf where = {0}, expiry = {0};
     int err;
 
     assert(value.len == 0 || (file == NULL && !keep));
@@ -282,11 +284,15 @@ static int redis_put(struct store *base, struct span key, struct span record, st
     buf_u8(&where, file != NULL ? REDIS_PIECES : value.len > 0 ? REDIS_INLINE : REDIS_NOWHERE);
     if (file != NULL)
         buf_add_span(&where, redis_file_name(file));
-    err = where.err;
+    if (expires_ns != 0)
+        expiry_row_add(&expiry, expires_ns, (struct span){0});
+    err = where.err < 0 ? where.err : expiry.err;
     if (err == 0)
         err = change_keys(s, store_key_is_essential(key) ? REDIS_PUT_ESSENTIAL : REDIS_PUT, 1,
-                          (struct span[]){key, buf_span(&where), record, span_str(mode), value}, 5,
-                          1, keep);
+                          (struct span[]){key, buf_span(&where), record, span_str(mode), value,
+                                          buf_span(&expiry)},
+                          6, 1, keep);
+    buf_fini(&expiry);
     buf_fini(&where);
     if (err == 0 && file != NULL)
         redis_file_keep(file);
@@ -357,6 +363,45 @@ static int redis_view_get(struct store *base, struct store_iter *view, struct sp
         *out = then;
     store_item_fini(&now);
     buf_fini(&stored);
+    return err;
+}
+
+/* --- expiries --------------------------------------------------------------------------------- */
+
+static int expiries_list(struct store *base, struct span after, struct span before, unsigned cap,
+                         struct buf *out)
+{
+    const struct redis_reply *rows;
+    struct redis_reply *r;
+    char count[16];
+    size_t n;
+    int err;
+
+    (void)snprintf(count, sizeof(count), "%u", cap);
+    err = redis_pool_run(redis_of(base)->pool, REDIS_EXPIRIES_LIST,
+                         (struct span[]){after, before, span_str(count)}, 3, &r, NULL);
+    if (err < 0)
+        return err;
+    rows = redis_reply_at(r, 1);
+    n = redis_reply_len(rows);
+    for (size_t i = 0; err == 0 && i < n; i++) {
+        struct span row = redis_reply_bytes(redis_reply_at(rows, i));
+
+        if (row.len <= UINT16_MAX)
+            buf_bytes16(out, row);
+        err = row.len <= UINT16_MAX ? out->err : -EBADMSG;
+    }
+    redis_reply_free(r);
+    return err < 0 ? err : (int)n;
+}
+
+static int expiries_drop(struct store *base, struct span row)
+{
+    struct redis_reply *r;
+    int err = redis_pool_run(redis_of(base)->pool, REDIS_EXPIRIES_DROP, &row, 1, &r, NULL);
+
+    if (err == 0)
+        redis_reply_free(r);
     return err;
 }
 
@@ -571,6 +616,8 @@ static const struct store_ops redis_ops = {
     .put_many = redis_put_many,
     .drop = redis_drop,
     .drop_many = redis_drop_many,
+    .expiries_list = expiries_list,
+    .expiries_drop = expiries_drop,
     .file_begin = redis_file_begin,
     .file_write = redis_file_write,
     .file_finish = redis_file_finish,

@@ -1,0 +1,179 @@
+/* test_store_expiries.c - the index of expiries in every kind of store. */
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "common/proto/key_class.h"
+#include "common/proto/record.h"
+#include "node/store/disk/store_open.h"
+#include "node/store/expiry_row.h"
+#include "node/store/redis/store_redis.h"
+#include "tests/lib/redis_server.h"
+#include "tests/lib/rng.h"
+#include "tests/lib/stores.h"
+
+#define N_KEYS 20U
+#define N_TIMES 6
+#define TIME_STEP INT64_C(0x7fffff0001) /* changes bytes at both ends */
+
+enum kind { MEMORY, DISK, REDIS };
+
+struct fixture {
+    enum kind kind;
+    char dir[64];
+    struct redis_server redis;
+    struct redis_url url;
+    struct store *s;
+};
+
+/* Opens the store, or closes and opens it. One in memory stays as it is. */
+static void reopen(struct fixture *f)
+{
+    struct store_redis_opts opts = {
+        .url = &f->url, .dir = f->dir, .node_id = "n", .mode = STORE_FSYNC_NEVER};
+    bool fresh, distrusted;
+    struct err err;
+
+    if (f->kind == MEMORY)
+        return;
+    close_store(&f->s);
+    if ((f->kind == REDIS
+             ? store_redis_open(&opts, &f->s, &fresh, &distrusted, &err)
+             : store_rocksdb_open(f->dir, "n", opts.mode, &f->s, &fresh, &distrusted, &err)) < 0)
+        fail_msg("%s", err.msg);
+}
+
+static int setup(void **state)
+{
+    static const char *const no_sync[] = {"--appendfsync", "no", NULL};
+    struct fixture *f = *state;
+    char path[128];
+
+    assert_non_null(mkdtemp(f->dir));
+    if (f->kind == REDIS) {
+        (void)snprintf(path, sizeof(path), "%s/server", f->dir);
+        redis_server_start(&f->redis, path, no_sync);
+        f->url = redis_server_url(&f->redis);
+    } else if (f->kind == MEMORY) {
+        assert_int_equal(store_memory_open(&f->s), 0);
+    }
+    reopen(f);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+
+    close_store(&f->s);
+    redis_server_kill(&f->redis, SIGKILL);
+    redis_url_fini(&f->url);
+    remove_tree(f->dir);
+    return 0;
+}
+
+static void put(struct store *s, struct span key, int64_t expires_ns)
+{
+    struct record rec = {.version = {1, 1}, .generation = 1, .expires_ns = expires_ns};
+    struct buf bytes = {0};
+
+    record_encode(&bytes, key, &rec);
+    assert_int_equal(put_bytes(s, key, buf_span(&bytes), (struct span){0}), 0);
+    buf_fini(&bytes);
+}
+
+/* Returns the rows before that time, which it lists three at a time. */
+static struct buf rows_before(struct store *s, int64_t end_ns)
+{
+    struct buf rows = {0}, after = {0}, before = {0};
+    int n;
+
+    expiry_row_add(&after, 0, (struct span){0});
+    expiry_row_add(&before, end_ns, (struct span){0});
+    do {
+        n = s->ops->expiries_list(s, buf_span(&after), buf_span(&before), 3, &rows);
+        assert_in_range(n, 0, 3);
+        for (struct cursor c = cursor_of(buf_span(&rows)); cursor_left(&c) > 0;) {
+            buf_clear(&after);
+            buf_add_span(&after, cursor_bytes16(&c));
+        }
+    } while (n == 3);
+    buf_fini(&after);
+    buf_fini(&before);
+    return rows;
+}
+
+static void assert_agrees(struct store *s, const int64_t *model, int64_t end_ns)
+{
+    struct buf rows = rows_before(s, end_ns);
+    struct cursor c = cursor_of(buf_span(&rows));
+
+    for (int64_t time = TIME_STEP; time < end_ns; time += TIME_STEP) {
+        for (unsigned i = 0; i < N_KEYS; i++) {
+            struct span row = model[i] == time ? cursor_bytes16(&c) : (struct span){0};
+
+            assert_true(model[i] != time ||
+                        (expiry_row_time(row) == time &&
+                         span_eq(expiry_row_key(row), span_of(&(uint8_t){0x70 + i}, 1))));
+        }
+    }
+    assert_int_equal(cursor_left(&c), 0);
+    buf_fini(&rows);
+}
+
+static void the_index_follows_puts_and_drops(void **state)
+{
+    struct fixture *f = *state;
+    int64_t model[N_KEYS] = {0};
+    struct rng rng = {1};
+
+    for (unsigned step = 1; step <= 200; step++) {
+        unsigned i = (unsigned)rng_below(&rng, N_KEYS);
+        uint8_t name = (uint8_t)(0x70 + i);
+
+        model[i] = TIME_STEP * (int64_t)rng_below(&rng, N_TIMES);
+        if (model[i] == 0 && rng_chance(&rng, 500))
+            assert_int_equal(f->s->ops->drop(f->s, span_of(&name, 1)), 0);
+        else
+            put(f->s, span_of(&name, 1), model[i]);
+        if (step % 100 == 0)
+            reopen(f);
+        assert_agrees(f->s, model, TIME_STEP * (int64_t)rng_between(&rng, 1, N_TIMES));
+    }
+}
+
+static void a_snapshot_is_not_indexed_and_a_row_can_be_dropped(void **state)
+{
+    struct fixture *f = *state;
+    struct buf key = {0}, rows;
+    struct cursor c;
+
+    key_derive(&key, KEY_SNAPSHOT, 1, span_str("k"));
+    put(f->s, buf_span(&key), TIME_STEP);
+    put(f->s, span_str("k"), TIME_STEP);
+    rows = rows_before(f->s, INT64_MAX);
+    c = cursor_of(buf_span(&rows));
+    assert_int_equal(f->s->ops->expiries_drop(f->s, cursor_bytes16(&c)), 0);
+    assert_int_equal(cursor_left(&c), 0);
+    buf_fini(&rows);
+    assert_int_equal(rows_before(f->s, INT64_MAX).len, 0);
+    buf_fini(&key);
+}
+
+#define FIXTURE(k) (&(struct fixture){.kind = (k), .dir = "/tmp/test-store-expiries-XXXXXX"})
+#define IN(k, test) ((struct CMUnitTest){#k ": " #test, test, setup, teardown, FIXTURE(k)})
+#define IN_ALL(test) IN(MEMORY, test), IN(DISK, test), IN(REDIS, test)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        IN_ALL(the_index_follows_puts_and_drops),
+        IN_ALL(a_snapshot_is_not_indexed_and_a_row_can_be_dropped),
+    };
+
+    return cmocka_run_group_tests_name("store_expiries", tests, NULL, NULL);
+}
