@@ -12,8 +12,8 @@
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
 
-#define FORMAT_FILE 1u
-#define FORMAT_LINK 2u /* with copy_of. Archives without hard links stay readable by 0.2.0 */
+/* A member's format is 1 plus these bits. Archives that use none stay readable by 0.2.0. */
+enum member_fields { HAS_COPY_OF = 1, HAS_EXPIRY = 2, MEMBER_FIELDS = HAS_COPY_OF | HAS_EXPIRY };
 
 static bool is_users_xattr(struct span name)
 {
@@ -47,7 +47,8 @@ int member_encode(struct buf *out, const struct tar_member *m)
     enum attr_kind kind;
     int rc;
 
-    buf_u8(&bytes, m->copy_of.len > 0 ? FORMAT_LINK : FORMAT_FILE);
+    buf_u8(&bytes,
+           1 + (m->copy_of.len > 0 ? HAS_COPY_OF : 0) + (m->rec.expires_ns != 0 ? HAS_EXPIRY : 0));
     buf_bytes16(&bytes, m->key);
     buf_u64(&bytes, m->rec.size);
     buf_u32(&bytes, m->rec.mode);
@@ -60,6 +61,8 @@ int member_encode(struct buf *out, const struct tar_member *m)
     buf_bytes16(&bytes, m->symlink);
     if (m->copy_of.len > 0)
         buf_bytes16(&bytes, m->copy_of);
+    if (m->rec.expires_ns != 0)
+        buf_u64(&bytes, (uint64_t)m->rec.expires_ns);
     for (size_t pos = 0; attr_next(m->rec.attrs, &pos, &kind, &name, &value) == 1;)
         if (member_keeps_attr(kind, name, value))
             attr_add(&bytes, kind, name, value);
@@ -87,9 +90,9 @@ static int decode_fields(struct span fields, struct tar_member *out)
 {
     struct cursor c = cursor_of(fields);
     struct tar_member m = {0};
-    unsigned format = cursor_u8(&c);
+    unsigned has = cursor_u8(&c) - 1U;
 
-    if (format != FORMAT_FILE && format != FORMAT_LINK)
+    if (has > MEMBER_FIELDS)
         return -EPROTO;
     m.key = cursor_bytes16(&c);
     m.rec.size = cursor_u64(&c);
@@ -101,9 +104,14 @@ static int decode_fields(struct span fields, struct tar_member *out)
     m.rec.ctime_ns = (int64_t)cursor_u64(&c);
     m.rec.atime_ns = (int64_t)cursor_u64(&c);
     m.symlink = cursor_bytes16(&c);
-    if (format == FORMAT_LINK) {
+    if (has & HAS_COPY_OF) {
         m.copy_of = cursor_bytes16(&c);
         if (key_check(m.copy_of) < 0 || m.rec.size > 0)
+            return -EBADMSG;
+    }
+    if (has & HAS_EXPIRY) {
+        m.rec.expires_ns = (int64_t)cursor_u64(&c);
+        if (m.rec.expires_ns <= 0)
             return -EBADMSG;
     }
     m.rec.attrs = cursor_bytes(&c, cursor_left(&c));

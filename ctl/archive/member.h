@@ -15,7 +15,7 @@
 /* All bytes are borrowed. */
 struct tar_member {
     struct span key;
-    struct record rec;   /* only size, mode, owner, device number, times and attrs */
+    struct record rec;   /* only size, mode, owner, device number, times, expiry and attrs */
     struct span symlink; /* unless empty, this is the value, and the member has no data */
     struct span copy_of; /* of a hard link: the key of an earlier member, which has all the rest */
 };

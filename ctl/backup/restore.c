@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/client/keys/expire.h"
 #include "common/proto/rename_note.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/upload.h"
@@ -44,7 +45,7 @@ struct restore {
     struct span prefix;
     bool overwrite;
     uint64_t seed;
-    uint64_t n_existing, n_broken_links;
+    uint64_t n_existing, n_broken_links, n_expired;
     /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
     struct link_table stand_ins;
     bool copies_links; /* the user was told that the cluster has no hard links */
@@ -92,6 +93,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->rec.ctime_ns = rec->ctime_ns;
     next->rec.atime_ns = rec->atime_ns;
     next->rec.attrs = rec->attrs;
+    next->rec.expires_ns = rec->expires_ns;
     next->patch = &w->patch;
     next->replaces = true;
     return 0;
@@ -141,6 +143,7 @@ static void start_link(struct restore *r, const struct tar_member *m, const stru
     struct key_write *w = push_write(r, m->key);
     int rc;
 
+    w->rec.rec.expires_ns = file->expires_ns;
     buf_add_span(&w->link_to, m->copy_of);
     w->link = (struct link_args){.from = buf_span(&w->link_to),
                                  .to = w->args.key,
@@ -193,6 +196,9 @@ static int finish_write(struct restore *r, int rc)
     } else if (w->rc == -EEXIST) {
         r->n_existing++;
         r->from.progress->n_bytes -= w->n_bytes;
+    } else if (w->rc == -ENOENT &&
+               w->rec.rec.expires_ns != 0) { /* the file to be linked, just now */
+        r->n_expired++;
     } else if (rc == 0) {
         *r->from.err = w->why;
         rc = output_blame_key(r->from.err, w->rc, w->args.key);
@@ -318,6 +324,10 @@ static int restore_member(struct restore *r, const struct tar_member *member)
     m->copy_of = key_here(r, m->copy_of);
     if (!span_has_prefix(m->key, r->prefix) || span_eq(m->key, m->copy_of))
         return 0;
+    if (expiry_is_due(m->rec.expires_ns, cluster_now(r->from.cluster))) {
+        r->n_expired++;
+        return 0;
+    }
     while (window_is_full(&r->window) || r->n_bytes_writing > WRITE_BYTES_MAX ||
            is_writing(r, m->key) || is_writing(r, m->copy_of))
         rc = finish_write(r, rc);
@@ -401,12 +411,18 @@ static int report(const struct ctl *ctl, const struct restore *r, const char *ve
 
     if (!ctl->json) {
         progress_print(r->from.progress, stdout, verb);
+        if (r->n_expired > 0)
+            printf("Left out %" PRIu64 " keys that have expired since.\n", r->n_expired);
         return 0;
     }
     json_begin(&j, '{');
     progress_json(r->from.progress, &j);
     json_key(&j, "skipped");
     json_u64(&j, r->n_existing + r->n_broken_links);
+    if (r->n_expired > 0) {
+        json_key(&j, "expired");
+        json_u64(&j, r->n_expired);
+    }
     json_end(&j, '}');
     return output_json(stdout, &j);
 }

@@ -2,6 +2,7 @@
 #include "ctl/snapshot/differences.h"
 
 #include "common/client/capture/copy.h"
+#include "common/client/keys/expire.h"
 #include "common/proto/key_class.h"
 #include "ctl/archive/member.h"
 #include "ctl/base/output.h"
@@ -14,6 +15,12 @@ struct side {
     size_t at;
 };
 
+/* A snapshot keeps a key beyond its expiry, but restoring that would only have it deleted again. */
+static bool counts(const struct comparison_args *args, const struct record *rec)
+{
+    return record_is_live(rec) && !expiry_is_due(rec->expires_ns, cluster_now(args->cluster));
+}
+
 /* Sets *out to the side's next live row, or NULL at its end. */
 static int peek(const struct comparison_args *args, struct side *s, const struct cut_row **out,
                 struct err *err)
@@ -23,7 +30,7 @@ static int peek(const struct comparison_args *args, struct side *s, const struct
     for (*out = NULL; rc == 0;) {
         struct cut_page previous = s->page;
 
-        while (s->at < s->page.n && !record_is_live(&s->page.rows[s->at].rec.rec))
+        while (s->at < s->page.n && !counts(args, &s->page.rows[s->at].rec.rec))
             s->at++;
         if (s->at < s->page.n)
             *out = &s->page.rows[s->at];
@@ -63,8 +70,8 @@ static int same_bytes(struct cluster *cluster, const struct name_pair *p, bool *
 static bool same_attributes(const struct record *a, const struct record *b)
 {
     return a->size == b->size && a->mode == b->mode && a->uid == b->uid && a->gid == b->gid &&
-           a->mtime_ns == b->mtime_ns && span_eq(a->attrs, b->attrs) &&
-           member_device(a) == member_device(b);
+           a->mtime_ns == b->mtime_ns && a->expires_ns == b->expires_ns &&
+           span_eq(a->attrs, b->attrs) && member_device(a) == member_device(b);
 }
 
 static int compare(const struct comparison_args *args, struct name_pair *p, struct err *err)

@@ -68,6 +68,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->rec.ctime_ns = (int64_t)cluster_now(c->r->cluster).now_us * 1000;
     next->rec.atime_ns = rec->atime_ns;
     next->rec.attrs = rec->attrs;
+    next->rec.expires_ns = rec->expires_ns;
     next->patch = &c->patch;
     next->replaces = true;
     return 0;

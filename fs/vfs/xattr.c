@@ -2,9 +2,9 @@
  * xattr.c - extended attributes, kept in the record beside the value. The kernel checks the
  * privileges that each namespace needs, except for listing.
  *
- * Names that begin with user.kvfs. are answered by the mount: the version that the cluster has, and
- * the nodes that keep the key. They are not listed, so that programs which copy attributes leave
- * them alone, and cannot be set.
+ * Names that begin with user.kvfs. are answered by the mount: the version and the expiry that the
+ * cluster has, and the nodes that keep the key. They are not listed, so that programs which copy
+ * attributes leave them alone, and cannot be set.
  */
 #include "fs/vfs/impl.h"
 
@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "common/base/date.h"
 #include "common/base/limits.h"
 #include "fs/base/acl.h"
 #include "fs/file/file.h"
@@ -163,24 +164,43 @@ static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
     return err;
 }
 
-/* The same text as in the ETag of GET. */
-static int get_version(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
+/* These append the same text as the headers ETag and Kvfs-Expires have. 0 or -ENODATA. */
+typedef int record_text_fn(const struct record *rec, struct buf *out);
+
+static int version_text(const struct record *rec, struct buf *out)
+{
+    char text[BALLOT_TEXT_LEN];
+
+    ballot_text(rec->version, text);
+    buf_add_str(out, text);
+    return 0;
+}
+
+static int expiry_text(const struct record *rec, struct buf *out)
+{
+    char text[LIST_DATE_LEN];
+
+    if (rec->expires_ns == 0)
+        return -ENODATA;
+    list_date(rec->expires_ns, text);
+    buf_add_str(out, text);
+    return 0;
+}
+
+static int get_of_record(struct fs *fs, struct caller *who, uint64_t id, record_text_fn *text,
+                         struct buf *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct read_result res = {0};
-    char text[BALLOT_TEXT_LEN];
     int err = in != NULL ? read_record(fs, who, in, &res) : -ESTALE;
 
     inode_put(fs->inodes, in);
     if (err == -ENOENT || (err == 0 && !record_is_live(&res.rec.rec)))
         err = -ENODATA;
-    if (err == 0) {
-        ballot_text(res.rec.rec.version, text);
-        buf_add_str(out, text);
-        err = out->err;
-    }
+    if (err == 0)
+        err = text(&res.rec.rec, out);
     read_result_fini(&res);
-    return err;
+    return err < 0 ? err : out->err;
 }
 
 static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *name,
@@ -189,7 +209,9 @@ static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *n
     name += strlen(OWN_PREFIX);
     if (strcmp(name, "replicas") == 0)
         return get_replicas(fs, id, out);
-    return strcmp(name, "version") == 0 ? get_version(fs, who, id, out) : -ENODATA;
+    if (strcmp(name, "expires") == 0)
+        return get_of_record(fs, who, id, expiry_text, out);
+    return strcmp(name, "version") == 0 ? get_of_record(fs, who, id, version_text, out) : -ENODATA;
 }
 
 int xattr_show_value(struct span list, const char *name, struct buf *out)

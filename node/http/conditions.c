@@ -127,20 +127,6 @@ void http_date(int64_t ns, char out[HTTP_DATE_LEN])
         out[0] = '\0';
 }
 
-void list_date(int64_t ns, char out[LIST_DATE_LEN])
-{
-    time_t t = (time_t)whole_seconds(ns);
-    int64_t part = ns % 1000000000;
-    struct tm tm;
-    size_t n;
-
-    if (part < 0)
-        part += 1000000000;
-    /* 64 bits of nanoseconds end in 2262, so this always succeeds. */
-    n = gmtime_r(&t, &tm) == NULL ? 0 : strftime(out, LIST_DATE_LEN, "%Y-%m-%dT%H:%M:%S", &tm);
-    (void)snprintf(out + n, LIST_DATE_LEN - n, ".%09" PRId64 "Z", part);
-}
-
 int http_date_parse(const char *s, int64_t *out)
 {
     static const char *const forms[] = {"%a, %d %b %Y %H:%M:%S GMT", "%A, %d-%b-%y %H:%M:%S GMT",

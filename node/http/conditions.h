@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 
+#include "common/base/date.h"
 #include "common/base/err.h"
 #include "common/proto/record.h"
 
@@ -64,9 +65,6 @@ unsigned range_resolve(const struct range *r, uint64_t size, uint64_t *offset, u
 /* Writes a time like "Sun, 06 Nov 1994 08:49:37 GMT"; "" if it cannot be written so. */
 #define HTTP_DATE_LEN 30
 void http_date(int64_t ns, char out[HTTP_DATE_LEN]);
-/* Writes a time like "1994-11-06T08:49:37.000000000Z", as listings show it (RFC 3339). */
-#define LIST_DATE_LEN 40
-void list_date(int64_t ns, char out[LIST_DATE_LEN]);
 /* Parses an HTTP date into seconds since the epoch. Returns 0 or -EINVAL. */
 int http_date_parse(const char *s, int64_t *out);
 
