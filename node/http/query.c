@@ -94,3 +94,20 @@ int query_bytes(struct query_param *plain, struct query_param *coded, struct spa
     *out = buf_span(&plain->value);
     return 0;
 }
+
+int query_number(const struct query_param *p, uint32_t max, uint32_t *out, struct err *why)
+{
+    uint64_t n = 0;
+
+    if (!p->given)
+        return 0;
+    for (size_t i = 0; i < p->value.len && n <= max; i++) {
+        unsigned d = p->value.data[i] - (unsigned)'0';
+
+        n = d > 9 ? UINT64_MAX : n * 10 + d;
+    }
+    if (n == 0 || n > max)
+        return err_set(why, -EINVAL, "%s is a number from 1 to %u", p->name, (unsigned)max);
+    *out = (uint32_t)n;
+    return 0;
+}

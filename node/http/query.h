@@ -28,5 +28,7 @@ void query_fini(struct query_param *params, unsigned n);
  */
 int query_bytes(struct query_param *plain, struct query_param *coded, struct span *out,
                 struct err *why);
+/* Reads a decimal number from 1 to max, if it is given. Returns 0, or -EINVAL with the reason. */
+int query_number(const struct query_param *p, uint32_t max, uint32_t *out, struct err *why);
 
 #endif

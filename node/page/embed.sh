@@ -1,7 +1,7 @@
 #!/bin/bash
 # embed.sh FILE... - prints the C source of the table in node/routes/page_files.h.
 set -euo pipefail
-declare -A types=([html]=text/html [css]=text/css [js]=text/javascript [svg]=image/svg+xml)
+declare -A types=([html]=text/html [css]=text/css [js]=text/javascript [json]=application/json [svg]=image/svg+xml)
 
 echo '#include "node/routes/page_files.h"'
 echo 'const struct page_file page_files[] = {'

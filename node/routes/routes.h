@@ -6,11 +6,15 @@
 #include "node/http/conditions.h"
 #include "node/http/query.h"
 #include "node/routes/service.h"
+#include "node/routes/write_query.h"
 
 /* routes_kv.c: /kv/{key}; passes writes on to routes_write.c */
 route_begin_fn kv_begin, kv_write_begin;
-/* routes_list.c: /kv */
-route_begin_fn list_begin;
+/* routes_transfer.c: the copies and moves among those. Takes key and query. */
+struct task *kv_transfer_begin(struct service *s, struct exchange *x, struct buf key,
+                               struct write_query query);
+/* routes_list.c: /kv; passes DELETE on to routes_delete_prefix.c */
+route_begin_fn list_begin, delete_prefix_begin;
 /* routes_snapshots.c: /snapshots */
 route_begin_fn snapshots_begin;
 /* routes_replica.c: POST /replica, GET /replica/{key} */
@@ -29,8 +33,8 @@ route_begin_fn replicas_begin, health_begin, ready_begin;
 route_begin_fn status_begin, status_begin_relay, ring_begin, ring_begin_layout;
 /* routes_metrics.c: /metrics */
 route_begin_fn metrics_begin;
-/* routes_page.c: /, /page/{file} */
-route_begin_fn page_begin_index, page_begin;
+/* routes_page.c: /, /page/{file}, /openapi.json */
+route_begin_fn page_begin_index, page_begin, page_begin_openapi;
 
 /*
  * Decodes the key in a path and checks that this node serves it: with --no-forward it must store
@@ -39,7 +43,19 @@ route_begin_fn page_begin_index, page_begin;
 bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct buf *key);
 /* Copies the condition headers. Returns false if it has replied 400 or 503. */
 bool kv_take_conditions(struct exchange *x, struct conditions *out);
-/* Adds ETag and Last-Modified, if the record is live. */
+/* The same for Kvfs-Source-If-Match and Kvfs-Source-If-None-Match. */
+bool kv_take_source_conditions(struct exchange *x, struct conditions *out);
+/*
+ * Replaces the media type in rec->attrs, which then borrows from *attrs; empty: none. -ENOMEM;
+ * -E2BIG: the extended attributes leave no room for it.
+ */
+int kv_set_type(struct record *rec, struct span type, struct buf *attrs);
+/* Describes a write in r and in an open object. rec NULL: what it stored is not known. */
+void kv_add_stored(struct service *s, struct response *r, struct json *j, struct span key,
+                   const struct record *rec);
+/* Replies to a write that failed for another reason than its condition. */
+void reply_write_failed(struct exchange *x, const struct write_result *res);
+/* Adds ETag, Last-Modified and the headers about links and expiry, if the record is live. */
 void kv_add_version(struct service *s, struct response *r, const struct record *rec);
 /* Adds the headers that keep a browser from running a value or using a stale copy of it. */
 void kv_add_browser_policy(struct response *r);

@@ -47,7 +47,7 @@ bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken)
 
 void reply_failed(struct exchange *x, int err, const char *prefix, const struct err *why)
 {
-    bool passes = err == -EINTR || err == -ENOMEM || err == -ESTALE;
+    bool passes = err == -EINTR || err == -ENOMEM || err == -ESTALE || err == -EBUSY;
     unsigned status = passes ? 503 : status_from_errno(err);
 
     reply_problem(x, status, "%s%s%s", prefix, why->msg[0] != '\0' ? why->msg : strerror(-err),
@@ -101,11 +101,17 @@ bool kv_take_conditions(struct exchange *x, struct conditions *out)
            take_condition(x, "If-Range", false, &out->if_range);
 }
 
+bool kv_take_source_conditions(struct exchange *x, struct conditions *out)
+{
+    return take_condition(x, "Kvfs-Source-If-Match", true, &out->if_match) &&
+           take_condition(x, "Kvfs-Source-If-None-Match", true, &out->if_none_match);
+}
+
 /* Date comes from the same clock as Last-Modified, which must not be ahead of it. */
 void kv_add_version(struct service *s, struct response *r, const struct record *rec)
 {
     uint64_t now_us = cluster_now(s->cluster).now_us;
-    char version[BALLOT_TEXT_LEN], date[HTTP_DATE_LEN];
+    char version[BALLOT_TEXT_LEN], date[HTTP_DATE_LEN], expires[LIST_DATE_LEN];
 
     if (!record_is_live(rec))
         return;
@@ -114,6 +120,10 @@ void kv_add_version(struct service *s, struct response *r, const struct record *
     if (rec->links.group != 0) {
         response_header(r, "Kvfs-Links", "%" PRIu32, record_n_links(rec));
         response_header(r, "Kvfs-Link-Id", "%016" PRIx64, rec->links.group);
+    }
+    if (rec->expires_ns != 0) {
+        list_date(rec->expires_ns, expires);
+        response_header(r, "Kvfs-Expires", "%s", expires);
     }
     http_date((int64_t)now_us * 1000, date);
     if (date[0] != '\0')

@@ -11,19 +11,9 @@
 #include "common/base/base64.h"
 #include "common/base/json.h"
 #include "common/cluster/peers.h"
-#include "node/http/query.h"
+#include "node/routes/paging.h"
 
-enum {
-    PREFIX,
-    PREFIX_BASE64,
-    START_AFTER,
-    START_AFTER_BASE64,
-    CURSOR,
-    DELIMITER,
-    LIMIT,
-    SNAPSHOT,
-    N_PARAMS
-};
+enum { DELIMITER = N_PAGING_PARAMS, SNAPSHOT, N_PARAMS };
 
 struct kv_list {
     struct task task;
@@ -44,10 +34,10 @@ static struct span shown(const struct kv_list *l, struct span key)
 
 static void add_key(const struct kv_list *l, struct json *j, const struct entry *e)
 {
-    char version[BALLOT_TEXT_LEN], mtime[LIST_DATE_LEN];
+    char version[BALLOT_TEXT_LEN], date[LIST_DATE_LEN];
 
     ballot_text(e->version, version);
-    list_date(e->mtime_ns, mtime);
+    list_date(e->mtime_ns, date);
     json_begin(j, '{');
     json_field_key(j, "key", shown(l, e->key));
     json_key(j, "size");
@@ -55,7 +45,12 @@ static void add_key(const struct kv_list *l, struct json *j, const struct entry 
     json_key(j, "version");
     json_str(j, span_str(version));
     json_key(j, "mtime");
-    json_str(j, span_str(mtime));
+    json_str(j, span_str(date));
+    if (e->expires_ns != 0) {
+        list_date(e->expires_ns, date);
+        json_key(j, "expires");
+        json_text(j, date);
+    }
     if (e->group != 0) {
         json_key(j, "links");
         json_u64(j, e->n_links);
@@ -118,26 +113,6 @@ static void add_prefixes(const struct kv_list *l, struct json *j, struct span en
     buf_fini(&text);
 }
 
-/* Adds the next page's position in unpadded base64url, which no URL encoder changes. */
-static void add_cursor(struct json *j, struct span next)
-{
-    struct buf text = {0};
-    size_t len = 0;
-
-    base64_encode(&text, next);
-    for (; len < text.len && text.data[len] != '='; len++) {
-        if (text.data[len] == '+')
-            text.data[len] = '-';
-        else if (text.data[len] == '/')
-            text.data[len] = '_';
-    }
-    json_key(j, "cursor");
-    json_str(j, span_of(text.data, len));
-    if (text.err != 0)
-        j->out->err = text.err;
-    buf_fini(&text);
-}
-
 static int make_page(const struct kv_list *l, const struct list_result *res, struct buf *out)
 {
     struct json j = {.out = out};
@@ -150,15 +125,7 @@ static int make_page(const struct kv_list *l, const struct list_result *res, str
     add_prefixes(l, &j, entries, false, &n_other);
     if (n_other > 0)
         add_prefixes(l, &j, entries, true, &n_other);
-    if (res->more) {
-        json_field_key(&j, "next", shown(l, buf_span(&res->next)));
-        add_cursor(&j, shown(l, buf_span(&res->next)));
-    } else {
-        json_key(&j, "next");
-        json_none(&j);
-        json_key(&j, "cursor");
-        json_none(&j);
-    }
+    paging_add_next(&j, res->more, shown(l, buf_span(&res->next)));
     add_plus_warning(&j, &l->task);
     json_end(&j, '}');
     buf_u8(out, '\n');
@@ -195,7 +162,8 @@ static void list_done(void *arg, struct list_result *res)
 static void list_chosen(struct task *t)
 {
     struct kv_list *l = container_of(t, struct kv_list, task);
-    struct buf *prefix = &l->params[PREFIX].value, *after = &l->params[START_AFTER].value;
+    struct buf *prefix = &l->params[PAGING_PREFIX].value;
+    struct buf *after = &l->params[PAGING_START_AFTER].value;
     int err = snapshot_choice_apply(&l->snapshot, prefix);
 
     if (err == 0 && after->len > 0)
@@ -231,64 +199,18 @@ static void list_free(struct task *t)
 
 static const struct task_ops list_ops = {NULL, list_end, list_free};
 
-static int take_limit(struct query_param *p, uint32_t *out, struct err *why)
-{
-    uint32_t n = 0;
-
-    if (!p->given) {
-        *out = LIST_LIMIT_DEFAULT;
-        return 0;
-    }
-    for (size_t i = 0; i < p->value.len && n <= LIST_LIMIT_MAX; i++) {
-        unsigned d = p->value.data[i] - (unsigned)'0';
-
-        n = d > 9 ? LIST_LIMIT_MAX + 1 : n * 10 + d;
-    }
-    if (n == 0 || n > LIST_LIMIT_MAX)
-        return err_set(why, -EINVAL, "limit is a number from 1 to %u", LIST_LIMIT_MAX);
-    *out = n;
-    return 0;
-}
-
-/* A cursor overrides start_after, so that a client can add it to its first query. */
-static int take_cursor(struct kv_list *l, struct err *why)
-{
-    struct buf *position = &l->params[START_AFTER].value;
-
-    buf_clear(position);
-    if (base64_decode(position, buf_span(&l->params[CURSOR].value)) != 0 ||
-        position->len > KEY_LEN_MAX)
-        return err_set(why, -EINVAL, "cursor is not the \"cursor\" of an earlier page");
-    l->args.start_after = buf_span(position);
-    return position->err;
-}
-
 static int take_args(struct kv_list *l, struct span query, struct err *why)
 {
-    static const char *const names[N_PARAMS] = {
-        "prefix", "prefix_base64", "start_after", "start_after_base64",
-        "cursor", "delimiter",     "limit",       "snapshot"};
     struct query_param *p = l->params;
     int err;
 
-    for (unsigned i = 0; i < N_PARAMS; i++)
-        p[i].name = names[i];
-    p[PREFIX].plus_is_space = p[START_AFTER].plus_is_space = l->task.service->cfg->plus_is_space;
-    p[CURSOR].max = p[PREFIX_BASE64].max = p[START_AFTER_BASE64].max = (KEY_LEN_MAX + 2) / 3 * 4;
-    err = query_parse(query, p, N_PARAMS, why);
-    if (err == 0)
-        err = query_bytes(&p[PREFIX], &p[PREFIX_BASE64], &l->args.prefix, why);
-    if (err == 0)
-        err = query_bytes(&p[START_AFTER], &p[START_AFTER_BASE64], &l->args.start_after, why);
-    if (err == 0 && p[CURSOR].value.len > 0)
-        err = take_cursor(l, why);
-    if (err == 0)
-        err = take_limit(&p[LIMIT], &l->args.limit, why);
+    p[DELIMITER].name = "delimiter";
+    p[SNAPSHOT].name = "snapshot";
+    err = paging_parse(l->task.service->cfg, query, p, N_PARAMS, &l->args, why);
     if (err == 0)
         err = snapshot_choice_take(&l->snapshot, &p[SNAPSHOT], why);
     if (err != 0)
         return err;
-    l->args.may_pause = true;
     l->args.delimiter = p[DELIMITER].value.len > 0;
     if (l->args.delimiter && !span_eq(buf_span(&p[DELIMITER].value), span_str("/")))
         return err_set(why, -EINVAL, "delimiter can only be /");
@@ -297,13 +219,17 @@ static int take_args(struct kv_list *l, struct span query, struct err *why)
 
 struct task *list_begin(struct service *s, struct exchange *x, struct span rest)
 {
+    const char *method = exchange_method(x);
     struct kv_list *l;
     struct err why = {{0}};
     int err;
 
-    (void)rest;
-    if (!only_get(x))
+    if (strcmp(method, "DELETE") == 0)
+        return delete_prefix_begin(s, x, rest);
+    if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) {
+        reply_not_allowed(x, "GET, HEAD, DELETE");
         return NULL;
+    }
     l = task_new(sizeof(*l), &list_ops, s, x);
     if (l == NULL)
         return NULL;

@@ -1,4 +1,4 @@
-/* routes_page.c - / and /page/{file}: the status page's static files, which hold no data. */
+/* routes_page.c - /, /page/{file} and /openapi.json: static files, which hold no data. */
 #include "node/routes/page_files.h"
 #include "node/routes/routes.h"
 
@@ -48,4 +48,10 @@ struct task *page_begin_index(struct service *s, struct exchange *x, struct span
 {
     (void)rest;
     return page_begin(s, x, span_str("index.html"));
+}
+
+struct task *page_begin_openapi(struct service *s, struct exchange *x, struct span rest)
+{
+    (void)rest;
+    return page_begin(s, x, span_str("openapi.json"));
 }

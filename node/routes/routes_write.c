@@ -20,11 +20,10 @@
 #define REPORT_WAIT_MS 100u
 #define TYPE_LEN_MAX 255u
 
-enum kind { PUT, DELETE, APPEND };
-
 struct kv_write {
     struct task task;
-    enum kind kind;
+    enum write_kind kind;
+    uint64_t ttl_ms;
     struct buf key;
     struct conditions cond;
     char type[TYPE_LEN_MAX + 1]; /* PUT: the media type to store; empty: none */
@@ -38,26 +37,23 @@ struct kv_write {
 
 /* --- the edit --------------------------------------------------------------------------------- */
 
-/*
- * Copies all attributes except the content type, and adds the new one. Returns -E2BIG if the key's
- * extended attributes leave no room for it.
- */
-static int rebuild_attrs(struct kv_write *w, struct span old)
+int kv_set_type(struct record *rec, struct span type, struct buf *attrs)
 {
     enum attr_kind kind;
     struct span name, value;
     size_t pos = 0;
     int r;
 
-    buf_clear(&w->attrs);
-    if (w->type[0] != '\0')
-        attr_add(&w->attrs, ATTR_CONTENT_TYPE, (struct span){0}, span_str(w->type));
-    while ((r = attr_next(old, &pos, &kind, &name, &value)) == 1)
+    buf_clear(attrs);
+    if (type.len > 0)
+        attr_add(attrs, ATTR_CONTENT_TYPE, (struct span){0}, type);
+    while ((r = attr_next(rec->attrs, &pos, &kind, &name, &value)) == 1)
         if (kind != ATTR_CONTENT_TYPE)
-            attr_add(&w->attrs, kind, name, value);
-    if (r == 0 && w->attrs.len > ATTRS_LEN_MAX)
+            attr_add(attrs, kind, name, value);
+    rec->attrs = buf_span(attrs);
+    if (r == 0 && attrs->len > ATTRS_LEN_MAX)
         return -E2BIG;
-    return r < 0 ? r : w->attrs.err;
+    return r < 0 ? r : attrs->err;
 }
 
 /* Makes the value: the body, behind `keep` bytes of the present one. */
@@ -70,11 +66,11 @@ static int edit_value(struct kv_write *w, uint64_t keep, struct draft *next)
 
 static int edit_put(struct kv_write *w, struct draft *next)
 {
-    int err = rebuild_attrs(w, next->rec.attrs);
+    int err = kv_set_type(&next->rec, span_str(w->type), &w->attrs);
 
     if (err != 0)
         return err;
-    next->rec.attrs = buf_span(&w->attrs);
+    next->rec.expires_ns = 0;
     next->replaces = true;
     return edit_value(w, 0, next);
 }
@@ -91,15 +87,16 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     err = conditions_write(&w->cond, cur);
     if (err != 0)
         return err;
-    if (w->kind == DELETE && !live)
+    if (w->kind == KV_DELETE && !live)
         return -ENOENT;
-    if (w->kind == DELETE) {
+    if (w->kind == KV_DELETE) {
         next->rec = (struct record){.flags = RECORD_TOMBSTONE};
     } else {
         if (!live)
             next->rec = (struct record){.atime_ns = now_ns};
-        err = w->kind == PUT ? edit_put(w, next) : edit_value(w, live ? cur->size : 0, next);
+        err = w->kind == KV_PUT ? edit_put(w, next) : edit_value(w, live ? cur->size : 0, next);
     }
+    next->ttl_ms = w->ttl_ms;
     next->rec.mtime_ns = now_ns;
     next->rec.ctime_ns = now_ns;
     return err;
@@ -148,23 +145,37 @@ static void add_report(struct json *j, struct service *s, const struct report *r
     json_end(j, '}');
 }
 
+void kv_add_stored(struct service *s, struct response *r, struct json *j, struct span key,
+                   const struct record *rec)
+{
+    char version[BALLOT_TEXT_LEN], expires[LIST_DATE_LEN];
+
+    json_field_key(j, "key", key);
+    json_key(j, "version");
+    if (rec == NULL) {
+        json_none(j);
+        return;
+    }
+    ballot_text(rec->version, version);
+    json_str(j, span_str(version));
+    kv_add_version(s, r, rec);
+    if (rec->expires_ns != 0) {
+        list_date(rec->expires_ns, expires);
+        json_key(j, "expires");
+        json_text(j, expires);
+    }
+}
+
 static void reply_stored(struct kv_write *w, const struct write_result *res)
 {
     struct response r = {0};
     struct buf text = {0};
     struct json j = {.out = &text};
-    char version[BALLOT_TEXT_LEN];
 
     json_begin(&j, '{');
-    json_field_key(&j, "key", buf_span(&w->key));
-    json_key(&j, "version");
-    if (res->rec_is == WRITE_SUPERSEDED) {
-        json_none(&j); /* the present record is not what this client sent */
-    } else {
-        ballot_text(res->rec.rec.version, version);
-        json_str(&j, span_str(version));
-        kv_add_version(w->task.service, &r, &res->rec.rec);
-    }
+    /* If it was superseded, the present record is not what this client sent. */
+    kv_add_stored(w->task.service, &r, &j, buf_span(&w->key),
+                  res->rec_is != WRITE_SUPERSEDED ? &res->rec.rec : NULL);
     json_key(&j, "primary_node");
     json_str(&j, span_str(cluster_layout(w->task.service->cluster)->nodes[res->primary].id));
     json_key(&j, "replications");
@@ -187,6 +198,20 @@ static void reply_too_large(struct kv_write *w)
                   (unsigned long long)w->size_max, lowered ? " until POST /admin/upgrade" : "");
 }
 
+void reply_write_failed(struct exchange *x, const struct write_result *res)
+{
+    const char *outcome = res->certain ? "nothing was stored: " : "outcome unknown: ";
+
+    if (res->err == -E2BIG)
+        reply_problem(x, 413,
+                      "nothing was stored: the extended attributes of this key leave no room for a "
+                      "Content-Type");
+    else if (res->err == -EOPNOTSUPP) /* not 405: the method is right, but the cluster's format */
+        reply_problem(x, 409, "%s%s", outcome, res->why.msg);
+    else
+        reply_failed(x, res->err, outcome, &res->why);
+}
+
 static void reply_not_stored(struct kv_write *w, const struct write_result *res)
 {
     struct exchange *x = w->task.x;
@@ -206,14 +231,8 @@ static void reply_not_stored(struct kv_write *w, const struct write_result *res)
     case -ENOENT:
         reply_problem(x, 404, "there is no such key");
         return;
-    case -E2BIG:
-        reply_problem(x, 413,
-                      "nothing was stored: the extended attributes of this key leave no room for a "
-                      "Content-Type");
-        return;
     default:
-        reply_failed(x, res->err,
-                     res->certain ? "nothing was stored: " : "outcome unknown: ", &res->why);
+        reply_write_failed(x, res);
     }
 }
 
@@ -224,7 +243,7 @@ static void write_done(void *arg, struct write_result *res)
 
     if (res->err != 0)
         reply_not_stored(w, res);
-    else if (w->kind == DELETE)
+    else if (w->kind == KV_DELETE)
         exchange_reply(w->task.x, &r);
     else
         reply_stored(w, res);
@@ -251,8 +270,8 @@ static void start_write(struct task *t)
         .edit = edit,
         .ctx = w,
         .scope = &t->grant.scope,
-        .patches = w->kind == APPEND,
-        .report_wait_ms = w->kind == DELETE ? 0 : REPORT_WAIT_MS,
+        .patches = w->kind == KV_APPEND,
+        .report_wait_ms = w->kind == KV_DELETE ? 0 : REPORT_WAIT_MS,
         .size_hint = exchange_bytes_in(t->x),
     };
     err = cluster_write_async(t->service->cluster, &w->args, write_done, w);
@@ -315,29 +334,6 @@ static void write_free(struct task *t)
 /* A DELETE needs no body, and drops a short one. */
 static const struct task_ops delete_ops = {NULL, start_write, write_free};
 static const struct task_ops write_ops = {write_part, write_end, write_free};
-
-/*
- * Finds out the kind of write. POST requires ?append, which no other method accepts. Returns false
- * if it has replied.
- */
-static bool take_kind(struct exchange *x, enum kind *out)
-{
-    struct query_param append = {.name = "append"};
-    struct err why;
-    const char *method = exchange_method(x);
-    int err = query_parse(exchange_query(x), &append, 1, &why);
-    bool post = strcmp(method, "POST") == 0;
-
-    query_fini(&append, 1);
-    if (err != 0)
-        reply_bad_query(x, err, &why);
-    else if (post && !append.given)
-        reply_problem(x, 400, "POST is for ?append; PUT stores a value");
-    else if (!post && append.given)
-        reply_problem(x, 400, "append goes with POST");
-    *out = post ? APPEND : strcmp(method, "PUT") == 0 ? PUT : DELETE;
-    return err == 0 && post == append.given;
-}
 
 /*
  * Checks the headers about the body and keeps its media type. A value is stored byte for byte, with
@@ -403,20 +399,30 @@ static void take_body(struct exchange *x, struct kv_write *w)
 
 struct task *kv_write_begin(struct service *s, struct exchange *x, struct span rest)
 {
-    enum kind kind;
+    struct write_query q = {0};
     struct buf key = {0};
     struct kv_write *w;
+    struct err why;
+    int err =
+        write_query_parse(exchange_method(x), exchange_query(x), s->cfg->plus_is_space, &q, &why);
 
-    if (!take_kind(x, &kind) || !kv_take_key(s, x, rest, &key))
+    if (err != 0)
+        reply_bad_query(x, err, &why);
+    if (err != 0 || !kv_take_key(s, x, rest, &key)) {
+        buf_fini(&q.source);
         return NULL;
-    w = task_new(sizeof(*w), kind == DELETE ? &delete_ops : &write_ops, s, x);
+    }
+    if (q.kind == KV_COPY || q.kind == KV_MOVE)
+        return kv_transfer_begin(s, x, key, q);
+    w = task_new(sizeof(*w), q.kind == KV_DELETE ? &delete_ops : &write_ops, s, x);
     if (w == NULL) {
         buf_fini(&key);
         return NULL;
     }
-    w->kind = kind;
+    w->kind = q.kind;
+    w->ttl_ms = q.ttl_ms;
     w->key = key;
-    if (kv_take_conditions(x, &w->cond) && take_type(x, w) && kind != DELETE)
+    if (kv_take_conditions(x, &w->cond) && take_type(x, w) && q.kind != KV_DELETE)
         take_body(x, w);
     return &w->task;
 }

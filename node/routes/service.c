@@ -42,6 +42,7 @@ static const struct route_entry routes[] = {
     {"/layout", ROUTE_STATUS, true, ACCESS_MONITOR, ring_begin_layout},
     {"/", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin_index},
     {"/page/", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin},
+    {"/openapi.json", ROUTE_PAGE, true, ACCESS_PUBLIC, page_begin_openapi},
     {"/metrics", ROUTE_METRICS, true, ACCESS_MONITOR, metrics_begin},
     {"/token", ROUTE_STATUS, true, ACCESS_SCOPED, token_begin},
     {"/admin/upgrade", ROUTE_ADMIN, false, ACCESS_ADMIN, upgrade_begin},

@@ -98,6 +98,24 @@ static void try_encode(struct span bytes)
     buf_fini(&back);
 }
 
+static void try_number(const struct query_param *p, uint32_t max)
+{
+    struct span digits = buf_span(&p->value);
+    struct buf again = {0};
+    struct err err = {""};
+    uint32_t n = 0;
+
+    if (query_number(p, max, &n, &err) < 0 || !p->given) {
+        CLAIM(n == 0 && p->given == (err.msg[0] != '\0'));
+        return;
+    }
+    while (digits.data[0] == '0')
+        digits = span_of(digits.data + 1, digits.len - 1);
+    buf_addf(&again, "%u", n);
+    CLAIM(n >= 1 && n <= max && span_eq(buf_span(&again), digits));
+    buf_fini(&again);
+}
+
 static void try_query(struct span text)
 {
     struct query_param p[N_PARAMS];
@@ -115,6 +133,8 @@ static void try_query(struct span text)
             CLAIM(p[i].value.len == 0 || key_check(buf_span(&p[i].value)) == 0);
         }
         claim_again(p);
+        try_number(&p[LIMIT], LIST_LIMIT_MAX);
+        try_number(&p[LIMIT], UINT32_MAX);
         try_decode(buf_span(&p[PREFIX_BASE64].value));
         try_decode(buf_span(&p[START_AFTER_BASE64].value));
         try_decode(buf_span(&p[CURSOR].value));

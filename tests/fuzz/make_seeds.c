@@ -141,6 +141,10 @@ static const struct {
     TEXT("query", "\1any\0bytes\xff"),
     TEXT("query", "\2YW55AGJ5dGVz/w=="),
     TEXT("query", "\2-_"),
+    TEXT("write_query", "\0\0copy_from=a%2Fb+c&ttl=60"),
+    TEXT("write_query", "\0\1move_from=a+b"),
+    TEXT("write_query", "\0\0append&ttl=2147483647"),
+    TEXT("write_query", "\1\0ttl=01"),
 #define SIZE_AND_TIME "\12\0\0\0\0\0\0\0\0\0\144\247\263\266\340\15"
 #define ABOUT "\0" SIZE_AND_TIME
     TEXT("conditions", ABOUT "*\n\n\n\n\nbytes=0-4"),

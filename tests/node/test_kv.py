@@ -306,7 +306,7 @@ def errors(t, c):
     with t.claim("a method that a path does not support is refused with 405 and an Allow header"):
         for path, allow in [
             ("/kv/x", "GET, HEAD, PUT, DELETE, POST"),
-            ("/kv", "GET, HEAD"),
+            ("/kv", "GET, HEAD, DELETE"),
             ("/health", "GET, HEAD"),
             ("/replicas/x", "GET, HEAD"),
             ("/replica", "POST"),

@@ -1,0 +1,22 @@
+/* write_query.h - which write of /kv/{key} a method and a query ask for. Pure. */
+#ifndef KVFS_NODE_ROUTES_WRITE_QUERY_H
+#define KVFS_NODE_ROUTES_WRITE_QUERY_H
+
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+enum write_kind { KV_PUT, KV_DELETE, KV_APPEND, KV_COPY, KV_MOVE };
+
+struct write_query {
+    enum write_kind kind;
+    uint64_t ttl_ms;   /* 0: none was given */
+    struct buf source; /* of a copy or move: a key. The caller finishes it */
+};
+
+/* method: PUT, DELETE or POST. 0, -ENOMEM, or another error with the reason in why. */
+int write_query_parse(const char *method, struct span query, bool plus_is_space,
+                      struct write_query *out, struct err *why);
+
+#endif
