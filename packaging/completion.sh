@@ -50,6 +50,11 @@ _kvfs() {
     fi
 }
 
+# Asks the cluster of the default configuration, briefly.
+_kvctl_offer_snapshots() {
+    _kvfs_offer "$(timeout 2 "$1" --json snapshot list 2>/dev/null | grep -oE '"name": ?"[A-Za-z0-9._-]+' | cut -d'"' -f4)"
+}
+
 _kvctl() {
     # shellcheck disable=SC2034 # _init_completion sets split
     local cur prev words cword split
@@ -57,6 +62,7 @@ _kvctl() {
     _init_completion -s || return
     case $prev in
     --config | --token-file) _filedir; return ;;
+    --snapshot) _kvctl_offer_snapshots "$1"; return ;;
     --role) _kvfs_offer 'admin read-write read-only'; return ;;
     esac
 
@@ -74,6 +80,11 @@ _kvctl() {
     elif [[ ${command[*]} == 'ring set' ]]; then
         _kvfs_offer 'replication_factor= virtual_nodes= hash= copy_rate='
         compopt -o nospace
+    elif [[ ${command[*]} == 'snapshot schedule' ]]; then
+        _kvfs_offer 'hourly= daily= weekly= off'
+        [[ ${COMPREPLY[0]-} != *= ]] || compopt -o nospace
+    elif [[ ${command[*]} == snapshot\ @(delete|restore) ]]; then
+        _kvctl_offer_snapshots "$1"
     else
         _filedir
     fi

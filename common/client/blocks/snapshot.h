@@ -1,6 +1,8 @@
 /*
  * snapshot.h - one immutable value, and patches, which describe a value in terms of others.
  *
+ * This is the manual's "pinned value"; the snapshots that users name are in capture/capture.h.
+ *
  * A snapshot hides where its bytes are: in this process, in a block tree on the replicas of a key,
  * or in a flat value of format 1. While it is referenced, the client renews its lease, so it stays
  * readable after its key was replaced or deleted. Any thread; nothing here blocks.
