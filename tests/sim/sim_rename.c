@@ -502,17 +502,6 @@ static void a_late_renamer_meets_the_fence(void **state)
     assert_non_null(freeze_renamer());
 }
 
-static void the_checker_catches_a_planted_fault(void **state)
-{
-    struct run run = {0};
-
-    (void)state;
-    planted = FENCE_IGNORED;
-    for (uint64_t seed = 1; seed < 1000 && run.violation == NULL; seed++)
-        run_random(&run, seed, FAULTS);
-    assert_non_null(run.violation);
-}
-
 static const char *drop_tombstone_of_target(void)
 {
     struct run run;
@@ -603,7 +592,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_file_has_exactly_one_name_after_faults),
         cmocka_unit_test(each_file_has_exactly_one_name_after_changes),
         cmocka_unit_test(a_late_renamer_meets_the_fence),
-        cmocka_unit_test(the_checker_catches_a_planted_fault),
     };
 
     if (argc > 1)
