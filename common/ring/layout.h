@@ -59,8 +59,8 @@ struct layout {
     uint32_t epoch;   /* 0: as in the cluster.json that founded the cluster */
     enum layout_phase phase;
     enum parents parents; /* from epoch 1 on: see layout_parents() */
-    bool aborted;     /* the last change was */
-    unsigned n_nodes; /* removed ones included */
+    bool aborted;         /* the last change was */
+    unsigned n_nodes;     /* removed ones included */
     const struct member *nodes;
     const struct ring *ring;
     const struct ring *target; /* in JOINING and MOVING; else NULL */

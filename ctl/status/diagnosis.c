@@ -45,8 +45,8 @@ static const struct advice low_space = {"low_space", "Add space or delete data."
 static const struct advice held_space = {
     "low_space", "Add space, or delete snapshots ('kvctl snapshot list'): deleting files frees "
                  "nothing that a snapshot holds."};
-static const struct advice snapshot_overdue = {
-    "snapshot_overdue", "Look for snapshot-failed in the nodes' logs."};
+static const struct advice snapshot_overdue = {"snapshot_overdue",
+                                               "Look for snapshot-failed in the nodes' logs."};
 static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
 static const struct advice clock_skew = {

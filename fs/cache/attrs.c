@@ -32,7 +32,7 @@ static void install_locked(struct inode_table *t, struct inode *in, const struct
                        : same_version                ? FOUND_NAMED_HERE
                                                      : 0);
 
-    if (repeated) { /* a listing knows less than a read */
+    if (repeated) {                               /* a listing knows less than a read */
         have->meta.n_links = found->meta.n_links; /* a link shows before its home is written */
         have->meta.ctime_ns = found->meta.ctime_ns;
         have->group = found->group;

@@ -68,11 +68,11 @@ struct inode *file_inode(const struct file *f);
 struct file_status {
     bool in_use; /* open or dirty; otherwise nothing else here is meaningful */
     bool dirty;
-    bool blank;   /* dirty only because it was created or truncated to zero */
-    bool pending; /* created here, and unknown to the cluster */
-    bool fresh;   /* created here, and its attributes go with the next commit */
+    bool blank;    /* dirty only because it was created or truncated to zero */
+    bool pending;  /* created here, and unknown to the cluster */
+    bool fresh;    /* created here, and its attributes go with the next commit */
     bool nameless; /* from O_TMPFILE, and not linked yet */
-    bool queued;  /* its last close failed, and it is being retried */
+    bool queued;   /* its last close failed, and it is being retried */
     unsigned n_readers, n_writers;
     int last_err;     /* of the latest commit of what is dirty */
     struct meta meta; /* of the view */

@@ -109,7 +109,7 @@ int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, con
 
     if (err == 0)
         err = name_resolve(fs, who, parent, text, &n);
-    if (err < 0) {
+    if (err != 0) {
         inode_put(fs->inodes, in);
         return err;
     }

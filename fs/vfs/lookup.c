@@ -164,7 +164,7 @@ static int look_up_in_place(struct fs *fs, struct caller *who, struct inode *dir
         err = place_check(fs, who, dir, REACH_HANDLE);
         if (err == 0)
             err = name_resolve(fs, who, dir->id, text, &n);
-        if (err < 0)
+        if (err != 0)
             return err == -EINVAL ? -ENOENT : err; /* a name that nothing can have does not exist */
         err = look_up(fs, who, &n, n_rivals < RIVALS_MAX ? &rival : NULL, out);
         err = name_leave(fs, who, &n, REACH_HANDLE, err);

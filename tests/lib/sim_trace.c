@@ -98,9 +98,9 @@ static void print_answer(const struct answer *a)
 void sim_trace_exchange(const struct sim_node *n, const struct sim_client *from,
                         struct span request, const struct blob *answer)
 {
-    static const char *const kinds[] = {"",       "PREPARE", "ACCEPT", "READ",  "LIST",  "HELLO",
-                                        "DIGEST", "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD",
-                                        "PAUSE",  "RESUME",  "VIEW"};
+    static const char *const kinds[] = {"",      "PREPARE", "ACCEPT", "READ",   "LIST",
+                                        "HELLO", "DIGEST",  "KEYS",   "DROP",   "STAGE",
+                                        "FETCH", "HOLD",    "PAUSE",  "RESUME", "VIEW"};
     bool of_node = from->node != SIM_NO_NODE;
     struct message m;
     struct answer a;

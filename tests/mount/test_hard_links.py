@@ -98,7 +98,8 @@ def links(t):
     with t.claim("link() replaces nothing, and refuses a directory and a name that is gone"):
         put("taken", b"theirs")
         eq(failure(os.link, put("source"), n.parent / "elsewhere"), "EXDEV")
-        eq([failure(os.link, m / "source", m / "taken"), failure(os.link, m / "tree.1", m / "dir")], ["EEXIST", "EPERM"])
+        eq(failure(os.link, m / "source", m / "taken"), "EEXIST")
+        eq(failure(os.link, m / "tree.1", m / "dir"), "EPERM")
         os.unlink(n / "source")
         eq(failure(os.link, m / "source", m / "late"), "ENOENT")
 

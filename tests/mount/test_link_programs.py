@@ -42,8 +42,10 @@ SCRIPTS = {
     "a build on an overlay": """
         mkdir -p $AWAY/lower/{old,again,moved} $AWAY/merged upper work; cd $AWAY/lower; touch old/a again/a moved/a gone
         echo 'int main(void) { return 1; }' > main.c; printf 'main: main.o\\n' > Makefile; cd -
-        mount -t overlay overlay -o lowerdir=$AWAY/lower,upperdir=$PWD/upper,workdir=$PWD/work,redirect_dir=on $AWAY/merged
-        (cd $AWAY/merged; sed -i s/1/0/ main.c; make -s; ./main; rm -r old again gone main.o; mkdir again; mv moved there
+        layers=lowerdir=$AWAY/lower,upperdir=$PWD/upper,workdir=$PWD/work
+        mount -t overlay overlay -o $layers,redirect_dir=on $AWAY/merged
+        (cd $AWAY/merged; sed -i s/1/0/ main.c; make -s; ./main
+         rm -r old again gone main.o; mkdir again; mv moved there
          echo 'all:' >> Makefile; ln main same; truncate -s 9 same
          exec 3> temporary; rm temporary; python3 -c 'import os; os.ftruncate(3, 9)'; find . | sort > $AWAY/seen)
         umount $AWAY/merged; cp $AWAY/seen .; rm -r work; find upper -type c -exec rm {} + -exec touch {} +""",

@@ -82,6 +82,20 @@ static void pause_or_fail(struct awaiting *a, uint64_t still_us)
     op_wake_at(&job->op, now_us(a) + a->pause_us);
 }
 
+/* For a client that may not write: a node completes the move. */
+static void delegate(struct awaiting *a, bool claimed, uint64_t still_us)
+{
+    if (!a->asked_node) {
+        a->asked_node = true;
+        a->phase = PHASE_SURVEY;
+        job_await(&a->job, delegate_resolve(&a->job.op, job_resume, a));
+    } else if (claimed) {
+        pause_or_fail(a, still_us);
+    } else { /* no key will move any more */
+        job_finish(&a->job, 0);
+    }
+}
+
 static void decide(struct awaiting *a)
 {
     struct job *job = &a->job;
@@ -97,14 +111,8 @@ static void decide(struct awaiting *a)
     } else if (a->role != AWAIT_READ_ONLY) {
         a->phase = claimed ? PHASE_SURVEY : PHASE_DONE;
         job_await(job, complete_move(job->op.c, &a->move, on_completed, a));
-    } else if (!a->asked_node) {
-        a->asked_node = true;
-        a->phase = PHASE_SURVEY;
-        job_await(job, delegate_resolve(&job->op, job_resume, a));
-    } else if (!claimed) { /* no key will move any more */
-        job_finish(job, 0);
     } else {
-        pause_or_fail(a, still_us);
+        delegate(a, claimed, still_us);
     }
 }
 
