@@ -28,7 +28,7 @@ static void on_deleted(void *arg, int err, const struct err *why)
     if (err < 0) {
         (void)snprintf(lead, sizeof(lead),
                        "outcome unknown: at least %" PRIu64 " keys were deleted: ", d->n_deleted);
-        reply_failed(t->task.x, err, lead, why);
+        reply_failed(t->task.x, err, d->listed ? lead : "nothing was stored: ", why);
         return;
     }
     json_begin(&j, '{');

@@ -1,7 +1,7 @@
 /*
- * sim_expiry.c - keys are given an expiry, renewed and cleared amid faults, ring changes and a wrong
- * clock. In the history an expiry is a deletion of that very write, at any time after its ttl: so
- * the checker finds one that is early, or that takes a later write along.
+ * sim_expiry.c - keys are given an expiry, renewed and cleared amid faults, ring changes and a
+ * wrong clock. In the history an expiry is a deletion of that very write, at any time after its
+ * ttl: so the checker finds one that is early, or that takes a later write along.
  */
 #include <inttypes.h>
 #include <setjmp.h>

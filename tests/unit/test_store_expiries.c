@@ -9,10 +9,12 @@
 
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
+#include "node/replica/expiries.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/expiry_row.h"
 #include "node/store/redis/store_redis.h"
 #include "tests/lib/redis_server.h"
+#include "tests/lib/replica_rig.h"
 #include "tests/lib/rng.h"
 #include "tests/lib/stores.h"
 
@@ -164,6 +166,37 @@ static void a_snapshot_is_not_indexed_and_a_row_can_be_dropped(void **state)
     buf_fini(&key);
 }
 
+static unsigned n_dropped;
+
+static int count_drop(struct store *s, struct span row)
+{
+    (void)s, (void)row;
+    n_dropped++;
+    return 0;
+}
+
+static void a_replica_drops_a_row_only_if_the_record_disowns_it(void **state)
+{
+    struct rig *f = *state;
+    const struct store_ops *real = f->store->ops;
+    struct store_ops counting = *real;
+    struct buf row = {0};
+
+    counting.expiries_drop = count_drop;
+    f->store->ops = &counting;
+    expiry_row_add(&row, TIME_STEP, span_str("k"));
+    put(f->store, span_str("k"), TIME_STEP);
+    assert_true(expiries_confirm(f->r, buf_span(&row)));
+    rig_damage(f, "k");
+    assert_true(expiries_confirm(f->r, buf_span(&row)));
+    assert_int_equal(n_dropped, 0);
+    put(f->store, span_str("k"), 2 * TIME_STEP);
+    assert_false(expiries_confirm(f->r, buf_span(&row)));
+    assert_int_equal(n_dropped, 1);
+    f->store->ops = real;
+    buf_fini(&row);
+}
+
 #define FIXTURE(k) (&(struct fixture){.kind = (k), .dir = "/tmp/test-store-expiries-XXXXXX"})
 #define IN(k, test) ((struct CMUnitTest){#k ": " #test, test, setup, teardown, FIXTURE(k)})
 #define IN_ALL(test) IN(MEMORY, test), IN(DISK, test), IN(REDIS, test)
@@ -173,6 +206,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         IN_ALL(the_index_follows_puts_and_drops),
         IN_ALL(a_snapshot_is_not_indexed_and_a_row_can_be_dropped),
+        cmocka_unit_test_setup_teardown(a_replica_drops_a_row_only_if_the_record_disowns_it,
+                                        rig_setup, rig_teardown),
     };
 
     return cmocka_run_group_tests_name("store_expiries", tests, NULL, NULL);

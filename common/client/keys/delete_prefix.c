@@ -100,6 +100,7 @@ static void deleting_step(struct job *job)
         break;
     case PHASE_DELETE:
         del->phase = PHASE_DONE;
+        del->d->listed = true;
         del->until_us = transport_now_us(c->opts.transport) + job->op.timeout_us / 2;
         job_await(job, write_each(c, &each, job_resume, job));
         break;

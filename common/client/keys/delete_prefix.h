@@ -7,6 +7,7 @@
 struct prefix_deletion {
     struct list_args list; /* the page; without a delimiter */
     /* Results. The caller zeroes them before, and finishes `next`. */
+    bool listed;        /* until then nothing is written */
     uint64_t n_deleted; /* also after an error, which may have deleted more */
     bool more;
     struct buf next; /* if more: start_after of the next page */
