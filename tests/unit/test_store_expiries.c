@@ -80,7 +80,7 @@ static int teardown(void **state)
 
 static void put(struct store *s, struct span key, int64_t expires_ns)
 {
-    struct record rec = {.version = {1, 1}, .generation = 1, .expires_ns = expires_ns};
+    struct record rec = {.version = {1, 1, 0}, .generation = 1, .expires_ns = expires_ns};
     struct buf bytes = {0};
 
     record_encode(&bytes, key, &rec);
