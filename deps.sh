@@ -5,12 +5,12 @@
 set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
-       libgnutls28-dev libarchive-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
+       libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
 test=(libcmocka-dev python3 clang libclang-rt-dev git iproute2 ed make openssl patch redis-server rsync sqlite3 vim-tiny xz-utils
       clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
-      bash-completion man-db systemd acl libcap2-bin openssh-client)
+      bash-completion man-db systemd awscli rclone restic acl libcap2-bin openssh-client)
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
-libraries=(fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
+libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
 
 want=("${build[@]}")
 case ${1:-build} in
@@ -19,7 +19,7 @@ test | ci)
     [ "$1" = test ] || want+=(prometheus) # for promtool; it also starts a server
     want+=("${test[@]}")
     programs+=(python3 clang git ip ed make openssl patch redis-server rsync sqlite3 vim xz
-               clang-format clang-tidy shellcheck flake8 mypy eslint tsc man systemd-analyze setfacl setcap ssh-keygen)
+               clang-format clang-tidy shellcheck flake8 mypy eslint tsc man systemd-analyze aws rclone restic setfacl setcap ssh-keygen)
     libraries+=(cmocka)
     ;;
 *) echo "usage: deps.sh [build|test|ci]" >&2; exit 2 ;;

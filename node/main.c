@@ -9,6 +9,7 @@
  *   repair/       anti-entropy, recovery, ring changes, scrub, tombstone collection
  *   http/         the HTTP server; the only user of libmicrohttpd
  *   routes/       the HTTP API
+ *   s3/           the S3 API
  *   ./            start-up, shutdown, choice of store, the node's number and address
  *
  * Threads:
@@ -18,6 +19,7 @@
  *   kvfs-io-N        coordinate client requests and reply to them; the first also runs the repair
  *   kv-local         run the replica for this node's own I/O threads
  *   kv-disk          write and sync large values
+ *   kv-s3            hash the sources of S3 copies
  *   kv-deadlines     ends connections that are late
  *   kv-watchers      wakes watching clients
  *   kv-store-watch   probes the store, which has threads of its own
@@ -64,6 +66,7 @@
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
 #include "node/routes/service.h"
+#include "node/s3_port.h"
 #include "node/separation.h"
 #include "node/store/placement.h"
 #include "node/store/set_aside.h"
@@ -89,6 +92,7 @@ struct node {
     struct enrollment enrollment;
     struct service service;
     struct server *server;
+    struct s3_port s3;
     struct buf placed_by; /* the ring of the stored data if it is not ours; else empty */
     bool damaged;         /* start failed: the store opens, but its contents make no sense */
 };
@@ -96,10 +100,10 @@ struct node {
 /* --- start ------------------------------------------------------------------------------------ */
 
 /*
- * Returns how many connections may be open: half of the descriptors that the store leaves. The
- * other half is for values in transit and for connections to peers.
+ * Returns how many connections each port may have open: together half of the descriptors that the
+ * store leaves. The other half is for values in transit and for connections to peers.
  */
-static unsigned connections_max(void)
+static unsigned connections_max(unsigned n_ports)
 {
     rlim_t n = process_raise_nofile();
 
@@ -108,7 +112,7 @@ static unsigned connections_max(void)
                   "limit=%llu effect=\"requests may fail for lack of them\" remedy=\"a limit "
                   "(RLIMIT_NOFILE) of at least %u\"",
                   (unsigned long long)n, NOFILE_MIN);
-    n = n > STORE_NOFILE ? (n - STORE_NOFILE) / 2 : 0;
+    n = n > STORE_NOFILE ? (n - STORE_NOFILE) / 2 / n_ports : 0;
     if (n >= CONNECTIONS_MAX)
         return CONNECTIONS_MAX;
     return n < 64 ? 64 : (unsigned)n;
@@ -407,19 +411,26 @@ static int check_ring(struct node *n, struct err *err)
     return r == 0 ? 0 : err_wrap(err, r, "%s", n->opts.config);
 }
 
+static void warn_if_exposed(struct service *s, struct span bound)
+{
+    const struct config_auth *auth = &s->cfg->auth;
+
+    if (bound.len == 0 || address_is_loopback(bound) || (auth->enabled && !auth->allow_anonymous))
+        return;
+    s->exposed = true;
+    log_event(LOG_LEVEL_WARN, "no-authentication",
+              "bound=%s effect=\"anyone who reaches this port can read and write all keys\" "
+              "remedy=\"require tokens: see docs/security.md\"",
+              log_quote(bound.data, bound.len));
+}
+
 static int open_access(struct node *n, struct err *err)
 {
-    const struct config_auth *auth = &n->cfg->auth;
     struct service *s = &n->service;
 
-    s->exposed = (!auth->enabled || auth->allow_anonymous) &&
-                 !address_is_loopback(buf_span(&n->endpoint.bound));
-    if (s->exposed)
-        log_event(LOG_LEVEL_WARN, "no-authentication",
-                  "bound=%s effect=\"anyone who reaches this port can read and write all keys\" "
-                  "remedy=\"require tokens: see docs/security.md\"",
-                  log_quote(n->endpoint.bound.data, n->endpoint.bound.len));
-    return auth->enabled ? keyring_open(s->cluster, s->store, &s->keyring, err) : 0;
+    warn_if_exposed(s, buf_span(&n->endpoint.bound));
+    warn_if_exposed(s, buf_span(&n->s3.bound));
+    return n->cfg->auth.enabled ? keyring_open(s->cluster, s->store, &s->keyring, err) : 0;
 }
 
 static int open_server(struct node *n, struct err *err)
@@ -430,7 +441,7 @@ static int open_server(struct node *n, struct err *err)
         .clock = n->service.clock,
         .listener = n->endpoint.listener,
         .has_front = true,
-        .connections_max = connections_max(),
+        .connections_max = connections_max(n->opts.s3 != NULL ? 2 : 1),
         .credentials = n->service.credentials,
     };
     int r;
@@ -447,9 +458,10 @@ static int open_server(struct node *n, struct err *err)
     }
     n->service.memory.max = BODY_MEMORY;
     r = server_open(&opts, &n->server, err);
-    if (r == 0)
-        n->endpoint.listener = NULL;
-    return r;
+    if (r != 0)
+        return r;
+    n->endpoint.listener = NULL;
+    return s3_port_serve(&n->s3, &n->opts, &n->service, opts.connections_max, err);
 }
 
 static int open_member(struct node *n, struct err *err)
@@ -492,6 +504,8 @@ static int services_start(struct node *n, struct err *err)
         return err_set(err, r, "cannot start threads: %s", strerror(-r));
     spool_set_workers(s->workers);
     r = endpoint_bind(&n->endpoint, &n->opts, err);
+    if (r == 0)
+        r = s3_port_bind(&n->s3, &n->opts, err);
     if (r == 0 && s->store != NULL)
         r = open_watch(s, err);
     if (r == 0 && s->self != MESSAGE_NODE_NONE)
@@ -553,13 +567,14 @@ static void services_stop(struct node *n)
 
     watchers_stop(s->watchers);
     if (n->server != NULL)
-        server_drain(n->server, DRAIN_S);
+        server_drain(n->server, DRAIN_S - s3_port_drain(&n->s3, DRAIN_S));
     upkeep_stop(s->upkeep);
     if (s->workers != NULL)
         workers_hurry(s->workers);
     /* Requests that outlived DRAIN_S fail now, with 503. */
     if (s->cluster != NULL)
         cluster_stop(s->cluster);
+    s3_port_close(&n->s3);
     server_close(n->server);
     watchers_free(s->watchers);
     keyring_close(s->keyring);

@@ -18,8 +18,8 @@ static const char usage[] =
     "[--no-forward]\n"
     "              [--scrub-period SECONDS] [--tombstone-age SECONDS] [--accept-data-loss]\n"
     "              [--listen HOST:PORT] [--reinstate] [--format N] [--block-lease SECONDS]\n"
-    "              [--join HOST:PORT] [--separate]\n"
-    "       kvnode --gateway HOST:PORT [--config FILE]\n"
+    "              [--join HOST:PORT] [--separate] [--s3 HOST:PORT]\n"
+    "       kvnode --gateway HOST:PORT [--config FILE] [--s3 HOST:PORT]\n"
     "\n"
     "A storage node of a kvfs cluster, or a gateway: a router without storage.\n"
     "\n"
@@ -27,6 +27,9 @@ static const char usage[] =
     "  --config FILE        the cluster (default: cluster.json)\n"
     "  --join HOST:PORT     the address of this node, which is new: it waits for kvctl node add\n"
     "  --listen HOST:PORT   bind this address, such as 0.0.0.0:8081 (default: its own address)\n"
+    "  --s3 HOST:PORT       also serve the S3 API, at this address\n"
+    "  --s3-upload-ttl SECONDS  after which an unfinished multipart upload expires\n"
+    "                       (default: 604800)\n"
     "  --tls-cert FILE      its certificate chain (default: ID.pem or gateway.pem, in the\n"
     "                       directory of the configuration)\n"
     "  --tls-key FILE       its private key (default: ID.key or gateway.key, likewise)\n"
@@ -73,6 +76,8 @@ enum {
     OPT_JOIN,
     OPT_FORMAT,
     OPT_BLOCK_LEASE,
+    OPT_S3,
+    OPT_S3_UPLOAD_TTL,
     OPT_TLS_CERT,
     OPT_TLS_KEY,
     OPT_HELP,
@@ -98,6 +103,8 @@ static const struct option long_options[] = {
     {"block-lease", required_argument, NULL, OPT_BLOCK_LEASE},
     {"format", required_argument, NULL, OPT_FORMAT},
     {"f", required_argument, NULL, OPT_FSYNC}, /* an abbreviation that --format must not break */
+    {"s3", required_argument, NULL, OPT_S3},
+    {"s3-upload-ttl", required_argument, NULL, OPT_S3_UPLOAD_TTL},
     {"tls-cert", required_argument, NULL, OPT_TLS_CERT},
     {"tls-key", required_argument, NULL, OPT_TLS_KEY},
     {"t", required_argument, NULL, OPT_TOMBSTONE_AGE}, /* likewise */
@@ -163,16 +170,16 @@ static int take_seconds(const char *name, const char *arg, uint64_t *out)
     return -1;
 }
 
-static int take_join(const char *arg, struct options *o)
+static int take_address(const char *name, const char *arg, const char **out)
 {
     struct err err;
     uint16_t port;
     char *host;
 
     if (config_split_addr(arg, &host, &port, &err) < 0)
-        return complain("--join %s: %s", arg, err.msg);
+        return complain("--%s %s: %s", name, arg, err.msg);
     free(host);
-    o->join = arg;
+    *out = arg;
     return -1;
 }
 
@@ -218,7 +225,11 @@ static int take_option(int opt, struct options *o)
         o->listen = optarg;
         return -1;
     case OPT_JOIN:
-        return take_join(optarg, o);
+        return take_address("join", optarg, &o->join);
+    case OPT_S3:
+        return take_address("s3", optarg, &o->s3);
+    case OPT_S3_UPLOAD_TTL:
+        return take_seconds("s3-upload-ttl", optarg, &o->s3_upload_ttl_s);
     case OPT_BLOCK_LEASE:
         return take_seconds("block-lease", optarg, &o->block_lease_s);
     case OPT_FORMAT:
@@ -283,6 +294,12 @@ int options_parse(int argc, char **argv, struct options *out)
         return complain("--store memory keeps nothing to --reinstate");
     if (o.redis_password_file != NULL && o.store != STORE_KIND_REDIS)
         return complain("--redis-password-file is for --store redis://HOST:PORT/DB");
+    if (o.s3 != NULL && !o.forward)
+        return complain("--s3 and --no-forward exclude each other");
+    if (o.s3_upload_ttl_s != 0 && o.s3 == NULL)
+        return complain("--s3-upload-ttl is for --s3");
+    if (o.s3_upload_ttl_s == 0)
+        o.s3_upload_ttl_s = 604800;
     *out = o;
     return -1;
 }

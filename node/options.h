@@ -15,6 +15,8 @@ struct options {
     const char *listen;                /* NULL: the node's address in the cluster */
     const char *join;                  /* a valid HOST:PORT, or NULL */
     const char *tls_cert, *tls_key;    /* NULL: beside the configuration */
+    const char *s3;                    /* a valid HOST:PORT, or NULL */
+    uint64_t s3_upload_ttl_s;
     enum store_kind store;
     const char *redis;               /* STORE_KIND_REDIS: its URL, already validated */
     const char *redis_password_file; /* NULL: not given */

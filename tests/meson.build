@@ -53,11 +53,12 @@ endforeach
 
 # tests/run.sh runs a script on one build only, chosen by its second suite. That is `asan`, except
 # for these, which mostly run other programs, move much data or provoke races.
-on_plain = ['articles', 'big', 'builds', 'data', 'dirs', 'disk', 'feed', 'full_disk', 'git',
+on_plain = ['articles', 'big', 'builds', 'clients', 'data', 'dirs', 'disk', 'feed', 'full_disk', 'git',
   'interrupt', 'large_ring', 'linear', 'overload', 'programs', 'read_one', 'recovery', 'rename_crash', 'rolling',
   'sqlite', 'two_mounts', 'disk_space']
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', 'package/test_*',
+  's3/test_*',
   check: true)
 defaults += {'depends': [kvnode, kvfs, kvctl, preloads]}
 foreach entry : scripts.stdout().split()

@@ -24,6 +24,8 @@ static const struct key_rules classes[] = {
                   .expires = true},
     /* They never change, and one snapshot would push every other change out of the feed. */
     [KEY_SNAPSHOT] = {PREFIX("\0snap/"), true, KEY_WRITERS_NONE, .feed = KEY_FEED_NEVER},
+    [KEY_PART] = {PREFIX("\0part/"), true, KEY_WRITERS_NONE, .feed = KEY_FEED_NEVER,
+                  .expires = true},
     [KEY_CATALOG] = {PREFIX("\0snapshots"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
     [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
 };

@@ -15,12 +15,14 @@ static const char *const route_names[N_ROUTES] = {
     [ROUTE_STATUS] = "status",   [ROUTE_METRICS] = "metrics",
     [ROUTE_WATCH] = "watch",     [ROUTE_NONE] = "none",
     [ROUTE_ADMIN] = "admin",     [ROUTE_PAGE] = "page",
+    [ROUTE_S3] = "s3",
 };
 static const char *const methods[] = {"GET", "HEAD", "PUT", "DELETE", "POST", "other"};
 #define N_METHODS (sizeof(methods) / sizeof(methods[0]))
 /* 0: the connection was cut; the last one counts all others. */
 static const unsigned statuses[] = {0,   200, 201, 204, 206, 304, 400, 401, 403, 404, 405, 409,
-                                    411, 412, 413, 414, 415, 416, 421, 500, 503, 504, 507, 999};
+                                    411, 412, 413, 414, 415, 416, 421, 500, 501, 503, 504, 507,
+                                    999};
 #define N_STATUSES (sizeof(statuses) / sizeof(statuses[0]))
 
 struct metrics {
@@ -110,7 +112,7 @@ static uint64_t count_server_errors(struct metrics *m, enum route route)
 
     for (unsigned i = 0; i < N_METHODS; i++)
         for (unsigned k = 0; k < N_STATUSES; k++)
-            if (statuses[k] / 100 == 5)
+            if (statuses[k] / 100 == 5 && statuses[k] != 501) /* S3 clients probe for features */
                 n += atomic_load(&m->requests[route][i][k]);
     return n;
 }
@@ -141,5 +143,6 @@ void metrics_json(struct metrics *m, struct json *j)
     add_route(m, j, ROUTE_KV);
     add_route(m, j, ROUTE_LIST);
     add_route(m, j, ROUTE_REPLICA);
+    add_route(m, j, ROUTE_S3);
     json_end(j, '}');
 }

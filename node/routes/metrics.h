@@ -18,6 +18,7 @@ enum route {
     ROUTE_METRICS,
     ROUTE_ADMIN,
     ROUTE_PAGE,
+    ROUTE_S3,
     ROUTE_NONE,
     N_ROUTES
 };

@@ -1,0 +1,97 @@
+/* auth.c - checks a signature against the token table. */
+#include "node/s3/auth.h"
+
+#include <string.h>
+
+#include "node/s3/text.h"
+
+static int64_t now_s(const struct s3_request *rq)
+{
+    return (int64_t)(cluster_now(rq->service->cluster).now_us / 1000000);
+}
+
+static enum s3_code admit_anonymous(struct s3_request *rq, struct err *why)
+{
+    if (!access_admit_anonymous(rq->service))
+        return err_set(why, S3_ACCESS_DENIED,
+                       "the request must be signed: see kvctl token create --s3");
+    rq->scope.role = ROLE_ADMIN;
+    return S3_OK;
+}
+
+/* Any key will do, but a presigned URL still ends when its maker meant it to. */
+static enum s3_code admit_unchecked(struct s3_request *rq, struct err *why)
+{
+    struct sigv4 s;
+
+    if (rq->query.list.len > 0 && sigv4_parse(&rq->headers, &rq->query, &s, why) == S3_OK &&
+        s.place == SIGV4_IN_QUERY && sigv4_check_time(&s, now_s(rq), why) == S3_ACCESS_DENIED)
+        return S3_ACCESS_DENIED;
+    return admit_anonymous(rq, why);
+}
+
+/* Returns NULL if the request must name the hash of its body, and does not. */
+static const char *payload_hash(const struct s3_request *rq, const struct sigv4 *s)
+{
+    const char *hash = fields_get(&rq->headers, "x-amz-content-sha256");
+
+    if (hash == NULL)
+        hash = fields_get(&rq->query, "x-amz-content-sha256");
+    if (hash != NULL)
+        return hash;
+    if (s->place == SIGV4_IN_QUERY)
+        return SIGV4_UNSIGNED;
+    return exchange_body_length(rq->x) == 0 ? SIGV4_EMPTY_SHA256 : NULL;
+}
+
+static enum s3_code verify(struct s3_request *rq, const struct sigv4 *s, const char *secret,
+                           struct err *why)
+{
+    const struct sigv4_request covered = {exchange_method(rq->x), rq->name.path, &rq->query,
+                                          &rq->headers, payload_hash(rq, s)};
+    enum s3_code code = sigv4_check_time(s, now_s(rq), why);
+
+    if (code != S3_OK)
+        return code;
+    if (covered.payload_hash == NULL)
+        return err_set(why, S3_INVALID_REQUEST, "a body needs the header x-amz-content-sha256");
+    rq->chain = &rq->own_chain;
+    return sigv4_verify(s, &covered, secret, rq->chain, why);
+}
+
+static enum s3_code admit_signed(struct s3_request *rq, const struct sigv4 *s, bool *deferred,
+                                 struct err *why)
+{
+    struct service *service = rq->service;
+    char secret[SECRET_KEY_SIZE] = "";
+    uint8_t hash[TOKEN_HASH_LEN];
+    enum admission admission;
+
+    if (token_hash_access_key(s->access_key, hash) < 0)
+        return s3_no_memory(why);
+    admission =
+        access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, secret));
+    *deferred = admission == ADMISSION_DEFERRED;
+    if (admission == ADMISSION_GRANTED && secret[0] != '\0')
+        return verify(rq, s, secret, why);
+    if (admission == ADMISSION_UNVERIFIABLE)
+        return err_set(why, S3_SERVICE_UNAVAILABLE, "the token table cannot be read");
+    return err_set(why, S3_INVALID_ACCESS_KEY_ID, "the access key is unknown or revoked");
+}
+
+bool s3_authenticate(struct s3_request *rq)
+{
+    bool deferred = false;
+    enum s3_code code;
+    struct err why;
+    struct sigv4 s;
+
+    if (rq->service->keyring == NULL)
+        code = admit_unchecked(rq, &why);
+    else if ((code = sigv4_parse(&rq->headers, &rq->query, &s, &why)) == S3_OK)
+        code = s.place == SIGV4_ABSENT ? admit_anonymous(rq, &why)
+                                       : admit_signed(rq, &s, &deferred, &why);
+    if (code != S3_OK && !deferred)
+        s3_fail(rq, code, "%s", why.msg);
+    return code == S3_OK;
+}

@@ -1,0 +1,143 @@
+/* body.c - passes the content to an upload or a document. */
+#include "node/s3/body.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#include "node/s3/operations.h"
+#include "node/s3/xml_read.h"
+
+#define UNWANTED_LEN_MAX (64u << 10)
+
+static void fail_upload(struct s3_request *rq, int err, struct err *why)
+{
+    if (err == -EAGAIN && why->msg[0] == '\0') {
+        exchange_shed_slow(rq->x);
+        err_set(why, err, "the bodies under way fill the memory for them");
+    }
+    s3_fail_errno(rq, err, why);
+}
+
+/* Returns false if it has replied. */
+static bool check_length(struct s3_request *rq, uint64_t length)
+{
+    enum s3_body body = rq->op->body;
+    uint64_t max = body == BODY_NONE ? UNWANTED_LEN_MAX : XML_LEN_MAX;
+
+    if (body == BODY_DATA)
+        max = cluster_value_size_max(rq->service->cluster);
+    if (length <= max || length == CONTENT_LENGTH_UNKNOWN)
+        return true;
+    s3_fail(rq, body == BODY_DATA ? S3_ENTITY_TOO_LARGE : S3_MAX_MESSAGE_LENGTH_EXCEEDED,
+            "the body may have at most %" PRIu64 " bytes", max);
+    return false;
+}
+
+static void finish_upload(struct s3_request *rq)
+{
+    struct err why = {0};
+    int r = upload_finish(rq->upload, &why);
+
+    if (r == 0)
+        rq->op->run(rq);
+    else if (r < 0)
+        fail_upload(rq, r, &why);
+}
+
+static void on_upload_wake(void *arg)
+{
+    struct s3_request *rq = arg;
+
+    if (rq->phase == PHASE_RUNNING)
+        finish_upload(rq);
+    else
+        exchange_go_on(rq->x);
+}
+
+/* A part is placed like its object, so both are staged under the object's key. */
+static void begin_upload(struct s3_request *rq)
+{
+    const struct upload_opts opts = {
+        .cluster = rq->service->cluster,
+        .memory = &rq->service->memory,
+        .key = rq->name.key,
+        .length = rq->content.length,
+        .wake = on_upload_wake,
+        .arg = rq,
+    };
+    struct err why = {0};
+    int err = upload_check_capacity(&opts, &why);
+
+    if (err == 0)
+        err = upload_new(&opts, &rq->upload);
+    if (err < 0)
+        fail_upload(rq, err, &why);
+}
+
+void body_begin(struct s3_request *rq)
+{
+    bool is_data = rq->op->body == BODY_DATA;
+    const struct content_opts opts = {
+        .headers = &rq->headers,
+        .body_length = exchange_body_length(rq->x),
+        .chain = rq->chain,
+        .wants_md5 = is_data,
+        .ignores_checksum = !is_data && rq->op->body != BODY_XML,
+        .algorithm = is_data ? rq->multipart.seal.checksum.algorithm : ALGORITHM_NONE,
+    };
+    struct err why;
+    enum s3_code code = content_begin(&rq->content, &opts, &why);
+
+    rq->phase = PHASE_RECEIVING;
+    if (code != S3_OK)
+        s3_fail(rq, code, "%s", why.msg);
+    else if (is_data && !exchange_has_length(rq->x))
+        s3_fail(rq, S3_MISSING_CONTENT_LENGTH, "Content-Length is missing");
+    else if (check_length(rq, rq->content.length) && is_data)
+        begin_upload(rq);
+}
+
+static int add_to_document(struct s3_request *rq, struct span piece)
+{
+    if (!budget_take(&rq->service->memory, piece.len))
+        return -EAGAIN;
+    rq->taken += piece.len;
+    buf_add_span(&rq->document, piece);
+    return rq->document.err;
+}
+
+void body_add(struct s3_request *rq, struct span piece)
+{
+    struct err why = {0};
+    enum s3_code code = content_add(&rq->content, &piece, &why);
+    int r = 0;
+
+    if (code != S3_OK) {
+        s3_fail(rq, code, "%s", why.msg);
+        return;
+    }
+    if (!check_length(rq, rq->content.received))
+        return;
+    if (rq->op->body == BODY_DATA)
+        r = upload_add(rq->upload, piece, &why);
+    else if (rq->op->body != BODY_NONE)
+        r = add_to_document(rq, piece);
+    if (r == UPLOAD_WAIT)
+        exchange_pause(rq->x);
+    else if (r < 0)
+        fail_upload(rq, r, &why);
+}
+
+void body_end(struct s3_request *rq)
+{
+    struct err why;
+    enum s3_code code = content_end(&rq->content, &why);
+
+    rq->phase = PHASE_RUNNING;
+    if (code != S3_OK)
+        s3_fail(rq, code, "%s", why.msg);
+    else if (rq->upload != NULL)
+        finish_upload(rq);
+    else
+        rq->op->run(rq);
+}

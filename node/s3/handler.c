@@ -1,0 +1,229 @@
+/*
+ * handler.c - the life of a request: admit, parse, authenticate, choose the operation, authorize,
+ * find its bucket or upload, receive the body, run.
+ *
+ * begin() is called again after each of two possible waits: for the token table, and for the
+ * bucket or upload. Both come before 100 Continue, so no body is sent in vain.
+ */
+#include "node/s3/s3.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/base/minmax.h"
+#include "node/s3/auth.h"
+#include "node/s3/body.h"
+#include "node/s3/bucket.h"
+#include "node/s3/multipart.h"
+#include "node/s3/operations.h"
+#include "node/s3/text.h"
+#include "node/s3/walk.h"
+
+#define N_WORKERS 4u
+#define N_SERVER_THREADS_MAX 8
+
+static void add_header(void *headers, const char *name, const char *value)
+{
+    fields_add(headers, name, value);
+}
+
+static enum s3_code parse(struct s3_request *rq, struct err *why)
+{
+    struct service *s = rq->service;
+    enum s3_code code;
+
+    exchange_headers(rq->x, add_header, &rq->headers);
+    if (rq->headers.list.err < 0)
+        return s3_no_memory(why);
+    if (s->displaced)
+        return err_set(why, S3_SERVICE_UNAVAILABLE, DISPLACED_TEXT);
+    if (is_cross_origin_write(rq->x))
+        return err_set(why, S3_ACCESS_DENIED, "cross-origin write from Origin %.200s",
+                       exchange_header(rq->x, "Origin"));
+    code = name_parse(request_path(rq->x), &rq->name, why);
+    return code != S3_OK ? code : fields_parse_query(&rq->query, exchange_query(rq->x), why);
+}
+
+/* Returns NULL if it has replied. */
+static struct s3_request *request_new(struct s3 *s3, struct exchange *x)
+{
+    struct service *s = s3->service;
+    struct s3_request *rq = NULL;
+    struct response r = {0};
+    enum s3_code code;
+    struct err why;
+
+    metrics_started(s->metrics, ROUTE_S3);
+    if (!service_admit(s, x)) {
+        code = err_set(&why, S3_SLOW_DOWN, "%u requests are under way already", s->clients_max);
+    } else if ((rq = calloc(1, sizeof(*rq))) == NULL) {
+        code = s3_no_memory(&why);
+    } else {
+        rq->s3 = s3;
+        rq->service = s;
+        rq->x = x;
+        exchange_set_user(x, rq);
+        code = parse(rq, &why);
+    }
+    if (code == S3_OK)
+        return rq;
+    s3_error_response(&r, code, why.msg);
+    exchange_reply(x, &r);
+    return NULL;
+}
+
+static void request_free(struct s3_request *rq)
+{
+    if (rq->state != NULL && rq->op->fini != NULL)
+        rq->op->fini(rq->state);
+    free(rq->state);
+    buf_fini(&rq->multipart.key);
+    buf_fini(&rq->object.metadata);
+    buf_fini(&rq->object.attrs);
+    walk_free(rq->walk);
+    read_result_fini(&rq->read);
+    write_result_fini(&rq->written);
+    list_result_fini(&rq->listed);
+    upload_free(rq->upload);
+    buf_fini(&rq->document);
+    budget_give(&rq->service->memory, rq->taken);
+    content_fini(&rq->content);
+    fields_fini(&rq->headers);
+    fields_fini(&rq->query);
+    name_fini(&rq->name);
+    free(rq);
+}
+
+/* A presigned URL may have its headers in the query. */
+static enum s3_code hoist_headers(struct s3_request *rq, struct err *why)
+{
+    for (size_t i = 0; i < fields_count(&rq->query); i++) {
+        const struct field *f = fields_at(&rq->query, i);
+
+        if (field_is_amz(f) && !text_lists(SIGV4_PARAMS, ' ', f->name) &&
+            fields_get(&rq->headers, f->name) == NULL)
+            fields_add(&rq->headers, f->name, f->value);
+    }
+    return rq->headers.list.err < 0 ? s3_no_memory(why) : S3_OK;
+}
+
+static enum s3_code authorize(const struct s3_request *rq, struct err *why)
+{
+    const struct s3_name *name = &rq->name;
+
+    if (name->target == TARGET_OBJECT)
+        return s3_allow(rq, rq->op->role, name->key, why);
+    return s3_allow(rq, rq->op->role, bucket_part_in_scope(name->dir, &rq->scope), why);
+}
+
+static enum s3_code check(struct s3_request *rq, struct err *why)
+{
+    enum s3_code code = hoist_headers(rq, why);
+
+    if (code == S3_OK)
+        code = operation_choose(rq, why);
+    if (code == S3_OK)
+        code = authorize(rq, why);
+    if (code != S3_OK)
+        return code;
+    if (rq->op->state_size > 0 && (rq->state = calloc(1, rq->op->state_size)) == NULL)
+        return s3_no_memory(why);
+    return rq->op->check != NULL ? rq->op->check(rq, why) : S3_OK;
+}
+
+static void go_on(struct s3_request *rq)
+{
+    exchange_go_on(rq->x);
+}
+
+static void prepare(struct s3_request *rq)
+{
+    enum s3_needs needs = rq->op->needs;
+
+    if (needs == NEEDS_NOTHING || (needs == NEEDS_BUCKET && bucket_is_known(rq))) {
+        body_begin(rq);
+    } else if (!exchange_defer(rq->x)) {
+        s3_fail(rq, S3_SERVICE_UNAVAILABLE, "the server is stopping");
+    } else {
+        rq->phase = PHASE_DEFERRED;
+        (needs == NEEDS_BUCKET ? bucket_require : multipart_require)(rq, go_on);
+    }
+}
+
+static void on_begin(void *ctx, struct exchange *x)
+{
+    struct s3_request *rq = exchange_was_deferred(x) ? exchange_user(x) : request_new(ctx, x);
+    enum s3_code code;
+    struct err why;
+
+    if (rq == NULL || exchange_replied(x))
+        return;
+    if (rq->phase == PHASE_DEFERRED) {
+        body_begin(rq);
+    } else if (s3_authenticate(rq)) {
+        code = check(rq, &why);
+        if (code == S3_OK)
+            prepare(rq);
+        else
+            s3_fail(rq, code, "%s", why.msg);
+    }
+}
+
+static void on_part(void *ctx, struct exchange *x, struct span part)
+{
+    (void)ctx;
+    body_add(exchange_user(x), part);
+}
+
+static void on_end(void *ctx, struct exchange *x)
+{
+    (void)ctx;
+    body_end(exchange_user(x));
+}
+
+static void on_gone(void *ctx, struct exchange *x)
+{
+    struct service *s = ((struct s3 *)ctx)->service;
+
+    atomic_fetch_sub(&s->n_clients, 1);
+    metrics_finished(s->metrics, ROUTE_S3, exchange_method(x), exchange_status(x),
+                     s->clock->mono_us(s->clock) - exchange_started_us(x), exchange_bytes_in(x),
+                     exchange_bytes_out(x));
+    if (exchange_user(x) != NULL)
+        request_free(exchange_user(x));
+}
+
+void s3_serve(struct s3 *s3, struct server_opts *opts)
+{
+    opts->handler = (struct server_handler){on_begin, on_part, on_end, on_gone};
+    opts->ctx = s3;
+    opts->problem = s3_problem;
+    /* The handlers hash bodies, but never wait. */
+    opts->n_threads = (unsigned)min_u64(sysconf(_SC_NPROCESSORS_ONLN), N_SERVER_THREADS_MAX);
+}
+
+int s3_new(struct service *service, uint64_t upload_ttl_s, struct s3 **out)
+{
+    struct s3 *s3 = malloc(sizeof(*s3));
+    int err;
+
+    if (s3 == NULL)
+        return -ENOMEM;
+    *s3 = (struct s3){service, NULL, known_buckets_new(), upload_ttl_s};
+    err = s3->buckets == NULL ? -ENOMEM : workers_new(N_WORKERS, "kv-s3", &s3->workers);
+    if (err < 0)
+        s3_free(s3);
+    else
+        *out = s3;
+    return err;
+}
+
+void s3_free(struct s3 *s3)
+{
+    if (s3 == NULL)
+        return;
+    workers_free(s3->workers);
+    known_buckets_free(s3->buckets);
+    free(s3);
+}

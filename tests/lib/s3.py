@@ -1,0 +1,193 @@
+"""s3.py - clusters that serve S3, and a small client that signs whatever a test wants to send."""
+import base64
+import contextlib
+import hashlib
+import hmac
+import json
+import os
+import subprocess
+import sys
+import time
+import zlib
+from urllib.parse import quote
+from xml.etree import ElementTree
+
+from kvctl import kvctl
+from kvtest import EXIT_SKIPPED, Cluster, connect, eq, request
+from secured import SecuredCluster
+
+MIB = 1 << 20
+EMPTY_SHA256 = hashlib.sha256().hexdigest()
+
+
+def enter_own_network():
+    """Restarts this program with only a loopback interface, so that no client's default reaches another host."""
+    if os.environ.get("KVTEST_OWN_NETWORK"):
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        return
+    unshare = ["unshare", "--net", *(["--map-root-user", "--mount"] if os.geteuid() != 0 else [])]
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
+        print("# skipped: all tests: needs a network namespace")
+        sys.exit(EXIT_SKIPPED)
+    os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], {**os.environ, "KVTEST_OWN_NETWORK": "1"})
+
+
+class ServesS3:
+    def s3_port(self, i):
+        return self.port(i) + 10
+
+    def command(self, i, extra=()):
+        return super().command(i, ["--s3", f"localhost:{self.s3_port(i)}", *extra])
+
+
+class OpenS3(ServesS3, Cluster):
+    def credentials(self, name, *options):
+        return name, "any secret"
+
+    def s3(self, node=1):
+        return Client(self.s3_port(node), *self.credentials("any"))
+
+
+class SecuredS3(ServesS3, SecuredCluster):
+    def credentials(self, name, *options):
+        created = json.loads(kvctl(self, "--json", "token", "create", name, "--s3", *options).stdout)
+        return created["access_key"], created["secret_key"]
+
+    def s3(self, credentials, node=1):
+        return Client(self.s3_port(node), *credentials, self.context)
+
+
+def b64(data):
+    return base64.b64encode(data).decode()
+
+
+def crc32(data):
+    return b64(zlib.crc32(data).to_bytes(4, "big"))
+
+
+def md5_etag(data):
+    return f'"{hashlib.md5(data).hexdigest()}"'
+
+
+def texts(answer, path):
+    """The texts of the elements at a path such as Contents/Key, in a successful response."""
+    eq(answer.status, 200, answer.body.decode(errors="replace"))
+    found = ElementTree.fromstring(answer.body).findall("/".join("{*}" + name for name in path.split("/")))
+    return [element.text or "" for element in found]
+
+
+def fails(answer, status, code):
+    """Returns the message."""
+    error = ElementTree.fromstring(answer.body or "<none/>")
+    eq((answer.status, error.findtext("Code")), (status, code), error.findtext("Message"))
+    return error.findtext("Message")
+
+
+def encode_query(query):
+    return "&".join(f"{quote(k, safe='')}={quote(str(v), safe='')}" for k, v in sorted(query.items()))
+
+
+class Signer:
+    """The chain of signatures of one request."""
+
+    def __init__(self, secret, age_s):
+        self.time = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() - age_s))
+        self.scope = f"{self.time[:8]}/some-region/s3/aws4_request"
+        self.key, self.last = f"AWS4{secret}".encode(), ""
+        for part in self.scope.split("/"):
+            self.key = hmac.digest(self.key, part.encode(), "sha256")
+
+    def sign(self, kind, lines, data):
+        text = "\n".join([f"AWS4-HMAC-SHA256{kind}", self.time, self.scope, *lines, hashlib.sha256(data).hexdigest()])
+        self.last = hmac.digest(self.key, text.encode(), "sha256").hex()
+        return self.last
+
+    def request(self, method, path, query, headers, payload_hash):
+        lines = [f"{name}:{' '.join(headers[name].split())}\n" for name in sorted(headers)]
+        parts = [method, path, encode_query(query), "".join(lines), ";".join(sorted(headers)), payload_hash]
+        return self.sign("", [], "\n".join(parts).encode())
+
+    def chunks(self, chunks, trailer):
+        body = b""
+        for chunk in [*chunks, b""]:
+            signature = self.sign("-PAYLOAD", [self.last, EMPTY_SHA256], chunk)
+            body += f"{len(chunk):x};chunk-signature={signature}\r\n".encode() + chunk + b"\r\n"
+        if not trailer:
+            return body
+        signature = self.sign("-TRAILER", [self.last], f"{trailer}\n".encode())
+        return body[:-2] + f"{trailer}\r\nx-amz-trailer-signature:{signature}\r\n\r\n".encode()
+
+
+class Client:
+    """Paths are "bucket/key", unescaped. Keyword arguments are the query, with _ for -."""
+
+    def __init__(self, port, access_key, secret, tls=None):
+        self.port, self.access_key, self.secret, self.tls = port, access_key, secret, tls
+        self.age_s = 0  # by which its clock is behind
+
+    def send(self, method, target, body=None, headers=None):
+        with contextlib.closing(connect(self.port, 60)) as conn:
+            if self.tls:
+                conn.sock = self.tls.wrap_socket(conn.sock, server_hostname="localhost")
+            return request(None, method, target, body, headers, conn=conn)
+
+    def sign(self, method, path, headers, payload_hash, query):
+        """Returns the target, the headers and the Signer."""
+        signer, path = Signer(self.secret, self.age_s), quote(os.fsencode("/" + path))
+        query = {name.replace("_", "-"): value for name, value in query.items()}
+        headers = {"x-amz-date": signer.time, "x-amz-content-sha256": payload_hash,
+                   **{name.lower(): value for name, value in (headers or {}).items()}}
+        signed = {**headers, "host": f"127.0.0.1:{self.port}"}
+        signature = signer.request(method, path, query, signed, headers["x-amz-content-sha256"])
+        headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={self.access_key}/{signer.scope}, "
+                                    f"SignedHeaders={';'.join(sorted(signed))}, Signature={signature}")
+        return f"{path}?{encode_query(query)}", headers, signer
+
+    def call(self, method, path, body=None, headers=None, **query):
+        target, headers, _ = self.sign(method, path, headers, hashlib.sha256(body or b"").hexdigest(), query)
+        return self.send(method, target, body, headers)
+
+    def get(self, path, headers=None, **query):
+        return self.call("GET", path, None, headers, **query)
+
+    def put(self, path, body=b"", headers=None, **query):
+        return self.call("PUT", path, body, headers, **query)
+
+    def store(self, path, body=b"", headers=None, **query):
+        answer = self.put(path, body, headers, **query)
+        eq(answer.status, 200, answer.body.decode())
+        return answer
+
+    def copy(self, source, path, headers=None, **query):
+        return self.put(path, b"", {"x-amz-copy-source": quote(source), **(headers or {})}, **query)
+
+    def put_chunks(self, path, chunks, trailer="", tamper=lambda body: body):
+        headers = {"content-encoding": "aws-chunked", "x-amz-decoded-content-length": str(sum(map(len, chunks)))}
+        if trailer:
+            headers["x-amz-trailer"] = trailer.split(":")[0]
+        kind = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" + "-TRAILER" * bool(trailer)
+        target, headers, signer = self.sign("PUT", path, headers, kind, {})
+        return self.send("PUT", target, tamper(signer.chunks(chunks, trailer)), headers)
+
+    def presign(self, method, path, expires_s=60):
+        signer, path = Signer(self.secret, self.age_s), quote("/" + path)
+        query = {"X-Amz-Algorithm": "AWS4-HMAC-SHA256", "X-Amz-Credential": f"{self.access_key}/{signer.scope}",
+                 "X-Amz-Date": signer.time, "X-Amz-Expires": expires_s, "X-Amz-SignedHeaders": "host"}
+        signature = signer.request(method, path, query, {"host": f"127.0.0.1:{self.port}"}, "UNSIGNED-PAYLOAD")
+        return f"{path}?{encode_query(query)}&X-Amz-Signature={signature}"
+
+    def keys(self, bucket, **query):
+        return texts(self.get(bucket, list_type=2, **query), "Contents/Key")
+
+    def delete_many(self, bucket, keys):
+        body = "".join(f"<Object><Key>{key}</Key></Object>" for key in keys)
+        return self.call("POST", bucket, f"<Delete>{body}</Delete>".encode(), delete="")
+
+    def begin_upload(self, path, headers=None):
+        return texts(self.call("POST", path, None, headers, uploads=""), "UploadId")[0]
+
+    def complete(self, path, upload, etags, headers=None):
+        """etags: by part number."""
+        parts = "".join(f"<Part><PartNumber>{n}</PartNumber><ETag>{etag}</ETag></Part>" for n, etag in etags.items())
+        body = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
+        return self.call("POST", path, body, headers, uploadId=upload)

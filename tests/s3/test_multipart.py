@@ -1,0 +1,130 @@
+"""test_multipart.py - multipart uploads on a ring with more nodes than replicas; S3 in the older formats."""
+import hashlib
+import os
+import pathlib
+import sys
+import zlib
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvctl import kvctl  # noqa: E402
+from kvtest import Claims, eq, soon  # noqa: E402
+from s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
+
+PARTS = {1: os.urandom(5 * MIB), 7: os.urandom(5 * MIB), 10000: b"the end"}
+WHOLE = b"".join(PARTS.values())
+
+
+def multipart_etag(parts):
+    return md5_etag(b"".join(hashlib.md5(part).digest() for part in parts))[:-1] + f'-{len(parts)}"'
+
+
+def send_parts(c, path, upload, parts):
+    """Each through another node."""
+    return {n: c.s3(node).store(path, part, uploadId=upload, partNumber=n).headers["ETag"]
+            for node, (n, part) in enumerate(parts.items(), 1)}
+
+
+def stored_bytes(c):
+    return sum(c.metric(i, "kvnode_block_bytes_stored_total") for i in c.procs)
+
+
+def live_keys(c):
+    return sum(c.http("GET", "/status", node=i).json()["live_keys"] for i in c.procs)
+
+
+def uploads(t, c, s3):
+    s3.store("big")
+    with t.claim("parts arrive through any node, are listed in pages, and are invisible"):
+        upload = s3.begin_upload("big/o", {"x-amz-meta-a": "1", "Content-Type": "text/plain"})
+        s3.store("big/o", b"replaced", uploadId=upload, partNumber=7)
+        etags = send_parts(c, "big/o", upload, PARTS)
+        eq(texts(s3.get("big/o", uploadId=upload), "Part/ETag"), [md5_etag(part) for part in PARTS.values()])
+        page = s3.get("big/o", uploadId=upload, max_parts=1, part_number_marker=1)
+        eq([texts(page, name) for name in ("Part/PartNumber", "Part/Size", "IsTruncated", "NextPartNumberMarker")],
+           [["7"], [str(5 * MIB)], ["true"], ["7"]])
+        eq((s3.keys("big"), [key["key"] for key in c.http("GET", "/kv").json()["keys"]]), ([], ["big/"]))
+
+    with t.claim("a wrong list of parts is refused, and leaves the upload as it is"):
+        fails(s3.complete("big/o", upload, {**etags, 7: etags[1]}), 400, "InvalidPart")
+        fails(s3.complete("big/o", upload, {2: etags[1]}), 400, "InvalidPart")
+        fails(s3.complete("big/o", upload, {7: etags[7], 1: etags[1]}), 400, "InvalidPartOrder")
+        fails(s3.complete("big/o", upload, {}), 400, "MalformedXML")
+        fails(s3.complete("big/o", upload, etags, {"If-Match": "*"}), 404, "NoSuchKey")
+        fails(s3.complete("big/other", upload, etags), 404, "NoSuchUpload")
+
+    with t.claim("completing shares the blocks, gives S3's ETag, removes the parts, and can be repeated"):
+        soon(lambda: stored_bytes(c) >= 3 * 10 * MIB, True)
+        before = stored_bytes(c)
+        for node in 4, 5:
+            done = c.s3(node).complete("big/o", upload, etags, {"If-None-Match": "*"})
+            eq(texts(done, "ETag"), [multipart_etag(PARTS.values())])
+        assert stored_bytes(c) - before < MIB
+        got = s3.get("big/o")
+        eq((got.body, got.headers["ETag"], got.headers["x-amz-meta-a"], got.headers["Content-Type"]),
+           (WHOLE, multipart_etag(PARTS.values()), "1", "text/plain"))
+        soon(lambda: live_keys(c), 3 * 2)
+
+    with t.claim("parts are copied from ranges of an object, aligned or not"):
+        upload = s3.begin_upload("big/copy")
+        ranges = {1: (3, 5 * MIB + 10), 2: (5 * MIB, len(WHOLE) - 1)}
+        parts = [WHOLE[first:last + 1] for first, last in ranges.values()]
+        etags = {n: texts(s3.copy("big/o", "big/copy", {"x-amz-copy-source-range": f"bytes={first}-{last}"},
+                                  uploadId=upload, partNumber=n), "ETag")[0] for n, (first, last) in ranges.items()}
+        fails(s3.copy("big/o", "big/copy", {"x-amz-copy-source-range": f"bytes=0-{len(WHOLE)}"},
+                      uploadId=upload, partNumber=3), 416, "InvalidRange")
+        eq(texts(s3.complete("big/copy", upload, etags), "ETag"), [multipart_etag(parts)])
+        eq(s3.get("big/copy").body, b"".join(parts))
+
+    with t.claim("the parts' checksums make the object's, whole or composite"):
+        parts = {1: PARTS[1], 2: b"tail"}
+        composite = crc32(b"".join(zlib.crc32(part).to_bytes(4, "big") for part in parts.values())) + "-2"
+        for kind, want in ("FULL_OBJECT", crc32(b"".join(parts.values()))), ("COMPOSITE", composite):
+            upload = s3.begin_upload("big/sum", {"x-amz-checksum-algorithm": "CRC32", "x-amz-checksum-type": kind})
+            etags = send_parts(c, "big/sum", upload, parts)
+            fails(s3.complete("big/sum", upload, etags, {"x-amz-checksum-crc32": b64(bytes(4))}), 400, "BadDigest")
+            eq(texts(s3.complete("big/sum", upload, etags, {"x-amz-checksum-crc32": want}), "ChecksumType"), [kind])
+            got = s3.call("HEAD", "big/sum", None, {"x-amz-checksum-mode": "ENABLED"})
+            eq(got.headers["x-amz-checksum-crc32"], want)
+
+    with t.claim("uploads are listed by key and age, and an abort removes one with its parts"):
+        begun = [(key, s3.begin_upload(f"big/{key}")) for key in ("a", "a", "a b", "d/e")]
+        found, at = [], ("", "")
+        for _ in begun:
+            page = s3.get("big", uploads="", max_uploads=1, key_marker=at[0], upload_id_marker=at[1])
+            found.append(at := (texts(page, "Upload/Key")[0], texts(page, "Upload/UploadId")[0]))
+        eq((found, texts(page, "IsTruncated")), (begun, ["false"]))
+        page = s3.get("big", uploads="", delimiter="/", key_marker="a")
+        eq((texts(page, "Upload/Key"), texts(page, "CommonPrefixes/Prefix")), (["a b"], ["d/"]))
+        etags = send_parts(c, "big/a", begun[0][1], {1: b"small", 2: b"last"})
+        fails(s3.complete("big/a", begun[0][1], etags), 400, "EntityTooSmall")
+        for key, upload in begun:
+            eq(s3.call("DELETE", f"big/{key}", uploadId=upload).status, 204)
+            fails(s3.put(f"big/{key}", b"late", uploadId=upload, partNumber=1), 404, "NoSuchUpload")
+        soon(lambda: live_keys(c), 3 * 4)
+
+    with t.claim("an abandoned upload expires with its parts"):
+        c.stop(5)
+        c.start(5, extra=["--s3-upload-ttl", "3"])
+        upload = c.s3(5).begin_upload("big/left")
+        s3.store("big/left", b"part", uploadId=upload, partNumber=1)
+        soon(lambda: texts(s3.get("big", uploads=""), "Upload/Key"), [])
+        soon(lambda: live_keys(c), 3 * 4)
+
+
+with Claims() as claims:
+    with OpenS3(5, base_port=31420, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
+        uploads(claims, cluster, cluster.s3())
+    for old in "1", "2":
+        with claims.claim(f"format {old} has objects, and asks for the upgrade before multipart and credentials"), \
+                OpenS3(1, base_port=31440, rf=1, fsync="never", args=["--format", old]) as cluster:
+            client = cluster.s3()
+            client.store("old")
+            client.store("old/o", PARTS[1])
+            eq(texts(client.copy("old/o", "old/p"), "ETag"), [md5_etag(PARTS[1])])
+            eq(client.get("old/p").headers["ETag"], md5_etag(PARTS[1]))
+            assert "kvctl upgrade" in fails(client.call("POST", "old/o", uploads=""), 501, "NotImplemented")
+            fails(client.get("old/o", uploadId="0123456789ab"), 404, "NoSuchUpload")
+            eq(texts(client.get("old", uploads=""), "Upload"), [])
+            assert b"kvctl upgrade" in kvctl(cluster, "token", "create", "t", "--s3", code=1).stderr
+            kvctl(cluster, "upgrade")
+            soon(lambda: client.call("POST", "old/o", uploads="").status, 200)

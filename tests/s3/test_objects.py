@@ -1,0 +1,271 @@
+"""test_objects.py - buckets and objects, beside /kv and a mount of the same keys."""
+import hashlib
+import os
+import pathlib
+import re
+import socket
+import stat
+import sys
+from urllib.parse import unquote_to_bytes
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, eq, need_fuse, raw, read_all, soon, together  # noqa: E402
+from s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
+
+NINE = b"123456789"
+CHECKSUMS_OF_NINE = {  # the CRCs are their catalogue's check values
+    "crc32": bytes.fromhex("CBF43926"), "crc32c": bytes.fromhex("E3069283"),
+    "crc64nvme": bytes.fromhex("AE8B14860A799888"),
+    "sha1": hashlib.sha1(NINE).digest(), "sha256": hashlib.sha256(NINE).digest(),
+}
+
+
+def listed_etag(s3, path):
+    bucket, key = path.split("/", 1)
+    return texts(s3.get(bucket, prefix=key), "Contents/ETag")[0]
+
+
+def walk(s3, bucket, page, **query):
+    """Lists by pages of both versions, which must agree."""
+    def pages(position, element, **version):
+        names, at = [], ""
+        while True:
+            answer = s3.get(bucket, max_keys=page, **{position: at}, **version, **query)
+            names += sorted(texts(answer, "Contents/Key") + texts(answer, "CommonPrefixes/Prefix"))
+            if texts(answer, "IsTruncated") == ["false"]:
+                return names
+            at, = texts(answer, element)
+
+    names = pages("marker", "NextMarker")
+    eq(pages("continuation_token", "NextContinuationToken", list_type=2), names, "version 2")
+    return names
+
+
+def buckets(t, c, s3):
+    with t.claim("a bucket is created, found through any node, and deleted once it is empty"):
+        s3.store("first")
+        s3.store("first")
+        eq(c.s3(2).call("HEAD", "first").status, 200)
+        eq(texts(s3.get(""), "Buckets/Bucket/Name"), ["first"])
+        eq(s3.get("first", location="").status, 200)
+        c.s3(2).store("first/a", b"a")
+        assert fails(s3.call("DELETE", "first"), 409, "BucketNotEmpty").endswith(" a")
+        eq(c.s3(2).call("DELETE", "first/a").status, 204)
+        eq(s3.call("DELETE", "first").status, 204)
+        for answer in c.s3(2).put("first/a"), s3.get("first/a"), s3.get("first"), s3.call("DELETE", "first"):
+            fails(answer, 404, "NoSuchBucket")
+
+    with t.claim("a new bucket needs a valid name that no file has"):
+        for name in "ab", "Upper", "a_b", "a..b", "-ab", "10.0.0.1", "a" * 64:
+            fails(s3.put(name), 400, "InvalidBucketName")
+        c.http("PUT", "/kv/file", b"x")
+        fails(s3.put("file"), 409, "BucketAlreadyExists")
+
+    with t.claim("a directory that only has keys is a bucket, whatever its name, and outlasts them"):
+        c.http("PUT", "/kv/My%20Files/a", b"x")
+        eq(texts(s3.get(""), "Buckets/Bucket/Name"), ["My Files"])
+        eq(s3.get("My Files/a").body, b"x")
+        eq(s3.call("DELETE", "My Files/a").status, 204)
+        eq(c.s3(2).keys("My Files"), [])
+
+    with t.claim("a PUT to an absent bucket is refused before its body"):
+        with socket.create_connection(("127.0.0.1", s3.port), timeout=15) as conn:
+            conn.sendall(b"PUT /absent/a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n")
+            assert read_all(conn).startswith(b"HTTP/1.1 404")
+
+
+def objects(t, c, s3):
+    s3.store("data")
+    with t.claim("objects of all sizes come back whole and in ranges, with their MD5 as the ETag"):
+        for size in 0, 5, 70_000, 9 * MIB + 1:
+            body = os.urandom(size)
+            eq(s3.store("data/o", body).headers["ETag"], md5_etag(body))
+            got = c.s3(2).get("data/o")
+            eq((got.body, got.headers["ETag"], listed_etag(s3, "data/o")), (body, md5_etag(body), md5_etag(body)))
+            eq(c.http("GET", "/kv/data/o").body, body)
+        eq(s3.get("data/o", {"Range": f"bytes={MIB - 2}-{MIB + 1}"}).body, body[MIB - 2:MIB + 2])
+        head = s3.call("HEAD", "data/o", None, {"Range": "bytes=-3"})
+        eq((head.status, head.headers["Content-Length"]), (206, "3"))
+        eq(s3.get("data/o", {"Range": "bytes=0-0", "If-Range": '"old"'}).status, 200)
+        fails(s3.get("data/o", {"Range": f"bytes={len(body)}-"}), 416, "InvalidRange")
+
+    with t.claim("reads, writes and deletes honour their conditions"):
+        fails(s3.put("data/c", b"0", {"If-Match": "*"}), 404, "NoSuchKey")
+        racers = together(*(lambda i=i: c.s3(i).put("data/c", b"1", {"If-None-Match": "*"}) for i in c.nodes()))
+        eq(sorted(answer.status for answer in racers), [200, 412, 412])
+        date = s3.get("data/c").headers["Last-Modified"]
+        eq(s3.get("data/c", {"If-None-Match": md5_etag(b"1")}).status, 304)
+        eq(s3.get("data/c", {"If-Modified-Since": date}).status, 304)
+        eq(s3.get("data/c", {"If-Unmodified-Since": "Sat, 29 Oct 1994 19:43:31 GMT"}).status, 412)
+        s3.store("data/c", b"2", {"If-Match": md5_etag(b"1").strip('"')})
+        for method in "GET", "PUT", "DELETE":
+            fails(s3.call(method, "data/c", b"", {"If-Match": md5_etag(b"1")}), 412, "PreconditionFailed")
+        eq(s3.get("data/c").body, b"2")
+
+    with t.claim("each checksum is verified, in a header or a trailer, and is returned on request"):
+        for name, digest in CHECKSUMS_OF_NINE.items():
+            header = f"x-amz-checksum-{name}"
+            s3.store("data/sum", NINE, {header: b64(digest)})
+            eq(s3.put_chunks("data/sum", [NINE[:4], NINE[4:]], f"{header}:{b64(digest)}").status, 200)
+            fails(s3.put("data/sum", b"other", {header: b64(digest)}), 400, "BadDigest")
+            fails(s3.put_chunks("data/sum", [b"other"], f"{header}:{b64(digest)}"), 400, "BadDigest")
+            got = s3.get("data/sum", {"x-amz-checksum-mode": "ENABLED"})
+            eq((got.body, got.headers[header], got.headers["Content-Encoding"]), (NINE, b64(digest), None))
+
+    with t.claim("a wrong Content-MD5 or SHA-256, or a cut body, stores nothing"):
+        large = os.urandom(5 * MIB)
+        fails(s3.put("data/sum", large, {"Content-MD5": b64(bytes(16))}), 400, "BadDigest")
+        fails(s3.put("data/sum", b"x", {"Content-MD5": "short"}), 400, "InvalidDigest")
+        fails(s3.put("data/sum", b"x", {"x-amz-content-sha256": "0" * 64}), 400, "XAmzContentSHA256Mismatch")
+        fails(s3.put_chunks("data/sum", [large], tamper=lambda body: body[:-90]), 400, "IncompleteBody")
+        fails(s3.put_chunks("data/sum", [b"x"], tamper=lambda body: b"1\r\ny\r\n" + body), 400, "IncompleteBody")
+        eq(s3.get("data/sum").body, NINE)
+
+    with t.claim("a copy shares the blocks and keeps the ETag; metadata is kept or replaced"):
+        s3.store("data/from", large, {"x-amz-meta-a": "1", "Content-Type": "text/plain"})
+        c.wait_same(["data/from"], 30, "all replicas have the source")
+        before = c.metric(1, "kvnode_block_bytes_stored_total")
+        eq(texts(s3.copy("data/from", "data/to"), "ETag"), [md5_etag(large)])
+        assert c.metric(1, "kvnode_block_bytes_stored_total") - before < MIB
+        got = s3.get("data/to")
+        eq((got.body, got.headers["ETag"], got.headers["x-amz-meta-a"]), (large, md5_etag(large), "1"))
+        s3.copy("data/to", "data/to", {"x-amz-metadata-directive": "REPLACE", "x-amz-meta-b": ""})
+        got = s3.call("HEAD", "data/to").headers
+        eq((got["ETag"], got["x-amz-meta-a"], got["x-amz-meta-b"]), (md5_etag(large), None, ""))
+        eq(texts(s3.copy("data/from", "data/to", {"x-amz-checksum-algorithm": "CRC32"}), "ChecksumCRC32"),
+           [crc32(large)])
+        fails(s3.copy("data/from", "data/to", {"x-amz-copy-source-if-match": "x"}), 412, "PreconditionFailed")
+        fails(s3.copy("data/none", "data/to"), 404, "NoSuchKey")
+
+    with t.claim("a PUT clears an expiry, and a browser can neither run an object nor write from another origin"):
+        c.http("PUT", "/kv/data/ttl?ttl=1000", b"x")
+        s3.store("data/ttl", b"<script>", {"Content-Type": "text/html"})
+        eq(c.http("GET", "/kv/data/ttl").headers["Kvfs-Expires"], None)
+        eq(s3.get("data/ttl").headers["Content-Security-Policy"], "sandbox")
+        fails(s3.put("data/ttl", b"", {"Origin": "http://elsewhere"}), 403, "AccessDenied")
+
+
+def listings(t, c, s3):
+    s3.store("tree")
+    keys = ["a", "a/", "a/b", "a/c-1/x", "a/c-2", "b-1", "b-2", "c/d/e"]
+    for key in keys:
+        s3.store(f"tree/{key}")
+    with t.claim("pages of any size add up to the listing, with any delimiter"):
+        for page in 1, 3, 1000:
+            eq(walk(s3, "tree", page), keys)
+            eq(walk(s3, "tree", page, delimiter="/"), ["a", "a/", "b-1", "b-2", "c/"])
+            eq(walk(s3, "tree", page, delimiter="/", prefix="a/"), ["a/", "a/b", "a/c-1/", "a/c-2"])
+            eq(walk(s3, "tree", page, delimiter="-"), ["a", "a/", "a/b", "a/c-", "b-", "c/d/e"])
+        eq(s3.keys("tree", start_after="b-1"), ["b-2", "c/d/e"])
+        eq(s3.keys("tree", prefix="x" * 5000) + s3.keys("tree", start_after="x" * 5000), [])
+
+    with t.claim("keys stay text in XML, and any bytes survive encoding-type=url"):
+        odd = ["<a>&amp;]]>", "a b+c%2F", "line\r\nend", "é/../x"]
+        for key in [*odd, os.fsdecode(b"\x01\xff")]:
+            s3.store(f"tree/odd/{key}")
+        eq(s3.keys("tree", prefix="odd/", start_after="odd/ "), [f"odd/{key}" for key in odd])
+        eq([unquote_to_bytes(key)[4:] for key in s3.keys("tree", prefix="odd/", encoding_type="url")],
+           [b"\x01\xff", *(key.encode() for key in odd)])
+
+    with t.claim("up to 1,000 keys are deleted at once, present or not"):
+        many = [*keys, *(f"absent-{i}" for i in range(1000 - len(keys)))]
+        fails(s3.delete_many("tree", [*many, "one more"]), 400, "MalformedXML")
+        eq(len(s3.keys("tree", encoding_type="url")), len(keys) + 5)
+        eq(texts(s3.delete_many("tree", many), "Deleted/Key"), many)
+        eq(len(s3.keys("tree", encoding_type="url")), 5)
+
+
+def refusals(t, c, s3):
+    with t.claim("what is not implemented says so, and changes nothing"):
+        s3.store("data/kept", b"kept")
+        for feature in "acl", "versioning", "policy", "encryption", "lifecycle", "cors", "tagging":
+            fails(s3.put("data", b"", **{feature: ""}), 501, "NotImplemented")
+            fails(s3.call("DELETE", "data/kept", **{feature: ""}), 501, "NotImplemented")
+        fails(s3.get("data", versions=""), 501, "NotImplemented")
+        fails(s3.get("data/kept", versionId="1"), 501, "NotImplemented")
+        for header in ({"x-amz-acl": "public-read"}, {"x-amz-server-side-encryption": "AES256"},
+                       {"x-amz-tagging": "a=b"}, {"x-amz-storage-class": "GLACIER"}, {"x-amz-write-offset-bytes": "4"}):
+            fails(s3.put("data/kept", b"new", header), 501, "NotImplemented")
+        eq(s3.get("data/kept").body, b"kept")
+
+    with t.claim("input past a limit is refused with S3's code"):
+        fails(s3.put("data/" + "k" * 4092), 400, "KeyTooLongError")
+        fails(s3.put("data/m", b"", {"x-amz-meta-a": "x" * 2048}), 400, "MetadataTooLarge")
+        fails(s3.call("POST", "data", b" " * (5 * MIB + 1), delete=""), 400, "MaxMessageLengthExceeded")
+        fails(s3.call("POST", "data", b'<!DOCTYPE a [<!ENTITY b "c">]><Delete/>', delete=""), 400, "MalformedXML")
+        fails(s3.send("PUT", "/data/huge", None, {"Content-Length": str(1 << 41)}), 400, "EntityTooLarge")
+        fails(s3.send("GET", "/data/%00"), 400, "InvalidURI")
+        assert b"<Code>InvalidRequest</Code>" in raw(s3.port, b"GET / HTTP/1.1\r\n\r\n")
+
+    with t.claim("requests are counted under the route s3"):
+        assert c.metric(1, 'kvfs_http_requests_total{route="s3",method="PUT",status="501"}') >= 12
+
+
+def beside_a_mount(t, c, s3):
+    need_fuse()
+    mnt = c.mount().path
+    with t.claim("mkdir makes a bucket and its folders, and a key that ends in / a directory"):
+        (mnt / "made/empty").mkdir(parents=True)
+        s3.store("made/folder/")
+        eq(s3.keys("made"), ["empty/", "folder/"])
+        soon((mnt / "made/folder").is_dir, True)
+
+    with t.claim("after any other write the ETag changes, is no MD5, and stale hashes are withheld"):
+        path = mnt / "made/f"
+
+        def patch_and_restore_mtime():
+            before = path.stat()
+            with open(path, "r+b") as f:
+                f.write(b"patched")
+            os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+        for body in b"small value", os.urandom(200_000):
+            for write in (lambda: c.http("PUT", "/kv/made/f", body), lambda: c.http("POST", "/kv/made/f?append", b"+"),
+                          lambda: path.write_bytes(b"new"), patch_and_restore_mtime):
+                s3.store("made/f", body, {"x-amz-meta-md5chksum": "old", "x-amz-meta-note": "kept"})
+                eq(path.read_bytes(), body)
+                write()
+                got = s3.call("HEAD", "made/f", None, {"x-amz-checksum-mode": "ENABLED"}).headers
+                assert not re.fullmatch(r'"[0-9a-f]{32}(-\d+)?"', got["ETag"]), got["ETag"]
+                eq((listed_etag(s3, "made/f"), got["x-amz-meta-md5chksum"], got["x-amz-meta-note"]),
+                   (got["ETag"], None, "kept"))
+                s3.store("made/f", b"", {"If-Match": got["ETag"]})
+
+    with t.claim("chmod, a rename and a hard link keep the MD5, and a PUT keeps the mode and the other name"):
+        s3.store("made/g", body)
+        os.chmod(mnt / "made/g", 0o640)
+        os.rename(mnt / "made/g", mnt / "made/h")
+        os.link(mnt / "made/h", mnt / "made/i")
+        eq([listed_etag(s3, f"made/{name}") for name in "hi"], [md5_etag(body)] * 2)
+        s3.store("made/h", b"both")
+        eq((s3.get("made/i").headers["ETag"], (mnt / "made/i").read_bytes()), (md5_etag(b"both"), b"both"))
+        eq(stat.S_IMODE((mnt / "made/i").stat().st_mode), 0o640)
+
+    with t.claim("x-amz-meta-* are the file's extended attributes"):
+        s3.store("made/x", b"", {"X-Amz-Meta-Color": "red", "Cache-Control": "max-age=5"})
+        eq({name: os.getxattr(mnt / "made/x", name) for name in os.listxattr(mnt / "made/x")},
+           {"user.color": b"red", "user.Cache-Control": b"max-age=5"})
+        os.setxattr(mnt / "made/x", "user.shape", b"round")
+        os.setxattr(mnt / "made/x", "user.binary", b"a\r\nSet-Cookie: b")
+        got = s3.get("made/x").headers
+        eq([got[name] for name in ("x-amz-meta-shape", "x-amz-missing-meta", "Set-Cookie", "Cache-Control")],
+           ["round", "1", None, "max-age=5"])
+
+    with t.claim("a symlink reads as its target's name, and a PUT makes it a regular file"):
+        os.symlink("x", mnt / "made/link")
+        eq(s3.get("made/link").body, b"x")
+        s3.store("made/link", b"data")
+        soon((mnt / "made/link").is_symlink, False)
+        eq((mnt / "made/link").read_bytes(), b"data")
+
+
+with Claims() as claims, OpenS3(base_port=31400, fsync="never") as cluster:
+    for group in buckets, objects, listings, refusals, beside_a_mount:
+        group(claims, cluster, cluster.s3())
+    with claims.claim("without a quorum S3 gets 503, never 'not found'; the node then stops cleanly"):
+        eq(cluster.stop(2, 3), [0, 0])
+        client = cluster.s3()
+        for failed in together(lambda: client.get("data/kept"), lambda: client.put("data/new"),
+                               lambda: client.get("data"), lambda: client.get("")):
+            fails(failed, 503, "ServiceUnavailable")
+        eq(cluster.stop(1), [0])

@@ -1,0 +1,126 @@
+"""test_signatures.py - S3 on a secured cluster and its gateway: signatures, scopes and revocation."""
+import contextlib
+import os
+import pathlib
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvctl import kvctl  # noqa: E402
+from kvtest import KVNODE, Claims, eq, wait_until  # noqa: E402
+from s3 import Client, SecuredS3, crc32, fails, texts  # noqa: E402
+
+
+def signatures(t, c, s3):
+    with t.claim("only the right secret is accepted, and only over TLS"):
+        s3.store("team")
+        s3.store("team/a b+é", b"secret", {"x-amz-meta-a": "two  spaces"})
+        eq(s3.keys("team", prefix="a b+"), ["a b+é"])
+        fails(c.s3((s3.access_key, "0" * 40)).get("team"), 403, "SignatureDoesNotMatch")
+        fails(c.s3(("KVUNKNOWN", s3.secret)).get("team"), 403, "InvalidAccessKeyId")
+        fails(s3.send("GET", "/team"), 403, "AccessDenied")
+        fails(s3.send("GET", "/team", None, {"Authorization": "AWS old:signature"}), 400, "InvalidRequest")
+        assert "TLS" in fails(Client(s3.port, s3.access_key, s3.secret).get("team"), 400, "InvalidRequest")
+
+    with t.claim("S3 credentials are no bearer tokens, nor the reverse, and no listing shows the secret"):
+        for token in s3.access_key, s3.secret:
+            eq(c.http("GET", "/kv", token=token).status, 401)
+        fails(c.s3((c.admin_token, "")).get("team"), 403, "InvalidAccessKeyId")
+        listed = kvctl(c, "token", "list").stdout + kvctl(c, "--json", "token", "list").stdout
+        assert b"read-write,s3" in listed and s3.secret.encode() not in listed
+
+    with t.claim("a signature covers the method, path, query, headers and body"):
+        target, headers, _ = s3.sign("PUT", "team/x", {"x-amz-meta-a": "1"}, "0" * 64, {})
+        for method, path, more in (("DELETE", target, {}), ("PUT", "/team/y", {}), ("PUT", target + "x-id=1", {}),
+                                   ("PUT", target, {"x-amz-meta-a": "2"})):
+            fails(s3.send(method, path, b"", {**headers, **more}), 403, "SignatureDoesNotMatch")
+        fails(s3.send("PUT", target, b"", {**headers, "x-amz-meta-b": "2"}), 403, "AccessDenied")
+        fails(s3.send("PUT", target, b"body", headers), 400, "XAmzContentSHA256Mismatch")
+
+    with t.claim("each chunk and the trailer are signed"):
+        chunks = [os.urandom(70_000), b"second"]
+        trailer = f"x-amz-checksum-crc32:{crc32(b''.join(chunks))}"
+        eq([s3.put_chunks("team/chunks", chunks, end).status for end in ("", trailer)], [200, 200])
+        for tamper in (lambda body: body.replace(b"second", b"forged"),
+                       lambda body: body.replace(trailer.encode(), b"x-amz-checksum-crc32:AAAAAA=="),
+                       lambda body: body[:body.index(b"x-amz-trailer-signature")]):
+            fails(s3.put_chunks("team/forged", chunks, trailer, tamper), 403, "SignatureDoesNotMatch")
+        eq(s3.get("team/chunks").body, b"".join(chunks))
+        fails(s3.get("team/forged"), 404, "NoSuchKey")
+
+    with t.claim("a presigned URL allows its one request, until it expires"):
+        eq(s3.send("PUT", s3.presign("PUT", "team/shared"), b"hello").status, 200)
+        eq(s3.send("GET", s3.presign("GET", "team/shared")).body, b"hello")
+        fails(s3.send("DELETE", s3.presign("GET", "team/shared")), 403, "SignatureDoesNotMatch")
+        fails(s3.send("PUT", s3.presign("PUT", "team/shared"), b"", {"x-amz-copy-source": "team/chunks"}),
+              403, "AccessDenied")
+        fails(s3.send("GET", s3.presign("GET", "team/shared", 604801)), 400, "AuthorizationQueryParametersError")
+        s3.age_s = 3600
+        eq(s3.send("GET", s3.presign("GET", "team/shared", 3700)).status, 200)
+        fails(s3.send("GET", s3.presign("GET", "team/shared", 3500)), 403, "AccessDenied")
+
+    with t.claim("a client's clock may be off by 15 minutes"):
+        for s3.age_s in 1000, -1000:
+            fails(s3.get("team"), 403, "RequestTimeTooSkewed")
+        for s3.age_s in 800, -800, 0:
+            eq(s3.get("team").status, 200)
+
+
+def scopes(t, c, s3):
+    s3.store("other")
+    s3.store("other/o", b"other")
+    with t.claim("a read-only token reads and lists, and changes nothing"):
+        reader = c.s3(c.credentials("reader", "--role", "read-only"), node=2)
+        eq((reader.get("other/o").body, reader.keys("other")), (b"other", ["o"]))
+        for denied in (reader.put("other/o"), reader.put("new"), reader.call("DELETE", "other/o"),
+                       reader.delete_many("other", ["o"]), reader.call("POST", "other/o", uploads=""),
+                       reader.copy("other/o", "other/p"), reader.call("DELETE", "other")):
+            fails(denied, 403, "AccessDenied")
+
+    with t.claim("a token with a prefix sees its bucket, and reaches only its keys"):
+        own = c.s3(c.credentials("own", "--prefix", "team/own/"))
+        eq(texts(own.get(""), "Buckets/Bucket/Name"), ["team"])
+        own.store("team")
+        own.store("team/own/a", b"a")
+        eq((own.call("HEAD", "team").status, own.keys("team", prefix="own/")), (200, ["own/a"]))
+        upload, foreign = own.begin_upload("team/own/b"), s3.begin_upload("team/b")
+        for denied in (own.get("team/shared"), own.put("team/shared"), own.get("team"), own.get("other", location=""),
+                       own.get("team", uploads=""), own.get("team/b", uploadId=foreign), own.call("DELETE", "team"),
+                       own.put("new"), own.copy("other/o", "team/own/o"),
+                       own.copy("other/o", "team/own/b", uploadId=upload, partNumber=1)):
+            fails(denied, 403, "AccessDenied")
+        fails(own.get("team/own/b", uploadId=foreign), 404, "NoSuchUpload")
+        mixed = own.delete_many("team", ["own/a", "shared"])
+        eq((texts(mixed, "Deleted/Key"), texts(mixed, "Error/Code")), (["own/a"], ["AccessDenied"]))
+        eq(s3.get("team/shared").status, 200)
+
+    with t.claim("revoking a token ends its requests and its presigned URLs"):
+        url = reader.presign("GET", "other/o")
+        kvctl(c, "token", "revoke", "reader")
+        fails(reader.get("other/o"), 403, "InvalidAccessKeyId")
+        fails(reader.send("GET", url), 403, "InvalidAccessKeyId")
+
+
+@contextlib.contextmanager
+def gateway(c):
+    command = [KVNODE, "--config", c.config_path, "--gateway", f"localhost:{c.port(9)}",
+               "--s3", f"localhost:{c.s3_port(9)}", "--tls-cert", c.dir / "node-1.pem", "--tls-key", c.dir / "node-1.key"]
+    with open(c.log_path(9), "wb") as log, subprocess.Popen(command, stderr=log) as process:
+        try:
+            wait_until(lambda: " listening " in c.log(9), 30, "the gateway listens")
+            yield
+        finally:
+            process.terminate()
+    eq(process.returncode, 0, c.log(9))
+
+
+with Claims() as claims, SecuredS3(base_port=31460, fsync="never") as cluster:
+    keys = cluster.credentials("all")
+    signatures(claims, cluster, cluster.s3(keys))
+    scopes(claims, cluster, cluster.s3(keys))
+    with claims.claim("a gateway serves S3 by the same tokens"), gateway(cluster):
+        cluster.s3(keys, node=9).store("team/via", b"gateway")
+        eq(cluster.s3(keys).get("team/via").body, b"gateway")
+        fails(cluster.s3((keys[0], "wrong"), node=9).get("team/via"), 403, "SignatureDoesNotMatch")
+    with claims.claim("the nodes stop cleanly"):
+        eq(cluster.stop(), [0, 0, 0])
