@@ -1,5 +1,6 @@
 #!/bin/bash
 # quickstart.sh - builds kvfs, starts the nodes of cluster.json with their data in ./data, and mounts ./mnt.
+#   The first node also serves S3, 1000 ports above its own.
 # quickstart.sh join ID HOST:PORT - starts one more node, which waits for `kvctl node add`.
 # quickstart.sh stop - unmounts and stops all of it; the data stays.
 set -eu
@@ -13,6 +14,14 @@ node_ids() {
         grep -o '"id"[[:space:]]*:[[:space:]]*"[^"]*"' cluster.json | sed 's/.*"\([^"]*\)"$/\1/'
         compgen -G 'data/*.join' | sed 's|^data/||; s|\.join$||'
     } | sort -u
+}
+
+# A field of the first node of cluster.json.
+first_node() { grep -o "\"$1\"[[:space:]]*:[[:space:]]*\"[^\"]*" cluster.json | sed 's/.*"//;q'; }
+s3_addr() {
+    local addr
+    addr=$(first_node addr)
+    echo "${addr%:*}:$((${addr##*:} + 1000))"
 }
 
 # The pid of a program of ours with exactly these arguments at its end; nothing when it does not run.
@@ -37,7 +46,8 @@ wait_end() {
 }
 
 start_node() {
-    local id=$1 log=data/$1.log join=${2-} pid
+    local id=$1 log=data/$1.log join=${2-} s3= pid
+    [ "$id" != "$(first_node id)" ] || s3=$(s3_addr)
     [ -n "$join" ] || [ ! -f "data/$id.join" ] || join=$(<"data/$id.join")
     pid=$(node_pid "$id")
     if [ -n "$pid" ]; then
@@ -46,7 +56,7 @@ start_node() {
     fi
     : >"$log"
     setsid "$top/build/node/kvnode" --config cluster.json --id "$id" --data "data/$id" ${join:+--join "$join"} \
-        >>"$log" 2>&1 </dev/null &
+        ${s3:+--s3 "$s3"} >>"$log" 2>&1 </dev/null &
     pid=$!
     # Ready is a line of the log. Should the process end first, so does tail.
     exec 3< <(exec tail -n +1 --pid=$pid -s 0.1 -f "$log")
@@ -88,7 +98,8 @@ start() {
     fi
     cat <<END
 
-Status page: http://$(grep -o '"addr"[[:space:]]*:[[:space:]]*"[^"]*' cluster.json | sed 's/.*"//;q')/
+Status page: http://$(first_node addr)/
+S3 endpoint: http://$(s3_addr), with any key (see docs/s3.md)
 
 Try:
     echo hello > mnt/greeting; cat mnt/greeting; ls -la mnt

@@ -8,7 +8,7 @@ _kvfs_offer() {
 
 # Offers the options of a command line such as "kvctl backup".
 _kvfs_offer_options() {
-    _kvfs_offer "$("$@" --help 2>/dev/null | grep -oE ' --?[a-zA-Z][a-z-]*' | sort -u)"
+    _kvfs_offer "$("$@" --help 2>/dev/null | grep -oE ' --?[a-zA-Z][a-z0-9-]*' | sort -u)"
 }
 
 _kvnode() {

@@ -23,7 +23,7 @@
  *   behind: number, damaged: number, mended: number, healed: number,
  *   move_waits_for?: string}} Repair
  * @typedef {{errors: number, buckets: number[]}} Counters
- * @typedef {"kv" | "list" | "replica"} Route
+ * @typedef {"kv" | "list" | "s3" | "replica"} Route
  */
 
 /**

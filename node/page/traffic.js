@@ -62,7 +62,11 @@ function figures(name, loads) {
 export function renderTraffic(histories) {
   const time = performance.now() / 1000;
   points = [
-    { time, client: measure(histories, ["kv", "list"]), replica: measure(histories, ["replica"]) },
+    {
+      time,
+      client: measure(histories, ["kv", "list", "s3"]),
+      replica: measure(histories, ["replica"]),
+    },
     ...points.filter((point) => time - point.time <= WINDOW_S),
   ];
   update(byId("traffic"),
