@@ -154,8 +154,11 @@ int snap_check_name(struct span name, struct err *why)
 {
     bool valid = name.len > 0 && name.len <= CATALOG_NAME_LEN_MAX && is_alphanumeric(name.data[0]);
 
-    for (size_t i = 1; valid && i < name.len; i++)
-        valid = is_alphanumeric(name.data[i]) || memchr("._-", name.data[i], 3) != NULL;
+    for (size_t i = 1; valid && i < name.len; i++) {
+        uint8_t c = name.data[i];
+
+        valid = is_alphanumeric(c) || c == '.' || c == '_' || c == '-';
+    }
     return valid ? 0
                  : err_set(why, -EINVAL,
                            "a snapshot's name has 1 to %u letters, digits, '.', '_' or '-', and "

@@ -41,7 +41,8 @@ def paused_backup(cluster, prefix, result, *options):
 def check_one_instant(cluster):
     """Replaces, deletes and creates keys of each size ahead of a backup, which must show none of that."""
     rng = random.Random(1)
-    files = {"live/0": rng.randbytes(12 * MIB), **{f"live/k{n:04}": b"before" for n in range(1100)},
+    files = {**{f"live/{n}": rng.randbytes(3 * MIB) for n in range(4)},
+             **{f"live/k{n:04}": b"before" for n in range(1100)},
              "live/large": rng.randbytes(3 * MIB), "live/large-gone": rng.randbytes(100_000)}
     kvctl(cluster, "restore", "-", input=tar_of(*files.items()))
     result = []

@@ -33,7 +33,7 @@ static struct transport *transport_of(const struct cut *cut)
 struct round *cut_round(struct cut *cut, struct op *op,
                         void (*on_answer)(struct round *, struct leg *))
 {
-    unsigned *nodes = calloc(cut->layout->n_nodes, sizeof(*nodes)), n = 0, need;
+    unsigned *nodes = calloc(cut->layout->n_nodes + 1, sizeof(*nodes)), n = 0, need;
     struct round *r;
 
     if (nodes == NULL)
