@@ -13,8 +13,9 @@ from backups import files_of
 from kvctl import KVCTL
 from kvtest import Threads
 
-BANK = "beside-bank/db"
-PREFIXES = ["", "beside-bank/", moving_files.FOLDER]
+BANK_FOLDER = "beside-bank/"
+BANK = f"{BANK_FOLDER}db"
+FOLDERS = [BANK_FOLDER, moving_files.FOLDER]
 N_KEPT = 6
 LIMIT_S = 300
 EXIT_FAILED, EXIT_UNAVAILABLE = 1, 3
@@ -35,14 +36,14 @@ def check(files, prefix, committed):
 class Photographer:
     """Takes, checks and deletes snapshots on a thread. Any command may fail amid the faults."""
 
-    def __init__(self, world, tellers):
-        self.world, self.tellers = world, tellers
+    def __init__(self, cluster, tellers, prefixes=("", *FOLDERS)):
+        self.cluster, self.tellers, self.prefixes = cluster, tellers, prefixes
         self.kept = {}  # name: its prefix, and the transfers that were committed before it
         self.counts, self.stopping = collections.Counter(), threading.Event()
         self.thread = Threads(1, self.work)
 
     def attempt(self, *args):
-        done = subprocess.run([KVCTL, "--config", self.world.config_path, *args], capture_output=True, check=False,
+        done = subprocess.run([KVCTL, "--config", self.cluster.config_path, *args], capture_output=True, check=False,
                               timeout=LIMIT_S)
         assert done.returncode in (0, EXIT_FAILED, EXIT_UNAVAILABLE), done.stderr
         return done if done.returncode == 0 else None
@@ -51,13 +52,13 @@ class Photographer:
         """Returns False if the snapshot cannot be read now."""
         prefix, committed = self.kept[name]
         archives = [self.attempt("backup", "-", f"--snapshot={name}", f"--prefix={part}")
-                    for part in PREFIXES[1:] if part.startswith(prefix)]
+                    for part in FOLDERS if part.startswith(prefix)]
         if all(archives):
             check({key: value for done in archives for key, value in files_of(done.stdout).items()}, prefix, committed)
         return all(archives)
 
     def work(self, _):
-        for n, prefix in enumerate(itertools.cycle(PREFIXES)):
+        for n, prefix in enumerate(itertools.cycle(self.prefixes)):
             if self.stopping.wait(0.3):
                 break
             name, committed = f"s{n}", self.tellers.committed()
@@ -77,8 +78,9 @@ class Photographer:
 
     def check_kept(self, mount):
         """Reads those that are left through a mount, after the faults."""
+        assert self.kept, "no snapshot was taken"
         for name, (prefix, committed) in self.kept.items():
             root = mount / ".kvfs/snapshots" / name
             check({str(path.relative_to(root)): path.read_bytes()
-                   for part in PREFIXES[1:] if part.startswith(prefix) for path in (root / part).iterdir()},
+                   for part in FOLDERS if part.startswith(prefix) for path in (root / part).iterdir()},
                   prefix, committed)

@@ -1,4 +1,4 @@
-"""Three mounts make sqlite bank transfers while nodes and mounts are killed and frozen.
+"""Three mounts make sqlite bank transfers while nodes and mounts are killed and frozen, and snapshots are taken.
 
     BANK_SECONDS=600   how long (default: each fault once)
     BANK_SEED=7        repeats the choice of faults
@@ -14,6 +14,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import bank
 from kvtest import Claims, Cluster, eq, wait_until
+from photographer import BANK, BANK_FOLDER, Photographer
 
 SECONDS = float(os.environ.get("BANK_SECONDS", "0"))
 SEED = int(os.environ.get("BANK_SEED", 1))
@@ -25,9 +26,10 @@ class Run:
     def __init__(self, cluster):
         self.c, self.rng = cluster, random.Random(SEED)
         self.mounts = [cluster.mount(f"m{i}", [f"lock_lease={LEASE_S}", "timeout=1"]) for i in range(3)]
-        self.tellers = bank.Tellers("bank", cluster.dir / "committed")
+        self.tellers = bank.Tellers(BANK, cluster.dir / "committed")
         self.auditor = cluster.mount("auditor")
-        bank.create(self.auditor.path / "bank")
+        (self.auditor.path / BANK_FOLDER).mkdir()
+        bank.create(self.auditor.path / BANK)
 
     def await_progress(self):
         goal = len(self.tellers.committed()) + self.rng.randrange(5, 15)
@@ -76,13 +78,18 @@ with Claims() as t, Cluster(base_port=28540) as c, contextlib.closing((run := Ru
         end = time.monotonic() + SECONDS
         for m in run.mounts:
             run.tellers.hire(m.path)
+        photographer = Photographer(c, run.tellers, [BANK_FOLDER])
         n_faults = run.each_fault_once()
         while time.monotonic() < end:
             n_faults += run.each_fault_once()
         for m in run.mounts:
             run.tellers.dismiss(m.path)
         print(f"# {len(run.tellers.committed())} transfers, {n_faults} faults", flush=True)
+    with t.claim("each snapshot has a whole bank, with the transfers that were committed before it"):
+        photographer.stop()
+        print(f"# snapshots: {dict(photographer.counts)}", flush=True)
+        photographer.check_kept(run.auditor.path)
     with t.claim("no committed transfer is missing, the balances match, and integrity_check is ok"):
-        bank.audit(run.auditor.path / "bank", run.tellers.committed())
+        bank.audit(run.auditor.path / BANK, run.tellers.committed())
     with t.claim("the mounts stop cleanly"):
         eq([m.stop() for m in run.mounts], [0] * 3)
