@@ -245,7 +245,8 @@ static void write_done(void *arg, struct write_result *res)
         l->counts->n_written++;
         if (a->n_tries > 1) /* it need not be the last try that took effect */
             a->op->seen = (struct history_seen){0};
-        if (res->snapshot != NULL && rng_chance(l->rng, 500))
+        if (res->snapshot != NULL && rng_chance(l->rng, 500) &&
+            (l->opts.may_expire || snapshot_is_retained(res->snapshot)))
             hold(a->slot, res->snapshot, &revision_of(l, &res->rec.rec)->value);
     } else if (res->err == -ENOENT) {
         outcome = HISTORY_FAILED;

@@ -23,8 +23,9 @@ uint64_t snapshot_size(const struct snapshot *s);
 /* True if all bytes are in this process, as those of a small value are. *out borrows from s. */
 bool snapshot_bytes(const struct snapshot *s, struct value *out);
 /*
- * True if the snapshot outlives a change of its key. False only for a large value in a cluster of
- * format 1, whose nodes may not know leases: stage a copy to keep that.
+ * True if the snapshot outlives a change of its key; otherwise stage a copy to keep it. False for a
+ * large value in a cluster of format 1, whose nodes may not know leases, and for a small one that a
+ * write has left in place without reading it.
  */
 bool snapshot_is_retained(const struct snapshot *s);
 
