@@ -13,7 +13,7 @@ import wire  # noqa: E402
 from backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
 from clocks import WallClocks  # noqa: E402
 from disks import SmallDiskCluster  # noqa: E402
-from elastic import join, refusal, run  # noqa: E402
+from elastic import join, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
@@ -139,6 +139,11 @@ def space_and_errors(t, c):
         eq((names(c), n_snapshot_keys(c)), (["one", "two", "three"], 3 * len(FILES) + 1))
 
 
+def has_recovered(c, i):
+    report = status(c, i)
+    return report and not report["repair"]["recovering"]
+
+
 def surviving(t, c):
     with t.claim("a snapshot outlives the one that it shares blocks with"):
         for name in ("one", "two"):
@@ -153,11 +158,14 @@ def surviving(t, c):
             pack.write_bytes(pack.read_bytes().replace(sample, bytes(64)))
         c.start(extra=["--scrub-period", "1"])
         wait_until(lambda: all(c.repair(i)["healed"] for i in c.nodes()), 60, "each node repairs its block")
+        c.stop()
+        c.start()
     with t.claim("it outlives the loss of each disk in turn, and a change of the ring"):
         for i in c.nodes():
             c.kill9(i)
             c.wipe(i)
-            c.start(i)
+            c.start(i, wait=False)
+            wait_until(lambda i=i: has_recovered(c, i), 180, f"node-{i} has recovered")
         run(c, "node", "add", *join(c, 4))
         c.kill9(2)
         assert contents(c, "--snapshot=three") == FILES
