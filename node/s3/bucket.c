@@ -34,7 +34,11 @@ void known_buckets_free(struct known_buckets *k)
     free(k);
 }
 
-/* Times are those at which requests began, and so before any read that they made. */
+static uint64_t now_us(const struct s3_request *rq)
+{
+    return rq->service->clock->mono_us(rq->service->clock);
+}
+
 bool bucket_is_known(const struct s3_request *rq)
 {
     struct known_buckets *k = rq->s3->buckets;
@@ -44,7 +48,7 @@ bool bucket_is_known(const struct s3_request *rq)
     pthread_mutex_lock(&k->lock);
     found = k->slots[hash % N_KNOWN];
     pthread_mutex_unlock(&k->lock);
-    return found.hash == hash && exchange_started_us(rq->x) < found.until_us;
+    return found.hash == hash && now_us(rq) < found.until_us;
 }
 
 static void remember(const struct s3_request *rq)
@@ -53,8 +57,7 @@ static void remember(const struct s3_request *rq)
     uint64_t hash = hash_xxh3(rq->name.dir);
 
     pthread_mutex_lock(&k->lock);
-    k->slots[hash % N_KNOWN] =
-        (struct known_bucket){hash, exchange_started_us(rq->x) + BUCKET_FRESH_US};
+    k->slots[hash % N_KNOWN] = (struct known_bucket){hash, rq->bucket_asked_us + BUCKET_FRESH_US};
     pthread_mutex_unlock(&k->lock);
 }
 
@@ -100,6 +103,7 @@ static void judge_marker(struct s3_request *rq)
 void bucket_require(struct s3_request *rq, s3_step *then)
 {
     rq->with_bucket = then;
+    rq->bucket_asked_us = now_us(rq);
     if (bucket_is_known(rq))
         then(rq);
     else

@@ -40,7 +40,6 @@ enum s3_code listing_take(struct listing *l, const struct s3_request *rq, const 
 
 void listing_add_common(const struct listing *l, const struct walk *w, struct buf *out)
 {
-    xml_key(out, "Prefix", l->walk.prefix, l->url_encoded);
     if (l->walk.delimiter.len > 0)
         xml_key(out, "Delimiter", l->walk.delimiter, l->url_encoded);
     if (l->url_encoded)

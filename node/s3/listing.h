@@ -12,7 +12,7 @@ struct listing {
 /* Reads prefix, delimiter, encoding-type and the limit, and checks the token's scope. */
 enum s3_code listing_take(struct listing *l, const struct s3_request *rq, const char *limit_param,
                           struct err *why);
-/* Appends Prefix, Delimiter, EncodingType, IsTruncated and the CommonPrefixes. */
+/* Appends Delimiter, EncodingType, IsTruncated and the CommonPrefixes. */
 void listing_add_common(const struct listing *l, const struct walk *w, struct buf *out);
 
 /* A continuation token is the base64 of the last name. */

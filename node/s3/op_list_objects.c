@@ -59,6 +59,7 @@ static void add_markers(const struct s3_request *rq, const struct listing *l, st
 {
     const struct walk *w = rq->walk;
 
+    xml_text(out, "Prefix", l->walk.prefix); /* SDKs do not decode it in this version */
     xml_key(out, "Marker", l->walk.after, l->url_encoded);
     if (w->truncated)
         xml_key(out, "NextMarker", walk_name(w, w->n - 1), l->url_encoded);
@@ -74,6 +75,7 @@ static void add_tokens(const struct s3_request *rq, const struct listing *l, str
     for (size_t i = 0; i < w->n; i++)
         n += w->items[i].kind != ITEM_DELETED_SINCE;
     xml_number(out, "KeyCount", n);
+    xml_key(out, "Prefix", l->walk.prefix, l->url_encoded);
     if (start != NULL)
         xml_key(out, "StartAfter", span_str(start), l->url_encoded);
     if (token != NULL)

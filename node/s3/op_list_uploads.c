@@ -50,6 +50,7 @@ static void reply(struct s3_request *rq)
 
     xml_begin(&r.text, "ListMultipartUploadsResult");
     xml_text(&r.text, "Bucket", rq->name.bucket);
+    xml_key(&r.text, "Prefix", l->walk.prefix, l->url_encoded);
     xml_key(&r.text, "KeyMarker", fields_span(&rq->query, "key-marker"), l->url_encoded);
     xml_text(&r.text, "UploadIdMarker", fields_span(&rq->query, "upload-id-marker"));
     if (w->truncated)

@@ -1,13 +1,20 @@
 /* op_put.c - PutObject and UploadPart. */
+#include "node/s3/bucket.h"
 #include "node/s3/calls.h"
 #include "node/s3/multipart.h"
 #include "node/s3/operations.h"
 #include "node/s3/store.h"
 
-static void put_object(struct s3_request *rq)
+static void write_object(struct s3_request *rq)
 {
     store_take_body(rq);
     s3_write(rq, rq->name.key, store_edit, store_reply);
+}
+
+/* The bucket may have been deleted while the body arrived. */
+static void put_object(struct s3_request *rq)
+{
+    bucket_require(rq, write_object);
 }
 
 const struct s3_operation op_put_object = {

@@ -84,7 +84,8 @@ struct s3_request {
     struct read_result read; /* the results of the latest calls */
     struct write_result written;
     struct list_result listed;
-    s3_step *with_bucket; /* follows bucket_require() */
+    uint64_t bucket_asked_us; /* when bucket_require() began */
+    s3_step *with_bucket;     /* follows bucket_require() */
     struct walk *walk;
     struct s3_object object;
     struct s3_multipart multipart;

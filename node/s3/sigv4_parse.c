@@ -98,8 +98,9 @@ static enum s3_code parse_query(const struct fields *query, struct sigv4 *s, str
     if (!span_eq(fields_span(query, "X-Amz-Algorithm"), span_str(ALGORITHM)))
         return refuse_algorithm(why);
     if (!text_number(fields_span(query, "X-Amz-Expires"), SIGV4_EXPIRES_MAX_S, &expires_s))
-        wrong = "X-Amz-Expires must be a number of seconds up to 604800";
-    else if (!take_time(s, fields_get(query, "X-Amz-Date")))
+        return err_set(why, S3_ACCESS_DENIED, "X-Amz-Expires must be from 0 to %u seconds",
+                       SIGV4_EXPIRES_MAX_S);
+    if (!take_time(s, fields_get(query, "X-Amz-Date")))
         wrong = "X-Amz-Date must be like 20130524T000000Z";
     else
         wrong = take_parts(s, p);

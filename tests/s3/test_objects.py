@@ -73,6 +73,15 @@ def buckets(t, c, s3):
             conn.sendall(b"PUT /absent/a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n")
             assert read_all(conn).startswith(b"HTTP/1.1 404")
 
+    with t.claim("a PUT does not bring back a bucket that is deleted while its body arrives"):
+        s3.store("brief")
+        with socket.create_connection(("127.0.0.1", s3.port), timeout=15) as conn:
+            conn.sendall(b"PUT /brief/a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n")
+            assert conn.recv(1000).startswith(b"HTTP/1.1 100")
+            eq(c.s3(2).call("DELETE", "brief").status, 204)
+            conn.sendall(b"a")
+            assert conn.recv(1000).startswith(b"HTTP/1.1 404")
+
 
 def objects(t, c, s3):
     s3.store("data")

@@ -54,7 +54,7 @@ def signatures(t, c, s3):
         fails(s3.send("DELETE", s3.presign("GET", "team/shared")), 403, "SignatureDoesNotMatch")
         fails(s3.send("PUT", s3.presign("PUT", "team/shared"), b"", {"x-amz-copy-source": "team/chunks"}),
               403, "AccessDenied")
-        fails(s3.send("GET", s3.presign("GET", "team/shared", 604801)), 400, "AuthorizationQueryParametersError")
+        fails(s3.send("GET", s3.presign("GET", "team/shared", 604801)), 403, "AccessDenied")
         s3.age_s = 3600
         eq(s3.send("GET", s3.presign("GET", "team/shared", 3700)).status, 200)
         fails(s3.send("GET", s3.presign("GET", "team/shared", 3500)), 403, "AccessDenied")

@@ -9,6 +9,7 @@
  * with the other nodes.
  */
 #include "common/client/round/job.h"
+#include "common/proto/key_class.h"
 
 /* Time for the bytes of a response is added to a node's usual latency at this rate. */
 #define HEDGE_BYTES_PER_US 16u
@@ -29,12 +30,13 @@ struct load {
     bool no_majority; /* so many did not that the blocks may well exist */
 };
 
+/* Keys that are placed alike, such as the 10,000 parts of an S3 upload, are one home. */
 void homes_add(struct buf *homes, struct span key)
 {
     struct cursor c = cursor_of(buf_span(homes));
 
     while (cursor_left(&c) > 0)
-        if (span_eq(cursor_bytes16(&c), key))
+        if (span_eq(key_placed_as(cursor_bytes16(&c)), key_placed_as(key)))
             return;
     buf_bytes16(homes, key);
 }
