@@ -14,6 +14,8 @@
 #include "tests/fuzz/grammar.h"
 #include "tests/lib/layouts.h"
 
+#define HEX_256 "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+
 static const char *dir;
 
 static void save(const char *target, unsigned i, struct span bytes)
@@ -141,6 +143,25 @@ static const struct {
     TEXT("query", "\1any\0bytes\xff"),
     TEXT("query", "\2YW55AGJ5dGVz/w=="),
     TEXT("query", "\2-_"),
+    TEXT("s3_header", "/b/k%20?prefix=a+b\nHost:h\nx-amz-date:20130524T000000Z\nRange:bytes=0-9\n"
+                      "Authorization:AWS4-HMAC-SHA256 Credential=K/20130524/r/s3/aws4_request, "
+                      "SignedHeaders=host;range;x-amz-date, Signature=" HEX_256),
+    TEXT("s3_header", "/b?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Date=20130524T000000Z&"
+                      "X-Amz-Credential=K%2F20130524%2Fr%2Fs3%2Faws4_request&X-Amz-Expires=60&"
+                      "X-Amz-SignedHeaders=host&X-Amz-Signature=" HEX_256),
+    TEXT("s3_header", "/b/k?response-expires=0\nx-amz-meta-A:1\nx-amz-meta-a:\nIf-Match:\"a\", *\n"
+                      "Content-Encoding:aws-chunked, gzip\nx-amz-checksum-crc32:AAAAAA==\n"
+                      "x-amz-content-sha256:STREAMING-UNSIGNED-PAYLOAD-TRAILER\n"
+                      "x-amz-trailer:x-amz-checksum-crc32\nx-amz-decoded-content-length:5"),
+    TEXT("s3_body", "\0<Delete><Quiet>true</Quiet><Object><Key>a&amp;</Key><ETag>*</ETag></Object>"
+                    "</Delete>"),
+    TEXT("s3_body", "\0<!DOCTYPE a [<!ENTITY b \"c\">]><s:Delete xmlns:s=\"x\">&b;</s:Delete>"),
+    TEXT("s3_body", "\1<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>\"00\"</ETag>"
+                    "<ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part></CompleteMultipartUpload>"),
+    TEXT("s3_body", "\0025\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"),
+    TEXT("s3_body", "\0020;chunk-signature=0\r\nx-amz-trailer-signature:" HEX_256 "\r\n\r\n"),
+    TEXT("s3_body", "\0031;chunk-signature=" HEX_256 "\r\na\r\n0;chunk-signature=" HEX_256 "\r\n"),
+    TEXT("s3_body", "\4</Key>]]>&\r\n\xc3\xa9"),
     TEXT("write_query", "\0\0copy_from=a%2Fb+c&ttl=60"),
     TEXT("write_query", "\0\1move_from=a+b"),
     TEXT("write_query", "\0\0append&ttl=2147483647"),

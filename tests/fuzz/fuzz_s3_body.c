@@ -1,0 +1,101 @@
+/*
+ * fuzz_s3_body.c - the bodies of S3 requests: XML documents and aws-chunked.
+ *
+ * Input: what (0 a list of keys, 1 of parts, 2 aws-chunked, 3 the same with signatures, 4 a key to
+ * write and read as XML), then its bytes.
+ */
+#include <string.h>
+
+#include "common/base/json.h"
+#include "node/s3/chunked.h"
+#include "node/s3/documents.h"
+#include "node/s3/xml_write.h"
+#include "tests/fuzz/fuzz.h"
+
+static void try_keys(struct span document)
+{
+    struct key_list list = {0};
+
+    if (key_list_parse(document, &list, NULL) == S3_OK) {
+        CLAIM(list.n >= 1 && list.n <= DELETE_KEYS_MAX);
+        for (size_t i = 0; i < list.n; i++) {
+            struct span key = key_list_key(&list, i);
+
+            CLAIM(key.len > 0 && json_is_utf8(key) && memchr(key.data, 0, key.len) == NULL);
+        }
+    }
+    key_list_fini(&list);
+}
+
+static void try_parts(struct span document)
+{
+    struct part_list list = {0};
+
+    if (part_list_parse(document, &list, NULL) == S3_OK) {
+        CLAIM(list.parts[0].number >= 1 && list.parts[list.n - 1].number <= PARTS_MAX);
+        for (size_t i = 1; i < list.n; i++)
+            CLAIM(list.parts[i - 1].number < list.parts[i].number);
+    }
+    part_list_fini(&list);
+}
+
+static enum s3_code decode(struct span body, size_t piece_len, struct sigv4_chain *chain,
+                           struct buf *out)
+{
+    struct input in = {body.data, body.len};
+    enum s3_code code = S3_OK;
+    struct chunked c;
+
+    CLAIM(chunked_init(&c, chain) == 0);
+    while (in.len > 0 && code == S3_OK)
+        code = chunked_add(&c, input_bytes(&in, piece_len), out, NULL);
+    if (code == S3_OK)
+        code = chunked_end(&c, NULL);
+    chunked_fini(&c);
+    return code;
+}
+
+/* The result does not depend on how the body arrives. */
+static void try_chunks(struct span body)
+{
+    struct buf whole = {0}, pieces = {0};
+
+    CLAIM(decode(body, body.len, NULL, &whole) == decode(body, 3, NULL, &pieces));
+    CLAIM(span_eq(buf_span(&whole), buf_span(&pieces)) && whole.len <= body.len);
+    buf_fini(&whole);
+    buf_fini(&pieces);
+}
+
+static void try_forgery(struct span body)
+{
+    struct buf data = {0};
+
+    CLAIM(decode(body, body.len, &(struct sigv4_chain){.key = "a secret"}, &data) != S3_OK);
+    buf_fini(&data);
+}
+
+/* A key never becomes markup: it comes back as it is, or else XML cannot hold it. */
+static void try_escaping(struct span key)
+{
+    struct key_list list = {0};
+    struct buf xml = {0};
+
+    buf_add_str(&xml, "<Delete><Object>");
+    xml_text(&xml, "Key", key);
+    buf_add_str(&xml, "</Object></Delete>");
+    if (key_list_parse(buf_span(&xml), &list, NULL) == S3_OK)
+        CLAIM(list.n == 1 && span_eq(key_list_key(&list, 0), key) == json_is_utf8(key));
+    key_list_fini(&list);
+    buf_fini(&xml);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static void (*const tries[])(struct span) = {try_keys, try_parts, try_chunks, try_forgery,
+                                                 try_escaping};
+    struct input in = {data, size};
+    unsigned what = input_pick(&in, sizeof(tries) / sizeof(tries[0]));
+
+    tries[what](input_rest(&in));
+    return 0;
+}

@@ -1,0 +1,106 @@
+/*
+ * fuzz_s3_header.c - what S3 reads before the body: the path, the query, signatures in either place,
+ * metadata, conditions and ranges.
+ *
+ * Input: the request's target, then a line "name:value" for each header.
+ */
+#include <string.h>
+
+#include "common/proto/keypath.h"
+#include "node/http/conditions.h"
+#include "node/s3/content.h"
+#include "node/s3/metadata.h"
+#include "node/s3/name.h"
+#include "node/s3/preconditions.h"
+#include "node/s3/seal.h"
+#include "node/s3/text.h"
+#include "tests/fuzz/fuzz.h"
+
+static void check_name(const struct s3_name *name)
+{
+    struct s3_name again = {0};
+    struct buf url = {0};
+
+    CLAIM(name->target == TARGET_SERVICE || key_check(name->key) == 0);
+    CLAIM(name->target != TARGET_OBJECT || name->dir.len + name->object.len == name->key.len);
+    text_uri_encode(&url, name->path, SLASHES_KEPT);
+    CLAIM(name_parse(buf_span(&url), &again, NULL) == S3_OK && span_eq(again.key, name->key));
+    name_fini(&again);
+    buf_fini(&url);
+}
+
+/* No input has the right signature, as none knows the secret. */
+static void check_signature(const struct sigv4_request *rq)
+{
+    struct sigv4_chain chain;
+    struct sigv4 s;
+
+    if (sigv4_parse(rq->headers, rq->query, &s, NULL) != S3_OK || s.place == SIGV4_ABSENT)
+        return;
+    CLAIM(s.access_key[0] != '\0' && strlen(s.timestamp) == sizeof(s.timestamp) - 1);
+    CLAIM(sigv4_check_time(&s, s.time_s + SIGV4_EXPIRES_MAX_S, NULL) != S3_OK);
+    CLAIM(sigv4_verify(&s, rq, "a secret", &chain, NULL) != S3_OK);
+}
+
+/* What was accepted makes a valid record, and comes back as headers without line ends. */
+static void check_metadata(const struct fields *headers, const struct fields *query)
+{
+    struct record rec = {.version = {.counter = 1, .proposer = 1}};
+    const struct preconditions conditions = preconditions_of_target(headers);
+    struct buf attrs = {0};
+    struct response r = {0};
+    const char *name, *value;
+
+    if (metadata_from_headers(headers, &attrs, NULL) == S3_OK) {
+        CLAIM(seal_add(&attrs, &(struct seal){0}, 0) != NULL && attrs.len <= ATTRS_LEN_MAX);
+        rec.attrs = buf_span(&attrs);
+        metadata_to_headers(&rec, query, &r);
+    }
+    for (size_t pos = 0; response_next_header(&r, &pos, &name, &value);)
+        CLAIM(!strpbrk(name, ": \r\n") && !strpbrk(value, "\r\n") &&
+              strcmp(name, "x-amz-missing-meta") != 0);
+    CLAIM(preconditions_write(&conditions, &rec) == 0 ||
+          preconditions_read(&conditions, &rec) != 0);
+    response_fini(&r);
+    buf_fini(&attrs);
+}
+
+static void check_body_headers(const struct fields *headers)
+{
+    const struct range range = range_parse(fields_get(headers, "Range"));
+    struct content content = {0};
+    uint64_t offset, length;
+
+    if (range_resolve(&range, 100, &offset, &length) != 416)
+        CLAIM(length > 0 && offset + length <= 100);
+    if (content_begin(&content, &(struct content_opts){.headers = headers}, NULL) == S3_OK)
+        CLAIM(content_end(&content, NULL) != S3_OK || content.length == 0);
+    content_fini(&content);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    char *text = strndup(size > 0 ? (const char *)data : "", size), *rest = text;
+    struct span query_text = span_str(strsep(&rest, "\n"));
+    struct fields headers = {0}, query = {0};
+    struct s3_name name = {0};
+
+    while (rest != NULL) {
+        char *value = strsep(&rest, "\n");
+        const char *header = strsep(&value, ":");
+
+        fields_add(&headers, header, value != NULL ? value : "");
+    }
+    if (name_parse(text_until(&query_text, '?'), &name, NULL) == S3_OK &&
+        fields_parse_query(&query, query_text, NULL) == S3_OK) {
+        check_name(&name);
+        check_signature(&(struct sigv4_request){"GET", name.path, &query, &headers, ""});
+        check_metadata(&headers, &query);
+        check_body_headers(&headers);
+    }
+    name_fini(&name);
+    fields_fini(&query);
+    fields_fini(&headers);
+    free(text);
+    return 0;
+}
