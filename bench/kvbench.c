@@ -1,6 +1,6 @@
 /*
- * kvbench: PUT or GET of 100-byte values at a kvnode, or at etcd's JSON gateway, on loopback.
- * At a kvnode also DELETE.
+ * kvbench: PUT or GET of 100-byte values at a kvnode, at etcd's JSON gateway, or in the S3 bucket
+ * "bench", on loopback. At a kvnode also DELETE.
  *
  * Each thread has one persistent connection. It uses a plain socket because the client shares its
  * processors with the servers. A value holds its key's number, which GET checks.
@@ -17,13 +17,15 @@
 #include <sys/socket.h>
 
 #include "bench/load.h"
+#include "bench/sign.h"
 
 enum { TEXT_CAP = 256, MESSAGE_CAP = 4096 };
 
 static uint16_t port;
 static long n_keys;
 static bool writing;
-static char authorization[TEXT_CAP]; /* a header line, or empty */
+static char (*signatures)[SIGN_HEADERS_CAP]; /* by key; NULL unless it speaks S3 */
+static char authorization[TEXT_CAP];         /* a header line, or empty */
 static _Thread_local int connection;
 static _Thread_local gnutls_session_t tls; /* NULL without a token */
 
@@ -84,13 +86,14 @@ static const char *complete_body(const char *response)
 }
 
 /* Sends a request; exits unless the response is a success whose body contains expected. */
-static void call(const char *method, const char *path, const char *content, const char *expected)
+static void call(const char *method, const char *path, const char *credentials, const char *content,
+                 const char *expected)
 {
     char message[MESSAGE_CAP];
     const char *body = NULL;
     ssize_t n = snprintf(message, sizeof message,
                          "%s %s HTTP/1.1\r\nHost: localhost\r\n%sContent-Length: %zu\r\n\r\n%s",
-                         method, path, authorization, strlen(content), content);
+                         method, path, credentials, strlen(content), content);
 
     if (transmit(message, (size_t)n) != n)
         err(1, "%s %s", method, path);
@@ -113,16 +116,37 @@ static long key_of(long index)
     return (long)(index * 2654435761LL % n_keys);
 }
 
-static void op_kvnode(long index)
+static void name_key(long key, char path[TEXT_CAP], char value[TEXT_CAP])
+{
+    (void)snprintf(path, TEXT_CAP, "/%s/%09ld", signatures != NULL ? "bench" : "kv", key);
+    (void)snprintf(value, TEXT_CAP, "%0100ld", key);
+}
+
+/* Ahead of the timed part, which is to measure the server. */
+static void sign_all(void)
 {
     char path[TEXT_CAP], value[TEXT_CAP];
 
-    (void)snprintf(path, sizeof path, "/kv/%09ld", key_of(index));
-    (void)snprintf(value, sizeof value, "%0100ld", key_of(index));
+    signatures = calloc((size_t)n_keys, sizeof *signatures);
+    if (signatures == NULL)
+        err(1, "signatures");
+    sign_setup();
+    for (long key = 0; key < n_keys; key++) {
+        name_key(key, path, value);
+        sign_request(writing ? "PUT" : "GET", path, writing ? value : "", signatures[key]);
+    }
+}
+
+static void op_http(long index)
+{
+    const char *credentials = signatures != NULL ? signatures[key_of(index)] : authorization;
+    char path[TEXT_CAP], value[TEXT_CAP];
+
+    name_key(key_of(index), path, value);
     if (writing)
-        call("PUT", path, value, "");
+        call("PUT", path, credentials, value, "");
     else
-        call("GET", path, "", value);
+        call("GET", path, credentials, "", value);
 }
 
 static void op_delete(long index)
@@ -130,7 +154,7 @@ static void op_delete(long index)
     char path[TEXT_CAP];
 
     (void)snprintf(path, sizeof path, "/kv/%09ld", key_of(index));
-    call("DELETE", path, "", "");
+    call("DELETE", path, authorization, "", "");
 }
 
 /* Digits are valid base64: these keys decode to 9 bytes, and the values to 100. */
@@ -142,10 +166,10 @@ static void op_etcd(long index)
     (void)snprintf(value, sizeof value, "%0132ldAA==", key);
     if (writing) {
         (void)snprintf(json, sizeof json, "{\"key\":\"%012ld\",\"value\":\"%s\"}", key, value);
-        call("POST", "/v3/kv/put", json, "");
+        call("POST", "/v3/kv/put", "", json, "");
     } else {
         (void)snprintf(json, sizeof json, "{\"key\":\"%012ld\"}", key);
-        call("POST", "/v3/kv/range", json, value);
+        call("POST", "/v3/kv/range", "", json, value);
     }
 }
 
@@ -161,18 +185,22 @@ int main(int argc, char **argv)
 {
     const char *token = getenv("KVBENCH_TOKEN");
     load_op *op;
+    bool s3;
 
     if (token != NULL)
         (void)snprintf(authorization, sizeof authorization, "Authorization: Bearer %s\r\n", token);
     if (argc != 8)
-        errx(2, "usage: kvbench kvnode|etcd PORT PUT|GET|DELETE KEYS " LOAD_USAGE);
+        errx(2, "usage: kvbench kvnode|etcd|s3 PORT PUT|GET|DELETE KEYS " LOAD_USAGE);
     port = (uint16_t)load_number(argv[2], UINT16_MAX);
-    op = choose(argv[1], "kvnode", "etcd") ? op_kvnode : op_etcd;
-    if (op == op_kvnode && strcmp(argv[3], "DELETE") == 0)
+    s3 = strcmp(argv[1], "s3") == 0;
+    op = s3 || choose(argv[1], "kvnode", "etcd") ? op_http : op_etcd;
+    if (op == op_http && !s3 && strcmp(argv[3], "DELETE") == 0)
         op = op_delete;
     else
         writing = choose(argv[3], "PUT", "GET");
     n_keys = load_number(argv[4], 1000000000);
+    if (s3)
+        sign_all();
     load_run(argv + 5, open_connection, op);
     return 0;
 }

@@ -124,8 +124,8 @@ def main() -> None:
         systems, shared = select_systems(args.systems, args.build), Path(directory)
         for program in ("fsbench", "kvbench", "floorbench"):
             run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
-                f"bench/{program}.c", "bench/load.c", "-lgnutls", "-lcurl", "-lmicrohttpd",
-                cwd=ROOT)
+                f"bench/{program}.c", "bench/load.c", "bench/sign.c", "-lgnutls", "-lcurl",
+                "-lmicrohttpd", cwd=ROOT)
         results: Results = {name: measure(name, systems, args, shared) for name in args.groups}
     memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
     print(f"`{shlex.join(['bench/run.sh', *sys.argv[1:]])}` on {len(os.sched_getaffinity(0))} "

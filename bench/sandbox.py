@@ -52,6 +52,7 @@ class Sandbox:
         self.mount = self.mkdir("mnt")
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self.endpoint: tuple[str, int] | None = None  # kvbench's protocol and port
+        self.start_s3: Callable[[], None] | None = None  # serves the bucket "bench"
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
 

@@ -14,6 +14,7 @@ from typing import Any
 from sandbox import HOST, Sandbox, run
 
 NODES = (1, 2, 3)
+S3_PORT = 8333
 PASSTHROUGH = "/usr/share/doc/libfuse3-dev/examples/passthrough_ll.c"
 
 
@@ -21,6 +22,7 @@ class Feature(Flag):
     MOUNT = auto()
     HTTP = auto()
     KVFS = auto()
+    S3 = auto()
 
 
 @dataclass(frozen=True)
@@ -47,12 +49,31 @@ def fetch(port: int, path: str, body: bytes | None = None) -> Any:
         return json.load(response)
 
 
+def use_s3_credentials(access_key: str, secret: str) -> None:
+    os.environ.update(KVBENCH_S3_KEY=access_key, KVBENCH_S3_SECRET=secret)
+
+
+def start_kvfs_s3(config: Path, box: Sandbox) -> None:
+    """Restarts the first node with --s3, which the other groups are measured without."""
+    node = box.daemons.pop("node-1")
+    assert isinstance(node.args, list)
+    node.terminate()
+    node.wait()
+    box.spawn("node-1", *node.args, "--s3", f"127.0.0.1:{S3_PORT}")
+    kvctl = partial(run, box.dir / "kvctl", "--config", config, "--json")
+    box.wait_for("healthy nodes", lambda: kvctl("status"))
+    created = json.loads(kvctl("token", "create", "bench-s3", "--s3"))
+    use_s3_credentials(created["access_key"], created["secret_key"])
+    box.mkdir("mnt/bench")
+
+
 def start_nodes(build: Path, config: Path, box: Sandbox) -> None:
     for n in NODES:
         box.spawn(f"node-{n}", build / "node/kvnode", "--config", config, "--id", f"node-{n}",
                   "--data", box.dir / f"node-{n}", "--fsync", "always")
     (box.dir / "kvctl").symlink_to(build / "ctl/kvctl")
     box.endpoint = ("kvnode", 8081)
+    box.start_s3 = partial(start_kvfs_s3, config, box)
 
 
 def mount_kvfs(build: Path, config: Path, options: list[str], box: Sandbox) -> None:
@@ -88,7 +109,7 @@ def kvfs(build: Path, mount_options: list[str], secured: bool) -> System:
     return System(partial(start_secured_kvfs if secured else start_kvfs, build, mount_options),
                   "data and metadata, 3 copies", "every close, fsync and PUT, at a majority",
                   (str(build / "node/kvnode"), "--version"),
-                  features=Feature.MOUNT | Feature.HTTP | Feature.KVFS)
+                  features=Feature.MOUNT | Feature.HTTP | Feature.KVFS | Feature.S3)
 
 
 def start_glusterfs(box: Sandbox) -> None:
@@ -130,6 +151,18 @@ def start_moosefs(box: Sandbox) -> None:
     box.wait_for("three copies", writes_three_copies)
 
 
+def start_seaweedfs_s3(box: Sandbox) -> None:
+    config = box.write("s3.json", json.dumps({"identities": [{
+        "name": "bench", "actions": ["Admin", "Read", "Write"],
+        "credentials": [{"accessKey": "bench", "secretKey": "secret"}]}]}))
+    use_s3_credentials("bench", "secret")
+    box.mkdir("mnt/buckets/bench")
+    box.spawn("s3", "weed", "-logtostderr", "s3", "-filer=127.0.0.1:8888", "-ip.bind=127.0.0.1",
+              "-port", S3_PORT, "-config", config, "-localSocket=s3.sock")
+    box.wait_for_port(S3_PORT)
+    box.wait_for("its volumes", lambda: fetch(9333, "/vol/grow?count=6&collection=bench"))
+
+
 def start_seaweedfs(box: Sandbox) -> None:
     weed, ip, master = ("weed", "-logtostderr"), "-ip=127.0.0.1", "-master=127.0.0.1:9333"
     box.spawn("master", *weed, "master", ip, "-peers=none", "-mdir", box.mkdir("master"),
@@ -146,6 +179,7 @@ def start_seaweedfs(box: Sandbox) -> None:
     box.wait_for_port(8888)
     box.spawn_mount(*weed, "mount", "-filer=127.0.0.1:8888", "-dir", box.mount, "-replication=002",
                     "-cacheDir", box.mkdir("cache"), "-localSocket=mount.sock")
+    box.start_s3 = partial(start_seaweedfs_s3, box)
 
 
 def start_sshfs(box: Sandbox) -> None:
@@ -196,7 +230,7 @@ PEERS = {
         ("mfsmaster", "-v"), ("mfsmaster", "mfschunkserver", "mfsmount", "mfssetgoal")),
     "seaweedfs": System(
         start_seaweedfs, "data, 3 copies; metadata, 1", "nothing before it acknowledges",
-        ("weed", "version"), ("weed",)),
+        ("weed", "version"), ("weed",), Feature.MOUNT | Feature.S3),
     "sshfs": System(
         start_sshfs, "nothing", "on fsync",
         ("sh", "-c", "sshfs --version 2>&1 | grep SSHFS"), ("sshfs", "sshd", "ssh-keygen")),

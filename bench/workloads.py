@@ -17,6 +17,7 @@ from costs import CountingTrial
 from locks import locks
 from membership import membership
 from ring_size import ring_size
+from s3 import s3
 from sandbox import Failure, run
 from snapshots import snapshots
 from source_tree import GIT_COMMIT, UNTAR, pack_tree
@@ -313,6 +314,7 @@ GROUPS = {
     "tree": Group(tree, Feature.MOUNT),
     "large": Group(large, Feature.MOUNT),
     "http": Group(http, Feature.HTTP, rounds=3),
+    "s3": Group(s3, Feature.S3, rounds=2, default=False),
     "degraded": Group(degraded, Feature.KVFS),
     "costs": Group(costs, Feature.KVFS, default=False),
     "floor": Group(floor, Feature.KVFS, rounds=3, default=False),
