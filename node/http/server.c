@@ -79,7 +79,7 @@ static size_t keep_escapes(void *cls, struct MHD_Connection *connection, char *s
     return strlen(s);
 }
 
-static unsigned front_threads(void)
+unsigned server_front_threads(void)
 {
     long n = sysconf(_SC_NPROCESSORS_ONLN) / 2;
 
@@ -90,7 +90,7 @@ static struct MHD_Daemon *start_daemon(struct server *s, enum daemon_kind kind)
 {
     bool tls = kind == DAEMON_TLS, front = kind == DAEMON_FRONT;
     MHD_NotifyConnectionCallback notify = front ? on_front_connection : on_connection;
-    unsigned n_threads = front ? front_threads() : s->opts.n_threads;
+    unsigned n_threads = front ? server_front_threads() : s->opts.n_threads;
     /* The limit is split among the threads, and one of them may get most of the connections. */
     unsigned never_reached = 2 * n_threads * s->opts.connections_max;
     struct MHD_OptionItem parser[] = {

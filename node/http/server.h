@@ -58,6 +58,8 @@ struct server_opts {
     const struct credentials *credentials; /* of a server; borrowed; NULL: plain HTTP only */
 };
 
+/* Returns how many threads suit handlers that never wait: with few, each wake-up serves many. */
+unsigned server_front_threads(void);
 int server_open(const struct server_opts *opts, struct server **out, struct err *err);
 /*
  * Stops accepting, closes idle connections and waits until the requests under way have been

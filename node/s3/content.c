@@ -34,13 +34,21 @@ static enum s3_code begin_chunks(struct content *c, const struct fields *headers
     return c->chunked != NULL && chunked_init(c->chunked, chain) == 0 ? S3_OK : s3_no_memory(why);
 }
 
+/* A client that does not sign has only these headers to tell. */
+static bool announces_chunks(const struct fields *headers)
+{
+    return fields_get(headers, "x-amz-decoded-content-length") != NULL ||
+           fields_get(headers, "x-amz-trailer") != NULL;
+}
+
 /* x-amz-content-sha256 is a hash, or tells how the body is encoded. */
 static enum s3_code take_encoding(struct content *c, const struct content_opts *o, struct err *why)
 {
     const char *value = fields_get(o->headers, "x-amz-content-sha256");
 
-    if (value == NULL || strcmp(value, SIGV4_UNSIGNED) == 0 ||
-        (o->body_length == 0 && strcmp(value, SIGV4_EMPTY_SHA256) == 0))
+    if (value == NULL || strcmp(value, SIGV4_UNSIGNED) == 0)
+        return announces_chunks(o->headers) ? begin_chunks(c, o->headers, NULL, why) : S3_OK;
+    if (o->body_length == 0 && strcmp(value, SIGV4_EMPTY_SHA256) == 0)
         return S3_OK;
     if (strcmp(value, "STREAMING-UNSIGNED-PAYLOAD-TRAILER") == 0)
         return begin_chunks(c, o->headers, NULL, why);

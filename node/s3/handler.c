@@ -9,9 +9,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <unistd.h>
 
-#include "common/base/minmax.h"
 #include "node/s3/auth.h"
 #include "node/s3/body.h"
 #include "node/s3/bucket.h"
@@ -21,7 +19,6 @@
 #include "node/s3/walk.h"
 
 #define N_WORKERS 4u
-#define N_SERVER_THREADS_MAX 8
 
 static void add_header(void *headers, const char *name, const char *value)
 {
@@ -199,8 +196,7 @@ void s3_serve(struct s3 *s3, struct server_opts *opts)
     opts->handler = (struct server_handler){on_begin, on_part, on_end, on_gone};
     opts->ctx = s3;
     opts->problem = s3_problem;
-    /* The handlers hash bodies, but never wait. */
-    opts->n_threads = (unsigned)min_u64(sysconf(_SC_NPROCESSORS_ONLN), N_SERVER_THREADS_MAX);
+    opts->n_threads = server_front_threads(); /* the handlers never wait */
 }
 
 int s3_new(struct service *service, uint64_t upload_ttl_s, struct s3 **out)

@@ -43,6 +43,7 @@ def uploads(t, c, s3):
         eq([texts(page, name) for name in ("Part/PartNumber", "Part/Size", "IsTruncated", "NextPartNumberMarker")],
            [["7"], [str(5 * MIB)], ["true"], ["7"]])
         eq((s3.keys("big"), [key["key"] for key in c.http("GET", "/kv").json()["keys"]]), ([], ["big/"]))
+        assert len(kvctl(c, "backup", "-").stdout) < MIB
 
     with t.claim("a wrong list of parts is refused, and leaves the upload as it is"):
         fails(s3.complete("big/o", upload, {**etags, 7: etags[1]}), 400, "InvalidPart")

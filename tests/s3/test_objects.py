@@ -120,6 +120,10 @@ def objects(t, c, s3):
             fails(s3.put_chunks("data/sum", [b"other"], f"{header}:{b64(digest)}"), 400, "BadDigest")
             got = s3.get("data/sum", {"x-amz-checksum-mode": "ENABLED"})
             eq((got.body, got.headers[header], got.headers["Content-Encoding"]), (NINE, b64(digest), None))
+        unsigned = {"Content-Encoding": "aws-chunked", "x-amz-trailer": header, "_chunked": True}
+        pieces = [b"9\r\n12", f"3456789\r\n0\r\n{header}:{b64(digest)}\r\n\r\n".encode()]
+        eq(s3.send("PUT", "/data/unsigned", pieces, unsigned).status, 200)
+        eq(s3.get("data/unsigned").body, NINE)
 
     with t.claim("a wrong Content-MD5 or SHA-256, or a cut body, stores nothing"):
         large = os.urandom(5 * MIB)
