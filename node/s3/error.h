@@ -58,6 +58,7 @@ enum s3_code s3_no_memory(struct err *why);
 /* Makes r an error response. The message may hold any bytes. */
 void s3_error_response(struct response *r, enum s3_code code, const char *message);
 /* For the errors that the server itself finds. */
-response_problem_fn s3_problem;
+void s3_problem(struct response *r, unsigned status, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
 
 #endif
