@@ -1,5 +1,5 @@
 /*
- * fuzz_s3_header.c - what S3 reads before the body: the path, the query, signatures in either place,
+ * fuzz_s3_header.c - what S3 reads before the body: the path, the query, signatures,
  * metadata, conditions and ranges.
  *
  * Input: the request's target, then a line "name:value" for each header.
