@@ -2,6 +2,7 @@
 #include "node/s3/each.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
@@ -34,8 +35,11 @@ static void note(struct each *e, int err, const struct err *why)
         e->why = *why;
 }
 
-static void finish(struct each *e)
+/* Counts n slots as idle. After the last one, takes the next step. */
+static void retire(struct each *e, size_t n)
 {
+    if (atomic_fetch_sub(&e->n_busy, n) > n)
+        return;
     if (e->err < 0)
         s3_fail_errno(e->rq, e->err, &e->why);
     else
@@ -43,14 +47,14 @@ static void finish(struct each *e)
     free(e);
 }
 
-static void run(struct slot *s);
+static void go_on(struct slot *s);
 
 static void on_read(void *arg, struct read_result *res)
 {
     struct slot *s = arg;
 
     note(s->each, s->each->ops->on_read(s->each->rq, s->item, res), &res->why);
-    run(s);
+    go_on(s);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value value, struct draft *next)
@@ -70,7 +74,7 @@ static void on_deleted(void *arg, struct write_result *res)
     int err = res->err == -EALREADY ? 0 : res->err;
 
     note(e, e->ops->on_deleted != NULL ? e->ops->on_deleted(e->rq, s->item, err) : err, &res->why);
-    run(s);
+    go_on(s);
 }
 
 static int start(struct slot *s)
@@ -86,7 +90,8 @@ static int start(struct slot *s)
     return cluster_write_async(rq->service->cluster, &s->call.write, on_deleted, s);
 }
 
-static void run(struct slot *s)
+/* Returns false if there is nothing left to start. */
+static bool start_next(struct slot *s)
 {
     struct each *e = s->each;
 
@@ -97,26 +102,32 @@ static void run(struct slot *s)
         e->ops->key(e->rq, s->item, &s->key);
         err = s->key.err;
         if (err == 0 && s->key.len > 0 && (err = start(s)) == 0)
-            return;
+            return true;
         note(e, err, NULL);
     }
     buf_fini(&s->key);
-    if (--e->n_busy == 0)
-        finish(e);
+    return false;
+}
+
+static void go_on(struct slot *s)
+{
+    if (!start_next(s))
+        retire(s->each, 1);
 }
 
 void s3_each(struct s3_request *rq, const struct each_ops *ops, size_t n, s3_step *then)
 {
-    size_t n_slots = min_u64(max_u64(n, 1), N_SLOTS);
+    size_t n_slots = min_u64(n, N_SLOTS), n_idle = 1; /* this call counts as a slot */
     struct each *e = calloc(1, sizeof(*e) + n_slots * sizeof(e->slots[0]));
 
     if (e == NULL) {
         s3_fail_errno(rq, -ENOMEM, NULL);
         return;
     }
-    *e = (struct each){.rq = rq, .ops = ops, .n = n, .then = then, .n_busy = n_slots};
+    *e = (struct each){.rq = rq, .ops = ops, .n = n, .then = then, .n_busy = n_slots + 1};
     for (size_t i = 0; i < n_slots; i++) {
         e->slots[i].each = e;
-        run(&e->slots[i]);
+        n_idle += !start_next(&e->slots[i]);
     }
+    retire(e, n_idle);
 }

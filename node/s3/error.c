@@ -97,6 +97,18 @@ enum s3_code s3_no_memory(struct err *why)
     return err_set(why, S3_SLOW_DOWN, "out of memory");
 }
 
+/* A client that cannot parse an error retries, so characters that XML forbids become '?'. */
+static void add_message(struct buf *out, const char *message)
+{
+    struct err shown;
+
+    err_set(&shown, 0, "%s", message);
+    for (uint8_t *p = (uint8_t *)shown.msg; *p != 0; p++)
+        if (*p < ' ' || (p[0] == 0xEF && p[1] == 0xBF && p[2] >= 0xBE)) /* U+FFFE and U+FFFF */
+            *p = '?';
+    xml_text(out, "Message", span_str(shown.msg));
+}
+
 void s3_error_response(struct response *r, enum s3_code code, const char *message)
 {
     uint64_t id = clock_real()->wall_us(clock_real());
@@ -108,7 +120,7 @@ void s3_error_response(struct response *r, enum s3_code code, const char *messag
         response_header(r, "Retry-After", "1");
     buf_add_str(&r->text, XML_DECLARATION "<Error>");
     xml_text(&r->text, "Code", span_str(codes[code].name));
-    xml_text(&r->text, "Message", span_str(message));
+    add_message(&r->text, message);
     buf_addf(&r->text, "<RequestId>%016" PRIX64 "</RequestId></Error>", id);
     if (code == S3_INTERNAL_ERROR)
         log_event(LOG_LEVEL_ERROR, "s3-error", "request=%016" PRIX64 " error=%s", id,

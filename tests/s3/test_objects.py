@@ -179,6 +179,7 @@ def listings(t, c, s3):
         eq(s3.keys("tree", prefix="odd/", start_after="odd/ "), [f"odd/{key}" for key in odd])
         eq([unquote_to_bytes(key)[4:] for key in s3.keys("tree", prefix="odd/", encoding_type="url")],
            [b"\x01\xff", *(key.encode() for key in odd)])
+        fails(s3.get("tree", **{"<\x01\uffff": ""}), 501, "NotImplemented")  # quotes the name
 
     with t.claim("up to 1,000 keys are deleted at once, present or not"):
         many = [*keys, *(f"absent-{i}" for i in range(1000 - len(keys)))]

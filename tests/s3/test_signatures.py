@@ -104,7 +104,8 @@ def scopes(t, c, s3):
 @contextlib.contextmanager
 def gateway(c):
     command = [KVNODE, "--config", c.config_path, "--gateway", f"localhost:{c.port(9)}",
-               "--s3", f"localhost:{c.s3_port(9)}", "--tls-cert", c.dir / "node-1.pem", "--tls-key", c.dir / "node-1.key"]
+               "--s3", f"localhost:{c.s3_port(9)}",
+               "--tls-cert", c.dir / "node-1.pem", "--tls-key", c.dir / "node-1.key"]
     with open(c.log_path(9), "wb") as log, subprocess.Popen(command, stderr=log) as process:
         try:
             wait_until(lambda: " listening " in c.log(9), 30, "the gateway listens")
