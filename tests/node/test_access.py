@@ -34,6 +34,7 @@ REQUESTS = [
     ("GET /health", ANYONE),
     ("GET /ready", ANYONE),
     ("GET /", ANYONE),
+    ("GET /openapi.json", ANYONE),
     ("GET /page/index.html", ANYONE),
     ("GET /status", VALID),
     ("GET /status/node-2", VALID),
