@@ -59,6 +59,14 @@ static bool may_lose_key(struct chaos *c, unsigned node, struct span key, unsign
     return n_lost <= most;
 }
 
+static bool may_lose_copy(struct chaos *c, unsigned node, struct span key)
+{
+    const struct sim *s = c->sim;
+
+    return (s->opts.least_factor == 0 && !ring_is_replica(s->ring, key, node)) ||
+           may_lose_key(c, node, key, losable(s));
+}
+
 /* True if the node may lose all it has. Checks replica sets without keys, too. */
 static bool may_lose_all(struct chaos *c, unsigned node)
 {
@@ -75,14 +83,18 @@ static bool may_lose_all(struct chaos *c, unsigned node)
 
         for (unsigned k = 0; k < ring_n_replicas(s->ring); k++) {
             in_it |= set[k] == node;
-            n_lost += set[k] != node && sim_node_recovering(&s->nodes[set[k]]);
+            n_lost += set[k] != node && (sim_node_recovering(&s->nodes[set[k]]) ||
+                                         sim_disk_trap_tears(s->nodes[set[k]].disk));
         }
         if (in_it && n_lost > losable(s))
             return false;
     }
     for (unsigned i = 0; i < s->n_keys; i++) {
-        if ((s->opts.least_factor > 0 || ring_is_replica(s->ring, s->keys[i], node)) &&
-            !may_lose_key(c, node, s->keys[i], losable(s)))
+        if (!may_lose_copy(c, node, s->keys[i]))
+            return false;
+    }
+    for (struct cursor at = cursor_of(buf_span(&s->torn_keys)); cursor_left(&at) > 0;) {
+        if (!may_lose_copy(c, node, cursor_bytes16(&at)))
             return false;
     }
     return s->opts.least_factor == 0 || may_lose_key(c, node, LAYOUT_KEY, losable(s));

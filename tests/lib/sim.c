@@ -237,6 +237,7 @@ static void free_keys(struct sim *s)
     for (unsigned i = 0; i < s->n_keys; i++)
         free((void *)(uintptr_t)s->keys[i].data);
     free(s->keys);
+    buf_fini(&s->torn_keys);
 }
 
 void sim_free(struct sim *s)

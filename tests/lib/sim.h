@@ -171,6 +171,7 @@ struct sim {
     struct list buried; /* clients of nodes that have ended; their messages may be under way */
     struct span *keys;  /* keys that are checked and may be damaged */
     unsigned n_keys;
+    struct buf torn_keys; /* each as u16 bytes; they need not be among those */
     struct sim_rumours *rumours;     /* what the lies must remember */
     struct repair_progress repaired; /* by node processes that have ended */
     unsigned n_superseded;           /* superseded ones among these */

@@ -254,6 +254,7 @@ static int put_in_trap(struct sim_disk *d, struct span key, struct span record, 
     if (tears && file == NULL && rng_chance(&d->sim->rng, 500)) {
         inner_put(d, key, record, value, keep);
         damage_flat(d, key);
+        buf_bytes16(&d->sim->torn_keys, key);
         return -EIO;
     }
     return done ? d->inner->ops->put(d->inner, key, record, value, file, keep) : -EIO;
