@@ -30,6 +30,12 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def milliseconds(text: str) -> float:
+    if not 0 <= float(text) <= 1000:
+        raise ValueError(text)
+    return float(text)
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/run.sh", description=__doc__)
     add = parser.add_argument
@@ -41,6 +47,8 @@ def parse_arguments() -> argparse.Namespace:
         metavar="LIST", help=f"of {', '.join(GROUPS)} (default: %(default)s)")
     add("--rounds", type=positive, metavar="N", help="rounds of every group")
     add("--seconds", type=positive, metavar="S", help="time box of a repeated operation")
+    add("--delay", type=milliseconds, default=0, metavar="MS",
+        help="add this to every round trip between clients and servers; at most 1000")
     add("--timeout", type=positive, metavar="S", help="limit for one group on one system")
     add("--dir", type=Path, default="/var/tmp", help="where data goes (default: %(default)s)")
     add("--build", action="append", default=[], metavar="[COMMIT=]DIR",
@@ -53,6 +61,8 @@ def parse_arguments() -> argparse.Namespace:
     for name in args.groups:
         if name not in GROUPS:
             parser.error(f"unknown group '{name}'")
+        if args.delay and not GROUPS[name].delayable:
+            parser.error(f"the group '{name}' does not work with --delay")
     return args
 
 
@@ -100,7 +110,7 @@ def measure(name: str, systems: dict[str, System], args: argparse.Namespace,
             shared: Path) -> dict[str, list[Outcome]]:
     """Runs the rounds of one group. Each round starts one system further on."""
     group, sizes = GROUPS[name], SHORT if args.short else FULL
-    sizes = replace(sizes, seconds=args.seconds or sizes.seconds)
+    sizes = replace(sizes, seconds=args.seconds or sizes.seconds, delay_ms=args.delay)
     outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
     order = [system for system in systems if group.needs in systems[system].features]
     for n in range(args.rounds or (1 if args.short else group.rounds)):
@@ -122,7 +132,7 @@ def main() -> None:
     run(*UNSHARE, "true")  # fail before building if namespaces are not allowed
     with tempfile.TemporaryDirectory(prefix="kvfs-bench-", dir=args.dir.resolve()) as directory:
         systems, shared = select_systems(args.systems, args.build), Path(directory)
-        for program in ("fsbench", "kvbench", "floorbench"):
+        for program in ("fsbench", "kvbench", "floorbench", "wire"):
             run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
                 f"bench/{program}.c", "bench/load.c", "bench/sign.c", "-lgnutls", "-lcurl",
                 "-lmicrohttpd", cwd=ROOT)

@@ -53,6 +53,8 @@ class Sandbox:
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self.endpoint: tuple[str, int] | None = None  # kvbench's protocol and port
         self.start_s3: Callable[[], None] | None = None  # serves the bucket "bench"
+        self.as_client: tuple[str, ...] = ()  # runs a command in the clients' network namespace
+        self.client_host = HOST
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
 
@@ -75,7 +77,7 @@ class Sandbox:
                 [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def spawn_mount(self, *command: object) -> None:
-        self.spawn("mount", *command)
+        self.spawn("mount", *self.as_client, *command)
         self.wait_for("the mount", self.mount.is_mount)
 
     def wait_for(self, what: str, ready: Callable[[], object]) -> None:

@@ -125,7 +125,7 @@ def start_glusterfs(box: Sandbox) -> None:
     box.spawn_mount("glusterfs", "--no-daemon", "-s", HOST, "--volfile-id=bench", box.mount)
 
 
-def start_moosefs(box: Sandbox) -> None:
+def start_moosefs(box: Sandbox, *, fsync: bool) -> None:
     def spawn(name: str, program: str, **settings: object) -> None:
         settings.update(WORKING_USER="root", WORKING_GROUP="root", DATA_PATH=box.mkdir(name),
                         NICE_LEVEL=0)  # by default it takes priority over its clients
@@ -140,15 +140,23 @@ def start_moosefs(box: Sandbox) -> None:
 
     (box.mkdir("master") / "metadata.mfs").write_text("MFSM NEW")
     spawn("master", "mfsmaster", TOPOLOGY_FILENAME=box.write("topology.cfg"),
-          EXPORTS_FILENAME=box.write("exports.cfg", f"{HOST} / rw,alldirs,admin,maproot=0"))
+          EXPORTS_FILENAME=box.write("exports.cfg", f"{box.client_host} / rw,alldirs,admin,maproot=0"))
     box.wait_for_port(9420)
     for n in NODES:
         spawn(f"chunks-{n}", "mfschunkserver", MASTER_HOST=HOST, CSSERV_LISTEN_PORT=9430 + n,
+              HDD_FSYNC_BEFORE_CLOSE=int(fsync),
               HDD_CONF_FILENAME=box.write(f"disk-{n}.cfg", str(box.mkdir(f"disk-{n}"))))
         box.wait_for_port(9430 + n)
-    box.spawn_mount("mfsmount", "-f", "-H", HOST, "-o", "mfsnice=0", box.mount)
+    box.spawn_mount("mfsmount", "-f", "-H", HOST, "-o", f"mfsnice=0,mfsproxy={box.client_host}",
+                    box.mount)
     run("mfssetgoal", 3, box.mount)
     box.wait_for("three copies", writes_three_copies)
+
+
+def moosefs(syncs: str, *, fsync: bool) -> System:
+    return System(partial(start_moosefs, fsync=fsync), "data, 3 copies; metadata, 1",
+                  f"{syncs} (`HDD_FSYNC_BEFORE_CLOSE` is {'on' if fsync else 'off'})",
+                  ("mfsmaster", "-v"), ("mfsmaster", "mfschunkserver", "mfsmount", "mfssetgoal"))
 
 
 def start_seaweedfs_s3(box: Sandbox) -> None:
@@ -224,10 +232,8 @@ PEERS = {
     "glusterfs": System(
         start_glusterfs, "data and metadata, 3 copies", "on fsync",
         ("glusterfs", "--version"), ("glusterd", "gluster", "glusterfs")),
-    "moosefs": System(
-        start_moosefs, "data, 3 copies; metadata, 1",
-        "nothing before it acknowledges (`HDD_FSYNC_BEFORE_CLOSE` is off)",
-        ("mfsmaster", "-v"), ("mfsmaster", "mfschunkserver", "mfsmount", "mfssetgoal")),
+    "moosefs": moosefs("nothing before it acknowledges", fsync=False),
+    "moosefs-fsync": moosefs("data at every close and fsync, but no metadata", fsync=True),
     "seaweedfs": System(
         start_seaweedfs, "data, 3 copies; metadata, 1", "nothing before it acknowledges",
         ("weed", "version"), ("weed",), Feature.MOUNT | Feature.S3),

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from delay import round_trip_ms, separate_clients
 from sandbox import UNSHARE, Sandbox, run, stop
 from systems import Feature, System
 
@@ -29,6 +30,7 @@ class Sizes:
     random_writes: int
     quiet_s: int
     keys: tuple[int, ...]
+    delay_ms: float = 0  # added to the round trip between clients and servers
 
 
 @dataclass(frozen=True)
@@ -82,7 +84,7 @@ class Trial:
 
     def load(self, program: str, *args: object, seconds: float | None = None) -> Load:
         limit_ms = round((seconds or self.sizes.seconds) * 1000)
-        return Load(**json.loads(run(self.shared / program, *args, limit_ms)))
+        return Load(**json.loads(run(*self.box.as_client, self.shared / program, *args, limit_ms)))
 
 
 @dataclass(frozen=True)
@@ -92,6 +94,7 @@ class Group:
     rounds: int = 1
     timeout_s: int = 180
     default: bool = True
+    delayable: bool = False  # whether its only clients are the one mount and the load generators
 
 
 @contextmanager
@@ -134,12 +137,16 @@ def main() -> None:
     system, group, sizes, shared = pickle.load(sys.stdin.buffer)
     with reporting_failure("start"):
         box = Sandbox()
+        trial = Trial(box, sizes, shared)
+        if sizes.delay_ms:
+            separate_clients(box, shared / "wire", sizes.delay_ms)
+            trial.record("round trip of the network", "ms", round_trip_ms(box))
         system.start(box)
         if Feature.MOUNT in system.features:
             box.write("mnt/warm-up", "Some systems allocate storage at the first write.").unlink()
         run("sync", "--file-system", box.dir)  # or this trial pays for the last one's writes
         with reporting_failure("workload"):
-            group.work(Trial(box, sizes, shared))
+            group.work(trial)
 
 
 if __name__ == "__main__":

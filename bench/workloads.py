@@ -310,13 +310,13 @@ def backup_keys(t: Trial) -> None:
 
 
 GROUPS = {
-    "small": Group(small, Feature.MOUNT, rounds=3),
-    "tree": Group(tree, Feature.MOUNT),
-    "large": Group(large, Feature.MOUNT),
-    "http": Group(http, Feature.HTTP, rounds=3),
-    "s3": Group(s3, Feature.S3, rounds=2, default=False),
-    "degraded": Group(degraded, Feature.KVFS),
-    "costs": Group(costs, Feature.KVFS, default=False),
+    "small": Group(small, Feature.MOUNT, rounds=3, delayable=True),
+    "tree": Group(tree, Feature.MOUNT, delayable=True),
+    "large": Group(large, Feature.MOUNT, delayable=True),
+    "http": Group(http, Feature.HTTP, rounds=3, delayable=True),
+    "s3": Group(s3, Feature.S3, rounds=2, default=False, delayable=True),
+    "degraded": Group(degraded, Feature.KVFS, delayable=True),
+    "costs": Group(costs, Feature.KVFS, default=False, delayable=True),
     "floor": Group(floor, Feature.KVFS, rounds=3, default=False),
     "locks": Group(locks, Feature.KVFS, rounds=3, default=False),
     "memory": Group(memory, Feature.KVFS, timeout_s=900, default=False),
