@@ -178,8 +178,10 @@ static int run(struct ctl *ctl, struct err *err)
     struct diagnosis d = {0};
     int rc = survey_take(ctl, &s, err);
 
-    if (rc == 0)
+    if (rc == 0) {
+        survey_count_snapshots(ctl, &s);
         rc = diagnosis_init(&d, s.layout, s.reports, time(NULL));
+    }
     if (rc == 0)
         rc = report(ctl, s.reports, &d, err);
     diagnosis_fini(&d);

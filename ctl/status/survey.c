@@ -302,6 +302,40 @@ int survey_require(struct ctl *ctl, struct survey *s, struct err *err)
                    s->layout->nodes[best].addr, s->reports[best].why.msg);
 }
 
+static bool serves_catalog(const struct survey *s, unsigned node)
+{
+    return s->reports[node].state == STATE_UP && s->reports[node].format >= 3;
+}
+
+static uint64_t n_complete(const json_t *snapshots)
+{
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < json_array_size(snapshots); i++)
+        n += strcmp(text(json_array_get(snapshots, i), "state"), "complete") == 0;
+    return n;
+}
+
+void survey_count_snapshots(const struct ctl *ctl, struct survey *s)
+{
+    const struct http_request request = {"GET", "/snapshots", .timeout_ms = TIMEOUT_DEFAULT_MS};
+    const struct layout *l = s->layout;
+    struct buf body = {0};
+    json_t *catalog = NULL;
+    unsigned node = 0;
+
+    if (!survey_covers(s, l->ring, serves_catalog))
+        return;
+    while (!serves_catalog(s, node))
+        node++;
+    if (ctl_request_node(ctl, ctl_address(ctl, l, node), &request, &body, NULL) == 0)
+        catalog = json_loadb((const char *)body.data, body.len, 0, NULL);
+    for (unsigned i = 0; catalog != NULL && i < l->n_nodes; i++)
+        s->reports[i].n_snapshots = n_complete(json_object_get(catalog, "snapshots"));
+    json_decref(catalog);
+    buf_fini(&body);
+}
+
 void survey_fini(struct survey *s)
 {
     for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++)

@@ -62,6 +62,11 @@ int survey_require(struct ctl *ctl, struct survey *s, struct err *err);
 void survey_catch_up(struct ctl *ctl, const struct survey *s);
 /* Asks the nodes of a layout that is only planned. 0 or -ENOMEM. */
 int survey_planned(struct ctl *ctl, const struct layout *l, struct survey *s);
+/*
+ * A node's count of snapshots follows the catalog with a delay. This replaces all counts by that of
+ * the catalog itself, unless it cannot be read. Blocks.
+ */
+void survey_count_snapshots(const struct ctl *ctl, struct survey *s);
 void survey_fini(struct survey *s);
 
 typedef bool survey_filter(const struct survey *s, unsigned node);

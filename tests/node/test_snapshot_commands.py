@@ -30,6 +30,7 @@ class ClockCluster(Cluster):
     def __init__(self, **how):
         super().__init__(start=False, **how)
         self.clocks = WallClocks(self.dir)
+        self.clocks.set("all", -time.time() % 3600 + 60)  # no hour ends unless the test says so
 
     def command(self, i, extra=()):
         return self.clocks.prefix("all") + super().command(i, extra)
@@ -52,6 +53,11 @@ def names(c):
 
 def n_snapshot_keys(c):
     return len(c.http("GET", "/kv?prefix_base64=AHNuYXAv&limit=10000").json()["keys"])
+
+
+def wait_held(c, low, high):
+    wait_until(lambda: all(low <= node["snapshot_bytes"] < high for node in run(c, "status")["nodes"]),
+               180, f"each node's snapshots hold {low} to {high} bytes")
 
 
 def change(c):
@@ -120,14 +126,15 @@ def restoring(t, c):
 def space_and_errors(t, c):
     with t.claim("a second snapshot of the same files stores no block"):
         run(c, "snapshot", "create", "two")
-        stored = c.metric(1, "kvnode_blocks_stored_total")
+        stored = {i: c.metric(i, "kvnode_blocks_stored_total") for i in c.nodes()}
         run(c, "snapshot", "create", "three")
-        eq(c.metric(1, "kvnode_blocks_stored_total"), stored)
-    with t.claim("status shows the space of files that only snapshots have"):
-        eq(c.http("DELETE", "/kv/a/large").status, 204)
-        wait_until(lambda: all(3 * MIB < node["snapshot_bytes"] < 5 * MIB for node in run(c, "status")["nodes"]),
-                   60, "the nodes have measured it")
+        # A node outside the quorum may still have been storing those of "two".
+        eq(min(c.metric(i, "kvnode_blocks_stored_total") - stored[i] for i in c.nodes()), 0)
+    with t.claim("status counts a snapshot at once, and shows the space of files that only snapshots have"):
         assert b"3 snapshots hold" in kvctl(c, "status").stdout
+        wait_held(c, 0, MIB)  # an earlier measurement must not pass for the next
+        eq(c.http("DELETE", "/kv/a/large").status, 204)
+        wait_held(c, 3 * MIB, 5 * MIB)
     with t.claim("bad names and duplicates are refused, and leave nothing behind"):
         for name in ("", "a/b", "..", "-", "n" * 65, "caf\u00e9", "hourly-x"):
             assert "name" in refusal(c, "snapshot", "create", "--", name, code=2), name
@@ -136,7 +143,8 @@ def space_and_errors(t, c):
             assert "no snapshot 'four'" in refusal(c, "snapshot", command, "four")
         for words in (["hourly"], ["hourly=0"], ["daily=1", "daily=2"], ["off", "daily=1"], ["hourly=900", "daily=1"]):
             kvctl(c, "snapshot", "schedule", *words, code=2)
-        eq((names(c), n_snapshot_keys(c)), (["one", "two", "three"], 3 * len(FILES) + 1))
+        eq(names(c), ["one", "two", "three"])
+        soon(lambda: n_snapshot_keys(c), 3 * len(FILES) + 1, 60)  # once those of "part" are erased
 
 
 def has_recovered(c, i):
