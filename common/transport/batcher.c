@@ -26,9 +26,10 @@ struct queue {
     unsigned node;
     struct list members;
     struct timer flush;
-    const struct request *newest; /* NULL once it has ended */
-    uint64_t sent_us;             /* of the newest request */
-    bool awaited;                 /* a member is not spare */
+    const struct request *holding; /* the newest that is awaited; NULL once it has ended */
+    uint64_t hold_until_us;
+    uint64_t sent_us; /* of the newest request */
+    bool awaited;     /* a member is not spare */
 };
 
 /* A caller's call, while it is in a queue or a request. */
@@ -45,6 +46,7 @@ struct request {
     struct queue *queue;
     struct list members; /* those that have not timed out */
     unsigned n_sent;
+    bool awaited; /* a member is not spare */
     struct buf frame;
 };
 
@@ -135,7 +137,7 @@ static void on_deadline(struct timer *t)
 
 static void schedule_flush(struct queue *q)
 {
-    uint64_t due_us = q->newest != NULL ? q->sent_us + BATCHER_HOLD_US : 0;
+    uint64_t due_us = q->holding != NULL ? q->hold_until_us : 0;
 
     timer_set(&q->batcher->base, &q->flush, q->awaited ? due_us : q->sent_us + BATCHER_SPARE_US);
 }
@@ -159,8 +161,8 @@ static void request_free(struct request *rq)
 {
     struct queue *q = rq->queue;
 
-    if (q->newest == rq) {
-        q->newest = NULL;
+    if (q->holding == rq) {
+        q->holding = NULL;
         if (!list_empty(&q->members))
             schedule_flush(q);
     }
@@ -239,6 +241,7 @@ static bool request_add(struct request *rq, struct member *m)
     rq->call.head = buf_span(&rq->frame);
     rq->call.deadline_us = max_u64(rq->call.deadline_us, c->deadline_us);
     rq->call.fresh_us = max_u64(rq->call.fresh_us, c->fresh_us);
+    rq->awaited |= !c->spare;
     m->index = rq->n_sent++;
     list_remove(&m->link);
     list_insert(&rq->members, &m->link);
@@ -283,8 +286,11 @@ static void request_send(struct request *rq)
     struct queue *q = rq->queue;
     struct batcher *b = q->batcher;
 
-    q->newest = rq;
     q->sent_us = transport_now_us(&b->base);
+    if (rq->awaited) {
+        q->holding = rq;
+        q->hold_until_us = q->sent_us + BATCHER_HOLD_US;
+    }
     if (b->opts.bypass != NULL && b->opts.bypass(b->opts.bypass_arg, &rq->call))
         return;
     if (rq->n_sent == 1)

@@ -8,6 +8,7 @@
  *
  * A spare message waits for another to share its request and its sync, but only until the queue's
  * previous request is BATCHER_SPARE_US old. A series of writes thus costs a sync at a majority.
+ * A request of spare messages alone holds nothing back.
  */
 #ifndef KVFS_COMMON_TRANSPORT_BATCHER_H
 #define KVFS_COMMON_TRANSPORT_BATCHER_H

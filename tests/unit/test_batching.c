@@ -207,6 +207,17 @@ static void a_spare_message_waits_for_company_only_in_a_series(void **state)
     assert_int_equal(n_requests(), 3);
 }
 
+static void a_request_of_spare_messages_holds_nothing_back(void **state)
+{
+    (void)state;
+    f.spare = true;
+    send_key(MSG_ACCEPT, "spare", 5);
+    assert_int_equal(n_requests(), 1);
+    f.spare = false;
+    send_key(MSG_ACCEPT, "awaited", 5);
+    assert_int_equal(n_requests(), 2);
+}
+
 static void each_message_has_its_own_deadline(void **state)
 {
     (void)state;
@@ -320,6 +331,7 @@ int main(void)
         TEST(a_lone_message_leaves_at_once_and_later_ones_share_a_write),
         TEST(a_stuck_request_holds_only_its_class_and_only_briefly),
         TEST(a_spare_message_waits_for_company_only_in_a_series),
+        TEST(a_request_of_spare_messages_holds_nothing_back),
         TEST(each_message_has_its_own_deadline),
         TEST(each_accept_has_its_own_outcome),
         TEST(a_large_response_is_declined_before_anything_is_promised),
