@@ -31,12 +31,15 @@ static const char *const names[NS_NAMES] = {"a", "b", "c/x", "d/x"};
 /* --- planted faults --------------------------------------------------------------------------- */
 
 static enum { HONEST, ID_UNCHECKED, ID_KEPT, HOME_UNSOUGHT, LEFTOVERS_IGNORED } planted;
+static unsigned n_removed_soon;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(record_has_link) __real_record_has_link, __wrap_record_has_link;
 __typeof__(effect_apply) __real_effect_apply, __wrap_effect_apply;
 __typeof__(repair_tombstone) __real_repair_tombstone, __wrap_repair_tombstone;
 bool __real_read_seek_home(void *rd), __wrap_read_seek_home(void *rd);
+bool __real_dangling_remove_soon(struct client *c, struct span key, const void *d);
+bool __wrap_dangling_remove_soon(struct client *c, struct span key, const void *d);
 
 bool __wrap_record_has_link(const struct record *r, uint64_t group, uint64_t id)
 {
@@ -58,6 +61,14 @@ int __wrap_effect_apply(const struct effect *e, struct ballot id, struct record 
 bool __wrap_read_seek_home(void *rd)
 {
     return planted != HOME_UNSOUGHT && __real_read_seek_home(rd);
+}
+
+bool __wrap_dangling_remove_soon(struct client *c, struct span key, const void *d)
+{
+    bool begun = __real_dangling_remove_soon(c, key, d);
+
+    n_removed_soon += begun;
+    return begun;
 }
 
 void __wrap_repair_tombstone(struct repair *rp, struct span key, struct ballot version)
@@ -518,13 +529,13 @@ static void run_batch(unsigned usual, enum trouble trouble)
 
 /*
  * Steps are separated by blanks: a letter for the kind, as in KINDS, and the names' numbers. All
- * but the last are performed here by the second actor. Returns the last.
+ * but the last are performed here by the second actor. Returns the last, which '+' may join of two.
  */
 #define KINDS "rcafulmnwx"
 
 static const char *perform_step(struct actor *a, const char *step)
 {
-    bool two_names = step[2] != ' ' && step[2] != '\0';
+    bool two_names = step[2] >= '0' && step[2] <= '9';
 
     perform(a, (enum ns_kind)(strchr(KINDS, step[0]) - KINDS), (unsigned)(step[1] - '0'),
             two_names ? (unsigned)(step[2] - '0') : 0);
@@ -545,17 +556,18 @@ static const char *set_up(struct run *run, const char *script)
  * Crashes the client after each message of the script's last step in turn. Odd points are left to
  * repair, and even ones are met by a reader at once. Returns the first violation.
  */
-static const char *crash_everywhere(const char *script)
+static const char *crash_everywhere(const char *script, uint64_t seed)
 {
     struct run run = {0};
 
     for (unsigned n = 1; run.n_sends_left == 0 && run.violation == NULL; n++) {
         const char *last;
 
-        run_init(&run, (struct sim_opts){.seed = 1, .tombstone_age_us = 2000000}, 400);
+        run_init(&run, (struct sim_opts){.seed = seed, .tombstone_age_us = 2000000}, 400);
         last = set_up(&run, script);
         run.n_sends_left = n;
-        (void)perform_step(&run.actors[0], last);
+        for (const char *end = last + strlen(last); last < end && run.n_sends_left > 0;)
+            last = perform_step(&run.actors[0], last);
         sim_run(run.sim, 200000);
         for (unsigned name = 0; n % 2 == 0 && name < NS_NAMES; name++)
             perform(&run.actors[2], NS_READ, name, 0);
@@ -701,11 +713,22 @@ static void a_crash_at_any_step_loses_and_leaks_nothing(void **state)
     (void)state;
     planted = HONEST;
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {
-        const char *violation = crash_everywhere(scripts[i]);
+        const char *violation = crash_everywhere(scripts[i], 1);
 
         if (violation != NULL)
             fail_msg("%s: %s", scripts[i], violation);
     }
+}
+
+static void a_reserved_alias_is_removed_in_the_background(void **state)
+{
+    const uint64_t with_reservations = 2;
+
+    (void)state;
+    planted = HONEST;
+    n_removed_soon = 0;
+    assert_null(crash_everywhere("c0 l01+u0", with_reservations));
+    assert_true(n_removed_soon > 0);
 }
 
 static void concurrent_changes_of_names_are_linearizable(void **state)
@@ -736,7 +759,7 @@ static void the_checker_catches_planted_faults(void **state)
             run_random(&run, seed, NO_TROUBLE);
         assert_non_null(run.violation);
     }
-    assert_non_null(crash_everywhere("c0 l01 u0"));
+    assert_non_null(crash_everywhere("c0 l01 u0", 1));
 }
 
 int main(int argc, char **argv)
@@ -748,6 +771,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_exchange_leaves_ordinary_records),
         cmocka_unit_test(many_names_of_one_file_are_made_and_renamed_at_once),
         cmocka_unit_test(a_crash_at_any_step_loses_and_leaks_nothing),
+        cmocka_unit_test(a_reserved_alias_is_removed_in_the_background),
         cmocka_unit_test(concurrent_changes_of_names_are_linearizable),
         cmocka_unit_test(they_are_so_amid_faults),
         cmocka_unit_test(they_are_so_amid_changes_of_the_ring),

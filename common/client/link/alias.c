@@ -5,6 +5,7 @@
  */
 #include "common/client/link/link.h"
 
+#include "common/client/register/reservations.h"
 #include "common/client/register/write.h"
 
 static struct record tombstone_of(const struct dangling *d, const struct record *alias,
@@ -47,4 +48,67 @@ struct op *dangling_remove(struct client *c, struct span key, struct dangling *d
         .key = key, .edit = remove_edit, .ctx = d, .thrifty = true, .timeout_ms = timeout_ms};
 
     return write_begin(c, &args, done, arg);
+}
+
+/* --- in the background ------------------------------------------------------------------------ */
+
+struct removal {
+    struct job job;
+    struct list link;         /* in background.removals */
+    struct dangling dangling; /* borrows from `home` */
+    struct buf home;
+};
+
+static void on_removed(void *arg, struct write_result *res)
+{
+    job_resume(arg, res->err, &res->why);
+}
+
+static void removal_step(struct job *job)
+{
+    job_finish(job, 0); /* its one write has ended */
+}
+
+static void removal_finish(struct job *job, int err)
+{
+    struct removal *r = (struct removal *)job;
+
+    (void)err;
+    list_remove(&r->link);
+    buf_fini(&r->home);
+}
+
+bool dangling_remove_soon(struct client *c, struct span key, const struct dangling *d)
+{
+    static const struct job_type type = {sizeof(struct removal), OP_OF_KEY, removal_step,
+                                         removal_finish};
+    struct write_args args = {
+        .key = key, .edit = remove_edit, .out_of_turn = true, .one_try = true};
+    struct reservations *table = c->opts.reservations;
+    struct removal *r;
+
+    if (c->background.stopped || table == NULL ||
+        !reservations_has(table, key, transport_now_us(c->opts.transport)))
+        return false;
+    r = job_new(&type, c, key, 0);
+    if (r == NULL)
+        return false;
+    list_insert(&c->background.removals, &r->link);
+    buf_add_span(&r->home, d->alias.home);
+    if (r->home.err < 0) {
+        job_finish(&r->job, -ENOMEM);
+        return false;
+    }
+    r->dangling = *d;
+    r->dangling.alias.home = buf_span(&r->home);
+    args.ctx = &r->dangling;
+    op_wake_at(&r->job.op, UINT64_MAX);
+    job_await(&r->job, write_begin(c, &args, on_removed, r));
+    return true;
+}
+
+void danglings_stop(struct client *c)
+{
+    while (!list_empty(&c->background.removals))
+        op_end_now(&container_of(c->background.removals.next, struct removal, link)->job.op);
 }

@@ -77,5 +77,11 @@ int dangling_hide(const struct dangling *d, struct record_copy *alias);
 /* Stores that tombstone; LINKS_CHANGED if the alias is gone. *d is borrowed until done(). */
 struct op *dangling_remove(struct client *c, struct span key, struct dangling *d,
                            uint32_t timeout_ms, write_done_fn *done, void *arg);
+/*
+ * If the key is reserved, tries that once in the background, with the next ACCEPT for each replica.
+ * Copies key and *d. False: nothing was begun.
+ */
+bool dangling_remove_soon(struct client *c, struct span key, const struct dangling *d);
+void danglings_stop(struct client *c); /* ends those, for client_stop_background() */
 
 #endif

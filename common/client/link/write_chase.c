@@ -236,13 +236,21 @@ static void on_removed(void *arg, struct write_result *res)
     job_resume(ch, 0, NULL);
 }
 
-static struct op *start_removal(struct chase *ch)
+/* A removal that needs a PREPARE is awaited, or it would compete with the next use of the name. */
+static void remove_alias(struct chase *ch)
 {
+    struct client *c = ch->job.op.c;
+
     record_copy_fini(&ch->res.rec);
     snapshot_unref(ch->res.snapshot);
     ch->res.snapshot = NULL;
-    return dangling_remove(ch->job.op.c, name_of(ch), &ch->link, ch->args.timeout_ms, on_removed,
-                           ch);
+    if (dangling_remove_soon(c, name_of(ch), &ch->link)) {
+        ch->res.rec_is = WRITE_SUPERSEDED;
+        job_finish(&ch->job, 0);
+    } else {
+        job_await(&ch->job,
+                  dangling_remove(c, name_of(ch), &ch->link, ch->args.timeout_ms, on_removed, ch));
+    }
 }
 
 /* --- the job ---------------------------------------------------------------------------------- */
@@ -271,7 +279,7 @@ static void chase_step(struct job *job)
         job_await(job, start_eviction(ch));
         break;
     case CHASE_REMOVE:
-        job_await(job, start_removal(ch));
+        remove_alias(ch);
         break;
     case CHASE_DONE:
         job_finish(job, 0);

@@ -79,6 +79,7 @@ void write_finish(struct write_op *w, int err)
     write_result_fini(&w->res);
     op_fini(&w->op);
     record_copy_fini(&w->at.cur);
+    record_copy_fini(&w->at.unresolved);
     value_fini(&w->at.cur_value);
     value_fini(&w->at.draft.value);
     write_value_fini(w);
@@ -286,6 +287,7 @@ static bool attempt_renew(struct write_op *w)
     if (lost.reserved && w->trace->fate == FATE_IN_DOUBT)
         write_count_refused_reservation(w);
     value_fini(&lost.draft.value);
+    record_copy_fini(&lost.unresolved);
     buf_fini(&lost.notes);
     buf_fini(&lost.resolved_to);
     w->at = (struct write_attempt){.began_us = transport_now_us(w->op.c->opts.transport),

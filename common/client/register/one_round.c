@@ -109,6 +109,16 @@ bool write_take_reservation(struct write_op *w, bool first)
     return true;
 }
 
+void write_return_reservation(struct write_op *w)
+{
+    const struct write_attempt *at = &w->at;
+    bool resolved = !ballot_is_none(at->unresolved.rec.version);
+
+    if (at->reserved)
+        reserve(&w->op, &(struct reservation){at->ballot, at->prepared_us,
+                                              resolved ? at->unresolved : at->cur, at->cur_value});
+}
+
 void write_note_refusal(struct round *r, struct leg *leg)
 {
     struct reservations *table = r->c->opts.reservations;

@@ -170,6 +170,19 @@ struct key_history reservations_take(struct reservations *t, struct span key, ui
     return history;
 }
 
+bool reservations_has(struct reservations *t, struct span key, uint64_t now_us)
+{
+    const struct key_entry *e;
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    e = find(bucket_of(t, key), key);
+    has = e != NULL && !ballot_is_none(e->reservation.ballot) &&
+          now_us < e->reservation.prepared_us + RESERVATION_US;
+    pthread_mutex_unlock(&t->lock);
+    return has;
+}
+
 void reservations_note_read(struct reservations *t, struct span key, struct ballot version)
 {
     struct reservation overtaken = {0};

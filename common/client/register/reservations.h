@@ -44,6 +44,7 @@ void reservations_put(struct reservations *t, struct span key, const struct rese
 /* Removes the key's reservation. The caller finishes *out, which is empty if there was none. */
 struct key_history reservations_take(struct reservations *t, struct span key, uint64_t now_us,
                                      struct reservation *out);
+bool reservations_has(struct reservations *t, struct span key, uint64_t now_us);
 void reservation_fini(struct reservation *r);
 /* Drops a reservation that this version has overtaken. */
 void reservations_note_read(struct reservations *t, struct span key, struct ballot version);

@@ -23,7 +23,7 @@ enum write_phase {
 
 /*
  * For the client's own edits: ends the write without settling cur if nothing was sent yet. The
- * result then has no record. Not an errno.
+ * result then has no record, and a reservation is left to the next write. Not an errno.
  */
 #define WRITE_WITHDRAWN (-5000)
 
@@ -68,6 +68,8 @@ struct write_attempt {
     struct ballot fetch_pin; /* the version under which they are being fetched */
     struct ballot resolved;  /* a committed rename whose intent it removes, if any ... */
     struct buf resolved_to;  /* ... and its target */
+    /* If cur is from a reservation and had an intent: cur as it is stored. */
+    struct record_copy unresolved;
 
     enum accept_for purpose;
     int condition; /* FOR_CONDITION: what edit returned */
@@ -183,6 +185,8 @@ void write_fetch(struct write_op *w, struct ballot pin);
  * ballot and cur, as if it had been prepared.
  */
 bool write_take_reservation(struct write_op *w, bool first);
+/* Puts back the reservation of an attempt that has sent nothing, if it had one. */
+void write_return_reservation(struct write_op *w);
 void write_count_refused_reservation(struct write_op *w);
 /* Call with each response to an ACCEPT, whose ballot is r->late_version. */
 void write_note_refusal(struct round *r, struct leg *leg);

@@ -104,6 +104,23 @@ static int check_format(struct write_op *w)
     return err_set(&w->res.why, -EOPNOTSUPP, "keys can expire only in format 3: run kvctl upgrade");
 }
 
+static void fail_condition(struct write_op *w, int err)
+{
+    bool unsent = w->trace->fate == FATE_UNSENT;
+
+    w->at.condition = err;
+    if (err == WRITE_WITHDRAWN && unsent) {
+        write_return_reservation(w);
+        write_finish(w, err);
+    } else if (w->at.agreed && w->at.reserved) { /* cur may be older than the write */
+        write_try(w);
+    } else if (w->at.agreed && unsent) { /* otherwise a minority may hold something newer */
+        write_finish_with(w, err, &w->at.cur.rec);
+    } else {
+        draft_settle(w, FOR_CONDITION);
+    }
+}
+
 void write_judge(struct write_op *w)
 {
     const struct record *cur = &w->at.cur.rec;
@@ -128,16 +145,7 @@ void write_judge(struct write_op *w)
     if (err >= 0)
         err = check_format(w);
     if (err < 0) {
-        w->at.condition = err;
-        if (err == WRITE_WITHDRAWN && w->trace->fate == FATE_UNSENT)
-            write_finish(w, err);
-        else if (w->at.agreed && w->at.reserved) /* cur may be older than the write */
-            write_try(w);
-        else if (w->at.agreed &&
-                 w->trace->fate == FATE_UNSENT) /* otherwise a minority may hold something newer */
-            write_finish_with(w, err, cur);
-        else
-            draft_settle(w, FOR_CONDITION);
+        fail_condition(w, err);
         return;
     }
     w->at.purpose = FOR_WRITE;

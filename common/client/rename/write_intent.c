@@ -111,7 +111,9 @@ bool write_resolve_intent(struct write_op *w)
         return false;
     }
     buf_add_span(&w->at.resolved_to, intent.to);
-    if (w->at.resolved_to.err < 0 || record_resolve(&w->at.cur, outcome == RENAME_COMMITTED) < 0) {
+    if (w->at.resolved_to.err < 0 ||
+        (w->at.reserved && record_copy(&w->at.cur.rec, &w->at.unresolved) < 0) ||
+        record_resolve(&w->at.cur, outcome == RENAME_COMMITTED) < 0) {
         write_finish(w, -ENOMEM);
         return false;
     }

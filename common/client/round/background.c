@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "common/client/blocks/lease.h"
+#include "common/client/link/link.h"
 #include "common/client/rename/intent.h"
 #include "common/client/round/op.h"
 
@@ -211,6 +212,7 @@ void background_init(struct background *b)
 {
     list_init(&b->mends);
     list_init(&b->checks);
+    list_init(&b->removals);
 }
 
 void client_stop_background(struct client *c)
@@ -219,6 +221,7 @@ void client_stop_background(struct client *c)
 
     b->stopped = true;
     intents_stop(c);
+    danglings_stop(c);
     renewer_stop(c->renewer);
     deliveries_stop(c);
     while (!list_empty(&b->mends)) {

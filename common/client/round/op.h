@@ -26,7 +26,7 @@
 /* Read repair (background.c). */
 struct background {
     bool stopped;
-    struct list mends, checks; /* alive */
+    struct list mends, checks, removals; /* alive; the last are of aliases (link.h) */
     unsigned n_mends;
     uint64_t mend_bytes; /* of the values of keys in mends */
     uint64_t mends_paid_us, checks_paid_us;
