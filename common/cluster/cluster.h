@@ -96,6 +96,12 @@ bool cluster_post_after(struct cluster *c, struct delayed_job *job, uint32_t ms)
  */
 int cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
                        void *arg);
+/*
+ * The same for a READ that nobody waits for, just before another call of a read function. It leaves
+ * with that one, in the same requests. Sent first, it would hold that back for a round (batcher.h).
+ */
+int cluster_read_along(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                       void *arg);
 int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
                         void *arg);
 int cluster_rename_async(struct cluster *c, const struct rename_args *args, write_done_fn *done,

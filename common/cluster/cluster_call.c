@@ -266,7 +266,7 @@ static unsigned io_for(struct cluster *c, const struct task *task)
         return (unsigned)(hash_fnv1a(((const struct stage_args *)task->args)->key) % c->n_ios);
     if (task->kind == TASK_RUN)
         return 0;
-    return atomic_fetch_add(&c->next_io, 1) % c->n_ios;
+    return atomic_fetch_add(&c->next_io, task->rides ? 0 : 1) % c->n_ios;
 }
 
 /*
@@ -282,10 +282,12 @@ static int task_submit(struct cluster *c, struct task *task)
     task->start.fn = task_start;
     list_init(&task->link);
     pthread_mutex_lock(&io->lock);
-    if (io->accepting)
-        transport_http_post(io->transport, &task->start);
-    else
+    if (!io->accepting)
         err = -EHOSTDOWN;
+    else if (task->rides)
+        transport_http_post_quietly(io->transport, &task->start);
+    else
+        transport_http_post(io->transport, &task->start);
     pthread_mutex_unlock(&io->lock);
     return err;
 }
@@ -327,6 +329,14 @@ int cluster_read_async(struct cluster *c, const struct read_args *args, read_don
 {
     return task_submit_copy(
         c, &(struct task){.kind = TASK_READ, .args = args, .done.read = done, .arg = arg});
+}
+
+int cluster_read_along(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                       void *arg)
+{
+    struct task task = {.kind = TASK_READ, .args = args, .done.read = done, .arg = arg, .rides = true};
+
+    return task_submit_copy(c, &task);
 }
 
 int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,

@@ -119,6 +119,7 @@ struct task {
     } done;
     void *arg;
     void (*release)(struct task *task); /* called after done(); may free the task */
+    bool rides; /* see cluster_read_along() */
 
     struct io *io;
     struct loop_job start;

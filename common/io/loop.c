@@ -69,6 +69,13 @@ void loop_post(struct loop *l, struct loop_job *job)
         wake(l);
 }
 
+void loop_post_quietly(struct loop *l, struct loop_job *job)
+{
+    pthread_mutex_lock(&l->lock);
+    list_insert(&l->jobs, &job->link);
+    pthread_mutex_unlock(&l->lock);
+}
+
 void loop_run_jobs(struct loop *l)
 {
     struct list now;

@@ -55,6 +55,8 @@ void loop_stop(struct loop *l);
  * while the loop is awake.
  */
 void loop_post(struct loop *l, struct loop_job *job);
+/* The same without waking the loop: the job runs in its next turn, whenever that is. */
+void loop_post_quietly(struct loop *l, struct loop_job *job);
 /*
  * Runs the jobs that are queued, as each turn of the loop does. For the owner, after the loop has
  * stopped.

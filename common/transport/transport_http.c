@@ -647,6 +647,11 @@ void transport_http_post(struct transport *t, struct loop_job *job)
     loop_post(&http_of(t)->curl.loop, job);
 }
 
+void transport_http_post_quietly(struct transport *t, struct loop_job *job)
+{
+    loop_post_quietly(&http_of(t)->curl.loop, job);
+}
+
 /* --- start and stop --------------------------------------------------------------------------- */
 
 int transport_http_setup(void)

@@ -50,5 +50,6 @@ void transport_http_stop(struct transport *t);
  * are left when the loop stops run in transport_http_free().
  */
 void transport_http_post(struct transport *t, struct loop_job *job);
+void transport_http_post_quietly(struct transport *t, struct loop_job *job); /* see loop.h */
 
 #endif

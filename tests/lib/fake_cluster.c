@@ -872,6 +872,12 @@ int cluster_read_async(struct cluster *c, const struct read_args *args, read_don
     return 0;
 }
 
+int cluster_read_along(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                       void *arg)
+{
+    return cluster_read_async(c, args, done, arg);
+}
+
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                         void *arg)
 {
