@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <time.h>
@@ -290,4 +291,46 @@ uint64_t inspect_open_call(pid_t thread)
     reads |= call.number == SYS_open && (call.args[1] & not_plain) == 0;
 #endif
     return reads ? hash_xxh3(span_of(call.args, sizeof(call.args))) | 1U : 0;
+}
+
+/* Returns the address of the old path, or 0. */
+static uint64_t renamed_path(const struct syscall *call)
+{
+    switch (call->number) {
+#ifdef SYS_rename
+    case SYS_rename:
+        return call->args[0];
+#endif
+#ifdef SYS_renameat
+    case SYS_renameat:
+#endif
+    case SYS_renameat2:
+        return call->args[1];
+    default:
+        return 0;
+    }
+}
+
+bool inspect_renamed_name(pid_t thread, char out[NAME_MAX + 1])
+{
+    char path[512]; /* longer ones are rare */
+    struct syscall call;
+    const char *slash;
+    ssize_t n = -1;
+    FILE *memory;
+
+    if (!read_syscall(thread, &call) || renamed_path(&call) == 0)
+        return false;
+    memory = open_proc(thread, "mem");
+    if (memory != NULL) {
+        uint64_t at = renamed_path(&call), page = (uint64_t)getpagesize();
+
+        /* The next page may be of a file on this mount, and not in memory. */
+        n = pread(fileno(memory), path, MIN(sizeof(path), page - at % page), (off_t)at);
+        (void)fclose(memory);
+    }
+    if (n <= 0 || memchr(path, 0, (size_t)n) == NULL)
+        return false;
+    slash = strrchr(path, '/');
+    return snprintf(out, NAME_MAX + 1, "%s", slash != NULL ? slash + 1 : path) <= NAME_MAX;
 }

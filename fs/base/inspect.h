@@ -5,6 +5,7 @@
 #ifndef KVFS_FS_BASE_INSPECT_H
 #define KVFS_FS_BASE_INSPECT_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -45,5 +46,7 @@ enum syscall_class inspect_syscall(pid_t thread);
  * place. Otherwise 0.
  */
 uint64_t inspect_open_call(pid_t thread);
+/* If the thread waits in a rename(2), copies the last component of the old path. Only a hint. */
+bool inspect_renamed_name(pid_t thread, char out[NAME_MAX + 1]);
 
 #endif

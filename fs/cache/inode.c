@@ -612,6 +612,7 @@ int inode_share(struct inode_table *t, struct inode *in, struct span home)
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
+    kernel_revoke_name_locked(t, in, NAME_IS_ALIAS);
     table_set_state_locked(t, in, INODE_SHARED);
     if (!span_eq(key_of(in), home))
         err = rekey_locked(t, in, home);

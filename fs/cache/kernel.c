@@ -59,7 +59,8 @@ bool kernel_may_have_name(struct inode_table *t, struct inode *in)
     return k.name != NAME_UNCACHED && clock_awake_us() < k.name_until_us;
 }
 
-static void revoke_key_locked(struct inode_table *t, struct span key, uint64_t id)
+static void revoke_key_locked(struct inode_table *t, struct span key, uint64_t id,
+                              enum revoke_when when)
 {
     struct span prefix = span_of(key.data, key.len - 1);
     const struct inode *parent;
@@ -71,7 +72,7 @@ static void revoke_key_locked(struct inode_table *t, struct span key, uint64_t i
     parent = table_find_locked(t, prefix, INODE_DIR);
     if (parent != NULL && t->kernel.revoke_name != NULL &&
         subtree_name(key_of(t->root), &name, prefix, key, &is_dir) == 0)
-        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name), id);
+        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name), id, when);
     buf_fini(&name);
 }
 
@@ -84,7 +85,7 @@ void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum nam
         return;
     in->kernel.name = NAME_REVOKED;
     if (clock_awake_us() < in->kernel.name_until_us)
-        revoke_key_locked(t, key_of(in), in->id);
+        revoke_key_locked(t, key_of(in), in->id, doubt == NAME_IS_ALIAS ? REVOKE_SOON : REVOKE_NOW);
 }
 
 bool kernel_is_granted_again(struct inode_table *t, uint64_t id)
@@ -100,7 +101,7 @@ void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct spa
 {
     pthread_mutex_lock(&t->lock);
     if (in->kernel.name != NAME_UNCACHED)
-        revoke_key_locked(t, key, 0);
+        revoke_key_locked(t, key, 0, REVOKE_NOW);
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -116,7 +117,7 @@ void kernel_expire_name(struct inode_table *t, struct inode *dir)
         return;
     pthread_mutex_lock(&t->lock);
     dir->kernel.name = NAME_REVOKED;
-    revoke_key_locked(t, key_of(dir), 0);
+    revoke_key_locked(t, key_of(dir), 0, REVOKE_NOW);
     pthread_mutex_unlock(&t->lock);
     kernel_await_names(t);
 }

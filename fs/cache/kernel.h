@@ -18,12 +18,15 @@ struct inode;
 
 #define PAGES_NONE UINT64_MAX /* as the offset from which pages are stale */
 
+enum revoke_when { REVOKE_NOW, REVOKE_SOON /* within a third of a second */ };
+
 struct kernel_ops {
     /*
      * These three are called under the table's lock, and must not block. Spans are borrowed.
      * id: for kernel_is_granted_again().
      */
-    void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id);
+    void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id,
+                        enum revoke_when when);
     void (*revoke_attrs)(void *arg, uint64_t id);
     void (*visit)(void *arg, struct span path); /* from the root */
     /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */

@@ -76,7 +76,12 @@ bool mark_vouches_locked(const struct inode_table *t, const struct cache_mark *m
                          enum found_source source);
 
 /* kernel.c */
-enum name_doubt { NAME_MAY_BE_WRONG, NAME_IS_WRONG };
+enum name_doubt {
+    NAME_MAY_BE_WRONG,
+    NAME_IS_WRONG,
+    /* This mount has linked the file. Calls by the name are refused, but for unlink, which is likely. */
+    NAME_IS_ALIAS,
+};
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
 void kernel_revoke_attrs_locked(struct inode_table *t, struct inode *in);
 

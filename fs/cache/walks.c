@@ -24,6 +24,7 @@ struct walk {
     unsigned n_repeats; /* of the retry's last lookup */
     bool walking;       /* the retry has not reached the end of its path */
     unsigned n_created; /* lately, less the files that its lookups have found */
+    uint64_t renamed_from;
 };
 
 struct walks {
@@ -75,7 +76,7 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
     bool retrying = is_retrying(walk, key);
 
     walk->last_us = now_us();
-    walk->key_hash = hash_xxh3(key);
+    walk->key_hash = r->is_recalled ? 0 : hash_xxh3(key);
     walk->lookup = *r;
     if (r->id != 0 && r->found.kind == INODE_FILE) {
         walk->found_id = r->is_cached ? 0 : r->id;
@@ -164,6 +165,7 @@ void walks_created(struct walks *w, const struct caller *who)
     struct walk *walk = lock_walk(w, who);
 
     walk->n_created += walk->n_created < STREAK_MAX;
+    walk->renamed_from = 0;
     pthread_mutex_unlock(&w->lock);
 }
 
@@ -173,4 +175,23 @@ bool walks_is_creating(struct walks *w, const struct caller *who)
 
     pthread_mutex_unlock(&w->lock);
     return is;
+}
+
+void walks_renamed(struct walks *w, const struct caller *who, uint64_t from_dir)
+{
+    struct walk *walk = lock_walk(w, who);
+
+    walk->n_created += walk->n_created < STREAK_MAX;
+    walk->renamed_from = from_dir;
+    pthread_mutex_unlock(&w->lock);
+}
+
+uint64_t walks_take_renamed(struct walks *w, const struct caller *who)
+{
+    struct walk *walk = lock_walk(w, who);
+    uint64_t dir = walk->renamed_from;
+
+    walk->renamed_from = 0;
+    pthread_mutex_unlock(&w->lock);
+    return dir;
 }

@@ -9,6 +9,7 @@
  * second refusal would reach the program.
  *
  * Whether the thread is creating one name after another, so that its next LOOKUP precedes a write.
+ * And whether it is renaming one file after another.
  *
  * All callers outside our pid namespace count as thread 0. Any thread may call; nothing blocks.
  */
@@ -27,8 +28,9 @@ void walks_free(struct walks *w);
 struct lookup_result {
     struct found found;
     struct cache_mark mark;
-    uint64_t id;    /* of the inode; 0: the name is free */
-    bool is_cached; /* the kernel may use the name again without a LOOKUP */
+    uint64_t id;      /* of the inode; 0: the name is free */
+    bool is_cached;   /* the kernel may use the name again without a LOOKUP */
+    bool is_recalled; /* nobody was asked, so it cannot be taken */
 };
 
 /* Notes a LOOKUP of the name whose file has this key. */
@@ -60,5 +62,9 @@ void walks_end(struct walks *w, const struct caller *who);
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);
 bool walks_is_creating(struct walks *w, const struct caller *who);
+/* The same for a rename from this directory, by its inode id. */
+void walks_renamed(struct walks *w, const struct caller *who, uint64_t from_dir);
+/* Returns that directory, once, unless the thread has created a file since. Otherwise 0. */
+uint64_t walks_take_renamed(struct walks *w, const struct caller *who);
 
 #endif

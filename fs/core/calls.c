@@ -49,15 +49,35 @@ static void on_prepared(void *arg, struct read_result *res)
     free(arg);
 }
 
-void core_prepare(struct fs *fs, struct span key)
+/* Returns NULL if out of memory. */
+static struct preparation *preparation_new(struct span key)
 {
     struct preparation *p = malloc(sizeof(*p) + key.len);
 
     if (p == NULL)
-        return;
+        return NULL;
     memcpy(p->key, key.data, key.len);
     p->args = (struct read_args){.key = span_of(p->key, key.len), .prepare = true};
-    if (cluster_read_async(fs->cluster, &p->args, on_prepared, p) < 0)
+    return p;
+}
+
+void core_prepare(struct fs *fs, struct span key)
+{
+    struct preparation *p = preparation_new(key);
+
+    if (p != NULL && cluster_read_async(fs->cluster, &p->args, on_prepared, p) < 0)
+        free(p);
+}
+
+void core_prepare_source(struct fs *fs, struct span key, uint64_t size)
+{
+    struct preparation *p = preparation_new(key);
+
+    if (p == NULL)
+        return;
+    p->args.want_value = size <= INLINE_VALUE_MAX; /* a large value is shared */
+    p->args.length = p->args.want_value ? INLINE_VALUE_MAX : 0;
+    if (cluster_read_along(fs->cluster, &p->args, on_prepared, p) < 0)
         free(p);
 }
 

@@ -10,6 +10,7 @@
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
+#include "fs/cache/absences.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
 #include "fs/cache/prefetch.h"
@@ -26,7 +27,8 @@ struct fs {
     struct walks *walks;
     struct prefetch *prefetch;
     struct listings *listings;
-    struct value_cache *values; /* NULL without nocto */
+    struct value_cache *values; /* NULL without nocto, as is the next */
+    struct absences *absences;
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     bool read_one, read_only, checks_permissions; /* see fs_opts */
@@ -183,6 +185,8 @@ int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
                   int (*visit)(void *ctx, const struct entry *e), void *ctx);
 /* Starts the first round of a write that is expected soon. Never blocks; failures are ignored. */
 void core_prepare(struct fs *fs, struct span key);
+/* The same for the claim of a file of this size by a rename. It leaves with the next READ. */
+void core_prepare_source(struct fs *fs, struct span key, uint64_t size);
 /* Tells invalidate.h of a write that did not go through core_write(), before it counts as done. Any
  * thread. */
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res);

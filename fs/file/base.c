@@ -154,10 +154,10 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
     return err == -EAGAIN ? -ESTALE : err;
 }
 
-/* Consumes next->snapshot, which may be NULL. */
+/* Consumes next->snapshot. */
 static bool advance_unasked_locked(struct file *f, struct base *next)
 {
-    bool advanced = next->snapshot != NULL && f->state == FILE_IDLE &&
+    bool advanced = base_is_loaded(next) && f->state == FILE_IDLE &&
                     advance_locked(f, next, ADVANCE_UNLESS_PINNED) == 0;
 
     snapshot_unref(next->snapshot);
@@ -170,9 +170,17 @@ bool base_recall_locked(struct file *f)
     struct inode *in = f->entry.inode;
     struct base cached = {0};
 
-    if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &cached.found) == ATTRS_VALID)
-        cached.snapshot = value_cache_get(fs->values, in->id, found_content_id(&cached.found));
+    if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &cached.found) != ATTRS_VALID)
+        return false;
+    cached.snapshot = value_cache_get(fs->values, in->id, found_content_id(&cached.found));
     return advance_unasked_locked(f, &cached);
+}
+
+void base_cache_locked(struct file *f)
+{
+    if (f->fs->values != NULL)
+        value_cache_put(f->fs->values, f->entry.inode->id, found_content_id(&f->base.found),
+                        f->base.snapshot);
 }
 
 bool base_take_prefetched_locked(struct caller *who, struct file *f)
@@ -182,7 +190,7 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f)
 
     if (inode_is_named(in))
         next.snapshot = prefetch_take(f->fs->prefetch, who->pid, &next.found);
-    return advance_unasked_locked(f, &next);
+    return next.snapshot != NULL && advance_unasked_locked(f, &next);
 }
 
 /* --- losing and changing the key --- */

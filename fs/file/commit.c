@@ -146,6 +146,8 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
     f->failure.reported = false;
     file_drop_batches_locked(f->fs, f, 0, 1);
     base_set_locked(f, now, known ? res->snapshot : NULL, exact && !c->merges);
+    if (known)
+        base_cache_locked(f);
 }
 
 static void fail_locked(struct file *f, enum commit_cause cause, int err, const struct err *why)

@@ -115,6 +115,8 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
                         enum advance how);
 /* The same from the value cache. False: that does not have the current version. */
 bool base_recall_locked(struct file *f);
+/* Offers the base to the value cache, if there is one. */
+void base_cache_locked(struct file *f);
 /* The same for an open, from the lookup of the same system call. */
 bool base_take_prefetched_locked(struct caller *who, struct file *f);
 /* Replaces the base. same_view: the view's bytes stay. The snapshot is borrowed, or NULL. */
@@ -198,5 +200,11 @@ void writeback_abandon_locked(struct fs *fs, struct file *f, int err);
 bool writeback_is_over_budget(const struct writeback *wb);
 bool writeback_is_in_place(const struct writeback *wb);
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */
+
+/* --- open_ahead.c --- */
+
+/* Call when the value cache lacks the file of an open. Begins to fetch the next ones, if it is
+ * part of a walk through a listed directory. Never blocks. */
+void open_ahead(struct fs *fs, struct inode *in);
 
 #endif

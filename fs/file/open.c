@@ -16,13 +16,14 @@ static int refresh_locked(struct fs *fs, struct caller *who, const struct handle
 
     if (cached && base_recall_locked(f))
         return 0;
+    if (cached)
+        open_ahead(fs, f->entry.inode);
     if (!h->mode.write && file_users_locked(f).n_writers == 0)
         args.from = fs_from(fs, READ_ONE);
     if (h->mode.write || !base_take_prefetched_locked(who, f))
         err = base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
     if (err == 0 && cached)
-        value_cache_put(fs->values, f->entry.inode->id, found_content_id(&f->base.found),
-                        f->base.snapshot);
+        base_cache_locked(f);
     return err;
 }
 

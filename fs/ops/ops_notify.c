@@ -19,12 +19,14 @@
 #include "fs/base/mountpoint.h"
 
 #define AWAIT_US 200000u /* the waiting call may itself hold the directory */
+#define SOON_US 20000u   /* the least delay of REVOKE_SOON */
 #define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
 
 struct notice {
     struct list link;
     uint64_t id;
     uint64_t parent; /* of a name; else 0 */
+    uint64_t due_us; /* by clock_awake_us() */
     size_t name_len;
     char name[]; /* or a path to visit */
 };
@@ -69,7 +71,8 @@ static void leave_kernel(struct notifier *n)
 
 /* --- in the background --- */
 
-static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span name)
+static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span name,
+                    enum revoke_when when)
 {
     struct notice *notice = calloc(1, sizeof(*notice) + name.len + 1);
 
@@ -77,6 +80,7 @@ static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span
         return; /* its timeout will end it */
     notice->id = id;
     notice->parent = parent;
+    notice->due_us = when == REVOKE_SOON ? clock_awake_us() + SOON_US : 0;
     notice->name_len = name.len;
     if (name.len > 0)
         memcpy(notice->name, name.data, name.len);
@@ -96,19 +100,20 @@ static struct notice *take_first(struct list *queue)
     return container_of(first, struct notice, link);
 }
 
-static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id)
+static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id,
+                        enum revoke_when when)
 {
-    enqueue(&((struct notifier *)arg)->names, id, parent, name);
+    enqueue(&((struct notifier *)arg)->names, id, parent, name, when);
 }
 
 static void revoke_attrs(void *arg, uint64_t id)
 {
-    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0));
+    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0), REVOKE_NOW);
 }
 
 static void visit(void *arg, struct span path)
 {
-    enqueue(&((struct notifier *)arg)->visits, 0, 0, path);
+    enqueue(&((struct notifier *)arg)->visits, 0, 0, path, REVOKE_NOW);
 }
 
 static void expire_name(struct fuse_session *session, const struct notice *notice)
@@ -169,6 +174,13 @@ static void wait_for_notices_locked(struct lane *lane)
     }
 }
 
+/* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
+static bool is_put_off(const struct notifier *n, const struct notice *notice)
+{
+    return clock_awake_us() < notice->due_us ||
+           (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US));
+}
+
 static void *run_lane(void *arg)
 {
     struct lane *lane = arg;
@@ -186,8 +198,7 @@ static void *run_lane(void *arg)
         }
         notice = take_first(&lane->queue);
         pthread_mutex_unlock(&n->lock);
-        /* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
-        if (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US)) {
+        if (is_put_off(n, notice)) {
             list_insert(&lane->deferred, &notice->link);
         } else {
             if (enter_kernel(n)) {

@@ -44,8 +44,9 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->values = opts->nocto ? value_cache_new(VALUE_CACHE_BYTES_MAX) : NULL;
+    fs->absences = opts->nocto ? absences_new(fs->inodes) : NULL;
     if (fs->walks == NULL || fs->prefetch == NULL || fs->read_cache == NULL ||
-        fs->writeback == NULL || (opts->nocto && fs->values == NULL))
+        fs->writeback == NULL || (opts->nocto && (fs->values == NULL || fs->absences == NULL)))
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -72,6 +73,7 @@ void fs_free(struct fs *fs)
     read_cache_free(fs->read_cache);
     dirtimes_free(fs->dirtimes);
     value_cache_free(fs->values);
+    absences_free(fs->absences);
     listings_free(fs->listings);
     walks_free(fs->walks);
     prefetch_free(fs->prefetch);

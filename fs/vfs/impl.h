@@ -7,6 +7,17 @@
 
 /* Finds a file that was created here and is not stored yet. False: there is none. (lookup.c) */
 bool fs_find_pending(struct fs *fs, const struct name *n, struct found *out);
+/*
+ * For a call that creates a name: takes the result of the LOOKUP that has found it free. Under
+ * nocto that may have asked nobody, and this does. -EEXIST: the name is taken after all.
+ */
+int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
+                      struct lookup_result *out);
+/*
+ * Call before a LOOKUP asks the cluster. In a series of renames it is that of the next target, and
+ * the source, which FUSE names only later, can be prepared in the same round. (rename.c)
+ */
+void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *looked_up);
 /* Like fs_open(), but does not wait for the kernel. (handle.c) */
 int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags,
                   struct handle **out);

@@ -81,10 +81,13 @@ static int link_entered(struct fs *fs, struct caller *who, struct inode *in, con
     /* Otherwise the kernel may have cached the old name, which may be another file's by now. */
     bool looked_up = walks_has_found(fs->walks, who, in->id);
     struct found pending;
+    struct lookup_result looked;
     struct file *f;
-    int err = n->file_err < 0 ? n->file_err : file_get(fs, in, &f);
+    int err = n->file_err < 0 ? n->file_err : fs_take_free_name(fs, who, n, &looked);
 
-    if (err < 0)
+    if (err == 0)
+        err = file_get(fs, in, &f);
+    if (err != 0)
         return err;
     if (fs_find_pending(fs, n, &pending))
         err = -EEXIST;

@@ -81,6 +81,44 @@ static bool find_listed(struct fs *fs, struct caller *who, const struct buf *key
     return listed;
 }
 
+/* -ENOENT with r->is_recalled: under nocto, the feed vouches that the name is still free. */
+static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
+                       struct lookup_result *r, struct buf *home)
+{
+    struct span key = buf_span(&n->file);
+    bool cacheable = fs->absences != NULL && cache_is_live(fs->inodes) &&
+                     name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
+    int err;
+
+    r->is_recalled =
+        cacheable && !walks_has_refused(fs->walks, who) && absences_has(fs->absences, key);
+    if (r->is_recalled)
+        return -ENOENT;
+    fs_prepare_rename(fs, who, n);
+    err = name_find(fs, who, n, fs_from(fs, READ_ONE_IN_NEED), &r->found, home);
+    if (cacheable && err == -ENOENT && r->found.source == SOURCE_FEED)
+        absences_put(fs->absences, key, &r->mark);
+    else if (cacheable)
+        absences_drop(fs->absences, key);
+    return err;
+}
+
+int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
+                      struct lookup_result *out)
+{
+    int err;
+
+    if (walks_take_lookup(fs->walks, who, buf_span(&n->file), out))
+        return 0;
+    *out = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
+    if (fs->absences == NULL)
+        return 0;
+    err = name_prepare(fs, who, n, &out->found);
+    if (err == 0)
+        absences_drop(fs->absences, buf_span(&n->file));
+    return err == 0 ? -EEXIST : err == -ENOENT ? 0 : err;
+}
+
 static struct inode *find_rival(struct fs *fs, const struct name *n, struct span key,
                                 const struct found *found)
 {
@@ -123,10 +161,10 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
 
     if (!find_listed(fs, who, &n->subdir, INODE_DIR, &r.found) &&
         !find_listed(fs, who, &n->file, INODE_FILE, &r.found) && !fs_find_pending(fs, n, &r.found))
-        err = name_find(fs, who, n, fs_from(fs, READ_ONE_IN_NEED), &r.found, &home);
+        err = find_stored(fs, who, n, &r, &home);
     key = buf_span(home.len > 0 ? &home : r.found.kind == INODE_DIR ? &n->subdir : &n->file);
     if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
-        (*rival = find_rival(fs, n, key, &r.found)) != NULL)
+        !r.is_recalled && (*rival = find_rival(fs, n, key, &r.found)) != NULL)
         err = -EAGAIN;
     if (err == 0 && r.found.group != 0)
         displace_name(fs, n);

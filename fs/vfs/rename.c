@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "common/proto/rename_note.h"
+#include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/file/file.h"
@@ -233,6 +234,36 @@ static int find_name(struct fs *fs, struct caller *who, const struct name *n, st
     return fs_find_pending(fs, n, out) ? 0 : name_prepare(fs, who, n, out);
 }
 
+/* True if the feed vouches for a file with this key. */
+static bool recall_file(struct fs *fs, struct span key, struct found *out)
+{
+    struct inode *in = key.len > 0 ? inode_find(fs->inodes, key, INODE_FILE) : NULL;
+    bool known = in != NULL && in->state == INODE_LINKED &&
+                 inode_recall(fs->inodes, in, VALID_CACHED, 0, out) == ATTRS_VALID;
+
+    inode_put(fs->inodes, in);
+    return known;
+}
+
+void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *looked_up)
+{
+    uint64_t id = walks_take_renamed(fs->walks, who);
+    struct inode *dir = id != 0 ? inode_get(fs->inodes, id) : NULL;
+    struct buf prefix = {0}, key = {0};
+    char name[NAME_MAX + 1];
+    struct found source;
+
+    if (dir != NULL && inspect_renamed_name(who->pid, name) &&
+        inode_key(fs->inodes, dir, &prefix) == 0 &&
+        subtree_key(fs->subdir, &key, buf_span(&prefix), span_str(name), false) == 0 &&
+        !span_eq(buf_span(&key), buf_span(&looked_up->file)) &&
+        recall_file(fs, buf_span(&key), &source))
+        core_prepare_source(fs, buf_span(&key), source.meta.size);
+    buf_fini(&key);
+    buf_fini(&prefix);
+    inode_put(fs->inodes, dir);
+}
+
 /* Finds the file or directory that has the new name. The kernel has just looked it up, and that
  * result will do unless it was lost; but if nothing may be replaced, the cluster is asked again. */
 static int find_target(struct fs *fs, struct caller *who, const struct name *to, bool noreplace,
@@ -246,17 +277,12 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
     return looked.id != 0 ? 0 : -ENOENT;
 }
 
-/* *source: gets what has the old name. */
-static int rename_names(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, unsigned flags, struct found *source)
+static int rename_found(struct fs *fs, struct caller *who, const struct name *from,
+                        const struct name *to, unsigned flags, const struct found *source)
 {
     struct found target;
-    int err = find_name(fs, who, from, source);
-    int there;
+    int there = find_target(fs, who, to, flags & RENAME_NOREPLACE, &target);
 
-    if (err < 0)
-        return err;
-    there = find_target(fs, who, to, flags & RENAME_NOREPLACE, &target);
     if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))
         return there;
     if (there == 0 && (flags & RENAME_NOREPLACE))
@@ -269,6 +295,25 @@ static int rename_names(struct fs *fs, struct caller *who, const struct name *fr
         return source->kind == INODE_DIR ? -ENOTDIR : -EISDIR;
     return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags)
                                       : fs_rename_dir(fs, who, from, to, source, flags);
+}
+
+/*
+ * *source: gets what has the old name. A cached file is not read first: its claim checks it, and
+ * may need no PREPARE. But an error may come from the cache's age.
+ */
+static int rename_names(struct fs *fs, struct caller *who, const struct name *from,
+                        const struct name *to, unsigned flags, struct found *source)
+{
+    int err;
+
+    if (!(flags & RENAME_EXCHANGE) && !walks_has_refused(fs->walks, who) &&
+        recall_file(fs, buf_span(&from->file), source)) {
+        err = rename_found(fs, who, from, to, flags, source);
+        if (err != -ENOENT && err != -EEXIST && err != -EISDIR)
+            return err;
+    }
+    err = find_name(fs, who, from, source);
+    return err < 0 ? err : rename_found(fs, who, from, to, flags, source);
 }
 
 /* Leaves both directories, and only then asks whether one of them has moved. */
@@ -318,7 +363,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         return err;
     dirtime_touch(fs, from.dir);
     dirtime_touch(fs, to.dir);
-    walks_created(fs->walks, who);
+    walks_renamed(fs->walks, who, parent);
     name_fini(fs, &from);
     name_leave_named(fs, who, &to, found_file_id(&source));
     return 0;

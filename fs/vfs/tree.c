@@ -66,15 +66,13 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
         .use = VALID_NEXT_CALL,
         .caches_name = name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir)};
     struct found pending;
-    int err = 0;
+    int err = fs_take_free_name(fs, who, n, &looked);
 
-    if (!walks_take_lookup(fs->walks, who, buf_span(&n->file), &looked))
-        looked = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
-    if (fs_find_pending(fs, n, &pending))
+    if (err == 0 && fs_find_pending(fs, n, &pending))
         err = -EEXIST;
-    else if (mode == CREATE_OR_OPEN)
+    if (err == 0 && mode == CREATE_OR_OPEN)
         err = create_or_open(fs, who, &dir, key, contents, made);
-    else
+    else if (err == 0)
         err = key_create(fs, who, key, contents, made);
     if (err < 0)
         return err == -EEXIST && mode == CREATE_OR_OPEN ? core_refuse(fs, who, 0) : err;

@@ -29,8 +29,10 @@ static void on_forget(void *arg, uint64_t id)
     w->forgot = id;
 }
 
-static void on_revoke_name(void *arg, uint64_t parent, struct span key, uint64_t id)
+static void on_revoke_name(void *arg, uint64_t parent, struct span key, uint64_t id,
+                           enum revoke_when when)
 {
+    (void)when;
     (void)id;
     struct world *w = arg;
 
