@@ -8,7 +8,12 @@
 #include "common/base/limits.h"
 #include "common/proto/block.h"
 
-#define POOLED_LEN_MIN (2 * CHUNK_SIZE) /* the node's M_MMAP_THRESHOLD */
+#define POOLED_LEN_MIN CHUNK_SIZE /* a few of these exceed the node's M_TRIM_THRESHOLD */
+/*
+ * malloc() puts large buffers 16 bytes into a page, and AMD processors copy there from the page
+ * cache at a third of their speed.
+ */
+#define ALIGNMENT 4096u
 
 static void give_back(void *arg, void *data, size_t len)
 {
@@ -32,7 +37,7 @@ struct blob *buffer_pool_get(struct buffer_pool *p, size_t len)
     for (unsigned i = 0; i < BUFFER_POOL_SPARES && data == NULL; i++)
         data = atomic_exchange(&p->spares[i], NULL);
     if (data == NULL)
-        data = malloc(BLOCK_LIST_LEN_MAX);
+        data = aligned_alloc(ALIGNMENT, BLOCK_LIST_LEN_MAX);
     blob = data != NULL ? blob_borrow(data, len, give_back, p) : NULL;
     if (blob == NULL)
         free(data);
