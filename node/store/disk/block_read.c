@@ -6,6 +6,7 @@
 #include "node/store/disk/blocks.h"
 
 #include <errno.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -28,14 +29,30 @@ static void advance(struct reading *r, int len)
         r->to += len;
 }
 
+/* Counts the blocks after the next one that were written with it, in this order. */
+static unsigned count_followers(const struct reading *r)
+{
+    const struct block_ref *refs = r->refs + r->done;
+    unsigned n = 0;
+
+    while (r->done + n + 1 < r->n && n < BLOCK_FETCH_MAX &&
+           memcmp(&refs[n], &refs[n + 1], offsetof(struct block_ref, number)) == 0 &&
+           memcmp(refs[n].number, refs[n + 1].number, sizeof(refs->number)) < 0)
+        n++;
+    return n;
+}
+
 /* Reads the next block, and with the same call those that follow it in its pack. */
 static int read_packed(struct reading *r, struct location first)
 {
     struct disk *s = r->disk;
     int fd = value_dir_read(s->values, first.pack);
     unsigned start = r->done, end = start + 1;
+    unsigned n_followers = count_followers(r);
+    struct location followers[BLOCK_FETCH_MAX];
     size_t len = first.len;
     ssize_t got;
+    int n_found;
 
     if (fd == -ENOENT || fd == -EIO || fd == -EUCLEAN) {
         advance(r, -EBADMSG);
@@ -44,9 +61,11 @@ static int read_packed(struct reading *r, struct location first)
     if (fd < 0)
         return fd;
     r->lens[start] = (int)first.len;
-    for (struct location at; end < r->n; end++) {
-        if (block_queue_get(s->queue, r->refs[end], NULL) >= 0 ||
-            location_get(s->rocks, r->refs[end], &at) < 0 || at.kind != LOCATION_PACK ||
+    n_found = n_followers > 0 ? location_scan(s->rocks, r->refs + end, n_followers, followers) : 0;
+    for (int i = 0; i < n_found; i++, end++) {
+        struct location at = followers[i];
+
+        if (block_queue_get(s->queue, r->refs[end], NULL) >= 0 || at.kind != LOCATION_PACK ||
             at.pack != first.pack || at.offset != first.offset + len)
             break;
         r->lens[end] = (int)at.len;

@@ -114,6 +114,34 @@ int location_get(struct rocks *r, struct block_ref ref, struct location *out)
     return 0;
 }
 
+int location_scan(struct rocks *r, const struct block_ref *refs, unsigned n, struct location *out)
+{
+    struct row_key last = row_of_block(ROW_LOCATION, refs[n - 1]);
+    uint8_t end[sizeof(last.bytes) + 1] = {0}; /* or a step might cross any number of deletions */
+    struct rocks_iter *it;
+    unsigned i;
+    int err;
+
+    memcpy(end, last.bytes, last.len);
+    it = rocks_iter_below(r, ROCKS_STATE, span_of(end, sizeof(end)));
+    if (it == NULL)
+        return -ENOMEM;
+    for (i = 0; i < n; i++) {
+        struct row_key key = row_of_block(ROW_LOCATION, refs[i]);
+
+        if (i == 0)
+            rocks_iter_seek(it, span_of(key.bytes, key.len));
+        else
+            rocks_iter_next(it);
+        if (!rocks_iter_valid(it) || !span_eq(rocks_iter_key(it), span_of(key.bytes, key.len)))
+            break;
+        out[i] = location_decode(rocks_iter_value(it));
+    }
+    err = rocks_iter_err(it);
+    rocks_iter_free(it);
+    return err < 0 ? err : (int)i;
+}
+
 void location_put(struct rocks_batch *b, struct block_ref ref, struct location at)
 {
     uint32_t row[] = {htole32(at.len), htole32((uint32_t)at.pack),

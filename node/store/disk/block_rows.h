@@ -47,6 +47,11 @@ struct location {
 
 /* Looks a block up. Blocks. 0, also if it is absent, or the error of the database. */
 int location_get(struct rocks *r, struct block_ref ref, struct location *out);
+/*
+ * Looks up the first of n > 0 blocks, as far as their rows follow each other: a step of a scan
+ * costs far less than a lookup. Blocks. Returns how many, or -errno.
+ */
+int location_scan(struct rocks *r, const struct block_ref *refs, unsigned n, struct location *out);
 void location_put(struct rocks_batch *b, struct block_ref ref, struct location at);
 
 #endif
