@@ -38,6 +38,7 @@
 #include "fs/ops/ops.h"
 
 #include "common/base/clock.h"
+#include "common/base/limits.h"
 #include "common/base/log.h"
 #include "common/base/process.h"
 #include "common/io/spool.h"
@@ -662,6 +663,9 @@ int main(int argc, char **argv)
     /* Otherwise memory that one thread allocates and another frees is scattered over many arenas
      * and never returned. */
     mallopt(M_ARENA_MAX, ARENAS_MAX);
+    /* The heap keeps a reader's buffers; else glibc returns them, and each read faults them in. */
+    mallopt(M_MMAP_THRESHOLD, MEMORY_BLOB_MAX);
+    mallopt(M_TRIM_THRESHOLD, 2 * MEMORY_BLOB_MAX);
     if (options_parse(argc, argv, &p.opts, &err) < 0) {
         fprintf(stderr, "kvfs: %s\nTry 'kvfs --help'.\n", err.msg);
         code = EXIT_USAGE;
