@@ -19,6 +19,7 @@ struct load {
     struct block_pool *pool;
     struct span homes;
     unsigned lacking;
+    uint64_t turn;
     struct lineup to;
     unsigned n_passes;
     /* of this pass: */
@@ -159,6 +160,7 @@ static void begin_round(struct load *l, struct span key)
         job_finish(&l->job, -ENOMEM);
         return;
     }
+    lineup_take_turn(&l->to, op->layout, key, l->turn);
     if (l->elsewhere)
         lineup_add_others(&l->to, op->layout, layout_is_member);
     for (unsigned i = l->elsewhere ? l->to.n_replicas : 0; i < l->to.n; i++)
@@ -200,7 +202,7 @@ static void load_finish(struct job *job, int err)
     lineup_fini(&container_of(job, struct load, job)->to);
 }
 
-struct op *block_load(struct job *parent, struct span homes, unsigned lacking,
+struct op *block_load(struct job *parent, struct span homes, unsigned lacking, uint64_t turn,
                       struct block_pool *pool)
 {
     static const struct job_type type = {sizeof(struct load), OP_OF_NODE, load_step, load_finish};
@@ -212,6 +214,7 @@ struct op *block_load(struct job *parent, struct span homes, unsigned lacking,
     l->homes = homes;
     l->homes_left = cursor_of(homes);
     l->lacking = lacking;
+    l->turn = turn;
     l->job.op.on_outdated = NULL; /* FETCH is served in any epoch */
     op_progress(&l->job.op, (uint64_t)pool->n_missing * BLOCK_LEN_MAX);
     return &l->job.op;

@@ -6,6 +6,8 @@
 #include "common/client/round/job.h"
 
 #define SEEK_POOL_BYTES_MAX (1u << 20)
+/* Replicas serve a value in turns of this length: about a pack, which a disk reads in one sweep. */
+#define STRIPE_LEN (4u << 20)
 
 struct fetch {
     struct job job;
@@ -76,7 +78,8 @@ static void fetch_tree(struct fetch *f)
     if (f->homes.err < 0)
         job_finish(&f->job, f->homes.err);
     else
-        job_await(&f->job, block_load(&f->job, buf_span(&f->homes), MESSAGE_NODE_NONE, &f->pool));
+        job_await(&f->job, block_load(&f->job, buf_span(&f->homes), MESSAGE_NODE_NONE,
+                                      f->args.offset / STRIPE_LEN, &f->pool));
 }
 
 static void fetch_step(struct job *job)

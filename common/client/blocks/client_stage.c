@@ -190,7 +190,8 @@ static void build(struct staging *s)
     if (status < 0)
         job_finish(job, status);
     else if (status == BUILDER_NEED_BLOCKS)
-        job_await(job, block_load(job, buf_span(&s->homes), MESSAGE_NODE_NONE, &s->builder.pool));
+        job_await(job,
+                  block_load(job, buf_span(&s->homes), MESSAGE_NODE_NONE, 0, &s->builder.pool));
     else if (status == BUILDER_NEED_WINDOW)
         job_await(job, fetch_window(s));
     else

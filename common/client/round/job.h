@@ -57,9 +57,10 @@ void homes_add(struct buf *homes, struct span key);
 int homes_of_overlay(struct buf *homes, const struct overlay *l, struct span key);
 /*
  * Loads what the pool is missing. lacking: a node that need not be asked, or MESSAGE_NODE_NONE.
+ * turn: picks the replica to ask first (lineup_take_turn()).
  * -ESTALE: a block is gone. -EBADMSG: every copy of one is damaged.
  */
-struct op *block_load(struct job *parent, struct span homes, unsigned lacking,
+struct op *block_load(struct job *parent, struct span homes, unsigned lacking, uint64_t turn,
                       struct block_pool *pool);
 
 /* --- client_transfer.c ------------------------------------------------------------------------ */

@@ -94,6 +94,14 @@ void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, co
             move_forward(u, i, 0);
 }
 
+void lineup_take_turn(struct lineup *u, const struct layout *l, struct span key, uint64_t turn)
+{
+    unsigned i = u->n_fit > 0 ? (unsigned)(turn % u->n_fit) : 0;
+
+    if (i > 0 && ring_is_replica(l->ring, key, u->nodes[i]))
+        move_forward(u, i, 0);
+}
+
 void lineup_add_others(struct lineup *u, const struct layout *l,
                        bool (*test)(const struct layout *l, unsigned node))
 {

@@ -41,6 +41,8 @@ int lineup_replicas(struct lineup *u, const struct layout *l, struct span key,
                     const struct health *h);
 /* Moves a node to the front if it is a fit replica in the old ring. id NULL: none. */
 void lineup_prefer(struct lineup *u, const struct layout *l, struct span key, const char *id);
+/* The same for the replica whose turn it is; successive turns go round the fit ones. */
+void lineup_take_turn(struct lineup *u, const struct layout *l, struct span key, uint64_t turn);
 /* Appends the other nodes that pass the test. */
 void lineup_add_others(struct lineup *u, const struct layout *l,
                        bool (*test)(const struct layout *l, unsigned node));

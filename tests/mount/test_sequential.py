@@ -1,0 +1,39 @@
+"""test_sequential.py - what a long read asks of each replica.
+
+A busy machine makes the mount ask a second replica, which only adds bytes, so the best of several reads counts."""
+import os
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, eq, soon, wait_until
+
+MIB = 1 << 20
+WANT = os.urandom(24 * MIB)
+
+
+def served(nodes):
+    return [c.metric(i, "kvnode_block_bytes_served_total") for i in nodes]
+
+
+def read_shares(nodes):
+    """Reads the file past the kernel's cache. Returns the MiB that each node served, in ascending order."""
+    with open(m / "large", "rb") as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        before = served(nodes)
+        eq(f.read() == WANT, True)
+        return sorted(round((n - was) / MIB) for n, was in zip(served(nodes), before))
+
+
+with Claims() as t, Cluster(base_port=28450, fsync="never") as c:
+    m = c.mount("m").path
+    (m / "large").write_bytes(WANT)
+    wait_until(lambda: all(c.http("HEAD", "/replica/large", node=i).headers["Content-Length"] == str(len(WANT))
+                           for i in c.nodes()), 60, "all replicas have the file")
+
+    with t.claim("a long read fetches each byte once, a third from each replica"):
+        soon(lambda: read_shares([1, 2, 3]), [8, 8, 8])
+
+    with t.claim("the others share the part of a replica that is down"):
+        c.stop(3)
+        soon(lambda: read_shares([1, 2]), [12, 12])
