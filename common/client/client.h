@@ -441,6 +441,8 @@ struct list_args {
     /* Millions of keys may have been deleted between two live ones. With may_pause, the page ends
      * with what it has, be that nothing, once half of the time is over; `more` is set then. */
     bool may_pause;
+    /* Ask the quorum of the key `prefix` first: after a write of that, other nodes may lag. */
+    bool marker_first;
     uint32_t limit; /* 1..LIST_LIMIT_MAX */
     uint32_t timeout_ms;
     const struct scope *scope; /* as in read_args; such an alias is listed without attributes */

@@ -679,6 +679,13 @@ struct time_reading cluster_now(struct cluster *c)
     return cluster_time_read(health_time(c->health), clock_real());
 }
 
+bool cluster_is_reserved(struct cluster *c, struct span key)
+{
+    struct ballot b = reservations_peek(c->reservations, key, clock_real()->mono_us(clock_real()));
+
+    return !ballot_is_none(b) && reservation_is_current(b, cluster_now(c).now_us);
+}
+
 uint64_t cluster_value_size_max(struct cluster *c)
 {
     const struct config *cfg = c->opts.cfg;

@@ -60,6 +60,8 @@ struct health *cluster_health(struct cluster *c);
 uint64_t cluster_n_http_requests(struct cluster *c);
 /* True if the nodes allow this process's token only to read. Known after cluster_wait_ready(). */
 bool cluster_is_read_only(struct cluster *c);
+/* True if a write of the key that began now would be likely to take one round. */
+bool cluster_is_reserved(struct cluster *c, struct span key);
 const struct config *cluster_config(const struct cluster *c);
 /* Returns the newest layout. It stays valid until cluster_close(). */
 const struct layout *cluster_layout(const struct cluster *c);

@@ -7,6 +7,8 @@
 #include "common/base/log.h"
 #include "fs/core/stale.h"
 
+#define FIRST_PAGE_KEYS 32u /* deleted ones count, and a further page costs a round */
+
 bool core_has_format_3(struct fs *fs, const char *feature)
 {
     bool has = health_format(cluster_health(fs->cluster)) >= 3;
@@ -235,7 +237,8 @@ int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
 int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
                   int (*visit)(void *ctx, const struct entry *e), void *ctx)
 {
-    struct list_args args = {.prefix = prefix, .may_pause = true, .limit = 2};
+    struct list_args args = {
+        .prefix = prefix, .may_pause = true, .marker_first = true, .limit = FIRST_PAGE_KEYS};
     struct list_result page = {0};
     int err;
 
@@ -269,6 +272,22 @@ static bool has_aliases(const struct list_result *page)
     return false;
 }
 
+struct list_args core_page_args(struct span prefix)
+{
+    return (struct list_args){
+        .prefix = prefix, .delimiter = true, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
+}
+
+bool core_keep_page(struct fs *fs, const struct list_args *args, const struct list_result *page,
+                    const struct cache_mark *mark)
+{
+    bool followed = page->followed && !has_aliases(page);
+
+    if (followed)
+        listings_put(fs->listings, args, page, mark);
+    return followed;
+}
+
 int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *args,
                   struct list_result *out, struct cache_mark *mark)
 {
@@ -278,9 +297,7 @@ int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *arg
         return 0;
     *mark = cache_mark_dir(fs->inodes, args->prefix);
     err = core_list(fs, who, args, out);
-    if (err == 0 && out->followed && !has_aliases(out))
-        listings_put(fs->listings, args, out, mark);
-    else
+    if (err < 0 || !core_keep_page(fs, args, out, mark))
         mark->epoch = 0;
     return err;
 }

@@ -192,6 +192,10 @@ void core_prepare_source(struct fs *fs, struct span key, uint64_t size);
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res);
 /* Returns the version that a successful write stored; none if it has already been replaced. */
 struct ballot write_version(const struct write_result *res);
+struct list_args core_page_args(struct span prefix); /* for the first page of a directory */
+/* Caches a page if its mark holds. False: the feed would not report its changes. Any thread. */
+bool core_keep_page(struct fs *fs, const struct list_args *args, const struct list_result *page,
+                    const struct cache_mark *mark);
 /*
  * Returns one page of a directory, kept here or from the cluster. *mark was taken before the
  * cluster was asked: the whole page is current while it holds, and one key of it while

@@ -19,7 +19,9 @@
 #include <sys/param.h>
 
 #include "common/base/limits.h"
+#include "common/client/register/reservations.h"
 #include "common/proto/keypath.h"
+#include "fs/core/ahead.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/core/root.h"
@@ -27,9 +29,9 @@
 #include "fs/vfs/place.h"
 
 #define DOTS 2u
-/* Few enough to be removed before their reservations expire: */
-#define PREPARE_FILES_MAX 32u
-#define PREPARE_DIRS_MAX 8u
+#define AHEAD_MAX 32u /* files: few enough to be removed before their reservations expire */
+#define DIR_WEIGHT 4u /* a subdirectory counts as so many files */
+#define NS_PER_S 1000000000
 
 struct listed {
     uint32_t name;     /* offset in names; ends with a NUL */
@@ -67,6 +69,7 @@ struct dir_handle {
     size_t last;         /* index of the entry returned last */
     size_t n_unlinked;   /* the entries before this index were removed, in order */
     size_t n_prepared;   /* the deletion of those before this one was prepared */
+    int64_t prepared_ns; /* when the last of them were */
     struct buf position; /* start_after of the next page */
     bool started, complete;
     int broken;  /* a page was read only in part: the error until the next start */
@@ -323,13 +326,13 @@ static int await_arrivals(struct fs *fs, struct caller *who, const struct list_r
 static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
                      struct list_result *page, struct cache_mark *mark)
 {
-    struct list_args args = {.delimiter = true, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
+    struct list_args args;
     struct dir_use use;
     int err = enter(fs, who, d, &use);
 
     if (err < 0)
         return err;
-    args.prefix = buf_span(&d->prefix);
+    args = core_page_args(buf_span(&d->prefix));
     args.start_after = buf_span(&d->position);
     d->read_us = core_now_us();
     err = core_list_dir(fs, who, &args, page, mark);
@@ -357,6 +360,8 @@ static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
         take_mark(d, &mark, d->position.len == 0);
         err = d->broken = take_page(fs, d, &page);
     }
+    if (err == 0 && d->complete)
+        census_take(fs->inodes, d->in, &d->mark, d->n);
     if (err == 0 && d->complete && d->n == 0 && !d->exists) {
         d->started = false; /* the next call starts again */
         err = -ENOENT;
@@ -705,27 +710,52 @@ static bool has_key(const struct listed *e)
     return e->found.kind == INODE_FILE ? !e->hidden : (e->found.facts & FOUND_MARKER) != 0;
 }
 
+/* Returns the end of the entries from n_unlinked on that count as this many files. */
+static size_t window_end(const struct dir_handle *d, size_t n_files)
+{
+    size_t i = d->n_unlinked;
+
+    for (size_t weight = 0; i < d->n && weight < n_files; i++)
+        weight += d->entries[i].found.kind == INODE_DIR ? DIR_WEIGHT : 1;
+    return i;
+}
+
+/* A reservation also ends with its second. */
+static bool have_expired(int64_t prepared_ns, int64_t now_ns)
+{
+    return now_ns / NS_PER_S != prepared_ns / NS_PER_S ||
+           (now_ns - prepared_ns) / 1000 >= RESERVATION_US;
+}
+
 /* Like read-ahead: the window grows while the pattern holds, and is refilled when half is used. */
 static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char *name)
 {
-    size_t i = d->n_unlinked, window;
+    int64_t now_ns = attr_now_ns();
+    size_t i = d->n_unlinked, window, end;
     struct buf key = {0};
 
     while (i < d->n && !has_key(&d->entries[i]))
         i++;
     if (i == d->n || strcmp(name_of(d, i), name) != 0)
         return;
-    window = d->entries[i].found.kind == INODE_DIR ? PREPARE_DIRS_MAX : PREPARE_FILES_MAX;
     d->n_unlinked = ++i;
-    window = MIN(4 * i, window);
-    if (d->n_prepared > i + window / 2)
+    if (d->n_prepared < i || have_expired(d->prepared_ns, now_ns))
+        d->n_prepared = i;
+    window = MIN(4 * i, AHEAD_MAX);
+    if (d->n_prepared > window_end(d, window / 2))
         return;
-    for (i = MAX(i, d->n_prepared); i < MIN(d->n, d->n_unlinked + window); i++) {
+    for (end = window_end(d, window); d->n_prepared < end; d->n_prepared++) {
+        const struct listed *e = &d->entries[d->n_prepared];
+
         buf_clear(&key);
-        if (has_key(&d->entries[i]) && entry_key(d, i, &key) == 0)
-            core_prepare(fs, buf_span(&key));
+        if (!has_key(e) || entry_key(d, d->n_prepared, &key) < 0)
+            continue;
+        if (e->found.kind == INODE_DIR)
+            ahead_enter(fs, buf_span(&key));
+        else
+            ahead_prepare(fs, buf_span(&key));
     }
-    d->n_prepared = i;
+    d->prepared_ns = now_ns;
     buf_fini(&key);
 }
 

@@ -296,6 +296,13 @@ bool fs_has_pending(struct fs *fs, struct span prefix)
     return pending;
 }
 
+enum { HAS_MARKER = 1, HAS_KEYS };
+
+static int judge_first_key(void *prefix, const struct entry *e)
+{
+    return span_eq(e->key, *(const struct span *)prefix) ? HAS_MARKER : HAS_KEYS;
+}
+
 /*
  * Deletes the marker of a directory that was found empty. If somebody has made something in it
  * since, the directory still exists through its keys, and gets its marker back: -EAGAIN, or the
@@ -305,12 +312,11 @@ bool fs_has_pending(struct fs *fs, struct span prefix)
 static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uint64_t number)
 {
     struct record_copy marker = {0};
-    struct found found;
     int err = marker_take(fs, who, prefix, number, &marker);
 
     if (err == 0) {
-        err = key_find_dir(fs, who, prefix, READ_MAJORITY, &found);
-        if (err == -ENOENT || (err == 0 && (found.facts & FOUND_MARKER))) {
+        err = core_each_key(fs, who, prefix, judge_first_key, &prefix);
+        if (err == 0 || err == HAS_MARKER) {
             err = 0;
         } else { /* also if it cannot be known */
             int given = marker_give_back(fs, who, prefix, &marker.rec);
@@ -326,13 +332,18 @@ static int rmdir_entered(struct fs *fs, struct caller *who, const struct name *n
 {
     struct span prefix = buf_span(&n->subdir);
     struct inode *in;
+    bool emptied;
     int err;
 
     if (prefix.len == 0)
         return -ENOTDIR;
     in = inode_find(fs->inodes, prefix, INODE_DIR);
+    emptied = in != NULL && dir_number(fs, in) != 0 && census_is_emptied(fs->inodes, in);
     do { /* whoever has stored a key meanwhile may have withdrawn it: see place_confirm() */
-        err = fs_has_pending(fs, prefix) ? -ENOTEMPTY : dir_check_empty(fs, who, prefix);
+        err = fs_has_pending(fs, prefix) ? -ENOTEMPTY : 0;
+        if (err == 0 && !emptied)
+            err = dir_check_empty(fs, who, prefix);
+        emptied = false;
         if (err == 0)
             err = dir_keep(fs, who, n->dir);
         if (err == 0) {
@@ -351,6 +362,7 @@ typedef int removal_fn(struct fs *fs, struct caller *who, const struct name *n, 
 static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                        removal_fn *remove)
 {
+    struct census census;
     struct name n;
     int err;
 
@@ -360,9 +372,12 @@ static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const
             err = name_resolve(fs, who, parent, text, &n);
         if (err < 0)
             return err == -EINVAL ? -ENOENT : err;
+        census = census_get(fs->inodes, n.dir);
         err = remove(fs, who, &n, text);
-        if (err == 0)
+        if (err == 0) {
+            census_removed(fs->inodes, n.dir, &census);
             dirtime_touch(fs, n.dir);
+        }
         err = name_leave(fs, who, &n, REACH_NAME, err == -EAGAIN ? -EHOSTDOWN : err);
     } while (err == -EAGAIN);
     return err;

@@ -88,7 +88,7 @@ bool dangling_remove_soon(struct client *c, struct span key, const struct dangli
     struct removal *r;
 
     if (c->background.stopped || table == NULL ||
-        !reservations_has(table, key, transport_now_us(c->opts.transport)))
+        ballot_is_none(reservations_peek(table, key, transport_now_us(c->opts.transport))))
         return false;
     r = job_new(&type, c, key, 0);
     if (r == NULL)

@@ -439,6 +439,22 @@ static void on_list_answer(struct round *r, struct leg *leg)
         list_retry(l);
 }
 
+/* Moves the fit replicas of the prefix to the front, in the order in which a write asks them. */
+static void list_prefer_replicas(struct list_op *l, const bool *up)
+{
+    const struct ring *ring = l->op.layout->ring;
+    const unsigned *replicas = ring_replicas(ring, buf_span(&l->op.key));
+
+    for (unsigned r = ring_n_replicas(ring); r-- > 0;) {
+        for (unsigned i = 1; up[replicas[r]] && i < l->n_nodes; i++) {
+            if (l->nodes[i] == replicas[r]) {
+                memmove(l->nodes + 1, l->nodes, i * sizeof(*l->nodes));
+                l->nodes[0] = replicas[r];
+            }
+        }
+    }
+}
+
 /*
  * Takes the newest layout for a page, and orders its nodes: those thought to be up and whole first,
  * each group from a random one on, so that the work is shared. 0 or -ENOMEM.
@@ -465,6 +481,8 @@ static int list_line_up(struct list_op *l)
         if (up[node] == (i < n) && layout_has_keys(layout, node))
             l->nodes[l->n_nodes++] = node;
     }
+    if (l->marker_first)
+        list_prefer_replicas(l, up);
     return 0;
 }
 
@@ -526,6 +544,7 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
     }
     l->pause_us = args->may_pause ? l->op.deadline_us - op_left_ms(&l->op) * 500ull : UINT64_MAX;
     l->delimiter = args->delimiter;
+    l->marker_first = args->marker_first;
     l->scope = args->scope;
     l->limit = args->limit;
     l->ask = args->limit + 1;

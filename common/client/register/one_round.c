@@ -7,8 +7,6 @@
 #include "common/client/register/reservations.h"
 #include "common/client/register/write.h"
 
-#define US_PER_S 1000000U
-
 /* Programs of format 1 use all bits of a proposer, and expect `recent` to have no gaps. */
 static struct reservations *table_of(const struct client *c)
 {
@@ -70,8 +68,8 @@ static bool is_usable(const struct write_op *w, const struct reservation *r)
         return false;
     if ((w->args.want_value || w->args.patches) && r->value.len != record_flat_size(&r->cur.rec))
         return false;
-    if (ballot_time_us(r->ballot.counter) / US_PER_S < client_time(op->c).now_us / US_PER_S)
-        return false; /* HTTP dates come from the counter */
+    if (!reservation_is_current(r->ballot, client_time(op->c).now_us))
+        return false;
     /* Without a quorum, a PREPARE fails for certain, and an ACCEPT with an unknown outcome. */
     return now_of(op->c) < r->prepared_us + op->timeout_us / 4 &&
            client_quorum_is_fit(op->c, buf_span(&op->key));

@@ -170,17 +170,17 @@ struct key_history reservations_take(struct reservations *t, struct span key, ui
     return history;
 }
 
-bool reservations_has(struct reservations *t, struct span key, uint64_t now_us)
+struct ballot reservations_peek(struct reservations *t, struct span key, uint64_t now_us)
 {
+    struct ballot ballot = BALLOT_NONE;
     const struct key_entry *e;
-    bool has;
 
     pthread_mutex_lock(&t->lock);
     e = find(bucket_of(t, key), key);
-    has = e != NULL && !ballot_is_none(e->reservation.ballot) &&
-          now_us < e->reservation.prepared_us + RESERVATION_US;
+    if (e != NULL && now_us < e->reservation.prepared_us + RESERVATION_US)
+        ballot = e->reservation.ballot;
     pthread_mutex_unlock(&t->lock);
-    return has;
+    return ballot;
 }
 
 void reservations_note_read(struct reservations *t, struct span key, struct ballot version)

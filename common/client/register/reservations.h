@@ -23,6 +23,12 @@ struct reservation {
     struct value value;     /* all of a small value, or empty */
 };
 
+/* False once the cluster's time has left the ballot's second, which gives a version its date. */
+static inline bool reservation_is_current(struct ballot b, uint64_t time_us)
+{
+    return ballot_time_us(b.counter) / 1000000 >= time_us / 1000000;
+}
+
 struct key_history {
     uint64_t last_id; /* of the last write that is known to be stored; 0: none */
     bool repeated;    /* that was within RESERVATION_US */
@@ -44,7 +50,8 @@ void reservations_put(struct reservations *t, struct span key, const struct rese
 /* Removes the key's reservation. The caller finishes *out, which is empty if there was none. */
 struct key_history reservations_take(struct reservations *t, struct span key, uint64_t now_us,
                                      struct reservation *out);
-bool reservations_has(struct reservations *t, struct span key, uint64_t now_us);
+/* Returns the ballot of the key's reservation, which stays; none if there is none. */
+struct ballot reservations_peek(struct reservations *t, struct span key, uint64_t now_us);
 void reservation_fini(struct reservation *r);
 /* Drops a reservation that this version has overtaken. */
 void reservations_note_read(struct reservations *t, struct span key, struct ballot version);

@@ -1,0 +1,103 @@
+"""test_tree_costs.py - what making, moving and removing a tree costs, and that the shortcuts of rm -r are safe.
+
+Rounds are counted as in test_costs.py: with one node each is one message, and an operation costs what the cheapest of
+several did. Messages that are sent ahead are not awaited, and go out with only some of the operations."""
+import errno
+import os
+import pathlib
+import stat
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, eq, requests_sent, soon, wait_until
+
+DIRS = [f"d{i:02}" for i in range(40)]
+FILES = ["a", "b", "c"]
+N_KEYS = len(DIRS) * (1 + len(FILES))
+
+
+def messages(call, *args):
+    before = requests_sent(top)
+    call(*args)
+    return requests_sent(top) - before
+
+
+def rmdir_error(path):
+    try:
+        os.rmdir(path)
+    except OSError as e:
+        return e.errno
+    return 0
+
+
+def filled(name):
+    """Returns a private directory with FILES, which the mount has listed."""
+    (top / name).mkdir(0o700)
+    for file in FILES:
+        (top / name / file).write_bytes(b"contents")
+    eq(sorted(os.listdir(top / name)), FILES)
+    return top / name
+
+
+def remove_like_rm(tree):
+    """Returns the messages of each directory's calls: its listing, each unlink, and rmdir."""
+    costs = []
+    outer = os.open(tree, os.O_RDONLY)
+    for name in os.listdir(outer):
+        inner = os.open(tree / name, os.O_RDONLY)
+        cost = [messages(os.listdir, inner), *(messages(os.unlink, tree / name / file) for file in FILES)]
+        os.close(inner)
+        costs.append([*cost, messages(os.rmdir, tree / name)])
+    os.close(outer)
+    return costs
+
+
+with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
+    mount = c.mount("a")
+    wait_until(lambda: mount.status()["feed_live"], 30, "the feed is live")
+    top = mount.path
+    (top / "old").mkdir()
+
+    with t.claim("rounds of mkdir: 3, with the lookup"):
+        eq(min(messages(os.mkdir, top / "old" / name) for name in DIRS), 3)
+
+    with t.claim("a move takes 5 messages a key, and few for the directory"):
+        for name in DIRS:
+            for file in FILES:
+                (top / "old" / name / file).write_bytes(b"contents")
+        names = ["old", "new", "old", "new"]
+        cost = min(messages(os.rename, top / old, top / new) for old, new in zip(names, names[1:]))
+        assert 3 * N_KEYS <= cost <= 5 * N_KEYS + 40, cost
+
+    with t.claim("rounds of rm -r: none to list a directory, 1 for each unlink, and 2 for rmdir"):
+        costs = remove_like_rm(top / "new")
+        eq([min(column) for column in zip(*costs)], [0, 1, 1, 1, 2])
+        eq(os.listdir(top / "new"), [])
+
+    with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 2 more a directory"):
+        needed = 2 * N_KEYS + 2 * len(DIRS)
+        assert sum(map(sum, costs)) <= 1.5 * needed, costs
+
+    with t.claim("rmdir leaves the marker alone if the directory is known not to be empty"):
+        for name, add in (("unfinished", None), ("own", lambda path: (path / "late").write_bytes(b"")),
+                          ("own-dir", lambda path: (path / "late").mkdir())):
+            path = filled(name)
+            os.unlink(path / FILES[0])
+            if add is not None:
+                add(path)
+                os.unlink(path / FILES[1])
+            os.unlink(path / FILES[2])
+            os.fsync(fd := os.open(path, os.O_RDONLY))  # stores its time
+            os.close(fd)
+            etag = c.http("GET", f"/kv/{name}/").headers["ETag"]
+            eq(rmdir_error(path), errno.ENOTEMPTY, name)
+            eq(c.http("GET", f"/kv/{name}/").headers["ETag"], etag, name)
+
+    with t.claim("rmdir of an emptied directory fails if another client has just added a name"):
+        for i in range(20):
+            path = filled(f"raced{i}")
+            for file in FILES:
+                os.unlink(path / file)
+            c.http("PUT", f"/kv/raced{i}/late", b"")
+            eq(rmdir_error(path), errno.ENOTEMPTY)
+            soon(lambda: (os.listdir(path), stat.S_IMODE(path.stat().st_mode)), (["late"], 0o700))
