@@ -16,7 +16,7 @@
 #include "common/transport/transport.h"
 
 #define BATCHER_HOLD_US 2000u
-#define BATCHER_SPARE_US 4000u
+#define BATCHER_SPARE_US 10000u
 
 struct batcher_opts {
     struct transport *inner; /* borrowed */
