@@ -251,6 +251,7 @@ struct write_args {
     bool out_of_turn; /* take no part in turns.h */
     bool one_try;     /* fail instead of retrying */
     bool thrifty;     /* send the first PREPARE to a majority; to the others only in need */
+    bool transient;   /* likewise the first ACCEPT: a deletion follows, which goes to all */
 };
 
 enum report_state { REPORT_PENDING, REPORT_OK, REPORT_FAILED };
@@ -332,6 +333,8 @@ struct rename_args {
     int64_t ctime_ns; /* for a linked file that moves; 0: it keeps its own */
     /* Ask the callbacks before anything is written, or a refusal changes the source's version. */
     bool looks_first;
+    /* It is all but sure to succeed, so its claim may skip the replicas beyond a majority. */
+    bool confident;
     const struct scope *scope; /* as in read_args */
 };
 /*

@@ -16,6 +16,12 @@ FILES = ["a", "b", "c"]
 N_KEYS = len(DIRS) * (1 + len(FILES))
 
 
+def mounted(cluster):
+    mount = cluster.mount("a")
+    wait_until(lambda: mount.status()["feed_live"], 30, "the feed is live")
+    return mount.path
+
+
 def messages(call, *args):
     before = requests_sent(top)
     call(*args)
@@ -39,6 +45,16 @@ def filled(name):
     return top / name
 
 
+def cost_of_move():
+    """Fills old/ and leaves it as new/."""
+    for name in DIRS:
+        (top / "old" / name).mkdir(parents=True, exist_ok=True)
+        for file in FILES:
+            (top / "old" / name / file).write_bytes(b"contents")
+    names = ["old", "1st", "2nd", "3rd", "new"]  # a name used again would have reservations
+    return min(messages(os.rename, top / old, top / new) for old, new in zip(names, names[1:]))
+
+
 def remove_like_rm(tree):
     """Returns the messages of each directory's calls: its listing, each unlink, and rmdir."""
     costs = []
@@ -53,21 +69,14 @@ def remove_like_rm(tree):
 
 
 with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
-    mount = c.mount("a")
-    wait_until(lambda: mount.status()["feed_live"], 30, "the feed is live")
-    top = mount.path
+    top = mounted(c)
     (top / "old").mkdir()
 
     with t.claim("rounds of mkdir: 3, with the lookup"):
         eq(min(messages(os.mkdir, top / "old" / name) for name in DIRS), 3)
 
     with t.claim("a move takes 5 messages a key, and few for the directory"):
-        for name in DIRS:
-            for file in FILES:
-                (top / "old" / name / file).write_bytes(b"contents")
-        names = ["old", "new", "old", "new"]
-        cost = min(messages(os.rename, top / old, top / new) for old, new in zip(names, names[1:]))
-        assert 3 * N_KEYS <= cost <= 5 * N_KEYS + 40, cost
+        assert 3 * N_KEYS <= (cost := cost_of_move()) <= 5 * N_KEYS + 40, cost
 
     with t.claim("rounds of rm -r: none to list a directory, 1 for each unlink, and 2 for rmdir"):
         costs = remove_like_rm(top / "new")
@@ -101,3 +110,7 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
             c.http("PUT", f"/kv/raced{i}/late", b"")
             eq(rmdir_error(path), errno.ENOTEMPTY)
             soon(lambda: (os.listdir(path), stat.S_IMODE(path.stat().st_mode)), (["late"], 0o700))
+
+    with t.claim("with three replicas a move takes 12 messages a key"), Cluster(base_port=29922, fsync="never") as c:
+        top = mounted(c)
+        assert 9 * N_KEYS <= (cost := cost_of_move()) < 13 * N_KEYS, cost

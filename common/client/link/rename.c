@@ -146,7 +146,8 @@ static bool plan_transaction(struct renaming *r)
                               .claim = claim,
                               .publish = publish,
                               .ctx = r,
-                              .timeout_ms = r->args->timeout_ms};
+                              .timeout_ms = r->args->timeout_ms,
+                              .transient = r->args->confident};
     if (r->from.id != 0) {
         t->sources[t->n_sources++] = r->from.home;
         r->from_moved = renewed(c, r->from);

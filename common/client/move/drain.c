@@ -130,7 +130,8 @@ static int start_rename(struct drain *d, struct item *it)
                                       .to = buf_span(&it->to),
                                       .check = check_source,
                                       .edit = edit_target,
-                                      .ctx = it};
+                                      .ctx = it,
+                                      .confident = true};
     it->op = it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, it) : NULL;
     if (it->op == NULL)
         return -ENOMEM;

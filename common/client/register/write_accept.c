@@ -204,7 +204,12 @@ void write_accept(struct write_op *w)
         w->reports[i].state = REPORT_FAILED;
         w->reports[i].err = -EHOSTDOWN; /* until it is pending, or responds */
     }
-    for (unsigned i = 0; i < w->at.n_asked; i++)
-        accept_send(w, r, i);
+    for (unsigned i = 0; i < w->at.n_asked; i++) {
+        if (w->args.transient && !tally_is_short(&r->tally))
+            w->at.n_asked = i;
+        else
+            accept_send(w, r, i);
+    }
+    w->args.transient = false; /* a retry asks all */
     write_hedge_later(w);
 }

@@ -95,6 +95,7 @@ static void claim(struct run *r)
                               .ctx = r,
                               .patches = true,
                               .reserve = true,
+                              .transient = r->t->transient && r->at == 0,
                               .thrifty = true,
                               .timeout_ms = r->t->timeout_ms};
 
