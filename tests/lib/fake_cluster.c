@@ -878,6 +878,23 @@ int cluster_read_along(struct cluster *c, const struct read_args *args, read_don
     return cluster_read_async(c, args, done, arg);
 }
 
+bool cluster_is_reserved(struct cluster *c, struct span key)
+{
+    (void)c, (void)key;
+    return false;
+}
+
+int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
+                       void *arg)
+{
+    struct list_result res;
+
+    cluster_list(c, args, NULL, &res);
+    done(arg, &res);
+    list_result_fini(&res);
+    return 0;
+}
+
 int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
                         void *arg)
 {
