@@ -334,8 +334,9 @@ int cluster_read_async(struct cluster *c, const struct read_args *args, read_don
 int cluster_read_along(struct cluster *c, const struct read_args *args, read_done_fn *done,
                        void *arg)
 {
-    struct task task = {.kind = TASK_READ, .args = args, .done.read = done, .arg = arg, .rides = true};
+    struct task task = {.kind = TASK_READ, .args = args, .done.read = done, .arg = arg};
 
+    task.rides = true;
     return task_submit_copy(c, &task);
 }
 

@@ -207,7 +207,9 @@ bool listings_contradict(struct listings *l, struct span key, bool exists)
 static bool next_small_file(struct cursor *c, struct entry *e)
 {
     while (entry_next(c, e) > 0) {
-        if (e->prefix_len == 0 && !key_is_marker(e->key) && e->size > 0 && e->size <= INLINE_VALUE_MAX &&
+        bool is_file = e->prefix_len == 0 && !key_is_marker(e->key);
+
+        if (is_file && e->size > 0 && e->size <= INLINE_VALUE_MAX &&
             (e->mode == 0 || S_ISREG(e->mode)))
             return true;
     }

@@ -34,8 +34,8 @@ bool listings_contradict(struct listings *l, struct span key, bool exists);
 
 /*
  * Notes that a file is being opened. If that continues a walk through a cached page, appends the
- * keys of the small files that follow to *keys, each with buf_bytes16(). Like read-ahead, their number
- * grows while the pattern holds.
+ * keys of the small files that follow to *keys, each with buf_bytes16(). Like read-ahead, their
+ * number grows while the pattern holds.
  */
 void listings_walk(struct listings *l, struct span key, struct buf *keys);
 

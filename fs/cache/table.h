@@ -79,7 +79,7 @@ bool mark_vouches_locked(const struct inode_table *t, const struct cache_mark *m
 enum name_doubt {
     NAME_MAY_BE_WRONG,
     NAME_IS_WRONG,
-    /* This mount has linked the file. Calls by the name are refused, but for unlink, which is likely. */
+    /* This mount has linked the file. Calls by the name are refused, but for the likely unlink. */
     NAME_IS_ALIAS,
 };
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
