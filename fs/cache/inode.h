@@ -21,7 +21,6 @@
 #include "common/base/list.h"
 #include "common/proto/keypath.h"
 #include "fs/cache/attrs.h"
-#include "fs/cache/census.h"
 #include "fs/cache/kernel.h"
 
 struct file;
@@ -84,7 +83,6 @@ struct inode {
     struct file *file; /* while it is open, see file.h */
     struct cached_attrs attrs;
     struct kernel_state kernel;
-    struct census census;
     struct dirtime time;
     struct inode *next_by_id, *next_by_key, *next_by_number; /* hash chains */
 };

@@ -360,8 +360,6 @@ static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
         take_mark(d, &mark, d->position.len == 0);
         err = d->broken = take_page(fs, d, &page);
     }
-    if (err == 0 && d->complete)
-        census_take(fs->inodes, d->in, &d->mark, d->n);
     if (err == 0 && d->complete && d->n == 0 && !d->exists) {
         d->started = false; /* the next call starts again */
         err = -ENOENT;

@@ -332,18 +332,13 @@ static int rmdir_entered(struct fs *fs, struct caller *who, const struct name *n
 {
     struct span prefix = buf_span(&n->subdir);
     struct inode *in;
-    bool emptied;
     int err;
 
     if (prefix.len == 0)
         return -ENOTDIR;
     in = inode_find(fs->inodes, prefix, INODE_DIR);
-    emptied = in != NULL && dir_number(fs, in) != 0 && census_is_emptied(fs->inodes, in);
     do { /* whoever has stored a key meanwhile may have withdrawn it: see place_confirm() */
-        err = fs_has_pending(fs, prefix) ? -ENOTEMPTY : 0;
-        if (err == 0 && !emptied)
-            err = dir_check_empty(fs, who, prefix);
-        emptied = false;
+        err = fs_has_pending(fs, prefix) ? -ENOTEMPTY : dir_check_empty(fs, who, prefix);
         if (err == 0)
             err = dir_keep(fs, who, n->dir);
         if (err == 0) {
@@ -362,7 +357,6 @@ typedef int removal_fn(struct fs *fs, struct caller *who, const struct name *n, 
 static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                        removal_fn *remove)
 {
-    struct census census;
     struct name n;
     int err;
 
@@ -372,12 +366,9 @@ static int remove_name(struct fs *fs, struct caller *who, uint64_t parent, const
             err = name_resolve(fs, who, parent, text, &n);
         if (err < 0)
             return err == -EINVAL ? -ENOENT : err;
-        census = census_get(fs->inodes, n.dir);
         err = remove(fs, who, &n, text);
-        if (err == 0) {
-            census_removed(fs->inodes, n.dir, &census);
+        if (err == 0)
             dirtime_touch(fs, n.dir);
-        }
         err = name_leave(fs, who, &n, REACH_NAME, err == -EAGAIN ? -EHOSTDOWN : err);
     } while (err == -EAGAIN);
     return err;

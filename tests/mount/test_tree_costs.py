@@ -5,11 +5,10 @@ several did. Messages that are sent ahead are not awaited, and go out with only 
 import errno
 import os
 import pathlib
-import stat
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, requests_sent, soon, wait_until
+from kvtest import Claims, Cluster, eq, requests_sent, wait_until
 
 DIRS = [f"d{i:02}" for i in range(40)]
 FILES = ["a", "b", "c"]
@@ -78,38 +77,26 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
     with t.claim("a move takes 5 messages a key, and few for the directory"):
         assert 3 * N_KEYS <= (cost := cost_of_move()) <= 5 * N_KEYS + 40, cost
 
-    with t.claim("rounds of rm -r: none to list a directory, 1 for each unlink, and 2 for rmdir"):
+    with t.claim("rounds of rm -r: none to list a directory, 1 for each unlink, and 3 for rmdir"):
         costs = remove_like_rm(top / "new")
-        eq([min(column) for column in zip(*costs)], [0, 1, 1, 1, 2])
+        eq([min(column) for column in zip(*costs)], [0, 1, 1, 1, 3])
         eq(os.listdir(top / "new"), [])
 
-    with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 2 more a directory"):
-        needed = 2 * N_KEYS + 2 * len(DIRS)
+    with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 3 more a directory"):
+        needed = 2 * N_KEYS + 3 * len(DIRS)
         assert sum(map(sum, costs)) <= 1.5 * needed, costs
 
-    with t.claim("rmdir leaves the marker alone if the directory is known not to be empty"):
-        for name, add in (("unfinished", None), ("own", lambda path: (path / "late").write_bytes(b"")),
-                          ("own-dir", lambda path: (path / "late").mkdir())):
-            path = filled(name)
-            os.unlink(path / FILES[0])
-            if add is not None:
-                add(path)
-                os.unlink(path / FILES[1])
-            os.unlink(path / FILES[2])
-            os.fsync(fd := os.open(path, os.O_RDONLY))  # stores its time
-            os.close(fd)
-            etag = c.http("GET", f"/kv/{name}/").headers["ETag"]
-            eq(rmdir_error(path), errno.ENOTEMPTY, name)
-            eq(c.http("GET", f"/kv/{name}/").headers["ETag"], etag, name)
-
-    with t.claim("rmdir of an emptied directory fails if another client has just added a name"):
+    with t.claim("rmdir leaves the marker alone if another client has just added a name"):
         for i in range(20):
             path = filled(f"raced{i}")
             for file in FILES:
                 os.unlink(path / file)
+            os.fsync(fd := os.open(path, os.O_RDONLY))  # stores its time
+            os.close(fd)
+            etag = c.http("GET", f"/kv/raced{i}/").headers["ETag"]
             c.http("PUT", f"/kv/raced{i}/late", b"")
             eq(rmdir_error(path), errno.ENOTEMPTY)
-            soon(lambda: (os.listdir(path), stat.S_IMODE(path.stat().st_mode)), (["late"], 0o700))
+            eq(c.http("GET", f"/kv/raced{i}/").headers["ETag"], etag)
 
     with t.claim("with three replicas a move takes 12 messages a key"), Cluster(base_port=29922, fsync="never") as c:
         top = mounted(c)
