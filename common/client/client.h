@@ -333,8 +333,11 @@ struct rename_args {
     int64_t ctime_ns; /* for a linked file that moves; 0: it keeps its own */
     /* Ask the callbacks before anything is written, or a refusal changes the source's version. */
     bool looks_first;
-    /* It is all but sure to succeed, so its claim may skip the replicas beyond a majority. */
-    bool confident;
+    /*
+     * One of many that are all but sure to succeed, and that a listing follows. Its claim skips the
+     * replicas beyond a majority, and it waits until the source is cleared.
+     */
+    bool in_bulk;
     const struct scope *scope; /* as in read_args */
 };
 /*

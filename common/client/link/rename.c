@@ -147,7 +147,7 @@ static bool plan_transaction(struct renaming *r)
                               .publish = publish,
                               .ctx = r,
                               .timeout_ms = r->args->timeout_ms,
-                              .transient = r->args->confident};
+                              .in_bulk = r->args->in_bulk};
     if (r->from.id != 0) {
         t->sources[t->n_sources++] = r->from.home;
         r->from_moved = renewed(c, r->from);

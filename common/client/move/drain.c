@@ -131,7 +131,7 @@ static int start_rename(struct drain *d, struct item *it)
                                       .check = check_source,
                                       .edit = edit_target,
                                       .ctx = it,
-                                      .confident = true};
+                                      .in_bulk = true};
     it->op = it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, it) : NULL;
     if (it->op == NULL)
         return -ENOMEM;

@@ -142,6 +142,20 @@ static struct clearing *clearing_new(struct client *c, struct rename_ref ref,
     return cl;
 }
 
+static struct op *clearing_awaited(struct clearing *cl, job_done_fn *done, void *arg)
+{
+    if (cl == NULL)
+        return NULL;
+    cl->job.done = done;
+    cl->job.arg = arg;
+    return &cl->job.op;
+}
+
+struct op *intent_clear(struct client *c, struct rename_ref ref, job_done_fn *done, void *arg)
+{
+    return clearing_awaited(clearing_new(c, ref, RENAME_COMMITTED, CLEAR_WRITE), done, arg);
+}
+
 static bool has_room_for(struct client *c, struct rename_ref ref)
 {
     unsigned n = 0;
@@ -220,11 +234,7 @@ static void confirmation_step(struct job *job)
                                      : (struct rename_ref){n.id, key, n.key};
     cl = clearing_new(job->op.c, cf->ref,
                       n.kind == NOTE_RECEIPT ? RENAME_COMMITTED : RENAME_PENDING, CLEAR_CHECK);
-    if (cl != NULL) {
-        cl->job.done = on_cleared;
-        cl->job.arg = job;
-    }
-    job_await(job, cl != NULL ? &cl->job.op : NULL);
+    job_await(job, clearing_awaited(cl, on_cleared, job));
 }
 
 static void confirmation_finish(struct job *job, int err)

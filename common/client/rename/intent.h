@@ -27,6 +27,8 @@ enum clear_urgency {
 };
 /* Removes an intent in the background, aborting its rename if that is pending. Best effort. */
 void intent_clear_soon(struct client *c, struct rename_ref ref, enum clear_urgency urgency);
+/* A job that removes the intent of a committed rename. Copies ref. */
+struct op *intent_clear(struct client *c, struct rename_ref ref, job_done_fn *done, void *arg);
 void intents_stop(struct client *c);
 
 /* A job that clears the intents of the receipts under the parent's key, so that they may go. */

@@ -19,7 +19,15 @@
 #define FENCED (-5010)
 #define RECEIPTS_FULL (-5011)
 
-enum phase { PHASE_NEXT, PHASE_CLAIMING, PHASE_PUBLISH, PHASE_CONFIRM, PHASE_BACK_OFF, PHASE_DONE };
+enum phase {
+    PHASE_NEXT,
+    PHASE_CLAIMING,
+    PHASE_PUBLISH,
+    PHASE_CONFIRM,
+    PHASE_BACK_OFF,
+    PHASE_CLEAR,
+    PHASE_DONE
+};
 
 struct run {
     struct job job; /* has no deadline: each of its writes has one */
@@ -95,7 +103,7 @@ static void claim(struct run *r)
                               .ctx = r,
                               .patches = true,
                               .reserve = true,
-                              .transient = r->t->transient && r->at == 0,
+                              .transient = r->t->in_bulk && r->at == 0,
                               .thrifty = true,
                               .timeout_ms = r->t->timeout_ms};
 
@@ -174,7 +182,7 @@ static void on_published(void *arg, struct write_result *res)
     else if (err == FENCED || (err == -ESTALE && r->target.certain))
         r->phase = PHASE_BACK_OFF;
     else
-        r->phase = PHASE_DONE;
+        r->phase = err == 0 && r->t->in_bulk ? PHASE_CLEAR : PHASE_DONE;
     job_resume(r, r->phase == PHASE_DONE ? err : 0, &r->target.why);
 }
 
@@ -202,6 +210,13 @@ static void publish(struct run *r)
 }
 
 /* --- the job ---------------------------------------------------------------------------------- */
+
+/* The transaction is committed, whatever becomes of this. */
+static void on_cleared(void *arg, int err, const struct err *why)
+{
+    (void)err, (void)why;
+    job_resume(arg, 0, NULL);
+}
 
 static void end_attempt(struct run *r)
 {
@@ -247,6 +262,10 @@ static void run_step(struct job *job)
         end_attempt(r);
         r->phase = PHASE_NEXT;
         op_wake_at(&job->op, now_us + op_backoff_us(&job->op, r->n_attempts));
+        break;
+    case PHASE_CLEAR:
+        r->phase = PHASE_DONE;
+        job_await(job, intent_clear(job->op.c, ref_of(r, 0), on_cleared, r));
         break;
     case PHASE_DONE:
         job_finish(job, 0);

@@ -33,7 +33,7 @@ struct transaction {
     uint32_t timeout_ms; /* of each write; 0: the client's */
     /* The caller is likely to write the sources next, which then clears them at no cost. */
     bool clears_late;
-    bool transient; /* for the first source's claim: see write_args */
+    bool in_bulk; /* for the first source: see rename_args */
 };
 
 /*
