@@ -140,7 +140,7 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
     err = file_write(fs, who, h->file, off, data, h->append_now && !writeback);
     if (err == 0)
         kernel_extended(fs->inodes, in, off + data.len);
-    if (direct || (writeback && err < 0)) /* the kernel keeps that page as if it had been written */
+    if (direct || err < 0) /* the kernel keeps the page of a failed write as if it were stored */
         kernel_pages_changed(fs->inodes, in, direct ? off : 0);
     if (direct && file_status(h->file).n_readers > 0) /* before the reply raises the size */
         (void)file_sync_kernel(fs, who, h->file, SYNC_PAGES, &view);

@@ -1,0 +1,36 @@
+"""test_failed_writes.py - no read shows the bytes of a write that has failed, although the kernel's page has them."""
+import errno
+import os
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import Claims, Cluster, eq
+
+LIMIT = 1000
+
+
+def write_error(fd, data):
+    try:
+        os.pwrite(fd, data, 0)
+    except OSError as e:
+        return e.errno
+    return 0
+
+
+with Claims() as t, Cluster(n=1, rf=1, base_port=29930, fsync="never", config={"max_value_size": LIMIT}) as c:
+    top = c.mount().path
+
+    with t.claim("a later open reads what is stored"):
+        c.http("PUT", "/kv/file", b"99")
+        with open(top / "file", "r+b", buffering=0) as f:
+            eq(f.read(), b"99")
+            eq(write_error(f.fileno(), b"1" * (LIMIT + 1)), errno.EFBIG)
+        eq((top / "file").read_bytes(), b"99")
+
+    with t.claim("so does the descriptor that has failed"):
+        c.http("PUT", "/kv/other", b"99")
+        with open(top / "other", "r+b", buffering=0) as f:
+            eq(f.read(), b"99")
+            eq(write_error(f.fileno(), b"1" * (LIMIT + 1)), errno.EFBIG)
+            eq(os.pread(f.fileno(), 100, 0), b"99")
