@@ -127,8 +127,11 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum r
     if (err == 0)
         out->snapshot = snapshot_of(&res);
     read_result_fini(&res);
-    /* To a caller by name, a file that was replaced is not missing. */
-    return err == -ENOENT && reach == REACH_OPEN && out->found.meta.mode != 0 ? -EIDRM : err;
+    /* To a caller by name the file is missing only if the name was read, and has no other. */
+    if (err == -ENOENT && reach == REACH_OPEN &&
+        (out->found.meta.mode != 0 || ballot_is_none(out->found.version)))
+        return -EIDRM;
+    return err;
 }
 
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
