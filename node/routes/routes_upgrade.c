@@ -13,6 +13,10 @@
 #include "common/cluster/peers.h"
 #include "common/ring/layout_change.h"
 
+/* For a node that is still installing the layout that the upgrade has made: */
+#define RETRY_MS 50U
+#define RETRIES_MAX 40U
+
 enum pass {
     PASS_CHECK,   /* each node is new and votes */
     PASS_PREPARE, /* each expects the upgrade; in format 1, node 0 chooses the id */
@@ -27,6 +31,8 @@ struct upgrade {
     enum pass pass;
     struct message hello;
     struct ask_args ask;
+    struct delayed_job retry;
+    unsigned n_retries;
 };
 
 static void on_answer(void *arg, struct ask_result *res);
@@ -104,6 +110,22 @@ static void ask_next(struct task *t)
         reply_problem(t->x, 503, "%s: %s", outcome(u), strerror(-err));
 }
 
+static void ask_again(struct delayed_job *job)
+{
+    struct upgrade *u = container_of(job, struct upgrade, retry);
+
+    u->ask.node++;
+    ask_next(&u->task);
+}
+
+/* True if a node that is not ready yet will be asked again. */
+static bool retries(struct upgrade *u, const struct ask_result *res)
+{
+    u->retry.fn = ask_again;
+    return res->err == -EAGAIN && u->n_retries++ < RETRIES_MAX &&
+           cluster_post_after(u->task.service->cluster, &u->retry, RETRY_MS);
+}
+
 static bool ends_pass(const struct upgrade *u)
 {
     for (unsigned i = 0; i < u->ask.node; i++)
@@ -143,6 +165,8 @@ static void on_answer(void *arg, struct ask_result *res)
 {
     struct upgrade *u = arg;
 
+    if (retries(u, res))
+        return;
     if (u->layout == cluster_layout(u->task.service->cluster) && !check_answer(u, res))
         return;
     if (res->err == 0 && ends_pass(u)) {
