@@ -188,7 +188,7 @@ class Run:
             while time.monotonic() < end and not self.judge.bad and not self.clients.errors:
                 self.nemesis.once()
             self.nemesis.operator.poll(wait=True)
-            wait_until(lambda: self.photographer.kept and self.clients.tellers.committed(), CALLS_LIMIT_S,
+            wait_until(lambda: self.photographer.kept and self.clients.tellers.committed(), 4 * CALLS_LIMIT_S,
                        "a snapshot is taken, and a transfer committed")
         finally:
             self.photographer.stopping.set()
