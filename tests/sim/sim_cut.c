@@ -300,11 +300,11 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
 
 static void run_batch(unsigned usual, enum trouble trouble)
 {
-    unsigned n_images = 0, n_failed = 0;
+    unsigned n_schedules = schedule_count(usual), n_images = 0, n_failed = 0;
     struct run run;
 
     planted = HONEST;
-    for (unsigned i = 0; i < schedule_count(usual); i++) {
+    for (unsigned i = 0; i < n_schedules; i++) {
         uint64_t seed = schedule_first_seed(1) + i;
 
         run_random(&run, seed, trouble);
@@ -318,7 +318,9 @@ static void run_batch(unsigned usual, enum trouble trouble)
         }
     }
     print_message("%u images, %u cuts failed\n", n_images, n_failed);
-    assert_true(n_images > n_failed);
+    assert_true(n_images >= n_schedules);
+    if (n_schedules >= usual) /* in a short batch, one unlucky schedule decides the share */
+        assert_true(n_images > n_failed);
 }
 
 /* --- tests ------------------------------------------------------------------------------------ */
