@@ -38,7 +38,10 @@ struct member {
     struct call *call;
     struct list link;
     struct timer deadline;
-    unsigned index; /* in its request */
+    unsigned index;        /* in its request */
+    struct span key;       /* borrowed from the call */
+    struct ballot version; /* of an ACCEPT; otherwise none */
+    bool has_value;        /* that ACCEPT needs nothing of an earlier one */
 };
 
 struct request {
@@ -301,16 +304,46 @@ static void request_send(struct request *rq)
 
 /* --- queues ----------------------------------------------------------------------------------- */
 
+static bool is_superseded(const struct member *m)
+{
+    for (struct list *at = m->link.next; at != &m->queue->members; at = at->next) {
+        const struct member *later = member_at(at);
+
+        if (later->has_value && span_eq(later->key, m->key) &&
+            ballot_cmp(later->version, m->version) > 0)
+            return true;
+    }
+    return false;
+}
+
+static void queue_take_superseded(struct queue *q, struct list *out)
+{
+    for (struct list *at = q->members.next, *next; at != &q->members; at = next) {
+        next = at->next;
+        if (member_at(at)->call->spare && is_superseded(member_at(at))) {
+            list_remove(at);
+            list_insert(out, at);
+        }
+    }
+}
+
 static void queue_flush(struct queue *q)
 {
+    struct list superseded;
     struct request *rq;
 
     timer_clear(&q->batcher->base, &q->flush);
+    list_init(&superseded);
+    queue_take_superseded(q, &superseded);
     while (!list_empty(&q->members) && (rq = request_new(q)) != NULL)
         request_send(rq);
     for (struct list *at = q->members.next, *next; at != &q->members; at = next) {
         next = at->next;
         inner_send(q->batcher, member_release(member_at(at)));
+    }
+    for (struct list *at = superseded.next, *next; at != &superseded; at = next) {
+        next = at->next;
+        member_end(member_at(at), -ECANCELED, NULL);
     }
 }
 
@@ -345,14 +378,19 @@ static struct queue *queue_for(struct batcher *b, unsigned node, enum batch_clas
     return b->queues[i];
 }
 
-static bool try_enqueue(struct batcher *b, struct call *c, enum batch_class kind)
+static bool try_enqueue(struct batcher *b, struct call *c, const struct message *msg)
 {
+    enum batch_class kind = batch_class_of(msg, call_len(c));
     struct queue *q = kind == BATCH_NEVER || b->stopped ? NULL : queue_for(b, c->node, kind);
     struct member *m = q == NULL ? NULL : malloc(sizeof(*m));
 
     if (m == NULL)
         return false;
-    *m = (struct member){.queue = q, .call = c, .deadline.fire = on_deadline};
+    *m = (struct member){.queue = q, .call = c, .deadline.fire = on_deadline, .key = msg->key};
+    if (kind == BATCH_ACCEPTS) {
+        m->version = msg->record.version;
+        m->has_value = !(msg->flags & MSG_SAME_VALUE);
+    }
     list_init(&m->link);
     timer_set(&b->base, &m->deadline, c->deadline_us);
     member_enqueue(m);
@@ -367,7 +405,7 @@ static void batcher_send(struct transport *t, struct call *c)
 
     if (message_decode(c->head, &m, &head_len) < 0 || m.kind == MSG_HELLO)
         b->opts.inner->ops->send(b->opts.inner, c);
-    else if (!try_enqueue(b, c, batch_class_of(&m, call_len(c))))
+    else if (!try_enqueue(b, c, &m))
         inner_send(b, c);
 }
 

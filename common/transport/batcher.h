@@ -8,7 +8,8 @@
  *
  * A spare message waits for another to share its request and its sync, but only until the queue's
  * previous request is BATCHER_SPARE_US old. A series of writes thus costs a sync at a majority.
- * A request of spare messages alone holds nothing back.
+ * A request of spare messages alone holds nothing back. A spare ACCEPT ends unsent, with
+ * -ECANCELED, if a later one in its queue replaces record and value: a node would sync for each.
  */
 #ifndef KVFS_COMMON_TRANSPORT_BATCHER_H
 #define KVFS_COMMON_TRANSPORT_BATCHER_H

@@ -36,8 +36,8 @@ struct call {
     /*
      * Called exactly once. If err is 0, answer holds the whole body of the node's answer, whatever
      * the HTTP status, and done() owns that reference. Otherwise answer is NULL, and err is one of
-     * those that transport_err_of_node() names, -ECANCELED (the transport is closing), -EACCES
-     * (status 401), or a lack of resources in this process.
+     * those that transport_err_of_node() names, -ECANCELED (the transport is closing, or a spare
+     * call was superseded), -EACCES (status 401), or a lack of resources in this process.
      */
     void (*done)(struct call *c, int err, struct blob *answer);
     /*

@@ -33,6 +33,7 @@ static struct {
     unsigned n_sent;
     uint64_t timeout_us;
     bool spare;
+    bool same_value; /* an ACCEPT keeps that of the counter before */
     struct store_ops ops;
     unsigned n_groups, n_grouped;
     struct got got;
@@ -102,8 +103,12 @@ static struct sent *send_value(enum message_kind kind, const char *key, uint64_t
     m.ballot = rig_ballot(counter);
     m.record = rig_record_for(counter, value, &sums);
     m.flags = kind == MSG_READ || kind == MSG_PREPARE ? MSG_WANT_VALUE : 0;
+    if (f.same_value) {
+        m.flags = MSG_SAME_VALUE;
+        m.pin = rig_ballot(counter - 1);
+    }
     message_encode(&s->bytes, &m);
-    if (kind == MSG_ACCEPT)
+    if (kind == MSG_ACCEPT && !f.same_value)
         buf_add_span(&s->bytes, value);
     buf_fini(&sums);
     (void)snprintf(s->key, sizeof(s->key), "%s", key);
@@ -216,6 +221,40 @@ static void a_request_of_spare_messages_holds_nothing_back(void **state)
     f.spare = false;
     send_key(MSG_ACCEPT, "awaited", 5);
     assert_int_equal(n_requests(), 2);
+}
+
+static void a_spare_accept_yields_to_a_later_value_of_its_key(void **state)
+{
+    (void)state;
+    f.spare = true;
+    send_key(MSG_ACCEPT, "a", 5);
+    send_key(MSG_ACCEPT, "b", 5);
+    send_key(MSG_ACCEPT, "a", 6);
+    f.spare = false;
+    send_key(MSG_ACCEPT, "a", 7);
+    assert_int_equal(serve(0), 200);
+    assert_int_equal(f.n_groups, 1);
+    assert_int_equal(f.n_grouped, 2);
+    assert_int_equal(f.sent[0].err, -ECANCELED);
+    assert_int_equal(f.sent[1].answer.kind, ANS_ACCEPTED);
+    assert_int_equal(f.sent[2].err, -ECANCELED);
+    assert_int_equal(f.sent[3].answer.kind, ANS_ACCEPTED);
+}
+
+static void an_accept_that_is_awaited_newer_or_built_on_is_sent(void **state)
+{
+    (void)state;
+    send_key(MSG_ACCEPT, "awaited", 5);
+    send_key(MSG_ACCEPT, "awaited", 6);
+    f.spare = true;
+    send_key(MSG_ACCEPT, "newer", 6);
+    send_key(MSG_ACCEPT, "newer", 5);
+    send_key(MSG_ACCEPT, "built on", 5);
+    f.same_value = true;
+    send_key(MSG_ACCEPT, "built on", 6);
+    serve(0);
+    for (unsigned i = 0; i < f.n_sent; i += 2)
+        assert_int_equal(f.sent[i].answer.kind, ANS_ACCEPTED);
 }
 
 static void each_message_has_its_own_deadline(void **state)
@@ -332,6 +371,8 @@ int main(void)
         TEST(a_stuck_request_holds_only_its_class_and_only_briefly),
         TEST(a_spare_message_waits_for_company_only_in_a_series),
         TEST(a_request_of_spare_messages_holds_nothing_back),
+        TEST(a_spare_accept_yields_to_a_later_value_of_its_key),
+        TEST(an_accept_that_is_awaited_newer_or_built_on_is_sent),
         TEST(each_message_has_its_own_deadline),
         TEST(each_accept_has_its_own_outcome),
         TEST(a_large_response_is_declined_before_anything_is_promised),
