@@ -47,17 +47,17 @@ struct held {
 };
 
 struct dir_handle {
-    struct list link;        /* fs->open_dirs */
-    struct inode *in;        /* constant; referenced */
-    struct span root;        /* constant; fs->subdir */
-    pid_t opener;            /* constant, as is opened_ns */
+    struct list link; /* fs->open_dirs */
+    struct inode *in; /* constant; referenced */
+    struct span root; /* constant; fs->subdir */
+    pid_t opener;     /* constant, as is opened_ns */
     int64_t opened_ns;
     int64_t mtime_ns, ctime_ns; /* that the opener sees; 0: none so far. Under fs->open_lock */
-    pthread_mutex_t lock;    /* all below */
-    struct buf prefix;       /* of the directory, as this listing knows it */
-    uint64_t began;          /* the inode table's clock when the listing began */
-    struct cache_mark mark; /* from before the first page was asked for */
-    uint64_t read_us;        /* when the last page was asked for */
+    pthread_mutex_t lock;       /* all below */
+    struct buf prefix;          /* of the directory, as this listing knows it */
+    uint64_t began;             /* the inode table's clock when the listing began */
+    struct cache_mark mark;     /* from before the first page was asked for */
+    uint64_t read_us;           /* when the last page was asked for */
     struct buf names;
     struct listed *entries;
     size_t n, cap;
@@ -718,13 +718,6 @@ static size_t window_end(const struct dir_handle *d, size_t n_files)
     return i;
 }
 
-/* A reservation also ends with its second. */
-static bool have_expired(int64_t prepared_ns, int64_t now_ns)
-{
-    return now_ns / NS_PER_S != prepared_ns / NS_PER_S ||
-           (now_ns - prepared_ns) / 1000 >= RESERVATION_US;
-}
-
 /* Like read-ahead: the window grows while the pattern holds, and is refilled when half is used. */
 static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char *name)
 {
@@ -737,7 +730,8 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
     if (i == d->n || strcmp(name_of(d, i), name) != 0)
         return;
     d->n_unlinked = ++i;
-    if (d->n_prepared < i || have_expired(d->prepared_ns, now_ns))
+    if (d->n_prepared < i ||
+        reservation_has_expired((uint64_t)d->prepared_ns / 1000, (uint64_t)now_ns / 1000))
         d->n_prepared = i;
     window = MIN(4 * i, AHEAD_MAX);
     if (d->n_prepared > window_end(d, window / 2))

@@ -29,6 +29,12 @@ static inline bool reservation_is_current(struct ballot b, uint64_t time_us)
     return ballot_time_us(b.counter) / 1000000 >= time_us / 1000000;
 }
 
+/* Estimates both limits from two readings of the wall clock, for a caller that prepares ahead. */
+static inline bool reservation_has_expired(uint64_t prepared_us, uint64_t now_us)
+{
+    return now_us / 1000000 != prepared_us / 1000000 || now_us - prepared_us >= RESERVATION_US;
+}
+
 struct key_history {
     uint64_t last_id; /* of the last write that is known to be stored; 0: none */
     bool repeated;    /* that was within RESERVATION_US */
