@@ -5,6 +5,7 @@ several did. Messages that are sent ahead are not awaited, and go out with only 
 import errno
 import os
 import pathlib
+import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
@@ -44,18 +45,31 @@ def filled(name):
     return top / name
 
 
-def cost_of_move(goal):
-    """Fills old/ and leaves it as new/. Timers add messages to a slow move, so it tries several."""
+def fill_tree(tree):
     for name in DIRS:
-        (top / "old" / name).mkdir(parents=True, exist_ok=True)
+        (tree / name).mkdir(parents=True, exist_ok=True)
         for file in FILES:
-            (top / "old" / name / file).write_bytes(b"contents")
-    costs, name = [], "old"
+            (tree / name / file).write_bytes(b"contents")
+    return tree
+
+
+def least(cost_of_try, goal):
+    """Timers add messages to slow work, so it is tried until it has been fast once."""
+    costs = []
     while len(costs) < 30 and min(costs, default=goal + 1) > goal:
-        old, name = name, f"try{len(costs)}"  # a name used again would have reservations
-        costs.append(messages(os.rename, top / old, top / name))
-    os.rename(top / name, top / "new")
+        costs.append(cost_of_try(len(costs)))
     return min(costs)
+
+
+def cost_of_move(goal):
+    """Each try takes a new name, since an old one would have reservations."""
+    fill_tree(top / "moved0")
+    return least(lambda i: messages(os.rename, top / f"moved{i}", top / f"moved{i + 1}"), goal)
+
+
+def cold_tree(name):
+    """A move leaves the keys without reservations, and their directories' times stored."""
+    return fill_tree(top / f"{name}.new").rename(top / name)
 
 
 def remove_like_rm(tree):
@@ -82,9 +96,14 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
         assert 3 * N_KEYS <= (cost := cost_of_move(5 * N_KEYS + 40)) <= 5 * N_KEYS + 40, cost
 
     with t.claim("rounds of rm -r: none to list a directory, 1 for each unlink, and 3 for rmdir"):
-        costs = remove_like_rm(top / "new")
+        costs = remove_like_rm(cold_tree("removed"))
         eq([min(column) for column in zip(*costs)], [0, 1, 1, 1, 3])
-        eq(os.listdir(top / "new"), [])
+        eq(os.listdir(top / "removed"), [])
+
+    with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 3 more a directory"):
+        goal = 1.5 * (2 * N_KEYS + 3 * len(DIRS))
+        cost = least(lambda i: messages(subprocess.check_call, ["rm", "-r", cold_tree(f"rm{i}")]), goal)
+        assert 2 * N_KEYS <= cost <= goal, cost
 
     with t.claim("rmdir leaves the marker alone if another client has just added a name"):
         for i in range(20):
