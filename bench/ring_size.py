@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 from sandbox import run
 from source_tree import GIT_COMMIT, UNTAR, pack_tree
@@ -13,6 +14,7 @@ from systems import fetch
 from trial import Trial
 
 SIZES = (3, 12, 24)
+N_REREADS = 15  # one pass takes a fraction of a second
 
 
 @dataclass(frozen=True)
@@ -62,13 +64,13 @@ def mounted_cluster(t: Trial, size: int) -> Iterator[Path]:
 def measure(t: Trial, mount: Path) -> Figures:
     (mount / "small").mkdir()
     count = t.sizes.files
-    for operation in ("create", "overwrite", "read", "read"):
-        load = t.load("fsbench", mount / "small", operation, 1, count)
-        count = load.count
+    for operation in ("create", "overwrite", "read"):
+        count = t.load("fsbench", mount / "small", operation, 1, count).count
+    rate = median(t.load("fsbench", mount / "small", "read", 1, count).rate for _ in range(N_REREADS))
     run("sh", "-c", UNTAR, cwd=mount)
     sent, began = metric(mount, "kvfs_peer_requests_total"), time.perf_counter()
     run("sh", "-c", GIT_COMMIT, cwd=mount)
-    return Figures(load.rate, time.perf_counter() - began, metric(mount, "kvfs_peer_requests_total") - sent)
+    return Figures(rate, time.perf_counter() - began, metric(mount, "kvfs_peer_requests_total") - sent)
 
 
 def ring_size(t: Trial) -> None:
