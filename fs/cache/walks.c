@@ -30,6 +30,7 @@ struct walk {
 struct walks {
     pthread_mutex_t lock; /* innermost */
     struct walk slots[N_SLOTS];
+    uint64_t retried_until_us[N_SLOTS]; /* by the hash of a key; a collision only costs lookups */
 };
 
 struct walks *walks_new(void)
@@ -83,6 +84,7 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
         walk->n_created -= walk->n_created > 0;
     }
     if (retrying) {
+        w->retried_until_us[hash_xxh3(key) % N_SLOTS] = walk->last_us + PAUSE_US;
         walk->n_repeats = walk->walking ? 0 : walk->n_repeats + 1;
         walk->retry = RETRY_LOOKED_UP;
         walk->retry_id = r->id;
@@ -143,12 +145,13 @@ bool walks_has_refused(struct walks *w, const struct caller *who)
     return has;
 }
 
-bool walks_is_retrying(struct walks *w, const struct caller *who, struct span key)
+bool walks_may_cache(struct walks *w, const struct caller *who, struct span key)
 {
-    bool is = is_retrying(lock_walk(w, who), key);
+    bool may = !is_retrying(lock_walk(w, who), key) &&
+               now_us() > w->retried_until_us[hash_xxh3(key) % N_SLOTS];
 
     pthread_mutex_unlock(&w->lock);
-    return is;
+    return may;
 }
 
 void walks_end(struct walks *w, const struct caller *who)

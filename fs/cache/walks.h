@@ -54,8 +54,11 @@ void walks_refused(struct walks *w, const struct caller *who, uint64_t id);
 enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id);
 /* True if the thread is in a second try, whose names the kernel has just looked up. */
 bool walks_has_refused(struct walks *w, const struct caller *who);
-/* True if the thread's next LOOKUP, of this key, is part of a retry. */
-bool walks_is_retrying(struct walks *w, const struct caller *who, struct span key);
+/*
+ * True if a reply to the thread may let the kernel cache the name of this key. Not while any
+ * thread counts as retrying it: without a LOOKUP, that thread's next call would pass for the retry.
+ */
+bool walks_may_cache(struct walks *w, const struct caller *who, struct span key);
 /* Notes that the system call has ended without a refusal. */
 void walks_end(struct walks *w, const struct caller *who);
 

@@ -47,12 +47,13 @@ static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int f
     err = file_get(fs, in, &h->file);
     if (err == 0)
         err = made != NULL ? file_create(fs, who, h, made->arrival) : file_open(fs, who, h);
+    if (err != -ESTALE && err != -ENOENT) /* after these the kernel may try again */
+        walks_end(fs->walks, who);
     if (err < 0) {
         file_put(fs, h->file);
         free(h);
         return err;
     }
-    walks_end(fs->walks, who);
     pthread_mutex_lock(&fs->open_lock);
     list_insert(&fs->open_files, &h->link);
     pthread_mutex_unlock(&fs->open_lock);

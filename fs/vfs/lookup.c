@@ -43,8 +43,9 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
     fs_show(fs, who, in, &out->st);
     inode_vouch(fs->inodes, in, terms->use, who->pid, terms->until_us);
     out->id = in->id;
-    out->name_s =
-        terms->caches_name ? kernel_grant_name(fs->inodes, in, terms->mark, found->source) : 0;
+    out->name_s = 0;
+    if (terms->caches_name && (found->kind == INODE_DIR || walks_may_cache(fs->walks, who, key)))
+        out->name_s = kernel_grant_name(fs->inodes, in, terms->mark, found->source);
     inode_put(fs->inodes, in);
     return 0;
 }
@@ -171,10 +172,7 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     if (home.len > 0)
         r.mark.epoch = 0; /* it does not cover the home */
     terms.until_us = core_now_us() + NEXT_CALL_US;
-    /* If a retry's name stays uncached, no later system call can be mistaken for that retry. */
-    terms.caches_name =
-        name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir) &&
-        (r.found.kind == INODE_DIR || !walks_is_retrying(fs->walks, who, buf_span(&n->file)));
+    terms.caches_name = name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);
     if (err == 0) {

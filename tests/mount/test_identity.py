@@ -3,6 +3,7 @@ import ctypes
 import os
 import pathlib
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, need_root, soon, wait_feed
@@ -31,6 +32,11 @@ def make(name, data, over_http):
         c.http("PUT", f"/kv/{name}", data)
     else:
         (n / name).write_bytes(data)
+
+
+def replace(name, data):
+    (n / "next").write_bytes(data)
+    os.rename(n / "next", n / name)
 
 
 def fallocate(fd, mode):
@@ -117,6 +123,14 @@ with Claims() as t, Cluster(base_port=23710, fsync="never") as c:
             os.write(fd, b"secret")
         (n / "alice/f").write_bytes(b"root's")
         eq((failure(os.close, fd), (m / "alice/f").read_bytes()), ("ESTALE", b"root's"))
+
+    with t.claim("an open does not pass for the second try of the call before it"), ThreadPoolExecutor(1) as other:
+        for i in range(100):  # each call races with the revocation of the name
+            replace("retried", b"old")
+            os.chmod(m / "retried", 0o644)
+            with other.submit(open, m / "retried", "rb").result():
+                replace("retried", b"new")
+                eq((m / "retried").read_bytes(), b"new", f"round {i}")
 
     with t.claim("an open obeys a mode that another mount has just set, and a sticky directory protects a new file"):
         os.mkdir(m / "sticky")

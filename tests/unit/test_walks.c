@@ -56,6 +56,20 @@ static void a_second_refusal_ends_the_call(void **state)
     assert_int_equal(walks_retry(walks, &who, 3), RETRY_NONE);
 }
 
+static void no_thread_caches_a_name_that_another_has_retried(void **state)
+{
+    struct caller other = {.pid = 8, .begun_us = who.begun_us};
+
+    (void)state;
+    look_up("f", 2);
+    assert_true(walks_may_cache(walks, &other, span_str("f")));
+    walks_refused(walks, &who, 2);
+    assert_false(walks_may_cache(walks, &who, span_str("f")));
+    look_up("f", 3);
+    assert_false(walks_may_cache(walks, &other, span_str("f")));
+    assert_true(walks_may_cache(walks, &other, span_str("g")));
+}
+
 static void a_much_later_request_is_a_new_call(void **state)
 {
     (void)state;
@@ -71,6 +85,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_retry_may_look_its_name_up_more_than_once),
         TEST(a_second_refusal_ends_the_call),
+        TEST(no_thread_caches_a_name_that_another_has_retried),
         TEST(a_much_later_request_is_a_new_call),
     };
 
