@@ -27,7 +27,9 @@ struct pull_opts {
     void (*on_interrupted)(void *arg, unsigned node, const struct err *why);
     void *arg;
 
-    const struct census *census; /* for a recovery */
+    /* For a recovery: */
+    const struct census *census;
+    uint64_t start_floor; /* the peers' as it began; a version above it is of a later write */
 
     /* For catching up: */
     struct span buckets; /* as in struct message */

@@ -111,6 +111,23 @@ static bool is_suspect(const struct pull_opts *o, const struct listed_key *k)
            !opts->accept_data_loss && peers_needed(o, o->layout->ring, k->key) > 0;
 }
 
+static bool peers_are_majority(const struct ring *ring, const struct listed_key *k,
+                               const struct entry *like)
+{
+    return ring == NULL || count_replicas(ring, k, k->n_peers, like) >= ring_majority(ring);
+}
+
+/*
+ * True for a missing key that was written during the recovery, and chosen without this node. It is left to
+ * catching up: new keys may come faster than they are copied, and the recovery would never end.
+ */
+static bool is_new(const struct pull_opts *o, const struct listed_key *k, const struct entry *top)
+{
+    return k->entries[k->n_peers].key.len == 0 && top->version.counter > o->start_floor &&
+           peers_are_majority(o->layout->ring, k, top) &&
+           peers_are_majority(o->layout->next, k, top);
+}
+
 static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_key *k)
 {
     const struct ring *ring = o->layout->ring;
@@ -118,7 +135,7 @@ static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_
     unsigned best = newest_source(k), needed = peers_needed(o, ring, k->key);
     struct key_plan plan;
 
-    if (best == NO_SOURCE)
+    if (best == NO_SOURCE || is_new(o, k, &k->entries[best]))
         return keep;
     top = &k->entries[best];
     if (needed > 0 && !is_damaged(top) && count_replicas(ring, k, k->n_peers, top) >= needed) {

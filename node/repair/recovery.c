@@ -240,6 +240,7 @@ static void recovery_copy(struct recovery *rc)
         .on_interrupted = on_source_failed,
         .arg = rc,
         .census = &rc->census,
+        .start_floor = rc->census.floor,
     };
     unsigned n_sources;
 

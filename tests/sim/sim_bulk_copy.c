@@ -106,14 +106,20 @@ static void on_proposed(void *arg, struct layout_result *res)
     assert_int_equal(res->err, 0);
 }
 
-/* The proposer tells no node of its layout. Returns as MOVING begins. */
-static void begin_move(struct sim_change *change)
+/* The proposer tells no node of its layout. */
+static void propose(struct sim_change *change)
 {
     struct layout *next = sim_change_apply(sim, change);
 
     assert_non_null(next);
     assert_non_null(client_propose(user->client, next, on_proposed, NULL));
     layout_free(next);
+}
+
+/* Returns as MOVING begins. */
+static void begin_move(struct sim_change *change)
+{
+    propose(change);
     RUN_UNTIL(sim->layout->phase == LAYOUT_MOVING);
 }
 
@@ -256,6 +262,54 @@ static void a_node_that_every_quorum_needs_recovers_a_key_without_a_majority(voi
     assert_placed();
 }
 
+static struct span log_key(unsigned i)
+{
+    static char key[16];
+
+    (void)snprintf(key, sizeof(key), "log-%05u", i);
+    return span_str(key);
+}
+
+static void write_log_key(unsigned i)
+{
+    struct write_args args = {.key = log_key(i), .edit = edit, .ctx = &versions[0]};
+    struct ballot version;
+
+    n_pending++;
+    assert_non_null(client_write(user->client, &args, on_written, &version));
+    RUN_UNTIL(n_pending == 0);
+}
+
+static bool has_log_key(unsigned node, unsigned i)
+{
+    return !ballot_is_none(sim_disk_version(sim->nodes[node].disk, log_key(i)));
+}
+
+/* A series of snapshots makes such keys too. */
+static void a_recovery_ends_although_ascending_keys_come_faster_than_it_copies(void **state)
+{
+    const unsigned n_old = 1500; /* more than a page of the pull's listing */
+    uint64_t rate = 100000;
+    unsigned n = 0;
+
+    (void)state;
+    start_empty(3, 3);
+    while (n < n_old)
+        write_log_key(n++);
+    propose(&(struct sim_change){.change.copy_rate = &rate});
+    sim_run(sim, 10 * SECOND_US);
+    wipe(2);
+    RUN_UNTIL(has_log_key(2, 0));
+    while (sim_node_recovering(&sim->nodes[2])) {
+        assert_in_range(n, 0, 10 * n_old);
+        write_log_key(n++);
+    }
+    for (unsigned i = 0; i < n_old; i++)
+        assert_true(has_log_key(2, i));
+    for (unsigned i = n_old; i < n; i++)
+        RUN_UNTIL(has_log_key(2, i));
+}
+
 static void a_move_waits_for_a_damaged_key_and_names_it(void **state)
 {
     (void)state;
@@ -359,6 +413,7 @@ int main(void)
         TEST(a_move_survives_its_driver_but_cleanup_waits_for_it),
         TEST(a_new_owner_loses_its_disk_during_a_slow_move),
         TEST(a_node_that_every_quorum_needs_recovers_a_key_without_a_majority),
+        TEST(a_recovery_ends_although_ascending_keys_come_faster_than_it_copies),
         TEST(a_move_waits_for_a_damaged_key_and_names_it),
         TEST(a_move_waits_for_a_full_disk_and_says_so),
         TEST(a_node_catches_up_without_changing_versions),
