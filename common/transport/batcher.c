@@ -316,34 +316,26 @@ static bool is_superseded(const struct member *m)
     return false;
 }
 
-static void queue_take_superseded(struct queue *q, struct list *out)
+static void queue_drop_superseded(struct queue *q)
 {
     for (struct list *at = q->members.next, *next; at != &q->members; at = next) {
         next = at->next;
-        if (member_at(at)->call->spare && is_superseded(member_at(at))) {
-            list_remove(at);
-            list_insert(out, at);
-        }
+        if (member_at(at)->call->spare && is_superseded(member_at(at)))
+            member_end(member_at(at), -ECANCELED, NULL);
     }
 }
 
 static void queue_flush(struct queue *q)
 {
-    struct list superseded;
     struct request *rq;
 
+    queue_drop_superseded(q); /* first, since its callbacks may queue more */
     timer_clear(&q->batcher->base, &q->flush);
-    list_init(&superseded);
-    queue_take_superseded(q, &superseded);
     while (!list_empty(&q->members) && (rq = request_new(q)) != NULL)
         request_send(rq);
     for (struct list *at = q->members.next, *next; at != &q->members; at = next) {
         next = at->next;
         inner_send(q->batcher, member_release(member_at(at)));
-    }
-    for (struct list *at = superseded.next, *next; at != &superseded; at = next) {
-        next = at->next;
-        member_end(member_at(at), -ECANCELED, NULL);
     }
 }
 
