@@ -132,6 +132,8 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
     p->opts.counts->copied.keys_found++;
     p->opts.counts->copied.bytes_found += plan->n_bytes;
     throttle_charge_key(&p->throttle);
+    if (throttle_is_ahead(&p->throttle))
+        pull_wake(p); /* to set its timer */
     return 0;
 }
 
@@ -244,7 +246,7 @@ static void step(struct timer *t)
     int err = -EAGAIN;
 
     throttle_update(&p->throttle);
-    if (p->state == PULL_LISTING && p->throttle.next_us > repair_now_us(part))
+    if (p->state == PULL_LISTING && throttle_is_ahead(&p->throttle))
         repair_timer_set(part, t, p->throttle.next_us);
     else if (p->state == PULL_LISTING)
         err = take_keys(p);

@@ -118,8 +118,8 @@ static bool peers_are_majority(const struct ring *ring, const struct listed_key 
 }
 
 /*
- * True for a missing key that was written during the recovery, and chosen without this node. It is left to
- * catching up: new keys may come faster than they are copied, and the recovery would never end.
+ * True for a missing key that was written during the recovery, and chosen without this node. It is
+ * left to catching up: if new keys came faster than they are copied, the recovery would never end.
  */
 static bool is_new(const struct pull_opts *o, const struct listed_key *k, const struct entry *top)
 {

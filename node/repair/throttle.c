@@ -3,7 +3,8 @@
 
 #define WINDOW_KEYS 256U
 #define WINDOW_BYTES (8U << 20) /* a tree counts as 1 MiB, and holds up to 4 MiB at a time */
-#define WINDOWS_PER_S 100U      /* under a rate, a window holds this fraction of a second */
+/* Under a rate, a window holds this fraction of a second: more than a busy node takes for a key. */
+#define WINDOWS_PER_S 4U
 #define RECORD_COST 256U
 #define YIELD_BYTES_PER_S (16U << 20)
 #define YIELD_KEYS_PER_S 2000U
@@ -24,10 +25,17 @@ void throttle_update(struct throttle *t)
     t->key_cost = yields ? YIELD_BYTES_PER_S / YIELD_KEYS_PER_S : RECORD_COST;
 }
 
+bool throttle_is_ahead(const struct throttle *t)
+{
+    return t->next_us > repair_now_us(t->part);
+}
+
 bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_bytes)
 {
     if (n_keys == 0)
         return true;
+    if (throttle_is_ahead(t))
+        return false;
     if (t->rate > 0 && n_bytes + n_keys * t->key_cost > t->rate / WINDOWS_PER_S)
         return false;
     return n_keys < WINDOW_KEYS && n_bytes <= WINDOW_BYTES;

@@ -14,6 +14,7 @@ struct throttle {
 
 /* Takes the layout's copy_rate, or else a low rate while any node is busy with clients. */
 void throttle_update(struct throttle *t);
+bool throttle_is_ahead(const struct throttle *t); /* of its rate, until next_us */
 /* True if a key may join n_keys others in flight, making n_bytes in all. The first always may. */
 bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_bytes);
 void throttle_charge_key(struct throttle *t);
