@@ -741,7 +741,7 @@ static int start_anew(struct node *n, char **argv, const char *why)
 /* True if repairing single keys cannot help any more. */
 static bool store_is_damaged(const struct node *n, struct err *why)
 {
-    struct store *store = n->service.store;
+    struct store *store = n->backing.store;
 
     if (store == NULL)
         return false;
@@ -753,6 +753,20 @@ static bool store_is_damaged(const struct node *n, struct err *why)
     return true;
 }
 
+/* Ends after a failure, unless damage that the store has found meanwhile may have caused it. */
+static int give_up(struct node *n, char **argv, int ret, const struct err *err)
+{
+    struct err why;
+
+    if (n->damaged)
+        return start_anew(n, argv, err->msg);
+    if (ret != -ECANCELED && !n->opts.reinstate && store_is_damaged(n, &why) && !has_only_copy(n))
+        return start_anew(n, argv, why.msg);
+    fprintf(stderr, "kvnode: %s\n", err->msg);
+    node_stop(n);
+    return ret == -ECANCELED ? 0 : 1;
+}
+
 /* Serves until a signal ends the node. Returns the exit code. */
 static int serve(struct node *n, char **argv, const sigset_t *signals)
 {
@@ -760,11 +774,10 @@ static int serve(struct node *n, char **argv, const sigset_t *signals)
     int sig;
 
     for (;;) {
-        if (follow_layout(n, &why) < 0) {
-            fprintf(stderr, "kvnode: %s\n", why.msg);
-            node_stop(n);
-            return 1;
-        }
+        int r = follow_layout(n, &why);
+
+        if (r < 0)
+            return give_up(n, argv, r, &why);
         if (sigwait(signals, &sig) != 0)
             sig = SIGTERM;
         if (sig != SIGUSR1)
@@ -815,13 +828,8 @@ int main(int argc, char **argv)
     process_block_signals(&signals);
     signal(SIGXFSZ, SIG_IGN); /* a write beyond the file size limit must fail, not kill the node */
     r = node_start(&n, &err);
-    if (r != 0) {
-        if (n.damaged)
-            return start_anew(&n, argv, err.msg);
-        fprintf(stderr, "kvnode: %s\n", err.msg);
-        node_stop(&n);
-        return r == -ECANCELED ? 0 : 1;
-    }
+    if (r != 0)
+        return give_up(&n, argv, r, &err);
     process_notify("READY=1");
     return serve(&n, argv, &signals);
 }

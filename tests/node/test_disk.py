@@ -18,6 +18,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from disks import BUILD, ShimCluster  # noqa: E402
+from elastic import run  # noqa: E402
 from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
 
 POWER = BUILD / "tests/test_power"
@@ -121,6 +122,22 @@ def senseless_store(t):
         (aside,) = c.data_dir(1).glob("damaged-*")
         assert "floor" in (aside / "REASON").read_text()
         eq(c.http("PUT", "/kv/k", b"v").status, 201)
+
+
+def damage_at_start(t):
+    """Each start makes a table of the log. The fourth begins a compaction, whose failure stops all writes."""
+    with Cluster(base_port=20290) as c, t.claim("a store whose damage keeps the node from starting is set aside"):
+        run(c, "ring", "set", "copy_rate=100M")  # from then on every start stores the layout
+        for n_tables in range(4):
+            for i in range(100):
+                assert c.http("PUT", f"/kv/k{i}", value_of(i)).status in (200, 201)
+            eq(c.stop(2), [0])
+            if n_tables == 3:
+                assert flip_tables(c, 2) > 50
+            c.start(2, wait=n_tables < 3)
+        wait_until(lambda: "store-set-aside" in c.log(2) or c.procs[2].poll(), 30, "node-2 notices the damage")
+        c.wait_ready(2)
+        eq(c.replica(2, "k7")[2], value_of(7))
 
 
 def spent_option(t):
@@ -392,6 +409,7 @@ with Claims() as t:
     print(f"# seed {SEED}", flush=True)
     damage_under_a_running_node(t)
     senseless_store(t)
+    damage_at_start(t)
     spent_option(t)
     failing_calls(t)
     the_only_copy(t)
