@@ -47,17 +47,17 @@ struct held {
 };
 
 struct dir_handle {
-    struct list link; /* fs->open_dirs */
-    struct inode *in; /* constant; referenced */
-    struct span root; /* constant; fs->subdir */
-    pid_t opener;     /* constant, as is opened_ns */
+    struct list link;        /* fs->open_dirs */
+    struct inode *in;        /* constant; referenced */
+    struct span root;        /* constant; fs->subdir */
+    pid_t opener;            /* constant, as is opened_ns */
     int64_t opened_ns;
     int64_t mtime_ns, ctime_ns; /* that the opener sees; 0: none so far. Under fs->open_lock */
-    pthread_mutex_t lock;       /* all below */
-    struct buf prefix;          /* of the directory, as this listing knows it */
-    uint64_t began;             /* the inode table's clock when the listing began */
-    struct cache_mark mark;     /* from before the first page was asked for */
-    uint64_t read_us;           /* when the last page was asked for */
+    pthread_mutex_t lock;    /* all below */
+    struct buf prefix;       /* of the directory, as this listing knows it */
+    uint64_t began;          /* the inode table's clock when the listing began */
+    struct cache_mark mark; /* from before the first page was asked for */
+    uint64_t read_us;        /* when the last page was asked for */
     struct buf names;
     struct listed *entries;
     size_t n, cap;
