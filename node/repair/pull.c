@@ -8,6 +8,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "node/repair/key_filter.h"
 #include "node/repair/pull_plan.h"
 #include "node/repair/throttle.h"
 
@@ -15,12 +16,17 @@
 
 enum pull_state { PULL_IDLE, PULL_LISTING, PULL_DRAINING, PULL_CLOSED };
 
+/* A recovery lists twice. Versions cannot tell which keys are new, since clocks may be wrong. */
+enum pull_pass { PASS_NOTE, PASS_COPY };
+
 struct pull {
     struct pull_opts opts;
     enum pull_state state;
     struct timer timer; /* the next step */
     struct throttle throttle;
 
+    enum pull_pass pass;
+    struct key_filter *noted; /* owned; NULL unless it is a recovery */
     struct key_merge *merge;
     struct merged_key next; /* taken from the merge, but not begun */
     bool has_next;
@@ -42,6 +48,7 @@ void pull_wake(struct pull *p)
 static void pull_free(struct pull *p)
 {
     buf_fini(&p->position);
+    free(p->noted);
     free(p);
 }
 
@@ -191,9 +198,15 @@ static void end_listing(struct pull *p, enum pull_state state)
 /* Deals with p->next. Returns as start_rescue(). */
 static int take_key(struct pull *p)
 {
-    struct listed_key listed = {p->next.key, p->next.entries, p->sources, p->n_peers};
-    struct key_plan plan = pull_plan(&p->opts, &listed);
+    bool is_new = p->noted != NULL && !key_filter_may_have(p->noted, p->next.key);
+    struct listed_key listed = {p->next.key, p->next.entries, p->sources, p->n_peers, is_new};
+    struct key_plan plan;
 
+    if (p->pass == PASS_NOTE) {
+        key_filter_add(p->noted, listed.key);
+        return 0;
+    }
+    plan = pull_plan(&p->opts, &listed);
     if (plan.action == KEY_COPY)
         return start_rescue(p, &plan);
     if (plan.action == KEY_UNDECIDED)
@@ -221,6 +234,18 @@ static int take_keys(struct pull *p)
         }
     }
     return err;
+}
+
+static void end_pass(struct pull *p)
+{
+    if (p->pass == PASS_COPY) {
+        end_listing(p, PULL_DRAINING);
+        return;
+    }
+    end_listing(p, PULL_LISTING);
+    p->pass = PASS_COPY;
+    buf_clear(&p->position);
+    pull_wake(p);
 }
 
 static void interrupt(struct pull *p, int err)
@@ -252,7 +277,7 @@ static void step(struct timer *t)
         err = take_keys(p);
     part->changed(part->arg);
     if (err == 0)
-        end_listing(p, PULL_DRAINING);
+        end_pass(p);
     if (err < 0 && err != -EAGAIN)
         interrupt(p, err);
     else if (p->state == PULL_DRAINING && p->n_rescues == 0)
@@ -281,6 +306,11 @@ int pull_new(const struct pull_opts *opts, struct pull **out)
 
     if (p == NULL)
         return -ENOMEM;
+    p->pass = opts->purpose == COPY_RECOVERY ? PASS_NOTE : PASS_COPY;
+    if (p->pass == PASS_NOTE && (p->noted = key_filter_new(opts->n_expected)) == NULL) {
+        free(p);
+        return -ENOMEM;
+    }
     p->opts = *opts;
     p->timer.fire = step;
     p->throttle = (struct throttle){.part = opts->part, .layout = opts->layout};

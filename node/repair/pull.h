@@ -29,7 +29,7 @@ struct pull_opts {
 
     /* For a recovery: */
     const struct census *census;
-    uint64_t start_floor; /* the peers' as it began; a version above it is of a later write */
+    uint64_t n_expected; /* keys; an estimate */
 
     /* For catching up: */
     struct span buckets; /* as in struct message */

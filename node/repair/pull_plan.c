@@ -118,12 +118,12 @@ static bool peers_are_majority(const struct ring *ring, const struct listed_key 
 }
 
 /*
- * True for a missing key that was written during the recovery, and chosen without this node. It is
- * left to catching up: if new keys came faster than they are copied, the recovery would never end.
+ * A new key that was chosen without this node is left to catching up: if new keys came faster than
+ * they are copied, the recovery would never end.
  */
-static bool is_new(const struct pull_opts *o, const struct listed_key *k, const struct entry *top)
+static bool can_wait(const struct pull_opts *o, const struct listed_key *k, const struct entry *top)
 {
-    return k->entries[k->n_peers].key.len == 0 && top->version.counter > o->start_floor &&
+    return k->is_new && k->entries[k->n_peers].key.len == 0 &&
            peers_are_majority(o->layout->ring, k, top) &&
            peers_are_majority(o->layout->next, k, top);
 }
@@ -135,7 +135,7 @@ static struct key_plan plan_copy(const struct pull_opts *o, const struct listed_
     unsigned best = newest_source(k), needed = peers_needed(o, ring, k->key);
     struct key_plan plan;
 
-    if (best == NO_SOURCE || is_new(o, k, &k->entries[best]))
+    if (best == NO_SOURCE || can_wait(o, k, &k->entries[best]))
         return keep;
     top = &k->entries[best];
     if (needed > 0 && !is_damaged(top) && count_replicas(ring, k, k->n_peers, top) >= needed) {

@@ -12,6 +12,7 @@ struct listed_key {
     const struct entry *entries; /* by source: n_peers of them, then this node's */
     const struct key_source *sources;
     unsigned n_peers;
+    bool is_new; /* it was created after a recovery's first listing */
 };
 
 enum key_action { KEY_KEEP, KEY_COPY, KEY_UNDECIDED };

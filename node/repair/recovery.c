@@ -240,10 +240,10 @@ static void recovery_copy(struct recovery *rc)
         .on_interrupted = on_source_failed,
         .arg = rc,
         .census = &rc->census,
-        .start_floor = rc->census.floor,
     };
     unsigned n_sources;
 
+    opts.n_expected = expect_keys(rc, &n_sources);
     if (rc->pull == NULL && pull_new(&opts, &rc->pull) < 0) {
         tell_failure(rc, "cannot begin to copy", -ENOMEM);
         return;
@@ -251,7 +251,7 @@ static void recovery_copy(struct recovery *rc)
     rc->phase = COPYING;
     rc->waits = false;
     rc->waits_for[0] = '\0';
-    rc->n_expected = expect_keys(rc, &n_sources);
+    rc->n_expected = opts.n_expected;
     log_event(LOG_LEVEL_INFO, "recovery-copies", "from=%u keys=%" PRIu64, n_sources,
               rc->n_expected);
     pull_from(rc->pull, is_source);

@@ -285,6 +285,14 @@ static bool has_log_key(unsigned node, unsigned i)
     return !ballot_is_none(sim_disk_version(sim->nodes[node].disk, log_key(i)));
 }
 
+/* Versions then rise by a few counts a write, and stay below the nodes' floors. */
+static void turn_clocks_back(uint64_t us)
+{
+    for (unsigned i = 0; i < sim->opts.n_nodes; i++)
+        sim->nodes[i].clock.wall_base -= us;
+    user->clock.wall_base -= us;
+}
+
 /* A series of snapshots makes such keys too. */
 static void a_recovery_ends_although_ascending_keys_come_faster_than_it_copies(void **state)
 {
@@ -297,6 +305,7 @@ static void a_recovery_ends_although_ascending_keys_come_faster_than_it_copies(v
     while (n < n_old)
         write_log_key(n++);
     propose(&(struct sim_change){.change.copy_rate = &rate});
+    turn_clocks_back(250 * SECOND_US);
     sim_run(sim, 10 * SECOND_US);
     wipe(2);
     RUN_UNTIL(has_log_key(2, 0));
