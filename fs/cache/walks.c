@@ -13,8 +13,18 @@
 #define STREAK_MAX 5u
 #define REPEATS_MAX 3u /* one walk may check a cached name, look it up, and check it again */
 
+/*
+ * A pause or a failure ends the belief in a second try, although the kernel may go on with it. So
+ * this outlasts both, and tells which refusal may be a second one.
+ */
+struct doubt {
+    bool was_refused;  /* since its last open */
+    uint64_t found_id; /* by its last lookup since that refusal */
+};
+
 struct walk {
     pid_t thread;
+    struct doubt doubt;
     uint64_t last_us;  /* of its last lookup or refusal */
     uint64_t key_hash; /* of `lookup`; 0: it was taken */
     struct lookup_result lookup;
@@ -59,8 +69,10 @@ static struct walk *lock_walk(struct walks *w, const struct caller *who)
     struct walk *walk = &w->slots[(unsigned)who->pid % N_SLOTS];
 
     pthread_mutex_lock(&w->lock);
-    if (walk->thread != who->pid || who->begun_us > walk->last_us + PAUSE_US)
+    if (walk->thread != who->pid)
         *walk = (struct walk){.thread = who->pid};
+    else if (who->begun_us > walk->last_us + PAUSE_US)
+        *walk = (struct walk){.thread = who->pid, .doubt = walk->doubt};
     return walk;
 }
 
@@ -79,6 +91,7 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
     walk->last_us = now_us();
     walk->key_hash = r->is_recalled ? 0 : hash_xxh3(key);
     walk->lookup = *r;
+    walk->doubt.found_id = walk->doubt.was_refused ? r->id : 0;
     if (r->id != 0 && r->found.kind == INODE_FILE) {
         walk->found_id = r->is_cached ? 0 : r->id;
         walk->n_created -= walk->n_created > 0;
@@ -122,7 +135,13 @@ void walks_refused(struct walks *w, const struct caller *who, uint64_t id)
 
     walk->last_us = now_us();
     /* A second refusal ends the system call, so the next call on this inode is a first try. */
-    walk->retry = walk->retry != RETRY_NONE && walk->retry_id == id ? RETRY_NONE : RETRY_SAME;
+    if (walk->retry != RETRY_NONE && walk->retry_id == id)
+        walk->retry = RETRY_NONE;
+    else if (who->pid == 0 || (id != 0 && walk->doubt.found_id == id))
+        walk->retry = RETRY_UNSURE;
+    else
+        walk->retry = RETRY_SAME;
+    walk->doubt = (struct doubt){.was_refused = true};
     walk->retry_id = id;
     walk->walking = true;
     pthread_mutex_unlock(&w->lock);
@@ -160,6 +179,14 @@ void walks_end(struct walks *w, const struct caller *who)
 
     walk->retry = RETRY_NONE;
     walk->walking = false;
+    walk->doubt = (struct doubt){0};
+    pthread_mutex_unlock(&w->lock);
+}
+
+/* `walking` stays: if the check of a cached name fails, the kernel looks the name up once more. */
+void walks_failed(struct walks *w, const struct caller *who)
+{
+    lock_walk(w, who)->retry = RETRY_NONE;
     pthread_mutex_unlock(&w->lock);
 }
 

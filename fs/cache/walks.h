@@ -45,6 +45,7 @@ bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id);
 enum retry {
     RETRY_NONE,
     RETRY_SAME,      /* on the refused inode, without a lookup: the path is /proc/PID/fd/N */
+    RETRY_UNSURE,    /* the same, or a new call by a cached name: the refusal may be another's */
     RETRY_LOOKED_UP, /* on the inode that the retry's last lookup has found */
     RETRY_EARLIER,   /* a lookup has followed that one, as that of a rename's target does */
 };
@@ -61,6 +62,8 @@ bool walks_has_refused(struct walks *w, const struct caller *who);
 bool walks_may_cache(struct walks *w, const struct caller *who, struct span key);
 /* Notes that the system call has ended without a refusal. */
 void walks_end(struct walks *w, const struct caller *who);
+/* Notes that a request has failed, which may have ended the system call. */
+void walks_failed(struct walks *w, const struct caller *who);
 
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);

@@ -50,8 +50,7 @@ static enum route choose_route(struct fs *fs, struct caller *who, struct inode *
         return ROUTE_SUCCESSOR;
     if (reach == REACH_NAME)
         return ROUTE_REFUSED;
-    /* Among callers without a pid, the refusal may have been another one's. */
-    if (retry == RETRY_LOOKED_UP || (retry == RETRY_SAME && (who->pid != 0 || !has_name)))
+    if (retry == RETRY_LOOKED_UP || retry == RETRY_SAME || (retry == RETRY_UNSURE && !has_name))
         return ROUTE_FILE;
     if (reach == REACH_OPEN)
         return ROUTE_REFUSED;

@@ -76,6 +76,8 @@ bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
               struct fs_entry *out);
 void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup);
+/* Call it before any request is answered with an error, which may end the caller's system call. */
+void fs_request_failed(struct fs *fs, const struct caller *who, int err);
 /* h: the open file through which the program asks, or NULL. */
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out);
 /*

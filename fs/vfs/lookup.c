@@ -181,8 +181,6 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     }
     if (err == 0 || err == -ENOENT)
         walks_looked_up(fs->walks, who, buf_span(&n->file), &r);
-    else if (err != -EAGAIN)
-        walks_end(fs->walks, who);
     buf_fini(&home);
     return err;
 }
@@ -237,6 +235,13 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     }
     inode_put(fs->inodes, dir);
     return err;
+}
+
+void fs_request_failed(struct fs *fs, const struct caller *who, int err)
+{
+    /* These are steps of a path walk: a refusal, a free name, and a file without an ACL. */
+    if (err != -ESTALE && err != -ENOENT && err != -ENODATA)
+        walks_failed(fs->walks, who);
 }
 
 void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup)
