@@ -38,7 +38,7 @@ static void store_next_key(struct redating *r)
 
     (void)cursor_bytes(&c, r->keys_done_len);
     args.key = cursor_bytes16(&c);
-    r->n_stored += cluster_settle(r->cluster, &args, NULL, &res) == 0;
+    r->n_stored += cluster_settle(r->cluster, &args, r->waiter, &res) == 0;
     write_result_fini(&res);
     r->keys_done_len = r->keys.len - cursor_left(&c);
     if (cursor_left(&c) == 0)

@@ -8,10 +8,11 @@
 #include "common/cluster/cluster.h"
 #include "node/replica/replica.h"
 
-/* The caller sets the first two, which are borrowed, and zeroes the rest. */
+/* The caller sets the first three, which are borrowed, and zeroes the rest. */
 struct redating {
     struct replica *replica;
     struct cluster *cluster;
+    struct waiter *waiter;      /* interrupts a step */
     uint64_t era;               /* what the passes are for: its first counter */
     uint32_t epoch;             /* likewise; another ring gives the node other keys */
     unsigned n_passes;          /* still to do */

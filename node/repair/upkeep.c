@@ -253,7 +253,9 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
         return -ENOMEM;
     up->opts = *opts;
     up->moves = move_watch_new();
-    if (up->moves == NULL || waiter_new(&up->expiring) < 0) {
+    if (up->moves == NULL || waiter_new(&up->expiring) < 0 ||
+        waiter_new(&up->redating.waiter) < 0) {
+        waiter_free(up->expiring);
         move_watch_free(up->moves);
         free(up);
         return -ENOMEM;
@@ -333,7 +335,8 @@ static int start_steppers(struct upkeep *up)
         err = start_shared("kv-marks", save_marks, up, &up->marker);
     if (err == 0)
         err = start_shared("kv-moves", complete_moves, up, &up->mover);
-    up->redating = (struct redating){.replica = up->replica, .cluster = atomic_load(&up->cluster)};
+    up->redating.replica = up->replica;
+    up->redating.cluster = atomic_load(&up->cluster);
     if (err == 0)
         err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
     if (err == 0)
@@ -385,6 +388,7 @@ void upkeep_stop(struct upkeep *up)
     waiter_interrupt(up->expiring);
     stepper_stop(up->expiry);
     stepper_stop(up->collector);
+    waiter_interrupt(up->redating.waiter);
     stepper_stop(up->redater);
 }
 
@@ -403,6 +407,7 @@ void upkeep_free(struct upkeep *up)
     expirer_fini(&up->expirer);
     stepper_free(up->collector);
     stepper_free(up->redater);
+    waiter_free(up->redating.waiter);
     redating_fini(&up->redating);
     cleanup_fini(&up->cleanup);
     repair_free(up->repair);
