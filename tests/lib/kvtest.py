@@ -430,6 +430,7 @@ class Cluster:
                 tell_of_crash(p, self.log_path(i))
             return p.returncode
         except subprocess.TimeoutExpired:
+            tell_of_hang(p)
             p.kill()
             p.wait()
             raise AssertionError(f"node-{i} did not end within {limit_s} s") from None
@@ -683,6 +684,14 @@ def tell_of_crash(proc, log_path):
     if proc.poll():
         words = log_path.read_text(errors="replace")[-3000:]
         print(f"# {log_path.name} ended with {proc.returncode}:", *words.splitlines(), sep="\n#   ", flush=True)
+
+
+def tell_of_hang(proc):
+    """Prints the stacks of all threads, if gdb is installed."""
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        gdb = subprocess.run(["gdb", "-batch", "-nx", "-p", str(proc.pid), "-ex", "thread apply all bt 12"],
+                             capture_output=True, text=True, errors="replace", timeout=60, check=False)
+        print("# its stacks:", *gdb.stdout.splitlines(), sep="\n#   ", flush=True)
 
 
 def is_frozen(pid):
