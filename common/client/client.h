@@ -523,6 +523,7 @@ struct op *client_get(struct client *c, const struct get_args *args, get_done_fn
 struct settle_args {
     struct span key;
     uint64_t above;
+    struct ballot at_most; /* unless none: fail with -EAGAIN if the key has a newer version */
     uint32_t timeout_ms;
 };
 struct op *client_settle(struct client *c, const struct settle_args *args, write_done_fn *done,
@@ -531,14 +532,15 @@ struct op *client_settle(struct client *c, const struct settle_args *args, write
 /*
  * Asks every replica of the key what it has, and brings stale ones up to the newest record by
  * ACCEPT under the record's own ballot, with MSG_RESTORE if a majority has it. If a replica refuses
- * that, or its record is damaged, client_settle() follows. Except during a migration, a tombstone
- * dated before old_counter is not sent to a replica that has nothing: it is about to be
- * dropped.
+ * that, or its record is damaged, client_settle() follows, unless the key was written meanwhile.
+ * Except during a migration, a tombstone dated before old_counter is not sent to a replica that has
+ * nothing: it is about to be dropped.
  */
 struct mend_args {
     struct span key;
     uint64_t old_counter;
-    bool unprivileged; /* RESTORE may be denied: try it only for a record of an earlier epoch */
+    /* RESTORE may be denied: try it only for an earlier epoch, and settle for no mere refusal. */
+    bool unprivileged;
     uint32_t timeout_ms;
 };
 struct mend_result {

@@ -283,6 +283,42 @@ static void a_record_below_what_a_replica_promised_gets_a_fresh_ballot(void **st
     assert_int_equal(f->res.flags, RECORD_TOMBSTONE);
 }
 
+static void read_repair_leaves_a_replica_that_refuses_to_anti_entropy(void **state_)
+{
+    struct fixture *f = *state_;
+    struct mend_args args = {.key = span_str("k"), .unprivileged = true};
+
+    assert_non_null(client_mend(f->h.client, &args, on_mended, f));
+    state(f, 0, &tombstone);
+    state(f, 1, &tombstone);
+    state(f, 2, &older);
+    hand_refuse(&f->h, 3, (struct ballot){20, 9, 0});
+    assert_mended(f, -EAGAIN, 0);
+    assert_int_equal(f->h.n_calls, 4);
+}
+
+/* The third replica gets a later write just before the copy, and so refuses that. */
+static void a_write_that_overtakes_the_mend_keeps_its_version(void **state_)
+{
+    struct fixture *f = *state_;
+
+    mend(f, 0);
+    state(f, 0, &tombstone);
+    state(f, 1, &tombstone);
+    state(f, 2, &older);
+    hand_refuse(&f->h, 3, f->newer.version);
+    for (unsigned i = 4; i < 7; i++) {
+        assert_int_equal(hand_message(&f->h, i).kind, MSG_PREPARE);
+        hand_answer(&f->h, i, (struct answer){.kind = ANS_PROMISE, .record = f->newer}, 5);
+    }
+    for (unsigned i = 7; i < 10; i++) {
+        assert_int_equal(hand_message(&f->h, i).kind, MSG_READ);
+        state(f, i, &f->newer);
+    }
+    assert_mended(f, 0, 0);
+    assert_true(ballot_cmp(f->res.version, f->newer.version) == 0);
+}
+
 /* If only the value's bytes are damaged, a replica takes them again under the same version. */
 static void a_damaged_replica_is_given_the_record_as_it_was(void **state_)
 {
@@ -448,6 +484,8 @@ int main(void)
         TEST(a_frozen_replica_costs_a_moment_and_no_more),
         TEST(a_cancel_ends_it_while_the_value_is_fetched),
         TEST(a_record_below_what_a_replica_promised_gets_a_fresh_ballot),
+        TEST(read_repair_leaves_a_replica_that_refuses_to_anti_entropy),
+        TEST(a_write_that_overtakes_the_mend_keeps_its_version),
         TEST(a_damaged_replica_is_given_the_record_as_it_was),
         TEST(a_damaged_record_is_replaced_with_as_high_a_ballot_as_it_takes),
         TEST(a_replica_that_cannot_store_is_no_reason_for_a_fresh_ballot),

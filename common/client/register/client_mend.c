@@ -30,6 +30,7 @@ enum holding {
     HOLDS_NOTHING,
     HOLDS_DAMAGED,
     HOLDS_REFUSED, /* an older version, and a promise above the newest */
+    HOLDS_STUCK,   /* an older version, and the newest has blocks that nobody can give it */
 };
 
 struct mend_op {
@@ -152,6 +153,10 @@ static void on_settled(void *arg, struct write_result *res)
     struct mend_op *m = arg;
 
     m->sub = NULL;
+    if (m->ending == 0 && res->err == -EAGAIN && m->n_asks < ASK_TRIES_MAX) {
+        mend_ask(m);
+        return;
+    }
     if (m->ending != 0 || res->err < 0) {
         m->res.why = res->why;
         mend_finish(m, m->ending != 0 ? m->ending : res->err);
@@ -188,9 +193,12 @@ static void on_settled(void *arg, struct write_result *res)
     mend_next(m);
 }
 
+/* A refusal may be due to a later write, whose version has been handed out and must stay. */
 static void mend_settle(struct mend_op *m)
 {
-    struct settle_args args = {.key = buf_span(&m->op.key), .timeout_ms = op_left_ms(&m->op)};
+    struct settle_args args = {.key = buf_span(&m->op.key),
+                               .at_most = m->top.rec.version,
+                               .timeout_ms = op_left_ms(&m->op)};
 
     m->n_settles++;
     m->sub = client_settle(m->op.c, &args, on_settled, m);
@@ -239,7 +247,7 @@ static void mend_brought(struct mend_op *m, const struct round *r)
             if (m->holds[i] != HOLDS_DAMAGED)
                 m->holds[i] = HOLDS_REFUSED;
         } else if (r->legs[leg].err < 0 && r->legs[leg].err == delivery_lost_blocks(r)) {
-            m->holds[i] = HOLDS_REFUSED; /* a fresh ballot can overtake an unreadable record */
+            m->holds[i] = HOLDS_STUCK; /* a fresh ballot can overtake an unreadable record */
         } else {
             m->holds[i] = HOLDS_UNKNOWN; /* also if its disk fails: a ballot is no help */
         }
@@ -323,17 +331,21 @@ static void mend_fetch(struct mend_op *m)
 
 /* --- ask -------------------------------------------------------------------------------------- */
 
-/* True if a fresh ballot is needed, and there is a majority to accept it. */
+/*
+ * True if a fresh ballot is needed, and there is a majority to accept it. A promise, which may be
+ * for another key of the same slot, is no reason to change the ETag if anti-entropy can RESTORE.
+ */
 static bool wants_settling(const struct mend_op *m)
 {
-    unsigned damaged = mend_count(m, HOLDS_DAMAGED), refused = mend_count(m, HOLDS_REFUSED);
+    unsigned n_in_need = mend_count(m, HOLDS_DAMAGED) + mend_count(m, HOLDS_STUCK) +
+                         (m->unprivileged ? 0 : mend_count(m, HOLDS_REFUSED));
     const struct layout *l = m->op.layout;
     struct headcount votes = {0};
 
     for (unsigned i = 0; i < m->to.n; i++)
         if (m->holds[i] != HOLDS_DAMAGED && m->holds[i] != HOLDS_UNKNOWN)
             headcount_add(&votes, placement_weight(l, buf_span(&m->op.key), m->to.nodes[i]));
-    return damaged + refused > 0 && m->n_settles < SETTLE_TRIES_MAX &&
+    return n_in_need > 0 && m->n_settles < SETTLE_TRIES_MAX &&
            headcount_meets(votes, placement_quorum(l, buf_span(&m->op.key)));
 }
 
@@ -354,8 +366,10 @@ static void mend_next(struct mend_op *m)
         mend_finish(m, -EHOSTDOWN);
     else if (mend_count(m, HOLDS_DAMAGED) > 0)
         mend_finish(m, -EBADMSG);
+    else if (mend_count(m, HOLDS_REFUSED) + mend_count(m, HOLDS_STUCK) > 0)
+        mend_finish(m, -EAGAIN);
     else
-        mend_finish(m, mend_count(m, HOLDS_REFUSED) > 0 ? -EAGAIN : 0);
+        mend_finish(m, 0);
 }
 
 static enum holding holding_of(const struct round *r, unsigned i, struct ballot newest)

@@ -95,6 +95,7 @@ struct op *client_settle(struct client *c, const struct settle_args *args, write
 
     if (w == NULL)
         return NULL;
+    w->at_most = args->at_most;
     client_saw(c, (struct ballot){args->above, 0, 0});
     write_start(w);
     return &w->op;

@@ -102,6 +102,8 @@ struct write_op {
     struct turn turn; /* held until the outcome is clear; nothing was sent while it waits */
     uint64_t last_id; /* of this process's previous write of the key; 0: not known */
 
+    struct ballot at_most; /* as in settle_args */
+
     struct lineup to;       /* the replicas, in the order in which they are asked */
     struct report *reports; /* in ring order */
 

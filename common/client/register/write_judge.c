@@ -121,6 +121,18 @@ static void fail_condition(struct write_op *w, int err)
     }
 }
 
+static void judge_settling(struct write_op *w)
+{
+    if (!ballot_is_none(w->at_most)) {
+        if (ballot_cmp(w->at.cur.rec.version, w->at_most) > 0) {
+            write_finish(w, err_set(&w->res.why, -EAGAIN, "the key was written meanwhile"));
+            return;
+        }
+        w->at_most = w->at.ballot; /* the next attempt may find this one's record */
+    }
+    draft_settle(w, FOR_SETTLING);
+}
+
 void write_judge(struct write_op *w)
 {
     const struct record *cur = &w->at.cur.rec;
@@ -128,7 +140,7 @@ void write_judge(struct write_op *w)
 
     w->phase = WRITE_DRAFTING;
     if (write_is_settling(w)) {
-        draft_settle(w, FOR_SETTLING);
+        judge_settling(w);
         return;
     }
     if (w->trace->fate == FATE_IN_DOUBT && !may_go_on(w))
