@@ -101,6 +101,7 @@ static void on_rescued(void *arg, struct rescue *r)
             pull_free(p);
         return;
     }
+    throttle_end_key(&p->throttle, p->bytes_in_flight);
     p->opts.counts->copied.keys_done++;
     if (rescue_gave_up(r) && p->opts.purpose == COPY_CATCH_UP) {
         p->opts.part->copied->n_failed++;
@@ -138,7 +139,7 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
     p->bytes_in_flight += opts.plan.size;
     p->opts.counts->copied.keys_found++;
     p->opts.counts->copied.bytes_found += plan->n_bytes;
-    throttle_charge_key(&p->throttle);
+    throttle_begin_key(&p->throttle, opts.plan.size);
     if (throttle_is_ahead(&p->throttle))
         pull_wake(p); /* to set its timer */
     return 0;

@@ -1,6 +1,8 @@
 /* throttle.c - a window and a leaky bucket. */
 #include "node/repair/throttle.h"
 
+#include "common/base/minmax.h"
+
 #define WINDOW_KEYS 256U
 #define WINDOW_BYTES (8U << 20) /* a tree counts as 1 MiB, and holds up to 4 MiB at a time */
 /* Under a rate, a window holds this fraction of a second: more than a busy node takes for a key. */
@@ -41,7 +43,7 @@ bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_byt
     return n_keys < WINDOW_KEYS && n_bytes <= WINDOW_BYTES;
 }
 
-uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
+static uint64_t charge(struct throttle *t, uint64_t n_bytes)
 {
     uint64_t now = repair_now_us(t->part);
 
@@ -53,7 +55,27 @@ uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
     return t->next_us;
 }
 
-void throttle_charge_key(struct throttle *t)
+void throttle_begin_key(struct throttle *t, uint64_t size)
 {
-    (void)throttle_charge(t, t->key_cost);
+    uint64_t first = min_u64(size, CHUNK_SIZE);
+
+    t->prepaid += first;
+    (void)charge(t, t->key_cost + first);
+}
+
+uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
+{
+    uint64_t paid = min_u64(t->prepaid, n_bytes);
+
+    t->prepaid -= paid;
+    return charge(t, n_bytes - paid);
+}
+
+void throttle_end_key(struct throttle *t, uint64_t n_bytes)
+{
+    uint64_t unused = t->prepaid - min_u64(t->prepaid, n_bytes);
+
+    t->prepaid -= unused;
+    if (t->rate > 0)
+        t->next_us -= min_u64(t->next_us, unused * 1000000 / t->rate);
 }

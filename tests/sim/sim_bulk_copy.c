@@ -26,12 +26,13 @@ static struct sim *sim;
 static struct sim_client *user;
 static struct ballot versions[N_KEYS];
 static unsigned n_pending;
+static unsigned n_trees = 1; /* from key 1 on */
 
 /* --- fixture ---------------------------------------------------------------------------------- */
 
 static size_t value_len(unsigned key)
 {
-    return key == 1 ? TREE_LEN : VALUE_LEN;
+    return key >= 1 && key <= n_trees ? TREE_LEN : VALUE_LEN;
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -97,6 +98,7 @@ static int stop(void **state)
 {
     (void)state;
     sim_free(sim);
+    n_trees = 1;
     return 0;
 }
 
@@ -241,6 +243,23 @@ static void a_new_owner_loses_its_disk_during_a_slow_move(void **state)
     assert_in_range(progress(3).bytes_copied, 1, 12 * rate);
     assert_int_equal(sim->layout->phase, LAYOUT_MOVING);
     wipe(3);
+    assert_placed();
+}
+
+/* Clients would have to wait behind a burst. */
+static void under_a_rate_large_values_come_one_by_one(void **state)
+{
+    const uint64_t trees_per_s = 16;
+
+    (void)state;
+    n_trees = 8;
+    start(3, 3);
+    begin_replacing_third(trees_per_s * TREE_LEN);
+    for (uint64_t i = 1; i <= n_trees; i++) {
+        RUN_UNTIL(progress(3).bytes_copied >= i * TREE_LEN);
+        sim_run(sim, SECOND_US / trees_per_s / 2);
+        assert_true(progress(3).bytes_copied < (i + 1) * TREE_LEN);
+    }
     assert_placed();
 }
 
@@ -421,6 +440,7 @@ int main(void)
         TEST(a_dead_node_is_replaced),
         TEST(a_move_survives_its_driver_but_cleanup_waits_for_it),
         TEST(a_new_owner_loses_its_disk_during_a_slow_move),
+        TEST(under_a_rate_large_values_come_one_by_one),
         TEST(a_node_that_every_quorum_needs_recovers_a_key_without_a_majority),
         TEST(a_recovery_ends_although_ascending_keys_come_faster_than_it_copies),
         TEST(a_move_waits_for_a_damaged_key_and_names_it),
