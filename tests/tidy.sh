@@ -29,7 +29,7 @@ claim "curl_loop.h and streams.h are private to common/transport" \
 claim "only config*.c, json.c, kvctl and tests include jansson" \
     "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json)\.c|ctl/[a-z_/]+\.c|tests/.*')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
-claim "only xml_read.c includes expat" "$(only_in 'expat' 'node/s3/xml_read\.c')"
+claim "only xml_read.c includes expat" "$(only_in 'expat' 'node/s3/protocol/xml_read\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
 claim "microhttpd is private to node/http and the mount's exporter" \
     "$(only_in 'microhttpd|MHD_' 'fs/exporter\.c|node/http/([a-z_]+\.c|(exchange|tls)\.h)|tests/.*')"

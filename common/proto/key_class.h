@@ -23,9 +23,9 @@ enum key_class {
     KEY_LEASE,    /* the lease of a process that holds locks */
     KEY_HOME,     /* derived: a file with several names, by its group number (links.h) */
     KEY_SNAPSHOT, /* derived: a key as it was in a snapshot, by the snapshot's number */
-    KEY_PART,     /* derived: an S3 multipart upload, or one of its parts (node/s3/multipart.h) */
-    KEY_CATALOG,  /* the list of snapshots, which every token may read */
-    KEY_SYSTEM,   /* any other internal key, such as the layout and the tokens */
+    KEY_PART, /* derived: an S3 multipart upload, or one of its parts (node/s3/core/multipart.h) */
+    KEY_CATALOG, /* the list of snapshots, which every token may read */
+    KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 
 /* Which tokens other than an admin's may write the keys of a class. */

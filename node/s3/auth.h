@@ -2,7 +2,7 @@
 #ifndef KVFS_NODE_S3_AUTH_H
 #define KVFS_NODE_S3_AUTH_H
 
-#include "node/s3/request.h"
+#include "node/s3/core/request.h"
 
 /*
  * In the server's begin(): sets rq->scope and rq->chain. Returns false if it has replied, or has

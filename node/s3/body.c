@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "node/s3/operations.h"
-#include "node/s3/xml_read.h"
+#include "node/s3/core/operation.h"
+#include "node/s3/protocol/xml_read.h"
 
 #define UNWANTED_LEN_MAX (64u << 10)
 

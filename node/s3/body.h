@@ -2,7 +2,7 @@
 #ifndef KVFS_NODE_S3_BODY_H
 #define KVFS_NODE_S3_BODY_H
 
-#include "node/s3/request.h"
+#include "node/s3/core/request.h"
 
 /* For the server's begin(), part() and end(). Each replies if something is wrong. */
 void body_begin(struct s3_request *rq);

@@ -12,11 +12,11 @@
 
 #include "node/s3/auth.h"
 #include "node/s3/body.h"
-#include "node/s3/bucket.h"
-#include "node/s3/multipart.h"
-#include "node/s3/operations.h"
-#include "node/s3/text.h"
-#include "node/s3/walk.h"
+#include "node/s3/core/bucket.h"
+#include "node/s3/core/multipart.h"
+#include "node/s3/core/walk.h"
+#include "node/s3/ops/operations.h"
+#include "node/s3/protocol/text.h"
 
 #define N_WORKERS 4u
 

@@ -2,14 +2,10 @@
  * s3.h - the S3 API (docs/s3.md): a second handler over the same client as routes/.
  *
  * In reading order:
- *   handler.c      the life of a request; request.h is its state
- *   auth.c         who sends it, by sigv4.h
- *   operations.c   which operation it is, and what is not implemented
- *   content.c      its body, by chunked.h, digest.h and crc.h
- *   calls.c        reads and writes of the cluster; each.c many at once; walk.c listings
- *   store.c        the record of a new object: its seal.h, metadata.h and preconditions.h
- *   multipart.c    where uploads and their parts are kept
- *   op_*.c         the operations
+ *   handler.c   the life of a request; auth.c finds who sends it, and body.c receives its body
+ *   ops/        the operations; operations.c chooses one, and refuses what is not implemented
+ *   core/       what they share: the request, calls of the cluster, buckets, objects and uploads
+ *   protocol/   S3's formats, without I/O: signatures, bodies, digests, XML, metadata and errors
  */
 #ifndef KVFS_NODE_S3_S3_H
 #define KVFS_NODE_S3_S3_H

@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "common/base/json.h"
-#include "node/s3/chunked.h"
-#include "node/s3/documents.h"
-#include "node/s3/xml_write.h"
+#include "node/s3/protocol/chunked.h"
+#include "node/s3/protocol/documents.h"
+#include "node/s3/protocol/xml_write.h"
 #include "tests/fuzz/fuzz.h"
 
 static void try_keys(struct span document)

@@ -8,12 +8,12 @@
 
 #include "common/proto/keypath.h"
 #include "node/http/conditions.h"
-#include "node/s3/content.h"
-#include "node/s3/metadata.h"
-#include "node/s3/name.h"
-#include "node/s3/preconditions.h"
-#include "node/s3/seal.h"
-#include "node/s3/text.h"
+#include "node/s3/protocol/content.h"
+#include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/name.h"
+#include "node/s3/protocol/preconditions.h"
+#include "node/s3/protocol/seal.h"
+#include "node/s3/protocol/text.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_name(const struct s3_name *name)

@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "node/s3/crc.h"
-#include "node/s3/sigv4.h"
+#include "node/s3/protocol/crc.h"
+#include "node/s3/protocol/sigv4.h"
 
 #define SECRET "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 #define EXAMPLE_TIME_S 1369353600

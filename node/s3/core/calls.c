@@ -1,0 +1,106 @@
+/* calls.c - turns the client's callbacks into steps. */
+#include "node/s3/core/calls.h"
+
+#include <errno.h>
+
+static void proceed(struct s3_request *rq, int err, const struct err *why)
+{
+    if (err < 0)
+        s3_fail_errno(rq, err, why);
+    else
+        rq->call.then(rq);
+}
+
+static void fail_unless_started(struct s3_request *rq, int err)
+{
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct s3_request *rq = arg;
+
+    read_result_fini(&rq->read);
+    rq->read = *res;
+    *res = (struct read_result){0};
+    proceed(rq, rq->read.err, &rq->read.why);
+}
+
+struct read_args s3_read_args(const struct s3_request *rq, struct span key, enum s3_wants wants)
+{
+    return (struct read_args){
+        .key = key, .want_value = wants == WANTS_SNAPSHOT, .scope = &rq->scope};
+}
+
+void s3_read(struct s3_request *rq, struct span key, enum s3_wants wants, s3_step *then)
+{
+    rq->call = (struct s3_call){then, .read = s3_read_args(rq, key, wants)};
+    fail_unless_started(rq, cluster_read_async(rq->service->cluster, &rq->call.read, on_read, rq));
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    struct s3_request *rq = arg;
+
+    list_result_fini(&rq->listed);
+    rq->listed = *res;
+    *res = (struct list_result){0};
+    proceed(rq, rq->listed.err, &rq->listed.why);
+}
+
+void s3_list(struct s3_request *rq, const struct list_args *args, s3_step *then)
+{
+    struct list_args *own = &rq->call.list;
+
+    rq->call = (struct s3_call){then, .list = *args};
+    own->may_pause = true;
+    own->scope = &rq->scope;
+    fail_unless_started(rq, cluster_list_async(rq->service->cluster, own, on_listed, rq));
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct s3_request *rq = arg;
+    struct write_result *w = &rq->written;
+
+    write_result_fini(w);
+    *w = (struct write_result){
+        .err = res->err, .why = res->why, .rec = res->rec, .rec_is = res->rec_is};
+    res->rec = (struct record_copy){0};
+    if (w->err < 0 && !res->certain)
+        err_wrap(&w->why, w->err, "outcome unknown");
+    proceed(rq, w->err == -EALREADY ? 0 : w->err, &w->why);
+}
+
+void s3_write(struct s3_request *rq, struct span key, edit_fn *edit, s3_step *then)
+{
+    struct write_args *args = &rq->call.write;
+
+    rq->call.then = then;
+    *args = (struct write_args){.key = key,
+                                .edit = edit,
+                                .ctx = rq,
+                                .scope = &rq->scope,
+                                .size_hint = rq->object.patch.size};
+    fail_unless_started(rq, cluster_write_async(rq->service->cluster, args, on_written, rq));
+}
+
+void s3_copy(struct s3_request *rq, const struct key_copy_args *args, s3_step *then)
+{
+    rq->call.then = then;
+    fail_unless_started(rq, cluster_copy_async(rq->service->cluster, args, on_written, rq));
+}
+
+int64_t s3_now_ns(const struct s3_request *rq)
+{
+    return (int64_t)cluster_now(rq->service->cluster).now_us * 1000;
+}
+
+int s3_draft_deletion(const struct s3_request *rq, const struct record *cur, struct draft *next)
+{
+    int64_t now_ns = s3_now_ns(rq);
+
+    next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = now_ns, .ctime_ns = now_ns};
+    return record_is_live(cur) ? 0 : -EALREADY;
+}

@@ -1,0 +1,80 @@
+/* request.c - replies, and checks that several operations make. */
+#include "node/s3/core/request.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "common/base/log.h"
+#include "node/s3/protocol/text.h"
+#include "node/s3/protocol/xml_write.h"
+
+void s3_reply(struct s3_request *rq, struct response *r)
+{
+    struct exchange *x = rq->x;
+    bool deferred = rq->phase == PHASE_DEFERRED;
+
+    exchange_reply(x, r);
+    if (deferred)
+        exchange_go_on(x);
+}
+
+void s3_reply_status(struct s3_request *rq, unsigned status)
+{
+    s3_reply(rq, &(struct response){.status = status});
+}
+
+void s3_reply_xml(struct s3_request *rq, struct response *r, const char *root)
+{
+    xml_close(&r->text, root);
+    if (r->text.err < 0 || !service_take_room(rq->service, rq->x, r->text.len, &rq->taken)) {
+        response_fini(r);
+        s3_fail(rq, S3_SLOW_DOWN, NO_ROOM_TEXT);
+        return;
+    }
+    r->status = 200;
+    response_header(r, "Content-Type", "application/xml");
+    s3_reply(rq, r);
+}
+
+void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)
+{
+    struct response r = {0};
+    struct err why;
+    va_list ap;
+
+    va_start(ap, fmt);
+    (void)vsnprintf(why.msg, sizeof(why.msg), fmt, ap);
+    va_end(ap);
+    s3_error_response(&r, code, why.msg);
+    s3_reply(rq, &r);
+}
+
+void s3_fail_errno(struct s3_request *rq, int err, const struct err *why)
+{
+    struct err text = why != NULL ? *why : (struct err){0};
+    enum s3_code code = s3_code_of_errno(err, &text);
+
+    s3_fail(rq, code, "%s", text.msg);
+}
+
+enum s3_code s3_allow(const struct s3_request *rq, enum role role, struct span key, struct err *why)
+{
+    const struct scope *s = &rq->scope;
+
+    if (scope_allows_key(s, role, key))
+        return S3_OK;
+    return err_set(why, S3_ACCESS_DENIED, "not allowed for a %s token%s%s", role_name(s->role),
+                   s->prefix_len > 0 ? " with the prefix " : "",
+                   s->prefix_len > 0 ? log_quote(s->prefix, s->prefix_len) : "");
+}
+
+enum s3_code s3_number(const struct s3_request *rq, const char *param, uint64_t *out,
+                       struct err *why)
+{
+    const char *text = fields_get(&rq->query, param);
+
+    if (text == NULL || text_number(span_str(text), INT32_MAX, out))
+        return S3_OK;
+    return err_set(why, S3_INVALID_ARGUMENT, "%s must be a number from 0 to %d", param, INT32_MAX);
+}

@@ -1,0 +1,110 @@
+/*
+ * request.h - the state of a request, and its replies.
+ *
+ * An operation is a chain of steps. Each either replies, or starts one call that leads to the next
+ * step, on any thread. So a request needs no lock, and must not be touched after either.
+ */
+#ifndef KVFS_NODE_S3_CORE_REQUEST_H
+#define KVFS_NODE_S3_CORE_REQUEST_H
+
+#include "node/routes/service.h"
+#include "node/routes/upload.h"
+#include "node/s3/protocol/content.h"
+#include "node/s3/protocol/name.h"
+#include "node/s3/protocol/preconditions.h"
+#include "node/s3/protocol/seal.h"
+
+struct s3_request;
+typedef void s3_step(struct s3_request *rq);
+
+/* What all requests share. */
+struct s3 {
+    struct service *service;
+    struct workers *workers; /* for what would hold up an I/O thread */
+    struct known_buckets *buckets;
+    uint64_t upload_ttl_s;
+};
+
+enum s3_phase {
+    PHASE_CHECKING,
+    PHASE_DEFERRED, /* the body waits until the bucket or upload is found */
+    PHASE_RECEIVING,
+    PHASE_RUNNING,
+};
+
+/* The call under way; private to calls.c and each.c. */
+struct s3_call {
+    s3_step *then;
+    union {
+        struct read_args read;
+        struct write_args write;
+        struct list_args list;
+    };
+};
+
+/* The object that a request stores (store.h). */
+struct s3_object {
+    struct preconditions conditions;
+    struct buf metadata; /* attributes */
+    struct seal seal;
+    struct patch patch;
+    struct buf attrs; /* of the latest draft */
+};
+
+/* The multipart upload that a request names (multipart.h). */
+struct s3_multipart {
+    uint64_t id;
+    uint16_t part;  /* 0: the request is not about one */
+    struct buf key; /* of the upload's record or the part's, while that is read or written */
+    int64_t expires_ns;
+    struct seal seal; /* only the algorithm and type of the checksum */
+    s3_step *then;
+};
+
+struct s3_request {
+    struct s3 *s3;
+    struct service *service;
+    struct exchange *x;
+    enum s3_phase phase;
+    const struct s3_operation *op;
+    void *state; /* the operation's own, zeroed at first */
+
+    struct s3_name name;
+    struct fields query;
+    struct fields headers; /* once it is authenticated, also the query's x-amz-* */
+    struct scope scope;
+    struct sigv4_chain *chain, own_chain; /* NULL: no signature was checked */
+
+    struct content content;
+    struct buf document;   /* BODY_XML */
+    struct upload *upload; /* BODY_DATA */
+    uint64_t taken;        /* from the budget */
+
+    struct s3_call call;
+    struct read_result read; /* the results of the latest calls */
+    struct write_result written;
+    struct list_result listed;
+    uint64_t bucket_asked_us; /* when bucket_require() began */
+    s3_step *with_bucket;     /* follows bucket_require() */
+    struct walk *walk;
+    struct s3_object object;
+    struct s3_multipart multipart;
+};
+
+void s3_reply(struct s3_request *rq, struct response *r); /* takes *r */
+void s3_reply_status(struct s3_request *rq, unsigned status);
+/* Ends the document in r->text, and replies 200 with *r. */
+void s3_reply_xml(struct s3_request *rq, struct response *r, const char *root);
+void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Replies with an error of the client. why may be NULL. */
+void s3_fail_errno(struct s3_request *rq, int err, const struct err *why);
+
+/* Returns S3_OK if the request's token has this role for the key. */
+enum s3_code s3_allow(const struct s3_request *rq, enum role role, struct span key,
+                      struct err *why);
+/* Reads a parameter that is a number; *out stays as it is if there is none. */
+enum s3_code s3_number(const struct s3_request *rq, const char *param, uint64_t *out,
+                       struct err *why);
+
+#endif

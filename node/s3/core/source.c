@@ -1,0 +1,94 @@
+/* source.c - names and hashes the source of a copy. */
+#include "node/s3/core/source.h"
+
+#include <errno.h>
+
+#include "common/base/minmax.h"
+#include "node/s3/protocol/text.h"
+
+enum s3_code source_take(struct source *s, const struct s3_request *rq, struct err *why)
+{
+    struct span query = fields_span(&rq->headers, "x-amz-copy-source");
+    enum s3_code code = name_parse(text_until(&query, '?'), &s->name, why);
+
+    if (code != S3_OK)
+        return err_wrap(why, (int)code, "x-amz-copy-source");
+    if (query.len > 0)
+        return err_set(why, S3_NOT_IMPLEMENTED, "versions are not implemented by kvfs");
+    if (s->name.target != TARGET_OBJECT)
+        return err_set(why, S3_INVALID_ARGUMENT, "x-amz-copy-source must be BUCKET/KEY");
+    s->conditions = preconditions_of_source(&rq->headers);
+    return s3_allow(rq, ROLE_READ_ONLY, s->name.key, why);
+}
+
+int source_check(const struct source *s, const struct record *rec)
+{
+    if (!record_is_live(rec))
+        return -ENOENT;
+    return preconditions_read(&s->conditions, rec) == 0 ? 0 : -ECANCELED;
+}
+
+static void fetch_next(struct source *s);
+
+static void hash_piece(struct loop_job *job)
+{
+    struct source *s = container_of(job, struct source, job);
+
+    hasher_add(&s->md5, value_span(s->piece));
+    hasher_add(&s->checksum, value_span(s->piece));
+    s->fetch.offset += s->piece.len;
+    value_fini(&s->piece);
+    fetch_next(s);
+}
+
+static void on_fetched(void *arg, struct fetch_result *res)
+{
+    struct source *s = arg;
+
+    if (res->err < 0) {
+        s3_fail_errno(s->rq, res->err, &res->why);
+        return;
+    }
+    s->piece = value_ref(res->value);
+    s->job.fn = hash_piece;
+    workers_post(s->rq->s3->workers, &s->job);
+}
+
+static void fetch_next(struct source *s)
+{
+    struct s3_request *rq = s->rq;
+    int err;
+
+    s->fetch.length = min_u64(CHUNK_SIZE - s->fetch.offset % CHUNK_SIZE, s->end - s->fetch.offset);
+    if (s->fetch.length == 0) {
+        rq->object.seal =
+            (struct seal){.md5 = hasher_take(&s->md5), .checksum = hasher_take(&s->checksum)};
+        s->then(rq);
+        return;
+    }
+    err = cluster_fetch_async(rq->service->cluster, &s->fetch, on_fetched, s);
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+}
+
+void source_hash(struct source *s, struct s3_request *rq, uint64_t offset, uint64_t length,
+                 enum algorithm checksum, s3_step *then)
+{
+    s->rq = rq;
+    s->then = then;
+    s->fetch = (struct fetch_args){.from = rq->read.snapshot, .offset = offset};
+    s->end = offset + length;
+    if (!service_take_room(rq->service, rq->x, min_u64(length, CHUNK_SIZE), &rq->taken))
+        s3_fail(rq, S3_SLOW_DOWN, NO_ROOM_TEXT);
+    else if (hasher_init(&s->md5, ALGORITHM_MD5) < 0 || hasher_init(&s->checksum, checksum) < 0)
+        s3_fail_errno(rq, -EIO, NULL);
+    else
+        fetch_next(s);
+}
+
+void source_fini(struct source *s)
+{
+    hasher_fini(&s->md5);
+    hasher_fini(&s->checksum);
+    name_fini(&s->name);
+}

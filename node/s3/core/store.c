@@ -1,0 +1,92 @@
+/* store.c - the draft of an object. */
+#include "node/s3/core/store.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+
+#include "node/s3/core/calls.h"
+#include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/xml_write.h"
+
+enum s3_code store_take_headers(struct s3_request *rq, struct err *why)
+{
+    rq->object.conditions = preconditions_of_target(&rq->headers);
+    return metadata_from_headers(&rq->headers, &rq->object.metadata, why);
+}
+
+void store_take_body(struct s3_request *rq)
+{
+    rq->object.patch = upload_patch(rq->upload, 0);
+    rq->object.seal =
+        (struct seal){.md5 = rq->content.sums[SUM_MD5], .checksum = rq->content.sums[SUM_CHECKSUM]};
+}
+
+/* An object's bytes must not become the target of a symlink, or hide behind a device. */
+static bool stays_the_file(const struct record *cur)
+{
+    return record_is_live(cur) && (cur->mode == 0 || S_ISREG(cur->mode) || S_ISDIR(cur->mode));
+}
+
+int store_draft(struct s3_request *rq, const struct record *cur, struct draft *next)
+{
+    struct s3_object *o = &rq->object;
+    int err = preconditions_write(&o->conditions, cur);
+    int64_t now_ns = s3_now_ns(rq);
+
+    if (err < 0)
+        return err;
+    if (!stays_the_file(cur))
+        next->rec = (struct record){.atime_ns = now_ns};
+    buf_clear(&o->attrs);
+    metadata_others(&next->rec, &o->attrs);
+    buf_add_span(&o->attrs, buf_span(&o->metadata));
+    next->value_id = seal_add(&o->attrs, &o->seal, now_ns);
+    next->rec.attrs = buf_span(&o->attrs);
+    next->rec.mtime_ns = next->rec.ctime_ns = now_ns;
+    next->rec.expires_ns = rq->multipart.part > 0 ? rq->multipart.expires_ns : 0;
+    if (next->value_id == NULL || o->metadata.err < 0)
+        return -ENOMEM;
+    return o->attrs.len > ATTRS_LEN_MAX ? -E2BIG : 0;
+}
+
+int store_edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    struct s3_request *rq = ctx;
+    int err = store_draft(rq, cur, next);
+
+    (void)cur_value;
+    next->patch = &rq->object.patch;
+    next->replaces = true;
+    return err;
+}
+
+void store_etag(const struct s3_request *rq, char out[ETAG_SIZE])
+{
+    bool is_ours = rq->written.rec_is != WRITE_SUPERSEDED;
+
+    seal_etag(&rq->object.seal, is_ours ? rq->written.rec.rec.version : BALLOT_NONE, out);
+}
+
+void store_reply(struct s3_request *rq)
+{
+    struct response r = {.status = 200};
+    char etag[ETAG_SIZE];
+
+    store_etag(rq, etag);
+    response_header_span(&r, "ETag", span_str(etag));
+    seal_checksum_header(&rq->object.seal, &r);
+    s3_reply(rq, &r);
+}
+
+void store_reply_copied(struct s3_request *rq, const char *root)
+{
+    struct response r = {0};
+    char etag[ETAG_SIZE];
+
+    store_etag(rq, etag);
+    xml_begin(&r.text, root);
+    xml_text(&r.text, "ETag", span_str(etag));
+    xml_time(&r.text, "LastModified", rq->written.rec.rec.mtime_ns);
+    seal_checksum_xml(&rq->object.seal, &r.text);
+    s3_reply_xml(rq, &r, root);
+}

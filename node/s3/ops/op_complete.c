@@ -1,0 +1,278 @@
+/*
+ * op_complete.c - CompleteMultipartUpload: one write whose patch has an extent for each part.
+ *
+ * The snapshots of the parts keep their blocks, whatever else happens to the upload meanwhile. The
+ * object's seal names the upload, so a client that missed the response can repeat the request.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/s3/core/each.h"
+#include "node/s3/core/multipart.h"
+#include "node/s3/core/store.h"
+#include "node/s3/ops/operations.h"
+#include "node/s3/protocol/documents.h"
+#include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/text.h"
+#include "node/s3/protocol/xml_write.h"
+
+struct stored_part {
+    struct seal seal; /* {0}: there is no such part */
+    struct snapshot *value;
+};
+
+struct completion {
+    struct part_list list;
+    struct stored_part *parts; /* by position in the list */
+    struct extent *extents;
+};
+
+/* --- the parts -------------------------------------------------------------------------------- */
+
+static void key_of_part(struct s3_request *rq, size_t i, struct buf *out)
+{
+    multipart_add_part_key(out, rq, ((struct completion *)rq->state)->list.parts[i].number);
+}
+
+static int take_part(struct s3_request *rq, size_t i, struct read_result *res)
+{
+    struct stored_part *part = &((struct completion *)rq->state)->parts[i];
+
+    if (res->err == 0 && seal_of_record(&res->rec.rec, &part->seal))
+        part->value = snapshot_ref(res->snapshot);
+    return res->err;
+}
+
+static bool is_as_listed(const struct listed_part *listed, const struct seal *seal)
+{
+    return listed->md5.algorithm != ALGORITHM_NONE && digest_eq(&listed->md5, &seal->md5) &&
+           (listed->checksum.algorithm == ALGORITHM_NONE ||
+            digest_eq(&listed->checksum, &seal->checksum));
+}
+
+static enum s3_code make_patch(struct completion *c, struct patch *out, struct err *why)
+{
+    *out = (struct patch){.extents = c->extents};
+    for (size_t i = 0; i < c->list.n; i++) {
+        const struct listed_part *listed = &c->list.parts[i];
+        uint64_t size = snapshot_size(c->parts[i].value);
+
+        if (!is_as_listed(listed, &c->parts[i].seal))
+            return err_set(why, S3_INVALID_PART,
+                           "part %u is missing, or has another ETag or checksum", listed->number);
+        if (size < PART_LEN_MIN && i + 1 < c->list.n)
+            return err_set(why, S3_ENTITY_TOO_SMALL, "part %u has less than 5 MiB, and is not last",
+                           listed->number);
+        if (size > 0)
+            c->extents[out->n_extents++] = (struct extent){out->size, size, c->parts[i].value, 0};
+        out->size += size;
+    }
+    return S3_OK;
+}
+
+/* --- the seal --------------------------------------------------------------------------------- */
+
+/* Returns the checksum in the request's headers, or NULL. */
+static const char *find_promise(const struct fields *headers, enum algorithm *out)
+{
+    for (*out = ALGORITHM_NONE + 1; *out < ALGORITHM_MD5; ++*out)
+        if (fields_get(headers, algorithm_info(*out)->header) != NULL)
+            return fields_get(headers, algorithm_info(*out)->header);
+    *out = ALGORITHM_NONE;
+    return NULL;
+}
+
+/* *s has the algorithm and type of its checksum. */
+static enum s3_code join_digests(const struct completion *c, struct seal *s, struct err *why)
+{
+    enum algorithm algorithm = s->checksum.algorithm;
+    struct hasher md5 = {0}, composite = {0};
+    enum s3_code code = S3_OK;
+
+    if (hasher_init(&md5, ALGORITHM_MD5) < 0 || hasher_init(&composite, algorithm) < 0)
+        code = s3_no_memory(why);
+    for (size_t i = 0; i < c->list.n && code == S3_OK; i++) {
+        const struct seal *part = &c->parts[i].seal;
+
+        hasher_add(&md5, digest_span(&part->md5));
+        if (algorithm != ALGORITHM_NONE && part->checksum.algorithm != algorithm)
+            code = err_set(why, S3_INVALID_REQUEST, "part %u has no %s", c->list.parts[i].number,
+                           algorithm_info(algorithm)->name);
+        else if (s->composite)
+            hasher_add(&composite, digest_span(&part->checksum));
+        else if (algorithm != ALGORITHM_NONE)
+            digest_join(&s->checksum, &part->checksum, snapshot_size(c->parts[i].value));
+    }
+    s->md5 = hasher_take(&md5);
+    if (s->composite)
+        s->checksum = hasher_take(&composite);
+    hasher_fini(&md5);
+    hasher_fini(&composite);
+    return code;
+}
+
+static enum s3_code make_seal(const struct s3_request *rq, struct seal *s, struct err *why)
+{
+    const struct completion *c = rq->state;
+    struct digest promised = {0};
+    enum algorithm algorithm;
+    const char *text = find_promise(&rq->headers, &algorithm);
+    struct span rest = span_str(text != NULL ? text : "");
+    enum s3_code code;
+
+    *s = rq->multipart.seal;
+    s->n_parts = (uint16_t)c->list.n;
+    s->upload = rq->multipart.id;
+    if (s->checksum.algorithm == ALGORITHM_NONE && text != NULL) {
+        s->checksum.algorithm = algorithm;
+        s->composite = !algorithm_is_crc(algorithm) || strchr(text, '-') != NULL;
+    }
+    code = join_digests(c, s, why);
+    if (code == S3_OK && text != NULL &&
+        !(digest_parse(algorithm, text_until(&rest, '-'), &promised) &&
+          digest_eq(&promised, &s->checksum)))
+        return err_set(why, S3_BAD_DIGEST, "%s does not match the parts",
+                       algorithm_info(algorithm)->header);
+    return code;
+}
+
+static enum s3_code check_size(const struct s3_request *rq, uint64_t size, struct err *why)
+{
+    struct span text = fields_span(&rq->headers, "x-amz-mp-object-size");
+    uint64_t promised, max = cluster_value_size_max(rq->service->cluster);
+
+    if (text.len > 0 && (!text_number(text, UINT64_MAX, &promised) || promised != size))
+        return err_set(why, S3_INVALID_REQUEST,
+                       "x-amz-mp-object-size differs from the parts' %" PRIu64 " bytes", size);
+    if (size > max)
+        return err_set(why, S3_ENTITY_TOO_LARGE, "an object has at most %" PRIu64 " bytes", max);
+    return S3_OK;
+}
+
+/* --- the steps, last first -------------------------------------------------------------------- */
+
+static void reply(struct s3_request *rq)
+{
+    const struct seal *seal = &rq->object.seal;
+    struct response r = {0};
+    char etag[ETAG_SIZE];
+
+    store_etag(rq, etag);
+    xml_begin(&r.text, "CompleteMultipartUploadResult");
+    xml_key(&r.text, "Location", rq->name.path, true);
+    xml_text(&r.text, "Bucket", rq->name.bucket);
+    xml_text(&r.text, "Key", rq->name.object);
+    xml_text(&r.text, "ETag", span_str(etag));
+    seal_checksum_xml(seal, &r.text);
+    if (seal->checksum.algorithm != ALGORITHM_NONE)
+        xml_text(&r.text, "ChecksumType", span_str(seal_checksum_type(seal)));
+    s3_reply_xml(rq, &r, "CompleteMultipartUploadResult");
+}
+
+static void discard(struct s3_request *rq)
+{
+    multipart_discard(rq, reply);
+}
+
+/* If this upload made the object, takes its seal for the response. */
+static bool take_if_completed(struct s3_request *rq, const struct record *rec)
+{
+    struct seal seal;
+
+    if (!seal_of_record(rec, &seal) || seal.upload != rq->multipart.id)
+        return false;
+    rq->object.seal = seal;
+    return true;
+}
+
+static int edit(void *ctx, const struct record *cur, struct value value, struct draft *next)
+{
+    return take_if_completed(ctx, cur) ? -EALREADY : store_edit(ctx, cur, value, next);
+}
+
+static void join_parts(struct s3_request *rq)
+{
+    struct s3_object *o = &rq->object;
+    struct err why;
+    enum s3_code code = make_patch(rq->state, &o->patch, &why);
+
+    if (code == S3_OK)
+        code = check_size(rq, o->patch.size, &why);
+    if (code == S3_OK)
+        code = make_seal(rq, &o->seal, &why);
+    if (code == S3_OK)
+        s3_write(rq, rq->name.key, edit, discard);
+    else
+        s3_fail(rq, code, "%s", why.msg);
+}
+
+static void reply_if_completed(struct s3_request *rq)
+{
+    (take_if_completed(rq, &rq->read.rec.rec) ? discard : multipart_reply_unknown)(rq);
+}
+
+static void read_parts(struct s3_request *rq)
+{
+    static const struct each_ops ops = {
+        .key = key_of_part, .on_read = take_part, .wants = WANTS_SNAPSHOT};
+
+    if (!multipart_note_record(rq)) {
+        s3_read(rq, rq->name.key, WANTS_RECORD, reply_if_completed);
+        return;
+    }
+    metadata_of_record(&rq->read.rec.rec, &rq->object.metadata);
+    s3_each(rq, &ops, ((struct completion *)rq->state)->list.n, join_parts);
+}
+
+static enum s3_code take_list(struct completion *c, struct span document, struct err *why)
+{
+    enum s3_code code = part_list_parse(document, &c->list, why);
+
+    if (code != S3_OK)
+        return code;
+    c->parts = calloc(c->list.n, sizeof(*c->parts));
+    c->extents = calloc(c->list.n, sizeof(*c->extents));
+    return c->parts != NULL && c->extents != NULL ? S3_OK : s3_no_memory(why);
+}
+
+static void run(struct s3_request *rq)
+{
+    struct err why;
+    enum s3_code code = take_list(rq->state, buf_span(&rq->document), &why);
+    struct span key;
+
+    if (code != S3_OK) {
+        s3_fail(rq, code, "%s", why.msg);
+        return;
+    }
+    rq->object.conditions = preconditions_of_target(&rq->headers);
+    key = multipart_upload_key(rq);
+    if (key.len > 0)
+        s3_read(rq, key, WANTS_RECORD, read_parts);
+}
+
+static void fini(void *state)
+{
+    struct completion *c = state;
+
+    for (size_t i = 0; c->parts != NULL && i < c->list.n; i++)
+        snapshot_unref(c->parts[i].value);
+    free(c->parts);
+    free(c->extents);
+    part_list_fini(&c->list);
+}
+
+const struct s3_operation op_complete_upload = {
+    .method = "POST",
+    .target = TARGET_OBJECT,
+    .param = "uploadId",
+    .role = ROLE_READ_WRITE,
+    .needs = NEEDS_BUCKET,
+    .body = BODY_XML_OF_PARTS,
+    .state_size = sizeof(struct completion),
+    .check = multipart_take_id,
+    .run = run,
+    .fini = fini,
+};

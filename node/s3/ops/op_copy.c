@@ -1,0 +1,121 @@
+/*
+ * op_copy.c - CopyObject: shares the source's blocks and takes over its seal. Only a request for a
+ * checksum that the source lacks has to read it.
+ */
+#include <errno.h>
+
+#include "node/s3/core/calls.h"
+#include "node/s3/core/source.h"
+#include "node/s3/core/store.h"
+#include "node/s3/ops/operations.h"
+#include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/text.h"
+
+struct copy {
+    struct source source;
+    bool keeps_metadata;
+    enum algorithm checksum; /* as requested */
+    struct key_copy_args args;
+};
+
+static enum s3_code check(struct s3_request *rq, struct err *why)
+{
+    struct span directive = fields_span(&rq->headers, "x-amz-metadata-directive");
+    struct copy *c = rq->state;
+    enum s3_code code = source_take(&c->source, rq, why);
+
+    if (code == S3_OK)
+        code = content_algorithm(&rq->headers, "x-amz-checksum-algorithm", &c->checksum, why);
+    if (code != S3_OK)
+        return code;
+    c->keeps_metadata = !text_is(directive, "REPLACE");
+    if (c->keeps_metadata && directive.len > 0 && !text_is(directive, "COPY"))
+        return err_set(why, S3_INVALID_ARGUMENT, "x-amz-metadata-directive is COPY or REPLACE");
+    if (c->keeps_metadata && c->checksum == ALGORITHM_NONE &&
+        span_eq(c->source.name.key, rq->name.key))
+        return err_set(why, S3_INVALID_REQUEST,
+                       "a copy of an object to itself must change its metadata");
+    return store_take_headers(rq, why);
+}
+
+static int edit(void *ctx, const struct record *source, const struct record *target,
+                struct draft *next)
+{
+    struct s3_request *rq = ctx;
+    const struct copy *c = rq->state;
+    struct s3_object *o = &rq->object;
+    int err = source_check(&c->source, source);
+
+    if (err < 0)
+        return err;
+    if (c->checksum == ALGORITHM_NONE)
+        (void)seal_of_record(source, &o->seal);
+    else if (!record_same_value(source, &rq->read.rec.rec))
+        return -EAGAIN; /* it has changed since it was hashed */
+    o->seal.upload = 0;
+    if (c->keeps_metadata) {
+        buf_clear(&o->metadata);
+        metadata_of_record(source, &o->metadata);
+    }
+    if (source->size > cluster_value_size_max(rq->service->cluster))
+        return -EFBIG;
+    return store_draft(rq, target, next);
+}
+
+static void reply(struct s3_request *rq)
+{
+    store_reply_copied(rq, "CopyObjectResult");
+}
+
+static void copy(struct s3_request *rq)
+{
+    struct copy *c = rq->state;
+
+    c->args = (struct key_copy_args){.from = c->source.name.key,
+                                     .to = rq->name.key,
+                                     .length = READ_ALL,
+                                     .edit = edit,
+                                     .ctx = rq,
+                                     .scope = &rq->scope};
+    s3_copy(rq, &c->args, reply);
+}
+
+static void hash_if_needed(struct s3_request *rq)
+{
+    const struct record *rec = &rq->read.rec.rec;
+    struct seal *seal = &rq->object.seal;
+    struct copy *c = rq->state;
+
+    (void)seal_of_record(rec, seal);
+    if (seal->checksum.algorithm == c->checksum && !seal->composite)
+        copy(rq);
+    else
+        source_hash(&c->source, rq, 0, rec->size, c->checksum, copy);
+}
+
+static void run(struct s3_request *rq)
+{
+    const struct copy *c = rq->state;
+
+    if (c->checksum == ALGORITHM_NONE)
+        copy(rq);
+    else
+        s3_read(rq, c->source.name.key, WANTS_SNAPSHOT, hash_if_needed);
+}
+
+static void fini(void *state)
+{
+    source_fini(&((struct copy *)state)->source);
+}
+
+const struct s3_operation op_copy_object = {
+    .method = "PUT",
+    .target = TARGET_OBJECT,
+    .header = "x-amz-copy-source",
+    .role = ROLE_READ_WRITE,
+    .needs = NEEDS_BUCKET,
+    .state_size = sizeof(struct copy),
+    .check = check,
+    .run = run,
+    .fini = fini,
+};

@@ -1,0 +1,89 @@
+/* op_copy_part.c - UploadPartCopy: reads the range for its digests, but shares its blocks. */
+#include <inttypes.h>
+
+#include "node/http/conditions.h"
+#include "node/s3/core/calls.h"
+#include "node/s3/core/multipart.h"
+#include "node/s3/core/source.h"
+#include "node/s3/core/store.h"
+#include "node/s3/ops/operations.h"
+
+struct part_copy {
+    struct source source;
+    struct range range;
+    struct extent extent;
+};
+
+static enum s3_code check(struct s3_request *rq, struct err *why)
+{
+    const char *range = fields_get(&rq->headers, "x-amz-copy-source-range");
+    struct part_copy *c = rq->state;
+    enum s3_code code = source_take(&c->source, rq, why);
+
+    if (code != S3_OK)
+        return code;
+    c->range = range_parse(range);
+    if (range != NULL && (c->range.kind != RANGE_FROM || c->range.last == UINT64_MAX))
+        return err_set(why, S3_INVALID_ARGUMENT,
+                       "x-amz-copy-source-range must be bytes=FIRST-LAST");
+    return multipart_take_part(rq, why);
+}
+
+static void reply(struct s3_request *rq)
+{
+    store_reply_copied(rq, "CopyPartResult");
+}
+
+static void write_part(struct s3_request *rq)
+{
+    const struct extent *e = &((struct part_copy *)rq->state)->extent;
+    struct span key = multipart_part_key(rq);
+
+    if (key.len == 0)
+        return;
+    rq->object.patch = (struct patch){.size = e->length, .extents = e, .n_extents = e->length > 0};
+    s3_write(rq, key, store_edit, reply);
+}
+
+static void hash_range(struct s3_request *rq)
+{
+    const struct record *rec = &rq->read.rec.rec;
+    struct part_copy *c = rq->state;
+    struct extent *e = &c->extent;
+    int err = source_check(&c->source, rec);
+
+    if (err < 0) {
+        s3_fail_errno(rq, err, NULL);
+    } else if (c->range.kind != RANGE_NONE && c->range.last >= rec->size) {
+        s3_fail(rq, S3_INVALID_RANGE, "the source has %" PRIu64 " bytes", rec->size);
+    } else {
+        e->source = rq->read.snapshot;
+        (void)range_resolve(&c->range, rec->size, &e->source_offset, &e->length);
+        source_hash(&c->source, rq, e->source_offset, e->length,
+                    rq->multipart.seal.checksum.algorithm, write_part);
+    }
+}
+
+static void run(struct s3_request *rq)
+{
+    s3_read(rq, ((struct part_copy *)rq->state)->source.name.key, WANTS_SNAPSHOT, hash_range);
+}
+
+static void fini(void *state)
+{
+    source_fini(&((struct part_copy *)state)->source);
+}
+
+const struct s3_operation op_upload_part_copy = {
+    .method = "PUT",
+    .target = TARGET_OBJECT,
+    .param = "uploadId",
+    .header = "x-amz-copy-source",
+    .params = "partNumber",
+    .role = ROLE_READ_WRITE,
+    .needs = NEEDS_UPLOAD,
+    .state_size = sizeof(struct part_copy),
+    .check = check,
+    .run = run,
+    .fini = fini,
+};

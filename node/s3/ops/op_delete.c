@@ -1,0 +1,136 @@
+/* op_delete.c - DeleteObject and DeleteObjects. An absent key counts as deleted. */
+#include <errno.h>
+#include <string.h>
+
+#include "node/s3/core/each.h"
+#include "node/s3/ops/operations.h"
+#include "node/s3/protocol/documents.h"
+#include "node/s3/protocol/xml_write.h"
+
+/* --- DeleteObject ----------------------------------------------------------------------------- */
+
+static int edit_one(void *ctx, const struct record *cur, struct value value, struct draft *next)
+{
+    struct s3_request *rq = ctx;
+    const struct preconditions conditions = preconditions_of_target(&rq->headers);
+    int err = s3_draft_deletion(rq, cur, next);
+
+    (void)value;
+    return err < 0 ? err : preconditions_write(&conditions, cur);
+}
+
+static void reply_one(struct s3_request *rq)
+{
+    s3_reply_status(rq, 204);
+}
+
+static void delete_one(struct s3_request *rq)
+{
+    s3_write(rq, rq->name.key, edit_one, reply_one);
+}
+
+const struct s3_operation op_delete_object = {
+    .method = "DELETE",
+    .target = TARGET_OBJECT,
+    .role = ROLE_READ_WRITE,
+    .needs = NEEDS_BUCKET,
+    .run = delete_one,
+};
+
+/* --- DeleteObjects ---------------------------------------------------------------------------- */
+
+struct deletion {
+    struct key_list list;
+    int errs[DELETE_KEYS_MAX];
+};
+
+static void key_if_allowed(struct s3_request *rq, size_t i, struct buf *out)
+{
+    struct deletion *d = rq->state;
+
+    buf_add_span(out, rq->name.dir);
+    buf_add_span(out, key_list_key(&d->list, i));
+    if (out->len > KEY_LEN_MAX)
+        d->errs[i] = -ENAMETOOLONG;
+    else if (!scope_allows_key(&rq->scope, ROLE_READ_WRITE, buf_span(out)))
+        d->errs[i] = -EACCES;
+    if (d->errs[i] < 0)
+        out->len = 0;
+}
+
+static int may_delete(struct s3_request *rq, size_t i, const struct record *live)
+{
+    struct span wanted = key_list_etag(&((struct deletion *)rq->state)->list, i);
+    char etag[ETAG_SIZE];
+
+    record_etag(live, etag);
+    return wanted.len == 0 || etag_is_listed(wanted, etag) ? 0 : -ECANCELED;
+}
+
+/* Without a quorum each key would take its timeout, so the whole request fails, to be repeated. */
+static int on_deleted(struct s3_request *rq, size_t i, int err)
+{
+    ((struct deletion *)rq->state)->errs[i] = err;
+    return err == -EHOSTDOWN ? err : 0;
+}
+
+static void add_error(struct buf *out, struct span key, int err)
+{
+    struct err why = {0};
+    enum s3_code code = s3_code_of_errno(err, &why);
+
+    xml_open(out, "Error");
+    xml_text(out, "Key", key);
+    xml_text(out, "Code", span_str(s3_code_name(code)));
+    xml_text(out, "Message", span_str(why.msg));
+    xml_close(out, "Error");
+}
+
+static void reply_many(struct s3_request *rq)
+{
+    const struct deletion *d = rq->state;
+    struct response r = {0};
+
+    xml_begin(&r.text, "DeleteResult");
+    for (size_t i = 0; i < d->list.n; i++) {
+        if (d->errs[i] < 0) {
+            add_error(&r.text, key_list_key(&d->list, i), d->errs[i]);
+        } else if (!d->list.quiet) {
+            xml_open(&r.text, "Deleted");
+            xml_text(&r.text, "Key", key_list_key(&d->list, i));
+            xml_close(&r.text, "Deleted");
+        }
+    }
+    s3_reply_xml(rq, &r, "DeleteResult");
+}
+
+static void delete_many(struct s3_request *rq)
+{
+    static const struct each_ops ops = {
+        .key = key_if_allowed, .may_delete = may_delete, .on_deleted = on_deleted};
+    struct deletion *d = rq->state;
+    struct err why;
+    enum s3_code code = key_list_parse(buf_span(&rq->document), &d->list, &why);
+
+    if (code != S3_OK)
+        s3_fail(rq, code, "%s", why.msg);
+    else
+        s3_each(rq, &ops, d->list.n, reply_many);
+}
+
+static void fini(void *state)
+{
+    key_list_fini(&((struct deletion *)state)->list);
+}
+
+const struct s3_operation op_delete_objects = {
+    .method = "POST",
+    .target = TARGET_BUCKET,
+    .param = "delete",
+    .role = ROLE_READ_WRITE,
+    .needs = NEEDS_BUCKET,
+    .body = BODY_XML,
+    .state_size = sizeof(struct deletion),
+    .run = delete_many,
+    .fini = fini,
+};

@@ -1,0 +1,83 @@
+/* operations.c - the table of operations, and the headers that they understand. */
+#include "node/s3/ops/operations.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "node/s3/protocol/text.h"
+
+#define NOT_IMPLEMENTED_TEXT " is not implemented by kvfs"
+
+/* The first that matches is chosen. */
+static const struct s3_operation *const operations[] = {
+    &op_list_parts,          &op_get_object_tagging, &op_get_object,      &op_head_object,
+    &op_upload_part_copy,    &op_upload_part,        &op_copy_object,     &op_put_object,
+    &op_abort_upload,        &op_delete_object,      &op_create_upload,   &op_complete_upload,
+    &op_get_bucket_location, &op_list_uploads,       &op_list_objects_v2, &op_list_objects,
+    &op_head_bucket,         &op_create_bucket,      &op_delete_bucket,   &op_delete_objects,
+    &op_list_buckets,
+};
+
+/* All x-amz-* headers but the checksums. Some may only ask for what holds anyway. */
+static const struct {
+    const char *names, *values;
+} known_headers[] = {
+    {"x-amz-date x-amz-content-sha256 x-amz-meta-* x-amz-decoded-content-length x-amz-trailer "
+     "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm x-amz-checksum-type "
+     "x-amz-checksum-mode x-amz-mp-object-size x-amz-copy-source x-amz-copy-source-if-* "
+     "x-amz-copy-source-range x-amz-metadata-directive x-amz-tagging-directive "
+     "x-amz-security-token x-amz-user-agent x-amz-api-version x-amz-te",
+     "*"},
+    {"x-amz-acl", "private bucket-owner-full-control"},
+    {"x-amz-storage-class", "STANDARD"},
+    {"x-amz-object-ownership", "BucketOwnerEnforced"},
+    {"x-amz-bucket-object-lock-enabled", "false"},
+    {"x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner", "kvfs"},
+};
+
+static bool matches(const struct s3_operation *op, const struct s3_request *rq)
+{
+    return op->target == rq->name.target && strcmp(op->method, exchange_method(rq->x)) == 0 &&
+           (op->param == NULL || fields_get(&rq->query, op->param) != NULL) &&
+           (op->header == NULL || fields_get(&rq->headers, op->header) != NULL);
+}
+
+/* x-amz-* in the query count as headers. SDKs add x-id, the operation's name. */
+static bool knows_param(const struct s3_operation *op, const struct field *f)
+{
+    return field_is_amz(f) || text_lists("x-id " SIGV4_PARAMS, ' ', f->name) ||
+           (op->param != NULL && strcasecmp(op->param, f->name) == 0) ||
+           (op->params != NULL && text_lists(op->params, ' ', f->name));
+}
+
+static bool knows_header(const struct field *f)
+{
+    if (!field_is_amz(f))
+        return strcasecmp(f->name, "Content-Range") != 0;
+    for (size_t i = 0; i < sizeof(known_headers) / sizeof(known_headers[0]); i++)
+        if (text_lists(known_headers[i].names, ' ', f->name))
+            return text_lists(known_headers[i].values, ' ', f->value);
+    return f->value[0] == '\0' || algorithm_find(span_str(f->name)) != ALGORITHM_NONE;
+}
+
+enum s3_code operation_choose(struct s3_request *rq, struct err *why)
+{
+    const struct s3_operation *op = NULL;
+
+    for (size_t i = 0; i < sizeof(operations) / sizeof(operations[0]) && op == NULL; i++)
+        if (matches(operations[i], rq))
+            op = operations[i];
+    if (op == NULL)
+        return err_set(why, S3_NOT_IMPLEMENTED, "this %s request" NOT_IMPLEMENTED_TEXT,
+                       exchange_method(rq->x));
+    for (size_t i = 0; i < fields_count(&rq->query); i++)
+        if (!knows_param(op, fields_at(&rq->query, i)))
+            return err_set(why, S3_NOT_IMPLEMENTED, "%s with ?%.100s" NOT_IMPLEMENTED_TEXT,
+                           op->method, fields_at(&rq->query, i)->name);
+    for (size_t i = 0; i < fields_count(&rq->headers); i++)
+        if (!knows_header(fields_at(&rq->headers, i)))
+            return err_set(why, S3_NOT_IMPLEMENTED, "the header %.100s" NOT_IMPLEMENTED_TEXT,
+                           fields_at(&rq->headers, i)->name);
+    rq->op = op;
+    return S3_OK;
+}

@@ -1,0 +1,16 @@
+/* operations.h - the operations, and the choice of one for a request. */
+#ifndef KVFS_NODE_S3_OPS_OPERATIONS_H
+#define KVFS_NODE_S3_OPS_OPERATIONS_H
+
+#include "node/s3/core/operation.h"
+
+/* Sets rq->op. Whatever the operation would not honour is S3_NOT_IMPLEMENTED. */
+enum s3_code operation_choose(struct s3_request *rq, struct err *why);
+
+extern const struct s3_operation op_list_buckets, op_create_bucket, op_head_bucket,
+    op_get_bucket_location, op_delete_bucket, op_list_objects, op_list_objects_v2, op_get_object,
+    op_head_object, op_get_object_tagging, op_put_object, op_copy_object, op_delete_object,
+    op_delete_objects, op_create_upload, op_upload_part, op_upload_part_copy, op_complete_upload,
+    op_abort_upload, op_list_parts, op_list_uploads;
+
+#endif

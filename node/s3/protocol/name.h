@@ -1,0 +1,24 @@
+/* name.h - a bucket and an object's key, as the key "BUCKET/KEY" of the cluster. Pure. */
+#ifndef KVFS_NODE_S3_PROTOCOL_NAME_H
+#define KVFS_NODE_S3_PROTOCOL_NAME_H
+
+#include "node/s3/protocol/error.h"
+
+enum s3_target { TARGET_SERVICE, TARGET_BUCKET, TARGET_OBJECT };
+
+struct s3_name {
+    enum s3_target target;
+    struct buf own;
+    /* Parts of `own`; those that the target lacks are empty. */
+    struct span path;                /* decoded, with its leading '/' */
+    struct span bucket, object, key; /* "b", "x/y", "b/x/y" */
+    struct span dir;                 /* "b/": the bucket's prefix, and the key of its marker */
+};
+
+/* Decodes "[/]BUCKET/KEY" once. *out is {0}, and must be finished whatever happens. */
+enum s3_code name_parse(struct span path, struct s3_name *out, struct err *why);
+void name_fini(struct s3_name *name);
+/* True if S3's rules allow a new bucket of this name. A directory may have any. */
+bool bucket_name_is_valid(struct span name);
+
+#endif

@@ -1,0 +1,25 @@
+/*
+ * preconditions.h - If-Match and its like, by S3's rules. Pure. Unlike at /kv, tags are an object's
+ * ETag and need no quotes, and dates refer to its mtime.
+ */
+#ifndef KVFS_NODE_S3_PROTOCOL_PRECONDITIONS_H
+#define KVFS_NODE_S3_PROTOCOL_PRECONDITIONS_H
+
+#include "common/proto/record.h"
+#include "node/s3/protocol/fields.h"
+
+/* Borrowed; NULL: not given. */
+struct preconditions {
+    const char *match, *none_match, *modified_since, *unmodified_since;
+};
+
+struct preconditions preconditions_of_target(const struct fields *headers);
+struct preconditions preconditions_of_source(const struct fields *headers); /* of a copy */
+/* True if the list is "*", or names this ETag. */
+bool etag_is_listed(struct span list, const char *etag);
+/* Returns 0 if the live record may be read, else 304 or 412. */
+unsigned preconditions_read(const struct preconditions *p, const struct record *rec);
+/* Returns 0 if the record may be replaced; -ECANCELED; or -ENOENT for If-Match of an absent key. */
+int preconditions_write(const struct preconditions *p, const struct record *cur);
+
+#endif

@@ -1,0 +1,42 @@
+/*
+ * seal.h - what an S3 write knows about its value: the MD5 and a checksum. Pure.
+ *
+ * A seal is a hidden attribute (docs/formats.md) that names the value and mtime that it was made
+ * for. Other writers need not know about it: any change of theirs breaks it.
+ */
+#ifndef KVFS_NODE_S3_PROTOCOL_SEAL_H
+#define KVFS_NODE_S3_PROTOCOL_SEAL_H
+
+#include "common/proto/record.h"
+#include "node/http/response.h"
+#include "node/s3/protocol/digest.h"
+
+#define SEAL_ATTR "kvfs.s3"
+#define ETAG_SIZE 48 /* with its quotes and a NUL */
+
+struct seal {
+    struct digest md5;      /* none: unknown. With parts, of their MD5s */
+    struct digest checksum; /* may be none */
+    bool composite;         /* the checksum is of the parts' checksums, not of the value */
+    uint16_t n_parts;       /* 0: not made by a multipart upload */
+    uint64_t upload;        /* the id of that */
+};
+
+/* Returns false, and sets *out to {0}, if the record has no seal or it is broken. */
+bool seal_of_record(const struct record *rec, struct seal *out);
+/*
+ * Appends the seal as the last attribute of a record with this mtime. Returns where in the list the
+ * value's id belongs (draft.value_id), or NULL if out of memory.
+ */
+uint8_t *seal_add(struct buf *attrs, const struct seal *s, int64_t mtime_ns);
+
+/* Without an MD5 the ETag is the version, as at /kv, which no client takes for an MD5. */
+void seal_etag(const struct seal *s, struct ballot version, char out[ETAG_SIZE]);
+void record_etag(const struct record *rec, char out[ETAG_SIZE]);
+void seal_checksum_text(const struct seal *s, struct buf *out); /* base64, and "-N" if composite */
+const char *seal_checksum_type(const struct seal *s);
+/* These add the checksum to a response, if there is one. */
+void seal_checksum_header(const struct seal *s, struct response *r);
+void seal_checksum_xml(const struct seal *s, struct buf *out);
+
+#endif

@@ -1,0 +1,24 @@
+/* xml_write.h - appends the parts of an XML response. Pure. */
+#ifndef KVFS_NODE_S3_PROTOCOL_XML_WRITE_H
+#define KVFS_NODE_S3_PROTOCOL_XML_WRITE_H
+
+#include "common/base/buf.h"
+
+#define XML_DECLARATION "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
+
+void xml_begin(struct buf *out, const char *root); /* the declaration, and the root's start tag */
+void xml_open(struct buf *out, const char *name);
+void xml_close(struct buf *out, const char *name);
+/*
+ * Each of these appends a whole element. Control characters become character references, as in S3;
+ * bytes that are not UTF-8 become U+FFFD.
+ */
+void xml_text(struct buf *out, const char *name, struct span text);
+void xml_number(struct buf *out, const char *name, uint64_t n);
+void xml_bool(struct buf *out, const char *name, bool b);
+void xml_time(struct buf *out, const char *name, int64_t ns);
+/* A key or a part of one, which a listing with encoding-type=url has percent-encoded. */
+void xml_key(struct buf *out, const char *name, struct span key, bool url_encoded);
+void xml_owner(struct buf *out, const char *name); /* the same for everything */
+
+#endif
