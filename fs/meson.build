@@ -1,5 +1,4 @@
 fs_lib = static_library('kvfscore',
-  'base/acl.c',
   'base/attr.c',
   'base/caller.c',
   'base/dir_moves.c',

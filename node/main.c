@@ -65,6 +65,7 @@
 #include "node/replica/batch.h"
 #include "node/replica/damage.h"
 #include "node/routes/lobby.h"
+#include "node/routes/new_bytes.h"
 #include "node/routes/service.h"
 #include "node/s3_port.h"
 #include "node/separation.h"
@@ -447,7 +448,7 @@ static int open_server(struct node *n, struct err *err)
     int r;
 
     n->service.metrics = metrics_new();
-    if (n->service.metrics == NULL)
+    if (n->service.metrics == NULL || new_bytes_init(&n->service) < 0)
         return err_set(err, -ENOMEM, "no memory");
     n->service.clients_max = opts.connections_max / 2;
     if (n->service.changes != NULL) {
@@ -589,6 +590,7 @@ static void services_stop(struct node *n)
     }
     changes_free(s->changes);
     metrics_free(s->metrics);
+    new_bytes_fini(s);
     buf_fini(&n->placed_by);
     *s = (struct service){0};
     n->server = NULL;

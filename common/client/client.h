@@ -30,6 +30,7 @@
 #include "common/transport/transport.h"
 
 struct client;
+struct inheritance;
 struct known_dirs;
 struct outcomes;
 struct reservations;
@@ -193,6 +194,8 @@ struct draft {
      * the write fails with -EOPNOTSUPP before format 3.
      */
     uint64_t ttl_ms;
+    /* If set, a new file without a mode gets what its directory hands down (inherit.h). */
+    struct inheritance *inherits;
     struct buf *notes; /* empty; if filled, replaces the rename notes of the present record */
 };
 

@@ -6,7 +6,8 @@
 
 /* True if the list has the attribute. value: borrows from it; may be NULL. */
 bool xattr_find(struct span list, const char *name, struct span *value);
-/* Returns false if it was not there. */
+/* These return false if it was not there. */
+bool attr_remove(struct buf *list, enum attr_kind wanted, struct span name);
 bool xattr_remove(struct buf *list, const char *name);
 /* Adds or replaces one; value must not borrow from the list. 0, -ENOSPC or -ENOMEM. */
 int xattr_set(struct buf *list, const char *name, struct span value);

@@ -158,15 +158,6 @@ void meta_to_stat(const struct meta *m, uint64_t path_ino, bool has_name, struct
     out->st_blocks = (out->st_size - (sparse ? (off_t)m->hole_len : 0) + 511) / 512;
 }
 
-uint32_t attr_drop_privileges(uint32_t mode)
-{
-    if (S_ISDIR(mode))
-        return mode;
-    if (mode & S_IXGRP)
-        mode &= ~(uint32_t)S_ISGID;
-    return mode & ~(uint32_t)S_ISUID;
-}
-
 void attr_change_yield(struct attr_change *ch, const struct attr_change *later)
 {
     ch->set &= ~later->set;

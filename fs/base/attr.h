@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "common/proto/message.h"
+#include "common/proto/overwrite.h"
 #include "common/proto/record.h"
 
 /*
@@ -17,7 +18,6 @@
  */
 
 #define LOCK_ID_ATTR "kvfs.lock" /* hidden; identifies the locks of a file without a number */
-#define CAPABILITY_ATTR "security.capability" /* goes with any change of contents or owner */
 
 /* Attributes shown for keys that have none (stored over HTTP), and for directories that exist only
  * through keys. */
@@ -79,13 +79,6 @@ bool meta_permits(const struct meta *m, uint32_t uid, uint32_t gid, int wanted);
  * stays. Returns false if nothing is to be changed.
  */
 bool meta_touch(struct meta *m, int64_t seen_ns, int64_t now_ns);
-/*
- * Returns the mode that is left after a file was written to or truncated by somebody without
- * privileges, or got another owner: without set-user-ID and set-group-ID, so that a program which
- * that user made does not run as the file's owner or group. set-group-ID stays on a file that no
- * group may execute, where it is no privilege, and on directories, where it means something else.
- */
-uint32_t attr_drop_privileges(uint32_t mode);
 /* Adds a change that was asked for later to an earlier one. */
 void attr_change_add(struct attr_change *ch, const struct attr_change *next);
 /* Removes from a change what a later one, which was stored first, has overridden. */

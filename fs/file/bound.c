@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "fs/base/acl.h"
+#include "common/proto/acl.h"
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/file/internal.h"

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "fs/base/acl.h"
+#include "common/proto/acl.h"
 
 /* Results of the edit: */
 #define NOTHING_TO_DO (-EALREADY)
@@ -84,6 +84,8 @@ static int edit_xattrs(struct commit *c, struct span old, bool overwrites, struc
     buf_add_span(&c->xattrs, old);
     if (overwrites)
         xattr_remove(&c->xattrs, CAPABILITY_ATTR);
+    if (!batch_is_blank(c->batch) || c->batch->kind == BATCH_REPLACE)
+        attrs_drop_seal(&c->xattrs);
     acl_apply_mode(&c->xattrs, c->batch->drafted.mode);
     next->rec.attrs = buf_span(&c->xattrs);
     return c->xattrs.err;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/base/acl.h"
+#include "common/proto/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/file/file.h"

@@ -14,7 +14,7 @@
 
 #include "common/base/date.h"
 #include "common/base/limits.h"
-#include "fs/base/acl.h"
+#include "common/proto/acl.h"
 #include "fs/file/file.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"
@@ -335,8 +335,9 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
     if (in == NULL)
         return -ESTALE;
     f = inode_file(fs->inodes, in);
-    /* The attribute needs a record; and storing earlier writes later would remove a capability. */
-    if (file_status(f).fresh || (f != NULL && strcmp(e->name, CAPABILITY_ATTR) == 0))
+    /* The attribute needs a record; and storing earlier writes later would remove these two. */
+    if (file_status(f).fresh || (f != NULL && (strcmp(e->name, CAPABILITY_ATTR) == 0 ||
+                                               strcmp(e->name, ENCODING_ATTR) == 0)))
         err = file_flush(fs, who, f);
     m = inode_attrs(fs->inodes, in).meta;
     e->drops_setgid = (m.mode & S_ISGID) && !caller_may_set_gid(who, m.gid);

@@ -239,8 +239,8 @@ bool conditions_range(const struct conditions *c, const struct record *rec)
     if (c->if_range == NULL)
         return true;
     /* A date is never enough: other bytes may have had the same one. */
-    return strchr(c->if_range, '"') != NULL && etags_check(c->if_range) == 0 &&
-           etags_match(c->if_range, rec->version, false);
+    return strchr(c->if_range, '"') != NULL && strchr(c->if_range, ',') == NULL &&
+           etags_check(c->if_range) == 0 && etags_match(c->if_range, rec->version, false);
 }
 
 void conditions_fini(struct conditions *c)
@@ -310,7 +310,7 @@ unsigned range_resolve(const struct range *r, uint64_t size, uint64_t *offset, u
         *length = size;
         return 200;
     case RANGE_SUFFIX:
-        if (r->suffix == 0 || size == 0)
+        if (r->suffix == 0)
             return 416;
         first = r->suffix < size ? size - r->suffix : 0;
         break;
@@ -323,5 +323,5 @@ unsigned range_resolve(const struct range *r, uint64_t size, uint64_t *offset, u
     }
     *offset = first;
     *length = end - first;
-    return 206;
+    return size > 0 ? 206 : 200; /* no Content-Range can describe the end of an empty value */
 }

@@ -34,6 +34,7 @@ struct conn {
     struct buf last; /* lock; see conn_take_last() */
     _Atomic enum conn_state state; /* EVICTED is final, and set under lock */
     _Atomic bool linger, keep;
+    _Atomic bool is_head;         /* the present request is known to be */
     _Atomic uint64_t since_us;    /* when it began to wait */
     _Atomic uint64_t deadline_us; /* 0: none */
     _Atomic uint64_t slow_us;     /* RECEIVES, SENDS: may be shed from then on */
@@ -44,7 +45,6 @@ struct conns {
     struct clock *clock;
     unsigned soft_max; /* lock */
     unsigned kept_max; /* with more of conn_keep() open, the waiting ones are not spared */
-    struct span farewell;
     response_problem_fn *problem;
     _Atomic bool closing; /* conns_close_waiting() */
     bool closing_kept;    /* lock */
@@ -97,13 +97,33 @@ static void dismiss_locked(struct conn *c, struct span last)
     shutdown(c->fd, SHUT_RD);
 }
 
+void conns_farewell(struct conns *cs, struct buf *out)
+{
+    struct response r = {0};
+
+    cs->problem(&r, 503, "nothing was stored: too many connections are open already");
+    response_write(&r, cs->clock->wall_us(cs->clock), false, out);
+    response_fini(&r);
+    if (out->err != 0)
+        buf_fini(out);
+}
+
+static void turn_away_locked(struct conn *c)
+{
+    struct buf farewell = {0};
+
+    conns_farewell(c->owner, &farewell);
+    dismiss_locked(c, buf_span(&farewell));
+    buf_fini(&farewell);
+}
+
 static void time_out_locked(struct conn *c, enum conn_cut why)
 {
     struct response r = {0};
     struct buf out = {0};
 
     c->owner->problem(&r, 408, "nothing was stored: %s", conn_cut_text(why));
-    response_write(&r, &out);
+    response_write(&r, c->owner->clock->wall_us(c->owner->clock), atomic_load(&c->is_head), &out);
     dismiss_locked(c, span_of(out.data, out.err == 0 ? out.len : 0));
     buf_fini(&out);
     response_fini(&r);
@@ -216,7 +236,7 @@ static void make_room_locked(struct conns *cs)
         cs->n_evicted++;
         /* Answers a request that may be on its way. Nodes and mounts send theirs again. */
         if (!atomic_load(&cs->closing) && !atomic_load(&c->keep))
-            dismiss_locked(c, cs->farewell);
+            turn_away_locked(c);
         else
             shutdown(c->fd, SHUT_RDWR);
     }
@@ -272,8 +292,8 @@ static void *conns_thread(void *arg)
     return NULL;
 }
 
-int conns_new(struct clock *clock, unsigned soft_max, struct span farewell,
-              response_problem_fn *problem, struct conns **out)
+int conns_new(struct clock *clock, unsigned soft_max, response_problem_fn *problem,
+              struct conns **out)
 {
     struct conns *cs = calloc(1, sizeof(*cs));
     int err;
@@ -283,7 +303,6 @@ int conns_new(struct clock *clock, unsigned soft_max, struct span farewell,
     cs->clock = clock;
     cs->soft_max = soft_max;
     cs->kept_max = soft_max / 2;
-    cs->farewell = farewell;
     cs->problem = problem;
     atomic_store(&cs->next_us, UINT64_MAX);
     list_init(&cs->all);
@@ -433,6 +452,11 @@ void conn_waits(struct conn *c, uint64_t deadline_us)
 {
     atomic_store(&c->since_us, c->owner->clock->mono_us(c->owner->clock));
     (void)become(c, WAITS, deadline_us);
+}
+
+void conn_set_head(struct conn *c, bool is_head)
+{
+    atomic_store(&c->is_head, is_head);
 }
 
 void conn_unwanted(struct conn *c, uint64_t deadline_us)

@@ -30,11 +30,13 @@ struct tls;
 /* Why a connection was shut down in the middle of a request. */
 enum conn_cut { CUT_NONE, CUT_HEADER, CUT_INACTIVE, CUT_SHED };
 
-/* farewell is borrowed; problem makes the 408. */
-int conns_new(struct clock *clock, unsigned soft_max, struct span farewell,
-              response_problem_fn *problem, struct conns **out);
+/* problem makes the 408 and the farewell. */
+int conns_new(struct clock *clock, unsigned soft_max, response_problem_fn *problem,
+              struct conns **out);
 void conns_free(struct conns *cs); /* joins the thread; no connection may be left */
 unsigned conns_count(struct conns *cs);
+/* Makes *out the 503 for a connection that there is no room for; empty if out of memory. */
+void conns_farewell(struct conns *cs, struct buf *out);
 /*
  * True if fewer than max connections are open, after making room if necessary. Connections shut
  * down for room do not count.
@@ -74,6 +76,7 @@ void conn_reads_header(struct conn *c, uint64_t deadline_us);
  */
 bool conn_receives(struct conn *c, uint64_t slow_us);
 bool conn_sends(struct conn *c, uint64_t slow_us);
+void conn_set_head(struct conn *c, bool is_head); /* the 408 of a HEAD request has no body */
 enum conn_cut conn_why_cut(const struct conn *c);
 const char *conn_cut_text(enum conn_cut why); /* static */
 /*

@@ -32,6 +32,7 @@
 
 #include "common/base/log.h"
 #include "node/http/listener.h"
+#include "node/http/padding.h"
 #include "node/http/tls.h"
 
 /* libmicrohttpd's buffer for an answer that is read while it is sent. */
@@ -257,10 +258,15 @@ static struct MHD_Response *make_body(struct exchange *x)
     return MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT);
 }
 
+static bool is_head(const struct exchange *x)
+{
+    return strcmp(x->method, "HEAD") == 0;
+}
+
 static struct MHD_Response *make_response(struct exchange *x)
 {
     struct response *r = &x->resp;
-    bool bare = strcmp(x->method, "HEAD") == 0 || r->status == 304; /* only the length is sent */
+    bool bare = is_head(x) || r->status == 304; /* only the length is sent */
     struct MHD_Response *m;
     const char *name, *value;
     size_t pos = 0;
@@ -301,8 +307,10 @@ static enum MHD_Result queue(struct exchange *x)
     return r;
 }
 
-static bool send_directly(struct conn *c, struct span bytes)
+bool exchange_send(struct exchange *x, struct span bytes)
 {
+    struct conn *c = x->conn;
+
     if (conn_tls(c) != NULL)
         return tls_send(conn_tls(c), bytes);
     return send(conn_fd(c), bytes.data, bytes.len, MSG_DONTWAIT | MSG_NOSIGNAL) ==
@@ -318,8 +326,8 @@ static enum MHD_Result refuse_by_hand(struct exchange *x)
     struct response *r = &x->resp;
     struct buf out = {0};
 
-    response_write(r, &out);
-    if (out.err == 0 && send_directly(x->conn, buf_span(&out)))
+    response_write(r, server_wall_us(x->server), is_head(x), &out);
+    if (out.err == 0 && exchange_send(x, buf_span(&out)))
         x->status = r->status;
     buf_fini(&out);
     conn_linger(x->conn);
@@ -332,6 +340,8 @@ void exchange_reply(struct exchange *x, struct response *r)
 
     x->resp = *r;
     *r = (struct response){0};
+    buf_add_span(&x->resp.headers, buf_span(&x->added_headers));
+    padding_stop(x);
     switch (atomic_exchange(&x->state, REPLIED)) {
     case RUNNING:
         break;
@@ -346,6 +356,11 @@ void exchange_reply(struct exchange *x, struct response *r)
     case REPLIED:
         assert(!"one reply per exchange");
     }
+}
+
+void exchange_add_headers(struct exchange *x, const struct response *r)
+{
+    buf_add_span(&x->added_headers, buf_span(&r->headers));
 }
 
 void exchange_wake(struct exchange *x)
@@ -371,6 +386,10 @@ void exchange_pause(struct exchange *x)
 
 bool exchange_defer(struct exchange *x)
 {
+    if (x->bytes_in > 0) {
+        exchange_pause(x);
+        return true;
+    }
     x->begins_again = server_hold(x->server);
     return x->begins_again;
 }
@@ -482,6 +501,8 @@ static enum MHD_Result dispatch(struct exchange *x)
         pause_body(x);
         return MHD_YES;
     }
+    if (x->expectation != NULL) /* only now, as a signature may cover it */
+        x->expectation[0] = '0';
     if (!exchange_replied(x))
         return x->body_length == 0 || conn_receives(x->conn, body_slow_us(x)) ? MHD_YES : MHD_NO;
     if (x->body_length == 0 && !x->resp.close) {
@@ -497,6 +518,21 @@ static enum MHD_Result dispatch(struct exchange *x)
     return queue(x);
 }
 
+/*
+ * If a request without a body gets no 100 Continue, botocore takes its response for that of the
+ * connection's next request. libmicrohttpd 0.9 sends one and 1.0 does not, so we hide the
+ * expectation from it, and do. Returns false if the connection is lost.
+ */
+static bool continue_if_empty(struct exchange *x)
+{
+    const char *expect = x->body_length == 0 ? exchange_header(x, "Expect") : NULL;
+
+    if (expect == NULL || x->is_http_1_0 || strcasecmp(expect, "100-continue") != 0)
+        return true;
+    x->expectation = (char *)(uintptr_t)expect;
+    return exchange_send(x, span_str("HTTP/1.1 100 Continue\r\n\r\n"));
+}
+
 static enum MHD_Result begin(struct exchange *x, const char *url, const char *method,
                              const char *version)
 {
@@ -504,6 +540,8 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
     const char *why;
 
     snprintf(x->method, sizeof(x->method), "%s", method);
+    x->is_http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0;
+    conn_set_head(x->conn, is_head(x));
     why = check_framing(x, url, method, version);
     if (!conn_works(x->conn, 0))
         return MHD_NO;
@@ -535,7 +573,7 @@ static enum MHD_Result begin(struct exchange *x, const char *url, const char *me
     pthread_mutex_unlock(&s->lock);
     x->begun = true;
     MHD_get_connection_values_n(x->connection, MHD_HEADER_KIND, trim_header, NULL);
-    return dispatch(x);
+    return continue_if_empty(x) ? dispatch(x) : MHD_NO;
 }
 
 static enum MHD_Result part(struct exchange *x, struct span data)
@@ -591,7 +629,7 @@ static enum MHD_Result finish(struct exchange *x)
     if (comes_again(x))
         return MHD_YES;
     if (exchange_replied(x))
-        return queue(x);
+        return padding_finish(x) ? MHD_NO : queue(x);
     if (!conn_works(x->conn, 0) || !server_hold(s)) /* the operation has its own time limit */
         return MHD_NO;
     assert(!x->ended);
@@ -694,6 +732,7 @@ void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **
     if (x->conn != NULL) {
         if (conn_tls(x->conn) != NULL)
             tls_flush(conn_tls(x->conn));
+        conn_set_head(x->conn, false);
         conn_waits(x->conn, server_now_us(s) + IDLE_LIMIT_US);
         report_cut(x);
     }
@@ -707,6 +746,8 @@ void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **
         pthread_mutex_unlock(&s->lock);
     }
     response_fini(&x->resp);
+    buf_fini(&x->added_headers);
+    padding_free(x->padding);
     free(x);
 }
 

@@ -1,5 +1,6 @@
 /*
- * exchange.h - shared by server.c, exchange.c and tls.c, the users of libmicrohttpd; private.
+ * exchange.h - shared by server.c, exchange.c, padding.c and tls.c, the users of libmicrohttpd;
+ * private.
  */
 #ifndef KVFS_NODE_HTTP_EXCHANGE_H
 #define KVFS_NODE_HTTP_EXCHANGE_H
@@ -53,6 +54,10 @@ struct exchange {
     _Atomic enum stream_state stream;
     _Atomic enum flow_state flow;
     _Atomic bool hurried; /* exchange_hurry() has set the deadline: do not extend it */
+    bool is_http_1_0;
+    char *expectation; /* the value of an Expect that was met by hand, or NULL */
+    struct buf added_headers; /* exchange_add_headers() */
+    struct padding *padding;  /* exchange_pad() */
     struct response resp; /* complete once state is REPLIED */
     size_t path_len, target_len;
     char target[]; /* as sent */
@@ -61,7 +66,7 @@ struct exchange {
 struct server {
     struct server_opts opts;
     struct conns *conns;
-    struct buf farewell; /* the answer to connections that there is no room for */
+    struct padder *padder;
     struct MHD_Daemon *daemon, *front;
     _Atomic int n_front; /* connections */
     /* The listener's thread starts this one for the first TLS client, and keeps the count. */
@@ -86,6 +91,11 @@ static inline uint64_t server_now_us(const struct server *s)
     return s->opts.clock->mono_us(s->opts.clock);
 }
 
+static inline uint64_t server_wall_us(const struct server *s)
+{
+    return s->opts.clock->wall_us(s->opts.clock);
+}
+
 static inline enum tls_mode server_tls_mode(const struct server *s)
 {
     return credentials_get(s->opts.credentials)->mode;
@@ -96,6 +106,8 @@ bool server_hold(struct server *s);
 /* Once per hold: by the thread that took it, or by the one that resumes the connection. */
 void server_release(struct server *s);
 bool server_is_suspended(struct MHD_Connection *connection);
+/* Sends a few bytes past libmicrohttpd, without blocking. False if not all were sent. */
+bool exchange_send(struct exchange *x, struct span bytes);
 
 /* Callbacks of libmicrohttpd: for the request line; for the header and the body; at the end. */
 void *exchange_on_uri(void *cls, const char *uri, struct MHD_Connection *connection);

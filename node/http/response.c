@@ -8,6 +8,7 @@
 
 #include "common/base/json.h"
 #include "common/proto/status.h"
+#include "node/http/conditions.h"
 
 void response_header_span(struct response *r, const char *name, struct span value)
 {
@@ -67,17 +68,25 @@ uint64_t response_len(const struct response *r)
     return r->text.len > 0 ? r->text.len : r->value.len;
 }
 
-void response_write(const struct response *r, struct buf *out)
+void response_write_head(const struct response *r, uint64_t now_us, struct buf *out)
 {
+    char date[HTTP_DATE_LEN];
     const char *name, *value;
     size_t pos = 0;
 
-    buf_addf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\nContent-Length: %zu\r\n", r->status,
-             status_reason(r->status), r->text.len);
+    http_date((int64_t)now_us * 1000, date);
+    buf_addf(out, "HTTP/1.1 %u %s\r\nConnection: close\r\nDate: %s\r\n", r->status,
+             status_reason(r->status), date);
     while (response_next_header(r, &pos, &name, &value))
         buf_addf(out, "%s: %s\r\n", name, value);
-    buf_add_str(out, "\r\n");
-    buf_add_span(out, buf_span(&r->text));
+}
+
+void response_write(const struct response *r, uint64_t now_us, bool is_head, struct buf *out)
+{
+    response_write_head(r, now_us, out);
+    buf_addf(out, "Content-Length: %zu\r\n\r\n", r->text.len);
+    if (!is_head)
+        buf_add_span(out, buf_span(&r->text));
 }
 
 void response_json(struct response *r, unsigned status, struct buf *json)

@@ -50,10 +50,12 @@ bool response_next_header(const struct response *r, size_t *pos, const char **na
                           const char **value);
 
 /*
- * Appends header and text as bytes, for answers that libmicrohttpd cannot send. The header says
- * that the connection closes.
+ * For answers that libmicrohttpd cannot send. The first appends the status line and the headers,
+ * without the empty line. They say that the connection closes.
  */
-void response_write(const struct response *r, struct buf *out);
+void response_write_head(const struct response *r, uint64_t now_us, struct buf *out);
+/* Appends all of it; for a HEAD request, all but the text. */
+void response_write(const struct response *r, uint64_t now_us, bool is_head, struct buf *out);
 
 /* Makes r an answer with a JSON body. Takes *json. */
 void response_json(struct response *r, unsigned status, struct buf *json);

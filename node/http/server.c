@@ -18,6 +18,7 @@
 
 #include "common/base/log.h"
 #include "node/http/listener.h"
+#include "node/http/padding.h"
 #include "node/http/tls.h"
 
 #define N_THREADS 8
@@ -138,6 +139,15 @@ static void hand_over(struct server *s, struct MHD_Daemon *daemon, int fd,
         atomic_fetch_add(&s->n_front, 1);
 }
 
+static void turn_away(struct server *s, int fd)
+{
+    struct buf farewell = {0};
+
+    conns_farewell(s->conns, &farewell);
+    listener_dismiss(s->opts.listener, fd, buf_span(&farewell));
+    buf_fini(&farewell);
+}
+
 /*
  * Enforces our own connection limit. When libmicrohttpd (0.9.75) reaches its own, it never releases
  * a lock, which stops one of its threads and all connections of that thread.
@@ -154,7 +164,7 @@ static void admit(struct server *s, int fd, bool tls, const struct sockaddr *sa,
     else if (tls)
         close(fd); /* the farewell would take a handshake */
     else
-        listener_dismiss(s->opts.listener, fd, buf_span(&s->farewell));
+        turn_away(s, fd);
 }
 
 /* A client that has still sent nothing is taken to speak what the cluster's own processes do. */
@@ -185,16 +195,6 @@ static void on_accepted(void *arg, int fd)
         on_first_byte(s, fd);
 }
 
-static int make_farewell(struct server *s)
-{
-    struct response r = {0};
-
-    s->opts.problem(&r, 503, "nothing was stored: too many connections are open already");
-    response_write(&r, &s->farewell);
-    response_fini(&r);
-    return s->farewell.err;
-}
-
 int server_open(const struct server_opts *opts, struct server **out, struct err *err)
 {
     struct server *s = calloc(1, sizeof(*s));
@@ -214,10 +214,9 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
     pthread_cond_init(&s->drained, &attr);
     pthread_cond_init(&s->released, NULL);
     pthread_condattr_destroy(&attr);
-    r = make_farewell(s);
+    r = conns_new(opts->clock, s->opts.connections_max / 4 * 3, s->opts.problem, &s->conns);
     if (r == 0)
-        r = conns_new(opts->clock, s->opts.connections_max / 4 * 3, buf_span(&s->farewell),
-                      s->opts.problem, &s->conns);
+        r = padder_new(&s->padder);
     if (r != 0) {
         err_set(err, r, "cannot start the server: %s", strerror(-r));
         goto fail;
@@ -305,7 +304,7 @@ void server_close(struct server *s)
     }
     listener_free(s->opts.listener);
     conns_free(s->conns);
-    buf_fini(&s->farewell);
+    padder_free(s->padder);
     pthread_cond_destroy(&s->released);
     pthread_cond_destroy(&s->drained);
     pthread_mutex_destroy(&s->lock);

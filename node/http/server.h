@@ -118,7 +118,8 @@ void exchange_go_on(struct exchange *x);
 
 /*
  * Only in begin(), in place of a reply: pauses the request until exchange_go_on(), after which
- * begin() is called again, or gone(). False: the server is closing, and nothing was deferred.
+ * begin() is called again, or gone(). False: the server is closing, and nothing was deferred. In
+ * part() it is exchange_pause().
  */
 bool exchange_defer(struct exchange *x);
 bool exchange_was_deferred(const struct exchange *x); /* only in begin() */
@@ -135,6 +136,14 @@ void *exchange_user(const struct exchange *x);
  */
 void exchange_reply(struct exchange *x, struct response *r);
 bool exchange_replied(const struct exchange *x);
+/* Adds the headers of r to whatever the reply will be. */
+void exchange_add_headers(struct exchange *x, const struct response *r);
+/*
+ * For a reply to end() that may take longer than clients wait. After a second the server sends
+ * *start, and then a blank each second. Of the reply it then sends only the text, which must begin
+ * with that of *start, and closes the connection. Takes *start; a second call is ignored.
+ */
+void exchange_pad(struct exchange *x, struct response *start);
 /*
  * Makes the server call the answer's read function again. Valid from the reply until gone(), from
  * any thread, but not where read or gone() would wait for the caller. After read has returned 0,

@@ -1,7 +1,8 @@
 /*
  * tls.h - the server's side of a TLS connection; private to node/http.
  *
- * libmicrohttpd drives the session. Use it only on the thread that serves the connection.
+ * libmicrohttpd drives the session. Use it only on the thread that serves the connection, or while
+ * that is suspended.
  */
 #ifndef KVFS_NODE_HTTP_TLS_H
 #define KVFS_NODE_HTTP_TLS_H

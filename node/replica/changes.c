@@ -16,6 +16,7 @@
 #include "common/base/clock.h"
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
+#include "common/proto/marker.h"
 
 /* number, version, deleted, group, length of the key */
 #define CHANGE_HEAD_LEN (8u + 20u + 1u + 8u + 2u)
@@ -28,6 +29,7 @@ struct changes {
     uint64_t life;
     unsigned n_max;
     size_t bytes_max;
+    _Atomic uint32_t n_markers;
     pthread_mutex_t lock;
     pthread_cond_t wake;
     /* lock, all below: */
@@ -148,9 +150,16 @@ void changes_add(struct changes *c, struct change change)
 {
     if (key_rules(key_class_of(change.key))->feed == KEY_FEED_NEVER)
         return;
+    if (key_is_marker(change.key) && !change.deleted)
+        c->n_markers++;
     pthread_mutex_lock(&c->lock);
     add_locked(c, change);
     pthread_mutex_unlock(&c->lock);
+}
+
+uint32_t changes_n_markers(const struct changes *c)
+{
+    return c->n_markers;
 }
 
 void changes_gap(struct changes *c, const struct layout *installed)

@@ -46,6 +46,8 @@ void changes_gap(struct changes *c, const struct layout *installed);
 const struct layout *changes_layout(struct changes *c, uint64_t *latest);
 /* Returns the number of the last change, 0 if there is none yet. */
 uint64_t changes_latest(struct changes *c);
+/* Counts the changes that stored the marker of a directory. Takes no lock. */
+uint32_t changes_n_markers(const struct changes *c);
 
 /*
  * Appends the changes after number `after` to out, for changes_next(): as many as fit into max

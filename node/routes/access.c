@@ -63,11 +63,12 @@ static bool admit_anonymous(struct service *s, struct exchange *x, struct grant 
     return true;
 }
 
-enum admission access_admit(struct service *s, struct exchange *x, enum token_state state)
+enum admission access_admit(struct service *s, struct exchange *x, enum token_state state,
+                            bool has_waited)
 {
     if (state == TOKEN_VALID)
         return ADMISSION_GRANTED;
-    if (!exchange_was_deferred(x)) {
+    if (!has_waited) {
         if (keyring_await(s->keyring, x))
             return ADMISSION_DEFERRED;
     } else if (state == TOKEN_STALE) {
@@ -85,7 +86,7 @@ static bool admit_token(struct service *s, struct exchange *x, enum access acces
     /* The operator of a new cluster must be able to see why it has no quorum. */
     if (state == TOKEN_UNCONFIRMED && access == ACCESS_MONITOR)
         return true;
-    admission = access_admit(s, x, state);
+    admission = access_admit(s, x, state, exchange_was_deferred(x));
     if (admission == ADMISSION_UNKNOWN)
         reply_unauthorized(x, true);
     else if (admission == ADMISSION_UNVERIFIABLE)

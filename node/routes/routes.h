@@ -46,10 +46,11 @@ bool kv_take_conditions(struct exchange *x, struct conditions *out);
 /* The same for Kvfs-Source-If-Match and Kvfs-Source-If-None-Match. */
 bool kv_take_source_conditions(struct exchange *x, struct conditions *out);
 /*
- * Replaces the media type in rec->attrs, which then borrows from *attrs; empty: none. -ENOMEM;
- * -E2BIG: the extended attributes leave no room for it.
+ * new_bytes_draft() for a whole new value of this media type and Content-Encoding; empty: none.
+ * -ENOMEM; -E2BIG: the extended attributes leave no room for them.
  */
-int kv_set_type(struct record *rec, struct span type, struct buf *attrs);
+int kv_draft_replacement(struct service *s, struct draft *next, struct span type,
+                         struct span encoding, struct buf *attrs);
 /* Describes a write in r and in an open object. rec NULL: what it stored is not known. */
 void kv_add_stored(struct service *s, struct response *r, struct json *j, struct span key,
                    const struct record *rec);

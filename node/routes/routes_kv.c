@@ -68,7 +68,7 @@ bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct
 
 /*
  * Copies a header to *out if it is given. tags: it is a list of tags, perhaps in several lines.
- * Returns false if it has replied.
+ * Two dates make an invalid one, which RFC 9110 wants ignored. Returns false if it has replied.
  */
 static bool take_condition(struct exchange *x, const char *name, bool tags, char **out)
 {
@@ -80,8 +80,6 @@ static bool take_condition(struct exchange *x, const char *name, bool tags, char
     buf_u8(&value, 0);
     if (value.err != 0) {
         reply_problem(x, 503, "nothing was stored: out of memory");
-    } else if (!tags && exchange_header_count(x, name) > 1) {
-        reply_problem(x, 400, "there is more than one %s header", name);
     } else if (tags && etags_check((const char *)value.data) != 0) {
         reply_problem(x, 400, "%s is neither * nor a list of quoted ETags", name);
     } else {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/proto/marker.h"
+#include "common/proto/overwrite.h"
 #include "node/routes/routes.h"
 
 /* Failed conditions. Not errnos, which the client has its own uses for. */
@@ -70,7 +71,9 @@ static int edit_copy(void *ctx, const struct record *source, const struct record
     if (!record_is_live(target))
         next->rec.atime_ns = next->rec.mtime_ns;
     next->ttl_ms = t->query.ttl_ms;
-    return kv_set_type(&next->rec, type, &t->attrs);
+    if (source == target) /* only the expiry is renewed */
+        return 0;
+    return kv_draft_replacement(t->task.service, next, type, record_encoding(source), &t->attrs);
 }
 
 /* --- the answer ------------------------------------------------------------------------------- */

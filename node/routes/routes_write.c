@@ -14,7 +14,9 @@
 #include "common/base/limits.h"
 #include "common/client/round/health.h"
 #include "common/cluster/peers.h"
+#include "common/proto/overwrite.h"
 #include "node/http/query.h"
+#include "node/routes/new_bytes.h"
 #include "node/routes/upload.h"
 
 #define REPORT_WAIT_MS 100u
@@ -37,23 +39,20 @@ struct kv_write {
 
 /* --- the edit --------------------------------------------------------------------------------- */
 
-int kv_set_type(struct record *rec, struct span type, struct buf *attrs)
+int kv_draft_replacement(struct service *s, struct draft *next, struct span type,
+                         struct span encoding, struct buf *attrs)
 {
-    enum attr_kind kind;
-    struct span name, value;
-    size_t pos = 0;
-    int r;
-
-    buf_clear(attrs);
+    (void)new_bytes_draft(s, next, attrs);
+    attr_remove(attrs, ATTR_CONTENT_TYPE, (struct span){0});
+    xattr_remove(attrs, ENCODING_ATTR);
     if (type.len > 0)
         attr_add(attrs, ATTR_CONTENT_TYPE, (struct span){0}, type);
-    while ((r = attr_next(rec->attrs, &pos, &kind, &name, &value)) == 1)
-        if (kind != ATTR_CONTENT_TYPE)
-            attr_add(attrs, kind, name, value);
-    rec->attrs = buf_span(attrs);
-    if (r == 0 && attrs->len > ATTRS_LEN_MAX)
-        return -E2BIG;
-    return r < 0 ? r : attrs->err;
+    if (encoding.len > 0) { /* the seal makes it end with these bytes */
+        attr_add(attrs, ATTR_XATTR, span_str(ENCODING_ATTR), encoding);
+        attr_add(attrs, ATTR_XATTR, span_str(SEAL_ATTR), (struct span){0});
+    }
+    next->rec.attrs = buf_span(attrs);
+    return attrs->len > ATTRS_LEN_MAX ? -E2BIG : attrs->err;
 }
 
 /* Makes the value: the body, behind `keep` bytes of the present one. */
@@ -66,13 +65,21 @@ static int edit_value(struct kv_write *w, uint64_t keep, struct draft *next)
 
 static int edit_put(struct kv_write *w, struct draft *next)
 {
-    int err = kv_set_type(&next->rec, span_str(w->type), &w->attrs);
+    int err = kv_draft_replacement(w->task.service, next, span_str(w->type), (struct span){0},
+                                   &w->attrs);
 
     if (err != 0)
         return err;
     next->rec.expires_ns = 0;
     next->replaces = true;
     return edit_value(w, 0, next);
+}
+
+static int edit_append(struct kv_write *w, uint64_t keep, struct draft *next)
+{
+    int err = new_bytes_draft(w->task.service, next, &w->attrs);
+
+    return err != 0 ? err : edit_value(w, keep, next);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -94,7 +101,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     } else {
         if (!live)
             next->rec = (struct record){.atime_ns = now_ns};
-        err = w->kind == KV_PUT ? edit_put(w, next) : edit_value(w, live ? cur->size : 0, next);
+        err = w->kind == KV_PUT ? edit_put(w, next) : edit_append(w, live ? cur->size : 0, next);
     }
     next->ttl_ms = w->ttl_ms;
     next->rec.mtime_ns = now_ns;

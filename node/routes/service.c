@@ -59,18 +59,32 @@ static struct task *not_found(struct service *s, struct exchange *x, struct span
 
 static const struct route_entry nowhere = {"", ROUTE_NONE, true, ACCESS_MONITOR, not_found};
 
+/* Returns the HOST:PORT of a target such as "https://host/path"; data is NULL for any other. */
+static struct span authority_of(struct span target)
+{
+    static const char *const schemes[] = {"http://", "https://"};
+
+    for (size_t i = 0; i < sizeof(schemes) / sizeof(schemes[0]); i++) {
+        size_t len = strlen(schemes[i]), end = len;
+
+        if (target.len <= len || strncasecmp((const char *)target.data, schemes[i], len) != 0)
+            continue;
+        while (end < target.len && target.data[end] != '/')
+            end++;
+        return span_of(target.data + len, end - len);
+    }
+    return (struct span){0};
+}
+
 struct span request_path(const struct exchange *x)
 {
-    struct span path = exchange_path(x);
-    const struct span scheme = span_str("http://");
+    struct span target = exchange_path(x), authority = authority_of(target);
+    const uint8_t *path, *end = target.data + target.len;
 
-    if (span_has_prefix(path, scheme)) {
-        const uint8_t *slash = memchr(path.data + scheme.len, '/', path.len - scheme.len);
-
-        if (slash != NULL)
-            return span_of(slash, (size_t)(path.data + path.len - slash));
-    }
-    return path;
+    if (authority.data == NULL)
+        return target;
+    path = authority.data + authority.len;
+    return path < end ? span_of(path, (size_t)(end - path)) : span_str("/");
 }
 
 static const struct route_entry *find_route(struct span path, struct span *rest)

@@ -9,6 +9,7 @@
 #define KVFS_NODE_ROUTES_SERVICE_H
 
 #include "common/base/json.h"
+#include "common/client/names/inherit.h"
 #include "common/cluster/cluster.h"
 #include "common/io/workers.h"
 #include "node/http/budget.h"
@@ -43,6 +44,7 @@ struct service {
     bool displaced; /* see replica_opts */
     uint64_t started_us;
     struct budget memory; /* for request bodies and large answers */
+    struct inheritance inheritance; /* new_bytes.h */
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
 };
@@ -74,7 +76,7 @@ bool service_admit(struct service *s, struct exchange *x);
  */
 bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint64_t *taken);
 #define NO_ROOM_TEXT "too many large answers are under way at the moment"
-/* Returns the path, also if a proxy sent "http://host/path". */
+/* Returns the path, also if a proxy sent "http://host/path" or "https://host/path". */
 struct span request_path(const struct exchange *x);
 /* True for a write that a browser sends on behalf of a page from another origin. */
 bool is_cross_origin_write(const struct exchange *x);

@@ -70,7 +70,8 @@ static enum s3_code admit_signed(struct s3_request *rq, const struct sigv4 *s, b
     if (token_hash_access_key(s->access_key, hash) < 0)
         return s3_no_memory(why);
     admission =
-        access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, secret));
+        access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, secret),
+                     exchange_was_deferred(rq->x));
     *deferred = admission == ADMISSION_DEFERRED;
     if (admission == ADMISSION_GRANTED && secret[0] != '\0')
         return verify(rq, s, secret, why);

@@ -77,6 +77,8 @@ static void request_free(struct s3_request *rq)
     free(rq->state);
     buf_fini(&rq->multipart.key);
     buf_fini(&rq->object.metadata);
+    buf_fini(&rq->object.parts);
+    buf_fini(&rq->object.kept);
     buf_fini(&rq->object.attrs);
     walk_free(rq->walk);
     read_result_fini(&rq->read);

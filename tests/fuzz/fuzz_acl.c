@@ -3,7 +3,7 @@
 
 #include <sys/stat.h>
 
-#include "fs/base/acl.h"
+#include "common/proto/acl.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

@@ -57,7 +57,8 @@ static void claim_range(const char *header, uint64_t size)
 
     switch (status) {
     case 200:
-        CLAIM(r.kind == RANGE_NONE && offset == 0 && length == size);
+        CLAIM(r.kind == RANGE_NONE || (r.kind == RANGE_SUFFIX && size == 0));
+        CLAIM(offset == 0 && length == size);
         break;
     case 206:
         CLAIM(r.kind != RANGE_NONE && length > 0 && offset < size && length <= size - offset);
@@ -68,7 +69,7 @@ static void claim_range(const char *header, uint64_t size)
         break;
     default:
         CLAIM(status == 416 && offset == UINT64_MAX && length == UINT64_MAX);
-        CLAIM(r.kind == RANGE_SUFFIX ? r.suffix == 0 || size == 0 : r.first >= size);
+        CLAIM(r.kind == RANGE_SUFFIX ? r.suffix == 0 : r.first >= size);
     }
 }
 

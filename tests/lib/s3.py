@@ -83,6 +83,12 @@ def fails(answer, status, code):
     return error.findtext("Message")
 
 
+def list_of_parts(etags):
+    """etags: by part number."""
+    parts = "".join(f"<Part><PartNumber>{n}</PartNumber><ETag>{etag}</ETag></Part>" for n, etag in etags.items())
+    return f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
+
+
 def encode_query(query):
     return "&".join(f"{quote(k, safe='')}={quote(str(v), safe='')}" for k, v in sorted(query.items()))
 
@@ -187,7 +193,4 @@ class Client:
         return texts(self.call("POST", path, None, headers, uploads=""), "UploadId")[0]
 
     def complete(self, path, upload, etags, headers=None):
-        """etags: by part number."""
-        parts = "".join(f"<Part><PartNumber>{n}</PartNumber><ETag>{etag}</ETag></Part>" for n, etag in etags.items())
-        body = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
-        return self.call("POST", path, body, headers, uploadId=upload)
+        return self.call("POST", path, list_of_parts(etags), headers, uploadId=upload)

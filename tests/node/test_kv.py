@@ -115,7 +115,7 @@ def conditions(t, c):
         problem(c.http("PUT", "/kv/once", b"c", {"If-Match": tag}, node=3), 412)
         eq(c.http("GET", "/kv/once").body, b"b")
 
-    with t.claim("If-Match and If-None-Match may be spread over several lines; a date may not"):
+    with t.claim("If-Match and If-None-Match may be spread over several lines; dates so spread are ignored"):
         tag = c.http("GET", "/kv/once").headers["ETag"].encode()
         get = b"GET /kv/once HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
         for lines, status in (
@@ -123,7 +123,7 @@ def conditions(t, c):
             (b'If-Match: "else"\r\nIf-Match: "other"', b"412"),
             (b'If-None-Match: "else"\r\nIf-None-Match: "a", ' + tag, b"304"),
             (b"If-Match: *\r\nIf-Match: " + tag, b"400"),
-            (b"If-Modified-Since: x\r\nIf-Modified-Since: x", b"400"),
+            (b"If-Modified-Since: x\r\nIf-Modified-Since: x", b"200"),
         ):
             eq(raw(c.port(1), get + lines + b"\r\n\r\n")[9:12], status, str(lines))
 
@@ -213,9 +213,25 @@ def ranges(t, c):
         for node in c.nodes():
             assert c.http("GET", "/kv/long", node=node).body == value, f"node-{node}"
 
-    with t.claim("a range of an empty value is refused with 416"):
+    with t.claim("a range of an empty value is refused with 416, except a suffix, which is all of it"):
         c.http("PUT", "/kv/empty", b"")
         eq(c.http("GET", "/kv/empty", headers={"Range": "bytes=0-0"}).status, 416)
+        a = c.http("GET", "/kv/empty", headers={"Range": "bytes=-5"})
+        eq((a.status, a.headers["Content-Range"], a.body), (200, None, b""))
+
+    with t.claim("a condition with two dates is ignored, and an absolute target may have either scheme"):
+        start = b"GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
+        for name, year in (b"If-Unmodified-Since", 1994), (b"If-Modified-Since", 2094), (b"If-Range", 1994):
+            line = b"%s: Sun, 06 Nov %d 08:49:37 GMT\r\n" % (name, year)
+            eq(raw(c.port(1), start % b"/kv/empty" + 2 * line + b"\r\n")[:12], b"HTTP/1.1 200", name)
+        for target in b"http://x/kv/empty", b"https://x:1/kv/empty", b"HTTPS://x/kv/empty", b"https://x":
+            eq(raw(c.port(1), start % target + b"\r\n")[:12], b"HTTP/1.1 200", target)
+
+    with t.claim("a response that the server writes by hand has a Date, and no body for HEAD"):
+        for method in b"GET", b"HEAD":
+            sent = method + b" /kv/empty HTTP/1.1\r\nHost: x\r\nA: " + b"a" * 30700 + b"\r\n\r\n"
+            head, body = raw(c.port(1), sent).split(b"\r\n\r\n")
+            eq((head[:12], head.count(b"\r\nDate: "), b"too long" in body), (b"HTTP/1.1 431", 1, method == b"GET"))
 
 
 def appends(t, c):

@@ -7,7 +7,7 @@ import zlib
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, soon  # noqa: E402
+from kvtest import Claims, eq, soon, together  # noqa: E402
 from s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
 
 PARTS = {1: os.urandom(5 * MIB), 7: os.urandom(5 * MIB), 10000: b"the end"}
@@ -112,9 +112,35 @@ def uploads(t, c, s3):
         soon(lambda: live_keys(c), 3 * 4)
 
 
+def races(t, c, s3):
+    with t.claim("of a completion and an abort at once, exactly one succeeds"):
+        for i in range(40):
+            key = f"big/race-{i % 20}"
+            before = s3.get(key).headers["ETag"]
+            upload = s3.begin_upload(key)
+            etags = send_parts(c, key, upload, {1: b"%d" % i})
+
+            def abort():
+                for _ in range(i % 5):  # arrives at different steps of the completion
+                    s3.get(key, uploadId=upload)
+                return c.s3(2).call("DELETE", key, uploadId=upload)
+
+            done, aborted = together(lambda: s3.complete(key, upload, etags), abort)
+            assert (done.status, aborted.status) in ((200, 404), (404, 204), (400, 204)), (done, aborted)
+            eq(s3.get(key).headers["ETag"], multipart_etag([b"%d" % i]) if done.status == 200 else before)
+
+    with t.claim("uploads that complete one key at once all succeed"):
+        begun = [s3.begin_upload("big/hot") for _ in range(8)]
+        etags = [send_parts(c, "big/hot", upload, {1: upload.encode()}) for upload in begun]
+        for done in together(*(lambda i=i: c.s3(i % 5 + 1).complete("big/hot", begun[i], etags[i]) for i in range(8))):
+            eq(done.status, 200)
+        assert s3.get("big/hot").body.decode() in begun
+
+
 with Claims() as claims:
     with OpenS3(5, base_port=31420, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
         uploads(claims, cluster, cluster.s3())
+        races(claims, cluster, cluster.s3())
         with claims.claim("the nodes stop cleanly"):
             eq(cluster.stop(), [0] * 5)
     for old in "1", "2":

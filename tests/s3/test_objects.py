@@ -240,7 +240,7 @@ def beside_a_mount(t, c, s3):
                 eq(path.read_bytes(), body)
                 write()
                 got = s3.call("HEAD", "made/f", None, {"x-amz-checksum-mode": "ENABLED"}).headers
-                assert not re.fullmatch(r'"[0-9a-f]{32}(-\d+)?"', got["ETag"]), got["ETag"]
+                assert re.fullmatch(r'"[0-9a-f]{32}-1"', got["ETag"]), got["ETag"]
                 eq((listed_etag(s3, "made/f"), got["x-amz-meta-md5chksum"], got["x-amz-meta-note"]),
                    (got["ETag"], None, "kept"))
                 s3.store("made/f", b"", {"If-Match": got["ETag"]})

@@ -295,7 +295,8 @@ static void ranges_resolve_to_exactly_their_bytes(void **state)
 
 static void no_part_of_an_empty_value_can_be_given(void **state)
 {
-    static const char *const headers[] = {"bytes=0-0", "bytes=0-", "bytes=-1"};
+    static const char *const headers[] = {"bytes=0-0", "bytes=0-", "bytes=-0"};
+    const struct range suffix = range_parse("bytes=-1");
     uint64_t offset, length;
 
     (void)state;
@@ -304,6 +305,8 @@ static void no_part_of_an_empty_value_can_be_given(void **state)
 
         assert_int_equal(range_resolve(&r, 0, &offset, &length), 416);
     }
+    assert_int_equal(range_resolve(&suffix, 0, &offset, &length), 200);
+    assert_int_equal(offset + length, 0);
 }
 
 int main(void)

@@ -65,3 +65,14 @@ bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t term)
     pthread_mutex_unlock(&k->lock);
     return has;
 }
+
+bool known_dirs_had(struct known_dirs *k, struct span dir)
+{
+    const struct slot *s = &k->slots[hash_xxh3(dir) % N_SLOTS];
+    bool had;
+
+    pthread_mutex_lock(&k->lock);
+    had = span_eq(buf_span(&s->dir), dir);
+    pthread_mutex_unlock(&k->lock);
+    return had;
+}

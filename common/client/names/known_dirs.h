@@ -1,6 +1,7 @@
 /*
- * known_dirs.h - the directory keys that this process has found to have a record (parents.h).
- * Shared by its clients. Any entry may be evicted at any time. Any thread.
+ * known_dirs.h - a set of directory keys: those that have a record (parents.h), or that hand
+ * nothing down (inherit.h). Shared by the clients of a process. Any entry may be evicted at any
+ * time. Any thread.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
 #define KVFS_COMMON_CLIENT_NAMES_KNOWN_DIRS_H
@@ -19,5 +20,6 @@ void known_dirs_free(struct known_dirs *k); /* accepts NULL */
 uint64_t known_dirs_term(const struct health *h);
 void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t term);
 bool known_dirs_has(struct known_dirs *k, struct span dir, uint64_t term);
+bool known_dirs_had(struct known_dirs *k, struct span dir); /* in any term */
 
 #endif

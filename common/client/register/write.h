@@ -88,6 +88,13 @@ struct write_setbacks {
     uint64_t avoid;   /* id of a write whose holders the next PREPARE does without; or 0 */
 };
 
+/* What a new file inherits (inherit.h). */
+struct write_heritage {
+    bool is_known;
+    struct record_copy dir; /* {0}: nothing */
+    struct buf attrs;       /* of the draft */
+};
+
 struct write_op {
     struct op op;
     struct write_args args; /* the key is op's; no edit: started by client_settle() */
@@ -107,6 +114,7 @@ struct write_op {
     struct lineup to;       /* the replicas, in the order in which they are asked */
     struct report *reports; /* in ring order */
 
+    struct write_heritage heritage;
     struct new_value next;
     unsigned n_builds;
     uint64_t planned; /* bytes that the deadline allows for */
@@ -204,6 +212,12 @@ void write_intent_chosen(struct write_op *w); /* call when a majority has stored
 
 /* False: parent records are being stored, and write_accept() follows, or the write has ended. */
 bool write_has_parents(struct write_op *w);
+
+/* --- write_inherit.c: a file that is being created -------------------------------------------- */
+
+#define WRITE_JUDGES_AGAIN 1 /* once its directory is known */
+/* Completes a draft that `inherits`. Returns 0, WRITE_JUDGES_AGAIN, -E2BIG or -ENOMEM. */
+int write_inherit(struct write_op *w);
 
 /* --- link/write_chase.c: a file that was renamed, or has several names ------------------------ */
 

@@ -156,6 +156,8 @@ void write_judge(struct write_op *w)
                        &w->at.draft);
     if (err >= 0)
         err = check_format(w);
+    if (err >= 0 && (err = write_inherit(w)) == WRITE_JUDGES_AGAIN)
+        return;
     if (err < 0) {
         fail_condition(w, err);
         return;

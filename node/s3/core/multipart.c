@@ -184,6 +184,12 @@ static void list_parts(struct s3_request *rq)
     multipart_walk_parts(rq, 0, PARTS_MAX, false, delete_parts);
 }
 
+void multipart_delete_parts(struct s3_request *rq, s3_step *then)
+{
+    rq->multipart.then = then;
+    list_parts(rq);
+}
+
 static int edit_delete(void *ctx, const struct record *cur, struct value value, struct draft *next)
 {
     (void)value;

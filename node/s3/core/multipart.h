@@ -42,6 +42,7 @@ void multipart_require(struct s3_request *rq, s3_step *then);
 /* Makes rq->walk of up to `limit` parts with numbers above `after`. */
 void multipart_walk_parts(struct s3_request *rq, uint64_t after, uint64_t limit, bool reads_seals,
                           s3_step *then);
+void multipart_delete_parts(struct s3_request *rq, s3_step *then);
 /* Deletes the upload's record, and then its parts. */
 void multipart_discard(struct s3_request *rq, s3_step *then);
 

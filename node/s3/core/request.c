@@ -9,6 +9,9 @@
 #include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
+#define QUICK_SIZE_MAX                                                                             \
+    (4U << 20) /* only trouble makes this much slow, and that deserves a status */
+
 void s3_reply(struct s3_request *rq, struct response *r)
 {
     struct exchange *x = rq->x;
@@ -35,6 +38,17 @@ void s3_reply_xml(struct s3_request *rq, struct response *r, const char *root)
     r->status = 200;
     response_header(r, "Content-Type", "application/xml");
     s3_reply(rq, r);
+}
+
+void s3_expect_delay(struct s3_request *rq, uint64_t size)
+{
+    struct response r = {.status = 200};
+
+    if (size <= QUICK_SIZE_MAX)
+        return;
+    response_header(&r, "Content-Type", "application/xml");
+    buf_add_str(&r.text, XML_DECLARATION);
+    exchange_pad(rq->x, &r);
 }
 
 void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)

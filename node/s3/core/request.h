@@ -47,8 +47,9 @@ struct s3_object {
     struct preconditions conditions;
     struct buf metadata; /* attributes */
     struct seal seal;
+    struct buf parts; /* the table of parts.h; may be empty */
     struct patch patch;
-    struct buf attrs; /* of the latest draft */
+    struct buf kept, attrs; /* of the latest draft: the file's earlier attributes; all */
 };
 
 /* The multipart upload that a request names (multipart.h). */
@@ -57,7 +58,8 @@ struct s3_multipart {
     uint16_t part;  /* 0: the request is not about one */
     struct buf key; /* of the upload's record or the part's, while that is read or written */
     int64_t expires_ns;
-    struct seal seal; /* only the algorithm and type of the checksum */
+    struct seal seal;    /* only the algorithm and type of the checksum */
+    bool may_be_claimed; /* claim.h */
     s3_step *then;
 };
 
@@ -95,6 +97,11 @@ void s3_reply(struct s3_request *rq, struct response *r); /* takes *r */
 void s3_reply_status(struct s3_request *rq, unsigned status);
 /* Ends the document in r->text, and replies 200 with *r. */
 void s3_reply_xml(struct s3_request *rq, struct response *r, const char *root);
+/*
+ * Call before work whose time grows with `size` bytes, once the conditions are known to hold. If it
+ * takes long, the response begins with 200 and blanks, and even an error is only its body.
+ */
+void s3_expect_delay(struct s3_request *rq, uint64_t size);
 void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 /* Replies with an error of the client. why may be NULL. */

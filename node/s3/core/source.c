@@ -4,21 +4,68 @@
 #include <errno.h>
 
 #include "common/base/minmax.h"
+#include "node/s3/core/calls.h"
 #include "node/s3/protocol/text.h"
+
+static enum s3_code parse_allowed(const struct s3_request *rq, struct span path,
+                                  struct s3_name *out, struct err *why)
+{
+    enum s3_code code = name_parse(path, out, why);
+
+    if (code != S3_OK)
+        return err_wrap(why, (int)code, "x-amz-copy-source");
+    if (out->target != TARGET_OBJECT)
+        return err_set(why, S3_INVALID_ARGUMENT, "x-amz-copy-source must be BUCKET/KEY");
+    return s3_allow(rq, ROLE_READ_ONLY, out->key, why);
+}
+
+static void choose_literal(struct source *s)
+{
+    name_fini(&s->name);
+    s->name = s->literal;
+    s->literal = (struct s3_name){0};
+}
 
 enum s3_code source_take(struct source *s, const struct s3_request *rq, struct err *why)
 {
     struct span query = fields_span(&rq->headers, "x-amz-copy-source");
-    enum s3_code code = name_parse(text_until(&query, '?'), &s->name, why);
+    struct span path = text_until(&query, '?');
+    struct buf spaced = {0};
+    enum s3_code code;
 
-    if (code != S3_OK)
-        return err_wrap(why, (int)code, "x-amz-copy-source");
-    if (query.len > 0)
+    if (query.len > 0 && !span_eq(query, span_str("versionId=null")))
         return err_set(why, S3_NOT_IMPLEMENTED, "versions are not implemented by kvfs");
-    if (s->name.target != TARGET_OBJECT)
-        return err_set(why, S3_INVALID_ARGUMENT, "x-amz-copy-source must be BUCKET/KEY");
     s->conditions = preconditions_of_source(&rq->headers);
-    return s3_allow(rq, ROLE_READ_ONLY, s->name.key, why);
+    if (path.len > 3 && text_is(span_of(path.data, 3), "%2F"))
+        path = text_from(path, 3);
+    for (size_t i = 0; i < path.len; i++)
+        buf_u8(&spaced, path.data[i] == '+' ? ' ' : path.data[i]);
+    code = spaced.err < 0 ? s3_no_memory(why) : parse_allowed(rq, buf_span(&spaced), &s->name, why);
+    if (!span_eq(buf_span(&spaced), path) && parse_allowed(rq, path, &s->literal, NULL) != S3_OK)
+        s->literal.target = TARGET_SERVICE;
+    buf_fini(&spaced);
+    if (code == S3_OK || s->literal.target != TARGET_OBJECT)
+        return code;
+    choose_literal(s);
+    return S3_OK;
+}
+
+static void choose_name(struct s3_request *rq)
+{
+    struct source *s = rq->state;
+
+    if (!record_is_live(&rq->read.rec.rec))
+        choose_literal(s);
+    s->then(rq);
+}
+
+void source_resolve(struct source *s, struct s3_request *rq, s3_step *then)
+{
+    s->then = then;
+    if (s->literal.target == TARGET_OBJECT)
+        s3_read(rq, s->name.key, WANTS_RECORD, choose_name);
+    else
+        then(rq);
 }
 
 int source_check(const struct source *s, const struct record *rec)
@@ -78,6 +125,7 @@ void source_hash(struct source *s, struct s3_request *rq, uint64_t offset, uint6
     s->then = then;
     s->fetch = (struct fetch_args){.from = rq->read.snapshot, .offset = offset};
     s->end = offset + length;
+    s3_expect_delay(rq, length);
     if (!service_take_room(rq->service, rq->x, min_u64(length, CHUNK_SIZE), &rq->taken))
         s3_fail(rq, S3_SLOW_DOWN, NO_ROOM_TEXT);
     else if (hasher_init(&s->md5, ALGORITHM_MD5) < 0 || hasher_init(&s->checksum, checksum) < 0)
@@ -90,5 +138,6 @@ void source_fini(struct source *s)
 {
     hasher_fini(&s->md5);
     hasher_fini(&s->checksum);
+    name_fini(&s->literal);
     name_fini(&s->name);
 }

@@ -4,11 +4,13 @@
 
 #include "node/s3/core/request.h"
 
+/* The first member of its operation's state. */
 struct source {
     struct s3_name name;
     struct preconditions conditions;
 
-    /* Private to source_hash(): */
+    /* Private: */
+    struct s3_name literal; /* with each '+' as a plus, if there is one and it is in scope */
     struct s3_request *rq;
     s3_step *then;
     struct fetch_args fetch;
@@ -20,11 +22,16 @@ struct source {
 
 /* Parses x-amz-copy-source and its conditions, and checks that the token may read it. */
 enum s3_code source_take(struct source *s, const struct s3_request *rq, struct err *why);
+/*
+ * Settles s->name, and takes the next step. As at Amazon a '+' is a space. Clients of 0.3.0 may
+ * mean a plus, which counts if no key has the space.
+ */
+void source_resolve(struct source *s, struct s3_request *rq, s3_step *then);
 /* Returns 0, -ENOENT or -ECANCELED. */
 int source_check(const struct source *s, const struct record *rec);
 /*
  * Reads these bytes of rq->read.snapshot, makes rq->object.seal of their digests, and takes the
- * next step; or replies with an error.
+ * next step; or replies with an error. Calls s3_expect_delay().
  */
 void source_hash(struct source *s, struct s3_request *rq, uint64_t offset, uint64_t length,
                  enum algorithm checksum, s3_step *then);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "node/routes/new_bytes.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/protocol/metadata.h"
 #include "node/s3/protocol/xml_write.h"
@@ -37,14 +38,18 @@ int store_draft(struct s3_request *rq, const struct record *cur, struct draft *n
         return err;
     if (!stays_the_file(cur))
         next->rec = (struct record){.atime_ns = now_ns};
+    if (!next->same_value && new_bytes_draft(rq->service, next, &o->kept) < 0)
+        return -ENOMEM;
     buf_clear(&o->attrs);
     metadata_others(&next->rec, &o->attrs);
     buf_add_span(&o->attrs, buf_span(&o->metadata));
+    if (o->parts.len > 0)
+        attr_add(&o->attrs, ATTR_XATTR, span_str(PARTS_ATTR), buf_span(&o->parts));
     next->value_id = seal_add(&o->attrs, &o->seal, now_ns);
     next->rec.attrs = buf_span(&o->attrs);
     next->rec.mtime_ns = next->rec.ctime_ns = now_ns;
     next->rec.expires_ns = rq->multipart.part > 0 ? rq->multipart.expires_ns : 0;
-    if (next->value_id == NULL || o->metadata.err < 0)
+    if (next->value_id == NULL || o->metadata.err < 0 || o->parts.err < 0)
         return -ENOMEM;
     return o->attrs.len > ATTRS_LEN_MAX ? -E2BIG : 0;
 }
@@ -62,9 +67,10 @@ int store_edit(void *ctx, const struct record *cur, struct value cur_value, stru
 
 void store_etag(const struct s3_request *rq, char out[ETAG_SIZE])
 {
+    static const struct record replaced = {.size = UINT64_MAX}; /* matches no object */
     bool is_ours = rq->written.rec_is != WRITE_SUPERSEDED;
 
-    seal_etag(&rq->object.seal, is_ours ? rq->written.rec.rec.version : BALLOT_NONE, out);
+    seal_etag(&rq->object.seal, is_ours ? &rq->written.rec.rec : &replaced, out);
 }
 
 void store_reply(struct s3_request *rq)

@@ -9,9 +9,9 @@ enum s3_code store_take_headers(struct s3_request *rq, struct err *why);
 /* Takes its value and seal from the body. */
 void store_take_body(struct s3_request *rq);
 /*
- * For an edit: checks the conditions, and drafts all but the value. The metadata is replaced; a
- * file keeps its mode, owner, ACLs and names. Errors: -E2BIG, -ENOMEM, and those of
- * preconditions_write().
+ * For an edit: checks the conditions, and drafts all but the value. The metadata is replaced, and
+ * the rest follows new_bytes.h, unless next->same_value is set. Errors: -E2BIG, -ENOMEM, and
+ * those of preconditions_write().
  */
 int store_draft(struct s3_request *rq, const struct record *cur, struct draft *next);
 /* The edit that does so, with the object's patch as the value. */

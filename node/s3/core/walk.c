@@ -38,9 +38,9 @@ void walk_free(struct walk *w)
 
 /* --- seals ------------------------------------------------------------------------------------ */
 
-static void key_if_sealed(struct s3_request *rq, size_t i, struct buf *out)
+static void key_if_needed(struct s3_request *rq, size_t i, struct buf *out)
 {
-    if (rq->walk->items[i].may_be_sealed)
+    if (rq->walk->items[i].needs_read)
         buf_add_span(out, walk_key(rq->walk, i));
 }
 
@@ -56,8 +56,8 @@ static int take_record(struct s3_request *rq, size_t i, struct read_result *res)
         item->kind = ITEM_DELETED_SINCE;
     item->size = rec->size;
     item->mtime_ns = rec->mtime_ns;
-    item->version = rec->version;
     (void)seal_of_record(rec, &item->seal);
+    seal_etag(&item->seal, rec, item->etag);
     return 0;
 }
 
@@ -86,14 +86,13 @@ static void add_entry(struct s3_request *rq, const struct entry *e)
     struct walk *w = rq->walk;
     size_t grouped = group_len(w, e);
     struct span name = span_of(e->key.data, grouped > 0 ? grouped : e->key.len);
-    const struct walk_item item = {
+    struct walk_item item = {
         .kind = grouped > 0 ? ITEM_PREFIX : ITEM_KEY,
         .name_at = w->names.len,
         .name_len = name.len,
-        .may_be_sealed = grouped == 0 && !e->no_xattrs && !(e->flags & ENTRY_DAMAGED),
+        .needs_read = grouped == 0 && (e->size > 0 || !e->no_xattrs) && !(e->flags & ENTRY_DAMAGED),
         .size = e->size,
         .mtime_ns = e->mtime_ns,
-        .version = e->version,
     };
 
     if (span_cmp(name, buf_span(&w->last)) <= 0 ||
@@ -102,6 +101,7 @@ static void add_entry(struct s3_request *rq, const struct entry *e)
     w->truncated = w->n == w->opts.limit || w->names.len > LIST_LEN_MAX;
     if (w->truncated)
         return;
+    record_etag(&(struct record){.size = e->size}, item.etag); /* unless it is read */
     buf_add(&w->list, &item, sizeof(item));
     buf_add_span(&w->names, name);
     buf_clear(&w->last);
@@ -114,7 +114,7 @@ static void list_more(struct s3_request *rq);
 
 static void take_page(struct s3_request *rq)
 {
-    static const struct each_ops seals = {.key = key_if_sealed, .on_read = take_record};
+    static const struct each_ops seals = {.key = key_if_needed, .on_read = take_record};
     struct cursor c = cursor_of(buf_span(&rq->listed.entries));
     struct walk *w = rq->walk;
     struct entry e;

@@ -1,6 +1,8 @@
 /*
- * op_complete.c - CompleteMultipartUpload: one write whose patch has an extent for each part.
+ * op_complete.c - CompleteMultipartUpload: stages a patch with an extent for each part, and stores
+ * that as the object.
  *
+ * The slow work, joining the parts, comes first, so that an abort can still win (claim.h).
  * The snapshots of the parts keep their blocks, whatever else happens to the upload meanwhile. The
  * object's seal names the upload, so a client that missed the response can repeat the request.
  */
@@ -9,14 +11,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/s3/core/claim.h"
 #include "node/s3/core/each.h"
 #include "node/s3/core/multipart.h"
 #include "node/s3/core/store.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/documents.h"
 #include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/parts.h"
 #include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
+
+#define TRIES_MAX 64U /* each is lost to another write of the key */
 
 struct stored_part {
     struct seal seal; /* {0}: there is no such part */
@@ -27,6 +33,9 @@ struct completion {
     struct part_list list;
     struct stored_part *parts; /* by position in the list */
     struct extent *extents;
+    struct stage_args stage;
+    struct extent joined;
+    unsigned n_tries;
 };
 
 /* --- the parts -------------------------------------------------------------------------------- */
@@ -151,6 +160,22 @@ static enum s3_code check_size(const struct s3_request *rq, uint64_t size, struc
     return S3_OK;
 }
 
+static enum s3_code make_table(struct s3_request *rq, struct err *why)
+{
+    const struct completion *c = rq->state;
+    struct part *parts = calloc(c->list.n, sizeof(*parts));
+
+    if (parts == NULL)
+        return s3_no_memory(why);
+    for (size_t i = 0; i < c->list.n; i++) {
+        parts[i].size = snapshot_size(c->parts[i].value);
+        parts[i].checksum = c->parts[i].seal.checksum;
+    }
+    part_table_encode(&rq->object.parts, &rq->object.seal, parts);
+    free(parts);
+    return S3_OK;
+}
+
 /* --- the steps, last first -------------------------------------------------------------------- */
 
 static void reply(struct s3_request *rq)
@@ -176,23 +201,99 @@ static void discard(struct s3_request *rq)
     multipart_discard(rq, reply);
 }
 
-/* If this upload made the object, takes its seal for the response. */
-static bool take_if_completed(struct s3_request *rq, const struct record *rec)
+static void reply_if_completed(struct s3_request *rq)
 {
-    struct seal seal;
+    bool completed = claim_is_completed(rq, &rq->read.rec.rec, &rq->object.seal);
 
-    if (!seal_of_record(rec, &seal) || seal.upload != rq->multipart.id)
-        return false;
-    rq->object.seal = seal;
-    return true;
+    (completed ? discard : multipart_reply_unknown)(rq);
+}
+
+static void end_without_upload(struct s3_request *rq)
+{
+    s3_read(rq, rq->name.key, WANTS_RECORD, reply_if_completed);
+}
+
+static bool is_unchanged(const struct record *was, const struct record *cur)
+{
+    return was->n_recent == 0 ? cur->n_recent == 0 : record_same_write(was, cur);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value value, struct draft *next)
 {
-    return take_if_completed(ctx, cur) ? -EALREADY : store_edit(ctx, cur, value, next);
+    struct s3_request *rq = ctx;
+
+    return is_unchanged(&rq->read.rec.rec, cur) ? store_edit(rq, cur, value, next) : -EALREADY;
+}
+
+static s3_step claim;
+
+static void judge_write(struct s3_request *rq)
+{
+    struct completion *c = rq->state;
+
+    if (rq->written.err == 0 || claim_is_completed(rq, &rq->written.rec.rec, &rq->object.seal))
+        discard(rq);
+    else if (++c->n_tries == TRIES_MAX)
+        s3_fail(rq, S3_SLOW_DOWN, "other writes of the key keep coming first");
+    else if (record_replace(&rq->read.rec, &rq->written.rec.rec) < 0)
+        s3_fail_errno(rq, -ENOMEM, NULL);
+    else
+        claim(rq);
+}
+
+static void write_if_claimed(struct s3_request *rq)
+{
+    if (record_is_live(&rq->written.rec.rec))
+        s3_write(rq, rq->name.key, edit, judge_write);
+    else
+        end_without_upload(rq);
+}
+
+static void claim(struct s3_request *rq)
+{
+    claim_upload(rq, write_if_claimed);
+}
+
+static void on_joined(void *arg, struct stage_result *res)
+{
+    struct s3_request *rq = arg;
+    struct completion *c = rq->state;
+    uint64_t size = rq->object.patch.size;
+
+    if (res->err < 0) {
+        s3_fail_errno(rq, res->err, &res->why);
+        return;
+    }
+    c->joined = (struct extent){0, size, snapshot_ref(res->snapshot), 0};
+    rq->object.patch = (struct patch){.size = size, .extents = &c->joined, .n_extents = 1};
+    claim(rq);
 }
 
 static void join_parts(struct s3_request *rq)
+{
+    struct completion *c = rq->state;
+    int err;
+
+    s3_expect_delay(rq, rq->object.patch.size);
+    c->stage = (struct stage_args){.key = rq->name.key, .patch = rq->object.patch};
+    err = cluster_stage_async(rq->service->cluster, &c->stage, on_joined, rq);
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+}
+
+static void judge_object(struct s3_request *rq)
+{
+    int err = preconditions_write(&rq->object.conditions, &rq->read.rec.rec);
+
+    if (claim_is_completed(rq, &rq->read.rec.rec, &rq->object.seal))
+        discard(rq);
+    else if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+    else
+        (rq->object.patch.n_extents > 1 ? join_parts : claim)(rq);
+}
+
+static void judge_parts(struct s3_request *rq)
 {
     struct s3_object *o = &rq->object;
     struct err why;
@@ -203,14 +304,11 @@ static void join_parts(struct s3_request *rq)
     if (code == S3_OK)
         code = make_seal(rq, &o->seal, &why);
     if (code == S3_OK)
-        s3_write(rq, rq->name.key, edit, discard);
+        code = make_table(rq, &why);
+    if (code == S3_OK)
+        s3_read(rq, rq->name.key, WANTS_RECORD, judge_object);
     else
         s3_fail(rq, code, "%s", why.msg);
-}
-
-static void reply_if_completed(struct s3_request *rq)
-{
-    (take_if_completed(rq, &rq->read.rec.rec) ? discard : multipart_reply_unknown)(rq);
 }
 
 static void read_parts(struct s3_request *rq)
@@ -219,11 +317,11 @@ static void read_parts(struct s3_request *rq)
         .key = key_of_part, .on_read = take_part, .wants = WANTS_SNAPSHOT};
 
     if (!multipart_note_record(rq)) {
-        s3_read(rq, rq->name.key, WANTS_RECORD, reply_if_completed);
+        end_without_upload(rq);
         return;
     }
     metadata_of_record(&rq->read.rec.rec, &rq->object.metadata);
-    s3_each(rq, &ops, ((struct completion *)rq->state)->list.n, join_parts);
+    s3_each(rq, &ops, ((struct completion *)rq->state)->list.n, judge_parts);
 }
 
 static enum s3_code take_list(struct completion *c, struct span document, struct err *why)
@@ -259,6 +357,7 @@ static void fini(void *state)
 
     for (size_t i = 0; c->parts != NULL && i < c->list.n; i++)
         snapshot_unref(c->parts[i].value);
+    snapshot_unref(c->joined.source);
     free(c->parts);
     free(c->extents);
     part_list_fini(&c->list);

@@ -9,6 +9,7 @@
 #include "node/s3/core/store.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/parts.h"
 #include "node/s3/protocol/text.h"
 
 struct copy {
@@ -31,10 +32,6 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
     c->keeps_metadata = !text_is(directive, "REPLACE");
     if (c->keeps_metadata && directive.len > 0 && !text_is(directive, "COPY"))
         return err_set(why, S3_INVALID_ARGUMENT, "x-amz-metadata-directive is COPY or REPLACE");
-    if (c->keeps_metadata && c->checksum == ALGORITHM_NONE &&
-        span_eq(c->source.name.key, rq->name.key))
-        return err_set(why, S3_INVALID_REQUEST,
-                       "a copy of an object to itself must change its metadata");
     return store_take_headers(rq, why);
 }
 
@@ -53,13 +50,19 @@ static int edit(void *ctx, const struct record *source, const struct record *tar
     else if (!record_same_value(source, &rq->read.rec.rec))
         return -EAGAIN; /* it has changed since it was hashed */
     o->seal.upload = 0;
+    buf_clear(&o->parts);
+    buf_add_span(&o->parts, part_table_of(source, &o->seal).encoded);
     if (c->keeps_metadata) {
         buf_clear(&o->metadata);
         metadata_of_record(source, &o->metadata);
     }
     if (source->size > cluster_value_size_max(rq->service->cluster))
         return -EFBIG;
-    return store_draft(rq, target, next);
+    next->same_value = source == target;
+    err = store_draft(rq, target, next);
+    if (err == 0)
+        s3_expect_delay(rq, source->size);
+    return err;
 }
 
 static void reply(struct s3_request *rq)
@@ -85,22 +88,45 @@ static void hash_if_needed(struct s3_request *rq)
     const struct record *rec = &rq->read.rec.rec;
     struct seal *seal = &rq->object.seal;
     struct copy *c = rq->state;
+    int err = source_check(&c->source, rec);
 
     (void)seal_of_record(rec, seal);
-    if (seal->checksum.algorithm == c->checksum && !seal->composite)
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+    else if (seal->checksum.algorithm == c->checksum && !seal->composite)
         copy(rq);
     else
         source_hash(&c->source, rq, 0, rec->size, c->checksum, copy);
 }
 
-static void run(struct s3_request *rq)
+/* Once the hashing has begun, the response may have too. */
+static void judge_target(struct s3_request *rq)
+{
+    const struct copy *c = rq->state;
+    int err = preconditions_write(&rq->object.conditions, &rq->read.rec.rec);
+
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+    else
+        s3_read(rq, c->source.name.key, WANTS_SNAPSHOT, hash_if_needed);
+}
+
+static void with_source(struct s3_request *rq)
 {
     const struct copy *c = rq->state;
 
-    if (c->checksum == ALGORITHM_NONE)
+    if (c->keeps_metadata && c->checksum == ALGORITHM_NONE &&
+        span_eq(c->source.name.key, rq->name.key))
+        s3_fail(rq, S3_INVALID_REQUEST, "a copy of an object to itself must change its metadata");
+    else if (c->checksum == ALGORITHM_NONE)
         copy(rq);
     else
-        s3_read(rq, c->source.name.key, WANTS_SNAPSHOT, hash_if_needed);
+        s3_read(rq, rq->name.key, WANTS_RECORD, judge_target);
+}
+
+static void run(struct s3_request *rq)
+{
+    source_resolve(&((struct copy *)rq->state)->source, rq, with_source);
 }
 
 static void fini(void *state)

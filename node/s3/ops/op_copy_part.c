@@ -64,9 +64,14 @@ static void hash_range(struct s3_request *rq)
     }
 }
 
-static void run(struct s3_request *rq)
+static void read_source(struct s3_request *rq)
 {
     s3_read(rq, ((struct part_copy *)rq->state)->source.name.key, WANTS_SNAPSHOT, hash_range);
+}
+
+static void run(struct s3_request *rq)
+{
+    source_resolve(&((struct part_copy *)rq->state)->source, rq, read_source);
 }
 
 static void fini(void *state)

@@ -61,10 +61,8 @@ static void key_if_allowed(struct s3_request *rq, size_t i, struct buf *out)
 static int may_delete(struct s3_request *rq, size_t i, const struct record *live)
 {
     struct span wanted = key_list_etag(&((struct deletion *)rq->state)->list, i);
-    char etag[ETAG_SIZE];
 
-    record_etag(live, etag);
-    return wanted.len == 0 || etag_is_listed(wanted, etag) ? 0 : -ECANCELED;
+    return wanted.len == 0 || record_has_etag(live, wanted) ? 0 : -ECANCELED;
 }
 
 /* Without a quorum each key would take its timeout, so the whole request fails, to be repeated. */

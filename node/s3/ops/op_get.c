@@ -58,7 +58,7 @@ static const struct range *accept_record(struct download *d, const struct record
         return NULL;
     }
     (void)seal_of_record(rec, &seal);
-    seal_etag(&seal, rec->version, etag);
+    seal_etag(&seal, rec, etag);
     add_headers(rq, rec, etag, r);
     if (r->status == 304) {
         r->body_len = rec->size; /* announced, not sent */
@@ -66,7 +66,7 @@ static const struct range *accept_record(struct download *d, const struct record
         return NULL;
     }
     if (d->range.kind != RANGE_NONE &&
-        (if_range == NULL || etag_is_listed(span_str(if_range), etag)))
+        (if_range == NULL || record_has_etag(rec, span_str(if_range))))
         return &d->range;
     if (text_is(fields_span(&rq->headers, "x-amz-checksum-mode"), "ENABLED"))
         seal_checksum_header(&seal, r);

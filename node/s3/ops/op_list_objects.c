@@ -35,18 +35,16 @@ static void add_contents(const struct s3_request *rq, const struct listing *l, s
 {
     bool with_owner = !is_v2(rq) || text_is(fields_span(&rq->query, "fetch-owner"), "true");
     const struct walk *w = rq->walk;
-    char etag[ETAG_SIZE];
 
     for (size_t i = 0; i < w->n; i++) {
         const struct walk_item *item = &w->items[i];
 
         if (item->kind != ITEM_KEY)
             continue;
-        seal_etag(&item->seal, item->version, etag);
         xml_open(out, "Contents");
         xml_key(out, "Key", walk_name(w, i), l->url_encoded);
         xml_time(out, "LastModified", item->mtime_ns);
-        xml_text(out, "ETag", span_str(etag));
+        xml_text(out, "ETag", span_str(item->etag));
         xml_number(out, "Size", item->size);
         xml_text(out, "StorageClass", span_str("STANDARD"));
         if (with_owner)

@@ -3,6 +3,7 @@
 
 #include "common/base/minmax.h"
 #include "node/s3/core/calls.h"
+#include "node/s3/core/claim.h"
 #include "node/s3/core/multipart.h"
 #include "node/s3/core/store.h"
 #include "node/s3/core/walk.h"
@@ -97,7 +98,7 @@ static void reply_aborted(struct s3_request *rq)
 
 static void abort_upload(struct s3_request *rq)
 {
-    multipart_discard(rq, reply_aborted);
+    claim_abort(rq, reply_aborted);
 }
 
 const struct s3_operation op_abort_upload = {
@@ -130,13 +131,10 @@ static enum s3_code check_page(struct s3_request *rq, struct err *why)
 
 static void add_part(struct buf *out, uint16_t number, const struct walk_item *item)
 {
-    char etag[ETAG_SIZE];
-
-    seal_etag(&item->seal, item->version, etag);
     xml_open(out, "Part");
     xml_number(out, "PartNumber", number);
     xml_time(out, "LastModified", item->mtime_ns);
-    xml_text(out, "ETag", span_str(etag));
+    xml_text(out, "ETag", span_str(item->etag));
     xml_number(out, "Size", item->size);
     seal_checksum_xml(&item->seal, out);
     xml_close(out, "Part");

@@ -20,7 +20,7 @@ static const struct standard_header {
 } standard[] = {
     {"Cache-Control", "user.Cache-Control", "response-cache-control", "no-cache"},
     {"Content-Disposition", "user.Content-Disposition", "response-content-disposition", NULL},
-    {"Content-Encoding", "user.Content-Encoding", "response-content-encoding", NULL},
+    {"Content-Encoding", ENCODING_ATTR, "response-content-encoding", NULL},
     {"Content-Language", "user.Content-Language", "response-content-language", NULL},
     {"Expires", "user.Expires", "response-expires", NULL},
 };
@@ -135,21 +135,27 @@ static bool is_metadata(enum attr_kind kind, struct span name)
     return kind == ATTR_CONTENT_TYPE || span_has_prefix(name, span_str(USER_PREFIX));
 }
 
-/* Clients keep these about the value, and would trust them after another writer has changed it. */
-static bool needs_seal(struct span name)
+/* Clients keep some about the value, and would trust them after another writer has changed it. */
+static bool still_holds(const struct record *rec, struct span name)
 {
-    return text_is(name, "user.md5chksum") || text_is(name, "user.mtime") ||
-           text_is(name, "user.s3cmd-attrs");
+    struct seal seal;
+
+    if (span_eq(name, span_str(ENCODING_ATTR)))
+        return record_encoding(rec).len > 0;
+    if (text_is(name, "user.md5chksum"))
+        return seal_of_record(rec, &seal);
+    if (text_is(name, "user.mtime") || text_is(name, "user.s3cmd-attrs"))
+        return seal_of_record(rec, &seal) && seal.mtime_ns == rec->mtime_ns;
+    return true;
 }
 
 void metadata_of_record(const struct record *rec, struct buf *attrs)
 {
     struct span name, value;
     enum attr_kind kind;
-    struct seal seal;
 
     for (size_t pos = 0; attr_next(rec->attrs, &pos, &kind, &name, &value) > 0;)
-        if (is_metadata(kind, name) && (!needs_seal(name) || seal_of_record(rec, &seal)))
+        if (is_metadata(kind, name) && still_holds(rec, name))
             attr_add(attrs, kind, name, value);
 }
 
@@ -159,7 +165,7 @@ void metadata_others(const struct record *rec, struct buf *attrs)
     enum attr_kind kind;
 
     for (size_t pos = 0; attr_next(rec->attrs, &pos, &kind, &name, &value) > 0;)
-        if (!is_metadata(kind, name) && !span_eq(name, span_str(SEAL_ATTR)))
+        if (!is_metadata(kind, name) && !span_has_prefix(name, span_str(SEAL_ATTR)))
             attr_add(attrs, kind, name, value);
 }
 

@@ -7,6 +7,8 @@
 #include "node/s3/protocol/seal.h"
 #include "node/s3/protocol/text.h"
 
+#define NS_PER_S 1000000000
+
 struct preconditions preconditions_of_target(const struct fields *headers)
 {
     return (struct preconditions){
@@ -27,12 +29,18 @@ struct preconditions preconditions_of_source(const struct fields *headers)
     };
 }
 
-bool etag_is_listed(struct span list, const char *etag)
+/* Up to 0.3.0 the version was the ETag of an object without an MD5. */
+bool record_has_etag(const struct record *rec, struct span list)
 {
-    while (list.len > 0) {
-        struct span tag = text_trim(text_until(&list, ','));
+    char etag[ETAG_SIZE], version[BALLOT_TEXT_LEN];
 
-        if (text_is(tag, "*") || span_eq(text_unquote(tag), text_unquote(span_str(etag))))
+    record_etag(rec, etag);
+    ballot_text(rec->version, version);
+    while (list.len > 0) {
+        struct span item = text_trim(text_until(&list, ',')), tag = text_unquote(item);
+
+        if (text_is(item, "*") || span_eq(tag, text_unquote(span_str(etag))) ||
+            span_eq(tag, span_str(version)))
             return true;
     }
     return false;
@@ -40,41 +48,44 @@ bool etag_is_listed(struct span list, const char *etag)
 
 static bool has_tag(const struct record *rec, const char *list)
 {
-    char etag[ETAG_SIZE];
-
-    record_etag(rec, etag);
-    return etag_is_listed(span_str(list), etag);
+    return record_has_etag(rec, span_str(list));
 }
 
-/* Sets *modified. False: there is no valid date, and so no condition. */
-static bool compare_date(const struct record *rec, const char *date, bool *modified)
+/* mv and cp -p bring an old mtime along, and the move of a directory even an old ctime. */
+static int64_t last_change_s(const struct record *rec)
 {
-    int64_t seconds;
+    int64_t time_s = (rec->mtime_ns > rec->ctime_ns ? rec->mtime_ns : rec->ctime_ns) / NS_PER_S;
+    int64_t version_s = (int64_t)(ballot_time_us(rec->version.counter) / 1000000);
 
-    if (date == NULL || http_date_parse(date, &seconds) < 0)
-        return false;
-    *modified = rec->mtime_ns / 1000000000 > seconds;
-    return true;
+    return time_s > version_s ? time_s : version_s;
 }
 
+/* False: there is no valid date, and so no condition. */
+static bool take_date(const char *date, int64_t *seconds)
+{
+    return date != NULL && http_date_parse(date, seconds) == 0;
+}
+
+/* A client that repeats Last-Modified must pass, or it could never read a file from cp -p. */
 static bool has_changed(const struct preconditions *p, const struct record *rec)
 {
-    bool modified;
+    int64_t since_s;
 
     if (p->match != NULL)
         return !has_tag(rec, p->match);
-    return compare_date(rec, p->unmodified_since, &modified) && modified;
+    return take_date(p->unmodified_since, &since_s) && since_s != rec->mtime_ns / NS_PER_S &&
+           last_change_s(rec) > since_s;
 }
 
 unsigned preconditions_read(const struct preconditions *p, const struct record *rec)
 {
-    bool modified;
+    int64_t since_s;
 
     if (has_changed(p, rec))
         return 412;
     if (p->none_match != NULL)
         return has_tag(rec, p->none_match) ? 304 : 0;
-    return compare_date(rec, p->modified_since, &modified) && !modified ? 304 : 0;
+    return take_date(p->modified_since, &since_s) && last_change_s(rec) <= since_s ? 304 : 0;
 }
 
 int preconditions_write(const struct preconditions *p, const struct record *cur)

@@ -1,6 +1,7 @@
 /* seal.c - encodes seals, and derives ETags and checksum texts from them. */
 #include "node/s3/protocol/seal.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -44,8 +45,8 @@ bool seal_of_record(const struct record *rec, struct seal *out)
     s.composite = cursor_u8(&c) != 0;
     s.n_parts = cursor_u16(&c);
     s.upload = cursor_u64(&c);
-    if ((int64_t)cursor_u64(&c) != rec->mtime_ns || cursor_u64(&c) != record_value_id(rec) ||
-        c.err < 0)
+    s.mtime_ns = (int64_t)cursor_u64(&c);
+    if (cursor_u64(&c) != record_value_id(rec) || c.err < 0)
         return false;
     *out = s;
     return true;
@@ -69,18 +70,20 @@ uint8_t *seal_add(struct buf *attrs, const struct seal *s, int64_t mtime_ns)
     return err < 0 ? NULL : attrs->data + attrs->len - sizeof(uint64_t);
 }
 
-void seal_etag(const struct seal *s, struct ballot version, char out[ETAG_SIZE])
+void seal_etag(const struct seal *s, const struct record *rec, char out[ETAG_SIZE])
 {
-    char text[BALLOT_TEXT_LEN];
+    char text[2 * DIGEST_LEN_MAX + 1];
 
-    if (s->md5.algorithm == ALGORITHM_MD5)
-        text_hex(digest_span(&s->md5), text);
-    else
-        ballot_text(version, text);
+    if (s->md5.algorithm != ALGORITHM_MD5) {
+        (void)snprintf(out, ETAG_SIZE, "\"%016" PRIx64 "%016" PRIx64 "-1\"",
+                       rec->size > 0 ? record_value_id(rec) : 0, rec->size);
+        return;
+    }
+    text_hex(digest_span(&s->md5), text);
     if (s->n_parts > 0)
-        (void)snprintf(out, ETAG_SIZE, "\"%s-%u\"", text, s->n_parts);
+        (void)snprintf(out, ETAG_SIZE, "\"%.32s-%u\"", text, s->n_parts);
     else
-        (void)snprintf(out, ETAG_SIZE, "\"%s\"", text);
+        (void)snprintf(out, ETAG_SIZE, "\"%.32s\"", text);
 }
 
 void record_etag(const struct record *rec, char out[ETAG_SIZE])
@@ -88,7 +91,7 @@ void record_etag(const struct record *rec, char out[ETAG_SIZE])
     struct seal s;
 
     (void)seal_of_record(rec, &s);
-    seal_etag(&s, rec->version, out);
+    seal_etag(&s, rec, out);
 }
 
 void seal_checksum_text(const struct seal *s, struct buf *out)

@@ -1,17 +1,16 @@
 /*
  * seal.h - what an S3 write knows about its value: the MD5 and a checksum. Pure.
  *
- * A seal is a hidden attribute (docs/formats.md) that names the value and mtime that it was made
- * for. Other writers need not know about it: any change of theirs breaks it.
+ * A seal is a hidden attribute (docs/formats.md) that names the value that it was made for. Other
+ * writers need not know about it: any change of the bytes breaks it.
  */
 #ifndef KVFS_NODE_S3_PROTOCOL_SEAL_H
 #define KVFS_NODE_S3_PROTOCOL_SEAL_H
 
-#include "common/proto/record.h"
+#include "common/proto/overwrite.h"
 #include "node/http/response.h"
 #include "node/s3/protocol/digest.h"
 
-#define SEAL_ATTR "kvfs.s3"
 #define ETAG_SIZE 48 /* with its quotes and a NUL */
 
 struct seal {
@@ -20,6 +19,7 @@ struct seal {
     bool composite;         /* the checksum is of the parts' checksums, not of the value */
     uint16_t n_parts;       /* 0: not made by a multipart upload */
     uint64_t upload;        /* the id of that */
+    int64_t mtime_ns;       /* of the record that it was made for; seal_add() ignores it */
 };
 
 /* Returns false, and sets *out to {0}, if the record has no seal or it is broken. */
@@ -30,8 +30,11 @@ bool seal_of_record(const struct record *rec, struct seal *out);
  */
 uint8_t *seal_add(struct buf *attrs, const struct seal *s, int64_t mtime_ns);
 
-/* Without an MD5 the ETag is the version, as at /kv, which no client takes for an MD5. */
-void seal_etag(const struct seal *s, struct ballot version, char out[ETAG_SIZE]);
+/*
+ * The ETag of a record with this seal. Without an MD5 it identifies the stored value, and looks
+ * like that of an upload in one part, which no client takes for an MD5.
+ */
+void seal_etag(const struct seal *s, const struct record *rec, char out[ETAG_SIZE]);
 void record_etag(const struct record *rec, char out[ETAG_SIZE]);
 void seal_checksum_text(const struct seal *s, struct buf *out); /* base64, and "-N" if composite */
 const char *seal_checksum_type(const struct seal *s);

@@ -2,7 +2,7 @@
  * acl.c - an ACL is a u32 version, and entries of u16 tag, u16 permissions and u32 id, in the order
  * of their tags. libacl does not convert this form, and works on paths.
  */
-#include "fs/base/acl.h"
+#include "common/proto/acl.h"
 
 #include <linux/posix_acl.h>
 #include <linux/posix_acl_xattr.h>

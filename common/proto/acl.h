@@ -1,11 +1,11 @@
 /*
  * acl.h - POSIX access control lists, in the extended attributes through which Linux passes them.
- * The kernel enforces them; the mount keeps them in step with the mode, and hands them down. Pure.
+ * The kernel enforces them; writers keep them in step with the mode, and hand them down. Pure.
  *
  * The functions edit a list of attributes (attr_list.h).
  */
-#ifndef KVFS_FS_BASE_ACL_H
-#define KVFS_FS_BASE_ACL_H
+#ifndef KVFS_COMMON_PROTO_ACL_H
+#define KVFS_COMMON_PROTO_ACL_H
 
 #include "common/proto/attr_list.h"
 

@@ -1,0 +1,212 @@
+/*
+ * inherit.c - climbs from a key to the nearest marker. If that hands something down, descends again
+ * and makes each directory that does not exist yet.
+ */
+#include "common/client/names/inherit.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "common/client/names/known_dirs.h"
+#include "common/client/names/parents.h"
+#include "common/client/round/job.h"
+#include "common/proto/acl.h"
+#include "common/proto/marker.h"
+
+#define USUAL_UMASK 022U
+#define DIRS_PER_TIMEOUT 32U /* a key may have hundreds of parents */
+
+enum phase {
+    PHASE_CLIMB,
+    PHASE_LIST,   /* a directory without a marker exists if it has a key */
+    PHASE_REREAD, /* that key may be of a writer who has just stored the marker */
+    PHASE_MAKE,
+    PHASE_DONE,
+};
+
+struct search {
+    struct job job;
+    struct inheritance *in;
+    struct record_copy *found;
+
+    enum phase phase;
+    uint64_t term;
+    struct span dir, last; /* in the job's key: the present directory, and the key's own */
+    unsigned n_steps;
+    struct buf attrs; /* of a new marker */
+};
+
+static bool hands_down(const struct record *dir)
+{
+    return (dir->mode & S_ISGID) || xattr_find(dir->attrs, ACL_DEFAULT_ATTR, NULL);
+}
+
+int inherit_apply(const struct record *dir, struct span key, struct record *rec, struct buf *attrs)
+{
+    uint32_t mode = key_is_marker(key) ? S_IFDIR | ACCESSPERMS : S_IFREG | DEFFILEMODE;
+    int err;
+
+    buf_clear(attrs);
+    err = acl_inherit(attrs, dir->attrs, USUAL_UMASK, &mode);
+    buf_add_span(attrs, rec->attrs);
+    if (err == -ENOSPC || attrs->len > ATTRS_LEN_MAX)
+        return -E2BIG;
+    rec->mode = mode | (key_is_marker(key) ? dir->mode & S_ISGID : 0);
+    rec->uid = dir->uid;
+    rec->gid = dir->gid;
+    rec->attrs = buf_span(attrs);
+    return attrs->err;
+}
+
+bool inherit_is_needless(struct inheritance *in, struct span key)
+{
+    struct span dir = key_parent(key);
+
+    return dir.len == 0 || known_dirs_has(in->plain, dir, in->term(in));
+}
+
+/* --- results ---------------------------------------------------------------------------------- */
+
+static void end_plain(struct search *s)
+{
+    record_copy_fini(s->found);
+    s->phase = PHASE_DONE;
+}
+
+static void remember_plain(const struct search *s)
+{
+    for (struct span dir = s->last; dir.len > 0 && dir.len >= s->dir.len; dir = key_parent(dir))
+        known_dirs_add(s->in->plain, dir, s->term);
+}
+
+/* Goes on below s->dir, whose marker this is. */
+static int descend(struct search *s, const struct record *marker)
+{
+    const uint8_t *below = s->dir.data + s->dir.len;
+
+    if (!hands_down(marker)) {
+        remember_plain(s);
+        end_plain(s);
+        return 0;
+    }
+    s->phase = s->dir.len == s->last.len ? PHASE_DONE : PHASE_LIST;
+    if (s->phase == PHASE_LIST)
+        s->dir.len += (size_t)((const uint8_t *)rawmemchr(below, '/') - below) + 1;
+    return record_replace(s->found, marker);
+}
+
+static void climb(struct search *s)
+{
+    s->dir = key_parent(s->dir);
+    if (s->dir.len == 0 || known_dirs_has(s->in->plain, s->dir, s->term)) {
+        remember_plain(s);
+        end_plain(s);
+    }
+}
+
+static void resume(struct search *s, int err, struct err *why)
+{
+    if (err < 0)
+        (void)err_wrap(why, err, "a directory above the key");
+    else if (++s->n_steps % DIRS_PER_TIMEOUT == 0)
+        op_progress(&s->job.op, CHUNK_SIZE);
+    job_resume(s, err, why);
+}
+
+/* If a directory that was plain loses its quorum, keys on other replicas stay writable. */
+static void on_read(void *arg, struct read_result *res)
+{
+    struct search *s = arg;
+    int err = res->err;
+
+    if (err == -EHOSTDOWN && known_dirs_had(s->in->plain, s->dir)) {
+        err = 0;
+        remember_plain(s);
+        end_plain(s);
+    } else if (err == 0 && record_is_live(&res->rec.rec)) {
+        err = descend(s, &res->rec.rec);
+    } else if (err == 0) {
+        (s->phase == PHASE_CLIMB ? climb : end_plain)(s);
+    }
+    resume(s, err, &res->why);
+}
+
+static void on_listed(void *arg, struct list_result *res)
+{
+    struct search *s = arg;
+
+    s->phase = res->n > 0 ? PHASE_REREAD : PHASE_MAKE;
+    resume(s, res->err, &res->why);
+}
+
+static int edit_marker(void *ctx, const struct record *cur, struct value value, struct draft *next)
+{
+    struct search *s = ctx;
+    int64_t now_ns = (int64_t)client_time(s->job.op.c).now_us * 1000;
+
+    (void)value;
+    if (record_is_live(cur))
+        return -EEXIST;
+    next->rec = (struct record){.mtime_ns = now_ns, .ctime_ns = now_ns, .atime_ns = now_ns};
+    return inherit_apply(&s->found->rec, s->dir, &next->rec, &s->attrs);
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct search *s = arg;
+    int err = res->err == -EEXIST ? 0 : res->err;
+
+    if (err == 0 && record_is_live(&res->rec.rec))
+        err = descend(s, &res->rec.rec);
+    else
+        s->phase = PHASE_LIST; /* superseded */
+    resume(s, err, &res->why);
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void search_step(struct job *job)
+{
+    struct search *s = container_of(job, struct search, job);
+    struct client *c = job->op.c;
+    uint32_t timeout_ms = op_left_ms(&job->op) / 2 + 1; /* the write needs the rest */
+    const struct read_args read = {.key = s->dir, .timeout_ms = timeout_ms};
+    const struct list_args list = {.prefix = s->dir, .limit = 1, .timeout_ms = timeout_ms};
+    const struct write_args write = {
+        .key = s->dir, .edit = edit_marker, .ctx = s, .timeout_ms = timeout_ms};
+
+    if (s->phase == PHASE_DONE)
+        job_finish(job, 0);
+    else if (s->phase == PHASE_LIST)
+        job_await(job, client_list(c, &list, on_listed, s));
+    else if (s->phase == PHASE_MAKE)
+        job_await(job, client_write(c, &write, on_written, s));
+    else
+        job_await(job, client_read(c, &read, on_read, s));
+}
+
+static void search_finish(struct job *job, int err)
+{
+    (void)err;
+    buf_fini(&container_of(job, struct search, job)->attrs);
+}
+
+struct op *inherit_find(struct op *parent, struct inheritance *in, struct record_copy *dir,
+                        op_done_fn *done, void *arg)
+{
+    static const struct job_type type = {sizeof(struct search), OP_OF_NODE, search_step,
+                                         search_finish};
+    struct search *s = job_new(&type, parent->c, buf_span(&parent->key), op_left_ms(parent));
+
+    if (s == NULL)
+        return NULL;
+    s->job.op.parent = parent;
+    s->job.done = done;
+    s->job.arg = arg;
+    s->in = in;
+    s->found = dir;
+    s->term = in->term(in);
+    s->dir = s->last = key_parent(buf_span(&s->job.op.key));
+    return &s->job.op;
+}

@@ -1,0 +1,32 @@
+/*
+ * inherit.h - finds the directory from which a new key inherits a default ACL or a group
+ * (docs/protocol.md, "Inheritance"). Mounts do that for themselves.
+ */
+#ifndef KVFS_COMMON_CLIENT_NAMES_INHERIT_H
+#define KVFS_COMMON_CLIENT_NAMES_INHERIT_H
+
+#include "common/client/client.h"
+
+/* What a process remembers of directories that hand nothing down. Any thread. */
+struct inheritance {
+    struct known_dirs *plain;
+    /* An entry holds while this returns what it did before the directory was read. */
+    uint64_t (*term)(struct inheritance *in);
+};
+
+/* True if the key is known to inherit nothing. */
+bool inherit_is_needless(struct inheritance *in, struct span key);
+/*
+ * Sets *dir to the marker of the key's directory if that hands something down, and else leaves it
+ * {0}. Below such a directory it stores the missing markers, as mkdir -p would. Ends with 0, or an
+ * error of a read or write.
+ */
+struct op *inherit_find(struct op *parent, struct inheritance *in, struct record_copy *dir,
+                        op_done_fn *done, void *arg);
+/*
+ * Gives a new key the owner and group of that directory, and the mode and ACLs that Linux would.
+ * rec->attrs then borrows from *attrs, where the present ones come last. 0, -E2BIG or -ENOMEM.
+ */
+int inherit_apply(const struct record *dir, struct span key, struct record *rec, struct buf *attrs);
+
+#endif

@@ -1,0 +1,44 @@
+/* new_bytes.c - drafts, and for how long a node trusts that a directory hands nothing down. */
+#include "node/routes/new_bytes.h"
+
+#include <errno.h>
+
+#include "common/client/names/known_dirs.h"
+#include "common/proto/overwrite.h"
+
+#define TERM_US 100000U
+#define TERM_IF_TOLD_US 1000000U /* on a node whose own replica gets every marker */
+
+static uint64_t present_term(struct inheritance *in)
+{
+    struct service *s = container_of(in, struct service, inheritance);
+    const struct layout *l = cluster_layout(s->cluster);
+    bool is_told = s->changes != NULL && layout_is_member(l, s->self) && l->next == NULL &&
+                   layout_replicas_max(l) >= layout_n_members(l);
+    uint64_t period = s->clock->mono_us(s->clock) / (is_told ? TERM_IF_TOLD_US : TERM_US);
+
+    return period << 32U | (s->changes != NULL ? changes_n_markers(s->changes) : 0);
+}
+
+int new_bytes_init(struct service *s)
+{
+    s->inheritance = (struct inheritance){known_dirs_new(), present_term};
+    return s->inheritance.plain != NULL ? 0 : -ENOMEM;
+}
+
+void new_bytes_fini(struct service *s)
+{
+    known_dirs_free(s->inheritance.plain);
+}
+
+int new_bytes_draft(struct service *s, struct draft *next, struct buf *attrs)
+{
+    buf_clear(attrs);
+    buf_add_span(attrs, next->rec.attrs);
+    xattr_remove(attrs, CAPABILITY_ATTR);
+    attrs_drop_seal(attrs);
+    next->rec.attrs = buf_span(attrs);
+    next->rec.mode = attr_drop_privileges(next->rec.mode);
+    next->inherits = &s->inheritance;
+    return attrs->err;
+}
