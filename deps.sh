@@ -1,29 +1,37 @@
 #!/bin/bash
-# deps.sh [build|test|ci] - installs the Debian packages that building (and testing) needs and that are missing.
+# deps.sh [--list] [build|test|ci|soak] - installs the Debian packages that building (and testing) needs and that are missing.
 # As root, or by sudo; where neither is possible it says what to install, and fails.
 # Without dpkg it installs nothing: it names the missing programs and libraries, if there are any.
+# --list only prints the packages; `--list chroot` those that the mount and S3 tests need on another release.
 set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
-test=(libcmocka-dev python3 clang libclang-rt-dev git iproute2 ed make openssl patch redis-server rsync sqlite3 vim-tiny xz-utils
-      clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
-      bash-completion man-db systemd awscli rclone restic acl libcap2-bin openssh-client)
+scripts=(libcmocka-dev python3 python3-hypothesis git iproute2 ed make openssl patch rsync sqlite3 vim-tiny xz-utils acl
+         libcap2-bin openssh-client)
+test=("${scripts[@]}" clang libclang-rt-dev redis-server clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript
+      chromium chromium-driver bash-completion man-db systemd awscli rclone restic)
+platforms=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod e2fsprogs)
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
 libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them
 
+list=
+[ "${1:-}" != --list ] || { list=1; shift; }
 want=("${build[@]}")
 case ${1:-build} in
 build) ;;
-test | ci)
-    [ "$1" = test ] || want+=(prometheus) # for promtool; it also starts a server
+chroot) want+=("${scripts[@]}" redis-server) ;;
+test | ci | soak)
+    [ "$1" != ci ] || want+=(prometheus) # for promtool; it also starts a server
+    [ "$1" != soak ] || want+=("${platforms[@]}")
     want+=("${test[@]}")
     programs+=(python3 clang git ip ed make openssl patch redis-server rsync sqlite3 vim xz
                clang-format clang-tidy shellcheck flake8 mypy eslint tsc man systemd-analyze aws rclone restic setfacl setcap ssh-keygen)
     libraries+=(cmocka)
     ;;
-*) echo "usage: deps.sh [build|test|ci]" >&2; exit 2 ;;
+*) echo "usage: deps.sh [--list] [build|test|ci|soak]" >&2; exit 2 ;;
 esac
+[ -z "$list" ] || { printf '%s\n' "${want[@]}"; exit 0; }
 
 missing=()
 if ! command -v dpkg-query >/dev/null; then

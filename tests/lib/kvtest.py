@@ -8,6 +8,7 @@ import concurrent.futures
 import contextlib
 import fcntl
 import http.client
+import importlib.util
 import itertools
 import json
 import os
@@ -22,9 +23,12 @@ import threading
 import time
 import traceback
 
+import platforms
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 KVNODE = os.environ.get("KVNODE", str(ROOT / "build/node/kvnode"))
 KVFS = os.environ.get("KVFS", str(ROOT / "build/fs/kvfs"))
+DEBIAN_PYTHON = "/usr/bin/python3"
 START_LIMIT_S = 30
 STOP_LIMIT_S = 20
 LOCK_LIMIT_S = 200
@@ -43,10 +47,21 @@ def need_root():
         raise Skip("needs root")
 
 
+def not_on(platform, reason):
+    if platforms.NAME == platform:
+        raise Skip(f"not on the platform {platform}: {reason}")
+
+
 def need_fuse():
     """Root is never skipped, so that a CI machine without FUSE fails."""
     if os.geteuid() != 0 and not os.access("/dev/fuse", os.R_OK | os.W_OK):
         raise Skip("needs access to /dev/fuse")
+
+
+def use_debian_python(module):
+    """Restarts this program with Debian's Python, if the one in PATH does not see the module's package."""
+    if importlib.util.find_spec(module) is None and sys.executable != DEBIAN_PYTHON and os.path.exists(DEBIAN_PYTHON):
+        os.execv(DEBIAN_PYTHON, [DEBIAN_PYTHON, *sys.argv])
 
 
 class Claims:
@@ -57,12 +72,15 @@ class Claims:
         self.turns = take_turns
 
     def __enter__(self):
-        if pathlib.Path(sys.argv[0]).resolve().parent.name == "mount":
+        if pathlib.Path(sys.argv[0]).resolve().parent.name in ("mount", "explore"):
             try:
                 need_fuse()
+                if platforms.NEEDS_ROOT:
+                    need_root()
             except Skip as e:
                 print(f"# skipped: all tests: {e}", flush=True)
                 sys.exit(EXIT_SKIPPED)
+            platforms.prepare()
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that `with` blocks clean up
         if self.turns:
             self.take_turns()
@@ -283,8 +301,8 @@ def metric(text, name):
 class Cluster:
     """n nodes on base_port+1 .. base_port+n with data in a temporary folder. Nodes are numbered from 1."""
 
-    def __init__(self, n=3, base_port=18200, rf=3, store="rocksdb", fsync="always", config=None, args=(), start=True,
-                 hosts=None):
+    def __init__(self, n=platforms.N_NODES, base_port=18200, rf=3, store="rocksdb", fsync="always", config=None,
+                 args=(), start=True, hosts=None):
         self.n, self.base_port, self.store, self.fsync, self.args = n, base_port, store, fsync, list(args)
         self.hosts = hosts or {}
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="kvtest-"))
@@ -583,7 +601,8 @@ class Mount:
         if self.options:
             args += ["-o", ",".join(self.options)]
         with open(self.log_path, "ab") as log:
-            self.proc = subprocess.Popen(args, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+            self.proc = platforms.start_mount(args, self.config_path, self.path, stdout=log, stderr=log,
+                                              stdin=subprocess.DEVNULL)
 
         def mounted():
             if self.proc.poll() is not None:

@@ -1,0 +1,81 @@
+"""platforms.py - how kvfs runs under test, as KVTEST_PLATFORM names it. tests/platform/ has other systems and kernels.
+
+host        as the user who runs the tests
+container   in a pid namespace of its own, where every caller arrives as pid 0
+user        as an ordinary user, through fusermount3; it may not inspect its callers
+six-nodes   on six nodes with three replicas, wherever a test does not choose the number"""
+import concurrent.futures
+import ctypes
+import os
+import pathlib
+import stat
+import subprocess
+import sys
+import tempfile
+
+NAMES = "host", "container", "user", "six-nodes"
+NAME = os.environ.get("KVTEST_PLATFORM", "host")
+if NAME not in NAMES:
+    sys.exit(f"KVTEST_PLATFORM: {NAME!r} is not one of {', '.join(NAMES)}")
+N_NODES = 6 if NAME == "six-nodes" else 3
+NEEDS_ROOT = NAME in ("container", "user")
+SEES_CALLERS = not NEEDS_ROOT
+MOUNT_USER = 65534  # nobody: fusermount3 needs an account
+CLONE_NEWNS, CLONE_NEWPID = 0x20000, 0x20000000
+libc = ctypes.CDLL(None, use_errno=True)
+
+
+def unshare(flags):
+    if libc.unshare(flags) != 0:
+        raise OSError(ctypes.get_errno(), "unshare")
+
+
+def prepare():
+    """Call it before the first thread starts. Opens FUSE to users, in a mount namespace of this program."""
+    if NAME != "user":
+        return
+    unshare(CLONE_NEWNS)
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run(["mount", "-t", "tmpfs", "kvtest", directory], check=True)
+        device, config = pathlib.Path(directory, "fuse"), pathlib.Path(directory, "fuse.conf")
+        os.mknod(device, stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
+        device.chmod(0o666)
+        config.write_text("user_allow_other\n")
+        for source, target in (device, "/dev/fuse"), (config, "/etc/fuse.conf"):
+            subprocess.run(["mount", "--bind", source, target], check=True)
+        subprocess.run(["umount", directory], check=True)
+
+
+def start_in_pid_namespace(args, **how):
+    """unshare() affects only the children of its thread. So kvfs is our own child, and takes signals as on the host."""
+    def start():
+        unshare(CLONE_NEWPID)
+        return subprocess.Popen(args, **how)
+
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        return thread.submit(start).result()
+
+
+def start_as_user(args, config_path, mountpoint, **how):
+    """The tests still call as root, and find what a mount of root would show."""
+    config_dir = pathlib.Path(config_path).parent
+    for directory in config_dir, mountpoint.parent:
+        directory.chmod(0o755)
+    for path in mountpoint, *config_dir.glob("*.token"):
+        os.chown(path, MOUNT_USER, MOUNT_USER)
+    options = ",".join(args[args.index("-o") + 1:]) if "-o" in args else ""
+    defaults = ["-o", "uid=0,gid=0" + ("" if "allow_" in options else ",allow_root")]
+    with open(args[0], "rb") as program:  # the user may not reach the checkout
+        return subprocess.Popen([args[0], *defaults, *args[1:]], executable=f"/proc/self/fd/{program.fileno()}",
+                                pass_fds=[program.fileno()], user=MOUNT_USER, group=MOUNT_USER, extra_groups=[],
+                                **{**how, "env": {**os.environ, "TMPDIR": "/tmp"}})
+
+
+def start_mount(args, config_path, mountpoint, **how):
+    """Returns the Popen of kvfs, which args runs in the foreground."""
+    if NAME == "container":
+        return start_in_pid_namespace(args, **how)
+    if NAME == "user":
+        return start_as_user(args, config_path, mountpoint, **how)
+    return subprocess.Popen(args, **how)
