@@ -55,10 +55,10 @@ endforeach
 # for these, which mostly run other programs, move much data or provoke races.
 on_plain = ['articles', 'big', 'builds', 'clients', 'data', 'dirs', 'disk', 'feed', 'full_disk', 'git',
   'interrupt', 'large_ring', 'linear', 'overload', 'programs', 'read_one', 'recovery', 'rename_crash', 'rolling',
-  'sqlite', 'two_mounts', 'disk_space', 'tree_costs']
+  'explore', 'sqlite', 'two_mounts', 'disk_space', 'tree_costs']
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', 'package/test_*',
-  's3/test_*',
+  's3/test_*', 'explore/test_*',
   check: true)
 defaults += {'depends': [kvnode, kvfs, kvctl, preloads]}
 foreach entry : scripts.stdout().split()

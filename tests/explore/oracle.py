@@ -1,0 +1,144 @@
+"""oracle.py - a local directory that shows what the cluster should hold.
+
+Calls on a mount are simply repeated in it. The methods here say what the other doors do to files. What Linux has no
+field for is kept in trusted.* attributes, so it follows links, renames and restores by itself."""
+import contextlib
+import os
+import shutil
+import stat
+import zlib
+
+import tree
+from tree import CAPABILITY, parents
+
+EXPIRES = "trusted.expires"
+SEAL = "trusted.seal"  # the ETag of an S3 upload; it holds while the mtime and bytes are those in SEALED
+SEALED = "trusted.sealed"
+
+
+def fingerprint(entry):
+    return b"%d %d" % (entry.mtime_ns, zlib.crc32(entry.data))
+
+
+def seal_of(entry):
+    """Returns the ETag that S3 gave to the entry's bytes, or None."""
+    if entry.xattrs.get(SEALED) == fingerprint(entry):
+        return entry.xattrs[SEAL].decode()
+    return None
+
+
+class Oracle:
+    def __init__(self, root, tops):
+        self.root, self.tops = root, tops
+        self.entries = {}  # as of the last refresh()
+        self.markers = set()  # the directories that the cluster listed as keys then
+        self.pins = {}  # by inode number: a descriptor, so that the number is not used again
+        for top in tops:
+            os.makedirs(os.path.dirname(self.place(top)))
+
+    def close(self):
+        for fd in self.pins.values():
+            os.close(fd)
+        shutil.rmtree(self.root)
+
+    def place(self, key):
+        return f"{self.root}/{key}"
+
+    def refresh(self):
+        """Returns the entries as they were."""
+        before, self.entries = self.entries, tree.walk(self.place, self.tops)
+        for key, entry in self.entries.items():
+            if entry.number not in self.pins:
+                self.pins[entry.number] = os.open(self.place(key), os.O_PATH | os.O_NOFOLLOW)
+        return before
+
+    def kind(self, key):
+        return self.entries[key].kind if key in self.entries else None
+
+    def names(self, number):
+        return [key for key, entry in self.entries.items() if entry.number == number]
+
+    def below(self, prefix):
+        return [key for key, entry in self.entries.items() if (key + "/" * (entry.kind == "dir")).startswith(prefix)]
+
+    def set_xattr(self, key, name, value):
+        """None removes it."""
+        if value is not None:
+            os.setxattr(self.place(key), name, value, follow_symlinks=False)
+        elif name in os.listxattr(self.place(key), follow_symlinks=False):
+            os.removexattr(self.place(key), name, follow_symlinks=False)
+
+    def seal(self, key, etag):
+        self.set_xattr(key, SEAL, etag.encode())
+        self.set_xattr(key, SEALED, fingerprint(tree.describe(self.place(key))))
+
+    # --- HTTP and S3 ---
+
+    def make_parents(self, key):
+        for name in reversed(parents(key)):
+            self.create(name, os.mkdir)
+
+    def create(self, key, make):
+        """As root would, except that a directory which hands down rights also hands down its owner."""
+        if not os.path.lexists(self.place(key)):
+            make(self.place(key))
+            parent = tree.peek(self.place(parents(key)[0]))
+            if parent.hands_down:
+                os.chown(self.place(key), *parent.owner)
+
+    def write(self, key, data, mode="wb"):
+        """As root would, except that new bytes never keep a privilege."""
+        self.make_parents(key)
+        self.create(key, lambda path: os.mknod(path, 0o666))
+        with open(self.place(key), mode) as f:
+            f.write(data)
+            bits = os.fstat(f.fileno()).st_mode
+            if bits & (dropped := stat.S_ISUID | (stat.S_ISGID if bits & stat.S_IXGRP else 0)):
+                os.fchmod(f.fileno(), bits & ~dropped)
+        self.set_xattr(key, CAPABILITY, None)
+        self.set_xattr(key, SEALED, None)
+
+    def move(self, source, target):
+        self.make_parents(target)
+        os.rename(self.place(source), self.place(target))
+        self.prune(parents(source))
+
+    def delete(self, key):
+        """key: that of a file, or of a marker."""
+        if key.endswith("/"):
+            self.markers.discard(key[:-1])
+        else:
+            os.unlink(self.place(key))
+        self.prune(parents(key))
+
+    def prune(self, directories):
+        """A directory without a marker goes with its last entry."""
+        for key in directories:
+            if key in self.markers or os.listdir(self.place(key)):
+                break
+            os.rmdir(self.place(key))
+
+    # --- restores ---
+
+    def remove(self, key):
+        with contextlib.suppress(FileNotFoundError):
+            (shutil.rmtree if self.kind(key) == "dir" else os.unlink)(self.place(key))
+
+    def recreate(self, key, entry):
+        """Makes the name what the entry describes. Only a directory may exist already."""
+        path = self.place(key)
+        self.make_parents(key)
+        if entry.kind == "dir":
+            os.makedirs(path, exist_ok=True)
+        elif entry.kind == "symlink":
+            os.symlink(entry.data, path)
+        elif entry.kind == "socket":
+            os.mknod(path, stat.S_IFSOCK)
+        else:
+            self.write(key, entry.data)
+        os.lchown(path, *entry.owner)
+        for name in {*os.listxattr(path, follow_symlinks=False), *entry.xattrs}:
+            self.set_xattr(key, name, entry.xattrs.get(name))
+        if entry.kind != "symlink":
+            os.chmod(path, entry.mode)
+        os.utime(path, ns=(entry.mtime_ns, entry.mtime_ns), follow_symlinks=False)

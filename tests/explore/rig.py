@@ -1,0 +1,108 @@
+"""rig.py - the cluster that is explored, and its doors: mounts, HTTP, S3 and kvctl."""
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import sys
+from urllib.parse import quote
+
+from kvctl import kvctl
+from kvtest import Mount, eq, wait_feed
+from s3 import Client, ServesS3
+from tokens import TokenCluster
+
+PORT = 32100
+PROXY_PORT = PORT + 20
+FEED_DELAY_S = 0.1
+TEAM = "team/"  # the prefix of the token "team"
+BUCKETS = (TEAM, "pub/")
+OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
+
+
+class Nodes(ServesS3, TokenCluster):
+    pass
+
+
+class Proxy(subprocess.Popen):
+    """See slow_feed.py."""
+
+    def __init__(self, c):
+        ports = [f"{PROXY_PORT + i}:{c.port(i)}" for i in c.nodes()]
+        super().__init__([sys.executable, pathlib.Path(__file__).with_name("slow_feed.py"), str(FEED_DELAY_S), *ports],
+                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        self.expect(b"open")
+        self.config_path = c.dir / "proxy.json"
+        nodes = [{"id": f"node-{i}", "addr": f"127.0.0.1:{PROXY_PORT + i}"} for i in c.nodes()]
+        self.config_path.write_text(json.dumps({**c.config, "nodes": nodes}))
+
+    def expect(self, word):
+        while (line := self.stdout.readline()).strip() != word:
+            assert line, "the proxy has ended"
+
+    def cut_after(self, n_requests):
+        self.stdin.write(b"%d\n" % n_requests)
+        self.expect(b"counting")
+
+    def reopen(self):
+        self.stdin.write(b"\n")
+        self.expect(b"open")
+
+
+class Rig(contextlib.ExitStack):
+    """The mounts that act are M, whose feed is slow, N, and T, which has the team's token.
+
+    The observer caches nothing, so the checks see the cluster's state and refresh no cache of the others."""
+
+    def __init__(self):
+        super().__init__()
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
+
+    def start(self):
+        c = self.cluster = self.enter_context(Nodes(base_port=PORT, fsync="never"))
+        c.dir.chmod(0o755)
+        c.start()
+        c.create("team", "--prefix", TEAM)
+        created = json.loads(kvctl(c, "--json", "token", "create", "s3", "--s3").stdout)
+        self.s3 = Client(c.s3_port(2), created["access_key"], created["secret_key"])
+        for bucket in BUCKETS:
+            self.s3.store(bucket.rstrip("/"))
+        self.proxy = self.enter_context(Proxy(c))
+        self.mounts = {
+            "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M", OPTIONS)),
+            "N": c.mount("N", OPTIONS),
+            "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
+        }
+        self.observer = c.mount("O", [*OPTIONS, "attr_timeout=0"]).path
+        for mount in self.mounts.values():
+            wait_feed(mount.path, c.n)
+
+    def place(self, mount, key):
+        return f"{self.mounts[mount].path}/{key.removeprefix(TEAM) if mount == 'T' else key}"
+
+    def restart(self, mount):
+        """After a kill."""
+        self.proxy.reopen()
+        self.mounts[mount].start()
+        wait_feed(self.mounts[mount].path, self.cluster.n)
+
+    def http(self, method, key, query="", body=None, token="admin"):
+        path = f"/kv/{quote(key)}" if key else "/kv"
+        return self.cluster.call(token, method, f"{path}?{query}" if query else path, body)
+
+    def listing(self, query=""):
+        """Returns the entries of all keys, by key."""
+        entries, cursor = {}, ""
+        while cursor is not None:
+            answer = self.http("GET", "", "&".join(filter(None, (query, cursor and f"cursor={cursor}"))))
+            eq(answer.status, 200, answer.body)
+            entries.update((entry["key"], entry) for entry in answer.json()["keys"])
+            cursor = answer.json()["cursor"]
+        return entries
+
+    def kvctl(self, *args):
+        return json.loads(kvctl(self.cluster, "--json", *map(os.fspath, args)).stdout)

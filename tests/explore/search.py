@@ -1,0 +1,115 @@
+"""search.py - has Hypothesis draw sequences of steps, and shrink one that fails."""
+import contextlib
+import dataclasses
+import json
+import time
+
+import hypothesis
+from hypothesis import strategies
+
+import checks
+import races
+import steps_doors  # noqa: F401 (each registers its steps)
+import steps_kvctl  # noqa: F401
+import steps_mount  # noqa: F401
+from findings import SequenceOver
+from run import Run
+from steps import STEPS, WEIGHT_MIN
+
+PLANTING = [["plant_files", {}], ["plant_objects", {}]]
+OPENING = "open_file", "open_path", "snapshot", "backup", "link", "bind_socket"  # what later steps need
+ENDING = [["catch_up", {"mount": mount}] for mount in "NTM"]
+OPENING_STEPS, LATER_STEPS = 3, 30
+SHRINKING_LAG_LIMIT_S = 1.5
+
+
+def one_of(steps):
+    """Draws a step's name and arguments, or seldom None, to which any step shrinks."""
+    weighted = [step for step in steps for _ in range(int(step.weight / WEIGHT_MIN))]
+    return strategies.sampled_from([None, *weighted]).flatmap(lambda step: strategies.tuples(
+        strategies.just(step.name),
+        strategies.fixed_dictionaries({name: kind.strategy for name, kind in step.arguments.items()}),
+    ) if step else strategies.none())
+
+
+@strategies.composite
+def sequences(draw, steps):
+    """Half of a sequence's steps are of a few kinds, since a fault may need the same three to meet."""
+    quick = strategies.sampled_from([step for step in steps if step.weight >= 1])
+    later = one_of(steps) | one_of(draw(strategies.lists(quick, min_size=4, max_size=4)))
+    opening = one_of([step for step in steps if step.name in OPENING])
+    return list(filter(None, map(draw, [opening] * OPENING_STEPS + [later] * LATER_STEPS)))
+
+
+@dataclasses.dataclass
+class Failure:
+    error: Exception
+    log: list
+    drawn: str  # the steps up to the failure, as JSON
+
+
+class Search:
+    """Keeps the shortest failure itself: Hypothesis gives up on one that does not always repeat, as a race may not."""
+
+    def __init__(self, rig):
+        self.rig, self.failures, self.began = rig, [], None
+
+    def shortest(self):
+        return min(reversed(self.failures), key=lambda failure: len(failure.log), default=None)
+
+    @contextlib.contextmanager
+    def run(self):
+        with Run(self.rig, SHRINKING_LAG_LIMIT_S if self.failures else checks.LAG_LIMIT_S) as x:
+            try:
+                with contextlib.suppress(SequenceOver):
+                    yield x
+            except Exception as error:
+                self.began = self.began or time.monotonic()
+                self.failures.append(Failure(error, x.log, json.dumps(x.drawn[len(PLANTING):])))
+                raise
+
+    def take_turns(self, sequence):
+        for failure in self.failures:  # what follows a failure need not be run
+            if json.dumps([*sequence, *ENDING]).startswith(failure.drawn[:-1]):
+                raise failure.error
+        with self.run() as x:
+            for name, drawn in [*PLANTING, *sequence, *ENDING]:
+                x.take(name, drawn)
+
+    def race(self, pair):
+        with self.run() as x:
+            for name, drawn in PLANTING:
+                x.take(name, drawn)
+            races.race(x, pair)
+
+    def explore(self, mode, seed, n_sequences, shrink_s):
+        racing = [step for step in STEPS.values() if step.races]
+        gentle = [step for step in racing if not step.destroys]
+        function, drawn = {
+            "turns": (self.take_turns, sequences(list(STEPS.values()))),
+            "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),
+        }[mode]
+
+        @hypothesis.seed(seed)
+        @hypothesis.settings(max_examples=n_sequences, deadline=None, database=None, report_multiple_bugs=False,
+                             verbosity=hypothesis.Verbosity.quiet, suppress_health_check=list(hypothesis.HealthCheck),
+                             phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
+        @hypothesis.given(drawn)
+        def holds(example):
+            if self.failures and time.monotonic() > self.began + (shrink_s if mode == "turns" else 0):
+                raise OutOfTime
+            try:
+                function(example)
+            except Exception as error:
+                raise Failed from error
+
+        with contextlib.suppress(OutOfTime):
+            holds()
+
+
+class Failed(Exception):
+    """Hypothesis shrinks only among failures that are raised on one line."""
+
+
+class OutOfTime(KeyboardInterrupt):
+    """Hypothesis does not catch it."""

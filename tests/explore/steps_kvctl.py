@@ -1,0 +1,128 @@
+"""steps_kvctl.py - snapshots and backups, and restoring a prefix from them."""
+import contextlib
+import dataclasses
+import os
+
+import checks
+import tree
+from findings import Finding, Invariant, StepOver, require
+from rig import TEAM
+from steps import Choice, Pick, step
+
+SAVED_MAX = 2
+SNAPSHOT, ARCHIVE = Pick(lambda x: x.snapshots[::-1]), Pick(lambda x: x.archives[::-1])
+DIRECTORY = Choice(*range(6))  # of those that were saved, the last used first
+
+
+@dataclasses.dataclass
+class Saved:
+    name: str
+    entries: dict = dataclasses.field(repr=False)
+    markers: set = dataclasses.field(repr=False)
+
+
+def save(x, kept):
+    if len(kept) >= SAVED_MAX:
+        raise StepOver
+    x.store(*x.unstored)
+    x.check()
+    return Saved(f"{x.name}-{len(x.log)}", x.oracle.entries, set(x.oracle.markers))
+
+
+@step(2)
+def snapshot(x):
+    saved = save(x, x.snapshots)
+    x.rig.kvctl("snapshot", "create", saved.name)
+    x.snapshots.append(saved)
+
+
+@step()
+def backup(x):
+    saved = save(x, x.archives)
+    x.rig.kvctl("backup", path := x.rig.cluster.dir / saved.name)
+    x.callback(path.unlink)
+    x.archives.append(saved)
+
+
+@step(saved=SNAPSHOT)
+def read_snapshot(x, saved):
+    place = checks.place_in(x.rig.observer / ".kvfs/snapshots" / saved.name)
+    checks.shows(place, saved.entries, x.tops, invariant=Invariant.DATA)
+    for key, entry in saved.entries.items():
+        if entry.kind == "file":
+            answer = x.rig.http("GET", key, f"snapshot={saved.name}")
+            require(Invariant.DOORS, "GET in a snapshot", key, (answer.status, answer.body), (200, entry.data))
+            if not key.startswith(TEAM):
+                answer = x.rig.http("GET", key, f"snapshot={saved.name}", token="team")
+                require(Invariant.ACCESS, "status for the token in a snapshot", key, answer.status, 403)
+
+
+def prepare_restore(x, saved, index):
+    """Returns the directory to restore. The manual says to stop the programs that use it."""
+    directories = x.by_last_use(key for key, entry in saved.entries.items() if entry.kind == "dir")
+    directory = directories[index % len(directories)]
+    if {*map(x.oracle.kind, (directory, *tree.parents(directory)))} - {"dir", None}:
+        raise StepOver
+    x.note(f"    of {directory}/")
+    numbers = {x.oracle.entries[key].number for key in x.oracle.below(f"{directory}/")}
+    for handle in [handle for handle in x.handles if handle.number in numbers]:
+        with contextlib.suppress(StepOver):
+            x.release(handle)
+    x.store(*x.unstored)
+    x.check()
+    x.keys.append(directory)
+    return directory
+
+
+def inside(saved, directory):
+    return {key: entry for key, entry in saved.entries.items() if directory in (key, *tree.parents(key))}
+
+
+def restore_in_oracle(x, saved, directory, replaced):
+    """A file may keep its number or get a new one, and may stay linked to an equal one that is not replaced."""
+    oracle, made = x.oracle, {}
+    for key in reversed(replaced):
+        oracle.remove(key)
+    kept = {x.seen.numbers.get(entry.number): key for key, entry in oracle.entries.items()
+            if key not in replaced and entry.kind != "dir"}
+    missing = [key for key in reversed(tree.parents(directory)[:-1]) if key not in oracle.entries]
+    for key in [*missing, *inside(saved, directory)]:
+        entry = saved.entries[key]
+        if entry.kind == "dir":
+            if key in saved.markers or x.number_at(key) is None:
+                oracle.recreate(key, entry)
+            continue
+        found = tree.peek(x.rig.observer / key)
+        if twin := made.get(entry.number) or found and kept.get(found.number):
+            os.link(oracle.place(twin), oracle.place(key), follow_symlinks=False)
+            for field, *values in tree.differences(tree.describe(oracle.place(key)), entry, ["links"]):
+                raise Finding(Invariant.REACH, f"{field} through a link", (key, twin), *values)
+        else:
+            oracle.recreate(key, entry)
+        made[entry.number] = key
+
+
+@step(3, saved=SNAPSHOT, index=DIRECTORY)
+def restore_snapshot(x, saved, index):
+    directory = prepare_restore(x, saved, index)
+    command = "snapshot", "restore", saved.name, "--prefix", f"{directory}/"
+    x.rig.kvctl(*command, "--yes")
+    replaced = [key for key in x.oracle.below(f"{directory}/")
+                if x.oracle.kind(key) != "dir" or key not in saved.entries or saved.entries[key].kind != "dir"]
+    restore_in_oracle(x, saved, directory, replaced)
+    x.check()
+    x.rig.kvctl(*command, "--yes")  # mounts may have stored the times of directories meanwhile
+    again = [key for key, entry in checks.listed(x).items()
+             if key.startswith(f"{directory}/") and key[-1] != "/" and entry != x.seen.listing.get(key)]
+    require(Invariant.REACH, "files that a second restore changes", directory, again, [])
+
+
+@step(2, saved=ARCHIVE, index=DIRECTORY)
+def restore_archive(x, saved, index):
+    directory = prepare_restore(x, saved, index)
+    entries = inside(saved, directory)
+    existing = entries.keys() & x.oracle.entries.keys()
+    if any((x.oracle.kind(key) == "dir") != (entries[key].kind == "dir") for key in existing):
+        raise StepOver  # nothing is deleted, so a key would stand beside keys below it
+    x.rig.kvctl("restore", "--prefix", f"{directory}/", "--overwrite", x.rig.cluster.dir / saved.name)
+    restore_in_oracle(x, saved, directory, [key for key in entries if x.oracle.kind(key) not in ("dir", None)])

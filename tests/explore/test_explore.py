@@ -1,0 +1,86 @@
+"""test_explore.py - random steps through all doors have the effects that they have on a local disk.
+
+docs/testing.md describes it, and the variables that it reads."""
+import contextlib
+import itertools
+import json
+import os
+import pathlib
+import re
+import sys
+import time
+import traceback
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from kvtest import ROOT, Claims, eq, need_root, use_debian_python
+
+use_debian_python("hypothesis")
+
+import limits
+import platforms
+from findings import Finding
+from rig import Rig
+from run import tally
+from search import Search
+from steps import STEPS
+
+SCRIPT = "tests/explore/test_explore.py"
+SEED = int(os.environ.get("SEED", 1))
+MODES = os.environ.get("EXPLORE_MODE", "turns race").split()
+SEQUENCES = int(os.environ.get("EXPLORE_SEQUENCES", 40))
+SHRINK_S = float(os.environ.get("EXPLORE_SHRINK_S", 90))
+
+
+@contextlib.contextmanager
+def searching(repeat):
+    """Each batch has a new cluster, so that its seed alone repeats it. repeat(failure) returns the variables."""
+    with Rig() as rig:
+        search = Search(rig)
+        try:
+            yield search
+        except Exception:
+            if not search.failures:
+                raise
+    if failure := search.shortest():
+        if not isinstance(failure.error, Finding):
+            traceback.print_exception(failure.error)
+        print(*(f"#   {line}" for line in failure.log), f"# {failure.error}", sep="\n")
+        print(f"# repeat with: KVTEST_PLATFORM={platforms.NAME} {repeat(failure)}", "python3", SCRIPT)
+        raise failure.error
+
+
+def with_steps(failure):
+    return f"EXPLORE_STEPS='{failure.drawn}'"
+
+
+def seeds():
+    end = time.monotonic() + float(os.environ.get("EXPLORE_SECONDS", 0))
+    return itertools.takewhile(lambda seed: seed == SEED or time.monotonic() < end, itertools.count(SEED))
+
+
+def explore(t):
+    for seed, mode in ((seed, mode) for seed in seeds() for mode in MODES):
+        with_seed = f"SEED={seed} EXPLORE_MODE={mode} EXPLORE_SEQUENCES={SEQUENCES}"
+        with t.claim(f"{SEQUENCES} sequences, mode {mode}, seed {seed}"), \
+                searching(with_steps if mode == "turns" else lambda _: with_seed) as search:
+            search.explore(mode, seed, SEQUENCES, SHRINK_S)
+    for what in "step", "limit", "known fault":
+        counts = [f"{name} {n}" for (kind, name), n in sorted(tally.items()) if kind == what]
+        print(f"# {what}s: {', '.join(counts) or 'none'}", flush=True)
+    if "turns" in MODES and SEQUENCES >= 40:
+        with t.claim("most kinds of step have succeeded, so the sequences were not cut short"):
+            eq(sum(bool(tally["step", name]) for name in STEPS) > len(STEPS) * 3 / 4, True)
+
+
+with Claims() as t:
+    with t.claim("each limit that is forgiven stands in the manual"):
+        for limit in limits.RULES:
+            assert limit.quote in re.sub(r"\s+", " ", (ROOT / "docs" / limit.page).read_text()), limit.name
+    need_root()
+    os.umask(0o022)
+    os.setgroups([])
+    if steps := os.environ.get("EXPLORE_STEPS"):
+        with t.claim("the given steps"), searching(with_steps) as search:
+            search.take_turns(json.loads(steps))
+    else:
+        explore(t)
