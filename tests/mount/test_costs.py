@@ -1,22 +1,26 @@
 """test_costs.py - the rounds and FUSE calls of common operations, and the option nocto.
 
-With one node each round is one HTTP request, and none is hedged. Background writes and expired reservations only add
-requests, so an operation costs what the cheapest of several did."""
+With one node each round is one HTTP request, and the mounts that are measured have no timers (costs.py). So every count
+is exact. A mount prepares writes ahead once it has seen a series, so the first few of some operations cost more."""
 import fcntl
 import os
 import pathlib
 import re
+import statistics
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, metric, requests_sent, soon, wait_until
+from costs import TimelessMount, check_costs, costs_of
+from kvtest import Claims, Cluster, eq, metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]
+DIRECTORIES = "d", "plain", "tar", "calls", "unlink", "rmdir", "git", "save"
+WALKED = {f"{i:03}": b"%d" % i * i for i in range(200)}
 
 
 def mounted(name, *options):
     m = c.mount(name, options)
-    wait_until(lambda: m.status()["feed_live"], 30, "the feed is live")
+    wait_feed(m.path, c.n)
     return m.path
 
 
@@ -31,26 +35,8 @@ def rounds_sent(mount):
     return metric((mount / ".kvfs/metrics").read_text(), "kvfs_peer_http_requests_total")
 
 
-def in_series(mount, operation, names):
-    """Without a pause between them, in which a deferred write would leave alone. The least of several series."""
-    costs = []
-    for i in range(0, len(names), 4):
-        before = rounds_sent(mount)
-        for name in names[i:i + 4]:
-            operation(name)
-        costs.append((rounds_sent(mount) - before) // 4)
-    return min(costs)
-
-
-def least(counter, directory, operation, again=False):
-    costs = []
-    for name in NAMES:
-        if again:
-            operation(directory / name)
-        before = counter(directory.parent)
-        operation(directory / name)
-        costs.append(counter(directory.parent) - before)
-    return min(costs)
+def each(counter, directory, operation):
+    return costs_of(lambda: counter(directory.parent), operation, [directory / name for name in NAMES])
 
 
 def write(path, flags=os.O_TRUNC):
@@ -91,29 +77,33 @@ def read(path):
     os.close(fd)
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
-    a, nocto = mounted("a"), mounted("nocto", "nocto")
-    for directory in ("d", "plain", "tar", "calls", "unlink", "rmdir", "git", "save", "walk"):
-        (a / directory).mkdir()
+def calls_of(directory, operation):
+    """Without the calls that read the metrics."""
+    idle = each(calls_served, directory, lambda _: None)[-1]
+    return [n - idle for n in each(calls_served, directory, operation)]
 
-    for what, directory, operation, rounds in (
-        ("create", "d", write, 2),
-        ("overwrite", "d", write, 2),
-        ("read", "d", read, 1),
-        ("create without O_TRUNC", "plain", lambda path: write(path, 0), 2),
-        ("exclusive create with times and mode", "tar", extract, 3),
+
+def count_default(a):
+    for directory in DIRECTORIES:
+        (a / directory).stat()
+
+    for what, directory, operation, *rounds in (
+        ("create", "d", write, (3, 3), (37, 2)),
+        ("overwrite", "d", write, (40, 2)),
+        ("read", "d", read, (40, 1)),
+        ("create without O_TRUNC", "plain", lambda path: write(path, 0), (40, 2)),
+        ("exclusive create with times and mode", "tar", extract, (40, 3)),
     ):
-        with t.claim(f"rounds of {what}: {rounds}"):
-            eq(least(requests_sent, a / directory, operation), rounds)
+        with t.claim(f"rounds of {what}: {rounds[-1][1]}"):
+            check_costs(each(requests_sent, a / directory, operation), *rounds)
 
-    for operation, suffix, rounds in ((os.unlink, "", 1), (os.rmdir, "/", 3)):
+    for operation, rounds, messages in (os.unlink, 1, 80), (os.rmdir, 3, 199):
         what = operation.__name__
-        with t.claim(f"rounds of {what} in the order of an open listing: {rounds}"):
-            for name in NAMES:
-                c.http("PUT", f"/kv/{what}/{name}{suffix}", b"")
+        with t.claim(f"rounds of {what} in the order of an open listing: {rounds}, and what is sent ahead"):
             fd = os.open(a / what, os.O_RDONLY)
             eq(os.listdir(fd), NAMES)
-            eq(least(requests_sent, a / what, operation), rounds)
+            costs = each(requests_sent, a / what, operation)
+            eq((statistics.mode(costs), sum(costs)), (rounds, messages))
             os.close(fd)
             eq(os.listdir(a / what), [])
 
@@ -124,8 +114,56 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
         ("an exclusive create, link and unlink, as git stores an object", "git", store_object, 7),
     ):
         with t.claim(f"rounds of {what}: {rounds}"):
-            eq(in_series(a, operation, [a / directory / name for name in NAMES]), rounds)
+            check_costs(each(rounds_sent, a / directory, operation), (40, rounds))
             eq([name[:3] for name in os.listdir(a / directory)], NAMES)
+
+    for what, operation, calls in ("create", write, 5), ("overwrite", write, 3), ("read", read, 4), ("reread", read, 3):
+        with t.claim(f"FUSE calls of {what}: {calls}"):
+            check_costs(calls_of(a / "calls", operation), (40, calls))
+
+    with t.claim("a write takes one FUSE call and no request: nobody asks for security.capability"):
+        with open(a / "calls/many", "wb", buffering=0) as f:
+            f.write(b"first")
+            check_costs(calls_of(a / "calls", lambda _: f.write(b"x")), (40, 1))
+            check_costs(each(requests_sent, a / "calls", lambda _: f.write(b"x")), (40, 0))
+
+
+def count_nocto(nocto):
+    for directory in "d", "rmdir", "walk":
+        (nocto / directory).stat()
+
+    with t.claim("with nocto, only the first read of a file costs requests"):
+        for messages in 2, 0:
+            check_costs(each(requests_sent, nocto / "d", read), (40, messages))
+
+    with t.claim("with nocto, reading what the mount has written costs no request"):
+        (nocto / "written").mkdir()
+        each(requests_sent, nocto / "written", write)
+        check_costs(each(requests_sent, nocto / "written", read), (40, 0))
+
+    with t.claim("with nocto, a walk through 200 files takes fewer than 20 rounds"):
+        before = rounds_sent(nocto)
+        eq({path.name: path.read_bytes() for path in (nocto / "walk").iterdir()}, WALKED)
+        assert 0 < (rounds := rounds_sent(nocto) - before) < 20, rounds  # the scheduler may split a batch
+
+    with t.claim("with nocto, only the first lookup of an absent name costs a request"):
+        for messages in 1, 0:
+            check_costs(each(requests_sent, nocto / "rmdir", pathlib.Path.exists), (40, messages))
+
+
+with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
+    a, nocto = mounted("a"), mounted("nocto", "nocto")
+    for directory in DIRECTORIES:
+        (a / directory).mkdir(0o755)
+    for name in NAMES:
+        for key in f"unlink/{name}", f"rmdir/{name}/":
+            c.http("PUT", f"/kv/{key}", b"")
+    for name, data in WALKED.items():
+        c.http("PUT", f"/kv/walk/{name}", data)
+    with TimelessMount(c, "counted") as counted:
+        count_default(counted.path)
+    with TimelessMount(c, "counted", ["nocto"]) as counted:
+        count_nocto(counted.path)
 
     with t.claim("the old name of a link leads to the file at once, and is gone at once"):
         for i in range(20):
@@ -147,40 +185,8 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
             os.rename(a / f"save/was{i}", a / f"save/is{i}")
             eq([c.http("GET", f"/kv/save/{name}{i}/").status for name in ("was", "is")], [404, 200])
 
-    for what, operation, most in (("create", write, 5), ("overwrite", write, 5), ("read", read, 4),
-                                  ("read again", read, 3)):
-        with t.claim(f"FUSE calls of {what}: at most {most}"):
-            calls = least(calls_served, a / "calls", operation) - least(calls_served, a / "calls", lambda _: None)
-            assert 0 < calls <= most, calls
-
-    with t.claim("a write takes one FUSE call and no request: nobody asks for security.capability"):
-        with open(a / "calls/many", "wb", buffering=0) as f:
-            f.write(b"first")
-            idle = least(calls_served, a / "calls", lambda _: None)
-            eq([least(counter, a / "calls", lambda _: f.write(b"x")) for counter in (calls_served, requests_sent)],
-               [idle + 1, 0])
-
-    with t.claim("with nocto, only the first read of a file costs requests"):
-        assert least(requests_sent, nocto / "d", read) > 0
-        eq(least(requests_sent, nocto / "d", read, again=True), 0)
-
-    with t.claim("with nocto, reading what the mount has written costs no request"):
-        (nocto / "written").mkdir()
-        least(requests_sent, nocto / "written", write)
-        eq(least(requests_sent, nocto / "written", read), 0)
-
-    with t.claim("with nocto, a walk through 200 files takes fewer than 50 rounds"):
-        files = {f"{i:03}": b"%d" % i * i for i in range(200)}
-        for name, data in files.items():
-            c.http("PUT", f"/kv/walk/{name}", data)
-        fresh = mounted("fresh", "nocto")
-        before = rounds_sent(fresh)
-        eq({path.name: path.read_bytes() for path in (fresh / "walk").iterdir()}, files)
-        assert 0 < (rounds := rounds_sent(fresh) - before) < 50, rounds
-
-    with t.claim("with nocto, only the first lookup of an absent name costs requests, until it is made"):
-        assert least(requests_sent, nocto / "rmdir", pathlib.Path.exists) > 0
-        eq(least(requests_sent, nocto / "rmdir", pathlib.Path.exists), 0)
+    with t.claim("with nocto, an absent name shows once it is made"):
+        eq([(nocto / "rmdir" / name).exists() for name in NAMES[:3]], [False] * 3)
         write(nocto / "rmdir/f00")
         read(nocto / "rmdir/f00")
         write(a / "rmdir/f01")

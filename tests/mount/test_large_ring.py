@@ -1,17 +1,17 @@
 """A mount of more nodes than replicas: what its lookups cost, and what works while a replica set is down.
 
-Hedged requests only add messages, so an operation costs what the cheapest of several did."""
+The mounts that are measured have no timers (costs.py), so the counts are exact."""
 import errno
 import itertools
 import json
 import os
 import pathlib
 import sys
-import time
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import elastic
+from costs import TimelessMount, check_costs, costs_of
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
 from tokens import TokenCluster
@@ -22,21 +22,14 @@ NAMES = [f"f{i:02}" for i in range(40)]
 DEAD = {1, 2}
 
 
-def least(mount, directory, operation):
-    costs = []
-    for name in NAMES:
-        before = requests_sent(mount.path)
-        operation(mount.path / directory / name)
-        costs.append(requests_sent(mount.path) - before)
-    return min(costs)
+def each(mount, operation):
+    return costs_of(lambda: requests_sent(mount.path), operation, [mount.path / "d" / name for name in NAMES])
 
 
-def reads_take(mount, operation, messages):
-    """A mount checks the third replica of 50 reads a second. Only on a slow machine is that all of them."""
-    began = time.monotonic()
-    cost = least(mount, "d", operation)
-    checked = time.monotonic() - began > 0.5 and messages < cost <= messages * 3 // 2
-    return messages if checked else cost
+def spend_checks(mount):
+    """Read repair checks the third replica of 50 reads a second, and for this mount the second does not end."""
+    for i in range(50):
+        absent(mount.path / f"d/spent-{i}")
 
 
 def error_of(call, *args):
@@ -53,11 +46,14 @@ def absent(path):
 
 def costs(t, c, a, b):
     (a.path / "d").mkdir()
-    with t.claim("a create takes at most 8 messages, a first read 4, a reread 2, and an absent name 4"):
-        assert least(a, "d", lambda path: path.write_bytes(path.name.encode())) <= 8
+    with t.claim("a create in a series takes 7 messages"), TimelessMount(c, "counted") as writer:
+        spend_checks(writer)
+        check_costs(each(writer, lambda path: path.write_bytes(path.name.encode())), (3, 9), (37, 7))
+    with t.claim("a first read takes 4 messages, a reread 2, an absent name 4"), TimelessMount(c, "counted") as reader:
+        spend_checks(reader)
         for messages in (4, 2):
-            eq(reads_take(b, lambda path: eq(path.read_bytes(), path.name.encode()), messages), messages)
-        eq(reads_take(b, absent, 4), 4)
+            check_costs(each(reader, lambda path: eq(path.read_bytes(), path.name.encode())), (40, messages))
+        check_costs(each(reader, absent), (40, 4))
     with t.claim("an open that follows a stat, or a refused open, sees the last write"):
         for i, look in enumerate((os.stat, lambda path: error_of(os.open, f"{path}/x", os.O_RDONLY)) * 20):
             c.http("PUT", f"/kv/fresh-{i}", b"old")
@@ -130,7 +126,10 @@ def two_dead(t, c, a, b):
 def finds_old_and_new(c, mount):
     eq((mount.path / "old/below/key").read_bytes(), b"v")
     (mount.path / "d").mkdir()
-    soon(lambda: reads_take(mount, absent, 4), 4)
+    soon(lambda: {elastic.status(c, i)["phase"] for i in c.procs}, {"stable"})
+    with TimelessMount(c, "counted") as counted:
+        spend_checks(counted)
+        check_costs(each(counted, absent), (40, 4))
     c.http("PUT", "/kv/new/below/key", b"v")
     eq((mount.path / "new/below/key").read_bytes(), b"v")
 

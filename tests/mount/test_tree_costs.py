@@ -1,15 +1,17 @@
 """test_tree_costs.py - what making, moving and removing a tree costs, and that the shortcuts of rm -r are safe.
 
-Rounds are counted as in test_costs.py: with one node each is one message, and an operation costs what the cheapest of
-several did. Messages that are sent ahead are not awaited, and go out with only some of the operations."""
+Rounds are counted as in test_costs.py: with one node each is one message, and the mount has no timers.
+Messages that are sent ahead are not awaited, and go out with only some of the operations."""
 import errno
 import os
 import pathlib
+import statistics
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, requests_sent, wait_until
+from costs import TimelessMount, check_costs
+from kvtest import Claims, Cluster, eq, requests_sent, wait_feed
 
 DIRS = [f"d{i:02}" for i in range(40)]
 FILES = ["a", "b", "c"]
@@ -18,7 +20,7 @@ N_KEYS = len(DIRS) * (1 + len(FILES))
 
 def mounted(cluster):
     mount = cluster.mount("a")
-    wait_until(lambda: mount.status()["feed_live"], 30, "the feed is live")
+    wait_feed(mount.path, cluster.n)
     return mount.path
 
 
@@ -53,23 +55,11 @@ def fill_tree(tree):
     return tree
 
 
-def least(cost_of_try, goal):
-    """Timers add messages to slow work, so it is tried until it has been fast once."""
-    costs = []
-    while len(costs) < 30 and min(costs, default=goal + 1) > goal:
-        costs.append(cost_of_try(len(costs)))
-    return min(costs)
-
-
-def cost_of_move(goal):
-    """Each try takes a new name, since an old one would have reservations."""
-    fill_tree(top / "moved0")
-    return least(lambda i: messages(os.rename, top / f"moved{i}", top / f"moved{i + 1}"), goal)
-
-
-def cold_tree(name):
-    """A move leaves the keys without reservations, and their directories' times stored."""
-    return fill_tree(top / f"{name}.new").rename(top / name)
+def cold_trees(cluster, *names):
+    """Stores the trees through another mount, so that none of their keys has a reservation."""
+    with cluster.mount("filler") as filler:
+        for name in names:
+            fill_tree(filler.path / name)
 
 
 def remove_like_rm(tree):
@@ -86,25 +76,26 @@ def remove_like_rm(tree):
 
 
 with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
-    top = mounted(c)
-    (top / "old").mkdir()
+    cold_trees(c, "moved", "removed", "rm")
+    c.http("PUT", "/kv/old/", b"")
+    top = TimelessMount(c, "counted").path
+    (top / "old").stat()
 
     with t.claim("rounds of mkdir: 3, with the lookup"):
-        eq(min(messages(os.mkdir, top / "old" / name) for name in DIRS), 3)
+        check_costs([messages(os.mkdir, top / "old" / name) for name in DIRS], (40, 3))
 
     with t.claim("a move takes 5 messages a key, and few for the directory"):
-        assert 3 * N_KEYS <= (cost := cost_of_move(5 * N_KEYS + 40)) <= 5 * N_KEYS + 40, cost
+        eq(messages(os.rename, top / "moved", top / "there"), 5 * N_KEYS + 15)
 
     with t.claim("rounds of rm -r: none to list a directory, 1 for each unlink, and 3 for rmdir"):
-        costs = remove_like_rm(cold_tree("removed"))
-        eq([min(column) for column in zip(*costs)], [0, 1, 1, 1, 3])
+        costs = remove_like_rm(top / "removed")
+        eq([statistics.mode(column) for column in zip(*costs)], [0, 1, 1, 1, 3])
         eq(os.listdir(top / "removed"), [])
 
     with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 3 more a directory"):
-        goal = 1.5 * (2 * N_KEYS + 3 * len(DIRS))
-        cost = least(lambda i: messages(subprocess.check_call, ["rm", "-r", cold_tree(f"rm{i}")]), goal)
-        assert 2 * N_KEYS <= cost <= goal, cost
+        eq(messages(subprocess.check_call, ["rm", "-r", top / "rm"]), 2 * N_KEYS + 3 * len(DIRS) + 9)
 
+    top = mounted(c)
     with t.claim("rmdir leaves the marker alone if another client has just added a name"):
         for i in range(20):
             path = filled(f"raced{i}")
@@ -117,6 +108,8 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
             eq(rmdir_error(path), errno.ENOTEMPTY)
             eq(c.http("GET", f"/kv/raced{i}/").headers["ETag"], etag)
 
-    with t.claim("with three replicas a move takes 12 messages a key"), Cluster(base_port=29922, fsync="never") as c:
-        top = mounted(c)
-        assert 9 * N_KEYS <= (cost := cost_of_move(13 * N_KEYS - 1)) < 13 * N_KEYS, cost
+    with t.claim("with three replicas a move takes 12 messages a key"), Cluster(3, 29922, fsync="never") as c:
+        cold_trees(c, "moved")
+        top = TimelessMount(c, "counted").path
+        # Not exact: an ACCEPT to the slowest replica is dropped if the next one overtakes it.
+        assert 9 * N_KEYS <= (cost := messages(os.rename, top / "moved", top / "there")) < 13 * N_KEYS, cost

@@ -1,0 +1,53 @@
+"""costs.py - mounts whose timers stand still (slow_clock.c), so that an operation's cost is the same on any machine.
+
+No reservation expires there, no request is hedged, and nothing is written in the background. Such a mount's
+ballots fall behind the present, so what it is to change must be stored before it starts."""
+import itertools
+import pathlib
+import struct
+import time
+
+from kvtest import KVNODE, Mount, eq, wait_feed, wait_until
+
+SLOW_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libslow_clock.so"
+NOTICE_NS = 200_000_000
+
+
+class TimelessMount(Mount):
+    def __init__(self, cluster, name, options=()):
+        self.clock = cluster.dir / f"{name}.clock"
+        self.clock.write_bytes(bytes(8))
+        super().__init__(cluster.config_path, cluster.dir / name, options,
+                         prefix=["env", f"LD_PRELOAD={SLOW_CLOCK}", f"KVTEST_SLOW_CLOCK={self.clock}"])
+        cluster.mounts.append(self)
+        wait_feed(self.path, len(cluster.procs))
+        self.stop_clock()
+
+    def stop_clock(self):
+        """Not near the end of a second, since reservations end with it."""
+        start_ns = time.monotonic_ns() + NOTICE_NS
+        if (time.time_ns() + NOTICE_NS) % 10 ** 9 > 0.9e9:
+            start_ns += NOTICE_NS
+        with open(self.clock, "r+b") as f:
+            f.write(struct.pack("q", start_ns))
+        wait_until(lambda: time.monotonic_ns() > start_ns, 10, "the clock stops")
+
+    def close(self):
+        """A shutdown needs timers."""
+        if self.proc is not None:
+            self.kill9()
+
+
+def costs_of(counter, operation, arguments):
+    """Returns by how much counter() rises in each call of the operation."""
+    costs = []
+    for argument in arguments:
+        before = counter()
+        operation(argument)
+        costs.append(counter() - before)
+    return costs
+
+
+def check_costs(got, *want):
+    """want: each run of equal costs, as (how many, cost)."""
+    eq([(len(list(run)), cost) for cost, run in itertools.groupby(got)], list(want))
