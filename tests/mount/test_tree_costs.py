@@ -79,7 +79,8 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
     cold_trees(c, "moved", "removed", "rm")
     c.http("PUT", "/kv/old/", b"")
     top = TimelessMount(c, "counted").path
-    (top / "old").stat()
+    for directory in top, top / "old":
+        directory.stat()
 
     with t.claim("rounds of mkdir: 3, with the lookup"):
         check_costs([messages(os.mkdir, top / "old" / name) for name in DIRS], (40, 3))
