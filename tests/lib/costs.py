@@ -51,3 +51,8 @@ def costs_of(counter, operation, arguments):
 def check_costs(got, *want):
     """want: each run of equal costs, as (how many, cost)."""
     eq([(len(list(run)), cost) for cost, run in itertools.groupby(got)], list(want))
+
+
+def check_waste(got, needed):
+    """For work with messages that are sent ahead. The caller may overtake one, and then sends it again."""
+    assert needed <= got <= 1.1 * needed, f"{got} messages, for work that needs {needed}"

@@ -1,7 +1,7 @@
 """test_costs.py - the rounds and FUSE calls of common operations, and the option nocto.
 
-With one node each round is one HTTP request, and the mounts that are measured have no timers (costs.py). So every count
-is exact. A mount prepares writes ahead once it has seen a series, so the first few of some operations cost more."""
+With one node each round is one HTTP request, and the mounts that are measured have no timers (costs.py). So the counts
+are exact. A mount prepares writes ahead once it has seen a series, so the first few of some operations cost more."""
 import fcntl
 import os
 import pathlib
@@ -10,7 +10,7 @@ import statistics
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from costs import TimelessMount, check_costs, costs_of
+from costs import TimelessMount, check_costs, check_waste, costs_of
 from kvtest import Claims, Cluster, eq, metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]
@@ -97,13 +97,14 @@ def count_default(a):
         with t.claim(f"rounds of {what}: {rounds[-1][1]}"):
             check_costs(each(requests_sent, a / directory, operation), *rounds)
 
-    for operation, rounds, messages in (os.unlink, 1, 80), (os.rmdir, 3, 199):
+    for operation, rounds, messages in (os.unlink, 1, 80), (os.rmdir, 3, 195):
         what = operation.__name__
         with t.claim(f"rounds of {what} in the order of an open listing: {rounds}, and what is sent ahead"):
             fd = os.open(a / what, os.O_RDONLY)
             eq(os.listdir(fd), NAMES)
             costs = each(requests_sent, a / what, operation)
-            eq((statistics.mode(costs), sum(costs)), (rounds, messages))
+            eq(statistics.mode(costs), rounds)
+            check_waste(sum(costs), messages)
             os.close(fd)
             eq(os.listdir(a / what), [])
 

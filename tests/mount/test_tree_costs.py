@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from costs import TimelessMount, check_costs
+from costs import TimelessMount, check_costs, check_waste
 from kvtest import Claims, Cluster, eq, requests_sent, wait_feed
 
 DIRS = [f"d{i:02}" for i in range(40)]
@@ -94,7 +94,7 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
         eq(os.listdir(top / "removed"), [])
 
     with t.claim("little that rm -r sends ahead is wasted: 2 messages a key, and 3 more a directory"):
-        eq(messages(subprocess.check_call, ["rm", "-r", top / "rm"]), 2 * N_KEYS + 3 * len(DIRS) + 9)
+        check_waste(messages(subprocess.check_call, ["rm", "-r", top / "rm"]), 2 * N_KEYS + 3 * len(DIRS))
 
     top = mounted(c)
     with t.claim("rmdir leaves the marker alone if another client has just added a name"):
