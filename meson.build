@@ -56,6 +56,8 @@ if get_option('tests')
   cmocka = dependency('cmocka', version: '>=1.1.5')
   subdir('tests')
 endif
-if get_option('fuzz')
+# Without coverage, the fuzz targets still run their corpus under the sanitizers.
+if get_option('fuzz') or (get_option('tests') and cc.get_id() == 'clang' and
+                          get_option('b_sanitize').contains('address'))
   subdir('tests/fuzz')
 endif

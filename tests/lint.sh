@@ -1,7 +1,13 @@
 #!/bin/bash
-# lint.sh [FILE...] - runs the linters on these files, or on the whole tree, except for the files
-# in tests/lint-exempt.txt. Needs neither git nor a build.
+# lint.sh [--no-analyzer] [FILE...] - runs the linters on these files, or on the whole tree, except for the files
+# in tests/lint-exempt.txt. Needs neither git nor a build. clang's static analyzer takes nine tenths of the time.
 set -u
+# One process per file: the analyzer's va_list check carries state from file to file.
+files_per_process=1 checks=
+if [ "${1:-}" = --no-analyzer ]; then
+    files_per_process=100 checks='-clang-analyzer-*'
+    shift
+fi
 top=$(dirname "$(dirname "$(realpath "$0")")")
 
 if [ $# -gt 0 ]; then
@@ -28,14 +34,16 @@ while read -r file; do
 done < <(grep -vxFf tests/lint-exempt.txt <<<"$files")
 
 run_linter() {
-    local flags
+    local flags i status=0
     case $1 in
     clang-format) "$@" --dry-run --Werror ;;
     clang-tidy)
         read -ra flags < <(pkg-config --cflags fuse3 hiredis libcurl libmicrohttpd)
-        # One process per file: the analyzer's va_list check carries state from file to file.
-        printf '%s\n' "${@:2}" | xargs -I{} clang-tidy --quiet {} -- -xc -std=gnu11 -I. \
-            -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -DKVFS_VERSION='"0"' "${flags[@]}"
+        flags+=(-xc -std=gnu11 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -DKVFS_VERSION='"0"')
+        for ((i = 2; i <= $#; i += files_per_process)); do
+            clang-tidy --quiet --checks="$checks" "${@:i:files_per_process}" -- "${flags[@]}" || status=1
+        done
+        return $status
         ;;
     shellcheck) "$@" --external-sources --source-path=SCRIPTDIR ;;
     flake8) "$@" ;;

@@ -37,6 +37,7 @@ test_env = {
 # Timeouts only guard against hangs. Long tests get a higher priority, so that none runs alone last.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
+test_programs = {'sim': [], 'unit': []}
 foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).stdout().split()
   fields = entry.split(',')
   name = paths.stem(fields[0])
@@ -48,14 +49,15 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   # Most unit tests take longer to optimize than to run.
   program = executable(name, fields[0], dependencies: test_deps[fields[1]], link_args: link_args,
     override_options: suite == 'unit' ? ['optimization=0'] : [])
+  test_programs += {suite: test_programs[suite] + [program]}
   test(name, program, suite: suite, priority: suite == 'sim' ? 1 : 0, timeout: 600, kwargs: defaults)
 endforeach
 
-# tests/run.sh runs a script on one build only, chosen by its second suite. That is `asan`, except
-# for these, which mostly run other programs, move much data or provoke races.
-on_plain = ['articles', 'big', 'builds', 'clients', 'data', 'dirs', 'disk', 'feed', 'full_disk', 'git',
-  'interrupt', 'large_ring', 'linear', 'overload', 'programs', 'read_one', 'recovery', 'rename_crash', 'rolling',
-  'explore', 'sqlite', 'two_mounts', 'disk_space', 'tree_costs']
+# tests/runner/plan.py says which of these the gate and the soak run, and on which build.
+alias_target('unit', test_programs['unit'], preloads)
+alias_target('sim', test_programs['sim'])
+alias_target('programs', kvnode, kvfs, kvctl, preloads)
+
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', 'package/test_*',
   's3/test_*', 'explore/test_*',
@@ -65,20 +67,18 @@ foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
   name = paths.stem(script).substring(5)
   suite = paths.parent(script)
-  if name == 'nemesis' # the fault run, on both builds
-    how = {'suite': suite, 'priority': 4, 'timeout': 900}
-  elif suite == 'package' # may build the Debian package
-    how = {'suite': [suite, 'plain'], 'priority': 2, 'timeout': 3600}
-  elif suite == 'compat' # builds the previous release
-    how = {'suite': suite, 'priority': 3, 'timeout': 900}
-  else
-    how = {'suite': [suite, name in on_plain ? 'plain' : 'asan'],
-      'priority': name == 'interrupt' ? 3 : 2, 'timeout': 600}
-  endif
+  how = {
+    'suite': suite,
+    'priority': suite in ['compat', 'explore'] or name in ['nemesis', 'interrupt', 'slow_clients'] ? 3 : 2,
+    # These build an earlier release, or the Debian package.
+    'timeout': {'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
+  }
   test(script, script.endswith('.py') ? python : bash, args: files(script), kwargs: defaults + how)
 endforeach
 
 test('tidy', bash, args: files('tidy.sh'), suite: 'lint', timeout: 300, kwargs: defaults)
 test('layers', python, args: [files('layers.py'), meson.project_build_root()], suite: 'lint',
   timeout: 300, kwargs: defaults)
-test('lint', bash, args: files('lint.sh'), suite: 'lint', priority: 4, timeout: 3600, kwargs: defaults)
+test('lint', bash, args: [files('lint.sh'), '--no-analyzer'], suite: 'lint', priority: 3, timeout: 900,
+  kwargs: defaults)
+test('analyzer', bash, args: files('lint.sh'), suite: 'lint', priority: 3, timeout: 3600, kwargs: defaults)

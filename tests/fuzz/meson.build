@@ -11,6 +11,7 @@ foreach entry : run_command(discover, 'fuzz/fuzz_*.c', check: true).stdout().spl
     link_args += '-Wl,--wrap=' + fields[i]
   endforeach
   program = executable(name, name + '.c', link_with: fuzz_lib, link_args: link_args,
+    c_args: '-fsanitize=fuzzer-no-link',
     dependencies: fields[1] == 'fs' ? [fs_core, node_core] : [node_core, ctl_core])
   fuzz_targets += program
   # No timeout: libFuzzer limits both the run and each input.

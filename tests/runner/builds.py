@@ -1,0 +1,46 @@
+"""builds.py - the builds that tests run on."""
+import dataclasses
+import json
+import pathlib
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false", "-Doptimization=1"
+# The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
+TARGETS = {"unit": "unit", "sim": "sim", "fuzz": "fuzz"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Build:
+    directory: str
+    options: tuple
+    variables: tuple = ()  # for the setup
+    prefix: tuple = ()  # words before each command
+    seen_at: str = ""  # the directory's path outside of those commands, if it differs
+
+    @property
+    def path(self):
+        return ROOT / (self.seen_at or self.directory)
+
+    def setup_command(self):
+        """Reconfiguring finds new tests. Gold links the many programs in half the time."""
+        again = ["--reconfigure"] if (self.path / "build.ninja").exists() else []
+        linker = 'command -v ld.gold >/dev/null && export CC_LD="${CC_LD:-gold}"; exec "$@"'
+        return [*self.prefix, "sh", "-c", linker, "sh", "env", *self.variables,
+                "meson", "setup", self.directory, "-Dwerror=true", *again, *self.options]
+
+    def compile_command(self, tests):
+        targets = {TARGETS.get(test.partition("/")[0], "programs") for test in tests}
+        return [*self.prefix, "nice", "-n", "10", "ninja", "-C", self.directory, "--quiet", *sorted(targets)]
+
+    def tests(self):
+        """After the setup: meson's name of each test, by SUITE/NAME."""
+        found = json.loads((self.path / "meson-info/intro-tests.json").read_text())
+        return {f"{test['suite'][0].removeprefix('kvfs:')}/{test['name'].rpartition('/')[2]}": test["name"]
+                for test in found}
+
+
+PLAIN = Build("build", ("-Dtests=true",))
+ASAN = Build("build-asan", ("-Dtests=true", *SANITIZED), ("CC=clang",))
+FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", *SANITIZED), ("CC=clang",))
+DEBIAN_13 = Build("build", ("-Dtests=true",), prefix=("tests/platform/debian13.sh",),
+                  seen_at="build-images/debian13-builds/build")

@@ -1,0 +1,143 @@
+"""main.py - what tests/run.sh runs: builds, calls `meson test` for each phase of the plan, and reports."""
+import argparse
+import concurrent.futures
+import contextlib
+import json
+import os
+import random
+import shlex
+import signal
+import subprocess
+import sys
+import time
+
+import plan
+from builds import ROOT
+from report import Report
+
+SOAK_ROUND_S = 20 * 60
+
+
+class BuildFailed(Exception):
+    pass
+
+
+class Runner(contextlib.ExitStack):
+    """Compiles for later phases while the tests of earlier ones run, which leave processor time unused."""
+
+    def __init__(self, text):
+        super().__init__()
+        self.text, self.report, self.children, self.tests = text, Report(), set(), {}
+        self.compiler = concurrent.futures.ThreadPoolExecutor(1)
+        self.callback(self.stop)
+
+    def stop(self):
+        self.compiler.shutdown(wait=False, cancel_futures=True)
+        for child in list(self.children):
+            child.terminate()
+            child.wait()
+
+    def execute(self, command, **how):
+        with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, **how) as child:
+            self.children.add(child)
+            try:
+                output, _ = child.communicate()
+            finally:
+                child.terminate()
+                self.children.discard(child)
+        return child.returncode, output
+
+    def must(self, command):
+        status, output = self.execute(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace")
+        if status != 0:
+            raise BuildFailed(output)
+
+    def prepare(self, phase):
+        """Returns the phase's tests, once they are built."""
+        if phase.build not in self.tests:
+            self.must(phase.build.setup_command())
+            self.tests[phase.build] = phase.build.tests()
+        if tests := phase.select(self.tests[phase.build], self.text):
+            self.must(phase.build.compile_command(tests))
+        return tests
+
+    def test(self, phase, tests):
+        variables = [f"{name}={os.environ.get(name, value)}" for name, value in phase.variables.items()]
+        command = [*phase.build.prefix, "env", *variables, "meson", "test", "-C", phase.build.directory, "--no-rebuild",
+                   "--timeout-multiplier", f"{phase.slowdown:g}", *(["--wrapper", phase.wrapper] * bool(phase.wrapper))]
+        names = self.tests[phase.build]
+        logs = phase.build.path / "meson-logs"
+        for old in logs.glob(f"{phase.label}*.json"):
+            old.unlink()
+        print(f"Testing {phase.label}", flush=True)
+        self.execute([*command, "--logbase", phase.label, "--num-processes", str(phase.jobs), *map(names.get, tests)])
+        results = {result["name"].split()[-1]: result for log in logs.glob(f"{phase.label}*.json")
+                   for result in map(json.loads, log.read_bytes().splitlines())}
+        for test in tests:
+            repeat = shlex.join([*command, "-v", names[test]])
+            self.report.add(f"{phase.label}/{test}", results.get(names[test]), repeat)
+
+    def run(self, phases, end=float("inf")):
+        """Begins no phase after the end."""
+        for phase, built in [(phase, self.compiler.submit(self.prepare, phase)) for phase in phases]:
+            if time.monotonic() > end:
+                built.cancel()
+                self.report.skip(f"{phase.label}: the time is over")
+                continue
+            try:
+                if tests := built.result():
+                    self.test(phase, tests)
+            except BuildFailed as failure:
+                self.report.fail(f"the build for {phase.label}", str(failure))
+
+    def soak(self, minutes):
+        """Fresh seeds get half of the time, and whatever the rest leaves. Without a limit, one round."""
+        def fresh_round(seconds):
+            print(f"Seed {(seed := random.SystemRandom().randrange(1 << 30))}", flush=True)
+            self.run(plan.fresh_seeds(seed, int(seconds)), end)
+
+        end = time.monotonic() + (minutes * 60 if minutes else float("inf"))
+        fresh_round(minutes * 30 if minutes else SOAK_ROUND_S)
+        self.run(plan.once(), end)
+        while minutes and not self.report.failures and (left := end - time.monotonic()) > 0 and not self.text:
+            fresh_round(min(left, SOAK_ROUND_S))
+
+
+def processes_and_mounts():
+    commands = ["pgrep", "-af", f"^{ROOT}/build[^ ]*/(node/kvnode|fs/kvfs)"], \
+        ["findmnt", "-rn", "-t", "fuse.kvfs", "-o", "TARGET"]
+    return {line for command in commands
+            for line in subprocess.run(command, capture_output=True, text=True, check=False).stdout.splitlines()}
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser("tests/run.sh", description="Without options, runs the gate. See docs/testing.md.")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--quick", action="store_true", help="only the plain build")
+    mode.add_argument("--both", action="store_true", help="on the plain build and under sanitizers, and fuzzing")
+    mode.add_argument("--soak", nargs="?", const=0, type=float, metavar="MINUTES",
+                      help="fresh seeds, long runs, sanitizers and platforms; all of them, or as many as fit")
+    mode.add_argument("--platform", choices=plan.PLATFORMS, help="the mount suite and the explorer there")
+    parser.add_argument("filter", nargs="?", default="", metavar="FILTER",
+                        help="only tests whose name contains this; implies --both, unless there is another option")
+    return parser.parse_args()
+
+
+def main():
+    args = parse_arguments()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    before = processes_and_mounts()
+    with Runner(args.filter) as runner:
+        if args.soak is not None:
+            runner.soak(args.soak)
+        elif args.platform:
+            runner.run([plan.on_platform(args.platform)])
+        else:
+            runner.run(plan.quick() if args.quick else plan.both() if args.both or args.filter else plan.gate())
+    if leaked := processes_and_mounts() - before:
+        runner.report.fail("leaked processes or mounts", "\n".join(sorted(leaked)))
+    return runner.report.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

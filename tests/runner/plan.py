@@ -1,0 +1,104 @@
+"""plan.py - which tests run on which build and platform: in the gate, and in the soak."""
+import dataclasses
+import fnmatch
+import shlex
+
+from builds import ASAN, DEBIAN_13, FUZZ, PLAIN, ROOT, Build
+
+SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
+         "KVTEST_SEED")
+FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
+EXPLORER, FAULT_RUN, ANALYZER = "explore/*", "mount/test_nemesis.py", "lint/analyzer"
+SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
+MOUNT_SUITE = "mount/*", EXPLORER
+
+
+def mount_tests(names):
+    return tuple(f"mount/test_{name}.py" for name in names.split())
+
+
+# Where the mount would like to know its callers.
+CONTAINER_GATE = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
+# Where kernels differ. Under emulation the whole suite would take hours.
+KERNEL_SOAK = (EXPLORER, *mount_tests("basic identity coherence hard_links open_flags locks acl watchdog"))
+
+
+@dataclasses.dataclass(frozen=True)
+class Phase:
+    """One call of `meson test`."""
+    label: str
+    build: Build
+    patterns: tuple
+    excluded: tuple = ()
+    variables: dict = dataclasses.field(default_factory=lambda: FIXED_SEEDS)
+    jobs: int = 4  # on two cores: most tests often wait
+    slowdown: float = 1  # multiplies the time limits
+    wrapper: str = ""
+
+    def select(self, tests, text):
+        def matches(test, patterns):
+            return any(fnmatch.fnmatchcase(test, pattern) for pattern in patterns)
+
+        return [test for test in tests if matches(test, self.patterns) and not matches(test, self.excluded)
+                and text in f"{self.label}/{test}"]
+
+
+def with_variables(**variables):
+    return {**FIXED_SEEDS, **variables}
+
+
+def on_platform(name, patterns=MOUNT_SUITE, **variables):
+    if name == "debian-13":
+        return Phase(name, DEBIAN_13, (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
+    if name.startswith("linux-"):
+        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=1, slowdown=10,
+                     wrapper=shlex.join([f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")]))
+    return Phase(name, PLAIN, patterns, (FAULT_RUN,), with_variables(KVTEST_PLATFORM=name, **variables))
+
+
+PLATFORMS = "container", "user", "six-nodes", "debian-13", "linux-6.1", "linux-6.12"
+
+
+def gate():
+    """What is not named here runs on the plain build, so no new test is left out."""
+    return [
+        Phase("plain", PLAIN, ("*",), ("unit/*", ANALYZER), with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150)),
+        on_platform("container", CONTAINER_GATE, SEED=2, EXPLORE_SEQUENCES=20),
+        Phase("asan", ASAN, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
+    ]
+
+
+def quick():
+    return [Phase("plain", PLAIN, ("*",), (ANALYZER,))]
+
+
+def both():
+    return [*quick(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",), jobs=2)]
+
+
+def fresh_seeds(seed, seconds):
+    """A round of about so many seconds, of which the simulation takes what it takes."""
+    seeds = dict.fromkeys(SEEDS, seed)
+    share = max(20, seconds // 4)
+    seeded = ("unit/test_power", "node/test_disk.py", "node/test_linear.py", "node/test_listing_pages.py",
+              *mount_tests("bank random rename_crash hard_names"))
+    return [
+        *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
+                variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
+          for i, platform in enumerate(("host", "container"))),
+        Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
+              variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
+        Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=2),
+        Phase("seeded", PLAIN, ("sim/*", *seeded), variables={**seeds, "KVFS_SIM_FULL": 1}, jobs=3, slowdown=2),
+    ]
+
+
+def once():
+    """The part of the soak that is the same each time."""
+    return [
+        *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
+        Phase("asan", ASAN, ("sim/*", *SCRIPTS), variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150),
+              jobs=3),
+        Phase("plain", PLAIN, ("unit/*", ANALYZER), jobs=2),
+        *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
+    ]
