@@ -3,14 +3,18 @@ import json
 import pathlib
 
 from kvtest import wait_until
-from release import SECOND, run
+from release import run
 
 FIXTURES = pathlib.Path(__file__).resolve().parent / "fixtures"
-BACKUP = FIXTURES / f"{SECOND}-backup.tar.xz"  # by kvctl, of the cluster with RocksDB
 
 
 def path(commit, store, suffix):
     return FIXTURES / f"{commit}-{store}.{suffix}"
+
+
+def backup_path(commit):
+    """Written by that release's kvctl, from the cluster with RocksDB."""
+    return path(commit, "backup", "tar.xz")
 
 
 def description(commit, store):

@@ -1,6 +1,7 @@
 """make_fixtures.py COMMIT - writes a release's fixtures with its programs.
 
-Run it after a change to what dataset.py or second_dataset.py write or describe."""
+Run it after a change to what the data sets write or describe."""
+import functools
 import pathlib
 import sys
 
@@ -10,6 +11,7 @@ import archive
 import dataset
 import release
 import second_dataset
+import third_dataset
 from kvtest import eq
 
 
@@ -27,16 +29,17 @@ def first(build):
             archive.save(c, release.FIRST, store, expected)
 
 
-def second(build):
+def with_backup(commit, data, build):
     for store in release.SECURED_CLUSTERS:
-        with second_dataset.open_cluster(store, build) as c:
-            expected, backup = second_dataset.populate(c)
-            archive.save(c, release.SECOND, store, expected)
+        with data.open_cluster(store, build) as c:
+            expected, backup = data.populate(c)
+            archive.save(c, commit, store, expected)
             if store == "rocksdb":
-                archive.BACKUP.write_bytes(backup)
+                archive.backup_path(commit).write_bytes(backup)
 
 
-makers = {release.FIRST: first, release.SECOND: second}
+makers = {release.FIRST: first, release.SECOND: functools.partial(with_backup, release.SECOND, second_dataset),
+          release.THIRD: functools.partial(with_backup, release.THIRD, third_dataset)}
 if len(sys.argv) != 2 or sys.argv[1] not in makers:
     sys.exit(f"usage: make_fixtures.py {' | '.join(makers)}")
 makers[sys.argv[1]](release.build(sys.argv[1]))

@@ -16,8 +16,9 @@ from tokens import TokenCluster, bearer
 
 FIRST = "3a04dd6"  # 0.1.0: format 1 only, and no kvctl
 SECOND = "e692939"
-PROGRAMS = {FIRST: ["node/kvnode", "fs/kvfs"], SECOND: ["node/kvnode", "fs/kvfs", "ctl/kvctl"]}
-BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD"}
+THIRD = "097bd39a"
+PROGRAMS = ["node/kvnode", "fs/kvfs", "ctl/kvctl"]
+BUILD_VARIABLES = {FIRST: "KVFS_RELEASE_BUILD", SECOND: "KVFS_SECOND_RELEASE_BUILD", THIRD: "KVFS_THIRD_RELEASE_BUILD"}
 
 
 def run(*command):
@@ -43,8 +44,9 @@ def build(commit):
         if not (source / "build/build.ninja").exists():
             run("git", "-C", ROOT, "archive", "-o", source / "source.tar", commit)
             run("tar", "-C", source, "-xf", source / "source.tar")
-            run("meson", "setup", source / "build", source, "-Doptimization=0", "-Ddebug=false", "-Dwerror=false")
-        run("ninja", "-C", source / "build", *PROGRAMS[commit])
+            run("meson", "setup", source / "build", source, "-Doptimization=0", "-Ddebug=false", "-Dwerror=false",
+                "-Dtests=false")
+        run("ninja", "-C", source / "build", *PROGRAMS[:2 if commit == FIRST else 3])
     return source / "build"
 
 

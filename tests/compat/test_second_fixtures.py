@@ -77,7 +77,7 @@ def opens_whole(t, c, store):
 def restores(t, c):
     with t.claim("a backup is valid, and restores every key and file"):
         backup, expected = c.dir / "backup.tar", archive.description(release.SECOND, "rocksdb")
-        backup.write_bytes(lzma.decompress(archive.BACKUP.read_bytes()))
+        backup.write_bytes(lzma.decompress(archive.backup_path(release.SECOND).read_bytes()))
         kvctl(None, "verify", backup)
         kvctl(c, "restore", backup)
         for want in expected["keys"].values():
