@@ -8,6 +8,7 @@ import concurrent.futures
 import ctypes
 import os
 import pathlib
+import re
 import stat
 import subprocess
 import sys
@@ -20,6 +21,7 @@ if NAME not in NAMES:
 N_NODES = 6 if NAME == "six-nodes" else 3
 NEEDS_ROOT = NAME in ("container", "user")
 SEES_CALLERS = not NEEDS_ROOT
+KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 MOUNT_USER = 65534  # nobody: fusermount3 needs an account
 CLONE_NEWNS, CLONE_NEWPID = 0x20000, 0x20000000
 libc = ctypes.CDLL(None, use_errno=True)

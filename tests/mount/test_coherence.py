@@ -14,6 +14,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import platforms
 from kvtest import Claims, Cluster, Skip, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
 from users import failure
 
@@ -129,7 +130,7 @@ with Claims() as t, Cluster(base_port=23720, fsync="never") as c:
                 assert os.lseek(f.fileno(), 0, os.SEEK_DATA) <= 5 * MIB
             eq([failure(os.lseek, f.fileno(), -1, whence) for whence in (os.SEEK_DATA, os.SEEK_HOLE)], ["ENXIO"] * 2)
 
-    with t.claim("a mapping that outlives its descriptor is stored when munmap returns"):
+    with t.claim("a mapping that outlives its descriptor is stored when munmap returns, or soon after"):
         for i in range(10):
             with open(m / "mapped", "w+b") as f:
                 f.truncate(MIB)
@@ -137,6 +138,8 @@ with Claims() as t, Cluster(base_port=23720, fsync="never") as c:
                                                ctypes.c_long(0)))
             ctypes.memset(at, i, MIB)
             libc.munmap(at, ctypes.c_size_t(MIB))
+            if platforms.KERNEL < (6, 16):  # munmap does not wait there
+                soon(lambda: stored("mapped") == bytes([i]) * MIB, True)
             eq(stored("mapped") == bytes([i]) * MIB, True, str(i))
 
     with t.claim("an unlock stores the holder's mapped pages, also those of another file"):
