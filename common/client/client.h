@@ -127,6 +127,8 @@ struct read_args {
     bool prepare;
     /* For a node that reads on a token's behalf: -EACCES if a home is beyond it. Borrowed. */
     const struct scope *scope;
+    /* For HTTP and S3: the vestige of a marker is a tombstone (keys/vestige.h). Not with peek. */
+    bool as_keys;
     /* For the client's own reads: */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */
 };
@@ -233,6 +235,7 @@ struct write_args {
      */
     uint64_t file;
     const struct scope *scope; /* as in read_args */
+    bool as_keys;              /* likewise, and deleting a marker leaves one. Not with resume */
     /*
      * If set, the write continues the earlier ones that were given this state, and they take effect
      * once in all, wherever the file has moved. If one was applied, it succeeds without an edit, as
@@ -455,6 +458,9 @@ struct list_args {
     uint32_t limit; /* 1..LIST_LIMIT_MAX */
     uint32_t timeout_ms;
     const struct scope *scope; /* as in read_args; such an alias is listed without attributes */
+    bool as_keys;              /* as in read_args */
+    /* For the client's own listings: it asks only whether the prefix is a directory. */
+    bool probes;
 };
 
 struct list_result {

@@ -21,6 +21,18 @@ static bool is_directory(struct span key)
     return key_is_marker(key) && key_check(key) == 0;
 }
 
+struct record marker_vestige(const struct record *marker, struct span attrs)
+{
+    return (struct record){.mode = marker->mode | MODE_VESTIGE,
+                           .uid = marker->uid,
+                           .gid = marker->gid,
+                           .rdev = marker->rdev,
+                           .mtime_ns = marker->mtime_ns,
+                           .ctime_ns = marker->ctime_ns,
+                           .atime_ns = marker->atime_ns,
+                           .attrs = attrs};
+}
+
 struct move_claim marker_claim(struct span key, const struct record *marker)
 {
     struct move_claim claim = {0};

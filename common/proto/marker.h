@@ -1,6 +1,7 @@
 /*
- * marker.h - what the marker of a directory says about a move of it (docs/protocol.md, Moving a
- * directory). Pure; decoded keys borrow from the record, and a malformed attribute counts as none.
+ * marker.h - what the marker of a directory says about a move of it, and whether its key is deleted
+ * (docs/protocol.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the record,
+ * and a malformed attribute counts as none.
  */
 #ifndef KVFS_COMMON_PROTO_MARKER_H
 #define KVFS_COMMON_PROTO_MARKER_H
@@ -30,6 +31,21 @@ static inline bool key_is_marker(struct span key)
 {
     return key.len > 0 && key.data[key.len - 1] == '/';
 }
+
+/*
+ * A *vestige* is a marker whose key was deleted, and which keeps the rights of its directory for as
+ * long as that has entries. The mode has this bit, since listings show it and older mounts drop it.
+ */
+#define MODE_VESTIGE 0200000u
+
+/* mode: of the key's record or entry. */
+static inline bool key_is_vestige(struct span key, uint32_t mode)
+{
+    return (mode & MODE_VESTIGE) != 0 && key_is_marker(key);
+}
+
+/* Returns the draft of a marker's vestige, which borrows attrs. */
+struct record marker_vestige(const struct record *marker, struct span attrs);
 
 struct move_claim marker_claim(struct span key, const struct record *marker);
 struct move_origin marker_origin(const struct record *marker);

@@ -17,6 +17,11 @@ static void note_renames(struct span notes, struct found *out)
     }
 }
 
+static unsigned facts_of_marker(uint32_t mode)
+{
+    return mode & MODE_VESTIGE ? FOUND_VESTIGE : FOUND_MARKER;
+}
+
 struct found found_of_record(const struct attr_defaults *d, const struct record *r,
                              enum inode_kind kind, enum found_source source)
 {
@@ -25,7 +30,8 @@ struct found found_of_record(const struct attr_defaults *d, const struct record 
 
     if (record_is_live(r))
         f.meta = meta_of_record(d, r, kind == INODE_DIR);
-    f.facts = (kind == INODE_DIR ? FOUND_MARKER : 0) | (r->attrs.len == 0 ? FOUND_NO_XATTRS : 0);
+    f.facts = (kind == INODE_DIR ? facts_of_marker(r->mode) : 0) |
+              (r->attrs.len == 0 ? FOUND_NO_XATTRS : 0);
     note_renames(r->notes, &f);
     return f;
 }
@@ -44,7 +50,7 @@ struct found found_of_dir_entry(const struct attr_defaults *d, const struct entr
 
     f.meta = marker ? meta_of_entry(d, e, true) : meta_of_implicit_dir(d, e->mtime_ns);
     if (marker) {
-        f.facts |= FOUND_MARKER;
+        f.facts |= facts_of_marker(e->mode);
         f.version = e->version;
     }
     return f;

@@ -135,16 +135,39 @@ void dir_stored(struct fs *fs, struct inode *dir, struct span prefix,
         inode_keep_xattrs(fs->inodes, dir, &found, res->rec.rec.attrs);
 }
 
+static int revive_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    (void)ctx, (void)cur_value;
+    next->rec.mode &= ~MODE_VESTIGE;
+    return key_is_vestige(next->key, cur->mode) ? 0 : -EEXIST;
+}
+
+static int revive(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix)
+{
+    struct cache_mark mark = cache_mark_dir(fs->inodes, prefix);
+    struct write_result res = {0};
+    int err = core_write(fs, who, &(struct write_args){.key = prefix, .edit = revive_edit}, &res);
+
+    if (err == 0)
+        dir_stored(fs, dir, prefix, &res, &mark);
+    write_result_fini(&res);
+    return err;
+}
+
 int dir_keep(struct fs *fs, struct caller *who, struct inode *dir)
 {
     struct found made = {.kind = INODE_DIR, .facts = FOUND_MARKER};
+    unsigned facts = inode_attrs(fs->inodes, dir).facts;
     struct buf prefix = {0};
     int err;
 
-    if ((inode_attrs(fs->inodes, dir).facts & FOUND_MARKER) || dir_number(fs, dir) != 0)
+    if (!(facts & FOUND_VESTIGE) && ((facts & FOUND_MARKER) || dir_number(fs, dir) != 0))
         return 0;
     err = inode_key(fs->inodes, dir, &prefix);
-    if (err == 0 && key_is_marker(buf_span(&prefix))) {
+    if (err == 0 && (facts & FOUND_VESTIGE)) {
+        err = revive(fs, who, dir, buf_span(&prefix));
+    } else if (err == 0 && key_is_marker(buf_span(&prefix))) {
         struct cache_mark mark = cache_mark_dir(fs->inodes, buf_span(&prefix));
 
         made.meta = meta_of_implicit_dir(&fs->defaults, attr_now_ns());

@@ -147,6 +147,11 @@ static int put_begin_locked(struct accept *a)
     return 0;
 }
 
+static bool deletes_key(const struct message *m)
+{
+    return !record_is_live(&m->record) || key_is_vestige(m->key, m->record.mode);
+}
+
 /* True for the tombstone that stands for a directory which was never written. */
 static bool is_bare_parent(const struct message *m)
 {
@@ -172,7 +177,7 @@ static void put_end_locked(struct accept *a)
     if (r->opts.changes != NULL && !is_bare_parent(m))
         changes_add(r->opts.changes, (struct change){.key = m->key,
                                                      .version = m->record.version,
-                                                     .deleted = !record_is_live(&m->record),
+                                                     .deleted = deletes_key(m),
                                                      .group = group});
     if (r->opts.on_marker != NULL && key_is_marker(m->key))
         r->opts.on_marker(r->opts.on_damage_arg, m->key, marker_is_moving(m->key, &m->record));

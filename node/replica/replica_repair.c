@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
@@ -287,7 +288,7 @@ static bool is_old_and_ours(const struct replica *r, struct span key, const stru
 
     return ballot_time_us(rec->version.counter) < old_counter && l->phase == LAYOUT_STABLE &&
            ring_replicas(l->ring, key)[0] == r->opts.self &&
-           !parents_protect(layout_parents(l, replica_format(r)), key);
+           (record_is_live(rec) || !parents_protect(layout_parents(l, replica_format(r)), key));
 }
 
 static bool is_old_tombstone(const struct replica *r, struct span key, const struct record *rec,
@@ -297,10 +298,10 @@ static bool is_old_tombstone(const struct replica *r, struct span key, const str
 }
 
 /* True if the record may stand for a key that is deleted. */
-static bool may_be_dead(const struct record *rec)
+static bool may_be_dead(struct span key, const struct record *rec)
 {
     return (rec->flags & RECORD_TOMBSTONE) || record_is_alias(rec) ||
-           notes_count(rec->notes, NOTE_INTENT) > 0;
+           notes_count(rec->notes, NOTE_INTENT) > 0 || key_is_vestige(key, rec->mode);
 }
 
 static bool is_postdated(const struct replica *r, struct span key, const struct record *rec,
@@ -374,7 +375,7 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
         bool is_tree;
 
         err = scan_is_left_over(r, key) ? -EREMCHG : record_decode(record, key, &rec);
-        if (err == 0 && may_be_dead(&rec) && is_old_and_ours(r, key, &rec, old_counter))
+        if (err == 0 && may_be_dead(key, &rec) && is_old_and_ours(r, key, &rec, old_counter))
             on_tombstone(arg, key, rec.version);
         is_tree = err == 0 && record_is_tree(&rec);
         if (err == -EBADMSG || (err == 0 && rec.size > 0))

@@ -278,6 +278,7 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
         /* read=one must not fall behind the conditions */
         .args = {.from = from,
                  .scope = &g->task.grant.scope,
+                 .as_keys = true,
                  .at_least = conditions_newest(&g->cond)},
         .range = download_range(x),
     };

@@ -277,6 +277,7 @@ static void start_write(struct task *t)
         .edit = edit,
         .ctx = w,
         .scope = &t->grant.scope,
+        .as_keys = true,
         .patches = w->kind == KV_APPEND,
         .report_wait_ms = w->kind == KV_DELETE ? 0 : REPORT_WAIT_MS,
         .size_hint = exchange_bytes_in(t->x),

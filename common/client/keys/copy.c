@@ -84,6 +84,7 @@ static struct op *start_read(struct copying *cp)
                              .want_value = true,
                              .length = cp->n_reads++ > 0 ? INLINE_VALUE_MAX : 0,
                              .scope = cp->args->scope,
+                             .as_keys = true,
                              .timeout_ms = cp->args->timeout_ms};
 
     return client_read(cp->job.op.c, &args, on_read, cp);
@@ -96,6 +97,7 @@ static struct op *start_write(struct copying *cp)
                               .ctx = cp,
                               .size_hint = cp->source.rec.rec.size,
                               .scope = cp->args->scope,
+                              .as_keys = true,
                               .timeout_ms = cp->args->timeout_ms};
 
     return client_write(cp->job.op.c, &args, on_written, cp);

@@ -20,7 +20,7 @@ struct key_copy_args {
 /*
  * Reads the source, and then writes the target: two atomic steps, or one if the keys are the same.
  * args is borrowed until done(), which gets the result of the write without its reports. Further
- * errors: -ENOENT (no source), -ERANGE (the part is not within it).
+ * errors: -ENOENT (no source), -ERANGE (the part is not within it). Both steps have `as_keys`.
  */
 struct op *client_copy(struct client *c, const struct key_copy_args *args, write_done_fn *done,
                        void *arg);

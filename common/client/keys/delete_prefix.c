@@ -1,4 +1,7 @@
-/* delete_prefix.c - a listing, and a deletion for each entry. */
+/*
+ * delete_prefix.c - a listing, and a deletion for each entry. Markers go last, so that few leave a
+ * vestige.
+ */
 #include "common/client/keys/delete_prefix.h"
 
 #include <string.h>
@@ -6,18 +9,19 @@
 #include "common/base/log.h"
 #include "common/client/keys/each.h"
 #include "common/client/round/job.h"
+#include "common/proto/marker.h"
 
-enum phase { PHASE_LIST, PHASE_DELETE, PHASE_DONE };
+enum phase { PHASE_LIST, PHASE_FILES, PHASE_MARKERS, PHASE_DONE };
 
 struct deleting {
     struct job job; /* has no deadline: the listing and each write have one */
     struct prefix_deletion *d;
     enum phase phase;
     uint64_t until_us;
-    struct buf keys;
-    struct span last_listed, last_started; /* in keys */
-    int err;                               /* of the first write that failed ... */
-    struct err why;                        /* ... and its reason */
+    struct buf files, markers;
+    struct span last_started; /* in one of them */
+    int err;                  /* of the first write that failed ... */
+    struct err why;           /* ... and its reason */
 };
 
 static int take_page(struct deleting *del, struct list_result *page)
@@ -25,20 +29,18 @@ static int take_page(struct deleting *del, struct list_result *page)
     struct entry e = {0};
 
     for (struct cursor c = cursor_of(buf_span(&page->entries)); entry_next(&c, &e) == 1;)
-        buf_bytes16(&del->keys, e.key);
-    if (del->keys.err == 0 && page->n > 0)
-        del->last_listed = span_of(del->keys.data + del->keys.len - e.key.len, e.key.len);
+        buf_bytes16(key_is_marker(e.key) ? &del->markers : &del->files, e.key);
     del->d->more = page->more;
     del->d->next = page->next;
     page->next = (struct buf){0};
-    return del->keys.err;
+    return del->files.err < 0 ? del->files.err : del->markers.err;
 }
 
 static void on_listed(void *arg, struct list_result *res)
 {
     struct deleting *del = arg;
 
-    del->phase = PHASE_DELETE;
+    del->phase = PHASE_FILES;
     job_resume(del, res->err < 0 ? res->err : take_page(del, res), &res->why);
 }
 
@@ -58,6 +60,7 @@ static struct op *start(struct client *c, void *ctx, struct span key, write_done
                               .edit = edit,
                               .ctx = c,
                               .scope = del->d->list.scope,
+                              .as_keys = true,
                               .timeout_ms = del->d->list.timeout_ms};
 
     del->last_started = key;
@@ -75,45 +78,77 @@ static bool ended(struct client *c, void *ctx, struct span key, const struct wri
     return del->err == 0 && transport_now_us(c->opts.transport) < del->until_us;
 }
 
-static int conclude(struct deleting *del)
+/* If not all of these keys were started, ends the page at the last that was. */
+static int conclude(struct deleting *del, struct span keys)
 {
     struct prefix_deletion *d = del->d;
+    struct span last = del->last_started;
 
     del->job.why = del->why;
-    if (del->err < 0 || span_eq(del->last_started, del->last_listed))
+    if (del->err < 0 || keys.len == 0 || last.data + last.len == keys.data + keys.len)
         return del->err;
     d->more = true;
     buf_clear(&d->next);
-    buf_add_span(&d->next, del->last_started);
+    buf_add_span(&d->next, last);
     return d->next.err;
+}
+
+static void drop_markers_beyond_page(struct deleting *del)
+{
+    struct cursor c = cursor_of(buf_span(&del->markers));
+    size_t len = 0;
+
+    while (cursor_left(&c) > 0 && span_cmp(cursor_bytes16(&c), buf_span(&del->d->next)) <= 0)
+        len = del->markers.len - cursor_left(&c);
+    del->markers.len = len;
+}
+
+static void delete_each(struct deleting *del, const struct buf *keys, enum phase then)
+{
+    struct each_args each = {buf_span(keys), start, ended, del};
+
+    del->phase = then;
+    job_await(&del->job, write_each(del->job.op.c, &each, job_resume, del));
 }
 
 static void deleting_step(struct job *job)
 {
     struct deleting *del = (struct deleting *)job;
     struct client *c = job->op.c;
-    struct each_args each = {buf_span(&del->keys), start, ended, del};
+    int err;
 
     switch (del->phase) {
     case PHASE_LIST:
+        del->d->list.as_keys = true;
         job_await(job, client_list(c, &del->d->list, on_listed, del));
         break;
-    case PHASE_DELETE:
-        del->phase = PHASE_DONE;
+    case PHASE_FILES:
         del->d->listed = true;
         del->until_us = transport_now_us(c->opts.transport) + job->op.timeout_us / 2;
-        job_await(job, write_each(c, &each, job_resume, job));
+        delete_each(del, &del->files, PHASE_MARKERS);
+        break;
+    case PHASE_MARKERS:
+        err = conclude(del, buf_span(&del->files));
+        if (del->d->more)
+            drop_markers_beyond_page(del);
+        if (err < 0)
+            job_finish(job, err);
+        else
+            delete_each(del, &del->markers, PHASE_DONE);
         break;
     case PHASE_DONE:
-        job_finish(job, conclude(del));
+        job_finish(job, conclude(del, buf_span(&del->markers)));
         break;
     }
 }
 
 static void deleting_finish(struct job *job, int err)
 {
+    struct deleting *del = (struct deleting *)job;
+
     (void)err;
-    buf_fini(&((struct deleting *)job)->keys);
+    buf_fini(&del->files);
+    buf_fini(&del->markers);
 }
 
 struct op *client_delete_prefix(struct client *c, struct prefix_deletion *d, op_done_fn *done,

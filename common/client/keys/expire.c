@@ -36,15 +36,19 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     return 0;
 }
 
-/* Not client_write(), which would take a home for one name of its file. */
+/* client_write() would take a home for one name of its file. A marker is never one. */
 static struct op *start(struct client *c, void *ctx, struct span key, write_done_fn *done,
                         void *arg)
 {
-    struct write_args args = {
-        .key = key, .edit = edit, .ctx = c, .thrifty = true, .timeout_ms = TIMEOUT_MS};
+    struct write_args args = {.key = key,
+                              .edit = edit,
+                              .ctx = c,
+                              .as_keys = true,
+                              .thrifty = true,
+                              .timeout_ms = TIMEOUT_MS};
 
     (void)ctx;
-    return write_begin(c, &args, done, arg);
+    return (key_is_marker(key) ? client_write : write_begin)(c, &args, done, arg);
 }
 
 static bool ended(struct client *c, void *ctx, struct span key, const struct write_result *res)

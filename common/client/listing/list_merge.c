@@ -7,12 +7,20 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/marker.h"
+
 /* A listing can pause only between pages, so settling one must take a fraction of its timeout. */
 #define PAGE_DOUBTFUL_MAX 256u
 
 struct span list_entry_name(const struct entry *e)
 {
     return span_of(e->key.data, e->prefix_len != 0 ? e->prefix_len : e->key.len);
+}
+
+/* A probe needs none below its prefix: if one counts, so does a key after it. */
+bool list_hides_vestige(const struct list_op *l, struct span key)
+{
+    return l->as_keys || (l->probes && key.len > l->op.key.len);
 }
 
 int list_source_next(struct source *s)
@@ -65,6 +73,8 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
     *out = top;
     if (!is_confirmed(l, top) || (top->flags & (ENTRY_DAMAGED | ENTRY_INTENT)))
         return ITEM_DOUBTFUL;
+    if (key_is_vestige(name, top->mode))
+        return list_hides_vestige(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
     return top->flags & RECORD_TOMBSTONE ? ITEM_GONE : ITEM_SHOW;
 }
 
@@ -145,7 +155,9 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
     }
     if (confirmed) {
         *out = first;
-        return first->flags & ENTRY_INTENT ? ITEM_DOUBTFUL : ITEM_SHOW;
+        return (first->flags & ENTRY_INTENT) || key_is_vestige(first->key, first->mode)
+                   ? ITEM_DOUBTFUL
+                   : ITEM_SHOW;
     }
     return group_is_dead(l, name) || group_is_one_tombstone(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
 }

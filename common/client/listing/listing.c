@@ -191,12 +191,16 @@ static void list_settle_next(struct list_op *l)
             struct list_args args = {.prefix = buf_span(&item->bytes),
                                      .limit = 1,
                                      .timeout_ms = op_left_ms(&l->op),
-                                     .scope = l->scope};
+                                     .scope = l->scope,
+                                     .as_keys = l->as_keys,
+                                     .probes = true};
 
             item->sub = client_list(l->op.c, &args, on_prefix_settled, item);
         } else {
-            struct read_args args = {
-                .key = buf_span(&item->bytes), .timeout_ms = op_left_ms(&l->op), .scope = l->scope};
+            struct read_args args = {.key = buf_span(&item->bytes),
+                                     .timeout_ms = op_left_ms(&l->op),
+                                     .scope = l->scope,
+                                     .as_keys = list_hides_vestige(l, buf_span(&item->bytes))};
 
             /* It may be healed in time. If not, there must be time left to end the listing. */
             if (item->damaged)
@@ -545,6 +549,8 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
     l->pause_us = args->may_pause ? l->op.deadline_us - op_left_ms(&l->op) * 500ull : UINT64_MAX;
     l->delimiter = args->delimiter;
     l->marker_first = args->marker_first;
+    l->as_keys = args->as_keys;
+    l->probes = args->probes;
     l->scope = args->scope;
     l->limit = args->limit;
     l->ask = args->limit + 1;

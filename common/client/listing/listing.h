@@ -37,7 +37,7 @@ struct list_op {
     struct buf after; /* names up to here are done with */
     uint64_t pause_us; /* no page is asked for after this; UINT64_MAX: args.may_pause is not set */
     bool delimiter;
-    bool marker_first; /* see list_args */
+    bool marker_first, as_keys, probes; /* see list_args */
     const struct scope *scope;
     unsigned limit;
     unsigned ask; /* how many names to ask for at a time */
@@ -68,6 +68,8 @@ struct list_op {
 
 /* Returns the name that an entry stands for: its key or its common prefix. */
 struct span list_entry_name(const struct entry *e);
+/* True if a vestige under this key is left out. If not, a READ decides whether it still counts. */
+bool list_hides_vestige(const struct list_op *l, struct span key);
 /* Steps to the source's next entry. -EBADMSG: the answer ends before the last one announced. */
 int list_source_next(struct source *s);
 /*

@@ -202,8 +202,10 @@ static void on_dir_read(void *arg, struct read_result *res)
     struct lookup *lk = arg;
     struct client *c = lk->job.op.c;
     const struct record *rec = &res->rec.rec;
-    struct list_args list = {
-        .prefix = buf_span(&lk->dir), .limit = 1, .timeout_ms = op_timeout_ms(&lk->job.op)};
+    struct list_args list = {.prefix = buf_span(&lk->dir),
+                             .limit = 1,
+                             .probes = true,
+                             .timeout_ms = op_timeout_ms(&lk->job.op)};
     struct entry e;
 
     lk->below = NULL;

@@ -23,10 +23,12 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/client/keys/vestige.h"
 #include "common/client/names/lookup.h"
 #include "common/client/register/reservations.h"
 #include "common/client/round/delegate.h"
 #include "common/proto/key_class.h"
+#include "common/proto/marker.h"
 
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
@@ -806,8 +808,7 @@ static bool read_outdated(struct op *op)
     return true;
 }
 
-static struct op *read_start(struct client *c, const struct read_args *args, read_done_fn *done,
-                             void *arg)
+struct op *read_begin(struct client *c, const struct read_args *args, read_done_fn *done, void *arg)
 {
     struct read_op *rd = calloc(1, sizeof *rd);
     bool pinned = !ballot_is_none(args->pin);
@@ -858,5 +859,7 @@ struct op *client_read(struct client *c, const struct read_args *args, read_done
 {
     if (args->peek && !key_is_internal(args->key) && lookup_is_in_use(c->opts.health))
         return lookup_start(c, args, done, arg);
-    return read_start(c, args, done, arg);
+    if (key_is_marker(args->key) && !args->peek && !args->raw && ballot_is_none(args->pin))
+        return vestige_read(c, args, done, arg);
+    return read_begin(c, args, done, arg);
 }

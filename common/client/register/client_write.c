@@ -28,6 +28,8 @@
 
 #include "common/base/minmax.h"
 #include "common/client/format1/format1.h"
+#include "common/client/keys/vestige.h"
+#include "common/proto/marker.h"
 
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u
@@ -456,5 +458,7 @@ struct op *client_write(struct client *c, const struct write_args *args, write_d
         return write_resuming(c, args, done, arg);
     if (args->raw)
         return write_begin(c, args, done, arg);
+    if (args->as_keys && key_is_marker(args->key))
+        return vestige_write(c, args, done, arg);
     return write_following(c, args, done, arg);
 }

@@ -62,6 +62,9 @@ struct read_op {
     struct read_result res;
 };
 
+/* Starts a READ of the key alone: no lookup, and a vestige is taken as it is. */
+struct op *read_begin(struct client *c, const struct read_args *args, read_done_fn *done,
+                      void *arg);
 void read_finish(struct read_op *rd, int err);
 
 /* Asks leg i. hurry: the replica last asked for the value is slow. */

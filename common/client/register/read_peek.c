@@ -6,6 +6,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/marker.h"
+
 bool read_leg_counts(const struct round *r, unsigned i)
 {
     const struct leg *leg = &r->legs[i];
@@ -121,7 +123,7 @@ static void on_children(void *arg, struct list_result *list)
 static void read_children(struct read_op *rd)
 {
     struct buf prefix = {0};
-    struct list_args args = {.limit = 1, .timeout_ms = op_left_ms(&rd->op)};
+    struct list_args args = {.limit = 1, .probes = true, .timeout_ms = op_left_ms(&rd->op)};
 
     buf_add_span(&prefix, buf_span(&rd->op.key));
     buf_u8(&prefix, '/');
@@ -167,7 +169,7 @@ int read_note_children(struct read_op *rd, const struct round *r)
         if ((e->flags & ~ENTRY_INTENT) != 0 || cmp > 0 || (cmp == 0 && confirmed))
             continue;
         first = e;
-        confirmed = e->flags == 0 && child_confirmed(r, leg);
+        confirmed = e->flags == 0 && !key_is_vestige(e->key, e->mode) && child_confirmed(r, leg);
     }
     if (confirmed)
         return read_set_child(rd, first);

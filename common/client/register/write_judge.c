@@ -4,6 +4,7 @@
  */
 #include "common/client/keys/expire.h"
 #include "common/client/register/write.h"
+#include "common/proto/marker.h"
 
 #define CLOCKS_PAUSE_US 10000u
 
@@ -28,6 +29,9 @@ static void draft_complete(struct write_op *w)
     struct record *rec = &w->at.draft.rec;
     const struct record *cur = &w->at.cur.rec;
 
+    /* A vestige that moves would be taken for that of an empty directory, until its keys follow. */
+    if (!w->args.as_keys && (!record_is_live(cur) || marker_is_moving(w->args.key, rec)))
+        rec->mode &= ~MODE_VESTIGE;
     rec->version = w->at.ballot;
     rec->notes = w->at.notes.len > 0 ? buf_span(&w->at.notes) : cur->notes;
     record_succeed(rec, cur, w->trace->id, w->last_id);

@@ -92,6 +92,14 @@ void job_await(struct job *job, struct op *child)
         job_finish(job, -ENOMEM);
 }
 
+bool job_begin_with(struct job *job, struct op *child)
+{
+    job->op.deadline_us = UINT64_MAX;
+    op_wake_at(&job->op, UINT64_MAX);
+    job_await(job, child);
+    return child != NULL;
+}
+
 void job_resume(void *arg, int err, const struct err *why)
 {
     struct job *job = arg;

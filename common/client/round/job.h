@@ -46,6 +46,11 @@ void job_finish(struct job *job, int err);
 void job_yield(struct job *job);
 /* Waits for a child, whose done() must lead to job_resume(). NULL ends the job with -ENOMEM. */
 void job_await(struct job *job, struct op *child);
+/*
+ * For a new job: drops its deadline, and waits for a child in place of its first step. False: the
+ * child is NULL, and the job has ended.
+ */
+bool job_begin_with(struct job *job, struct op *child);
 /* A job_done_fn whose arg is the waiting job: it takes its next step, or ends with the error. */
 void job_resume(void *arg, int err, const struct err *why);
 

@@ -30,7 +30,7 @@ static void on_read(void *arg, struct read_result *res)
 struct read_args s3_read_args(const struct s3_request *rq, struct span key, enum s3_wants wants)
 {
     return (struct read_args){
-        .key = key, .want_value = wants == WANTS_SNAPSHOT, .scope = &rq->scope};
+        .key = key, .want_value = wants == WANTS_SNAPSHOT, .scope = &rq->scope, .as_keys = true};
 }
 
 void s3_read(struct s3_request *rq, struct span key, enum s3_wants wants, s3_step *then)
@@ -56,6 +56,7 @@ void s3_list(struct s3_request *rq, const struct list_args *args, s3_step *then)
     rq->call = (struct s3_call){then, .list = *args};
     own->may_pause = true;
     own->scope = &rq->scope;
+    own->as_keys = true;
     fail_unless_started(rq, cluster_list_async(rq->service->cluster, own, on_listed, rq));
 }
 
@@ -82,6 +83,7 @@ void s3_write(struct s3_request *rq, struct span key, edit_fn *edit, s3_step *th
                                 .edit = edit,
                                 .ctx = rq,
                                 .scope = &rq->scope,
+                                .as_keys = true,
                                 .size_hint = rq->object.patch.size};
     fail_unless_started(rq, cluster_write_async(rq->service->cluster, args, on_written, rq));
 }

@@ -86,7 +86,8 @@ static int start(struct slot *s)
         s->call.read = s3_read_args(rq, key, s->each->ops->wants);
         return cluster_read_async(rq->service->cluster, &s->call.read, on_read, s);
     }
-    s->call.write = (struct write_args){.key = key, .edit = edit, .ctx = s, .scope = &rq->scope};
+    s->call.write = (struct write_args){
+        .key = key, .edit = edit, .ctx = s, .scope = &rq->scope, .as_keys = true};
     return cluster_write_async(rq->service->cluster, &s->call.write, on_deleted, s);
 }
 

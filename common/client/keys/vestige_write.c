@@ -1,0 +1,190 @@
+/*
+ * vestige_write.c - writes a marker as a key. The caller's edit sees a vestige as a tombstone. Its
+ * deletion becomes a vestige, and its new key takes the rights of one.
+ */
+#include "common/client/keys/vestige.h"
+
+#include "common/client/register/write.h"
+#include "common/proto/marker.h"
+
+#define MUST_LOOK (-5030) /* the failed condition of a vestige whose directory may be empty */
+
+enum phase {
+    PHASE_WRITE,
+    PHASE_LOOK, /* a READ deletes the vestige if its time is over */
+    PHASE_WRITE_AGAIN,
+    PHASE_TIDY, /* the same READ, after a deletion */
+    PHASE_DONE,
+};
+
+struct writing {
+    struct job job; /* has no deadline: each step has one */
+    struct write_args args;
+    write_done_fn *done;
+    void *arg;
+
+    enum phase phase;
+    bool met_vestige; /* the last edit did */
+    struct buf attrs; /* of its draft */
+    struct write_result res;
+};
+
+/* --- the edit --------------------------------------------------------------------------------- */
+
+static bool is_right(enum attr_kind kind, struct span name)
+{
+    return kind == ATTR_XATTR && (span_has_prefix(name, span_str("system.")) ||
+                                  span_has_prefix(name, span_str("security.")));
+}
+
+static void add_rights(struct buf *out, struct span attrs)
+{
+    struct span name, value;
+    enum attr_kind kind;
+
+    for (size_t pos = 0; attr_next(attrs, &pos, &kind, &name, &value) == 1;)
+        if (is_right(kind, name))
+            attr_add(out, kind, name, value);
+}
+
+static int leave_vestige(struct writing *w, const struct record *marker, struct draft *next)
+{
+    buf_clear(&w->attrs);
+    add_rights(&w->attrs, marker->attrs);
+    next->rec = marker_vestige(marker, buf_span(&w->attrs));
+    next->replaces = true;
+    return w->attrs.err;
+}
+
+static int take_rights(struct writing *w, const struct record *vestige, struct draft *next)
+{
+    size_t value_id_at = 0;
+    struct span name, value;
+    enum attr_kind kind;
+
+    buf_clear(&w->attrs);
+    add_rights(&w->attrs, vestige->attrs);
+    for (size_t pos = 0; attr_next(next->rec.attrs, &pos, &kind, &name, &value) == 1;) {
+        if (!is_right(kind, name))
+            attr_add(&w->attrs, kind, name, value);
+        if (next->value_id != NULL && next->value_id >= value.data &&
+            next->value_id < value.data + value.len)
+            value_id_at = w->attrs.len - (size_t)(value.data + value.len - next->value_id);
+    }
+    if (w->attrs.err < 0 || w->attrs.len > ATTRS_LEN_MAX)
+        return w->attrs.err < 0 ? w->attrs.err : -E2BIG;
+    next->value_id = value_id_at > 0 ? w->attrs.data + value_id_at : NULL;
+    next->rec.attrs = buf_span(&w->attrs);
+    next->rec.mode = vestige->mode & ~MODE_VESTIGE;
+    next->rec.uid = vestige->uid;
+    next->rec.gid = vestige->gid;
+    next->rec.rdev = vestige->rdev;
+    return 0;
+}
+
+static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
+{
+    struct writing *w = ctx;
+    struct record shown = *cur;
+    int err;
+
+    w->met_vestige = key_is_vestige(next->key, cur->mode);
+    if (w->met_vestige) {
+        shown = record_tombstone(cur);
+        next->rec = (struct record){0};
+    }
+    err = w->args.edit(w->args.ctx, &shown, cur_value, next);
+    if (err < 0 || !record_is_live(cur) || cur->mode == 0)
+        return err;
+    if (next->rec.flags & RECORD_TOMBSTONE)
+        return leave_vestige(w, cur, next);
+    if (!w->met_vestige)
+        return 0;
+    return w->phase == PHASE_WRITE ? MUST_LOOK : take_rights(w, cur, next);
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void on_written(void *arg, struct write_result *res)
+{
+    struct writing *w = arg;
+    const struct report *reports = res->reports;
+    unsigned n_reports = res->n_reports;
+    struct record *rec = &w->res.rec.rec;
+
+    write_result_take(&w->res, res);
+    w->res.existed &= !w->met_vestige;
+    w->phase = w->res.err == MUST_LOOK ? PHASE_LOOK : PHASE_DONE;
+    if (key_is_vestige(w->args.key, rec->mode)) {
+        *rec = record_tombstone(rec);
+        w->phase = w->res.err == 0 ? PHASE_TIDY : w->phase;
+    }
+    if (w->phase == PHASE_DONE && !w->job.ending) { /* done() follows within this call */
+        w->res.reports = reports;
+        w->res.n_reports = n_reports;
+    }
+    job_resume(w, 0, NULL);
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct writing *w = arg;
+
+    (void)res; /* after an error the directory keeps its rights */
+    w->phase = w->phase == PHASE_LOOK ? PHASE_WRITE_AGAIN : PHASE_DONE;
+    job_resume(w, 0, NULL);
+}
+
+static struct op *start_step(struct writing *w)
+{
+    struct read_args read = {.key = w->args.key, .timeout_ms = w->args.timeout_ms};
+    struct write_args write = w->args;
+
+    if (w->phase == PHASE_LOOK || w->phase == PHASE_TIDY)
+        return client_read(w->job.op.c, &read, on_read, w);
+    write.edit = edit;
+    write.ctx = w;
+    return write_following(w->job.op.c, &write, on_written, w);
+}
+
+static void writing_step(struct job *job)
+{
+    struct writing *w = (struct writing *)job;
+
+    if (w->phase == PHASE_DONE)
+        job_finish(job, 0);
+    else
+        job_await(job, start_step(w));
+}
+
+static void writing_finish(struct job *job, int err)
+{
+    struct writing *w = (struct writing *)job;
+
+    if (w->phase != PHASE_DONE && w->phase != PHASE_TIDY) {
+        write_result_fini(&w->res);
+        w->res = (struct write_result){.err = err, .certain = true, .why = job->why};
+    }
+    if (w->done != NULL)
+        w->done(w->arg, &w->res);
+    write_result_fini(&w->res);
+    buf_fini(&w->attrs);
+}
+
+struct op *vestige_write(struct client *c, const struct write_args *args, write_done_fn *done,
+                         void *arg)
+{
+    static const struct job_type type = {sizeof(struct writing), OP_OF_KEY, writing_step,
+                                         writing_finish};
+    struct writing *w = job_new(&type, c, args->key, args->timeout_ms);
+
+    if (w == NULL)
+        return NULL;
+    w->args = *args;
+    w->args.key = buf_span(&w->job.op.key);
+    if (!job_begin_with(&w->job, start_step(w)))
+        return NULL;
+    w->done = done;
+    w->arg = arg;
+    return &w->job.op;
+}
