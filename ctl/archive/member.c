@@ -11,6 +11,7 @@
 #include "common/base/base64.h"
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
+#include "common/proto/overwrite.h"
 
 /* A member's format is 1 plus these bits. Archives that use none stay readable by 0.2.0. */
 enum member_fields { HAS_COPY_OF = 1, HAS_EXPIRY = 2, MEMBER_FIELDS = HAS_COPY_OF | HAS_EXPIRY };
@@ -133,6 +134,55 @@ int member_decode(struct span text, struct buf *storage, struct tar_member *out)
     c = cursor_of(buf_span(storage));
     fields = cursor_bytes(&c, storage->len - sizeof(uint64_t));
     return cursor_u64(&c) == hash_xxh3(fields) ? decode_fields(fields, out) : -EBADMSG;
+}
+
+/* A snapshot keeps a small value as a tree, whose id is not that of the original. */
+static bool seal_is_of(struct span seal, const struct record *rec, struct span head)
+{
+    struct cursor c = cursor_of(seal);
+    struct buf sums = {0};
+    uint64_t id;
+    bool same;
+
+    (void)cursor_bytes(&c, seal.len - sizeof(id));
+    id = cursor_u64(&c);
+    if (id == record_value_id(rec) || head.len != rec->size)
+        return id == record_value_id(rec);
+    record_sums(&sums, head);
+    same = id == record_value_id(&(struct record){.sums = buf_span(&sums)});
+    buf_fini(&sums);
+    return same;
+}
+
+void digests_of_record(struct buf *out, const struct record *rec, struct span head)
+{
+    struct span seal, parts;
+
+    if (!xattr_find(rec->attrs, SEAL_ATTR, &seal) || seal.len < sizeof(uint64_t) ||
+        !seal_is_of(seal, rec, head))
+        return;
+    if (xattr_find(rec->attrs, PARTS_ATTR, &parts))
+        attr_add(out, ATTR_XATTR, span_str(PARTS_ATTR), parts);
+    attr_add(out, ATTR_XATTR, span_str(SEAL_ATTR), seal);
+}
+
+int digests_decode(struct span text, struct buf *out)
+{
+    struct span name, value;
+    enum attr_kind kind;
+    size_t pos = 0;
+    int more;
+
+    buf_clear(out);
+    if (base64_decode(out, text) < 0)
+        return out->err < 0 ? out->err : -EBADMSG;
+    more = attr_next(buf_span(out), &pos, &kind, &name, &value);
+    if (more == 1 && kind == ATTR_XATTR && span_eq(name, span_str(PARTS_ATTR)))
+        more = attr_next(buf_span(out), &pos, &kind, &name, &value);
+    return more == 1 && kind == ATTR_XATTR && span_eq(name, span_str(SEAL_ATTR)) &&
+                   value.len >= sizeof(uint64_t) && pos == out->len
+               ? 0
+               : -EBADMSG;
 }
 
 void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum)

@@ -8,6 +8,9 @@
 #include "common/proto/record.h"
 
 #define MEMBER_XATTR "kvfs.record"
+/* Headers of their own, which older programs pass over. */
+#define DIGESTS_XATTR "kvfs.digests"
+#define ABOVE_XATTR "kvfs.above"
 #define TAR_BLOCK_LEN 512u
 #define TRAILER_MAGIC "kvfs backup xxh3="
 #define NS_PER_S 1000000000
@@ -18,6 +21,10 @@ struct tar_member {
     struct record rec;   /* only size, mode, owner, device number, times, expiry and attrs */
     struct span symlink; /* unless empty, this is the value, and the member has no data */
     struct span copy_of; /* of a hard link: the key of an earlier member, which has all the rest */
+    /* What S3 knows of the value: more attributes, of which the last is the seal. May be empty. */
+    struct span digests;
+    bool is_above;    /* a directory that is no part of the backup, but has its keys inside */
+    struct span lost; /* unless empty, names something of the member that a key cannot have */
 };
 
 /* True for the attributes that users can set. Others are bookkeeping of one cluster. */
@@ -28,6 +35,14 @@ uint32_t member_device(const struct record *rec);
 int member_encode(struct buf *out, const struct tar_member *m);
 /* *out borrows from *storage, which is overwritten. -EBADMSG, -EPROTO (newer format), -ENOMEM. */
 int member_decode(struct span text, struct buf *storage, struct tar_member *out);
+
+/*
+ * Appends the digests of a record, if they still describe its value. head: as in writer_key. The
+ * seal ends with the id that the value has here, which a restore must replace.
+ */
+void digests_of_record(struct buf *out, const struct record *rec, struct span head);
+/* Decodes the value of DIGESTS_XATTR into *out, which is overwritten. -EBADMSG, -ENOMEM. */
+int digests_decode(struct span text, struct buf *out);
 
 /* Makes the block that ends a backup, from the checksum of all bytes before it. */
 void trailer_encode(char block[TAR_BLOCK_LEN], uint64_t checksum);

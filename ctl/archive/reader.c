@@ -18,7 +18,8 @@
 
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
-#include "common/proto/keypath.h"
+#include "common/proto/marker.h"
+#include "ctl/archive/import.h"
 
 #define READ_LEN (256u << 10)
 #define END_MARKER_LEN (2u * TAR_BLOCK_LEN)
@@ -31,8 +32,9 @@ struct reader {
     bool is_backup;        /* a member had MEMBER_XATTR, so there must be a trailer */
 
     struct tar_member member;
-    struct buf storage, key, copy_of; /* what the member borrows */
-    uint64_t offset;                  /* in its value */
+    struct buf storage, digests; /* what it borrows, if it is of a backup ... */
+    struct import import;        /* ... or of another archive */
+    uint64_t offset;             /* in its value */
 
     struct hash_stream *checksum;
     uint64_t n_summed, zeros_from; /* the summed bytes from zeros_from on are all zero */
@@ -156,129 +158,22 @@ void reader_free(struct reader *r)
         freelocale(r->bytes_locale);
     hash_stream_free(r->checksum);
     buf_fini(&r->storage);
-    buf_fini(&r->key);
-    buf_fini(&r->copy_of);
+    buf_fini(&r->digests);
+    import_fini(&r->import);
     free(r);
 }
 
-/* --- members of ordinary archives ------------------------------------------------------------- */
-
-/* Finds the key that the path has in a mount; it is empty for the root. */
-static int key_of_path(struct buf *key, const char *path, bool is_dir, struct err *err)
-{
-    uint8_t prefix[KEY_LEN_MAX];
-    int rc = 0;
-
-    buf_clear(key);
-    while (rc == 0 && *path != '\0') {
-        struct span name = span_of(path, strcspn(path, "/"));
-        size_t len = key->len;
-
-        path += name.len + strspn(path + name.len, "/");
-        if (name.len == 0 || span_eq(name, span_str(".")))
-            continue;
-        if (len > 0)
-            memcpy(prefix, key->data, len);
-        buf_clear(key);
-        rc = key_of_name(key, span_of(prefix, len), name, is_dir || *path != '\0');
-    }
-    if (rc == -EINVAL || (rc == 0 && !is_dir && (key->len == 0 || key->data[key->len - 1] == '/')))
-        return err_set(err, -EBADMSG, "the path has '..' or a reserved name");
-    return rc == -ENAMETOOLONG ? err_set(err, -EBADMSG, "the path is too long") : rc;
-}
-
-static int64_t to_ns(time_t s, long ns)
-{
-    int64_t total;
-
-    if (__builtin_mul_overflow(s, NS_PER_S, &total) || __builtin_add_overflow(total, ns, &total))
-        return s < 0 ? INT64_MIN : INT64_MAX;
-    return total;
-}
-
-static int import_stat(struct archive_entry *entry, struct record *rec, struct err *err)
-{
-    uint64_t uid = archive_entry_uid(entry), gid = archive_entry_gid(entry);
-
-    if ((uid | gid | archive_entry_rdev(entry)) > UINT32_MAX)
-        return err_set(err, -EBADMSG, "the owner or device number is out of range");
-    rec->mode = archive_entry_mode(entry) | (archive_entry_filetype(entry) == 0 ? S_IFREG : 0);
-    rec->size = S_ISREG(rec->mode) ? (uint64_t)archive_entry_size(entry) : 0;
-    rec->uid = (uint32_t)uid;
-    rec->gid = (uint32_t)gid;
-    rec->rdev = archive_entry_rdev(entry);
-    rec->mtime_ns = to_ns(archive_entry_mtime(entry), archive_entry_mtime_nsec(entry));
-    rec->ctime_ns = rec->atime_ns = rec->mtime_ns;
-    if (archive_entry_ctime_is_set(entry))
-        rec->ctime_ns = to_ns(archive_entry_ctime(entry), archive_entry_ctime_nsec(entry));
-    if (archive_entry_atime_is_set(entry))
-        rec->atime_ns = to_ns(archive_entry_atime(entry), archive_entry_atime_nsec(entry));
-    return 0;
-}
-
-static bool next_xattr(struct archive_entry *entry, struct span *name, struct span *value)
-{
-    const char *text;
-    const void *data;
-    size_t len;
-
-    if (archive_entry_xattr_next(entry, &text, &data, &len) != ARCHIVE_OK)
-        return false;
-    *name = span_str(text);
-    *value = span_of(data, len);
-    return true;
-}
-
-static int import_xattrs(struct archive_entry *entry, struct buf *attrs, struct err *err)
-{
-    struct span name, value, earlier;
-
-    buf_clear(attrs);
-    for (archive_entry_xattr_reset(entry); next_xattr(entry, &name, &value);) {
-        bool fits = name.len <= ATTR_NAME_LEN_MAX && value.len <= ATTR_VALUE_LEN_MAX;
-
-        if (!member_keeps_attr(ATTR_XATTR, name, value) ||
-            attr_find(buf_span(attrs), ATTR_XATTR, name, &earlier) == 0) /* bsdtar stores two */
-            continue;
-        if (fits)
-            attr_add(attrs, ATTR_XATTR, name, value);
-        if (!fits || attrs->len > ATTRS_LEN_MAX)
-            return err_set(err, -EBADMSG, "the extended attributes are too large");
-    }
-    return attrs->err;
-}
-
-/* 1, 0 for a directory that has no marker, such as the root, or -errno. */
-static int import_member(struct reader *r, struct archive_entry *entry)
-{
-    const char *path = archive_entry_pathname(entry), *hardlink = archive_entry_hardlink(entry);
-    const char *target = archive_entry_symlink(entry);
-    struct tar_member *m = &r->member;
-    int rc;
-
-    if (path == NULL)
-        return corrupt(r, "a member has no name");
-    rc = import_stat(entry, &m->rec, r->err);
-    if (rc == 0)
-        rc = import_xattrs(entry, &r->storage, r->err);
-    if (rc == 0)
-        rc = key_of_path(&r->key, path, S_ISDIR(m->rec.mode), r->err);
-    if (rc == 0 && hardlink != NULL && m->rec.size == 0) {
-        rc = key_of_path(&r->copy_of, hardlink, false, r->err);
-        m->copy_of = buf_span(&r->copy_of);
-    }
-    if (rc < 0)
-        return err_wrap(r->err, rc, "member '%.200s'", path);
-    if (S_ISLNK(m->rec.mode) && target != NULL) {
-        m->symlink = span_str(target);
-        m->rec.size = m->symlink.len;
-    }
-    m->key = buf_span(&r->key);
-    m->rec.attrs = buf_span(&r->storage);
-    return !S_ISDIR(m->rec.mode) || (m->key.len > 0 && m->key.data[m->key.len - 1] == '/');
-}
-
 /* --- members ---------------------------------------------------------------------------------- */
+
+static bool find_xattr(struct archive_entry *entry, const char *wanted, struct span *value)
+{
+    struct span name;
+
+    for (archive_entry_xattr_reset(entry); import_next_xattr(entry, &name, value);)
+        if (span_eq(name, span_str(wanted)))
+            return true;
+    return false;
+}
 
 static int decode_member(struct reader *r, struct archive_entry *entry, struct span text)
 {
@@ -290,19 +185,16 @@ static int decode_member(struct reader *r, struct archive_entry *entry, struct s
         return err_set(r->err, rc, "the archive was written by a newer kvctl");
     if (rc == 0 && m->rec.size - m->symlink.len != (uint64_t)archive_entry_size(entry))
         rc = -EBADMSG;
-    if (rc == -EBADMSG)
-        return corrupt(r, "bad " MEMBER_XATTR);
+    if (rc < 0)
+        return rc == -EBADMSG ? corrupt(r, "bad " MEMBER_XATTR) : rc;
+    m->is_above = key_is_marker(m->key) && m->rec.size == 0 && find_xattr(entry, ABOVE_XATTR, &text);
+    if (find_xattr(entry, DIGESTS_XATTR, &text)) {
+        rc = digests_decode(text, &r->digests);
+        m->digests = buf_span(&r->digests);
+    }
+    if (rc == -EBADMSG || m->rec.attrs.len + m->digests.len > ATTRS_LEN_MAX)
+        return corrupt(r, "bad " DIGESTS_XATTR);
     return rc < 0 ? rc : 1;
-}
-
-static bool find_member_xattr(struct archive_entry *entry, struct span *value)
-{
-    struct span name;
-
-    for (archive_entry_xattr_reset(entry); next_xattr(entry, &name, value);)
-        if (span_eq(name, span_str(MEMBER_XATTR)))
-            return true;
-    return false;
 }
 
 /*
@@ -316,7 +208,7 @@ static int take_header(struct reader *r, struct archive_entry *entry, int status
 
     r->member = (struct tar_member){0};
     r->offset = 0;
-    if (find_member_xattr(entry, &value))
+    if (find_xattr(entry, MEMBER_XATTR, &value))
         return decode_member(r, entry, value);
     if (r->is_backup)
         return corrupt(r, "a member lacks " MEMBER_XATTR);
@@ -325,7 +217,9 @@ static int take_header(struct reader *r, struct archive_entry *entry, int status
     /* A name that is not ASCII comes unchanged, with this warning. */
     if (status == ARCHIVE_WARN && strstr(why, "can't be converted") == NULL)
         return fail(r);
-    return import_member(r, entry);
+    if (archive_entry_pathname(entry) == NULL)
+        return corrupt(r, "a member has no name");
+    return import_member(&r->import, entry, &r->member, r->err);
 }
 
 static int read_header(struct reader *r, struct archive_entry **out)

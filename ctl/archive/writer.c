@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/base64.h"
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/proto/keypath.h"
@@ -197,6 +198,21 @@ static int set_xattrs(struct writer *w, const struct tar_member *m)
     return 0;
 }
 
+static int set_digests(struct writer *w, const struct writer_key *k)
+{
+    struct buf digests = {0};
+    int rc;
+
+    digests_of_record(&digests, k->rec, k->head);
+    buf_clear(&w->text);
+    base64_encode(&w->text, buf_span(&digests));
+    rc = digests.err < 0 ? digests.err : w->text.err;
+    if (rc == 0 && digests.len > 0)
+        archive_entry_xattr_add_entry(w->entry, DIGESTS_XATTR, w->text.data, w->text.len);
+    buf_fini(&digests);
+    return rc;
+}
+
 static void set_sparse_map(struct archive_entry *entry, const struct writer_key *k)
 {
     if (k->n_data == 0)
@@ -268,8 +284,12 @@ int writer_begin_key(struct writer *w, const struct writer_key *k)
         rc = note_first_name(w, k);
     if (rc == 0)
         rc = set_xattrs(w, &m);
+    if (rc == 0)
+        rc = set_digests(w, k);
     if (rc < 0)
         return rc;
+    if (k->is_above)
+        archive_entry_xattr_add_entry(w->entry, ABOVE_XATTR, "1", 1);
     w->state = IN_KEY;
     return check(w, archive_write_header(w->archive, w->entry));
 }

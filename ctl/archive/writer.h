@@ -17,6 +17,7 @@ struct writer_key {
     const struct extent *data; /* offsets and lengths of all that is not a hole */
     size_t n_data;
     bool shadowed; /* keys that begin with key + "/" will follow */
+    bool is_above; /* as in tar_member */
 };
 
 /* `file` and `err`, which explains the failure of any call, must outlive the writer. */

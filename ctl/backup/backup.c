@@ -3,6 +3,7 @@
 
 #include "ctl/backup/destination.h"
 #include "ctl/backup/download.h"
+#include "ctl/backup/markers.h"
 #include "ctl/backup/source.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -109,6 +110,10 @@ static int save_key(struct backup *b, struct key_read *r)
         *b->to.err = r->res.why;
     if (rc < 0 || !record_is_live(k.rec))
         return rc;
+    if (marker_is_above(k.key, b->source.prefix)) {
+        k.is_above = true;
+        return k.rec->mode != 0 && k.rec->size == 0 ? download_key(&b->to, k, &r->res) : 0;
+    }
     rc = source_has_child(&b->source, &b->page, r->row, &k.shadowed, b->to.err);
     if (rc == 0)
         rc = download_key(&b->to, k, &r->res);
@@ -168,6 +173,29 @@ static int save_late(void *ctx, struct span key)
     return rc;
 }
 
+/* Saves the rights of the directories above the prefix, as far as the token may read them. */
+static int save_above(struct backup *b)
+{
+    struct span prefix = b->source.prefix;
+    int rc = 0;
+
+    for (size_t len = 1; rc == 0 && len < prefix.len; len++) {
+        struct span dir = span_of(prefix.data, len);
+
+        if (key_is_marker(dir))
+            rc = source_next_page(&b->source, dir, 1, &b->page, b->to.err);
+        if (rc == -EACCES) {
+            *b->to.err = (struct err){0};
+            rc = 0;
+        } else if (rc == 0 && b->page.n > 0 && span_eq(buf_span(&b->page.rows[0].name), dir)) {
+            start_read(b, 0);
+            rc = finish_read(b, 0);
+        }
+        cut_page_fini(&b->page);
+    }
+    return rc;
+}
+
 static int measure_page(struct backup *b)
 {
     for (size_t i = 0; i < b->page.n; i++)
@@ -200,6 +228,8 @@ static int write_archive(struct backup *b, FILE *file)
     window_init(&b->window, N_READS);
     if (rc == 0 && b->to.progress->visible)
         rc = each_page(b, measure_page);
+    if (rc == 0)
+        rc = save_above(b);
     if (rc == 0)
         rc = each_page(b, save_page);
     if (rc == 0)

@@ -6,6 +6,9 @@
  * from the key and a random seed, which also tells the keys of this run from those that existed.
  *
  * As in tar, a member replaces a name and never writes through it to the file's other names.
+ *
+ * A key is stored only after the directories that the archive had before it. Those that lie above
+ * the prefix, be it that of the backup, are stored only if they are missing.
  */
 #include <fcntl.h>
 #include <inttypes.h>
@@ -14,15 +17,18 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/client/cut/cut.h"
 #include "common/client/keys/expire.h"
 #include "common/proto/rename_note.h"
 #include "ctl/archive/link_table.h"
+#include "ctl/backup/markers.h"
 #include "ctl/backup/upload.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/window.h"
 
 #define N_WRITES 64u
+#define N_WARNINGS_MAX 20u
 #define WRITE_BYTES_MAX (16u << 20)
 #define NAME_IS_TAKEN (-EBUSY) /* the failed condition of a key that must be deleted first */
 
@@ -30,6 +36,8 @@ struct key_write {
     const struct restore *restore;
     struct buf key, extents; /* both empty in a free slot */
     struct record_copy rec;
+    struct buf attrs; /* unless empty, those of rec and its digests */
+    bool only_if_absent;
     uint64_t n_bytes; /* read from the archive */
     struct patch patch;
     struct write_args args;
@@ -45,7 +53,9 @@ struct restore {
     struct span prefix;
     bool overwrite;
     uint64_t seed;
-    uint64_t n_existing, n_broken_links, n_expired;
+    uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
+    struct cut_page above; /* directories that wait for a key inside to be restored */
+    struct buf vestiges;   /* that were stored as markers: see markers_delete() */
     /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
     struct link_table stand_ins;
     bool copies_links; /* the user was told that the cluster has no hard links */
@@ -72,7 +82,8 @@ static bool is_restored(const struct restore *r, struct span key, const struct r
 
 static bool may_replace(const struct restore *r, struct span key, const struct record *rec)
 {
-    return r->overwrite || !record_is_live(rec) || is_restored(r, key, rec);
+    return r->overwrite || !record_is_live(rec) || key_is_vestige(key, rec->mode) ||
+           is_restored(r, key, rec);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -81,11 +92,13 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     const struct record *rec = &w->rec.rec;
 
     (void)cur_value;
+    if (w->only_if_absent && record_is_live(cur) && !key_is_vestige(w->args.key, cur->mode))
+        return -EALREADY;
     if (!may_replace(w->restore, w->args.key, cur))
         return -EEXIST;
     if (record_is_home(cur))
         return NAME_IS_TAKEN;
-    next->rec.mode = rec->mode;
+    next->rec.mode = rec->mode & ~MODE_VESTIGE;
     next->rec.uid = rec->uid;
     next->rec.gid = rec->gid;
     next->rec.rdev = new_rdev(w->restore, w->args.key, rec);
@@ -94,6 +107,10 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->rec.atime_ns = rec->atime_ns;
     next->rec.attrs = rec->attrs;
     next->rec.expires_ns = rec->expires_ns;
+    if (w->attrs.len > 0) {
+        next->rec.attrs = buf_span(&w->attrs);
+        next->value_id = w->attrs.data + w->attrs.len - sizeof(uint64_t);
+    }
     next->patch = &w->patch;
     next->replaces = true;
     return 0;
@@ -126,6 +143,12 @@ static void start_write(struct restore *r, const struct tar_member *m, struct bu
     struct key_write *w = push_write(r, m->key);
     int rc = w->key.err != 0 ? w->key.err : record_copy(&m->rec, &w->rec);
 
+    if (m->digests.len > 0) {
+        buf_add_span(&w->attrs, m->rec.attrs);
+        buf_add_span(&w->attrs, m->digests);
+        rc = rc < 0 ? rc : w->attrs.err;
+    }
+    w->only_if_absent = m->is_above || key_is_vestige(m->key, m->rec.mode);
     w->extents = *extents;
     *extents = (struct buf){0};
     w->n_bytes = n_bytes;
@@ -193,31 +216,47 @@ static int finish_write(struct restore *r, int rc)
         retry_on_free_name(r, w);
     if (w->rc == 0) {
         r->from.progress->n_keys++;
+        if (key_is_vestige(w->args.key, w->rec.rec.mode))
+            buf_bytes16(&r->vestiges, w->args.key);
     } else if (w->rc == -EEXIST) {
         r->n_existing++;
         r->from.progress->n_bytes -= w->n_bytes;
     } else if (w->rc == -ENOENT &&
                w->rec.rec.expires_ns != 0) { /* the file to be linked, just now */
         r->n_expired++;
-    } else if (rc == 0) {
+    } else if (rc == 0 && w->rc != -EALREADY) {
         *r->from.err = w->why;
         rc = output_blame_key(r->from.err, w->rc, w->args.key);
     }
     r->n_bytes_writing -= w->patch.size;
     extents_fini(&w->extents);
     record_copy_fini(&w->rec);
+    buf_fini(&w->attrs);
     buf_fini(&w->key);
     buf_fini(&w->link_to);
     return rc;
 }
 
+/* True if the key is being written or linked to, or a directory above it is being stored. */
 static bool is_writing(const struct restore *r, struct span key)
 {
     for (unsigned i = 0; key.len > 0 && i < N_WRITES; i++)
         if (span_eq(buf_span(&r->writes[i].key), key) ||
-            span_eq(buf_span(&r->writes[i].link_to), key))
+            span_eq(buf_span(&r->writes[i].link_to), key) ||
+            marker_is_above(buf_span(&r->writes[i].key), key))
             return true;
     return false;
+}
+
+/* Waits until the member may be written. */
+static int await_turn(struct restore *r, const struct tar_member *m)
+{
+    int rc = 0;
+
+    while (window_is_full(&r->window) || r->n_bytes_writing > WRITE_BYTES_MAX ||
+           is_writing(r, m->key) || is_writing(r, m->copy_of))
+        rc = finish_write(r, rc);
+    return rc;
 }
 
 /* --- members ---------------------------------------------------------------------------------- */
@@ -314,25 +353,59 @@ static struct span key_here(const struct restore *r, struct span key)
     return stand_in.len > 0 ? stand_in : key;
 }
 
+static int restore_above(struct restore *r)
+{
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < r->above.n; i++) {
+        const struct cut_row *row = &r->above.rows[i];
+        struct tar_member m = {buf_span(&row->key), row->rec.rec, .is_above = true};
+        bool missing = false;
+
+        rc = await_turn(r, &m);
+        if (rc == 0)
+            rc = marker_is_missing(r->from.cluster, m.key, &missing, r->from.err);
+        if (missing)
+            start_write(r, &m, &(struct buf){0}, 0);
+    }
+    cut_page_fini(&r->above);
+    return rc;
+}
+
+/* Other archives may have a directory after its files. */
+static int note_above(struct restore *r, const struct tar_member *m)
+{
+    if (m->rec.mode == 0 || m->rec.size > 0)
+        return 0;
+    if (cut_page_add(&r->above, m->key, &m->rec) == NULL)
+        return -ENOMEM;
+    return r->from.progress->n_keys > 0 || r->window.n > 0 ? restore_above(r) : 0;
+}
+
 static int restore_member(struct restore *r, const struct tar_member *member)
 {
     struct tar_member here = *member, *m = &here;
     struct buf extents = {0};
-    int rc = 0;
+    int rc;
 
     m->key = key_here(r, m->key);
     m->copy_of = key_here(r, m->copy_of);
+    if (marker_is_above(m->key, r->prefix) || (m->is_above && span_has_prefix(m->key, r->prefix)))
+        return note_above(r, m);
     if (!span_has_prefix(m->key, r->prefix) || span_eq(m->key, m->copy_of))
         return 0;
     if (expiry_is_due(m->rec.expires_ns, cluster_now(r->from.cluster))) {
         r->n_expired++;
         return 0;
     }
-    while (window_is_full(&r->window) || r->n_bytes_writing > WRITE_BYTES_MAX ||
-           is_writing(r, m->key) || is_writing(r, m->copy_of))
-        rc = finish_write(r, rc);
+    rc = restore_above(r);
+    if (rc == 0)
+        rc = await_turn(r, m);
     if (rc < 0)
         return rc;
+    if (m->lost.len > 0 && r->n_incomplete++ < N_WARNINGS_MAX)
+        output_warn("'%.*s': cannot restore %.*s", (int)m->key.len, m->key.data, (int)m->lost.len,
+                    m->lost.data);
     rc = m->copy_of.len > 0 ? restore_link(r, *m, &extents) : restore_value(r, m, &extents);
     extents_fini(&extents);
     return output_blame_key(r->from.err, rc, m->key);
@@ -423,6 +496,8 @@ static int report(const struct ctl *ctl, const struct restore *r, const char *ve
         json_key(&j, "expired");
         json_u64(&j, r->n_expired);
     }
+    if (r->n_incomplete > 0)
+        field_number(&j, "incomplete", r->n_incomplete);
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -442,6 +517,8 @@ static int restore_archive(struct restore *r, const char *path, int fd)
             return -errno;
     }
     rc = each_member(r, fd, restore_member);
+    if (rc == 0)
+        rc = markers_delete(r->from.cluster, &r->vestiges, err);
     if (rc < 0)
         err_wrap(err, rc, "failed after restoring %" PRIu64 " keys", r->from.progress->n_keys);
     return rc;
@@ -464,12 +541,17 @@ static int run_restore(struct ctl *ctl, struct err *err)
         rc = restore_archive(&r, ctl->operands[0], fd);
     close(fd);
     link_table_fini(&r.stand_ins);
+    cut_page_fini(&r.above);
+    buf_fini(&r.vestiges);
     if (rc == 0)
         rc = report(ctl, &r, "Restored");
     if (rc == 0 && r.n_existing > 0)
         return err_set(err, EXIT_ATTENTION,
                        "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
                        r.n_existing);
+    if (rc == 0 && r.n_incomplete > 0)
+        return err_set(err, EXIT_ATTENTION, "keys that lack some attribute: %" PRIu64,
+                       r.n_incomplete);
     return rc == 0 && r.n_broken_links > 0 ? EXIT_ATTENTION : rc;
 }
 

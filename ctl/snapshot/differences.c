@@ -5,6 +5,7 @@
 #include "common/client/keys/expire.h"
 #include "common/proto/key_class.h"
 #include "ctl/archive/member.h"
+#include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 
 struct side {
@@ -15,14 +16,24 @@ struct side {
     size_t at;
 };
 
-/* A snapshot keeps a key beyond its expiry, but restoring that would only have it deleted again. */
-static bool counts(const struct comparison_args *args, const struct record *rec)
+/*
+ * Returns 1 if the row stands for a name, or 0. A snapshot keeps a key beyond its expiry, but
+ * restoring that would only have it deleted again. It also keeps the vestiges of empty directories.
+ */
+static int counts(const struct comparison *c, const struct cut_row *row, struct err *err)
 {
-    return record_is_live(rec) && !expiry_is_due(rec->expires_ns, cluster_now(args->cluster));
+    struct span key = buf_span(&row->key);
+    const struct record *rec = &row->rec.rec;
+    bool is_gone = !record_is_live(rec) || expiry_is_due(rec->expires_ns, cluster_now(c->cluster));
+    int rc = 0;
+
+    if (key_is_internal(key) && key_is_vestige(key, rec->mode))
+        rc = marker_is_missing(c->cluster, key, &is_gone, err);
+    return rc < 0 ? rc : !is_gone;
 }
 
-/* Sets *out to the side's next live row, or NULL at its end. */
-static int peek(const struct comparison_args *args, struct side *s, const struct cut_row **out,
+/* Sets *out to the side's next row that counts, or NULL at its end. */
+static int peek(const struct comparison *c, struct side *s, const struct cut_row **out,
                 struct err *err)
 {
     int rc = 0;
@@ -30,20 +41,22 @@ static int peek(const struct comparison_args *args, struct side *s, const struct
     for (*out = NULL; rc == 0;) {
         struct cut_page previous = s->page;
 
-        while (s->at < s->page.n && !counts(args, &s->page.rows[s->at].rec.rec))
+        while (s->at < s->page.n && (rc = counts(c, &s->page.rows[s->at], err)) == 0)
             s->at++;
-        if (s->at < s->page.n)
+        if (rc == 1)
             *out = &s->page.rows[s->at];
-        if (*out != NULL || !s->page.more)
-            return 0;
+        if (rc != 0 || !s->page.more)
+            return rc < 0 ? rc : 0;
         s->page = (struct cut_page){0};
         s->at = 0;
-        rc = s->list(args->cluster, args->cut,
+        rc = s->list(c->cluster, c->cut,
                      &(struct cut_range){s->prefix, buf_span(&previous.next), 0}, &s->page, err);
         cut_page_fini(&previous);
     }
     return err_wrap(err, rc, "cannot list the keys");
 }
+
+/* --- comparing -------------------------------------------------------------------------------- */
 
 static int same_bytes(struct cluster *cluster, const struct name_pair *p, bool *out,
                       struct err *err)
@@ -74,33 +87,71 @@ static bool same_attributes(const struct record *a, const struct record *b)
            span_eq(a->attrs, b->attrs) && member_device(a) == member_device(b);
 }
 
-static int compare(const struct comparison_args *args, struct name_pair *p, struct err *err)
+/* Returns the name under which the row's file was matched; empty if it was not yet. */
+static struct span match_of(const struct link_table *files, const struct cut_row *row)
+{
+    uint64_t group = row->rec.rec.links.group;
+
+    return group != 0 ? link_table_find(files, group) : (struct span){0};
+}
+
+static int add_match(struct link_table *files, const struct cut_row *row, struct span name)
+{
+    uint64_t group = row->rec.rec.links.group;
+
+    return group != 0 ? link_table_add(files, group, name) : 0;
+}
+
+/* For two files with equal contents. Sets *out to whether the live one stands for the saved one. */
+static int match(struct comparison *c, const struct name_pair *p, bool *out)
+{
+    struct span live = match_of(&c->live_files, p->live);
+    struct span saved = match_of(&c->saved_files, p->saved);
+    int rc;
+
+    if (live.len > 0 || saved.len > 0) {
+        *out = span_eq(live.len > 0 ? live : p->name, saved.len > 0 ? saved : p->name);
+        return 0;
+    }
+    rc = add_match(&c->live_files, p->live, p->name);
+    return rc < 0 ? rc : add_match(&c->saved_files, p->saved, p->name);
+}
+
+static int compare(struct comparison *c, struct name_pair *p, struct err *err)
 {
     const struct record *live = &p->live->rec.rec, *saved = &p->saved->rec.rec;
     bool same = same_attributes(live, saved);
     int rc = 0;
 
-    p->same_file = copy_rdev(live, args->number) == saved->rdev;
-    same &= p->same_file || (saved->links.group == 0 && live->links.group == 0);
+    p->same_file = copy_rdev(live, c->number) == saved->rdev;
     if (same && live->size > 0 && !copy_is_of(saved, live)) {
         if (live->size <= INLINE_VALUE_MAX)
-            rc = same_bytes(args->cluster, p, &same, err);
+            rc = same_bytes(c->cluster, p, &same, err);
         else
             same = record_is_tree(live) && block_ref_eq(live->root, saved->root);
     }
+    if (rc == 0 && same)
+        rc = match(c, p, &same);
     p->difference = same ? DIFF_NONE : DIFF_CHANGED;
     return rc;
 }
 
+/* --- passes ----------------------------------------------------------------------------------- */
+
+static int visit_saved(const struct comparison *c, const struct cut_row *row)
+{
+    return c->visit(c->ctx, &(struct name_pair){DIFF_MISSING, key_placed_as(buf_span(&row->key)),
+                                                .saved = row});
+}
+
 /* Returns 1 at the end of both sides. */
-static int visit_next(const struct comparison_args *args, struct side *live, struct side *saved,
-                      struct err *err)
+static int visit_next(struct comparison *c, struct side *live, struct side *saved, struct err *err)
 {
     struct name_pair p = {0};
-    int order, rc = peek(args, live, &p.live, err);
+    int order, rc = peek(c, live, &p.live, err);
 
     if (rc == 0)
-        rc = peek(args, saved, &p.saved, err);
+        rc = peek(c, saved, &p.saved, err);
     if (rc < 0 || (p.live == NULL && p.saved == NULL))
         return rc < 0 ? rc : 1;
     if (p.saved != NULL)
@@ -108,28 +159,76 @@ static int visit_next(const struct comparison_args *args, struct side *live, str
     order = p.live == NULL ? 1 : p.saved == NULL ? -1 : span_cmp(buf_span(&p.live->name), p.name);
     live->at += order <= 0;
     saved->at += order >= 0;
-    if (order < 0)
-        p = (struct name_pair){DIFF_EXTRA, buf_span(&p.live->name), .live = p.live};
-    else if (order > 0)
-        p = (struct name_pair){DIFF_MISSING, p.name, .saved = p.saved};
+    if (order > 0)
+        return visit_saved(c, p.saved);
+    if (order == 0)
+        rc = compare(c, &p, err);
+    else if (key_is_vestige(buf_span(&p.live->name), p.live->rec.rec.mode))
+        return 0; /* its key is deleted already */
     else
-        rc = compare(args, &p, err);
-    return rc < 0 ? rc : args->visit(args->ctx, &p);
+        p = (struct name_pair){DIFF_EXTRA, buf_span(&p.live->name), .live = p.live};
+    return rc < 0 ? rc : c->visit(c->ctx, &p);
 }
 
-int differences_visit(const struct comparison_args *args, struct err *err)
+int differences_visit(struct comparison *c, struct err *err)
 {
-    struct side live = {cluster_cut_list, args->prefix, .page.more = true};
+    struct side live = {cluster_cut_list, c->prefix, .page.more = true};
     struct side saved = {cluster_cut_scan, .page.more = true};
+    const struct cut_row *first = NULL;
     struct buf prefix = {0};
     int rc;
 
-    key_derive(&prefix, KEY_SNAPSHOT, args->number, args->prefix);
+    key_derive(&prefix, KEY_SNAPSHOT, c->number, c->prefix);
     saved.prefix = buf_span(&prefix);
-    for (rc = prefix.err; rc == 0;)
-        rc = visit_next(args, &live, &saved, err);
+    rc = prefix.err < 0 ? prefix.err : peek(c, &saved, &first, err);
+    for (size_t i = 0; rc == 0 && first != NULL && i < c->above.n; i++)
+        rc = visit_saved(c, &c->above.rows[i]);
+    while (rc == 0)
+        rc = visit_next(c, &live, &saved, err);
     cut_page_fini(&live.page);
     cut_page_fini(&saved.page);
     buf_fini(&prefix);
     return rc < 0 ? rc : 0;
+}
+
+/* A marker without file attributes has no rights to keep. */
+static int add_above(struct comparison *c, struct span dir, struct err *err)
+{
+    struct cut_page page = {0};
+    struct buf key = {0};
+    int rc;
+
+    key_derive(&key, KEY_SNAPSHOT, c->number, dir);
+    rc = key.err < 0 ? key.err
+                     : cluster_cut_scan(c->cluster, c->cut,
+                                        &(struct cut_range){buf_span(&key), .limit = 1}, &page, err);
+    if (rc == 0 && page.n > 0 && span_eq(buf_span(&page.rows[0].key), buf_span(&key)) &&
+        page.rows[0].rec.rec.mode != 0 && (rc = counts(c, &page.rows[0], err)) == 1)
+        rc = cut_page_add(&c->above, buf_span(&key), &page.rows[0].rec.rec) != NULL ? 0 : -ENOMEM;
+    cut_page_fini(&page);
+    buf_fini(&key);
+    return rc;
+}
+
+int differences_find_above(struct comparison *c, struct err *err)
+{
+    int rc = 0;
+
+    for (size_t len = 1; rc == 0 && len < c->prefix.len; len++) {
+        struct span dir = span_of(c->prefix.data, len);
+        bool missing = false;
+
+        if (key_is_marker(dir))
+            rc = marker_is_missing(c->cluster, dir, &missing, err);
+        if (missing)
+            rc = add_above(c, dir, err);
+    }
+    return rc;
+}
+
+void comparison_fini(struct comparison *c)
+{
+    link_table_fini(&c->saved_files);
+    link_table_fini(&c->live_files);
+    cut_page_fini(&c->above);
 }

@@ -1,8 +1,14 @@
-/* differences.h - compares the live files of a cut with a snapshot in it, name by name. Blocks. */
+/*
+ * differences.h - compares the live files of a cut with a snapshot in it, name by name. Blocks.
+ *
+ * Only the names below the prefix count. A name is unchanged if it has the same contents, and is
+ * linked to the same of those names. The directories above the prefix count if they are missing.
+ */
 #ifndef KVFS_CTL_SNAPSHOT_DIFFERENCES_H
 #define KVFS_CTL_SNAPSHOT_DIFFERENCES_H
 
 #include "common/cluster/cluster_cut.h"
+#include "ctl/archive/link_table.h"
 
 enum difference { DIFF_NONE, DIFF_MISSING, DIFF_CHANGED, DIFF_EXTRA, N_DIFFERENCES };
 
@@ -14,15 +20,24 @@ struct name_pair {
     bool same_file;                     /* by its inode number, whatever has changed */
 };
 
-struct comparison_args {
+struct comparison {
     struct cluster *cluster;
     struct cut *cut;
     uint64_t number; /* of the snapshot */
     struct span prefix;
     int (*visit)(void *ctx, const struct name_pair *p); /* in order of name; an error ends it */
     void *ctx;
+    /*
+     * The first pass matches linked files of both sides, by the first name under which they are
+     * equal. These have that name by the group of each side's file. They start as {0}.
+     */
+    struct link_table saved_files, live_files;
+    struct cut_page above; /* the snapshot's markers of the missing directories */
 };
-/* 0, the error of a visit, or -errno with a text in err. */
-int differences_visit(const struct comparison_args *args, struct err *err);
+/* Every pass visits the same pairs. 0, the error of a visit, or -errno with a text in err. */
+int differences_visit(struct comparison *c, struct err *err);
+/* Fills in c->above. Call it once, before the first pass. */
+int differences_find_above(struct comparison *c, struct err *err);
+void comparison_fini(struct comparison *c);
 
 #endif

@@ -21,7 +21,7 @@ static const struct {
 };
 
 struct restoration {
-    struct comparison_args compare;
+    struct comparison compare;
     struct rollback *rollback;
     struct progress progress;
     uint64_t counts[N_DIFFERENCES];
@@ -36,7 +36,7 @@ static int count(void *ctx, const struct name_pair *p)
         buf_bytes16(&r->examples[p->difference], p->name);
     r->progress.n_keys++;
     progress_update(&r->progress);
-    return rollback_note(r->rollback, p);
+    return 0;
 }
 
 static int apply(void *ctx, const struct name_pair *p)
@@ -113,7 +113,9 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
 
     progress_start(&r->progress);
     r->compare.visit = count;
-    rc = differences_visit(&r->compare, err);
+    rc = differences_find_above(&r->compare, err);
+    if (rc == 0)
+        rc = differences_visit(&r->compare, err);
     progress_end(&r->progress);
     if (rc < 0)
         return err_wrap(err, rc, "nothing was changed");
@@ -147,11 +149,12 @@ static int run(struct ctl *ctl, struct err *err)
     if (rc == 0) /* Then the cut has all its keys, whatever happens to it. */
         rc = saved_range_confirm(&saved, ctl->cluster, err);
     if (rc == 0)
-        rc = rollback_new(ctl->cluster, &r.progress, err, &r.rollback);
+        rc = rollback_new(&r.compare, &r.progress, err, &r.rollback);
     if (rc == 0)
         rc = plan_and_restore(ctl, &r, err);
     rollback_free(r.rollback);
     cluster_cut_close(ctl->cluster, r.compare.cut);
+    comparison_fini(&r.compare);
     saved_range_fini(&saved);
     for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)
         buf_fini(&r.examples[d]);

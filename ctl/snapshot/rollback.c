@@ -1,9 +1,11 @@
 /*
  * rollback.c - each key is read from the snapshot and then written, without this thread in between.
  *
- * A file that still exists keeps its inode number, and so its open descriptors. Any other gets a
- * new one, since the old one may live on under another name. The names of a linked file are
- * restored one by one: the first gets the value, and the others are linked to it.
+ * A name is replaced, and never written through: its file may have names that the plan does not
+ * count. So only a file with one name keeps its inode number, and with it its open descriptors. Of
+ * the names of a saved file, one gets the value unless it has that, and the others are linked to it.
+ *
+ * A directory is stored before its entries and deleted after them, so they are never without it.
  */
 #include "ctl/snapshot/rollback.h"
 
@@ -11,17 +13,21 @@
 #include <sys/random.h>
 
 #include "common/client/capture/copy.h"
-#include "common/proto/marker.h"
-#include "ctl/archive/link_table.h"
+#include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 #include "ctl/base/window.h"
 
 #define N_CHANGES 64u
+#define NAME_IS_LINKED (-EMLINK) /* the failed condition of a name that must be deleted first */
+
+enum step { STEP_STORE, STEP_MAKE_ROOM, STEP_DELETE };
 
 struct change {
     struct rollback *r;
-    struct buf name, source;
-    struct record_copy rec; /* to be stored; not live: the name is deleted */
+    enum step step;
+    struct buf name, source; /* empty in a free slot */
+    struct record_copy rec;  /* to be stored */
+    uint64_t kept_rdev;      /* which it gets instead of its own, if the name still has that */
     struct read_args read;
     struct write_args write;
     struct extent all;
@@ -33,10 +39,11 @@ struct change {
 
 struct rollback {
     struct cluster *cluster;
+    struct link_table *anchors; /* a live name of each linked file, by its group in the snapshot */
     struct progress *progress;
     struct err *err;
     uint64_t seed;
-    struct link_table anchors; /* a live name of each linked file, by its rdev in the snapshot */
+    struct buf markers; /* to be deleted at the end */
     struct window window;
     struct change changes[N_CHANGES];
 };
@@ -56,14 +63,16 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     const struct record *rec = &c->rec.rec;
 
     (void)cur_value;
-    if (!record_is_live(rec)) {
+    if (c->step != STEP_STORE) {
         next->rec.flags = RECORD_TOMBSTONE;
         return record_is_live(cur) ? 0 : -EALREADY;
     }
-    next->rec.mode = rec->mode;
+    if (record_is_home(cur))
+        return NAME_IS_LINKED;
+    next->rec.mode = rec->mode & ~MODE_VESTIGE;
     next->rec.uid = rec->uid;
     next->rec.gid = rec->gid;
-    next->rec.rdev = rec->rdev;
+    next->rec.rdev = cur->rdev != 0 && cur->rdev == c->kept_rdev ? cur->rdev : rec->rdev;
     next->rec.mtime_ns = rec->mtime_ns;
     next->rec.ctime_ns = (int64_t)cluster_now(c->r->cluster).now_us * 1000;
     next->rec.atime_ns = rec->atime_ns;
@@ -76,7 +85,16 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 
 static void on_written(void *arg, struct write_result *res)
 {
-    end_change(arg, res->err == -EALREADY ? 0 : res->err, &res->why);
+    struct change *c = arg;
+    int rc = res->err == -EALREADY ? 0 : res->err;
+
+    if (rc == NAME_IS_LINKED || (rc == 0 && c->step == STEP_MAKE_ROOM)) {
+        c->step = rc == 0 ? STEP_STORE : STEP_MAKE_ROOM;
+        rc = cluster_write_async(c->r->cluster, &c->write, on_written, c);
+        if (rc == 0)
+            return;
+    }
+    end_change(c, rc, &res->why);
 }
 
 static void on_read(void *arg, struct read_result *res)
@@ -96,20 +114,21 @@ static void on_read(void *arg, struct read_result *res)
 
 /* saved NULL: deletes the name. */
 static void begin_change(struct rollback *r, struct span name, const struct cut_row *saved,
-                         uint64_t rdev)
+                         uint64_t kept_rdev)
 {
     unsigned slot = window_push(&r->window);
     struct change *c = &r->changes[slot];
     int rc = 0;
 
-    *c = (struct change){.r = r, .done = &r->window.done[slot]};
+    *c = (struct change){r, saved != NULL ? STEP_STORE : STEP_DELETE, .kept_rdev = kept_rdev,
+                         .done = &r->window.done[slot]};
     buf_add_span(&c->name, name);
     if (saved != NULL) {
         buf_add_span(&c->source, buf_span(&saved->key));
         c->read = cut_read_args(saved, saved->rec.rec.size <= INLINE_VALUE_MAX ? READ_ALL : 0);
         c->read.key = buf_span(&c->source);
         rc = record_copy(&saved->rec.rec, &c->rec);
-        c->rec.rec.rdev = rdev;
+        c->rec.rec.rdev = copy_rdev(&saved->rec.rec, r->seed);
     }
     if (c->name.err < 0 || c->source.err < 0)
         rc = -ENOMEM;
@@ -137,84 +156,78 @@ static int finish_change(struct rollback *r, int rc)
     return rc;
 }
 
-int rollback_finish(struct rollback *r, int rc)
+static int finish_changes(struct rollback *r, int rc)
 {
     while (r->window.n > 0)
         rc = finish_change(r, rc);
     return rc;
 }
 
-/* --- linked files ----------------------------------------------------------------------------- */
-
-static struct span find_anchor(const struct rollback *r, const struct name_pair *p)
+static bool is_storing_above(const struct rollback *r, struct span name)
 {
-    if (p->saved == NULL || p->saved->rec.rec.links.group == 0)
-        return (struct span){0};
-    return link_table_find(&r->anchors, p->saved->rec.rec.rdev);
+    for (unsigned i = 0; i < N_CHANGES; i++)
+        if (marker_is_above(buf_span(&r->changes[i].name), name))
+            return true;
+    return false;
 }
 
-static int add_anchor(struct rollback *r, const struct name_pair *p)
-{
-    const struct record *saved = &p->saved->rec.rec;
+/* --- pairs ------------------------------------------------------------------------------------ */
 
-    return saved->links.group != 0 ? link_table_add(&r->anchors, saved->rdev, p->name) : 0;
-}
-
-static int link_to(struct rollback *r, struct span anchor, struct span name)
+static int restore_link(struct rollback *r, const struct name_pair *p, struct span anchor)
 {
-    struct link_args args = {.from = anchor, .to = name};
+    struct link_args args = {.from = anchor, .to = p->name};
     struct write_result res = {0};
-    int rc = rollback_finish(r, 0);
+    int rc;
 
+    if (p->live != NULL)
+        begin_change(r, p->name, NULL, 0);
+    rc = finish_changes(r, 0);
     if (rc < 0)
         return rc;
     rc = cluster_link(r->cluster, &args, NULL, &res);
     if (rc < 0)
         *r->err = res.why;
     write_result_fini(&res);
-    return output_blame_key(r->err, rc, name);
+    return output_blame_key(r->err, rc, p->name);
 }
 
-/* --- pairs ------------------------------------------------------------------------------------ */
-
-int rollback_note(struct rollback *r, const struct name_pair *p)
+static int restore_name(struct rollback *r, const struct name_pair *p)
 {
-    return p->same_file ? add_anchor(r, p) : 0;
-}
+    uint64_t group = p->saved->rec.rec.links.group;
+    struct span anchor = group != 0 ? link_table_find(r->anchors, group) : (struct span){0};
+    bool stays = p->live != NULL && (p->same_file || key_is_marker(p->name));
+    int rc = 0;
 
-static uint64_t rdev_for(const struct rollback *r, const struct name_pair *p)
-{
-    const struct record *live = p->live != NULL ? &p->live->rec.rec : NULL;
-
-    if (live != NULL && live->rdev != 0 && (p->same_file || key_is_marker(p->name)))
-        return live->rdev;
-    return copy_rdev(&p->saved->rec.rec, r->seed);
+    while (is_storing_above(r, p->name))
+        rc = finish_change(r, rc);
+    if (rc < 0 || anchor.len > 0)
+        return rc < 0 ? rc : restore_link(r, p, anchor);
+    begin_change(r, p->name, p->saved, stays ? p->live->rec.rec.rdev : 0);
+    return group != 0 ? link_table_add(r->anchors, group, p->name) : 0;
 }
 
 int rollback_apply(struct rollback *r, const struct name_pair *p)
 {
-    struct span anchor = find_anchor(r, p);
-    bool links = anchor.len > 0 && !p->same_file;
+    /* An unchanged vestige too: it would not outlast a moment without entries. */
+    bool is_vestige = p->saved != NULL && key_is_vestige(p->name, p->saved->rec.rec.mode);
     int rc = 0;
 
-    if (p->difference == DIFF_NONE)
-        return 0;
-    /* A write would go through to the other names of the live file. */
-    if (p->difference == DIFF_CHANGED && !p->same_file &&
-        (links || p->live->rec.rec.links.group != 0)) {
+    if (is_vestige || (p->saved == NULL && key_is_marker(p->name)))
+        buf_bytes16(&r->markers, p->name);
+    else if (p->saved == NULL)
         begin_change(r, p->name, NULL, 0);
-        rc = rollback_finish(r, 0);
-    }
-    if (rc == 0 && links) {
-        rc = link_to(r, anchor, p->name);
-    } else if (rc == 0) {
-        begin_change(r, p->name, p->saved, p->saved != NULL ? rdev_for(r, p) : 0);
-        rc = p->saved != NULL ? add_anchor(r, p) : 0;
-    }
+    if (is_vestige || (p->saved != NULL && p->difference != DIFF_NONE))
+        rc = restore_name(r, p);
     return window_is_full(&r->window) ? finish_change(r, rc) : rc;
 }
 
-int rollback_new(struct cluster *cluster, struct progress *progress, struct err *err,
+int rollback_finish(struct rollback *r, int rc)
+{
+    rc = finish_changes(r, rc);
+    return rc < 0 ? rc : markers_delete(r->cluster, &r->markers, r->err);
+}
+
+int rollback_new(struct comparison *compare, struct progress *progress, struct err *err,
                  struct rollback **out)
 {
     struct rollback *r = calloc(1, sizeof(*r));
@@ -225,7 +238,8 @@ int rollback_new(struct cluster *cluster, struct progress *progress, struct err 
         free(r);
         return -EIO;
     }
-    r->cluster = cluster;
+    r->cluster = compare->cluster;
+    r->anchors = &compare->saved_files;
     r->progress = progress;
     r->err = err;
     window_init(&r->window, N_CHANGES);
@@ -238,6 +252,6 @@ void rollback_free(struct rollback *r)
     if (r == NULL)
         return;
     window_fini(&r->window);
-    link_table_fini(&r->anchors);
+    buf_fini(&r->markers);
     free(r);
 }

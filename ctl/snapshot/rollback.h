@@ -11,15 +11,13 @@
 struct rollback;
 
 /* Borrows its arguments. It counts the keys and bytes that it has changed in *progress. */
-int rollback_new(struct cluster *cluster, struct progress *progress, struct err *err,
+int rollback_new(struct comparison *compare, struct progress *progress, struct err *err,
                  struct rollback **out);
 void rollback_free(struct rollback *r); /* accepts NULL */
 
-/* Call for every pair before any is applied: it finds the files that restored names link to. */
-int rollback_note(struct rollback *r, const struct name_pair *p);
-/* Begins to undo the pair's difference. */
+/* Begins to undo the pair's difference. The comparison must have made a whole pass before. */
 int rollback_apply(struct rollback *r, const struct name_pair *p);
-/* Waits for all that was begun, also after an error. Returns rc if that is one. */
+/* Waits for all that was begun, and completes it unless rc is an error, which it then returns. */
 int rollback_finish(struct rollback *r, int rc);
 
 #endif

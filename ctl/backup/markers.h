@@ -1,0 +1,22 @@
+/* markers.h - what both kinds of restore do for directories. Calls block; 0 or -errno. */
+#ifndef KVFS_CTL_BACKUP_MARKERS_H
+#define KVFS_CTL_BACKUP_MARKERS_H
+
+#include "common/cluster/cluster.h"
+#include "common/proto/marker.h"
+
+/* True if `dir` is the marker of a directory that holds the key, or all keys of this prefix. */
+static inline bool marker_is_above(struct span dir, struct span key)
+{
+    return key_is_marker(dir) && dir.len < key.len && span_has_prefix(key, dir);
+}
+
+/* Sets *out to false also if the directory is beyond the token's prefix. */
+int marker_is_missing(struct cluster *cluster, struct span key, bool *out, struct err *err);
+/*
+ * Deletes the keys, each as by buf_bytes16(). A directory that has entries keeps its rights, so
+ * this is also how a vestige is restored: as a marker before its entries, and deleted after them.
+ */
+int markers_delete(struct cluster *cluster, const struct buf *keys, struct err *err);
+
+#endif
