@@ -1,6 +1,6 @@
 /*
  * kvbench: PUT or GET of 100-byte values at a kvnode, at etcd's JSON gateway, or in the S3 bucket
- * "bench", on loopback. At a kvnode also DELETE.
+ * "bench", on loopback. At a kvnode also DELETE, and EXPIRE: a PUT with a ttl of a second.
  *
  * Each thread has one persistent connection. It uses a plain socket because the client shares its
  * processors with the servers. A value holds its key's number, which GET checks.
@@ -157,6 +157,14 @@ static void op_delete(long index)
     call("DELETE", path, authorization, "", "");
 }
 
+static void op_expire(long index)
+{
+    char path[TEXT_CAP];
+
+    (void)snprintf(path, sizeof path, "/kv/%09ld?ttl=1", key_of(index));
+    call("PUT", path, authorization, "value", "");
+}
+
 /* Digits are valid base64: these keys decode to 9 bytes, and the values to 100. */
 static void op_etcd(long index)
 {
@@ -190,12 +198,14 @@ int main(int argc, char **argv)
     if (token != NULL)
         (void)snprintf(authorization, sizeof authorization, "Authorization: Bearer %s\r\n", token);
     if (argc != 8)
-        errx(2, "usage: kvbench kvnode|etcd|s3 PORT PUT|GET|DELETE KEYS " LOAD_USAGE);
+        errx(2, "usage: kvbench kvnode|etcd|s3 PORT PUT|GET|DELETE|EXPIRE KEYS " LOAD_USAGE);
     port = (uint16_t)load_number(argv[2], UINT16_MAX);
     s3 = strcmp(argv[1], "s3") == 0;
     op = s3 || choose(argv[1], "kvnode", "etcd") ? op_http : op_etcd;
     if (op == op_http && !s3 && strcmp(argv[3], "DELETE") == 0)
         op = op_delete;
+    else if (op == op_http && !s3 && strcmp(argv[3], "EXPIRE") == 0)
+        op = op_expire;
     else
         writing = choose(argv[3], "PUT", "GET");
     n_keys = load_number(argv[4], 1000000000);

@@ -22,6 +22,7 @@ from sandbox import Failure, run
 from snapshots import snapshots
 from source_tree import GIT_COMMIT, UNTAR, pack_tree
 from systems import NODES, Feature, fetch
+from tombstones import tombstones
 from trial import Group, Load, Sizes, Trial, reporting_failure
 
 PAGE = 4096
@@ -330,4 +331,5 @@ GROUPS = {
     "backup": Group(backup, Feature.KVFS, default=False),
     "backup-keys": Group(backup_keys, Feature.KVFS, timeout_s=3600, default=False),
     "snapshots": Group(snapshots, Feature.KVFS, timeout_s=600, default=False),
+    "tombstones": Group(tombstones, Feature.KVFS, timeout_s=600, default=False),
 }

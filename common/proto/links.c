@@ -51,6 +51,15 @@ struct record record_as_alias(const struct record *r, const struct alias *a)
     return alias;
 }
 
+struct record record_as_stand_in(const struct record *copy)
+{
+    struct alias nowhere = {copy->rdev, copy->links.group, 1, span_str("?")};
+    struct record alias = record_as_alias(copy, &nowhere);
+
+    alias.mtime_ns = 0;
+    return alias;
+}
+
 int record_relink(struct record *home, struct relink change, struct buf *ids)
 {
     for (struct cursor c = cursor_of(home->links.ids); cursor_left(&c) > 0;) {

@@ -35,6 +35,17 @@ static inline bool record_is_home(const struct record *r)
     return r->links.role == LINK_HOME || r->links.role == LINK_INTERNAL_HOME;
 }
 
+/*
+ * A snapshot's copy under another name than the file's home is no more open than that alias was:
+ * only a token whose prefix is this short may read it. SIZE_MAX for all other records.
+ */
+static inline size_t record_reach(const struct record *r)
+{
+    return r->links.role == LINK_COPY && r->n_recent == 2 ? (size_t)r->recent[1] : SIZE_MAX;
+}
+/* Returns an alias that stands for such a copy, and tells nothing about its file. */
+struct record record_as_stand_in(const struct record *copy);
+
 /* Returns the number of names of the file: 0 if r is not live. Not for an alias. */
 uint32_t record_n_links(const struct record *r);
 /* Returns the alias that r is, borrowing from it; {0} if it is none. */

@@ -216,6 +216,8 @@ static uint32_t flags_of_kind(enum message_kind kind)
         return 0;
     case MSG_VIEW:
         return MSG_UNSETTLED;
+    case MSG_REAP:
+        return MSG_DROPS;
     case MSG_DROP:
     case MSG_STAGE:
     case MSG_FETCH:
@@ -233,6 +235,41 @@ static bool refs_are_well_formed(struct span refs, unsigned n_max)
         if (block_is_hole(block_ref_decode(&c)))
             return false;
     return c.err == 0 && block_n_refs(refs) <= n_max;
+}
+
+void tombstone_list_add(struct buf *list, struct span key, struct ballot version)
+{
+    buf_bytes16(list, key);
+    add_head_ballot(list, version, FRAME_3);
+}
+
+bool tombstone_list_next(struct cursor *c, struct span *key, struct ballot *version)
+{
+    struct span name;
+    struct ballot b;
+
+    if (cursor_left(c) == 0)
+        return false;
+    name = cursor_bytes16(c);
+    b = get_head_ballot(c, FRAME_3);
+    if (c->err != 0)
+        return false;
+    *key = name;
+    *version = b;
+    return true;
+}
+
+static bool tombstones_are_well_formed(struct span list)
+{
+    struct cursor c = cursor_of(list);
+    struct span key, previous = {0};
+    struct ballot version;
+
+    for (unsigned n = 0; tombstone_list_next(&c, &key, &version); n++, previous = key)
+        if (n == REAP_TOMBSTONES_MAX || key_check_stored(key) < 0 || span_cmp(key, previous) <= 0 ||
+            ballot_is_none(version))
+            return false;
+    return c.err == 0;
 }
 
 static bool message_is_well_formed(const struct message *m)
@@ -260,6 +297,8 @@ static bool message_is_well_formed(const struct message *m)
                !((m->flags & MSG_SAME_VALUE) && ballot_is_none(m->pin));
     case MSG_READ:
         return key_check_stored(m->key) == 0;
+    case MSG_REAP:
+        return m->key.len == 0 && tombstones_are_well_formed(m->tombstones);
     case MSG_PAUSE:
     case MSG_RESUME:
         return m->key.len == 0 && m->cut != 0;
@@ -375,6 +414,9 @@ void message_encode(struct buf *out, const struct message *m)
     case MSG_DROP:
         add_head_ballot(out, m->ballot, m->frame);
         break;
+    case MSG_REAP:
+        buf_bytes32(out, m->tombstones);
+        break;
     }
     if (m->flags & MSG_ROSTER)
         buf_u64(out, m->roster);
@@ -448,6 +490,9 @@ static void get_message_fields(struct cursor *c, struct message *m)
         break;
     case MSG_DROP:
         m->ballot = get_head_ballot(c, m->frame);
+        break;
+    case MSG_REAP:
+        m->tombstones = cursor_bytes32(c);
         break;
     }
 }

@@ -47,6 +47,7 @@ enum message_kind {
     MSG_PAUSE,  /* cut: stop storing, and open a view of the store */
     MSG_RESUME, /* cut, view: go on storing, and keep the view for a lease time, or close it */
     MSG_VIEW,   /* cut, key = prefix, start_after, limit: return records of the view */
+    MSG_REAP,   /* tombstones: tell which are here; with MSG_DROPS, do a DROP of each */
 };
 
 enum message_flags {
@@ -77,6 +78,7 @@ enum message_flags {
     MSG_LOOKUP = 16384, /* READ: of a name. MSG_WANT_VALUE is only for up to INLINE_VALUE_MAX */
     MSG_ROSTER = 32768, /* any kind, in frame 3: name no members if `roster` is their digest */
     MSG_UNSETTLED = 1 << 16, /* VIEW: only homes, and records in a rename or directory move */
+    MSG_DROPS = 1 << 17,     /* REAP */
 };
 
 #define CUT_PAUSE_MS 250u   /* after which a node resumes by itself */
@@ -159,6 +161,7 @@ struct message {
      */
     uint64_t offset, length;
     struct span refs; /* FETCH, HOLD: see block_ref_at() */
+    struct span tombstones; /* REAP: see tombstone_list_next() */
     /* LIST, KEYS: only keys after this one; empty: from the start */
     struct span start_after;
     uint32_t limit; /* LIST, KEYS: entries at most */
@@ -190,12 +193,20 @@ enum answer_kind {
     ANS_ERROR,      /* status, text */
     ANS_DIGEST,     /* same; else n_digests: of the groups, or of one group's buckets */
     ANS_KEYS,       /* entries follow the head, as in LIST; more, next */
-    ANS_BLOCKS,     /* FETCH, HOLD: states; for FETCH a list of the present blocks follows */
+    ANS_BLOCKS,     /* FETCH, HOLD, REAP: states; for FETCH a list of the present blocks follows */
     ANS_LAYOUT,     /* to a request of an earlier epoch, which was not carried out: layout */
     ANS_VIEW,       /* view; for VIEW, rows follow the head (view_page.h): n_entries, more, next */
 };
 
 enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
+enum tombstone_state { TOMBSTONE_ABSENT, TOMBSTONE_HELD, TOMBSTONE_OTHER }; /* before any drop */
+
+#define REAP_TOMBSTONES_MAX 255u
+#define REAP_LIST_LEN (64u << 10) /* a list that has reached this takes no further tombstone */
+/* Appends to the list of a REAP, which is in key order. */
+void tombstone_list_add(struct buf *list, struct span key, struct ballot version);
+/* Steps through one. False at its end, or with c->err set; the outputs are then untouched. */
+bool tombstone_list_next(struct cursor *c, struct span *key, struct ballot *version);
 
 /*
  * Flag of an entry: this node's record of the key is damaged. On a rolled-up prefix: the record of
@@ -274,7 +285,7 @@ struct answer {
     bool same;           /* DIGEST: equal to the request's digest */
     uint32_t n_digests;  /* DIGEST: 0 if same, else DIGEST_GROUPS */
     struct span digests; /* n_digests times u64; see answer_digest() */
-    struct span states;  /* BLOCKS: one byte for each of the request's refs: enum block_state */
+    struct span states;  /* BLOCKS: an enum block_state for each ref, or enum tombstone_state */
     uint32_t status;     /* ERROR: the HTTP status */
     struct span text;    /* ERROR: for people; with 421 the replicas, with 409 its ring, as JSON */
     struct span layout;  /* LAYOUT: for layout_decode() */

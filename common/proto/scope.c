@@ -78,11 +78,14 @@ struct span scope_watched_key(const struct scope *s, struct span key)
 
 bool scope_allows_record(const struct scope *s, const struct record *rec)
 {
-    return !record_is_alias(rec) || scope_allows_key(s, ROLE_READ_ONLY, rec->links.home);
+    return record_is_alias(rec) ? scope_allows_key(s, ROLE_READ_ONLY, rec->links.home)
+                                : s->prefix_len <= record_reach(rec);
 }
 
 struct record scope_conceal_alias(const struct scope *s, struct record alias)
 {
+    if (!record_is_alias(&alias))
+        alias = record_as_stand_in(&alias);
     alias.links.home = span_str(s->prefix[0] == '?' ? "!" : "?");
     alias.notes = span_of(NULL, 0);
     return alias;
@@ -142,6 +145,7 @@ bool scope_allows_message(const struct scope *s, const struct message *m)
     case MSG_DIGEST:
     case MSG_KEYS:
     case MSG_DROP:
+    case MSG_REAP:
         break;
     }
     return false;

@@ -32,7 +32,7 @@ bool scope_allows_list(const struct scope *s, struct span prefix);
 bool scope_allows_watch(const struct scope *s, struct span prefix);
 /* Returns how much of a changed key an allowed watch may show; empty: none of it. */
 struct span scope_watched_key(const struct scope *s, struct span key);
-/* False for an alias whose home is beyond the scope: its record would reveal that key. */
+/* False for an alias whose home is beyond the scope, and for a snapshot's copy of one. */
 bool scope_allows_record(const struct scope *s, const struct record *rec);
 /* Returns such an alias without its notes, and with a made-up home that is beyond the scope too. */
 struct record scope_conceal_alias(const struct scope *s, struct record alias);

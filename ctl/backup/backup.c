@@ -50,7 +50,7 @@ static void start_read(struct backup *b, size_t row)
     r->done = &b->window.done[slot];
     r->args = source_read_args(&b->source, &b->page.rows[row]);
     if (b->source.kind == SOURCE_CUT && rec->size == 0) {
-        on_read(r, &(struct read_result){0});
+        on_read(r, &(struct read_result){.err = record_is_alias(rec) ? -EACCES : 0});
         return;
     }
     if (b->source.kind == SOURCE_SALVAGE && ballot_is_none(rec->version))
@@ -125,6 +125,12 @@ static int save_key(struct backup *b, struct key_read *r)
     return rc;
 }
 
+/* A token that was revoked fails the end of a snapshot's backup too. */
+static bool is_denied(const struct backup *b, const struct key_read *r)
+{
+    return b->source.kind == SOURCE_SNAPSHOT || cut_row_is_denied(&b->page.rows[r->row]);
+}
+
 /* Saves the oldest read unless rc is an error already. Returns the new rc. */
 static int finish_read(struct backup *b, int rc)
 {
@@ -136,6 +142,10 @@ static int finish_read(struct backup *b, int rc)
     if (rc == 0 && b->source.kind == SOURCE_SALVAGE &&
         (r->res.err == -EBADMSG || r->res.err == -EHOSTDOWN)) {
         output_warn("skipped '%.*s': no remaining node can read it", (int)name.len, name.data);
+        b->n_unreadable++;
+    } else if (rc == 0 && r->res.err == -EACCES && is_denied(b, r)) {
+        output_warn("skipped '%.*s': it is linked to a file beyond the token's prefix",
+                    (int)name.len, name.data);
         b->n_unreadable++;
     } else if (rc == 0) {
         rc = output_blame_key(b->to.err, save_key(b, r), name);
@@ -264,6 +274,7 @@ static int save_all(struct ctl *ctl, struct backup *b, struct span prefix, struc
         output_warn("starting again: %s", err->msg);
         *err = (struct err){0};
         source_close(&b->source);
+        b->n_unreadable = 0;
         progress_start(b->to.progress);
     }
 }
@@ -283,10 +294,10 @@ static int report(const struct ctl *ctl, const struct backup *b, FILE *to)
     json_begin(&j, '{');
     progress_json(progress, &j);
     field_flag(&j, "one_instant", instant);
-    if (b->source.kind == SOURCE_SALVAGE) {
+    if (b->source.kind == SOURCE_SALVAGE)
         field_flag(&j, "may_be_stale", true);
+    if (b->source.kind == SOURCE_SALVAGE || b->n_unreadable > 0)
         field_number(&j, "skipped", b->n_unreadable);
-    }
     json_end(&j, '}');
     return output_json(to, &j);
 }
@@ -298,8 +309,6 @@ static int warn_of_salvage(const struct backup *b, struct err *err)
                 "hold deleted keys or failed writes");
     if (!salvage_is_complete(b->source.salvage))
         return err_set(err, EXIT_ATTENTION, "keys whose replicas are all gone are missing");
-    if (b->n_unreadable > 0)
-        return err_set(err, EXIT_ATTENTION, "unreadable keys skipped: %" PRIu64, b->n_unreadable);
     return EXIT_OK;
 }
 
@@ -331,6 +340,8 @@ static int run(struct ctl *ctl, struct err *err)
         rc = report(ctl, &b, destination.is_stdout ? stderr : stdout);
     if (rc == 0 && b.source.kind == SOURCE_SALVAGE)
         rc = warn_of_salvage(&b, err);
+    if (rc == 0 && b.n_unreadable > 0)
+        rc = err_set(err, EXIT_ATTENTION, "unreadable keys skipped: %" PRIu64, b.n_unreadable);
     source_close(&b.source);
     return rc;
 }

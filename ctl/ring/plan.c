@@ -10,7 +10,6 @@
 #include "common/base/minmax.h"
 #include "common/cluster/peers.h"
 
-#define PAGES_MAX 20u /* of the listing */
 #define N_SAMPLES 65536u
 #define KEY_OVERHEAD 256u       /* roughly, in a store */
 #define RESERVE_MAX (64u << 20) /* a node keeps this free, or an eighth of its disk */
@@ -29,49 +28,6 @@ static uint64_t whole(double n)
 static double space(struct amount a)
 {
     return a.bytes + a.keys * KEY_OVERHEAD;
-}
-
-static void place(struct plan *p, struct span key, struct amount size)
-{
-    const struct layout *l = p->survey->layout;
-    const unsigned *before = ring_replicas(l->ring, key), *after = ring_replicas(l->target, key);
-
-    add(&p->stored, size, 1);
-    for (unsigned i = 0; i < ring_n_replicas(l->ring); i++) {
-        add(&p->nodes[before[i]].before, size, 1);
-        if (!ring_is_replica(l->target, key, before[i]))
-            add(&p->nodes[before[i]].lost, size, 1);
-    }
-    for (unsigned i = 0; i < ring_n_replicas(l->target); i++) {
-        if (!ring_is_replica(l->ring, key, after[i])) {
-            add(&p->nodes[after[i]].gained, size, 1);
-            add(&p->moved, size, 1);
-        }
-    }
-}
-
-static int place_listed(struct plan *p, struct cluster *cluster, struct err *err)
-{
-    struct list_args args = {.may_pause = true, .limit = LIST_LIMIT_MAX};
-    struct list_result page = {.more = true};
-    int rc = 0;
-
-    for (unsigned n = 0; rc == 0 && page.more && n < PAGES_MAX; n++) {
-        struct list_result previous = page;
-        struct entry e;
-
-        args.start_after = buf_span(&previous.next);
-        page = (struct list_result){0};
-        rc = cluster_list(cluster, &args, NULL, &page);
-        list_result_fini(&previous);
-        for (struct cursor c = cursor_of(buf_span(&page.entries)); entry_next(&c, &e) > 0;)
-            place(p, e.key, (struct amount){1, (double)(e.size - e.hole_len)});
-    }
-    if (rc < 0)
-        err_set(err, rc, "cannot list the keys: %s", page.why.msg);
-    p->exact = !page.more;
-    list_result_fini(&page);
-    return rc;
 }
 
 /* Estimates one copy of all keys, from the nodes that are up and their part of the ring. */
@@ -94,14 +50,17 @@ static struct amount estimate_stored(const struct survey *s)
 
 static void place_unlisted(struct plan *p)
 {
-    struct amount all = estimate_stored(p->survey);
-    struct amount each = {(double)whole(all.keys - p->stored.keys) / N_SAMPLES,
-                          (double)whole(all.bytes - p->stored.bytes) / N_SAMPLES};
+    const struct layout *l = p->survey->layout;
+    struct amount rest = estimate_stored(p->survey), each;
 
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        add(&rest, p->nodes[i].before, -1.0 / ring_n_replicas(l->ring));
+    each = (struct amount){(double)whole(rest.keys) / N_SAMPLES,
+                           (double)whole(rest.bytes) / N_SAMPLES};
     for (unsigned i = 0; i < N_SAMPLES; i++) {
         uint64_t key = hash_fmix64(i);
 
-        place(p, span_of(&key, sizeof(key)), each);
+        inventory_place(l, span_of(&key, sizeof(key)), each, p->nodes);
     }
 }
 
@@ -112,9 +71,11 @@ int plan_init(struct plan *p, struct cluster *cluster, const struct survey *s, s
     *p = (struct plan){.survey = s, .nodes = calloc(s->layout->n_nodes, sizeof(*p->nodes))};
     if (p->nodes == NULL)
         return -ENOMEM;
-    rc = place_listed(p, cluster, err);
+    rc = inventory_take(cluster, s, p->nodes, &p->exact, err);
     if (rc == 0 && !p->exact)
         place_unlisted(p);
+    for (unsigned i = 0; i < s->layout->n_nodes; i++)
+        add(&p->moved, p->nodes[i].gained, 1);
     return rc;
 }
 

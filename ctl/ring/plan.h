@@ -3,20 +3,12 @@
 #define KVFS_CTL_RING_PLAN_H
 
 #include "ctl/base/output.h"
-#include "ctl/status/survey.h"
-
-struct amount {
-    double keys, bytes; /* fractional where estimated */
-};
-
-struct node_plan {
-    struct amount before, gained, lost;
-};
+#include "ctl/ring/inventory.h"
 
 struct plan {
     const struct survey *survey; /* of the planned layout, which has a target ring */
     struct node_plan *nodes;     /* by number */
-    struct amount stored, moved; /* one copy of each key; all new copies */
+    struct amount moved;         /* all new copies */
     bool exact;                  /* every key was listed */
 };
 

@@ -1,9 +1,7 @@
-/* commands.c - kvctl snapshot create, list, delete and schedule. */
-#include <inttypes.h>
+/* commands.c - kvctl snapshot create, delete and schedule. */
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "common/cluster/cluster_catalog.h"
 #include "common/cluster/cluster_cut.h"
@@ -11,6 +9,7 @@
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/progress.h"
+#include "ctl/snapshot/list.h"
 
 /* --- create ----------------------------------------------------------------------------------- */
 
@@ -92,75 +91,6 @@ const struct command snapshot_create_command = {
     .n_operands_max = 1,
     .options = {{"prefix", "PREFIX", "only the keys that begin with it"}},
     .run = run_create,
-};
-
-/* --- list ------------------------------------------------------------------------------------- */
-
-static void add_row(struct table *t, const struct snap *s)
-{
-    time_t seconds = (time_t)(s->time_us / 1000000);
-    char taken[40] = "being created";
-    struct tm tm;
-
-    if (s->state == SNAP_COMPLETE && gmtime_r(&seconds, &tm) != NULL)
-        (void)strftime(taken, sizeof(taken), "%FT%TZ", &tm);
-    table_cell(t, "%.*s", (int)s->name.len, s->name.data);
-    table_cell(t, "%s", taken);
-    table_cell(t, "%" PRIu64, s->n_keys);
-    table_cell(t, "%s", output_size(s->n_bytes).text);
-    table_cell(t, "%.*s", (int)s->prefix.len, s->prefix.data);
-}
-
-static int print_snapshots(const struct catalog *c)
-{
-    static const char *const headings[] = {"NAME", "TAKEN", ">KEYS", ">SIZE", "PREFIX", NULL};
-    struct table t;
-
-    table_init(&t, headings);
-    for (unsigned i = 0; i < c->n; i++)
-        add_row(&t, &c->snaps[i]);
-    return table_print(&t);
-}
-
-static int print_schedule(const struct catalog *c)
-{
-    unsigned n = 0;
-
-    for (enum tier t = TIER_HOURLY; t < N_TIERS; t++)
-        if (c->keep[t] > 0)
-            printf("%s %s=%" PRIu32, n++ == 0 ? "Schedule:" : "", tier_word(t), c->keep[t]);
-    puts(n > 0 ? "" : "There is no schedule.");
-    return 0;
-}
-
-/* With --json, prints the whole catalog. */
-static int show(struct ctl *ctl, int (*print)(const struct catalog *c), struct err *err)
-{
-    struct json j = {.out = &(struct buf){0}};
-    struct catalog c;
-    int rc = cluster_read_catalog(ctl->cluster, NULL, &c, err);
-
-    if (rc < 0)
-        return rc;
-    if (ctl->json)
-        catalog_json(&j, &c, (struct span){0});
-    rc = ctl->json ? output_json(stdout, &j) : print(&c);
-    catalog_fini(&c);
-    return rc;
-}
-
-static int run_list(struct ctl *ctl, struct err *err)
-{
-    int rc = ctl_connect(ctl, err);
-
-    return rc < 0 ? rc : show(ctl, print_snapshots, err);
-}
-
-const struct command snapshot_list_command = {
-    .name = "snapshot list",
-    .summary = "list the snapshots, oldest first",
-    .details = "SIZE is that of the files. 'kvctl status' shows the space that snapshots hold.",
-    .run = run_list,
 };
 
 /* --- delete ----------------------------------------------------------------------------------- */
@@ -268,7 +198,7 @@ static int run_schedule(struct ctl *ctl, struct err *err)
         rc = cluster_change_catalog(ctl->cluster, (struct catalog_change){set_schedule, &wanted},
                                     NULL, err);
     }
-    return rc != 0 ? rc : show(ctl, print_schedule, err);
+    return rc != 0 ? rc : schedule_print(ctl, err);
 }
 
 const struct command snapshot_schedule_command = {

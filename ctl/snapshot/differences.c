@@ -159,6 +159,9 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
     order = p.live == NULL ? 1 : p.saved == NULL ? -1 : span_cmp(buf_span(&p.live->name), p.name);
     live->at += order <= 0;
     saved->at += order >= 0;
+    if ((order <= 0 && cut_row_is_denied(p.live)) || (order >= 0 && cut_row_is_denied(p.saved)))
+        return c->visit(c->ctx, &(struct name_pair){
+                                    DIFF_DENIED, .name = order < 0 ? buf_span(&p.live->name) : p.name});
     if (order > 0)
         return visit_saved(c, p.saved);
     if (order == 0)

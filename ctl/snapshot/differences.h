@@ -10,7 +10,14 @@
 #include "common/cluster/cluster_cut.h"
 #include "ctl/archive/link_table.h"
 
-enum difference { DIFF_NONE, DIFF_MISSING, DIFF_CHANGED, DIFF_EXTRA, N_DIFFERENCES };
+enum difference {
+    DIFF_NONE,
+    DIFF_MISSING,
+    DIFF_CHANGED,
+    DIFF_EXTRA,
+    DIFF_DENIED, /* on either side, the name's file is beyond the token's prefix */
+    N_DIFFERENCES,
+};
 
 /* All is borrowed during the visit. */
 struct name_pair {

@@ -18,6 +18,7 @@ static const struct {
     [DIFF_MISSING] = {"bring back", "created"},
     [DIFF_CHANGED] = {"replace", "replaced"},
     [DIFF_EXTRA] = {"delete", "deleted"},
+    [DIFF_DENIED] = {"skip", "skipped"},
 };
 
 struct restoration {
@@ -43,6 +44,8 @@ static int apply(void *ctx, const struct name_pair *p)
 {
     struct restoration *r = ctx;
 
+    if (p->difference == DIFF_DENIED)
+        return 0;
     r->progress.n_keys += p->difference != DIFF_NONE;
     r->progress.done = r->progress.n_keys;
     progress_update(&r->progress);
@@ -56,7 +59,7 @@ static uint64_t n_changes(const struct restoration *r)
 
 static void print_plan(const struct restoration *r, const char *name)
 {
-    if (n_changes(r) == 0) {
+    if (n_changes(r) + r->counts[DIFF_DENIED] == 0) {
         output_line("Nothing differs from the snapshot %s.", name);
         return;
     }
@@ -64,6 +67,8 @@ static void print_plan(const struct restoration *r, const char *name)
     for (enum difference d = DIFF_MISSING; d < N_DIFFERENCES; d++) {
         struct cursor c = cursor_of(buf_span(&r->examples[d]));
 
+        if (d == DIFF_DENIED && r->counts[d] == 0)
+            continue;
         output_line("  %s %" PRIu64 " key%s", actions[d].verb, r->counts[d],
                     r->counts[d] == 1 ? "" : "s");
         while (cursor_left(&c) > 0) {
@@ -88,7 +93,8 @@ static int report(const struct ctl *ctl, const struct restoration *r, bool appli
     }
     json_begin(&j, '{');
     for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)
-        field_number(&j, actions[d].field, r->counts[d]);
+        if (d != DIFF_DENIED || r->counts[d] > 0)
+            field_number(&j, actions[d].field, r->counts[d]);
     field_flag(&j, "applied", applied);
     json_end(&j, '}');
     return output_json(stdout, &j);
@@ -125,7 +131,13 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
         rc = ctl_confirm(ctl, err);
     if (rc == 0 && !dry_run)
         rc = carry_out(r, err);
-    return rc < 0 ? rc : report(ctl, r, !dry_run);
+    if (rc == 0)
+        rc = report(ctl, r, !dry_run);
+    if (rc == 0 && r->counts[DIFF_DENIED] > 0)
+        return err_set(err, EXIT_ATTENTION,
+                       "keys skipped that are linked to a file beyond the token's prefix: %" PRIu64,
+                       r->counts[DIFF_DENIED]);
+    return rc;
 }
 
 static int run(struct ctl *ctl, struct err *err)

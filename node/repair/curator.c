@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 #include "common/cluster/cluster_catalog.h"
 #include "common/cluster/cluster_cut.h"
 #include "common/proto/tiers.h"
@@ -16,7 +17,8 @@
 
 #define LOOK_US 1000000u     /* at this node's own copy of the catalog */
 #define REFRESH_US 10000000u /* of the catalog, from a quorum */
-#define RETRY_US 60000000u   /* of a scheduled snapshot, for each node of the cluster */
+#define RETRY_US 60000000u   /* of a scheduled snapshot; it doubles, up to ... */
+#define RETRY_MAX_US (16 * (uint64_t)RETRY_US)
 #define SURVEY_US 5000000u   /* at least, between two surveys */
 #define STEP_REST 4u         /* a step is followed by a pause of so many times its duration */
 #define SURVEY_REST 100u     /* likewise for a whole survey */
@@ -42,7 +44,8 @@ struct curator {
 
     struct stepper *scheduler;
     struct waiter *scheduler_waiter;
-    uint64_t retry_us;
+    struct tier_name tried;      /* by this node or another, and not seen complete yet */
+    uint64_t retry_us, pause_us; /* for that one */
 };
 
 static uint64_t now_us(const struct curator *c)
@@ -152,22 +155,64 @@ static int remove_expired(void *ctx, struct catalog *catalog)
     return catalog->n < n ? 0 : -EALREADY;
 }
 
-static void take(struct curator *c, enum tier tier, uint64_t time_us)
+/* Returns 0 only if this node has created it. */
+static int take(struct curator *c, enum tier tier, const char *name)
 {
-    struct tier_name name = tier_name_at(tier, time_us);
-    struct capture_args args = {.snap = {.tier = tier, .name = span_str(name.text)}};
+    struct capture_args args = {.snap = {.tier = tier, .name = span_str(name)}};
     struct err why;
     int err = cluster_capture(c->cluster, &args, c->scheduler_waiter, &why);
 
-    if (err == 0)
-        log_event(LOG_LEVEL_INFO, "snapshot-created", "name=%s keys=%" PRIu64, name.text,
+    if (err == 0) {
+        log_event(LOG_LEVEL_INFO, "snapshot-created", "name=%s keys=%" PRIu64, name,
                   args.snap.n_keys);
-    if (err == 0 || err == -EEXIST || err == -EINTR)
+    } else if (err != -EEXIST && err != -EINTR) {
+        c->n_failed++;
+        log_event(LOG_LEVEL_WARN, "snapshot-failed", "name=%s error=%s", name,
+                  log_quote(why.msg, strlen(why.msg)));
+    }
+    return err;
+}
+
+/* The attempts of other nodes count too, or each node would repeat their failure. */
+static void note_attempt(struct curator *c, struct tier_name name)
+{
+    bool again = strcmp(name.text, c->tried.text) == 0;
+
+    if (again && now_us(c) < c->retry_us)
         return;
-    c->n_failed++;
-    c->retry_us = now_us(c) + RETRY_US;
-    log_event(LOG_LEVEL_WARN, "snapshot-failed", "name=%s error=%s", name.text,
-              log_quote(why.msg, strlen(why.msg)));
+    c->tried = name;
+    c->pause_us = again ? min_u64(2 * c->pause_us, RETRY_MAX_US) : RETRY_US;
+    c->retry_us = now_us(c) + c->pause_us;
+}
+
+static void follow_attempts_locked(struct curator *c, uint64_t time_us)
+{
+    for (enum tier t = TIER_HOURLY; t < N_TIERS; t++) {
+        struct tier_name name = tier_name_at(t, time_us);
+        const struct snap *s = catalog_find(&c->catalog, span_str(name.text));
+
+        if (s != NULL && s->state == SNAP_CREATING) {
+            note_attempt(c, name);
+            return;
+        }
+        if (s != NULL && strcmp(name.text, c->tried.text) == 0)
+            c->tried = (struct tier_name){0};
+    }
+}
+
+static void take_unless_tried(struct curator *c, enum tier tier, uint64_t time_us)
+{
+    struct tier_name name = tier_name_at(tier, time_us);
+    int err;
+
+    if (strcmp(name.text, c->tried.text) == 0 && now_us(c) < c->retry_us)
+        return;
+    err = take(c, tier, name.text);
+    note_attempt(c, name);
+    if (err == 0)
+        c->tried = (struct tier_name){0};
+    else if (err == -ENOSPC)
+        c->retry_us = now_us(c) + RETRY_MAX_US;
 }
 
 /* Runs after each refresh of the catalog. */
@@ -183,12 +228,13 @@ static uint64_t schedule(void *arg)
     pthread_mutex_lock(&c->lock);
     expired = tiers_expired(&c->catalog, time.now_us) != NULL;
     due = tiers_due(&c->catalog, time.now_us);
+    follow_attempts_locked(c, time.now_us);
     pthread_mutex_unlock(&c->lock);
     if (expired)
         (void)cluster_change_catalog(c->cluster, (struct catalog_change){remove_expired, c},
                                      c->scheduler_waiter, NULL);
-    if (due != TIER_MANUAL && now_us(c) >= c->retry_us)
-        take(c, due, time.now_us);
+    if (due != TIER_MANUAL)
+        take_unless_tried(c, due, time.now_us);
     return RETRY_US;
 }
 

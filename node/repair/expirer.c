@@ -5,6 +5,8 @@
  *
  * Both remember how far they have come, since a database walks over deleted rows. They do not touch
  * the store until the next row is due.
+ *
+ * A third looks for rows that a wrong clock has dated: after a start, and while any may be there.
  */
 #include "node/repair/expirer.h"
 
@@ -16,6 +18,8 @@
 #define OVERDUE_PAGE 128u
 #define OVERDUE_NS 700000000
 #define RETRY_US 400000u
+#define DOUBT_REST_US 1000000u
+#define END_NS (INT64_MAX - HORIZON_NS - 1)
 #define HORIZON_NS INT64_C(60000000000) /* how far ahead the next row is sought */
 #define PAUSE_MIN_US 20000u             /* lets keys gather, which then share their syncs */
 #define PAUSE_MAX_US 250000u
@@ -77,7 +81,7 @@ static void sweep_page(struct expirer *e, struct expiry_sweep *s, int64_t until_
     }
 }
 
-/* --- the two ---------------------------------------------------------------------------------- */
+/* --- the three -------------------------------------------------------------------------------- */
 
 static void add_to_batch(struct expirer *e, struct span row)
 {
@@ -127,13 +131,38 @@ static void find_overdue(struct expirer *e, int64_t now_ns)
     e->oldest_ns = oldest_ns;
 }
 
+/* A row stays in doubt until it is gone, since the write may fail, or be another node's. */
+static void find_misdated(struct expirer *e, struct time_reading now)
+{
+    struct expiry_sweep *s = &e->doubtful;
+    int64_t now_ns = (int64_t)now.reached_us * 1000;
+
+    if (expiries_take_doubt(e->replica))
+        s->from_ns = 0;
+    if (!is_sweeping(s) && s->from_ns < now_ns)
+        s->from_ns = now_ns;
+    sweep_page(e, s, END_NS, OWN_PAGE);
+    for (struct cursor c = cursor_of(buf_span(&e->rows)); cursor_left(&c) > 0;) {
+        struct span row = cursor_bytes16(&c);
+        enum expiry_dating dating = expiry_dating(expiry_row_time(row), now);
+
+        if (dating == DATED_WELL)
+            continue;
+        s->from_ns = earlier(s->from_ns, expiry_row_time(row));
+        s->rest_us = mono_us(e) + DOUBT_REST_US;
+        if (dating == DATED_LATE && expiries_confirm(e->replica, row) &&
+            leads(e, expiry_row_key(row)))
+            add_to_batch(e, row);
+    }
+}
+
 static uint64_t pause_us(const struct expirer *e, int64_t now_ns)
 {
     int64_t own_in_ns = e->own.from_ns - now_ns;
 
     if (is_sweeping(&e->own) || is_sweeping(&e->overdue))
         return 0;
-    if (e->batch.keys.len > 0 || own_in_ns < 0)
+    if (e->batch.keys.len > 0 || own_in_ns < 0 || is_sweeping(&e->doubtful))
         return PAUSE_MIN_US;
     return max_u64(PAUSE_MIN_US, min_u64((uint64_t)own_in_ns / 1000, PAUSE_MAX_US));
 }
@@ -152,8 +181,10 @@ uint64_t expirer_step(struct expirer *e, struct time_reading now)
         return PAUSE_MAX_US;
     find_own(e, now_ns);
     /* While this node is behind with its own keys, so are the others: it leaves theirs to them. */
-    if (!is_sweeping(&e->own))
+    if (!is_sweeping(&e->own)) {
         find_overdue(e, now_ns);
+        find_misdated(e, now);
+    }
     if (e->batch.keys.err < 0)
         buf_fini(&e->batch.keys);
     return pause_us(e, now_ns);
@@ -164,6 +195,7 @@ void expirer_fini(struct expirer *e)
     buf_fini(&e->batch.keys);
     buf_fini(&e->own.pos);
     buf_fini(&e->overdue.pos);
+    buf_fini(&e->doubtful.pos);
     buf_fini(&e->rows);
     lineup_fini(&e->lineup);
 }

@@ -24,7 +24,7 @@ struct expirer {
     unsigned self;
 
     struct expire_batch batch;
-    struct expiry_sweep own, overdue;
+    struct expiry_sweep own, overdue, doubtful;
     struct lineup lineup;
     struct buf rows;
     /* For any thread: */

@@ -14,11 +14,11 @@
 #define PASSES 2U
 #define CLOCK_ERROR_US 1000000U
 
-static void on_found(void *arg, struct span key, struct ballot version)
+static void on_found(void *arg, struct span key, const struct record *rec)
 {
     struct redating *r = arg;
 
-    (void)version;
+    (void)rec;
     buf_bytes16(&r->keys, key);
     r->n_found++;
 }

@@ -11,13 +11,13 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/minmax.h"
 
 #define STEP_BYTES (1u << 20)
 /* Assumed size of the store until the first pass has found it out. */
 #define SIZE_GUESS (1ull << 40)
 #define AGAIN_US 10000000u  /* after an error */
-#define NO_ROOM_US 1000000u /* until it looks again whether there is room */
-#define SWEEP_PAUSE_US 100000u /* after some 10 ms of looking for old tombstones */
+#define FIRST_PASS_REST 50u /* times the duration of a step, as far as the period allows */
 
 struct scrub {
     struct scrub_opts opts;
@@ -31,12 +31,8 @@ struct scrub {
     /* Of the pass under way; only the thread uses them. */
     struct buf pos;
     uint64_t begun_us, n_bytes;
-    uint64_t size; /* of the whole store, by the last pass */
+    uint64_t size; /* of the whole store, by the last pass; 0: this is the first */
     bool failing;  /* logged already */
-
-    /* Of the search for old tombstones; likewise. */
-    struct buf swept;
-    uint64_t sweep_us; /* when it goes on */
 };
 
 static uint64_t mono_us(const struct scrub *s)
@@ -112,25 +108,36 @@ static void note_step(struct scrub *s, const struct scrub_result *res)
  * Returns how long to pause after a step that read so much. The store may have grown a lot since
  * the last pass. A pause ends with the period at the latest; a pass that is late keeps its pace.
  */
-static uint64_t pause_us(const struct scrub *s, uint64_t n_bytes)
+static uint64_t pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t size)
 {
-    uint64_t stored = replica_n_bytes(s->opts.replica), size = stored > s->size ? stored : s->size;
     uint64_t period = s->opts.period_us, end = s->begun_us + period, now = mono_us(s);
     uint64_t most = now < end ? end - now : period;
-    double us = (double)period * (double)n_bytes / (double)size;
+    double us = (double)period * (double)n_bytes /
+                (double)max_u64(size, replica_n_bytes(s->opts.replica));
 
     return us < (double)most ? (uint64_t)us : most;
+}
+
+/*
+ * The first pass hurries, since a node may not run for a whole period. But small keys take much
+ * time for their bytes, which clients should have.
+ */
+static uint64_t first_pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t step_us)
+{
+    uint64_t in_time_us = pause_us(s, n_bytes, max_u64(s->n_bytes, STEP_BYTES)) / 2;
+
+    return max_u64(pause_us(s, n_bytes, SIZE_GUESS), min_u64(FIRST_PASS_REST * step_us, in_time_us));
 }
 
 /* Verifies the next part of the store. Returns how long to pause afterwards. */
 static uint64_t scrub_step(struct scrub *s)
 {
     struct scrub_result res = {0};
-    uint64_t now, old = s->opts.old_counter(s->opts.arg);
+    uint64_t old = s->opts.old_counter(s->opts.arg), now = mono_us(s);
     int err;
 
     if (s->pos.len == 0)
-        s->begun_us = mono_us(s);
+        s->begun_us = now;
     err = replica_scrub(s->opts.replica, &s->pos, STEP_BYTES, old, s->opts.on_tombstone,
                         s->opts.arg, &s->stop, &res);
     if (err != 0) {
@@ -141,58 +148,13 @@ static uint64_t scrub_step(struct scrub *s)
     s->n_bytes += res.n_bytes;
     note_step(s, &res);
     if (!res.done)
-        return pause_us(s, res.n_bytes);
+        return s->size > 0 ? pause_us(s, res.n_bytes, s->size)
+                           : first_pause_us(s, res.n_bytes, mono_us(s) - now);
     s->size = s->n_bytes > STEP_BYTES ? s->n_bytes : STEP_BYTES;
     s->n_bytes = 0;
     buf_clear(&s->pos);
     now = mono_us(s);
     return now < s->begun_us + s->opts.period_us ? s->begun_us + s->opts.period_us - now : 0;
-}
-
-static bool is_wanted(struct scrub *s)
-{
-    bool wanted;
-
-    pthread_mutex_lock(&s->lock);
-    wanted = atomic_load(&s->stop) || s->stale;
-    pthread_mutex_unlock(&s->lock);
-    return wanted;
-}
-
-/* Looks for old tombstones in the next part of the store. */
-static void sweep_step(struct scrub *s)
-{
-    const struct scrub_opts *o = &s->opts;
-    uint64_t pause = SWEEP_PAUSE_US;
-
-    if (!o->has_room(o->arg)) {
-        pause = NO_ROOM_US;
-    } else if (replica_sweep(o->replica, &s->swept, o->old_counter(o->arg), o->on_tombstone,
-                             o->arg) < 0) {
-        pause = AGAIN_US; /* the scrub reports it */
-    } else if (s->swept.len == 0) {
-        pause = o->sweep_us;
-    }
-    s->sweep_us = mono_us(s) + pause;
-}
-
-/*
- * Pauses for that long between two steps of the scrub. A pass takes a week, which is too long for
- * tombstones: listings walk over them. So they are looked for meanwhile.
- */
-static void scrub_pause(struct scrub *s, uint64_t us)
-{
-    uint64_t now = mono_us(s), end = now + us;
-
-    while (s->opts.sweep_us > 0 && s->sweep_us < end && now < end && !is_wanted(s)) {
-        if (s->sweep_us > now)
-            scrub_wait(s, s->sweep_us - now);
-        else
-            sweep_step(s);
-        now = mono_us(s);
-    }
-    if (now < end)
-        scrub_wait(s, end - now);
 }
 
 static void *scrub_thread(void *arg)
@@ -203,10 +165,8 @@ static void *scrub_thread(void *arg)
     while (!atomic_load(&s->stop)) {
         if (take_stale(s))
             scrub_index(s);
-        else if (!s->opts.has_room(s->opts.arg))
-            scrub_wait(s, NO_ROOM_US);
         else
-            scrub_pause(s, scrub_step(s));
+            scrub_wait(s, scrub_step(s));
     }
     return NULL;
 }
@@ -219,7 +179,6 @@ int scrub_new(const struct scrub_opts *opts, struct scrub **out)
     if (s == NULL)
         return -ENOMEM;
     s->opts = *opts;
-    s->size = SIZE_GUESS;
     pthread_mutex_init(&s->lock, NULL);
     pthread_cond_init(&s->wake, NULL);
     err = pthread_create(&s->thread, NULL, scrub_thread, s);
@@ -250,7 +209,6 @@ void scrub_free(struct scrub *s)
     pthread_cond_destroy(&s->wake);
     pthread_mutex_destroy(&s->lock);
     buf_fini(&s->pos);
-    buf_fini(&s->swept);
     free(s);
 }
 

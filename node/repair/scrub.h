@@ -1,6 +1,6 @@
 /*
  * scrub.h - the thread that walks over this node's store: once to count the digests, and then again
- * and again, slowly, to verify what nobody reads. Old tombstones are looked for more often.
+ * and again, slowly, to verify what nobody reads.
  */
 #ifndef KVFS_NODE_REPAIR_SCRUB_H
 #define KVFS_NODE_REPAIR_SCRUB_H
@@ -14,12 +14,9 @@ struct scrub_opts {
     struct replica *replica; /* borrowed */
     struct clock *clock;     /* borrowed */
     uint64_t period_us;      /* of one pass */
-    uint64_t sweep_us;       /* how often to look for old tombstones between steps; 0: never */
     void (*on_indexed)(void *arg);
     uint64_t (*old_counter)(void *arg); /* the present one, for replica_scrub() */
     scrub_tombstone_fn *on_tombstone;
-    /* False: no more tombstones can be taken now, so the pass waits. */
-    bool (*has_room)(void *arg);
     void *arg;
 };
 

@@ -13,10 +13,10 @@
  * All steps lie in one stable epoch: at other times a node outside the key's replicas may hold an
  * older value.
  *
- * The scrub also brings old aliases and records with an intent. These only get a READ, which
- * removes what a client that crashed has left of them.
+ * The scrub brings old aliases, vestiges and records with an intent. These only get a READ, which
+ * removes those that no longer count.
  *
- * If anything goes wrong the candidate is discarded; a later scrub or comparison finds it again.
+ * If anything goes wrong the candidate is discarded; a later pass or comparison finds it again.
  */
 #include "node/repair/tombstones.h"
 
@@ -31,7 +31,6 @@
 #define CANDIDATES_LEN_MAX (16u << 20) /* of their keys */
 #define BUCKETS 1024u
 #define PARALLEL 2u
-#define REST_MAX_US 600000000u
 
 struct candidate {
     struct tombstones *all;
@@ -92,12 +91,11 @@ static void candidate_leave(struct candidate *c, bool rests)
 {
     struct tombstones *t = c->all;
     struct work *work = t->part->work;
-    uint64_t age = t->part->opts->tombstone_age_us;
 
     c->op = NULL;
     t->n_active--;
     if (rests && !work->stopped) {
-        c->due_us = repair_now_us(t->part) + (age < REST_MAX_US ? age : REST_MAX_US);
+        c->due_us = repair_now_us(t->part) + tombstones_rest_us(t->part->opts->tombstone_age_us);
         list_remove(&c->link);
         list_insert(&t->resting, &c->link);
     } else {

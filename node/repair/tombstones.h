@@ -1,6 +1,6 @@
 /*
- * tombstones.h - drops old tombstones: each is first seen at all replicas twice, far apart, and
- * then forgotten by each of them (docs/protocol.md, Repair).
+ * tombstones.h - drops, one by one, the old tombstones that reaper.h cannot: each is first seen at
+ * all replicas twice, far apart, and then forgotten by each of them (docs/protocol.md, Repair).
  */
 #ifndef KVFS_NODE_REPAIR_TOMBSTONES_H
 #define KVFS_NODE_REPAIR_TOMBSTONES_H
@@ -8,6 +8,14 @@
 #include "node/repair/repair_impl.h"
 
 struct tombstones;
+
+/* Returns the time between the two looks at a tombstone. */
+static inline uint64_t tombstones_rest_us(uint64_t age_us)
+{
+    const uint64_t most_us = 600000000;
+
+    return age_us < most_us ? age_us : most_us;
+}
 
 int tombstones_new(const struct repair_part *part, struct tombstones **out);
 void tombstones_free(struct tombstones *t); /* NULL is allowed */

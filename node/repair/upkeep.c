@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "node/repair/cleanup.h"
 #include "node/repair/move_watch.h"
+#include "node/repair/reaper.h"
 #include "node/repair/redating.h"
 #include "node/repair/stepper.h"
 
@@ -33,6 +34,7 @@ struct upkeep {
     _Atomic(struct scrub *) scrub;
     _Atomic(struct stepper *) cleaner, marker, mover;
     _Atomic(struct curator *) curator;
+    _Atomic(struct reaper *) reaper;
     _Atomic unsigned n_notes;
 };
 
@@ -116,16 +118,21 @@ static void on_indexed(void *arg)
     post_note(arg, NOTE_INDEXED, span_of(NULL, 0), BALLOT_NONE);
 }
 
-static void on_tombstone(void *arg, struct span key, struct ballot version)
+static bool hand_over(void *arg, struct span key, struct ballot version)
 {
-    post_note(arg, NOTE_TOMBSTONE, key, version);
+    struct upkeep *up = arg;
+    bool has_room = atomic_load(&up->n_notes) < NOTES_FEW && repair_has_room(up->repair);
+
+    if (has_room)
+        post_note(up, NOTE_TOMBSTONE, key, version);
+    return has_room;
 }
 
-static bool has_room(void *arg)
+/* Real tombstones are left to the reaper. */
+static void on_maybe_dead(void *arg, struct span key, const struct record *rec)
 {
-    const struct upkeep *up = arg;
-
-    return atomic_load(&up->n_notes) < NOTES_FEW && repair_has_room(up->repair);
+    if (record_is_live(rec))
+        (void)hand_over(arg, key, rec->version);
 }
 
 static uint64_t old_counter(void *arg)
@@ -350,15 +357,22 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .replica = up->replica,
         .clock = up->opts.clock,
         .period_us = up->opts.scrub_period_us,
-        .sweep_us = up->opts.tombstone_age_us / 4,
         .on_indexed = on_indexed,
         .old_counter = old_counter,
-        .on_tombstone = on_tombstone,
-        .has_room = has_room,
+        .on_tombstone = on_maybe_dead,
         .arg = up,
     };
-
+    struct reaper_opts reaping = {
+        .replica = up->replica,
+        .cluster = cluster,
+        .clock = up->opts.clock,
+        .self = up->opts.self,
+        .age_us = up->opts.tombstone_age_us,
+        .hand_over = hand_over,
+        .arg = up,
+    };
     struct curator *curator = NULL;
+    struct reaper *reaper = NULL;
     struct scrub *scrub;
     int err;
 
@@ -369,6 +383,9 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     if (err == 0)
         err = curator_start(up->replica, cluster, up->opts.clock, up->opts.self, &curator);
     atomic_store(&up->curator, curator);
+    if (err == 0)
+        err = reaper_start(&reaping, &reaper);
+    atomic_store(&up->reaper, reaper);
     return err < 0 ? err : start_steppers(up);
 }
 
@@ -379,6 +396,7 @@ void upkeep_stop(struct upkeep *up)
     if (scrub == NULL)
         return;
     scrub_stop(scrub);
+    reaper_stop(atomic_load(&up->reaper));
     curator_stop(atomic_load(&up->curator));
     stepper_stop(atomic_load(&up->cleaner));
     stepper_stop(atomic_load(&up->marker));
@@ -397,6 +415,7 @@ void upkeep_free(struct upkeep *up)
     if (up == NULL)
         return;
     scrub_free(atomic_load(&up->scrub));
+    reaper_free(atomic_load(&up->reaper));
     curator_free(atomic_load(&up->curator));
     stepper_free(atomic_load(&up->cleaner));
     stepper_free(atomic_load(&up->marker));
@@ -420,6 +439,7 @@ void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_
     int err = up->cleanup.err;
 
     repair_get_progress(up->repair, repair);
+    repair->n_dropped += reaper_n_dropped(atomic_load(&up->reaper));
     if (err < 0)
         (void)snprintf(repair->move_waits_for, sizeof(repair->move_waits_for),
                        "cannot erase moved keys: %s", strerror(-err));

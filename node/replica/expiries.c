@@ -1,6 +1,7 @@
 /* expiries.c - reads the store's index, and tells its reader of rows that are added behind it. */
 #include "node/replica/expiries.h"
 
+#include "common/client/keys/expire.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/store/expiry_row.h"
@@ -38,9 +39,16 @@ void expiries_note(struct replica *r, const struct record *rec)
 {
     int64_t earliest = atomic_load(&r->earliest_expiry_ns);
 
+    if (expiry_is_marked(rec->expires_ns))
+        atomic_store(&r->has_doubtful_expiry, true);
     while (rec->expires_ns != 0 && (earliest == 0 || rec->expires_ns < earliest) &&
            !atomic_compare_exchange_weak(&r->earliest_expiry_ns, &earliest, rec->expires_ns))
         continue;
+}
+
+bool expiries_take_doubt(struct replica *r)
+{
+    return atomic_exchange(&r->has_doubtful_expiry, false);
 }
 
 int64_t expiries_take_earliest(struct replica *r)

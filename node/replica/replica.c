@@ -326,6 +326,11 @@ int replica_fail_load(struct replica_request *rq, int err)
     return request_fail(rq, err, "this node's store cannot read the key: %s", strerror(-err));
 }
 
+bool replica_is_busy(const struct replica *r)
+{
+    return load_is_busy(&r->load, r->opts.clock);
+}
+
 bool replica_is_certain(const struct replica *r)
 {
     return atomic_load(&r->n_doubts) == atomic_load(&r->n_settled);
@@ -519,7 +524,7 @@ static int hello(struct replica_request *rq, struct reply *out)
      */
     a.floor = promises_floor(r->promises);
     a.wall_us = r->opts.clock->wall_us(r->opts.clock);
-    a.busy = load_is_busy(&r->load, r->opts.clock);
+    a.busy = replica_is_busy(r);
     a.phase_done = replica_reported(r, m->epoch, &a.progress) && replica_votes(r);
     a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;
     if (!replica_votes(r)) {
@@ -565,6 +570,8 @@ int replica_perform(struct replica_request *rq, struct reply *out)
         return replica_resume(rq, out);
     case MSG_VIEW:
         return replica_view(rq, out);
+    case MSG_REAP:
+        return replica_reap(rq, out);
     }
     return request_fail(rq, -EINVAL, "unknown kind of request");
 }

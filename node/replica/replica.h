@@ -267,7 +267,7 @@ struct scrub_result {
     uint64_t n_keys, n_bytes, n_damaged;
     bool done;
 };
-typedef void scrub_tombstone_fn(void *arg, struct span key, struct ballot version);
+typedef void scrub_tombstone_fn(void *arg, struct span key, const struct record *rec);
 int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t old_counter,
                   scrub_tombstone_fn *on_tombstone, void *arg, const _Atomic bool *stop,
                   struct scrub_result *out);
@@ -396,6 +396,7 @@ bool replica_streams(const struct replica_request *rq);
  * are few. Known after the head, or after replica_ask() has returned false, respectively.
  */
 uint64_t replica_memory_needed(const struct replica_request *rq);
+bool replica_is_busy(const struct replica *r); /* with clients; background work should give way */
 void replica_refuse_busy(struct replica_request *rq); /* that memory is lacking: answers 503 */
 void replica_abort(struct replica_request *rq);
 

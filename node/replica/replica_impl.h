@@ -14,6 +14,7 @@
 #include "node/replica/damage.h"
 #include "node/replica/era.h"
 #include "node/replica/format.h"
+#include "node/replica/headroom.h"
 #include "node/replica/incarnations.h"
 #include "node/replica/leases.h"
 #include "node/replica/load.h"
@@ -48,11 +49,13 @@ struct replica {
     _Atomic uint64_t ballot_lead_us;      /* see guard.c */
     struct era_state era;
     struct load load;
+    struct headroom headroom;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;
     struct dead_ranges *dead;
     struct cuts *cuts;
     _Atomic int64_t earliest_expiry_ns; /* see expiries_take_earliest(); 0: none */
+    _Atomic bool has_doubtful_expiry;   /* see expiries_take_doubt() */
     /*
      * digests: exact while `indexed`. fresh: being counted by a
      * replica_index() that is running, else NULL. Writes update both under the key's slot;
@@ -130,6 +133,8 @@ int request_fail(struct replica_request *rq, int err, const char *fmt, ...)
 int request_check_late(struct replica_request *rq);
 /* Under the key's lock: fails a request whose epoch or time ended while it arrived or waited. */
 int request_check_current(struct replica_request *rq);
+/* Fails a request that may not drop this tombstone, whatever the store has. */
+int request_check_drop(struct replica_request *rq, struct span key, struct ballot version);
 /*
  * Call before handling len bytes of blocks, and before changing anything. 0, or -EINPROGRESS, which
  * is not recorded: return it, and replica_end() performs the request again.
@@ -179,6 +184,8 @@ struct present;
  */
 int replica_attach(struct replica *r, struct span key, struct present *p, uint64_t offset,
                    uint64_t length, struct answer *a, struct reply *out);
+
+int replica_reap(struct replica_request *rq, struct reply *out); /* reap.c */
 
 /* replica_blocks.c */
 int replica_blocks_open(struct replica *r); /* 0 or -ENOMEM; to be closed in either case */

@@ -330,7 +330,7 @@ static int sweep(struct replica *r, struct buf *pos, record_filter *filter, uint
         struct span key = s->ops->iter_key(it);
 
         if (record_decode(s->ops->iter_record(it), key, &rec) == 0 && filter(r, key, &rec, time_us))
-            found(arg, key, rec.version);
+            found(arg, key, &rec);
         buf_clear(pos);
         buf_add_span(pos, key);
         err = pos->err;
@@ -376,7 +376,7 @@ int replica_scrub(struct replica *r, struct buf *pos, uint64_t bytes, uint64_t o
 
         err = scan_is_left_over(r, key) ? -EREMCHG : record_decode(record, key, &rec);
         if (err == 0 && may_be_dead(key, &rec) && is_old_and_ours(r, key, &rec, old_counter))
-            on_tombstone(arg, key, rec.version);
+            on_tombstone(arg, key, &rec);
         is_tree = err == 0 && record_is_tree(&rec);
         if (err == -EBADMSG || (err == 0 && rec.size > 0))
             err = scrub_present(r, key, stop, &res);

@@ -99,7 +99,7 @@ static int check_accept(struct replica_request *rq)
 
     if ((rec->flags & RECORD_TOMBSTONE) && (rec->size > 0 || (rq->m.flags & MSG_SAME_VALUE)))
         return request_fail(rq, -EINVAL, "a tombstone has no value");
-    return check_ballot(rq, rec->version);
+    return check_ballot(rq, rec->version) < 0 ? rq->err : headroom_check(rq);
 }
 
 /* True for what a recovering node may answer: HELLO, and the messages of its own recovery. */
@@ -139,14 +139,14 @@ uint64_t replica_foreign_use_us(const struct replica *r)
     return atomic_load(&r->foreign_use_us);
 }
 
-static int check_drop(struct replica_request *rq)
+int request_check_drop(struct replica_request *rq, struct span key, struct ballot version)
 {
     /* Until then, a former or future replica may hold the deleted value. */
     if (rq->layout->phase != LAYOUT_STABLE)
         return request_fail(rq, -EINVAL, "tombstones stay until the ring change is complete");
-    if (parents_protect(layout_parents(rq->layout, replica_format(rq->r)), rq->m.key))
+    if (parents_protect(layout_parents(rq->layout, replica_format(rq->r)), key))
         return request_fail(rq, -EINVAL, "the tombstone of a directory stays for good");
-    return 0;
+    return check_ballot(rq, version);
 }
 
 /* Checks everything that can be told from the head alone. */
@@ -163,7 +163,8 @@ static int check_head(struct replica_request *rq)
     /* A peek asks every node what is below the key, even one that is no replica of it. */
     if (of_key && !(m->flags & MSG_PEEK) && check_owner(rq) < 0)
         return rq->err;
-    if (m->kind == MSG_DROP && !(m->flags & MSG_RESTORE) && check_drop(rq) < 0)
+    if (m->kind == MSG_DROP && !(m->flags & MSG_RESTORE) &&
+        request_check_drop(rq, m->key, m->ballot) < 0)
         return rq->err;
     if (replica_superseded(rq->r) && m->kind != MSG_HELLO)
         return request_fail(rq, -EAGAIN, "superseded: there is a newer store of this node");

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/proto/keypath.h"
+#include "common/proto/links.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 
@@ -117,6 +118,8 @@ static void entry_here(struct replica *r, struct store_iter *it, bool record_onl
 
     if (err == -EBADMSG)
         present_damaged(r, key, BALLOT_NONE);
+    if (err == 0 && record_only && record_reach(&rec) != SIZE_MAX)
+        rec = record_as_stand_in(&rec); /* so that a READ decides who may see it */
     if (err < 0 || (damage_has(r->damage, key) && !(record_only && record_is_live(&rec))))
         entry_of_damage(out, key);
     else

@@ -165,6 +165,7 @@ static enum answer_kind fitting(enum message_kind kind)
         return ANS_ACCEPTED;
     case MSG_FETCH:
     case MSG_HOLD:
+    case MSG_REAP:
         return ANS_BLOCKS;
     case MSG_PAUSE:
     case MSG_RESUME:

@@ -6,13 +6,20 @@ ends. Without root or ip(8), Machines() raises NoMachines. Loopback() then stand
 and cannot be cut off.
 """
 import ctypes
+import fcntl
 import os
+import pathlib
 import shutil
+import struct
 import subprocess
+import sys
 import threading
 
 CLONE_NEWNS, CLONE_NEWNET = 0x00020000, 0x40000000
 MS_REC, MS_PRIVATE = 0x4000, 1 << 18
+TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
+TAP_FLAGS = 0x0002 | 0x1000 | 0x4000  # IFF_TAP, IFF_NO_PI, IFF_VNET_HDR
+TAP_OFFLOADS = 0x01 | 0x02  # TUN_F_CSUM, TUN_F_TSO4: large frames keep the wire cheap
 NET = "10.77.0."
 HUB_ADDRESS = NET + "1"
 NOBODY = "02:00:00:00:00:01"  # a hardware address that no machine has
@@ -80,6 +87,18 @@ class Machine:
         """Words to put before a command so that it runs on this machine, and is killed when this program ends."""
         return ["nsenter", f"--net={self.net}", "setpriv", "--pdeathsig", "KILL"]
 
+    def open_tap(self, name):
+        """Returns the descriptor of a new TAP device of this machine."""
+        with open("/proc/thread-self/ns/net", "rb") as home:
+            enter_net(self.net)
+            try:
+                fd = os.open("/dev/net/tun", os.O_RDWR)
+            finally:
+                enter_net(f"/proc/self/fd/{home.fileno()}")
+        fcntl.ioctl(fd, TUNSETIFF, struct.pack("16sH22x", name.encode(), TAP_FLAGS))
+        fcntl.ioctl(fd, TUNSETOFFLOAD, TAP_OFFLOADS)
+        return fd
+
     def ip(self, *lines):
         """Runs commands of ip(8), all in one batch."""
         r = subprocess.run(["nsenter", f"--net={self.net}", "ip", "-batch", "-"], input="\n".join(lines) + "\n",
@@ -89,11 +108,14 @@ class Machine:
 
 
 class Machines:
-    """One machine for each name. The calling thread moves to the hub, which reaches all of them."""
+    """One machine for each name. The calling thread moves to the hub, which reaches all of them.
+
+    distances: by name, the seconds that a machine's packets take in each direction."""
 
     apart = True
 
-    def __init__(self, names):
+    def __init__(self, names, distances):
+        self.distances, self.wires = distances, []
         missing = [tool for tool in ("ip", "nsenter", "setpriv") if shutil.which(tool) is None]
         if missing:
             raise NoMachines(f"not installed: {', '.join(missing)}")
@@ -113,9 +135,21 @@ class Machines:
         self.hub.ip("link add br0 type bridge", f"addr add {HUB_ADDRESS}/24 dev br0", "link set br0 up",
                     "link set lo up")
         for i, m in enumerate(self.all.values()):
-            self.hub.ip(f"link add p{i} type veth peer name eth0 netns {m.net}", f"link set p{i} master br0 up")
             m.port = f"p{i}"
+            if m.name in self.distances:
+                self._lay_wire(m)
+            else:
+                self.hub.ip(f"link add {m.port} type veth peer name eth0 netns {m.net}")
+            self.hub.ip(f"link set {m.port} master br0 up")
             m.ip("link set lo up", f"addr add {m.address}/24 dev eth0", "link set eth0 up")
+
+    def _lay_wire(self, m):
+        ends = [self.hub.open_tap(m.port), m.open_tap("eth0")]
+        program = pathlib.Path(__file__).with_name("long_wire.py")
+        self.wires.append(subprocess.Popen(
+            [*self.hub.prefix(), sys.executable, program, str(self.distances[m.name]), *map(str, ends)], pass_fds=ends))
+        for fd in ends:
+            os.close(fd)
 
     def unplug(self, name):
         self.hub.ip(f"link set {self.all[name].port} down")
@@ -150,10 +184,10 @@ class Loopback:
         return self.Here()
 
 
-def machines(names):
+def machines(names, distances=None):
     """Returns (Machines, None), or (Loopback, why there are no machines)."""
     try:
-        return Machines(names), None
+        return Machines(names, distances or {}), None
     except NoMachines as e:
         return Loopback(), str(e)
 

@@ -127,12 +127,13 @@ class Signer:
 class Client:
     """Paths are "bucket/key", unescaped. Keyword arguments are the query, with _ for -."""
 
-    def __init__(self, port, access_key, secret, tls=None):
+    def __init__(self, port, access_key, secret, tls=None, host="127.0.0.1", timeout_s=60):
+        self.host, self.timeout_s = host, timeout_s
         self.port, self.access_key, self.secret, self.tls = port, access_key, secret, tls
         self.age_s = 0  # by which its clock is behind
 
     def send(self, method, target, body=None, headers=None):
-        with contextlib.closing(connect(self.port, 60)) as conn:
+        with contextlib.closing(connect(self.port, self.timeout_s, self.host)) as conn:
             if self.tls:
                 conn.sock = self.tls.wrap_socket(conn.sock, server_hostname="localhost")
             return request(None, method, target, body, headers, conn=conn)
@@ -143,7 +144,7 @@ class Client:
         query = {name.replace("_", "-"): value for name, value in query.items()}
         headers = {"x-amz-date": signer.time, "x-amz-content-sha256": payload_hash,
                    **{name.lower(): value for name, value in (headers or {}).items()}}
-        signed = {**headers, "host": f"127.0.0.1:{self.port}"}
+        signed = {**headers, "host": f"{self.host}:{self.port}"}
         signature = signer.request(method, path, query, signed, headers["x-amz-content-sha256"])
         headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={self.access_key}/{signer.scope}, "
                                     f"SignedHeaders={';'.join(sorted(signed))}, Signature={signature}")
@@ -179,7 +180,7 @@ class Client:
         signer, path = Signer(self.secret, self.age_s), quote("/" + path)
         query = {"X-Amz-Algorithm": "AWS4-HMAC-SHA256", "X-Amz-Credential": f"{self.access_key}/{signer.scope}",
                  "X-Amz-Date": signer.time, "X-Amz-Expires": expires_s, "X-Amz-SignedHeaders": "host"}
-        signature = signer.request(method, path, query, {"host": f"127.0.0.1:{self.port}"}, "UNSIGNED-PAYLOAD")
+        signature = signer.request(method, path, query, {"host": f"{self.host}:{self.port}"}, "UNSIGNED-PAYLOAD")
         return f"{path}?{encode_query(query)}&X-Amz-Signature={signature}"
 
     def keys(self, bucket, **query):

@@ -103,12 +103,12 @@ static void on_damage_timer(struct timer *t)
     forget_damaged(n);
 }
 
-static void on_tombstone(void *arg, struct span key, struct ballot version)
+static void on_tombstone(void *arg, struct span key, const struct record *rec)
 {
     struct sim_node *n = arg;
 
-    if (!sim_lies_tombstone(n, key, version) && repair_has_room(n->repair))
-        repair_tombstone(n->repair, key, version);
+    if (!sim_lies_tombstone(n, key, rec->version) && repair_has_room(n->repair))
+        repair_tombstone(n->repair, key, rec->version);
 }
 
 static void on_scrub(struct timer *t)

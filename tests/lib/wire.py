@@ -71,6 +71,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "PAUSE": struct.pack("<Q", 1),
         "RESUME": struct.pack("<QQ", 2, 0),
         "VIEW": struct.pack("<QHI", 2, 0, 100),
+        "REAP": sized(sized(b"team/gone", "H") + ballot),
     }[kind]
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
     head += sized(key, "H") + fields + bytes(8 * (flag == "ROSTER"))

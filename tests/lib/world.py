@@ -7,6 +7,7 @@ from elastic import address, numbers
 from kvtest import KVNODE, START_LIMIT_S, Cluster, Mount, request, wait_until
 
 MOUNT_TIMEOUTS = (5, 0.4, 1.5)  # seconds: with the short ones more calls end without a known outcome
+S3_OFFSET = 50  # from a process's own port
 N_SPARES = 2  # machines for nodes that are added
 GATE = 0  # the gateway's number among the processes of the cluster
 # Short enough to scrub, drop tombstones and collect blocks during a run; tombstones still outlive any message under way.
@@ -63,12 +64,17 @@ class World(Cluster):
     def name(self, i):
         return "gate" if i == GATE else f"node-{i}"
 
+    def s3_port(self, i):
+        return self.port(i) + S3_OFFSET
+
     def command(self, i, extra=()):
+        s3 = ["--s3", f"{self.host(i)}:{self.s3_port(i)}"]
         prefix = self.machines[self.machine_of(i)].prefix() + self.clocks.prefix(self.name(i))
         if i != GATE:
             join = [] if i in numbers(self.config["nodes"]) else ["--join", address(self, i)]
-            return prefix + super().command(i, [*extra, *join])
-        return [*prefix, KVNODE, "--config", str(self.config_path), "--gateway", f"{self.host(GATE)}:{self.port(GATE)}"]
+            return prefix + super().command(i, [*extra, *join, *s3])
+        return [*prefix, KVNODE, "--config", str(self.config_path), "--gateway", f"{self.host(GATE)}:{self.port(GATE)}",
+                *s3]
 
     def wait_alive(self):
         nodes = {f"node-{k}" for k in self.procs if k != GATE and k not in self.frozen}

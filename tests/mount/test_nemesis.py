@@ -1,4 +1,4 @@
-"""test_nemesis.py - the fault run: clients work over HTTP and through mounts while nodes, mounts, networks, clocks and data
+"""test_nemesis.py - the fault run: clients work over HTTP, S3 and through mounts while nodes, mounts, networks, clocks and data
 fail. What the clients saw must be linearizable, and in the end all replicas must agree.
 
     NEMESIS_SECONDS=3600   how long (default: 12)
@@ -7,6 +7,7 @@ fail. What the clients saw must be linearizable, and in the end all replicas mus
                            revert; and beside one of those: change abort (of the ring)
     NEMESIS_NODES=5        how many nodes at first (default: 3 to 5, at random)
     NEMESIS_CLIENTS=3      how many client machines
+    NEMESIS_DISTANCE_MS=0  how far one node is from all other machines, in each direction (default: 15)
 
 Each node and each client machine has a network of its own, where that is possible. The files of a failed run are kept.
 """
@@ -29,6 +30,7 @@ sys.path.insert(0, str(LIB))
 import bank
 import linked_files
 import moving_files
+from bystanders import Expirer, Uploader
 from clients import tokens_of
 from clocks import ERA_US, LEAD_MAX_S
 from kvtest import Claims, eq, soon, wait_until
@@ -43,6 +45,7 @@ from world import GATE, REPAIRS, World
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
 SEED = int(os.environ.get("NEMESIS_SEED", random.randrange(1 << 30)))
 N_CLIENTS = int(os.environ.get("NEMESIS_CLIENTS", "3"))
+DISTANCE_S = float(os.environ.get("NEMESIS_DISTANCE_MS", "15")) / 1000
 JUDGE_LIMIT_S = 300 + SECONDS
 CALLS_LIMIT_S = 60
 SAME_LIMIT_S = 30
@@ -183,6 +186,7 @@ class Run:
         eq(self.world.http("PUT", f"/kv/{BANK}", (self.world.dir / "bank").read_bytes()).status, 201)
         self.clients.start()
         self.photographer = Photographer(self.world, self.clients.tellers)
+        self.expirer, self.uploader = Expirer(self.world, SEED), Uploader(self.world, SEED)
         end = time.monotonic() + SECONDS
         try:
             while time.monotonic() < end and not self.judge.bad and not self.clients.errors:
@@ -190,8 +194,11 @@ class Run:
             self.nemesis.operator.poll(wait=True)
             wait_until(lambda: self.photographer.kept and self.clients.tellers.committed(), 4 * CALLS_LIMIT_S,
                        "a snapshot is taken, and a transfer committed")
+            wait_until(lambda: self.expirer.kept and self.expirer.expiring and self.uploader.objects, CALLS_LIMIT_S,
+                       "keys get an expiry, and an object is uploaded")
         finally:
-            self.photographer.stopping.set()
+            for client in self.photographer, self.expirer, self.uploader:
+                client.stopping.set()
             self.clients.stop()
             self.counts, self.later, self.successes = (
                 self.clients.summary[x] for x in ("counts", "later", "successes"))
@@ -295,8 +302,6 @@ def check_dates_return(world):
         etag = world.http("PUT", "/kv/beside-date", b"", node=GATE).headers["ETag"]
         return etag and abs(int(etag[1:17], 16) % ERA_US / 1e6 - time.time()) < LEAD_MAX_S
 
-    for name in world.clocks.off:
-        world.clocks.set(name, 0)
     wait_until(is_current, DATES_LIMIT_S, "a version has the present time")
 
 
@@ -317,7 +322,7 @@ def served_with_one_away(run):
 with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     rng = random.Random(SEED)
     n = int(os.environ.get("NEMESIS_NODES", rng.choice((3, 3, 4, 5))))
-    net, why_not = machines(World.machine_names(n, N_CLIENTS))
+    net, why_not = machines(World.machine_names(n, N_CLIENTS), {f"node-{n}": DISTANCE_S} if DISTANCE_S else {})
     if not net.apart:
         t.take_turns()
     kinds = wanted_faults(net.apart)
@@ -394,9 +399,16 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     with t.claim("a listing contains exactly the keys that exist"):
         names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
+    for name in world.clocks.off:
+        world.clocks.set(name, 0)
     if run.nemesis.counts["clock"]:
         with t.claim("once the clocks are right again, writes are dated in the present"):
             check_dates_return(world)
+    with t.claim("keys expire, but none early, and none that had lost its expiry"):
+        run.expirer.check()
+    with t.claim("each S3 upload is whole with its ETag, or absent if it did not succeed"):
+        run.uploader.check()
+    print(f"# keys with a ttl: {dict(run.expirer.counts)}; uploads: {dict(run.uploader.counts)}", flush=True)
     with t.claim("all processes end with exit code 0"):
         eq([m.stop() for m in world.mounts], [0] * len(world.mounts), "mounts")
         eq(world.stop(), [0] * (len(world.nodes()) + 1), "nodes and the gateway")

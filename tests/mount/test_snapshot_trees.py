@@ -143,6 +143,16 @@ def undoing(t, c, live, saved):
             mistake()
             kvctl(c, "snapshot", "restore", "three", "--prefix=project/")
             soon(lambda: describe(project), want, 10)
+            assert b"Nothing differs" in kvctl(c, "snapshot", "restore", "three", "--prefix=project/").stdout
+    with t.claim("restore leaves the names beyond its prefix as they are, although they were linked to its files"):
+        for name in "tiny", "z-link":
+            (project / name).write_bytes(b"newer")
+        run("cp", "-al", project, live / "aside")
+        kvctl(c, "snapshot", "restore", "three", "--prefix=project/")
+        assert b"Nothing differs" in kvctl(c, "snapshot", "restore", "three", "--prefix=project/").stdout
+        eq([(live / "aside" / name).read_bytes() for name in ("tiny", "small", "z-link")], [b"newer"] * 3)
+        shutil.rmtree(live / "aside")
+        soon(lambda: describe(project), want, 10)
     for options in [], ["--snapshot=three"]:
         with t.claim(f"so does the archive of {' '.join(['backup', *options])}, also with tar"):
             archive = c.dir / "project.tar"

@@ -113,6 +113,8 @@ MESSAGES = [
     ("DIGEST", b"", {}, ADMINS),
     ("KEYS", b"", {}, ADMINS),
     ("DROP", b"team/gone", {}, ADMINS),
+    ("REAP", b"", {}, ADMINS),
+    ("REAP", b"", {"flag": "DROPS"}, ADMINS),
 ]
 
 

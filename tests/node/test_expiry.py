@@ -147,6 +147,21 @@ with Claims() as t:
             await_expiry("down/")
             c.start(3)
 
+        for off in DAY, -DAY:
+            with t.claim(f"of two clocks that are {off} s apart neither is believed, until the third is back"):
+                c.stop()
+                c.clocks.set("node-1", off)
+                c.start(1, 2)
+                began = time.time()
+                for n in 1, 2:
+                    put(f"doubt/{n}", 2, node=n)
+                    put(f"doubt-hour/{n}", 3600, node=n)
+                c.start(3)
+                await_expiry("doubt/", began + 2)
+                for n in 1, 2:
+                    soon(lambda: began + 3600 <= seconds(expires(f"doubt-hour/{n}")) < time.time() + 3720, True)
+        c.clocks.set("node-1", 0)
+
         with t.claim("keys expire after all nodes were killed"):
             check_restart()
 

@@ -17,6 +17,7 @@ from kvredis import RedisCluster
 from kvtest import Claims, Cluster, eq, soon, wait_until
 
 BASE_PORT = 29500
+MIB = 1 << 20
 MIXED = {"hash": "fnv1a-mix"}
 
 
@@ -180,6 +181,22 @@ def check_one_to_three(c, store):
         check_placement(c, values)
 
 
+def check_shared_data(c, second):
+    def planned():
+        plan = run(c, "node", "add", second, "--replication-factor=2", "--dry-run")["plan"]
+        return plan["keys"], plan["bytes"]
+
+    with t.claim("a plan counts the keys and blocks of snapshots, and shared blocks once"):
+        eq(c.http("PUT", "/kv/a", os.urandom(9 * MIB)).status, 201)
+        eq(c.http("POST", "/kv/b?copy_from=a", b"").status, 201)
+        eq(planned(), (2, 9 * MIB))
+        run(c, "snapshot", "create", "one")
+        eq(c.http("POST", "/kv/a?append", b"more").status, 200)
+        eq(planned(), (4, 10 * MIB + 4))  # the last MiB is shared only in part
+        eq([c.http("DELETE", f"/kv/{key}").status for key in "ab"], [204] * 2)
+        eq(planned(), (2, 9 * MIB))
+
+
 with Claims() as t:
     with Cluster(base_port=BASE_PORT, config=MIXED, args=["--block-lease", "2"]) as cluster:
         stored, (operand,) = fill(cluster), join(cluster, 4)
@@ -189,6 +206,8 @@ with Claims() as t:
     single = {"n": 1, "rf": 1, "config": MIXED, "args": ["--format", "1"]}
     with Cluster(base_port=BASE_PORT + 20, store="memory", **single) as cluster:
         check_one_to_three(cluster, "memory")
+    with Cluster(n=1, rf=1, base_port=BASE_PORT + 20, store="memory") as cluster:
+        check_shared_data(cluster, *join(cluster, 2))
     with Cluster(n=1, rf=1, base_port=BASE_PORT + 30) as cluster:
         with t.claim("the only node moves after it has lost its address"):
             stored = fill(cluster)

@@ -242,11 +242,33 @@ def tokens(t, c):
            [200, 200, 403, 403])
         eq([(s["name"], "keys" in s) for s in c.call("team", "GET", "/snapshots").json()["snapshots"]],
            [("all", False)])
+        team = "--token-file", c.file("team")
+        eq(run(c, *team, "snapshot", "list"), c.call("team", "GET", "/snapshots").json())
+        eq(run(c, *team, "snapshot", "schedule"), c.call("team", "GET", "/snapshots").json())
+        _, (name, _, *figures) = map(bytes.split, kvctl(c, *team, "snapshot", "list").stdout.splitlines())
+        eq((name, figures), (b"all", [b"-", b"-"]))
         for command in (["create", "x"], ["delete", "all"], ["schedule", "daily=1"]):
             kvctl(c, "--token-file", c.file("team"), "snapshot", *command, code=4)
         store(c, {"a/f": b"mistake"})
         kvctl(c, "--token-file", c.file("team"), "snapshot", "restore", "all", "--prefix=a/")
         eq(c.call("team", "GET", "/kv/a/f").body, b"ours")
+    with t.claim("a name whose file is beyond the prefix is as closed in a snapshot, and commands skip and name it"):
+        eq(c.send("admin", "ACCEPT", b"b/home", value=b"theirs", links=wire.home(7, [1])).status, 200)
+        eq(c.send("admin", "ACCEPT", b"a/link", links=wire.alias(7, b"b/home")).status, 200)
+        run(c, "snapshot", "create", "linked")
+        for query in "", "snapshot=linked":
+            eq([c.call(who, "GET", f"/kv/a/link?{query}").status for who in ("team", "admin")], [403, 200])
+            eq([[entry["size"] for entry in c.call(who, "GET", f"/kv?prefix=a/l&{query}").json()["keys"]]
+                for who in ("team", "admin")], [[0], [6]])
+        for options in [], ["--snapshot=linked"]:
+            done = kvctl(c, *team, "backup", "-", "--prefix=a/", *options, code=5)
+            eq((files_of(done.stdout), b"'a/link'" in done.stderr), ({"a/f": b"ours"}, True))
+        for _ in "linked", "deleted":
+            store(c, {"a/f": b"mistake"})
+            assert b"a/link" in kvctl(c, *team, "snapshot", "restore", "linked", "--prefix=a/", code=5).stdout
+            eq(c.call("team", "GET", "/kv/a/f").body, b"ours")
+            c.call("admin", "DELETE", "/kv/a/link")
+        eq(c.call("team", "GET", "/kv/a/link").status, 404)
 
 
 def disputed_homes(t, c):

@@ -113,6 +113,14 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
         (units / service.name).write_text(service.read_text())
         run("env", f"SYSTEMD_UNIT_PATH={units}:{next(stage.rglob('kvnode.target')).parent}:",
             "systemd-analyze", "verify", units / service.name)
+    with t.claim("so do mounts with unusual names or sources, but not one that the nodes themselves wait for"):
+        units = stage / "more-units"
+        (stage / "fstab").write_bytes(b"/c.json /mnt/\xc3\xa4\\134 fuse.kvfs nofail 0 0\n"
+                                      b"kvfs#/c.json /mnt/old fuse _netdev 0 0\n"
+                                      b"sshfs#host: /mnt/other fuse _netdev 0 0\n"
+                                      b"/c.json /mnt/early fuse.kvfs defaults 0 0\n")
+        run("env", "LC_ALL=C", f"SYSTEMD_FSTAB={stage}/fstab", next(stage.rglob("kvfs-generator")), units)
+        eq(sorted(path.name for path in units.glob("mnt-*")), ["mnt-\\xc3\\xa4\\x5c.mount.d", "mnt-old.mount.d"])
     with t.claim("needrestart is told to leave nodes alone"):
         verdicts = 'do $ARGV[0]; for $unit (@ARGV[1, 2]) { $unit =~ $_ and print "$unit=$nrconf{override_rc}{$_}"' \
                    " for keys %{$nrconf{override_rc}} }"

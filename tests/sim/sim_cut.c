@@ -411,11 +411,41 @@ static void nodes_resume_by_themselves(void **state)
     assert_in_range(run.chronicle.longest_us, CUT_PAUSE_MS * 800, CUT_PAUSE_MS * 1200);
 }
 
+static enum sim_fate hold_first_node(struct sim_tap *tap, const struct sim_client *from,
+                                     unsigned node, const struct message *m, bool is_answer)
+{
+    (void)tap, (void)from;
+    return node == 0 && m->kind == MSG_PAUSE && is_answer ? SIM_HOLD : SIM_DELIVER;
+}
+
+static void a_distant_node_is_a_spare_for_one_that_dies(void **state)
+{
+    struct sim_tap tap = {.route = hold_first_node};
+    struct image im = {0};
+    struct run run;
+    struct cut *cut;
+    struct op *op;
+
+    (void)state;
+    planted = HONEST;
+    run_init(&run, 1, NO_TROUBLE);
+    run.sim->tap = &tap;
+    op = cut_open(run.client->client, (struct span){0}, &cut, on_done, &run);
+    sim_run(run.sim, 100000);
+    sim_client_release(run.client, 0, SIM_DELIVER);
+    assert_int_equal(run.done ? run.err : await(&run, op), 0);
+    sim_node_kill(&run.sim->nodes[1]);
+    assert_int_equal(read_cut(&run, cut, &im), 0);
+    cut_free(cut);
+    run_end(&run);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(cuts_neither_fail_nor_hold_up_writes),
         cmocka_unit_test(nodes_resume_by_themselves),
+        cmocka_unit_test(a_distant_node_is_a_spare_for_one_that_dies),
         cmocka_unit_test(a_cut_keeps_its_values_while_it_is_open),
         cmocka_unit_test(each_cut_is_one_instant_amid_faults),
         cmocka_unit_test(each_cut_is_one_instant_amid_changes_of_the_ring),

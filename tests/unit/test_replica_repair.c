@@ -520,6 +520,46 @@ static void a_dropped_tombstone_is_gone_and_nothing_old_comes_in_its_place(void 
     got_fini(&g);
 }
 
+/* Asks about version 1000 of each key, which is one letter. Returns the states as digits. */
+static const char *reap(struct rig *f, const char *keys, uint32_t flags, struct got *g)
+{
+    static char states[8];
+    struct message m = rig_message(f, MSG_REAP, "");
+    struct buf list = {0};
+
+    for (const char *key = keys; *key != '\0'; key++)
+        tombstone_list_add(&list, span_of(key, 1), rig_ballot(1000));
+    m.flags = flags;
+    m.tombstones = buf_span(&list);
+    rig_send(f, &m, (struct span){0}, g);
+    buf_fini(&list);
+    memset(states, 0, sizeof(states));
+    for (size_t i = 0; i < g->a.states.len; i++)
+        states[i] = (char)('0' + g->a.states.data[i]);
+    return states;
+}
+
+static void of_many_keys_only_those_tombstones_are_dropped_and_only_if_asked(void **state)
+{
+    struct rig *f = *state;
+    struct got g = {0};
+
+    assert_int_equal(rig_accept_tombstone(f, "a", 1000, &g), ANS_ACCEPTED);
+    assert_int_equal(rig_accept_tombstone(f, "b", 1001, &g), ANS_ACCEPTED);
+    assert_int_equal(rig_accept_value(f, "c", 1000, "live", &g), ANS_ACCEPTED);
+    rig_damage(f, "d");
+    assert_int_equal(rig_accept_tombstone(f, "f", 1000, &g), ANS_ACCEPTED);
+    assert_string_equal(reap(f, "abcdef", 0, &g), "122201");
+    assert_string_equal(reap(f, "abcdef", MSG_DROPS, &g), "122201");
+    assert_string_equal(reap(f, "abcdef", 0, &g), "022200");
+    for (unsigned i = 0; i < 2; i++) {
+        assert_int_equal(rig_accept_value(f, "a", 999, "old", &g), ANS_REFUSE);
+        assert_int_equal(rig_accept_value(f, "e", 1000, "old", &g), ANS_REFUSE);
+        rig_restart(f);
+    }
+    got_fini(&g);
+}
+
 static void what_is_not_that_tombstone_is_not_dropped(void **state)
 {
     struct rig *f = *state;
@@ -1067,11 +1107,11 @@ struct found {
     unsigned n;
 };
 
-static void note_tombstone(void *arg, struct span key, struct ballot version)
+static void note_tombstone(void *arg, struct span key, const struct record *rec)
 {
     struct found *found = arg;
 
-    assert_int_equal(version.proposer, 1);
+    assert_int_equal(rec->version.proposer, 1);
     buf_add_span(&found->names, key);
     buf_u8(&found->names, ' ');
     found->n++;
@@ -1296,6 +1336,7 @@ int main(void)
         TEST(keys_name_tombstones_and_damage),
         TEST(a_dropped_tombstone_is_gone_and_nothing_old_comes_in_its_place),
         TEST(what_is_not_that_tombstone_is_not_dropped),
+        TEST(of_many_keys_only_those_tombstones_are_dropped_and_only_if_asked),
         TEST(a_tombstone_of_other_nodes_is_not_this_ones_to_drop),
         TEST(while_a_put_is_in_doubt_no_tombstone_is_dropped),
         TEST(a_drop_that_fails_is_in_doubt_as_a_put_is),

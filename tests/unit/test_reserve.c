@@ -63,6 +63,8 @@ static void the_file_is_written_instead_and_released_when_needed(void **state)
         free_len = 0;
         reserve_yield(r);
         assert_in_range(allocated_len(path), 0, 4096);
+        assert_true(reserve_suffices(r, 4));
+        assert_in_range(allocated_len(path), 0, 4096);
     }
     reserve_close(r);
     assert_int_equal(unlink(path), 0);

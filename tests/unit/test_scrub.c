@@ -13,6 +13,7 @@
 #include "tests/lib/replica_rig.h"
 
 #define PAUSE_US 50000u /* per MiB; at first a store is taken to have 2^20 of them */
+#define SLOW_STEP_US 5000u
 #define LARGE_MIB 4u
 #define SHORT_US 1000000u /* a period that a test can wait for */
 
@@ -29,18 +30,12 @@ static void on_indexed(void *arg)
     (void)arg;
 }
 
-static uint64_t old_counter(void *arg)
+static void on_tombstone(void *arg, struct span key, const struct record *rec)
 {
-    (void)arg;
-    return 0;
+    (void)arg, (void)key, (void)rec;
 }
 
-static void on_tombstone(void *arg, struct span key, struct ballot version)
-{
-    (void)arg, (void)key, (void)version;
-}
-
-static bool before_step(void *arg)
+static uint64_t before_step(void *arg)
 {
     struct steps *steps = arg;
     struct clock *clock = clock_real();
@@ -50,7 +45,7 @@ static bool before_step(void *arg)
         steps->at_us[steps->n++] = clock->mono_us(clock);
     pthread_cond_signal(&steps->more);
     pthread_mutex_unlock(&steps->lock);
-    return true;
+    return 0;
 }
 
 static void the_pause_after_a_large_value_is_as_long_as_for_small_ones_of_that_size(void **state)
@@ -61,9 +56,8 @@ static void the_pause_after_a_large_value_is_as_long_as_for_small_ones_of_that_s
                               .clock = &f->clock,
                               .period_us = (uint64_t)PAUSE_US << 20,
                               .on_indexed = on_indexed,
-                              .old_counter = old_counter,
+                              .old_counter = before_step,
                               .on_tombstone = on_tombstone,
-                              .has_room = before_step,
                               .arg = &steps};
     struct span value = rig_pattern(LARGE_MIB << 20);
     struct got g = {0};
@@ -100,9 +94,8 @@ static void large_values_in_a_store_that_was_empty_do_not_stop_the_scrub(void **
                               .clock = clock_real(),
                               .period_us = SHORT_US,
                               .on_indexed = on_indexed,
-                              .old_counter = old_counter,
+                              .old_counter = before_step,
                               .on_tombstone = on_tombstone,
-                              .has_room = before_step,
                               .arg = &steps};
     struct span value = rig_pattern(LARGE_MIB << 20);
     uint64_t n_passes, end_us;
@@ -128,65 +121,43 @@ static void large_values_in_a_store_that_was_empty_do_not_stop_the_scrub(void **
     got_fini(&g);
 }
 
-static uint64_t any_counter(void *arg)
+/* Each reading is later by this much, so a step seems to take as long. */
+static uint64_t slow_mono_us(struct clock *clock)
 {
-    (void)arg;
-    return UINT64_MAX;
+    static _Atomic uint64_t now_us;
+
+    (void)clock;
+    return now_us += SLOW_STEP_US;
 }
 
-static void note_tombstone(void *arg, struct span key, struct ballot version)
-{
-    struct steps *found = arg;
-
-    (void)key, (void)version;
-    pthread_mutex_lock(&found->lock);
-    found->n++;
-    pthread_cond_signal(&found->more);
-    pthread_mutex_unlock(&found->lock);
-}
-
-static bool always(void *arg)
-{
-    (void)arg;
-    return true;
-}
-
-/* A pass takes a week, and listings walk over each tombstone that is left. */
-static void old_tombstones_are_found_long_before_the_next_pass(void **state)
+static void the_first_pass_takes_a_small_part_of_the_time_even_if_its_bytes_are_slow(void **state)
 {
     struct rig *f = *state;
-    struct steps found = {.lock = PTHREAD_MUTEX_INITIALIZER, .more = PTHREAD_COND_INITIALIZER};
+    struct steps steps = {.lock = PTHREAD_MUTEX_INITIALIZER, .more = PTHREAD_COND_INITIALIZER};
+    struct clock clock = *clock_real();
     struct scrub_opts opts = {.replica = f->r,
-                              .clock = clock_real(),
-                              .period_us = 7 * 86400 * 1000000ull,
-                              .sweep_us = 1000,
+                              .clock = &clock,
+                              .period_us = (uint64_t)SLOW_STEP_US << 20,
                               .on_indexed = on_indexed,
-                              .old_counter = any_counter,
-                              .on_tombstone = note_tombstone,
-                              .has_room = always,
-                              .arg = &found};
-    struct timespec limit = clock_after_us(60 * 1000000ull);
+                              .old_counter = before_step,
+                              .on_tombstone = on_tombstone,
+                              .arg = &steps};
+    struct span value = rig_pattern(1 << 20);
     struct got g = {0};
     struct scrub *s;
-    unsigned n = 0;
-    char key[12];
 
+    clock.mono_us = slow_mono_us;
+    assert_int_equal(rig_accept_in_pieces(f, "a", 10, value, 1 << 20, &g), ANS_ACCEPTED);
+    assert_int_equal(rig_accept_value(f, "b", 10, "small", &g), ANS_ACCEPTED);
     assert_int_equal(scrub_new(&opts, &s), 0);
-    while (progress_of(s).n_passes == 0)
-        (void)poll(NULL, 0, 1);
-    do { /* the first replica of a key looks after its tombstone */
-        snprintf(key, sizeof key, "%u", n++);
-    } while (ring_replicas(f->cfg->ring, span_str(key))[0] != 0);
-    assert_int_equal(rig_accept_tombstone(f, key, 10, &g), ANS_ACCEPTED);
-    pthread_mutex_lock(&found.lock);
-    while (found.n == 0 &&
-           pthread_cond_clockwait(&found.more, &found.lock, CLOCK_MONOTONIC, &limit) == 0)
-        ;
-    assert_true(found.n > 0);
-    pthread_mutex_unlock(&found.lock);
-    assert_int_equal(progress_of(s).n_passes, 1);
+    pthread_mutex_lock(&steps.lock);
+    while (steps.n < 2)
+        pthread_cond_wait(&steps.more, &steps.lock);
+    pthread_mutex_unlock(&steps.lock);
+    assert_true(steps.at_us[1] - steps.at_us[0] >= 40 * (uint64_t)SLOW_STEP_US);
     scrub_stop(s);
     scrub_free(s);
+    rig_span_free(value);
     got_fini(&g);
 }
 
@@ -198,8 +169,9 @@ int main(void)
             rig_teardown),
         cmocka_unit_test_setup_teardown(
             large_values_in_a_store_that_was_empty_do_not_stop_the_scrub, rig_setup, rig_teardown),
-        cmocka_unit_test_setup_teardown(old_tombstones_are_found_long_before_the_next_pass,
-                                        rig_setup, rig_teardown),
+        cmocka_unit_test_setup_teardown(
+            the_first_pass_takes_a_small_part_of_the_time_even_if_its_bytes_are_slow, rig_setup,
+            rig_teardown),
     };
 
     return cmocka_run_group_tests_name("scrub", tests, NULL, NULL);

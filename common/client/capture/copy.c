@@ -37,7 +37,7 @@ bool copy_needs_blocks(const struct record *rec)
 /* A copy needs no history of its own, and has the original's version in its place. */
 bool copy_is_of(const struct record *copy, const struct record *rec)
 {
-    return record_is_live(copy) && copy->seq == rec->version.counter && copy->n_recent == 1 &&
+    return record_is_live(copy) && copy->seq == rec->version.counter && copy->n_recent > 0 &&
            copy->recent[0] == rec->version.proposer && copy->size == rec->size;
 }
 
@@ -50,8 +50,20 @@ uint64_t copy_rdev(const struct record *rec, uint64_t number)
     return rec->rdev != 0 ? ino : 0;
 }
 
-static struct record record_of_copy(const struct record *rec, uint64_t number)
+/* Returns the longest prefix that has both the name and the key of its record, as its length. */
+static size_t shared_len(const struct cut_row *row)
 {
+    struct span name = buf_span(&row->name), home = key_placed_as(buf_span(&row->key));
+    size_t len = 0;
+
+    while (len < name.len && len < home.len && name.data[len] == home.data[len])
+        len++;
+    return len;
+}
+
+static struct record record_of_copy(const struct cut_row *row, uint64_t number)
+{
+    const struct record *rec = &row->rec.rec;
     struct record copy = *rec;
 
     copy.seq = rec->version.counter;
@@ -64,6 +76,8 @@ static struct record record_of_copy(const struct record *rec, uint64_t number)
     if (record_n_links(rec) > 1)
         copy.links =
             (struct links){.role = LINK_COPY, .group = copy.rdev, .id = record_n_links(rec)};
+    if (record_n_links(rec) > 1 && shared_len(row) < row->name.len)
+        copy.recent[copy.n_recent++] = shared_len(row); /* see record_reach() */
     return copy;
 }
 
@@ -211,7 +225,7 @@ struct op *copy_start(struct client *c, const struct copy_args *args, op_done_fn
     if (cp == NULL)
         return NULL;
     cp->row = args->row;
-    cp->rec = record_of_copy(&args->row->rec.rec, args->number);
+    cp->rec = record_of_copy(args->row, args->number);
     if (!block_is_hole(args->shared))
         set_root(cp, args->shared);
     cp->phase = record_flat_size(&cp->rec) > 0 ? READING : STORING;

@@ -11,8 +11,13 @@
 
 #include "common/base/minmax.h"
 
-/* Every further view is a spare, but writes stand still while it is awaited. */
-#define SPARES_WAIT_US 10000u
+/*
+ * Every further view is a spare, without which the cut ends when a node fails. But writes stand
+ * still while it is awaited, and the pause may run out. So only the first attempts are patient.
+ */
+#define SPARES_PATIENCE_US (CUT_PAUSE_MS * UINT64_C(1000) * 3 / 5) /* from the PAUSE */
+#define PATIENT_ATTEMPTS 2u
+#define SPARES_WAIT_US 10000u /* at least, from the last view that is needed */
 #define RETRY_PAUSE_US 100000u /* at least; writers catch up meanwhile */
 #define RENEWAL_US (CUT_LEASE_MS * UINT64_C(1000) / 6)
 
@@ -23,6 +28,8 @@ struct opening {
     struct span prefix;
     struct cut *cut, **out;
     enum phase phase;
+    unsigned n_attempts;
+    uint64_t patient_until_us;
 };
 
 static struct transport *transport_of(const struct cut *cut)
@@ -214,13 +221,14 @@ static void on_paused(struct round *r, struct leg *leg)
 {
     struct opening *o = container_of(r->op, struct opening, job.op);
     struct op *op = r->op;
-    uint64_t lapse_us = transport_now_us(op->c->opts.transport) + CUT_PAUSE_MS * UINT64_C(1000);
+    uint64_t now_us = transport_now_us(op->c->opts.transport);
+    uint64_t lapse_us = now_us + CUT_PAUSE_MS * UINT64_C(1000);
     bool covered = cut_is_covered(o->cut, r);
 
     if (covered ? !round_awaits(r) : round_pending(r) == 0)
         resume(o);
     else if (covered && o->phase == PAUSING)
-        enter(o, AWAITING_SPARES, SPARES_WAIT_US);
+        enter(o, AWAITING_SPARES, max_u64(now_us + SPARES_WAIT_US, o->patient_until_us) - now_us);
     else if (leg->err == 0 && lapse_us < op->wake_us)
         op_wake_at(op, lapse_us);
 }
@@ -249,6 +257,8 @@ static void pause_nodes(struct opening *o)
     if (o->cut != NULL) {
         op->layout = o->cut->layout;
         o->cut->id = client_random(op->c) | 1;
+        if (o->n_attempts++ < PATIENT_ATTEMPTS)
+            o->patient_until_us = transport_now_us(op->c->opts.transport) + SPARES_PATIENCE_US;
         enter(o, PAUSING, op->timeout_us / 2);
     }
     if (o->cut == NULL || send_to_all(o->cut, op, MSG_PAUSE, on_paused) == NULL)

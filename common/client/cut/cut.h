@@ -32,6 +32,12 @@ struct cut_row {
     bool is_disputed; /* the views that were merged differ on it */
 };
 
+/* True for a name whose file is beyond the token's prefix. Its record tells nothing about that. */
+static inline bool cut_row_is_denied(const struct cut_row *row)
+{
+    return record_is_alias(&row->rec.rec);
+}
+
 /* Returns the READ of the first bytes of a row's value, unless its size is 0. Borrows the key. */
 static inline struct read_args cut_read_args(const struct cut_row *row, uint64_t length)
 {
@@ -60,10 +66,10 @@ struct cut_range {
 
 /*
  * Replaces *out by a page of the files. A rename or directory move shows as complete if it had
- * committed, and as not begun otherwise. An alias has its file's record.
- * The prefix must extend the cut's; a shorter one that ends
- * in '/' is only good for finding that marker. -EBADMSG: too many copies of a record are
- * corrupt. -EBUSY: a file was in the way of a directory move.
+ * committed, and as not begun otherwise. An alias has its file's record, unless that is denied. The
+ * prefix must extend the cut's; a shorter one that ends in '/' is only good for finding that
+ * marker. -EBADMSG: too many copies of a record are corrupt.
+ * -EBUSY: a file was in the way of a directory move.
  */
 struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_page *out,
                     op_done_fn *done, void *arg);

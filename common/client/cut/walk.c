@@ -218,8 +218,7 @@ static int go_to_home(struct walk *w, struct cut_row *row, struct alias alias)
     if (home == NULL)
         return -EINPROGRESS;
     if (cut_is_denied(home))
-        return err_set(&w->job.why, -EACCES, "%s is linked to a file beyond the token's prefix",
-                       log_quote(row->name.data, row->name.len));
+        return -EACCES;
     w->stop++;
     return record_replace(&row->rec, home);
 }
@@ -241,6 +240,8 @@ static int resolve_alias(struct walk *w, struct cut_row *row)
         if (err == 0)
             err = resolve_intent(w, row);
     }
+    if (err == -EACCES)
+        return record_replace(&row->rec, &w->alias.rec);
     return err < 0 ? err : 0;
 }
 

@@ -123,12 +123,14 @@ bool read_follow_alias(struct read_op *rd)
     const struct scope *scope = rd->alias.args.scope;
     struct alias alias = record_alias(&rd->res.rec.rec);
 
-    if (alias.id == 0 || rd->raw || rd->group != 0)
+    if (rd->raw || rd->group != 0)
         return false;
     if (scope != NULL && !scope_allows_record(scope, &rd->res.rec.rec)) {
         read_finish(rd, err_set(&rd->res.why, -EACCES, SCOPE_HIDES_RECORD));
         return true;
     }
+    if (alias.id == 0)
+        return false;
     round_drop(&rd->op);
     op_wake_at(&rd->op, UINT64_MAX);
     if (record_is_alias_of(&rd->res.rec.rec, &rd->alias.dangling.alias))

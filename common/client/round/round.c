@@ -353,6 +353,7 @@ static bool answers(enum answer_kind kind, enum message_kind asked)
         return kind == ANS_ACCEPTED || kind == ANS_NEED_VALUE;
     case MSG_FETCH:
     case MSG_HOLD:
+    case MSG_REAP:
         return kind == ANS_BLOCKS;
     case MSG_PAUSE:
     case MSG_RESUME:

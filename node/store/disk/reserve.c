@@ -50,22 +50,21 @@ static void empty_locked(struct reserve *r)
 }
 
 /* 0, or -EOPNOTSUPP also if fallocate() succeeds but sets nothing aside, as on ZFS. */
-static int allocate_locked(struct reserve *r)
+static int allocate_locked(struct reserve *r, uint64_t len)
 {
     struct stat st;
 
-    if (fallocate(r->fd, 0, 0, (off_t)r->size) < 0 || fstat(r->fd, &st) < 0)
+    if (fallocate(r->fd, 0, 0, (off_t)len) < 0 || fstat(r->fd, &st) < 0)
         return -errno;
-    if ((uint64_t)st.st_blocks * 512 < r->size / 2)
+    if ((uint64_t)st.st_blocks * 512 < len / 2)
         return -EOPNOTSUPP;
-    atomic_store(&r->held_len, r->size);
+    atomic_store(&r->held_len, len);
     return 0;
 }
 
-/* Writes the next part of the file. Random bytes, because zeros would be compressed away. */
-static int write_step_locked(struct reserve *r)
+/* Writes the file up to `end`. Random bytes, because zeros would be compressed away. */
+static int write_locked(struct reserve *r, uint64_t end)
 {
-    uint64_t end = min_u64(atomic_load(&r->held_len) + STEP_LEN, r->size);
     uint8_t bytes[PIECE_LEN];
 
     while (atomic_load(&r->held_len) < end) {
@@ -89,9 +88,9 @@ void reserve_tend(struct reserve *r)
         room(r) < 2 * r->size + r->size / 2 - held_len + atomic_load(&r->rewriting))
         return;
     pthread_mutex_lock(&r->lock);
-    err = atomic_load(&r->held_len) == 0 ? allocate_locked(r) : -EOPNOTSUPP;
+    err = atomic_load(&r->held_len) == 0 ? allocate_locked(r, r->size) : -EOPNOTSUPP;
     if (err == -EOPNOTSUPP)
-        err = write_step_locked(r);
+        err = write_locked(r, min_u64(atomic_load(&r->held_len) + STEP_LEN, r->size));
     if (err < 0)
         empty_locked(r); /* some of it may have been allocated */
     pthread_mutex_unlock(&r->lock);
@@ -132,13 +131,16 @@ bool reserve_has_room(const struct reserve *r)
 
 bool reserve_suffices(struct reserve *r, unsigned part)
 {
-    bool is_there;
+    uint64_t len = r->size / part;
+    int err;
 
     pthread_mutex_lock(&r->lock);
-    is_there = fallocate(r->fd, 0, 0, (off_t)(r->size / part)) == 0;
+    err = allocate_locked(r, len);
+    if (err == -EOPNOTSUPP)
+        err = write_locked(r, len);
     empty_locked(r);
     pthread_mutex_unlock(&r->lock);
-    return is_there;
+    return err == 0;
 }
 
 static uint64_t kept_len(const struct reserve *r)

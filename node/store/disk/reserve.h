@@ -42,8 +42,8 @@ bool reserve_lets_rewrite(const struct reserve *r, bool is_rewriting);
 /* Returns whether as much seems to be free as deletes need. Any thread. */
 bool reserve_has_room(const struct reserve *r);
 /*
- * As reserve_has_room(), for one `part` of that space, but tries to allocate it, because a quota
- * does not show otherwise. Gives up the space that the file holds.
+ * As reserve_has_room(), for one `part` of that space, but tries to allocate or write it, because
+ * a quota does not show otherwise. Gives up the space that the file holds.
  */
 bool reserve_suffices(struct reserve *r, unsigned part);
 /* True if a value was refused, and none has been admitted since. */

@@ -1,0 +1,24 @@
+"""long_wire.py DELAY_S FD FD - carries frames between two TAP devices, each after a delay. Not every kernel has netem."""
+import collections
+import contextlib
+import os
+import select
+import sys
+import time
+
+FRAME_MAX = 1 << 17  # with segmentation offload
+
+
+def carry(delay_s, ends):
+    on_the_way = collections.deque()  # (arrival, end, frame); all take equally long, so they are in order
+    while True:
+        wait_s = max(0, on_the_way[0][0] - time.monotonic()) if on_the_way else None
+        for end in select.select(ends, [], [], wait_s)[0]:
+            on_the_way.append((time.monotonic() + delay_s, sum(ends) - end, os.read(end, FRAME_MAX)))
+        while on_the_way and on_the_way[0][0] <= time.monotonic():
+            with contextlib.suppress(OSError):  # that end is unplugged
+                os.write(*on_the_way.popleft()[1:])
+
+
+if __name__ == "__main__":
+    carry(float(sys.argv[1]), [int(fd) for fd in sys.argv[2:]])
