@@ -160,8 +160,9 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
     live->at += order <= 0;
     saved->at += order >= 0;
     if ((order <= 0 && cut_row_is_denied(p.live)) || (order >= 0 && cut_row_is_denied(p.saved)))
-        return c->visit(c->ctx, &(struct name_pair){
-                                    DIFF_DENIED, .name = order < 0 ? buf_span(&p.live->name) : p.name});
+        return c->visit(
+            c->ctx,
+            &(struct name_pair){DIFF_DENIED, .name = order < 0 ? buf_span(&p.live->name) : p.name});
     if (order > 0)
         return visit_saved(c, p.saved);
     if (order == 0)
@@ -202,9 +203,10 @@ static int add_above(struct comparison *c, struct span dir, struct err *err)
     int rc;
 
     key_derive(&key, KEY_SNAPSHOT, c->number, dir);
-    rc = key.err < 0 ? key.err
-                     : cluster_cut_scan(c->cluster, c->cut,
-                                        &(struct cut_range){buf_span(&key), .limit = 1}, &page, err);
+    rc = key.err < 0
+             ? key.err
+             : cluster_cut_scan(c->cluster, c->cut, &(struct cut_range){buf_span(&key), .limit = 1},
+                                &page, err);
     if (rc == 0 && page.n > 0 && span_eq(buf_span(&page.rows[0].key), buf_span(&key)) &&
         page.rows[0].rec.rec.mode != 0 && (rc = counts(c, &page.rows[0], err)) == 1)
         rc = cut_page_add(&c->above, buf_span(&key), &page.rows[0].rec.rec) != NULL ? 0 : -ENOMEM;

@@ -3,7 +3,7 @@
  *
  * A name is replaced, and never written through: its file may have names that the plan does not
  * count. So only a file with one name keeps its inode number, and with it its open descriptors. Of
- * the names of a saved file, one gets the value unless it has that, and the others are linked to it.
+ * the names of a saved file, one gets the value if none has it, and the others are linked to it.
  *
  * A directory is stored before its entries and deleted after them, so they are never without it.
  */

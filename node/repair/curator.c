@@ -19,9 +19,9 @@
 #define REFRESH_US 10000000u /* of the catalog, from a quorum */
 #define RETRY_US 60000000u   /* of a scheduled snapshot; it doubles, up to ... */
 #define RETRY_MAX_US (16 * (uint64_t)RETRY_US)
-#define SURVEY_US 5000000u   /* at least, between two surveys */
-#define STEP_REST 4u         /* a step is followed by a pause of so many times its duration */
-#define SURVEY_REST 100u     /* likewise for a whole survey */
+#define SURVEY_US 5000000u /* at least, between two surveys */
+#define STEP_REST 4u       /* a step is followed by a pause of so many times its duration */
+#define SURVEY_REST 100u   /* likewise for a whole survey */
 
 struct curator {
     struct replica *replica;

@@ -6,7 +6,7 @@
  * Both remember how far they have come, since a database walks over deleted rows. They do not touch
  * the store until the next row is due.
  *
- * A third looks for rows that a wrong clock has dated: after a start, and while any may be there.
+ * A third looks for rows that a wrong clock has dated, while any may be there.
  */
 #include "node/repair/expirer.h"
 
@@ -135,12 +135,11 @@ static void find_overdue(struct expirer *e, int64_t now_ns)
 static void find_misdated(struct expirer *e, struct time_reading now)
 {
     struct expiry_sweep *s = &e->doubtful;
-    int64_t now_ns = (int64_t)now.reached_us * 1000;
 
     if (expiries_take_doubt(e->replica))
-        s->from_ns = 0;
-    if (!is_sweeping(s) && s->from_ns < now_ns)
-        s->from_ns = now_ns;
+        s->from_ns = (int64_t)now.reached_us * 1000;
+    if (s->from_ns == 0 && s->rest_us == 0) /* there has never been any */
+        return;
     sweep_page(e, s, END_NS, OWN_PAGE);
     for (struct cursor c = cursor_of(buf_span(&e->rows)); cursor_left(&c) > 0;) {
         struct span row = cursor_bytes16(&c);

@@ -5,8 +5,8 @@
  *   2. Rest, for far longer than any message lives that could still bring something older.
  *   3. Ask again, and drop those that are the same.
  *
- * Millions may rest at a time, so a range keeps only digests of its tombstones, a few in each. A key
- * that is written meanwhile leaves the others of its digest to the next pass.
+ * Millions may rest at a time, so a range keeps only digests of its tombstones, a few in each. A
+ * key that is written meanwhile leaves the others of its digest to the next pass.
  */
 #include "node/repair/reaper.h"
 
@@ -177,7 +177,8 @@ static int find_range(struct reaper *r)
         const struct reap_item *item = &r->ask.items[i];
 
         n_held += item->verdict == REAP_HELD;
-        if (item->verdict == REAP_ALONE && !r->opts.hand_over(r->opts.arg, item->key, item->version))
+        if (item->verdict == REAP_ALONE &&
+            !r->opts.hand_over(r->opts.arg, item->key, item->version))
             r->pass_us = min_u64(r->pass_us, now_us(r) + tombstones_rest_us(r->opts.age_us));
     }
     if (n_held > 0)

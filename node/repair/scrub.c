@@ -126,7 +126,8 @@ static uint64_t first_pause_us(const struct scrub *s, uint64_t n_bytes, uint64_t
 {
     uint64_t in_time_us = pause_us(s, n_bytes, max_u64(s->n_bytes, STEP_BYTES)) / 2;
 
-    return max_u64(pause_us(s, n_bytes, SIZE_GUESS), min_u64(FIRST_PASS_REST * step_us, in_time_us));
+    return max_u64(pause_us(s, n_bytes, SIZE_GUESS),
+                   min_u64(FIRST_PASS_REST * step_us, in_time_us));
 }
 
 /* Verifies the next part of the store. Returns how long to pause afterwards. */

@@ -35,12 +35,17 @@ bool expiries_confirm(struct replica *r, struct span row)
     return !stale;
 }
 
+void expiries_note_doubt(struct replica *r, const struct record *rec)
+{
+    if (expiry_is_marked(rec->expires_ns))
+        atomic_store(&r->has_doubtful_expiry, true);
+}
+
 void expiries_note(struct replica *r, const struct record *rec)
 {
     int64_t earliest = atomic_load(&r->earliest_expiry_ns);
 
-    if (expiry_is_marked(rec->expires_ns))
-        atomic_store(&r->has_doubtful_expiry, true);
+    expiries_note_doubt(r, rec);
     while (rec->expires_ns != 0 && (earliest == 0 || rec->expires_ns < earliest) &&
            !atomic_compare_exchange_weak(&r->earliest_expiry_ns, &earliest, rec->expires_ns))
         continue;

@@ -15,9 +15,11 @@ bool expiries_confirm(struct replica *r, struct span row);
 
 /* Call after a put of this record, also one that failed. Never blocks, nor do the next. */
 void expiries_note(struct replica *r, const struct record *rec);
+/* Notes only whether it has a mark (expire.h): for the records that a start finds. */
+void expiries_note_doubt(struct replica *r, const struct record *rec);
 /* Returns the earliest expiry that was noted since the last call; INT64_MAX if none was. */
 int64_t expiries_take_earliest(struct replica *r);
-/* True if one with a mark (expire.h) was noted since the last call. */
+/* True if one with a mark was noted since the last call. */
 bool expiries_take_doubt(struct replica *r);
 
 #endif

@@ -1,4 +1,4 @@
-/* headroom.h - the last room on the disk, which a new snapshot leaves to the clients. Any thread. */
+/* headroom.h - the last room on the disk, which a new snapshot leaves to clients. Any thread. */
 #ifndef KVFS_NODE_REPLICA_HEADROOM_H
 #define KVFS_NODE_REPLICA_HEADROOM_H
 

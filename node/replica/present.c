@@ -264,8 +264,10 @@ int present_count(struct replica *r, struct span key, struct span record)
 
     if (err == -EBADMSG)
         return count_damaged(r, key);
-    if (err == 0)
+    if (err == 0) {
         count_in(r->fresh, key, &absent, &rec);
+        expiries_note_doubt(r, &rec);
+    }
     if (err == 0 && r->opts.on_marker != NULL && marker_is_moving(key, &rec))
         r->opts.on_marker(r->opts.on_damage_arg, key, true);
     return err == -EPROTO ? 0 : err; /* a newer program's, which nothing here can change */

@@ -20,29 +20,6 @@ def during(x, *steps):
     return x.step is not None and x.step.name in steps
 
 
-# --- deletes and restores ---
-
-
-@known
-def rights_go_with_the_marker(x, f):
-    return f.what == "rights" and during(x, "http_delete", "s3_delete", "delete_prefix")
-
-
-@known
-def restore_writes_through_links(x, f):
-    return during(x, "restore_snapshot") and x.has_taken("link") and f.invariant != Invariant.RESULT
-
-
-@known
-def restore_forgets_parents(x, f):
-    return during(x, "restore_snapshot", "restore_archive") and f.what == "rights" and f.keys[0] not in x.before
-
-
-@known
-def archive_loses_metadata(x, f):
-    return f.what == "metadata of an upload" and x.has_taken("restore_archive")
-
-
 # --- the mount ---
 
 

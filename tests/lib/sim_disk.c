@@ -441,7 +441,8 @@ static int disk_stats(struct store *s, struct store_stats *out)
     struct store_iter *it;
 
     if (!d->has_stats && ops->iter_new(d->inner, &it) == 0) {
-        d->stats = (struct store_stats){.disk_free = 1ull << 40, .disk_total = 1ull << 40};
+        d->stats = (struct store_stats){
+            .disk_free = 1ull << 40, .disk_room = 1ull << 40, .disk_total = 1ull << 40};
         for (ops->iter_seek(it, span_of(NULL, 0)); ops->iter_valid(it); ops->iter_next(it)) {
             d->stats.n_keys++;
             d->stats.n_bytes += ops->iter_record(it).len;

@@ -116,6 +116,12 @@ def reading(t, c, live, saved):
                 eq(sorted(os.listxattr(project / "tiny")), ["security.note", "user.note"])
 
 
+def files_to_restore(c):
+    """Leaves out directories, whose times the mount may store after a restore."""
+    plan = kvctl(c, "snapshot", "restore", "three", "--prefix=project/", "--dry-run").stdout.splitlines()
+    return [line for line in plan if line.startswith(b"    ") and not line.endswith(b"/")]
+
+
 def undoing(t, c, live, saved):
     project, want = live / "project", describe(live / "project")
     with t.claim("cp -a brings back a directory that was removed, and shares the blocks of its large file"):
@@ -143,13 +149,13 @@ def undoing(t, c, live, saved):
             mistake()
             kvctl(c, "snapshot", "restore", "three", "--prefix=project/")
             soon(lambda: describe(project), want, 10)
-            assert b"Nothing differs" in kvctl(c, "snapshot", "restore", "three", "--prefix=project/").stdout
+            eq(files_to_restore(c), [])
     with t.claim("restore leaves the names beyond its prefix as they are, although they were linked to its files"):
         for name in "tiny", "z-link":
             (project / name).write_bytes(b"newer")
         run("cp", "-al", project, live / "aside")
         kvctl(c, "snapshot", "restore", "three", "--prefix=project/")
-        assert b"Nothing differs" in kvctl(c, "snapshot", "restore", "three", "--prefix=project/").stdout
+        eq(files_to_restore(c), [])
         eq([(live / "aside" / name).read_bytes() for name in ("tiny", "small", "z-link")], [b"newer"] * 3)
         shutil.rmtree(live / "aside")
         soon(lambda: describe(project), want, 10)

@@ -17,7 +17,7 @@
  */
 #define SPARES_PATIENCE_US (CUT_PAUSE_MS * UINT64_C(1000) * 3 / 5) /* from the PAUSE */
 #define PATIENT_ATTEMPTS 2u
-#define SPARES_WAIT_US 10000u /* at least, from the last view that is needed */
+#define SPARES_WAIT_US 10000u  /* at least, from the last view that is needed */
 #define RETRY_PAUSE_US 100000u /* at least; writers catch up meanwhile */
 #define RENEWAL_US (CUT_LEASE_MS * UINT64_C(1000) / 6)
 

@@ -3,8 +3,8 @@
  *
  * An expiry is counted from a time that a majority of the nodes' clocks have not passed, and is due
  * once a majority has reached it. A minority of wrong clocks can thus only delay it. If the
- * clocks that are known disagree, it gets a *mark* of its ttl, and is dated anew once they tell that
- * it is too late.
+ * clocks that are known disagree, it gets a *mark* of its ttl, and is dated anew once they tell
+ * that it is too late.
  */
 #ifndef KVFS_COMMON_CLIENT_KEYS_EXPIRE_H
 #define KVFS_COMMON_CLIENT_KEYS_EXPIRE_H

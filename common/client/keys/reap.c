@@ -88,7 +88,8 @@ static void on_reaped(void *arg, struct ask_result *res)
 
 static bool is_asked_about(const struct reaping *r, size_t item)
 {
-    for (unsigned i = 0; r->replicas[item] != NULL && i < ring_n_replicas(r->args->layout->ring); i++)
+    for (unsigned i = 0; r->replicas[item] != NULL && i < ring_n_replicas(r->args->layout->ring);
+         i++)
         if (r->replicas[item][i] == r->node)
             return r->args->drops || r->node != r->args->self;
     return false;
@@ -99,7 +100,8 @@ static void gather(struct reaping *r, struct slot *slot, struct buf *list)
 {
     bool is_fit = health_fit(r->job.op.c->opts.health, r->node);
 
-    for (; r->at < r->args->n && slot->n < REAP_TOMBSTONES_MAX && list->len < REAP_LIST_LEN; r->at++) {
+    for (; r->at < r->args->n && slot->n < REAP_TOMBSTONES_MAX && list->len < REAP_LIST_LEN;
+         r->at++) {
         struct reap_item *item = &r->args->items[r->at];
 
         if (!is_asked_about(r, r->at))
