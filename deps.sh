@@ -10,7 +10,7 @@ build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcur
 scripts=(libcmocka-dev python3 python3-hypothesis git iproute2 ed make openssl patch rsync sqlite3 vim-tiny xz-utils acl
          libcap2-bin openssh-client)
 test=("${scripts[@]}" clang libclang-rt-dev redis-server clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript
-      chromium chromium-driver bash-completion man-db systemd awscli rclone restic)
+      chromium chromium-driver bash-completion man-db systemd awscli rclone restic python3-boto3)
 platforms=(mmdebstrap debian-archive-keyring qemu-system-x86 busybox-static cpio kmod e2fsprogs)
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
 libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash) # as pkg-config names them

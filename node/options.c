@@ -28,6 +28,7 @@ static const char usage[] =
     "  --join HOST:PORT     the address of this node, which is new: it waits for kvctl node add\n"
     "  --listen HOST:PORT   bind this address, such as 0.0.0.0:8081 (default: its own address)\n"
     "  --s3 HOST:PORT       also serve the S3 API, at this address\n"
+    "  --s3-domain NAME     take the host BUCKET.NAME for that bucket\n"
     "  --s3-upload-ttl SECONDS  after which an unfinished multipart upload expires\n"
     "                       (default: 604800)\n"
     "  --tls-cert FILE      its certificate chain (default: ID.pem or gateway.pem, in the\n"
@@ -77,6 +78,7 @@ enum {
     OPT_FORMAT,
     OPT_BLOCK_LEASE,
     OPT_S3,
+    OPT_S3_DOMAIN,
     OPT_S3_UPLOAD_TTL,
     OPT_TLS_CERT,
     OPT_TLS_KEY,
@@ -104,6 +106,7 @@ static const struct option long_options[] = {
     {"format", required_argument, NULL, OPT_FORMAT},
     {"f", required_argument, NULL, OPT_FSYNC}, /* an abbreviation that --format must not break */
     {"s3", required_argument, NULL, OPT_S3},
+    {"s3-domain", required_argument, NULL, OPT_S3_DOMAIN},
     {"s3-upload-ttl", required_argument, NULL, OPT_S3_UPLOAD_TTL},
     {"tls-cert", required_argument, NULL, OPT_TLS_CERT},
     {"tls-key", required_argument, NULL, OPT_TLS_KEY},
@@ -170,6 +173,18 @@ static int take_seconds(const char *name, const char *arg, uint64_t *out)
     return -1;
 }
 
+static int take_domain(const char *arg, const char **out)
+{
+    struct err err;
+
+    if (arg[0] == '.' || strchr(arg, ':') != NULL || config_check_host(arg, &err) != 0)
+        return complain("--s3-domain %s: it is a host name, such as s3.example.org", arg);
+    if (*out != NULL)
+        return complain("--s3-domain may be given only once");
+    *out = arg;
+    return -1;
+}
+
 static int take_address(const char *name, const char *arg, const char **out)
 {
     struct err err;
@@ -228,6 +243,8 @@ static int take_option(int opt, struct options *o)
         return take_address("join", optarg, &o->join);
     case OPT_S3:
         return take_address("s3", optarg, &o->s3);
+    case OPT_S3_DOMAIN:
+        return take_domain(optarg, &o->s3_domain);
     case OPT_S3_UPLOAD_TTL:
         return take_seconds("s3-upload-ttl", optarg, &o->s3_upload_ttl_s);
     case OPT_BLOCK_LEASE:
@@ -298,6 +315,8 @@ int options_parse(int argc, char **argv, struct options *out)
         return complain("--s3 and --no-forward exclude each other");
     if (o.s3_upload_ttl_s != 0 && o.s3 == NULL)
         return complain("--s3-upload-ttl is for --s3");
+    if (o.s3_domain != NULL && o.s3 == NULL)
+        return complain("--s3-domain is for --s3");
     if (o.s3_upload_ttl_s == 0)
         o.s3_upload_ttl_s = 604800;
     *out = o;

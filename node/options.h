@@ -16,6 +16,7 @@ struct options {
     const char *join;                  /* a valid HOST:PORT, or NULL */
     const char *tls_cert, *tls_key;    /* NULL: beside the configuration */
     const char *s3;                    /* a valid HOST:PORT, or NULL */
+    const char *s3_domain;             /* a valid host name, or NULL */
     uint64_t s3_upload_ttl_s;
     enum store_kind store;
     const char *redis;               /* STORE_KIND_REDIS: its URL, already validated */

@@ -40,7 +40,8 @@ int s3_port_serve(struct s3_port *p, const struct options *opts, struct service 
 
     if (opts->s3 == NULL)
         return 0;
-    ret = s3_new(service, opts->s3_upload_ttl_s, &p->s3);
+    ret = s3_new(service, &(struct s3_opts){opts->s3, opts->s3_domain, opts->s3_upload_ttl_s},
+                 &p->s3);
     if (ret < 0)
         return err_set(err, ret, "cannot start the S3 server: %s", strerror(-ret));
     s3_serve(p->s3, &server);

@@ -856,6 +856,11 @@ bool exchange_has_length(const struct exchange *x)
     return x->has_length;
 }
 
+bool exchange_is_tls(const struct exchange *x)
+{
+    return conn_tls(x->conn) != NULL;
+}
+
 uint64_t exchange_started_us(const struct exchange *x)
 {
     return x->started_us;

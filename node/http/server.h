@@ -98,6 +98,7 @@ void exchange_header_list(const struct exchange *x, const char *name, struct buf
  */
 uint64_t exchange_body_length(const struct exchange *x);
 bool exchange_has_length(const struct exchange *x); /* Content-Length or chunked was given */
+bool exchange_is_tls(const struct exchange *x);
 uint64_t exchange_started_us(const struct exchange *x);
 unsigned exchange_connections(const struct exchange *x); /* open connections of its server */
 /* Call before refusing x for lack of room: closes slow transfers to make some. Any thread. */

@@ -87,6 +87,14 @@ struct span request_path(const struct exchange *x)
     return path < end ? span_of(path, (size_t)(end - path)) : span_str("/");
 }
 
+struct span request_host(const struct exchange *x)
+{
+    struct span authority = authority_of(exchange_path(x));
+    const char *header = exchange_header(x, "Host");
+
+    return authority.data != NULL || header == NULL ? authority : span_str(header);
+}
+
 static const struct route_entry *find_route(struct span path, struct span *rest)
 {
     for (size_t i = 0; i < sizeof(routes) / sizeof(routes[0]); i++) {

@@ -78,6 +78,8 @@ bool service_take_room(struct service *s, struct exchange *x, uint64_t len, uint
 #define NO_ROOM_TEXT "too many large answers are under way at the moment"
 /* Returns the path, also if a proxy sent "http://host/path" or "https://host/path". */
 struct span request_path(const struct exchange *x);
+/* Returns the HOST[:PORT] of such a target, or else of the Host header; may be empty. */
+struct span request_host(const struct exchange *x);
 /* True for a write that a browser sends on behalf of a page from another origin. */
 bool is_cross_origin_write(const struct exchange *x);
 

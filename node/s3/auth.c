@@ -16,22 +16,32 @@ static enum s3_code admit_anonymous(struct s3_request *rq, struct err *why)
         return err_set(why, S3_ACCESS_DENIED,
                        "the request must be signed: see kvctl token create --s3");
     rq->scope.role = ROLE_ADMIN;
+    /* Rules let a page use their bucket, but not copy from others. */
+    if (is_cross_origin_write(rq->x) && scope_init(&rq->scope, ROLE_READ_WRITE, rq->name.dir) < 0)
+        return err_set(why, S3_ACCESS_DENIED, "the bucket's name is too long for CORS");
     return S3_OK;
+}
+
+static enum s3_code parse(const struct s3_request *rq, struct signature *out, struct err *why)
+{
+    if (rq->post != NULL)
+        return signature_parse_form(&rq->headers, out, why);
+    return signature_parse(&rq->headers, &rq->query, out, why);
 }
 
 /* Any key will do, but a presigned URL still ends when its maker meant it to. */
 static enum s3_code admit_unchecked(struct s3_request *rq, struct err *why)
 {
-    struct sigv4 s;
+    struct signature s;
 
-    if (rq->query.list.len > 0 && sigv4_parse(&rq->headers, &rq->query, &s, why) == S3_OK &&
-        s.place == SIGV4_IN_QUERY && sigv4_check_time(&s, now_s(rq), why) == S3_ACCESS_DENIED)
+    if (rq->query.list.len > 0 && parse(rq, &s, why) == S3_OK && s.place == SIGNATURE_IN_QUERY &&
+        signature_check_time(&s, now_s(rq), why) == S3_ACCESS_DENIED)
         return S3_ACCESS_DENIED;
     return admit_anonymous(rq, why);
 }
 
 /* Returns NULL if the request must name the hash of its body, and does not. */
-static const char *payload_hash(const struct s3_request *rq, const struct sigv4 *s)
+static const char *payload_hash(const struct s3_request *rq, const struct signature *s)
 {
     const char *hash = fields_get(&rq->headers, "x-amz-content-sha256");
 
@@ -39,27 +49,48 @@ static const char *payload_hash(const struct s3_request *rq, const struct sigv4 
         hash = fields_get(&rq->query, "x-amz-content-sha256");
     if (hash != NULL)
         return hash;
-    if (s->place == SIGV4_IN_QUERY)
+    if (s->place == SIGNATURE_IN_QUERY)
         return SIGV4_UNSIGNED;
     return exchange_body_length(rq->x) == 0 ? SIGV4_EMPTY_SHA256 : NULL;
 }
 
-static enum s3_code verify(struct s3_request *rq, const struct sigv4 *s, const char *secret,
+static enum s3_code verify_policy(const struct s3_request *rq, const struct signature *s,
+                                  const char *secret, struct err *why)
+{
+    struct span policy = fields_span(&rq->headers, "policy");
+
+    if ((s->version == SIGNATURE_V4 ? sigv4_signs : sigv2_signs)(s, policy, secret))
+        return S3_OK;
+    return err_set(why, S3_SIGNATURE_DOES_NOT_MATCH, "the signature is not that of the policy");
+}
+
+static enum s3_code verify(struct s3_request *rq, const struct signature *s, const char *secret,
                            struct err *why)
 {
-    const struct sigv4_request covered = {exchange_method(rq->x), rq->name.path, &rq->query,
-                                          &rq->headers, payload_hash(rq, s)};
-    enum s3_code code = sigv4_check_time(s, now_s(rq), why);
+    const struct signed_request covered = {
+        .method = exchange_method(rq->x),
+        .path = rq->name.path,
+        .query = &rq->query,
+        .headers = &rq->headers,
+        .payload_hash = payload_hash(rq, s),
+        .raw_path = request_path(rq->x),
+        .host_bucket = rq->name.host_bucket,
+    };
+    enum s3_code code = signature_check_time(s, now_s(rq), why);
 
     if (code != S3_OK)
         return code;
+    if (s->place == SIGNATURE_IN_FORM)
+        return verify_policy(rq, s, secret, why);
+    if (s->version == SIGNATURE_V2)
+        return sigv2_verify(s, &covered, secret, why);
     if (covered.payload_hash == NULL)
         return err_set(why, S3_INVALID_REQUEST, "a body needs the header x-amz-content-sha256");
     rq->chain = &rq->own_chain;
     return sigv4_verify(s, &covered, secret, rq->chain, why);
 }
 
-static enum s3_code admit_signed(struct s3_request *rq, const struct sigv4 *s, bool *deferred,
+static enum s3_code admit_signed(struct s3_request *rq, const struct signature *s, bool *deferred,
                                  struct err *why)
 {
     struct service *service = rq->service;
@@ -71,7 +102,8 @@ static enum s3_code admit_signed(struct s3_request *rq, const struct sigv4 *s, b
         return s3_no_memory(why);
     admission =
         access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, secret),
-                     exchange_was_deferred(rq->x));
+                     rq->awaited_tokens);
+    rq->awaited_tokens = true;
     *deferred = admission == ADMISSION_DEFERRED;
     if (admission == ADMISSION_GRANTED && secret[0] != '\0')
         return verify(rq, s, secret, why);
@@ -85,13 +117,13 @@ bool s3_authenticate(struct s3_request *rq)
     bool deferred = false;
     enum s3_code code;
     struct err why;
-    struct sigv4 s;
+    struct signature s;
 
     if (rq->service->keyring == NULL)
         code = admit_unchecked(rq, &why);
-    else if ((code = sigv4_parse(&rq->headers, &rq->query, &s, &why)) == S3_OK)
-        code = s.place == SIGV4_ABSENT ? admit_anonymous(rq, &why)
-                                       : admit_signed(rq, &s, &deferred, &why);
+    else if ((code = parse(rq, &s, &why)) == S3_OK)
+        code = s.place == SIGNATURE_ABSENT ? admit_anonymous(rq, &why)
+                                           : admit_signed(rq, &s, &deferred, &why);
     if (code != S3_OK && !deferred)
         s3_fail(rq, code, "%s", why.msg);
     return code == S3_OK;

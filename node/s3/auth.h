@@ -5,8 +5,8 @@
 #include "node/s3/core/request.h"
 
 /*
- * In the server's begin(): sets rq->scope and rq->chain. Returns false if it has replied, or has
- * deferred the request; then call it again.
+ * In the server's begin(), or for a form in part(): sets rq->scope and rq->chain. Returns false if
+ * it has replied, or has deferred the request; then call it again.
  */
 bool s3_authenticate(struct s3_request *rq);
 

@@ -79,7 +79,7 @@ void body_begin(struct s3_request *rq)
     bool is_data = rq->op->body == BODY_DATA;
     const struct content_opts opts = {
         .headers = &rq->headers,
-        .body_length = exchange_body_length(rq->x),
+        .body_length = rq->post != NULL ? CONTENT_LENGTH_UNKNOWN : exchange_body_length(rq->x),
         .chain = rq->chain,
         .wants_md5 = is_data,
         .ignores_checksum = !is_data && rq->op->body != BODY_XML,
@@ -128,16 +128,23 @@ void body_add(struct s3_request *rq, struct span piece)
         fail_upload(rq, r, &why);
 }
 
-void body_end(struct s3_request *rq)
+void body_end(struct s3_request *rq, struct span last)
 {
-    struct err why;
-    enum s3_code code = content_end(&rq->content, &why);
+    struct err why = {0};
+    enum s3_code code = last.len > 0 ? content_add(&rq->content, &last, &why) : S3_OK;
+    int r;
 
+    if (code == S3_OK)
+        code = content_end(&rq->content, &why);
     rq->phase = PHASE_RUNNING;
     if (code != S3_OK)
         s3_fail(rq, code, "%s", why.msg);
-    else if (rq->upload != NULL)
-        finish_upload(rq);
-    else
+    else if (rq->upload == NULL)
         rq->op->run(rq);
+    else if (!check_length(rq, rq->content.received))
+        return;
+    else if ((r = last.len > 0 ? upload_add(rq->upload, last, &why) : 0) == 0)
+        finish_upload(rq);
+    else if (r < 0)
+        fail_upload(rq, r, &why);
 }

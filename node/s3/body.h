@@ -7,6 +7,6 @@
 /* For the server's begin(), part() and end(). Each replies if something is wrong. */
 void body_begin(struct s3_request *rq);
 void body_add(struct s3_request *rq, struct span piece);
-void body_end(struct s3_request *rq);
+void body_end(struct s3_request *rq, struct span last); /* last: more data; usually empty */
 
 #endif

@@ -1,21 +1,26 @@
 /*
- * handler.c - the life of a request: admit, parse, authenticate, choose the operation, authorize,
- * find its bucket or upload, receive the body, run.
+ * handler.c - the life of a request: admit, parse, judge its origin, authenticate, choose the
+ * operation, authorize, find its bucket or upload, receive the body, run.
  *
- * begin() is called again after each of two possible waits: for the token table, and for the
- * bucket or upload. Both come before 100 Continue, so no body is sent in vain.
+ * begin() is called again after each wait: for CORS rules, the token table, a bucket or an upload.
+ * All come before 100 Continue, so no body is sent in vain.
  */
 #include "node/s3/s3.h"
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
+#include "node/s3/addressing.h"
 #include "node/s3/auth.h"
 #include "node/s3/body.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/multipart.h"
+#include "node/s3/core/origin.h"
 #include "node/s3/core/walk.h"
 #include "node/s3/ops/operations.h"
+#include "node/s3/post.h"
 #include "node/s3/protocol/text.h"
 
 #define N_WORKERS 4u
@@ -35,10 +40,7 @@ static enum s3_code parse(struct s3_request *rq, struct err *why)
         return s3_no_memory(why);
     if (s->displaced)
         return err_set(why, S3_SERVICE_UNAVAILABLE, DISPLACED_TEXT);
-    if (is_cross_origin_write(rq->x))
-        return err_set(why, S3_ACCESS_DENIED, "cross-origin write from Origin %.200s",
-                       exchange_header(rq->x, "Origin"));
-    code = name_parse(request_path(rq->x), &rq->name, why);
+    code = addressing_parse(rq, why);
     return code != S3_OK ? code : fields_parse_query(&rq->query, exchange_query(rq->x), why);
 }
 
@@ -88,10 +90,26 @@ static void request_free(struct s3_request *rq)
     buf_fini(&rq->document);
     budget_give(&rq->service->memory, rq->taken);
     content_fini(&rq->content);
+    post_free(rq->post);
+    buf_fini(&rq->suspect);
     fields_fini(&rq->headers);
     fields_fini(&rq->query);
     name_fini(&rq->name);
     free(rq);
+}
+
+/*
+ * The JavaScript SDK presigns before it has the body, and adds the checksum of none, with its name.
+ * Amazon ignores both. Any other checksum is verified.
+ */
+static bool is_placeholder(const struct field *f)
+{
+    enum algorithm algorithm = algorithm_find(span_str(f->name));
+    struct digest given;
+
+    if (algorithm == ALGORITHM_NONE)
+        return text_is(span_str(f->name), "x-amz-sdk-checksum-algorithm");
+    return digest_parse(algorithm, span_str(f->value), &given) && digest_is_of_nothing(&given);
 }
 
 /* A presigned URL may have its headers in the query. */
@@ -100,8 +118,8 @@ static enum s3_code hoist_headers(struct s3_request *rq, struct err *why)
     for (size_t i = 0; i < fields_count(&rq->query); i++) {
         const struct field *f = fields_at(&rq->query, i);
 
-        if (field_is_amz(f) && !text_lists(SIGV4_PARAMS, ' ', f->name) &&
-            fields_get(&rq->headers, f->name) == NULL)
+        if (field_is_header(f) && !text_lists(SIGNATURE_PARAMS, ' ', f->name) &&
+            !is_placeholder(f) && fields_get(&rq->headers, f->name) == NULL)
             fields_add(&rq->headers, f->name, f->value);
     }
     return rq->headers.list.err < 0 ? s3_no_memory(why) : S3_OK;
@@ -131,54 +149,96 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
     return rq->op->check != NULL ? rq->op->check(rq, why) : S3_OK;
 }
 
+/* --- before the body, last step first --------------------------------------------------------- */
+
 static void go_on(struct s3_request *rq)
 {
     exchange_go_on(rq->x);
 }
 
+/* Calls the cluster. Unless that replies, the next step follows on the server's thread. */
+static void defer(struct s3_request *rq, void (*call)(struct s3_request *, s3_step *),
+                  s3_step *then)
+{
+    if (!exchange_defer(rq->x)) {
+        s3_fail(rq, S3_SERVICE_UNAVAILABLE, "the server is stopping");
+        return;
+    }
+    rq->phase = PHASE_DEFERRED;
+    rq->resume = then;
+    call(rq, go_on);
+}
+
 static void prepare(struct s3_request *rq)
 {
-    enum s3_needs needs = rq->op->needs;
+    struct err why;
+    enum s3_code code = check(rq, &why);
 
-    if (needs == NEEDS_NOTHING || (needs == NEEDS_BUCKET && bucket_is_known(rq))) {
+    if (code != S3_OK)
+        s3_fail(rq, code, "%s", why.msg);
+    else if (rq->op->needs == NEEDS_UPLOAD)
+        defer(rq, multipart_require, body_begin);
+    else if (rq->op->needs == NEEDS_BUCKET && !bucket_is_known(rq))
+        defer(rq, bucket_require, body_begin);
+    else
         body_begin(rq);
-    } else if (!exchange_defer(rq->x)) {
-        s3_fail(rq, S3_SERVICE_UNAVAILABLE, "the server is stopping");
-    } else {
-        rq->phase = PHASE_DEFERRED;
-        (needs == NEEDS_BUCKET ? bucket_require : multipart_require)(rq, go_on);
-    }
 }
+
+/* Returns true if it has begun the form. That has its signature in the body. */
+static bool begin_if_form(struct s3_request *rq)
+{
+    if (strcmp(exchange_method(rq->x), "POST") != 0 || operation_choose(rq, NULL) != S3_OK ||
+        rq->op != &op_post_object)
+        return false;
+    post_begin(rq);
+    return true;
+}
+
+static void authenticate(struct s3_request *rq)
+{
+    rq->resume = authenticate;
+    if (begin_if_form(rq) || !s3_authenticate(rq))
+        return;
+    if (rq->suspect.len > 0)
+        defer(rq, addressing_verify, prepare);
+    else
+        prepare(rq);
+}
+
+/* --- the server's callbacks ------------------------------------------------------------------- */
 
 static void on_begin(void *ctx, struct exchange *x)
 {
     struct s3_request *rq = exchange_was_deferred(x) ? exchange_user(x) : request_new(ctx, x);
-    enum s3_code code;
-    struct err why;
 
     if (rq == NULL || exchange_replied(x))
         return;
-    if (rq->phase == PHASE_DEFERRED) {
-        body_begin(rq);
-    } else if (s3_authenticate(rq)) {
-        code = check(rq, &why);
-        if (code == S3_OK)
-            prepare(rq);
-        else
-            s3_fail(rq, code, "%s", why.msg);
-    }
+    rq->phase = PHASE_CHECKING;
+    if (rq->resume != NULL)
+        rq->resume(rq);
+    else if (origin_matters(rq))
+        defer(rq, origin_judge, authenticate);
+    else
+        authenticate(rq);
 }
 
 static void on_part(void *ctx, struct exchange *x, struct span part)
 {
+    struct s3_request *rq = exchange_user(x);
+
     (void)ctx;
-    body_add(exchange_user(x), part);
+    (rq->post != NULL ? post_add : body_add)(rq, part);
 }
 
 static void on_end(void *ctx, struct exchange *x)
 {
+    struct s3_request *rq = exchange_user(x);
+
     (void)ctx;
-    body_end(exchange_user(x));
+    if (rq->post != NULL)
+        post_end(rq);
+    else
+        body_end(rq, (struct span){0});
 }
 
 static void on_gone(void *ctx, struct exchange *x)
@@ -201,14 +261,15 @@ void s3_serve(struct s3 *s3, struct server_opts *opts)
     opts->n_threads = server_front_threads(); /* the handlers never wait */
 }
 
-int s3_new(struct service *service, uint64_t upload_ttl_s, struct s3 **out)
+int s3_new(struct service *service, const struct s3_opts *opts, struct s3 **out)
 {
     struct s3 *s3 = malloc(sizeof(*s3));
     int err;
 
     if (s3 == NULL)
         return -ENOMEM;
-    *s3 = (struct s3){service, NULL, known_buckets_new(), upload_ttl_s};
+    *s3 = (struct s3){.opts = *opts, .service = service, .buckets = known_buckets_new()};
+    (void)gethostname(s3->hostname, sizeof(s3->hostname) - 1);
     err = s3->buckets == NULL ? -ENOMEM : workers_new(N_WORKERS, "kv-s3", &s3->workers);
     if (err < 0)
         s3_free(s3);

@@ -2,13 +2,15 @@
  * fuzz_s3_body.c - the bodies of S3 requests: XML documents and aws-chunked.
  *
  * Input: what (0 a list of keys, 1 of parts, 2 aws-chunked, 3 the same with signatures, 4 a key to
- * write and read as XML), then its bytes.
+ * write and read as XML, 5 CORS rules, 6 a stored table of parts), then its bytes.
  */
 #include <string.h>
 
 #include "common/base/json.h"
 #include "node/s3/protocol/chunked.h"
+#include "node/s3/protocol/cors.h"
 #include "node/s3/protocol/documents.h"
+#include "node/s3/protocol/parts.h"
 #include "node/s3/protocol/xml_write.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -89,10 +91,63 @@ static void try_escaping(struct span key)
     buf_fini(&xml);
 }
 
+static bool allows(struct span rules, struct buf *headers)
+{
+    const struct cors_request rq = {span_str("https://a.example"), span_str("PUT"),
+                                    span_str("a, b")};
+    struct response r = {0};
+    bool allowed = cors_allows(rules, &rq, &r);
+
+    *headers = r.headers;
+    return allowed;
+}
+
+/* Stored rules are normal, and mean what the document did. */
+static void try_cors(struct span document)
+{
+    struct buf rules = {0}, again = {0}, granted = {0}, granted_again = {0};
+    bool allowed = allows(document, &granted);
+
+    if (cors_normalize(document, &rules, NULL) == S3_OK) {
+        CLAIM(cors_normalize(buf_span(&rules), &again, NULL) == S3_OK);
+        CLAIM(span_eq(buf_span(&rules), buf_span(&again)));
+        CLAIM(allows(buf_span(&rules), &granted_again) == allowed);
+        CLAIM(span_eq(buf_span(&granted), buf_span(&granted_again)));
+    } else {
+        CLAIM(!allowed && granted.len == 0);
+    }
+    buf_fini(&rules);
+    buf_fini(&again);
+    buf_fini(&granted);
+    buf_fini(&granted_again);
+}
+
+/* Whatever is stored, the parts lie end to end and make up the object. */
+static void try_table(struct span stored)
+{
+    const struct seal seal = {.checksum.algorithm = ALGORITHM_CRC32, .n_parts = 3};
+    struct record rec = {.size = 12};
+    struct part_table table;
+    struct buf attrs = {0};
+    uint64_t end = 0;
+
+    CLAIM(xattr_set(&attrs, PARTS_ATTR, stored) == 0);
+    rec.attrs = buf_span(&attrs);
+    table = part_table_of(&rec, &seal);
+    for (unsigned number = 1; number <= table.n; number++) {
+        struct part part = part_table_at(&table, number);
+
+        CLAIM(part.offset == end);
+        end += part.size;
+    }
+    CLAIM(end == rec.size);
+    buf_fini(&attrs);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static void (*const tries[])(struct span) = {try_keys, try_parts, try_chunks, try_forgery,
-                                                 try_escaping};
+    static void (*const tries[])(struct span) = {try_keys,     try_parts, try_chunks, try_forgery,
+                                                 try_escaping, try_cors,  try_table};
     struct input in = {data, size};
     unsigned what = input_pick(&in, sizeof(tries) / sizeof(tries[0]));
 

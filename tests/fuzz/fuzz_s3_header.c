@@ -1,5 +1,5 @@
 /*
- * fuzz_s3_header.c - what S3 reads before the body: the path, the query, signatures,
+ * fuzz_s3_header.c - what S3 reads before the body: the host, the path, the query, signatures,
  * metadata, conditions and ranges.
  *
  * Input: the request's target, then a line "name:value" for each header.
@@ -9,6 +9,7 @@
 #include "common/proto/keypath.h"
 #include "node/http/conditions.h"
 #include "node/s3/protocol/content.h"
+#include "node/s3/protocol/host.h"
 #include "node/s3/protocol/metadata.h"
 #include "node/s3/protocol/name.h"
 #include "node/s3/protocol/preconditions.h"
@@ -29,16 +30,37 @@ static void check_name(const struct s3_name *name)
     buf_fini(&url);
 }
 
+/* A bucket from the host name is one whole bucket, whatever the path. */
+static void check_host(struct span authority, struct span path)
+{
+    struct span host = host_name(authority), bucket = host_below(host, span_str("example"));
+    struct span labels = host_before_s3(host);
+    struct s3_name name = {0};
+
+    CLAIM(labels.len == 0 || (span_has_prefix(host, labels) && host.data[labels.len] == '.'));
+    if (bucket.len > 0 && name_parse_hosted(bucket, path, &name, NULL) == S3_OK) {
+        CLAIM(name.bucket.len == bucket.len && span_eq(name.host_bucket, name.bucket));
+        CLAIM(name.path.len == 1 + name.object.len && key_check(name.key) == 0);
+    }
+    name_fini(&name);
+}
+
 /* No input has the right signature, as none knows the secret. */
-static void check_signature(const struct sigv4_request *rq)
+static void check_signature(const struct signed_request *rq)
 {
     struct sigv4_chain chain;
-    struct sigv4 s;
+    struct signature s;
 
-    if (sigv4_parse(rq->headers, rq->query, &s, NULL) != S3_OK || s.place == SIGV4_ABSENT)
+    if (signature_parse(rq->headers, rq->query, &s, NULL) != S3_OK || s.place == SIGNATURE_ABSENT)
         return;
-    CLAIM(s.access_key[0] != '\0' && strlen(s.timestamp) == sizeof(s.timestamp) - 1);
-    CLAIM(sigv4_check_time(&s, s.time_s + SIGV4_EXPIRES_MAX_S, NULL) != S3_OK);
+    CLAIM(s.access_key[0] != '\0');
+    if (s.version == SIGNATURE_V2) {
+        CLAIM(signature_check_time(&s, INT64_MAX, NULL) != S3_OK);
+        CLAIM(sigv2_verify(&s, rq, "a secret", NULL) != S3_OK);
+        return;
+    }
+    CLAIM(strlen(s.timestamp) == sizeof(s.timestamp) - 1);
+    CLAIM(signature_check_time(&s, s.time_s + SIGV4_EXPIRES_MAX_S, NULL) != S3_OK);
     CLAIM(sigv4_verify(&s, rq, "a secret", &chain, NULL) != S3_OK);
 }
 
@@ -82,6 +104,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     char *text = strndup(size > 0 ? (const char *)data : "", size), *rest = text;
     struct span query_text = span_str(strsep(&rest, "\n"));
+    struct span path = text_until(&query_text, '?');
     struct fields headers = {0}, query = {0};
     struct s3_name name = {0};
 
@@ -91,10 +114,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
         fields_add(&headers, header, value != NULL ? value : "");
     }
-    if (name_parse(text_until(&query_text, '?'), &name, NULL) == S3_OK &&
+    check_host(fields_span(&headers, "Host"), path);
+    if (name_parse(path, &name, NULL) == S3_OK &&
         fields_parse_query(&query, query_text, NULL) == S3_OK) {
         check_name(&name);
-        check_signature(&(struct sigv4_request){"GET", name.path, &query, &headers, ""});
+        check_signature(
+            &(struct signed_request){"GET", name.path, &query, &headers, "", .raw_path = path});
         check_metadata(&headers, &query);
         check_body_headers(&headers);
     }

@@ -162,6 +162,30 @@ static const struct {
     TEXT("s3_body", "\0020;chunk-signature=0\r\nx-amz-trailer-signature:" HEX_256 "\r\n\r\n"),
     TEXT("s3_body", "\0031;chunk-signature=" HEX_256 "\r\na\r\n0;chunk-signature=" HEX_256 "\r\n"),
     TEXT("s3_body", "\4</Key>]]>&\r\n\xc3\xa9"),
+    TEXT("s3_body", "\5<CORSConfiguration><CORSRule><ID>a</ID><AllowedOrigin>https://*.example"
+                    "</AllowedOrigin><AllowedMethod>PUT</AllowedMethod><AllowedHeader>*"
+                    "</AllowedHeader><ExposeHeader>ETag</ExposeHeader><MaxAgeSeconds>5"
+                    "</MaxAgeSeconds></CORSRule></CORSConfiguration>"),
+    TEXT("s3_body", "\6\1aaaabbbbcccc\5\0\0\0\0\4\2\0\0\0\0\2"),
+    TEXT("s3_header", "/k?acl&AWSAccessKeyId=K&Expires=9&x-amz-a=1&content-type=a&Signature="
+                      "AAAAAAAAAAAAAAAAAAAAAAAAAAA%3D\nHost:b.s3-x.example.:80\nx-amz-b:1"),
+    TEXT("s3_header", "/b\nAuthorization:AWS K:AAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
+                      "Date:Sun, 06 Nov 1994 08:49:37 GMT"),
+#define FIELD(name, value) "--x\r\nContent-Disposition: form-data; name=" name \
+    "\r\n\r\n" value "\r\n"
+#define FORM(fields) "\0multipart/form-data; boundary=\"x\"\n" fields \
+    FIELD("file; filename=\"a/b\"", "data\r\n-") "--x--\r\n"
+    TEXT("s3_form", FORM(FIELD("key", "up/${filename}") FIELD("AWSAccessKeyId", "K")
+                         FIELD("policy", "e30=")
+                         FIELD("signature", "AAAAAAAAAAAAAAAAAAAAAAAAAAA="))),
+    TEXT("s3_form", FORM(FIELD("x-amz-algorithm", "AWS4-HMAC-SHA256") FIELD("policy", "e3\r\n0=")
+                         FIELD("x-amz-credential", "K/20130524/r/s3/aws4_request")
+                         FIELD("x-amz-date", "20130524T000000Z")
+                         FIELD("x-amz-signature", HEX_256))),
+    TEXT("s3_form", "\1{\"expiration\":\"2030-01-01T00:00:00.0Z\",\"conditions\":["
+                    "{\"bucket\":\"b\"},[\"eq\",\"$key\",\"up/a\"],"
+                    "[\"starts-with\",\"$content-type\",\"a/\"],"
+                    "[\"content-length-range\",1,\"9\"]]}"),
     TEXT("write_query", "\0\0copy_from=a%2Fb+c&ttl=60"),
     TEXT("write_query", "\0\1move_from=a+b"),
     TEXT("write_query", "\0\0append&ttl=2147483647"),

@@ -130,12 +130,14 @@ class Client:
     def __init__(self, port, access_key, secret, tls=None, host="127.0.0.1", timeout_s=60):
         self.host, self.timeout_s = host, timeout_s
         self.port, self.access_key, self.secret, self.tls = port, access_key, secret, tls
+        self.authority = f"{host}:{port}"  # its Host header
         self.age_s = 0  # by which its clock is behind
 
     def send(self, method, target, body=None, headers=None):
         with contextlib.closing(connect(self.port, self.timeout_s, self.host)) as conn:
             if self.tls:
                 conn.sock = self.tls.wrap_socket(conn.sock, server_hostname="localhost")
+            conn.host = self.authority.split(":")[0]
             return request(None, method, target, body, headers, conn=conn)
 
     def sign(self, method, path, headers, payload_hash, query):
@@ -144,7 +146,7 @@ class Client:
         query = {name.replace("_", "-"): value for name, value in query.items()}
         headers = {"x-amz-date": signer.time, "x-amz-content-sha256": payload_hash,
                    **{name.lower(): value for name, value in (headers or {}).items()}}
-        signed = {**headers, "host": f"{self.host}:{self.port}"}
+        signed = {**headers, "host": self.authority}
         signature = signer.request(method, path, query, signed, headers["x-amz-content-sha256"])
         headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={self.access_key}/{signer.scope}, "
                                     f"SignedHeaders={';'.join(sorted(signed))}, Signature={signature}")
@@ -176,12 +178,49 @@ class Client:
         target, headers, signer = self.sign("PUT", path, headers, kind, {})
         return self.send("PUT", target, tamper(signer.chunks(chunks, trailer)), headers)
 
-    def presign(self, method, path, expires_s=60):
+    def presign(self, method, path, expires_s=60, query=None):
         signer, path = Signer(self.secret, self.age_s), quote("/" + path)
         query = {"X-Amz-Algorithm": "AWS4-HMAC-SHA256", "X-Amz-Credential": f"{self.access_key}/{signer.scope}",
-                 "X-Amz-Date": signer.time, "X-Amz-Expires": expires_s, "X-Amz-SignedHeaders": "host"}
-        signature = signer.request(method, path, query, {"host": f"{self.host}:{self.port}"}, "UNSIGNED-PAYLOAD")
+                 "X-Amz-Date": signer.time, "X-Amz-Expires": expires_s,
+                 "X-Amz-SignedHeaders": "host", **(query or {})}
+        signature = signer.request(method, path, query, {"host": self.authority}, "UNSIGNED-PAYLOAD")
         return f"{path}?{encode_query(query)}&X-Amz-Signature={signature}"
+
+    def sign_v2(self, *lines):
+        return b64(hmac.digest(self.secret.encode(), "\n".join(lines).encode(), "sha1"))
+
+    def presign_v2(self, method, path, expires_s=60, content_type="", amz=()):
+        """path: escaped, with its signed parameters. amz: the lines of its x-amz-* headers."""
+        until = str(int(time.time()) + expires_s)
+        signature = self.sign_v2(method, "", content_type, until, *amz, "/" + path)
+        query = encode_query({"AWSAccessKeyId": self.access_key, "Expires": until, "Signature": signature})
+        return f"/{path}{'&' if '?' in path else '?'}{query}"
+
+    def signed_form(self, conditions, expires_s=60, version=4):
+        """Returns the fields that carry a policy and its signature."""
+        signer = Signer(self.secret, 0)
+        fields = {"x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": f"{self.access_key}/{signer.scope}",
+                  "x-amz-date": signer.time} if version == 4 else {}
+        until = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(time.time() + expires_s))
+        policy = b64(json.dumps({"expiration": until,
+                                 "conditions": [*conditions, *({k: v} for k, v in fields.items())]}).encode())
+        if version == 2:
+            return {"AWSAccessKeyId": self.access_key, "policy": policy, "signature": self.sign_v2(policy)}
+        return {**fields, "policy": policy, "x-amz-signature": hmac.digest(signer.key, policy.encode(), "sha256").hex()}
+
+    def post(self, bucket, fields, data=b"data", headers=None, tamper=lambda body: body):
+        parts = [(f'name="{name}"', value.encode()) for name, value in fields.items()]
+        parts += [('name="file"; filename="C:\\photos\\a b.jpg"', data), ('name="submit"', b"Send")]
+        body = b"".join(f"--cut\r\nContent-Disposition: form-data; {names}\r\n\r\n".encode() + value + b"\r\n"
+                        for names, value in parts) + b"--cut--\r\n"
+        return self.send("POST", f"/{bucket}", tamper(body),
+                         {"Content-Type": "multipart/form-data; boundary=cut", **(headers or {})})
+
+    def allow_origins(self, bucket, *rules):
+        """Each rule is {element: "words"}."""
+        xml = "".join("<CORSRule>" + "".join(f"<{name}>{word}</{name}>" for name, words in rule.items()
+                                             for word in words.split()) + "</CORSRule>" for rule in rules)
+        return self.put(bucket, f"<CORSConfiguration>{xml}</CORSConfiguration>".encode(), cors="")
 
     def keys(self, bucket, **query):
         return texts(self.get(bucket, list_type=2, **query), "Contents/Key")

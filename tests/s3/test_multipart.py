@@ -65,6 +65,23 @@ def uploads(t, c, s3):
            (WHOLE, multipart_etag(PARTS.values()), "1", "text/plain"))
         soon(lambda: live_keys(c), 3 * 2)
 
+    with t.claim("the parts of an object, or of its copy, can be read and listed by their position"):
+        s3.copy("big/o", "big/copy")
+        for key in "big/o", "big/copy":
+            for number, part in enumerate(PARTS.values(), 1):
+                got = s3.get(key, partNumber=number)
+                eq((got.status, got.body, got.headers["x-amz-mp-parts-count"]), (206, part, "3"))
+            eq(s3.call("HEAD", key, partNumber=3).headers["Content-Range"],
+               f"bytes {10 * MIB}-{len(WHOLE) - 1}/{len(WHOLE)}")
+            fails(s3.get(key, partNumber=4), 400, "InvalidPart")
+        asked = {"x-amz-object-attributes": "ObjectParts", "x-amz-part-number-marker": "1", "x-amz-max-parts": "1"}
+        page = s3.get("big/o", asked, attributes="")
+        eq([texts(page, f"ObjectParts/{name}")
+            for name in ("PartsCount", "Part/PartNumber", "Part/Size", "IsTruncated")],
+           [["3"], ["2"], [str(5 * MIB)], ["true"]])
+        c.http("POST", "/kv/big/copy?append", b"!")
+        eq(s3.get("big/copy", partNumber=1).body, WHOLE + b"!")
+
     with t.claim("parts are copied from ranges of an object, aligned or not"):
         upload = s3.begin_upload("big/copy")
         ranges = {1: (3, 5 * MIB + 10), 2: (5 * MIB, len(WHOLE) - 1)}
@@ -86,6 +103,11 @@ def uploads(t, c, s3):
             eq(texts(s3.complete("big/sum", upload, etags, {"x-amz-checksum-crc32": want}), "ChecksumType"), [kind])
             got = s3.call("HEAD", "big/sum", None, {"x-amz-checksum-mode": "ENABLED"})
             eq(got.headers["x-amz-checksum-crc32"], want)
+            got = s3.get("big/sum", {"x-amz-checksum-mode": "ENABLED"}, partNumber=2)
+            eq(got.headers["x-amz-checksum-crc32"], crc32(b"tail"))
+            got = s3.get("big/sum", {"x-amz-object-attributes": "Checksum,ObjectParts"}, attributes="")
+            eq(texts(got, "Checksum/ChecksumCRC32") + texts(got, "ObjectParts/Part/ChecksumCRC32"),
+               [want, *map(crc32, parts.values())])
 
     with t.claim("uploads are listed by key and age, and an abort removes one with its parts"):
         begun = [(key, s3.begin_upload(f"big/{key}")) for key in ("a", "a", "a b", "d/e")]

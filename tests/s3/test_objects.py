@@ -189,14 +189,104 @@ def listings(t, c, s3):
         eq(len(s3.keys("tree", encoding_type="url")), 5)
 
 
+def questions(t, c, s3):
+    with t.claim("a bucket answers as a private one without versions"):
+        s3.store("plain")
+        for key in "a", "b/c", "d":
+            s3.store(f"plain/{key}", key.encode())
+        eq(texts(s3.get("plain", versioning=""), "Status"), [])
+        for path in "plain", "plain/a":
+            eq(texts(s3.get(path, acl=""), "AccessControlList/Grant/Permission"), ["FULL_CONTROL"])
+            s3.store(path, b"", {"x-amz-acl": "private"}, acl="")
+        fails(s3.get("plain/none", acl=""), 404, "NoSuchKey")
+        fails(s3.get("absent", versioning=""), 404, "NoSuchBucket")
+        eq(s3.get("plain", {"x-amz-optional-object-attributes": "RestoreStatus"}, list_type=2).status, 200)
+
+    with t.claim("each object is its version null, which is listed, read, copied and deleted"):
+        page = s3.get("plain", versions="", delimiter="/", max_keys=2)
+        eq([texts(page, path) for path in ("Version/Key", "Version/VersionId", "Version/IsLatest", "Version/ETag",
+                                           "CommonPrefixes/Prefix", "NextKeyMarker", "NextVersionIdMarker")],
+           [["a"], ["null"], ["true"], [md5_etag(b"a")], ["b/"], ["b/"], ["null"]])
+        eq(texts(s3.get("plain", versions="", delimiter="/", key_marker="b/", version_id_marker="null"), "Version/Key"),
+           ["d"])
+        s3.store("plain/d", b"", {"x-amz-copy-source": "plain/a?versionId=null"})
+        eq((s3.get("plain/d", versionId="null").body, s3.call("DELETE", "plain/d", versionId="null").status),
+           (b"a", 204))
+        listed = b"<Delete><Object><Key>a</Key><VersionId>null</VersionId></Object></Delete>"
+        eq((texts(s3.call("POST", "plain", listed, delete=""), "Deleted/Key"), s3.keys("plain")), (["a"], ["b/c"]))
+
+    with t.claim("an object that was not uploaded in parts is its own part 1, even if it is empty"):
+        s3.store("plain/empty")
+        refused = s3.get("plain/empty", {"Range": "bytes=0-99"})
+        assert refused.status == 416 and b"<ActualObjectSize>0</ActualObjectSize>" in refused.body, refused
+        eq([(got.status, got.body) for got in (s3.get("plain/empty", partNumber=1), s3.get("plain/b/c", partNumber=1))],
+           [(200, b""), (206, b"b/c")])
+        fails(s3.get("plain/b/c", partNumber=2), 400, "InvalidPart")
+        fails(s3.get("plain/b/c", partNumber=0), 400, "InvalidArgument")
+        fails(s3.get("plain/b/c", {"Range": "bytes=0-0"}, partNumber=1), 400, "InvalidRequest")
+        got = s3.get("plain/b/c", {"x-amz-object-attributes": "ETag, ObjectSize,ObjectParts"}, attributes="")
+        eq([texts(got, name) for name in ("ETag", "ObjectSize", "ObjectParts", "StorageClass")],
+           [[md5_etag(b"b/c").strip('"')], ["3"], [], []])
+        fails(s3.get("plain/b/c", {"x-amz-object-attributes": "Colour"}, attributes=""), 400, "InvalidArgument")
+
+    with t.claim("Prefix is encoded on request, and a copy's source is decoded as at Amazon"):
+        for version in {}, {"list_type": 2}, {"versions": ""}:
+            eq(texts(s3.get("plain", prefix="c++/", encoding_type="url", **version), "Prefix"), ["c%2B%2B/"])
+        for key in "a b", "a+b", "only+plus":
+            s3.store(f"plain/{key}", key.encode())
+        for source, key in (("plain/a+b", "a b"), ("%2Fplain%2Fa%20b", "a b"), ("/plain/a%2Bb", "a+b"),
+                            ("plain/only+plus", "only+plus")):
+            s3.store("plain/copy", b"", {"x-amz-copy-source": source})
+            eq(s3.get("plain/copy").body, key.encode(), source)
+
+
+def hosts(t, c, s3):
+    def at(host, node=1):
+        client = c.s3(node)
+        client.authority = f"{host}:{client.port}"
+        return client
+
+    for bucket in "box", "logs", "spare":
+        s3.store(bucket)
+    s3.store("logs/today", b"precious")
+    with t.claim("without --s3-domain, a request with a bucket in its host name is refused, and changes nothing"):
+        for host in "box.localhost", "BOX.localhost.", f"box.{socket.gethostname()}", "box.s3.example.org":
+            box = at(host)
+            for refused in (box.put("logs/today", b"for box"), box.put("done.flag"), box.call("DELETE", "spare"),
+                            box.get(""), box.put(""), box.delete_many("logs", ["today"])):
+                assert "--s3-domain" in fails(refused, 400, "InvalidRequest")
+        fails(at("new.localhost").put(""), 400, "InvalidRequest")
+        eq((s3.get("logs/today").body, s3.get("done.flag").status, s3.get("spare").status), (b"precious", 404, 200))
+
+    with t.claim("other names of the server go on working with the bucket in the path"):
+        for host in "s3.example.org", "box.example.org", "s3.localhost", "kvfs.localhost", "eu.s3.example.org":
+            eq(at(host).get("logs/today").body, b"precious", host)
+
+    with t.claim("with --s3-domain, both styles reach the same objects"):
+        c.stop(3)
+        c.start(3, extra=["--s3-domain", "store.example"])
+        dotted = at("My.Box.store.example", 3)
+        dotted.store("")
+        dotted.store("logs/today", b"mine")
+        eq(texts(dotted.copy("my.box/logs/today", "again"), "ETag"), [md5_etag(b"mine")])
+        eq((dotted.keys(""), at("store.example", 3).keys("my.box")), (["again", "logs/today"],) * 2)
+        eq(at("store.example", 3).get("logs/today").body, b"precious")
+        eq(dotted.send("GET", "https://logs.store.example/today").body, b"precious")
+        fails(at("absent.store.example", 3).put("logs/today"), 404, "NoSuchBucket")
+        fails(at("logs%2Fx.store.example", 3).get("y"), 400, "InvalidBucketName")
+
+
 def refusals(t, c, s3):
     with t.claim("what is not implemented says so, and changes nothing"):
         s3.store("data/kept", b"kept")
-        for feature in "acl", "versioning", "policy", "encryption", "lifecycle", "cors", "tagging":
+        for feature in "acl", "versioning", "policy", "encryption", "lifecycle", "object-lock", "tagging":
             fails(s3.put("data", b"", **{feature: ""}), 501, "NotImplemented")
             fails(s3.call("DELETE", "data/kept", **{feature: ""}), 501, "NotImplemented")
-        fails(s3.get("data", versions=""), 501, "NotImplemented")
-        fails(s3.get("data/kept", versionId="1"), 501, "NotImplemented")
+        for refused in (s3.get("data/kept", versionId="1"), s3.call("DELETE", "data/kept", versionId="1"),
+                        s3.put("data/kept", b"", {"x-amz-copy-source": "data/o?versionId=1"}),
+                        s3.put("data/kept", b"", {"x-amz-acl": "public-read"}, acl=""),
+                        s3.put("data/kept", b"<AccessControlPolicy/>", {"x-amz-acl": "private"}, acl="")):
+            fails(refused, 501, "NotImplemented")
         for header in ({"x-amz-acl": "public-read"}, {"x-amz-server-side-encryption": "AES256"},
                        {"x-amz-tagging": "a=b"}, {"x-amz-storage-class": "GLACIER"}, {"x-amz-write-offset-bytes": "4"}):
             fails(s3.put("data/kept", b"new", header), 501, "NotImplemented")
@@ -274,7 +364,7 @@ def beside_a_mount(t, c, s3):
 
 
 with Claims() as claims, OpenS3(base_port=31400, fsync="never") as cluster:
-    for group in buckets, objects, listings, refusals, beside_a_mount:
+    for group in buckets, objects, listings, questions, hosts, refusals, beside_a_mount:
         group(claims, cluster, cluster.s3())
     with claims.claim("without a quorum S3 gets 503, never 'not found'; the node then stops cleanly"):
         eq(cluster.stop(2, 3), [0, 0])

@@ -1,9 +1,11 @@
 """test_signatures.py - S3 on a secured cluster and its gateway: signatures, scopes and revocation."""
 import contextlib
+import email.utils
 import os
 import pathlib
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
@@ -59,6 +61,40 @@ def signatures(t, c, s3):
         eq(s3.send("GET", s3.presign("GET", "team/shared", 3700)).status, 200)
         fails(s3.send("GET", s3.presign("GET", "team/shared", 3500)), 403, "AccessDenied")
 
+    with t.claim("a presigned upload ignores the checksum of nothing in its query, and verifies any other"):
+        s3.age_s = 0
+
+        def upload(checksum, headers=None):
+            query = {"x-amz-checksum-crc32": checksum, "x-amz-sdk-checksum-algorithm": "CRC32"}
+            return s3.send("PUT", s3.presign("PUT", "team/shared", query=query), b"hello", headers)
+
+        eq([upload(crc32(data)).status for data in (b"", b"hello", b"other")], [200, 200, 400])
+        fails(s3.put("team/shared", b"hello", {"x-amz-checksum-crc32": crc32(b"")}), 400, "BadDigest")
+
+    with t.claim("a URL of version 2 allows its one request, until it expires"):
+        put = s3.presign_v2("PUT", "team/a%20b", content_type="text/plain", amz=["x-amz-meta-a:1"])
+        eq(s3.send("PUT", put, b"1", {"Content-Type": "text/plain", "x-amz-meta-a": "1"}).status, 200)
+        put += "&content-type=text%2Fplain&x-amz-meta-a=1"  # as botocore writes it
+        eq(s3.send("PUT", put, b"2").status, 200)
+        get = s3.presign_v2("GET", "team/a%20b?response-expires=0")
+        got = s3.send("GET", get)
+        eq((got.body, got.headers["Content-Type"], got.headers["x-amz-meta-a"]), (b"2", "text/plain", "1"))
+        for method, url, headers in (("DELETE", get, {}), ("GET", get + "&ACL", {}),
+                                     ("GET", get.replace("%20", ""), {}),
+                                     ("GET", get.replace("Expires=", "Expires=1"), {}),
+                                     ("PUT", put + "&x-amz-copy-source=team/chunks", {}),
+                                     ("PUT", put, {"x-amz-copy-source": "team/chunks"}),
+                                     ("PUT", put, {"Content-Type": "text/html"})):
+            fails(s3.send(method, url, b"", headers), 403, "SignatureDoesNotMatch")
+        fails(s3.send("GET", s3.presign_v2("GET", "team/shared", -1)), 403, "AccessDenied")
+
+    with t.claim("version 2 also works in a header, for 15 minutes"):
+        for age_s, status in (0, 200), (1000, 403):
+            date = email.utils.formatdate(time.time() - age_s, usegmt=True)
+            signature = s3.sign_v2("GET", "", "", date, "/team/?location")
+            headers = {"Date": date, "Authorization": f"AWS {s3.access_key}:{signature}"}
+            eq(s3.send("GET", "/team?location", None, headers).status, status)
+
     with t.claim("a client's clock may be off by 15 minutes"):
         for s3.age_s in 1000, -1000:
             fails(s3.get("team"), 403, "RequestTimeTooSkewed")
@@ -104,7 +140,7 @@ def scopes(t, c, s3):
 @contextlib.contextmanager
 def gateway(c):
     command = [KVNODE, "--config", c.config_path, "--gateway", f"localhost:{c.port(9)}",
-               "--s3", f"localhost:{c.s3_port(9)}",
+               "--s3", f"localhost:{c.s3_port(9)}", "--s3-domain", "localhost",
                "--tls-cert", c.dir / "node-1.pem", "--tls-key", c.dir / "node-1.key"]
     with open(c.log_path(9), "wb") as log, subprocess.Popen(command, stderr=log) as process:
         try:
@@ -119,9 +155,14 @@ with Claims() as claims, SecuredS3(base_port=31460, fsync="never") as cluster:
     keys = cluster.credentials("all")
     signatures(claims, cluster, cluster.s3(keys))
     scopes(claims, cluster, cluster.s3(keys))
-    with claims.claim("a gateway serves S3 by the same tokens"), gateway(cluster):
+    with claims.claim("a gateway serves S3 by the same tokens, also with buckets in host names"), gateway(cluster):
         cluster.s3(keys, node=9).store("team/via", b"gateway")
         eq(cluster.s3(keys).get("team/via").body, b"gateway")
         fails(cluster.s3((keys[0], "wrong"), node=9).get("team/via"), 403, "SignatureDoesNotMatch")
+        hosted = cluster.s3(keys, node=9)
+        hosted.authority = f"team.localhost:{hosted.port}"
+        for url in hosted.presign("GET", "via"), hosted.presign_v2("GET", "team/via").removeprefix("/team"):
+            eq((hosted.send("GET", url).body, hosted.get("via").body), (b"gateway",) * 2)
+            fails(cluster.s3(keys, node=9).send("GET", url), 403, "SignatureDoesNotMatch")
     with claims.claim("the nodes stop cleanly"):
         eq(cluster.stop(), [0, 0, 0])

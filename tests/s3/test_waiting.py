@@ -11,7 +11,7 @@ from disks import ShimCluster  # noqa: E402
 from kvtest import Answer, Claims, connect, eq, read_all, soon  # noqa: E402
 from s3 import MIB, OpenS3, crc32, fails, list_of_parts, texts  # noqa: E402
 
-DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>\n'
+DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>'
 PART = os.urandom(5 * MIB + 1)  # so the next part is copied, not shared
 HOLD = -1
 

@@ -6,7 +6,7 @@
 #include <cmocka.h>
 
 #include "node/s3/protocol/crc.h"
-#include "node/s3/protocol/sigv4.h"
+#include "node/s3/protocol/signature.h"
 
 #define SECRET "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 #define EXAMPLE_TIME_S 1369353600
@@ -46,18 +46,19 @@ static void expect_signed(struct fields *headers, const char *query_text, const 
                           int64_t valid_s)
 {
     struct fields query = {0};
-    struct sigv4_request rq = {"GET", span_str("/test.txt"), &query, headers, payload_hash};
+    struct signed_request rq = {"GET", span_str("/test.txt"), &query, headers,
+                                .payload_hash = payload_hash};
     struct sigv4_chain chain;
-    struct sigv4 s;
+    struct signature s;
 
     fields_add(headers, "Host", "examplebucket.s3.amazonaws.com");
     assert_int_equal(fields_parse_query(&query, span_str(query_text), NULL), S3_OK);
-    assert_int_equal(sigv4_parse(headers, &query, &s, NULL), S3_OK);
+    assert_int_equal(signature_parse(headers, &query, &s, NULL), S3_OK);
     assert_string_equal(s.access_key, "AKIAIOSFODNN7EXAMPLE");
     assert_int_equal(sigv4_verify(&s, &rq, SECRET, &chain, NULL), S3_OK);
     assert_int_equal(sigv4_verify(&s, &rq, "other", &chain, NULL), S3_SIGNATURE_DOES_NOT_MATCH);
-    assert_int_equal(sigv4_check_time(&s, EXAMPLE_TIME_S + valid_s, NULL), S3_OK);
-    assert_int_not_equal(sigv4_check_time(&s, EXAMPLE_TIME_S + valid_s + 1, NULL), S3_OK);
+    assert_int_equal(signature_check_time(&s, EXAMPLE_TIME_S + valid_s, NULL), S3_OK);
+    assert_int_not_equal(signature_check_time(&s, EXAMPLE_TIME_S + valid_s + 1, NULL), S3_OK);
     fields_fini(&query);
     fields_fini(headers);
 }

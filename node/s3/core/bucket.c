@@ -110,6 +110,16 @@ void bucket_require(struct s3_request *rq, s3_step *then)
         s3_read(rq, rq->name.dir, WANTS_RECORD, judge_marker);
 }
 
+static void reply_no_such_key(struct s3_request *rq)
+{
+    s3_fail_errno(rq, -ENOENT, NULL);
+}
+
+void bucket_reply_absent(struct s3_request *rq)
+{
+    bucket_require(rq, reply_no_such_key);
+}
+
 struct span bucket_part_in_scope(struct span dir, const struct scope *scope)
 {
     return span_has_prefix(scope_prefix(scope), dir) ? scope_prefix(scope) : dir;

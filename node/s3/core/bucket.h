@@ -20,6 +20,7 @@ bool bucket_is_known(const struct s3_request *rq); /* false: it may exist all th
  * writes it stores a missing marker, or the bucket would vanish with its last key.
  */
 void bucket_require(struct s3_request *rq, s3_step *then);
+s3_step bucket_reply_absent; /* for a key that is not live: NoSuchKey or NoSuchBucket */
 void bucket_store_marker(struct s3_request *rq, s3_step *then);
 /* Returns the token's prefix if that lies within the directory, and else the directory. */
 struct span bucket_part_in_scope(struct span dir, const struct scope *scope);

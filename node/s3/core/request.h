@@ -7,6 +7,8 @@
 #ifndef KVFS_NODE_S3_CORE_REQUEST_H
 #define KVFS_NODE_S3_CORE_REQUEST_H
 
+#include <limits.h>
+
 #include "node/routes/service.h"
 #include "node/routes/upload.h"
 #include "node/s3/protocol/content.h"
@@ -17,17 +19,24 @@
 struct s3_request;
 typedef void s3_step(struct s3_request *rq);
 
+struct s3_opts {
+    const char *addr;      /* the HOST:PORT that it serves */
+    const char *domain;    /* below which a host name is that of a bucket; may be NULL */
+    uint64_t upload_ttl_s; /* how long a multipart upload may take */
+};
+
 /* What all requests share. */
 struct s3 {
+    struct s3_opts opts;
+    char hostname[HOST_NAME_MAX + 1]; /* of this machine */
     struct service *service;
     struct workers *workers; /* for what would hold up an I/O thread */
     struct known_buckets *buckets;
-    uint64_t upload_ttl_s;
 };
 
 enum s3_phase {
     PHASE_CHECKING,
-    PHASE_DEFERRED, /* the body waits until the bucket or upload is found */
+    PHASE_DEFERRED, /* the body waits for a call of the cluster */
     PHASE_RECEIVING,
     PHASE_RUNNING,
 };
@@ -68,15 +77,19 @@ struct s3_request {
     struct service *service;
     struct exchange *x;
     enum s3_phase phase;
+    s3_step *resume; /* what the server's next begin() does */
     const struct s3_operation *op;
     void *state; /* the operation's own, zeroed at first */
 
     struct s3_name name;
+    struct buf suspect; /* "BUCKET/" that the host may name (addressing.h); usually empty */
     struct fields query;
     struct fields headers; /* once it is authenticated, also the query's x-amz-* */
     struct scope scope;
+    bool awaited_tokens;
     struct sigv4_chain *chain, own_chain; /* NULL: no signature was checked */
 
+    struct post *post; /* NULL unless the body is a form, whose fields become the headers */
     struct content content;
     struct buf document;   /* BODY_XML */
     struct upload *upload; /* BODY_DATA */
@@ -87,7 +100,7 @@ struct s3_request {
     struct write_result written;
     struct list_result listed;
     uint64_t bucket_asked_us; /* when bucket_require() began */
-    s3_step *with_bucket;     /* follows bucket_require() */
+    s3_step *with_bucket;     /* follows bucket_require() and its like */
     struct walk *walk;
     struct s3_object object;
     struct s3_multipart multipart;

@@ -32,6 +32,7 @@ static void delete_one(struct s3_request *rq)
 const struct s3_operation op_delete_object = {
     .method = "DELETE",
     .target = TARGET_OBJECT,
+    .params = "versionId",
     .role = ROLE_READ_WRITE,
     .needs = NEEDS_BUCKET,
     .run = delete_one,

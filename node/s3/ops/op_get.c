@@ -1,28 +1,27 @@
-/* op_get.c - GetObject, HeadObject and GetObjectTagging. */
+/* op_get.c - GetObject and HeadObject. */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "node/routes/download.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/ops/operations.h"
+#include "node/s3/protocol/documents.h"
 #include "node/s3/protocol/metadata.h"
+#include "node/s3/protocol/parts.h"
 #include "node/s3/protocol/text.h"
-#include "node/s3/protocol/xml_write.h"
 
 struct get {
     struct s3_request *rq;
     struct download download;
+    uint64_t part; /* 0: none is asked for */
+    struct range of_part;
 };
 
 static struct s3_request *request_of(struct download *d)
 {
     return container_of(d, struct get, download)->rq;
-}
-
-static void reply_no_such_key(struct s3_request *rq)
-{
-    s3_fail_errno(rq, -ENOENT, NULL);
 }
 
 static void add_headers(const struct s3_request *rq, const struct record *rec, const char *etag,
@@ -35,21 +34,54 @@ static void add_headers(const struct s3_request *rq, const struct record *rec, c
     response_header_span(r, "Last-Modified", span_str(date));
     response_header_span(r, "Content-Security-Policy", span_str("sandbox"));
     response_header_span(r, "X-Content-Type-Options", span_str("nosniff"));
+    response_header_span(r, "Vary", span_str("Origin"));
     metadata_to_headers(rec, &rq->query, r);
+}
+
+static bool wants_checksum(const struct s3_request *rq)
+{
+    return text_is(fields_span(&rq->headers, "x-amz-checksum-mode"), "ENABLED");
+}
+
+/* Returns as accept_record(). */
+static const struct range *accept_part(struct get *g, const struct record *rec, struct seal seal,
+                                       struct response *r)
+{
+    const struct part_table table = part_table_of(rec, &seal);
+    struct part part;
+
+    if (g->part > table.n) {
+        s3_fail(g->rq, S3_INVALID_PART, "the object's last part is %u", table.n);
+        return NULL;
+    }
+    part = part_table_at(&table, (unsigned)g->part);
+    if (seal.n_parts > 0 || seal.md5.algorithm == ALGORITHM_NONE)
+        response_header(r, "x-amz-mp-parts-count", "%u", table.n);
+    if (wants_checksum(g->rq))
+        seal_part_checksum_header(&seal, &part.checksum, r);
+    if (part.size == 0) { /* no Content-Range can describe it */
+        r->status = 200;
+        s3_reply(g->rq, r);
+        return NULL;
+    }
+    g->of_part =
+        (struct range){RANGE_FROM, .first = part.offset, .last = part.offset + part.size - 1};
+    return &g->of_part;
 }
 
 static const struct range *accept_record(struct download *d, const struct record *rec,
                                          struct response *r)
 {
     static const struct range whole;
-    struct s3_request *rq = request_of(d);
+    struct get *g = container_of(d, struct get, download);
+    struct s3_request *rq = g->rq;
     const struct preconditions conditions = preconditions_of_target(&rq->headers);
     const char *if_range = fields_get(&rq->headers, "If-Range");
     char etag[ETAG_SIZE];
     struct seal seal;
 
     if (!record_is_live(rec)) { /* only then may the bucket be absent */
-        bucket_require(rq, reply_no_such_key);
+        bucket_reply_absent(rq);
         return NULL;
     }
     r->status = preconditions_read(&conditions, rec);
@@ -65,26 +97,48 @@ static const struct range *accept_record(struct download *d, const struct record
         s3_reply(rq, r);
         return NULL;
     }
+    if (g->part > 0)
+        return accept_part(g, rec, seal, r);
     if (d->range.kind != RANGE_NONE &&
         (if_range == NULL || record_has_etag(rec, span_str(if_range))))
         return &d->range;
-    if (text_is(fields_span(&rq->headers, "x-amz-checksum-mode"), "ENABLED"))
+    if (wants_checksum(rq))
         seal_checksum_header(&seal, r);
     return &whole;
 }
 
+/* awscrt opens every download with a range, and learns here that an object is empty. */
 static void reply_unsatisfiable(struct download *d, const struct record *rec, struct response *r)
 {
+    struct s3_request *rq = request_of(d);
+    char size[sizeof("18446744073709551615")];
     struct err why;
 
-    err_set(&why, -ERANGE, "the object has %" PRIu64 " bytes", rec->size);
+    (void)snprintf(size, sizeof(size), "%" PRIu64, rec->size);
+    err_set(&why, -ERANGE, "the object has %s bytes", size);
     s3_error_response(r, S3_INVALID_RANGE, why.msg);
-    s3_reply(request_of(d), r);
+    s3_error_detail(r, "RangeRequested", fields_span(&rq->headers, "Range"));
+    s3_error_detail(r, "ActualObjectSize", span_str(size));
+    s3_reply(rq, r);
 }
 
 static void reply_unread(struct download *d, int err, const struct err *why)
 {
     s3_fail_errno(request_of(d), err, why);
+}
+
+static enum s3_code check(struct s3_request *rq, struct err *why)
+{
+    const char *part = fields_get(&rq->query, "partNumber");
+    struct get *g = rq->state;
+
+    if (part == NULL)
+        return S3_OK;
+    if (!text_number(span_str(part), PARTS_MAX, &g->part) || g->part == 0)
+        return err_set(why, S3_INVALID_ARGUMENT, "partNumber must be from 1 to %u", PARTS_MAX);
+    if (fields_get(&rq->headers, "Range") != NULL)
+        return err_set(why, S3_INVALID_REQUEST, "partNumber and Range exclude each other");
+    return S3_OK;
 }
 
 static void run(struct s3_request *rq)
@@ -100,6 +154,8 @@ static void run(struct s3_request *rq)
         .args = s3_read_args(rq, rq->name.key, WANTS_SNAPSHOT),
         .range = range_parse(fields_get(&rq->headers, "Range")),
     };
+    if (g->part > 1) /* like a suffix, it starts where only the record tells */
+        g->download.range.kind = RANGE_SUFFIX;
     download_start(&g->download);
 }
 
@@ -111,9 +167,10 @@ static void fini(void *state)
 const struct s3_operation op_get_object = {
     .method = "GET",
     .target = TARGET_OBJECT,
-    .params = "response-*",
+    .params = "response-* partNumber versionId",
     .role = ROLE_READ_ONLY,
     .state_size = sizeof(struct get),
+    .check = check,
     .run = run,
     .fini = fini,
 };
@@ -121,38 +178,10 @@ const struct s3_operation op_get_object = {
 const struct s3_operation op_head_object = {
     .method = "HEAD",
     .target = TARGET_OBJECT,
-    .params = "response-*",
+    .params = "response-* partNumber versionId",
     .role = ROLE_READ_ONLY,
     .state_size = sizeof(struct get),
+    .check = check,
     .run = run,
     .fini = fini,
-};
-
-/* --- GetObjectTagging ------------------------------------------------------------------------- */
-
-/* No object can have tags, but the aws CLI asks for them before it copies a large one. */
-static void reply_no_tags(struct s3_request *rq)
-{
-    struct response r = {0};
-
-    if (!record_is_live(&rq->read.rec.rec)) {
-        bucket_require(rq, reply_no_such_key);
-        return;
-    }
-    xml_begin(&r.text, "Tagging");
-    xml_text(&r.text, "TagSet", span_str(""));
-    s3_reply_xml(rq, &r, "Tagging");
-}
-
-static void read_for_tags(struct s3_request *rq)
-{
-    s3_read(rq, rq->name.key, WANTS_RECORD, reply_no_tags);
-}
-
-const struct s3_operation op_get_object_tagging = {
-    .method = "GET",
-    .target = TARGET_OBJECT,
-    .param = "tagging",
-    .role = ROLE_READ_ONLY,
-    .run = read_for_tags,
 };

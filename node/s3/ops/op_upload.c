@@ -46,7 +46,7 @@ static int edit_upload(void *ctx, const struct record *cur, struct value value, 
 
     if (!ballot_is_none(cur->version))
         return -EAGAIN; /* another node has chosen the same id */
-    next->ttl_ms = rq->s3->upload_ttl_s * 1000;
+    next->ttl_ms = rq->s3->opts.upload_ttl_s * 1000;
     return store_edit(rq, cur, value, next);
 }
 

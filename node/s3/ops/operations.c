@@ -10,11 +10,37 @@
 
 /* The first that matches is chosen. */
 static const struct s3_operation *const operations[] = {
-    &op_list_parts,          &op_get_object_tagging, &op_get_object,      &op_head_object,
-    &op_upload_part_copy,    &op_upload_part,        &op_copy_object,     &op_put_object,
-    &op_abort_upload,        &op_delete_object,      &op_create_upload,   &op_complete_upload,
-    &op_get_bucket_location, &op_list_uploads,       &op_list_objects_v2, &op_list_objects,
-    &op_head_bucket,         &op_create_bucket,      &op_delete_bucket,   &op_delete_objects,
+    &op_list_parts,
+    &op_get_object_tagging,
+    &op_get_object_acl,
+    &op_get_object_attributes,
+    &op_get_object,
+    &op_head_object,
+    &op_upload_part_copy,
+    &op_upload_part,
+    &op_put_object_acl,
+    &op_copy_object,
+    &op_put_object,
+    &op_abort_upload,
+    &op_delete_object,
+    &op_create_upload,
+    &op_complete_upload,
+    &op_get_bucket_location,
+    &op_get_bucket_versioning,
+    &op_get_bucket_acl,
+    &op_get_bucket_cors,
+    &op_list_uploads,
+    &op_list_versions,
+    &op_list_objects_v2,
+    &op_list_objects,
+    &op_head_bucket,
+    &op_put_bucket_acl,
+    &op_put_bucket_cors,
+    &op_create_bucket,
+    &op_delete_bucket_cors,
+    &op_delete_bucket,
+    &op_delete_objects,
+    &op_post_object,
     &op_list_buckets,
 };
 
@@ -26,7 +52,9 @@ static const struct {
      "x-amz-sdk-checksum-algorithm x-amz-checksum-algorithm x-amz-checksum-type "
      "x-amz-checksum-mode x-amz-mp-object-size x-amz-copy-source x-amz-copy-source-if-* "
      "x-amz-copy-source-range x-amz-metadata-directive x-amz-tagging-directive "
-     "x-amz-security-token x-amz-user-agent x-amz-api-version x-amz-te",
+     "x-amz-security-token x-amz-user-agent x-amz-api-version x-amz-te "
+     "x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker "
+     "x-amz-optional-object-attributes x-amz-bypass-governance-retention",
      "*"},
     {"x-amz-acl", "private bucket-owner-full-control"},
     {"x-amz-storage-class", "STANDARD"},
@@ -42,10 +70,12 @@ static bool matches(const struct s3_operation *op, const struct s3_request *rq)
            (op->header == NULL || fields_get(&rq->headers, op->header) != NULL);
 }
 
-/* x-amz-* in the query count as headers. SDKs add x-id, the operation's name. */
+/* SDKs add x-id, the operation's name. Without versions, each object is its version "null". */
 static bool knows_param(const struct s3_operation *op, const struct field *f)
 {
-    return field_is_amz(f) || text_lists("x-id " SIGV4_PARAMS, ' ', f->name) ||
+    if (strcasecmp(f->name, "versionId") == 0 && strcmp(f->value, "null") != 0)
+        return false;
+    return field_is_header(f) || text_lists("x-id " SIGNATURE_PARAMS, ' ', f->name) ||
            (op->param != NULL && strcasecmp(op->param, f->name) == 0) ||
            (op->params != NULL && text_lists(op->params, ' ', f->name));
 }
@@ -79,5 +109,23 @@ enum s3_code operation_choose(struct s3_request *rq, struct err *why)
             return err_set(why, S3_NOT_IMPLEMENTED, "the header %.100s" NOT_IMPLEMENTED_TEXT,
                            fields_at(&rq->headers, i)->name);
     rq->op = op;
+    return S3_OK;
+}
+
+enum s3_code operation_check_form(const struct fields *form, struct err *why)
+{
+    for (size_t i = 0; i < fields_count(form); i++) {
+        struct field f = *fields_at(form, i);
+
+        if (text_lists("x-amz-algorithm x-amz-credential x-amz-signature", ' ', f.name))
+            continue;
+        if (strcasecmp(f.name, "acl") == 0)
+            f.name = "x-amz-acl";
+        if (strcasecmp(f.name, "tagging") == 0)
+            f.name = "x-amz-tagging";
+        if (!knows_header(&f))
+            return err_set(why, S3_NOT_IMPLEMENTED, "the field %.100s" NOT_IMPLEMENTED_TEXT,
+                           fields_at(form, i)->name);
+    }
     return S3_OK;
 }

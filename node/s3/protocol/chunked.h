@@ -10,7 +10,7 @@
 #ifndef KVFS_NODE_S3_PROTOCOL_CHUNKED_H
 #define KVFS_NODE_S3_PROTOCOL_CHUNKED_H
 
-#include "node/s3/protocol/sigv4.h"
+#include "node/s3/protocol/signature.h"
 
 #define CHUNKED_LINE_MAX 256u
 #define CHUNKED_TRAILER_LINES_MAX 8u

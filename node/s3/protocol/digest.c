@@ -59,6 +59,17 @@ bool digest_eq(const struct digest *a, const struct digest *b)
     return a->algorithm == b->algorithm && span_eq(digest_span(a), digest_span(b));
 }
 
+bool digest_is_of_nothing(const struct digest *d)
+{
+    struct hasher h = {0};
+    struct digest empty = {0};
+
+    if (hasher_init(&h, d->algorithm) == 0)
+        empty = hasher_take(&h);
+    hasher_fini(&h);
+    return digest_eq(d, &empty);
+}
+
 bool digest_parse(enum algorithm a, struct span text, struct digest *out)
 {
     struct buf bytes = {0};

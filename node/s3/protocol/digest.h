@@ -36,6 +36,7 @@ struct digest {
 
 struct span digest_span(const struct digest *d);
 bool digest_eq(const struct digest *a, const struct digest *b);
+bool digest_is_of_nothing(const struct digest *d);
 /* True if the text is the base64 of a digest of this algorithm. */
 bool digest_parse(enum algorithm a, struct span text, struct digest *out);
 /* Makes *d, a CRC, that of its value followed by another one. */

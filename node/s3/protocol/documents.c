@@ -34,7 +34,8 @@ static enum s3_code take_key_element(void *arg, const char *path, struct span te
     } else if (strcmp(path, "Delete/Quiet") == 0) {
         l->quiet = text_is(text_trim(text), "true");
     } else if (span_has_prefix(span_str(path), span_str("Delete/Object/"))) {
-        if (text.len > 0)
+        if (text.len > 0 &&
+            !(strcmp(path, "Delete/Object/VersionId") == 0 && text_is(text, "null")))
             return err_set(why, S3_NOT_IMPLEMENTED, "%s is not implemented by kvfs", path);
     } else if (strcmp(path, "Delete") != 0) {
         return xml_unexpected(path, why);

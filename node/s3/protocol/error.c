@@ -16,6 +16,7 @@ static const struct {
     unsigned status;
 } codes[] = {
     [S3_ACCESS_DENIED] = {"AccessDenied", 403},
+    [S3_ACCESS_FORBIDDEN] = {"AccessForbidden", 403},
     [S3_AUTHORIZATION_HEADER_MALFORMED] = {"AuthorizationHeaderMalformed", 400},
     [S3_AUTHORIZATION_QUERY_PARAMETERS_ERROR] = {"AuthorizationQueryParametersError", 400},
     [S3_BAD_DIGEST] = {"BadDigest", 400},
@@ -33,22 +34,26 @@ static const struct {
     [S3_INVALID_DIGEST] = {"InvalidDigest", 400},
     [S3_INVALID_PART] = {"InvalidPart", 400},
     [S3_INVALID_PART_ORDER] = {"InvalidPartOrder", 400},
+    [S3_INVALID_POLICY_DOCUMENT] = {"InvalidPolicyDocument", 400},
     [S3_INVALID_RANGE] = {"InvalidRange", 416},
     [S3_INVALID_REQUEST] = {"InvalidRequest", 400},
     [S3_INVALID_URI] = {"InvalidURI", 400},
     [S3_KEY_TOO_LONG] = {"KeyTooLongError", 400},
+    [S3_MALFORMED_POST_REQUEST] = {"MalformedPOSTRequest", 400},
     [S3_MALFORMED_XML] = {"MalformedXML", 400},
     [S3_MAX_MESSAGE_LENGTH_EXCEEDED] = {"MaxMessageLengthExceeded", 400},
+    [S3_MAX_POST_PRE_DATA_LENGTH_EXCEEDED] = {"MaxPostPreDataLengthExceededError", 400},
     [S3_METADATA_TOO_LARGE] = {"MetadataTooLarge", 400},
     [S3_MISSING_CONTENT_LENGTH] = {"MissingContentLength", 411},
     [S3_NO_SUCH_BUCKET] = {"NoSuchBucket", 404},
+    [S3_NO_SUCH_CORS_CONFIGURATION] = {"NoSuchCORSConfiguration", 404},
     [S3_NO_SUCH_KEY] = {"NoSuchKey", 404},
     [S3_NO_SUCH_UPLOAD] = {"NoSuchUpload", 404},
     [S3_NOT_IMPLEMENTED] = {"NotImplemented", 501},
     [S3_PRECONDITION_FAILED] = {"PreconditionFailed", 412},
     [S3_REQUEST_HEADER_SECTION_TOO_LARGE] = {"RequestHeaderSectionTooLarge", 400},
-    [S3_REQUEST_TIMEOUT] = {"RequestTimeout", 400},
     [S3_REQUEST_TIME_TOO_SKEWED] = {"RequestTimeTooSkewed", 403},
+    [S3_REQUEST_TIMEOUT] = {"RequestTimeout", 400},
     [S3_SERVICE_UNAVAILABLE] = {"ServiceUnavailable", 503},
     [S3_SIGNATURE_DOES_NOT_MATCH] = {"SignatureDoesNotMatch", 403},
     [S3_SLOW_DOWN] = {"SlowDown", 503},
@@ -125,6 +130,15 @@ void s3_error_response(struct response *r, enum s3_code code, const char *messag
     if (code == S3_INTERNAL_ERROR)
         log_event(LOG_LEVEL_ERROR, "s3-error", "request=%016" PRIX64 " error=%s", id,
                   log_quote(message, strlen(message)));
+}
+
+void s3_error_detail(struct response *r, const char *name, struct span text)
+{
+    if (r->text.err < 0)
+        return;
+    r->text.len -= strlen("</Error>");
+    xml_text(&r->text, name, text);
+    xml_close(&r->text, "Error");
 }
 
 void s3_problem(struct response *r, unsigned status, const char *fmt, ...)

@@ -13,6 +13,7 @@
 enum s3_code {
     S3_OK,
     S3_ACCESS_DENIED,
+    S3_ACCESS_FORBIDDEN,
     S3_AUTHORIZATION_HEADER_MALFORMED,
     S3_AUTHORIZATION_QUERY_PARAMETERS_ERROR,
     S3_BAD_DIGEST,
@@ -30,22 +31,26 @@ enum s3_code {
     S3_INVALID_DIGEST,
     S3_INVALID_PART,
     S3_INVALID_PART_ORDER,
+    S3_INVALID_POLICY_DOCUMENT,
     S3_INVALID_RANGE,
     S3_INVALID_REQUEST,
     S3_INVALID_URI,
     S3_KEY_TOO_LONG,
+    S3_MALFORMED_POST_REQUEST,
     S3_MALFORMED_XML,
     S3_MAX_MESSAGE_LENGTH_EXCEEDED,
+    S3_MAX_POST_PRE_DATA_LENGTH_EXCEEDED,
     S3_METADATA_TOO_LARGE,
     S3_MISSING_CONTENT_LENGTH,
     S3_NO_SUCH_BUCKET,
+    S3_NO_SUCH_CORS_CONFIGURATION,
     S3_NO_SUCH_KEY,
     S3_NO_SUCH_UPLOAD,
     S3_NOT_IMPLEMENTED,
     S3_PRECONDITION_FAILED,
     S3_REQUEST_HEADER_SECTION_TOO_LARGE,
-    S3_REQUEST_TIMEOUT,
     S3_REQUEST_TIME_TOO_SKEWED,
+    S3_REQUEST_TIMEOUT,
     S3_SERVICE_UNAVAILABLE,
     S3_SIGNATURE_DOES_NOT_MATCH,
     S3_SLOW_DOWN,
@@ -57,6 +62,8 @@ enum s3_code s3_code_of_errno(int err, struct err *why);
 enum s3_code s3_no_memory(struct err *why);
 /* Makes r an error response. The message may hold any bytes. */
 void s3_error_response(struct response *r, enum s3_code code, const char *message);
+/* Adds an element to that. */
+void s3_error_detail(struct response *r, const char *name, struct span text);
 /* For the errors that the server itself finds. */
 void s3_problem(struct response *r, unsigned status, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));

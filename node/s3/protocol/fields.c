@@ -91,3 +91,8 @@ bool field_is_amz(const struct field *f)
 {
     return strncasecmp(f->name, "x-amz-", strlen("x-amz-")) == 0;
 }
+
+bool field_is_header(const struct field *f)
+{
+    return field_is_amz(f) || text_lists("Content-MD5 Content-Type", ' ', f->name);
+}

@@ -39,5 +39,7 @@ void fields_fini(struct fields *f);
 
 /* True for x-amz-*, the names that extend HTTP. */
 bool field_is_amz(const struct field *f);
+/* True for a parameter that a presigned URL may have in place of a header. */
+bool field_is_header(const struct field *f);
 
 #endif

@@ -8,24 +8,21 @@
 #include "common/proto/keypath.h"
 #include "node/s3/protocol/text.h"
 
-enum s3_code name_parse(struct span path, struct s3_name *out, struct err *why)
+/* Finds the parts of the "/BUCKET/KEY" in out->own. err: of putting it there. */
+static enum s3_code split(struct s3_name *out, int err, struct err *why)
 {
     struct buf *own = &out->own;
-    size_t path_len;
-    int err;
+    size_t len = own->len;
 
-    buf_u8(own, '/');
-    err = url_decode(own, text_from(path, span_has_prefix(path, span_str("/"))), KEY_LEN_MAX);
-    path_len = own->len;
     buf_u8(own, '/'); /* ends `dir` if the path does not */
-    if (err == -ENAMETOOLONG)
+    if (err == -ENAMETOOLONG || len > 1 + KEY_LEN_MAX)
         return err_set(why, S3_KEY_TOO_LONG, "bucket and key have at most %u bytes", KEY_LEN_MAX);
     if (err == -EINVAL)
         return err_set(why, S3_INVALID_URI, "the path has a bad %%-escape or a NUL");
     if (own->err < 0)
         return s3_no_memory(why);
-    out->path = span_of(own->data, path_len);
-    if (path_len == 1)
+    out->path = span_of(own->data, len);
+    if (len == 1)
         return S3_OK;
     out->key = out->object = text_from(out->path, 1);
     out->bucket = text_until(&out->object, '/');
@@ -35,6 +32,59 @@ enum s3_code name_parse(struct span path, struct s3_name *out, struct err *why)
         return err_set(why, S3_INVALID_BUCKET_NAME, "a bucket's name has 1 to %u bytes",
                        FILE_NAME_LEN_MAX);
     return S3_OK;
+}
+
+enum s3_code name_parse(struct span path, struct s3_name *out, struct err *why)
+{
+    struct span rest = text_from(path, span_has_prefix(path, span_str("/")));
+
+    buf_u8(&out->own, '/');
+    return split(out, url_decode(&out->own, rest, KEY_LEN_MAX), why);
+}
+
+static bool is_host_mark(uint8_t c)
+{
+    return c == '.' || c == '-' || c == '_';
+}
+
+static void leave_bucket_to_host(struct s3_name *name)
+{
+    name->path = text_from(name->path, 1 + name->bucket.len);
+    name->host_bucket = name->bucket;
+}
+
+enum s3_code name_parse_hosted(struct span bucket, struct span path, struct s3_name *out,
+                               struct err *why)
+{
+    enum s3_code code;
+
+    buf_u8(&out->own, '/');
+    for (size_t i = 0; i < bucket.len; i++) {
+        if (!isalnum(bucket.data[i]) && !is_host_mark(bucket.data[i]))
+            return err_set(why, S3_INVALID_BUCKET_NAME, "Host is not a host name");
+        buf_u8(&out->own, (uint8_t)tolower(bucket.data[i]));
+    }
+    code = name_parse(path, out, why);
+    if (code == S3_OK)
+        leave_bucket_to_host(out);
+    return code;
+}
+
+enum s3_code name_set_object(struct s3_name *name, struct span object, struct err *why)
+{
+    struct s3_name bucket = *name;
+    bool is_hosted = name->host_bucket.len > 0;
+    enum s3_code code;
+
+    *name = (struct s3_name){0};
+    buf_u8(&name->own, '/');
+    buf_add_span(&name->own, bucket.dir);
+    buf_add_span(&name->own, object);
+    name_fini(&bucket);
+    code = split(name, 0, why);
+    if (code == S3_OK && is_hosted)
+        leave_bucket_to_host(name);
+    return code;
 }
 
 void name_fini(struct s3_name *name)

@@ -106,7 +106,7 @@ const char *seal_checksum_type(const struct seal *s)
     return s->composite ? "COMPOSITE" : "FULL_OBJECT";
 }
 
-void seal_checksum_header(const struct seal *s, struct response *r)
+static void add_checksum_header(const struct seal *s, const char *type, struct response *r)
 {
     struct buf text = {0};
 
@@ -114,8 +114,18 @@ void seal_checksum_header(const struct seal *s, struct response *r)
         return;
     seal_checksum_text(s, &text);
     response_header_span(r, algorithm_info(s->checksum.algorithm)->header, buf_span(&text));
-    response_header_span(r, "x-amz-checksum-type", span_str(seal_checksum_type(s)));
+    response_header_span(r, "x-amz-checksum-type", span_str(type));
     buf_fini(&text);
+}
+
+void seal_checksum_header(const struct seal *s, struct response *r)
+{
+    add_checksum_header(s, seal_checksum_type(s), r);
+}
+
+void seal_part_checksum_header(const struct seal *s, const struct digest *part, struct response *r)
+{
+    add_checksum_header(&(struct seal){.checksum = *part}, seal_checksum_type(s), r);
 }
 
 void seal_checksum_xml(const struct seal *s, struct buf *out)

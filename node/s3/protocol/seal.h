@@ -40,6 +40,7 @@ void seal_checksum_text(const struct seal *s, struct buf *out); /* base64, and "
 const char *seal_checksum_type(const struct seal *s);
 /* These add the checksum to a response, if there is one. */
 void seal_checksum_header(const struct seal *s, struct response *r);
+void seal_part_checksum_header(const struct seal *s, const struct digest *part, struct response *r);
 void seal_checksum_xml(const struct seal *s, struct buf *out);
 
 #endif

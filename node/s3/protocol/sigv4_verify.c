@@ -1,5 +1,5 @@
 /* sigv4_verify.c - computes the signatures of a request and of its chunks. */
-#include "node/s3/protocol/sigv4.h"
+#include "node/s3/protocol/signature.h"
 
 #include <ctype.h>
 #include <gnutls/crypto.h>
@@ -76,7 +76,7 @@ static void add_header(struct buf *out, const struct fields *headers, struct spa
     buf_u8(out, '\n');
 }
 
-static void add_request(struct buf *out, const struct sigv4 *s, const struct sigv4_request *rq)
+static void add_request(struct buf *out, const struct signature *s, const struct signed_request *rq)
 {
     (void)buf_reserve(out, CANONICAL_LEN_USUAL);
     buf_add_str(out, rq->method);
@@ -109,7 +109,7 @@ static bool names_ascend(struct span names)
     return true;
 }
 
-static bool is_signed(const struct sigv4 *s, const char *header)
+static bool is_signed(const struct signature *s, const char *header)
 {
     for (struct span names = s->signed_headers; names.len > 0;)
         if (text_is(text_until(&names, ';'), header))
@@ -118,7 +118,7 @@ static bool is_signed(const struct sigv4 *s, const char *header)
 }
 
 /* An added x-amz-copy-source would let the holder of a presigned PUT read any key of its signer. */
-static const char *find_unsigned(const struct sigv4 *s, const struct fields *headers)
+static const char *find_unsigned(const struct signature *s, const struct fields *headers)
 {
     for (size_t i = 0; i < fields_count(headers); i++) {
         const struct field *f = fields_at(headers, i);
@@ -174,8 +174,8 @@ static bool extend(struct sigv4_chain *c, const char *kind, const char *lines,
            gnutls_memcmp(c->previous, signature, SHA256_LEN) == 0;
 }
 
-enum s3_code sigv4_verify(const struct sigv4 *s, const struct sigv4_request *rq, const char *secret,
-                          struct sigv4_chain *out, struct err *why)
+enum s3_code sigv4_verify(const struct signature *s, const struct signed_request *rq,
+                          const char *secret, struct sigv4_chain *out, struct err *why)
 {
     const char *omitted = find_unsigned(s, rq->headers);
     struct buf canonical = {0};
@@ -197,9 +197,15 @@ enum s3_code sigv4_verify(const struct sigv4 *s, const struct sigv4_request *rq,
                    (int)s->scope.len, (const char *)s->scope.data);
     if (extend(out, "", "", hash, s->signature))
         return S3_OK;
-    return err_set(why, S3_SIGNATURE_DOES_NOT_MATCH,
-                   "the signature is wrong: check the secret key, and that no proxy changes the "
-                   "path or the Host header");
+    return err_set(why, S3_SIGNATURE_DOES_NOT_MATCH, SIGNATURE_WRONG_TEXT);
+}
+
+bool sigv4_signs(const struct signature *s, struct span text, const char *secret)
+{
+    uint8_t key[SHA256_LEN], right[SHA256_LEN];
+
+    return derive_key(secret, s->scope, key) && hmac(span_of(key, SHA256_LEN), text, right) &&
+           gnutls_memcmp(right, s->signature, SHA256_LEN) == 0;
 }
 
 bool sigv4_verify_next(struct sigv4_chain *c, enum sigv4_link link, const struct digest *sha256,

@@ -81,5 +81,5 @@ void xml_key(struct buf *out, const char *name, struct span key, bool url_encode
 
 void xml_owner(struct buf *out, const char *name)
 {
-    buf_addf(out, "<%s><ID>kvfs</ID><DisplayName>kvfs</DisplayName></%s>", name, name);
+    buf_addf(out, "<%s>" XML_OWNER "</%s>", name, name);
 }

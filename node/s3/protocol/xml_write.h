@@ -4,7 +4,8 @@
 
 #include "common/base/buf.h"
 
-#define XML_DECLARATION "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
+#define XML_DECLARATION "<?xml version=\"1.0\" encoding=\"UTF-8\"?>"
+#define XML_OWNER "<ID>kvfs</ID><DisplayName>kvfs</DisplayName>" /* of everything */
 
 void xml_begin(struct buf *out, const char *root); /* the declaration, and the root's start tag */
 void xml_open(struct buf *out, const char *name);
@@ -19,6 +20,6 @@ void xml_bool(struct buf *out, const char *name, bool b);
 void xml_time(struct buf *out, const char *name, int64_t ns);
 /* A key or a part of one, which a listing with encoding-type=url has percent-encoded. */
 void xml_key(struct buf *out, const char *name, struct span key, bool url_encoded);
-void xml_owner(struct buf *out, const char *name); /* the same for everything */
+void xml_owner(struct buf *out, const char *name);
 
 #endif

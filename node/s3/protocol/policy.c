@@ -1,0 +1,185 @@
+/* policy.c - the expiration and the conditions. A form's limit bounds the JSON. */
+#include "node/s3/protocol/policy.h"
+
+#include <jansson.h>
+#include <string.h>
+#include <strings.h>
+#include <time.h>
+
+#include "common/base/base64.h"
+#include "common/base/minmax.h"
+#include "node/s3/protocol/text.h"
+
+/* A checksum can only make an upload fail, and the field "bucket" is ignored. */
+#define FREE_FIELDS                                                                                \
+    "policy signature x-amz-signature AWSAccessKeyId bucket x-ignore-* x-amz-checksum-*"
+#define DENIED "Invalid according to Policy: "
+
+struct judge {
+    const struct fields *form;
+    struct span bucket;
+    struct size_range *sizes;
+    bool covers_bucket, covers[FORM_FIELDS_MAX];
+};
+
+enum comparison { IS_EQUAL, STARTS_WITH };
+
+/* A browser takes the last of a list of types, so each must match. */
+static bool starts_with(const char *name, struct span value, struct span start)
+{
+    if (strcasecmp(name, "Content-Type") != 0)
+        return span_has_prefix(value, start);
+    do {
+        if (!span_has_prefix(text_trim(text_until(&value, ',')), start))
+            return false;
+    } while (value.len > 0);
+    return true;
+}
+
+static enum s3_code compare(struct judge *j, enum comparison how, const char *name,
+                            const char *wanted, struct err *why)
+{
+    bool is_bucket = strcasecmp(name, "bucket") == 0;
+    struct span value = is_bucket ? j->bucket : fields_span(j->form, name);
+
+    if (wanted == NULL)
+        return err_set(why, S3_INVALID_POLICY_DOCUMENT, "the value for %.100s is no string", name);
+    j->covers_bucket |= is_bucket;
+    for (size_t i = 0; i < fields_count(j->form); i++)
+        j->covers[i] |= strcasecmp(fields_at(j->form, i)->name, name) == 0;
+    if (how == IS_EQUAL ? span_eq(value, span_str(wanted))
+                        : starts_with(name, value, span_str(wanted)))
+        return S3_OK;
+    return err_set(why, S3_ACCESS_DENIED, DENIED "%.100s must %s \"%.100s\"", name,
+                   how == IS_EQUAL ? "be" : "start with", wanted);
+}
+
+static bool take_size(const json_t *number, uint64_t *out)
+{
+    if (json_is_string(number))
+        return text_number(span_str(json_string_value(number)), INT64_MAX, out);
+    *out = (uint64_t)json_integer_value(number);
+    return json_is_integer(number) && json_integer_value(number) >= 0;
+}
+
+static enum s3_code judge_list(struct judge *j, const json_t *list, struct err *why)
+{
+    const json_t *subject = json_array_get(list, 1), *object = json_array_get(list, 2);
+    const char *verb = json_string_value(json_array_get(list, 0)),
+               *name = json_string_value(subject);
+    bool is_field = name != NULL && name[0] == '$';
+    struct size_range range;
+
+    if (verb == NULL || json_array_size(list) != 3)
+        verb = "";
+    if (is_field && strcasecmp(verb, "eq") == 0)
+        return compare(j, IS_EQUAL, name + 1, json_string_value(object), why);
+    if (is_field && strcasecmp(verb, "starts-with") == 0)
+        return compare(j, STARTS_WITH, name + 1, json_string_value(object), why);
+    if (strcasecmp(verb, "content-length-range") != 0 || !take_size(subject, &range.min) ||
+        !take_size(object, &range.max))
+        return err_set(why, S3_INVALID_POLICY_DOCUMENT,
+                       "expected {FIELD: TEXT}, [\"eq\" or \"starts-with\", \"$FIELD\", TEXT] or "
+                       "[\"content-length-range\", MIN, MAX]");
+    j->sizes->min = max_u64(j->sizes->min, range.min);
+    j->sizes->max = min_u64(j->sizes->max, range.max);
+    return S3_OK;
+}
+
+static enum s3_code judge_condition(struct judge *j, json_t *condition, struct err *why)
+{
+    void *only = json_object_size(condition) == 1 ? json_object_iter(condition) : NULL;
+
+    if (only == NULL)
+        return judge_list(j, condition, why);
+    return compare(j, IS_EQUAL, json_object_iter_key(only),
+                   json_string_value(json_object_iter_value(only)), why);
+}
+
+static enum s3_code judge_coverage(const struct judge *j, struct err *why)
+{
+    if (!j->covers_bucket)
+        return err_set(why, S3_ACCESS_DENIED, DENIED "no condition is about the bucket");
+    for (size_t i = 0; i < fields_count(j->form); i++) {
+        const char *name = fields_at(j->form, i)->name;
+
+        if (!j->covers[i] && !text_lists(FREE_FIELDS, ' ', name))
+            return err_set(why, S3_ACCESS_DENIED, DENIED "no condition allows the field %.100s",
+                           name);
+    }
+    return S3_OK;
+}
+
+static bool take_time(const char *text, int64_t *out)
+{
+    struct tm tm = {0};
+    const char *end = text != NULL ? strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) : NULL;
+
+    if (end != NULL && *end == '.')
+        end += 1 + strspn(end + 1, "0123456789");
+    *out = timegm(&tm);
+    return end != NULL && strcmp(end, "Z") == 0;
+}
+
+static enum s3_code judge_policy(struct judge *j, const json_t *policy, int64_t now_s,
+                                 struct err *why)
+{
+    const json_t *conditions = json_object_get(policy, "conditions");
+    int64_t until_s;
+
+    if (!take_time(json_string_value(json_object_get(policy, "expiration")), &until_s) ||
+        !json_is_array(conditions))
+        return err_set(why, S3_INVALID_POLICY_DOCUMENT,
+                       "a policy needs an expiration like 2030-01-31T12:00:00Z, and conditions");
+    if (now_s >= until_s)
+        return err_set(why, S3_ACCESS_DENIED, DENIED "Policy expired.");
+    for (size_t i = 0; i < json_array_size(conditions); i++) {
+        enum s3_code code = judge_condition(j, json_array_get(conditions, i), why);
+
+        if (code == S3_INVALID_POLICY_DOCUMENT)
+            return err_wrap(why, (int)code, "condition %zu", i + 1);
+        if (code != S3_OK)
+            return code;
+    }
+    return judge_coverage(j, why);
+}
+
+/* Some encoders break their output into lines. */
+static int decode(const char *base64, struct buf *out)
+{
+    struct buf joined = {0};
+    int err;
+
+    for (struct span rest = span_str(base64); rest.len > 0;) {
+        struct span line = text_until(&rest, '\n');
+
+        buf_add_span(&joined, text_until(&line, '\r'));
+    }
+    err = joined.err < 0 ? joined.err : base64_decode(out, buf_span(&joined));
+    buf_fini(&joined);
+    return err < 0 ? err : out->err;
+}
+
+enum s3_code policy_check(const struct fields *form, struct span bucket, int64_t now_s,
+                          struct size_range *out, struct err *why)
+{
+    const char *base64 = fields_get(form, "policy");
+    struct judge j = {.form = form, .bucket = bucket, .sizes = out};
+    json_error_t error = {.text = "it is not base64"};
+    json_t *policy = NULL;
+    struct buf text = {0};
+    enum s3_code code;
+
+    *out = (struct size_range){0, UINT64_MAX};
+    if (base64 == NULL)
+        return S3_OK;
+    if (decode(base64, &text) == 0 && text.len > 0)
+        policy = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES, &error);
+    if (policy != NULL)
+        code = judge_policy(&j, policy, now_s, why);
+    else
+        code = err_set(why, S3_INVALID_POLICY_DOCUMENT, "the policy is not JSON: %s", error.text);
+    json_decref(policy);
+    buf_fini(&text);
+    return code;
+}
