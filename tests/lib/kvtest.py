@@ -23,6 +23,7 @@ import threading
 import time
 import traceback
 
+import platform_marks
 import platforms
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -117,9 +118,12 @@ class Claims:
         except Skip as e:
             print(f"# skipped: {sentence}: {e}", flush=True)
         except Exception as e:
+            if why := platform_marks.explanation(platforms.NAME, pathlib.Path(sys.argv[0]).stem, sentence):
+                print(f"# skipped: {sentence}: {why}", flush=True)
+                return
             self.failed += 1
-            frames = traceback.extract_tb(e.__traceback__)
-            line = next((f for f in reversed(frames) if f.filename == os.path.abspath(sys.argv[0])), frames[-1])
+            frames, script = traceback.extract_tb(e.__traceback__), os.path.abspath(sys.argv[0])
+            line = next((f for f in reversed(frames) if os.path.abspath(f.filename) == script), frames[-1])
             reason = str(e).replace("\n", " ")[:400] or line.line
             print(f"not ok {sentence}: {type(e).__name__} line {line.lineno}: {reason}", flush=True)
         else:

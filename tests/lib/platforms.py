@@ -20,11 +20,15 @@ if NAME not in NAMES:
     sys.exit(f"KVTEST_PLATFORM: {NAME!r} is not one of {', '.join(NAMES)}")
 N_NODES = 6 if NAME == "six-nodes" else 3
 NEEDS_ROOT = NAME in ("container", "user")
-SEES_CALLERS = not NEEDS_ROOT
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 MOUNT_USER = 65534  # nobody: fusermount3 needs an account
 CLONE_NEWNS, CLONE_NEWPID = 0x20000, 0x20000000
 libc = ctypes.CDLL(None, use_errno=True)
+
+
+def pid_for_kvfs(pid):
+    """Returns a caller's pid as kvfs sees it."""
+    return 0 if NAME == "container" else pid
 
 
 def unshare(flags):
@@ -78,6 +82,6 @@ def start_mount(args, config_path, mountpoint, **how):
     """Returns the Popen of kvfs, which args runs in the foreground."""
     if NAME == "container":
         return start_in_pid_namespace(args, **how)
-    if NAME == "user":
+    if NAME == "user" and args[0].endswith("kvfs"):  # not if the test starts it in a way of its own
         return start_as_user(args, config_path, mountpoint, **how)
     return subprocess.Popen(args, **how)

@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import platforms
 from kvtest import Claims, Cluster, Threads, eq, soon, wait_until
 
 LIMIT_S = 20
@@ -135,7 +136,7 @@ with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
             c.sigstop(i)
         try:
             p = subprocess.Popen(["stat", str(m.path / "waits")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            wait_until(lambda: any(x["pid"] == p.pid and x["call"] == "lookup" for x in json.loads(cat(k / "status"))["calls"]),
+            wait_until(lambda: any(x["pid"] == platforms.pid_for_kvfs(p.pid) and x["call"] == "lookup" for x in json.loads(cat(k / "status"))["calls"]),
                        LIMIT_S, "status names the waiting call")
             for name in ("version", "status", "metrics", "config", "replicas/user:42"):
                 cat(k / name)

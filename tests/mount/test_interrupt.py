@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Mount, eq, is_mounted, need_root, wait_until
+from kvtest import Claims, Cluster, Mount, eq, is_mounted, need_root, not_on, wait_until
 
 LIMIT_S = 20
 STUCK_S = 60  # the mounts' timeout: no waiting call ends by itself within a test
@@ -163,6 +163,7 @@ def interrupt_each(m, folder, prelude, sig, calls):
 
 with Claims() as t, Cluster(base_port=21700, fsync="never") as c:
     need_root()  # for /proc/PID/stack
+    not_on("container", "signals do not end a call")
     m = c.mount(options=[f"timeout={STUCK_S}", "attr_timeout=60", f"writeback={STUCK_S}"])
 
     for title, sig, prelude, want in (
