@@ -1,4 +1,6 @@
 """A directory keeps its owner, mode and ACL while it has entries, however its key goes or comes back."""
+import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -9,7 +11,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, need_root, soon  # noqa: E402
+from kvtest import Claims, connect, eq, need_root, soon  # noqa: E402
 from s3 import OpenS3, texts  # noqa: E402
 from users import ALICE, BOB, ROOT, acting_as, failure  # noqa: E402
 
@@ -100,6 +102,13 @@ def returning(t, b):
         b.delete(key)
         b.c.http("PUT", f"/kv/{key}new", b"")
         soon(lambda: path.stat().st_uid, ROOT)
+    with t.claim("watchers hear of a deletion"), contextlib.closing(connect(b.c.port(1))) as conn:
+        _, key, _ = b.private("file")
+        conn.request("GET", f"/watch?prefix={key}")
+        lines = map(json.loads, conn.getresponse())
+        next(lines)
+        b.delete(key)
+        assert any(line.get("key") == key and line["kind"] == "delete" for line in itertools.islice(lines, 40))
     with t.claim("a key that is stored again is new, and leaves the rights alone"):
         path, key, want = b.private("file")
         b.delete(key)
