@@ -12,7 +12,7 @@ POLL_S = 0.1
 
 
 def n_tombstones() -> float:
-    return mean(fetch(8080 + n, "/status")["tombstones"] for n in NODES)
+    return mean(float(fetch(8080 + n, "/status")["tombstones"]) for n in NODES)
 
 
 def nodes_cpu_ms(t: Trial) -> float:

@@ -341,7 +341,8 @@ static int run(struct ctl *ctl, struct err *err)
     if (rc == 0 && b.source.kind == SOURCE_SALVAGE)
         rc = warn_of_salvage(&b, err);
     if (rc == 0 && b.n_unreadable > 0)
-        rc = err_set(err, EXIT_ATTENTION, "unreadable keys skipped: %" PRIu64, b.n_unreadable);
+        rc = err_set(err, b.source.kind == SOURCE_SALVAGE ? EXIT_ATTENTION : EXIT_DENIED,
+                     "unreadable keys skipped: %" PRIu64, b.n_unreadable);
     source_close(&b.source);
     return rc;
 }

@@ -306,8 +306,10 @@ void reaper_free(struct reaper *r)
 {
     if (r == NULL)
         return;
-    while (!list_empty(&r->resting))
-        range_free(container_of(r->resting.next, struct range, link));
+    for (struct list *at = r->resting.next, *next; at != &r->resting; at = next) {
+        next = at->next;
+        range_free(container_of(at, struct range, link));
+    }
     stepper_free(r->stepper);
     waiter_free(r->waiter);
     put_down(r);

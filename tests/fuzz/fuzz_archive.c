@@ -1,7 +1,7 @@
 /*
  * fuzz_archive.c - what kvctl reads from an archive.
  *
- * Input: what (0 a member's record, 1 a ustar header, 2 a key to back up), then bytes.
+ * Input: what (0 a member's record, 1 a ustar header, 2 a key to back up, 3 an ACL), then bytes.
  */
 #include "tests/fuzz/fuzz.h"
 
@@ -11,11 +11,13 @@
 
 #include "common/base/base64.h"
 #include "common/base/hash.h"
+#include "common/proto/acl.h"
 #include "common/proto/keypath.h"
+#include "common/proto/overwrite.h"
 #include "ctl/archive/reader.h"
 #include "ctl/archive/writer.h"
 
-enum { USTAR_SUM = 148, USTAR_TYPE = 156, USTAR_LINK = 157, USTAR_MAGIC = 257 };
+enum { USTAR_SIZE = 124, USTAR_SUM = 148, USTAR_TYPE = 156, USTAR_LINK = 157, USTAR_MAGIC = 257 };
 
 static void decode_record(struct span fields)
 {
@@ -29,6 +31,10 @@ static void decode_record(struct span fields)
     base64_encode(&text, buf_span(&bytes));
     if (member_decode(buf_span(&text), &bytes, &m) == 0)
         CLAIM(member_encode(&again, &m) == 0 && span_eq(buf_span(&again), buf_span(&text)));
+    buf_clear(&text);
+    base64_encode(&text, fields);
+    if (digests_decode(buf_span(&text), &bytes) == 0)
+        CLAIM(span_eq(buf_span(&bytes), fields) && xattr_find(fields, SEAL_ATTR, NULL));
     buf_fini(&bytes);
     buf_fini(&text);
     buf_fini(&again);
@@ -49,6 +55,7 @@ static int read_archive(FILE *file, const struct writer_key *want)
         struct span bytes;
         uint64_t offset;
 
+        CLAIM(!xattr_find(m.rec.attrs, ACL_ACCESS_ATTR, &bytes) || acl_is_valid(bytes));
         CLAIM(key_check(m.key) == 0 && (m.copy_of.len == 0 || key_check(m.copy_of) == 0));
         while ((rc = reader_data(reader, &offset, &bytes)) == 1)
             buf_add_span(&value, bytes);
@@ -62,22 +69,63 @@ static int read_archive(FILE *file, const struct writer_key *want)
     return rc < 0 ? rc : n;
 }
 
+static void write_header(FILE *file, uint8_t block[TAR_BLOCK_LEN])
+{
+    unsigned sum = 0;
+
+    memcpy(block + USTAR_MAGIC, "ustar\00000", 8);
+    memset(block + USTAR_SUM, ' ', 8);
+    for (unsigned i = 0; i < TAR_BLOCK_LEN; i++)
+        sum += block[i];
+    snprintf((char *)block + USTAR_SUM, 8, "%06o", sum);
+    fwrite(block, TAR_BLOCK_LEN, 1, file);
+}
+
+static void end_and_read(FILE *file)
+{
+    static const uint8_t end[2 * TAR_BLOCK_LEN];
+
+    fwrite(end, sizeof(end), 1, file);
+    CLAIM(read_archive(file, NULL) <= 1);
+}
+
 static void read_ustar(FILE *file, struct input *in)
 {
-    uint8_t blocks[3 * TAR_BLOCK_LEN] = {[USTAR_MAGIC] = 'u', 's', 't', 'a', 'r', 0, '0', '0'};
-    unsigned sum = 0, link_len = input_pick(in, 101);
+    uint8_t block[TAR_BLOCK_LEN] = {0};
+    unsigned link_len = input_pick(in, 101);
 
-    blocks[USTAR_TYPE] = '0' + input_pick(in, 8);
+    block[USTAR_TYPE] = '0' + input_pick(in, 8);
     for (unsigned i = 0; i < link_len; i++)
-        blocks[USTAR_LINK + i] = input_u8(in);
+        block[USTAR_LINK + i] = input_u8(in);
     for (unsigned i = 0; i < USTAR_SUM; i++)
-        blocks[i] = input_u8(in);
-    memset(blocks + USTAR_SUM, ' ', 8);
-    for (unsigned i = 0; i < TAR_BLOCK_LEN; i++)
-        sum += blocks[i];
-    snprintf((char *)blocks + USTAR_SUM, 8, "%06o", sum);
-    fwrite(blocks, sizeof(blocks), 1, file);
-    CLAIM(read_archive(file, NULL) <= 1);
+        block[i] = input_u8(in);
+    write_header(file, block);
+    end_and_read(file);
+}
+
+/* One pax record of a whole block, with the text that `tar --acls` writes, and an empty file. */
+static void read_acl(FILE *file, struct input *in)
+{
+    static const char *const tags[] = {"user", "group", "mask", "other"};
+    static const char *const names[] = {"", "", "root", "0", "7", "4294967295", "no-such-name"};
+    uint8_t pax[TAR_BLOCK_LEN] = {'x', [USTAR_TYPE] = 'x'};
+    uint8_t member[TAR_BLOCK_LEN] = {'f', [USTAR_TYPE] = '0'};
+    struct buf text = {0};
+
+    buf_addf(&text, "%u SCHILY.acl.%s=", TAR_BLOCK_LEN, input_pick(in, 2) ? "access" : "default");
+    for (unsigned n = input_pick(in, 12); n > 0; n--) {
+        buf_addf(&text, "%s:", tags[input_pick(in, 4)]);
+        buf_addf(&text, "%s:", names[input_pick(in, 7)]);
+        buf_addf(&text, "%s,", input_pick(in, 2) ? "r-x" : "-w-");
+    }
+    text.len -= text.data[text.len - 1] == ',';
+    buf_addf(&text, "%*s\n", (int)(TAR_BLOCK_LEN - 1 - text.len), "");
+    snprintf((char *)pax + USTAR_SIZE, 12, "%011o", TAR_BLOCK_LEN);
+    write_header(file, pax);
+    fwrite(text.data, text.len, 1, file);
+    write_header(file, member);
+    end_and_read(file);
+    buf_fini(&text);
 }
 
 static void round_trip(FILE *file, struct input *in)
@@ -106,7 +154,7 @@ static void round_trip(FILE *file, struct input *in)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct input in = {data, size};
-    unsigned what = input_pick(&in, 3);
+    unsigned what = input_pick(&in, 4);
     FILE *file = fdopen(memfd_create("archive", 0), "w+");
 
     CLAIM(file != NULL);
@@ -114,8 +162,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         decode_record(input_rest(&in));
     else if (what == 1)
         read_ustar(file, &in);
-    else
+    else if (what == 2)
         round_trip(file, &in);
+    else
+        read_acl(file, &in);
     fclose(file);
     return 0;
 }

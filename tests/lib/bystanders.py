@@ -1,4 +1,4 @@
-"""bystanders.py - two clients of a fault run that check their own results: one lets keys expire, one uploads over S3."""
+"""bystanders.py - two clients of a fault run that check their own results: of expiry, and of S3 uploads."""
 import collections
 import contextlib
 import datetime
@@ -45,7 +45,7 @@ class Bystander:
 
 
 class Expirer(Bystander):
-    """No key goes early while the clocks are right, each goes in the end, and one that lost its expiry in time stays."""
+    """No key goes early while the clocks are right, each goes in the end, and one that lost its expiry stays."""
 
     FOLDER = "beside-expiry/"
 
@@ -98,7 +98,8 @@ class Expirer(Bystander):
         wait_until(lambda: not self.overdue(), SETTLE_LIMIT_S, "all keys that are due have expired")
         found = self.listed()
         eq([key for key in self.kept if found.get(key, "gone") is not None], [], "keys that had lost their expiry")
-        eq([key for key in self.expiring if key in found and (key in self.gone or not found[key])], [], "keys that are back")
+        eq([key for key in self.expiring if key in found and (key in self.gone or not found[key])], [],
+           "keys that are back, or lack their expiry")
         self.counts.update(expired=len(self.expiring.keys() - found.keys()), kept=len(self.kept))
 
 
@@ -110,7 +111,7 @@ class Uploader(Bystander):
     SIZES = (0, 1000, 1000, 100_000, 100_000, MIB)
 
     def __init__(self, world, seed):
-        self.objects = {}  # path: its bytes, and its ETag; that is None if the outcome is unknown, and "" if it is absent
+        self.objects = {}  # path: its bytes and ETag; that is None if the outcome is unknown, "" if it is absent
         eq(self.client(world, GATE).put(self.BUCKET).status, 200)
         super().__init__(world, seed)
 
@@ -169,5 +170,6 @@ class Uploader(Bystander):
     def check(self):
         """Call it after the faults, with the clocks right."""
         self.stop()
+        s3 = self.client(self.world, GATE)
         for path in self.objects:
-            wait_until(lambda path=path: self.verify(self.client(self.world, GATE), path), SETTLE_LIMIT_S, f"a read of {path}")
+            wait_until(lambda path=path: self.verify(s3, path), SETTLE_LIMIT_S, f"a read of {path}")

@@ -1,4 +1,4 @@
-"""long_wire.py DELAY_S FD FD - carries frames between two TAP devices, each after a delay. Not every kernel has netem."""
+"""long_wire.py DELAY_S FD FD - carries frames between two TAP devices, with a delay. Some kernels lack netem."""
 import collections
 import contextlib
 import os

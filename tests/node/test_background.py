@@ -33,13 +33,15 @@ def store_and_delete(c, keys):
 def tombstones(t, c):
     with t.claim("old tombstones go in bulk, and so do those of renamed keys; a key that is stored again stays"):
         for n in range(20):
-            eq((c.http("PUT", f"/kv/new{n}", b"").status, c.http("POST", f"/kv/km{n}?move_from=new{n}", b"").status), (201, 201))
+            eq(c.http("PUT", f"/kv/new{n}", b"").status, 201)
+            eq(c.http("POST", f"/kv/km{n}?move_from=new{n}", b"").status, 201)
         store_and_delete(c, [f"k{n}" for n in range(N_KEYS)])
         left, before = sum(n_tombstones(c)) / 3, n_requests(c)
         for n in range(0, N_KEYS, 100):
             eq(c.http("PUT", f"/kv/k{n}", b"back").status, 201)
         soon(lambda: n_tombstones(c), [0] * 4, 60)
-        assert n_requests(c) - before < 2 * left, f"{n_requests(c) - before} requests for {left}; one at a time takes nine each"
+        sent = n_requests(c) - before
+        assert sent < 2 * left, f"{sent} requests for {left} tombstones; one at a time takes nine each"
         eq(len(c.http("GET", "/kv").json()["keys"]), N_KEYS // 100)
         eq(c.http("DELETE", "/kv?prefix=k").status, 200)
         soon(lambda: n_tombstones(c), [0] * 4, 60)

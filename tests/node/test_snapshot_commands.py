@@ -261,7 +261,7 @@ def tokens(t, c):
             eq([[entry["size"] for entry in c.call(who, "GET", f"/kv?prefix=a/l&{query}").json()["keys"]]
                 for who in ("team", "admin")], [[0], [6]])
         for options in [], ["--snapshot=linked"]:
-            done = kvctl(c, *team, "backup", "-", "--prefix=a/", *options, code=5)
+            done = kvctl(c, *team, "backup", "-", "--prefix=a/", *options, code=4)
             eq((files_of(done.stdout), b"'a/link'" in done.stderr), ({"a/f": b"ours"}, True))
         for _ in "linked", "deleted":
             store(c, {"a/f": b"mistake"})
