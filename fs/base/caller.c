@@ -17,6 +17,7 @@
 #define POOL_MAX 64u
 
 struct callers {
+    _Atomic uint64_t walked_us;
     pthread_mutex_t lock; /* guards all below; only the waiters' own locks are taken under it */
     pthread_cond_t changed;
     struct list all;     /* struct caller: calls under way, oldest first */
@@ -188,7 +189,10 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     who->why.msg[0] = 0;
     who->term = 0;
     who->lineage.n = 0;
+    who->answer_early = NULL;
     who->callers = c;
+    if (call == CALL_GETATTR || call == CALL_LOOKUP)
+        c->walked_us = who->begun_us;
     list_init(&who->watched);
     pthread_mutex_lock(&c->lock);
     if (c->n_pool > 0) {
@@ -246,6 +250,11 @@ bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us)
     }
     pthread_mutex_unlock(&c->lock);
     return found;
+}
+
+bool caller_has_company(const struct caller *who)
+{
+    return who->callers->walked_us > who->begun_us;
 }
 
 size_t callers_list(struct callers *c, struct call_info *out, size_t max)

@@ -89,7 +89,7 @@ void table_renumber_locked(struct inode_table *t, struct inode *in)
     }
 }
 
-static struct inode *find_id_locked(struct inode_table *t, uint64_t id)
+struct inode *table_get_locked(struct inode_table *t, uint64_t id)
 {
     struct inode *in = t->by_id[id_bucket(t, id)];
 
@@ -117,13 +117,13 @@ struct inode *table_find_locked(struct inode_table *t, struct span key, enum ino
     return in;
 }
 
-/* Returns the next inode with this number that lookups may find, or NULL. after: NULL at first. */
+/* Returns the next inode with this number that is not gone, or NULL. after: NULL at first. */
 static struct inode *next_numbered_locked(struct inode_table *t, struct inode *after,
                                           uint64_t number, enum inode_kind kind)
 {
     struct inode *in = after != NULL ? after->next_by_number : *number_chain(t, number);
 
-    while (in != NULL && (in->number != number || in->kind != kind || in->state > INODE_SHARED))
+    while (in != NULL && (in->number != number || in->kind != kind || inode_is_gone(in)))
         in = in->next_by_number;
     return in;
 }
@@ -142,6 +142,30 @@ static struct inode *find_shared_locked(struct inode_table *t, struct span key,
             break;
     }
     return in;
+}
+
+/* True if programs may notice that a file gets a second inode. */
+static bool is_held(const struct inode *in)
+{
+    return S_ISREG(in->attrs.found.meta.mode) ? in->file != NULL : table_is_rendezvous(in);
+}
+
+/* Returns the inode that has followed this file to the key, and wants its name; or NULL. */
+static struct inode *find_claimant_locked(struct inode_table *t, struct span key,
+                                          const struct found *found)
+{
+    struct inode *in = NULL;
+
+    do
+        in = table_next_locked(t, in, key, INODE_FILE);
+    while (in != NULL && !(in->state == INODE_MOVED && is_held(in) &&
+                           found_is_same_file(&in->attrs.found, found)));
+    return in;
+}
+
+bool table_has_claimant_locked(struct inode_table *t, const struct inode *in)
+{
+    return find_claimant_locked(t, key_of(in), &in->attrs.found) != NULL;
 }
 
 /* Changes the number of buckets. If there is no memory for that, longer chains do as well. */
@@ -211,6 +235,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     in->kind = kind;
     in->state = INODE_LINKED;
     in->kernel.stale_from = PAGES_NONE;
+    in->name.refused = -1;
     in->id = t->next_id++;
     if (t->n_inodes >= t->n_buckets)
         rehash_locked(t, 2 * t->n_buckets);
@@ -224,6 +249,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
 
 static void inode_free(struct inode *in)
 {
+    kernel_forget_name_locked(in);
     buf_fini(&in->attrs.xattrs);
     free(in->key);
     free(in);
@@ -245,16 +271,22 @@ static void release_locked(struct inode_table *t, struct inode *in)
     inode_free(in);
 }
 
-void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
+static void leave_state_locked(struct inode_table *t, struct inode *in, enum inode_state state,
+                               enum name_doubt doubt)
 {
     if (in == NULL || in->state >= state)
         return;
-    if (state == INODE_UNLINKED) /* the kernel drops the name by itself */
-        in->kernel.name = NAME_UNCACHED;
-    kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
+    if (state == INODE_UNLINKED && inode_is_named(in)) /* the kernel drops the name by itself */
+        kernel_forget_name_locked(in);
+    kernel_leave_name_locked(t, in, doubt);
     in->state = state;
     in->attrs.valid = 0;
     attrs_unplace_locked(t, in);
+}
+
+void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
+{
+    leave_state_locked(t, in, state, state == INODE_SHARED ? NAME_IS_ALIAS : NAME_IS_WRONG);
 }
 
 void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state)
@@ -267,10 +299,9 @@ void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state s
 /* Displaces an inode by one whose entry takes its place in the kernel. in: may be NULL. */
 static void supplant_locked(struct inode_table *t, struct inode *in)
 {
-    if (in != NULL && in->kernel.name == NAME_CACHED)
-        in->kernel.name = NAME_REVOKED;
     if (in != NULL)
-        table_set_state_locked(t, in, in->kind == INODE_DIR ? INODE_STALE : INODE_DISPLACED);
+        leave_state_locked(t, in, in->kind == INODE_DIR ? INODE_STALE : INODE_DISPLACED,
+                           NAME_IS_TAKEN);
 }
 
 /* --- table ------------------------------------------------------------------------------------ */
@@ -289,6 +320,7 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
     t->by_number = calloc(t->n_buckets, sizeof(*t->by_number));
     t->next_id = INODE_ROOT;
     list_init(&t->files);
+    list_init(&t->strays);
     pthread_mutex_init(&t->lock, NULL);
     if (t->by_id != NULL && t->by_key != NULL && t->by_number != NULL)
         root = add_locked(t, root_prefix, INODE_DIR);
@@ -338,7 +370,7 @@ struct inode *inode_get(struct inode_table *t, uint64_t id)
     struct inode *in;
 
     pthread_mutex_lock(&t->lock);
-    in = find_id_locked(t, id);
+    in = table_get_locked(t, id);
     if (in != NULL)
         in->refs++;
     pthread_mutex_unlock(&t->lock);
@@ -390,6 +422,13 @@ struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const s
     return in;
 }
 
+static bool is_rival(const struct inode *in, struct span key, const struct found *found)
+{
+    if (in->state == INODE_SHARED || (inode_is_named(in) && found->group != 0))
+        return true;
+    return is_held(in) && !span_eq(key_of(in), key);
+}
+
 struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found)
 {
     struct inode *in = NULL;
@@ -398,7 +437,7 @@ struct inode *inode_rival_file(struct inode_table *t, struct span key, const str
     if (find_shared_locked(t, key, found) == NULL) {
         do
             in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE);
-        while (in != NULL && found->group == 0 && in->state != INODE_SHARED);
+        while (in != NULL && !is_rival(in, key, found));
     }
     if (in != NULL)
         in->refs++;
@@ -450,6 +489,21 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     return 0;
 }
 
+/* Gives a moved inode its name, unless the one that has stood in for it is in use too. */
+static void admit_claimant_locked(struct inode_table *t, struct span key, const struct found *found)
+{
+    struct inode *claimant = find_claimant_locked(t, key, found), *in;
+
+    if (claimant == NULL || kernel_has_name_locked(claimant))
+        return;
+    in = found->group != 0 ? find_shared_locked(t, key, found)
+                           : table_find_locked(t, key, INODE_FILE);
+    if (in != NULL && in->file != NULL && found_is_same_file(&in->attrs.found, found))
+        return;
+    supplant_locked(t, in);
+    claimant->state = found->group != 0 ? INODE_SHARED : INODE_LINKED;
+}
+
 /* Returns the inode that `found` is a result for, after updating it; or NULL. */
 static struct inode *recognize_locked(struct inode_table *t, struct span key, struct found *found,
                                       const struct cache_mark *mark)
@@ -462,7 +516,7 @@ static struct inode *recognize_locked(struct inode_table *t, struct span key, st
 
         if (!span_eq(key_of(in), key) && (!is_news || rekey_locked(t, in, key) < 0))
             return in;
-        if (found->group == 0 && is_news)
+        if (found->group == 0 && is_news && !kernel_has_name_locked(in))
             in->state = INODE_LINKED;
     }
     if (in != NULL &&
@@ -505,8 +559,11 @@ static int hand_out_locked(struct inode *in, struct inode **out)
 static int remember_locked(struct inode_table *t, struct span key, struct found found,
                            const struct cache_mark *mark, struct inode **out)
 {
-    struct inode *in = recognize_locked(t, key, &found, mark);
+    struct inode *in;
 
+    if (found.kind == INODE_FILE && found.source != SOURCE_ONE && !is_created(&found))
+        admit_claimant_locked(t, key, &found);
+    in = recognize_locked(t, key, &found, mark);
     return hand_out_locked(in != NULL ? in : add_found_locked(t, key, found, mark), out);
 }
 
@@ -545,21 +602,23 @@ uint64_t inode_count_lookup(struct inode_table *t, struct inode *in)
     return in->id;
 }
 
-void inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
+bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
 {
     struct inode *in;
-    bool shrunk;
+    bool shrunk, last = false;
 
     pthread_mutex_lock(&t->lock);
-    in = find_id_locked(t, id);
+    in = table_get_locked(t, id);
     if (in != NULL && id != INODE_ROOT) {
         in->nlookup -= nlookup < in->nlookup ? nlookup : in->nlookup;
+        last = in->nlookup == 0;
         release_locked(t, in);
     }
     shrunk = shrink_locked(t);
     pthread_mutex_unlock(&t->lock);
     if (shrunk)
         malloc_trim(0);
+    return last;
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
@@ -612,7 +671,6 @@ int inode_share(struct inode_table *t, struct inode *in, struct span home)
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
-    kernel_revoke_name_locked(t, in, NAME_IS_ALIAS);
     table_set_state_locked(t, in, INODE_SHARED);
     if (!span_eq(key_of(in), home))
         err = rekey_locked(t, in, home);
@@ -656,8 +714,10 @@ int inode_relocate(struct inode_table *t, struct inode *in, struct span from, st
 
     pthread_mutex_lock(&t->lock);
     if (span_eq(key_of(in), from) && !span_eq(from, to)) {
-        if (in->state != INODE_SHARED)
+        if (in->state != INODE_SHARED && !inode_is_gone(in)) {
             table_set_state_locked(t, in, INODE_DISPLACED);
+            in->state = INODE_MOVED;
+        }
         err = rekey_locked(t, in, to);
     }
     pthread_mutex_unlock(&t->lock);
@@ -674,6 +734,7 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
     if (in != NULL) {
         err = rekey_locked(t, in, to);
         in->attrs.found.facts |= FOUND_NAMED_HERE;
+        in->name.watched_dir = 0;
     }
     supplant_locked(t, table_find_locked(t, from, INODE_FILE));
     pthread_mutex_unlock(&t->lock);
@@ -681,12 +742,11 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
 }
 
 static int move_below_locked(struct inode_table *t, struct inode *in, struct span to,
-                             enum mover mover)
+                             enum mover mover, uint64_t misled_us)
 {
     struct inode *there = table_find_locked(t, to, in->kind);
-    bool is_open = in->file != NULL && in->state != INODE_NEW;
 
-    if ((mover == MOVED_ELSEWHERE && is_open) || (there != NULL && there->file != NULL)) {
+    if (there != NULL && there->file != NULL) {
         table_set_state_locked(t, in, in->state == INODE_NEW ? INODE_STALE : INODE_DISPLACED);
         return 0;
     }
@@ -694,19 +754,41 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
         kernel_revoke_name_locked(t, there, NAME_IS_WRONG);
     supplant_locked(t, there);
     in->n_foreign_moves += mover == MOVED_ELSEWHERE;
+    if (misled_us != 0)
+        in->misled_us = misled_us;
     return rekey_locked(t, in, to);
+}
+
+/* Call while the inodes have their old keys. Returns the time, if the directory's name was cached. */
+static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
+{
+    bool misled = kernel_has_name_locked(dir);
+
+    kernel_forget_name_locked(dir);
+    for (struct list *l = t->files.next; l != &t->files; l = l->next) {
+        struct inode *in = container_of(l, struct file_entry, link)->inode;
+
+        if (in->state == INODE_LINKED && span_has_prefix(key_of(in), key_of(dir))) {
+            table_set_state_locked(t, in, INODE_DISPLACED);
+            attrs_track_locked(t, in);
+        }
+    }
+    return misled ? clock_real()->mono_us(clock_real()) : 0;
 }
 
 int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,
                     enum mover mover)
 {
     struct buf key = {0};
+    uint64_t misled_us = 0;
     size_t n_buckets;
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
     t->tree_renamed = ++t->clock;
     n_buckets = span_eq(key_of(dir), from) && !span_has_prefix(to, from) ? t->n_buckets : 0;
+    if (n_buckets > 0 && mover == MOVED_ELSEWHERE)
+        misled_us = leave_behind_locked(t, dir);
     for (size_t i = 0; i < n_buckets && err == 0; i++) {
         for (struct inode *in = t->by_id[i]; in != NULL && err == 0; in = in->next_by_id) {
             /* A displaced file finds its own way, by the forwards under its key. */
@@ -715,9 +797,11 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
             buf_clear(&key);
             buf_add_span(&key, to);
             buf_add(&key, in->key + from.len, in->key_len - from.len);
-            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), mover);
+            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), mover, misled_us);
         }
     }
+    if (misled_us != 0)
+        kernel_contend_locked(t, dir);
     pthread_mutex_unlock(&t->lock);
     buf_fini(&key);
     return err;

@@ -64,9 +64,11 @@ static inline enum read_from fs_attrs_from(struct fs *fs)
 }
 
 /* Returns -ESTALE for a call on this inode, upon which the kernel walks its path again. */
-static inline int core_refuse(struct fs *fs, const struct caller *who, uint64_t id)
+static inline int core_refuse(struct fs *fs, const struct caller *who, struct inode *in)
 {
-    walks_refused(fs->walks, who, id);
+    bool holds_dir = who->call == CALL_LINK || who->call == CALL_UNLINK;
+
+    kernel_refuse(fs->inodes, in, holds_dir && in->kind == INODE_FILE ? -1 : who->pid);
     return -ESTALE;
 }
 
@@ -153,12 +155,16 @@ int key_find_dir_by_listing(struct fs *fs, struct caller *who, struct span prefi
 /* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
  * error if that cannot be found out within half a second. */
 int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
-/*
- * Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. home: gets
- * the key of the file's record if the name is an alias; may be NULL.
- */
+/* Returns read_args.length such that a small value comes along, and a large one is only leased. */
+uint64_t core_small_length(struct fs *fs, struct span key);
+/* What a lookup finds beside the attributes. The caller finishes `read`. */
+struct finding {
+    bool wants_contents;     /* set by the caller */
+    struct read_result read; /* of a file; has `home` if the name is an alias */
+};
+/* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
-              struct found *out, struct buf *home);
+              struct found *out, struct finding *more);
 /* Returns 0 if the name exists under the last path of a directory that is gone. */
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text);
 /* The same as name_find(), from a majority, before a write. */
@@ -178,7 +184,7 @@ int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
               struct write_result *out);
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
-/* Sets the callbacks of *args. */
+/* Sets the callbacks of *args. A long move may be answered early, once it cannot be undone. */
 int core_move(struct fs *fs, struct caller *who, struct move_args *args);
 /* Calls visit() for the keys with a prefix, until it returns other than 0. Returns that. */
 int core_each_key(struct fs *fs, struct caller *who, struct span prefix,

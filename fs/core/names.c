@@ -199,7 +199,7 @@ static int check_marker(struct fs *fs, struct caller *who, const struct entry *e
 /* Reads `key` once to find the file, the directory key + "/", or both. If both are there, the
  * directory wins. */
 static int read_both(struct fs *fs, struct caller *who, const struct read_args *args,
-                     bool want_file, struct found *out, struct buf *home)
+                     bool want_file, struct found *out, struct finding *more)
 {
     struct span key = args->key;
     struct read_result res = {0};
@@ -230,11 +230,11 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         err = -ENOENT;
     } else if (root_is_record(key, res.rec.rec.mode, res.rec.rec.size)) {
         err = -EPERM; /* or whoever may write in the root could reset its owner */
-    } else if (home != NULL && res.home.len > 0) {
-        buf_add_span(home, buf_span(&res.home));
-        err = home->err;
-    } else if (!args->want_value && !res.lone) {
-        prefetch_put(fs->prefetch, who->pid, out, res.value);
+    } else if (more != NULL) {
+        if (res.home.len == 0 && !args->want_value && !res.lone)
+            prefetch_put(fs->prefetch, who->pid, out, res.value);
+        more->read = res;
+        return 0;
     }
 out:
     read_result_fini(&res);
@@ -242,12 +242,12 @@ out:
 }
 
 static int find_both(struct fs *fs, struct caller *who, const struct read_args *args,
-                     bool want_file, struct found *out, struct buf *home)
+                     bool want_file, struct found *out, struct finding *more)
 {
     int err;
 
     do
-        err = read_both(fs, who, args, want_file, out, home);
+        err = read_both(fs, who, args, want_file, out, more);
     while (err == -EAGAIN);
     return err;
 }
@@ -364,17 +364,28 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
     return err;
 }
 
+uint64_t core_small_length(struct fs *fs, struct span key)
+{
+    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
+    bool small = in == NULL || inode_attrs(fs->inodes, in).meta.size <= INLINE_VALUE_MAX;
+
+    inode_put(fs->inodes, in);
+    return small ? INLINE_VALUE_MAX : 0;
+}
+
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
-              struct found *out, struct buf *home)
+              struct found *out, struct finding *more)
 {
     struct read_args args = {.key = buf_span(&n->file),
                              .peek = n->subdir.len > 0,
                              .from = from,
+                             .want_value = more != NULL && more->wants_contents,
                              .prepare = walks_is_creating(fs->walks, who)};
 
+    args.length = args.want_value ? core_small_length(fs, args.key) : 0;
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), from, out);
-    return find_both(fs, who, &args, true, out, home);
+    return find_both(fs, who, &args, true, out, more);
 }
 
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text)
@@ -394,11 +405,8 @@ int name_prepare(struct fs *fs, struct caller *who, const struct name *n, struct
 {
     struct read_args args = {
         .key = buf_span(&n->file), .peek = n->subdir.len > 0, .want_value = true, .prepare = true};
-    struct inode *in = inode_find(fs->inodes, args.key, INODE_FILE);
 
-    if (in == NULL || inode_attrs(fs->inodes, in).meta.size <= INLINE_VALUE_MAX)
-        args.length = INLINE_VALUE_MAX; /* a small value comes along; a large one is shared */
-    inode_put(fs->inodes, in);
+    args.length = core_small_length(fs, args.key);
     if (n->file.len == 0)
         return key_find_dir(fs, who, buf_span(&n->subdir), READ_MAJORITY, out);
     return find_both(fs, who, &args, true, out, NULL);

@@ -15,15 +15,14 @@ static bool is_written_under(struct file *f, const struct holding *held)
            (held->opener != held->process && file_is_written_by(f, held->opener, inherited));
 }
 
-void collect_mapped(struct locks *ls, struct caller *who, struct span key,
-                    const struct holding *held)
+void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held)
 {
     struct fs *fs = ls->fs;
     struct file **files = NULL;
     uint64_t n_faults, state;
     size_t n = 0;
 
-    if (held->strongest != LOCK_EXCLUSIVE || is_wal_index(key))
+    if (held->strongest != LOCK_EXCLUSIVE || held->is_wal)
         return;
     /* Reading a process's mappings is slow, and it cannot dirty a clean page without a fault. */
     n_faults = inspect_n_faults(held->process);
@@ -44,14 +43,14 @@ void collect_mapped(struct locks *ls, struct caller *who, struct span key,
     ls->collected = state;
 }
 
-int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held)
+int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held)
 {
     bool exclusive = held->strongest == LOCK_EXCLUSIVE;
     struct file **files = NULL;
     size_t n = 0;
     int result = 0, err;
 
-    if (is_wal_index(key)) /* no other mount can take these locks */
+    if (held->is_wal)
         return 0;
     if (exclusive)
         result = inode_files(ls->fs->inodes, &files, &n);
@@ -78,7 +77,7 @@ static int release(struct locks *ls, struct handle *h, const struct holding *hel
     (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key); /* or the manager's serves */
     a.rq.key = buf_span(&key);
     a.rq.lock.type = LOCK_NONE;
-    flush_err = flush_guarded(ls, h, a.rq.key, held);
+    flush_err = flush_guarded(ls, h, held);
     a.rq.unsettled = flush_err < 0;
     err = holders_remove(ls, held->file, &a.rq.lock);
     if (err == 0) {
@@ -91,14 +90,11 @@ static int release(struct locks *ls, struct handle *h, const struct holding *hel
 
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range)
 {
-    struct buf key = {0};
     struct holding held;
 
     if (!holders_find(ls, h, range, &held))
         return 0;
-    (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key);
-    collect_mapped(ls, who, buf_span(&key), &held);
-    buf_fini(&key);
+    collect_mapped(ls, who, &held);
     return release(ls, h, &held, range);
 }
 

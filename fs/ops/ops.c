@@ -73,8 +73,6 @@ int request_end(fuse_req_t req, struct caller *who, int err)
 
     fuse_req_interrupt_func(req, NULL, NULL);
     metrics_answered(mount_of(req)->metrics, who->call, code, caller_age_us(who));
-    if (err < 0)
-        fs_request_failed(mount_of(req)->fs, who, err);
     caller_end(who);
     if (code == EIO || code == ENOMEM || code == EHOSTDOWN)
         log_event(LOG_LEVEL_DEBUG, "failed", "error=%s reason=%s", strerrorname_np(code),

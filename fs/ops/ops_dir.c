@@ -68,15 +68,35 @@ void on_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
     fuse_reply_err(req, request_end(req, &who, err));
 }
 
+struct pending_rename {
+    struct caller who;
+    fuse_req_t req; /* NULL once it is answered */
+};
+
+static void answer_rename(struct caller *who)
+{
+    struct pending_rename *p = container_of(who, struct pending_rename, who);
+
+    who->answer_early = NULL;
+    fuse_req_interrupt_func(p->req, NULL, NULL);
+    metrics_answered(mount_of(p->req)->metrics, who->call, 0, caller_age_us(who));
+    fuse_reply_err(p->req, 0);
+    p->req = NULL;
+}
+
 void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
                const char *new_name, unsigned flags)
 {
-    struct caller who;
+    struct pending_rename p = {.req = req};
     int err;
 
-    request_begin(req, CALL_RENAME, &who);
-    err = fs_rename(mount_of(req)->fs, &who, parent, name, new_parent, new_name, flags);
-    fuse_reply_err(req, request_end(req, &who, err));
+    request_begin(req, CALL_RENAME, &p.who);
+    p.who.answer_early = answer_rename;
+    err = fs_rename(mount_of(req)->fs, &p.who, parent, name, new_parent, new_name, flags);
+    if (p.req != NULL)
+        fuse_reply_err(req, request_end(req, &p.who, err));
+    else
+        caller_end(&p.who);
 }
 
 /* --- reading directories ---------------------------------------------------------------------- */

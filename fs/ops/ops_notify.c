@@ -19,14 +19,14 @@
 #include "fs/base/mountpoint.h"
 
 #define AWAIT_US 200000u /* the waiting call may itself hold the directory */
-#define SOON_US 20000u   /* the least delay of REVOKE_SOON */
+#define RETRY_US 100000u /* for notices that were put off */
 #define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
 
 struct notice {
     struct list link;
     uint64_t id;
     uint64_t parent; /* of a name; else 0 */
-    uint64_t due_us; /* by clock_awake_us() */
+    uint64_t due_us; /* monotonic */
     size_t name_len;
     char name[]; /* or a path to visit */
 };
@@ -37,7 +37,8 @@ struct lane {
     pthread_t thread;
     bool started;
     struct list queue;
-    struct list deferred; /* belongs to the thread */
+    struct list deferred; /* belongs to the thread, as does the next */
+    struct timespec retry_at;
     uint64_t n_queued, n_sent;
 };
 
@@ -72,7 +73,7 @@ static void leave_kernel(struct notifier *n)
 /* --- in the background --- */
 
 static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span name,
-                    enum revoke_when when)
+                    uint64_t due_us)
 {
     struct notice *notice = calloc(1, sizeof(*notice) + name.len + 1);
 
@@ -80,7 +81,7 @@ static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span
         return; /* its timeout will end it */
     notice->id = id;
     notice->parent = parent;
-    notice->due_us = when == REVOKE_SOON ? clock_awake_us() + SOON_US : 0;
+    notice->due_us = due_us;
     notice->name_len = name.len;
     if (name.len > 0)
         memcpy(notice->name, name.data, name.len);
@@ -100,20 +101,19 @@ static struct notice *take_first(struct list *queue)
     return container_of(first, struct notice, link);
 }
 
-static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id,
-                        enum revoke_when when)
+static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id, uint64_t due_us)
 {
-    enqueue(&((struct notifier *)arg)->names, id, parent, name, when);
+    enqueue(&((struct notifier *)arg)->names, id, parent, name, due_us);
 }
 
 static void revoke_attrs(void *arg, uint64_t id)
 {
-    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0), REVOKE_NOW);
+    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0), 0);
 }
 
 static void visit(void *arg, struct span path)
 {
-    enqueue(&((struct notifier *)arg)->visits, 0, 0, path, REVOKE_NOW);
+    enqueue(&((struct notifier *)arg)->visits, 0, 0, path, 0);
 }
 
 static void expire_name(struct fuse_session *session, const struct notice *notice)
@@ -132,8 +132,12 @@ static void expire_name(struct fuse_session *session, const struct notice *notic
 
 static void send_name(struct notifier *n, const struct notice *notice)
 {
-    if (!kernel_is_granted_again(fs_inodes(n->mount->fs), notice->id))
+    struct inode_table *t = fs_inodes(n->mount->fs);
+    uint64_t sent_us = core_now_us();
+
+    if (!kernel_trusts_name(t, notice->id)) /* else a lookup has granted it again */
         expire_name(n->session, notice);
+    kernel_name_revoked(t, notice->id, sent_us);
 }
 
 static void send_attrs(struct notifier *n, const struct notice *notice)
@@ -162,12 +166,11 @@ static void keep_only(int fd)
 static void wait_for_notices_locked(struct lane *lane)
 {
     struct notifier *n = lane->notifier;
-    struct timespec until = clock_after_us(STUCK_US);
 
     if (list_empty(&lane->deferred))
         pthread_cond_wait(&n->changed, &n->lock);
-    else
-        pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until);
+    else if (pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &lane->retry_at) == 0)
+        return;
     while (!list_empty(&lane->deferred)) {
         list_insert(&lane->queue, &take_first(&lane->deferred)->link);
         lane->n_queued++;
@@ -177,7 +180,7 @@ static void wait_for_notices_locked(struct lane *lane)
 /* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
 static bool is_put_off(const struct notifier *n, const struct notice *notice)
 {
-    return clock_awake_us() < notice->due_us ||
+    return core_now_us() < notice->due_us ||
            (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US));
 }
 
@@ -199,6 +202,8 @@ static void *run_lane(void *arg)
         notice = take_first(&lane->queue);
         pthread_mutex_unlock(&n->lock);
         if (is_put_off(n, notice)) {
+            if (list_empty(&lane->deferred))
+                lane->retry_at = clock_after_us(RETRY_US);
             list_insert(&lane->deferred, &notice->link);
         } else {
             if (enter_kernel(n)) {

@@ -476,7 +476,7 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
 
     if (in == NULL)
         return -ESTALE;
-    err = in->kind == INODE_DIR ? fs_check_dir(fs, who, id) : -ENOTDIR;
+    err = in->kind == INODE_DIR ? fs_check_listed_dir(fs, who, id) : -ENOTDIR;
     if (err == 0 || err == -ENOENT) { /* one that is gone lists as empty */
         d = (struct dir_handle *)calloc(1, sizeof(*d));
         err = d == NULL ? -ENOMEM : 0;
@@ -635,7 +635,7 @@ int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t
 }
 
 /* Sets the terms for entry i, as if a lookup had asked for it when it was listed. */
-static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *mark,
+static int entry_terms(const struct dir_handle *d, size_t i, struct span key, struct cache_mark *mark,
                        struct entry_terms *out)
 {
     struct span prefix = buf_span(&d->prefix), name = span_str(name_of(d, i));
@@ -647,7 +647,7 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *
     *out = (struct entry_terms){.mark = mark,
                                 .use = VALID_LISTED,
                                 .until_us = d->entries[i].read_us + LISTED_US,
-                                .caches_name = name_is_ordinary(prefix, &file, &subdir)};
+                                .name = name_is_ordinary(prefix, &file, &subdir) ? key : (struct span){0}};
     *mark = file.len > 0 && subdir.len > 0
                 ? cache_mark_then(&d->mark, buf_span(&file), buf_span(&subdir))
                 : d->mark;
@@ -683,7 +683,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     e = &d->entries[d->last];
     err = entry_key(d, d->last, &key);
     if (err == 0)
-        err = entry_terms(d, d->last, &mark, &terms);
+        err = entry_terms(d, d->last, buf_span(&key), &mark, &terms);
     if (err == 0)
         open = fs_file_of_key(fs, buf_span(&key));
     /* The kernel has to ask for a file that is open, or known to have changed since. */

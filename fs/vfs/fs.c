@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "common/base/limits.h"
 #include "common/client/round/health.h"
@@ -60,7 +61,17 @@ int fs_load_root(struct fs *fs, struct caller *who)
     struct found found;
     int err = fs->subdir.len > 0 ? key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found) : 0;
 
-    return err < 0 ? err : root_load(fs, who, 0);
+    if (err == 0)
+        err = root_load(fs, who, 0);
+    if (err == -EHOSTDOWN) {
+        struct inode *root = inode_get(fs->inodes, INODE_ROOT);
+
+        inode_change_locally(
+            fs->inodes, root,
+            &(struct attr_change){.set = CHANGE_MODE | CHANGE_UID, .mode = 0700, .uid = geteuid()});
+        inode_put(fs->inodes, root);
+    }
+    return err;
 }
 
 void fs_free(struct fs *fs)
@@ -105,16 +116,18 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
     if (in == NULL)
         return -ESTALE;
     /* If the link was replaced since the lookup, the new one counts: it never was missing. */
-    err = inode_last_key(fs->inodes, in, &key);
+    err = bound_check(fs, who, in, REACH_OPEN);
+    if (err == 0)
+        err = inode_last_key(fs->inodes, in, &key);
     args.key = buf_span(&key);
     args.at_least = inode_newest(fs->inodes, in);
-    if (in->state == INODE_SHARED)
+    if (in->state == INODE_SHARED || in->state == INODE_MOVED)
         args.file = inode_attrs(fs->inodes, in).meta.ino;
     if (err == 0)
         err = core_read(fs, who, &args, &res);
     if (err == 0 && (!record_is_live(&res.rec.rec) || !S_ISLNK(res.rec.rec.mode))) {
         inode_set_state(fs->inodes, in, INODE_DISPLACED);
-        err = core_refuse(fs, who, id);
+        err = core_refuse(fs, who, in);
     }
     if (err == 0 && res.value.len >= PATH_MAX)
         err = -ENAMETOOLONG;
