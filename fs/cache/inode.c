@@ -759,7 +759,7 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
     return rekey_locked(t, in, to);
 }
 
-/* Call while the inodes have their old keys. Returns the time, if the directory's name was cached. */
+/* Call before the keys change. Returns the time, if the directory's name was cached. */
 static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
 {
     bool misled = kernel_has_name_locked(dir);
@@ -797,7 +797,8 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
             buf_clear(&key);
             buf_add_span(&key, to);
             buf_add(&key, in->key + from.len, in->key_len - from.len);
-            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), mover, misled_us);
+            if ((err = key.err) == 0)
+                err = move_below_locked(t, in, buf_span(&key), mover, misled_us);
         }
     }
     if (misled_us != 0)

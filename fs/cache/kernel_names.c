@@ -193,7 +193,7 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
         n->until_us = MIN(n->until_us, now_us() + WALK_US);
 }
 
-/* A reply that grants the name may reach the kernel after its revocation, which is then repeated. */
+/* A reply that grants the name may overtake its revocation, which is then repeated. */
 void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 {
     struct inode *in;

@@ -8,8 +8,8 @@
  * A cached name that is no longer its inode's key is *stray*. It is revoked, and counts until the
  * walks that may have used it have ended.
  *
- * The kernel repeats a call that got -ESTALE only once. So a name that has led astray is *contended*:
- * it is not cached, and its second try cannot be refused.
+ * The kernel repeats a call that got -ESTALE only once. So a name that has led astray is
+ * *contended*: it is not cached, and its second try cannot be refused.
  *
  * Any thread may call. Only kernel_await_names(), kernel_expire_name() and kernel_refuse() block.
  */
@@ -67,7 +67,7 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
 void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread);
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread);
-/* id: what a lookup has found, or 0. The contention ends once that has been the same for a while. */
+/* id: what a lookup has found, or 0. Contention ends once that has long been the same. */
 bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id);
 
 /*

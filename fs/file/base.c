@@ -238,7 +238,8 @@ void file_keep(struct fs *fs, struct inode *in, const struct read_result *conten
         return;
     pthread_mutex_lock(&f->lock);
     if (!file_in_use_locked(f))
-        base_set_locked(f, is_current ? &read : &now, is_current ? contents->snapshot : NULL, false);
+        base_set_locked(f, is_current ? &read : &now, is_current ? contents->snapshot : NULL,
+                        false);
     else if (f->base.snapshot == NULL && has_same_bytes(&read, &f->base.found))
         base_set_snapshot_locked(f, contents->snapshot);
     writeback_keep_locked(fs, f);

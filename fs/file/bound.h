@@ -2,9 +2,9 @@
  * bound.h - reads and writes the record of the file that an inode is bound to, and no other.
  *
  * Each call checks the file's number. If the key has another file by now, or none, it matters how
- * the call has reached the inode (kernel_names.h). One that may have come by a cached name is refused
- * with -ESTALE, so that the kernel looks the name up and tries again. Any other follows the file's
- * forwards. The inode learns of all that is found on the way.
+ * the call has reached the inode (kernel_names.h). One that may have come by a cached name is
+ * refused with -ESTALE, so that the kernel looks the name up and tries again. Any other follows the
+ * file's forwards. The inode learns of all that is found on the way.
  *
  * Hold no file's lock. Functions that take a caller may block.
  */

@@ -111,7 +111,7 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h);
  */
 int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reach reach,
                     struct handle *h);
-/* The same for the kernel's pages, without a request. False: the file is busy; call again later. */
+/* The same and for the kernel's pages, unasked. False: the file is busy; call again later. */
 bool file_follow(struct fs *fs, struct caller *who, struct file *f);
 /* True if readers keep the file at a version that is known to be overwritten. */
 bool file_is_pinned(struct file *f);
@@ -120,9 +120,9 @@ bool file_is_pinned(struct file *f);
 bool file_may_be_mapped(struct file *f);
 
 enum sync_what {
-    SYNC_PAGES,    /* those that differ from the view */
-    SYNC_SIZE,     /* and the size, which sendfile and copy_file_range use without asking */
-    SYNC_UNASKED,  /* but not while a failed write may be about to truncate the file to the old one */
+    SYNC_PAGES,   /* those that differ from the view */
+    SYNC_SIZE,    /* and the size, which sendfile and copy_file_range use without asking */
+    SYNC_UNASKED, /* but not if a failed write may be about to truncate to the old size */
     SYNC_MAPPINGS, /* or any pages that a mapping may have dirtied, which are written back */
 };
 enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
@@ -133,7 +133,7 @@ enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
                                   enum sync_what what, struct meta *view);
 
-/* Keeps a held file readable after its key is deleted or replaced. unopened: also for file_keep(). */
+/* Keeps a held file readable after its key is deleted or replaced. unopened: file_keep() too. */
 int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened);
 /*
  * Lets a file that is not open be opened even after it has gone: by the call that has looked it up,
@@ -142,7 +142,9 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
 void file_keep(struct fs *fs, struct inode *in, const struct read_result *contents);
 void file_unkeep(struct fs *fs, struct file *f); /* the caller has a reference; accepts NULL */
 
-/* This mount has removed a name of a held file, whose record was `last`. n_left: its other names. */
+/*
+ * This mount has removed a name of a held file, whose record was `last`. n_left: its other names.
+ */
 void file_removed(struct fs *fs, struct file *f, const struct found *last, uint32_t n_left);
 
 /* The outcome of copying a value to another key. */

@@ -2,9 +2,9 @@
  * identity.c - the id under which a file is locked: its stored st_ino, which survives renames and
  * truncation.
  *
- * A key that an older node has stored has none, and programs would take it for another file with one.
- * Its first lock stores an id in a hidden attribute instead. That id derives from the record, so a
- * mount that may not write arrives at the same one.
+ * A key that an older node has stored has none, and programs would take it for another file with
+ * one. Its first lock stores an id in a hidden attribute instead. That id derives from the record,
+ * so a mount that may not write arrives at the same one.
  */
 #include "fs/lock/internal.h"
 

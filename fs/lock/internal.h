@@ -38,7 +38,7 @@ struct holding {
     uint64_t term;
     pid_t process, opener;    /* that took the lock, and that opened a flock's descriptor */
     enum lock_type strongest; /* within the range asked about */
-    bool is_wal;              /* that has only the locks of a WAL index that no other mount can use */
+    bool is_wal; /* that has only the locks of a WAL index that no other mount can use */
 };
 
 /* holders.c */

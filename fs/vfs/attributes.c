@@ -77,7 +77,7 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
     struct found found = inode_attrs(fs->inodes, in);
     int err = 0;
 
-    /* If the kernel denies an open by these attributes, no request follows that could correct them. */
+    /* If the kernel denies an open by these attributes, no request follows to correct them. */
     if (fs->checks_permissions && h == NULL && who->uid != 0 && who->uid != found.meta.uid &&
         !(found.meta.mode & (S_IRWXG | S_IRWXO)))
         inode_invalidate(fs->inodes, in, VALID_CACHED);

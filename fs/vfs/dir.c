@@ -635,8 +635,8 @@ int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t
 }
 
 /* Sets the terms for entry i, as if a lookup had asked for it when it was listed. */
-static int entry_terms(const struct dir_handle *d, size_t i, struct span key, struct cache_mark *mark,
-                       struct entry_terms *out)
+static int entry_terms(const struct dir_handle *d, size_t i, struct span key,
+                       struct cache_mark *mark, struct entry_terms *out)
 {
     struct span prefix = buf_span(&d->prefix), name = span_str(name_of(d, i));
     struct buf file = {0}, subdir = {0};
@@ -646,8 +646,9 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct span key, st
         err = subtree_key(d->root, &subdir, prefix, name, true);
     *out = (struct entry_terms){.mark = mark,
                                 .use = VALID_LISTED,
-                                .until_us = d->entries[i].read_us + LISTED_US,
-                                .name = name_is_ordinary(prefix, &file, &subdir) ? key : (struct span){0}};
+                                .until_us = d->entries[i].read_us + LISTED_US};
+    if (name_is_ordinary(prefix, &file, &subdir))
+        out->name = key;
     *mark = file.len > 0 && subdir.len > 0
                 ? cache_mark_then(&d->mark, buf_span(&file), buf_span(&subdir))
                 : d->mark;

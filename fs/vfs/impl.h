@@ -78,7 +78,7 @@ struct entry_terms {
     const struct cache_mark *mark; /* from before it was found */
     enum attrs_validity use;       /* by the calling thread, */
     uint64_t until_us;             /* for so long */
-    struct span name; /* the key of the name, if the kernel may cache it; else empty */
+    struct span name;              /* the key of the name, if the kernel may cache it; else empty */
 };
 /* Fills *out, the reply for a file or directory that was found under a key, and counts it as a
  * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next) */

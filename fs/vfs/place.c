@@ -386,7 +386,7 @@ struct anchor {
     struct record_copy marker;
 };
 
-/* False if it is known to have left. If the marker cannot be read, storing its time checks later. */
+/* False if it has left. If the marker cannot be read, storing its time checks it later. */
 static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, uint64_t since_us)
 {
     uint64_t asked_us = core_now_us();
@@ -420,7 +420,8 @@ static void anchor_fini(struct fs *fs, struct anchor *a)
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us)
 {
     struct anchor a = {.dir = inode_anchor(fs->inodes, prefix)};
-    bool holds = a.dir == NULL || (!cache_is_live(fs->inodes) && !inode_is_placed(fs->inodes, a.dir, 0)) ||
+    bool holds = a.dir == NULL ||
+                 (!cache_is_live(fs->inodes) && !inode_is_placed(fs->inodes, a.dir, 0)) ||
                  anchor_holds(fs, who, &a, since_us);
 
     anchor_fini(fs, &a);
@@ -454,7 +455,8 @@ static int withdraw_edit(void *ctx, const struct record *cur, struct value cur_v
 
 /*
  * Deletes a key whose directory has no marker. -EAGAIN: it stays, since others have written it, or
- * rmdir has met it and put the marker back. If rmdir does that later, it looks again and finds no key.
+ * rmdir has met it and put the marker back. If rmdir does that later, it looks again and finds no
+ * key.
  */
 static int withdraw(struct fs *fs, struct caller *who, struct span key, struct ballot version,
                     struct anchor *a)

@@ -33,9 +33,9 @@ int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct s
 bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode *dir);
 
 /*
- * The feed's silence proves nothing. This checks that the directory with this prefix was in its place
- * at some moment after since_us, by the responses since then or else by a read. -EAGAIN: it was not,
- * and the next place_check() finds out more.
+ * The feed's silence proves nothing. This checks that the directory with this prefix was in its
+ * place at some moment after since_us, by the responses since then or else by a read. -EAGAIN: it
+ * was not, and the next place_check() finds out more.
  */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
 /*

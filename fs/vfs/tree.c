@@ -256,8 +256,8 @@ static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
 }
 
 /*
- * Deletes the file that the kernel knows by the name. If it is open, its handles keep their version.
- * So does a bind mount, unless that would take another round.
+ * Deletes the file that the kernel knows by the name. If it is open, its handles keep their
+ * version. So does a bind mount, unless that would take another round.
  */
 static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, struct file *f)
 {

@@ -29,7 +29,8 @@ static void on_forget(void *arg, uint64_t id)
     w->forgot = id;
 }
 
-static void on_revoke_name(void *arg, uint64_t parent, struct span key, uint64_t id, uint64_t due_us)
+static void on_revoke_name(void *arg, uint64_t parent, struct span key, uint64_t id,
+                           uint64_t due_us)
 {
     (void)due_us;
     (void)id;

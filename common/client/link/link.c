@@ -2,8 +2,8 @@
  * link.c - plans a LINK. The first one moves the file to its new name (home.c), because programs
  * usually remove the older name next. Each further one adds an alias, and its id to the home.
  *
- * Tokens reach a file by the key of its home. So a first link that leads out of the file's directory
- * evicts the file instead, which keeps it below every prefix that it was in.
+ * Tokens reach a file by the key of its home. So a first link that leads out of the file's
+ * directory evicts the file instead, which keeps it below every prefix that it was in.
  */
 #include "common/client/link/naming.h"
 #include "common/proto/marker.h"

@@ -420,8 +420,9 @@ static struct op *check_next(struct move *m)
 /* The mover's copy of the marker may be of another write. */
 static struct move_claim own_claim(const struct move *m)
 {
-    return m->is_mover ? (struct move_claim){.id = m->claim_id, .successor = buf_span(&m->successor)}
-                       : marker_claim(m->args.from, &m->source.rec);
+    return m->is_mover
+               ? (struct move_claim){.id = m->claim_id, .successor = buf_span(&m->successor)}
+               : marker_claim(m->args.from, &m->source.rec);
 }
 
 static struct op *start_step(struct move *m)

@@ -187,8 +187,9 @@ static bool needs_number(const struct write_op *w)
     struct span key = buf_span(&w->op.key);
 
     return !record_is_live(&w->at.cur.rec) && !(rec->flags & RECORD_TOMBSTONE) && rec->rdev == 0 &&
-           (rec->generation == 0 || w->at.draft.replaces) && !w->args.raw && !key_is_internal(key) &&
-           !key_is_marker(key) && ((rec->mode & S_IFMT) == 0 || S_ISREG(rec->mode));
+           (rec->generation == 0 || w->at.draft.replaces) && !w->args.raw &&
+           !key_is_internal(key) && !key_is_marker(key) &&
+           ((rec->mode & S_IFMT) == 0 || S_ISREG(rec->mode));
 }
 
 static bool changes_nothing(const struct patch *p, const struct record *cur)
