@@ -12,16 +12,6 @@
 #define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
 
-static size_t id_bucket(const struct inode_table *t, uint64_t id)
-{
-    return hash_fmix64(id) & (t->n_buckets - 1);
-}
-
-static size_t key_bucket(const struct inode_table *t, struct span key, enum inode_kind kind)
-{
-    return (hash_xxh3(key) + kind) & (t->n_buckets - 1);
-}
-
 static struct change_slot *slot_of(struct inode_table *t, struct span key)
 {
     return &t->slots[hash_xxh3(key) % CHANGE_SLOTS];
@@ -29,53 +19,36 @@ static struct change_slot *slot_of(struct inode_table *t, struct span key)
 
 /* --- chains ----------------------------------------------------------------------------------- */
 
-static void chain_id_locked(struct inode_table *t, struct inode *in)
+static struct inode **chain_of_number(struct inode_table *t, enum inode_index by, uint64_t number)
 {
-    struct inode **head = &t->by_id[id_bucket(t, in->id)];
-
-    in->next_by_id = *head;
-    *head = in;
+    return &t->buckets[hash_fmix64(number) & (t->n_buckets - 1)][by];
 }
 
-static void chain_key_locked(struct inode_table *t, struct inode *in)
+static struct inode **chain_of(struct inode_table *t, enum inode_index by, const struct inode *in)
 {
-    struct inode **head = &t->by_key[key_bucket(t, key_of(in), in->kind)];
+    uint64_t number = by == BY_KEY ? hash_xxh3(key_of(in)) : by == BY_ID ? in->id : in->number;
 
-    in->next_by_key = *head;
-    *head = in;
+    return chain_of_number(t, by, number);
 }
 
-static void unchain_key_locked(struct inode_table *t, struct inode *in)
+static void chain_locked(struct inode_table *t, enum inode_index by, struct inode *in)
 {
-    struct inode **p = &t->by_key[key_bucket(t, key_of(in), in->kind)];
+    struct inode **head = chain_of(t, by, in);
 
-    while (*p != in)
-        p = &(*p)->next_by_key;
-    *p = in->next_by_key;
-}
-
-static struct inode **number_chain(const struct inode_table *t, uint64_t number)
-{
-    return &t->by_number[hash_fmix64(number) & (t->n_buckets - 1)];
-}
-
-static void chain_number_locked(struct inode_table *t, struct inode *in)
-{
-    if (in->number != 0) {
-        in->next_by_number = *number_chain(t, in->number);
-        *number_chain(t, in->number) = in;
+    if (by != BY_NUMBER || in->number != 0) {
+        in->next[by] = *head;
+        *head = in;
     }
 }
 
-static void unchain_number_locked(struct inode_table *t, struct inode *in)
+static void unchain_locked(struct inode_table *t, enum inode_index by, struct inode *in)
 {
-    struct inode **p = number_chain(t, in->number);
+    struct inode **p = chain_of(t, by, in);
 
-    if (in->number == 0)
-        return;
-    while (*p != in)
-        p = &(*p)->next_by_number;
-    *p = in->next_by_number;
+    while (*p != NULL && *p != in)
+        p = &(*p)->next[by];
+    if (*p != NULL)
+        *p = in->next[by];
 }
 
 void table_renumber_locked(struct inode_table *t, struct inode *in)
@@ -83,28 +56,28 @@ void table_renumber_locked(struct inode_table *t, struct inode *in)
     uint64_t number = in != t->root ? in->attrs.found.meta.ino : 0;
 
     if (number != in->number) {
-        unchain_number_locked(t, in);
+        unchain_locked(t, BY_NUMBER, in);
         in->number = number;
-        chain_number_locked(t, in);
+        chain_locked(t, BY_NUMBER, in);
     }
 }
 
 struct inode *table_get_locked(struct inode_table *t, uint64_t id)
 {
-    struct inode *in = t->by_id[id_bucket(t, id)];
+    struct inode *in = *chain_of_number(t, BY_ID, id);
 
     while (in != NULL && in->id != id)
-        in = in->next_by_id;
+        in = in->next[BY_ID];
     return in;
 }
 
 struct inode *table_next_locked(struct inode_table *t, struct inode *after, struct span key,
                                 enum inode_kind kind)
 {
-    struct inode *in = after != NULL ? after->next_by_key : t->by_key[key_bucket(t, key, kind)];
+    struct inode *in = after ? after->next[BY_KEY] : *chain_of_number(t, BY_KEY, hash_xxh3(key));
 
     while (in != NULL && (in->kind != kind || inode_is_gone(in) || !span_eq(key_of(in), key)))
-        in = in->next_by_key;
+        in = in->next[BY_KEY];
     return in;
 }
 
@@ -121,10 +94,10 @@ struct inode *table_find_locked(struct inode_table *t, struct span key, enum ino
 static struct inode *next_numbered_locked(struct inode_table *t, struct inode *after,
                                           uint64_t number, enum inode_kind kind)
 {
-    struct inode *in = after != NULL ? after->next_by_number : *number_chain(t, number);
+    struct inode *in = after ? after->next[BY_NUMBER] : *chain_of_number(t, BY_NUMBER, number);
 
     while (in != NULL && (in->number != number || in->kind != kind || inode_is_gone(in)))
-        in = in->next_by_number;
+        in = in->next[BY_NUMBER];
     return in;
 }
 
@@ -172,31 +145,18 @@ bool table_has_claimant_locked(struct inode_table *t, const struct inode *in)
 static void rehash_locked(struct inode_table *t, size_t n_buckets)
 {
     size_t n_old = t->n_buckets;
-    struct inode **old = t->by_id;
-    struct inode **by_id = calloc(n_buckets, sizeof(*by_id));
-    struct inode **by_key = calloc(n_buckets, sizeof(*by_key));
-    struct inode **by_number = calloc(n_buckets, sizeof(*by_number));
+    struct inode *(*old)[N_INDEXES] = t->buckets;
+    struct inode *(*new)[N_INDEXES] = calloc(n_buckets, sizeof(*new));
 
-    if (by_id == NULL || by_key == NULL || by_number == NULL) {
-        free(by_id);
-        free(by_key);
-        free(by_number);
+    if (new == NULL)
         return;
-    }
-    free(t->by_key);
-    free(t->by_number);
-    t->by_number = by_number;
-    t->by_id = by_id;
-    t->by_key = by_key;
+    t->buckets = new;
     t->n_buckets = n_buckets;
     for (size_t i = 0; i < n_old; i++) {
-        struct inode *in = old[i], *next;
-
-        for (; in != NULL; in = next) {
-            next = in->next_by_id;
-            chain_id_locked(t, in);
-            chain_key_locked(t, in);
-            chain_number_locked(t, in);
+        for (struct inode *in = old[i][BY_ID], *next; in != NULL; in = next) {
+            next = in->next[BY_ID];
+            for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
+                chain_locked(t, by, in);
         }
     }
     free(old);
@@ -239,8 +199,8 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     in->id = t->next_id++;
     if (t->n_inodes >= t->n_buckets)
         rehash_locked(t, 2 * t->n_buckets);
-    chain_id_locked(t, in);
-    chain_key_locked(t, in);
+    chain_locked(t, BY_ID, in);
+    chain_locked(t, BY_KEY, in);
     t->n_inodes++;
     if (t->n_peak < t->n_inodes)
         t->n_peak = t->n_inodes;
@@ -257,16 +217,11 @@ static void inode_free(struct inode *in)
 
 static void release_locked(struct inode_table *t, struct inode *in)
 {
-    struct inode **p = &t->by_id[id_bucket(t, in->id)];
-
     if (in->refs > 0 || in->nlookup > 0)
         return;
     assert(in->file == NULL);
-    while (*p != in)
-        p = &(*p)->next_by_id;
-    *p = in->next_by_id;
-    unchain_key_locked(t, in);
-    unchain_number_locked(t, in);
+    for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
+        unchain_locked(t, by, in);
     t->n_inodes--;
     inode_free(in);
 }
@@ -314,15 +269,12 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
 
     if (t == NULL)
         return -ENOMEM;
-    t->n_buckets = BUCKETS_MIN;
-    t->by_id = calloc(t->n_buckets, sizeof(*t->by_id));
-    t->by_key = calloc(t->n_buckets, sizeof(*t->by_key));
-    t->by_number = calloc(t->n_buckets, sizeof(*t->by_number));
+    rehash_locked(t, BUCKETS_MIN);
     t->next_id = INODE_ROOT;
     list_init(&t->files);
     list_init(&t->strays);
     pthread_mutex_init(&t->lock, NULL);
-    if (t->by_id != NULL && t->by_key != NULL && t->by_number != NULL)
+    if (t->buckets != NULL)
         root = add_locked(t, root_prefix, INODE_DIR);
     if (root == NULL) {
         inode_table_free(t);
@@ -340,17 +292,13 @@ void inode_table_free(struct inode_table *t)
 {
     if (t == NULL)
         return;
-    for (size_t i = 0; t->by_id != NULL && i < t->n_buckets; i++) {
-        struct inode *in = t->by_id[i], *next;
-
-        for (; in != NULL; in = next) {
-            next = in->next_by_id;
+    for (size_t i = 0; i < t->n_buckets; i++) {
+        for (struct inode *in = t->buckets[i][BY_ID], *next; in != NULL; in = next) {
+            next = in->next[BY_ID];
             inode_free(in);
         }
     }
-    free(t->by_id);
-    free(t->by_key);
-    free(t->by_number);
+    free(t->buckets);
     pthread_mutex_destroy(&t->lock);
     free(t);
 }
@@ -476,11 +424,11 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     if (key == NULL)
         return -ENOMEM;
     memcpy(key, to.data, to.len);
-    unchain_key_locked(t, in);
+    unchain_locked(t, BY_KEY, in);
     free(in->key);
     in->key = key;
     in->key_len = to.len;
-    chain_key_locked(t, in);
+    chain_locked(t, BY_KEY, in);
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
     in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
@@ -625,15 +573,7 @@ bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
 
 int inode_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
-    int err = -ENOENT;
-
-    pthread_mutex_lock(&t->lock);
-    if (!inode_is_gone(in)) {
-        buf_add_span(out, key_of(in));
-        err = out->err;
-    }
-    pthread_mutex_unlock(&t->lock);
-    return err;
+    return inode_is_gone(in) ? -ENOENT : inode_last_key(t, in, out);
 }
 
 int inode_last_key(struct inode_table *t, struct inode *in, struct buf *out)
@@ -790,7 +730,7 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
     if (n_buckets > 0 && mover == MOVED_ELSEWHERE)
         misled_us = leave_behind_locked(t, dir);
     for (size_t i = 0; i < n_buckets && err == 0; i++) {
-        for (struct inode *in = t->by_id[i]; in != NULL && err == 0; in = in->next_by_id) {
+        for (struct inode *in = t->buckets[i][BY_ID]; in && err == 0; in = in->next[BY_ID]) {
             /* A displaced file finds its own way, by the forwards under its key. */
             if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
                 continue;

@@ -73,6 +73,7 @@ struct dirtime {
     struct list link; /* while queued */
 };
 
+enum inode_index { BY_ID, BY_KEY, BY_NUMBER, N_INDEXES };
 enum mover { MOVED_HERE, MOVED_ELSEWHERE };
 
 /* Other folders may read id, kind and the atomic fields. The table's lock guards all but `time`. */
@@ -96,7 +97,7 @@ struct inode {
     struct kernel_state kernel;
     struct kernel_name name;
     struct dirtime time;
-    struct inode *next_by_id, *next_by_key, *next_by_number; /* hash chains */
+    struct inode *next[N_INDEXES]; /* hash chains */
 };
 
 static inline bool inode_is_named(const struct inode *in)

@@ -231,7 +231,7 @@ void cache_on_live(void *arg, bool live)
     t->partial = false;
     t->n_resets += !live;
     for (size_t i = 0; !live && i < t->n_buckets; i++) {
-        for (struct inode *in = t->by_id[i]; in != NULL; in = in->next_by_id) {
+        for (struct inode *in = t->buckets[i][BY_ID]; in != NULL; in = in->next[BY_ID]) {
             kernel_revoke_attrs_locked(t, in);
             kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
         }

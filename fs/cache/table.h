@@ -31,7 +31,7 @@ struct inode_table {
     struct cache_listener listener; /* constant while calls are under way */
 
     pthread_mutex_t lock; /* guards all below, and the inodes' fields */
-    struct inode **by_id, **by_key, **by_number;
+    struct inode *(*buckets)[N_INDEXES];
     size_t n_buckets; /* a power of two */
     size_t n_inodes;
     size_t n_peak; /* the most inodes since memory was last given back */

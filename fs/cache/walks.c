@@ -4,17 +4,28 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "common/base/clock.h"
 #include "common/base/hash.h"
+#include "fs/base/inspect.h"
 
 #define N_SLOTS 1024u
-#define PAUSE_US 1000000u /* ends a streak */
+#define N_NOCTO_SLOTS 16384u
+#define PREFETCH_US 20000u /* the kernel may have refused the open */
+#define PAUSE_US 1000000u  /* ends a streak */
 #define STREAK_MIN 3u
 #define STREAK_MAX 5u
 
 struct last_lookup {
-    uint64_t key_hash;
+    struct buf key;
     bool is_usable, lost_race;
     struct lookup_result result;
+};
+
+struct prefetch {
+    uint64_t call;         /* inspect_open_call() */
+    struct ballot version; /* no other write of any key has it */
+    uint64_t until_us;
+    struct value contents;
 };
 
 struct streak {
@@ -22,38 +33,50 @@ struct streak {
     uint64_t last_us;
     unsigned n_created; /* lately, less the files that its lookups have found */
     uint64_t last_source, next_source;
+    struct prefetch prefetch;
 };
 
 struct walks {
     pthread_mutex_t lock; /* innermost */
-    struct last_lookup lookups[N_SLOTS];
     struct streak streaks[N_SLOTS];
+    size_t n_lookups;
+    struct last_lookup lookups[];
 };
 
-struct walks *walks_new(void)
+struct walks *walks_new(bool nocto)
 {
-    struct walks *w = calloc(1, sizeof(*w));
+    size_t n = nocto ? N_NOCTO_SLOTS : N_SLOTS;
+    struct walks *w = calloc(1, sizeof(*w) + n * sizeof(w->lookups[0]));
 
-    if (w != NULL)
-        pthread_mutex_init(&w->lock, NULL);
+    if (w == NULL)
+        return NULL;
+    w->n_lookups = n;
+    pthread_mutex_init(&w->lock, NULL);
     return w;
 }
 
 void walks_free(struct walks *w)
 {
-    if (w != NULL)
-        pthread_mutex_destroy(&w->lock);
+    if (w == NULL)
+        return;
+    for (size_t i = 0; i < w->n_lookups; i++) {
+        buf_fini(&w->lookups[i].key);
+        value_fini(&w->streaks[i % N_SLOTS].prefetch.contents);
+    }
+    pthread_mutex_destroy(&w->lock);
     free(w);
 }
 
 static struct last_lookup *lock_lookup(struct walks *w, struct span key)
 {
-    uint64_t hash = hash_xxh3(key);
-    struct last_lookup *l = &w->lookups[hash % N_SLOTS];
+    struct last_lookup *l = &w->lookups[hash_xxh3(key) % w->n_lookups];
 
     pthread_mutex_lock(&w->lock);
-    if (l->key_hash != hash)
-        *l = (struct last_lookup){.key_hash = hash};
+    if (!span_eq(buf_span(&l->key), key)) {
+        buf_fini(&l->key);
+        *l = (struct last_lookup){0};
+        buf_add_span(&l->key, key);
+    }
     return l;
 }
 
@@ -62,8 +85,10 @@ static struct streak *lock_streak(struct walks *w, const struct caller *who)
     struct streak *s = &w->streaks[(unsigned)who->pid % N_SLOTS];
 
     pthread_mutex_lock(&w->lock);
-    if (s->thread != who->pid || who->begun_us > s->last_us + PAUSE_US)
+    if (s->thread != who->pid || who->begun_us > s->last_us + PAUSE_US) {
+        value_fini(&s->prefetch.contents);
         *s = (struct streak){.thread = who->pid};
+    }
     s->last_us = who->begun_us;
     return s;
 }
@@ -73,7 +98,8 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
 {
     struct last_lookup *l = lock_lookup(w, key);
 
-    l->result = *r;
+    if (!r->is_recalled)
+        l->result = *r;
     l->is_usable = !r->is_recalled;
     l->lost_race &= r->found.meta.mode == 0;
     pthread_mutex_unlock(&w->lock);
@@ -99,10 +125,55 @@ bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *o
     return known;
 }
 
+bool walks_was_free(struct walks *w, struct span key, struct cache_mark *mark)
+{
+    const struct lookup_result *r = &lock_lookup(w, key)->result;
+    bool was = r->found.meta.mode == 0 && r->found.source == SOURCE_FEED;
+
+    *mark = r->mark;
+    pthread_mutex_unlock(&w->lock);
+    return was;
+}
+
 void walks_lost_race(struct walks *w, struct span key)
 {
     lock_lookup(w, key)->lost_race = true;
     pthread_mutex_unlock(&w->lock);
+}
+
+static struct prefetch exchange(struct walks *w, const struct caller *who, struct prefetch next)
+{
+    struct streak *s = lock_streak(w, who);
+    struct prefetch old = s->prefetch;
+
+    s->prefetch = next;
+    pthread_mutex_unlock(&w->lock);
+    return old;
+}
+
+void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,
+                      struct value contents)
+{
+    uint64_t call = contents.len > 0 && S_ISREG(found->meta.mode) ? inspect_open_call(who->pid) : 0;
+    struct prefetch p = {call, found->version, clock_awake_us() + PREFETCH_US, {0}};
+
+    if (call == 0)
+        return;
+    p.contents = value_ref(contents);
+    p = exchange(w, who, p);
+    value_fini(&p.contents);
+}
+
+struct snapshot *walks_take_contents(struct walks *w, const struct caller *who,
+                                     const struct found *found)
+{
+    struct prefetch p = exchange(w, who, (struct prefetch){0});
+    bool fits = clock_awake_us() < p.until_us && ballot_cmp(p.version, found->version) == 0 &&
+                p.call == inspect_open_call(who->pid);
+    struct snapshot *snapshot = fits ? snapshot_of_value(p.contents) : NULL;
+
+    value_fini(&p.contents);
+    return snapshot;
 }
 
 void walks_created(struct walks *w, const struct caller *who)

@@ -1,8 +1,12 @@
 /*
- * walks.h - what earlier requests suggest about the next. A wrong answer costs only time.
+ * walks.h - what earlier requests suggest about the next.
  *
  * The last LOOKUP of a name: the kernel always looks a new name up before CREATE or RENAME, so the
- * cluster need not be asked for it again.
+ * cluster need not be asked for it again. With -o nocto it also answers for a name that was free.
+ *
+ * The contents that a LOOKUP has brought for the OPEN of the same system call, as far as /proc
+ * shows that it is. They were read after that call began, so they are as fresh as an open has to
+ * be.
  *
  * Whether a thread is creating one name after another, so that its next LOOKUP precedes a write.
  * And whether it is renaming files in the order in which they became known.
@@ -18,7 +22,7 @@
 
 struct walks;
 
-struct walks *walks_new(void); /* NULL: out of memory */
+struct walks *walks_new(bool nocto); /* NULL: out of memory */
 void walks_free(struct walks *w);
 
 struct lookup_result {
@@ -33,8 +37,17 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
                      const struct lookup_result *r);
 /* Takes the result of the last one, once. False: it is not known. */
 bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out);
+/* True if a quorum found the name free then. That holds as long as *mark does. */
+bool walks_was_free(struct walks *w, struct span key, struct cache_mark *mark);
 /* Notes that another client has created the name since then. */
 void walks_lost_race(struct walks *w, struct span key);
+
+/* Keeps a reference to the whole contents, unless they are empty or the thread is not opening. */
+void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,
+                      struct value contents);
+/* Returns them, once, if they are those of `found`; else NULL. The caller owns the reference. */
+struct snapshot *walks_take_contents(struct walks *w, const struct caller *who,
+                                     const struct found *found);
 
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);

@@ -10,10 +10,8 @@
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
-#include "fs/cache/absences.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
-#include "fs/cache/prefetch.h"
 #include "fs/cache/value_cache.h"
 #include "fs/cache/walks.h"
 
@@ -25,10 +23,8 @@ struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
     struct walks *walks;
-    struct prefetch *prefetch;
     struct listings *listings;
-    struct value_cache *values; /* NULL without nocto, as is the next */
-    struct absences *absences;
+    struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     bool read_one, read_only, checks_permissions; /* see fs_opts */
@@ -107,7 +103,9 @@ struct name {
  */
 int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                  struct name *out);
-/* Resolves both names, or neither. -ENOENT if nothing can have the name of *from. */
+/*
+ * Resolves both names, or neither. -ENOENT if nothing can have the name of *from. `to` may be NULL.
+ */
 int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                   struct name *from, uint64_t to_parent, const char *to_text, struct name *to);
 void name_fini(struct fs *fs, struct name *n);

@@ -46,6 +46,7 @@ static int name_keys(struct fs *fs, uint64_t parent, const char *text,
             err = file == -ENAMETOOLONG || dir == -ENAMETOOLONG ? -ENAMETOOLONG : file;
         if (file == -ENOMEM || dir == -ENOMEM)
             err = -ENOMEM;
+        out->use.prefix = buf_span(&out->prefix);
         out->file_err = file;
         out->subdir_err = dir;
     }
@@ -63,27 +64,8 @@ bool fs_may_enter_again(struct fs *fs, struct caller *who, uint64_t n_ended, int
     return *err == -EBUSY || *err == -EAGAIN;
 }
 
-int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
-                 struct name *out)
-{
-    uint64_t n_ended;
-    int err;
-
-    do {
-        n_ended = dir_moves_ended(&fs->moves);
-        err = name_keys(fs, parent, text, inode_key, out);
-        if (err < 0)
-            return err;
-        out->use.prefix = buf_span(&out->prefix);
-        err = dir_moves_enter(&fs->moves, n_ended, &out->use, NULL);
-        if (err < 0)
-            name_free(fs, out);
-    } while (fs_may_enter_again(fs, who, n_ended, &err));
-    return err;
-}
-
 int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
-                  struct name *from, uint64_t to_parent, const char *to_text, struct name *to)
+                   struct name *from, uint64_t to_parent, const char *to_text, struct name *to)
 {
     uint64_t n_ended;
     int err;
@@ -92,21 +74,22 @@ int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char
         n_ended = dir_moves_ended(&fs->moves);
         err = name_keys(fs, parent, text, inode_key, from);
         if (err < 0)
-            return err == -EINVAL ? -ENOENT : err;
-        err = name_keys(fs, to_parent, to_text, inode_key, to);
-        if (err < 0) {
+            return err == -EINVAL && to != NULL ? -ENOENT : err;
+        err = to != NULL ? name_keys(fs, to_parent, to_text, inode_key, to) : 0;
+        if (err == 0)
+            err = dir_moves_enter(&fs->moves, n_ended, &from->use, to != NULL ? &to->use : NULL);
+        if (err < 0)
             name_free(fs, from);
-            return err;
-        }
-        from->use.prefix = buf_span(&from->prefix);
-        to->use.prefix = buf_span(&to->prefix);
-        err = dir_moves_enter(&fs->moves, n_ended, &from->use, &to->use);
-        if (err < 0) {
+        if (err < 0 && to != NULL)
             name_free(fs, to);
-            name_free(fs, from);
-        }
     } while (fs_may_enter_again(fs, who, n_ended, &err));
     return err;
+}
+
+int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
+                 struct name *out)
+{
+    return names_resolve(fs, who, parent, text, out, 0, NULL, NULL);
 }
 
 void name_fini(struct fs *fs, struct name *n)
@@ -232,7 +215,7 @@ static int read_both(struct fs *fs, struct caller *who, const struct read_args *
         err = -EPERM; /* or whoever may write in the root could reset its owner */
     } else if (more != NULL) {
         if (res.home.len == 0 && !args->want_value && !res.lone)
-            prefetch_put(fs->prefetch, who->pid, out, res.value);
+            walks_prefetched(fs->walks, who, out, res.value);
         more->read = res;
         return 0;
     }

@@ -188,7 +188,7 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f)
     struct base next = {.found = inode_attrs(f->fs->inodes, in)};
 
     if (inode_is_named(in))
-        next.snapshot = prefetch_take(f->fs->prefetch, who->pid, &next.found);
+        next.snapshot = walks_take_contents(f->fs->walks, who, &next.found);
     return next.snapshot != NULL && advance_unasked_locked(f, &next);
 }
 

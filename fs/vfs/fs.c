@@ -40,14 +40,12 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         err = listings_new(fs->inodes, LISTINGS_BYTES_MAX, &fs->listings);
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
-    fs->walks = walks_new();
-    fs->prefetch = prefetch_new();
+    fs->walks = walks_new(opts->nocto);
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->values = opts->nocto ? value_cache_new(VALUE_CACHE_BYTES_MAX) : NULL;
-    fs->absences = opts->nocto ? absences_new(fs->inodes) : NULL;
-    if (fs->walks == NULL || fs->prefetch == NULL || fs->read_cache == NULL ||
-        fs->writeback == NULL || (opts->nocto && (fs->values == NULL || fs->absences == NULL)))
+    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL ||
+        (opts->nocto && fs->values == NULL))
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -84,10 +82,8 @@ void fs_free(struct fs *fs)
     read_cache_free(fs->read_cache);
     dirtimes_free(fs->dirtimes);
     value_cache_free(fs->values);
-    absences_free(fs->absences);
     listings_free(fs->listings);
     walks_free(fs->walks);
-    prefetch_free(fs->prefetch);
     inode_table_free(fs->inodes);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);

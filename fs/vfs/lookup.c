@@ -111,12 +111,14 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
                        struct lookup_result *r, struct finding *more)
 {
     struct span key = buf_span(&n->file);
-    bool cacheable = fs->absences != NULL && cache_is_live(fs->inodes) &&
+    bool cacheable = fs->values != NULL && cache_is_live(fs->inodes) &&
                      name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
     enum read_from from = fs_from(fs, READ_ONE_IN_NEED);
+    struct cache_mark then;
     int err;
 
-    r->is_recalled = cacheable && absences_has(fs->absences, key);
+    r->is_recalled =
+        cacheable && walks_was_free(fs->walks, key, &then) && cache_mark_holds(fs->inodes, &then);
     if (r->is_recalled)
         return -ENOENT;
     fs_prepare_rename(fs, who, n);
@@ -131,10 +133,6 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
         ring_is_full(cluster_layout(fs->cluster)->ring) &&
         place_prove(fs, who, buf_span(&n->prefix), who->begun_us) == -EAGAIN)
         return -EAGAIN;
-    if (cacheable && err == -ENOENT && r->found.source == SOURCE_FEED)
-        absences_put(fs->absences, key, &r->mark);
-    else if (cacheable)
-        absences_drop(fs->absences, key);
     return err;
 }
 
@@ -146,11 +144,11 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
     if (walks_take_lookup(fs->walks, buf_span(&n->file), out))
         return 0;
     *out = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
-    if (fs->absences == NULL)
+    if (fs->values == NULL)
         return 0;
     err = name_prepare(fs, who, n, &out->found);
     if (err == 0)
-        absences_drop(fs->absences, buf_span(&n->file));
+        walks_looked_up(fs->walks, who, buf_span(&n->file), out);
     return err == 0 ? -EEXIST : err == -ENOENT ? 0 : err;
 }
 

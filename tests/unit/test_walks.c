@@ -12,7 +12,7 @@ static const struct lookup_result a_file = {.found.meta.mode = S_IFREG};
 
 static int setup(void **state)
 {
-    *state = walks_new();
+    *state = walks_new(false);
     return *state == NULL;
 }
 
