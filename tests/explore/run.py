@@ -140,7 +140,8 @@ class Run(contextlib.ExitStack):
             if entry.hands_down and not (key in self.before and self.before[key].hands_down):
                 self.began_to_hand_down[key] = time.monotonic()
             if entry.kind != "dir" and entry.links > 1:
-                if not any(name.startswith(TEAM) for name in self.oracle.names(entry.number)):
+                older = [name for name, old in self.before.items() if old.number == entry.number]
+                if not any(name.startswith(TEAM) for name in older or self.oracle.names(entry.number)):
                     self.foreign.add(entry.number)
         checks.cluster_matches(self)
 
@@ -262,5 +263,6 @@ class Run(contextlib.ExitStack):
         return len(self.oracle.below(f"{key}/")) > 1
 
     def is_foreign(self, key):
-        return any(self.oracle.entries[name].number in self.foreign for name in self.oracle.entries
+        return any(entry.number in self.foreign and entry.links > 1
+                   for name, entry in [*self.oracle.entries.items(), *self.before.items()]
                    if name == key or name.startswith(f"{key}/"))

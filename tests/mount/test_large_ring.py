@@ -123,6 +123,8 @@ def two_dead(t, c, a, b):
         eq(metric((a.path / ".kvfs/metrics").read_text(), "kvfs_feed_live"), 0)
         c.http("PUT", f"/kv/{files[0]}", b"1", node=3)
         soon(lambda: os.stat(a.path / files[0]).st_size, 1)
+    with t.claim("a new mount starts, and reads what a running one reads"), c.mount("new", ["timeout=2"]) as late:
+        eq([(late.path / key).read_bytes() for key in files[1:]], [b"written"] * len(files[1:]))
 
 
 def finds_old_and_new(c, mount):

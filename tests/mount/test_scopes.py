@@ -91,6 +91,24 @@ with Claims() as t, TokenCluster(base_port=26420, store="memory") as c:
         (rw / "my-gift").rename(rw / "full")
         eq((ro / "full").read_text(), "a")
 
+    with t.claim("a link out of the prefix leaves the file to its token, also once that link is gone"):
+        (everything / "backup").mkdir()
+        (rw / "kept").write_text("old")
+        os.link(everything / "team/kept", everything / "backup/kept")
+        (rw / "kept").write_text("new")
+        eq((c.call("reader", "GET", "/kv/team/kept").body, (everything / "backup/kept").read_text()), (b"new", "new"))
+        (everything / "backup/kept").unlink()
+        eq((ro / "kept").read_text(), "new")
+
+    with t.claim("a file that is linked into the prefix is its token's once it has no other name"):
+        for name, read in (("by-mount", lambda: (ro / "by-mount").read_bytes()),
+                           ("by-http", lambda: c.call("reader", "GET", "/kv/team/by-http").body)):
+            (everything / "backup/guest").write_text("v")
+            os.link(everything / "backup/guest", everything / "team" / name)
+            eq(c.call("reader", "GET", f"/kv/team/{name}").status, 403)
+            (everything / "backup/guest").unlink()
+            eq(read(), b"v")
+
     with t.claim("its mount caches"):
         soon(lambda: cost(rw, (rw / "large").stat, 10), 0)
 
