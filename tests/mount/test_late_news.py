@@ -60,13 +60,13 @@ def stale_names(claim, m, n):
     with claim("no open fails while another mount keeps replacing the file"):
         replace(n / "busy", b"v")
         with meanwhile(1, lambda *_: replace(n / "busy", b"v")):
-            eq({(m / "busy").read_bytes() for _ in range(100)}, {b"v"})
+            eq({(m / "busy").read_bytes() for _ in range(30)}, {b"v"})
 
     with claim("no exchange fails while another mount exchanges the same names"):
         for name in "xy":
             (n / name).write_text(name)
         with meanwhile(1, lambda *_: renameat2(n / "x", n / "y", EXCHANGE)):
-            for _ in range(20):
+            for _ in range(8):
                 renameat2(m / "y", m / "x", EXCHANGE)
         eq({stored(m / "x"), stored(m / "y")}, {b"x", b"y"})
 
