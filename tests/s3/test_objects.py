@@ -5,6 +5,7 @@ import pathlib
 import re
 import socket
 import stat
+import subprocess
 import sys
 from urllib.parse import unquote_to_bytes
 
@@ -264,6 +265,9 @@ def hosts(t, c, s3):
 
     with t.claim("with --s3-domain, both styles reach the same objects"):
         c.stop(3)
+        for bad in "store.example:80", ".store.example", "a b":
+            done = subprocess.run(c.command(3, ["--s3-domain", bad]), capture_output=True, timeout=30, check=False)
+            assert done.returncode == 2 and b"it is a host name" in done.stderr, done
         c.start(3, extra=["--s3-domain", "store.example"])
         dotted = at("My.Box.store.example", 3)
         dotted.store("")
@@ -299,7 +303,8 @@ def refusals(t, c, s3):
         fails(s3.call("POST", "data", b'<!DOCTYPE a [<!ENTITY b "c">]><Delete/>', delete=""), 400, "MalformedXML")
         fails(s3.send("PUT", "/data/huge", None, {"Content-Length": str(1 << 41)}), 400, "EntityTooLarge")
         fails(s3.send("GET", "/data/%00"), 400, "InvalidURI")
-        assert b"<Code>InvalidRequest</Code>" in raw(s3.port, b"GET / HTTP/1.1\r\n\r\n")
+        fails(s3.send("GET", "/", None, {"A": "a" * 30700}), 400, "RequestHeaderSectionTooLarge")
+        assert b"<Code>InvalidRequest</Code>" in raw(s3.port, b"GET /a\x7f HTTP/1.1\r\nHost: x\r\n\r\n")
 
     with t.claim("requests are counted under the route s3"):
         assert c.metric(1, 'kvfs_http_requests_total{route="s3",method="PUT",status="501"}') >= 12

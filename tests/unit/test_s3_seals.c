@@ -1,4 +1,4 @@
-/* test_s3_parts.c - the table of an object's parts, at its limits. */
+/* test_s3_seals.c - the table of parts at its limits, and what older writers leave behind. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -84,11 +84,28 @@ static void a_table_that_an_older_node_left_behind_is_ignored(void **state)
     buf_fini(&attrs);
 }
 
+static void an_encoding_ends_when_an_older_mount_changes_the_bytes(void **state)
+{
+    struct buf attrs = {0};
+    struct record rec = {0}; /* empty, so its value's id is the 0 that seal_add() leaves */
+
+    (void)state;
+    assert_int_equal(xattr_set(&attrs, ENCODING_ATTR, span_str("gzip")), 0);
+    assert_non_null(seal_add(&attrs, &(struct seal){0}, 0));
+    rec.attrs = buf_span(&attrs);
+    assert_true(span_eq(record_encoding(&rec), span_str("gzip")));
+    rec.size = 1;
+    rec.sums = span_str("checksum");
+    assert_int_equal(record_encoding(&rec).len, 0);
+    buf_fini(&attrs);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_part_comes_back_with_its_checksum_if_they_are_few),
         cmocka_unit_test(a_table_that_an_older_node_left_behind_is_ignored),
+        cmocka_unit_test(an_encoding_ends_when_an_older_mount_changes_the_bytes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
