@@ -19,8 +19,11 @@ def mount_tests(names):
 
 # Where the mount would like to know its callers.
 CONTAINER_GATE = (EXPLORER, *mount_tests("identity coherence hard_links append writeback failed_writes locks acl"))
+# They take away two nodes for a majority, or look for each key on every node.
+FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
+                              read_one scopes sequential shared_locks sleep two_mounts writeback""")
 # Where kernels differ. Under emulation the whole suite would take hours.
-KERNEL_SOAK = (EXPLORER, *mount_tests("basic identity coherence hard_links open_flags locks acl watchdog"))
+KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence hard_links open_flags locks acl watchdog"))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -53,7 +56,8 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=1, slowdown=10,
                      wrapper=shlex.join([f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")]))
-    return Phase(name, PLAIN, patterns, (FAULT_RUN,), with_variables(KVTEST_PLATFORM=name, **variables))
+    excluded = FAULT_RUN, *(FOR_THREE_NODES if name == "six-nodes" else ())
+    return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
 
 PLATFORMS = "container", "user", "six-nodes", "debian-13", "linux-6.1", "linux-6.12"
