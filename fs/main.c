@@ -305,16 +305,6 @@ static int set_tmpdir(struct program *p)
     return 0;
 }
 
-static int start_workers(struct program *p)
-{
-    int err = workers_new(N_WORKERS, "kvfs-disk", &p->workers);
-
-    if (err < 0)
-        return fail("starting", strerror(-err));
-    spool_set_workers(p->workers);
-    return 0;
-}
-
 /* True if the mount will cover this file; path may be NULL. */
 static bool is_covered(const struct program *p, const char *path)
 {
@@ -421,9 +411,7 @@ static uint32_t choose_lease_ms(const struct options *o)
 static int make_locks(struct program *p)
 {
     struct locks_opts opts = {
-        .fs = p->mount.fs,
-        .client = p->feeding.client,
-        .lease_ms = choose_lease_ms(&p->opts)};
+        .fs = p->mount.fs, .client = p->feeding.client, .lease_ms = choose_lease_ms(&p->opts)};
 
     return p->opts.local_lock ? 0 : locks_new(&opts, &p->mount.locks);
 }
@@ -431,14 +419,10 @@ static int make_locks(struct program *p)
 static int make_control(struct program *p)
 {
     struct control_opts opts = {
-        .fs = p->mount.fs,
-        .cluster = p->cluster,
-        .callers = p->mount.callers,
-        .metrics = p->mount.metrics,
+        .source = {p->mount.fs, p->cluster, p->mount.callers, p->mount.metrics, p->opts.mountpoint},
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask},
         .report_locks = locks_report,
-        .locks = p->mount.locks,
-        .mountpoint = p->opts.mountpoint};
+        .locks = p->mount.locks};
 
     return control_new(&opts, &p->mount.control);
 }
@@ -559,12 +543,13 @@ static int serve_mounted(struct program *p)
 
 static int serve(struct program *p)
 {
-    int code, err;
+    int code, err = workers_new(N_WORKERS, "kvfs-disk", &p->workers);
     bool mounted;
 
-    code = start_workers(p);
-    if (code == 0)
-        code = connect_cluster(p);
+    if (err < 0)
+        return fail("starting", strerror(-err));
+    spool_set_workers(p->workers);
+    code = connect_cluster(p);
     if (code == 0)
         code = make_core(p);
     if (code == 0)
@@ -574,10 +559,10 @@ static int serve(struct program *p)
     if (code != 0)
         return code;
     err = session_new(p);
-    if (err < 0)
-        return fail("starting", strerror(-err));
-    p->mount.notifier = notifier_new(p->session, &p->mount);
-    err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
+    if (err == 0) {
+        p->mount.notifier = notifier_new(p->session, &p->mount);
+        err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
+    }
     if (err < 0)
         return fail("starting", strerror(-err));
     mounted = fuse_session_mount(p->session, p->opts.mountpoint) == 0;

@@ -1,6 +1,7 @@
 /* inspect.c - reads a thread's files in /proc. */
 #include "fs/base/inspect.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -21,7 +22,8 @@
 #define STAT_MINFLT 10u /* numbers of fields, as in proc(5) */
 #define STAT_MAJFLT 12u
 
-bool inspect_is_possible(pid_t thread)
+/* False for thread 0, and if /proc is missing or of another namespace, where ids differ. */
+static bool is_visible(pid_t thread)
 {
     char self[16] = {0};
 
@@ -96,7 +98,7 @@ static int has_descriptor(pid_t thread, dev_t device, uint64_t st_ino, uint64_t 
     unsigned n = 0;
     DIR *d;
 
-    if (!inspect_is_possible(thread))
+    if (!is_visible(thread))
         return -ESRCH;
     (void)snprintf(path, sizeof(path), "/proc/%d/fdinfo", (int)thread);
     d = opendir(path);
@@ -128,7 +130,7 @@ int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t of
 
 int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
 {
-    FILE *f = device != 0 && inspect_is_possible(thread) ? open_proc(thread, "maps") : NULL;
+    FILE *f = device != 0 && is_visible(thread) ? open_proc(thread, "maps") : NULL;
     char file[64], *line = NULL;
     size_t cap = 0;
     bool found = false;
@@ -151,7 +153,7 @@ uint64_t inspect_n_faults(pid_t process)
     uint64_t n = 0;
 
     /* The process's own file, which counts all of its threads. */
-    if (!inspect_is_possible(process) || !read_proc(process, "../../stat", text, sizeof(text)))
+    if (!is_visible(process) || !read_proc(process, "../../stat", text, sizeof(text)))
         return 0;
     at = strrchr(text, ')'); /* ends the second field, which may have spaces */
     for (unsigned i = 3; i <= STAT_MAJFLT && at != NULL; i++) {
@@ -164,35 +166,55 @@ uint64_t inspect_n_faults(pid_t process)
 
 /* --- the thread --- */
 
+/* Returns the whole text, which many groups make long; the caller frees it. Or NULL. */
+static char *read_status(pid_t thread)
+{
+    FILE *f = is_visible(thread) ? open_proc(thread, "status") : NULL;
+    char *text = NULL;
+
+    if (f != NULL && getdelim(&text, &(size_t){0}, 0, f) <= 0) {
+        free(text);
+        text = NULL;
+    }
+    if (f != NULL)
+        (void)fclose(f);
+    return text;
+}
+
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent)
 {
-    char text[512];
+    char *text = read_status(thread);
 
-    if (inspect_is_possible(thread) && read_proc(thread, "status", text, sizeof(text))) {
+    if (text != NULL) {
         *process = (pid_t)field(text, "\nTgid:", 10);
         *parent = (pid_t)field(text, "\nPPid:", 10);
     }
+    free(text);
 }
 
 bool inspect_is_in_group(pid_t thread, gid_t group)
 {
-    FILE *f = inspect_is_possible(thread) ? open_proc(thread, "status") : NULL;
-    char *line = NULL, *save = NULL;
-    size_t cap = 0;
+    char *text = read_status(thread), *at = text != NULL ? strstr(text, "\nGroups:") : NULL;
     bool found = false;
 
-    while (f != NULL && getline(&line, &cap, f) > 0) {
-        const char *word = strtok_r(line, " \t\n", &save);
-
-        if (word == NULL || strcmp(word, "Groups:") != 0)
-            continue;
-        while ((word = strtok_r(NULL, " \t\n", &save)) != NULL)
-            found |= strtoul(word, NULL, 10) == group;
-    }
-    free(line);
-    if (f != NULL)
-        (void)fclose(f);
+    for (at = at != NULL ? strchr(at, '\t') : NULL; at != NULL && isdigit((uint8_t)at[1]);)
+        found |= strtoul(at, &at, 10) == group;
+    free(text);
     return found;
+}
+
+uint64_t inspect_signals(pid_t thread, uint64_t *caught)
+{
+    char *text = read_status(thread);
+    uint64_t due = 0;
+
+    if (text != NULL) {
+        due = field(text, "\nSigPnd:", 16) | field(text, "\nShdPnd:", 16);
+        due &= ~field(text, "\nSigBlk:", 16) & ~field(text, "\nSigIgn:", 16);
+        *caught = field(text, "\nSigCgt:", 16);
+    }
+    free(text);
+    return due;
 }
 
 /* --- its system call --- */
@@ -274,7 +296,7 @@ static bool read_syscall(pid_t thread, struct syscall *out)
     for (unsigned i = 0; text[0] == 'r'; i++) {
         if (i > 0)
             (void)nanosleep(&(struct timespec){.tv_nsec = RUNNING_PAUSE_NS}, NULL);
-        if (i == RUNNING_TRIES || !inspect_is_possible(thread) ||
+        if (i == RUNNING_TRIES || !is_visible(thread) ||
             !read_proc(thread, "syscall", text, sizeof(text)))
             return false;
     }

@@ -9,9 +9,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-/* False for thread 0, and if /proc is missing or of another namespace, where ids differ. */
-bool inspect_is_possible(pid_t thread);
-/* True if that includes its system call, as far as can be told without trying. */
+/* True if the thread's system call can be read, as far as can be told without trying. */
 bool inspect_may_trace(pid_t thread);
 
 /*
@@ -31,6 +29,8 @@ uint64_t inspect_n_faults(pid_t process);
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);
 /* True if the thread is known to have this supplementary group. */
 bool inspect_is_in_group(pid_t thread, gid_t group);
+/* Returns the mask of the signals that are about to be delivered; 0 also if that is unknown. */
+uint64_t inspect_signals(pid_t thread, uint64_t *caught);
 /* If the thread waits in a call of the write(2) family, returns its number among those; else 0. */
 uint64_t inspect_write_call(pid_t thread);
 

@@ -812,19 +812,15 @@ static int by_id(const void *a, const void *b)
 }
 
 /* prefix NULL: all files. */
-static int list_files(struct inode_table *t, const struct span *prefix, struct file ***out,
-                      size_t *n)
+int inode_files(struct inode_table *t, const struct span *prefix, struct file ***out, size_t *n)
 {
     struct file **files = NULL;
     size_t n_files = 0, cap = 0;
-    int err = 0;
 
     pthread_mutex_lock(&t->lock);
     for (struct list *l = t->files.next; l != &t->files; l = l->next)
         cap++;
     files = cap > 0 ? (struct file **)malloc(cap * sizeof(*files)) : NULL;
-    if (cap > 0 && files == NULL)
-        err = -ENOMEM;
     for (struct list *l = t->files.next; files != NULL && l != &t->files; l = l->next) {
         struct file *f = (struct file *)container_of(l, struct file_entry, link);
         const struct inode *in = entry_of(f)->inode;
@@ -835,21 +831,9 @@ static int list_files(struct inode_table *t, const struct span *prefix, struct f
         }
     }
     pthread_mutex_unlock(&t->lock);
-    if (err < 0)
-        return err;
     if (n_files > 1) /* the inode does not change while its file is referenced */
         qsort(files, n_files, sizeof(struct file *), by_id);
     *out = files;
     *n = n_files;
-    return 0;
-}
-
-int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n)
-{
-    return list_files(t, &prefix, out, n);
-}
-
-int inode_files(struct inode_table *t, struct file ***out, size_t *n)
-{
-    return list_files(t, NULL, out, n);
+    return cap > 0 && files == NULL ? -ENOMEM : 0;
 }

@@ -191,10 +191,7 @@ struct file *inode_file(struct inode_table *t, struct inode *in);
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh);
 /* Drops a reference. True: it was the last; the file is detached, and the caller frees it. */
 bool inode_detach(struct inode_table *t, struct file *f);
-/* Returns all open files that are not gone and whose key starts with prefix, each with a reference,
- * in the order of their ids. The caller frees *out, which may be NULL if there are none. */
-int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n);
-/* The same for all open files, gone or not. */
-int inode_files(struct inode_table *t, struct file ***out, size_t *n);
+/* For file_list(). The caller frees *out, and has a reference to each file. */
+int inode_files(struct inode_table *t, const struct span *prefix, struct file ***out, size_t *n);
 
 #endif

@@ -245,14 +245,13 @@ int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
     return keep_reason(who, cluster_list(fs->cluster, args, who->waiter, out), &out->why);
 }
 
-int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
-                  int (*visit)(void *ctx, const struct entry *e), void *ctx)
+int core_each_entry(struct fs *fs, struct caller *who, struct list_args args, visit_fn *visit,
+                    void *ctx, bool *followed)
 {
-    struct list_args args = {
-        .prefix = prefix, .may_pause = true, .marker_first = true, .limit = FIRST_PAGE_KEYS};
     struct list_result page = {0};
     int err;
 
+    args.may_pause = true;
     do { /* most callers need only the first keys */
         struct list_result last = page;
         struct cursor c;
@@ -266,8 +265,16 @@ int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
             err = visit(ctx, &e);
         args.limit = page.n > 0 ? LIST_LIMIT_DEFAULT : args.limit;
     } while (err == 0 && page.more);
+    *followed = page.followed;
     list_result_fini(&page);
     return err;
+}
+
+int core_each_key(struct fs *fs, struct caller *who, struct span prefix, visit_fn *fn, void *ctx)
+{
+    struct list_args args = {.prefix = prefix, .marker_first = true, .limit = FIRST_PAGE_KEYS};
+
+    return core_each_entry(fs, who, args, fn, ctx, &(bool){false});
 }
 
 /* The changes of an alias are reported under the key of its home, which may be anywhere. */

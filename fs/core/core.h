@@ -184,9 +184,11 @@ int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
 /* Sets the callbacks of *args. A long move may be answered early, once it cannot be undone. */
 int core_move(struct fs *fs, struct caller *who, struct move_args *args);
-/* Calls visit() for the keys with a prefix, until it returns other than 0. Returns that. */
-int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
-                  int (*visit)(void *ctx, const struct entry *e), void *ctx);
+typedef int visit_fn(void *ctx, const struct entry *e);
+/* Calls visit() until it returns other than 0. Returns that. *followed: as in the last page. */
+int core_each_entry(struct fs *fs, struct caller *who, struct list_args args, visit_fn *visit,
+                    void *ctx, bool *followed);
+int core_each_key(struct fs *fs, struct caller *who, struct span prefix, visit_fn *fn, void *ctx);
 /* Starts the first round of a write that is expected soon. Never blocks; failures are ignored. */
 void core_prepare(struct fs *fs, struct span key);
 /* The same for the claim of a file of this size by a rename. It leaves with the next READ. */
@@ -214,9 +216,7 @@ struct contents {
 /* Stores a new record with made->meta, and completes *made. -EEXIST: a live one is there. */
 int key_create(struct fs *fs, struct caller *who, struct span key, const struct contents *contents,
                struct found *made);
-/* Deletes a key. -ENOENT: it is not live. */
-int key_delete(struct fs *fs, struct caller *who, struct span key);
-edit_fn deletion_edit; /* the same as an edit */
+edit_fn deletion_edit; /* -ENOENT: the key is not live */
 /* Returns 0 if there is nothing below prefix but the directory's marker, -ENOTEMPTY if there is,
  * and -ENOENT if not even the marker is there. */
 int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix);

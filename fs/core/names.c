@@ -35,8 +35,7 @@ static int name_keys(struct fs *fs, uint64_t parent, const char *text,
     *out = (struct name){0};
     if (control_has(parent) || control_is_name(parent, text))
         return -EROFS;
-
-    *out = (struct name){.dir = inode_get(fs->inodes, parent)};
+    out->dir = inode_get(fs->inodes, parent);
     err = out->dir == NULL ? -ENOENT : key_of_dir(fs->inodes, out->dir, &out->prefix);
     if (err == 0) {
         int file = subtree_key(fs->subdir, &out->file, buf_span(&out->prefix), name, false);
@@ -167,34 +166,26 @@ static bool beside(struct span prefix, struct span *key)
     return true;
 }
 
-/* The listed marker has extended attributes, which may be those of a move. -EAGAIN: it changed. */
-static int check_marker(struct fs *fs, struct caller *who, const struct entry *e)
-{
-    struct record_copy marker = {0};
-    int err = marker_read(fs, who, e->key, &marker);
-
-    if (err == 0 && ballot_cmp(marker.rec.version, e->version) != 0)
-        err = -EAGAIN;
-    record_copy_fini(&marker);
-    return err;
-}
-
 /* Reads `key` once to find the file, the directory key + "/", or both. If both are there, the
  * directory wins. */
-static int read_both(struct fs *fs, struct caller *who, const struct read_args *args,
+static int find_both(struct fs *fs, struct caller *who, const struct read_args *args,
                      bool want_file, struct found *out, struct finding *more)
 {
     struct span key = args->key;
     struct read_result res = {0};
-    int err = core_read(fs, who, args, &res);
     enum found_source source;
     bool live;
+    int err;
 
-    if (err == -EAGAIN)
-        err = -EHOSTDOWN;
-    if (err == 0 && res.has_child && res.child.key.len == key.len + 1 && !res.child.no_xattrs &&
-        !res.lone)
-        err = check_marker(fs, who, &res.child);
+    do {
+        read_result_fini(&res);
+        err = core_read(fs, who, args, &res);
+        if (err == -EAGAIN)
+            err = -EHOSTDOWN;
+        if (err == 0 && res.has_child && res.child.key.len == key.len + 1 && !res.child.no_xattrs &&
+            !res.lone)
+            err = marker_check_listed(fs, who, &res.child);
+    } while (err == -EAGAIN);
     if (err < 0)
         goto out;
     live = record_is_live(&res.rec.rec);
@@ -224,42 +215,29 @@ out:
     return err;
 }
 
-static int find_both(struct fs *fs, struct caller *who, const struct read_args *args,
-                     bool want_file, struct found *out, struct finding *more)
-{
-    int err;
-
-    do
-        err = read_both(fs, who, args, want_file, out, more);
-    while (err == -EAGAIN);
-    return err;
-}
-
 int key_find_file(struct fs *fs, struct caller *who, struct span key, struct found *out)
 {
     return find_both(fs, who, &(struct read_args){.key = key}, true, out, NULL);
 }
 
-/* Finds the first entry of a page that proves the directory to exist: its marker, or a key that
- * shows in it. -ENOENT: there is none. */
-static int first_proof(struct span prefix, const struct list_result *page, struct entry *e)
+struct proof {
+    struct fs *fs;
+    struct span prefix;
+    struct found *dir;
+};
+
+/* Returns 1 for an entry that proves the directory: its marker, or a key that shows in it. */
+static int take_proof(void *ctx, const struct entry *e)
 {
-    struct cursor c = cursor_of(buf_span(&page->entries));
-    int got, err = -ENOENT;
+    const struct proof *p = ctx;
+    bool is_dir, is_own = e->key.len == p->prefix.len;
+    struct buf name = {0};
+    int err = is_own && key_is_marker(e->key) ? 0 : key_name_in(&name, p->prefix, e->key, &is_dir);
 
-    while (err == -ENOENT && (got = entry_next(&c, e)) != 0) {
-        struct buf name = {0};
-        bool is_dir;
-
-        if (got < 0)
-            err = got;
-        else if (e->key.len == prefix.len && key_is_marker(prefix))
-            err = 0;
-        else
-            err = key_name_in(&name, prefix, e->key, &is_dir);
-        buf_fini(&name);
-    }
-    return err;
+    buf_fini(&name);
+    if (err == 0)
+        *p->dir = found_of_dir_entry(&p->fs->defaults, e, is_own);
+    return err == 0 ? 1 : err == -ENOENT ? 0 : err;
 }
 
 /*
@@ -269,35 +247,14 @@ static int first_proof(struct span prefix, const struct list_result *page, struc
 int key_find_dir_by_listing(struct fs *fs, struct caller *who, struct span prefix,
                             struct found *out)
 {
-    struct buf position = {0};
-    bool more = true;
-    int err = -ENOENT;
+    struct list_args args = {.prefix = prefix, .delimiter = true, .limit = PROOFS_LISTED};
+    struct proof proof = {fs, prefix, out};
+    bool followed;
+    int got = core_each_entry(fs, who, args, take_proof, &proof, &followed);
 
-    while (err == -ENOENT && more) {
-        struct list_args args = {.prefix = prefix,
-                                 .start_after = buf_span(&position),
-                                 .delimiter = true,
-                                 .may_pause = true,
-                                 .limit = PROOFS_LISTED};
-        struct list_result page = {0};
-        struct entry e;
-
-        err = core_list(fs, who, &args, &page);
-        if (err == 0)
-            err = first_proof(prefix, &page, &e);
-        if (err == 0) {
-            *out = found_of_dir_entry(&fs->defaults, &e, e.key.len == prefix.len);
-            out->source = found_source_of(page.followed, false);
-        }
-        more = page.more;
-        buf_clear(&position);
-        buf_add_span(&position, buf_span(&page.next));
-        if (position.err < 0)
-            err = position.err;
-        list_result_fini(&page);
-    }
-    buf_fini(&position);
-    return err;
+    if (got > 0)
+        out->source = found_source_of(followed, false);
+    return got > 0 ? 0 : got == 0 ? -ENOENT : got;
 }
 
 int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum read_from from,
@@ -439,16 +396,6 @@ int deletion_edit(void *ctx, const struct record *cur, struct value cur_value, s
     (void)ctx, (void)cur_value;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE};
     return record_is_live(cur) ? 0 : -ENOENT;
-}
-
-int key_delete(struct fs *fs, struct caller *who, struct span key)
-{
-    struct write_args args = {.key = key, .edit = deletion_edit};
-    struct write_result res = {0};
-    int err = core_write(fs, who, &args, &res);
-
-    write_result_fini(&res);
-    return err;
 }
 
 struct emptiness {

@@ -65,6 +65,16 @@ int file_get(struct fs *fs, struct inode *in, struct file **out);
 void file_put(struct fs *fs, struct file *f); /* accepts NULL */
 struct inode *file_inode(const struct file *f);
 
+struct file_list {
+    struct fs *fs;
+    struct file **files;
+    size_t n, n_taken;
+    int err; /* -ENOMEM: it is empty for that reason */
+};
+/* Lists the open files by id: all, or those below *prefix that are not gone. Read it to the end. */
+struct file_list file_list(struct fs *fs, const struct span *prefix);
+struct file *file_next(struct file_list *l); /* borrowed until the next call; NULL: the end */
+
 struct file_status {
     bool in_use; /* open or dirty; otherwise nothing else here is meaningful */
     bool dirty;

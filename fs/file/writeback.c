@@ -315,18 +315,15 @@ static void visit(struct writeback *wb, struct file *f)
 static void on_tick(struct delayed_job *timer)
 {
     struct writeback *wb = container_of(timer, struct writeback, timer);
-    struct file **files = NULL;
-    size_t n = 0;
+    struct file_list all;
 
     wb->now++;
     wb->armed = false;
-    if (inode_files(wb->fs->inodes, &files, &n) < 0)
+    all = file_list(wb->fs, NULL);
+    if (all.err < 0)
         arm(wb);
-    for (size_t i = 0; i < n; i++) {
-        visit(wb, files[i]);
-        file_put(wb->fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        visit(wb, f);
 }
 
 struct writeback *writeback_new(struct fs *fs, const struct writeback_opts *opts)

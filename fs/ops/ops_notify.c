@@ -35,19 +35,21 @@ struct lane {
     struct notifier *notifier;
     void (*send)(struct notifier *n, const struct notice *notice);
     pthread_t thread;
-    bool started;
     struct list queue;
     struct list deferred; /* belongs to the thread, as does the next */
     struct timespec retry_at;
     uint64_t n_queued, n_sent;
 };
 
+enum { NAMES, ATTRS, VISITS, N_LANES };
+
 struct notifier {
     struct fuse_session *session;
     const struct mount *mount;
+    unsigned n_started;   /* lanes */
     pthread_mutex_t lock; /* guards all below; innermost */
     pthread_cond_t changed;
-    struct lane names, attrs, visits;
+    struct lane lanes[N_LANES];
     unsigned n_active; /* notifications that are in the kernel */
     bool leaving;
 };
@@ -103,17 +105,17 @@ static struct notice *take_first(struct list *queue)
 
 static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id, uint64_t due_us)
 {
-    enqueue(&((struct notifier *)arg)->names, id, parent, name, due_us);
+    enqueue(&((struct notifier *)arg)->lanes[NAMES], id, parent, name, due_us);
 }
 
 static void revoke_attrs(void *arg, uint64_t id)
 {
-    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0), 0);
+    enqueue(&((struct notifier *)arg)->lanes[ATTRS], id, 0, span_of(NULL, 0), 0);
 }
 
 static void visit(void *arg, struct span path)
 {
-    enqueue(&((struct notifier *)arg)->visits, 0, 0, path, 0);
+    enqueue(&((struct notifier *)arg)->lanes[VISITS], 0, 0, path, 0);
 }
 
 static void expire_name(struct fuse_session *session, const struct notice *notice)
@@ -189,7 +191,7 @@ static void *run_lane(void *arg)
     struct lane *lane = arg;
     struct notifier *n = lane->notifier;
 
-    if (lane != &n->attrs)
+    if (lane != &n->lanes[ATTRS])
         keep_only(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
     while (!n->leaving) {
@@ -229,8 +231,8 @@ static void await_names(void *arg)
     uint64_t n_queued;
 
     pthread_mutex_lock(&n->lock);
-    n_queued = n->names.n_queued;
-    while (n->names.n_sent < n_queued &&
+    n_queued = n->lanes[NAMES].n_queued;
+    while (n->lanes[NAMES].n_sent < n_queued &&
            pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until) == 0)
         continue;
     pthread_mutex_unlock(&n->lock);
@@ -275,16 +277,9 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
                                .expires_names = conn->capable & FUSE_CAP_EXPIRE_ONLY};
 }
 
-static void init_lane(struct notifier *n, struct lane *lane,
-                      void (*send)(struct notifier *n, const struct notice *notice))
-{
-    *lane = (struct lane){.notifier = n, .send = send};
-    list_init(&lane->queue);
-    list_init(&lane->deferred);
-}
-
 struct notifier *notifier_new(struct fuse_session *session, const struct mount *m)
 {
+    static __typeof__(send_name) *const sends[N_LANES] = {send_name, send_attrs, send_visit};
     struct notifier *n = calloc(1, sizeof(*n));
 
     if (n == NULL)
@@ -293,29 +288,25 @@ struct notifier *notifier_new(struct fuse_session *session, const struct mount *
     n->mount = m;
     pthread_mutex_init(&n->lock, NULL);
     pthread_cond_init(&n->changed, NULL);
-    init_lane(n, &n->names, send_name);
-    init_lane(n, &n->attrs, send_attrs);
-    init_lane(n, &n->visits, send_visit);
+    for (unsigned i = 0; i < N_LANES; i++) {
+        n->lanes[i] = (struct lane){.notifier = n, .send = sends[i]};
+        list_init(&n->lanes[i].queue);
+        list_init(&n->lanes[i].deferred);
+    }
     return n;
-}
-
-static int start_lane(struct lane *lane)
-{
-    int err = -pthread_create(&lane->thread, NULL, run_lane, lane);
-
-    lane->started = err == 0;
-    if (err == 0)
-        pthread_setname_np(lane->thread, "notify");
-    return err;
 }
 
 int notifier_start(struct notifier *n)
 {
-    int err = start_lane(&n->names);
+    for (; n->n_started < N_LANES; n->n_started++) {
+        struct lane *lane = &n->lanes[n->n_started];
+        int err = -pthread_create(&lane->thread, NULL, run_lane, lane);
 
-    if (err == 0)
-        err = start_lane(&n->attrs);
-    return err < 0 ? err : start_lane(&n->visits);
+        if (err < 0)
+            return err;
+        pthread_setname_np(lane->thread, "notify");
+    }
+    return 0;
 }
 
 bool notifier_leave(struct notifier *n)
@@ -333,28 +324,18 @@ bool notifier_leave(struct notifier *n)
 void notifier_stop(struct notifier *n)
 {
     (void)notifier_leave(n);
-    if (n->names.started)
-        pthread_join(n->names.thread, NULL);
-    if (n->attrs.started)
-        pthread_join(n->attrs.thread, NULL);
-    if (n->visits.started)
-        pthread_join(n->visits.thread, NULL);
-}
-
-static void free_queue(struct list *queue)
-{
-    while (!list_empty(queue))
-        free(take_first(queue));
+    while (n->n_started > 0)
+        pthread_join(n->lanes[--n->n_started].thread, NULL);
 }
 
 void notifier_free(struct notifier *n)
 {
     if (n == NULL)
         return;
-    free_queue(&n->names.queue);
-    free_queue(&n->names.deferred);
-    free_queue(&n->attrs.queue);
-    free_queue(&n->visits.queue);
+    for (struct lane *lane = n->lanes; lane < n->lanes + N_LANES; lane++) {
+        while (!list_empty(&lane->queue) || !list_empty(&lane->deferred))
+            free(take_first(list_empty(&lane->queue) ? &lane->deferred : &lane->queue));
+    }
     pthread_cond_destroy(&n->changed);
     pthread_mutex_destroy(&n->lock);
     free(n);

@@ -338,16 +338,10 @@ int fs_release(struct fs *fs, struct caller *who, struct handle *h)
 
 void fs_close_files(struct fs *fs)
 {
-    struct file **files = NULL;
-    size_t n = 0;
+    struct file_list all = fs->inodes != NULL ? file_list(fs, NULL) : (struct file_list){0};
 
-    if (fs->inodes != NULL)
-        (void)inode_files(fs->inodes, &files, &n);
-    for (size_t i = 0; i < n; i++) {
-        file_unkeep(fs, files[i]);
-        file_put(fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        file_unkeep(fs, f);
     while (!list_empty(&fs->open_files)) {
         struct handle *h = container_of(fs->open_files.next, struct handle, link);
 
@@ -359,28 +353,25 @@ void fs_close_files(struct fs *fs)
 
 int fs_flush_all(struct fs *fs, struct caller *who)
 {
-    struct file **files = NULL;
-    size_t n = 0;
-    int result = inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n);
+    struct file_list all = file_list(fs, &(struct span){0});
+    int result = all.err;
 
     if (result < 0)
         log_event(LOG_LEVEL_ERROR, "not_stored",
                   "error=ENOMEM reason=\"no memory for the list of open files\"");
-    for (size_t i = 0; i < n; i++) {
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct buf key = {0};
-        int err = file_flush(fs, who, files[i]);
+        int err = file_flush(fs, who, f);
         const char *why = caller_stopped(who) ? "there was no time left" : who->why.msg;
 
         if (err < 0)
             result = err;
-        if (err < 0 && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
+        if (err < 0 && inode_key(fs->inodes, file_inode(f), &key) == 0)
             log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
                       log_quote(key.data, key.len), strerrorname_np(-err),
                       log_quote(why, strlen(why)));
         buf_fini(&key);
-        file_put(fs, files[i]);
     }
-    free(files);
     dirtimes_store_all(fs, who);
     return result;
 }
@@ -389,27 +380,22 @@ void fs_get_usage(struct fs *fs,
                   void (*dirty)(void *arg, struct span key, const struct file_status *s), void *arg,
                   struct fs_usage *out)
 {
-    struct file **files;
-    size_t n;
+    struct file_list all = file_list(fs, &(struct span){0});
 
     *out = (struct fs_usage){.n_inodes = inode_count(fs->inodes),
                              .feed_live = cache_is_live(fs->inodes)};
-    if (inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n) < 0)
-        return;
-    for (size_t i = 0; i < n; i++) {
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct buf key = {0};
-        struct file_status status = file_status(files[i]);
+        struct file_status status = file_status(f);
 
         out->n_open += status.in_use;
         if (status.dirty) {
             out->n_queued += status.queued;
             out->n_dirty++;
-            out->dirty_bytes += file_dirty_bytes(files[i]);
-            if (dirty != NULL && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
+            out->dirty_bytes += file_dirty_bytes(f);
+            if (dirty != NULL && inode_key(fs->inodes, file_inode(f), &key) == 0)
                 dirty(arg, buf_span(&key), &status);
         }
         buf_fini(&key);
-        file_put(fs, files[i]);
     }
-    free(files);
 }

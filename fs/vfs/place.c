@@ -2,7 +2,6 @@
 #include "fs/vfs/place.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include "common/proto/rename_note.h"
 #include "fs/base/inspect.h"
@@ -91,19 +90,16 @@ static int is_late_stray(void *ctx, const struct entry *e)
 /* Waits for the commits under way below the key, and makes files that are not stored stale. */
 static int quiesce(struct search *s, bool ends)
 {
-    struct file **files = NULL;
-    size_t n = 0;
-    int err = inode_files_below(s->fs->inodes, buf_span(&s->key), &files, &n);
+    struct file_list all = file_list(s->fs, &(struct span){s->key.data, s->key.len});
+    int err = all.err;
 
-    for (size_t i = 0; i < n; i++) {
-        if (err == 0 && (err = file_hold(s->who, files[i])) == 0) {
-            if (ends && file_status(files[i]).pending)
-                inode_set_state(s->fs->inodes, file_inode(files[i]), INODE_STALE);
-            file_unhold(files[i]);
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (err == 0 && (err = file_hold(s->who, f)) == 0) {
+            if (ends && file_status(f).pending)
+                inode_set_state(s->fs->inodes, file_inode(f), INODE_STALE);
+            file_unhold(f);
         }
-        file_put(s->fs, files[i]);
     }
-    free(files);
     return err;
 }
 

@@ -6,7 +6,6 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "common/base/log.h"
 #include "fs/core/marker.h"
@@ -14,16 +13,11 @@
 /* Stores all open files below prefix, so that the records that move have what is seen here. */
 static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
 {
-    struct file **files = NULL;
-    size_t n = 0;
-    int err = inode_files_below(fs->inodes, prefix, &files, &n);
+    struct file_list all = file_list(fs, &prefix);
+    int err = all.err;
 
-    for (size_t i = 0; i < n; i++) {
-        if (err == 0)
-            err = fs_store_for_rename(fs, who, files[i]);
-        file_put(fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        err = err < 0 ? err : fs_store_for_rename(fs, who, f);
     return err;
 }
 

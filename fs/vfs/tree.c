@@ -2,7 +2,6 @@
 #include "fs/vfs/impl.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/proto/acl.h"
@@ -297,17 +296,11 @@ static int unlink_entered(struct fs *fs, struct caller *who, const struct name *
 
 bool fs_has_pending(struct fs *fs, struct span prefix)
 {
-    struct file **files;
-    bool pending = false;
-    size_t n;
+    struct file_list all = file_list(fs, &prefix);
+    bool pending = all.err < 0;
 
-    if (inode_files_below(fs->inodes, prefix, &files, &n) < 0)
-        return true;
-    for (size_t i = 0; i < n; i++) {
-        pending = pending || file_status(files[i]).pending;
-        file_put(fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        pending = pending || file_status(f).pending;
     return pending;
 }
 

@@ -152,22 +152,18 @@ static bool is_own(const char *name)
 static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    struct buf key = {0}, json = {0};
+    struct buf key = {0};
     int err = in != NULL ? inode_last_key(fs->inodes, in, &key) : -ESTALE;
 
     if (err == 0 && key.len == 0)
         err = -ENODATA; /* the root */
     if (err == 0) {
-        layout_owners_json(cluster_layout(fs->cluster), buf_span(&key), &json);
-        err = json.err;
-    }
-    if (err == 0) {
-        buf_add(out, json.data, json.len - 1); /* without its newline */
+        layout_owners_json(cluster_layout(fs->cluster), buf_span(&key), out);
         err = out->err;
+        out->len -= err == 0; /* without its newline */
     }
     inode_put(fs->inodes, in);
     buf_fini(&key);
-    buf_fini(&json);
     return err;
 }
 

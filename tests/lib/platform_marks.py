@@ -21,17 +21,7 @@ LIMITS = [
 ]
 
 # Faults of the product. Delete a row together with its fault.
-FAULTS = [
-    (BLIND, "coherence", "a write that fails does not cut off", "failed_write_truncates"),
-    (BLIND, "coherence", "a steady stream of appends of whole MiBs", "whole_appends_stay_unstored"),
-    (BLIND, "feed", "a directory that another mount removed|another mount replaced a directory", "retry_is_stale"),
-    (["container"], "hard_links", "mounts that race to link and unlink", "retry_is_stale"),
-    (["container"], "versions", "three readers see only whole versions", "retry_is_stale"),
-    (BLIND, "versions", "a reader keeps its version although it polls", "polling_reader_moves_on"),
-    (BLIND, "two_mounts", "shows on the other at once|an open sees what the other mount", "truncation_is_stored_late"),
-    (BLIND, "writeback", "a log that another mount has truncated", "truncation_is_stored_late"),
-    (BLIND, "meta", "as another user clears its set-user-ID", "truncation_is_stored_late"),
-]
+FAULTS = []
 
 
 def explanation(platform, script, sentence):

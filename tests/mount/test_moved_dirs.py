@@ -218,16 +218,15 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
                      True)
 
         with t.claim("a file beside a directory can be read while the directory's keys move"):
-            make_tree(n / "beside/old", [str(i) for i in range(40)])
+            make_tree(n / "beside/old")
             (n / "beside/file").write_text("v")
-            wire.arm(20)
-            with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside", stderr=subprocess.DEVNULL):
-                assert wire.tripped.wait(60)
-                eq(Threads(1, lambda _: (victim.path / "beside/file").read_text()).join(), ["v"])
-                assert c.http("GET", "/kv?prefix=beside/old/").json()["keys"], "the move has ended"
-                victim.kill9()
-            wire.arm(None)
-            victim.start()
+            wire.write_delay_s = 0.4
+            with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside") as mv:
+                wait_until(lambda: "new/" in keys("beside/"), 60, "the move begins")
+                eq((victim.path / "beside/file").read_text(), "v")
+                assert "old/" in keys("beside/"), "the move has ended"
+                wire.write_delay_s = 0
+            eq((mv.returncode, old_or_new(victim.path / "beside")), (0, "new"))
 
         with t.claim("the nodes complete a move that no mount looks at, also after they restart"):
             eq(kill_at(7, "alone"), True)
