@@ -55,9 +55,7 @@ static int link_file(struct fs *fs, struct caller *who, struct file *f, struct s
 {
     struct inode *in = file_inode(f);
     struct write_result res = {0};
-    struct link_args args = {.to = to,
-                             .number = number_for(fs, who, in),
-                             .no_tokens = !cluster_config(fs->cluster)->auth.enabled};
+    struct link_args args = {.to = to, .number = number_for(fs, who, in)};
     struct cache_mark mark = cache_mark(fs->inodes, to, to);
     struct buf from = {0};
     struct found file;

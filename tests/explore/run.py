@@ -140,8 +140,7 @@ class Run(contextlib.ExitStack):
             if entry.hands_down and not (key in self.before and self.before[key].hands_down):
                 self.began_to_hand_down[key] = time.monotonic()
             if entry.kind != "dir" and entry.links > 1:
-                older = [name for name, old in self.before.items() if old.number == entry.number]
-                if not any(name.startswith(TEAM) for name in older or self.oracle.names(entry.number)):
+                if not any(name.startswith(TEAM) for name in self.oracle.names(entry.number)):
                     self.foreign.add(entry.number)
         checks.cluster_matches(self)
 
