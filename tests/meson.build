@@ -37,7 +37,7 @@ test_env = {
 # Timeouts only guard against hangs. Long tests get a higher priority, so that none runs alone last.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
-test_programs = {'sim': [], 'unit': []}
+test_programs = {'sim': [], 'unit': [], 'tools': []}
 foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).stdout().split()
   fields = entry.split(',')
   name = paths.stem(fields[0])
@@ -50,13 +50,16 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   program = executable(name, fields[0], dependencies: test_deps[fields[1]], link_args: link_args,
     override_options: suite == 'unit' ? ['optimization=0'] : [])
   test_programs += {suite: test_programs[suite] + [program]}
+  if name in ['test_power', 'test_store_damage'] # node/test_disk.py runs these
+    test_programs += {'tools': test_programs['tools'] + [program]}
+  endif
   test(name, program, suite: suite, priority: suite == 'sim' ? 1 : 0, timeout: 600, kwargs: defaults)
 endforeach
 
 # tests/runner/plan.py says which of these the gate and the soak run, and on which build.
 alias_target('unit', test_programs['unit'], preloads)
 alias_target('sim', test_programs['sim'])
-alias_target('programs', kvnode, kvfs, kvctl, preloads)
+alias_target('programs', kvnode, kvfs, kvctl, preloads, test_programs['tools'])
 
 python = find_program('python3')
 scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', 'package/test_*',

@@ -71,9 +71,10 @@ static int read_archive(FILE *file, const struct writer_key *want)
 
 static void write_header(FILE *file, uint8_t block[TAR_BLOCK_LEN])
 {
+    static const uint8_t magic_and_version[] = {'u', 's', 't', 'a', 'r', 0, '0', '0'};
     unsigned sum = 0;
 
-    memcpy(block + USTAR_MAGIC, "ustar\00000", 8);
+    memcpy(block + USTAR_MAGIC, magic_and_version, sizeof(magic_and_version));
     memset(block + USTAR_SUM, ' ', 8);
     for (unsigned i = 0; i < TAR_BLOCK_LEN; i++)
         sum += block[i];

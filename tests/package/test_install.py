@@ -119,7 +119,9 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
                                       b"kvfs#/c.json /mnt/old fuse _netdev 0 0\n"
                                       b"sshfs#host: /mnt/other fuse _netdev 0 0\n"
                                       b"/c.json /mnt/early fuse.kvfs defaults 0 0\n")
-        run("env", "LC_ALL=C", f"SYSTEMD_FSTAB={stage}/fstab", next(stage.rglob("kvfs-generator")), units)
+        done = subprocess.run(["env", "LC_ALL=C", f"SYSTEMD_FSTAB={stage}/fstab", next(stage.rglob("kvfs-generator")),
+                               units], capture_output=True, text=True, timeout=120)
+        eq((done.returncode, done.stderr), (0, "kvfs-generator: mnt-early.mount needs the option _netdev\n"))
         eq(sorted(path.name for path in units.glob("mnt-*")), ["mnt-\\xc3\\xa4\\x5c.mount.d", "mnt-old.mount.d"])
     with t.claim("needrestart is told to leave nodes alone"):
         verdicts = 'do $ARGV[0]; for $unit (@ARGV[1, 2]) { $unit =~ $_ and print "$unit=$nrconf{override_rc}{$_}"' \

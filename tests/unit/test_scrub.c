@@ -127,7 +127,8 @@ static uint64_t slow_mono_us(struct clock *clock)
     static _Atomic uint64_t now_us;
 
     (void)clock;
-    return now_us += SLOW_STEP_US;
+    now_us += SLOW_STEP_US;
+    return now_us;
 }
 
 static void the_first_pass_takes_a_small_part_of_the_time_even_if_its_bytes_are_slow(void **state)
