@@ -34,7 +34,7 @@ class Phase:
     patterns: tuple
     excluded: tuple = ()
     variables: dict = dataclasses.field(default_factory=lambda: FIXED_SEEDS)
-    jobs: int = 4  # on two cores: most tests often wait
+    jobs: int = 3  # on two cores: most tests often wait
     slowdown: float = 1  # multiplies the time limits
     wrapper: str = ""
 
