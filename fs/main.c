@@ -14,9 +14,9 @@
  * Threads: main (waits for the end of the session), libfuse's workers (run the handlers,
  * max_threads at most), the cluster's I/O threads, "kvfs-disk" (writes large answers to temporary
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
- * (stop_on_signal() below). "kvfs-lock" threads finish lock calls, and "tracker" follows moved
- * directories. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up host
- * names. The option metrics adds libmicrohttpd's (exporter.h). watchdog.h starts a process.
+ * (stop_on_signal() below). "kvfs-lock" threads finish lock calls, and "tracker" threads follow
+ * others' changes. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up
+ * host names. The option metrics adds libmicrohttpd's (exporter.h). watchdog.h starts a process.
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -215,6 +215,12 @@ static int fail(const char *what, const char *why)
     return EXIT_FAIL;
 }
 
+/* With drop_privileges, mount.fuse3 has mounted already, and passes only the descriptor. */
+static bool is_descriptor(const char *mountpoint)
+{
+    return span_has_prefix(span_str(mountpoint), span_str("/dev/fd/"));
+}
+
 /* Finds errors that can be known before anything is started. */
 static int check_mountpoint(const char *path)
 {
@@ -224,7 +230,7 @@ static int check_mountpoint(const char *path)
         return fail(path, errno == ENOTCONN
                               ? "what is mounted here does not answer any more (umount it)"
                               : strerror(errno));
-    if (!S_ISDIR(st.st_mode))
+    if (!S_ISDIR(st.st_mode) && !(S_ISCHR(st.st_mode) && is_descriptor(path)))
         return fail(path, strerror(ENOTDIR));
     return 0;
 }
@@ -299,16 +305,6 @@ static int set_tmpdir(struct program *p)
     return 0;
 }
 
-static int start_workers(struct program *p)
-{
-    int err = workers_new(N_WORKERS, "kvfs-disk", &p->workers);
-
-    if (err < 0)
-        return fail("starting", strerror(-err));
-    spool_set_workers(p->workers);
-    return 0;
-}
-
 /* True if the mount will cover this file; path may be NULL. */
 static bool is_covered(const struct program *p, const char *path)
 {
@@ -362,6 +358,7 @@ static int connect_cluster(struct program *p)
                                 .guest_stop = stop_guests,
                                 .arg = &p->feeding};
     struct err err = {0};
+    int ready;
 
     if (transport_http_setup() < 0)
         return fail("no memory", "");
@@ -370,8 +367,12 @@ static int connect_cluster(struct program *p)
     opts.credentials = p->credentials;
     if (cluster_open(&opts, &p->cluster, &err) < 0)
         return fail(p->opts.config, err.msg);
-    if (cluster_wait_ready(p->cluster, p->opts.timeout_ms, &err) < 0)
+    ready = cluster_wait_ready(p->cluster, p->opts.timeout_ms, &err);
+    if (ready < 0 && !(ready == -EHOSTDOWN && cluster_is_partly_ready(p->cluster)))
         return fail(p->opts.config, err.msg);
+    if (ready < 0)
+        log_event(LOG_LEVEL_WARN, "partly-available", "reason=%s",
+                  log_quote(err.msg, strlen(err.msg)));
     return 0;
 }
 
@@ -410,9 +411,7 @@ static uint32_t choose_lease_ms(const struct options *o)
 static int make_locks(struct program *p)
 {
     struct locks_opts opts = {
-        .fs = p->mount.fs,
-        .client = p->feeding.client,
-        .lease_ms = choose_lease_ms(&p->opts)};
+        .fs = p->mount.fs, .client = p->feeding.client, .lease_ms = choose_lease_ms(&p->opts)};
 
     return p->opts.local_lock ? 0 : locks_new(&opts, &p->mount.locks);
 }
@@ -420,14 +419,10 @@ static int make_locks(struct program *p)
 static int make_control(struct program *p)
 {
     struct control_opts opts = {
-        .fs = p->mount.fs,
-        .cluster = p->cluster,
-        .callers = p->mount.callers,
-        .metrics = p->mount.metrics,
+        .source = {p->mount.fs, p->cluster, p->mount.callers, p->mount.metrics, p->opts.mountpoint},
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask},
         .report_locks = locks_report,
-        .locks = p->mount.locks,
-        .mountpoint = p->opts.mountpoint};
+        .locks = p->mount.locks};
 
     return control_new(&opts, &p->mount.control);
 }
@@ -482,7 +477,7 @@ static int load_root(struct program *p)
                     log_quote(p->opts.subdir.data, p->opts.subdir.len));
     if (err == -EACCES)
         return fail("option subdir must lie within the token's prefix", who.why.msg);
-    return err < 0 ? fail("reading the root directory", who.why.msg) : 0;
+    return err < 0 && err != -EHOSTDOWN ? fail("reading the root directory", who.why.msg) : 0;
 }
 
 static void write_metrics(void *control, struct buf *out)
@@ -526,7 +521,7 @@ static int serve_mounted(struct program *p)
 {
     int err;
 
-    p->mount.device = mountpoint_device(p->opts.mountpoint);
+    p->mount.device = is_descriptor(p->opts.mountpoint) ? 0 : mountpoint_device(p->opts.mountpoint);
     fs_set_device(p->mount.fs, p->mount.device);
     if ((p->opts.flags & MS_NOSYMFOLLOW) && !HAVE_LIBFUSE_3_17) {
         err = mountpoint_set_nosymfollow(p->opts.mountpoint);
@@ -548,12 +543,13 @@ static int serve_mounted(struct program *p)
 
 static int serve(struct program *p)
 {
-    int code, err;
+    int code, err = workers_new(N_WORKERS, "kvfs-disk", &p->workers);
     bool mounted;
 
-    code = start_workers(p);
-    if (code == 0)
-        code = connect_cluster(p);
+    if (err < 0)
+        return fail("starting", strerror(-err));
+    spool_set_workers(p->workers);
+    code = connect_cluster(p);
     if (code == 0)
         code = make_core(p);
     if (code == 0)
@@ -563,10 +559,10 @@ static int serve(struct program *p)
     if (code != 0)
         return code;
     err = session_new(p);
-    if (err < 0)
-        return fail("starting", strerror(-err));
-    p->mount.notifier = notifier_new(p->session, &p->mount);
-    err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
+    if (err == 0) {
+        p->mount.notifier = notifier_new(p->session, &p->mount);
+        err = p->mount.notifier != NULL ? stop_start(p) : -ENOMEM;
+    }
     if (err < 0)
         return fail("starting", strerror(-err));
     mounted = fuse_session_mount(p->session, p->opts.mountpoint) == 0;
@@ -596,7 +592,8 @@ static int mount_and_serve(struct program *p)
     code = check_mountpoint(p->opts.mountpoint);
     if (code != 0)
         return code;
-    mountpoint = realpath(p->opts.mountpoint, NULL);
+    mountpoint = is_descriptor(p->opts.mountpoint) ? strdup(p->opts.mountpoint)
+                                                   : realpath(p->opts.mountpoint, NULL);
     if (mountpoint == NULL)
         return fail(p->opts.mountpoint, strerror(errno));
     p->opts.mountpoint = mountpoint;

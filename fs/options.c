@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <getopt.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -65,13 +66,13 @@ static int parse_u32(const char *name, const char *value, int base, uint32_t min
     char *end;
 
     errno = 0;
-    n = value != NULL ? strtoull(value, &end, base) : 0;
-    if (value == NULL || *value < '0' || *value > '9' || *end != 0 || errno != 0 || n < min ||
+    n = strtoull(value, &end, base);
+    if (*value < '0' || *value > '9' || *end != 0 || errno != 0 || n < min ||
         n > max)
         return err_set(err, -EINVAL,
                        base == 8 ? "option %s: '%s' is not an octal number from %o to %o"
                                  : "option %s: '%s' is not a number from %u to %u",
-                       name, value != NULL ? value : "", min, max);
+                       name, value, min, max);
     *out = (uint32_t)n;
     return 0;
 }
@@ -80,103 +81,38 @@ static int parse_u32(const char *name, const char *value, int base, uint32_t min
 static int parse_seconds(const char *name, const char *value, double max, double *out,
                          struct err *err)
 {
-    double n;
     char *end;
+    double n = strtod(value, &end);
 
-    n = value != NULL ? strtod(value, &end) : 0;
-    if (value == NULL || *value < '0' || *value > '9' || *end != 0 || !(n >= 0 && n <= max))
+    if (*value < '0' || *value > '9' || *end != 0 || !(n >= 0 && n <= max))
         return err_set(err, -EINVAL, "option %s: '%s' is not a number of seconds from 0 to %g",
-                       name, value != NULL ? value : "", max);
+                       name, value, max);
     *out = n;
     return 0;
 }
 
-static int set_uid(struct options *o, const char *value, struct err *err)
+static int parse_choice(const char *name, const char *value, const char *off, const char *on,
+                        bool *out, struct err *err)
 {
-    return parse_u32("uid", value, 10, 0, UINT32_MAX - 1, &o->uid, err);
-}
-
-static int set_gid(struct options *o, const char *value, struct err *err)
-{
-    return parse_u32("gid", value, 10, 0, UINT32_MAX - 1, &o->gid, err);
-}
-
-static int set_umask(struct options *o, const char *value, struct err *err)
-{
-    return parse_u32("umask", value, 8, 0, 0777, &o->umask, err);
-}
-
-static int set_attr_timeout(struct options *o, const char *value, struct err *err)
-{
-    return parse_seconds("attr_timeout", value, 86400, &o->attr_timeout_s, err);
-}
-
-static int set_timeout(struct options *o, const char *value, struct err *err)
-{
-    double s = 0;
-    int code = parse_seconds("timeout", value, TIMEOUT_LIMIT_MS / 1000.0, &s, err);
-
-    if (code == 0 && s < 0.001)
-        code = err_set(err, -EINVAL, "option timeout: no call can be answered in %s s", value);
-    if (code == 0)
-        o->timeout_ms = (uint32_t)(s * 1000);
-    return code;
-}
-
-static int set_writeback(struct options *o, const char *value, struct err *err)
-{
-    double s = 0;
-    int code = parse_seconds("writeback", value, 86400, &s, err);
-
-    if (code == 0)
-        o->writeback_ms = s < 0.001 ? 1 : (uint32_t)(s * 1000);
-    return code;
-}
-
-static int set_lock_lease(struct options *o, const char *value, struct err *err)
-{
-    double s = 0;
-    int code = parse_seconds("lock_lease", value, 3600, &s, err);
-
-    if (code == 0 && s < 1)
-        return err_set(err, -EINVAL, "option lock_lease: must be at least 1 second");
-    o->lock_lease_ms = (uint32_t)(s * 1000);
-    return code;
-}
-
-static int set_overwrite(struct options *o, const char *value, struct err *err)
-{
-    o->overwrite_in_place = value != NULL && strcmp(value, "inplace") == 0;
-    if (o->overwrite_in_place || (value != NULL && strcmp(value, "atomic") == 0))
+    *out = strcmp(value, on) == 0;
+    if (*out || strcmp(value, off) == 0)
         return 0;
-    return err_set(err, -EINVAL, "option overwrite: '%s' is neither atomic nor inplace",
-                   value != NULL ? value : "");
+    return err_set(err, -EINVAL, "option %s: '%s' is neither %s nor %s", name, value, off, on);
 }
 
-static int set_max_threads(struct options *o, const char *value, struct err *err)
+static int parse_ms(const char *name, const char *value, double max_s, uint32_t *out,
+                    struct err *err)
 {
-    uint32_t n = 0;
-    int code = parse_u32("max_threads", value, 10, 1, MAX_THREADS_LIMIT, &n, err);
+    double s = 0;
+    int code = parse_seconds(name, value, max_s, &s, err);
 
-    if (code == 0)
-        o->max_threads = n;
+    *out = (uint32_t)(s * 1000);
     return code;
-}
-
-static int set_read(struct options *o, const char *value, struct err *err)
-{
-    o->read_one = value != NULL && strcmp(value, "one") == 0;
-    if (o->read_one || (value != NULL && strcmp(value, "quorum") == 0))
-        return 0;
-    return err_set(err, -EINVAL, "option read: '%s' is neither quorum nor one",
-                   value != NULL ? value : "");
 }
 
 static int set_subdir(struct options *o, const char *value, struct err *err)
 {
     buf_clear(&o->subdir);
-    if (value == NULL || *value == 0)
-        return err_set(err, -EINVAL, "option subdir needs a value");
     if (subtree_parse(&o->subdir, value) < 0)
         return err_set(err, -EINVAL, "option subdir: '%.100s' is not a directory path", value);
     return 0;
@@ -184,8 +120,6 @@ static int set_subdir(struct options *o, const char *value, struct err *err)
 
 static int set_token_file(struct options *o, const char *value, struct err *err)
 {
-    if (value == NULL || *value == 0)
-        return err_set(err, -EINVAL, "option token_file needs a value");
     free(o->token_file);
     o->token_file = config_resolve_path(NULL, value);
     if (o->token_file == NULL)
@@ -197,7 +131,7 @@ static int set_metrics(struct options *o, const char *value, struct err *err)
 {
     char *host;
 
-    if (value == NULL)
+    if (*value == 0)
         return err_set(err, -EINVAL, "option metrics needs a value: HOST:PORT");
     if (config_split_addr(value, &host, &o->metrics_port, err) < 0)
         return err_wrap(err, -EINVAL, "option metrics");
@@ -206,113 +140,49 @@ static int set_metrics(struct options *o, const char *value, struct err *err)
     return 0;
 }
 
-static int set_allow_other(struct options *o, const char *value, struct err *err)
-{
-    (void)value;
-    (void)err;
-    /* Let others in, but only to files whose modes allow it. */
-    buf_add_str(&o->fuse, "allow_other,default_permissions,");
-    o->default_permissions = true;
-    return 0;
-}
-
-/* mount(8) reads these two in /proc/self/mountinfo, and passes them on with remount. */
-static int ignore(struct options *o, const char *value, struct err *err)
-{
-    (void)o, (void)value, (void)err;
-    return 0;
-}
-
 /* --- the table -------------------------------------------------------------------------------- */
 
-static const struct option_kind {
-    const char *name;
-    int (*set)(struct options *o, const char *value, struct err *err); /* if NULL: */
-    bool pass;  /* pass it on to the kernel; else it is for set_toggle(), is mount(8)'s own, or
-                   describes how things are anyway */
-    bool value; /* it takes a value */
-} kinds[] = {
-    {"uid", set_uid, false, true},
-    {"gid", set_gid, false, true},
-    {"umask", set_umask, false, true},
-    {"attr_timeout", set_attr_timeout, false, true},
-    {"timeout", set_timeout, false, true},
-    {"writeback", set_writeback, false, true},
-    {"lock_lease", set_lock_lease, false, true},
-    {"cto", NULL, false, false},
-    {"nocto", NULL, false, false},
-    {"local_lock", NULL, false, false},
-    {"nolocal_lock", NULL, false, false},
-    {"overwrite", set_overwrite, false, true},
-    {"read", set_read, false, true},
-    {"max_threads", set_max_threads, false, true},
-    {"metrics", set_metrics, false, true},
-    {"subdir", set_subdir, false, true},
-    {"token_file", set_token_file, false, true},
-    {"allow_other", set_allow_other, false, false},
-    {"user_id", ignore, false, true},
-    {"group_id", ignore, false, true},
-    {"remount", NULL, false, false},
-    {"default_permissions", NULL, true, false},
-    {"ro", NULL, true, false},
-    {"rw", NULL, true, false},
-    {"suid", NULL, true, false},
-    {"nosuid", NULL, true, false},
-    {"dev", NULL, true, false},
-    {"nodev", NULL, true, false},
-    {"exec", NULL, true, false},
-    {"noexec", NULL, true, false},
-    {"atime", NULL, false, false},
-    {"noatime", NULL, false, false},
-    {"sync", NULL, false, false},
-    {"async", NULL, false, false},
-    {"dirsync", NULL, true, false},
-    {"auto_unmount", NULL, true, false},
-    {"allow_root", NULL, true, false},
-    {"fsname", NULL, true, true},
-    {"context", NULL, true, true},
-    {"fscontext", NULL, true, true},
-    {"defcontext", NULL, true, true},
-    {"rootcontext", NULL, true, true},
-    {"auto", NULL, false, false},
-    {"noauto", NULL, false, false},
-    {"user", NULL, false, false},
-    {"nouser", NULL, false, false},
-    {"users", NULL, false, false},
-    {"owner", NULL, false, false},
-    {"group", NULL, false, false},
-    {"_netdev", NULL, false, false},
-    {"nofail", NULL, false, false},
-    {"defaults", NULL, false, false},
-    {"relatime", NULL, false, false},
-    {"norelatime", NULL, false, false},
-    {"strictatime", NULL, false, false},
-    {"nostrictatime", NULL, false, false},
-    {"lazytime", NULL, false, false},
-    {"nolazytime", NULL, false, false},
-    {"iversion", NULL, false, false},
-    {"noiversion", NULL, false, false},
-    {"nomand", NULL, false, false},
-    {"symfollow", NULL, false, false},
-    {"nosymfollow", NULL, false, false},
-    {"diratime", NULL, false, false},
-    {"nodiratime", NULL, false, false},
-    {"loud", NULL, false, false},
-    {"silent", NULL, false, false},
+/* clang-format off */
+enum option_kind {
+    OPT_UID, OPT_GID, OPT_UMASK, OPT_MAX_THREADS, OPT_ATTR_TIMEOUT, OPT_TIMEOUT, OPT_WRITEBACK,
+    OPT_LOCK_LEASE, OPT_OVERWRITE, OPT_READ, OPT_METRICS, OPT_IGNORED_VALUE,
+    OPT_SUBDIR, OPT_TOKEN_FILE, OPT_KERNEL_VALUE, /* these need a value, and the rest take none */
+    OPT_ALLOW_OTHER, OPT_KERNEL, OPT_TOGGLE, OPT_IGNORED, N_KINDS
 };
-#define N_KINDS (sizeof(kinds) / sizeof(kinds[0]))
 
-static int refuse(const char *name, struct err *err)
+/* The names of each kind, separated by spaces. */
+static const char *const option_names[N_KINDS] = {
+    "uid", "gid", "umask", "max_threads", "attr_timeout", "timeout", "writeback",
+    "lock_lease", "overwrite", "read", "metrics",
+    "user_id group_id", /* mount(8) reads these in /proc/self/mountinfo, for a remount */
+    "subdir", "token_file", "fsname context fscontext defcontext rootcontext",
+    [OPT_ALLOW_OTHER] = "allow_other",
+    [OPT_KERNEL] = "default_permissions ro rw suid nosuid dev nodev exec noexec dirsync "
+                   "auto_unmount allow_root",
+    [OPT_TOGGLE] = "cto nocto local_lock nolocal_lock remount atime noatime sync async symfollow "
+                   "nosymfollow",
+    /* mount(8)'s own, and those that describe how things are anyway */
+    [OPT_IGNORED] = "auto noauto user nouser users owner group _netdev nofail defaults relatime "
+                    "norelatime strictatime nostrictatime lazytime nolazytime iversion noiversion "
+                    "nomand diratime nodiratime loud silent",
+};
+/* clang-format on */
+
+/* Returns the kind, or -EINVAL. */
+static int find_option(const char *name, struct err *err)
 {
+    char word[OPTION_NAME_MAX + 1], nearest[sizeof(word)] = "";
     size_t best = SIZE_MAX;
-    const char *nearest = "";
+    int n;
 
-    for (size_t i = 0; i < N_KINDS; i++) {
-        size_t d = nearest_distance(name, kinds[i].name);
-
-        if (d < best) {
-            best = d;
-            nearest = kinds[i].name;
+    for (int kind = 0; kind < N_KINDS; kind++) {
+        for (const char *at = option_names[kind]; sscanf(at, "%64s%n", word, &n) == 1; at += n) {
+            if (strcmp(word, name) == 0)
+                return kind;
+            if (nearest_distance(name, word) < best) {
+                best = nearest_distance(name, word);
+                memcpy(nearest, word, sizeof(word));
+            }
         }
     }
     return err_set(err, -EINVAL, "unknown option '%s', did you mean '%s'?", name, nearest);
@@ -329,14 +199,53 @@ void options_add_escaped(struct buf *list, const char *name, const char *value)
     buf_u8(list, ',');
 }
 
-static int pass_value(struct options *o, const char *name, const char *value, struct err *err)
+static int set_value(struct options *o, enum option_kind kind, const char *name, const char *value,
+                     struct err *err)
 {
-    if (value == NULL || *value == 0)
-        return err_set(err, -EINVAL, "option %s needs a value", name);
-    /* Like mount(8), drop SELinux labels on a system without SELinux, whose kernel refuses them. */
-    if (strstr(name, "context") == NULL || access("/sys/fs/selinux/enforce", F_OK) == 0)
-        options_add_escaped(&o->fuse, name, value);
-    return 0;
+    int code = 0;
+
+    switch (kind) {
+    case OPT_UID:
+    case OPT_GID:
+        return parse_u32(name, value, 10, 0, UINT32_MAX - 1, kind == OPT_UID ? &o->uid : &o->gid,
+                         err);
+    case OPT_UMASK:
+        return parse_u32(name, value, 8, 0, 0777, &o->umask, err);
+    case OPT_MAX_THREADS:
+        return parse_u32(name, value, 10, 1, MAX_THREADS_LIMIT, &o->max_threads, err);
+    case OPT_ATTR_TIMEOUT:
+        return parse_seconds(name, value, 86400, &o->attr_timeout_s, err);
+    case OPT_TIMEOUT:
+        code = parse_ms(name, value, TIMEOUT_LIMIT_MS / 1000.0, &o->timeout_ms, err);
+        if (code == 0 && o->timeout_ms == 0)
+            return err_set(err, -EINVAL, "option timeout: no call can be answered in %s s", value);
+        return code;
+    case OPT_WRITEBACK:
+        code = parse_ms(name, value, 86400, &o->writeback_ms, err);
+        o->writeback_ms += o->writeback_ms == 0;
+        return code;
+    case OPT_LOCK_LEASE:
+        code = parse_ms(name, value, 3600, &o->lock_lease_ms, err);
+        if (code == 0 && o->lock_lease_ms < 1000)
+            return err_set(err, -EINVAL, "option lock_lease: must be at least 1 second");
+        return code;
+    case OPT_OVERWRITE:
+        return parse_choice(name, value, "atomic", "inplace", &o->overwrite_in_place, err);
+    case OPT_READ:
+        return parse_choice(name, value, "quorum", "one", &o->read_one, err);
+    case OPT_METRICS:
+        return set_metrics(o, value, err);
+    case OPT_SUBDIR:
+        return set_subdir(o, value, err);
+    case OPT_TOKEN_FILE:
+        return set_token_file(o, value, err);
+    default:
+        /* Like mount(8), drop SELinux labels without SELinux, whose kernel refuses them. */
+        if (kind == OPT_KERNEL_VALUE &&
+            (strstr(name, "context") == NULL || access("/sys/fs/selinux/enforce", F_OK) == 0))
+            options_add_escaped(&o->fuse, name, value);
+        return 0;
+    }
 }
 
 /* Of two opposite options, the later one counts. */
@@ -371,6 +280,7 @@ static void set_flag(unsigned long *flags, const char *name)
 static int parse_option(struct options *o, char *text, struct err *err)
 {
     char *value = strchr(text, '=');
+    int kind;
 
     /* Notes in fstab for other programs. */
     if (strncmp(text, "x-", 2) == 0 || strncmp(text, "comment=", 8) == 0)
@@ -379,25 +289,24 @@ static int parse_option(struct options *o, char *text, struct err *err)
         *value++ = 0;
     if (strlen(text) > OPTION_NAME_MAX)
         return err_set(err, -EINVAL, "unknown option '%.40s...'", text);
-    for (size_t i = 0; i < N_KINDS; i++) {
-        if (strcmp(kinds[i].name, text) != 0)
-            continue;
-        if (!kinds[i].value && value != NULL)
-            return err_set(err, -EINVAL, "option %s takes no value", text);
-        if (kinds[i].set != NULL)
-            return kinds[i].set(o, value, err);
-        if (kinds[i].value)
-            return pass_value(o, text, value, err);
-        set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
-        set_toggle(&o->nocto, text, "nocto", "cto");
-        o->default_permissions |= strcmp(text, "default_permissions") == 0;
-        o->remount |= strcmp(text, "remount") == 0;
-        set_flag(&o->flags, text);
-        if (kinds[i].pass)
-            buf_addf(&o->fuse, "%s,", text);
-        return 0;
-    }
-    return refuse(text, err);
+    kind = find_option(text, err);
+    if (kind < 0)
+        return kind;
+    if (kind >= OPT_SUBDIR && kind <= OPT_KERNEL_VALUE && (value == NULL || *value == 0))
+        return err_set(err, -EINVAL, "option %s needs a value", text);
+    if (kind <= OPT_KERNEL_VALUE)
+        return set_value(o, (enum option_kind)kind, text, value != NULL ? value : "", err);
+    if (value != NULL)
+        return err_set(err, -EINVAL, "option %s takes no value", text);
+    set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
+    set_toggle(&o->nocto, text, "nocto", "cto");
+    /* Others are let in only to files whose modes allow it. */
+    o->default_permissions |= kind == OPT_ALLOW_OTHER || strcmp(text, "default_permissions") == 0;
+    o->remount |= strcmp(text, "remount") == 0;
+    set_flag(&o->flags, text);
+    if (kind <= OPT_KERNEL)
+        buf_addf(&o->fuse, kind == OPT_ALLOW_OTHER ? "%s,default_permissions," : "%s,", text);
+    return 0;
 }
 
 /* Cuts the first option off *list. As for mount(8), a comma between double quotes is text. */

@@ -306,6 +306,18 @@ int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
     return code;
 }
 
+bool cluster_is_partly_ready(struct cluster *c)
+{
+    bool is;
+
+    pthread_mutex_lock(&c->ready_lock);
+    for (unsigned i = 0; i < c->layout->n_nodes; i++)
+        c->scratch[i] = c->signs[i].answers;
+    is = ring_covers_any(c->layout->ring, c->scratch);
+    pthread_mutex_unlock(&c->ready_lock);
+    return is;
+}
+
 /* --- start and stop --------------------------------------------------------------------------- */
 
 static int random_u64(uint64_t *out)

@@ -179,5 +179,6 @@ void waiter_interrupt(struct waiter *w);
  * of the nodes refuse the token.
  */
 int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err);
+bool cluster_is_partly_ready(struct cluster *c); /* the same for some keys; does not wait */
 
 #endif

@@ -8,6 +8,7 @@
 
 #include "common/base/hash.h"
 #include "common/client/names/parents.h"
+#include "common/cluster/token_table.h"
 #include "common/transport/transport_http.h"
 
 /* --- tasks ------------------------------------------------------------------------------------ */
@@ -562,10 +563,41 @@ int cluster_rename(struct cluster *c, const struct rename_args *args, struct wai
     return wait_for_write(c, TASK_RENAME, args, w, out);
 }
 
+static bool crosses_directories(struct span a, struct span b)
+{
+    size_t n = 0;
+
+    while (n < a.len && n < b.len && a.data[n] == b.data[n])
+        n++;
+    return n < a.len && n < b.len && memchr(a.data + n, '/', a.len - n) != NULL &&
+           memchr(b.data + n, '/', b.len - n) != NULL;
+}
+
+/* Only an admin may read the tokens. For anybody else, the file stays on its side. */
+static bool may_hand_over(struct cluster *c, const struct link_args *link, struct waiter *w)
+{
+    struct read_args args = {.key = TOKEN_TABLE_KEY, .want_value = true, .length = READ_ALL};
+    struct read_result res = {0};
+    struct token_table tokens = {0};
+    bool favored;
+
+    if (c->hides_tokens || !crosses_directories(link->from, link->to))
+        return false;
+    c->hides_tokens = cluster_read(c, &args, w, &res) == -EACCES;
+    favored = res.err == 0 && token_table_decode(value_span(res.value), &tokens) == 0 &&
+              token_table_favors(&tokens, link->from, link->to);
+    token_table_fini(&tokens);
+    read_result_fini(&res);
+    return favored;
+}
+
 int cluster_link(struct cluster *c, const struct link_args *args, struct waiter *w,
                  struct write_result *out)
 {
-    return wait_for_write(c, TASK_LINK, args, w, out);
+    struct link_args placed = *args;
+
+    placed.no_tokens = !cluster_config(c)->auth.enabled || may_hand_over(c, args, w);
+    return wait_for_write(c, TASK_LINK, &placed, w, out);
 }
 
 static void keep_fetch(void *arg, struct fetch_result *res)

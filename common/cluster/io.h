@@ -60,6 +60,7 @@ struct sign {
 };
 
 struct cluster {
+    atomic_bool hides_tokens; /* our token may not read their table */
     struct cluster_opts opts;
     struct membership *own_membership; /* unless the caller gave one */
     struct health *health;

@@ -87,3 +87,18 @@ const struct token_row *token_table_find(const struct token_table *t,
 {
     return t->n > 0 ? bsearch(hash, t->rows, t->n, sizeof(*t->rows), compare_hashes) : NULL;
 }
+
+bool token_table_favors(const struct token_table *t, struct span from, struct span to)
+{
+    bool gains = false;
+
+    for (size_t i = 0; i < t->n; i++) {
+        bool has_from = scope_allows_key(&t->rows[i].scope, ROLE_READ_ONLY, from);
+        bool has_to = scope_allows_key(&t->rows[i].scope, ROLE_READ_ONLY, to);
+
+        if (has_from && !has_to)
+            return false;
+        gains |= has_to && !has_from;
+    }
+    return gains;
+}

@@ -40,5 +40,7 @@ void token_table_fini(struct token_table *t);
 /* Returns a borrowed row, or NULL. */
 const struct token_row *token_table_find(const struct token_table *t,
                                          const uint8_t hash[TOKEN_HASH_LEN]);
+/* True if some token would gain a file that moves between these keys, and none would lose it. */
+bool token_table_favors(const struct token_table *t, struct span from, struct span to);
 
 #endif

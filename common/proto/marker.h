@@ -18,7 +18,8 @@ struct move_claim {
     uint64_t id;    /* random; 0: there is no claim */
     bool committed; /* keys may have moved, so the move can only go forward */
     struct span to;
-    struct span successor; /* encoded: the marker that the move leaves; empty: a tombstone */
+    struct span
+        successor; /* encoded: the marker that the move leaves; else it leaves a tombstone */
 };
 
 /* In the target's marker, which gets the directory's number when the move ends. */

@@ -128,6 +128,23 @@ enum node_state {
  */
 #define KNOWN_SELF (KNOWN_WHOLE - 3)
 #define KNOWN_ROSTER (KNOWN_WHOLE - 4)
+/*
+ * STATE, PROMISE and ACCEPTED, in frame 3: the change_stamp() of the last marker that the node has
+ * deleted, or stored as part of a move.
+ */
+#define KNOWN_DEPARTURE (KNOWN_WHOLE - 5)
+#define CHANGE_STAMP_BITS 44U
+
+/* A position in a node's change feed, shortened to fit a pair. */
+static inline uint64_t change_stamp(uint64_t life, uint64_t number)
+{
+    return life << CHANGE_STAMP_BITS ^ number;
+}
+
+static inline bool change_stamp_reaches(uint64_t position, uint64_t stamp)
+{
+    return position >> CHANGE_STAMP_BITS == stamp >> CHANGE_STAMP_BITS && position >= stamp;
+}
 
 #define HELLO_TEXT_MAX 255u
 

@@ -11,10 +11,10 @@
 #include "common/proto/record.h"
 
 /*
- * st_ino. What a mount makes gets a random number, which it keeps through renames and shows on
+ * st_ino. A new file gets a random number, which it keeps through renames and shows on
  * every mount. The number is stored in the record's rdev, which otherwise only devices need: they
- * keep their 32-bit device number in the low half, and st_ino in the high half. Keys stored over
- * HTTP and directories without a marker have no number, and show a hash of their path.
+ * keep their 32-bit device number in the low half, and st_ino in the high half. Keys that nodes up
+ * to 0.3.0 stored, and directories not made by mkdir, have none, and show a hash of their path.
  */
 
 #define LOCK_ID_ATTR "kvfs.lock" /* hidden; identifies the locks of a file without a number */

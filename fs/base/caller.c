@@ -2,13 +2,9 @@
 #include "fs/base/caller.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "fs/base/inspect.h"
@@ -17,6 +13,7 @@
 #define POOL_MAX 64u
 
 struct callers {
+    _Atomic uint64_t walked_us;
     pthread_mutex_t lock; /* guards all below; only the waiters' own locks are taken under it */
     pthread_cond_t changed;
     struct list all;     /* struct caller: calls under way, oldest first */
@@ -34,35 +31,6 @@ static uint64_t bit(int sig)
     return 1ull << (sig - 1);
 }
 
-/* The masks of a thread's signals. */
-struct signals {
-    uint64_t pending, blocked, ignored, caught;
-};
-
-/* Reads line by line: of a user in many groups, the lines before the masks fill many pages. */
-static bool read_signals(pid_t pid, struct signals *out)
-{
-    char text[256];
-    uint64_t mask;
-    FILE *f;
-
-    *out = (struct signals){0};
-    snprintf(text, sizeof(text), "/proc/%ld/status", (long)pid);
-    f = fopen(text, "re");
-    if (f == NULL)
-        return false;
-    while (fgets(text, sizeof(text), f) != NULL) {
-        if (sscanf(text, "SigPnd: %" SCNx64, &mask) == 1 ||
-            sscanf(text, "ShdPnd: %" SCNx64, &mask) == 1)
-            out->pending |= mask;
-        (void)sscanf(text, "SigBlk: %" SCNx64, &out->blocked);
-        (void)sscanf(text, "SigIgn: %" SCNx64, &out->ignored);
-        (void)sscanf(text, "SigCgt: %" SCNx64, &out->caught);
-    }
-    fclose(f);
-    return true;
-}
-
 /* True if the thread has a pending signal that means "stop". A thread that cannot be inspected
  * may only have had a timer signal, so its call runs on until it completes or times out. */
 static bool told_to_stop(pid_t pid)
@@ -70,13 +38,9 @@ static bool told_to_stop(pid_t pid)
     const uint64_t harmless = bit(SIGCHLD) | bit(SIGURG) | bit(SIGWINCH) | bit(SIGCONT) |
                               bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU) | bit(SIGSTOP);
     const uint64_t wish = bit(SIGINT) | bit(SIGQUIT) | bit(SIGTERM) | bit(SIGHUP) | bit(SIGKILL);
-    struct signals s;
-    uint64_t due;
+    uint64_t caught = 0, due = inspect_signals(pid, &caught);
 
-    if (!inspect_is_possible(pid) || !read_signals(pid, &s))
-        return false;
-    due = s.pending & ~s.blocked & ~s.ignored;
-    return (due & wish) != 0 || (due & ~s.caught & ~harmless) != 0;
+    return (due & wish) != 0 || (due & ~caught & ~harmless) != 0;
 }
 
 void caller_stop(struct caller *who)
@@ -89,9 +53,8 @@ void caller_stop(struct caller *who)
 void caller_signalled(struct caller *who)
 {
     struct callers *c = who->callers;
-    bool stop = told_to_stop(who->pid);
 
-    if (stop) {
+    if (told_to_stop(who->pid)) {
         caller_stop(who);
         return;
     }
@@ -188,7 +151,10 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     who->why.msg[0] = 0;
     who->term = 0;
     who->lineage.n = 0;
+    who->answer_early = NULL;
     who->callers = c;
+    if (call == CALL_GETATTR || call == CALL_LOOKUP)
+        c->walked_us = who->begun_us;
     list_init(&who->watched);
     pthread_mutex_lock(&c->lock);
     if (c->n_pool > 0) {
@@ -246,6 +212,11 @@ bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us)
     }
     pthread_mutex_unlock(&c->lock);
     return found;
+}
+
+bool caller_has_company(const struct caller *who)
+{
+    return who->callers->walked_us > who->begun_us;
 }
 
 size_t callers_list(struct callers *c, struct call_info *out, size_t max)

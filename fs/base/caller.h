@@ -35,6 +35,8 @@ struct caller {
     uint64_t term;  /* of the locks that guard its changes, see fence.h; 0: none do */
     struct lineage lineage; /* set if an unlock must store its changes */
     _Atomic uint64_t dir;   /* that it looks up or lists; the kernel has locked that. 0: none */
+    /* If set, tells the kernel that the call has succeeded while its work goes on. Any thread. */
+    void (*answer_early)(struct caller *who);
     struct callers *callers;
     struct list link, watched; /* in callers' lists: all, watched; under its lock */
 };
@@ -54,6 +56,8 @@ void caller_stop(struct caller *who);
 void callers_stop_all(struct callers *c);
 /* True if a call that is older than this has the directory as its `dir`. */
 bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us);
+/* True if a request that may be part of a path walk has come since this call began. */
+bool caller_has_company(const struct caller *who);
 /* Lists the calls under way, oldest first. Fills at most max entries of out; returns how many calls
  * there are. */
 struct call_info {

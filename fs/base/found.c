@@ -76,8 +76,10 @@ bool found_is_same_file(const struct found *file, const struct found *later)
         return false;
     if (file->kind == INODE_DIR && a->ino == 0)
         return true;
-    if (a->ino != 0 || b->ino != 0)
+    if (a->ino != 0)
         return a->ino == b->ino;
+    if (b->ino != 0) /* its first link gives it one */
+        return a->generation == b->generation;
     return a->generation == b->generation || (!has_changed(file->arrival, later->arrival) &&
                                               !has_changed(file->departure, later->departure));
 }

@@ -46,8 +46,8 @@ enum found_source found_source_of(bool followed, bool lone);
 
 /*
  * True if `later`, found under the file's key or at the end of its forwards, is that file. A key
- * stored over HTTP has no number, and stays the same file until a rename involves it. A directory
- * without a number adopts the first that it sees.
+ * that an older node has stored has no number, and stays the same file until a rename involves it.
+ * A directory without a number adopts the first that it sees.
  */
 bool found_is_same_file(const struct found *file, const struct found *later);
 /* Orders two results for one inode. */

@@ -1,20 +1,20 @@
 /* inspect.c - reads a thread's files in /proc. */
 #include "fs/base/inspect.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/base/hash.h"
-#include "fs/base/mountpoint.h"
 
 #define FDS_LOOKED_AT_MAX 64u
 #define RUNNING_TRIES 200u /* while the thread has sent its request, but is not asleep yet */
@@ -22,12 +22,22 @@
 #define STAT_MINFLT 10u /* numbers of fields, as in proc(5) */
 #define STAT_MAJFLT 12u
 
-bool inspect_is_possible(pid_t thread)
+/* False for thread 0, and if /proc is missing or of another namespace, where ids differ. */
+static bool is_visible(pid_t thread)
 {
     char self[16] = {0};
 
     return thread != 0 && readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
            strtol(self, NULL, 10) == getpid();
+}
+
+bool inspect_may_trace(pid_t thread)
+{
+    struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct caps[_LINUX_CAPABILITY_U32S_3];
+
+    return thread != 0 && syscall(SYS_capget, &head, caps) == 0 &&
+           (caps[0].effective & CAP_TO_MASK(CAP_SYS_PTRACE));
 }
 
 static FILE *open_proc(pid_t thread, const char *name)
@@ -62,6 +72,24 @@ static uint64_t field(const char *text, const char *label, int base)
 
 /* --- descriptors and mappings --- */
 
+/* Following /proc/PID/fd/N instead would deadlock with execve() on some kernels. */
+static bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device)
+{
+    FILE *f = open_proc(thread, "mountinfo");
+    char *line = NULL, *at = NULL, name[32];
+    bool found = false;
+    size_t cap = 0;
+
+    (void)snprintf(name, sizeof(name), " %u:%u ", major(device), minor(device));
+    while (f != NULL && !found && getline(&line, &cap, f) > 0) /* "ID PARENT DEVICE ..." */
+        found = strtoull(line, &at, 10) == mount_id;
+    found = !found || strstr(at, name) != NULL;
+    free(line);
+    if (f != NULL)
+        (void)fclose(f);
+    return found;
+}
+
 static int has_descriptor(pid_t thread, dev_t device, uint64_t st_ino, uint64_t offset, bool writer)
 {
     char path[320], text[512];
@@ -70,7 +98,7 @@ static int has_descriptor(pid_t thread, dev_t device, uint64_t st_ino, uint64_t 
     unsigned n = 0;
     DIR *d;
 
-    if (!inspect_is_possible(thread))
+    if (!is_visible(thread))
         return -ESRCH;
     (void)snprintf(path, sizeof(path), "/proc/%d/fdinfo", (int)thread);
     d = opendir(path);
@@ -83,11 +111,8 @@ static int has_descriptor(pid_t thread, dev_t device, uint64_t st_ino, uint64_t 
         (void)snprintf(path, sizeof(path), "fdinfo/%s", e->d_name);
         found = read_proc(thread, path, text, sizeof(text)) &&
                 field(text, "\nino:", 10) == st_ino && field(text, "pos:", 10) >= offset &&
-                (!writer || (field(text, "flags:", 8) & O_ACCMODE) != O_RDONLY);
-        if (found && device != 0) {
-            (void)snprintf(path, sizeof(path), "/proc/%d/fd/%s", (int)thread, e->d_name);
-            found = mountpoint_device(path) == device;
-        }
+                (!writer || (field(text, "flags:", 8) & O_ACCMODE) != O_RDONLY) &&
+                (device == 0 || is_mount_of(thread, field(text, "mnt_id:", 10), device));
     }
     closedir(d);
     return found;
@@ -105,7 +130,7 @@ int inspect_has_reached(pid_t thread, dev_t device, uint64_t st_ino, uint64_t of
 
 int inspect_has_mapped(pid_t thread, dev_t device, uint64_t st_ino)
 {
-    FILE *f = inspect_is_possible(thread) ? open_proc(thread, "maps") : NULL;
+    FILE *f = device != 0 && is_visible(thread) ? open_proc(thread, "maps") : NULL;
     char file[64], *line = NULL;
     size_t cap = 0;
     bool found = false;
@@ -128,7 +153,7 @@ uint64_t inspect_n_faults(pid_t process)
     uint64_t n = 0;
 
     /* The process's own file, which counts all of its threads. */
-    if (!inspect_is_possible(process) || !read_proc(process, "../../stat", text, sizeof(text)))
+    if (!is_visible(process) || !read_proc(process, "../../stat", text, sizeof(text)))
         return 0;
     at = strrchr(text, ')'); /* ends the second field, which may have spaces */
     for (unsigned i = 3; i <= STAT_MAJFLT && at != NULL; i++) {
@@ -141,51 +166,62 @@ uint64_t inspect_n_faults(pid_t process)
 
 /* --- the thread --- */
 
+/* Returns the whole text, which many groups make long; the caller frees it. Or NULL. */
+static char *read_status(pid_t thread)
+{
+    FILE *f = is_visible(thread) ? open_proc(thread, "status") : NULL;
+    char *text = NULL;
+
+    if (f != NULL && getdelim(&text, &(size_t){0}, 0, f) <= 0) {
+        free(text);
+        text = NULL;
+    }
+    if (f != NULL)
+        (void)fclose(f);
+    return text;
+}
+
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent)
 {
-    char text[512];
+    char *text = read_status(thread);
 
-    if (inspect_is_possible(thread) && read_proc(thread, "status", text, sizeof(text))) {
+    if (text != NULL) {
         *process = (pid_t)field(text, "\nTgid:", 10);
         *parent = (pid_t)field(text, "\nPPid:", 10);
     }
+    free(text);
 }
 
 bool inspect_is_in_group(pid_t thread, gid_t group)
 {
-    FILE *f = inspect_is_possible(thread) ? open_proc(thread, "status") : NULL;
-    char *line = NULL, *save = NULL;
-    size_t cap = 0;
+    char *text = read_status(thread), *at = text != NULL ? strstr(text, "\nGroups:") : NULL;
     bool found = false;
 
-    while (f != NULL && getline(&line, &cap, f) > 0) {
-        const char *word = strtok_r(line, " \t\n", &save);
-
-        if (word == NULL || strcmp(word, "Groups:") != 0)
-            continue;
-        while ((word = strtok_r(NULL, " \t\n", &save)) != NULL)
-            found |= strtoul(word, NULL, 10) == group;
-    }
-    free(line);
-    if (f != NULL)
-        (void)fclose(f);
+    for (at = at != NULL ? strchr(at, '\t') : NULL; at != NULL && isdigit((uint8_t)at[1]);)
+        found |= strtoul(at, &at, 10) == group;
+    free(text);
     return found;
 }
 
-uint64_t inspect_n_writes(pid_t thread)
+uint64_t inspect_signals(pid_t thread, uint64_t *caught)
 {
-    char text[256];
+    char *text = read_status(thread);
+    uint64_t due = 0;
 
-    if (!inspect_is_possible(thread) || !read_proc(thread, "io", text, sizeof(text)))
-        return 0;
-    return field(text, "syscw:", 10);
+    if (text != NULL) {
+        due = field(text, "\nSigPnd:", 16) | field(text, "\nShdPnd:", 16);
+        due &= ~field(text, "\nSigBlk:", 16) & ~field(text, "\nSigIgn:", 16);
+        *caught = field(text, "\nSigCgt:", 16);
+    }
+    free(text);
+    return due;
 }
 
 /* --- its system call --- */
 
 static enum syscall_class by_path_unless(bool by_descriptor)
 {
-    return by_descriptor ? SYSCALL_OTHER : SYSCALL_BY_PATH;
+    return by_descriptor ? SYSCALL_BY_DESCRIPTOR : SYSCALL_BY_PATH;
 }
 
 static enum syscall_class classify(long number, const uint64_t args[6])
@@ -233,16 +269,16 @@ static enum syscall_class classify(long number, const uint64_t args[6])
     case SYS_writev:
     case SYS_pwritev:
     case SYS_pwritev2:
-    case SYS_io_submit:
         return SYSCALL_WRITE;
     case SYS_fstat:
+    case SYS_ftruncate:
     case SYS_fchmod:
     case SYS_fchown:
     case SYS_fgetxattr:
     case SYS_fsetxattr:
     case SYS_flistxattr:
     case SYS_fremovexattr:
-        return SYSCALL_OTHER;
+        return SYSCALL_BY_DESCRIPTOR;
     default:
         return SYSCALL_UNKNOWN;
     }
@@ -260,7 +296,7 @@ static bool read_syscall(pid_t thread, struct syscall *out)
     for (unsigned i = 0; text[0] == 'r'; i++) {
         if (i > 0)
             (void)nanosleep(&(struct timespec){.tv_nsec = RUNNING_PAUSE_NS}, NULL);
-        if (i == RUNNING_TRIES || !inspect_is_possible(thread) ||
+        if (i == RUNNING_TRIES || !is_visible(thread) ||
             !read_proc(thread, "syscall", text, sizeof(text)))
             return false;
     }
@@ -293,44 +329,11 @@ uint64_t inspect_open_call(pid_t thread)
     return reads ? hash_xxh3(span_of(call.args, sizeof(call.args))) | 1U : 0;
 }
 
-/* Returns the address of the old path, or 0. */
-static uint64_t renamed_path(const struct syscall *call)
+uint64_t inspect_write_call(pid_t thread)
 {
-    switch (call->number) {
-#ifdef SYS_rename
-    case SYS_rename:
-        return call->args[0];
-#endif
-#ifdef SYS_renameat
-    case SYS_renameat:
-#endif
-    case SYS_renameat2:
-        return call->args[1];
-    default:
+    char text[256];
+
+    if (inspect_syscall(thread) != SYSCALL_WRITE || !read_proc(thread, "io", text, sizeof(text)))
         return 0;
-    }
-}
-
-bool inspect_renamed_name(pid_t thread, char out[NAME_MAX + 1])
-{
-    char path[512]; /* longer ones are rare */
-    struct syscall call;
-    const char *slash;
-    ssize_t n = -1;
-    FILE *memory;
-
-    if (!read_syscall(thread, &call) || renamed_path(&call) == 0)
-        return false;
-    memory = open_proc(thread, "mem");
-    if (memory != NULL) {
-        uint64_t at = renamed_path(&call), page = (uint64_t)getpagesize();
-
-        /* The next page may be of a file on this mount, and not in memory. */
-        n = pread(fileno(memory), path, MIN(sizeof(path), page - at % page), (off_t)at);
-        (void)fclose(memory);
-    }
-    if (n <= 0 || memchr(path, 0, (size_t)n) == NULL)
-        return false;
-    slash = strrchr(path, '/');
-    return snprintf(out, NAME_MAX + 1, "%s", slash != NULL ? slash + 1 : path) <= NAME_MAX;
+    return field(text, "syscw:", 10) + 1;
 }

@@ -5,13 +5,12 @@
 #ifndef KVFS_FS_BASE_INSPECT_H
 #define KVFS_FS_BASE_INSPECT_H
 
-#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
-/* False for thread 0, and if /proc is missing or of another namespace, where ids differ. */
-bool inspect_is_possible(pid_t thread);
+/* True if the thread's system call can be read, as far as can be told without trying. */
+bool inspect_may_trace(pid_t thread);
 
 /*
  * Returns 1 if the thread's process has a descriptor that can write to the file with this st_ino,
@@ -30,14 +29,16 @@ uint64_t inspect_n_faults(pid_t process);
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);
 /* True if the thread is known to have this supplementary group. */
 bool inspect_is_in_group(pid_t thread, gid_t group);
-/* Returns how many calls of the write(2) family the thread has completed; 0 if not known. */
-uint64_t inspect_n_writes(pid_t thread);
+/* Returns the mask of the signals that are about to be delivered; 0 also if that is unknown. */
+uint64_t inspect_signals(pid_t thread, uint64_t *caught);
+/* If the thread waits in a call of the write(2) family, returns its number among those; else 0. */
+uint64_t inspect_write_call(pid_t thread);
 
 enum syscall_class {
     SYSCALL_UNKNOWN,
     SYSCALL_BY_PATH, /* walks a path, and does so again after ESTALE */
     SYSCALL_WRITE,
-    SYSCALL_OTHER,
+    SYSCALL_BY_DESCRIPTOR,
 };
 /* Classifies the system call in which the thread waits for the mount. Not for FLUSH either. */
 enum syscall_class inspect_syscall(pid_t thread);
@@ -46,7 +47,5 @@ enum syscall_class inspect_syscall(pid_t thread);
  * place. Otherwise 0.
  */
 uint64_t inspect_open_call(pid_t thread);
-/* If the thread waits in a rename(2), copies the last component of the old path. Only a hint. */
-bool inspect_renamed_name(pid_t thread, char out[NAME_MAX + 1]);
 
 #endif

@@ -103,19 +103,15 @@ enum update_result inode_update(struct inode_table *t, struct inode *in, struct 
     return result;
 }
 
-void inode_adopt(struct inode_table *t, struct inode *in, struct found *successor)
+void inode_adopt(struct inode_table *t, struct inode *dir, struct found *successor)
 {
-    const struct inode *named;
-
     pthread_mutex_lock(&t->lock);
-    named = table_find_locked(t, key_of(in), in->kind);
-    in->state = named == NULL || named == in ? INODE_LINKED : INODE_DISPLACED;
-    successor->key_serial = in->attrs.found.key_serial + 1;
-    in->attrs.found = *successor;
-    in->attrs.has_xattrs = false;
-    in->attrs.valid = 0;
-    in->attrs.updated = ++t->clock;
-    table_renumber_locked(t, in);
+    successor->key_serial = dir->attrs.found.key_serial + 1;
+    dir->attrs.found = *successor;
+    dir->attrs.has_xattrs = false;
+    dir->attrs.valid = 0;
+    dir->attrs.updated = ++t->clock;
+    table_renumber_locked(t, dir);
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -128,7 +124,7 @@ void inode_change_locally(struct inode_table *t, struct inode *in, const struct 
 
 void attrs_trim_locked(struct inode *in)
 {
-    if (in->file == NULL && in->attrs.xattrs.cap > XATTRS_KEPT_MAX) {
+    if (in->file == NULL && in->id != INODE_ROOT && in->attrs.xattrs.cap > XATTRS_KEPT_MAX) {
         buf_fini(&in->attrs.xattrs);
         in->attrs.has_xattrs = false;
     }
@@ -248,8 +244,16 @@ void attrs_unplace_locked(struct inode_table *t, struct inode *in)
 
 void attrs_track_locked(struct inode_table *t, struct inode *in)
 {
-    if (t->track != NULL)
-        t->track(t->track_arg, in->id);
+    if (t->track != NULL && (in->kind == INODE_DIR || in->file != NULL) &&
+        !atomic_exchange(&in->is_tracked, true))
+        t->track(t->track_arg, in->id, in->kind);
+}
+
+void inode_track(struct inode_table *t, struct inode *in)
+{
+    pthread_mutex_lock(&t->lock);
+    attrs_track_locked(t, in);
+    pthread_mutex_unlock(&t->lock);
 }
 
 bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread)

@@ -42,11 +42,8 @@ enum update_result {
 /* Takes in what was found under `key`, after the mark was taken. Sets found->key_serial. */
 enum update_result inode_update(struct inode_table *t, struct inode *in, struct span key,
                                 struct found *found, const struct cache_mark *mark);
-/*
- * Makes the inode stand for what has its name now. Only for a file that is not open, on behalf of a
- * call that has just looked it up, or for a directory that has lost its marker. Sets key_serial.
- */
-void inode_adopt(struct inode_table *t, struct inode *in, struct found *successor);
+/* Makes the inode of a directory that has lost its marker stand for its path. Sets key_serial. */
+void inode_adopt(struct inode_table *t, struct inode *dir, struct found *successor);
 /* Applies a change that is not stored: to a gone inode, or to the times of the top directory. */
 void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch);
 
@@ -84,5 +81,7 @@ void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validiti
 bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread);
 /* Ends that, and tells the tracker (invalidate.h). */
 void inode_doubt_place(struct inode_table *t, struct inode *dir);
+/* Tells the tracker of an open file that may be behind. */
+void inode_track(struct inode_table *t, struct inode *in);
 
 #endif

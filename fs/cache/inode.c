@@ -12,16 +12,6 @@
 #define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
 
-static size_t id_bucket(const struct inode_table *t, uint64_t id)
-{
-    return hash_fmix64(id) & (t->n_buckets - 1);
-}
-
-static size_t key_bucket(const struct inode_table *t, struct span key, enum inode_kind kind)
-{
-    return (hash_xxh3(key) + kind) & (t->n_buckets - 1);
-}
-
 static struct change_slot *slot_of(struct inode_table *t, struct span key)
 {
     return &t->slots[hash_xxh3(key) % CHANGE_SLOTS];
@@ -29,53 +19,36 @@ static struct change_slot *slot_of(struct inode_table *t, struct span key)
 
 /* --- chains ----------------------------------------------------------------------------------- */
 
-static void chain_id_locked(struct inode_table *t, struct inode *in)
+static struct inode **chain_of_number(struct inode_table *t, enum inode_index by, uint64_t number)
 {
-    struct inode **head = &t->by_id[id_bucket(t, in->id)];
-
-    in->next_by_id = *head;
-    *head = in;
+    return &t->buckets[hash_fmix64(number) & (t->n_buckets - 1)][by];
 }
 
-static void chain_key_locked(struct inode_table *t, struct inode *in)
+static struct inode **chain_of(struct inode_table *t, enum inode_index by, const struct inode *in)
 {
-    struct inode **head = &t->by_key[key_bucket(t, key_of(in), in->kind)];
+    uint64_t number = by == BY_KEY ? hash_xxh3(key_of(in)) : by == BY_ID ? in->id : in->number;
 
-    in->next_by_key = *head;
-    *head = in;
+    return chain_of_number(t, by, number);
 }
 
-static void unchain_key_locked(struct inode_table *t, struct inode *in)
+static void chain_locked(struct inode_table *t, enum inode_index by, struct inode *in)
 {
-    struct inode **p = &t->by_key[key_bucket(t, key_of(in), in->kind)];
+    struct inode **head = chain_of(t, by, in);
 
-    while (*p != in)
-        p = &(*p)->next_by_key;
-    *p = in->next_by_key;
-}
-
-static struct inode **number_chain(const struct inode_table *t, uint64_t number)
-{
-    return &t->by_number[hash_fmix64(number) & (t->n_buckets - 1)];
-}
-
-static void chain_number_locked(struct inode_table *t, struct inode *in)
-{
-    if (in->number != 0) {
-        in->next_by_number = *number_chain(t, in->number);
-        *number_chain(t, in->number) = in;
+    if (by != BY_NUMBER || in->number != 0) {
+        in->next[by] = *head;
+        *head = in;
     }
 }
 
-static void unchain_number_locked(struct inode_table *t, struct inode *in)
+static void unchain_locked(struct inode_table *t, enum inode_index by, struct inode *in)
 {
-    struct inode **p = number_chain(t, in->number);
+    struct inode **p = chain_of(t, by, in);
 
-    if (in->number == 0)
-        return;
-    while (*p != in)
-        p = &(*p)->next_by_number;
-    *p = in->next_by_number;
+    while (*p != NULL && *p != in)
+        p = &(*p)->next[by];
+    if (*p != NULL)
+        *p = in->next[by];
 }
 
 void table_renumber_locked(struct inode_table *t, struct inode *in)
@@ -83,28 +56,28 @@ void table_renumber_locked(struct inode_table *t, struct inode *in)
     uint64_t number = in != t->root ? in->attrs.found.meta.ino : 0;
 
     if (number != in->number) {
-        unchain_number_locked(t, in);
+        unchain_locked(t, BY_NUMBER, in);
         in->number = number;
-        chain_number_locked(t, in);
+        chain_locked(t, BY_NUMBER, in);
     }
 }
 
-static struct inode *find_id_locked(struct inode_table *t, uint64_t id)
+struct inode *table_get_locked(struct inode_table *t, uint64_t id)
 {
-    struct inode *in = t->by_id[id_bucket(t, id)];
+    struct inode *in = *chain_of_number(t, BY_ID, id);
 
     while (in != NULL && in->id != id)
-        in = in->next_by_id;
+        in = in->next[BY_ID];
     return in;
 }
 
 struct inode *table_next_locked(struct inode_table *t, struct inode *after, struct span key,
                                 enum inode_kind kind)
 {
-    struct inode *in = after != NULL ? after->next_by_key : t->by_key[key_bucket(t, key, kind)];
+    struct inode *in = after ? after->next[BY_KEY] : *chain_of_number(t, BY_KEY, hash_xxh3(key));
 
     while (in != NULL && (in->kind != kind || inode_is_gone(in) || !span_eq(key_of(in), key)))
-        in = in->next_by_key;
+        in = in->next[BY_KEY];
     return in;
 }
 
@@ -117,14 +90,14 @@ struct inode *table_find_locked(struct inode_table *t, struct span key, enum ino
     return in;
 }
 
-/* Returns the next inode with this number that lookups may find, or NULL. after: NULL at first. */
+/* Returns the next inode with this number that is not gone, or NULL. after: NULL at first. */
 static struct inode *next_numbered_locked(struct inode_table *t, struct inode *after,
                                           uint64_t number, enum inode_kind kind)
 {
-    struct inode *in = after != NULL ? after->next_by_number : *number_chain(t, number);
+    struct inode *in = after ? after->next[BY_NUMBER] : *chain_of_number(t, BY_NUMBER, number);
 
-    while (in != NULL && (in->number != number || in->kind != kind || in->state > INODE_SHARED))
-        in = in->next_by_number;
+    while (in != NULL && (in->number != number || in->kind != kind || inode_is_gone(in)))
+        in = in->next[BY_NUMBER];
     return in;
 }
 
@@ -144,35 +117,46 @@ static struct inode *find_shared_locked(struct inode_table *t, struct span key,
     return in;
 }
 
+/* True if programs may notice that a file gets a second inode. */
+static bool is_held(const struct inode *in)
+{
+    return S_ISREG(in->attrs.found.meta.mode) ? in->file != NULL : table_is_rendezvous(in);
+}
+
+/* Returns the inode that has followed this file to the key, and wants its name; or NULL. */
+static struct inode *find_claimant_locked(struct inode_table *t, struct span key,
+                                          const struct found *found)
+{
+    struct inode *in = NULL;
+
+    do
+        in = table_next_locked(t, in, key, INODE_FILE);
+    while (in != NULL && !(in->state == INODE_MOVED && is_held(in) &&
+                           found_is_same_file(&in->attrs.found, found)));
+    return in;
+}
+
+bool table_has_claimant_locked(struct inode_table *t, const struct inode *in)
+{
+    return find_claimant_locked(t, key_of(in), &in->attrs.found) != NULL;
+}
+
 /* Changes the number of buckets. If there is no memory for that, longer chains do as well. */
 static void rehash_locked(struct inode_table *t, size_t n_buckets)
 {
     size_t n_old = t->n_buckets;
-    struct inode **old = t->by_id;
-    struct inode **by_id = calloc(n_buckets, sizeof(*by_id));
-    struct inode **by_key = calloc(n_buckets, sizeof(*by_key));
-    struct inode **by_number = calloc(n_buckets, sizeof(*by_number));
+    struct inode *(*old)[N_INDEXES] = t->buckets;
+    struct inode *(*new)[N_INDEXES] = calloc(n_buckets, sizeof(*new));
 
-    if (by_id == NULL || by_key == NULL || by_number == NULL) {
-        free(by_id);
-        free(by_key);
-        free(by_number);
+    if (new == NULL)
         return;
-    }
-    free(t->by_key);
-    free(t->by_number);
-    t->by_number = by_number;
-    t->by_id = by_id;
-    t->by_key = by_key;
+    t->buckets = new;
     t->n_buckets = n_buckets;
     for (size_t i = 0; i < n_old; i++) {
-        struct inode *in = old[i], *next;
-
-        for (; in != NULL; in = next) {
-            next = in->next_by_id;
-            chain_id_locked(t, in);
-            chain_key_locked(t, in);
-            chain_number_locked(t, in);
+        for (struct inode *in = old[i][BY_ID], *next; in != NULL; in = next) {
+            next = in->next[BY_ID];
+            for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
+                chain_locked(t, by, in);
         }
     }
     free(old);
@@ -211,11 +195,12 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     in->kind = kind;
     in->state = INODE_LINKED;
     in->kernel.stale_from = PAGES_NONE;
+    in->name.refused = -1;
     in->id = t->next_id++;
     if (t->n_inodes >= t->n_buckets)
         rehash_locked(t, 2 * t->n_buckets);
-    chain_id_locked(t, in);
-    chain_key_locked(t, in);
+    chain_locked(t, BY_ID, in);
+    chain_locked(t, BY_KEY, in);
     t->n_inodes++;
     if (t->n_peak < t->n_inodes)
         t->n_peak = t->n_inodes;
@@ -224,6 +209,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
 
 static void inode_free(struct inode *in)
 {
+    kernel_forget_name_locked(in);
     buf_fini(&in->attrs.xattrs);
     free(in->key);
     free(in);
@@ -231,30 +217,31 @@ static void inode_free(struct inode *in)
 
 static void release_locked(struct inode_table *t, struct inode *in)
 {
-    struct inode **p = &t->by_id[id_bucket(t, in->id)];
-
     if (in->refs > 0 || in->nlookup > 0)
         return;
     assert(in->file == NULL);
-    while (*p != in)
-        p = &(*p)->next_by_id;
-    *p = in->next_by_id;
-    unchain_key_locked(t, in);
-    unchain_number_locked(t, in);
+    for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
+        unchain_locked(t, by, in);
     t->n_inodes--;
     inode_free(in);
 }
 
-void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
+static void leave_state_locked(struct inode_table *t, struct inode *in, enum inode_state state,
+                               enum name_doubt doubt)
 {
     if (in == NULL || in->state >= state)
         return;
-    if (state == INODE_UNLINKED) /* the kernel drops the name by itself */
-        in->kernel.name = NAME_UNCACHED;
-    kernel_revoke_name_locked(t, in, NAME_IS_WRONG);
+    if (state == INODE_UNLINKED && inode_is_named(in)) /* the kernel drops the name by itself */
+        kernel_forget_name_locked(in);
+    kernel_leave_name_locked(t, in, doubt);
     in->state = state;
     in->attrs.valid = 0;
     attrs_unplace_locked(t, in);
+}
+
+void table_set_state_locked(struct inode_table *t, struct inode *in, enum inode_state state)
+{
+    leave_state_locked(t, in, state, state == INODE_SHARED ? NAME_IS_ALIAS : NAME_IS_WRONG);
 }
 
 void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state)
@@ -267,10 +254,9 @@ void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state s
 /* Displaces an inode by one whose entry takes its place in the kernel. in: may be NULL. */
 static void supplant_locked(struct inode_table *t, struct inode *in)
 {
-    if (in != NULL && in->kernel.name == NAME_CACHED)
-        in->kernel.name = NAME_REVOKED;
     if (in != NULL)
-        table_set_state_locked(t, in, in->kind == INODE_DIR ? INODE_STALE : INODE_DISPLACED);
+        leave_state_locked(t, in, in->kind == INODE_DIR ? INODE_STALE : INODE_DISPLACED,
+                           NAME_IS_TAKEN);
 }
 
 /* --- table ------------------------------------------------------------------------------------ */
@@ -283,14 +269,12 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
 
     if (t == NULL)
         return -ENOMEM;
-    t->n_buckets = BUCKETS_MIN;
-    t->by_id = calloc(t->n_buckets, sizeof(*t->by_id));
-    t->by_key = calloc(t->n_buckets, sizeof(*t->by_key));
-    t->by_number = calloc(t->n_buckets, sizeof(*t->by_number));
+    rehash_locked(t, BUCKETS_MIN);
     t->next_id = INODE_ROOT;
     list_init(&t->files);
+    list_init(&t->strays);
     pthread_mutex_init(&t->lock, NULL);
-    if (t->by_id != NULL && t->by_key != NULL && t->by_number != NULL)
+    if (t->buckets != NULL)
         root = add_locked(t, root_prefix, INODE_DIR);
     if (root == NULL) {
         inode_table_free(t);
@@ -308,17 +292,13 @@ void inode_table_free(struct inode_table *t)
 {
     if (t == NULL)
         return;
-    for (size_t i = 0; t->by_id != NULL && i < t->n_buckets; i++) {
-        struct inode *in = t->by_id[i], *next;
-
-        for (; in != NULL; in = next) {
-            next = in->next_by_id;
+    for (size_t i = 0; i < t->n_buckets; i++) {
+        for (struct inode *in = t->buckets[i][BY_ID], *next; in != NULL; in = next) {
+            next = in->next[BY_ID];
             inode_free(in);
         }
     }
-    free(t->by_id);
-    free(t->by_key);
-    free(t->by_number);
+    free(t->buckets);
     pthread_mutex_destroy(&t->lock);
     free(t);
 }
@@ -338,7 +318,7 @@ struct inode *inode_get(struct inode_table *t, uint64_t id)
     struct inode *in;
 
     pthread_mutex_lock(&t->lock);
-    in = find_id_locked(t, id);
+    in = table_get_locked(t, id);
     if (in != NULL)
         in->refs++;
     pthread_mutex_unlock(&t->lock);
@@ -390,6 +370,13 @@ struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const s
     return in;
 }
 
+static bool is_rival(const struct inode *in, struct span key, const struct found *found)
+{
+    if (in->state == INODE_SHARED || (inode_is_named(in) && found->group != 0))
+        return true;
+    return is_held(in) && !span_eq(key_of(in), key);
+}
+
 struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found)
 {
     struct inode *in = NULL;
@@ -398,7 +385,7 @@ struct inode *inode_rival_file(struct inode_table *t, struct span key, const str
     if (find_shared_locked(t, key, found) == NULL) {
         do
             in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE);
-        while (in != NULL && found->group == 0 && in->state != INODE_SHARED);
+        while (in != NULL && !is_rival(in, key, found));
     }
     if (in != NULL)
         in->refs++;
@@ -437,17 +424,32 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     if (key == NULL)
         return -ENOMEM;
     memcpy(key, to.data, to.len);
-    unchain_key_locked(t, in);
+    unchain_locked(t, BY_KEY, in);
     free(in->key);
     in->key = key;
     in->key_len = to.len;
-    chain_key_locked(t, in);
+    chain_locked(t, BY_KEY, in);
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
     in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
     in->attrs.found.key_serial++;
     attrs_unplace_locked(t, in);
     return 0;
+}
+
+/* Gives a moved inode its name, unless the one that has stood in for it is in use too. */
+static void admit_claimant_locked(struct inode_table *t, struct span key, const struct found *found)
+{
+    struct inode *claimant = find_claimant_locked(t, key, found), *in;
+
+    if (claimant == NULL || kernel_has_name_locked(claimant))
+        return;
+    in = found->group != 0 ? find_shared_locked(t, key, found)
+                           : table_find_locked(t, key, INODE_FILE);
+    if (in != NULL && in->file != NULL && found_is_same_file(&in->attrs.found, found))
+        return;
+    supplant_locked(t, in);
+    claimant->state = found->group != 0 ? INODE_SHARED : INODE_LINKED;
 }
 
 /* Returns the inode that `found` is a result for, after updating it; or NULL. */
@@ -462,7 +464,7 @@ static struct inode *recognize_locked(struct inode_table *t, struct span key, st
 
         if (!span_eq(key_of(in), key) && (!is_news || rekey_locked(t, in, key) < 0))
             return in;
-        if (found->group == 0 && is_news)
+        if (found->group == 0 && is_news && !kernel_has_name_locked(in))
             in->state = INODE_LINKED;
     }
     if (in != NULL &&
@@ -505,8 +507,11 @@ static int hand_out_locked(struct inode *in, struct inode **out)
 static int remember_locked(struct inode_table *t, struct span key, struct found found,
                            const struct cache_mark *mark, struct inode **out)
 {
-    struct inode *in = recognize_locked(t, key, &found, mark);
+    struct inode *in;
 
+    if (found.kind == INODE_FILE && found.source != SOURCE_ONE && !is_created(&found))
+        admit_claimant_locked(t, key, &found);
+    in = recognize_locked(t, key, &found, mark);
     return hand_out_locked(in != NULL ? in : add_found_locked(t, key, found, mark), out);
 }
 
@@ -545,36 +550,30 @@ uint64_t inode_count_lookup(struct inode_table *t, struct inode *in)
     return in->id;
 }
 
-void inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
+bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
 {
     struct inode *in;
-    bool shrunk;
+    bool shrunk, last = false;
 
     pthread_mutex_lock(&t->lock);
-    in = find_id_locked(t, id);
+    in = table_get_locked(t, id);
     if (in != NULL && id != INODE_ROOT) {
         in->nlookup -= nlookup < in->nlookup ? nlookup : in->nlookup;
+        last = in->nlookup == 0;
         release_locked(t, in);
     }
     shrunk = shrink_locked(t);
     pthread_mutex_unlock(&t->lock);
     if (shrunk)
         malloc_trim(0);
+    return last;
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
 
 int inode_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
-    int err = -ENOENT;
-
-    pthread_mutex_lock(&t->lock);
-    if (!inode_is_gone(in)) {
-        buf_add_span(out, key_of(in));
-        err = out->err;
-    }
-    pthread_mutex_unlock(&t->lock);
-    return err;
+    return inode_is_gone(in) ? -ENOENT : inode_last_key(t, in, out);
 }
 
 int inode_last_key(struct inode_table *t, struct inode *in, struct buf *out)
@@ -612,7 +611,6 @@ int inode_share(struct inode_table *t, struct inode *in, struct span home)
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
-    kernel_revoke_name_locked(t, in, NAME_IS_ALIAS);
     table_set_state_locked(t, in, INODE_SHARED);
     if (!span_eq(key_of(in), home))
         err = rekey_locked(t, in, home);
@@ -656,8 +654,10 @@ int inode_relocate(struct inode_table *t, struct inode *in, struct span from, st
 
     pthread_mutex_lock(&t->lock);
     if (span_eq(key_of(in), from) && !span_eq(from, to)) {
-        if (in->state != INODE_SHARED)
+        if (in->state != INODE_SHARED && !inode_is_gone(in)) {
             table_set_state_locked(t, in, INODE_DISPLACED);
+            in->state = INODE_MOVED;
+        }
         err = rekey_locked(t, in, to);
     }
     pthread_mutex_unlock(&t->lock);
@@ -674,6 +674,7 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
     if (in != NULL) {
         err = rekey_locked(t, in, to);
         in->attrs.found.facts |= FOUND_NAMED_HERE;
+        in->name.watched_dir = 0;
     }
     supplant_locked(t, table_find_locked(t, from, INODE_FILE));
     pthread_mutex_unlock(&t->lock);
@@ -681,12 +682,11 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
 }
 
 static int move_below_locked(struct inode_table *t, struct inode *in, struct span to,
-                             enum mover mover)
+                             enum mover mover, uint64_t misled_us)
 {
     struct inode *there = table_find_locked(t, to, in->kind);
-    bool is_open = in->file != NULL && in->state != INODE_NEW;
 
-    if ((mover == MOVED_ELSEWHERE && is_open) || (there != NULL && there->file != NULL)) {
+    if (there != NULL && there->file != NULL) {
         table_set_state_locked(t, in, in->state == INODE_NEW ? INODE_STALE : INODE_DISPLACED);
         return 0;
     }
@@ -694,30 +694,55 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
         kernel_revoke_name_locked(t, there, NAME_IS_WRONG);
     supplant_locked(t, there);
     in->n_foreign_moves += mover == MOVED_ELSEWHERE;
+    if (misled_us != 0)
+        in->misled_us = misled_us;
     return rekey_locked(t, in, to);
+}
+
+/* Call before the keys change. Returns the time, if the directory's name was cached. */
+static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
+{
+    bool misled = kernel_has_name_locked(dir);
+
+    kernel_forget_name_locked(dir);
+    for (struct list *l = t->files.next; l != &t->files; l = l->next) {
+        struct inode *in = container_of(l, struct file_entry, link)->inode;
+
+        if (in->state == INODE_LINKED && span_has_prefix(key_of(in), key_of(dir))) {
+            table_set_state_locked(t, in, INODE_DISPLACED);
+            attrs_track_locked(t, in);
+        }
+    }
+    return misled ? clock_real()->mono_us(clock_real()) : 0;
 }
 
 int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,
                     enum mover mover)
 {
     struct buf key = {0};
+    uint64_t misled_us = 0;
     size_t n_buckets;
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
     t->tree_renamed = ++t->clock;
     n_buckets = span_eq(key_of(dir), from) && !span_has_prefix(to, from) ? t->n_buckets : 0;
+    if (n_buckets > 0 && mover == MOVED_ELSEWHERE)
+        misled_us = leave_behind_locked(t, dir);
     for (size_t i = 0; i < n_buckets && err == 0; i++) {
-        for (struct inode *in = t->by_id[i]; in != NULL && err == 0; in = in->next_by_id) {
+        for (struct inode *in = t->buckets[i][BY_ID]; in && err == 0; in = in->next[BY_ID]) {
             /* A displaced file finds its own way, by the forwards under its key. */
             if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
                 continue;
             buf_clear(&key);
             buf_add_span(&key, to);
             buf_add(&key, in->key + from.len, in->key_len - from.len);
-            err = key.err < 0 ? key.err : move_below_locked(t, in, buf_span(&key), mover);
+            if ((err = key.err) == 0)
+                err = move_below_locked(t, in, buf_span(&key), mover, misled_us);
         }
     }
+    if (misled_us != 0)
+        kernel_contend_locked(t, dir);
     pthread_mutex_unlock(&t->lock);
     buf_fini(&key);
     return err;
@@ -787,19 +812,15 @@ static int by_id(const void *a, const void *b)
 }
 
 /* prefix NULL: all files. */
-static int list_files(struct inode_table *t, const struct span *prefix, struct file ***out,
-                      size_t *n)
+int inode_files(struct inode_table *t, const struct span *prefix, struct file ***out, size_t *n)
 {
     struct file **files = NULL;
     size_t n_files = 0, cap = 0;
-    int err = 0;
 
     pthread_mutex_lock(&t->lock);
     for (struct list *l = t->files.next; l != &t->files; l = l->next)
         cap++;
     files = cap > 0 ? (struct file **)malloc(cap * sizeof(*files)) : NULL;
-    if (cap > 0 && files == NULL)
-        err = -ENOMEM;
     for (struct list *l = t->files.next; files != NULL && l != &t->files; l = l->next) {
         struct file *f = (struct file *)container_of(l, struct file_entry, link);
         const struct inode *in = entry_of(f)->inode;
@@ -810,21 +831,9 @@ static int list_files(struct inode_table *t, const struct span *prefix, struct f
         }
     }
     pthread_mutex_unlock(&t->lock);
-    if (err < 0)
-        return err;
     if (n_files > 1) /* the inode does not change while its file is referenced */
         qsort(files, n_files, sizeof(struct file *), by_id);
     *out = files;
     *n = n_files;
-    return 0;
-}
-
-int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n)
-{
-    return list_files(t, &prefix, out, n);
-}
-
-int inode_files(struct inode_table *t, struct file ***out, size_t *n)
-{
-    return list_files(t, NULL, out, n);
+    return cap > 0 && files == NULL ? -ENOMEM : 0;
 }

@@ -22,6 +22,7 @@
 #include "common/proto/keypath.h"
 #include "fs/cache/attrs.h"
 #include "fs/cache/kernel.h"
+#include "fs/cache/kernel_names.h"
 
 struct file;
 
@@ -39,15 +40,20 @@ static inline bool control_is_name(uint64_t parent, const char *name)
 }
 
 /*
- * An inode moves down this list, except by inode_adopt() and inode_name(), and when a shared file
- * has one name again. Lookups find the first two by key, and a shared one by number.
+ * An inode moves down this list, except by inode_name() and inode_relocate(), and when a lookup
+ * finds a shared or moved one. Lookups find the first two by key, and a shared one by number.
  */
 enum inode_state {
     INODE_NEW,    /* created here, and not stored yet */
     INODE_LINKED, /* its key is its name */
     INODE_SHARED, /* it may have several names, which the kernel does not cache */
     /*
-     * That name leads to another inode, or to none. The file may still be under the key, or behind
+     * Its key is where the file was last found. If it is in use, it gets that name once the kernel
+     * has lost its old one; until then a request could have come by either.
+     */
+    INODE_MOVED,
+    /*
+     * Its name leads to another inode, or to none. The file may still be under the key, or behind
      * a forward: another mount has renamed it, or has overwritten it under this inode's readers.
      */
     INODE_DISPLACED,
@@ -67,6 +73,7 @@ struct dirtime {
     struct list link; /* while queued */
 };
 
+enum inode_index { BY_ID, BY_KEY, BY_NUMBER, N_INDEXES };
 enum mover { MOVED_HERE, MOVED_ELSEWHERE };
 
 /* Other folders may read id, kind and the atomic fields. The table's lock guards all but `time`. */
@@ -75,6 +82,11 @@ struct inode {
     enum inode_kind kind;
     _Atomic enum inode_state state;
     atomic_uint n_foreign_moves; /* of a directory that it is in, or of itself */
+    /* Monotonic times, of a directory. When such a move last made a cached name wrong: */
+    _Atomic uint64_t misled_us;
+    _Atomic uint64_t searched_us, proven_us; /* its last lookup began; it was in its place */
+    _Atomic uint64_t checked_us;             /* of a shared file: its stray name led to it */
+    atomic_bool is_tracked;                  /* it waits for the tracker */
     uint64_t number;             /* by which it is indexed; 0: it is not */
     uint8_t *key;
     size_t key_len;
@@ -83,8 +95,9 @@ struct inode {
     struct file *file; /* while it is open, see file.h */
     struct cached_attrs attrs;
     struct kernel_state kernel;
+    struct kernel_name name;
     struct dirtime time;
-    struct inode *next_by_id, *next_by_key, *next_by_number; /* hash chains */
+    struct inode *next[N_INDEXES]; /* hash chains */
 };
 
 static inline bool inode_is_named(const struct inode *in)
@@ -113,7 +126,7 @@ struct inode *inode_anchor(struct inode_table *t, struct span key);
  * number there, or one with that number elsewhere. found: mode 0 if there is no directory.
  */
 struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const struct found *found);
-/* The inode of the file that was found at a key, if it has missed a link or an unlink. */
+/* The inode of the file that was found at a key, if it has missed a change of its names. */
 struct inode *inode_rival_file(struct inode_table *t, struct span key, const struct found *found);
 struct inode *inode_ref(struct inode_table *t, struct inode *in);
 void inode_put(struct inode_table *t, struct inode *in); /* accepts NULL */
@@ -129,7 +142,7 @@ int inode_remember(struct inode_table *t, struct span key, const struct found *f
 int inode_add_nameless(struct inode_table *t, struct span key, const struct found *found,
                        struct inode **out);
 uint64_t inode_count_lookup(struct inode_table *t, struct inode *in); /* returns its id */
-void inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup);
+bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup); /* true: the last */
 
 /* Appends the inode's key (or prefix). -ENOENT: it is gone; -ENOMEM. */
 int inode_key(struct inode_table *t, struct inode *in, struct buf *out);
@@ -148,7 +161,7 @@ int inode_share(struct inode_table *t, struct inode *in, struct span home);
 int inode_name(struct inode_table *t, struct inode *in, struct span key);
 /* This mount has changed the names of a file with these attributes. Ignores an unshared one. */
 void inode_relinked(struct inode_table *t, const struct found *file, uint32_t n_links);
-/* Gives it another key, unless it has left the first. An unshared one is displaced. 0, -ENOMEM. */
+/* Gives it another key, unless it has left the first. An unshared one is moved. 0, -ENOMEM. */
 int inode_relocate(struct inode_table *t, struct inode *in, struct span from, struct span to);
 /*
  * This mount has renamed a file, whose inode is `in`; NULL: it has none. Any other inode of either
@@ -178,10 +191,7 @@ struct file *inode_file(struct inode_table *t, struct inode *in);
 struct file *inode_attach(struct inode_table *t, struct inode *in, struct file *fresh);
 /* Drops a reference. True: it was the last; the file is detached, and the caller frees it. */
 bool inode_detach(struct inode_table *t, struct file *f);
-/* Returns all open files that are not gone and whose key starts with prefix, each with a reference,
- * in the order of their ids. The caller frees *out, which may be NULL if there are none. */
-int inode_files_below(struct inode_table *t, struct span prefix, struct file ***out, size_t *n);
-/* The same for all open files, gone or not. */
-int inode_files(struct inode_table *t, struct file ***out, size_t *n);
+/* For file_list(). The caller frees *out, and has a reference to each file. */
+int inode_files(struct inode_table *t, const struct span *prefix, struct file ***out, size_t *n);
 
 #endif

@@ -50,8 +50,8 @@ static void change_inode_locked(struct inode_table *t, const struct change *c, s
     invalidate_locked(t, c, in);
     if (c->author == AUTHOR_OTHER || c->deleted || ballot_is_none(c->version))
         attrs_unplace_locked(t, in);
-    if (in->kind == INODE_DIR && c->author == AUTHOR_OTHER && c->deleted &&
-        ballot_cmp(c->version, in->attrs.newest) > 0)
+    if (c->author == AUTHOR_OTHER &&
+        (in->kind == INODE_FILE || (c->deleted && ballot_cmp(c->version, in->attrs.newest) > 0)))
         attrs_track_locked(t, in);
     in->attrs.newest = ballot_max(in->attrs.newest, c->version);
     if (c->deleted) {
@@ -212,16 +212,26 @@ void cache_invalidate_all(struct inode_table *t)
         t->listener.changed_all(t->listener.arg);
 }
 
+/* The open files have missed the changes since the last feed. */
+static void begin_epoch_locked(struct inode_table *t)
+{
+    t->epoch = ++t->last_epoch;
+    for (struct list *l = t->files.next; l != &t->files; l = l->next)
+        attrs_track_locked(t, container_of(l, struct file_entry, link)->inode);
+}
+
 void cache_on_live(void *arg, bool live)
 {
     struct inode_table *t = arg;
 
     pthread_mutex_lock(&t->lock);
-    t->epoch = live ? ++t->last_epoch : 0;
+    t->epoch = 0;
+    if (live)
+        begin_epoch_locked(t);
     t->partial = false;
     t->n_resets += !live;
     for (size_t i = 0; !live && i < t->n_buckets; i++) {
-        for (struct inode *in = t->by_id[i]; in != NULL; in = in->next_by_id) {
+        for (struct inode *in = t->buckets[i][BY_ID]; in != NULL; in = in->next[BY_ID]) {
             kernel_revoke_attrs_locked(t, in);
             kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
         }
@@ -236,7 +246,7 @@ void cache_on_partial(void *arg)
     struct inode_table *t = arg;
 
     pthread_mutex_lock(&t->lock);
-    t->epoch = ++t->last_epoch;
+    begin_epoch_locked(t);
     t->partial = true;
     pthread_mutex_unlock(&t->lock);
 }
@@ -266,7 +276,7 @@ void cache_set_listener(struct inode_table *t, struct cache_listener listener)
     t->listener = listener;
 }
 
-void cache_set_tracker(struct inode_table *t, void (*track)(void *arg, uint64_t id), void *arg)
+void cache_set_tracker(struct inode_table *t, cache_track_fn *track, void *arg)
 {
     pthread_mutex_lock(&t->lock);
     t->track = track;

@@ -20,6 +20,7 @@
 #define KVFS_FS_CACHE_INVALIDATE_H
 
 #include "common/client/listing/feed.h"
+#include "fs/base/found.h"
 
 struct inode_table;
 
@@ -67,7 +68,11 @@ struct cache_listener {
 };
 /* Copies the listener; {0} is none. No callback may be under way. */
 void cache_set_listener(struct inode_table *t, struct cache_listener listener);
-/* track() gets each directory that may have moved or gone, under the table's lock. May be NULL. */
-void cache_set_tracker(struct inode_table *t, void (*track)(void *arg, uint64_t id), void *arg);
+/*
+ * track() gets each directory that may have moved or gone, and each open file that may have
+ * changed, under the table's lock. It is to clear the inode's is_tracked later. May be NULL.
+ */
+typedef void cache_track_fn(void *arg, uint64_t id, enum inode_kind kind);
+void cache_set_tracker(struct inode_table *t, cache_track_fn *track, void *arg);
 
 #endif

@@ -3,13 +3,6 @@
 
 #include <sys/param.h>
 
-#include "common/base/clock.h"
-#include "fs/base/subtree.h"
-
-#define NAME_TIMEOUT_S 60u
-#define UNSURE_DIR_TIMEOUT_S 1u
-#define NAME_MARGIN_S 1u /* the kernel counts from when it has the reply, and rounds up */
-
 void kernel_set_ops(struct inode_table *t, struct kernel_ops ops)
 {
     pthread_mutex_lock(&t->lock);
@@ -25,113 +18,6 @@ struct kernel_state kernel_state(struct inode_table *t, struct inode *in)
     k = in->kernel;
     pthread_mutex_unlock(&t->lock);
     return k;
-}
-
-/* --- names --- */
-
-unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
-                           enum found_source source)
-{
-    uint64_t now_us = clock_awake_us();
-    unsigned seconds = 0;
-
-    pthread_mutex_lock(&t->lock);
-    /* No change says that a directory without a marker has gone with its last key. */
-    if (inode_is_named(in) && mark_vouches_locked(t, mark, source) &&
-        (in->kind == INODE_FILE || (in->attrs.found.facts & FOUND_MARKER)))
-        seconds = NAME_TIMEOUT_S;
-    else if (in->kind == INODE_DIR && t->epoch != 0) /* the keys in it are asked for anyway */
-        seconds = UNSURE_DIR_TIMEOUT_S;
-    if (seconds > 0) {
-        in->kernel.name = NAME_CACHED;
-        in->kernel.name_until_us =
-            MAX(in->kernel.name_until_us, now_us + (seconds + NAME_MARGIN_S) * UINT64_C(1000000));
-    }
-    pthread_mutex_unlock(&t->lock);
-    return seconds;
-}
-
-/* A revoked name counts: the revocation may be waiting, or a lookup may have overtaken it. */
-bool kernel_may_have_name(struct inode_table *t, struct inode *in)
-{
-    struct kernel_state k = kernel_state(t, in);
-
-    return k.name != NAME_UNCACHED && clock_awake_us() < k.name_until_us;
-}
-
-static void revoke_key_locked(struct inode_table *t, struct span key, uint64_t id,
-                              enum revoke_when when)
-{
-    struct span prefix = span_of(key.data, key.len - 1);
-    const struct inode *parent;
-    struct buf name = {0};
-    bool is_dir;
-
-    while (prefix.len > 0 && !key_is_marker(prefix))
-        prefix.len--;
-    parent = table_find_locked(t, prefix, INODE_DIR);
-    if (parent != NULL && t->kernel.revoke_name != NULL &&
-        subtree_name(key_of(t->root), &name, prefix, key, &is_dir) == 0)
-        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name), id, when);
-    buf_fini(&name);
-}
-
-void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt)
-{
-    /* An older kernel unhashes the name, and whoever has it open then sees it as deleted. */
-    bool harmless = t->kernel.expires_names || (in->kind == INODE_FILE && in->file == NULL);
-
-    if (in->kernel.name != NAME_CACHED || (doubt == NAME_MAY_BE_WRONG && !harmless))
-        return;
-    in->kernel.name = NAME_REVOKED;
-    if (clock_awake_us() < in->kernel.name_until_us)
-        revoke_key_locked(t, key_of(in), in->id, doubt == NAME_IS_ALIAS ? REVOKE_SOON : REVOKE_NOW);
-}
-
-bool kernel_is_granted_again(struct inode_table *t, uint64_t id)
-{
-    struct inode *in = inode_get(t, id);
-    bool granted = in != NULL && kernel_state(t, in).name == NAME_CACHED;
-
-    inode_put(t, in);
-    return granted;
-}
-
-void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct span key)
-{
-    pthread_mutex_lock(&t->lock);
-    if (in->kernel.name != NAME_UNCACHED)
-        revoke_key_locked(t, key, 0, REVOKE_NOW);
-    pthread_mutex_unlock(&t->lock);
-}
-
-void kernel_await_names(struct inode_table *t)
-{
-    if (t->kernel.await_names != NULL)
-        t->kernel.await_names(t->kernel.arg);
-}
-
-void kernel_expire_name(struct inode_table *t, struct inode *dir)
-{
-    if (!kernel_may_have_name(t, dir))
-        return;
-    pthread_mutex_lock(&t->lock);
-    dir->kernel.name = NAME_REVOKED;
-    revoke_key_locked(t, key_of(dir), 0, REVOKE_NOW);
-    pthread_mutex_unlock(&t->lock);
-    kernel_await_names(t);
-}
-
-void kernel_visit(struct inode_table *t, struct inode *dir)
-{
-    struct buf path = {0};
-
-    pthread_mutex_lock(&t->lock);
-    key_to_path(&path, subtree_relative(key_of(t->root), key_of(dir)));
-    if (path.err == 0 && t->kernel.visit != NULL)
-        t->kernel.visit(t->kernel.arg, buf_span(&path));
-    pthread_mutex_unlock(&t->lock);
-    buf_fini(&path);
 }
 
 /* --- attributes --- */
@@ -162,6 +48,7 @@ void kernel_tell(struct inode_table *t, struct inode *in, const struct meta *m)
     pthread_mutex_lock(&t->lock);
     k->size_min = k->mode != 0 ? MIN(k->size_min, m->size) : m->size;
     k->size_max = MAX(k->size_max, m->size);
+    k->size_peak = MAX(k->size_peak, m->size);
     k->mode = m->mode;
     k->uid = m->uid;
     k->gid = m->gid;
@@ -189,13 +76,14 @@ void kernel_extended(struct inode_table *t, struct inode *in, uint64_t end)
     pthread_mutex_lock(&t->lock);
     in->kernel.size_min = MAX(in->kernel.size_min, end);
     in->kernel.size_max = MAX(in->kernel.size_max, end);
+    in->kernel.size_peak = MAX(in->kernel.size_peak, end);
     pthread_mutex_unlock(&t->lock);
 }
 
 void kernel_truncated(struct inode_table *t, struct inode *in, uint64_t size)
 {
     pthread_mutex_lock(&t->lock);
-    in->kernel.size_min = in->kernel.size_max = size;
+    in->kernel.size_min = in->kernel.size_max = in->kernel.size_peak = size;
     if (size == 0)
         in->kernel.stale_from = PAGES_NONE;
     pthread_mutex_unlock(&t->lock);
@@ -240,6 +128,7 @@ void kernel_sync(struct inode_table *t, struct inode *in, const struct kernel_st
         k->has_pages = false;
     k->size_min = last_byte != NULL ? size : MIN(size, k->size_min);
     k->size_max = size;
+    k->size_peak = MAX(k->size_peak, size);
     pthread_mutex_unlock(&t->lock);
     if (ops->drop_pages != NULL) {
         ops->drop_pages(ops->arg, in->id, seen->stale_from);

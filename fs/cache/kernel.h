@@ -6,7 +6,7 @@
  * replies: see kernel_sync(). The attributes of files get no timeout, because the kernel discards
  * all that it learns about an inode while that is being invalidated, even that a read was short.
  *
- * Any thread may call. Only kernel_sync(), kernel_await_names() and kernel_expire_name() block.
+ * Any thread may call. Only kernel_sync() blocks. For names, see kernel_names.h.
  */
 #ifndef KVFS_FS_CACHE_KERNEL_H
 #define KVFS_FS_CACHE_KERNEL_H
@@ -18,15 +18,12 @@ struct inode;
 
 #define PAGES_NONE UINT64_MAX /* as the offset from which pages are stale */
 
-enum revoke_when { REVOKE_NOW, REVOKE_SOON /* within a third of a second */ };
-
 struct kernel_ops {
     /*
      * These three are called under the table's lock, and must not block. Spans are borrowed.
-     * id: for kernel_is_granted_again().
+     * id: for kernel_name_revoked(). due_us: not before this monotonic time.
      */
-    void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id,
-                        enum revoke_when when);
+    void (*revoke_name)(void *arg, uint64_t parent, struct span name, uint64_t id, uint64_t due_us);
     void (*revoke_attrs)(void *arg, uint64_t id);
     void (*visit)(void *arg, struct span path); /* from the root */
     /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */
@@ -41,41 +38,20 @@ struct kernel_ops {
 /* Copies the callbacks. {0}, as at first, is a kernel that caches nothing. */
 void kernel_set_ops(struct inode_table *t, struct kernel_ops ops);
 
-enum name_state { NAME_UNCACHED, NAME_CACHED, NAME_REVOKED };
-
 struct kernel_state {
-    enum name_state name;
-    uint64_t name_until_us;  /* by clock_awake_us() */
     bool has_attrs;          /* with a timeout */
     uint32_t mode, uid, gid; /* by which it checks permissions; mode 0: it was told nothing yet */
     /* Replies overtake each other, so its size is only known to be within these bounds. */
     uint64_t size_min, size_max;
+    uint64_t size_peak; /* or this, since no notification lowers it */
     bool has_pages;
     uint64_t content_id; /* of the version under its pages */
     uint64_t stale_from; /* pages from this offset on may differ from what the mount would read */
     unsigned n_changes;  /* of stale_from */
 };
 
-/* --- names and attributes --- */
+/* --- attributes --- */
 
-/*
- * Returns for how many seconds the kernel may use the inode's name without asking. It was found,
- * or made, under the mark.
- */
-unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
-                           enum found_source source);
-/* True if a call may have reached the inode without a lookup, by a name that it had. */
-bool kernel_may_have_name(struct inode_table *t, struct inode *in);
-/* True if a revocation that is still queued has been overtaken, and would only cost a lookup. */
-bool kernel_is_granted_again(struct inode_table *t, uint64_t id);
-/* The kernel has moved the inode's name to the key of another file. */
-void kernel_revoke_misplaced(struct inode_table *t, struct inode *in, struct span key);
-/* Waits a moment at most for the names that were revoked so far. */
-void kernel_await_names(struct inode_table *t);
-/* Revokes the name of a directory even if that was done before, and waits likewise. */
-void kernel_expire_name(struct inode_table *t, struct inode *dir);
-/* Has the kernel look up a directory's new name soon, which makes it move its entry there. */
-void kernel_visit(struct inode_table *t, struct inode *dir);
 /* True if the attributes of a directory may get a timeout; they are in `shown`. */
 bool kernel_grant_attrs(struct inode_table *t, struct inode *in, struct found *shown);
 /* Call before a reply with attributes. */

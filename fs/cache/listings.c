@@ -79,6 +79,15 @@ static void drop_locked(struct listings *l, struct listing **p)
     free(d);
 }
 
+static void make_room_locked(struct listings *l, size_t bytes)
+{
+    while (l->bytes + bytes > l->bytes_max && !list_empty(&l->used)) {
+        struct listing *oldest = container_of(l->used.prev, struct listing, used);
+
+        drop_locked(l, place_locked(l, buf_span(&oldest->prefix)));
+    }
+}
+
 static void drop_below(void *arg, struct span prefix)
 {
     struct listings *l = (struct listings *)arg;
@@ -93,10 +102,7 @@ static void drop_all(void *arg)
     struct listings *l = (struct listings *)arg;
 
     pthread_mutex_lock(&l->lock);
-    for (unsigned i = 0; i < BUCKETS; i++) {
-        while (l->buckets[i] != NULL)
-            drop_locked(l, &l->buckets[i]);
-    }
+    make_room_locked(l, l->bytes_max + 1);
     pthread_mutex_unlock(&l->lock);
 }
 
@@ -284,15 +290,6 @@ static struct listing *listing_of_locked(struct listings *l, struct span prefix)
     *place = d;
     list_insert(l->used.next, &d->used);
     return d;
-}
-
-static void make_room_locked(struct listings *l, size_t bytes)
-{
-    while (l->bytes + bytes > l->bytes_max && !list_empty(&l->used)) {
-        struct listing *oldest = container_of(l->used.prev, struct listing, used);
-
-        drop_locked(l, place_locked(l, buf_span(&oldest->prefix)));
-    }
 }
 
 void listings_put(struct listings *l, const struct list_args *args, const struct list_result *page,

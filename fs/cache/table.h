@@ -8,6 +8,7 @@
 
 #define CHANGE_SLOTS 8192u /* keys that share one are only cached less often */
 #define OWN_SLOTS 1024u
+#define CONTENDED_SLOTS 1024u
 #define PROPOSERS_MAX 8u /* a mount has one for each I/O thread */
 
 /* When a key or prefix with some hash was last changed, by the table's clock. */
@@ -21,11 +22,16 @@ struct own_write {
     struct ballot version;
 };
 
+/* A contended name, by the hash of its key, and since when lookups have found one inode there. */
+struct contention {
+    uint64_t hash, id, since_us;
+};
+
 struct inode_table {
     struct cache_listener listener; /* constant while calls are under way */
 
     pthread_mutex_t lock; /* guards all below, and the inodes' fields */
-    struct inode **by_id, **by_key, **by_number;
+    struct inode *(*buckets)[N_INDEXES];
     size_t n_buckets; /* a power of two */
     size_t n_inodes;
     size_t n_peak; /* the most inodes since memory was last given back */
@@ -44,7 +50,9 @@ struct inode_table {
     unsigned n_proposers;              /* seen so far */
 
     struct kernel_ops kernel;
-    void (*track)(void *arg, uint64_t id); /* see cache_set_tracker() */
+    struct list strays; /* kernel_names.c, as is the next */
+    struct contention contended[CONTENDED_SLOTS];
+    cache_track_fn *track; /* see cache_set_tracker() */
     void *track_arg;
 };
 
@@ -53,7 +61,16 @@ static inline struct span key_of(const struct inode *in)
     return span_of(in->key, in->key_len);
 }
 
+/* Programs meet at the kernel's inode of a socket or FIFO, and the mount hears nothing of that. */
+static inline bool table_is_rendezvous(const struct inode *in)
+{
+    return S_ISSOCK(in->attrs.found.meta.mode) || S_ISFIFO(in->attrs.found.meta.mode);
+}
+
 /* inode.c */
+struct inode *table_get_locked(struct inode_table *t, uint64_t id);
+/* True if an INODE_MOVED inode is waiting to take this one's place. */
+bool table_has_claimant_locked(struct inode_table *t, const struct inode *in);
 /* Returns the next inode with this key that is not gone, or NULL. after: NULL at first. */
 struct inode *table_next_locked(struct inode_table *t, struct inode *after, struct span key,
                                 enum inode_kind kind);
@@ -76,13 +93,21 @@ bool mark_vouches_locked(const struct inode_table *t, const struct cache_mark *m
                          enum found_source source);
 
 /* kernel.c */
+void kernel_revoke_attrs_locked(struct inode_table *t, struct inode *in);
+
+/* kernel_names.c */
 enum name_doubt {
     NAME_MAY_BE_WRONG,
+    NAME_IS_ALIAS, /* the file has got other names */
     NAME_IS_WRONG,
-    /* This mount has linked the file. Calls by the name are refused, but for the likely unlink. */
-    NAME_IS_ALIAS,
+    NAME_IS_TAKEN, /* by another inode, of which a reply is about to tell the kernel */
 };
+/* For an inode that keeps its key. */
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
-void kernel_revoke_attrs_locked(struct inode_table *t, struct inode *in);
+/* Makes its cached name stray. Call before its state or key changes. */
+void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
+void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
+bool kernel_has_name_locked(struct inode *in);
+void kernel_contend_locked(struct inode_table *t, struct inode *in);
 
 #endif

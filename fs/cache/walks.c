@@ -1,4 +1,4 @@
-/* walks.c - a table of slots by thread id. A thread that loses its slot starts afresh. */
+/* walks.c - slots by the hash of a key, and by thread id. Whoever loses a slot starts afresh. */
 #include "fs/cache/walks.h"
 
 #include <pthread.h>
@@ -6,222 +6,205 @@
 
 #include "common/base/clock.h"
 #include "common/base/hash.h"
+#include "fs/base/inspect.h"
 
 #define N_SLOTS 1024u
-#define PAUSE_US 1000000u /* a request this long after the last reply is unrelated */
+#define N_NOCTO_SLOTS 16384u
+#define PREFETCH_US 20000u /* the kernel may have refused the open */
+#define PAUSE_US 1000000u  /* ends a streak */
 #define STREAK_MIN 3u
 #define STREAK_MAX 5u
-#define REPEATS_MAX 3u /* one walk may check a cached name, look it up, and check it again */
 
-/*
- * A pause or a failure ends the belief in a second try, although the kernel may go on with it. So
- * this outlasts both, and tells which refusal may be a second one.
- */
-struct doubt {
-    bool was_refused;  /* since its last open */
-    uint64_t found_id; /* by its last lookup since that refusal */
+struct last_lookup {
+    struct buf key;
+    bool is_usable, lost_race;
+    struct lookup_result result;
 };
 
-struct walk {
+struct prefetch {
+    uint64_t call;         /* inspect_open_call() */
+    struct ballot version; /* no other write of any key has it */
+    uint64_t until_us;
+    struct value contents;
+};
+
+struct streak {
     pid_t thread;
-    struct doubt doubt;
-    uint64_t last_us;  /* of its last lookup or refusal */
-    uint64_t key_hash; /* of `lookup`; 0: it was taken */
-    struct lookup_result lookup;
-    uint64_t found_id; /* of walks_has_found(); the walk to a link's new name leaves it */
-    enum retry retry;
-    uint64_t retry_id;  /* the inode that `retry` speaks of */
-    unsigned n_repeats; /* of the retry's last lookup */
-    bool walking;       /* the retry has not reached the end of its path */
+    uint64_t last_us;
     unsigned n_created; /* lately, less the files that its lookups have found */
-    uint64_t renamed_from;
+    uint64_t last_source, next_source;
+    struct prefetch prefetch;
 };
 
 struct walks {
     pthread_mutex_t lock; /* innermost */
-    struct walk slots[N_SLOTS];
-    uint64_t retried_until_us[N_SLOTS]; /* by the hash of a key; a collision only costs lookups */
+    struct streak streaks[N_SLOTS];
+    size_t n_lookups;
+    struct last_lookup lookups[];
 };
 
-struct walks *walks_new(void)
+struct walks *walks_new(bool nocto)
 {
-    struct walks *w = calloc(1, sizeof(*w));
+    size_t n = nocto ? N_NOCTO_SLOTS : N_SLOTS;
+    struct walks *w = calloc(1, sizeof(*w) + n * sizeof(w->lookups[0]));
 
-    if (w != NULL)
-        pthread_mutex_init(&w->lock, NULL);
+    if (w == NULL)
+        return NULL;
+    w->n_lookups = n;
+    pthread_mutex_init(&w->lock, NULL);
     return w;
 }
 
 void walks_free(struct walks *w)
 {
-    if (w != NULL)
-        pthread_mutex_destroy(&w->lock);
+    if (w == NULL)
+        return;
+    for (size_t i = 0; i < w->n_lookups; i++) {
+        buf_fini(&w->lookups[i].key);
+        value_fini(&w->streaks[i % N_SLOTS].prefetch.contents);
+    }
+    pthread_mutex_destroy(&w->lock);
     free(w);
 }
 
-static uint64_t now_us(void)
+static struct last_lookup *lock_lookup(struct walks *w, struct span key)
 {
-    return clock_real()->mono_us(clock_real());
-}
-
-static struct walk *lock_walk(struct walks *w, const struct caller *who)
-{
-    struct walk *walk = &w->slots[(unsigned)who->pid % N_SLOTS];
+    struct last_lookup *l = &w->lookups[hash_xxh3(key) % w->n_lookups];
 
     pthread_mutex_lock(&w->lock);
-    if (walk->thread != who->pid)
-        *walk = (struct walk){.thread = who->pid};
-    else if (who->begun_us > walk->last_us + PAUSE_US)
-        *walk = (struct walk){.thread = who->pid, .doubt = walk->doubt};
-    return walk;
+    if (!span_eq(buf_span(&l->key), key)) {
+        buf_fini(&l->key);
+        *l = (struct last_lookup){0};
+        buf_add_span(&l->key, key);
+    }
+    return l;
 }
 
-static bool is_retrying(const struct walk *walk, struct span key)
+static struct streak *lock_streak(struct walks *w, const struct caller *who)
 {
-    return walk->walking || (walk->retry == RETRY_LOOKED_UP && walk->n_repeats < REPEATS_MAX &&
-                             walk->key_hash == hash_xxh3(key));
+    struct streak *s = &w->streaks[(unsigned)who->pid % N_SLOTS];
+
+    pthread_mutex_lock(&w->lock);
+    if (s->thread != who->pid || who->begun_us > s->last_us + PAUSE_US) {
+        value_fini(&s->prefetch.contents);
+        *s = (struct streak){.thread = who->pid};
+    }
+    s->last_us = who->begun_us;
+    return s;
 }
 
 void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
                      const struct lookup_result *r)
 {
-    struct walk *walk = lock_walk(w, who);
-    bool retrying = is_retrying(walk, key);
+    struct last_lookup *l = lock_lookup(w, key);
 
-    walk->last_us = now_us();
-    walk->key_hash = r->is_recalled ? 0 : hash_xxh3(key);
-    walk->lookup = *r;
-    walk->doubt.found_id = walk->doubt.was_refused ? r->id : 0;
-    if (r->id != 0 && r->found.kind == INODE_FILE) {
-        walk->found_id = r->is_cached ? 0 : r->id;
-        walk->n_created -= walk->n_created > 0;
-    }
-    if (retrying) {
-        w->retried_until_us[hash_xxh3(key) % N_SLOTS] = walk->last_us + PAUSE_US;
-        walk->n_repeats = walk->walking ? 0 : walk->n_repeats + 1;
-        walk->retry = RETRY_LOOKED_UP;
-        walk->retry_id = r->id;
-        walk->walking = S_ISDIR(r->found.meta.mode) || S_ISLNK(r->found.meta.mode);
-    } else {
-        walk->retry = walk->retry == RETRY_LOOKED_UP ? RETRY_EARLIER : RETRY_NONE;
-    }
+    if (!r->is_recalled)
+        l->result = *r;
+    l->is_usable = !r->is_recalled;
+    l->lost_race &= r->found.meta.mode == 0;
     pthread_mutex_unlock(&w->lock);
+    if (r->found.meta.mode != 0 && r->found.kind == INODE_FILE) {
+        struct streak *s = lock_streak(w, who);
+
+        s->n_created -= s->n_created > 0;
+        pthread_mutex_unlock(&w->lock);
+    }
 }
 
-bool walks_take_lookup(struct walks *w, const struct caller *who, struct span key,
-                       struct lookup_result *out)
+bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out)
 {
-    struct walk *walk = lock_walk(w, who);
-    bool known = walk->key_hash == hash_xxh3(key);
+    struct last_lookup *l = lock_lookup(w, key);
+    bool known = l->is_usable;
 
-    if (known)
-        *out = walk->lookup;
-    walk->key_hash = 0;
+    if (known) {
+        *out = l->result;
+        out->lost_race = l->lost_race;
+    }
+    l->is_usable = l->lost_race = false;
     pthread_mutex_unlock(&w->lock);
     return known;
 }
 
-bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id)
+bool walks_was_free(struct walks *w, struct span key, struct cache_mark *mark)
 {
-    bool has = lock_walk(w, who)->found_id == id;
+    const struct lookup_result *r = &lock_lookup(w, key)->result;
+    bool was = r->found.meta.mode == 0 && r->found.source == SOURCE_FEED;
 
+    *mark = r->mark;
     pthread_mutex_unlock(&w->lock);
-    return has;
+    return was;
 }
 
-void walks_refused(struct walks *w, const struct caller *who, uint64_t id)
+void walks_lost_race(struct walks *w, struct span key)
 {
-    struct walk *walk = lock_walk(w, who);
-
-    walk->last_us = now_us();
-    /* A second refusal ends the system call, so the next call on this inode is a first try. */
-    if (walk->retry != RETRY_NONE && walk->retry_id == id)
-        walk->retry = RETRY_NONE;
-    else if (who->pid == 0 || (id != 0 && walk->doubt.found_id == id))
-        walk->retry = RETRY_UNSURE;
-    else
-        walk->retry = RETRY_SAME;
-    walk->doubt = (struct doubt){.was_refused = true};
-    walk->retry_id = id;
-    walk->walking = true;
+    lock_lookup(w, key)->lost_race = true;
     pthread_mutex_unlock(&w->lock);
 }
 
-enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id)
+static struct prefetch exchange(struct walks *w, const struct caller *who, struct prefetch next)
 {
-    const struct walk *walk = lock_walk(w, who);
-    enum retry retry = walk->retry_id == id ? walk->retry : RETRY_NONE;
+    struct streak *s = lock_streak(w, who);
+    struct prefetch old = s->prefetch;
 
+    s->prefetch = next;
     pthread_mutex_unlock(&w->lock);
-    return retry;
+    return old;
 }
 
-bool walks_has_refused(struct walks *w, const struct caller *who)
+void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,
+                      struct value contents)
 {
-    bool has = lock_walk(w, who)->retry != RETRY_NONE;
+    uint64_t call = contents.len > 0 && S_ISREG(found->meta.mode) ? inspect_open_call(who->pid) : 0;
+    struct prefetch p = {call, found->version, clock_awake_us() + PREFETCH_US, {0}};
 
-    pthread_mutex_unlock(&w->lock);
-    return has;
+    if (call == 0)
+        return;
+    p.contents = value_ref(contents);
+    p = exchange(w, who, p);
+    value_fini(&p.contents);
 }
 
-bool walks_may_cache(struct walks *w, const struct caller *who, struct span key)
+struct snapshot *walks_take_contents(struct walks *w, const struct caller *who,
+                                     const struct found *found)
 {
-    bool may = !is_retrying(lock_walk(w, who), key) &&
-               now_us() > w->retried_until_us[hash_xxh3(key) % N_SLOTS];
+    struct prefetch p = exchange(w, who, (struct prefetch){0});
+    bool fits = clock_awake_us() < p.until_us && ballot_cmp(p.version, found->version) == 0 &&
+                p.call == inspect_open_call(who->pid);
+    struct snapshot *snapshot = fits ? snapshot_of_value(p.contents) : NULL;
 
-    pthread_mutex_unlock(&w->lock);
-    return may;
-}
-
-void walks_end(struct walks *w, const struct caller *who)
-{
-    struct walk *walk = lock_walk(w, who);
-
-    walk->retry = RETRY_NONE;
-    walk->walking = false;
-    walk->doubt = (struct doubt){0};
-    pthread_mutex_unlock(&w->lock);
-}
-
-/* `walking` stays: if the check of a cached name fails, the kernel looks the name up once more. */
-void walks_failed(struct walks *w, const struct caller *who)
-{
-    lock_walk(w, who)->retry = RETRY_NONE;
-    pthread_mutex_unlock(&w->lock);
+    value_fini(&p.contents);
+    return snapshot;
 }
 
 void walks_created(struct walks *w, const struct caller *who)
 {
-    struct walk *walk = lock_walk(w, who);
-
-    walk->n_created += walk->n_created < STREAK_MAX;
-    walk->renamed_from = 0;
-    pthread_mutex_unlock(&w->lock);
+    walks_renamed(w, who, 0);
 }
 
 bool walks_is_creating(struct walks *w, const struct caller *who)
 {
-    bool is = lock_walk(w, who)->n_created >= STREAK_MIN;
+    bool is = lock_streak(w, who)->n_created >= STREAK_MIN;
 
     pthread_mutex_unlock(&w->lock);
     return is;
 }
 
-void walks_renamed(struct walks *w, const struct caller *who, uint64_t from_dir)
+void walks_renamed(struct walks *w, const struct caller *who, uint64_t id)
 {
-    struct walk *walk = lock_walk(w, who);
+    struct streak *s = lock_streak(w, who);
 
-    walk->n_created += walk->n_created < STREAK_MAX;
-    walk->renamed_from = from_dir;
+    s->n_created += s->n_created < STREAK_MAX;
+    s->next_source = id == s->last_source + 1 ? id + 1 : 0;
+    s->last_source = id;
     pthread_mutex_unlock(&w->lock);
 }
 
-uint64_t walks_take_renamed(struct walks *w, const struct caller *who)
+uint64_t walks_take_next_source(struct walks *w, const struct caller *who)
 {
-    struct walk *walk = lock_walk(w, who);
-    uint64_t dir = walk->renamed_from;
+    struct streak *s = lock_streak(w, who);
+    uint64_t id = s->next_source;
 
-    walk->renamed_from = 0;
+    s->next_source = 0;
     pthread_mutex_unlock(&w->lock);
-    return dir;
+    return id;
 }

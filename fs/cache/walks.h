@@ -1,15 +1,15 @@
 /*
- * walks.h - what each thread's last path walk has led to. FUSE splits one system call into several
- * requests, and does not say which belong together.
+ * walks.h - what earlier requests suggest about the next.
  *
- * The last LOOKUP: the kernel always looks a new name up before CREATE or RENAME, so the cluster
- * need not be asked for it again.
+ * The last LOOKUP of a name: the kernel always looks a new name up before CREATE or RENAME, so the
+ * cluster need not be asked for it again. With -o nocto it also answers for a name that was free.
  *
- * The last refusal: after -ESTALE the kernel walks the path afresh and repeats the call, once. A
- * second refusal would reach the program.
+ * The contents that a LOOKUP has brought for the OPEN of the same system call, as far as /proc
+ * shows that it is. They were read after that call began, so they are as fresh as an open has to
+ * be.
  *
- * Whether the thread is creating one name after another, so that its next LOOKUP precedes a write.
- * And whether it is renaming one file after another.
+ * Whether a thread is creating one name after another, so that its next LOOKUP precedes a write.
+ * And whether it is renaming files in the order in which they became known.
  *
  * All callers outside our pid namespace count as thread 0. Any thread may call; nothing blocks.
  */
@@ -22,55 +22,39 @@
 
 struct walks;
 
-struct walks *walks_new(void); /* NULL: out of memory */
+struct walks *walks_new(bool nocto); /* NULL: out of memory */
 void walks_free(struct walks *w);
 
 struct lookup_result {
-    struct found found;
+    struct found found; /* mode 0: the name is free */
     struct cache_mark mark;
-    uint64_t id;      /* of the inode; 0: the name is free */
-    bool is_cached;   /* the kernel may use the name again without a LOOKUP */
     bool is_recalled; /* nobody was asked, so it cannot be taken */
+    bool lost_race;   /* set by walks_take_lookup(): the name was free and then taken before */
 };
 
 /* Notes a LOOKUP of the name whose file has this key. */
 void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
                      const struct lookup_result *r);
-/* Takes the result of the LOOKUP that began this system call. False: it is not known. */
-bool walks_take_lookup(struct walks *w, const struct caller *who, struct span key,
-                       struct lookup_result *out);
-/* True if this is the last file that the thread has looked up, under a name that is not cached. */
-bool walks_has_found(struct walks *w, const struct caller *who, uint64_t id);
+/* Takes the result of the last one, once. False: it is not known. */
+bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out);
+/* True if a quorum found the name free then. That holds as long as *mark does. */
+bool walks_was_free(struct walks *w, struct span key, struct cache_mark *mark);
+/* Notes that another client has created the name since then. */
+void walks_lost_race(struct walks *w, struct span key);
 
-enum retry {
-    RETRY_NONE,
-    RETRY_SAME,      /* on the refused inode, without a lookup: the path is /proc/PID/fd/N */
-    RETRY_UNSURE,    /* the same, or a new call by a cached name: the refusal may be another's */
-    RETRY_LOOKED_UP, /* on the inode that the retry's last lookup has found */
-    RETRY_EARLIER,   /* a lookup has followed that one, as that of a rename's target does */
-};
-/* Notes that a call on the inode fails with -ESTALE. */
-void walks_refused(struct walks *w, const struct caller *who, uint64_t id);
-/* Tells whether a call on the inode, or with id 0 on a free name, is the kernel's second try. */
-enum retry walks_retry(struct walks *w, const struct caller *who, uint64_t id);
-/* True if the thread is in a second try, whose names the kernel has just looked up. */
-bool walks_has_refused(struct walks *w, const struct caller *who);
-/*
- * True if a reply to the thread may let the kernel cache the name of this key. Not while any
- * thread counts as retrying it: without a LOOKUP, that thread's next call would pass for the retry.
- */
-bool walks_may_cache(struct walks *w, const struct caller *who, struct span key);
-/* Notes that the system call has ended without a refusal. */
-void walks_end(struct walks *w, const struct caller *who);
-/* Notes that a request has failed, which may have ended the system call. */
-void walks_failed(struct walks *w, const struct caller *who);
+/* Keeps a reference to the whole contents, unless they are empty or the thread is not opening. */
+void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,
+                      struct value contents);
+/* Returns them, once, if they are those of `found`; else NULL. The caller owns the reference. */
+struct snapshot *walks_take_contents(struct walks *w, const struct caller *who,
+                                     const struct found *found);
 
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);
 bool walks_is_creating(struct walks *w, const struct caller *who);
-/* The same for a rename from this directory, by its inode id. */
-void walks_renamed(struct walks *w, const struct caller *who, uint64_t from_dir);
-/* Returns that directory, once, unless the thread has created a file since. Otherwise 0. */
-uint64_t walks_take_renamed(struct walks *w, const struct caller *who);
+/* The same for a rename of the inode with this id. */
+void walks_renamed(struct walks *w, const struct caller *who, uint64_t id);
+/* Returns the id of the inode that the thread is likely to rename next, once; or 0. */
+uint64_t walks_take_next_source(struct walks *w, const struct caller *who);
 
 #endif

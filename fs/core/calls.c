@@ -7,6 +7,8 @@
 #include "common/base/log.h"
 #include "fs/core/stale.h"
 
+#define MOVE_SHARED_US 150000u /* how long a move may keep other programs out of its directories */
+#define MOVE_ALONE_US 10000000u /* the same if there is no sign of any */
 #define FIRST_PAGE_KEYS 32u /* deleted ones count, and a further page costs a round */
 
 bool core_has_format_3(struct fs *fs, const char *feature)
@@ -198,24 +200,33 @@ int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
 
 struct moving {
     struct fs *fs;
-    uint64_t term;
+    struct caller *who;
+    const struct move_args *args;
 };
 
 static int may_commit(void *ctx)
 {
     const struct moving *m = ctx;
 
-    return core_fence(m->fs, m->term);
+    return core_fence(m->fs, m->who->term);
 }
 
+/* The kernel locks both parents until it has the reply. Keys below move only after the commit. */
 static void on_moved(void *ctx, struct span key, const struct write_result *res)
 {
-    core_wrote(((struct moving *)ctx)->fs, key, res);
+    const struct moving *m = ctx;
+    struct caller *who = m->who;
+
+    core_wrote(m->fs, key, res);
+    if (who->answer_early != NULL && m->args->successor == SUCCESSOR_NONE &&
+        key.len > m->args->to.len && span_has_prefix(key, m->args->to) && res->err == 0 &&
+        caller_age_us(who) > (caller_has_company(who) ? MOVE_SHARED_US : MOVE_ALONE_US))
+        who->answer_early(who);
 }
 
 int core_move(struct fs *fs, struct caller *who, struct move_args *args)
 {
-    struct moving m = {fs, who->term};
+    struct moving m = {fs, who, args};
     struct err why = {0};
     int err;
 
@@ -234,14 +245,13 @@ int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
     return keep_reason(who, cluster_list(fs->cluster, args, who->waiter, out), &out->why);
 }
 
-int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
-                  int (*visit)(void *ctx, const struct entry *e), void *ctx)
+int core_each_entry(struct fs *fs, struct caller *who, struct list_args args, visit_fn *visit,
+                    void *ctx, bool *followed)
 {
-    struct list_args args = {
-        .prefix = prefix, .may_pause = true, .marker_first = true, .limit = FIRST_PAGE_KEYS};
     struct list_result page = {0};
     int err;
 
+    args.may_pause = true;
     do { /* most callers need only the first keys */
         struct list_result last = page;
         struct cursor c;
@@ -255,8 +265,16 @@ int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
             err = visit(ctx, &e);
         args.limit = page.n > 0 ? LIST_LIMIT_DEFAULT : args.limit;
     } while (err == 0 && page.more);
+    *followed = page.followed;
     list_result_fini(&page);
     return err;
+}
+
+int core_each_key(struct fs *fs, struct caller *who, struct span prefix, visit_fn *fn, void *ctx)
+{
+    struct list_args args = {.prefix = prefix, .marker_first = true, .limit = FIRST_PAGE_KEYS};
+
+    return core_each_entry(fs, who, args, fn, ctx, &(bool){false});
 }
 
 /* The changes of an alias are reported under the key of its home, which may be anywhere. */

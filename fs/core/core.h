@@ -10,10 +10,8 @@
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
-#include "fs/cache/absences.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
-#include "fs/cache/prefetch.h"
 #include "fs/cache/value_cache.h"
 #include "fs/cache/walks.h"
 
@@ -25,10 +23,8 @@ struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;
     struct walks *walks;
-    struct prefetch *prefetch;
     struct listings *listings;
-    struct value_cache *values; /* NULL without nocto, as is the next */
-    struct absences *absences;
+    struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
     bool read_one, read_only, checks_permissions; /* see fs_opts */
@@ -64,9 +60,11 @@ static inline enum read_from fs_attrs_from(struct fs *fs)
 }
 
 /* Returns -ESTALE for a call on this inode, upon which the kernel walks its path again. */
-static inline int core_refuse(struct fs *fs, const struct caller *who, uint64_t id)
+static inline int core_refuse(struct fs *fs, const struct caller *who, struct inode *in)
 {
-    walks_refused(fs->walks, who, id);
+    bool holds_dir = who->call == CALL_LINK || who->call == CALL_UNLINK;
+
+    kernel_refuse(fs->inodes, in, holds_dir && in->kind == INODE_FILE ? -1 : who->pid);
     return -ESTALE;
 }
 
@@ -105,7 +103,9 @@ struct name {
  */
 int name_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                  struct name *out);
-/* Resolves both names, or neither. -ENOENT if nothing can have the name of *from. */
+/*
+ * Resolves both names, or neither. -ENOENT if nothing can have the name of *from. `to` may be NULL.
+ */
 int names_resolve(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
                   struct name *from, uint64_t to_parent, const char *to_text, struct name *to);
 void name_fini(struct fs *fs, struct name *n);
@@ -153,12 +153,16 @@ int key_find_dir_by_listing(struct fs *fs, struct caller *who, struct span prefi
 /* Returns 1 if there is a directory with this prefix (which ends in '/'), 0 if there is none, or an
  * error if that cannot be found out within half a second. */
 int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix);
-/*
- * Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. home: gets
- * the key of the file's record if the name is an alias; may be NULL.
- */
+/* Returns read_args.length such that a small value comes along, and a large one is only leased. */
+uint64_t core_small_length(struct fs *fs, struct span key);
+/* What a lookup finds beside the attributes. The caller finishes `read`. */
+struct finding {
+    bool wants_contents;     /* set by the caller */
+    struct read_result read; /* of a file; has `home` if the name is an alias */
+};
+/* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,
-              struct found *out, struct buf *home);
+              struct found *out, struct finding *more);
 /* Returns 0 if the name exists under the last path of a directory that is gone. */
 int name_find_in_successor(struct fs *fs, struct caller *who, uint64_t parent, const char *text);
 /* The same as name_find(), from a majority, before a write. */
@@ -178,11 +182,13 @@ int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
               struct write_result *out);
 int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
               struct list_result *out);
-/* Sets the callbacks of *args. */
+/* Sets the callbacks of *args. A long move may be answered early, once it cannot be undone. */
 int core_move(struct fs *fs, struct caller *who, struct move_args *args);
-/* Calls visit() for the keys with a prefix, until it returns other than 0. Returns that. */
-int core_each_key(struct fs *fs, struct caller *who, struct span prefix,
-                  int (*visit)(void *ctx, const struct entry *e), void *ctx);
+typedef int visit_fn(void *ctx, const struct entry *e);
+/* Calls visit() until it returns other than 0. Returns that. *followed: as in the last page. */
+int core_each_entry(struct fs *fs, struct caller *who, struct list_args args, visit_fn *visit,
+                    void *ctx, bool *followed);
+int core_each_key(struct fs *fs, struct caller *who, struct span prefix, visit_fn *fn, void *ctx);
 /* Starts the first round of a write that is expected soon. Never blocks; failures are ignored. */
 void core_prepare(struct fs *fs, struct span key);
 /* The same for the claim of a file of this size by a rename. It leaves with the next READ. */
@@ -210,9 +216,7 @@ struct contents {
 /* Stores a new record with made->meta, and completes *made. -EEXIST: a live one is there. */
 int key_create(struct fs *fs, struct caller *who, struct span key, const struct contents *contents,
                struct found *made);
-/* Deletes a key. -ENOENT: it is not live. */
-int key_delete(struct fs *fs, struct caller *who, struct span key);
-edit_fn deletion_edit; /* the same as an edit */
+edit_fn deletion_edit; /* -ENOENT: the key is not live */
 /* Returns 0 if there is nothing below prefix but the directory's marker, -ENOTEMPTY if there is,
  * and -ENOENT if not even the marker is there. */
 int dir_check_empty(struct fs *fs, struct caller *who, struct span prefix);

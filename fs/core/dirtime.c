@@ -400,13 +400,6 @@ int dirtime_store(struct fs *fs, struct caller *who, struct inode *in)
     return res.err == -EINTR ? -EINTR : 0;
 }
 
-static void wait_step_locked(struct dirtimes *d)
-{
-    struct timespec until = clock_after_us(STOP_LOOK_NS / 1000);
-
-    pthread_cond_timedwait(&d->changed, &d->lock, &until);
-}
-
 /* Empties the list. Returns how many of its directories had a time that was not stored yet. */
 static unsigned drop_locked(struct dirtimes *d, struct list *list)
 {
@@ -436,8 +429,11 @@ void dirtimes_store_all(struct fs *fs, struct caller *who)
     if (!caller_stopped(who))
         store_next(d);
     pthread_mutex_lock(&d->lock);
-    while (d->n_storing > 0 && !caller_stopped(who))
-        wait_step_locked(d);
+    while (d->n_storing > 0 && !caller_stopped(who)) {
+        struct timespec until = clock_after_us(STOP_LOOK_NS / 1000);
+
+        pthread_cond_clockwait(&d->changed, &d->lock, CLOCK_MONOTONIC, &until);
+    }
     d->n_lost += d->n_storing + drop_locked(d, &d->going);
     if (d->n_lost > 0)
         log_event(LOG_LEVEL_WARN, "dir_times_not_stored", "directories=%u", d->n_lost);
@@ -448,7 +444,6 @@ void dirtimes_store_all(struct fs *fs, struct caller *who)
 int dirtimes_new(struct fs *fs, struct dirtimes **out)
 {
     struct dirtimes *d = (struct dirtimes *)calloc(1, sizeof(*d));
-    pthread_condattr_t attr;
 
     if (d == NULL)
         return -ENOMEM;
@@ -456,10 +451,7 @@ int dirtimes_new(struct fs *fs, struct dirtimes **out)
     list_init(&d->waiting);
     list_init(&d->going);
     pthread_mutex_init(&d->lock, NULL);
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    pthread_cond_init(&d->changed, &attr);
-    pthread_condattr_destroy(&attr);
+    pthread_cond_init(&d->changed, NULL);
     *out = d;
     return 0;
 }

@@ -36,6 +36,17 @@ int marker_read(struct fs *fs, struct caller *who, struct span key, struct recor
     return err == -EAGAIN ? -EHOSTDOWN : err;
 }
 
+int marker_check_listed(struct fs *fs, struct caller *who, const struct entry *e)
+{
+    struct record_copy marker = {0};
+    int err = marker_read(fs, who, e->key, &marker);
+
+    if (err == 0 && ballot_cmp(marker.rec.version, e->version) != 0)
+        err = -EAGAIN;
+    record_copy_fini(&marker);
+    return err;
+}
+
 int marker_await_ancestors(struct fs *fs, struct caller *who, struct span key)
 {
     struct record_copy marker = {0};

@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "common/proto/acl.h"
+
 #define REFRESH_TIMEOUT_MS 500u
 #define BACKOFF_US 2000000u /* after a failed refresh */
 
@@ -21,6 +23,11 @@ static struct meta meta_of(const struct fs *fs, const struct record *rec)
 {
     return has_attributes(fs, rec) ? meta_of_record(&fs->defaults, rec, true)
                                    : meta_of_implicit_dir(&fs->defaults, 0);
+}
+
+static struct span xattrs_of(const struct fs *fs, const struct record *rec)
+{
+    return has_attributes(fs, rec) ? rec->attrs : span_of(NULL, 0);
 }
 
 static struct attr_change permissions_of(const struct meta *m, int64_t ctime_ns)
@@ -44,14 +51,13 @@ static void install(struct fs *fs, const struct read_result *res, const struct c
         struct meta stored = meta_of(fs, &res->rec.rec);
         struct attr_change ch;
 
-        found = (struct found){.kind = INODE_DIR,
-                               .source = source,
-                               .facts = FOUND_NO_XATTRS,
-                               .meta = inode_attrs(fs->inodes, root).meta};
+        found = (struct found){
+            .kind = INODE_DIR, .source = source, .meta = inode_attrs(fs->inodes, root).meta};
         ch = permissions_of(&stored, found.meta.ctime_ns);
         meta_apply(&found.meta, &ch);
     }
-    (void)inode_update(fs->inodes, root, fs->subdir, &found, mark);
+    if (inode_update(fs->inodes, root, fs->subdir, &found, mark) == UPDATE_DONE)
+        inode_keep_xattrs(fs->inodes, root, &found, xattrs_of(fs, &res->rec.rec));
     fs->root_mark = res->followed ? *mark : (struct cache_mark){0};
     pthread_mutex_unlock(&fs->root_lock);
     inode_put(fs->inodes, root);
@@ -92,7 +98,10 @@ void root_refresh(struct fs *fs, struct caller *who, struct inode *root)
 struct root_edit {
     const struct fs *fs;
     const struct attr_change *change;
+    xattrs_edit_fn *edit;
+    void *ctx;
     struct meta result;
+    struct buf xattrs;
 };
 
 /* -EALREADY: nothing changes, as is usual when cp -a or tar restores ".", so no key is created. */
@@ -101,11 +110,20 @@ static int root_edit(void *ctx, const struct record *cur, struct value cur_value
 {
     struct root_edit *e = ctx;
     struct meta old = meta_of(e->fs, cur);
+    int err;
 
     (void)cur_value;
     e->result = old;
     meta_apply(&e->result, e->change);
-    if (e->result.mode == old.mode && e->result.uid == old.uid && e->result.gid == old.gid)
+    buf_clear(&e->xattrs);
+    buf_add_span(&e->xattrs, xattrs_of(e->fs, cur));
+    err = e->edit != NULL ? e->edit(e->ctx, cur, &e->xattrs, &e->result) : 0;
+    acl_apply_mode(&e->xattrs, e->result.mode);
+    next->rec.attrs = buf_span(&e->xattrs);
+    if (err < 0 || e->xattrs.err < 0)
+        return err < 0 ? err : e->xattrs.err;
+    if (e->result.mode == old.mode && e->result.uid == old.uid && e->result.gid == old.gid &&
+        span_eq(next->rec.attrs, xattrs_of(e->fs, cur)))
         return -EALREADY;
     if (record_is_live(cur) && !has_attributes(e->fs, cur))
         return -EEXIST;
@@ -114,24 +132,26 @@ static int root_edit(void *ctx, const struct record *cur, struct value cur_value
     return 0;
 }
 
-int root_change(struct fs *fs, struct caller *who, struct inode *root, const struct attr_change *ch)
+int root_change(struct fs *fs, struct caller *who, struct inode *root, const struct attr_change *ch,
+                xattrs_edit_fn *edit, void *ctx)
 {
-    bool permissions = ch->set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
-    struct root_edit e = {.fs = fs, .change = ch};
+    bool stores = edit != NULL || (ch->set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID));
+    struct root_edit e = {.fs = fs, .change = ch, .edit = edit, .ctx = ctx};
     struct write_args args = {.key = span_str(ROOT_KEY), .edit = root_edit, .ctx = &e};
     struct write_result res = {0};
-    int err = permissions ? core_write(fs, who, &args, &res) : 0;
+    int err = stores ? core_write(fs, who, &args, &res) : 0;
+    struct attr_change stored = permissions_of(&e.result, ch->ctime_ns);
 
-    write_result_fini(&res);
-    if (err < 0 && err != -EALREADY)
-        return err;
+    err = err == -EALREADY ? 0 : err;
     pthread_mutex_lock(&fs->root_lock);
-    inode_change_locally(fs->inodes, root, ch);
-    if (permissions) {
-        struct attr_change stored = permissions_of(&e.result, ch->ctime_ns);
-
+    if (err == 0)
+        inode_change_locally(fs->inodes, root, ch);
+    if (err == 0 && stores) {
         inode_change_locally(fs->inodes, root, &stored);
+        inode_keep_xattrs(fs->inodes, root, NULL, buf_span(&e.xattrs));
     }
     pthread_mutex_unlock(&fs->root_lock);
-    return 0;
+    write_result_fini(&res);
+    buf_fini(&e.xattrs);
+    return err;
 }

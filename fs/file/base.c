@@ -127,10 +127,6 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum r
     if (err == 0)
         out->snapshot = snapshot_of(&res);
     read_result_fini(&res);
-    /* To a caller by name the file is missing only if the name was read, and has no other. */
-    if (err == -ENOENT && reach == REACH_OPEN &&
-        (out->found.meta.mode != 0 || ballot_is_none(out->found.version)))
-        return -EIDRM;
     return err;
 }
 
@@ -192,7 +188,7 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f)
     struct base next = {.found = inode_attrs(f->fs->inodes, in)};
 
     if (inode_is_named(in))
-        next.snapshot = prefetch_take(f->fs->prefetch, who->pid, &next.found);
+        next.snapshot = walks_take_contents(f->fs->walks, who, &next.found);
     return next.snapshot != NULL && advance_unasked_locked(f, &next);
 }
 
@@ -218,13 +214,68 @@ static int stage_copy(struct fs *fs, struct caller *who, struct span key,
     return err;
 }
 
-int file_retain(struct fs *fs, struct caller *who, struct file *f)
+bool base_is_kept_locked(const struct file *f)
+{
+    struct found now = inode_attrs(f->fs->inodes, f->entry.inode);
+
+    return f->kept_tick != 0 && base_is_loaded(&f->base) &&
+           found_content_id(&now) == found_content_id(&f->base.found);
+}
+
+void file_keep(struct fs *fs, struct inode *in, const struct read_result *contents)
+{
+    struct found now = inode_attrs(fs->inodes, in);
+    struct found read = found_of_record(&fs->defaults, &contents->rec.rec, INODE_FILE, now.source);
+    bool is_current = ballot_cmp(read.version, now.version) == 0;
+    struct file *f;
+
+    read.key_serial = now.key_serial;
+    if (is_current)
+        inode_keep_xattrs(fs->inodes, in, &now, contents->rec.rec.attrs);
+    if (!S_ISREG(now.meta.mode) || !(is_current || now.meta.size == 0) ||
+        !snapshot_is_retained(contents->snapshot) || fs->base_memory >= PREFETCH_MEMORY_MAX ||
+        file_get(fs, in, &f) < 0)
+        return;
+    pthread_mutex_lock(&f->lock);
+    if (!file_in_use_locked(f))
+        base_set_locked(f, is_current ? &read : &now, is_current ? contents->snapshot : NULL,
+                        false);
+    else if (f->base.snapshot == NULL && has_same_bytes(&read, &f->base.found))
+        base_set_snapshot_locked(f, contents->snapshot);
+    writeback_keep_locked(fs, f);
+    pthread_mutex_unlock(&f->lock);
+    file_put(fs, f);
+}
+
+/* The read doubles as the first round of the write that follows. */
+static int keep_unopened(struct fs *fs, struct caller *who, struct file *f, struct span key)
+{
+    struct read_args args = {
+        .key = key, .want_value = true, .length = core_small_length(fs, key), .prepare = true};
+    struct meta m = inode_attrs(fs->inodes, f->entry.inode).meta;
+    struct read_result res = {0};
+    bool is_kept;
+    int err;
+
+    pthread_mutex_lock(&f->lock);
+    is_kept = base_is_kept_locked(f) || file_is_local_locked(f);
+    pthread_mutex_unlock(&f->lock);
+    err = !is_kept && S_ISREG(m.mode) && m.size > 0 ? core_read(fs, who, &args, &res) : 0;
+    if (err == 0 && !is_kept)
+        file_keep(fs, f->entry.inode, &res);
+    read_result_fini(&res);
+    return err == -EBADMSG ? 0 : err;
+}
+
+int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened)
 {
     struct read_result res = {0};
     struct base kept = {0};
     struct buf key = {0};
     int err = inode_last_key(fs->inodes, f->entry.inode, &key);
 
+    if (err == 0 && unopened)
+        err = keep_unopened(fs, who, f, buf_span(&key));
     pthread_mutex_lock(&f->lock);
     if (!list_empty(&f->handles) && !file_is_local_locked(f))
         kept = (struct base){.found = f->base.found, .snapshot = snapshot_ref(f->base.snapshot)};
@@ -247,6 +298,17 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f)
     buf_fini(&key);
     /* A version that is lost already is no reason to keep its name. */
     return err == -ESTALE || err == -EBADMSG ? 0 : err;
+}
+
+/* An open that has used the name just before must not get an older version than the last. */
+void file_removed(struct fs *fs, struct file *f, const struct found *last, uint32_t n_left)
+{
+    pthread_mutex_lock(&f->lock);
+    if (n_left == 0 && last->meta.mode != 0 && f->n_batches == 0 &&
+        (file_in_use_locked(f) || f->kept_tick != 0) && !has_same_bytes(last, &f->base.found))
+        inode_set_state(fs->inodes, f->entry.inode, INODE_DISPLACED);
+    pthread_mutex_unlock(&f->lock);
+    inode_set_state(fs->inodes, f->entry.inode, n_left > 0 ? INODE_SHARED : INODE_UNLINKED);
 }
 
 void file_moved(struct fs *fs, struct file *f, struct span key, const struct file_move *move)

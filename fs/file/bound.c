@@ -3,7 +3,6 @@
 
 #include <errno.h>
 
-#include "common/proto/acl.h"
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/file/internal.h"
@@ -15,12 +14,6 @@
 enum route {
     ROUTE_NAME, /* under the inode's name */
     ROUTE_FILE, /* wherever the file is */
-    /*
-     * Under the name, whichever file has it. The file has been replaced again since the kernel's
-     * second lookup, and the call cannot be refused twice. Nobody else has seen much of the inode.
-     */
-    ROUTE_SUCCESSOR,
-    ROUTE_REFUSED,
 };
 
 static bool is_in_use(struct fs *fs, struct inode *in)
@@ -32,94 +25,70 @@ static bool is_in_use(struct fs *fs, struct inode *in)
     return in_use;
 }
 
-/* For an inode that has lost its name, or has several. */
-static enum route choose_route(struct fs *fs, struct caller *who, struct inode *in,
-                               enum reach reach)
+/* Where nothing tells a path from a descriptor, only stat gets the benefit of the doubt. */
+bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
 {
-    enum retry retry = walks_retry(fs->walks, who, in->id);
-    bool in_use = is_in_use(fs, in), has_name = kernel_may_have_name(fs->inodes, in);
     enum syscall_class call;
 
-    if (reach == REACH_HANDLE)
-        return ROUTE_FILE;
-    /* Only a name from before it was shared can lead to it without a lookup. */
-    if (in->state == INODE_SHARED && reach != REACH_NAME &&
-        (!has_name || walks_has_found(fs->walks, who, in->id)))
-        return ROUTE_FILE;
-    if (retry == RETRY_LOOKED_UP && !in_use)
-        return ROUTE_SUCCESSOR;
-    if (reach == REACH_NAME)
-        return ROUTE_REFUSED;
-    if (retry == RETRY_LOOKED_UP || retry == RETRY_SAME || (retry == RETRY_UNSURE && !has_name))
-        return ROUTE_FILE;
-    if (reach == REACH_OPEN)
-        return ROUTE_REFUSED;
-    call = has_name || !in_use ? inspect_syscall(who->pid) : SYSCALL_UNKNOWN;
-    if (call == SYSCALL_UNKNOWN)
-        return in_use ? ROUTE_FILE : ROUTE_REFUSED;
-    return call == SYSCALL_BY_PATH ? ROUTE_REFUSED : ROUTE_FILE;
+    if (reach == REACH_HANDLE || reach == REACH_NAME)
+        return reach == REACH_NAME;
+    if (!kernel_may_have_name(fs->inodes, in) || kernel_has_refused(fs->inodes, in, who->pid))
+        return false;
+    call = reach == REACH_OPEN ? SYSCALL_BY_PATH : inspect_syscall(who->pid);
+    if (call != SYSCALL_UNKNOWN)
+        return call == SYSCALL_BY_PATH;
+    return !is_in_use(fs, in) || (reach == REACH_CHANGE && kernel_may_have_walked(fs->inodes, in));
+}
+
+int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
+{
+    struct found file, found;
+    struct buf key = {0};
+    uint64_t asked_us;
+    int err;
+
+    if (in->state != INODE_SHARED || in->checked_us > who->begun_us ||
+        !kernel_may_have_name(fs->inodes, in))
+        return 0;
+    file = inode_attrs(fs->inodes, in);
+    asked_us = core_now_us();
+    err = kernel_stray_key(fs->inodes, in, &key);
+    if (err == 0)
+        err = key_find_file(fs, who, buf_span(&key), &found);
+    if (err == 0 && found_is_same_file(&file, &found))
+        in->checked_us = asked_us;
+    else if ((err == 0 || err == -ENOENT) && kernel_may_have_name(fs->inodes, in))
+        inode_set_state(fs->inodes, in, INODE_MOVED);
+    buf_fini(&key);
+    return err == -ENOENT ? 0 : err;
 }
 
 /* -ESTALE: the call is refused. -ENOENT: there is nowhere to look. */
 static int find_route(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                       enum route *out)
 {
-    *out = inode_is_named(in) ? ROUTE_NAME : choose_route(fs, who, in, reach);
-    if (*out == ROUTE_REFUSED)
-        return core_refuse(fs, who, in->id);
-    return *out == ROUTE_FILE && inode_is_gone(in) ? -ENOENT : 0;
+    int err = 0;
+
+    *out = inode_is_named(in) ? ROUTE_NAME : ROUTE_FILE;
+    if (*out == ROUTE_NAME)
+        return 0;
+    if (reach > REACH_NAME)
+        err = bound_check_stray(fs, who, in);
+    if (err == 0 && (in->state != INODE_SHARED || reach == REACH_NAME) &&
+        bound_would_refuse(fs, who, in, reach))
+        return core_refuse(fs, who, in);
+    return err == 0 && inode_is_gone(in) ? -ENOENT : err;
 }
 
 int bound_check(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
 {
     enum route route;
+    int err = find_route(fs, who, in, reach, &route);
 
-    return find_route(fs, who, in, reach, &route) == -ESTALE ? -ESTALE : 0;
-}
-
-bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach)
-{
-    return choose_route(fs, who, in, reach) == ROUTE_REFUSED;
+    return err == -ENOENT ? 0 : err;
 }
 
 /* --- taking in a record --- */
-
-static bool has_same_acl(struct fs *fs, struct inode *in, struct span xattrs)
-{
-    struct span old = {0}, now = {0};
-    struct buf kept = {0};
-    bool same;
-
-    (void)inode_kept_xattrs(fs->inodes, in, &kept);
-    (void)xattr_find(buf_span(&kept), ACL_ACCESS_ATTR, &old);
-    (void)xattr_find(xattrs, ACL_ACCESS_ATTR, &now);
-    same = span_eq(old, now);
-    buf_fini(&kept);
-    return same;
-}
-
-/* The kernel has checked the call against the old file, so the new one must permit the same. */
-static bool adopt(struct fs *fs, struct inode *in, struct found *successor, struct span xattrs)
-{
-    struct meta old = inode_attrs(fs->inodes, in).meta;
-    const struct meta *m = &successor->meta;
-    struct file *f;
-    bool adopted;
-
-    if ((m->mode & S_IFMT) != (old.mode & S_IFMT) ||
-        (fs->checks_permissions && (m->mode != old.mode || m->uid != old.uid || m->gid != old.gid ||
-                                    !has_same_acl(fs, in, xattrs))))
-        return false;
-    if (file_get(fs, in, &f) < 0)
-        return false;
-    pthread_mutex_lock(&f->lock);
-    adopted = !file_in_use_locked(f);
-    if (adopted)
-        inode_adopt(fs->inodes, in, successor);
-    pthread_mutex_unlock(&f->lock);
-    file_put(fs, f);
-    return adopted;
-}
 
 /* What a request for `key` has found, at the end of the forwards that it followed. */
 struct sighting {
@@ -144,12 +113,6 @@ static int take_in(struct fs *fs, struct inode *in, struct sighting *s)
     bool same = is_bound_to(fs, in, &s->found);
     enum update_result result = UPDATE_OTHER_FILE;
 
-    if (!same && s->route == ROUTE_SUCCESSOR) {
-        if (!adopt(fs, in, &s->found, s->xattrs))
-            return is_in_use(fs, in) ? -EAGAIN : -ENOENT;
-        inode_keep_xattrs(fs->inodes, in, &s->found, s->xattrs);
-        return 0;
-    }
     if (same && s->found.group != 0)
         inode_set_state(fs->inodes, in, INODE_SHARED);
     if (s->moved_to.len == 0) {

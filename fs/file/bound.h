@@ -2,9 +2,9 @@
  * bound.h - reads and writes the record of the file that an inode is bound to, and no other.
  *
  * Each call checks the file's number. If the key has another file by now, or none, it matters how
- * the call has reached the inode. One that came by the name is refused with -ESTALE, so that the
- * kernel looks the name up and tries again. One that came by a descriptor follows the file's
- * forwards. The inode learns of all that is found on the way.
+ * the call has reached the inode (kernel_names.h). One that may have come by a cached name is
+ * refused with -ESTALE, so that the kernel looks the name up and tries again. Any other follows the
+ * file's forwards. The inode learns of all that is found on the way.
  *
  * Hold no file's lock. Functions that take a caller may block.
  */
@@ -18,11 +18,14 @@ enum reach {
     REACH_HANDLE,
     REACH_NAME,   /* it acts on the name, as unlink does */
     REACH_OPEN,   /* by a path, which may be /proc/PID/fd/N */
-    REACH_EITHER, /* FUSE does not tell stat from fstat, or chmod from fchmod */
+    REACH_EITHER, /* FUSE does not tell stat from fstat, */
+    REACH_CHANGE, /* or chmod from fchmod */
 };
 
-/* Refuses a call that came by a name which no longer leads to the inode. 0 or -ESTALE. */
+/* Refuses a call that came by a name which no longer leads to the inode: -ESTALE. */
 int bound_check(struct fs *fs, struct caller *who, struct inode *in, enum reach reach);
+/* Makes a shared inode INODE_MOVED if the name that the kernel has from before leads elsewhere. */
+int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in);
 /* True if the call would be refused, had the inode lost its name. */
 bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enum reach reach);
 

@@ -53,8 +53,7 @@ static bool may_join(const struct commit *c, const struct found *theirs, struct 
 {
     const struct creator *by = &c->creator;
     bool sets_permissions = c->batch->attrs.set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID);
-    bool renamed_over =
-        theirs->arrival != 0 && by->arrival != ARRIVAL_UNKNOWN && theirs->arrival != by->arrival;
+    bool renamed_over = theirs->arrival != 0 && theirs->arrival != by->arrival;
 
     if (!S_ISREG(theirs->meta.mode) || renamed_over || by->tmpfile)
         return false;
@@ -150,6 +149,8 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
     base_set_locked(f, now, known ? res->snapshot : NULL, exact && !c->merges);
     if (known)
         base_cache_locked(f);
+    if (!exact || c->merges)
+        inode_track(f->fs->inodes, f->entry.inode);
 }
 
 static void fail_locked(struct file *f, enum commit_cause cause, int err, const struct err *why)

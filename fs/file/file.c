@@ -62,6 +62,24 @@ void file_put(struct fs *fs, struct file *f)
         file_free(fs, f);
 }
 
+struct file_list file_list(struct fs *fs, const struct span *prefix)
+{
+    struct file_list l = {.fs = fs};
+
+    l.err = inode_files(fs->inodes, prefix, &l.files, &l.n);
+    return l;
+}
+
+struct file *file_next(struct file_list *l)
+{
+    if (l->n_taken > 0)
+        file_put(l->fs, l->files[l->n_taken - 1]);
+    if (l->n_taken < l->n)
+        return l->files[l->n_taken++];
+    free(l->files);
+    return NULL;
+}
+
 struct inode *file_inode(const struct file *f)
 {
     return f->entry.inode;

@@ -46,7 +46,7 @@ struct handle {
     pid_t opener;                /* a thread */
     _Atomic uint64_t lock_id;    /* of the file; 0: not known */
     _Atomic uint64_t lock_epoch; /* as of the last revalidation for a lock */
-    atomic_bool lost_data;       /* discarded with its lock; the next flush reports that */
+    atomic_int lost_err;         /* data was discarded with its lock; for the next flush */
 
     /* Private to this folder: */
     struct list file_link;
@@ -64,6 +64,16 @@ struct handle {
 int file_get(struct fs *fs, struct inode *in, struct file **out);
 void file_put(struct fs *fs, struct file *f); /* accepts NULL */
 struct inode *file_inode(const struct file *f);
+
+struct file_list {
+    struct fs *fs;
+    struct file **files;
+    size_t n, n_taken;
+    int err; /* -ENOMEM: it is empty for that reason */
+};
+/* Lists the open files by id: all, or those below *prefix that are not gone. Read it to the end. */
+struct file_list file_list(struct fs *fs, const struct span *prefix);
+struct file *file_next(struct file_list *l); /* borrowed until the next call; NULL: the end */
 
 struct file_status {
     bool in_use; /* open or dirty; otherwise nothing else here is meaningful */
@@ -93,7 +103,7 @@ void file_unhold(struct file *f);
 
 /* --- opening and closing (open.c) --- */
 
-/* Revalidates the view and adds the handle. -ESTALE: see bound.h. -ENOENT: the file is gone. */
+/* Revalidates the view and adds the handle. -ESTALE: see bound.h; or the file is gone. */
 int file_open(struct fs *fs, struct caller *who, struct handle *h);
 /* Adds the handle that has created the file. arrival: of its name, when that was looked up. */
 #define ARRIVAL_UNKNOWN UINT64_MAX
@@ -111,6 +121,8 @@ int file_close(struct fs *fs, struct caller *who, struct handle *h);
  */
 int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reach reach,
                     struct handle *h);
+/* The same and for the kernel's pages, unasked. False: the file is busy; call again later. */
+bool file_follow(struct fs *fs, struct caller *who, struct file *f);
 /* True if readers keep the file at a version that is known to be overwritten. */
 bool file_is_pinned(struct file *f);
 
@@ -120,6 +132,7 @@ bool file_may_be_mapped(struct file *f);
 enum sync_what {
     SYNC_PAGES,    /* those that differ from the view */
     SYNC_SIZE,     /* and the size, which sendfile and copy_file_range use without asking */
+    SYNC_UNASKED,  /* but not if a failed write may be about to truncate to the old size */
     SYNC_MAPPINGS, /* or any pages that a mapping may have dirtied, which are written back */
 };
 enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
@@ -130,8 +143,19 @@ enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
                                   enum sync_what what, struct meta *view);
 
-/* Keeps a held file readable after its key is deleted or replaced. */
-int file_retain(struct fs *fs, struct caller *who, struct file *f);
+/* Keeps a held file readable after its key is deleted or replaced. unopened: file_keep() too. */
+int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened);
+/*
+ * Lets a file that is not open be opened even after it has gone: by the call that has looked it up,
+ * or through a bind mount. That lasts a few seconds; if this mount removes it, until file_unkeep().
+ */
+void file_keep(struct fs *fs, struct inode *in, const struct read_result *contents);
+void file_unkeep(struct fs *fs, struct file *f); /* the caller has a reference; accepts NULL */
+
+/*
+ * This mount has removed a name of a held file, whose record was `last`. n_left: its other names.
+ */
+void file_removed(struct fs *fs, struct file *f, const struct found *last, uint32_t n_left);
 
 /* The outcome of copying a value to another key. */
 struct file_move {

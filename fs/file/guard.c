@@ -26,7 +26,7 @@ void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why
         struct handle *h = container_of(l, struct handle, file_link);
 
         h->lock_epoch = 0; /* so that its next lock revalidates */
-        h->lost_data = h->mode.write;
+        h->lost_err = !h->mode.write ? 0 : why == -ESTALE ? why : -ENOLCK;
     }
     writeback_discard_locked(fs, f, index, 1, why);
 }
@@ -90,7 +90,6 @@ static bool needs_commit_locked(const struct file *f)
 int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
 {
     struct meta view;
-    bool read;
     int err = 0;
 
     pthread_mutex_lock(&f->lock);
@@ -99,9 +98,8 @@ int file_catch_up(struct fs *fs, struct caller *who, struct file *f, bool force)
     if (err == 0 && !file_is_local_locked(f))
         err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){0},
                                   force ? ADVANCE_ALL : ADVANCE_UNLESS_PINNED);
-    read = file_users_locked(f).n_readers > 0;
     pthread_mutex_unlock(&f->lock);
-    (void)file_sync_kernel(fs, who, f, read ? SYNC_SIZE : SYNC_PAGES, &view);
+    (void)file_sync_kernel(fs, who, f, SYNC_SIZE, &view);
     /* Programs that delete or rename their lock file compare stat with fstat next. */
     if (!inode_is_named(f->entry.inode))
         kernel_await_names(fs->inodes);

@@ -53,6 +53,7 @@ struct file {
 
     bool fresh; /* created here, and nothing was committed since */
     struct creator creator;
+    uint64_t kept_tick; /* until which file_keep() holds a reference; 0: it does not */
     uint64_t ino_alias; /* see file_st_ino_locked(); 0: none */
 
     struct batch *batches[BATCHES_MAX]; /* oldest first */
@@ -74,7 +75,7 @@ struct file {
         uint64_t until_tick; /* no background commit before this; 0: there is no such request */
         uint64_t limit_tick;
         pid_t thread;
-        uint64_t n_writes; /* inspect_n_writes() */
+        uint64_t call; /* inspect_write_call() */
     } piece;
 };
 
@@ -123,6 +124,7 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f);
 void base_set_locked(struct file *f, const struct found *found, struct snapshot *snapshot,
                      bool same_view);
 void base_set_snapshot_locked(struct file *f, struct snapshot *snapshot);
+bool base_is_kept_locked(const struct file *f); /* by file_keep(), and the newest that is known */
 bool base_is_loaded(const struct base *base);
 /* True if `found` is newer and has other bytes; and if readers keep the base from advancing. */
 bool base_is_behind_locked(const struct file *f, const struct found *found);
@@ -184,6 +186,8 @@ void guard_discard_locked(struct fs *fs, struct file *f, unsigned index, int why
 void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why);
 /* Call after any change of the batches: updates the budget, the timer and the queue. */
 void writeback_update_locked(struct fs *fs, struct file *f);
+/* Holds a reference to the file for a few seconds from now. */
+void writeback_keep_locked(struct fs *fs, struct file *f);
 /* Starts a background commit now, if one is allowed. Unlocks. */
 void writeback_start_locked(struct fs *fs, struct file *f);
 /*

@@ -4,7 +4,8 @@
 #include <errno.h>
 #include <unistd.h>
 
-#define OPEN_TRIES_MAX 3u
+#include "common/base/hash.h"
+#include "common/proto/acl.h"
 
 static int refresh_locked(struct fs *fs, struct caller *who, const struct handle *h)
 {
@@ -40,35 +41,48 @@ static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h
         err = file_wait_unheld_locked(who, f);
     if (err < 0 || f->entry.inode->state == INODE_NEW)
         return err;
-    /*
-     * A call that could not be refused opens a file that is gone, if its handles still have it. If
-     * they have closed meanwhile, it may open the successor.
-     */
-    for (unsigned i = 0; i < OPEN_TRIES_MAX; i++) {
-        err = refresh_locked(fs, who, h);
-        if (err != -ENOENT && err != -EIDRM)
-            break;
-        if (file_in_use_locked(f))
-            return 0;
-    }
+    err = refresh_locked(fs, who, h);
+    if (err == -ENOENT && (file_in_use_locked(f) || base_is_kept_locked(f)))
+        return 0;
     return err == -EHOSTDOWN && file_is_local_locked(f) ? 0 : err;
 }
 
-/* Refuses an open that the kernel has allowed by a mode or owner that has changed since. */
-static int check_permissions(struct fs *fs, struct caller *who, struct inode *in, struct file *f)
+/* Identifies the access ACL, as far as the list is at hand. 0: it is not; 1: there is none. */
+static uint64_t acl_id(struct fs *fs, struct inode *in)
 {
-    struct meta m = file_status(f).meta;
+    struct buf list = {0};
+    struct span acl;
+    uint64_t id = inode_kept_xattrs(fs->inodes, in, &list) == 0;
 
-    if (!fs->checks_permissions || !kernel_has_other_permissions(fs->inodes, in, &m) ||
-        !bound_would_refuse(fs, who, in, REACH_OPEN))
-        return 0;
-    return core_refuse(fs, who, in->id);
+    if (id != 0 && xattr_find(buf_span(&list), ACL_ACCESS_ATTR, &acl))
+        id = hash_xxh3(acl) | 2;
+    buf_fini(&list);
+    return id;
+}
+
+/* Refuses an open that the kernel has allowed by a mode, owner or ACL that has changed since. */
+static int check_permissions(struct fs *fs, struct caller *who, const struct handle *h,
+                             uint64_t old_acl)
+{
+    struct inode *in = h->file->entry.inode;
+    struct meta m = file_status(h->file).meta;
+    int wanted = (h->mode.read ? R_OK : 0) | (h->mode.write ? W_OK : 0);
+    uint64_t acl = acl_id(fs, in);
+    bool changed =
+        kernel_has_other_permissions(fs->inodes, in, &m) || (old_acl != 0 && acl != old_acl);
+    /* Whichever groups the caller is in. A second refusal would reach the program. */
+    bool is_sure = (who->uid == m.uid || acl == 1) && meta_permits(&m, who->uid, m.gid, wanted) &&
+                   meta_permits(&m, who->uid, who->gid, wanted);
+
+    return changed && !is_sure ? core_refuse(fs, who, in) : 0;
 }
 
 int file_open(struct fs *fs, struct caller *who, struct handle *h)
 {
     struct file *f = h->file;
     struct inode *in = f->entry.inode;
+    bool checks = fs->checks_permissions && who->uid != 0;
+    uint64_t acl = checks ? acl_id(fs, in) : 0;
     int err = bound_check(fs, who, in, REACH_OPEN);
 
     if (err < 0)
@@ -78,11 +92,11 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     if (err == 0)
         list_insert(&f->handles, &h->file_link);
     pthread_mutex_unlock(&f->lock);
-    if (err < 0)
-        return err == -EIDRM ? -ESTALE : err;
+    if (err < 0) /* the second try keeps what it finds */
+        return err == -ENOENT ? core_refuse(fs, who, in) : err;
     err = file_check_pinned(fs, who, f, REACH_OPEN);
-    if (err == 0)
-        err = check_permissions(fs, who, in, f);
+    if (err == 0 && checks)
+        err = check_permissions(fs, who, h, acl);
     pthread_mutex_lock(&f->lock);
     if (err == 0 && h->mode.truncate)
         err = file_empty_locked(fs, who, f);

@@ -2,6 +2,7 @@
 #include "fs/file/internal.h"
 
 #include <errno.h>
+#include <sys/param.h>
 
 /* --- the file --- */
 
@@ -57,7 +58,7 @@ int file_check_pinned(struct fs *fs, struct caller *who, struct file *f, enum re
         !bound_would_refuse(fs, who, in, reach))
         return 0;
     inode_set_state(fs->inodes, in, INODE_DISPLACED);
-    return core_refuse(fs, who, in->id);
+    return core_refuse(fs, who, in);
 }
 
 int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reach reach,
@@ -73,6 +74,22 @@ int file_revalidate(struct fs *fs, struct caller *who, struct file *f, enum reac
     err = file_poll_locked(who, f, reach);
     pthread_mutex_unlock(&f->lock);
     return err < 0 ? err : file_check_pinned(fs, who, f, reach);
+}
+
+bool file_follow(struct fs *fs, struct caller *who, struct file *f)
+{
+    struct meta view;
+    bool in_use, busy;
+
+    pthread_mutex_lock(&f->lock);
+    in_use = file_in_use_locked(f);
+    busy = in_use && !inode_is_gone(f->entry.inode) && (f->state != FILE_IDLE || f->n_batches > 0);
+    if (in_use)
+        (void)file_poll_locked(who, f, REACH_HANDLE);
+    pthread_mutex_unlock(&f->lock);
+    if (in_use)
+        (void)file_sync_kernel(fs, who, f, SYNC_UNASKED, &view);
+    return !busy;
 }
 
 /* --- the kernel --- */
@@ -112,12 +129,23 @@ static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enu
     struct handle reader = {.file = f};
     struct kernel_state k;
     struct value last = {0};
+    struct file_status users;
+    const uint8_t *last_byte = NULL;
+    bool raises;
 
     if (!sample(f, what, view, &k))
         return false;
-    if (view->size > k.size_min) /* if this fails, the kernel learns the size from a later reply */
-        (void)file_read(fs, who, &reader, view->size - 1, 1, &last);
-    kernel_sync(fs->inodes, f->entry.inode, &k, view->size, last.len > 0 ? last.data : NULL);
+    users = file_status(f);
+    raises = view->size > k.size_min && (what != SYNC_UNASKED || users.n_writers == 0);
+    /* If this fails, the kernel learns the size from a later reply. */
+    if (raises && users.n_readers > 0 && file_read(fs, who, &reader, view->size - 1, 1, &last) == 0)
+        last_byte = last.len > 0 ? last.data : NULL;
+    else if (raises && users.n_readers == 0)
+        last_byte = (const uint8_t *)""; /* nobody can see it */
+    kernel_sync(fs->inodes, f->entry.inode, &k, raises ? view->size : MIN(view->size, k.size_min),
+                last_byte);
+    if (!raises && view->size > k.size_min)
+        kernel_pages_changed(fs->inodes, f->entry.inode, k.size_min);
     value_fini(&last);
     return true;
 }
@@ -131,7 +159,7 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     if (!sample(f, what, view, &k))
         return SYNC_NOT_NEEDED;
     /* The kernel waits for reads of these pages, so one thread must remain to serve them. */
-    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK) {
+    if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && what != SYNC_UNASKED) {
         result = SYNC_POSTPONED;
     } else {
         pthread_mutex_lock(&f->sync_lock);

@@ -17,7 +17,9 @@
 #define RETRY_REFUSED_MS 5000u
 #define REST_FACTOR 2u      /* a background commit is followed by a pause this many times as long */
 #define NEXT_PIECE_MS 1500u /* how long the next piece of an append is waited for */
-#define PIECES_MS_MAX 10000u /* and all pieces of one, if its end cannot be told */
+#define PIECES_MS_MAX 2000u /* and all pieces of one, */
+#define CALL_MS_MAX 10000u  /* unless they are known to come from one system call */
+#define KEPT_MS 5000u
 #define WITHHELD_WARN_MS 10000u
 #define FLUSH_TIMEOUT_MIN_MS 100u
 
@@ -195,8 +197,8 @@ void writeback_begin_write_locked(const struct caller *who, struct file *f)
     if (f->piece.until_tick == 0)
         return;
     /* The kernel lets one thread append at a time, and counts its calls when they return. */
-    if (who->pid != f->piece.thread || inspect_n_writes(who->pid) != f->piece.n_writes ||
-        f->fs->writeback->now >= f->piece.limit_tick)
+    if (who->pid != f->piece.thread || f->fs->writeback->now >= f->piece.limit_tick ||
+        (f->piece.call != 0 && inspect_write_call(who->pid) != f->piece.call))
         end_append_locked(f);
     else
         f->piece.until_tick = UINT64_MAX;
@@ -206,12 +208,13 @@ void writeback_end_write_locked(const struct caller *who, struct file *f, bool m
 {
     struct writeback *wb = f->fs->writeback;
 
-    if (may_continue && f->piece.until_tick == 0)
-        f->piece = (struct piece){.limit_tick = wb->now + PIECES_MS_MAX / wb->tick_ms,
-                                  .thread = who->pid,
-                                  .n_writes = inspect_n_writes(who->pid)};
+    if (may_continue && f->piece.until_tick == 0) {
+        f->piece = (struct piece){.thread = who->pid, .call = inspect_write_call(who->pid)};
+        f->piece.limit_tick =
+            wb->now + (f->piece.call != 0 ? CALL_MS_MAX : PIECES_MS_MAX) / wb->tick_ms;
+    }
     if (may_continue)
-        f->piece.until_tick = wb->now + NEXT_PIECE_MS / wb->tick_ms;
+        f->piece.until_tick = MIN(wb->now + NEXT_PIECE_MS / wb->tick_ms, f->piece.limit_tick);
     else if (f->piece.until_tick != 0)
         end_append_locked(f);
 }
@@ -260,11 +263,39 @@ static void warn_withheld_locked(struct writeback *wb, struct file *f)
     f->wb.warn_tick = UINT64_MAX;
 }
 
+void writeback_keep_locked(struct fs *fs, struct file *f)
+{
+    if (f->kept_tick == 0)
+        (void)file_ref(fs, f);
+    f->kept_tick = fs->writeback->now + KEPT_MS / fs->writeback->tick_ms;
+    arm(fs->writeback);
+}
+
+static void unkeep_locked(struct fs *fs, struct file *f)
+{
+    if (f->kept_tick != 0)
+        file_put(fs, f);
+    f->kept_tick = 0;
+}
+
+void file_unkeep(struct fs *fs, struct file *f)
+{
+    if (f == NULL)
+        return;
+    pthread_mutex_lock(&f->lock);
+    unkeep_locked(fs, f);
+    pthread_mutex_unlock(&f->lock);
+}
+
 static void visit(struct writeback *wb, struct file *f)
 {
     struct inode *in = f->entry.inode;
 
     pthread_mutex_lock(&f->lock);
+    if (wb->now < f->kept_tick)
+        arm(wb);
+    else if (in->state != INODE_UNLINKED)
+        unkeep_locked(wb->fs, f);
     if (inode_is_gone(in)) {
         if (f->state == FILE_IDLE && in->state == INODE_STALE)
             writeback_discard_locked(wb->fs, f, 0, n_queued_locked(f), -ESTALE);
@@ -284,18 +315,15 @@ static void visit(struct writeback *wb, struct file *f)
 static void on_tick(struct delayed_job *timer)
 {
     struct writeback *wb = container_of(timer, struct writeback, timer);
-    struct file **files = NULL;
-    size_t n = 0;
+    struct file_list all;
 
     wb->now++;
     wb->armed = false;
-    if (inode_files(wb->fs->inodes, &files, &n) < 0)
+    all = file_list(wb->fs, NULL);
+    if (all.err < 0)
         arm(wb);
-    for (size_t i = 0; i < n; i++) {
-        visit(wb, files[i]);
-        file_put(wb->fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        visit(wb, f);
 }
 
 struct writeback *writeback_new(struct fs *fs, const struct writeback_opts *opts)

@@ -3,9 +3,6 @@
 
 #include <stdlib.h>
 
-/* Each user of an SQLite WAL index keeps a shared lock on this byte. */
-#define WAL_USERS_OFFSET 128u
-
 /* --- revalidation --- */
 
 /* Lists the other files that the caller or an ancestor has opened for reading, with references. */
@@ -53,7 +50,7 @@ static int revalidate(struct lock_call *call)
     buf_fini(&companions);
     if (err == 0) {
         call->handle->lock_epoch = call->request.epoch;
-        call->handle->lost_data = false;
+        call->handle->lost_err = 0;
     }
     return err;
 }
@@ -69,6 +66,16 @@ static bool must_revalidate(const struct lock_call *call)
 
 /* --- requests --- */
 
+/* The users of a WAL index share memory, which cannot span mounts. */
+static bool joins_wal_index(const struct lock_request *rq)
+{
+    struct span suffix = span_str("-shm");
+
+    return rq->lock.start == WAL_USERS_OFFSET && rq->lock.end == WAL_USERS_OFFSET &&
+           rq->key.len > suffix.len &&
+           span_eq(span_of(rq->key.data + rq->key.len - suffix.len, suffix.len), suffix);
+}
+
 /* Fills in what the manager needs. rq->key borrows from *key. */
 static int describe(struct locks *ls, struct caller *who, struct handle *h, struct buf *key,
                     struct lock_request *rq)
@@ -79,8 +86,7 @@ static int describe(struct locks *ls, struct caller *who, struct handle *h, stru
         err = inode_last_key(ls->fs->inodes, file_inode(h->file), key);
     rq->key = buf_span(key);
     rq->lock.pid = (uint32_t)locks_lineage(ls, who->pid).pids[0];
-    if (is_wal_index(rq->key) && rq->lock.start == WAL_USERS_OFFSET &&
-        rq->lock.end == WAL_USERS_OFFSET)
+    if (joins_wal_index(rq))
         rq->lock.flags |= LOCK_ONE_MOUNT;
     return err;
 }
@@ -166,8 +172,8 @@ static int begin_conversion(struct locks *ls, struct lock_call *call)
     if (held.term != ls->fs->fence.term)
         return -ENOLCK;
     if (held.strongest > call->lock.type) {
-        collect_mapped(ls, call->who, call->request.key, &held);
-        call->flush_err = flush_guarded(ls, call->handle, call->request.key, &held);
+        collect_mapped(ls, call->who, &held);
+        call->flush_err = flush_guarded(ls, call->handle, &held);
         call->request.unsettled = call->flush_err < 0;
     }
     /* As on Linux, flock releases first, so that two upgrades cannot deadlock. */

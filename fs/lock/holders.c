@@ -118,6 +118,15 @@ int holders_remove(struct locks *ls, uint64_t file, const struct lock *range)
 
 /* --- queries --- */
 
+static bool is_wal_range(const struct holder *o, const struct lock *range)
+{
+    bool is_user = false;
+
+    for (size_t i = 0; i < o->ranges.n; i++)
+        is_user |= (o->ranges.locks[i].flags & LOCK_ONE_MOUNT) != 0;
+    return is_user && range->start >= WAL_LOCKS_OFFSET && range->end <= WAL_USERS_OFFSET;
+}
+
 bool holders_find(struct locks *ls, struct handle *h, const struct lock *range, struct holding *out)
 {
     uint64_t st_ino = file_status(h->file).meta.ino;
@@ -131,8 +140,10 @@ bool holders_find(struct locks *ls, struct handle *h, const struct lock *range, 
                 (range == NULL || lock_same_owner(&o->is.whole, range));
         if (found)
             *out = o->is;
-        if (found && range != NULL)
+        if (found && range != NULL) {
             out->strongest = lock_table_strongest(&o->ranges, range);
+            out->is_wal = is_wal_range(o, range);
+        }
     }
     pthread_mutex_unlock(&ls->mutex);
     return found;

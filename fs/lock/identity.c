@@ -2,9 +2,9 @@
  * identity.c - the id under which a file is locked: its stored st_ino, which survives renames and
  * truncation.
  *
- * A key stored over HTTP has none, and cannot get one, as programs would take it for another file.
- * Its first lock stores an id in a hidden attribute instead. That id derives from the record, so a
- * mount that may not write arrives at the same one.
+ * A key that an older node has stored has none, and programs would take it for another file with
+ * one. Its first lock stores an id in a hidden attribute instead. That id derives from the record,
+ * so a mount that may not write arrives at the same one.
  */
 #include "fs/lock/internal.h"
 
@@ -80,12 +80,4 @@ int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64
     if (err == 0 && shared)
         h->lock_id = *out;
     return err;
-}
-
-bool is_wal_index(struct span key)
-{
-    struct span suffix = span_str("-shm");
-
-    return key.len > suffix.len &&
-           span_eq(span_of(key.data + key.len - suffix.len, suffix.len), suffix);
 }

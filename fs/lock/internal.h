@@ -7,6 +7,10 @@
 #include "fs/core/core.h"
 #include "fs/lock/locks.h"
 
+/* SQLite's locks on a WAL index. Each user keeps a shared one on the last of these bytes. */
+#define WAL_LOCKS_OFFSET 120u
+#define WAL_USERS_OFFSET 128u
+
 struct locks {
     struct locks_opts opts;
     struct fs *fs;
@@ -34,6 +38,7 @@ struct holding {
     uint64_t term;
     pid_t process, opener;    /* that took the lock, and that opened a flock's descriptor */
     enum lock_type strongest; /* within the range asked about */
+    bool is_wal; /* that has only the locks of a WAL index that no other mount can use */
 };
 
 /* holders.c */
@@ -64,18 +69,15 @@ void holders_free(struct locks *ls);
 /* identity.c */
 /* Finds the id that all mounts use for the file's locks. Stores a file that is new. */
 int lock_identify(struct locks *ls, struct caller *who, struct handle *h, uint64_t *out);
-/* True for the key of an SQLite WAL index, whose users share memory. */
-bool is_wal_index(struct span key);
 
 /* release.c */
 /*
  * Has the kernel write back what the holder has stored into shared mappings, for flush_guarded().
  * Not for a close, which writes back its own file anyway.
  */
-void collect_mapped(struct locks *ls, struct caller *who, struct span key,
-                    const struct holding *held);
+void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held);
 /* Stores what was written under the holding, or discards it and returns why. */
-int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held);
+int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held);
 
 /* service.c */
 struct awaited_request {

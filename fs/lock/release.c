@@ -1,8 +1,6 @@
 /* release.c - gives up locks, after storing what was written under them. */
 #include "fs/lock/internal.h"
 
-#include <stdlib.h>
-
 #include "fs/base/inspect.h"
 
 #define PID_BITS 22u /* PID_MAX_LIMIT */
@@ -15,55 +13,44 @@ static bool is_written_under(struct file *f, const struct holding *held)
            (held->opener != held->process && file_is_written_by(f, held->opener, inherited));
 }
 
-void collect_mapped(struct locks *ls, struct caller *who, struct span key,
-                    const struct holding *held)
+void collect_mapped(struct locks *ls, struct caller *who, const struct holding *held)
 {
     struct fs *fs = ls->fs;
-    struct file **files = NULL;
+    struct file_list all;
     uint64_t n_faults, state;
-    size_t n = 0;
+    struct meta view;
 
-    if (held->strongest != LOCK_EXCLUSIVE || is_wal_index(key))
+    if (held->strongest != LOCK_EXCLUSIVE || held->is_wal)
         return;
     /* Reading a process's mappings is slow, and it cannot dirty a clean page without a fault. */
     n_faults = inspect_n_faults(held->process);
     state = n_faults << PID_BITS | (uint64_t)held->process;
-    if ((n_faults != 0 && ls->collected == state) || inode_files(fs->inodes, &files, &n) < 0)
+    if ((n_faults != 0 && ls->collected == state) || (all = file_list(fs, NULL)).err < 0)
         return;
-    for (size_t i = 0; i < n; i++) {
-        struct meta view;
-
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
         /* This drops the pages too, which is worth avoiding. */
-        if (file_may_be_mapped(files[i]) &&
-            inspect_has_mapped(held->process, fs->device, file_status(files[i]).st_ino) != 0 &&
-            file_sync_kernel(fs, who, files[i], SYNC_MAPPINGS, &view) == SYNC_DONE)
-            file_guard_dirty(files[i], held->term, held->process);
-        file_put(fs, files[i]);
+        if (file_may_be_mapped(f) &&
+            inspect_has_mapped(held->process, fs->device, file_status(f).st_ino) != 0 &&
+            file_sync_kernel(fs, who, f, SYNC_MAPPINGS, &view) == SYNC_DONE)
+            file_guard_dirty(f, held->term, held->process);
     }
-    free(files);
     ls->collected = state;
 }
 
-int flush_guarded(struct locks *ls, struct handle *h, struct span key, const struct holding *held)
+int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held)
 {
     bool exclusive = held->strongest == LOCK_EXCLUSIVE;
-    struct file **files = NULL;
-    size_t n = 0;
-    int result = 0, err;
+    struct file_list all =
+        exclusive && !held->is_wal ? file_list(ls->fs, NULL) : (struct file_list){0};
+    int result = all.err, err;
 
-    if (is_wal_index(key)) /* no other mount can take these locks */
+    if (held->is_wal)
         return 0;
-    if (exclusive)
-        result = inode_files(ls->fs->inodes, &files, &n);
     /* Other files go first: they may be journals of the locked one. */
-    for (size_t i = 0; i < n; i++) {
-        err = files[i] != h->file && is_written_under(files[i], held)
-                  ? file_flush_guarded(ls->fs, files[i])
-                  : 0;
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        err = f != h->file && is_written_under(f, held) ? file_flush_guarded(ls->fs, f) : 0;
         result = result < 0 ? result : err;
-        file_put(ls->fs, files[i]);
     }
-    free(files);
     err = exclusive || is_written_under(h->file, held) ? file_flush_guarded(ls->fs, h->file) : 0;
     return result < 0 ? result : err;
 }
@@ -78,7 +65,7 @@ static int release(struct locks *ls, struct handle *h, const struct holding *hel
     (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key); /* or the manager's serves */
     a.rq.key = buf_span(&key);
     a.rq.lock.type = LOCK_NONE;
-    flush_err = flush_guarded(ls, h, a.rq.key, held);
+    flush_err = flush_guarded(ls, h, held);
     a.rq.unsettled = flush_err < 0;
     err = holders_remove(ls, held->file, &a.rq.lock);
     if (err == 0) {
@@ -91,14 +78,11 @@ static int release(struct locks *ls, struct handle *h, const struct holding *hel
 
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range)
 {
-    struct buf key = {0};
     struct holding held;
 
     if (!holders_find(ls, h, range, &held))
         return 0;
-    (void)inode_last_key(ls->fs->inodes, file_inode(h->file), &key);
-    collect_mapped(ls, who, buf_span(&key), &held);
-    buf_fini(&key);
+    collect_mapped(ls, who, &held);
     return release(ls, h, &held, range);
 }
 

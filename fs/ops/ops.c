@@ -73,13 +73,20 @@ int request_end(fuse_req_t req, struct caller *who, int err)
 
     fuse_req_interrupt_func(req, NULL, NULL);
     metrics_answered(mount_of(req)->metrics, who->call, code, caller_age_us(who));
-    if (err < 0)
-        fs_request_failed(mount_of(req)->fs, who, err);
     caller_end(who);
     if (code == EIO || code == ENOMEM || code == EHOSTDOWN)
         log_event(LOG_LEVEL_DEBUG, "failed", "error=%s reason=%s", strerrorname_np(code),
                   log_quote(who->why.msg, strlen(who->why.msg)));
     return code;
+}
+
+bool request_succeeds(fuse_req_t req, struct caller *who, int err)
+{
+    int code = request_end(req, who, err);
+
+    if (code != 0)
+        fuse_reply_err(req, code);
+    return code == 0;
 }
 
 /*
@@ -112,12 +119,9 @@ void reply_entry(fuse_req_t req, struct caller *who, int err, const struct fs_en
 {
     struct mount *m = mount_of(req);
     struct fuse_entry_param param;
-    int code = request_end(req, who, err);
 
-    if (code != 0) {
-        fuse_reply_err(req, code);
+    if (!request_succeeds(req, who, err))
         return;
-    }
     fill_entry(m, e, &param);
     if (fuse_reply_entry(req, &param) == -ENOENT)
         forget(m, e->id, 1); /* the caller is gone */
@@ -177,17 +181,13 @@ static void reply_attr(fuse_req_t req, struct caller *who, int err, fuse_ino_t i
                        const struct stat *st, bool asked)
 {
     struct mount *m = mount_of(req);
-    int code = request_end(req, who, err);
-    double attr_s = 0;
+    double attr_s = snapfs_has(ino) ? SNAPFS_CACHE_S : 0;
 
-    if (snapfs_has(ino))
-        attr_s = SNAPFS_CACHE_S;
-    else if (code == 0 && asked && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
+    if (!request_succeeds(req, who, err))
+        return;
+    if (asked && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
         attr_s = m->attr_timeout_s;
-    if (code != 0)
-        fuse_reply_err(req, code);
-    else
-        fuse_reply_attr(req, st, attr_s);
+    fuse_reply_attr(req, st, attr_s);
 }
 
 static void on_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -264,12 +264,7 @@ static void on_readlink(fuse_req_t req, fuse_ino_t ino)
     err = snapfs_has(ino) ? snapfs_readlink(snapfs_of(req), &who, ino, &target)
                           : fs_readlink(mount_of(req)->fs, &who, ino, &target);
     buf_u8(&target, 0);
-    if (err == 0)
-        err = target.err;
-    err = request_end(req, &who, err);
-    if (err != 0)
-        fuse_reply_err(req, err);
-    else
+    if (request_succeeds(req, &who, err < 0 ? err : target.err))
         fuse_reply_readlink(req, (const char *)target.data);
     buf_fini(&target);
 }
@@ -280,14 +275,9 @@ static void on_readlink(fuse_req_t req, fuse_ino_t ino)
 static void reply_xattr(fuse_req_t req, struct caller *who, int err, const struct buf *b,
                         size_t size)
 {
-    int code;
-
-    if (err == 0 && size > 0 && b->len > size)
-        err = -ERANGE;
-    code = request_end(req, who, err);
-    if (code != 0)
-        fuse_reply_err(req, code);
-    else if (size == 0)
+    if (!request_succeeds(req, who, err == 0 && size > 0 && b->len > size ? -ERANGE : err))
+        return;
+    if (size == 0)
         fuse_reply_xattr(req, b->len);
     else
         fuse_reply_buf(req, (const char *)b->data, b->len);

@@ -37,6 +37,8 @@ extern const struct fuse_lowlevel_ops ops_table;
 /* Every handler begins and ends with these. request_end() returns 0 or the errno for the kernel. */
 void request_begin(fuse_req_t req, enum fs_call call, struct caller *who);
 int request_end(fuse_req_t req, struct caller *who, int err);
+/* request_end(), and the reply if it has failed. Otherwise the caller replies. */
+bool request_succeeds(fuse_req_t req, struct caller *who, int err);
 /* Replies with the entry or the error. If the kernel did not get the entry, the core forgets it. */
 void reply_entry(fuse_req_t req, struct caller *who, int err, const struct fs_entry *e);
 void fill_entry(const struct mount *m, const struct fs_entry *e, struct fuse_entry_param *out);
@@ -79,21 +81,6 @@ bool notifier_leave(struct notifier *n);
 void notifier_stop(struct notifier *n);
 void notifier_free(struct notifier *n); /* accepts NULL; nobody may notify any more */
 
-/* ops_control.c: for ids with control_has(); called by the handlers of the same requests. */
-void on_control_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
-void on_control_read(fuse_req_t req, size_t size, off_t off, struct fuse_file_info *fi);
-void on_control_release(fuse_req_t req, struct fuse_file_info *fi);
-void on_control_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
-void on_control_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, bool plus);
-
-/* ops_snapfs.c: likewise for ids with snapfs_has(), which comes first. */
-void on_snapfs_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
-void on_snapfs_release(fuse_req_t req, struct fuse_file_info *fi);
-void on_snapfs_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
-void on_snapfs_readdir(fuse_req_t req, size_t size, off_t off, struct fuse_file_info *fi,
-                       bool plus);
-void on_snapfs_releasedir(fuse_req_t req, struct fuse_file_info *fi);
-
 /* ops_file.c */
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
                struct fuse_file_info *fi);
@@ -119,16 +106,6 @@ void on_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct 
 void on_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op);
 
 /* ops_dir.c */
-struct dirent_buffer { /* the reply to READDIR or READDIRPLUS */
-    fuse_req_t req;
-    bool plus;
-    char *data;
-    size_t cap, len;
-};
-bool dirent_fits(const struct dirent_buffer *b, const struct fs_dirent *e);
-/* e must fit. entry NULL: the kernel gets only the name, and counts no lookup. */
-void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e, const struct fs_entry *entry);
-
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode);
 void on_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev);
 void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name);

@@ -68,15 +68,35 @@ void on_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
     fuse_reply_err(req, request_end(req, &who, err));
 }
 
+struct pending_rename {
+    struct caller who;
+    fuse_req_t req; /* NULL once it is answered */
+};
+
+static void answer_rename(struct caller *who)
+{
+    struct pending_rename *p = container_of(who, struct pending_rename, who);
+
+    who->answer_early = NULL;
+    fuse_req_interrupt_func(p->req, NULL, NULL);
+    metrics_answered(mount_of(p->req)->metrics, who->call, 0, caller_age_us(who));
+    fuse_reply_err(p->req, 0);
+    p->req = NULL;
+}
+
 void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
                const char *new_name, unsigned flags)
 {
-    struct caller who;
+    struct pending_rename p = {.req = req};
     int err;
 
-    request_begin(req, CALL_RENAME, &who);
-    err = fs_rename(mount_of(req)->fs, &who, parent, name, new_parent, new_name, flags);
-    fuse_reply_err(req, request_end(req, &who, err));
+    request_begin(req, CALL_RENAME, &p.who);
+    p.who.answer_early = answer_rename;
+    err = fs_rename(mount_of(req)->fs, &p.who, parent, name, new_parent, new_name, flags);
+    if (p.req != NULL)
+        fuse_reply_err(req, request_end(req, &p.who, err));
+    else
+        caller_end(&p.who);
 }
 
 /* --- reading directories ---------------------------------------------------------------------- */
@@ -86,34 +106,47 @@ static struct dir_handle *dir_of(const struct fuse_file_info *fi)
     return (struct dir_handle *)(uintptr_t)fi->fh;
 }
 
+static struct snapfs_dir *snapfs_dir_of(const struct fuse_file_info *fi)
+{
+    return (struct snapfs_dir *)(uintptr_t)fi->fh;
+}
+
+static void release_dir(struct mount *m, fuse_ino_t ino, const struct fuse_file_info *fi)
+{
+    if (snapfs_has(ino))
+        snapfs_releasedir(snapfs_dir_of(fi));
+    else if (!control_has(ino))
+        fs_releasedir(m->fs, dir_of(fi));
+}
+
 void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
-    struct dir_handle *d;
+    struct snapfs_dir *saved = NULL;
+    struct dir_handle *live = NULL;
     struct caller who;
     int err;
 
-    if (snapfs_has(ino)) {
-        on_snapfs_opendir(req, ino, fi);
-        return;
-    }
-    if (control_has(ino)) {
-        on_control_opendir(req, ino, fi);
-        return;
-    }
     request_begin(req, CALL_OPENDIR, &who);
-    err = fs_opendir(m->fs, &who, ino, &d);
-    err = request_end(req, &who, err);
-    if (err != 0) {
-        fuse_reply_err(req, err);
-        return;
-    }
-    fi->fh = (uintptr_t)d;
-    if (fuse_reply_open(req, fi) == -ENOENT)
-        fs_releasedir(m->fs, d);
+    if (snapfs_has(ino))
+        err = snapfs_opendir(snapfs_of(req), &who, ino, &saved);
+    else if (control_has(ino))
+        err = control_opendir(m->control, &who, ino, fi->flags);
+    else
+        err = fs_opendir(m->fs, &who, ino, &live);
+    fi->fh = saved != NULL ? (uintptr_t)saved : (uintptr_t)live;
+    if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
+        release_dir(m, ino, fi);
 }
 
-bool dirent_fits(const struct dirent_buffer *b, const struct fs_dirent *e)
+struct dirent_buffer { /* the reply to READDIR or READDIRPLUS */
+    fuse_req_t req;
+    bool plus;
+    char *data;
+    size_t cap, len;
+};
+
+static bool dirent_fits(const struct dirent_buffer *b, const struct fs_dirent *e)
 {
     size_t need = b->plus ? fuse_add_direntry_plus(b->req, NULL, 0, e->name, NULL, 0)
                           : fuse_add_direntry(b->req, NULL, 0, e->name, NULL, 0);
@@ -121,7 +154,9 @@ bool dirent_fits(const struct dirent_buffer *b, const struct fs_dirent *e)
     return need <= b->cap - b->len;
 }
 
-void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e, const struct fs_entry *entry)
+/* entry NULL: the kernel gets only the name, and counts no lookup. */
+static void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e,
+                       const struct fs_entry *entry)
 {
     struct fuse_entry_param param = {.attr = e->st};
     char *at = b->data + b->len;
@@ -138,45 +173,39 @@ void dirent_add(struct dirent_buffer *b, const struct fs_dirent *e, const struct
  * Fills b with entries from off on. Waits for the cluster only before the first entry: the kernel
  * drops an error that follows entries, so a signal that interrupted the wait would be lost.
  */
-static int fill_dir(struct caller *who, struct dir_handle *d, uint64_t off, struct dirent_buffer *b)
+static int fill_dir(struct caller *who, fuse_ino_t ino, const struct fuse_file_info *fi,
+                    uint64_t off, struct dirent_buffer *b)
 {
-    struct fs *fs = mount_of(b->req)->fs;
-    struct fs_dirent e;
-    int got;
+    struct mount *m = mount_of(b->req);
 
-    while ((got = fs_readdir(fs, who, d, off, b->len == 0, &e)) > 0 && dirent_fits(b, &e)) {
+    for (struct fs_dirent e;; off = e.next_off) {
         struct fs_entry entry;
-        bool known = b->plus && !e.dots && fs_readdir_remember(fs, who, d, &entry) == 0;
+        int got = snapfs_has(ino)    ? snapfs_readdir(snapfs_dir_of(fi), off, &e)
+                  : control_has(ino) ? control_readdir(m->control, ino, off, &e)
+                                     : fs_readdir(m->fs, who, dir_of(fi), off, b->len == 0, &e);
+        int err = -EAGAIN;
 
-        dirent_add(b, &e, known ? &entry : NULL);
-        off = e.next_off;
+        if (got <= 0 || !dirent_fits(b, &e))
+            return got < 0 && b->len == 0 ? got : 0;
+        if (b->plus && snapfs_has(ino))
+            err = snapfs_readdir_remember(snapfs_of(b->req), snapfs_dir_of(fi), off, &entry);
+        else if (b->plus && !control_has(ino) && !e.dots)
+            err = fs_readdir_remember(m->fs, who, dir_of(fi), &entry);
+        dirent_add(b, &e, err == 0 ? &entry : NULL);
     }
-    return got < 0 && b->len == 0 ? got : 0;
 }
 
 static void read_dir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
                      struct fuse_file_info *fi, bool plus)
 {
-    struct dirent_buffer b = {req, plus, .cap = size};
+    struct dirent_buffer b = {req, plus, malloc(size), .cap = size};
     struct caller who;
     int err;
 
-    if (snapfs_has(ino)) {
-        on_snapfs_readdir(req, size, off, fi, plus);
-        return;
-    }
-    if (control_has(ino)) {
-        on_control_readdir(req, ino, size, off, plus);
-        return;
-    }
-    b.data = malloc(size);
     request_begin(req, CALL_READDIR, &who);
     who.dir = ino;
-    err = b.data != NULL ? fill_dir(&who, dir_of(fi), (uint64_t)off, &b) : -ENOMEM;
-    err = request_end(req, &who, err);
-    if (err != 0)
-        fuse_reply_err(req, err);
-    else
+    err = b.data != NULL ? fill_dir(&who, ino, fi, (uint64_t)off, &b) : -ENOMEM;
+    if (request_succeeds(req, &who, err))
         fuse_reply_buf(req, b.data, b.len);
     free(b.data);
 }
@@ -194,12 +223,7 @@ void on_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
 void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-    if (snapfs_has(ino)) {
-        on_snapfs_releasedir(req, fi);
-        return;
-    }
-    if (!control_has(ino))
-        fs_releasedir(mount_of(req)->fs, dir_of(fi));
+    release_dir(mount_of(req), ino, fi);
     fuse_reply_err(req, 0);
 }
 

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
+#include <sys/param.h>
 
 static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
 {
@@ -16,6 +16,34 @@ static void fill_info(struct handle *h, struct fuse_file_info *fi)
     fi->fh = (uintptr_t)h;
     fi->keep_cache = h->page_use != PAGES_DROP;
     fi->direct_io = h->page_use == PAGES_BYPASS;
+}
+
+/* The text of a file in .kvfs, which is made when that is opened. */
+static struct blob *text_of(const struct fuse_file_info *fi)
+{
+    return (struct blob *)(uintptr_t)fi->fh;
+}
+
+static int release(struct mount *m, struct caller *who, fuse_ino_t ino,
+                   const struct fuse_file_info *fi)
+{
+    if (snapfs_has(ino))
+        snapfs_release(snapfs_file_of(fi));
+    else if (control_has(ino))
+        blob_unref(text_of(fi));
+    else
+        (void)locks_on_last_close(m->locks, handle_of(fi)); /* losses are logged */
+    return control_has(ino) ? 0 : fs_release(m->fs, who, handle_of(fi));
+}
+
+/* The caller was gone before the reply. */
+static void undo_open(struct mount *m, fuse_ino_t ino, const struct fuse_file_info *fi)
+{
+    struct caller nobody;
+
+    caller_begin(m->callers, CALL_NONE, 0, 0, 0, &nobody);
+    (void)release(m, &nobody, ino, fi);
+    caller_end(&nobody);
 }
 
 void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -31,19 +59,12 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     request_begin(req, CALL_CREATE, &who);
     err = fs_create(m->fs, &who, parent, strcmp(name, TMPFILE_NAME) != 0 ? name : NULL, mode,
                     open_flags(m, fi), &e, &h);
-    err = request_end(req, &who, err);
-    if (err != 0) {
-        fuse_reply_err(req, err);
+    if (!request_succeeds(req, &who, err))
         return;
-    }
     fill_info(h, fi);
     fill_entry(m, &e, &param);
-    if (fuse_reply_create(req, &param, fi) == -ENOENT) { /* the caller is gone */
-        struct caller nobody;
-
-        caller_begin(m->callers, CALL_NONE, 0, 0, 0, &nobody);
-        fs_release(m->fs, &nobody, h);
-        caller_end(&nobody);
+    if (fuse_reply_create(req, &param, fi) == -ENOENT) {
+        undo_open(m, e.id, fi);
         fs_forget(m->fs, e.id, 1);
     }
 }
@@ -53,6 +74,24 @@ void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file
     on_create(req, parent, TMPFILE_NAME, mode, fi);
 }
 
+static int open_control(fuse_req_t req, struct caller *who, fuse_ino_t ino,
+                        struct fuse_file_info *fi)
+{
+    struct snapfs_file *f = NULL;
+    struct buf text = {0};
+    struct value v = {0};
+    int err = snapfs_has(ino) ? snapfs_open(snapfs_of(req), who, ino, fi->flags, &f)
+                              : control_open(mount_of(req)->control, ino, fi->flags, &text);
+
+    if (err == 0 && f == NULL)
+        err = value_copy(buf_span(&text), &v); /* no text is ever empty */
+    buf_fini(&text);
+    fi->fh = f != NULL ? (uintptr_t)f : (uintptr_t)v.blob;
+    fi->keep_cache = f != NULL;
+    fi->direct_io = f == NULL; /* the kernel does not know the size of a text */
+    return err;
+}
+
 void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
     struct mount *m = mount_of(req);
@@ -60,55 +99,43 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct handle *h;
     int err;
 
-    if (snapfs_has(ino)) {
-        on_snapfs_open(req, ino, fi);
-        return;
-    }
-    if (control_has(ino)) {
-        on_control_open(req, ino, fi);
-        return;
-    }
     request_begin(req, CALL_OPEN, &who);
     if (fi->flags & O_TRUNC)
         locks_guard(m->locks, &who, NULL);
-    err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h);
-    err = request_end(req, &who, err);
-    if (err != 0) {
-        fuse_reply_err(req, err);
-        return;
-    }
-    fill_info(h, fi);
-    if (fuse_reply_open(req, fi) == -ENOENT) {
-        struct caller nobody;
+    if (control_has(ino))
+        err = open_control(req, &who, ino, fi);
+    else if ((err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
+        fill_info(h, fi);
+    if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
+        undo_open(m, ino, fi);
+}
 
-        caller_begin(m->callers, CALL_NONE, 0, 0, 0, &nobody);
-        fs_release(m->fs, &nobody, h);
-        caller_end(&nobody);
-    }
+/* With a reference, since the program may close the file as soon as it has the reply. */
+static struct value part_of(struct blob *text, uint64_t off, size_t len)
+{
+    size_t at = MIN(off, text->len);
+
+    return (struct value){blob_ref(text), text->data + at, MIN(len, text->len - at)};
 }
 
 void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
 {
+    struct mount *m = mount_of(req);
     struct value v = {0};
     struct caller who;
-    int err;
+    int err = 0;
 
-    if (control_has(ino) && !snapfs_has(ino)) {
-        on_control_read(req, size, off, fi);
-        return;
-    }
     request_begin(req, CALL_READ, &who);
     if (snapfs_has(ino))
         err = snapfs_read(snapfs_file_of(fi), &who, (uint64_t)off, size, &v);
-    else if ((err = locks_check(mount_of(req)->locks, handle_of(fi))) == 0)
-        err = fs_read(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
-    err = request_end(req, &who, err);
-    if (err != 0) {
-        fuse_reply_err(req, err);
-    } else {
-        metrics_read(mount_of(req)->metrics, v.len);
+    else if (control_has(ino))
+        v = part_of(text_of(fi), (uint64_t)off, size);
+    else if ((err = locks_check(m->locks, handle_of(fi))) == 0)
+        err = fs_read(m->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
+    if (err == 0 && (snapfs_has(ino) || !control_has(ino)))
+        metrics_read(m->metrics, v.len);
+    if (request_succeeds(req, &who, err))
         fuse_reply_buf(req, (const char *)v.data, v.len);
-    }
     value_fini(&v);
 }
 
@@ -129,10 +156,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
     /* The kernel follows a synchronous write with FSYNC, except on a direct_io handle. */
     if (err == 0 && !fi->writepage && h->page_use == PAGES_BYPASS && (open_flags(m, fi) & O_DSYNC))
         err = fs_fsync(m->fs, &who, h);
-    err = request_end(req, &who, err);
-    if (err != 0) {
-        fuse_reply_err(req, err);
-    } else {
+    if (request_succeeds(req, &who, err)) {
         metrics_written(m->metrics, size);
         fuse_reply_write(req, size);
     }
@@ -170,20 +194,9 @@ void on_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_inf
 void on_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
     struct caller who;
-    int err;
 
-    if (snapfs_has(ino)) {
-        on_snapfs_release(req, fi);
-        return;
-    }
-    if (control_has(ino)) {
-        on_control_release(req, fi);
-        return;
-    }
     request_begin(req, CALL_RELEASE, &who);
-    (void)locks_on_last_close(mount_of(req)->locks, handle_of(fi)); /* losses are logged */
-    err = fs_release(mount_of(req)->fs, &who, handle_of(fi));
-    fuse_reply_err(req, request_end(req, &who, err));
+    fuse_reply_err(req, request_end(req, &who, release(mount_of(req), &who, ino, fi)));
 }
 
 void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
@@ -214,10 +227,7 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
     else if (seeks && !control_has(ino))
         err = fs_lseek(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, whence == SEEK_HOLE,
                        &found);
-    err = request_end(req, &who, err);
-    if (err != 0)
-        fuse_reply_err(req, err);
-    else
+    if (request_succeeds(req, &who, err))
         fuse_reply_lseek(req, (off_t)found);
 }
 
@@ -240,9 +250,6 @@ void on_copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
     else if (flags == 0)
         err = fs_copy_range(mount_of(req)->fs, &who, handle_of(fi_in), (uint64_t)off_in,
                             handle_of(fi_out), (uint64_t)off_out, len, &done);
-    err = request_end(req, &who, err);
-    if (err != 0)
-        fuse_reply_err(req, err);
-    else
+    if (request_succeeds(req, &who, err))
         fuse_reply_write(req, done);
 }

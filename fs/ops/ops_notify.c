@@ -19,14 +19,14 @@
 #include "fs/base/mountpoint.h"
 
 #define AWAIT_US 200000u /* the waiting call may itself hold the directory */
-#define SOON_US 20000u   /* the least delay of REVOKE_SOON */
+#define RETRY_US 100000u /* for notices that were put off */
 #define STUCK_US 250000u /* a lookup that takes longer may be waiting for a quorum */
 
 struct notice {
     struct list link;
     uint64_t id;
     uint64_t parent; /* of a name; else 0 */
-    uint64_t due_us; /* by clock_awake_us() */
+    uint64_t due_us; /* monotonic */
     size_t name_len;
     char name[]; /* or a path to visit */
 };
@@ -35,18 +35,21 @@ struct lane {
     struct notifier *notifier;
     void (*send)(struct notifier *n, const struct notice *notice);
     pthread_t thread;
-    bool started;
     struct list queue;
-    struct list deferred; /* belongs to the thread */
+    struct list deferred; /* belongs to the thread, as does the next */
+    struct timespec retry_at;
     uint64_t n_queued, n_sent;
 };
+
+enum { NAMES, ATTRS, VISITS, N_LANES };
 
 struct notifier {
     struct fuse_session *session;
     const struct mount *mount;
+    unsigned n_started;   /* lanes */
     pthread_mutex_t lock; /* guards all below; innermost */
     pthread_cond_t changed;
-    struct lane names, attrs, visits;
+    struct lane lanes[N_LANES];
     unsigned n_active; /* notifications that are in the kernel */
     bool leaving;
 };
@@ -72,7 +75,7 @@ static void leave_kernel(struct notifier *n)
 /* --- in the background --- */
 
 static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span name,
-                    enum revoke_when when)
+                    uint64_t due_us)
 {
     struct notice *notice = calloc(1, sizeof(*notice) + name.len + 1);
 
@@ -80,7 +83,7 @@ static void enqueue(struct lane *lane, uint64_t id, uint64_t parent, struct span
         return; /* its timeout will end it */
     notice->id = id;
     notice->parent = parent;
-    notice->due_us = when == REVOKE_SOON ? clock_awake_us() + SOON_US : 0;
+    notice->due_us = due_us;
     notice->name_len = name.len;
     if (name.len > 0)
         memcpy(notice->name, name.data, name.len);
@@ -100,20 +103,19 @@ static struct notice *take_first(struct list *queue)
     return container_of(first, struct notice, link);
 }
 
-static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id,
-                        enum revoke_when when)
+static void revoke_name(void *arg, uint64_t parent, struct span name, uint64_t id, uint64_t due_us)
 {
-    enqueue(&((struct notifier *)arg)->names, id, parent, name, when);
+    enqueue(&((struct notifier *)arg)->lanes[NAMES], id, parent, name, due_us);
 }
 
 static void revoke_attrs(void *arg, uint64_t id)
 {
-    enqueue(&((struct notifier *)arg)->attrs, id, 0, span_of(NULL, 0), REVOKE_NOW);
+    enqueue(&((struct notifier *)arg)->lanes[ATTRS], id, 0, span_of(NULL, 0), 0);
 }
 
 static void visit(void *arg, struct span path)
 {
-    enqueue(&((struct notifier *)arg)->visits, 0, 0, path, REVOKE_NOW);
+    enqueue(&((struct notifier *)arg)->lanes[VISITS], 0, 0, path, 0);
 }
 
 static void expire_name(struct fuse_session *session, const struct notice *notice)
@@ -132,8 +134,12 @@ static void expire_name(struct fuse_session *session, const struct notice *notic
 
 static void send_name(struct notifier *n, const struct notice *notice)
 {
-    if (!kernel_is_granted_again(fs_inodes(n->mount->fs), notice->id))
+    struct inode_table *t = fs_inodes(n->mount->fs);
+    uint64_t sent_us = core_now_us();
+
+    if (!kernel_trusts_name(t, notice->id)) /* else a lookup has granted it again */
         expire_name(n->session, notice);
+    kernel_name_revoked(t, notice->id, sent_us);
 }
 
 static void send_attrs(struct notifier *n, const struct notice *notice)
@@ -162,12 +168,11 @@ static void keep_only(int fd)
 static void wait_for_notices_locked(struct lane *lane)
 {
     struct notifier *n = lane->notifier;
-    struct timespec until = clock_after_us(STUCK_US);
 
     if (list_empty(&lane->deferred))
         pthread_cond_wait(&n->changed, &n->lock);
-    else
-        pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until);
+    else if (pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &lane->retry_at) == 0)
+        return;
     while (!list_empty(&lane->deferred)) {
         list_insert(&lane->queue, &take_first(&lane->deferred)->link);
         lane->n_queued++;
@@ -177,7 +182,7 @@ static void wait_for_notices_locked(struct lane *lane)
 /* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
 static bool is_put_off(const struct notifier *n, const struct notice *notice)
 {
-    return clock_awake_us() < notice->due_us ||
+    return core_now_us() < notice->due_us ||
            (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US));
 }
 
@@ -186,7 +191,7 @@ static void *run_lane(void *arg)
     struct lane *lane = arg;
     struct notifier *n = lane->notifier;
 
-    if (lane != &n->attrs)
+    if (lane != &n->lanes[ATTRS])
         keep_only(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
     while (!n->leaving) {
@@ -199,6 +204,8 @@ static void *run_lane(void *arg)
         notice = take_first(&lane->queue);
         pthread_mutex_unlock(&n->lock);
         if (is_put_off(n, notice)) {
+            if (list_empty(&lane->deferred))
+                lane->retry_at = clock_after_us(RETRY_US);
             list_insert(&lane->deferred, &notice->link);
         } else {
             if (enter_kernel(n)) {
@@ -224,8 +231,8 @@ static void await_names(void *arg)
     uint64_t n_queued;
 
     pthread_mutex_lock(&n->lock);
-    n_queued = n->names.n_queued;
-    while (n->names.n_sent < n_queued &&
+    n_queued = n->lanes[NAMES].n_queued;
+    while (n->lanes[NAMES].n_sent < n_queued &&
            pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until) == 0)
         continue;
     pthread_mutex_unlock(&n->lock);
@@ -270,16 +277,9 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
                                .expires_names = conn->capable & FUSE_CAP_EXPIRE_ONLY};
 }
 
-static void init_lane(struct notifier *n, struct lane *lane,
-                      void (*send)(struct notifier *n, const struct notice *notice))
-{
-    *lane = (struct lane){.notifier = n, .send = send};
-    list_init(&lane->queue);
-    list_init(&lane->deferred);
-}
-
 struct notifier *notifier_new(struct fuse_session *session, const struct mount *m)
 {
+    static __typeof__(send_name) *const sends[N_LANES] = {send_name, send_attrs, send_visit};
     struct notifier *n = calloc(1, sizeof(*n));
 
     if (n == NULL)
@@ -288,29 +288,25 @@ struct notifier *notifier_new(struct fuse_session *session, const struct mount *
     n->mount = m;
     pthread_mutex_init(&n->lock, NULL);
     pthread_cond_init(&n->changed, NULL);
-    init_lane(n, &n->names, send_name);
-    init_lane(n, &n->attrs, send_attrs);
-    init_lane(n, &n->visits, send_visit);
+    for (unsigned i = 0; i < N_LANES; i++) {
+        n->lanes[i] = (struct lane){.notifier = n, .send = sends[i]};
+        list_init(&n->lanes[i].queue);
+        list_init(&n->lanes[i].deferred);
+    }
     return n;
-}
-
-static int start_lane(struct lane *lane)
-{
-    int err = -pthread_create(&lane->thread, NULL, run_lane, lane);
-
-    lane->started = err == 0;
-    if (err == 0)
-        pthread_setname_np(lane->thread, "notify");
-    return err;
 }
 
 int notifier_start(struct notifier *n)
 {
-    int err = start_lane(&n->names);
+    for (; n->n_started < N_LANES; n->n_started++) {
+        struct lane *lane = &n->lanes[n->n_started];
+        int err = -pthread_create(&lane->thread, NULL, run_lane, lane);
 
-    if (err == 0)
-        err = start_lane(&n->attrs);
-    return err < 0 ? err : start_lane(&n->visits);
+        if (err < 0)
+            return err;
+        pthread_setname_np(lane->thread, "notify");
+    }
+    return 0;
 }
 
 bool notifier_leave(struct notifier *n)
@@ -328,28 +324,18 @@ bool notifier_leave(struct notifier *n)
 void notifier_stop(struct notifier *n)
 {
     (void)notifier_leave(n);
-    if (n->names.started)
-        pthread_join(n->names.thread, NULL);
-    if (n->attrs.started)
-        pthread_join(n->attrs.thread, NULL);
-    if (n->visits.started)
-        pthread_join(n->visits.thread, NULL);
-}
-
-static void free_queue(struct list *queue)
-{
-    while (!list_empty(queue))
-        free(take_first(queue));
+    while (n->n_started > 0)
+        pthread_join(n->lanes[--n->n_started].thread, NULL);
 }
 
 void notifier_free(struct notifier *n)
 {
     if (n == NULL)
         return;
-    free_queue(&n->names.queue);
-    free_queue(&n->names.deferred);
-    free_queue(&n->attrs.queue);
-    free_queue(&n->visits.queue);
+    for (struct lane *lane = n->lanes; lane < n->lanes + N_LANES; lane++) {
+        while (!list_empty(&lane->queue) || !list_empty(&lane->deferred))
+            free(take_first(list_empty(&lane->queue) ? &lane->deferred : &lane->queue));
+    }
     pthread_cond_destroy(&n->changed);
     pthread_mutex_destroy(&n->lock);
     free(n);

@@ -33,8 +33,10 @@ void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *o
 {
     struct found found = inode_attrs(fs->inodes, in);
     struct file *f = file_in_use(fs, in);
+    enum sync_what what;
 
     if (in->kind == INODE_DIR) {
+        kernel_note_walk(fs->inodes, in);
         dirtime_show(fs, in, found.version, &found.meta);
         (void)fs_steady_dir_times(fs, who->pid, in, &found.meta);
     } else if (f == NULL) {
@@ -42,8 +44,9 @@ void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *o
         kernel_tell(fs->inodes, in, &found.meta);
         f = file_in_use(fs, in);
     }
+    what = file_status(f).n_writers > 0 ? SYNC_SIZE : SYNC_PAGES; /* for change_size() */
     /* The kernel ignores this reply after a sync, but then has the size already. */
-    if (f != NULL && file_sync_kernel(fs, who, f, SYNC_PAGES, &found.meta) != SYNC_DONE)
+    if (f != NULL && file_sync_kernel(fs, who, f, what, &found.meta) != SYNC_DONE)
         kernel_tell(fs->inodes, in, &found.meta);
     file_put(fs, f);
     to_stat(fs, in, &found.meta, out);
@@ -71,9 +74,13 @@ static int revalidate(struct fs *fs, struct caller *who, struct inode *in, struc
     struct read_args args = {.from = fs_attrs_from(fs)};
     struct file *f = file_in_use(fs, in);
     struct read_result res = {0};
-    struct found found;
+    struct found found = inode_attrs(fs->inodes, in);
     int err = 0;
 
+    /* If the kernel denies an open by these attributes, no request follows to correct them. */
+    if (fs->checks_permissions && h == NULL && who->uid != 0 && who->uid != found.meta.uid &&
+        !(found.meta.mode & (S_IRWXG | S_IRWXO)))
+        inode_invalidate(fs->inodes, in, VALID_CACHED);
     if (f != NULL) {
         err = file_revalidate(fs, who, f, h != NULL ? REACH_HANDLE : REACH_EITHER, h);
         file_put(fs, f);
@@ -119,9 +126,7 @@ static int change_dir(struct fs *fs, struct caller *who, struct inode *in,
                       const struct attr_change *ch)
 {
     int64_t pending_ns = ch->set & CHANGE_MTIME ? dirtime_clear(fs, in) : 0;
-    int err = in->id == INODE_ROOT && fs->subdir.len == 0
-                  ? root_change(fs, who, in, ch)
-                  : change_store(fs, who, in, REACH_EITHER, &(struct record_change){.attrs = ch});
+    int err = change_store(fs, who, in, REACH_CHANGE, &(struct record_change){.attrs = ch});
 
     if (err < 0)
         dirtime_give_back(fs, in, pending_ns);
@@ -153,17 +158,6 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum
     return err;
 }
 
-/*
- * After a direct write has failed, the kernel truncates the file to the size that it knows, in
- * fuse_do_truncate(). That would cut off what other mounts have appended.
- */
-static bool undoes_failed_write(struct fs *fs, struct caller *who, struct inode *in, uint64_t size)
-{
-    struct kernel_state k = kernel_state(fs->inodes, in);
-
-    return size >= k.size_min && size <= k.size_max && inspect_syscall(who->pid) == SYSCALL_WRITE;
-}
-
 /* Stores the new size at once, with all that is dirty in the file already. */
 static int truncate_by_path(struct fs *fs, struct caller *who, struct inode *in, uint64_t size)
 {
@@ -187,7 +181,7 @@ static int truncate_inode(struct fs *fs, struct caller *who, struct inode *in, u
     int err;
 
     if (inode_is_named(in) || file_status(f).n_writers == 0 ||
-        bound_would_refuse(fs, who, in, REACH_EITHER))
+        bound_would_refuse(fs, who, in, REACH_CHANGE))
         err = truncate_by_path(fs, who, in, size);
     else if ((err = file_truncate(fs, who, f, size, true)) == 0)
         err = file_flush(fs, who, f);
@@ -195,17 +189,28 @@ static int truncate_inode(struct fs *fs, struct caller *who, struct inode *in, u
     return err;
 }
 
-/* Through a handle, the new size is stored like a write. */
+/*
+ * After a direct write has failed, the kernel truncates the file to the size that it knows, in
+ * fuse_do_truncate(). That looks like an ftruncate(), and must not cut off what others have
+ * appended since. So it counts as having come before their appends.
+ *
+ * Through a handle, the new size is stored like a write.
+ */
 static int change_size(struct fs *fs, struct caller *who, struct inode *in, struct handle *h,
                        uint64_t size)
 {
+    struct kernel_state k = kernel_state(fs->inodes, in);
+    bool is_known = (size >= k.size_min && size <= k.size_max) || size == k.size_peak;
+    enum syscall_class call;
     int err;
 
     if (h == NULL)
         return truncate_inode(fs, who, in, size);
-    if (undoes_failed_write(fs, who, in, size))
+    call = is_known ? inspect_syscall(who->pid) : SYSCALL_BY_DESCRIPTOR;
+    if (call == SYSCALL_WRITE)
         return 0;
-    err = file_truncate(fs, who, h->file, size, false);
+    err = call == SYSCALL_UNKNOWN ? file_extend(fs, who, h->file, size)
+                                  : file_truncate(fs, who, h->file, size, false);
     return err == 0 && h->mode.sync ? fs_fsync(fs, who, h) : err;
 }
 
@@ -220,6 +225,7 @@ static void show_changed(struct fs *fs, struct caller *who, struct inode *in, st
         return;
     }
     kernel_tell(fs->inodes, in, &status.meta);
+    kernel_extended(fs->inodes, in, status.meta.size);
     status.meta.ino = status.st_ino;
     to_stat(fs, in, &status.meta, out);
     file_put(fs, f);
@@ -229,7 +235,7 @@ int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
                const struct attr_change *asked, uint64_t size, struct stat *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    enum reach reach = h != NULL || size != UINT64_MAX ? REACH_HANDLE : REACH_EITHER;
+    enum reach reach = h != NULL || size != UINT64_MAX ? REACH_HANDLE : REACH_CHANGE;
     struct attr_change ch = *asked;
     int err = 0;
 

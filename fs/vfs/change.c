@@ -12,6 +12,8 @@ struct changing {
     struct fs *fs;
     struct inode *in;
     const struct record_change *change;
+    uid_t uid;                  /* of a caller whose rights depend on the attributes; else 0 */
+    struct meta checked;        /* by which the kernel has allowed the change */
     struct dirtime_joined time; /* that the last try took along */
     struct buf xattrs;
 };
@@ -30,6 +32,9 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return -ENOENT;
     if (dir && marker_check(next->key, cur, dir_number(c->fs, c->in)) < 0)
         return -EAGAIN;
+    if (live && c->uid != 0 && c->uid != m.uid &&
+        (m.mode != c->checked.mode || m.uid != c->checked.uid || m.gid != c->checked.gid))
+        return -ESTALE;
     next->same_value = live;
     if (dir)
         (void)dirtime_join(c->fs, c->in, cur->version, &m, &c->time);
@@ -101,13 +106,19 @@ static int change_entered(struct changing *c, struct caller *who, enum reach rea
 int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                  const struct record_change *change)
 {
-    struct changing c = {.fs = fs, .in = in, .change = change};
+    struct changing c = {.fs = fs,
+                         .in = in,
+                         .change = change,
+                         .uid = fs->checks_permissions && reach != REACH_HANDLE ? who->uid : 0,
+                         .checked = inode_attrs(fs->inodes, in).meta};
     struct found found;
     bool may_be_gone;
     int err;
 
     if (in->kind == INODE_FILE)
         return change_entered(&c, who, reach);
+    if (root_is_top(fs, in))
+        return root_change(fs, who, in, change->attrs, change->edit, change->ctx);
     if (in->id == INODE_ROOT) {
         err = change_entered(&c, who, reach);
         return err == -EAGAIN ? -EBUSY : err;

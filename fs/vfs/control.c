@@ -22,7 +22,6 @@
 #include "common/ring/config.h"
 #include "fs/cache/inode.h"
 #include "fs/vfs/impl.h"
-#include "fs/vfs/report.h"
 
 /*
  * All ids have the highest bit set. If the next bit is set too, the rest is an enum fixed. Unless
@@ -71,15 +70,16 @@ struct control {
     struct inode_table *keys; /* below replicas/ */
     struct snapfs *snapshots;
     int64_t since_ns;         /* when the mount began */
-    uint64_t since_us;        /* the same moment, monotonic */
+    struct span subdir;       /* of the mount */
 };
 
 int control_new(const struct control_opts *opts, struct control **out)
 {
     struct control *c = calloc(1, sizeof(*c));
-    int err = c != NULL ? inode_table_new(opts->fs->subdir, &(struct meta){0}, &c->keys) : -ENOMEM;
+    struct fs *fs = opts->source.fs;
+    int err = c != NULL ? inode_table_new(fs->subdir, &(struct meta){0}, &c->keys) : -ENOMEM;
 
-    if (err == 0 && (err = snapfs_new(opts->fs, &c->snapshots)) < 0)
+    if (err == 0 && (err = snapfs_new(fs, &c->snapshots)) < 0)
         inode_table_free(c->keys);
     if (err < 0) {
         free(c);
@@ -88,7 +88,8 @@ int control_new(const struct control_opts *opts, struct control **out)
     c->opts = *opts;
     pthread_mutex_init(&c->lock, NULL);
     c->since_ns = attr_now_ns();
-    c->since_us = clock_real()->mono_us(clock_real());
+    c->opts.source.since_us = core_now_us();
+    c->subdir = fs->subdir;
     *out = c;
     return 0;
 }
@@ -117,7 +118,7 @@ struct item {
     struct buf path;  /* the key or prefix below replicas/ */
 };
 
-/* The caller finishes *out with item_fini(), also after an error. */
+/* The caller frees out->path, also after an error. */
 static int find_item(struct control *c, uint64_t id, struct item *out)
 {
     struct inode *in;
@@ -138,47 +139,27 @@ static int find_item(struct control *c, uint64_t id, struct item *out)
     return err;
 }
 
-static void item_fini(struct item *it)
-{
-    buf_fini(&it->path);
-}
-
-static struct report_source source_of(const struct control *c)
-{
-    struct report_source src = {.fs = c->opts.fs,
-                                .cluster = c->opts.cluster,
-                                .callers = c->opts.callers,
-                                .metrics = c->opts.metrics,
-                                .mountpoint = c->opts.mountpoint,
-                                .since_us = c->since_us};
-
-    return src;
-}
-
 void control_metrics(struct control *c, struct buf *out)
 {
-    struct report_source src = source_of(c);
-
-    report_metrics(&src, out);
+    report_metrics(&c->opts.source, out);
 }
 
 static int make_text(struct control *c, const struct item *it, struct buf *out)
 {
-    const struct layout *l = cluster_layout(c->opts.cluster);
-    struct report_source src = source_of(c);
+    const struct layout *l = cluster_layout(c->opts.source.cluster);
 
     if (!it->fixed_id)
         layout_owners_json(l, buf_span(&it->path), out);
     else if (it->fixed == FIXED_VERSION)
         buf_add_str(out, KVFS_VERSION "\n");
     else if (it->fixed == FIXED_STATUS)
-        report_status(&src, out);
+        report_status(&c->opts.source, out);
     else if (it->fixed == FIXED_METRICS)
-        report_metrics(&src, out);
+        report_metrics(&c->opts.source, out);
     else if (it->fixed == FIXED_LOCKS)
         c->opts.report_locks(c->opts.locks, out);
     else
-        config_json(cluster_config(c->opts.cluster), l, out);
+        config_json(cluster_config(c->opts.source.cluster), l, out);
     return out->err;
 }
 
@@ -193,13 +174,9 @@ static bool changes_always(const struct item *it)
 static int size_of(struct control *c, const struct item *it, uint64_t *out)
 {
     struct buf text = {0};
-    int err = 0;
+    int err = it->dir || changes_always(it) ? 0 : make_text(c, it, &text);
 
-    *out = 0;
-    if (!it->dir && !changes_always(it)) {
-        err = make_text(c, it, &text);
-        *out = text.len;
-    }
+    *out = text.len;
     buf_fini(&text);
     return err;
 }
@@ -240,13 +217,13 @@ static void make_wish(struct control *c, struct caller *who, struct span prefix)
 {
     pthread_mutex_lock(&c->lock);
     c->wishes[c->next_wish++ % N_WISHES] =
-        (struct wish){who->pid, hash_fnv1a(prefix), clock_real()->mono_us(clock_real()) + WISH_US};
+        (struct wish){who->pid, hash_fnv1a(prefix), core_now_us() + WISH_US};
     pthread_mutex_unlock(&c->lock);
 }
 
 static bool has_wish(struct control *c, struct caller *who, struct span prefix)
 {
-    uint64_t now_us = clock_real()->mono_us(clock_real()), what = hash_fnv1a(prefix);
+    uint64_t now_us = core_now_us(), what = hash_fnv1a(prefix);
     bool found = false;
 
     pthread_mutex_lock(&c->lock);
@@ -269,18 +246,14 @@ int control_getattr(struct control *c, uint64_t id, struct stat *out)
     err = find_item(c, id, &it);
     if (err == 0)
         err = stat_item(c, &it, out);
-    item_fini(&it);
+    buf_fini(&it.path);
     return err;
 }
 
 static int entry_of(struct control *c, uint64_t id, struct fs_entry *out)
 {
-    struct fs_entry e = {.id = id};
-    int err = control_getattr(c, id, &e.st);
-
-    if (err == 0)
-        *out = e;
-    return err;
+    *out = (struct fs_entry){.id = id};
+    return control_getattr(c, id, &out->st);
 }
 
 static int lookup_fixed(struct control *c, const char *name, struct fs_entry *out)
@@ -297,7 +270,7 @@ static int lookup_fixed(struct control *c, const char *name, struct fs_entry *ou
  * to read the name as a file. */
 static bool shows_as_dir(struct control *c, struct caller *who, struct span prefix)
 {
-    int got = fs_has_dir(c->opts.fs, who, prefix);
+    int got = fs_has_dir(c->opts.source.fs, who, prefix);
 
     return got > 0 || (got < 0 && !has_wish(c, who, prefix));
 }
@@ -316,8 +289,8 @@ static int lookup_key(struct control *c, struct caller *who, uint64_t parent, co
         err = -ENOTDIR;
     if (err < 0)
         goto out;
-    err_file = subtree_key(c->opts.fs->subdir, &file, buf_span(&dir.path), span_str(name), false);
-    err_dir = subtree_key(c->opts.fs->subdir, &subdir, buf_span(&dir.path), span_str(name), true);
+    err_file = subtree_key(c->subdir, &file, buf_span(&dir.path), span_str(name), false);
+    err_dir = subtree_key(c->subdir, &subdir, buf_span(&dir.path), span_str(name), true);
     if (err_file < 0 && err_dir < 0) {
         err = err_file == -EINVAL ? -ENOENT : err_file;
         goto out;
@@ -333,7 +306,7 @@ static int lookup_key(struct control *c, struct caller *who, uint64_t parent, co
         inode_forget(c->keys, in->id, 1);
     inode_put(c->keys, in);
 out:
-    item_fini(&dir);
+    buf_fini(&dir.path);
     buf_fini(&file);
     buf_fini(&subdir);
     return err;
@@ -384,7 +357,7 @@ int control_open(struct control *c, uint64_t id, int flags, struct buf *out)
         err = -EROFS;
     if (err == 0)
         err = make_text(c, &it, out);
-    item_fini(&it);
+    buf_fini(&it.path);
     return err;
 }
 
@@ -395,12 +368,12 @@ int control_opendir(struct control *c, struct caller *who, uint64_t id, int flag
 
     if (err == 0 && !it.dir)
         err = -ENOTDIR;
-    if (err == 0 && it.path.len > c->opts.fs->subdir.len && !(flags & O_DIRECTORY) &&
+    if (err == 0 && it.path.len > c->subdir.len && !(flags & O_DIRECTORY) &&
         !has_wish(c, who, buf_span(&it.path))) {
         make_wish(c, who, buf_span(&it.path));
         err = -ESTALE;
     }
-    item_fini(&it);
+    buf_fini(&it.path);
     return err;
 }
 

@@ -18,19 +18,15 @@
 #ifndef KVFS_FS_VFS_CONTROL_H
 #define KVFS_FS_VFS_CONTROL_H
 
-#include "fs/base/metrics.h"
 #include "fs/cache/inode.h"
+#include "fs/vfs/report.h"
 #include "fs/vfs/snapfs.h"
 
 struct control;
 
 struct control_opts { /* all borrowed */
-    struct fs *fs;
-    struct cluster *cluster;
-    struct callers *callers;
-    struct metrics *metrics;
+    struct report_source source;
     struct attr_defaults defaults;
-    const char *mountpoint;
     void (*report_locks)(void *locks, struct buf *out);
     void *locks;
 };

@@ -305,20 +305,15 @@ static void take_mark(struct dir_handle *d, const struct cache_mark *page, bool 
 static int await_arrivals(struct fs *fs, struct caller *who, const struct list_result *page)
 {
     struct cursor c = cursor_of(buf_span(&page->entries));
-    struct record_copy marker = {0};
     struct entry e;
     int err = 0;
 
     while (err == 0 && entry_next(&c, &e) > 0) {
-        if (e.prefix_len != e.key.len || e.rdev != 0 || e.no_xattrs || (e.flags & ENTRY_DAMAGED))
-            continue;
-        err = marker_read(fs, who, e.key, &marker);
-        if (err == 0 && ballot_cmp(marker.rec.version, e.version) != 0) {
-            cache_invalidate(fs->inodes, e.key);
-            err = -EAGAIN;
-        }
+        if (e.prefix_len == e.key.len && e.rdev == 0 && !e.no_xattrs && !(e.flags & ENTRY_DAMAGED))
+            err = marker_check_listed(fs, who, &e);
     }
-    record_copy_fini(&marker);
+    if (err == -EAGAIN)
+        cache_invalidate(fs->inodes, e.key);
     return err;
 }
 
@@ -371,31 +366,27 @@ static int fetch_page(struct fs *fs, struct caller *who, struct dir_handle *d)
 /* Adds the files that were created here and are not stored yet. */
 static int add_pending(struct fs *fs, struct dir_handle *d)
 {
-    struct file **files;
-    size_t n_files;
-    int err = inode_files_below(fs->inodes, buf_span(&d->prefix), &files, &n_files);
+    struct span prefix = buf_span(&d->prefix);
+    struct file_list all = file_list(fs, &prefix);
+    int err = all.err;
 
-    if (err < 0)
-        return err;
-    for (size_t i = 0; i < n_files; i++) {
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct found found = {.kind = INODE_FILE};
         size_t start = d->names.len;
         struct buf key = {0};
         bool is_dir;
 
-        if (err == 0 && file_status(files[i]).pending &&
-            inode_key(fs->inodes, file_inode(files[i]), &key) == 0 &&
-            subtree_name(d->root, &d->names, buf_span(&d->prefix), buf_span(&key), &is_dir) == 0) {
-            found.meta = file_status(files[i]).meta;
+        if (err == 0 && file_status(f).pending &&
+            inode_key(fs->inodes, file_inode(f), &key) == 0 &&
+            subtree_name(d->root, &d->names, prefix, buf_span(&key), &is_dir) == 0) {
+            found.meta = file_status(f).meta;
             if (is_dir)
                 d->names.len = start;
             else
                 err = add_entry(d, start, &found);
         }
         buf_fini(&key);
-        file_put(fs, files[i]);
     }
-    free(files);
     d->n_pending = d->n;
     return err;
 }
@@ -441,7 +432,6 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     drop_listed(fs, d);
     d->n = d->n_held = d->n_pending = d->n_unlinked = d->n_prepared = 0;
     d->piece = d->last = SIZE_MAX;
-    d->complete = false;
     d->broken = 0;
     d->exists = d->in->id == INODE_ROOT;
     buf_clear(&d->names);
@@ -450,17 +440,14 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     d->began = cache_mark_dir(fs->inodes, span_of(NULL, 0)).clock;
     d->read_us = core_now_us();
     err = inode_key(fs->inodes, d->in, &d->prefix);
-    if (err == -ENOENT) { /* removed: it is empty */
-        d->complete = true;
-        err = 0;
-    } else {
-        if (err == 0)
-            err = add_pending(fs, d);
-        if (err == 0)
-            err = add_shadowed(fs, who, d);
-        if (err == 0) /* the kernel drops an error that comes after entries, even after "." */
-            err = fetch_page(fs, who, d);
-    }
+    d->complete = d->started = err == -ENOENT; /* removed: it is empty */
+    if (err < 0)
+        return d->complete ? 0 : err;
+    err = add_pending(fs, d);
+    if (err == 0)
+        err = add_shadowed(fs, who, d);
+    if (err == 0) /* the kernel drops an error that comes after entries, even after "." */
+        err = fetch_page(fs, who, d);
     d->started = err == 0;
     return err;
 }
@@ -472,11 +459,10 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
     struct inode *in = inode_get(fs->inodes, id);
     struct dir_handle *d = NULL;
     struct found found;
-    int err;
+    int err = in == NULL ? -ESTALE : in->kind == INODE_DIR ? 0 : -ENOTDIR;
 
-    if (in == NULL)
-        return -ESTALE;
-    err = in->kind == INODE_DIR ? fs_check_dir(fs, who, id) : -ENOTDIR;
+    if (err == 0)
+        err = fs_check_listed_dir(fs, who, id);
     if (err == 0 || err == -ENOENT) { /* one that is gone lists as empty */
         d = (struct dir_handle *)calloc(1, sizeof(*d));
         err = d == NULL ? -ENOMEM : 0;
@@ -635,8 +621,8 @@ int fs_readdir(struct fs *fs, struct caller *who, struct dir_handle *d, uint64_t
 }
 
 /* Sets the terms for entry i, as if a lookup had asked for it when it was listed. */
-static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *mark,
-                       struct entry_terms *out)
+static int entry_terms(const struct dir_handle *d, size_t i, struct span key,
+                       struct cache_mark *mark, struct entry_terms *out)
 {
     struct span prefix = buf_span(&d->prefix), name = span_str(name_of(d, i));
     struct buf file = {0}, subdir = {0};
@@ -646,8 +632,9 @@ static int entry_terms(const struct dir_handle *d, size_t i, struct cache_mark *
         err = subtree_key(d->root, &subdir, prefix, name, true);
     *out = (struct entry_terms){.mark = mark,
                                 .use = VALID_LISTED,
-                                .until_us = d->entries[i].read_us + LISTED_US,
-                                .caches_name = name_is_ordinary(prefix, &file, &subdir)};
+                                .until_us = d->entries[i].read_us + LISTED_US};
+    if (name_is_ordinary(prefix, &file, &subdir))
+        out->name = key;
     *mark = file.len > 0 && subdir.len > 0
                 ? cache_mark_then(&d->mark, buf_span(&file), buf_span(&subdir))
                 : d->mark;
@@ -683,7 +670,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
     e = &d->entries[d->last];
     err = entry_key(d, d->last, &key);
     if (err == 0)
-        err = entry_terms(d, d->last, &mark, &terms);
+        err = entry_terms(d, d->last, buf_span(&key), &mark, &terms);
     if (err == 0)
         open = fs_file_of_key(fs, buf_span(&key));
     /* The kernel has to ask for a file that is open, or known to have changed since. */

@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "common/base/limits.h"
 #include "common/client/round/health.h"
@@ -39,14 +40,12 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         err = listings_new(fs->inodes, LISTINGS_BYTES_MAX, &fs->listings);
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
-    fs->walks = walks_new();
-    fs->prefetch = prefetch_new();
+    fs->walks = walks_new(opts->nocto);
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->values = opts->nocto ? value_cache_new(VALUE_CACHE_BYTES_MAX) : NULL;
-    fs->absences = opts->nocto ? absences_new(fs->inodes) : NULL;
-    if (fs->walks == NULL || fs->prefetch == NULL || fs->read_cache == NULL ||
-        fs->writeback == NULL || (opts->nocto && (fs->values == NULL || fs->absences == NULL)))
+    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL ||
+        (opts->nocto && fs->values == NULL))
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -60,7 +59,17 @@ int fs_load_root(struct fs *fs, struct caller *who)
     struct found found;
     int err = fs->subdir.len > 0 ? key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found) : 0;
 
-    return err < 0 ? err : root_load(fs, who, 0);
+    if (err == 0)
+        err = root_load(fs, who, 0);
+    if (err == -EHOSTDOWN) {
+        struct inode *root = inode_get(fs->inodes, INODE_ROOT);
+
+        inode_change_locally(
+            fs->inodes, root,
+            &(struct attr_change){.set = CHANGE_MODE | CHANGE_UID, .mode = 0700, .uid = geteuid()});
+        inode_put(fs->inodes, root);
+    }
+    return err;
 }
 
 void fs_free(struct fs *fs)
@@ -73,10 +82,8 @@ void fs_free(struct fs *fs)
     read_cache_free(fs->read_cache);
     dirtimes_free(fs->dirtimes);
     value_cache_free(fs->values);
-    absences_free(fs->absences);
     listings_free(fs->listings);
     walks_free(fs->walks);
-    prefetch_free(fs->prefetch);
     inode_table_free(fs->inodes);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);
@@ -105,16 +112,18 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
     if (in == NULL)
         return -ESTALE;
     /* If the link was replaced since the lookup, the new one counts: it never was missing. */
-    err = inode_last_key(fs->inodes, in, &key);
+    err = bound_check(fs, who, in, REACH_OPEN);
+    if (err == 0)
+        err = inode_last_key(fs->inodes, in, &key);
     args.key = buf_span(&key);
     args.at_least = inode_newest(fs->inodes, in);
-    if (in->state == INODE_SHARED)
+    if (in->state == INODE_SHARED || in->state == INODE_MOVED)
         args.file = inode_attrs(fs->inodes, in).meta.ino;
     if (err == 0)
         err = core_read(fs, who, &args, &res);
     if (err == 0 && (!record_is_live(&res.rec.rec) || !S_ISLNK(res.rec.rec.mode))) {
         inode_set_state(fs->inodes, in, INODE_DISPLACED);
-        err = core_refuse(fs, who, id);
+        err = core_refuse(fs, who, in);
     }
     if (err == 0 && res.value.len >= PATH_MAX)
         err = -ENAMETOOLONG;

@@ -52,7 +52,10 @@ struct fs_opts {
     struct writeback_opts writeback;
 };
 int fs_new(const struct fs_opts *opts, struct fs **out);
-/* Reads the root's attributes before mounting. Blocks. -ENOENT: subdir is not a directory. */
+/*
+ * Reads the root's attributes before mounting. Blocks. -ENOENT: subdir is not a directory.
+ * -EHOSTDOWN: the root admits only the mount's own user until they can be read.
+ */
 int fs_load_root(struct fs *fs, struct caller *who);
 /* No call may be under way. Closes all open files without storing them: see fs_flush_all(). */
 void fs_free(struct fs *fs);
@@ -76,8 +79,6 @@ bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
               struct fs_entry *out);
 void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup);
-/* Call it before any request is answered with an error, which may end the caller's system call. */
-void fs_request_failed(struct fs *fs, const struct caller *who, int err);
 /* h: the open file through which the program asks, or NULL. */
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out);
 /*

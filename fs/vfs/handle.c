@@ -47,13 +47,13 @@ static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int f
     err = file_get(fs, in, &h->file);
     if (err == 0)
         err = made != NULL ? file_create(fs, who, h, made->arrival) : file_open(fs, who, h);
-    if (err != -ESTALE && err != -ENOENT) /* after these the kernel may try again */
-        walks_end(fs->walks, who);
     if (err < 0) {
         file_put(fs, h->file);
         free(h);
         return err;
     }
+    if (h->mode.write && fs->checks_permissions && !inspect_may_trace(who->pid))
+        kernel_watch_walks(fs->inodes, in, who);
     pthread_mutex_lock(&fs->open_lock);
     list_insert(&fs->open_files, &h->link);
     pthread_mutex_unlock(&fs->open_lock);
@@ -64,10 +64,7 @@ static int handle_new(struct fs *fs, struct caller *who, struct inode *in, int f
 int fs_open_inode(struct fs *fs, struct caller *who, struct inode *in, int flags,
                   struct handle **out)
 {
-    int err = in->kind == INODE_DIR ? -EISDIR : handle_new(fs, who, in, flags, NULL, out);
-
-    /* A writer may have asked for the file to be created, which cannot be seen here. */
-    return err == -ENOENT && (flags & O_ACCMODE) != O_RDONLY ? -ESTALE : err;
+    return in->kind == INODE_DIR ? -EISDIR : handle_new(fs, who, in, flags, NULL, out);
 }
 
 int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct handle **out)
@@ -78,9 +75,8 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
     struct meta view;
 
     if (h != NULL && !h->mode.truncate) {
-        enum sync_what what = h->mode.read ? SYNC_SIZE : SYNC_PAGES;
-
-        if (file_sync_kernel(fs, who, h->file, what, &view) == SYNC_POSTPONED && !h->mode.append)
+        if (file_sync_kernel(fs, who, h->file, SYNC_SIZE, &view) == SYNC_POSTPONED &&
+            !h->mode.append)
             h->page_use = PAGES_DROP;
         /* Nearly every program calls fstat next. */
         inode_vouch(fs->inodes, in, VALID_NEXT_CALL, who->pid, core_now_us() + NEXT_CALL_US);
@@ -304,7 +300,8 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
     if (err == 0 || err == -ENOENT)
         err = file_flush(fs, who, f);
     if (err == 0 && k.entered && in->state == INODE_LINKED)
-        err = place_confirm(fs, who, buf_span(&k.key));
+        err = place_confirm(fs, who, buf_span(&k.key), inode_attrs(fs->inodes, in).version,
+                            who->begun_us);
     else if (err == -EAGAIN)
         err = -EHOSTDOWN;
     if (err == -ENOENT)
@@ -322,8 +319,9 @@ int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
     int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
                                                       : file_flush(fs, who, h->file);
+    int lost_err = atomic_exchange(&h->lost_err, 0);
 
-    return atomic_exchange(&h->lost_data, false) ? -ENOLCK : err;
+    return lost_err < 0 ? lost_err : err;
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)
@@ -340,6 +338,10 @@ int fs_release(struct fs *fs, struct caller *who, struct handle *h)
 
 void fs_close_files(struct fs *fs)
 {
+    struct file_list all = fs->inodes != NULL ? file_list(fs, NULL) : (struct file_list){0};
+
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        file_unkeep(fs, f);
     while (!list_empty(&fs->open_files)) {
         struct handle *h = container_of(fs->open_files.next, struct handle, link);
 
@@ -351,28 +353,25 @@ void fs_close_files(struct fs *fs)
 
 int fs_flush_all(struct fs *fs, struct caller *who)
 {
-    struct file **files = NULL;
-    size_t n = 0;
-    int result = inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n);
+    struct file_list all = file_list(fs, &(struct span){0});
+    int result = all.err;
 
     if (result < 0)
         log_event(LOG_LEVEL_ERROR, "not_stored",
                   "error=ENOMEM reason=\"no memory for the list of open files\"");
-    for (size_t i = 0; i < n; i++) {
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct buf key = {0};
-        int err = file_flush(fs, who, files[i]);
+        int err = file_flush(fs, who, f);
         const char *why = caller_stopped(who) ? "there was no time left" : who->why.msg;
 
         if (err < 0)
             result = err;
-        if (err < 0 && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
+        if (err < 0 && inode_key(fs->inodes, file_inode(f), &key) == 0)
             log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
                       log_quote(key.data, key.len), strerrorname_np(-err),
                       log_quote(why, strlen(why)));
         buf_fini(&key);
-        file_put(fs, files[i]);
     }
-    free(files);
     dirtimes_store_all(fs, who);
     return result;
 }
@@ -381,27 +380,22 @@ void fs_get_usage(struct fs *fs,
                   void (*dirty)(void *arg, struct span key, const struct file_status *s), void *arg,
                   struct fs_usage *out)
 {
-    struct file **files;
-    size_t n;
+    struct file_list all = file_list(fs, &(struct span){0});
 
     *out = (struct fs_usage){.n_inodes = inode_count(fs->inodes),
                              .feed_live = cache_is_live(fs->inodes)};
-    if (inode_files_below(fs->inodes, span_of(NULL, 0), &files, &n) < 0)
-        return;
-    out->n_open = n;
-    for (size_t i = 0; i < n; i++) {
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct buf key = {0};
-        struct file_status status = file_status(files[i]);
+        struct file_status status = file_status(f);
 
+        out->n_open += status.in_use;
         if (status.dirty) {
             out->n_queued += status.queued;
             out->n_dirty++;
-            out->dirty_bytes += file_dirty_bytes(files[i]);
-            if (dirty != NULL && inode_key(fs->inodes, file_inode(files[i]), &key) == 0)
+            out->dirty_bytes += file_dirty_bytes(f);
+            if (dirty != NULL && inode_key(fs->inodes, file_inode(f), &key) == 0)
                 dirty(arg, buf_span(&key), &status);
         }
         buf_fini(&key);
-        file_put(fs, files[i]);
     }
-    free(files);
 }

@@ -72,17 +72,13 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
 /* Makes the inode of a file from O_TMPFILE; counts as a lookup. *out has a reference. (link.c) */
 int fs_make_nameless(struct fs *fs, struct caller *who, uint64_t parent, struct found *made,
                      struct inode **out);
-/* Stores the file, and gives it another key as a name. Blocks. -EEXIST, -ENOENT. (link.c) */
-int fs_link_key(struct fs *fs, struct caller *who, struct file *f, struct span to);
-/* Deletes a name, whichever file has it, and tells the inode of a shared one. (tree.c) */
-int fs_unlink_key(struct fs *fs, struct caller *who, const struct name *n);
 
 /* What an entry that is given to the kernel may be used for. */
 struct entry_terms {
     const struct cache_mark *mark; /* from before it was found */
     enum attrs_validity use;       /* by the calling thread, */
     uint64_t until_us;             /* for so long */
-    bool caches_name;
+    struct span name;              /* the key of the name, if the kernel may cache it; else empty */
 };
 /* Fills *out, the reply for a file or directory that was found under a key, and counts it as a
  * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next) */
@@ -90,11 +86,17 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
                 const struct entry_terms *terms, struct fs_entry *out);
 /*
  * place_check(), and for a directory without a number also that it exists, if the kernel may have
- * used its name without asking. For a call that lists it, or makes, moves or removes a name in it.
+ * used its name without asking.
  */
+int fs_check_listed_dir(struct fs *fs, struct caller *who, uint64_t id);
+/* The same after place_prove(), for a call that makes, moves or removes a name in it. */
 int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id);
 /* True if the caller may remove only its own files from dir, which is sticky. (tree.c) */
 bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir);
+/* Returns the inode of f, unless that is NULL or known to stand for another file. (rename.c) */
+struct inode *fs_inode_if(struct fs *fs, struct file *f, const struct found *file);
+/* So that the moving record has what is seen here. If the name is another file's, that moves. */
+int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f);
 /* Returns the attributes of a whiteout that the caller leaves. (rename.c) */
 struct meta fs_whiteout(const struct caller *who);
 /* Fills *out with the attributes that programs see: the inode's, with changes made here that the

@@ -32,11 +32,30 @@ static int take_result(struct fs *fs, struct file *f, struct span to,
     return err;
 }
 
-int fs_link_key(struct fs *fs, struct caller *who, struct file *f, struct span to)
+/* A file without a number keeps the st_ino that it has shown, unless its locks have another id. */
+static uint64_t number_for(struct fs *fs, struct caller *who, struct inode *in)
+{
+    struct meta m = inode_attrs(fs->inodes, in).meta;
+    uint64_t number = inode_path_ino(fs->inodes, in);
+    struct buf list = {0};
+    struct span id;
+
+    if (m.ino == 0 && fs_xattrs(fs, who, in, XATTRS_FRESH, &list) == 0 &&
+        xattr_find(buf_span(&list), LOCK_ID_ATTR, &id)) {
+        struct cursor c = cursor_of(id);
+
+        number = cursor_u64(&c);
+    }
+    buf_fini(&list);
+    return number;
+}
+
+/* Stores the file, and gives it another key as a name. -EEXIST, -ENOENT. */
+static int link_file(struct fs *fs, struct caller *who, struct file *f, struct span to)
 {
     struct inode *in = file_inode(f);
     struct write_result res = {0};
-    struct link_args args = {.to = to};
+    struct link_args args = {.to = to, .number = number_for(fs, who, in)};
     struct cache_mark mark = cache_mark(fs->inodes, to, to);
     struct buf from = {0};
     struct found file;
@@ -48,13 +67,17 @@ int fs_link_key(struct fs *fs, struct caller *who, struct file *f, struct span t
         return err == -ESTALE ? -ENOENT : err;
     file = inode_attrs(fs->inodes, in);
     args.file = found_file_id(&file);
-    args.number = meta_new(file.meta.mode, 0, 0, 0, 0).ino | file.meta.rdev;
     err = inode_key(fs->inodes, in, &from);
     args.from = buf_span(&from);
+    args.by_name = inode_is_named(in) && kernel_may_have_name(fs->inodes, in);
+    if (err == 0)
+        err = bound_check(fs, who, in, REACH_OPEN);
     if (err == 0)
         err = core_link(fs, who, &args, &res);
     if (err == 0)
         err = take_result(fs, f, to, &res, &mark);
+    if (err == -ENOENT && args.by_name)
+        inode_set_state(fs->inodes, in, INODE_DISPLACED);
     file_unhold(f);
     write_result_fini(&res);
     buf_fini(&from);
@@ -69,7 +92,8 @@ static int publish(struct fs *fs, struct caller *who, struct file *f, struct spa
 
     if (err == 0)
         err = file_publish(fs, who, f);
-    if (err == 0 && place_confirm(fs, who, key) == -ENOENT) {
+    if (err == 0 && place_confirm(fs, who, key, inode_attrs(fs->inodes, in).version,
+                                  who->begun_us) == -ENOENT) {
         inode_set_state(fs->inodes, in, INODE_STALE);
         return -ENOENT;
     }
@@ -78,8 +102,6 @@ static int publish(struct fs *fs, struct caller *who, struct file *f, struct spa
 
 static int link_entered(struct fs *fs, struct caller *who, struct inode *in, const struct name *n)
 {
-    /* Otherwise the kernel may have cached the old name, which may be another file's by now. */
-    bool looked_up = walks_has_found(fs->walks, who, in->id);
     struct found pending;
     struct lookup_result looked;
     struct file *f;
@@ -95,10 +117,10 @@ static int link_entered(struct fs *fs, struct caller *who, struct inode *in, con
         err = publish(fs, who, f, buf_span(&n->file));
     else if (!core_has_format_3(fs, "hard links"))
         err = -EPERM; /* which programs take for "not supported" */
-    else if (looked_up || (err = bound_check(fs, who, in, REACH_OPEN)) == 0)
-        err = fs_link_key(fs, who, f, buf_span(&n->file));
-    if (err == -ENOENT && !looked_up && !walks_has_refused(fs->walks, who))
-        err = core_refuse(fs, who, in->id);
+    else
+        err = link_file(fs, who, f, buf_span(&n->file));
+    if (err == -ENOENT && !inode_is_named(in) && bound_would_refuse(fs, who, in, REACH_OPEN))
+        err = core_refuse(fs, who, in);
     file_put(fs, f);
     return err;
 }
@@ -122,7 +144,6 @@ int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, con
 
         dirtime_touch(fs, n.dir);
         walks_created(fs->walks, who);
-        walks_end(fs->walks, who);
         name_leave_named(fs, who, &n, found_file_id(&file));
         *out = (struct fs_entry){.id = inode_count_lookup(fs->inodes, in)};
         fs_show(fs, who, in, &out->st);

@@ -9,26 +9,34 @@
 /* One with the name and one with the number. A restored copy stays a rival. */
 #define RIVALS_MAX 2u
 
-/* Errors as inode_remember(). An inode whose readers keep an overwritten version stays theirs. */
+/*
+ * Errors as inode_remember(). An inode whose readers keep an overwritten version stays theirs. One
+ * whose stray name is wrong gets no second name: a rename between the two would do nothing.
+ */
 static int remember(struct fs *fs, struct caller *who, struct span key, const struct found *found,
                     const struct cache_mark *mark, struct inode **out)
 {
     for (;;) {
-        struct file *f;
-        bool kept;
         int err = inode_remember(fs->inodes, key, found, mark, out);
+        struct file *f;
+        bool fits;
 
-        if (err < 0 || (f = inode_file(fs->inodes, *out)) == NULL)
+        if (err < 0)
             return err;
-        kept = !file_is_pinned(f);
-        if (kept && file_status(f).in_use && found->source != SOURCE_ONE)
+        err = bound_check_stray(fs, who, *out);
+        f = inode_file(fs->inodes, *out);
+        if (f != NULL && file_is_pinned(f))
+            inode_set_state(fs->inodes, *out, INODE_DISPLACED);
+        fits = err == 0 && (*out)->state <= INODE_SHARED;
+        if (fits && file_status(f).in_use && found->source != SOURCE_ONE)
             (void)file_revalidate(fs, who, f, REACH_HANDLE, NULL);
         file_put(fs, f);
-        if (kept)
+        if (fits || found->source == SOURCE_WRITE)
             return 0;
-        inode_set_state(fs->inodes, *out, INODE_DISPLACED);
         inode_forget(fs->inodes, (*out)->id, 1);
         inode_put(fs->inodes, *out);
+        if (err < 0)
+            return err;
     }
 }
 
@@ -44,7 +52,7 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
     inode_vouch(fs->inodes, in, terms->use, who->pid, terms->until_us);
     out->id = in->id;
     out->name_s = 0;
-    if (terms->caches_name && (found->kind == INODE_DIR || walks_may_cache(fs->walks, who, key)))
+    if (terms->name.len > 0 && !kernel_is_contended(fs->inodes, terms->name, in->id))
         out->name_s = kernel_grant_name(fs->inodes, in, terms->mark, found->source);
     inode_put(fs->inodes, in);
     return 0;
@@ -76,31 +84,55 @@ static bool find_listed(struct fs *fs, struct caller *who, const struct buf *key
     bool listed = in != NULL && !kernel_may_have_name(fs->inodes, in) &&
                   inode_recall(fs->inodes, in, VALID_LISTED, who->pid, out) == ATTRS_VALID;
 
-    if (listed)
+    if (listed) {
         out->source = SOURCE_QUORUM;
+        kernel_lend_name(fs->inodes, in);
+    }
     inode_put(fs->inodes, in);
     return listed;
 }
 
-/* -ENOENT with r->is_recalled: under nocto, the feed vouches that the name is still free. */
+/* True if the file may be gone before it is opened: this is a second try, or a rename's target. */
+static bool is_at_risk(struct fs *fs, struct span key)
+{
+    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
+    bool is = kernel_is_contended(fs->inodes, key, 0) ||
+              (in != NULL && kernel_trusts_name(fs->inodes, in->id));
+
+    inode_put(fs->inodes, in);
+    return is;
+}
+
+/*
+ * -ENOENT with r->is_recalled: under nocto, the feed vouches that the name is still free. -EAGAIN:
+ * the directory has left its key.
+ */
 static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
-                       struct lookup_result *r, struct buf *home)
+                       struct lookup_result *r, struct finding *more)
 {
     struct span key = buf_span(&n->file);
-    bool cacheable = fs->absences != NULL && cache_is_live(fs->inodes) &&
+    bool cacheable = fs->values != NULL && cache_is_live(fs->inodes) &&
                      name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
+    enum read_from from = fs_from(fs, READ_ONE_IN_NEED);
+    struct cache_mark then;
     int err;
 
     r->is_recalled =
-        cacheable && !walks_has_refused(fs->walks, who) && absences_has(fs->absences, key);
+        cacheable && walks_was_free(fs->walks, key, &then) && cache_mark_holds(fs->inodes, &then);
     if (r->is_recalled)
         return -ENOENT;
     fs_prepare_rename(fs, who, n);
-    err = name_find(fs, who, n, fs_from(fs, READ_ONE_IN_NEED), &r->found, home);
-    if (cacheable && err == -ENOENT && r->found.source == SOURCE_FEED)
-        absences_put(fs->absences, key, &r->mark);
-    else if (cacheable)
-        absences_drop(fs->absences, key);
+    more->wants_contents = key.len > 0 && is_at_risk(fs, key);
+    err = name_find(fs, who, n, from, &r->found, more);
+    if (err == -EBADMSG && more->wants_contents) { /* a corrupt file can still be replaced */
+        more->wants_contents = false;
+        err = name_find(fs, who, n, from, &r->found, more);
+    }
+    /* On other rings that would take a second round, which only changes are worth. */
+    if ((err == 0 || err == -ENOENT) && r->found.source != SOURCE_ONE &&
+        ring_is_full(cluster_layout(fs->cluster)->ring) &&
+        place_prove(fs, who, buf_span(&n->prefix), who->begun_us) == -EAGAIN)
+        return -EAGAIN;
     return err;
 }
 
@@ -109,14 +141,14 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
 {
     int err;
 
-    if (walks_take_lookup(fs->walks, who, buf_span(&n->file), out))
+    if (walks_take_lookup(fs->walks, buf_span(&n->file), out))
         return 0;
     *out = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
-    if (fs->absences == NULL)
+    if (fs->values == NULL)
         return 0;
     err = name_prepare(fs, who, n, &out->found);
     if (err == 0)
-        absences_drop(fs->absences, buf_span(&n->file));
+        walks_looked_up(fs->walks, who, buf_span(&n->file), out);
     return err == 0 ? -EEXIST : err == -ENOENT ? 0 : err;
 }
 
@@ -156,32 +188,36 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
 {
     struct lookup_result r = {.mark = name_mark(fs, n)};
     struct entry_terms terms = {.mark = &r.mark, .use = VALID_NEXT_CALL};
-    struct buf home = {0};
-    struct span key;
+    struct finding more = {0};
+    struct span name, key;
     int err = 0;
 
     if (!find_listed(fs, who, &n->subdir, INODE_DIR, &r.found) &&
         !find_listed(fs, who, &n->file, INODE_FILE, &r.found) && !fs_find_pending(fs, n, &r.found))
-        err = find_stored(fs, who, n, &r, &home);
-    key = buf_span(home.len > 0 ? &home : r.found.kind == INODE_DIR ? &n->subdir : &n->file);
+        err = find_stored(fs, who, n, &r, &more);
+    name = buf_span(r.found.kind == INODE_DIR ? &n->subdir : &n->file);
+    key = more.read.home.len > 0 ? buf_span(&more.read.home) : name;
     if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
         !r.is_recalled && (*rival = find_rival(fs, n, key, &r.found)) != NULL)
         err = -EAGAIN;
     if (err == 0 && r.found.group != 0)
         displace_name(fs, n);
-    if (home.len > 0)
+    if (more.read.home.len > 0)
         r.mark.epoch = 0; /* it does not cover the home */
     terms.until_us = core_now_us() + NEXT_CALL_US;
-    terms.caches_name = name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
+    if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir))
+        terms.name = name;
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);
-    if (err == 0) {
-        r.id = out->id;
-        r.is_cached = out->name_s > 0;
+    if (err == 0 && more.wants_contents && r.found.kind == INODE_FILE) {
+        struct inode *in = inode_get(fs->inodes, out->id);
+
+        file_keep(fs, in, &more.read);
+        inode_put(fs->inodes, in);
     }
     if (err == 0 || err == -ENOENT)
         walks_looked_up(fs->walks, who, buf_span(&n->file), &r);
-    buf_fini(&home);
+    read_result_fini(&more.read);
     return err;
 }
 
@@ -221,37 +257,34 @@ int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *te
               struct fs_entry *out)
 {
     struct inode *dir = inode_get(fs->inodes, parent);
-    bool is_retry = walks_has_refused(fs->walks, who);
-    unsigned n_moves = dir != NULL ? dir->n_foreign_moves : 0;
     int err = dir != NULL ? look_up_in_place(fs, who, dir, text, out) : -ESTALE;
 
-    if (err == 0 && !is_retry && dir->n_foreign_moves != n_moves) {
-        inode_forget(fs->inodes, out->id, 1);
-        err = core_refuse(fs, who, parent);
-    } else if (err == -ENOENT && !is_retry && dir->state == INODE_STALE &&
-               kernel_may_have_name(fs->inodes, dir) &&
+    if (err == 0 && dir->misled_us > who->begun_us) {
+        fs_forget(fs, out->id, 1);
+        err = -ESTALE;
+    } else if (err == -ENOENT && place_may_be_replaced(fs, who, dir) &&
                name_find_in_successor(fs, who, parent, text) == 0) {
-        err = core_refuse(fs, who, parent);
+        err = core_refuse(fs, who, dir);
     }
+    if (dir != NULL && dir->searched_us < who->begun_us)
+        dir->searched_us = who->begun_us;
     inode_put(fs->inodes, dir);
     return err;
 }
 
-void fs_request_failed(struct fs *fs, const struct caller *who, int err)
-{
-    /* These are steps of a path walk: a refusal, a free name, and a file without an ACL. */
-    if (err != -ESTALE && err != -ENOENT && err != -ENODATA)
-        walks_failed(fs->walks, who);
-}
-
 void fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup)
 {
-    inode_forget(fs->inodes, id, nlookup);
+    struct inode *in = inode_forget(fs->inodes, id, nlookup) ? inode_get(fs->inodes, id) : NULL;
+    struct file *f = in != NULL && inode_is_gone(in) ? inode_file(fs->inodes, in) : NULL;
+
+    file_unkeep(fs, f);
+    file_put(fs, f);
+    inode_put(fs->inodes, in);
 }
 
 /* --- directories --- */
 
-int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
+int fs_check_listed_dir(struct fs *fs, struct caller *who, uint64_t id)
 {
     struct inode *dir = inode_get(fs->inodes, id);
     struct found found;
@@ -266,4 +299,17 @@ int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
         err = place_refresh(fs, who, dir, REACH_NAME);
     inode_put(fs->inodes, dir);
     return err;
+}
+
+/* The kernel looks a name up before it gives it to anything, so that lookup is of this call. */
+int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
+{
+    struct inode *dir = inode_get(fs->inodes, id);
+    struct buf prefix = {0};
+
+    if (dir != NULL && inode_key(fs->inodes, dir, &prefix) == 0)
+        (void)place_prove(fs, who, buf_span(&prefix), dir->searched_us);
+    buf_fini(&prefix);
+    inode_put(fs->inodes, dir);
+    return fs_check_listed_dir(fs, who, id);
 }

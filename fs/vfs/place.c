@@ -2,7 +2,6 @@
 #include "fs/vfs/place.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include "common/proto/rename_note.h"
 #include "fs/base/inspect.h"
@@ -91,19 +90,16 @@ static int is_late_stray(void *ctx, const struct entry *e)
 /* Waits for the commits under way below the key, and makes files that are not stored stale. */
 static int quiesce(struct search *s, bool ends)
 {
-    struct file **files = NULL;
-    size_t n = 0;
-    int err = inode_files_below(s->fs->inodes, buf_span(&s->key), &files, &n);
+    struct file_list all = file_list(s->fs, &(struct span){s->key.data, s->key.len});
+    int err = all.err;
 
-    for (size_t i = 0; i < n; i++) {
-        if (err == 0 && (err = file_hold(s->who, files[i])) == 0) {
-            if (ends && file_status(files[i]).pending)
-                inode_set_state(s->fs->inodes, file_inode(files[i]), INODE_STALE);
-            file_unhold(files[i]);
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        if (err == 0 && (err = file_hold(s->who, f)) == 0) {
+            if (ends && file_status(f).pending)
+                inode_set_state(s->fs->inodes, file_inode(f), INODE_STALE);
+            file_unhold(f);
         }
-        file_put(s->fs, files[i]);
     }
-    free(files);
     return err;
 }
 
@@ -303,16 +299,10 @@ static int locate_anchor(struct fs *fs, struct caller *who, struct span key, pid
     return err;
 }
 
-/* Refuses a call that may have come by a name that the directory has lost, if it will recur. */
-static int refuse_or(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach,
-                     int err)
+bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode *dir)
 {
-    enum syscall_class call = reach == REACH_EITHER ? inspect_syscall(who->pid) : SYSCALL_BY_PATH;
-
-    if (reach == REACH_HANDLE || walks_has_refused(fs->walks, who) ||
-        (call != SYSCALL_BY_PATH && call != SYSCALL_UNKNOWN))
-        return err;
-    return core_refuse(fs, who, dir->id);
+    return dir->state == INODE_STALE && kernel_may_have_name(fs->inodes, dir) &&
+           !kernel_has_refused(fs->inodes, dir, who->pid);
 }
 
 /* moved: what to return if the directory is not at `prefix`. */
@@ -321,13 +311,15 @@ static int judge(struct fs *fs, struct caller *who, struct inode *dir, struct sp
 {
     struct buf key = {0};
     int err = inode_key(fs->inodes, dir, &key);
+    bool misled = err == 0 ? dir->misled_us > who->begun_us : place_may_be_replaced(fs, who, dir);
 
-    if (err == -ENOENT && dir->state == INODE_STALE && kernel_may_have_name(fs->inodes, dir))
-        err = refuse_or(fs, who, dir, reach, -ENOENT);
-    else if (err == 0 && !span_eq(buf_span(&key), prefix))
-        err = dir->n_foreign_moves > 0 ? refuse_or(fs, who, dir, reach, moved) : moved;
+    if (err == 0 && !span_eq(buf_span(&key), prefix))
+        err = moved;
     buf_fini(&key);
-    return err;
+    if (!misled || reach == REACH_HANDLE ||
+        (reach >= REACH_EITHER && inspect_syscall(who->pid) == SYSCALL_BY_DESCRIPTOR))
+        return err;
+    return core_refuse(fs, who, dir);
 }
 
 enum doubt { TRUST_CACHE, ASK_CLUSTER };
@@ -338,8 +330,8 @@ static int check(struct fs *fs, struct caller *who, struct inode *dir, enum reac
     struct buf key = {0};
     int err;
 
-    if (dir->id == INODE_ROOT ||
-        (doubt == TRUST_CACHE && inode_is_placed(fs->inodes, dir, who->pid)))
+    if (dir->id == INODE_ROOT || (doubt == TRUST_CACHE && dir->misled_us <= who->begun_us &&
+                                  inode_is_placed(fs->inodes, dir, who->pid)))
         return 0;
     err = inode_last_key(fs->inodes, dir, &key);
     if (err == 0 && !inode_is_gone(dir))
@@ -349,7 +341,7 @@ static int check(struct fs *fs, struct caller *who, struct inode *dir, enum reac
         err = judge(fs, who, dir, buf_span(&key), reach, 0);
     } else if (err == -ENOENT) {
         kernel_await_names(fs->inodes); /* or the caller's next path might lead here again */
-        err = core_refuse(fs, who, dir->id);
+        err = core_refuse(fs, who, dir);
     }
     buf_fini(&key);
     return err;
@@ -383,72 +375,122 @@ static int is_other_key(void *ctx, const struct entry *e)
     return !span_eq(e->key, *(const struct span *)ctx);
 }
 
+/* The directory that vouches for a key, and what its marker was found to be. */
+struct anchor {
+    struct inode *dir; /* NULL: there is none */
+    struct buf prefix;
+    struct record_copy marker;
+};
+
+/* False if it has left. If the marker cannot be read, storing its time checks it later. */
+static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, uint64_t since_us)
+{
+    uint64_t asked_us = core_now_us();
+    struct span prefix;
+
+    if (a->dir == NULL || inode_last_key(fs->inodes, a->dir, &a->prefix) < 0)
+        return true;
+    prefix = buf_span(&a->prefix);
+    if ((a->dir->proven_us >= since_us ||
+         health_feed_has_passed(cluster_health(fs->cluster), prefix, since_us)) &&
+        inode_is_placed(fs->inodes, a->dir, 0))
+        return true;
+    if (marker_peek(fs, who, prefix, &a->marker) < 0)
+        return true;
+    if (marker_check(prefix, &a->marker.rec, dir_number(fs, a->dir)) == 0) {
+        a->dir->proven_us = asked_us;
+        return true;
+    }
+    cache_invalidate(fs->inodes, prefix);
+    return false;
+}
+
+static void anchor_fini(struct fs *fs, struct anchor *a)
+{
+    record_copy_fini(&a->marker);
+    buf_fini(&a->prefix);
+    inode_put(fs->inodes, a->dir);
+}
+
+/* An anchor that the feed does not vouch for is checked by place_check() in any case. */
+int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us)
+{
+    struct anchor a = {.dir = inode_anchor(fs->inodes, prefix)};
+    bool holds = a.dir == NULL ||
+                 (!cache_is_live(fs->inodes) && !inode_is_placed(fs->inodes, a.dir, 0)) ||
+                 anchor_holds(fs, who, &a, since_us);
+
+    anchor_fini(fs, &a);
+    return holds ? 0 : -EAGAIN;
+}
+
+/* The key is one that this call has created and not acknowledged yet. Any other version stays. */
 struct withdrawal {
+    struct ballot version; /* that the next write must replace */
     struct read_result taken;
     struct extent extent;
     struct patch patch;
 };
 
-static int put_back_edit(void *ctx, const struct record *cur, struct value cur_value,
+static int withdraw_edit(void *ctx, const struct record *cur, struct value cur_value,
                          struct draft *next)
 {
     struct withdrawal *w = ctx;
     const struct record *taken = &w->taken.rec.rec;
 
-    (void)cur_value;
+    if (ballot_cmp(cur->version, w->version) != 0)
+        return -EEXIST;
+    if (record_is_live(cur))
+        return deletion_edit(NULL, cur, cur_value, next);
     w->extent = (struct extent){.length = taken->size, .source = w->taken.snapshot};
     w->patch = (struct patch){0, taken->size, &w->extent, taken->size > 0};
     next->rec = *taken;
     next->patch = &w->patch;
-    return record_is_live(cur) ? -ENOENT : 0;
+    return 0;
 }
 
 /*
- * Deletes a key whose directory has no marker. -EAGAIN: rmdir has met the key and put the marker
- * back, so the key is back too. If rmdir does that later, it looks again and finds no key.
+ * Deletes a key whose directory has no marker. -EAGAIN: it stays, since others have written it, or
+ * rmdir has met it and put the marker back. If rmdir does that later, it looks again and finds no
+ * key.
  */
-static int withdraw(struct fs *fs, struct caller *who, struct span key, struct span prefix)
+static int withdraw(struct fs *fs, struct caller *who, struct span key, struct ballot version,
+                    struct anchor *a)
 {
-    struct withdrawal w = {0};
-    struct write_args put_back = {.key = key, .edit = put_back_edit, .ctx = &w};
-    struct record_copy marker = {0};
+    struct withdrawal w = {.version = version};
+    struct write_args toggle = {.key = key, .edit = withdraw_edit, .ctx = &w};
     struct write_result res = {0};
     int err = core_read(fs, who, &(struct read_args){.key = key, .want_value = true}, &w.taken);
 
     if (err == 0)
-        err = key_delete(fs, who, key);
-    if (err == 0)
-        err = marker_peek(fs, who, prefix, &marker);
-    if (err == 0)
-        err = record_is_live(&marker.rec) ? core_write(fs, who, &put_back, &res) : -ENOENT;
+        err = core_write(fs, who, &toggle, &res);
+    if (err == -EEXIST)
+        err = -EAGAIN;
+    w.version = write_version(&res);
     write_result_fini(&res);
-    record_copy_fini(&marker);
+    if (err == 0)
+        err = marker_peek(fs, who, buf_span(&a->prefix), &a->marker);
+    if (err == 0 && !record_is_live(&a->marker.rec))
+        err = -ENOENT;
+    if (err == 0)
+        err = core_write(fs, who, &toggle, &res);
+    write_result_fini(&res);
     read_result_fini(&w.taken);
-    return err == 0 ? -EAGAIN : err;
+    return err == 0 ? -EAGAIN : err == -EEXIST ? -ENOENT : err;
 }
 
-int place_confirm(struct fs *fs, struct caller *who, struct span key)
+int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version,
+                  uint64_t since_us)
 {
-    struct inode *anchor = inode_anchor(fs->inodes, parent_of(key));
-    uint64_t number = anchor != NULL ? dir_number(fs, anchor) : 0;
-    struct record_copy marker = {0};
-    struct buf prefix = {0};
+    struct anchor a = {.dir = inode_anchor(fs->inodes, parent_of(key))};
+    int err = anchor_holds(fs, who, &a, since_us) ? 0 : -EAGAIN;
     struct span to;
-    int err = 0;
 
-    /* If the marker cannot be read, storing the directory's time checks it later. */
-    if (anchor != NULL && !inode_is_placed(fs->inodes, anchor, 0) &&
-        inode_last_key(fs->inodes, anchor, &prefix) == 0 &&
-        marker_peek(fs, who, buf_span(&prefix), &marker) == 0 &&
-        marker_check(buf_span(&prefix), &marker.rec, number) < 0) {
-        bool removed = !record_is_live(&marker.rec) && !record_forward(&marker.rec, number, &to) &&
-                       core_each_key(fs, who, buf_span(&prefix), is_other_key, &key) == 0;
-
-        err = removed ? withdraw(fs, who, key, buf_span(&prefix)) : -EAGAIN;
-    }
-    record_copy_fini(&marker);
-    buf_fini(&prefix);
-    inode_put(fs->inodes, anchor);
+    if (err < 0 && !record_is_live(&a.marker.rec) && !ballot_is_none(version) &&
+        !record_forward(&a.marker.rec, dir_number(fs, a.dir), &to) &&
+        core_each_key(fs, who, buf_span(&a.prefix), is_other_key, &key) == 0)
+        err = withdraw(fs, who, key, version, &a);
+    anchor_fini(fs, &a);
     return err;
 }
 
@@ -480,6 +522,7 @@ void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_
 
     n->prefix = n->file = (struct buf){0};
     name_fini(fs, n);
+    (void)place_prove(fs, who, buf_span(&old), who->begun_us);
     /* Strays are known by their inodes, which a shared file does not have under this key. */
     if (locate_anchor(fs, who, buf_span(&old), 0) == 0 && dir->n_foreign_moves != n_moves &&
         key.len > old.len && inode_key(fs->inodes, dir, &new) == 0 &&

@@ -11,7 +11,7 @@
  * kernel walks its path again, and comes back only if that began in the directory.
  *
  * All of this may block, and fail with -EINTR or an error of the cluster. Except for
- * place_confirm(), the caller has entered no directory (dir_moves.h).
+ * place_prove() and place_confirm(), the caller has entered no directory (dir_moves.h).
  */
 #ifndef KVFS_FS_VFS_PLACE_H
 #define KVFS_FS_VFS_PLACE_H
@@ -29,11 +29,22 @@ int place_refresh(struct fs *fs, struct caller *who, struct inode *dir, enum rea
 int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
                   enum reach reach);
 
+/* True if the directory is gone, and the call may have come by a name that another one has now. */
+bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode *dir);
+
 /*
- * Call after creating a key, while still in its directory. 0: it is in the right place. -EAGAIN:
- * call place_follow() after leaving. -ENOENT: the directory is removed, and so is the key now.
+ * The feed's silence proves nothing. This checks that the directory with this prefix was in its
+ * place at some moment after since_us, by the responses since then or else by a read. -EAGAIN: it
+ * was not, and the next place_check() finds out more.
  */
-int place_confirm(struct fs *fs, struct caller *who, struct span key);
+int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
+/*
+ * Call after creating this version of a key by a write that began at since_us, while still in its
+ * directory. 0: it is in the right place. -EAGAIN: call place_follow() after leaving. -ENOENT: the
+ * directory is removed, and so is the key now.
+ */
+int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version,
+                  uint64_t since_us);
 /* Takes along what this mount has named in a directory while that left. Ignores errors. */
 void place_follow(struct fs *fs, struct caller *who, struct span key);
 

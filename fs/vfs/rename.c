@@ -11,7 +11,6 @@
 #include <string.h>
 
 #include "common/proto/rename_note.h"
-#include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/file/file.h"
@@ -24,7 +23,6 @@ struct renaming {
     const struct caller *who;
     struct span from, to;
     unsigned flags;
-    uint64_t source_id;                /* record_file_id() that it must have; 0: any */
     bool guards_source, guards_target; /* only the caller's own file may lose that name */
 
     /* Of the last try: */
@@ -38,9 +36,7 @@ static int check_source(void *ctx, const struct record *source)
     struct renaming *r = ctx;
 
     r->moved = found_of_record(&r->fs->defaults, source, INODE_FILE, SOURCE_QUORUM);
-    if (r->guards_source && r->moved.meta.uid != r->who->uid)
-        return -ESTALE;
-    return r->source_id == 0 || r->source_id == record_file_id(source) ? 0 : -ESTALE;
+    return r->guards_source && r->moved.meta.uid != r->who->uid ? -EPERM : 0;
 }
 
 static int edit_target(void *ctx, const struct record *source, const struct record *target,
@@ -55,7 +51,7 @@ static int edit_target(void *ctx, const struct record *source, const struct reco
     r->replaced = found_of_record(&r->fs->defaults, target, INODE_FILE, SOURCE_QUORUM);
     if (r->flags & RENAME_NOREPLACE)
         return -EEXIST;
-    return r->guards_target && r->replaced.meta.uid != r->who->uid ? -ESTALE : 0;
+    return r->guards_target && r->replaced.meta.uid != r->who->uid ? -EPERM : 0;
 }
 
 struct meta fs_whiteout(const struct caller *who)
@@ -113,8 +109,7 @@ static int hold_two(struct caller *who, struct file *a, struct file *b)
     return err;
 }
 
-/* Returns the inode of f, unless that is known to stand for another file. */
-static struct inode *inode_if(struct fs *fs, struct file *f, const struct found *file)
+struct inode *fs_inode_if(struct fs *fs, struct file *f, const struct found *file)
 {
     struct found known = f != NULL ? inode_attrs(fs->inodes, file_inode(f)) : (struct found){0};
 
@@ -127,18 +122,21 @@ static struct inode *inode_if(struct fs *fs, struct file *f, const struct found 
 /* The replaced file lives on if it has other names, or has got the old one. */
 static void update_replaced(struct fs *fs, struct file *f, const struct renaming *r)
 {
-    struct inode *in = file_status(f).pending ? file_inode(f) : inode_if(fs, f, &r->replaced);
+    struct inode *in = file_status(f).pending ? file_inode(f) : fs_inode_if(fs, f, &r->replaced);
 
-    inode_set_state(fs->inodes, in, r->n_links_left > 0 ? INODE_SHARED : INODE_UNLINKED);
+    if (in != NULL)
+        file_removed(fs, f, &r->replaced, r->n_links_left);
+    else if (f != NULL)
+        inode_set_state(fs->inodes, file_inode(f), INODE_DISPLACED);
+    if (!(r->flags & RENAME_EXCHANGE))
+        kernel_name_removed(fs->inodes, r->to, &r->replaced);
     inode_relinked(fs->inodes, &r->replaced, r->n_links_left);
-    if (f != NULL && (r->flags & RENAME_EXCHANGE))
-        kernel_revoke_misplaced(fs->inodes, file_inode(f), r->from);
 }
 
 /* If another mount had renamed or replaced the file of f before, its inode stays behind. */
 static int update_moved(struct fs *fs, struct file *f, const struct renaming *r)
 {
-    struct inode *in = inode_if(fs, f, &r->moved);
+    struct inode *in = fs_inode_if(fs, f, &r->moved);
     int err;
 
     if (r->moved.group != 0) {
@@ -149,8 +147,7 @@ static int update_moved(struct fs *fs, struct file *f, const struct renaming *r)
     err = inode_move(fs->inodes, in, r->from, r->to);
     if (in != NULL)
         file_moved(fs, f, r->to, &r->result);
-    else if (f != NULL)
-        kernel_revoke_misplaced(fs->inodes, file_inode(f), r->to);
+    kernel_name_moved(fs->inodes, r->from, r->to, r->flags & RENAME_EXCHANGE);
     return err;
 }
 
@@ -162,14 +159,8 @@ static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, st
 
     if (file_status(replaced).pending && (r->flags & RENAME_NOREPLACE))
         return -EEXIST;
-    /* The kernel would move its entry of another file. It can try again, but only once. */
-    if (moved != NULL && walks_retry(fs->walks, who, file_inode(moved)->id) == RETRY_NONE) {
-        struct found known = inode_attrs(fs->inodes, file_inode(moved));
-
-        r->source_id = found_file_id(&known);
-    }
-    if (replaced != NULL) /* its handles keep the old contents */
-        err = file_retain(fs, who, replaced);
+    if (replaced != NULL) /* its handles and bind mounts keep the old contents */
+        err = file_retain(fs, who, replaced, !(r->flags & RENAME_EXCHANGE));
     if (err == 0)
         err = rename_key(fs, who, r);
     if (err == 0) {
@@ -177,13 +168,14 @@ static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, st
         err = update_moved(fs, moved, r);
     }
     snapshot_unref(r->result.snapshot);
-    if (err == -EALREADY) /* the kernel moves its entry all the same */
-        return walks_has_refused(fs->walks, who) ? 0 : core_refuse(fs, who, 0);
-    return err == -ESTALE ? core_refuse(fs, who, 0) : err;
+    if (err == -EALREADY) { /* the kernel moves its entry all the same */
+        inode_set_state(fs->inodes, moved != NULL ? file_inode(moved) : NULL, INODE_DISPLACED);
+        kernel_name_moved(fs->inodes, r->from, r->to, r->flags & RENAME_EXCHANGE);
+    }
+    return err == -EALREADY ? 0 : err;
 }
 
-/* So that the moving record has what is seen here. If the name is another file's, that moves. */
-static int store(struct fs *fs, struct caller *who, struct file *f)
+int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f)
 {
     int err = f != NULL ? file_flush(fs, who, f) : 0;
 
@@ -211,9 +203,9 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
     if (err == 0)
         err = to->file_err == 0 ? dir_keep(fs, who, from->dir) : to->file_err;
     if (err == 0)
-        err = store(fs, who, moved);
+        err = fs_store_for_rename(fs, who, moved);
     if (err == 0 && (flags & RENAME_EXCHANGE))
-        err = store(fs, who, replaced);
+        err = fs_store_for_rename(fs, who, replaced);
     if (err == 0)
         err = hold_two(who, moved, replaced);
     if (err < 0) {
@@ -222,6 +214,8 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         return err;
     }
     err = rename_held(fs, who, &r, moved, replaced);
+    if (err == 0)
+        walks_renamed(fs->walks, who, moved != NULL ? file_inode(moved)->id : 0);
     fs_unhold(fs, moved);
     fs_unhold(fs, replaced);
     return err;
@@ -247,21 +241,17 @@ static bool recall_file(struct fs *fs, struct span key, struct found *out)
 
 void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *looked_up)
 {
-    uint64_t id = walks_take_renamed(fs->walks, who);
-    struct inode *dir = id != 0 ? inode_get(fs->inodes, id) : NULL;
-    struct buf prefix = {0}, key = {0};
-    char name[NAME_MAX + 1];
+    uint64_t id = walks_take_next_source(fs->walks, who);
+    struct inode *in = id != 0 ? inode_get(fs->inodes, id) : NULL;
+    struct buf key = {0};
     struct found source;
 
-    if (dir != NULL && inspect_renamed_name(who->pid, name) &&
-        inode_key(fs->inodes, dir, &prefix) == 0 &&
-        subtree_key(fs->subdir, &key, buf_span(&prefix), span_str(name), false) == 0 &&
+    if (in != NULL && inode_key(fs->inodes, in, &key) == 0 &&
         !span_eq(buf_span(&key), buf_span(&looked_up->file)) &&
         recall_file(fs, buf_span(&key), &source))
         core_prepare_source(fs, buf_span(&key), source.meta.size);
     buf_fini(&key);
-    buf_fini(&prefix);
-    inode_put(fs->inodes, dir);
+    inode_put(fs->inodes, in);
 }
 
 /* Finds the file or directory that has the new name. The kernel has just looked it up, and that
@@ -271,10 +261,10 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
 {
     struct lookup_result looked;
 
-    if (noreplace || !walks_take_lookup(fs->walks, who, buf_span(&to->file), &looked))
+    if (noreplace || !walks_take_lookup(fs->walks, buf_span(&to->file), &looked))
         return find_name(fs, who, to, out);
     *out = looked.found;
-    return looked.id != 0 ? 0 : -ENOENT;
+    return out->meta.mode != 0 ? 0 : -ENOENT;
 }
 
 static int rename_found(struct fs *fs, struct caller *who, const struct name *from,
@@ -306,8 +296,7 @@ static int rename_names(struct fs *fs, struct caller *who, const struct name *fr
 {
     int err;
 
-    if (!(flags & RENAME_EXCHANGE) && !walks_has_refused(fs->walks, who) &&
-        recall_file(fs, buf_span(&from->file), source)) {
+    if (!(flags & RENAME_EXCHANGE) && recall_file(fs, buf_span(&from->file), source)) {
         err = rename_found(fs, who, from, to, flags, source);
         if (err != -ENOENT && err != -EEXIST && err != -EISDIR)
             return err;
@@ -363,7 +352,6 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         return err;
     dirtime_touch(fs, from.dir);
     dirtime_touch(fs, to.dir);
-    walks_renamed(fs->walks, who, parent);
     name_fini(fs, &from);
     name_leave_named(fs, who, &to, found_file_id(&source));
     return 0;

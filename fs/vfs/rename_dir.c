@@ -1,33 +1,23 @@
 /*
  * rename_dir.c - moves a directory. The client does the work (common/client/move/move.h); calls of
  * this mount stay out of the directory meanwhile, and its inodes move when all keys have.
- *
- * A directory hides a file of its name. So a file that is to take the old name, as a whiteout or in
- * an exchange, gets it beforehand, and shows at the moment of the move.
  */
 #include "fs/vfs/impl.h"
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 
+#include "common/base/log.h"
 #include "fs/core/marker.h"
 
 /* Stores all open files below prefix, so that the records that move have what is seen here. */
 static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
 {
-    struct file **files = NULL;
-    size_t n = 0;
-    int err = inode_files_below(fs->inodes, prefix, &files, &n);
+    struct file_list all = file_list(fs, &prefix);
+    int err = all.err;
 
-    for (size_t i = 0; i < n; i++) {
-        if (err == 0)
-            err = file_flush(fs, who, files[i]);
-        if (err == -ESTALE) /* one that cannot be stored does not stop the others */
-            err = 0;
-        file_put(fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        err = err < 0 ? err : fs_store_for_rename(fs, who, f);
     return err;
 }
 
@@ -35,7 +25,8 @@ static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
 static int move_inodes(struct fs *fs, struct inode *dir, const struct move_args *args)
 {
     struct inode_table *t = fs->inodes;
-    struct inode *other = args->leaves != NULL ? inode_find(t, args->to, INODE_DIR) : NULL;
+    struct inode *other =
+        args->successor == SUCCESSOR_MARKER ? inode_find(t, args->to, INODE_DIR) : NULL;
     struct buf aside = {0};
     int err = 0;
 
@@ -64,6 +55,12 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
         err = core_move(fs, who, args);
     if (err == 0)
         return move_inodes(fs, dir, args);
+    if (who->call == CALL_RENAME && who->answer_early == NULL) {
+        log_event(LOG_LEVEL_ERROR, "move-unfinished", "from=%s error=%s",
+                  log_quote(args->from.data, args->from.len), strerrorname_np(-err));
+        inode_set_state(fs->inodes, err == -ENOTEMPTY ? dir : NULL, INODE_STALE);
+        kernel_name_moved(fs->inodes, args->from, args->to, false);
+    }
     inode_doubt_place(fs->inodes, dir); /* others may yet complete the move */
     return err;
 }
@@ -88,7 +85,7 @@ static int move_dir(struct fs *fs, struct caller *who, const struct name *from,
         return -EPERM; /* a piece of a long name has no name of its own */
     dir = inode_find(fs->inodes, args.from, INODE_DIR);
     if (dir == NULL || (dir_number(fs, dir) != 0 && dir_number(fs, dir) != args.number))
-        err = core_refuse(fs, who, 0); /* the kernel would move its entry of another directory */
+        err = -ESTALE; /* the kernel would move its entry of another directory */
     else
         err = dir_keep(fs, who, from->dir);
     if (err == 0)
@@ -103,31 +100,28 @@ static int move_dir(struct fs *fs, struct caller *who, const struct name *from,
     return err;
 }
 
-/* Moves a directory off the file that it has just come to hide, or else removes that again. */
-static int uncover(struct fs *fs, struct caller *who, const struct name *from,
-                   const struct name *to, struct move_args args)
+/* A file can take a directory's name only if none is hidden there. */
+static int check_successor(const struct name *dir, const struct found *at_dir)
 {
-    int err = move_dir(fs, who, from, to, args);
-
-    if (err < 0 && err != -EHOSTDOWN && err != -EINTR)
-        (void)fs_unlink_key(fs, who, from);
-    return err;
+    return at_dir->facts & FOUND_HIDES_FILE ? -EINVAL : dir->file_err;
 }
 
 int fs_rename_dir(struct fs *fs, struct caller *who, const struct name *from, const struct name *to,
                   const struct found *source, unsigned flags)
 {
     struct move_args args = {.number = source->meta.ino, .noreplace = flags & RENAME_NOREPLACE};
-    struct found whiteout = {.kind = INODE_FILE};
-    int err;
+    struct record whiteout = {0};
+    int err = 0;
 
-    if (!(flags & RENAME_WHITEOUT))
-        return move_dir(fs, who, from, to, args);
-    whiteout.meta = fs_whiteout(who);
-    err = from->file_err < 0
-              ? from->file_err
-              : key_create(fs, who, buf_span(&from->file), &(struct contents){0}, &whiteout);
-    return err < 0 ? (err == -EEXIST ? -EINVAL : err) : uncover(fs, who, from, to, args);
+    if (flags & RENAME_WHITEOUT) {
+        struct meta m = fs_whiteout(who);
+
+        meta_to_record(&m, &whiteout);
+        args.successor = SUCCESSOR_WHITEOUT;
+        args.leaves = &whiteout;
+        err = check_successor(from, source);
+    }
+    return err < 0 ? err : move_dir(fs, who, from, to, args);
 }
 
 /* --- exchanging ------------------------------------------------------------------------------- */
@@ -136,23 +130,23 @@ static int exchange_with_file(struct fs *fs, struct caller *who, const struct na
                               const struct name *file, const struct found *at_dir,
                               const struct found *at_file)
 {
-    struct link_args link = {
-        .from = buf_span(&file->file), .to = buf_span(&dir->file), .file = found_file_id(at_file)};
-    struct write_result res = {0};
+    struct move_args args = {.number = at_dir->meta.ino, .successor = SUCCESSOR_FILE};
     struct file *f = NULL;
-    int err = dir->file_err < 0 ? dir->file_err : fs_file_to_hold(fs, link.from, &f);
+    int err = check_successor(dir, at_dir);
 
     if (err == 0)
-        err = f != NULL ? fs_link_key(fs, who, f, link.to) : core_link(fs, who, &link, &res);
+        err = fs_file_to_hold(fs, buf_span(&file->file), &f);
     if (err == 0)
-        err = uncover(fs, who, dir, file, (struct move_args){.number = at_dir->meta.ino});
+        err = fs_store_for_rename(fs, who, f);
     if (err == 0)
-        (void)fs_unlink_key(fs, who, file); /* it is hidden now */
-    if (err == 0 && f != NULL)
-        kernel_revoke_misplaced(fs->inodes, file_inode(f), link.to);
+        err = move_dir(fs, who, dir, file, args);
+    if (err == 0) {
+        err = inode_move(fs->inodes, fs_inode_if(fs, f, at_file), buf_span(&file->file),
+                         buf_span(&dir->file));
+        kernel_name_moved(fs->inodes, buf_span(&file->file), buf_span(&dir->file), false);
+    }
     file_put(fs, f);
-    write_result_fini(&res);
-    return err == -EEXIST ? -EINVAL : err;
+    return err;
 }
 
 /* Moves a directory onto an empty one, whose marker takes its place. -ENOTEMPTY: it is not. */
@@ -160,7 +154,8 @@ static int exchange_with_empty(struct fs *fs, struct caller *who, const struct n
                                const struct name *empty, const struct found *at_dir)
 {
     struct record_copy marker = {0};
-    struct move_args args = {.number = at_dir->meta.ino, .leaves = &marker.rec};
+    struct move_args args = {
+        .number = at_dir->meta.ino, .successor = SUCCESSOR_MARKER, .leaves = &marker.rec};
     int err = dir_check_empty(fs, who, buf_span(&empty->subdir));
 
     if (err == 0)

@@ -1,93 +1,116 @@
-/* tracker.c - calls place_track() for each directory that the inode table doubts. */
+/* tracker.c - a thread for each kind of inode, so that files do not wait for a directory's move. */
 #include "fs/vfs/tracker.h"
 
 #include <stdlib.h>
 
 #include "fs/vfs/place.h"
 
+#define FILE_PAUSE_US 200000u /* bounds the reads of a file that others keep changing */
+
+struct lane {
+    struct tracker *tracker;
+    pthread_t thread;
+    bool started;
+    struct buf ids;     /* of inodes, as u64 */
+    struct caller *who; /* of the work under way */
+};
+
 struct tracker {
     struct fs *fs;
     struct callers *callers;
-    pthread_t thread;
     pthread_mutex_t lock; /* guards all below; innermost but for the callers' */
     pthread_cond_t changed;
-    struct buf ids;     /* of inodes, as u64 */
-    struct caller *who; /* of the work under way */
+    struct lane lanes[2]; /* by enum inode_kind */
     bool stopping;
 };
 
-/* Without memory, the next call in the directory does the work. */
-static void enqueue(void *arg, uint64_t id)
+/* Without memory, the next call on the inode does the work. */
+static void enqueue(void *arg, uint64_t id, enum inode_kind kind)
 {
     struct tracker *t = arg;
 
     pthread_mutex_lock(&t->lock);
-    buf_u64(&t->ids, id);
-    pthread_cond_signal(&t->changed);
+    buf_u64(&t->lanes[kind].ids, id);
+    pthread_cond_broadcast(&t->changed);
     pthread_mutex_unlock(&t->lock);
 }
 
-static void track_locked(struct tracker *t, uint64_t id)
+static void track(struct fs *fs, struct caller *who, struct inode *in)
 {
-    struct inode *dir;
+    struct file *f = inode_file(fs->inodes, in);
+
+    in->is_tracked = false;
+    if (in->kind == INODE_DIR)
+        (void)place_track(fs, who, in);
+    else if (f != NULL && !file_follow(fs, who, f))
+        inode_track(fs->inodes, in);
+    file_put(fs, f);
+}
+
+static void track_locked(struct lane *lane, uint64_t id)
+{
+    struct tracker *t = lane->tracker;
     struct caller who;
+    struct inode *in;
 
     caller_begin(t->callers, CALL_NONE, 0, 0, 0, &who);
-    t->who = &who;
+    lane->who = &who;
     pthread_mutex_unlock(&t->lock);
-    dir = inode_get(t->fs->inodes, id);
-    if (dir != NULL)
-        (void)place_track(t->fs, &who, dir);
-    inode_put(t->fs->inodes, dir);
+    in = inode_get(t->fs->inodes, id);
+    if (in != NULL)
+        track(t->fs, &who, in);
+    inode_put(t->fs->inodes, in);
     pthread_mutex_lock(&t->lock);
-    t->who = NULL;
+    lane->who = NULL;
     caller_end(&who);
 }
 
 static void *run(void *arg)
 {
-    struct tracker *t = arg;
+    struct lane *lane = arg;
+    struct tracker *t = lane->tracker;
 
     pthread_mutex_lock(&t->lock);
     while (!t->stopping) {
-        struct buf ids = t->ids;
+        struct timespec until = clock_after_us(FILE_PAUSE_US);
+        struct buf ids = lane->ids;
 
-        t->ids = (struct buf){0};
+        lane->ids = (struct buf){0};
         if (ids.len == 0)
             pthread_cond_wait(&t->changed, &t->lock);
         for (struct cursor c = cursor_of(buf_span(&ids));
              cursor_left(&c) >= sizeof(uint64_t) && !t->stopping;)
-            track_locked(t, cursor_u64(&c));
+            track_locked(lane, cursor_u64(&c));
+        while (ids.len > 0 && lane == &t->lanes[INODE_FILE] && !t->stopping &&
+               pthread_cond_clockwait(&t->changed, &t->lock, CLOCK_MONOTONIC, &until) == 0)
+            continue;
         buf_fini(&ids);
     }
     pthread_mutex_unlock(&t->lock);
     return NULL;
 }
 
-static void tracker_free(struct tracker *t)
-{
-    buf_fini(&t->ids);
-    pthread_cond_destroy(&t->changed);
-    pthread_mutex_destroy(&t->lock);
-    free(t);
-}
-
 int tracker_start(struct fs *fs, struct callers *callers, struct tracker **out)
 {
     struct tracker *t = malloc(sizeof(*t));
-    int err;
+    int err = 0;
 
     if (t == NULL)
         return -ENOMEM;
     *t = (struct tracker){.fs = fs, .callers = callers};
     pthread_mutex_init(&t->lock, NULL);
     pthread_cond_init(&t->changed, NULL);
-    err = -pthread_create(&t->thread, NULL, run, t);
+    for (struct lane *lane = t->lanes; lane < t->lanes + 2 && err == 0; lane++) {
+        lane->tracker = t;
+        err = -pthread_create(&lane->thread, NULL, run, lane);
+        lane->started = err == 0;
+        if (err == 0)
+            pthread_setname_np(lane->thread, "tracker");
+    }
     if (err < 0) {
-        tracker_free(t);
+        tracker_stop(t);
         return err;
     }
-    pthread_setname_np(t->thread, "tracker");
     cache_set_tracker(fs->inodes, enqueue, t);
     *out = t;
     return 0;
@@ -98,12 +121,18 @@ void tracker_stop(struct tracker *t)
     if (t == NULL)
         return;
     cache_set_tracker(t->fs->inodes, NULL, NULL);
-    pthread_mutex_lock(&t->lock);
-    t->stopping = true;
-    if (t->who != NULL)
-        caller_stop(t->who);
-    pthread_cond_signal(&t->changed);
-    pthread_mutex_unlock(&t->lock);
-    pthread_join(t->thread, NULL);
-    tracker_free(t);
+    for (struct lane *lane = t->lanes; lane < t->lanes + 2; lane++) {
+        pthread_mutex_lock(&t->lock);
+        t->stopping = true;
+        if (lane->who != NULL)
+            caller_stop(lane->who);
+        pthread_cond_broadcast(&t->changed);
+        pthread_mutex_unlock(&t->lock);
+        if (lane->started)
+            pthread_join(lane->thread, NULL);
+        buf_fini(&lane->ids);
+    }
+    pthread_cond_destroy(&t->changed);
+    pthread_mutex_destroy(&t->lock);
+    free(t);
 }

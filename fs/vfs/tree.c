@@ -2,7 +2,6 @@
 #include "fs/vfs/impl.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/proto/acl.h"
@@ -39,18 +38,18 @@ static bool may_defer(const struct caller *who, const struct meta *dir)
     return dir->uid == who->uid && !(dir->mode & (S_IWGRP | S_IWOTH));
 }
 
+/* A second try cannot be refused. Its commit will check the rights to the winner's file. */
 static int create_or_open(struct fs *fs, struct caller *who, const struct meta *dir,
-                          struct span key, const struct contents *contents, struct found *made)
+                          struct span key, const struct contents *contents, bool is_retry,
+                          struct found *made)
 {
-    if (!may_defer(who, dir)) {
-        int err = key_create(fs, who, key, contents, made);
+    int err = may_defer(who, dir) ? 0 : key_create(fs, who, key, contents, made);
 
-        /* A second try cannot be refused. Its commit will check the rights to the winner's file. */
-        if (err != -EEXIST || walks_retry(fs->walks, who, 0) != RETRY_LOOKED_UP)
-            return err;
+    if (may_defer(who, dir) || (err == -EEXIST && is_retry)) {
+        made->source = SOURCE_UNSTORED;
+        return 0;
     }
-    made->source = SOURCE_UNSTORED;
-    return 0;
+    return err;
 }
 
 /* *unconfirmed: gets the key, if the directory may have left. */
@@ -61,27 +60,31 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     struct span key = buf_span(made->kind == INODE_DIR ? &n->subdir : &n->file);
     struct meta dir = inode_attrs(fs->inodes, n->dir).meta;
     struct lookup_result looked;
-    struct entry_terms terms = {
-        .mark = &looked.mark,
-        .use = VALID_NEXT_CALL,
-        .caches_name = name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir)};
+    struct entry_terms terms = {.mark = &looked.mark, .use = VALID_NEXT_CALL};
     struct found pending;
     int err = fs_take_free_name(fs, who, n, &looked);
 
     if (err == 0 && fs_find_pending(fs, n, &pending))
         err = -EEXIST;
     if (err == 0 && mode == CREATE_OR_OPEN)
-        err = create_or_open(fs, who, &dir, key, contents, made);
+        err = create_or_open(fs, who, &dir, key, contents, looked.lost_race, made);
     else if (err == 0)
         err = key_create(fs, who, key, contents, made);
-    if (err < 0)
-        return err == -EEXIST && mode == CREATE_OR_OPEN ? core_refuse(fs, who, 0) : err;
-    err = made->source == SOURCE_WRITE ? place_confirm(fs, who, key) : 0;
+    if (err == -EEXIST && mode == CREATE_OR_OPEN) {
+        walks_lost_race(fs->walks, key);
+        return -ESTALE;
+    }
+    if (err == 0 && made->source == SOURCE_WRITE)
+        err = place_confirm(fs, who, key, made->version, who->begun_us);
+    else if (err == -EAGAIN)
+        err = -EHOSTDOWN;
     if (err == -EAGAIN)
         buf_add_span(unconfirmed, key);
     else if (err < 0)
         return err;
     dirtime_touch(fs, n->dir);
+    if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir))
+        terms.name = key;
     terms.until_us = core_now_us() + NEXT_CALL_US;
     err = fs_entry_of(fs, who, key, made, &terms, out);
     if (err == 0) {
@@ -122,7 +125,7 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
         place_follow(fs, who, buf_span(&unconfirmed));
     buf_fini(&unconfirmed);
     buf_fini(&xattrs);
-    return err == -EAGAIN ? core_refuse(fs, who, 0) : err;
+    return err == -EAGAIN ? -ESTALE : err;
 }
 
 int fs_mknod(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,
@@ -231,37 +234,48 @@ static int unlink_edit(void *ctx, const struct record *cur, struct value cur_val
 
     u->file = found_of_record(&u->fs->defaults, cur, INODE_FILE, SOURCE_QUORUM);
     if (record_is_live(cur) && u->owner != NULL && u->file.meta.uid != u->owner->uid)
-        return -ESTALE;
+        return -EPERM;
     return deletion_edit(NULL, cur, cur_value, next);
 }
 
-int fs_unlink_key(struct fs *fs, struct caller *who, const struct name *n)
+/* Deletes a name, whichever file has it, and tells the inode of a shared one. */
+static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
 {
     struct unlinking u = {.fs = fs, .owner = fs_is_guarded_dir(fs, who, n->dir) ? who : NULL};
     struct write_args args = {.key = buf_span(&n->file), .edit = unlink_edit, .ctx = &u};
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 
-    if (err == 0)
+    if (err == 0) {
+        kernel_name_removed(fs->inodes, args.key, &u.file);
         inode_relinked(fs->inodes, &u.file, res.n_links_left);
+    }
     write_result_fini(&res);
-    return err == -ESTALE ? core_refuse(fs, who, 0) : err;
+    return err;
 }
 
-/* Deletes the file that the kernel has looked up. If it is open, its handles keep their version. */
-static int unlink_file(struct fs *fs, struct caller *who, struct file *f)
+/*
+ * Deletes the file that the kernel knows by the name. If it is open, its handles keep their
+ * version. So does a bind mount, unless that would take another round.
+ */
+static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, struct file *f)
 {
     struct unlinking u = {.fs = fs};
     struct write_args args = {.edit = unlink_edit, .ctx = &u};
     struct inode *in = file_inode(f);
-    int err = file_retain(fs, who, f);
+    bool was_cached = kernel_may_have_name(fs->inodes, in);
+    int err = file_retain(fs, who, f, !cluster_is_reserved(fs->cluster, buf_span(&n->file)));
 
     if (err == 0)
         err = bound_write(fs, who, in, REACH_NAME, &args);
+    if (err == -ESTALE && !was_cached) /* this may be the second try */
+        return unlink_key(fs, who, n);
     if (err == -ENOENT && in->state == INODE_NEW)
         err = 0; /* it never was stored */
-    if (err == 0) /* another mount may just have linked it */
-        inode_set_state(fs->inodes, in, u.file.meta.n_links > 1 ? INODE_SHARED : INODE_UNLINKED);
+    if (err == 0) { /* another mount may just have linked it */
+        file_removed(fs, f, &u.file, u.file.meta.n_links > 1);
+        kernel_name_removed(fs->inodes, buf_span(&n->file), &u.file);
+    }
     return err;
 }
 
@@ -274,7 +288,7 @@ static int unlink_entered(struct fs *fs, struct caller *who, const struct name *
         err = fs_hold_key(fs, who, buf_span(&n->file), &f);
     if (err == 0) {
         fs_prepare_unlinks(fs, n->dir, text);
-        err = f != NULL ? unlink_file(fs, who, f) : fs_unlink_key(fs, who, n);
+        err = f != NULL ? unlink_file(fs, who, n, f) : unlink_key(fs, who, n);
     }
     fs_unhold(fs, f);
     return err;
@@ -282,17 +296,11 @@ static int unlink_entered(struct fs *fs, struct caller *who, const struct name *
 
 bool fs_has_pending(struct fs *fs, struct span prefix)
 {
-    struct file **files;
-    bool pending = false;
-    size_t n;
+    struct file_list all = file_list(fs, &prefix);
+    bool pending = all.err < 0;
 
-    if (inode_files_below(fs->inodes, prefix, &files, &n) < 0)
-        return true;
-    for (size_t i = 0; i < n; i++) {
-        pending = pending || file_status(files[i]).pending;
-        file_put(fs, files[i]);
-    }
-    free(files);
+    for (struct file *f; (f = file_next(&all)) != NULL;)
+        pending = pending || file_status(f).pending;
     return pending;
 }
 
@@ -349,7 +357,7 @@ static int rmdir_entered(struct fs *fs, struct caller *who, const struct name *n
     if (err == 0)
         inode_set_state(fs->inodes, in, INODE_UNLINKED);
     inode_put(fs->inodes, in);
-    return err == -ESTALE ? core_refuse(fs, who, 0) : err;
+    return err;
 }
 
 typedef int removal_fn(struct fs *fs, struct caller *who, const struct name *n, const char *text);

@@ -91,9 +91,10 @@ static int read_list(struct fs *fs, struct caller *who, struct inode *in, struct
         err = read_record(fs, who, in, &res);
     if (err == 0)
         buf_add_span(out, res.rec.rec.attrs);
-    if (err == -ENOENT) {
-        (void)inode_kept_xattrs(fs->inodes, in, out);
-        err = 0;
+    if (err == -ENOENT) { /* a second try keeps the list that it finds */
+        bool is_lost = inode_kept_xattrs(fs->inodes, in, out) == -ENODATA && f != NULL;
+
+        err = is_lost && !file_status(f).in_use ? core_refuse(fs, who, in) : 0;
     }
     read_result_fini(&res);
     file_put(fs, f);
@@ -108,8 +109,14 @@ int fs_xattrs(struct fs *fs, struct caller *who, struct inode *in, enum xattrs_a
     bool recalls = age == XATTRS_AS_SHOWN
                        ? freshness != ATTRS_OUTDATED
                        : age == XATTRS_CACHED && freshness == ATTRS_VALID && inode_is_named(in);
-    int err = recalls ? inode_kept_xattrs(fs->inodes, in, out) : -ENODATA;
+    int err = recalls || root_is_top(fs, in) ? 0 : -ENODATA;
 
+    if (root_is_top(fs, in) && age == XATTRS_FRESH)
+        err = root_load(fs, who, 0);
+    else if (root_is_top(fs, in) && age == XATTRS_CACHED)
+        root_refresh(fs, who, in);
+    if (err == 0)
+        err = inode_kept_xattrs(fs->inodes, in, out);
     if (err != -ENODATA)
         return err;
     buf_clear(out);
@@ -145,22 +152,18 @@ static bool is_own(const char *name)
 static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    struct buf key = {0}, json = {0};
+    struct buf key = {0};
     int err = in != NULL ? inode_last_key(fs->inodes, in, &key) : -ESTALE;
 
     if (err == 0 && key.len == 0)
         err = -ENODATA; /* the root */
     if (err == 0) {
-        layout_owners_json(cluster_layout(fs->cluster), buf_span(&key), &json);
-        err = json.err;
-    }
-    if (err == 0) {
-        buf_add(out, json.data, json.len - 1); /* without its newline */
+        layout_owners_json(cluster_layout(fs->cluster), buf_span(&key), out);
         err = out->err;
+        out->len -= err == 0; /* without its newline */
     }
     inode_put(fs->inodes, in);
     buf_fini(&key);
-    buf_fini(&json);
     return err;
 }
 
@@ -342,7 +345,7 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
     m = inode_attrs(fs->inodes, in).meta;
     e->drops_setgid = (m.mode & S_ISGID) && !caller_may_set_gid(who, m.gid);
     if (err == 0)
-        err = change_store(fs, who, in, REACH_EITHER, &ch);
+        err = change_store(fs, who, in, REACH_CHANGE, &ch);
     if (err == -ENOENT)
         err = change_locally(fs, in, e);
     file_put(fs, f);

@@ -30,6 +30,7 @@ struct changes {
     unsigned n_max;
     size_t bytes_max;
     _Atomic uint32_t n_markers;
+    _Atomic uint64_t departure;
     pthread_mutex_t lock;
     pthread_cond_t wake;
     /* lock, all below: */
@@ -78,6 +79,11 @@ void changes_free(struct changes *c)
 uint64_t changes_life(const struct changes *c)
 {
     return c->life;
+}
+
+uint64_t changes_departure(const struct changes *c)
+{
+    return c->departure;
 }
 
 /* --- the ring --------------------------------------------------------------------------------- */
@@ -136,6 +142,8 @@ static void add_locked(struct changes *c, struct change change)
     make_room_locked(c, sizeof(head) + key.len);
     c->latest++;
     c->n++;
+    if (change.departs)
+        c->departure = c->latest;
     c->at[c->latest % c->n_max] = c->end;
     put_locked(c, head, sizeof(head));
     put_locked(c, key.data, key.len);

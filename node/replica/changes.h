@@ -20,6 +20,7 @@ struct change {
     uint64_t number;
     struct ballot version;
     bool deleted;
+    bool departs;    /* it is a marker that is deleted or moving; only for changes_add() */
     uint64_t group;  /* of a file with several names (links.h); otherwise 0 */
     struct span key; /* empty: the layout of version.epoch was installed */
 };
@@ -48,6 +49,7 @@ const struct layout *changes_layout(struct changes *c, uint64_t *latest);
 uint64_t changes_latest(struct changes *c);
 /* Counts the changes that stored the marker of a directory. Takes no lock. */
 uint32_t changes_n_markers(const struct changes *c);
+uint64_t changes_departure(const struct changes *c); /* the number of the last with `departs` */
 
 /*
  * Appends the changes after number `after` to out, for changes_next(): as many as fit into max

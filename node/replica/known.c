@@ -102,6 +102,14 @@ static void add_hello_facts(struct naming *n, uint32_t asker)
         add_pair(n, KNOWN_DISK_FULL, 1);
 }
 
+static void add_departure(struct naming *n, enum answer_kind kind)
+{
+    const struct changes *c = n->r->opts.changes;
+
+    if (c != NULL && (kind == ANS_STATE || kind == ANS_PROMISE || kind == ANS_ACCEPTED))
+        add_pair(n, KNOWN_DEPARTURE, change_stamp(changes_life(c), changes_departure(c)));
+}
+
 int known_fill(const struct replica_request *rq, struct span key, struct answer *a, struct buf *own)
 {
     const struct message *m = &rq->m;
@@ -117,6 +125,8 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         offer_roster(&n, a->incarnation, m->roster);
     if (is_hello && a->frame != FRAME_1)
         add_hello_facts(&n, m->node);
+    if (a->frame == FRAME_3)
+        add_departure(&n, a->kind);
     a->known = buf_span(own);
     a->n_known = n.n;
     return own->err;

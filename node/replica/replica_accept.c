@@ -172,12 +172,15 @@ static void put_end_locked(struct accept *a)
     const struct record *file =
         record_expired_as(&a->before.rec, &m->record) ? &a->before.rec : &m->record;
     uint64_t group = record_is_home(file) ? file->links.group : 0;
+    bool departs = key_is_marker(m->key) &&
+                   (!record_is_live(&m->record) || marker_is_moving(m->key, &m->record));
 
     present_put_end(r, &a->before, &a->put);
     if (r->opts.changes != NULL && !is_bare_parent(m))
         changes_add(r->opts.changes, (struct change){.key = m->key,
                                                      .version = m->record.version,
                                                      .deleted = deletes_key(m),
+                                                     .departs = departs,
                                                      .group = group});
     if (r->opts.on_marker != NULL && key_is_marker(m->key))
         r->opts.on_marker(r->opts.on_damage_arg, m->key, marker_is_moving(m->key, &m->record));

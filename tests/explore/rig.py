@@ -27,13 +27,13 @@ class Nodes(ServesS3, TokenCluster):
 class Proxy(subprocess.Popen):
     """See slow_feed.py."""
 
-    def __init__(self, c):
-        ports = [f"{PROXY_PORT + i}:{c.port(i)}" for i in c.nodes()]
+    def __init__(self, c, base_port=PROXY_PORT):
+        ports = [f"{base_port + i}:{c.port(i)}" for i in c.nodes()]
         super().__init__([sys.executable, pathlib.Path(__file__).with_name("slow_feed.py"), str(FEED_DELAY_S), *ports],
                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         self.expect(b"open")
         self.config_path = c.dir / "proxy.json"
-        nodes = [{"id": f"node-{i}", "addr": f"127.0.0.1:{PROXY_PORT + i}"} for i in c.nodes()]
+        nodes = [{"id": f"node-{i}", "addr": f"127.0.0.1:{base_port + i}"} for i in c.nodes()]
         self.config_path.write_text(json.dumps({**c.config, "nodes": nodes}))
 
     def expect(self, word):

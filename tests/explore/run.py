@@ -262,5 +262,6 @@ class Run(contextlib.ExitStack):
         return len(self.oracle.below(f"{key}/")) > 1
 
     def is_foreign(self, key):
-        return any(self.oracle.entries[name].number in self.foreign for name in self.oracle.entries
+        return any(entry.number in self.foreign and entry.links > 1
+                   for name, entry in [*self.oracle.entries.items(), *self.before.items()]
                    if name == key or name.startswith(f"{key}/"))

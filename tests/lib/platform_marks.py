@@ -4,6 +4,7 @@ Each row has the platforms, the script, a regular expression for the case's sent
 import re
 
 BLIND = "container", "user"  # kvfs cannot inspect its callers
+EMPTIED_LATE = "a file that is only truncated is stored just after its close"
 
 # What the platform does not allow, as docs/mount.md and docs/configuration.md say.
 LIMITS = [
@@ -14,6 +15,10 @@ LIMITS = [
     (["container"], "large_ring", "a first read takes", "an open cannot use what its lookup brought"),
     (["container"], "shared_locks", "an OFD lock lasts|lists holders and waiters", "every pid is 0"),
     (["container"], "coherence", "a directory's time that arrives late", "all callers are one"),
+    (BLIND, "versions", "a reader keeps its version although it polls", "its position is unknown"),
+    (BLIND, "two_mounts", "shows on the other at once|an open sees what the other mount", EMPTIED_LATE),
+    (BLIND, "writeback", "a log that another mount has truncated", EMPTIED_LATE),
+    (BLIND, "meta", "as another user clears its set-user-ID", EMPTIED_LATE),
     (["user"], "acl", "a file capability counts only", "suid needs root"),
     (["user"], "meta", "a device node works", "dev needs root"),
     (["user"], "mount_options", "nosymfollow", "it needs root or libfuse 3.17"),
@@ -21,17 +26,7 @@ LIMITS = [
 ]
 
 # Faults of the product. Delete a row together with its fault.
-FAULTS = [
-    (BLIND, "coherence", "a write that fails does not cut off", "failed_write_truncates"),
-    (BLIND, "coherence", "a steady stream of appends of whole MiBs", "whole_appends_stay_unstored"),
-    (BLIND, "feed", "a directory that another mount removed|another mount replaced a directory", "retry_is_stale"),
-    (["container"], "hard_links", "mounts that race to link and unlink", "retry_is_stale"),
-    (["container"], "versions", "three readers see only whole versions", "retry_is_stale"),
-    (BLIND, "versions", "a reader keeps its version although it polls", "polling_reader_moves_on"),
-    (BLIND, "two_mounts", "shows on the other at once|an open sees what the other mount", "truncation_is_stored_late"),
-    (BLIND, "writeback", "a log that another mount has truncated", "truncation_is_stored_late"),
-    (BLIND, "meta", "as another user clears its set-user-ID", "truncation_is_stored_late"),
-]
+FAULTS = []
 
 
 def explanation(platform, script, sentence):

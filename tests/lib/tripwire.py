@@ -3,6 +3,7 @@ import contextlib
 import json
 import socket
 import threading
+import time
 
 RECORD_MAGIC = b"KVR"  # of all requests, only an ACCEPT has a record
 
@@ -12,7 +13,7 @@ class Tripwire:
 
     def __init__(self, cluster):
         self.tripped = threading.Event()
-        self.limit, self.counts = None, {}
+        self.limit, self.counts, self.write_delay_s = None, {}, 0
         self.listeners = [socket.create_server(("127.0.0.1", 0)) for _ in cluster.config["nodes"]]
         nodes = [{**node, "addr": f"127.0.0.1:{s.getsockname()[1]}"}
                  for node, s in zip(cluster.config["nodes"], self.listeners)]
@@ -43,6 +44,8 @@ class Tripwire:
     def _copy(self, source, sink, counted_at):
         with contextlib.suppress(OSError), source:
             while data := source.recv(1 << 20):
+                if counted_at and RECORD_MAGIC in data:
+                    time.sleep(self.write_delay_s)
                 if counted_at and self.limit is not None:
                     self.counts[counted_at] = self.counts.get(counted_at, 0) + data.count(RECORD_MAGIC)
                     if self.counts[counted_at] >= self.limit:

@@ -73,6 +73,16 @@ def acls(t):
                 eq(acl_of(n / tree / name), acl_of(c.dir / "project" / name), f"{tree}/{name}")
 
 
+def root_acl(t):
+    with t.claim("the root takes an ACL, which other mounts enforce and hand down"):
+        subprocess.run(["setfacl", "-m", f"u:{BOB}:rwx,d:u:{ALICE}:r", m], check=True)
+        with acting_as(BOB):
+            soon(lambda: failure((n / "by-bob").touch), None)
+        assert "system.posix_acl_access" in os.listxattr(n / "by-bob")
+        subprocess.run(["setfacl", "-b", "-k", m], check=True)
+        soon(lambda: os.listxattr(n), [])
+
+
 def privileged(t):
     with t.claim("trusted.* is for root alone, and security.* is read by all and set by root"):
         put("open", 0o666)
@@ -121,5 +131,6 @@ with Claims() as t, Cluster(base_port=23760, fsync="never") as c:
     for mount in m, n:
         wait_feed(mount, c.n)
     acls(t)
+    root_acl(t)
     privileged(t)
     remount(t)

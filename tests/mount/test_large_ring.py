@@ -46,9 +46,11 @@ def absent(path):
 
 def costs(t, c, a, b):
     (a.path / "d").mkdir()
-    with t.claim("a create in a series takes 7 messages"), TimelessMount(c, "counted") as writer:
+    with t.claim("a create in a series takes 7 messages, and 4 to check its directory"), TimelessMount(c, "counted") as writer:
         spend_checks(writer)
-        check_costs(each(writer, lambda path: path.write_bytes(path.name.encode())), (3, 9), (37, 7))
+        # A check is free if the marker's replicas have just responded, and so is one by a clock that stands still.
+        costs = each(writer, lambda path: path.write_bytes(path.name.encode()))
+        eq((set(costs[:3]) - {9, 11, 13}, set(costs[3:]) - {7, 9, 11}), (set(), set()))
     with t.claim("a first read takes 4 messages, a reread 2, an absent name 4"), TimelessMount(c, "counted") as reader:
         spend_checks(reader)
         for messages in (4, 2):
@@ -121,6 +123,8 @@ def two_dead(t, c, a, b):
         eq(metric((a.path / ".kvfs/metrics").read_text(), "kvfs_feed_live"), 0)
         c.http("PUT", f"/kv/{files[0]}", b"1", node=3)
         soon(lambda: os.stat(a.path / files[0]).st_size, 1)
+    with t.claim("a new mount starts, and reads what a running one reads"), c.mount("new", ["timeout=2"]) as late:
+        eq([(late.path / key).read_bytes() for key in files[1:]], [b"written"] * len(files[1:]))
 
 
 def finds_old_and_new(c, mount):

@@ -434,13 +434,15 @@ def attributes():
         os.mkfifo(mnt / "xattr-fifo")
         fails(errno.EPERM, os.setxattr, mnt / "xattr-fifo", "user.a", b"")
 
-    with t.claim("a directory that exists only through its keys can have extended attributes, and the root cannot"):
+    with t.claim("a directory that exists only through its keys can have extended attributes, as can the root"):
         eq(c.http("PUT", "/kv/implied/key", b"1").status, 201)
         os.setxattr(mnt / "implied", "user.a", b"1")
         eq(os.getxattr(other.path / "implied", "user.a"), b"1")
         eq(os.listxattr(mnt), [])
         fails(errno.ENODATA, os.getxattr, mnt, "user.a")
-        fails(errno.EOPNOTSUPP, os.setxattr, mnt, "user.a", b"1")
+        os.setxattr(mnt, "user.a", b"1")
+        eq(os.getxattr(other.path, "user.a"), b"1")
+        os.removexattr(mnt, "user.a")
 
     with t.claim("an unlinked file that is still open keeps its extended attributes"):
         with opened(mnt / "xattr-gone", os.O_CREAT | os.O_RDWR) as fd:

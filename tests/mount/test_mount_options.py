@@ -42,6 +42,18 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=27330, fsync="never") as c:
             with c.mount(options=[options]) as m:
                 eq({"sync", "noatime"} & set(table_entry(m)[1]), want)
 
+    if os.getuid() == 0:
+        with t.claim("with drop_privileges, mount.fuse3 mounts, and kvfs serves the descriptor that it is given"):
+            (c.dir / "dropped").mkdir()
+            (top / "seen").write_text("v")
+            subprocess.run(["mount.fuse3", f"{KVFS}#{c.config_path}", c.dir / "dropped", "-o", "drop_privileges"],
+                           check=True, timeout=LIMIT_S)
+            try:
+                eq((c.dir / "dropped/seen").read_text(), "v")
+                (c.dir / "dropped/seen").unlink()
+            finally:
+                subprocess.run(["umount", c.dir / "dropped"], check=True)
+
     with t.claim("fsname= names the source"), c.mount(options=["fsname=store"]) as m:
         eq(table_entry(m)[0], "store")
 

@@ -8,7 +8,8 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Mount, eq, meanwhile, need_root, soon, wait_feed, wait_until
+from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed, wait_until
+from renames import EXCHANGE, renameat2
 from tripwire import Tripwire
 from users import ALICE, acting_as, failure
 
@@ -151,6 +152,25 @@ def kill_at(step, folder):
     return cut
 
 
+def kill_exchange_at(step, folder):
+    """The same for an exchange of a directory and a file."""
+    make_tree(n / folder / "a", ["inner"])
+    (n / folder / "b").write_text("file")
+    wire.arm(step)
+    call = Threads(1, lambda _: failure(renameat2, victim.path / folder / "a", victim.path / folder / "b", EXCHANGE))
+    wait_until(lambda: wire.tripped.is_set() or not call.running(), 60, "the exchange goes on")
+    cut = wire.tripped.is_set()
+    victim.kill9()
+    call.join()
+    wire.arm(None)
+    victim.start()
+    return cut
+
+
+def files_below(path):
+    return {str(p.relative_to(path)): p.stat().st_nlink for p in path.rglob("*") if p.is_file()}
+
+
 with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
     need_root()
     os.umask(0o022)
@@ -189,6 +209,24 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
             eq((names[0], names[-1], len(names) > 8), ("old", "new", True))
             for step, name in enumerate(names, 1):
                 soon(lambda: keys(f"kill{step}/"), ["", *(f"{name}/{k}" for k in ("", "1", "2", "sub/", "sub/3"))])
+
+        with t.claim("after a kill at any step of an exchange with a file, both are swapped or neither is"):
+            steps = list(itertools.takewhile(lambda step: kill_exchange_at(step, f"swap{step}"), itertools.count(1)))
+            assert len(steps) > 4, steps
+            for step in steps:
+                soon(lambda: files_below(reader / f"swap{step}") in ({"a/inner": 1, "b": 1}, {"a": 1, "b/inner": 1}),
+                     True)
+
+        with t.claim("a file beside a directory can be read while the directory's keys move"):
+            make_tree(n / "beside/old")
+            (n / "beside/file").write_text("v")
+            wire.write_delay_s = 0.4
+            with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside") as mv:
+                wait_until(lambda: "new/" in keys("beside/"), 60, "the move begins")
+                eq((victim.path / "beside/file").read_text(), "v")
+                assert "old/" in keys("beside/"), "the move has ended"
+                wire.write_delay_s = 0
+            eq((mv.returncode, old_or_new(victim.path / "beside")), (0, "new"))
 
         with t.claim("the nodes complete a move that no mount looks at, also after they restart"):
             eq(kill_at(7, "alone"), True)

@@ -91,6 +91,36 @@ with Claims() as t, TokenCluster(base_port=26420, store="memory") as c:
         (rw / "my-gift").rename(rw / "full")
         eq((ro / "full").read_text(), "a")
 
+    with t.claim("a link out of the prefix leaves the file to its token, also once that link is gone"):
+        (everything / "backup").mkdir()
+        (rw / "kept").write_text("old")
+        for name in "xy":
+            (rw / name).mkdir()
+        (rw / "x/own").write_text("v")
+        os.link(rw / "x/own", rw / "y/own")
+        eq((ro / "y/own").read_text(), "v")
+        os.link(everything / "team/kept", everything / "backup/kept")
+        (rw / "kept").write_text("new")
+        eq((c.call("reader", "GET", "/kv/team/kept").body, (everything / "backup/kept").read_text()), (b"new", "new"))
+        (everything / "backup/kept").unlink()
+        eq((ro / "kept").read_text(), "new")
+
+    with t.claim("a link into the prefix hands the file over if no token loses it"):
+        (everything / "backup/gift").write_text("v")
+        os.link(everything / "backup/gift", everything / "team/gift")
+        eq((ro / "gift").read_text(), "v")
+
+    with t.claim("otherwise the file is the prefix's once it has no other name"):
+        c.create("archivist", "--prefix", "backup/")
+        for name, read in (("by-mount", lambda: (ro / "by-mount").read_bytes()),
+                           ("by-http", lambda: c.call("reader", "GET", "/kv/team/by-http").body)):
+            (everything / "backup/guest").write_text("v")
+            os.link(everything / "backup/guest", everything / "team" / name)
+            eq(c.call("reader", "GET", f"/kv/team/{name}").status, 403)
+            soon(lambda: c.call("archivist", "GET", "/kv/backup/guest").body, b"v")
+            (everything / "backup/guest").unlink()
+            eq(read(), b"v")
+
     with t.claim("its mount caches"):
         soon(lambda: cost(rw, (rw / "large").stat, 10), 0)
 

@@ -417,6 +417,7 @@ static bool stop_mover(struct sim *sim, struct stopper *s, struct outcome *o)
     static struct move_args args;
 
     args = (struct move_args){.from = span_str("a/"), .to = span_str("b/x/"), .leaves = s->leaves};
+    args.successor = s->leaves != NULL ? SUCCESSOR_MARKER : SUCCESSOR_NONE;
     s->tap.route = count_down;
     s->mover = sim_client_start(sim, s->pause_us > 0 ? 60000 : 500);
     sim->tap = &s->tap;

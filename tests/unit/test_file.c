@@ -550,15 +550,15 @@ static void an_open_that_races_with_a_local_rename_gets_no_outdated_version(void
     struct handle *reader, *late;
     uint64_t id;
 
+    fake_cluster_follow(w->cluster);
+    cache_on_live(fs_inodes(w->a.fs), true);
     mounted_put(&w->a, "f", "outdated");
     mounted_put(&w->a, "g", "next");
     reader = mounted_open(&w->a, "f", O_RDONLY, &id);
     mounted_put(&w->b, "f", "current");
     assert_int_equal(fs_rename(w->a.fs, &w->a.root, 1, "g", 1, "f", false), 0);
-    w->a.root.pid = 1;
     assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &late), -ESTALE);
-    /* Only an open through /proc/PID/fd comes back to the same inode. */
-    assert_int_equal(fs_open(w->a.fs, &w->a.root, id, O_RDONLY, &late), 0);
+    late = mounted_open(&w->a, "f", O_RDONLY, NULL);
     mounted_close(&w->a, late);
     mounted_close(&w->a, reader);
 }

@@ -521,7 +521,7 @@ static void a_rename_asks_nothing_twice(void **state)
     world_free(w);
 }
 
-/* A rename relies on the same thread's last lookup of the new name. Without one, or with
+/* A rename relies on the last lookup of the new name. Without one, or with
  * RENAME_NOREPLACE, it asks the cluster. */
 static void a_new_name_that_others_made_a_directory_is_not_taken_for_missing(void **state)
 {
@@ -532,12 +532,11 @@ static void a_new_name_that_others_made_a_directory_is_not_taken_for_missing(voi
 
         w->who.pid = 77;
         put_old(w);
-        assert_int_equal(find(w, "g", &id), -ENOENT);
+        if (way != 1)
+            assert_int_equal(find(w, "g", &id), -ENOENT);
         fake_cluster_put(w->cluster, "g/x", "");
         if (way == 0)
             assert_int_equal(find(w, "g", &id), 0);
-        if (way == 1)
-            w->who.pid++;
         assert_int_equal(fs_rename(w->fs, &w->who, 1, "f", 1, "g", way == 2),
                          way == 2 ? -EEXIST : -EISDIR);
         assert_stored(w, "f", "old");
@@ -1007,7 +1006,8 @@ static void a_directory_made_here_is_known_at_once_while_the_feed_is_live(void *
     inode_put(w->fs->inodes, in);
     n = fake_cluster_n_calls(w->cluster);
     assert_int_equal(fs_mknod(w->fs, &w->who, dir.id, "f", 0644, 0, &e), 0);
-    assert_int_equal(fake_cluster_n_calls(w->cluster), n + 1);
+    /* These nodes do not say how far the feed has to be, so the marker is read after the write. */
+    assert_int_equal(fake_cluster_n_calls(w->cluster), n + 2);
     world_free(w);
 }
 

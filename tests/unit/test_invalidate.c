@@ -30,9 +30,9 @@ static void on_forget(void *arg, uint64_t id)
 }
 
 static void on_revoke_name(void *arg, uint64_t parent, struct span key, uint64_t id,
-                           enum revoke_when when)
+                           uint64_t due_us)
 {
-    (void)when;
+    (void)due_us;
     (void)id;
     struct world *w = arg;
 
@@ -361,9 +361,9 @@ static void names_that_others_may_have_changed_are_revoked(void **state)
     in = keep(w, "g", 1);
     change(w, "g", 2);
     assert_revoked(w, "g");
-    assert_false(kernel_is_granted_again(w->inodes, in->id));
+    assert_false(kernel_trusts_name(w->inodes, in->id));
     keep(w, "g", 2);
-    assert_true(kernel_is_granted_again(w->inodes, in->id));
+    assert_true(kernel_trusts_name(w->inodes, in->id));
 
     keep(w, "a", 1);
     change(w, "a/x", 2); /* a file became a directory */
@@ -394,7 +394,7 @@ static void names_that_others_may_have_changed_are_revoked(void **state)
 }
 
 /* It would detach the mounts and working directories in them. */
-static void an_older_kernel_keeps_directories_until_they_are_gone(void **state)
+static void an_older_kernel_keeps_names_until_they_are_gone(void **state)
 {
     struct world *w = *state;
 
@@ -403,6 +403,8 @@ static void an_older_kernel_keeps_directories_until_they_are_gone(void **state)
     keep(w, "d/", 1);
     keep(w, "f", 1);
     cache_on_live(w->inodes, false);
+    assert_revoked(w, NULL);
+    cache_on_change(w->inodes, span_str("f"), ver(2), FEED_DELETE);
     assert_revoked(w, "f");
     cache_on_change(w->inodes, span_str("d/"), ver(2), FEED_DELETE);
     assert_revoked(w, "d");
@@ -697,7 +699,7 @@ int main(void)
         TEST(a_change_reaches_up_to_the_first_directory_with_a_marker),
         TEST(a_directory_that_comes_to_hide_a_file_drops_it),
         TEST(names_that_others_may_have_changed_are_revoked),
-        TEST(an_older_kernel_keeps_directories_until_they_are_gone),
+        TEST(an_older_kernel_keeps_names_until_they_are_gone),
         TEST(a_file_read_while_a_directory_came_to_hide_it_is_not_kept),
         TEST(a_directory_that_is_known_to_exist_hides_a_new_file),
         TEST(a_directory_made_here_is_kept_unless_others_changed_it_meanwhile),

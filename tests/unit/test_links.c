@@ -303,17 +303,18 @@ static void the_longest_key_has_an_internal_home(void **state)
     char text[KEY_LEN_MAX];
     struct span longest = span_of(memset(text, 'k', sizeof(text)), sizeof(text));
     struct write_args unlink = {.key = longest, .edit = delete_edit};
+    struct link_args args = {KEY, .to = longest, .no_tokens = true};
     struct awaited call = {0};
     struct world w;
 
     (void)state;
     world_open(&w, 5, 3);
     store(&w, KEY, plain);
-    assert_int_equal(make_link(&w, (struct link_args){KEY, .to = longest}, &call), 0);
+    assert_int_equal(make_link(&w, args, &call), 0);
     assert_int_equal(await(&w, client_write(w.client, &unlink, on_written, &call), &call), 0);
     assert_int_equal(call.res.n_links_left, 1);
     assert_int_equal(call.res.home.len, STORED_KEY_LEN_MAX);
-    assert_int_equal(make_link(&w, (struct link_args){KEY, .to = longest}, &call), 0);
+    assert_int_equal(make_link(&w, args, &call), 0);
     assert_int_equal(key_class_of(buf_span(&call.res.home)), KEY_HOME);
     finish(&w, &call);
 }

@@ -143,18 +143,20 @@ static void the_attributes_of_a_file_that_is_swapped_can_be_read_at_any_moment(v
     struct world *w = *state;
     struct mounted *m = &w->a;
     struct buf value = {0}, names = {0};
+    struct span tags[] = {span_str("found by the second try"), span_str("later")};
     struct fs_entry old, e;
 
+    follow_changes(w);
     assert_int_equal(fs_mknod(m->fs, &m->root, 1, "f", S_IFREG | 0644, 0, &old), 0);
     for (int attempt = 0; attempt < 2; attempt++) { /* it is swapped before each of the kernel's */
         assert_int_equal(look(m, 1, "f", &old), 0);
         assert_int_equal(fs_mknod(w->b.fs, &w->b.root, 1, "new", S_IFREG | 0644, 0, &e), 0);
-        assert_int_equal(fs_setxattr(w->b.fs, &w->b.root, e.id, "user.x", span_str("new"), 0), 0);
+        assert_int_equal(fs_setxattr(w->b.fs, &w->b.root, e.id, "user.x", tags[attempt], 0), 0);
         assert_int_equal(fs_rename(w->b.fs, &w->b.root, 1, "new", 1, "f", false), 0);
         assert_int_equal(fs_getxattr(m->fs, &m->root, old.id, "user.x", &value),
                          attempt == 0 ? -ESTALE : 0);
     }
-    assert_true(span_eq(buf_span(&value), span_str("new")));
+    assert_true(span_eq(buf_span(&value), tags[0]));
     assert_int_equal(fs_listxattr(m->fs, &m->root, old.id, &names), 0);
     assert_int_equal(names.len, sizeof("user.x"));
     buf_fini(&value);
@@ -272,13 +274,9 @@ static void assert_looked_up_again(struct mounted *m, uint64_t f)
     struct buf got = {0};
     struct stat st;
 
-    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_setattr(m->fs, &m->root, f, NULL, &chmod, UINT64_MAX, &st), -ESTALE);
-    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_setxattr(m->fs, &m->root, f, "user.x", span_str("1"), 0), -ESTALE);
-    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_getxattr(m->fs, &m->root, f, "user.x", &got), -ESTALE);
-    walks_end(m->fs->walks, &m->root);
     assert_int_equal(fs_listxattr(m->fs, &m->root, f, &got), -ESTALE);
     buf_fini(&got);
 }
@@ -289,6 +287,7 @@ static void attributes_are_not_those_of_a_symlink_that_has_replaced_the_file(voi
     struct fs_entry file, link;
     struct buf names = {0};
 
+    follow_changes(w);
     fake_cluster_put(w->cluster, "f", "a file");
     assert_int_equal(look(&w->a, 1, "f", &file), 0);
     link_f(w);
@@ -305,6 +304,7 @@ static void a_file_that_was_removed_elsewhere_has_no_attributes_but_is_missing(v
     struct world *w = *state;
     struct fs_entry e;
 
+    follow_changes(w);
     fake_cluster_put(w->cluster, "f", "a file");
     assert_int_equal(look(&w->a, 1, "f", &e), 0);
     fake_cluster_delete(w->cluster, "f");

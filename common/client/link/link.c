@@ -1,6 +1,9 @@
 /*
  * link.c - plans a LINK. The first one moves the file to its new name (home.c), because programs
  * usually remove the older name next. Each further one adds an alias, and its id to the home.
+ *
+ * Tokens reach a file by the key of its home. So a first link that leads out of the file's
+ * directory evicts the file instead, which keeps it below every prefix that it was in.
  */
 #include "common/client/link/naming.h"
 #include "common/proto/marker.h"
@@ -60,16 +63,24 @@ static void plan_further(struct linking *l, struct span home, uint64_t group)
     l->naming.txn = &l->txn;
 }
 
+static bool leaves_directory(struct span from, struct span to)
+{
+    while (from.len > 0 && !key_is_marker(from))
+        from.len--;
+    return !span_has_prefix(to, from);
+}
+
 static int plan(struct naming *n)
 {
     struct linking *l = (struct linking *)n;
+    uint64_t wanted = l->args->file;
     const struct record *file = &n->from.found.rec.rec;
     struct span at = read_result_key(&n->from.found, n->from.key);
 
     if (key_is_marker(at) || key_is_marker(n->to.key))
         return -EPERM;
     if (n->n_looks > 0 &&
-        (!record_is_live(file) || (n->file != 0 && record_file_id(file) != n->file)))
+        (!record_is_live(file) || (wanted != 0 && record_file_id(file) != wanted)))
         return -ENOENT;
     if (record_is_live(&n->to.found.rec.rec))
         return -EEXIST;
@@ -77,6 +88,8 @@ static int plan(struct naming *n)
         return NAMING_READ_FROM;
     if (record_is_home(file)) {
         plan_further(l, at, file->links.group);
+    } else if (!l->args->no_tokens && leaves_directory(at, n->to.key)) {
+        return n->n_looks > 0 ? naming_evict(n, at, 0) : NAMING_READ_FROM;
     } else {
         home_plan_link(&n->move, n->job.op.c, at, l->args);
         n->txn = &n->move.txn;
@@ -103,6 +116,6 @@ struct op *client_link(struct client *c, const struct link_args *args, write_don
     if (l == NULL)
         return NULL;
     l->args = args;
-    l->naming.file = args->file;
+    l->naming.file = args->by_name ? 0 : args->file;
     return &l->naming.job.op;
 }

@@ -6,6 +6,7 @@
  *   naming.c        the job that changes names, by the plans of link.c and rename.c
  *   home.c          the transactions that move a home
  *   alias.c         the removal of an alias that dangles
+ *   reclaim.c       the return of a file to its last name
  */
 #ifndef KVFS_COMMON_CLIENT_LINK_LINK_H
 #define KVFS_COMMON_CLIENT_LINK_LINK_H
@@ -63,6 +64,11 @@ void home_move_fini(struct home_move *m);
 
 /* Returns the inode number that the file has once it is linked. offered: as in link_args. */
 uint64_t home_number(const struct record *file, uint64_t offered);
+
+/* --- reclaim.c -------------------------------------------------------------------------------- */
+
+/* A job that moves a file to the parent's key, if that is an alias and the file's only name. */
+struct op *home_reclaim(struct op *parent, job_done_fn *done, void *arg);
 
 /* --- alias.c ---------------------------------------------------------------------------------- */
 

@@ -5,10 +5,9 @@
 
 #define LOOKS_MAX 64u
 
-int naming_evict(struct naming *n, const struct name *name)
+int naming_evict(struct naming *n, struct span key, uint64_t group)
 {
-    int err = home_plan_eviction(&n->move, n->job.op.c, name->key, name->found.rec.rec.links.group,
-                                 n->timeout_ms);
+    int err = home_plan_eviction(&n->move, n->job.op.c, key, group, n->timeout_ms);
 
     n->txn = &n->move.txn;
     return err < 0 ? err : NAMING_EVICT;

@@ -59,8 +59,8 @@ void *naming_new(const struct naming_type *type, struct client *c, struct span f
 void naming_step(struct job *job);
 void naming_finish(struct job *job, int err);
 
-/* For a plan: makes an alias of the name, and then reads both again. */
-int naming_evict(struct naming *n, const struct name *name);
+/* For a plan: makes an alias of the key, and then reads both names again. group: of its file. */
+int naming_evict(struct naming *n, struct span key, uint64_t group);
 /* For a report: the file's record is that of a source, the home with this key. */
 void naming_report_home(struct naming *n, struct span key, struct write_result *home);
 

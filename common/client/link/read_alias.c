@@ -7,6 +7,7 @@
  */
 #include "common/client/link/link.h"
 #include "common/client/register/read.h"
+#include "common/client/round/delegate.h"
 #include "common/proto/key_class.h"
 #include "common/proto/scope.h"
 
@@ -118,14 +119,55 @@ static struct op *start_home_read(struct read_op *rd, const struct alias *alias)
     return client_read(rd->op.c, &args, on_home_read, rd);
 }
 
+/* --- a home beyond the token's prefix --------------------------------------------------------- */
+
+static void on_reclaimed(void *arg, int err, const struct err *why)
+{
+    struct read_op *rd = arg;
+
+    rd->sub = NULL;
+    if (err < 0 && err != -EACCES)
+        rd->res.why = *why;
+    if (rd->ending != 0 || err < 0)
+        read_finish(rd, rd->ending != 0 ? rd->ending : err);
+    else
+        read_again(rd);
+}
+
+static bool reclaim_once(struct read_op *rd, __typeof__(home_reclaim) *start)
+{
+    if (rd->alias.reclaimed)
+        return false;
+    rd->alias.reclaimed = true;
+    round_drop(&rd->op);
+    op_wake_at(&rd->op, UINT64_MAX);
+    rd->sub = start(&rd->op, on_reclaimed, rd);
+    if (rd->sub == NULL)
+        read_finish(rd, -ENOMEM);
+    return true;
+}
+
+bool read_ask_to_reclaim(struct read_op *rd)
+{
+    return !rd->raw && ballot_is_none(rd->pin) && !key_is_internal(buf_span(&rd->op.key)) &&
+           health_format(rd->op.c->opts.health) >= 3 && reclaim_once(rd, delegate_resolve);
+}
+
+/* --- any alias -------------------------------------------------------------------------------- */
+
 bool read_follow_alias(struct read_op *rd)
 {
     const struct scope *scope = rd->alias.args.scope;
     struct alias alias = record_alias(&rd->res.rec.rec);
+    bool hidden = scope != NULL && !scope_allows_record(scope, &rd->res.rec.rec);
 
-    if (rd->raw || rd->group != 0)
+    if (rd->group != 0)
         return false;
-    if (scope != NULL && !scope_allows_record(scope, &rd->res.rec.rec)) {
+    if (alias.id != 0 && (hidden || rd->alias.args.resolve) && reclaim_once(rd, home_reclaim))
+        return true;
+    if (rd->raw)
+        return false;
+    if (hidden) {
         read_finish(rd, err_set(&rd->res.why, -EACCES, SCOPE_HIDES_RECORD));
         return true;
     }

@@ -215,9 +215,9 @@ static int plan(struct naming *n)
     if (source->group != 0 && source->group == target->group)
         return plan_same_file(r);
     if (r->from.id == 0 && source->group != 0)
-        return naming_evict(n, &n->from);
+        return naming_evict(n, n->from.key, source->group);
     if (r->to.id == 0 && (target->group != 0 || exchanges))
-        return naming_evict(n, &n->to);
+        return naming_evict(n, n->to.key, target->group);
     return plan_transaction(r) ? NAMING_COMMIT : NAMING_READ_FROM;
 }
 

@@ -386,6 +386,9 @@ static void on_data(struct stream *s, struct span bytes)
         return;
     }
     fl->came_us = now;
+    if (fl->feed->opts.query == NULL)
+        health_note_feed(fl->feed->health, fl->node,
+                         change_stamp(fl->position.counter, fl->position.proposer));
     if (fl->greeted && fl->position.proposer >= fl->latest.proposer)
         fl->current = true;
     if (fl->current) {

@@ -7,8 +7,8 @@
  *     '---- AWAIT_OBSTACLE <---- REVIEW <---- WITHDRAW <-'                 |
  *                                   '--------------------------------------'
  *
- * Whoever takes a move over starts at the step that the markers show to be next, and does not
- * review it. DISCARD removes the empty target that a withdrawn move leaves.
+ * SUCCEED follows DRAIN. Whoever takes a move over starts at the step that the markers show to be
+ * next, and does not review it. DISCARD removes the empty target that a withdrawn move leaves.
  */
 #include <string.h>
 
@@ -28,6 +28,7 @@ enum step {
     STEP_CHECK, /* that no directory above either name is moving */
     STEP_COMMIT,
     STEP_DRAIN,
+    STEP_SUCCEED, /* a file takes the old name */
     STEP_RETIRE,
     STEP_ARRIVE,
     STEP_DONE,
@@ -142,7 +143,7 @@ static int add_forward(const struct record *cur, uint64_t number, struct span to
 static int reserve_edit(struct move *m, const struct record *cur, struct draft *next)
 {
     const struct record *source = &m->source.rec;
-    const struct record *leaves = m->args.leaves;
+    const struct record *leaves = m->args.successor == SUCCESSOR_MARKER ? m->args.leaves : NULL;
     struct move_origin origin = {m->number, m->args.from};
     int err;
 
@@ -416,6 +417,14 @@ static struct op *check_next(struct move *m)
     return write_marker(m);
 }
 
+/* The mover's copy of the marker may be of another write. */
+static struct move_claim own_claim(const struct move *m)
+{
+    return m->is_mover
+               ? (struct move_claim){.id = m->claim_id, .successor = buf_span(&m->successor)}
+               : marker_claim(m->args.from, &m->source.rec);
+}
+
 static struct op *start_step(struct move *m)
 {
     struct list_args list = {.prefix = m->args.to, .limit = 2};
@@ -436,6 +445,8 @@ static struct op *start_step(struct move *m)
         return check_next(m);
     case STEP_DRAIN:
         return drain_keys(c, &m->args, m->claim_id, proceed, m);
+    case STEP_SUCCEED:
+        return place_successor(c, &m->args, own_claim(m), proceed, m);
     case STEP_AWAIT_TARGET:
         return client_await_move(c, &(struct await_args){.key = m->args.to}, proceed, m);
     case STEP_REVIEW:
@@ -486,12 +497,7 @@ struct op *client_move(struct client *c, const struct move_args *args, op_done_f
 
     if (m == NULL)
         return NULL;
-    if (args->leaves != NULL) {
-        struct record successor = *args->leaves;
-
-        successor.notes = span_of(NULL, 0);
-        record_encode(&m->successor, args->from, &successor);
-    }
+    successor_encode(&m->successor, args);
     if (m->successor.err < 0)
         op_fail_soon(&m->job.op, -ENOMEM);
     m->is_mover = true;

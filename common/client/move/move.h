@@ -5,6 +5,7 @@
  *
  *   move.c     the steps of a move, for the mover and for whoever completes it
  *   drain.c    renames the keys
+ *   successor.c  gives the old name to a file
  *   survey.c   finds out how far a move has come
  *   await.c    waits for a move, and takes it over if it is abandoned
  */
@@ -16,12 +17,20 @@
 /* A move whose claim stays unchanged for this long is taken over. */
 #define MOVE_ABANDONED_US 2000000U
 
+/* What has the directory's old name afterwards. All but the first need format 3. */
+enum successor {
+    SUCCESSOR_NONE,
+    SUCCESSOR_MARKER,   /* move_args.leaves, which is the marker of the empty target */
+    SUCCESSOR_FILE,     /* the file that has the new name */
+    SUCCESSOR_WHITEOUT, /* move_args.leaves, which is a new empty file */
+};
+
 struct move_args {
     struct span from, to;   /* keys of markers; `to` is not below `from` */
     uint64_t number;        /* that the source must have; 0: any */
     uint64_t parent_number; /* likewise, for the directory that it moves into */
     bool noreplace;
-    /* Format 3: the marker of the empty target, which is to have the old name; or NULL. */
+    enum successor successor;
     const struct record *leaves;
     int64_t ctime_ns; /* of the moved directory */
     /* These run on the client's thread, and may be NULL. */

@@ -50,4 +50,10 @@ struct op *measure_keys(struct client *c, const struct move_args *args, job_done
 struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t claim_id,
                       job_done_fn *done, void *arg);
 
+/* Appends move_claim.successor. */
+void successor_encode(struct buf *out, const struct move_args *args);
+/* Gives the old name to the file that the claim stands for, if any. CLAIM_LOST. */
+struct op *place_successor(struct client *c, const struct move_args *args, struct move_claim claim,
+                           job_done_fn *done, void *arg);
+
 #endif

@@ -195,6 +195,8 @@ void read_retry(struct read_op *rd)
             return;
         }
     }
+    if (err == -EACCES && read_ask_to_reclaim(rd))
+        return;
     if (err != -EHOSTDOWN) {
         read_fail(rd, err);
         return;

@@ -15,6 +15,7 @@ struct alias_read {
     struct ballot version;    /* of the alias, once res.rec is the home's record */
     struct dangling dangling; /* an alias whose id a majority's home lacked; it borrows ... */
     struct buf home;          /* ... this */
+    bool reclaimed;           /* home_reclaim() was tried, here or by a node */
 };
 
 struct read_op {
@@ -95,6 +96,8 @@ void read_move_on(struct read_op *rd); /* the same, under the key res.moved_to *
 bool read_seek_home(struct read_op *rd);
 /* Call once all about the key itself is known. */
 bool read_follow_alias(struct read_op *rd);
+/* Call when the replicas deny our token the record, which may be an alias. */
+bool read_ask_to_reclaim(struct read_op *rd);
 
 /* --- read_pinned.c: a version that is known --------------------------------------------------- */
 

@@ -5,10 +5,13 @@
  */
 #include <endian.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/hash.h"
 #include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
+#include "common/proto/key_class.h"
+#include "common/proto/marker.h"
 
 /* Building again and again under contention is no progress: later builds get no extra time. */
 #define BUILDS_WITH_EXTRA_TIME 3u
@@ -177,6 +180,18 @@ static uint64_t generation_of_draft(const struct write_op *w)
     return w->at.draft.rec.generation;
 }
 
+/* True for a new file whose writer has chosen no inode number, as those over HTTP do not. */
+static bool needs_number(const struct write_op *w)
+{
+    const struct record *rec = &w->at.draft.rec;
+    struct span key = buf_span(&w->op.key);
+
+    return !record_is_live(&w->at.cur.rec) && !(rec->flags & RECORD_TOMBSTONE) && rec->rdev == 0 &&
+           (rec->generation == 0 || w->at.draft.replaces) && !w->args.raw &&
+           !key_is_internal(key) && !key_is_marker(key) &&
+           ((rec->mode & S_IFMT) == 0 || S_ISREG(rec->mode));
+}
+
 static bool changes_nothing(const struct patch *p, const struct record *cur)
 {
     return p != NULL && p->n_extents == 0 && p->size == cur->size && p->keep >= cur->size;
@@ -189,6 +204,8 @@ void write_value(struct write_op *w)
     int err;
 
     w->at.draft.same_value |= changes_nothing(w->at.draft.patch, cur);
+    if (needs_number(w))
+        rec->rdev = generation_of_draft(w);
     rec->generation = generation_of_draft(w);
     rec->flags &= ~(uint32_t)RECORD_TREE;
     rec->root = BLOCK_HOLE;

@@ -281,6 +281,39 @@ void health_follow(struct health *h, unsigned node, uint64_t since_us)
     unlock(h);
 }
 
+void health_note_feed(struct health *h, unsigned node, uint64_t stamp)
+{
+    lock_row(h, node)->info.feed_stamp = stamp;
+    unlock(h);
+}
+
+void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, uint64_t stamp)
+{
+    struct health_info *info = &lock_row(h, node)->info;
+
+    if (info->followed_us != 0 && change_stamp_reaches(info->feed_stamp, stamp) &&
+        info->caught_up_us < sent_us)
+        info->caught_up_us = sent_us;
+    unlock(h);
+}
+
+static bool has_caught_up(const struct health *h, const struct ring *ring, struct span key,
+                          uint64_t when_us)
+{
+    const unsigned *replicas = ring_replicas(ring, key);
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        n += health_get(h, replicas[i]).caught_up_us >= when_us;
+    return n > ring_n_replicas(ring) / 2;
+}
+
+/* While keys move, a write needs a majority in both rings, so either will do. */
+bool health_feed_has_passed(const struct health *h, struct span marker, uint64_t when_us)
+{
+    return has_caught_up(h, health_layout(h)->ring, marker, when_us);
+}
+
 unsigned health_format(struct health *h)
 {
     uint64_t cluster = health_cluster(h);

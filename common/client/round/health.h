@@ -38,6 +38,9 @@ struct health_info {
     bool doubtful;   /* it has failed a request since the last HELLO; the next one tells why */
     bool wanted;     /* see health_want_probe() */
     uint64_t followed_us; /* monotonic: the feed has followed it ever since (feed.h); 0: no */
+    uint64_t feed_stamp;  /* change_stamp() of the last line that the feed has applied */
+    /* Monotonic: the feed has reported each marker that the node had deleted or moved by then. */
+    uint64_t caught_up_us;
     uint32_t epoch;       /* of its layout, by its answers */
     bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
     struct phase_progress progress;
@@ -100,6 +103,11 @@ void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_b
 void health_sent(struct health *h, unsigned node); /* counts a request */
 /* Notes since when the feed follows the node; 0: no longer. */
 void health_follow(struct health *h, unsigned node, uint64_t since_us);
+void health_note_feed(struct health *h, unsigned node, uint64_t stamp);
+/* Notes the KNOWN_DEPARTURE in the response to a request that was sent at this time. */
+void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, uint64_t stamp);
+/* True if the feed is known to have reported each deletion or move of a marker before that time. */
+bool health_feed_has_passed(const struct health *h, struct span marker, uint64_t when_us);
 
 /*
  * Returns the cluster's format: the newest in which any of its nodes has answered. A write thus

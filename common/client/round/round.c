@@ -564,8 +564,11 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     struct client *c = leg->round->c;
     uint64_t now = transport_now_us(c->opts.transport);
     bool large = leg->call.body.len + leg->call.blocks.len + answer_len > LARGE_CALL;
+    uint64_t departure;
 
     leg_begun(leg, now);
+    if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_DEPARTURE, &departure))
+        health_note_departure(c->opts.health, leg->node, leg->sent_us, departure);
     if (leg->body != NULL) {
         /* First what it says of itself: a node that recovers must not seem well for a moment. */
         if (leg->err == 0 && leg->ans.kind == ANS_HELLO) {

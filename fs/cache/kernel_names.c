@@ -1,0 +1,369 @@
+/* kernel_names.c - grants, tracks and revokes the names that the kernel caches. */
+#include "fs/cache/table.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "common/base/hash.h"
+#include "fs/base/subtree.h"
+
+#define NAME_TIMEOUT_S 60u
+#define UNSURE_DIR_TIMEOUT_S 1u
+#define NAME_MARGIN_S 1u /* the kernel counts from when it has the reply, and rounds up */
+#define CALM_US 1000000u /* for which a contended name must lead to one inode */
+
+struct stray {
+    struct list link; /* in the table's list */
+    struct inode *in;
+    struct buf key;
+};
+
+static uint64_t now_us(void)
+{
+    return clock_real()->mono_us(clock_real());
+}
+
+static struct inode *parent_locked(struct inode_table *t, struct span key)
+{
+    key.len -= key.len > 0;
+    while (key.len > 0 && !key_is_marker(key))
+        key.len--;
+    return table_find_locked(t, key, INODE_DIR);
+}
+
+static void revoke_key_locked(struct inode_table *t, struct inode *in, struct span key,
+                              uint64_t due_us)
+{
+    const struct inode *parent = parent_locked(t, key);
+    struct buf name = {0};
+    bool is_dir;
+
+    in->name.state = MAX(in->name.state, NAME_REVOKED);
+    in->name.n_notices++; /* if none is sent, the name lasts until its timeout */
+    if (parent != NULL && t->kernel.revoke_name != NULL &&
+        subtree_name(key_of(t->root), &name, key_of(parent), key, &is_dir) == 0)
+        t->kernel.revoke_name(t->kernel.arg, parent->id, buf_span(&name), in->id, due_us);
+    buf_fini(&name);
+}
+
+/* --- contention --- */
+
+static void contend_locked(struct inode_table *t, struct span key)
+{
+    uint64_t hash = hash_xxh3(key);
+
+    t->contended[hash % CONTENDED_SLOTS] = (struct contention){.hash = hash};
+}
+
+void kernel_contend_locked(struct inode_table *t, struct inode *in)
+{
+    contend_locked(t, in->name.stray != NULL ? buf_span(&in->name.stray->key) : key_of(in));
+}
+
+/* Only lookups end it, so it outlasts a stall between a refusal and the second try. */
+bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id)
+{
+    uint64_t hash = hash_xxh3(key);
+    struct contention *c = &t->contended[hash % CONTENDED_SLOTS];
+    bool is;
+
+    pthread_mutex_lock(&t->lock);
+    is = c->hash == hash;
+    if (is && id != 0 && id != c->id)
+        *c = (struct contention){hash, id, now_us()};
+    else if (is && id != 0 && now_us() > c->since_us + CALM_US)
+        c->hash = is = false;
+    pthread_mutex_unlock(&t->lock);
+    return is;
+}
+
+/* --- granting --- */
+
+static void grant_locked(struct inode *in, enum name_state state, unsigned seconds)
+{
+    struct kernel_name *n = &in->name;
+
+    n->state = state;
+    n->refused = -1;
+    n->granted_us = now_us();
+    n->until_us = MAX(n->until_us, n->granted_us + (seconds + NAME_MARGIN_S) * UINT64_C(1000000));
+}
+
+unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
+                           enum found_source source)
+{
+    unsigned seconds = 0;
+
+    pthread_mutex_lock(&t->lock);
+    /* No change says that a directory without a marker has gone with its last key. */
+    if (inode_is_named(in) && mark_vouches_locked(t, mark, source) &&
+        (in->kind == INODE_FILE ? !table_is_rendezvous(in) && !table_has_claimant_locked(t, in)
+                                : in->attrs.found.facts & FOUND_MARKER))
+        seconds = NAME_TIMEOUT_S;
+    else if (in->kind == INODE_DIR && t->epoch != 0) /* the keys in it are asked for anyway */
+        seconds = UNSURE_DIR_TIMEOUT_S;
+    if (seconds > 0)
+        grant_locked(in, NAME_CACHED, seconds);
+    pthread_mutex_unlock(&t->lock);
+    return seconds;
+}
+
+void kernel_lend_name(struct inode_table *t, struct inode *in)
+{
+    pthread_mutex_lock(&t->lock);
+    grant_locked(in, in->name.state == NAME_CACHED ? NAME_CACHED : NAME_REVOKED, 0);
+    pthread_mutex_unlock(&t->lock);
+}
+
+void kernel_forget_name_locked(struct inode *in)
+{
+    if (in->name.stray != NULL) {
+        list_remove(&in->name.stray->link);
+        buf_fini(&in->name.stray->key);
+        free(in->name.stray);
+    }
+    in->name.stray = NULL;
+    in->name.state = NAME_UNCACHED;
+    in->name.until_us = 0;
+}
+
+bool kernel_has_name_locked(struct inode *in)
+{
+    if (in->name.state != NAME_UNCACHED && now_us() >= in->name.until_us)
+        kernel_forget_name_locked(in);
+    return in->name.state != NAME_UNCACHED;
+}
+
+bool kernel_may_have_name(struct inode_table *t, struct inode *in)
+{
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    has = kernel_has_name_locked(in);
+    pthread_mutex_unlock(&t->lock);
+    return has;
+}
+
+bool kernel_trusts_name(struct inode_table *t, uint64_t id)
+{
+    struct inode *in;
+    bool trusts;
+
+    pthread_mutex_lock(&t->lock);
+    in = table_get_locked(t, id);
+    trusts = in != NULL && kernel_has_name_locked(in) && in->name.state == NAME_CACHED;
+    pthread_mutex_unlock(&t->lock);
+    return trusts;
+}
+
+/* --- revoking --- */
+
+/* An older kernel unhashes the name: that detaches mounts on it, and open files seem deleted. */
+static bool may_revoke(const struct inode_table *t, enum name_doubt doubt)
+{
+    return t->kernel.expires_names || doubt == NAME_IS_WRONG;
+}
+
+void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt)
+{
+    if (kernel_has_name_locked(in) && in->name.state == NAME_CACHED && may_revoke(t, doubt))
+        revoke_key_locked(t, in, key_of(in), 0);
+}
+
+void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt)
+{
+    struct kernel_name *n = &in->name;
+
+    if (!kernel_has_name_locked(in) || (n->stray != NULL && in->state != INODE_SHARED))
+        return;
+    n->state = NAME_REVOKED;
+    if (doubt != NAME_IS_ALIAS)
+        kernel_contend_locked(t, in);
+    if (n->stray == NULL && (n->stray = malloc(sizeof(*n->stray))) != NULL) {
+        *n->stray = (struct stray){.in = in};
+        buf_add_span(&n->stray->key, key_of(in));
+        list_insert(&t->strays, &n->stray->link);
+    }
+    /* The old name of a link is usually removed next, which a cached entry saves a lookup. */
+    if (n->stray != NULL && n->stray->key.err == 0 && may_revoke(t, doubt))
+        revoke_key_locked(t, in, buf_span(&n->stray->key),
+                          doubt == NAME_IS_ALIAS ? now_us() + WALK_US : 0);
+    else if (doubt == NAME_IS_TAKEN)
+        n->until_us = MIN(n->until_us, now_us() + WALK_US);
+}
+
+/* A reply that grants the name may overtake its revocation, which is then repeated. */
+void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
+{
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = table_get_locked(t, id);
+    if (in != NULL && --in->name.n_notices == 0 && in->name.stray != NULL) {
+        struct kernel_name *n = &in->name;
+
+        n->state = NAME_EXPIRED;
+        if (sent_us < n->granted_us + WALK_US && t->kernel.expires_names)
+            revoke_key_locked(t, in, buf_span(&n->stray->key), n->granted_us + WALK_US);
+        else
+            n->until_us = MIN(n->until_us, now_us() + WALK_US);
+    }
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* --- stray names --- */
+
+int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out)
+{
+    int err = -ENOENT;
+
+    pthread_mutex_lock(&t->lock);
+    if (in->name.stray != NULL) {
+        buf_add_span(out, buf_span(&in->name.stray->key));
+        err = out->err;
+    }
+    pthread_mutex_unlock(&t->lock);
+    return err;
+}
+
+/* Returns the next one, or NULL, and drops those on the way that have ended. */
+static struct stray *next_stray_locked(struct inode_table *t, struct list **at)
+{
+    uint64_t now = now_us();
+
+    while (*at != &t->strays) {
+        struct stray *s = container_of(*at, struct stray, link);
+
+        *at = (*at)->next;
+        if (now < s->in->name.until_us)
+            return s;
+        kernel_forget_name_locked(s->in);
+    }
+    return NULL;
+}
+
+void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file)
+{
+    struct stray *s;
+
+    pthread_mutex_lock(&t->lock);
+    for (struct list *at = t->strays.next; file->group != 0 && (s = next_stray_locked(t, &at));) {
+        if (s->in->state == INODE_SHARED && s->in->number == file->meta.ino &&
+            span_eq(buf_span(&s->key), key))
+            kernel_forget_name_locked(s->in);
+    }
+    pthread_mutex_unlock(&t->lock);
+}
+
+void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange)
+{
+    struct stray *s;
+
+    pthread_mutex_lock(&t->lock);
+    for (struct list *at = t->strays.next; (s = next_stray_locked(t, &at)) != NULL;) {
+        bool forth = span_eq(buf_span(&s->key), from);
+
+        if (!forth && !(exchange && span_eq(buf_span(&s->key), to)))
+            continue;
+        buf_clear(&s->key);
+        buf_add_span(&s->key, forth ? to : from);
+        s->in->name.state = NAME_REVOKED;
+        s->in->name.until_us = s->in->name.granted_us + (NAME_TIMEOUT_S + NAME_MARGIN_S) * 1000000u;
+        s->in->name.watched_dir = 0;
+        kernel_contend_locked(t, s->in);
+        revoke_key_locked(t, s->in, forth ? to : from, 0);
+    }
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* --- telling callers apart --- */
+
+void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
+{
+    /* All unknown threads are 0. For a directory that is gone, only the errno is at stake. */
+    bool is_known = thread > 0 && in->kind == INODE_FILE && !inode_is_named(in);
+
+    if (is_known && kernel_may_have_name(t, in))
+        kernel_await_names(t);
+    pthread_mutex_lock(&t->lock);
+    kernel_contend_locked(t, in);
+    if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED))
+        in->name.refused = thread;
+    pthread_mutex_unlock(&t->lock);
+}
+
+bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread)
+{
+    bool has;
+
+    pthread_mutex_lock(&t->lock);
+    has = in->name.refused == thread && (in->kind == INODE_DIR || in->name.state == NAME_EXPIRED);
+    pthread_mutex_unlock(&t->lock);
+    return has;
+}
+
+void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct caller *who)
+{
+    struct inode *dir;
+    uint64_t id = 0;
+
+    pthread_mutex_lock(&t->lock);
+    if (inode_is_named(in) && (dir = parent_locked(t, key_of(in))) != NULL) {
+        in->name.watched_dir = dir->id;
+        in->name.walked_us = who->begun_us;
+        id = dir->kernel.has_attrs ? dir->id : 0;
+    }
+    pthread_mutex_unlock(&t->lock);
+    if (id != 0 && t->kernel.drop_pages != NULL)
+        t->kernel.drop_pages(t->kernel.arg, id, PAGES_NONE);
+}
+
+void kernel_note_walk(struct inode_table *t, struct inode *dir)
+{
+    pthread_mutex_lock(&t->lock);
+    dir->name.walked_us = now_us();
+    pthread_mutex_unlock(&t->lock);
+}
+
+bool kernel_may_have_walked(struct inode_table *t, struct inode *in)
+{
+    const struct inode *dir;
+    bool may;
+
+    pthread_mutex_lock(&t->lock);
+    dir = table_get_locked(t, in->name.watched_dir);
+    may = dir == NULL || dir->name.walked_us > in->name.walked_us;
+    pthread_mutex_unlock(&t->lock);
+    return may;
+}
+
+/* --- directories --- */
+
+void kernel_await_names(struct inode_table *t)
+{
+    if (t->kernel.await_names != NULL)
+        t->kernel.await_names(t->kernel.arg);
+}
+
+void kernel_expire_name(struct inode_table *t, struct inode *dir)
+{
+    if (!kernel_may_have_name(t, dir))
+        return;
+    pthread_mutex_lock(&t->lock);
+    revoke_key_locked(t, dir, key_of(dir), 0);
+    pthread_mutex_unlock(&t->lock);
+    kernel_await_names(t);
+}
+
+void kernel_visit(struct inode_table *t, struct inode *dir)
+{
+    struct buf path = {0};
+
+    pthread_mutex_lock(&t->lock);
+    key_to_path(&path, subtree_relative(key_of(t->root), key_of(dir)));
+    if (path.err == 0 && t->kernel.visit != NULL)
+        t->kernel.visit(t->kernel.arg, buf_span(&path));
+    pthread_mutex_unlock(&t->lock);
+    buf_fini(&path);
+}

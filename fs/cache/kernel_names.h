@@ -1,0 +1,88 @@
+/*
+ * kernel_names.h - the names that the kernel may use without asking (docs/caching.md).
+ *
+ * FUSE does not say by which name a request has come, or whether by a descriptor. But the mount
+ * knows what it has told the kernel. An inode has at most one cached name. Without one, a request
+ * came by a descriptor or by a lookup of its own system call, and acts on the inode's file.
+ *
+ * A cached name that is no longer its inode's key is *stray*. It is revoked, and counts until the
+ * walks that may have used it have ended.
+ *
+ * The kernel repeats a call that got -ESTALE only once. So a name that has led astray is
+ * *contended*: it is not cached, and its second try cannot be refused.
+ *
+ * Any thread may call. Only kernel_await_names(), kernel_expire_name() and kernel_refuse() block.
+ */
+#ifndef KVFS_FS_CACHE_KERNEL_NAMES_H
+#define KVFS_FS_CACHE_KERNEL_NAMES_H
+
+#include "fs/base/caller.h"
+#include "fs/base/found.h"
+#include "fs/cache/invalidate.h"
+
+struct inode;
+
+#define WALK_US 300000u /* how long the kernel may take from using a name to sending its request */
+
+enum name_state {
+    NAME_UNCACHED,
+    NAME_CACHED,
+    NAME_REVOKED, /* the notification may be waiting, or a lookup may have overtaken it */
+    NAME_EXPIRED, /* it is stray, and the kernel has heard so */
+};
+
+struct kernel_name {
+    enum name_state state;
+    uint64_t granted_us, until_us; /* monotonic, as are all times here */
+    unsigned n_notices;            /* revocations that have not returned */
+    struct stray *stray;
+    pid_t refused; /* by kernel_refuse(); -1: no thread */
+    /* Of a file: see kernel_watch_walks(). Of a directory: the last walk that it has heard of. */
+    uint64_t watched_dir, walked_us;
+};
+
+/*
+ * Returns for how many seconds the kernel may use the inode's name without asking. It was found,
+ * or made, under the mark.
+ */
+unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
+                           enum found_source source);
+/* Call if a LOOKUP is answered from an earlier listing, which is as good as a cached name. */
+void kernel_lend_name(struct inode_table *t, struct inode *in);
+/* True if a call may have reached the inode without a lookup, by a name that it had. */
+bool kernel_may_have_name(struct inode_table *t, struct inode *in);
+/* True if that name was not revoked, so that a LOOKUP of it precedes a change of the name. */
+bool kernel_trusts_name(struct inode_table *t, uint64_t id);
+/* Appends the key of the inode's stray name. -ENOENT: it has none; -ENOMEM. */
+int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out);
+/* Call for each revoke_name() when it has returned, or was dropped as needless. */
+void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
+
+/* The kernel drops its entry for this key, which this mount has found to be a name of the file. */
+void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file);
+/* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
+void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
+
+/* Call before a request on the inode gets -ESTALE. thread: -1 if it holds the directory. */
+void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread);
+/* True if the thread was refused, and no walk that it has begun since can have used the name. */
+bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread);
+/* id: what a lookup has found, or 0. Contention ends once that has long been the same. */
+bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id);
+
+/*
+ * With default_permissions, makes the kernel ask before it next searches the directory of a file
+ * that this call has opened. Until it does, calls on the file come by descriptors.
+ */
+void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct caller *who);
+void kernel_note_walk(struct inode_table *t, struct inode *dir); /* with its attributes */
+bool kernel_may_have_walked(struct inode_table *t, struct inode *in);
+
+/* Waits a moment at most for the names that were revoked so far. */
+void kernel_await_names(struct inode_table *t);
+/* Revokes the name of a directory even if that was done before, and waits likewise. */
+void kernel_expire_name(struct inode_table *t, struct inode *dir);
+/* Has the kernel look up a directory's new name soon, which makes it move its entry there. */
+void kernel_visit(struct inode_table *t, struct inode *dir);
+
+#endif

@@ -1,0 +1,184 @@
+"""test_late_news.py - calls on a mount that has not yet heard what another has done. Its change feed is 0.1 s late.
+
+Each case runs on this platform, and with kvfs in a pid namespace, where it learns nothing about its callers."""
+import ctypes
+import fcntl
+import mmap
+import os
+import pathlib
+import socket
+import stat
+import subprocess
+import sys
+import time
+import unittest.mock
+
+sys.dont_write_bytecode = True
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
+import platforms  # noqa: E402
+from kvtest import Claims, Cluster, Mount, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
+from renames import EXCHANGE, renameat2  # noqa: E402
+from rig import Proxy  # noqa: E402
+from users import ALICE, BOB, acting_as, failure  # noqa: E402
+
+PORT, PROXY_PORT = 24100, 24110
+OPTIONS = ["allow_other", "timeout=30"]
+MIB = 1 << 20
+libc = ctypes.CDLL(None)
+
+
+def replace(path, data):
+    draft = path.with_name("draft")
+    draft.write_bytes(data)
+    draft.rename(path)
+
+
+def stored(path):
+    return c.http("GET", f"/kv/{path.parent.name}/{path.name}").body
+
+
+def mode(st):
+    return stat.S_IMODE(st.st_mode)
+
+
+def stale_names(claim, m, n):
+    with claim("an overwrite by a replaced name leaves the old file's other name alone"):
+        (m / "linked").write_bytes(b"old")
+        os.link(m / "linked", m / "backup")
+        replace(n / "linked", b"replaced")
+        (m / "linked").write_bytes(b"new")
+        eq((stored(m / "linked"), stored(m / "backup")), (b"new", b"old"))
+
+    with claim("chmod by path reaches the new file while the replaced one is open"):
+        (m / "held").write_bytes(b"old")
+        with open(m / "held", "rb") as old:
+            replace(n / "held", b"new")
+            (m / "held").chmod(0o600)
+            eq((mode(os.fstat(old.fileno())), old.read()), (0o644, b"old"))
+        soon(lambda: mode((n / "held").stat()), 0o600)
+
+    with claim("no open fails while another mount keeps replacing the file"):
+        replace(n / "busy", b"v")
+        with meanwhile(1, lambda *_: replace(n / "busy", b"v")):
+            eq({(m / "busy").read_bytes() for _ in range(30)}, {b"v"})
+
+    with claim("no exchange fails while another mount exchanges the same names"):
+        for name in "xy":
+            (n / name).write_text(name)
+        with meanwhile(1, lambda *_: renameat2(n / "x", n / "y", EXCHANGE)):
+            for _ in range(8):
+                renameat2(m / "y", m / "x", EXCHANGE)
+        eq({stored(m / "x"), stored(m / "y")}, {b"x", b"y"})
+
+    with claim("a file that is held as by a bind mount stays readable once it is replaced here"):
+        (m / "bound").write_bytes(b"old")
+        fd = os.open(m / "bound", os.O_PATH)
+        replace(m / "bound", b"new")
+        eq(pathlib.Path(f"/proc/self/fd/{fd}").read_bytes(), b"old")
+        os.close(fd)
+
+
+def directories_and_rights(claim, m, n):
+    def remove_after_use(name):
+        (n / name).mkdir(0o700)
+        eq(os.listdir(m / name), [])
+        (n / name).rmdir()
+
+    os.chown(n, ALICE, ALICE)
+    soon(lambda: m.stat().st_uid, ALICE)
+    with claim("a create does not bring a removed directory back"), acting_as(ALICE):
+        remove_after_use("gone")
+        eq(failure((m / "gone/note").write_bytes, b"private"), "ENOENT")
+        eq(c.http("GET", f"/kv?prefix={m.name}/gone/").json()["keys"], [])
+
+    with claim("a create succeeds in a directory that was made again"), acting_as(ALICE):
+        remove_after_use("again")
+        (n / "again").mkdir(0o700)
+        (m / "again/note").write_bytes(b"private")
+        eq((n / "again/note").read_bytes(), b"private")
+
+    with claim("a user whose ACL entry is gone cannot open the file"):
+        (n / "secret").touch(0o600)
+        for entry, error in ("r", None), ("-", "EACCES"):
+            subprocess.run(["setfacl", "-m", f"u:{BOB}:{entry},m::r", n / "secret"], check=True)
+            with acting_as(BOB):
+                eq(failure((m / "secret").read_bytes), error)
+
+
+def open_files(claim, m, n):
+    with claim("a mapping shows another mount's write, though nobody calls"):
+        (m / "mapped").write_bytes(b"old")
+        with open(m / "mapped", "rb") as f, mmap.mmap(f.fileno(), 3, prot=mmap.PROT_READ) as pages:
+            eq(pages[:], b"old")
+            with open(n / "mapped", "r+b") as writer:
+                writer.write(b"new")
+            soon(lambda: pages[:], b"new")
+
+    with claim("a socket is reachable by the name that another mount gives it"):
+        with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
+            server.bind(str(m / "socket"))
+            server.listen()
+            (n / "socket").rename(n / "renamed")
+            client.connect(str(m / "renamed"))
+
+
+def writes(claim, m, n):
+    with claim("a write that fails does not cut off another mount's append"):
+        (m / "log").write_bytes(b"m" * 4096)
+        fd = os.open(m / "log", os.O_WRONLY | os.O_DIRECT)
+        os.lseek(fd, 0, os.SEEK_END)
+        with open(n / "log", "ab") as f:
+            f.write(b"n")
+        eq(libc.write(fd, ctypes.c_void_p(4096), ctypes.c_size_t(4096)), -1)  # from an unmapped address
+        os.close(fd)
+        eq(stored(m / "log"), b"m" * 4096 + b"n")
+
+    with claim("steady appends that each fill a request are written back"):
+        with mmap.mmap(-1, MIB) as aligned, open(m / "frames", "ab", buffering=0) as f:
+            n_frames = 0
+            while not stored(m / "frames").startswith(b"\0"):
+                assert n_frames < 16, "none is stored after 8 s"
+                n_frames += f.write(aligned) // MIB
+                time.sleep(0.5)
+
+    with claim("an unlock stores the update of a file whose name ends in -shm"):
+        (m / "db-shm").write_bytes(b"old")
+        with open(m / "db-shm", "r+b", buffering=0) as f:
+            fcntl.flock(f, fcntl.LOCK_EX)
+            f.write(b"new")
+            fcntl.flock(f, fcntl.LOCK_UN)
+            eq(stored(m / "db-shm"), b"new")
+
+    with claim("execve closes a truncated file of which it keeps a duplicate"):
+        (m / "out").write_bytes(b"old")
+        program = f"import os; os.dup2(os.open('out', {os.O_WRONLY | os.O_TRUNC}), 1); os.execlp('echo', 'echo', 'new')"
+        subprocess.run([sys.executable, "-Sc", program], cwd=m, check=True, timeout=60)
+        eq(stored(m / "out"), b"new\n")
+
+
+def identity(claim, m, n):
+    with claim("a file that HTTP stored keeps its number and its lock through a link and a rename"):
+        c.http("PUT", f"/kv/{m.name}/object", b"v")
+        with open(m / "object", "rb") as here:
+            number = os.fstat(here.fileno()).st_ino
+            fcntl.flock(here, fcntl.LOCK_EX)
+            os.link(n / "object", n / "second")
+            (n / "second").rename(n / "third")
+            with open(n / "third", "rb") as there:
+                eq(os.fstat(there.fileno()).st_ino, number)
+                eq(failure(fcntl.flock, there, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+
+
+with Claims() as t, Cluster(base_port=PORT, fsync="never") as c, Proxy(c, PROXY_PORT) as proxy:
+    need_root()
+    os.umask(0o022)
+    c.dir.chmod(0o755)
+    other = c.mount("other", OPTIONS).path
+    for place in dict.fromkeys([platforms.NAME, "container"]):
+        with unittest.mock.patch.object(platforms, "NAME", place):
+            late = Mount(proxy.config_path, c.dir / place, OPTIONS)
+        with late:
+            wait_feed(late.path, c.n)
+            (late.path / place).mkdir()
+            for kind in stale_names, directories_and_rights, open_files, writes, identity:
+                kind(lambda text, place=place: t.claim(f"{place}: {text}"), late.path / place, other / place)
