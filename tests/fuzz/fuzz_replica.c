@@ -226,6 +226,17 @@ static bool fits_format(const struct world *w, const struct message *m)
     return m->cluster == 0 || m->cluster == GRAMMAR_CLUSTER;
 }
 
+static bool reap_is_wrong(const struct world *w, const struct message *m)
+{
+    struct ballot version;
+    struct span key;
+
+    for (struct cursor c = cursor_of(m->tombstones); tombstone_list_next(&c, &key, &version);)
+        if (!ring_is_replica(w->cfg->ring, key, 0) || !ballot_is_possible(version))
+            return true;
+    return false;
+}
+
 /* True if this whole request must be answered by an error. */
 static bool is_wrong(struct world *w, const struct message *m, struct span value, uint64_t begun_us)
 {
@@ -246,7 +257,7 @@ static bool is_wrong(struct world *w, const struct message *m, struct span value
         return true;
     if (m->kind == MSG_ACCEPT)
         return accept_is_wrong(w, k != NULL ? k : &unknown, m, value);
-    if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)))
+    if (value.len > 0 || (of_ballot && !ballot_is_possible(m->ballot)) || reap_is_wrong(w, m))
         return true;
     if (m->kind == MSG_HELLO &&
         (m->node == MESSAGE_NODE_NONE || (m->frame == FRAME_1 && w->upgraded)))
@@ -474,20 +485,50 @@ static void claim_digest(struct world *w, const struct message *m, const struct 
         CLAIM(answer_digest(&got->a, i) == words[i]);
 }
 
+static enum tombstone_state state_of(const struct model *k, struct ballot version)
+{
+    if (!is_present(k))
+        return TOMBSTONE_ABSENT;
+    return record_is_live(&k->rec) || ballot_cmp(k->rec.version, version) != 0 ? TOMBSTONE_OTHER
+                                                                               : TOMBSTONE_HELD;
+}
+
+static void note_dropped(struct world *w, struct model *k, struct ballot version)
+{
+    struct ballot floor = {version.counter, BALLOT_PROPOSER_MAX, 0};
+
+    buf_clear(&k->bytes);
+    k->promised = ballot_max(k->promised, floor);
+    w->floor = floor.counter > w->floor ? floor.counter : w->floor;
+}
+
+static void claim_reap(struct world *w, const struct message *m, const struct got *got)
+{
+    struct cursor list = cursor_of(m->tombstones), states = cursor_of(got->a.states);
+    struct ballot version;
+    struct span key;
+
+    CLAIM(got->a.kind == ANS_BLOCKS);
+    while (tombstone_list_next(&list, &key, &version)) {
+        enum tombstone_state state = state_of(model_of(w, key), version);
+
+        CLAIM(cursor_u8(&states) == state);
+        if ((m->flags & MSG_DROPS) && state != TOMBSTONE_OTHER)
+            note_dropped(w, model_of(w, key), version);
+    }
+    CLAIM(states.err == 0 && cursor_left(&states) == 0);
+}
+
 static void claim_drop(struct world *w, struct model *k, const struct message *m,
                        const struct got *got)
 {
-    struct ballot floor = {m->ballot.counter, BALLOT_PROPOSER_MAX, 0};
-
-    if (is_present(k) && (record_is_live(&k->rec) || ballot_cmp(k->rec.version, m->ballot) != 0)) {
+    if (state_of(k, m->ballot) == TOMBSTONE_OTHER) {
         CLAIM(got->a.kind == ANS_REFUSE);
         CLAIM(ballot_cmp(got->a.ballot, ballot_max(k->promised, k->rec.version)) == 0);
         return;
     }
     CLAIM(got->a.kind == ANS_ACCEPTED);
-    buf_clear(&k->bytes);
-    k->promised = ballot_max(k->promised, floor);
-    w->floor = floor.counter > w->floor ? floor.counter : w->floor;
+    note_dropped(w, k, m->ballot);
 }
 
 static void claim_answer(struct world *w, const struct message *m, struct span value,
@@ -529,13 +570,15 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_DROP:
         claim_drop(w, k, m, got);
         break;
+    case MSG_REAP:
+        claim_reap(w, m, got);
+        break;
     case MSG_STAGE:
     case MSG_FETCH:
     case MSG_HOLD:
     case MSG_PAUSE:
     case MSG_RESUME:
     case MSG_VIEW:
-    case MSG_REAP:
         abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);
@@ -585,11 +628,15 @@ static void step_with(struct world *w, struct input *in, struct span bytes, uint
 static bool is_of_model(struct world *w, struct span bytes)
 {
     struct message m;
+    struct span key;
     size_t head_len;
 
     if (message_decode(bytes, &m, &head_len) < 0)
         return true;
-    if (m.kind >= MSG_STAGE || record_is_tree(&m.record) ||
+    for (struct cursor c = cursor_of(m.tombstones); tombstone_list_next(&c, &key, &m.ballot);)
+        if (model_of(w, key) == NULL)
+            return false;
+    if ((m.kind >= MSG_STAGE && m.kind != MSG_REAP) || record_is_tree(&m.record) ||
         (m.flags & (MSG_UPGRADE | MSG_GRACE | MSG_LOOKUP | MSG_ROSTER)) ||
         (m.kind == MSG_DROP && (m.flags & MSG_RESTORE)))
         return false;

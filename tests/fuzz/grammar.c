@@ -25,6 +25,7 @@ static const struct {
     {MSG_STAGE, MSG_RESTORE, KEY_ONE},
     {MSG_FETCH, 0, KEY_ONE},
     {MSG_HOLD, MSG_RESTORE, KEY_ONE},
+    {MSG_REAP, MSG_DROPS, KEY_NONE},
 };
 
 static const struct {
@@ -219,6 +220,17 @@ static struct span pick_buckets(struct input *in, struct made *made)
     return buf_span(&made->bytes);
 }
 
+static struct span pick_tombstones(struct input *in, struct made *made)
+{
+    unsigned keys = input_u8(in);
+
+    buf_clear(&made->bytes);
+    for (unsigned i = 0; i < GRAMMAR_KEYS; i++)
+        if (keys >> i & 1)
+            tombstone_list_add(&made->bytes, grammar_key(i), grammar_ballot(in));
+    return buf_span(&made->bytes);
+}
+
 static struct span pick_key_of(struct input *in, enum key_rule rule)
 {
     switch (rule) {
@@ -254,7 +266,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     m.flags = input_u8(in);
     m.frame = m.flags >> 5 == 7 ? FRAME_1 : m.flags >> 5 == 3 ? FRAME_2 : FRAME_3;
     m.cluster = m.flags >> 7 ? GRAMMAR_CLUSTER + (m.flags >> 6 & 1) : 0;
-    m.flags |= how & 128 ? MSG_PROMISE : 0;
+    m.flags |= how & 128 ? MSG_PROMISE | MSG_DROPS : 0;
     m.flags &= requests[kind].flags;
     m.key = pick_key_of(in, requests[kind].key);
     m.ballot = grammar_ballot(in);
@@ -284,6 +296,8 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
         m.buckets = pick_buckets(in, made);
     if (m.kind == MSG_ACCEPT)
         grammar_record(in, m.ballot, made, &m.record);
+    if (m.kind == MSG_REAP)
+        m.tombstones = pick_tombstones(in, made);
     add_block_fields(in, made, &m);
     if ((m.flags & MSG_SAME_VALUE) && ballot_is_none(m.pin))
         m.pin = grammar_ballot(in);
