@@ -8,7 +8,7 @@ from systems import NODES, fetch
 from trial import UNLIMITED_S, Trial
 
 AGE_S = 1  # stands for the day
-POLL_S = 0.1
+POLL_S = 0.25
 
 
 def n_tombstones() -> float:
@@ -57,7 +57,7 @@ def steady_load(t: Trial) -> None:
         writes = pool.submit(t.load, "kvbench", *t.box.endpoint, "EXPIRE", 10 ** 9, 16, 10 ** 9,
                              seconds=seconds)
         while not writes.done():
-            time.sleep(10 * POLL_S)
+            time.sleep(4 * POLL_S)
             samples.append(n_tombstones())
     rate, third = writes.result().rate, len(samples) // 3
     t.record(f"keys that expire, for {seconds} s", "keys/s", rate)

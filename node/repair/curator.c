@@ -93,8 +93,10 @@ static void refresh(struct curator *c)
     c->look_us = now_us(c) + LOOK_US;
     if (ballot_cmp(version, c->own_version) == 0 && now_us(c) < c->refresh_us)
         return;
-    if (knows_of_none(c, version))
+    if (knows_of_none(c, version)) { /* that seek may cross many dropped keys */
+        c->refresh_us = now_us(c) + REFRESH_US;
         return;
+    }
     if (cluster_read_catalog(c->cluster, c->follower_waiter, &fresh, NULL) < 0)
         return;
     c->own_version = version;

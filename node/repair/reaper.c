@@ -29,7 +29,7 @@
 #define FAILED_US 10000000u
 /* A step is followed by a pause of so many times its duration: */
 #define REST_IF_BUSY 3u
-#define REST_IF_FEW 9u /* it has mostly walked over live keys */
+#define REST_IF_FEW 9u /* for step 1, if it has mostly walked over live keys */
 #define FEW 64u
 
 struct range {
@@ -49,6 +49,7 @@ struct reaper {
 
     struct buf pos;      /* of the pass; empty: none is under way */
     uint64_t pass_us;    /* the next one begins no sooner */
+    uint64_t find_us;    /* nor does its next range */
     struct list resting; /* ranges, by due_us */
 
     /* The tombstones of the range in hand: */
@@ -241,11 +242,11 @@ static int drop_range(struct reaper *r, struct range *range)
 
 /* --- the thread ------------------------------------------------------------------------------- */
 
-static uint64_t rest_after(const struct reaper *r, uint64_t busy_us)
+static uint64_t next_find_us(const struct reaper *r)
 {
-    if (r->items.len < FEW * sizeof(struct reap_item))
-        return REST_IF_FEW * busy_us;
-    return replica_is_busy(r->opts.replica) ? REST_IF_BUSY * busy_us : 0;
+    if (r->pos.len > 0)
+        return r->find_us;
+    return list_empty(&r->resting) ? max_u64(r->find_us, r->pass_us) : UINT64_MAX;
 }
 
 static uint64_t step(void *arg)
@@ -253,24 +254,28 @@ static uint64_t step(void *arg)
     struct reaper *r = arg;
     struct range *next =
         list_empty(&r->resting) ? NULL : container_of(r->resting.next, struct range, link);
-    uint64_t start_us = now_us(r), pause_us;
+    uint64_t start_us = now_us(r), drop_us = next != NULL ? next->due_us : UINT64_MAX;
     int err;
 
-    if (r->n_drops_left > 0)
+    if (r->n_drops_left > 0) {
         err = drop(r);
-    else if (!replica_votes(r->opts.replica))
+    } else if (!replica_votes(r->opts.replica)) {
         return AGAIN_US;
-    else if (next != NULL && next->due_us <= start_us)
+    } else if (next != NULL && drop_us <= start_us) {
         err = drop_range(r, next);
-    else if (r->pos.len > 0 || (next == NULL && r->pass_us <= start_us))
+    } else if (next_find_us(r) <= start_us) {
         err = find_range(r);
-    else
-        return (next != NULL ? next->due_us : r->pass_us) - start_us;
+        if (r->ask.n < FEW)
+            r->find_us = now_us(r) + REST_IF_FEW * (now_us(r) - start_us);
+    } else {
+        return min_u64(drop_us, next_find_us(r)) - start_us;
+    }
     if (r->n_drops_left > 0)
         return AGAIN_US;
-    pause_us = err < 0 ? FAILED_US : rest_after(r, now_us(r) - start_us);
     put_down(r);
-    return pause_us;
+    if (err < 0)
+        return FAILED_US;
+    return replica_is_busy(r->opts.replica) ? REST_IF_BUSY * (now_us(r) - start_us) : 0;
 }
 
 int reaper_start(const struct reaper_opts *opts, struct reaper **out)

@@ -85,7 +85,7 @@ static void claim_answer(struct run *r, struct span request, struct span answer)
     CLAIM(answer_decode(answer, m.key, &a, &answer_head) == 0);
     if (!valid)
         CLAIM(a.kind == ANS_ERROR);
-    else if (a.kind == ANS_BLOCKS)
+    else if (a.kind == ANS_BLOCKS && m.kind != MSG_REAP)
         claim_states(r, &m, &a, after(answer, answer_head));
     else if (a.kind == ANS_ACCEPTED && m.kind == MSG_STAGE)
         claim_stored(r, after(request, request_head), true);

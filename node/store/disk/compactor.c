@@ -23,15 +23,20 @@ struct garbage {
     struct buf first, last; /* keys; only while len > 0 */
 };
 
+struct family {
+    enum rocks_family id;
+    struct garbage fresh; /* guarded by the lock */
+    struct garbage known; /* the thread's own */
+};
+
 struct compactor {
     struct rocks *rocks;
     struct reserve *reserve;
     pthread_t thread;
     sem_t wake;
     _Atomic bool stopping;
-    pthread_mutex_t lock; /* guards fresh */
-    struct garbage fresh;
-    struct garbage known; /* the thread's own */
+    pthread_mutex_t lock;
+    struct family values, records;
 };
 
 static void garbage_fini(struct garbage *g)
@@ -60,49 +65,48 @@ static void garbage_add(struct garbage *g, struct span first, struct span last, 
     g->len += len;
 }
 
-void compactor_note(struct compactor *c, struct span key, uint64_t len)
+void compactor_note(struct compactor *c, enum rocks_family family, struct span key, uint64_t len)
 {
     pthread_mutex_lock(&c->lock);
-    garbage_add(&c->fresh, key, key, len);
+    garbage_add(family == ROCKS_DATA ? &c->values.fresh : &c->records.fresh, key, key, len);
     pthread_mutex_unlock(&c->lock);
 }
 
 /* Adds the garbage of the last period to what is known, and returns its bytes. */
-static uint64_t take_fresh(struct compactor *c)
+static uint64_t take_fresh(struct compactor *c, struct family *f)
 {
     uint64_t len;
 
     pthread_mutex_lock(&c->lock);
-    len = c->fresh.len;
-    garbage_add(&c->known, buf_span(&c->fresh.first), buf_span(&c->fresh.last), len);
-    c->fresh.len = 0;
+    len = f->fresh.len;
+    garbage_add(&f->known, buf_span(&f->fresh.first), buf_span(&f->fresh.last), len);
+    f->fresh.len = 0;
     pthread_mutex_unlock(&c->lock);
     return len;
 }
 
-static bool is_worthwhile(struct compactor *c)
+static bool is_worthwhile(struct compactor *c, struct family *f)
 {
-    const struct garbage *g = &c->known;
-    uint64_t growth = take_fresh(c);
+    const struct garbage *g = &f->known;
+    uint64_t growth = take_fresh(c, f);
 
     return g->len >= GARBAGE_LEN_MIN && growth <= g->len / GROWTH_PART &&
-           g->len >=
-               rocks_range_size(c->rocks, ROCKS_DATA, buf_span(&g->first), buf_span(&g->last)) /
-                   GARBAGE_PART;
+           g->len >= rocks_range_size(c->rocks, f->id, buf_span(&g->first), buf_span(&g->last)) /
+                         GARBAGE_PART;
 }
 
 /* Sets *out to the last key of the range's first slice. */
-static int find_slice_end(struct compactor *c, struct buf *out)
+static int find_slice_end(struct compactor *c, const struct family *f, struct buf *out)
 {
-    struct rocks_iter *it = rocks_iter_new(c->rocks, ROCKS_DATA);
-    struct span last = buf_span(&c->known.last);
+    struct rocks_iter *it = rocks_iter_new(c->rocks, f->id);
+    struct span last = buf_span(&f->known.last);
     uint64_t len = 0;
     int err;
 
     if (it == NULL)
         return -ENOMEM;
     set_key(out, last);
-    rocks_iter_seek(it, buf_span(&c->known.first));
+    rocks_iter_seek(it, buf_span(&f->known.first));
     for (; rocks_iter_valid(it) && span_cmp(rocks_iter_key(it), last) < 0; rocks_iter_next(it)) {
         len += rocks_iter_key(it).len + rocks_iter_value(it).len;
         if (len >= SLICE_LEN) {
@@ -116,16 +120,16 @@ static int find_slice_end(struct compactor *c, struct buf *out)
 }
 
 /* After an error or without room, the rest of the range stays for the next period. */
-static void compact(struct compactor *c)
+static void tend(struct compactor *c, struct family *f)
 {
-    struct garbage *g = &c->known;
+    struct garbage *g = &f->known;
     struct buf end = {0};
 
-    if (!reserve_has_room(c->reserve) || rocks_flush(c->rocks) < 0)
+    if (!is_worthwhile(c, f) || !reserve_has_room(c->reserve) || rocks_flush(c->rocks) < 0)
         return;
     while (g->len > 0 && !c->stopping && reserve_lets_rewrite(c->reserve, false) &&
-           find_slice_end(c, &end) == 0 &&
-           rocks_compact(c->rocks, ROCKS_DATA, buf_span(&g->first), buf_span(&end)) == 0) {
+           find_slice_end(c, f, &end) == 0 &&
+           rocks_compact(c->rocks, f->id, buf_span(&g->first), buf_span(&end)) == 0) {
         if (span_eq(buf_span(&end), buf_span(&g->last)))
             g->len = 0;
         set_key(&g->first, buf_span(&end));
@@ -140,16 +144,20 @@ static void *run(void *arg)
     while (!c->stopping) {
         struct timespec next = clock_after_us(PERIOD_US);
 
-        if (sem_clockwait(&c->wake, CLOCK_MONOTONIC, &next) < 0 && is_worthwhile(c))
-            compact(c);
+        if (sem_clockwait(&c->wake, CLOCK_MONOTONIC, &next) < 0) {
+            tend(c, &c->values);
+            tend(c, &c->records);
+        }
     }
     return NULL;
 }
 
 static void compactor_free(struct compactor *c)
 {
-    garbage_fini(&c->fresh);
-    garbage_fini(&c->known);
+    garbage_fini(&c->values.fresh);
+    garbage_fini(&c->values.known);
+    garbage_fini(&c->records.fresh);
+    garbage_fini(&c->records.known);
     pthread_mutex_destroy(&c->lock);
     sem_destroy(&c->wake);
     free(c);
@@ -164,6 +172,8 @@ int compactor_start(struct rocks *rocks, struct reserve *reserve, struct compact
         return -ENOMEM;
     c->rocks = rocks;
     c->reserve = reserve;
+    c->values.id = ROCKS_DATA;
+    c->records.id = ROCKS_META;
     pthread_mutex_init(&c->lock, NULL);
     sem_init(&c->wake, 0, 0);
     err = -pthread_create(&c->thread, NULL, run, c);

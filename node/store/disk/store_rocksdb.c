@@ -308,7 +308,7 @@ static void put_end(struct disk *s, struct store_put *p, struct move m, int err)
     if (m.old.where.place == PLACE_INLINE && m.now.place != PLACE_INLINE)
         atomic_store(&s->has_waste, true);
     if (m.old.where.place == PLACE_INLINE && !p->keep)
-        compactor_note(s->compactor, p->key, m.old.inline_len);
+        compactor_note(s->compactor, ROCKS_DATA, p->key, m.old.inline_len);
     if (m.old.where.place == PLACE_FILE && !p->keep)
         forget_file(s, m.old.where.id);
 }
@@ -367,9 +367,11 @@ static int disk_drop_many(struct store *base, const struct span *keys, unsigned 
     if (err == 0)
         err = disk_write(s, batch);
     rocks_batch_free(batch);
-    for (unsigned i = 0; err == 0 && i < n; i++)
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        compactor_note(s->compactor, ROCKS_META, keys[i], keys[i].len + old[i].record_len);
         if (old[i].where.place == PLACE_FILE)
             forget_file(s, old[i].where.id);
+    }
     return err;
 }
 
