@@ -1,5 +1,5 @@
 /*
- * client.h - READ, WRITE and listing of docs/protocol.md: the asynchronous core, on one event loop.
+ * client.h - READ, WRITE (docs/registers.md) and listing: the asynchronous core, on one event loop.
  *
  * Single-threaded: everything runs on the transport's loop. The same code runs over HTTP and over
  * the tests' in-memory network; all randomness comes from opts.seed. Operations copy their key.
@@ -485,7 +485,7 @@ struct op *client_list(struct client *c, const struct list_args *args, list_done
                        void *arg);
 void list_result_fini(struct list_result *r);
 
-/* --- repair (docs/protocol.md) ---------------------------------------------------------------- */
+/* --- repair (docs/repair.md) ------------------------------------------------------------------ */
 
 struct health *client_health(const struct client *c); /* as given in client_opts */
 

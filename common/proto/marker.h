@@ -1,6 +1,6 @@
 /*
  * marker.h - what the marker of a directory says about a move of it, and whether its key is deleted
- * (docs/protocol.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the record,
+ * (docs/names.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the record,
  * and a malformed attribute counts as none.
  */
 #ifndef KVFS_COMMON_PROTO_MARKER_H

@@ -2,7 +2,7 @@
  * record.c - encodes and decodes what a replica stores of a key besides the value's bytes.
  *
  * The encoding is a fixed part, three lists (recent ids, attributes, chunk checksums) and a
- * checksum; docs/protocol.md has the byte table. In every format version the first four bytes are
+ * checksum; docs/formats.md has the byte table. In every format version the first four bytes are
  * magic and version, and the last eight are the checksum. So a record of a newer version can be
  * told from a damaged one.
  *

@@ -1,5 +1,5 @@
 /*
- * session_tag.h - what a mount's HELLO says about its session (docs/protocol.md, Leases). It takes
+ * session_tag.h - what a mount's HELLO says about its session (docs/registers.md, Leases). It takes
  * the place of a node's incarnation, which earlier releases ignore in a client's HELLO.
  */
 #ifndef KVFS_COMMON_PROTO_SESSION_TAG_H

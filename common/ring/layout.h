@@ -28,7 +28,7 @@ enum layout_phase {
     LAYOUT_CLEANUP, /* nodes erase the keys that are no longer theirs */
 };
 
-/* How far the cluster is with its parent records (docs/protocol.md). Only format 3 has any. */
+/* How far the cluster is with its parent records (docs/names.md). Only format 3 has any. */
 enum parents {
     PARENTS_OFF,     /* not needed while every node holds every key */
     PARENTS_KEPT,    /* writers store them, and the next CLEANUP adds those of older keys */

@@ -1,5 +1,5 @@
 /*
- * expirer.h - finds the keys that this node should expire (docs/protocol.md, Expiry). Its caller
+ * expirer.h - finds the keys that this node should expire (docs/registers.md, Expiry). Its caller
  * deletes them, so the simulation runs the same code.
  */
 #ifndef KVFS_NODE_REPAIR_EXPIRER_H

@@ -1,5 +1,5 @@
 /*
- * pull.h - copies keys to this node in bulk, within one layout (docs/protocol.md, Bulk copying). It
+ * pull.h - copies keys to this node in bulk, within one layout (docs/repair.md, Bulk copying). It
  * merges the key listings of this node and its peers, and keeps many rescues (rescue.h) in flight,
  * so that they share requests and syncs.
  */

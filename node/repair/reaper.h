@@ -1,6 +1,6 @@
 /*
  * reaper.h - finds this node's old tombstones, and drops in bulk those that all replicas hold
- * (docs/protocol.md, Dropping tombstones). It runs on a thread of its own.
+ * (docs/repair.md, Dropping tombstones). It runs on a thread of its own.
  */
 #ifndef KVFS_NODE_REPAIR_REAPER_H
 #define KVFS_NODE_REPAIR_REAPER_H

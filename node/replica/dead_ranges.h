@@ -1,6 +1,6 @@
 /*
  * dead_ranges.h - key ranges in which this node has nothing but tombstones that a quorum has
- * stored. Listings skip them (docs/protocol.md, Listing). The set is a cache in bounded memory:
+ * stored. Listings skip them (docs/names.md, Listing). The set is a cache in bounded memory:
  * losing a range costs only time. Any thread; no I/O.
  */
 #ifndef KVFS_NODE_REPLICA_DEAD_RANGES_H

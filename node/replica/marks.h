@@ -1,5 +1,5 @@
 /*
- * marks.h - detects a store that was put back to an earlier state (docs/protocol.md, A reverted
+ * marks.h - detects a store that was put back to an earlier state (docs/repair.md, A reverted
  * store).
  *
  * A mark is a counter that a store keeps for one peer. After the store has changed, it durably

@@ -1,5 +1,5 @@
 /*
- * replica.c - one node's part of docs/protocol.md: starting and stopping, how it answers, and what
+ * replica.c - one node's part of docs/registers.md: starting and stopping, how it answers, and what
  * it answers about itself and about all keys. The messages about one key are in replica_key.c,
  * those of repair in replica_repair.c.
  */

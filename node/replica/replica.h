@@ -1,5 +1,5 @@
 /*
- * replica.h - one node's part of docs/protocol.md: answers PREPARE, ACCEPT, READ, LIST, HELLO and
+ * replica.h - one node's part of docs/registers.md: answers PREPARE, ACCEPT, READ, LIST, HELLO and
  * the messages of repair, over a store. No sockets.
  *
  * Any thread may call. Calls block on the store's disk, never on the network. Striped locks make

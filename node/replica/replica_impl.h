@@ -127,7 +127,7 @@ static inline struct span request_body(const struct replica_request *rq)
 int request_fail(struct replica_request *rq, int err, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 /*
- * Fails a request whose deadline has passed: it must not begin any more (protocol.md: what arrives
+ * Fails a request whose deadline has passed: it must not begin any more (registers.md: what arrives
  * after its deadline is dropped), and nobody waits for its answer. 0 or -ETIMEDOUT, recorded in rq.
  */
 int request_check_late(struct replica_request *rq);

@@ -1,5 +1,5 @@
 /*
- * cut.h - all keys below a prefix as they were at one instant (docs/protocol.md, Cuts). The nodes
+ * cut.h - all keys below a prefix as they were at one instant (docs/names.md, Cuts). The nodes
  * keep views of their stores for as long as the cut is open.
  *
  *   cut.c    pauses and resumes the nodes, and renews their views

@@ -1,5 +1,5 @@
 /*
- * expire.h - when a key expires, and the write that deletes it (docs/protocol.md, Expiry).
+ * expire.h - when a key expires, and the write that deletes it (docs/registers.md, Expiry).
  *
  * An expiry is counted from a time that a majority of the nodes' clocks have not passed, and is due
  * once a majority has reached it. A minority of wrong clocks can thus only delay it. If the

@@ -1,5 +1,5 @@
 /*
- * parents.h - keeps the invariant on which lookups rest (docs/protocol.md, "Parent records"): if a
+ * parents.h - keeps the invariant on which lookups rest (docs/names.md, "Parent records"): if a
  * live key begins with "p/", the key "p/" has a record, be it a tombstone.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_PARENTS_H

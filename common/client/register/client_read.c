@@ -1,5 +1,5 @@
 /*
- * client_read.c - READ (docs/protocol.md): before the reader gets an answer, a majority has named
+ * client_read.c - READ (docs/registers.md): before the reader gets an answer, a majority has named
  * the newest version, or was brought up to it.
  *
  *   ask      a majority of the replicas: the first for the value, the others for the record alone.

@@ -1,5 +1,5 @@
 /*
- * client_write.c - WRITE (docs/protocol.md): single-register Paxos with a changing value (Rystsov,
+ * client_write.c - WRITE (docs/registers.md): single-register Paxos with a changing value (Rystsov,
  * CASPaxos 2018) and exact retries.
  *
  * One try (struct write_attempt), with a fresh ballot b:

@@ -1,6 +1,6 @@
 /*
  * reservations.h - what this process knows of the keys that it has just written or prepared, so
- * that their next write takes one round (docs/protocol.md, One-round writes). Shared by its
+ * that their next write takes one round (docs/registers.md, One-round writes). Shared by its
  * clients, and bounded: any entry may be evicted at any time. Any thread; times are monotonic.
  */
 #ifndef KVFS_COMMON_CLIENT_REGISTER_RESERVATIONS_H

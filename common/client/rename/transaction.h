@@ -1,5 +1,5 @@
 /*
- * transaction.h - changes several keys in one step (docs/protocol.md, Rename). Each *source* is
+ * transaction.h - changes several keys in one step (docs/names.md, Rename). Each *source* is
  * claimed with an intent that says what will become of it. The write of the *target* commits them
  * all. A plain rename has one source, which is deleted.
  */
