@@ -5,8 +5,9 @@
  *   store/        the store interface, data directory, health probe, memory store
  *   store/disk/   RocksDB and value files
  *   store/redis/  the Redis store
- *   replica/      the CASPaxos acceptor; no sockets
- *   repair/       anti-entropy, recovery, ring changes, scrub, tombstone collection
+ *   replica/      the CASPaxos acceptor, over its durable/ state and its tables/; no sockets
+ *   repair/       anti-entropy, recovery and ring changes, on one event loop
+ *   upkeep/       background tasks that block on the store: scrub, expiry, tombstones, snapshots
  *   http/         the HTTP server; the only user of libmicrohttpd
  *   routes/       the HTTP API
  *   s3/           the S3 API
@@ -63,7 +64,7 @@
 #include "node/enrollment.h"
 #include "node/options.h"
 #include "node/replica/batch.h"
-#include "node/replica/damage.h"
+#include "node/replica/tables/damage.h"
 #include "node/routes/lobby.h"
 #include "node/routes/new_bytes.h"
 #include "node/routes/service.h"

@@ -7,8 +7,8 @@
 
 #include "common/base/log.h"
 #include "common/ring/layout_change.h"
+#include "node/replica/durable/marks.h"
 #include "node/replica/format.h"
-#include "node/replica/marks.h"
 #include "node/store/placement.h"
 
 static int fail_store(struct err *err, int ret)

@@ -9,8 +9,10 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
 LAYERS = {
-    "common": ["base", "proto", "ring", "io", "transport", "client", "lock", "cluster"],
-    "node": ["store", "store/disk", "store/redis", "replica", "repair", "http", "routes",
+    "common": ["base", "proto", "proto/attrs", "proto/snapshot",
+               "ring", "io", "transport", "client", "lock", "cluster"],
+    "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
+             "repair", "upkeep", "http", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "cache", "core", "file", "vfs", "lock", "ops", ""],
     "ctl": ["archive", "base", "status", "backup", "snapshot", "ring", "security", ""],

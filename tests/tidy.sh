@@ -19,7 +19,7 @@ product=$(grep -E '^(common|node|fs|ctl)/' <<<"$sources")
 including() { grep -nE "^#include [<\"]$1" $2 /dev/null; } # PATTERN FILES: the lines that include it
 only_in() { including "$1" "$sources" | grep -vE "^($2):"; } # PATTERN FILES-THAT-MAY: the same lines in all other files
 
-pure='common/(proto/[a-z_]+|base/(hash|base64|nearest|buf|err|list|limits)|ring/ring|client/register/turns)'
+pure='common/(proto/[a-z_/]+|base/(hash|base64|nearest|buf|err|list|limits)|ring/ring|client/register/turns)'
 claim "the modules of common that do no I/O include only each other" \
     "$(including 'common/' "$(grep -E "^$pure\.[ch]$" <<<"$sources")" | grep -vE "\"$pure\.h\"")"
 
@@ -59,5 +59,7 @@ claim "no product function is longer than 80 lines" "$(awk '
     FNR == 1 { start = 0 }
     /^\{/ { start = FNR }
     /^\}/ { if (start && FNR - start > 80) print FILENAME ":" start ": " FNR - start; start = 0 }' $product)"
+claim "no folder of the product has more than 45 files" \
+    "$(find common node fs ctl -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 45 { print $2 ": " $1 }')"
 claim "no trailing white space" "$(grep -nE '[[:space:]]+$' $sources)"
 [ $failures -eq 0 ]

@@ -2,7 +2,7 @@
 #include "common/cluster/cluster_catalog.h"
 
 #include "common/cluster/peers.h"
-#include "common/proto/tiers.h"
+#include "common/proto/snapshot/tiers.h"
 
 int cluster_read_catalog(struct cluster *c, struct waiter *w, struct catalog *out, struct err *why)
 {

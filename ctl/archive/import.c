@@ -6,8 +6,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
-#include "common/proto/marker.h"
 #include "ctl/archive/import_acl.h"
 
 /* Finds the key that the path has in a mount; it is empty for the root. */

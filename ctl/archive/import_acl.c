@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 
 #define ALL_PERMS (ACL_READ | ACL_WRITE | ACL_EXECUTE) /* libarchive has the same bits */
 #define NO_ID ((uint32_t)ACL_UNDEFINED_ID)

@@ -10,8 +10,8 @@
 
 #include "common/base/base64.h"
 #include "common/base/hash.h"
+#include "common/proto/attrs/overwrite.h"
 #include "common/proto/keypath.h"
-#include "common/proto/overwrite.h"
 
 /* A member's format is 1 plus these bits. Archives that use none stay readable by 0.2.0. */
 enum member_fields { HAS_COPY_OF = 1, HAS_EXPIRY = 2, MEMBER_FIELDS = HAS_COPY_OF | HAS_EXPIRY };

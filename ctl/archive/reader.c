@@ -18,7 +18,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 #include "ctl/archive/import.h"
 
 #define READ_LEN (256u << 10)

@@ -3,7 +3,7 @@
 #define KVFS_CTL_BACKUP_MARKERS_H
 
 #include "common/cluster/cluster.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 /* True if `dir` is the marker of a directory that holds the key, or all keys of this prefix. */
 static inline bool marker_is_above(struct span dir, struct span key)

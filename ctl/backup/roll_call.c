@@ -2,8 +2,8 @@
 #include "ctl/backup/roll_call.h"
 
 #include "common/base/hash.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
 #include "ctl/base/output.h"
 

@@ -5,7 +5,7 @@
 
 #include "common/cluster/cluster_catalog.h"
 #include "common/cluster/cluster_cut.h"
-#include "common/proto/tiers.h"
+#include "common/proto/snapshot/tiers.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/progress.h"

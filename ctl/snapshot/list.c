@@ -6,7 +6,7 @@
 #include <time.h>
 
 #include "common/cluster/cluster_catalog.h"
-#include "common/proto/tiers.h"
+#include "common/proto/snapshot/tiers.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 

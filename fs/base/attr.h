@@ -6,8 +6,8 @@
 #include <stdbool.h>
 #include <sys/stat.h>
 
+#include "common/proto/attrs/overwrite.h"
 #include "common/proto/message.h"
-#include "common/proto/overwrite.h"
 #include "common/proto/record.h"
 
 /*

@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_BASE_FOUND_H
 #define KVFS_FS_BASE_FOUND_H
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 #include "fs/base/attr.h"
 
 enum inode_kind { INODE_FILE, INODE_DIR };

@@ -10,7 +10,7 @@
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/list.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 #define BUCKETS 1024u
 #define WALK_GAP_MAX 8u /* small files that a walk may skip */

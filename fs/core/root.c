@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 
 #define REFRESH_TIMEOUT_MS 500u
 #define BACKOFF_US 2000000u /* after a failed refresh */

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 
 /* Results of the edit: */
 #define NOTHING_TO_DO (-EALREADY)

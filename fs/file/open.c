@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 
 static int refresh_locked(struct fs *fs, struct caller *who, const struct handle *h)
 {

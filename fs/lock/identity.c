@@ -8,7 +8,7 @@
  */
 #include "fs/lock/internal.h"
 
-#include "common/proto/attr_list.h"
+#include "common/proto/attrs/attr_list.h"
 #include "fs/vfs/change.h"
 
 struct stamp {

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/vfs/place.h"

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "common/cluster/cluster_catalog.h"
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 #include "fs/core/root.h"
 
 int snapfs_new(struct fs *fs, struct snapfs **out)

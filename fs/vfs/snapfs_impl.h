@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_VFS_SNAPFS_IMPL_H
 #define KVFS_FS_VFS_SNAPFS_IMPL_H
 
-#include "common/proto/catalog.h"
+#include "common/proto/snapshot/catalog.h"
 #include "fs/vfs/impl.h"
 #include "fs/vfs/snapfs.h"
 

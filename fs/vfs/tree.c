@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/file/file.h"

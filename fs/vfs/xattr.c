@@ -14,7 +14,7 @@
 
 #include "common/base/date.h"
 #include "common/base/limits.h"
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 #include "fs/file/file.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"

@@ -17,7 +17,7 @@
 #include "common/base/minmax.h"
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
-#include "common/proto/view_page.h"
+#include "common/proto/snapshot/view_page.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 

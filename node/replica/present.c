@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
-#include "common/proto/marker.h"
 #include "node/replica/expiries.h"
 #include "node/replica/replica_impl.h"
 

@@ -5,8 +5,8 @@
 #ifndef KVFS_NODE_REPLICA_PRESENT_H
 #define KVFS_NODE_REPLICA_PRESENT_H
 
-#include "node/replica/leases.h"
 #include "node/replica/replica.h"
+#include "node/replica/tables/leases.h"
 
 enum present_state {
     PRESENT_WHOLE,          /* as far as it was read */

@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
 #include "common/proto/links.h"
-#include "common/proto/marker.h"
 #include "node/replica/epoch.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"

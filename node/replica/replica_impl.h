@@ -8,20 +8,20 @@
 #include <stdatomic.h>
 
 #include "common/base/hash.h"
-#include "node/replica/buffer_pool.h"
 #include "node/replica/collector.h"
 #include "node/replica/cuts.h"
-#include "node/replica/damage.h"
+#include "node/replica/durable/incarnations.h"
+#include "node/replica/durable/marks.h"
+#include "node/replica/durable/promises.h"
 #include "node/replica/era.h"
 #include "node/replica/format.h"
 #include "node/replica/headroom.h"
-#include "node/replica/incarnations.h"
-#include "node/replica/leases.h"
-#include "node/replica/load.h"
-#include "node/replica/marks.h"
-#include "node/replica/promises.h"
 #include "node/replica/replica.h"
-#include "node/replica/retained.h"
+#include "node/replica/tables/buffer_pool.h"
+#include "node/replica/tables/damage.h"
+#include "node/replica/tables/leases.h"
+#include "node/replica/tables/load.h"
+#include "node/replica/tables/retained.h"
 
 struct phase_report {
     uint32_t epoch;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/rename_note.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"

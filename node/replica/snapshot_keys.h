@@ -6,7 +6,7 @@
 #define KVFS_NODE_REPLICA_SNAPSHOT_KEYS_H
 
 #include "common/base/id_map.h"
-#include "common/proto/catalog.h"
+#include "common/proto/snapshot/catalog.h"
 #include "node/replica/replica.h"
 
 /* Returns 1 if the store has a key of any snapshot, else 0; or -errno. */

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "common/client/names/known_dirs.h"
-#include "common/proto/overwrite.h"
+#include "common/proto/attrs/overwrite.h"
 
 #define TERM_US 100000U
 #define TERM_IF_TOLD_US 1000000U /* on a node whose own replica gets every marker */

@@ -2,7 +2,7 @@
 #ifndef KVFS_NODE_ROUTES_ROUTES_H
 #define KVFS_NODE_ROUTES_ROUTES_H
 
-#include "common/proto/catalog.h"
+#include "common/proto/snapshot/catalog.h"
 #include "node/http/conditions.h"
 #include "node/http/query.h"
 #include "node/routes/service.h"

@@ -16,8 +16,8 @@
 
 #include "common/base/limits.h"
 #include "common/io/relay.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
-#include "common/proto/marker.h"
 #include "common/proto/status.h"
 #include "node/replica/batch.h"
 

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/proto/marker.h"
-#include "common/proto/overwrite.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/attrs/overwrite.h"
 #include "node/routes/routes.h"
 
 /* Failed conditions. Not errnos, which the client has its own uses for. */

@@ -14,7 +14,7 @@
 #include "common/base/limits.h"
 #include "common/client/round/health.h"
 #include "common/cluster/peers.h"
-#include "common/proto/overwrite.h"
+#include "common/proto/attrs/overwrite.h"
 #include "node/http/query.h"
 #include "node/routes/new_bytes.h"
 #include "node/routes/upload.h"

@@ -14,12 +14,12 @@
 #include "common/io/workers.h"
 #include "node/http/budget.h"
 #include "node/http/server.h"
-#include "node/repair/upkeep.h"
 #include "node/replica/replica.h"
 #include "node/routes/access.h"
 #include "node/routes/metrics.h"
 #include "node/routes/watchers.h"
 #include "node/store/watch.h"
+#include "node/upkeep/upkeep.h"
 
 struct service {
     const struct config *cfg;

@@ -11,7 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "node/http/server.h"
-#include "node/replica/changes.h"
+#include "node/replica/tables/changes.h"
 
 struct watchers;
 

@@ -3,7 +3,7 @@
 
 #include <sys/stat.h>
 
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

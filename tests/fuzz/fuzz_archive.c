@@ -11,9 +11,9 @@
 
 #include "common/base/base64.h"
 #include "common/base/hash.h"
-#include "common/proto/acl.h"
+#include "common/proto/attrs/acl.h"
+#include "common/proto/attrs/overwrite.h"
 #include "common/proto/keypath.h"
-#include "common/proto/overwrite.h"
 #include "ctl/archive/reader.h"
 #include "ctl/archive/writer.h"
 

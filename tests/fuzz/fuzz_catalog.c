@@ -1,6 +1,6 @@
 /* fuzz_catalog.c - the decoder of the catalog of snapshots, and the schedule on what it accepts. */
 #include "common/cluster/cluster_catalog.h"
-#include "common/proto/tiers.h"
+#include "common/proto/snapshot/tiers.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

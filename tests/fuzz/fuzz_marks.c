@@ -1,7 +1,7 @@
 /* fuzz_marks.c - any stored state of the marks is refused as corrupt, or survives a save. */
 #include <errno.h>
 
-#include "node/replica/marks.h"
+#include "node/replica/durable/marks.h"
 #include "tests/fuzz/grammar.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -5,7 +5,7 @@
  */
 #include "tests/fuzz/fuzz.h"
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/rename_note.h"
 
 static void check_round_trip(const struct record *rec)

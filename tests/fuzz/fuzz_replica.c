@@ -10,7 +10,7 @@
 #include "common/base/list.h"
 #include "common/proto/keypath.h"
 #include "common/ring/config.h"
-#include "node/replica/promises.h"
+#include "node/replica/durable/promises.h"
 #include "node/replica/replica.h"
 #include "tests/fuzz/grammar.h"
 #include "tests/fuzz/sums.h"

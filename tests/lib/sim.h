@@ -33,10 +33,10 @@
 #include "common/client/register/reservations.h"
 #include "common/client/round/prober.h"
 #include "common/ring/layout_change.h"
-#include "node/repair/cleanup.h"
-#include "node/repair/expirer.h"
 #include "node/repair/repair.h"
 #include "node/replica/replica.h"
+#include "node/upkeep/cleanup.h"
+#include "node/upkeep/expirer.h"
 #include "tests/lib/rng.h"
 
 #define SIM_CLUSTER_ID 0x51u

@@ -7,7 +7,7 @@
 
 #include "common/proto/batch_frame.h"
 #include "node/replica/batch.h"
-#include "node/replica/marks.h"
+#include "node/replica/durable/marks.h"
 #include "node/replica/replica_impl.h"
 #include "tests/lib/sim.h"
 

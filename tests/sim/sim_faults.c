@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "node/replica/incarnations.h"
+#include "node/replica/durable/incarnations.h"
 #include "tests/lib/schedule.h"
 #include "tests/lib/script.h"
 

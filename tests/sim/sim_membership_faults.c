@@ -13,7 +13,7 @@
 #include "common/client/register/propose.h"
 #include "common/client/round/placement.h"
 #include "node/repair/census.h"
-#include "node/replica/promises.h"
+#include "node/replica/durable/promises.h"
 #include "tests/lib/schedule.h"
 #include "tests/lib/script.h"
 

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "node/replica/marks.h"
+#include "node/replica/durable/marks.h"
 #include "tests/lib/batch.h"
 
 #define SECOND_US 1000000ULL

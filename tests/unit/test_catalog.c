@@ -1,5 +1,5 @@
 /* test_catalog.c - the catalog of snapshots, and what its schedule asks for as time passes. */
-#include "common/proto/tiers.h"
+#include "common/proto/snapshot/tiers.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* test_changes.c - the ring buffer of the last changes: order, bounds, and waking the waiter. */
-#include "node/replica/changes.h"
+#include "node/replica/tables/changes.h"
 
 #include <errno.h>
 #include <pthread.h>

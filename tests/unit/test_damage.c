@@ -1,5 +1,5 @@
 /* test_damage.c - the set of damaged keys, compared with a plain array, and its limits. */
-#include "node/replica/damage.h"
+#include "node/replica/tables/damage.h"
 
 #include <errno.h>
 #include <setjmp.h>

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 #include <stdio.h>
 
-#include "node/replica/dead_ranges.h"
+#include "node/replica/tables/dead_ranges.h"
 #include "tests/lib/rng.h"
 
 #define N_KEYS 200u

@@ -1,5 +1,5 @@
 /* test_digests.c - two nodes with the same records of their shared keys have the same digests. */
-#include "node/replica/digests.h"
+#include "node/replica/tables/digests.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -18,7 +18,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/list.h"
-#include "node/replica/promises.h"
+#include "node/replica/durable/promises.h"
 #include "tests/lib/replica_rig.h"
 
 /* --- promises ------------------------------------------------------------------------ */

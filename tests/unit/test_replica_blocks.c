@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "common/proto/session_tag.h"
-#include "node/replica/retained.h"
+#include "node/replica/tables/retained.h"
 #include "tests/lib/replica_rig.h"
 
 #define LEASE_US (BLOCK_LEASE_MS * UINT64_C(1000))

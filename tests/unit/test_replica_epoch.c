@@ -9,7 +9,7 @@
 
 #include "common/client/round/prober.h"
 #include "common/ring/layout_change.h"
-#include "node/repair/cleanup.h"
+#include "node/upkeep/cleanup.h"
 #include "tests/lib/layouts.h"
 #include "tests/lib/replica_rig.h"
 

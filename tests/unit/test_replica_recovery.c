@@ -12,8 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/replica/incarnations.h"
-#include "node/replica/promises.h"
+#include "node/replica/durable/incarnations.h"
+#include "node/replica/durable/promises.h"
 #include "tests/lib/replica_rig.h"
 
 /* --- fixture -------------------------------------------------------------------------- */

@@ -16,8 +16,8 @@
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "node/replica/damage.h"
-#include "node/replica/promises.h"
+#include "node/replica/durable/promises.h"
+#include "node/replica/tables/damage.h"
 #include "tests/lib/replica_rig.h"
 #include "tests/lib/rng.h"
 

@@ -9,7 +9,7 @@
 #include <pthread.h>
 #include <stdio.h>
 
-#include "node/repair/scrub.h"
+#include "node/upkeep/scrub.h"
 #include "tests/lib/replica_rig.h"
 
 #define PAUSE_US 50000u /* per MiB; at first a store is taken to have 2^20 of them */

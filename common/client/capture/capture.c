@@ -13,7 +13,7 @@
 #include "common/base/minmax.h"
 #include "common/client/capture/fill.h"
 #include "common/client/round/job.h"
-#include "common/proto/tiers.h"
+#include "common/proto/snapshot/tiers.h"
 
 #define TICK_US 100000u
 #define HEARTBEAT_US (SNAP_ABANDONED_US / 6)

@@ -3,7 +3,7 @@
 #define KVFS_COMMON_CLIENT_CAPTURE_CATALOG_IO_H
 
 #include "common/client/client.h"
-#include "common/proto/catalog.h"
+#include "common/proto/snapshot/catalog.h"
 
 struct read_args catalog_read_args(void);
 /* Returns the error of that read or of catalog_decode(), and explains it in why. */

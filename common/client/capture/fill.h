@@ -3,7 +3,7 @@
 #define KVFS_COMMON_CLIENT_CAPTURE_FILL_H
 
 #include "common/client/cut/cut.h"
-#include "common/proto/catalog.h"
+#include "common/proto/snapshot/catalog.h"
 
 /*
  * Copies what is below snap's prefix, and the markers above it, whose permissions apply to the

@@ -10,7 +10,7 @@
 
 #include <stdlib.h>
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/rename_note.h"
 
 /* Keys as u16 bytes, first in, first out. */

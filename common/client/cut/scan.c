@@ -10,7 +10,7 @@
 #include "common/base/log.h"
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
-#include "common/proto/view_page.h"
+#include "common/proto/snapshot/view_page.h"
 
 struct scan {
     struct job job; /* its key is the prefix */

@@ -11,8 +11,8 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
-#include "common/proto/marker.h"
 #include "common/proto/rename_note.h"
 
 /* Whose record the row that is being resolved has. */

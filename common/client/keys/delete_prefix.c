@@ -9,7 +9,7 @@
 #include "common/base/log.h"
 #include "common/client/keys/each.h"
 #include "common/client/round/job.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 enum phase { PHASE_LIST, PHASE_FILES, PHASE_MARKERS, PHASE_DONE };
 

@@ -4,8 +4,8 @@
 #include "common/base/minmax.h"
 #include "common/client/keys/each.h"
 #include "common/client/register/write.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "common/proto/marker.h"
 
 #define NOT_DUE (-ECANCELED)
 #define TIMEOUT_MS 1000u /* the next batch waits for this one */

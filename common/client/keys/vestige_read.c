@@ -6,8 +6,8 @@
 
 #include "common/client/register/read.h"
 #include "common/client/register/write.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "common/proto/marker.h"
 
 enum phase { PHASE_READ, PHASE_LIST, PHASE_DELETE, PHASE_LIST_AGAIN, PHASE_GIVE_BACK, PHASE_DONE };
 

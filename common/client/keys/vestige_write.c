@@ -5,7 +5,7 @@
 #include "common/client/keys/vestige.h"
 
 #include "common/client/register/write.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 #define MUST_LOOK (-5030) /* the failed condition of a vestige whose directory may be empty */
 

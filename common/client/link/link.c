@@ -6,7 +6,7 @@
  * directory evicts the file instead, which keeps it below every prefix that it was in.
  */
 #include "common/client/link/naming.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 struct linking {
     struct naming naming;

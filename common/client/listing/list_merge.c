@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 /* A listing can pause only between pages, so settling one must take a fraction of its timeout. */
 #define PAGE_DOUBTFUL_MAX 256u

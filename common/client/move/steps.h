@@ -4,7 +4,7 @@
 
 #include "common/client/move/move.h"
 #include "common/client/round/job.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 #define CLAIM_LOST (-ECANCELED) /* somebody else has completed or withdrawn the move */
 

@@ -27,8 +27,8 @@
 #include "common/client/names/lookup.h"
 #include "common/client/register/reservations.h"
 #include "common/client/round/delegate.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "common/proto/marker.h"
 
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is

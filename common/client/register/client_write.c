@@ -29,7 +29,7 @@
 #include "common/base/minmax.h"
 #include "common/client/format1/format1.h"
 #include "common/client/keys/vestige.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u

@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 bool read_leg_counts(const struct round *r, unsigned i)
 {

@@ -4,7 +4,7 @@
  */
 #include "common/client/keys/expire.h"
 #include "common/client/register/write.h"
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 
 #define CLOCKS_PAUSE_US 10000u
 

@@ -10,8 +10,8 @@
 #include "common/base/hash.h"
 #include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "common/proto/marker.h"
 
 /* Building again and again under contention is no progress: later builds get no extra time. */
 #define BUILDS_WITH_EXTRA_TIME 3u

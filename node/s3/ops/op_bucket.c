@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <time.h>
 
-#include "common/proto/marker.h"
+#include "common/proto/attrs/marker.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/walk.h"

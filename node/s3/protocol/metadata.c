@@ -6,7 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "common/proto/attr_list.h"
+#include "common/proto/attrs/attr_list.h"
 #include "node/s3/protocol/seal.h"
 #include "node/s3/protocol/text.h"
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/base/base64.h"
-#include "common/proto/attr_list.h"
+#include "common/proto/attrs/attr_list.h"
 #include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 

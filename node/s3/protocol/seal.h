@@ -7,7 +7,7 @@
 #ifndef KVFS_NODE_S3_PROTOCOL_SEAL_H
 #define KVFS_NODE_S3_PROTOCOL_SEAL_H
 
-#include "common/proto/overwrite.h"
+#include "common/proto/attrs/overwrite.h"
 #include "node/http/response.h"
 #include "node/s3/protocol/digest.h"
 

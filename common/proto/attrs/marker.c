@@ -1,0 +1,114 @@
+/* marker.c - encodes the claim and the origin of a directory move (docs/formats.md). */
+#include "common/proto/attrs/marker.h"
+
+#include <errno.h>
+
+#include "common/proto/attrs/attr_list.h"
+#include "common/proto/keypath.h"
+
+static bool find(const struct record *marker, const char *name, struct cursor *out)
+{
+    struct span value;
+
+    if (!record_is_live(marker) || attr_find(marker->attrs, ATTR_XATTR, span_str(name), &value) < 0)
+        return false;
+    *out = cursor_of(value);
+    return true;
+}
+
+static bool is_directory(struct span key)
+{
+    return key_is_marker(key) && key_check(key) == 0;
+}
+
+struct record marker_vestige(const struct record *marker, struct span attrs)
+{
+    return (struct record){.mode = marker->mode | MODE_VESTIGE,
+                           .uid = marker->uid,
+                           .gid = marker->gid,
+                           .rdev = marker->rdev,
+                           .mtime_ns = marker->mtime_ns,
+                           .ctime_ns = marker->ctime_ns,
+                           .atime_ns = marker->atime_ns,
+                           .attrs = attrs};
+}
+
+struct move_claim marker_claim(struct span key, const struct record *marker)
+{
+    struct move_claim claim = {0};
+    struct cursor c;
+
+    if (!find(marker, CLAIM_ATTR, &c))
+        return (struct move_claim){0};
+    claim.id = cursor_u64(&c);
+    claim.committed = cursor_u8(&c) != 0;
+    claim.to = cursor_bytes(&c, cursor_left(&c));
+    if (c.err != 0 || claim.id == 0 || !is_directory(claim.to) || span_has_prefix(claim.to, key))
+        return (struct move_claim){0};
+    (void)xattr_find(marker->attrs, SUCCESSOR_ATTR, &claim.successor);
+    return claim;
+}
+
+struct move_origin marker_origin(const struct record *marker)
+{
+    struct move_origin origin;
+    struct cursor c;
+
+    if (!find(marker, ORIGIN_ATTR, &c))
+        return (struct move_origin){0};
+    origin.number = cursor_u64(&c);
+    origin.from = cursor_bytes(&c, cursor_left(&c));
+    if (c.err != 0 || origin.number == 0 || marker->rdev != 0 || !is_directory(origin.from))
+        return (struct move_origin){0};
+    return origin;
+}
+
+bool marker_is_moving(struct span key, const struct record *rec)
+{
+    return is_directory(key) && (marker_claim(key, rec).id != 0 || marker_origin(rec).number != 0);
+}
+
+/* Takes value, which is empty for none. */
+static int set_only(struct span attrs, const char *name, struct buf *value, struct buf *out)
+{
+    int err = value->err;
+
+    buf_clear(out);
+    buf_add_span(out, attrs);
+    xattr_remove(out, CLAIM_ATTR);
+    xattr_remove(out, ORIGIN_ATTR);
+    xattr_remove(out, SUCCESSOR_ATTR);
+    if (err == 0)
+        err = value->len > 0 ? xattr_set(out, name, buf_span(value)) : out->err;
+    buf_fini(value);
+    return err;
+}
+
+int marker_set_claim(struct span attrs, struct move_claim claim, struct buf *out)
+{
+    struct buf value = {0};
+    int err;
+
+    if (claim.id != 0) {
+        buf_u64(&value, claim.id);
+        buf_u8(&value, claim.committed);
+        buf_add_span(&value, claim.to);
+    }
+    err = set_only(attrs, CLAIM_ATTR, &value, out);
+    if (err < 0 || claim.successor.len == 0)
+        return err;
+    return claim.successor.len <= ATTR_VALUE_LEN_MAX
+               ? xattr_set(out, SUCCESSOR_ATTR, claim.successor)
+               : -ENOSPC;
+}
+
+int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *out)
+{
+    struct buf value = {0};
+
+    if (origin.number != 0) {
+        buf_u64(&value, origin.number);
+        buf_add_span(&value, origin.from);
+    }
+    return set_only(attrs, ORIGIN_ATTR, &value, out);
+}

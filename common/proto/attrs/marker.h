@@ -1,0 +1,63 @@
+/*
+ * marker.h - what the marker of a directory says about a move of it, and whether its key is deleted
+ * (docs/names.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the record,
+ * and a malformed attribute counts as none.
+ */
+#ifndef KVFS_COMMON_PROTO_ATTRS_MARKER_H
+#define KVFS_COMMON_PROTO_ATTRS_MARKER_H
+
+#include "common/proto/record.h"
+
+/* Extended attributes that mounts hide. */
+#define CLAIM_ATTR "kvfs.claim"
+#define ORIGIN_ATTR "kvfs.moving"
+#define SUCCESSOR_ATTR "kvfs.successor"
+
+/* In the source's marker. */
+struct move_claim {
+    uint64_t id;    /* random; 0: there is no claim */
+    bool committed; /* keys may have moved, so the move can only go forward */
+    struct span to;
+    struct span
+        successor; /* encoded: the marker that the move leaves; else it leaves a tombstone */
+};
+
+/* In the target's marker, which gets the directory's number when the move ends. */
+struct move_origin {
+    uint64_t number; /* 0: there is no origin, or its move has ended */
+    struct span from;
+};
+
+static inline bool key_is_marker(struct span key)
+{
+    return key.len > 0 && key.data[key.len - 1] == '/';
+}
+
+/*
+ * A *vestige* is a marker whose key was deleted, and which keeps the rights of its directory for as
+ * long as that has entries. The mode has this bit, since listings show it and older mounts drop it.
+ */
+#define MODE_VESTIGE 0200000u
+
+/* mode: of the key's record or entry. */
+static inline bool key_is_vestige(struct span key, uint32_t mode)
+{
+    return (mode & MODE_VESTIGE) != 0 && key_is_marker(key);
+}
+
+/* Returns the draft of a marker's vestige, which borrows attrs. */
+struct record marker_vestige(const struct record *marker, struct span attrs);
+
+struct move_claim marker_claim(struct span key, const struct record *marker);
+struct move_origin marker_origin(const struct record *marker);
+/* True if the record is a marker with a claim or an origin. */
+bool marker_is_moving(struct span key, const struct record *rec);
+
+/*
+ * These make *out the attributes `attrs` with the given claim or origin in place of both; {0} is
+ * none. 0, -ENOSPC or -ENOMEM.
+ */
+int marker_set_claim(struct span attrs, struct move_claim claim, struct buf *out);
+int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *out);
+
+#endif

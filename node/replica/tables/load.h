@@ -1,0 +1,43 @@
+/* load.h - whether clients keep this replica busy, so that bulk copies can yield. Any thread. */
+#ifndef KVFS_NODE_REPLICA_TABLES_LOAD_H
+#define KVFS_NODE_REPLICA_TABLES_LOAD_H
+
+#include "common/base/clock.h"
+#include "common/proto/message.h"
+
+#define LOAD_BUSY_REQUESTS 32U /* within the window */
+#define LOAD_WINDOW_US 1000000U
+
+struct load {
+    _Atomic unsigned n_requests;
+    _Atomic uint64_t window_end_us, busy_until_us;
+};
+
+/* False for all that a bulk copy sends in the common case, or it would slow itself down. */
+static inline bool load_counts(const struct message *m)
+{
+    if (m->flags & (MSG_RESTORE | MSG_RECORD_ONLY))
+        return false;
+    if (m->kind == MSG_READ)
+        return ballot_is_none(m->pin);
+    return m->kind == MSG_ACCEPT || m->kind == MSG_STAGE || m->kind == MSG_LIST;
+}
+
+static inline void load_note(struct load *l, struct clock *clock, const struct message *m)
+{
+    uint64_t now;
+
+    if (!load_counts(m) || ++l->n_requests % LOAD_BUSY_REQUESTS != 0)
+        return;
+    now = clock->mono_us(clock);
+    if (now < l->window_end_us)
+        l->busy_until_us = now + LOAD_WINDOW_US;
+    l->window_end_us = now + LOAD_WINDOW_US;
+}
+
+static inline bool load_is_busy(const struct load *l, struct clock *clock)
+{
+    return clock->mono_us(clock) < l->busy_until_us;
+}
+
+#endif

@@ -1,0 +1,100 @@
+/* redating.c - passes over the store until none finds a record that is dated in the future. */
+#include "node/upkeep/redating.h"
+
+#include <inttypes.h>
+
+#include "common/base/log.h"
+#include "node/replica/era.h"
+
+#define IDLE_US 2000000U
+#define STEP_PAUSE_US 20000U
+#define KEY_PAUSE_US 1000U
+#define PASS_PAUSE_US 5000000U
+/* The second pass finds what was written while the other nodes had not yet entered the era. */
+#define PASSES 2U
+#define CLOCK_ERROR_US 1000000U
+
+static void on_found(void *arg, struct span key, const struct record *rec)
+{
+    struct redating *r = arg;
+
+    (void)rec;
+    buf_bytes16(&r->keys, key);
+    r->n_found++;
+}
+
+static void drop_keys(struct redating *r)
+{
+    buf_fini(&r->keys);
+    r->keys_done_len = 0;
+}
+
+/* A key that fails is left to the next pass. */
+static void store_next_key(struct redating *r)
+{
+    struct cursor c = cursor_of(buf_span(&r->keys));
+    struct settle_args args = {.above = r->era};
+    struct write_result res;
+
+    (void)cursor_bytes(&c, r->keys_done_len);
+    args.key = cursor_bytes16(&c);
+    r->n_stored += cluster_settle(r->cluster, &args, r->waiter, &res) == 0;
+    write_result_fini(&res);
+    r->keys_done_len = r->keys.len - cursor_left(&c);
+    if (cursor_left(&c) == 0)
+        drop_keys(r);
+}
+
+static void end_pass(struct redating *r)
+{
+    if (r->n_found == 0)
+        r->n_passes--;
+    if (r->n_stored > 0)
+        log_event(LOG_LEVEL_INFO, "versions-redated", "keys=%" PRIu64, r->n_stored);
+    r->n_found = r->n_stored = 0;
+}
+
+static void follow_era(struct redating *r)
+{
+    uint64_t era = era_current(r->replica);
+    uint32_t epoch = replica_layout(r->replica)->epoch;
+
+    if (era == r->era && epoch == r->epoch)
+        return;
+    r->era = era;
+    r->epoch = epoch;
+    r->n_passes = era > 0 ? PASSES : 0;
+    buf_clear(&r->pos);
+}
+
+uint64_t redating_step(struct redating *r)
+{
+    struct time_reading time = cluster_now(r->cluster);
+    int err;
+
+    follow_era(r);
+    if (r->n_passes == 0 || time.basis == TIME_OWN_CLOCK || !replica_votes(r->replica))
+        return IDLE_US;
+    if (r->keys.len > 0) {
+        store_next_key(r);
+    } else {
+        err = replica_find_postdated(r->replica, &r->pos, time.latest_us + CLOCK_ERROR_US, on_found,
+                                     r);
+        if (err < 0 || r->keys.err < 0) { /* the scrub reports a store that cannot be read */
+            drop_keys(r);
+            return PASS_PAUSE_US;
+        }
+    }
+    if (r->keys.len > 0)
+        return KEY_PAUSE_US;
+    if (r->pos.len > 0)
+        return STEP_PAUSE_US;
+    end_pass(r);
+    return PASS_PAUSE_US;
+}
+
+void redating_fini(struct redating *r)
+{
+    buf_fini(&r->pos);
+    buf_fini(&r->keys);
+}

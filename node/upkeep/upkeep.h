@@ -1,0 +1,44 @@
+/*
+ * upkeep.h - runs repair.h, scrub.h, cleanup.h and block collection in a node: starts and stops
+ * them, and brings what other threads find out to the engine's loop.
+ */
+#ifndef KVFS_NODE_UPKEEP_UPKEEP_H
+#define KVFS_NODE_UPKEEP_UPKEEP_H
+
+#include "common/cluster/cluster.h"
+#include "node/repair/repair.h"
+#include "node/upkeep/curator.h"
+#include "node/upkeep/expirer.h"
+#include "node/upkeep/scrub.h"
+
+struct upkeep;
+
+struct upkeep_opts {
+    const struct config *cfg; /* borrowed */
+    unsigned self;
+    struct clock *clock; /* borrowed */
+    bool accept_data_loss, reinstate;
+    uint64_t tombstone_age_us, scrub_period_us;
+};
+
+/*
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with the next three as its
+ * callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(), with the options that it
+ * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
+ * upkeep_free(), after it is closed.
+ */
+int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
+void upkeep_damaged(void *arg, struct span key);
+void upkeep_layout(void *arg, enum layout_event event);
+void upkeep_marker(void *arg, struct span key, bool moving);
+void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
+int upkeep_start(struct upkeep *up, struct cluster *cluster);
+void upkeep_stop(struct upkeep *up); /* NULL is allowed, as below */
+void upkeep_free(struct upkeep *up);
+
+/* Any thread, while the cluster is open. */
+void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
+struct curator_report upkeep_snapshots(struct upkeep *up);
+const struct expirer *upkeep_expirer(const struct upkeep *up); /* for its counters */
+
+#endif
