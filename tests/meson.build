@@ -34,7 +34,7 @@ test_env = {
   'UBSAN_OPTIONS': 'halt_on_error=1:print_stacktrace=1',
   'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
 }
-# Timeouts only guard against hangs. Long tests get a higher priority, so that none runs alone last.
+# Meson's timeouts only catch hangs. Long tests get a higher priority, so that none runs alone last.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
 test_programs = {'sim': [], 'unit': [], 'tools': []}
