@@ -18,7 +18,7 @@
 #include <stdbool.h>
 
 #include "common/base/err.h"
-#include "common/client/blocks/snapshot.h"
+#include "common/client/blocks/pinned.h"
 #include "common/client/blocks/tree_cache.h"
 #include "common/client/register/resume.h"
 #include "common/client/round/health.h"
@@ -144,7 +144,7 @@ struct read_result {
     struct record_copy rec; /* version none: the key was never written */
     struct value value;     /* verified; starts at value_offset */
     uint64_t value_offset;
-    struct snapshot *snapshot; /* with want_value: the whole value, for client_fetch() */
+    struct pinned *pinned; /* with want_value: the whole value, for client_fetch() */
     /* peek: there is a live key below; child is the first in key order; child_key owns its bytes */
     bool has_child;
     struct entry child;
@@ -287,7 +287,7 @@ struct write_result {
     struct err why;
     /* success: what was stored; a failed condition: the record on which it failed */
     struct record_copy rec;
-    struct snapshot *snapshot; /* success of a patch: the value of rec, unless that is unknown */
+    struct pinned *pinned; /* success of a patch: the value of rec, unless that is unknown */
     enum write_record rec_is;
     bool existed;       /* success: it replaced a live record */
     unsigned primary;   /* the first replica that stored it */
@@ -371,7 +371,7 @@ struct link_args {
 struct op *client_link(struct client *c, const struct link_args *args, write_done_fn *done,
                        void *arg);
 
-/* --- snapshots -------------------------------------------------------------------------------- */
+/* --- pinned values ---------------------------------------------------------------------------- */
 
 #define FETCH_LEN_MAX (4u << 20)
 
@@ -381,9 +381,9 @@ enum fetch_what {
     FETCH_NEXT_HOLE, /* or the first that is */
 };
 
-/* Reads a part of a snapshot from whichever replicas have it. */
+/* Reads a part of a pinned value from whichever replicas have it. */
 struct fetch_args {
-    struct snapshot *from; /* borrowed until done() */
+    struct pinned *from; /* borrowed until done() */
     enum fetch_what what;
     uint64_t offset, length; /* length: FETCH_LEN_MAX at most */
     uint32_t timeout_ms;     /* 0: the client's */
@@ -392,8 +392,8 @@ struct fetch_args {
 struct fetch_result {
     int err; /* 0, -ESTALE (its lease was lost), -EHOSTDOWN, -EBADMSG, -EINTR, -ENOMEM */
     struct err why;
-    struct value value; /* exactly the bytes asked for, up to the end of the snapshot; verified */
-    uint64_t found;     /* FETCH_NEXT_*: the offset; the snapshot's size if there is none */
+    struct value value; /* exactly the bytes asked for, up to the end of the value; verified */
+    uint64_t found;     /* FETCH_NEXT_*: the offset; the value's size if there is none */
 };
 typedef void fetch_done_fn(void *arg, struct fetch_result *res);
 struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_done_fn *done,
@@ -401,7 +401,7 @@ struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_d
 void fetch_result_fini(struct fetch_result *r);
 
 /*
- * Moves bytes out of memory ahead of the write that will name them: makes a snapshot of the patch,
+ * Moves bytes out of memory ahead of the write that will name them: pins the value of the patch,
  * whose `keep` is 0, on a majority of the key's replicas (format 1: in a temporary file). Nobody
  * else sees it. Several may be under way for one key. A write fails with -ESTALE if staged blocks
  * that it needs have expired.
@@ -414,7 +414,7 @@ struct stage_args {
 struct stage_result {
     int err; /* 0, -ENOSPC, -EFBIG, or as in fetch_result */
     struct err why;
-    struct snapshot *snapshot;
+    struct pinned *pinned;
 };
 typedef void stage_done_fn(void *arg, struct stage_result *res);
 struct op *client_stage(struct client *c, const struct stage_args *args, stage_done_fn *done,

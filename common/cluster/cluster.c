@@ -452,7 +452,7 @@ static int prober_start(struct cluster *c)
     };
 
     if (c->opts.may_sleep) {
-        int err = client_options(opts.client)->secure_random(&opts.session);
+        int err = client_options(opts.client)->secure_random(&opts.lease_session);
 
         if (err < 0)
             return err;

@@ -7,11 +7,11 @@
 
 #include "common/proto/block.h"
 
-/* A client renews its leases once in each round of its monotonic clock. */
-#define LEASE_ROUNDS 5U /* in one lease time */
-#define LEASE_ROUND_MS (BLOCK_LEASE_MS / LEASE_ROUNDS)
+/* A client renews its leases once in each tick of its monotonic clock. */
+#define LEASE_TICKS 5U /* in one lease time */
+#define LEASE_TICK_MS (BLOCK_LEASE_MS / LEASE_TICKS)
 
-/* The low byte of a tag is the round, or this. The other bits identify the session; 0: none. */
+/* The low byte of a tag is the tick, or this. The other bits identify the session; 0: none. */
 #define SESSION_ENDED UINT64_C(0xff)
 
 static inline uint64_t session_id(uint64_t tag)
@@ -19,14 +19,14 @@ static inline uint64_t session_id(uint64_t tag)
     return tag & ~SESSION_ENDED;
 }
 
-static inline uint64_t session_round(uint64_t tag)
+static inline uint64_t session_tick(uint64_t tag)
 {
     return tag & SESSION_ENDED;
 }
 
 static inline uint64_t session_tag(uint64_t id, uint64_t mono_us)
 {
-    return session_id(id) | mono_us / 1000 / LEASE_ROUND_MS % SESSION_ENDED;
+    return session_id(id) | mono_us / 1000 / LEASE_TICK_MS % SESSION_ENDED;
 }
 
 #endif

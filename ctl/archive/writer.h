@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "common/client/blocks/snapshot.h"
+#include "common/client/blocks/pinned.h"
 #include "common/proto/record.h"
 
 struct writer;

@@ -64,15 +64,15 @@ static void start_read(struct backup *b, size_t row)
 /* In format 1 a large value vanishes when replaced: copies it before its header is written. */
 static int retain_value(struct cluster *cluster, struct key_read *r)
 {
-    struct extent all = {.length = r->res.rec.rec.size, .source = r->res.snapshot};
+    struct extent all = {.length = r->res.rec.rec.size, .source = r->res.pinned};
     struct stage_args args = {r->args.key, .patch = {0, all.length, &all, 1}};
     struct stage_result copy = {0};
 
-    if (r->res.err < 0 || r->res.value.len == all.length || snapshot_is_retained(all.source))
+    if (r->res.err < 0 || r->res.value.len == all.length || pinned_is_retained(all.source))
         return r->res.err;
     (void)cluster_stage(cluster, &args, NULL, &copy);
-    snapshot_unref(r->res.snapshot);
-    r->res.snapshot = copy.snapshot;
+    pinned_unref(r->res.pinned);
+    r->res.pinned = copy.pinned;
     r->res.why = copy.why;
     return copy.err;
 }

@@ -14,7 +14,7 @@ struct part {
     sem_t *done;
 };
 
-static int seek(const struct download *d, struct snapshot *from, enum fetch_what what,
+static int seek(const struct download *d, struct pinned *from, enum fetch_what what,
                 uint64_t *offset)
 {
     struct fetch_args args = {.from = from, .what = what, .offset = *offset};
@@ -33,11 +33,11 @@ static int map_data(const struct download *d, const struct read_result *found, s
 
     for (uint64_t start = 0, end = rec->size; start < rec->size; start = end) {
         if (record_is_tree(rec)) {
-            int rc = seek(d, found->snapshot, FETCH_NEXT_DATA, &start);
+            int rc = seek(d, found->pinned, FETCH_NEXT_DATA, &start);
 
             end = start;
             if (rc == 0)
-                rc = seek(d, found->snapshot, FETCH_NEXT_HOLE, &end);
+                rc = seek(d, found->pinned, FETCH_NEXT_HOLE, &end);
             if (rc < 0)
                 return rc;
         }
@@ -103,7 +103,7 @@ static int copy_data(const struct download *d, const struct writer_key *k,
         for (uint64_t at = k->data[i].offset; rc == 0 && at < end; at += PART_LEN) {
             unsigned slot = window_push(&window);
 
-            parts[slot].args = (struct fetch_args){.from = found->snapshot,
+            parts[slot].args = (struct fetch_args){.from = found->pinned,
                                                    .offset = at,
                                                    .length = min_u64(end - at, PART_LEN),
                                                    .in_cut = d->in_cut};

@@ -261,7 +261,7 @@ static int await_turn(struct restore *r, const struct tar_member *m)
 
 /* --- members ---------------------------------------------------------------------------------- */
 
-/* The caller finishes *out, which has a snapshot of the value. */
+/* The caller finishes *out, which pins the value. */
 static int read_key(struct restore *r, struct span key, struct read_result *out)
 {
     struct read_args args = {.key = key, .want_value = true};
@@ -311,7 +311,7 @@ static int restore_link(struct restore *r, struct tar_member m, struct buf *exte
         start_link(r, &m, &target.rec.rec);
     } else if (rc == 0) {
         m.rec = target.rec.rec;
-        rc = m.rec.size > 0 ? extents_add(extents, 0, snapshot_ref(target.snapshot)) : 0;
+        rc = m.rec.size > 0 ? extents_add(extents, 0, pinned_ref(target.pinned)) : 0;
         if (rc == 0)
             start_write(r, &m, extents, 0);
     }

@@ -25,13 +25,13 @@ struct staging {
     struct stage stages[N_STAGES];
 };
 
-int extents_add(struct buf *extents, uint64_t offset, struct snapshot *source)
+int extents_add(struct buf *extents, uint64_t offset, struct pinned *source)
 {
-    struct extent e = {.offset = offset, .length = snapshot_size(source), .source = source};
+    struct extent e = {.offset = offset, .length = pinned_size(source), .source = source};
 
     buf_add(extents, &e, sizeof(e));
     if (extents->err != 0)
-        snapshot_unref(source);
+        pinned_unref(source);
     return source == NULL ? -ENOMEM : extents->err;
 }
 
@@ -47,14 +47,14 @@ void extents_fini(struct buf *extents)
     struct patch all = extents_patch(extents, 0);
 
     for (size_t i = 0; i < all.n_extents; i++)
-        snapshot_unref(all.extents[i].source);
+        pinned_unref(all.extents[i].source);
     buf_fini(extents);
 }
 
 static int add_staged(struct staging *s, uint64_t offset, const struct stage_result *res)
 {
     if (res->err == 0)
-        return extents_add(s->extents, offset, snapshot_ref(res->snapshot));
+        return extents_add(s->extents, offset, pinned_ref(res->pinned));
     *s->u->err = res->why;
     return res->err;
 }
@@ -81,7 +81,7 @@ static int finish_stage(struct staging *s, int rc)
 
     if (rc == 0)
         rc = add_staged(s, stage->offset, &stage->res);
-    snapshot_unref(stage->part.source);
+    pinned_unref(stage->part.source);
     stage_result_fini(&stage->res);
     return rc < 0 ? rc : join_if_many(s, stage->offset + stage->part.length);
 }
@@ -91,7 +91,7 @@ static void on_staged(void *arg, struct stage_result *res)
     struct stage *stage = arg;
 
     stage->res = *res;
-    res->snapshot = NULL;
+    res->pinned = NULL;
     sem_post(stage->done);
 }
 
@@ -103,7 +103,7 @@ static int stage_part(struct staging *s)
 
     *stage = (struct stage){
         .offset = s->part_offset,
-        .part = {.length = s->part.len, .source = snapshot_of_value(s->part)},
+        .part = {.length = s->part.len, .source = pinned_of_value(s->part)},
         .args = {s->member->key, .patch = {0, s->part.len, &stage->part, 1}},
         .done = &s->window.done[slot],
     };
@@ -171,7 +171,7 @@ int upload_value(const struct upload *u, const struct tar_member *m, struct buf 
         rc = finish_stage(&s, rc);
     window_fini(&s.window);
     if (rc == 0 && s.part.len > 0)
-        rc = extents_add(extents, s.part_offset, snapshot_of_value(s.part));
+        rc = extents_add(extents, s.part_offset, pinned_of_value(s.part));
     value_fini(&s.part);
     return rc;
 }

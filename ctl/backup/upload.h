@@ -22,7 +22,7 @@ struct upload {
 int upload_value(const struct upload *u, const struct tar_member *m, struct buf *extents);
 
 /* Appends all of `source` at this offset, and takes its reference. 0 or -ENOMEM. */
-int extents_add(struct buf *extents, uint64_t offset, struct snapshot *source);
+int extents_add(struct buf *extents, uint64_t offset, struct pinned *source);
 /* Returns the value that they make up; it borrows them. */
 struct patch extents_patch(const struct buf *extents, uint64_t size);
 void extents_fini(struct buf *extents);

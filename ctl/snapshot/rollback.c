@@ -103,7 +103,7 @@ static void on_read(void *arg, struct read_result *res)
     uint64_t size = c->rec.rec.size;
     int rc = res->err;
 
-    c->all = (struct extent){.length = size, .source = snapshot_ref(res->snapshot)};
+    c->all = (struct extent){.length = size, .source = pinned_ref(res->pinned)};
     c->patch = (struct patch){.size = size, .extents = &c->all, .n_extents = size > 0};
     c->write = (struct write_args){buf_span(&c->name), edit, .ctx = c};
     if (rc == 0)
@@ -149,7 +149,7 @@ static int finish_change(struct rollback *r, int rc)
         *r->err = c->why;
         rc = output_blame_key(r->err, c->rc, buf_span(&c->name));
     }
-    snapshot_unref(c->all.source);
+    pinned_unref(c->all.source);
     record_copy_fini(&c->rec);
     buf_fini(&c->name);
     buf_fini(&c->source);

@@ -12,7 +12,7 @@
 struct cached_value {
     struct list link;
     uint64_t inode, content_id;
-    struct snapshot *snapshot;
+    struct pinned *pinned;
 };
 
 struct value_cache {
@@ -25,7 +25,7 @@ struct value_cache {
 
 static size_t cost_of(const struct cached_value *v)
 {
-    return sizeof(*v) + snapshot_size(v->snapshot);
+    return sizeof(*v) + pinned_size(v->pinned);
 }
 
 static void evict_locked(struct value_cache *c, uint64_t inode)
@@ -37,7 +37,7 @@ static void evict_locked(struct value_cache *c, uint64_t inode)
     c->slots[inode % N_SLOTS] = NULL;
     c->bytes -= cost_of(v);
     list_remove(&v->link);
-    snapshot_unref(v->snapshot);
+    pinned_unref(v->pinned);
     free(v);
 }
 
@@ -69,28 +69,27 @@ void value_cache_free(struct value_cache *c)
 }
 
 /* A reference could pin a much larger buffer, or a lease. */
-static struct snapshot *copy_of(struct value bytes)
+static struct pinned *copy_of(struct value bytes)
 {
     struct value copy = {0};
-    struct snapshot *s = value_copy(value_span(bytes), &copy) == 0 ? snapshot_of_value(copy) : NULL;
+    struct pinned *s = value_copy(value_span(bytes), &copy) == 0 ? pinned_of_value(copy) : NULL;
 
     value_fini(&copy);
     return s;
 }
 
 void value_cache_put(struct value_cache *c, uint64_t inode, uint64_t content_id,
-                     const struct snapshot *snapshot)
+                     const struct pinned *pinned)
 {
     struct cached_value *v;
     struct value bytes;
 
-    if (!snapshot_bytes(snapshot, &bytes) || content_id == 0 || bytes.len > CHUNK_SIZE)
+    if (!pinned_bytes(pinned, &bytes) || content_id == 0 || bytes.len > CHUNK_SIZE)
         return;
     v = malloc(sizeof(*v));
     if (v == NULL)
         return;
-    *v =
-        (struct cached_value){.inode = inode, .content_id = content_id, .snapshot = copy_of(bytes)};
+    *v = (struct cached_value){.inode = inode, .content_id = content_id, .pinned = copy_of(bytes)};
     pthread_mutex_lock(&c->lock);
     evict_locked(c, inode);
     c->slots[inode % N_SLOTS] = v;
@@ -100,15 +99,15 @@ void value_cache_put(struct value_cache *c, uint64_t inode, uint64_t content_id,
     pthread_mutex_unlock(&c->lock);
 }
 
-struct snapshot *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t content_id)
+struct pinned *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t content_id)
 {
-    struct snapshot *s = NULL;
+    struct pinned *s = NULL;
     struct cached_value *v;
 
     pthread_mutex_lock(&c->lock);
     v = c->slots[inode % N_SLOTS];
     if (v != NULL && v->inode == inode && v->content_id == content_id) {
-        s = snapshot_ref(v->snapshot);
+        s = pinned_ref(v->pinned);
         list_remove(&v->link);
         list_insert(&c->lru, &v->link);
     }

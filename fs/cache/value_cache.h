@@ -5,7 +5,7 @@
 #ifndef KVFS_FS_CACHE_VALUE_CACHE_H
 #define KVFS_FS_CACHE_VALUE_CACHE_H
 
-#include "common/client/blocks/snapshot.h"
+#include "common/client/blocks/pinned.h"
 
 #define VALUE_CACHE_BYTES_MAX ((size_t)64 << 20)
 
@@ -16,8 +16,8 @@ void value_cache_free(struct value_cache *c);          /* accepts NULL */
 
 /* Copies the contents with this found_content_id(), if they are all in memory, and small. */
 void value_cache_put(struct value_cache *c, uint64_t inode, uint64_t content_id,
-                     const struct snapshot *snapshot);
+                     const struct pinned *pinned);
 /* Returns a new reference to those contents, or NULL. */
-struct snapshot *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t content_id);
+struct pinned *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t content_id);
 
 #endif

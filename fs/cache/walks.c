@@ -164,16 +164,16 @@ void walks_prefetched(struct walks *w, const struct caller *who, const struct fo
     value_fini(&p.contents);
 }
 
-struct snapshot *walks_take_contents(struct walks *w, const struct caller *who,
-                                     const struct found *found)
+struct pinned *walks_take_contents(struct walks *w, const struct caller *who,
+                                   const struct found *found)
 {
     struct prefetch p = exchange(w, who, (struct prefetch){0});
     bool fits = clock_awake_us() < p.until_us && ballot_cmp(p.version, found->version) == 0 &&
                 p.call == inspect_open_call(who->pid);
-    struct snapshot *snapshot = fits ? snapshot_of_value(p.contents) : NULL;
+    struct pinned *pinned = fits ? pinned_of_value(p.contents) : NULL;
 
     value_fini(&p.contents);
-    return snapshot;
+    return pinned;
 }
 
 void walks_created(struct walks *w, const struct caller *who)

@@ -46,8 +46,8 @@ void walks_lost_race(struct walks *w, struct span key);
 void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,
                       struct value contents);
 /* Returns them, once, if they are those of `found`; else NULL. The caller owns the reference. */
-struct snapshot *walks_take_contents(struct walks *w, const struct caller *who,
-                                     const struct found *found);
+struct pinned *walks_take_contents(struct walks *w, const struct caller *who,
+                                   const struct found *found);
 
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);

@@ -8,24 +8,24 @@
 
 bool base_is_loaded(const struct base *base)
 {
-    return base->snapshot != NULL || base->found.meta.size == 0;
+    return base->pinned != NULL || base->found.meta.size == 0;
 }
 
-static size_t memory_of(const struct snapshot *s)
+static size_t memory_of(const struct pinned *s)
 {
     struct value bytes;
 
-    return snapshot_bytes(s, &bytes) ? bytes.len : 0;
+    return pinned_bytes(s, &bytes) ? bytes.len : 0;
 }
 
-void base_set_snapshot_locked(struct file *f, struct snapshot *snapshot)
+void base_set_pinned_locked(struct file *f, struct pinned *pinned)
 {
-    struct snapshot *old = f->base.snapshot;
+    struct pinned *old = f->base.pinned;
 
     read_cache_evict(f->fs->read_cache, f);
-    f->base.snapshot = snapshot_ref(snapshot);
-    f->fs->base_memory += memory_of(snapshot) - memory_of(old);
-    snapshot_unref(old);
+    f->base.pinned = pinned_ref(pinned);
+    f->fs->base_memory += memory_of(pinned) - memory_of(old);
+    pinned_unref(old);
 }
 
 static bool has_same_bytes(const struct found *a, const struct found *b)
@@ -33,16 +33,16 @@ static bool has_same_bytes(const struct found *a, const struct found *b)
     return found_content_id(a) != 0 && found_content_id(a) == found_content_id(b);
 }
 
-void base_set_locked(struct file *f, const struct found *found, struct snapshot *snapshot,
+void base_set_locked(struct file *f, const struct found *found, struct pinned *pinned,
                      bool same_view)
 {
     bool changed = !has_same_bytes(found, &f->base.found);
 
     kernel_set_content(f->fs->inodes, f->entry.inode, found_content_id(found), same_view);
     /* In format 1 a large value is readable only as long as it stays under its key. */
-    if (changed || f->base.snapshot == NULL ||
-        (snapshot != NULL && !snapshot_is_retained(f->base.snapshot)))
-        base_set_snapshot_locked(f, snapshot);
+    if (changed || f->base.pinned == NULL ||
+        (pinned != NULL && !pinned_is_retained(f->base.pinned)))
+        base_set_pinned_locked(f, pinned);
     if (changed)
         tail_end_moved_locked(f);
     f->base.found = *found;
@@ -87,25 +87,25 @@ static int advance_locked(struct file *f, const struct base *next, enum advance 
         if (found_is_newer(&now, found) && now.meta.generation != found->meta.generation)
             return -EAGAIN;
     } else if (!found_is_newer(found, &f->base.found) || awaits_commit_locked(f)) {
-        if (f->base.snapshot == NULL && has_same_bytes(found, &f->base.found))
-            base_set_snapshot_locked(f, next->snapshot);
+        if (f->base.pinned == NULL && has_same_bytes(found, &f->base.found))
+            base_set_pinned_locked(f, next->pinned);
         if (f->base.found.source == SOURCE_ONE)
             f->base.found.source = found->source;
         return 0;
     } else if (how == ADVANCE_UNLESS_PINNED && base_is_pinned_locked(f, found)) {
         return 0;
     }
-    base_set_locked(f, found, next->snapshot, false);
+    base_set_locked(f, found, next->pinned, false);
     return 0;
 }
 
 /* --- reading the current version --- */
 
-static struct snapshot *snapshot_of(const struct read_result *res)
+static struct pinned *pinned_of(const struct read_result *res)
 {
     bool whole = res->value.len > 0 && res->value.len == res->rec.rec.size;
 
-    return whole ? snapshot_of_value(res->value) : snapshot_ref(res->snapshot);
+    return whole ? pinned_of_value(res->value) : pinned_ref(res->pinned);
 }
 
 static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
@@ -120,12 +120,12 @@ static int read_base(struct fs *fs, struct caller *who, struct inode *in, enum r
         args.length = CHUNK_SIZE;
     err = bound_read(fs, who, in, reach, args, &res, &out->found);
     if (err == 0 && args.want_value && args.length == 0 && out->found.meta.size <= CHUNK_SIZE &&
-        !snapshot_is_retained(res.snapshot)) {
+        !pinned_is_retained(res.pinned)) {
         args.length = CHUNK_SIZE; /* only a copy here will outlive this version */
         err = bound_read(fs, who, in, reach, args, &res, &out->found);
     }
     if (err == 0)
-        out->snapshot = snapshot_of(&res);
+        out->pinned = pinned_of(&res);
     read_result_fini(&res);
     return err;
 }
@@ -148,18 +148,18 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
             err = file_wait_idle_locked(who, f);
         if (err == 0)
             err = n_holds != f->n_holds ? -EAGAIN : advance_locked(f, &next, how);
-        snapshot_unref(next.snapshot);
+        pinned_unref(next.pinned);
     }
     return err == -EAGAIN ? -ESTALE : err;
 }
 
-/* Consumes next->snapshot. */
+/* Consumes next->pinned. */
 static bool advance_unasked_locked(struct file *f, struct base *next)
 {
     bool advanced = base_is_loaded(next) && f->state == FILE_IDLE &&
                     advance_locked(f, next, ADVANCE_UNLESS_PINNED) == 0;
 
-    snapshot_unref(next->snapshot);
+    pinned_unref(next->pinned);
     return advanced;
 }
 
@@ -171,7 +171,7 @@ bool base_recall_locked(struct file *f)
 
     if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &cached.found) != ATTRS_VALID)
         return false;
-    cached.snapshot = value_cache_get(fs->values, in->id, found_content_id(&cached.found));
+    cached.pinned = value_cache_get(fs->values, in->id, found_content_id(&cached.found));
     return advance_unasked_locked(f, &cached);
 }
 
@@ -179,7 +179,7 @@ void base_cache_locked(struct file *f)
 {
     if (f->fs->values != NULL)
         value_cache_put(f->fs->values, f->entry.inode->id, found_content_id(&f->base.found),
-                        f->base.snapshot);
+                        f->base.pinned);
 }
 
 bool base_take_prefetched_locked(struct caller *who, struct file *f)
@@ -188,25 +188,24 @@ bool base_take_prefetched_locked(struct caller *who, struct file *f)
     struct base next = {.found = inode_attrs(f->fs->inodes, in)};
 
     if (inode_is_named(in))
-        next.snapshot = walks_take_contents(f->fs->walks, who, &next.found);
-    return next.snapshot != NULL && advance_unasked_locked(f, &next);
+        next.pinned = walks_take_contents(f->fs->walks, who, &next.found);
+    return next.pinned != NULL && advance_unasked_locked(f, &next);
 }
 
 /* --- losing and changing the key --- */
 
-/* Replaces *snapshot by a staged copy. */
-static int stage_copy(struct fs *fs, struct caller *who, struct span key,
-                      struct snapshot **snapshot)
+/* Replaces *pinned by a staged copy. */
+static int stage_copy(struct fs *fs, struct caller *who, struct span key, struct pinned **pinned)
 {
-    struct extent all = {.length = snapshot_size(*snapshot), .source = *snapshot};
+    struct extent all = {.length = pinned_size(*pinned), .source = *pinned};
     struct stage_args args = {.key = key,
                               .patch = {.size = all.length, .extents = &all, .n_extents = 1}};
     struct stage_result res = {0};
     int err = cluster_stage(fs->cluster, &args, who->waiter, &res);
 
     if (err == 0) {
-        snapshot_unref(*snapshot);
-        *snapshot = snapshot_ref(res.snapshot);
+        pinned_unref(*pinned);
+        *pinned = pinned_ref(res.pinned);
     } else {
         who->why = res.why;
     }
@@ -233,15 +232,14 @@ void file_keep(struct fs *fs, struct inode *in, const struct read_result *conten
     if (is_current)
         inode_keep_xattrs(fs->inodes, in, &now, contents->rec.rec.attrs);
     if (!S_ISREG(now.meta.mode) || !(is_current || now.meta.size == 0) ||
-        !snapshot_is_retained(contents->snapshot) || fs->base_memory >= PREFETCH_MEMORY_MAX ||
+        !pinned_is_retained(contents->pinned) || fs->base_memory >= PREFETCH_MEMORY_MAX ||
         file_get(fs, in, &f) < 0)
         return;
     pthread_mutex_lock(&f->lock);
     if (!file_in_use_locked(f))
-        base_set_locked(f, is_current ? &read : &now, is_current ? contents->snapshot : NULL,
-                        false);
-    else if (f->base.snapshot == NULL && has_same_bytes(&read, &f->base.found))
-        base_set_snapshot_locked(f, contents->snapshot);
+        base_set_locked(f, is_current ? &read : &now, is_current ? contents->pinned : NULL, false);
+    else if (f->base.pinned == NULL && has_same_bytes(&read, &f->base.found))
+        base_set_pinned_locked(f, contents->pinned);
     writeback_keep_locked(fs, f);
     pthread_mutex_unlock(&f->lock);
     file_put(fs, f);
@@ -278,22 +276,22 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
         err = keep_unopened(fs, who, f, buf_span(&key));
     pthread_mutex_lock(&f->lock);
     if (!list_empty(&f->handles) && !file_is_local_locked(f))
-        kept = (struct base){.found = f->base.found, .snapshot = snapshot_ref(f->base.snapshot)};
+        kept = (struct base){.found = f->base.found, .pinned = pinned_ref(f->base.pinned)};
     pthread_mutex_unlock(&f->lock);
     if (err == 0 && !base_is_loaded(&kept)) {
         err = core_read(fs, who, &(struct read_args){.key = buf_span(&key), .want_value = true},
                         &res);
         kept.found = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, SOURCE_QUORUM);
-        kept.snapshot = snapshot_of(&res);
+        kept.pinned = pinned_of(&res);
     }
-    if (err == 0 && kept.snapshot != NULL && !snapshot_is_retained(kept.snapshot))
-        err = stage_copy(fs, who, buf_span(&key), &kept.snapshot);
+    if (err == 0 && kept.pinned != NULL && !pinned_is_retained(kept.pinned))
+        err = stage_copy(fs, who, buf_span(&key), &kept.pinned);
     pthread_mutex_lock(&f->lock);
-    if (kept.snapshot != NULL && kept.snapshot != f->base.snapshot &&
+    if (kept.pinned != NULL && kept.pinned != f->base.pinned &&
         has_same_bytes(&kept.found, &f->base.found))
-        base_set_snapshot_locked(f, kept.snapshot);
+        base_set_pinned_locked(f, kept.pinned);
     pthread_mutex_unlock(&f->lock);
-    snapshot_unref(kept.snapshot);
+    pinned_unref(kept.pinned);
     read_result_fini(&res);
     buf_fini(&key);
     /* A version that is lost already is no reason to keep its name. */
@@ -320,6 +318,6 @@ void file_moved(struct fs *fs, struct file *f, struct span key, const struct fil
         return;
     pthread_mutex_lock(&f->lock);
     if (file_in_use_locked(f) && f->base.found.meta.value_id == move->from_value_id)
-        base_set_locked(f, &to, move->snapshot, true);
+        base_set_locked(f, &to, move->pinned, true);
     pthread_mutex_unlock(&f->lock);
 }

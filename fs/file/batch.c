@@ -29,7 +29,7 @@ void batch_free(struct batch *b)
         return;
     extents_fini(&b->extents);
     extents_fini(&b->unstaged.extents);
-    snapshot_unref(b->buffer);
+    pinned_unref(b->buffer);
     write_resume_fini(&b->resume);
     free(b);
 }
@@ -41,7 +41,7 @@ void batch_free(struct batch *b)
 static int add_buffer(struct batch *b, uint64_t offset, size_t wanted)
 {
     size_t len = MIN(MAX(wanted, b->memory), BUFFER_LEN_MAX);
-    struct snapshot *buffer;
+    struct pinned *buffer;
     struct blob *blob;
 
     if (len >= DENSE_RUN_MIN)
@@ -49,9 +49,9 @@ static int add_buffer(struct batch *b, uint64_t offset, size_t wanted)
     blob = blob_new(len);
     if (blob == NULL)
         return -ENOMEM;
-    buffer = snapshot_of_value((struct value){blob, blob->data, len});
+    buffer = pinned_of_value((struct value){blob, blob->data, len});
     if (buffer != NULL) {
-        snapshot_unref(b->buffer);
+        pinned_unref(b->buffer);
         b->buffer = buffer;
         b->room = blob->data;
         b->room_len = len;
@@ -71,7 +71,7 @@ int batch_write(struct batch *b, uint64_t *offset, struct span *data)
     e = (struct extent){.offset = *offset,
                         .length = MIN(data->len, b->room_len),
                         .source = b->buffer,
-                        .source_offset = snapshot_size(b->buffer) - b->room_len};
+                        .source_offset = pinned_size(b->buffer) - b->room_len};
     memcpy(b->room, data->data, e.length);
     b->room += e.length;
     b->room_len -= e.length;
@@ -106,7 +106,7 @@ struct unstaged batch_take_unstaged(struct batch *b)
     struct unstaged taken = b->unstaged;
 
     b->unstaged = (struct unstaged){0};
-    snapshot_unref(b->buffer);
+    pinned_unref(b->buffer);
     b->buffer = NULL;
     b->room_len = 0;
     b->n_stages++;

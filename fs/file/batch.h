@@ -42,7 +42,7 @@ struct batch {
     uint64_t filled;          /* at most this many bytes of the extents are data */
     struct attr_change attrs; /* that come with it */
 
-    struct snapshot *buffer; /* being filled; its last room_len bytes, at `room`, are free */
+    struct pinned *buffer; /* being filled; its last room_len bytes, at `room`, are free */
     uint8_t *room;
     size_t room_len;
     size_t memory; /* bytes of all buffers whose staging has not finished */
@@ -62,7 +62,7 @@ void batch_free(struct batch *b);
 
 /* Writes as much of *data as fits one buffer, and advances *offset and *data. 0 or -ENOMEM. */
 int batch_write(struct batch *b, uint64_t *offset, struct span *data);
-/* Maps a range to zeros, or to a snapshot on the replicas. 0 or -ENOMEM. */
+/* Maps a range to zeros, or to a pinned value on the replicas. 0 or -ENOMEM. */
 int batch_put(struct batch *b, struct extent e);
 void batch_truncate(struct batch *b, uint64_t size);
 /* Hands the unstaged data to the caller. It stays part of the batch, and of b->memory. */

@@ -146,7 +146,7 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
     f->failure.err = 0;
     f->failure.reported = false;
     file_drop_batches_locked(f->fs, f, 0, 1);
-    base_set_locked(f, now, known ? res->snapshot : NULL, exact && !c->merges);
+    base_set_locked(f, now, known ? res->pinned : NULL, exact && !c->merges);
     if (known)
         base_cache_locked(f);
     if (!exact || c->merges)

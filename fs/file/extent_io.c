@@ -20,7 +20,7 @@ static int read_prefix(struct fs *fs, struct caller *who, struct reader reader,
         *out = (struct value){zeros, memset(zeros->data, 0, zeros->len), zeros->len};
         return 0;
     }
-    if (!snapshot_bytes(range->source, &bytes))
+    if (!pinned_bytes(range->source, &bytes))
         return read_cache_read(fs->read_cache, who, reader.owner, reader.readahead, range, out);
     *out = value_slice(bytes, range->source_offset, range->length);
     return 0;
@@ -88,7 +88,7 @@ int extent_seek(struct fs *fs, struct caller *who, const struct extent *range, b
         *out = hole ? 0 : range->length;
         return 0;
     }
-    if (snapshot_bytes(range->source, &bytes)) {
+    if (pinned_bytes(range->source, &bytes)) {
         *out = seek_in_bytes(bytes, args.offset, args.offset + range->length, hole) - args.offset;
         return 0;
     }

@@ -67,7 +67,7 @@ static size_t add_adjacent(struct extent *run, size_t n, struct extent e)
         return n;
     }
     run[n] = e;
-    snapshot_ref(e.source);
+    pinned_ref(e.source);
     return n + 1;
 }
 
@@ -88,7 +88,7 @@ int extents_put(struct extents *map, struct extent e)
     if (first < last && extent_end(&map->at[last - 1]) > end)
         n = add_adjacent(run, n, extent_clip(map->at[last - 1], end, UINT64_MAX));
     for (size_t i = first; i < last; i++)
-        snapshot_unref(map->at[i].source);
+        pinned_unref(map->at[i].source);
     if (first + n != last)
         memmove(&map->at[first + n], &map->at[last], (map->n - last) * sizeof(e));
     memcpy(&map->at[first], run, n * sizeof(e));
@@ -99,12 +99,12 @@ int extents_put(struct extents *map, struct extent e)
 void extents_truncate(struct extents *map, uint64_t size)
 {
     while (map->n > 0 && map->at[map->n - 1].offset >= size)
-        snapshot_unref(map->at[--map->n].source);
+        pinned_unref(map->at[--map->n].source);
     if (map->n > 0)
         map->at[map->n - 1] = extent_clip(map->at[map->n - 1], 0, size);
 }
 
-static int redirect_one(struct extents *map, const struct extent *old, struct snapshot *copy)
+static int redirect_one(struct extents *map, const struct extent *old, struct pinned *copy)
 {
     uint64_t offset = old->offset, end = extent_end(old);
     int err = 0;
@@ -123,7 +123,7 @@ static int redirect_one(struct extents *map, const struct extent *old, struct sn
     return err;
 }
 
-int extents_redirect(struct extents *map, const struct extents *old, struct snapshot *copy)
+int extents_redirect(struct extents *map, const struct extents *old, struct pinned *copy)
 {
     int err = 0;
 

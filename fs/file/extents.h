@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_FILE_EXTENTS_H
 #define KVFS_FS_FILE_EXTENTS_H
 
-#include "common/client/blocks/snapshot.h"
+#include "common/client/blocks/pinned.h"
 
 /* Sorted and disjoint, as a patch needs them. Each references its source. {0} is empty. */
 struct extents {
@@ -28,6 +28,6 @@ void extents_truncate(struct extents *map, uint64_t size);
  * Redirects the ranges that still map as they do in `old` to `copy`, which has their bytes at the
  * same offsets. 0 or -ENOMEM; the map describes the same bytes either way.
  */
-int extents_redirect(struct extents *map, const struct extents *old, struct snapshot *copy);
+int extents_redirect(struct extents *map, const struct extents *old, struct pinned *copy);
 
 #endif

@@ -27,7 +27,7 @@ static struct file *file_new(struct fs *fs)
 static void file_free(struct fs *fs, struct file *f)
 {
     file_drop_batches_locked(fs, f, 0, f->n_batches);
-    base_set_snapshot_locked(f, NULL);
+    base_set_pinned_locked(f, NULL);
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->lock);
     pthread_mutex_destroy(&f->sync_lock);

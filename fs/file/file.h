@@ -5,7 +5,7 @@
  *
  *     batch      takes new writes                                   write.c, stage.c
  *     batch      being committed, as a patch to the current value   commit.c, writeback.c
- *     base       a snapshot of one version in the cluster           base.c, read.c
+ *     base       a pinned value: one version in the cluster         base.c, read.c
  *
  * The base advances to any newer version of its generation. A truncating overwrite would mix two
  * values under a plain reader, who therefore *pins* the base; later opens get another inode.
@@ -160,9 +160,9 @@ void file_removed(struct fs *fs, struct file *f, const struct found *last, uint3
 /* The outcome of copying a value to another key. */
 struct file_move {
     uint64_t from_value_id;
-    struct found to;           /* version none: not known */
-    struct snapshot *snapshot; /* of `to`; may be NULL */
-    struct cache_mark mark;    /* of the new key, from before the move */
+    struct found to;        /* version none: not known */
+    struct pinned *pinned;  /* of `to`; may be NULL */
+    struct cache_mark mark; /* of the new key, from before the move */
 };
 /* Tells a held file that it has been moved to `key`. */
 void file_moved(struct fs *fs, struct file *f, struct span key, const struct file_move *move);
@@ -183,7 +183,7 @@ int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, b
 /* append: ignore `off`, and write at the end of the file as of the commit. */
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
                bool append);
-/* Writes zeros, or part of a retained snapshot, without copying. */
+/* Writes zeros, or part of a retained pinned value, without copying. */
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e);
 /* withhold: unless the file is dirty already, commit this only by a flush, and never queue it. */
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold);

@@ -28,7 +28,7 @@ struct creator {
 /* A version of the file. */
 struct base {
     struct found found;
-    struct snapshot *snapshot; /* referenced; NULL: empty, or not needed so far */
+    struct pinned *pinned; /* referenced; NULL: empty, or not needed so far */
 };
 
 /* The latest failed commit. */
@@ -120,10 +120,10 @@ bool base_recall_locked(struct file *f);
 void base_cache_locked(struct file *f);
 /* The same for an open, from the lookup of the same system call. */
 bool base_take_prefetched_locked(struct caller *who, struct file *f);
-/* Replaces the base. same_view: the view's bytes stay. The snapshot is borrowed, or NULL. */
-void base_set_locked(struct file *f, const struct found *found, struct snapshot *snapshot,
+/* Replaces the base. same_view: the view's bytes stay. The pinned value is borrowed, or NULL. */
+void base_set_locked(struct file *f, const struct found *found, struct pinned *pinned,
                      bool same_view);
-void base_set_snapshot_locked(struct file *f, struct snapshot *snapshot);
+void base_set_pinned_locked(struct file *f, struct pinned *pinned);
 bool base_is_kept_locked(const struct file *f); /* by file_keep(), and the newest that is known */
 bool base_is_loaded(const struct base *base);
 /* True if `found` is newer and has other bytes; and if readers keep the base from advancing. */

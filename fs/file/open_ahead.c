@@ -35,7 +35,7 @@ static void on_read(void *arg, struct read_result *res)
 
         if (inode_update(fs->inodes, f->in, f->args.key, &found, &f->mark) == UPDATE_DONE) {
             inode_keep_xattrs(fs->inodes, f->in, &found, rec->attrs);
-            value_cache_put(fs->values, f->in->id, found_content_id(&found), res->snapshot);
+            value_cache_put(fs->values, f->in->id, found_content_id(&found), res->pinned);
         }
     }
     fetch_free(f);
@@ -44,9 +44,9 @@ static void on_read(void *arg, struct read_result *res)
 static bool is_wanted(struct fs *fs, struct inode *in)
 {
     struct found known = inode_attrs(fs->inodes, in);
-    struct snapshot *cached = value_cache_get(fs->values, in->id, found_content_id(&known));
+    struct pinned *cached = value_cache_get(fs->values, in->id, found_content_id(&known));
 
-    snapshot_unref(cached);
+    pinned_unref(cached);
     return cached == NULL && in->state == INODE_LINKED;
 }
 

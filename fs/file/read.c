@@ -22,7 +22,7 @@ static bool resolve_locked(const struct file *f, struct extent *range)
         if (batch_resolve(f->batches[i - 1], below[i - 1], range))
             return true;
     }
-    range->source = f->base.snapshot;
+    range->source = f->base.pinned;
     range->source_offset = range->offset;
     return range->source != NULL;
 }
@@ -44,14 +44,14 @@ static int map_locked(const struct file *f, uint64_t off, uint64_t len, size_t n
 }
 
 /* Gets a usable base in place of `failed`, which is referenced or NULL. Unlocks. */
-static int reload_locked(struct caller *who, struct file *f, const struct snapshot *failed)
+static int reload_locked(struct caller *who, struct file *f, const struct pinned *failed)
 {
     int err = file_wait_idle_locked(who, f);
 
-    if (err == 0 && f->base.snapshot == failed)
+    if (err == 0 && f->base.pinned == failed)
         err = base_refresh_locked(who, f, REACH_HANDLE, (struct read_args){.want_value = true},
                                   ADVANCE_UNLESS_PINNED);
-    if (err == 0 && failed != NULL && f->base.snapshot == failed)
+    if (err == 0 && failed != NULL && f->base.pinned == failed)
         return -ESTALE;
     return err == -ENOENT ? -ESTALE : err;
 }
@@ -71,7 +71,7 @@ int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, str
     pthread_mutex_unlock(&f->lock);
     if (err == 0) {
         *out = map.n > 0 ? map.at[0] : (struct extent){.offset = off};
-        snapshot_ref(out->source);
+        pinned_ref(out->source);
     }
     extents_fini(&map);
     return err;
@@ -101,12 +101,12 @@ int file_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off,
     if (tail_count_read_locked(h, off + len))
         (void)file_poll_locked(who, f, REACH_HANDLE);
     for (unsigned i = 0; err == -ESTALE && reload_err == 0 && i < READ_TRIES_MAX; i++) {
-        struct snapshot *base = snapshot_ref(f->base.snapshot);
+        struct pinned *base = pinned_ref(f->base.pinned);
 
         err = read_locked(fs, who, h, off, len, out);
         if (err == -ESTALE)
             reload_err = reload_locked(who, f, base);
-        snapshot_unref(base);
+        pinned_unref(base);
     }
     pthread_mutex_unlock(&f->lock);
     return reload_err < 0 ? reload_err : err;
@@ -124,7 +124,7 @@ int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, b
         if (err < 0)
             return err;
         err = extent_seek(fs, who, &range, hole, &skipped);
-        snapshot_unref(range.source);
+        pinned_unref(range.source);
         if (err < 0)
             return err;
         at += skipped;

@@ -41,7 +41,7 @@ static void unref_locked(struct run *r, unsigned n)
     if (r->refs > 0)
         return;
     assert(list_empty(&r->link));
-    snapshot_unref(r->args.from);
+    pinned_unref(r->args.from);
     value_fini(&r->result.value);
     free(r);
 }
@@ -114,7 +114,7 @@ static void on_fetched(void *arg, struct fetch_result *res)
     pthread_mutex_unlock(&c->lock);
 }
 
-static struct run *find_locked(struct read_cache *c, const struct snapshot *from, uint64_t offset)
+static struct run *find_locked(struct read_cache *c, const struct pinned *from, uint64_t offset)
 {
     for (struct list *l = c->runs.prev; l != &c->runs; l = l->prev) {
         struct run *r = container_of(l, struct run, link);
@@ -129,7 +129,7 @@ static struct run *find_locked(struct read_cache *c, const struct snapshot *from
  * Starts fetching a run from `offset` towards `end`, and releases the lock meanwhile. Returns it
  * with a reference; NULL: out of memory.
  */
-static struct run *fetch_locked(struct read_cache *c, const void *owner, struct snapshot *from,
+static struct run *fetch_locked(struct read_cache *c, const void *owner, struct pinned *from,
                                 uint64_t offset, uint64_t end)
 {
     struct run *r = malloc(sizeof(*r));
@@ -139,10 +139,10 @@ static struct run *fetch_locked(struct read_cache *c, const void *owner, struct 
         return NULL;
     offset -= offset % BLOCK_LEN_MAX;
     end = MIN(roundup(end, (uint64_t)BLOCK_LEN_MAX), roundup(offset + 1, RUN_LEN_MAX));
-    end = MIN(end, snapshot_size(from));
+    end = MIN(end, pinned_size(from));
     *r = (struct run){.cache = c, .refs = 3, .owner = owner};
     r->args =
-        (struct fetch_args){.from = snapshot_ref(from), .offset = offset, .length = end - offset};
+        (struct fetch_args){.from = pinned_ref(from), .offset = offset, .length = end - offset};
     list_insert(&c->runs, &r->link);
     c->n_fetching++;
     if (++c->n_runs > RUNS_MAX) {
@@ -231,7 +231,7 @@ int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
     }
     if (r != NULL) {
         if (ahead > 0)
-            read_ahead_locked(c, ra, r, MIN(end, snapshot_size(range->source)));
+            read_ahead_locked(c, ra, r, MIN(end, pinned_size(range->source)));
         err = wait_locked(who, r);
         if (err == 0) {
             uint64_t skip = offset - r->args.offset;

@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define FOLD_EVERY 256u /* stages; each leaves a snapshot whose lease must be renewed */
+#define FOLD_EVERY 256u /* stages; each leaves a pinned value whose lease must be renewed */
 
 enum stage_state { STAGE_PREPARED, STAGE_SENT, STAGE_FAILED };
 
@@ -37,14 +37,14 @@ static void stage_free(struct stage *s)
     free(s);
 }
 
-/* Includes what was staged before, whose blocks are shared, so that one snapshot replaces many. */
+/* Includes what was staged before, whose blocks are shared, so one pinned value replaces many. */
 static void fold(struct stage *s)
 {
     const struct extents *all = &s->batch->extents;
     struct value bytes;
 
     for (size_t i = 0; i < all->n; i++) {
-        if (!snapshot_bytes(all->at[i].source, &bytes) &&
+        if (!pinned_bytes(all->at[i].source, &bytes) &&
             extents_put(&s->data.extents, all->at[i]) < 0)
             break;
     }
@@ -85,7 +85,7 @@ static void on_staged(void *arg, struct stage_result *res)
     pthread_mutex_lock(&f->lock);
     b = s->batch;
     if (b != NULL && err == 0)
-        err = extents_redirect(&b->extents, &s->data.extents, res->snapshot);
+        err = extents_redirect(&b->extents, &s->data.extents, res->pinned);
     if (b != NULL && err == 0)
         b->memory -= s->data.memory;
     if (b != NULL && err < 0) {

@@ -195,7 +195,7 @@ static bool is_shareable(const struct extent *e, uint64_t to_off)
 
     return e->source == NULL ||
            (e->length >= SHARE_MIN && (e->source_offset - to_off) % BLOCK_LEN_MAX == 0 &&
-            !snapshot_bytes(e->source, &bytes) && snapshot_is_retained(e->source));
+            !pinned_bytes(e->source, &bytes) && pinned_is_retained(e->source));
 }
 
 /* Copies a prefix of the range. Returns its length (0 at the end of the file) or -errno. */
@@ -218,7 +218,7 @@ static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uin
         e.length = v.len;
     }
     value_fini(&v);
-    snapshot_unref(e.source);
+    pinned_unref(e.source);
     return err < 0 ? err : (int)e.length;
 }
 

@@ -23,7 +23,7 @@ static int take_result(struct fs *fs, struct file *f, struct span to,
     struct file_move move = {
         .from_value_id = record_value_id(&res->rec.rec),
         .to = found_of_record(&fs->defaults, &res->rec.rec, INODE_FILE, SOURCE_WRITE),
-        .snapshot = res->snapshot,
+        .pinned = res->pinned,
         .mark = {.clock = mark->clock}};
     int err = inode_share(fs->inodes, file_inode(f), home);
 

@@ -442,7 +442,7 @@ static int withdraw_edit(void *ctx, const struct record *cur, struct value cur_v
         return -EEXIST;
     if (record_is_live(cur))
         return deletion_edit(NULL, cur, cur_value, next);
-    w->extent = (struct extent){.length = taken->size, .source = w->taken.snapshot};
+    w->extent = (struct extent){.length = taken->size, .source = w->taken.pinned};
     w->patch = (struct patch){0, taken->size, &w->extent, taken->size > 0};
     next->rec = *taken;
     next->patch = &w->patch;

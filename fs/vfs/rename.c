@@ -59,7 +59,7 @@ struct meta fs_whiteout(const struct caller *who)
     return meta_new(S_IFCHR, 0, who->uid, who->gid, attr_now_ns());
 }
 
-/* The caller unrefs r->result.snapshot. -EALREADY: both names are of one file. */
+/* The caller unrefs r->result.pinned. -EALREADY: both names are of one file. */
 static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
 {
     struct rename_args args = {.from = r->from,
@@ -83,7 +83,7 @@ static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
     err = core_rename(fs, who, &args, &res);
     if (err == 0 && res.rec_is != WRITE_SUPERSEDED) {
         r->result.to = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, SOURCE_WRITE);
-        r->result.snapshot = snapshot_ref(res.snapshot);
+        r->result.pinned = pinned_ref(res.pinned);
     }
     r->n_links_left = r->flags & RENAME_EXCHANGE ? r->replaced.meta.n_links : res.n_links_left;
     if (err == 0 && res.same_file)
@@ -167,7 +167,7 @@ static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, st
         update_replaced(fs, replaced, r);
         err = update_moved(fs, moved, r);
     }
-    snapshot_unref(r->result.snapshot);
+    pinned_unref(r->result.pinned);
     if (err == -EALREADY) { /* the kernel moves its entry all the same */
         inode_set_state(fs->inodes, moved != NULL ? file_inode(moved) : NULL, INODE_DISPLACED);
         kernel_name_moved(fs->inodes, r->from, r->to, r->flags & RENAME_EXCHANGE);

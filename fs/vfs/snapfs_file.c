@@ -32,8 +32,8 @@ int snapfs_open(struct snapfs *s, struct caller *who, uint64_t id, int flags,
         err = -ENOMEM;
     if (err == 0) {
         *f = (struct snapfs_file){s->fs, .all.length = res.rec.rec.size};
-        f->all.source = res.value.len == f->all.length ? snapshot_of_value(res.value)
-                                                       : snapshot_ref(res.snapshot);
+        f->all.source =
+            res.value.len == f->all.length ? pinned_of_value(res.value) : pinned_ref(res.pinned);
         err = f->all.source != NULL ? 0 : -ENOMEM;
     }
     read_result_fini(&res);
@@ -86,6 +86,6 @@ int snapfs_copy_range(struct snapfs_file *from, struct caller *who, uint64_t fro
 void snapfs_release(struct snapfs_file *f)
 {
     read_cache_evict(f->fs->read_cache, f);
-    snapshot_unref(f->all.source);
+    pinned_unref(f->all.source);
     free(f);
 }

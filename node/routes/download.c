@@ -1,9 +1,9 @@
 /*
  * download.c - reads a value for a response.
  *
- * A read brings the record, a snapshot of the value, and the first chunk of the requested range,
- * which is usually all of it. The rest is streamed from the snapshot (value_stream.h). If the
- * snapshot is lost before the response has begun, the download starts again.
+ * A read brings the record, the pinned value, and the first chunk of the requested range,
+ * which is usually all of it. The rest is streamed from the pinned value (value_stream.h). If the
+ * pinned value is lost before the response has begun, the download starts again.
  */
 #include "node/routes/download.h"
 
@@ -99,7 +99,7 @@ static void send_bytes(struct download *d, const struct read_result *res, uint64
 {
     struct value_stream_opts opts = {
         .cluster = d->service->cluster,
-        .from = res->snapshot,
+        .from = res->pinned,
         .offset = offset,
         .length = length,
         /* Two more: `first`, and the range need not start with a chunk. */

@@ -1,7 +1,7 @@
 /*
  * upload.c - stages a request body part by part.
  *
- * Every staged snapshot has a lease to renew. To keep their number logarithmic in the size of the
+ * Every staged value has a lease to renew. To keep their number logarithmic in the size of the
  * body, each run of BLOCK_FANOUT equally long ones is joined into one by a further stage.
  *
  * The sender is paused until the memory for the next part is reserved. That comes from the budget
@@ -62,7 +62,7 @@ static size_t n_extents(const struct upload *u)
 static void release_sources(struct extent *extents, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        snapshot_unref(extents[i].source);
+        pinned_unref(extents[i].source);
 }
 
 /* --- flow control ----------------------------------------------------------------------------- */
@@ -145,14 +145,14 @@ static struct stage *stage_new_locked(struct upload *u, size_t first, size_t n)
 }
 
 /* Takes the result of a stage. Returns the stage that joins the run it completes, or NULL. */
-static struct stage *add_staged_locked(struct upload *u, uint64_t offset, struct snapshot *staged)
+static struct stage *add_staged_locked(struct upload *u, uint64_t offset, struct pinned *staged)
 {
     struct extent *extents = extents_of(u);
     size_t at = 0, rank;
 
     while (extents[at].offset != offset)
         at++;
-    extents[at].source = snapshot_ref(staged);
+    extents[at].source = pinned_ref(staged);
     rank = (size_t)(offset / extents[at].length % BLOCK_FANOUT);
     if (at - rank + BLOCK_FANOUT > n_extents(u))
         return NULL;
@@ -176,7 +176,7 @@ static struct stage *stage_end(struct stage *s, const struct stage_result *res)
         u->why = res->why;
     }
     if (u->err == 0)
-        join = add_staged_locked(u, s->offset, res->snapshot);
+        join = add_staged_locked(u, s->offset, res->pinned);
     unref_unlock(u);
     free(s);
     return join;
@@ -241,7 +241,7 @@ static int add_part_locked(struct upload *u)
 
     if (buf_reserve(&u->extents, sizeof(e)) == NULL)
         return -ENOMEM;
-    e.source = snapshot_of_value(u->part);
+    e.source = pinned_of_value(u->part);
     if (e.source == NULL)
         return -ENOMEM;
     buf_add(&u->extents, &e, sizeof(e));

@@ -34,7 +34,7 @@ static void stream_unref_unlock(struct value_stream *s)
     for (unsigned i = 0; i < s->opts.n_parts; i++)
         value_fini(&s->parts[i].value);
     pthread_mutex_destroy(&s->lock);
-    snapshot_unref(s->opts.from);
+    pinned_unref(s->opts.from);
     free(s);
 }
 
@@ -92,7 +92,7 @@ int value_stream_new(const struct value_stream_opts *opts, struct value_stream *
     if (s == NULL)
         return -ENOMEM;
     s->opts = *opts;
-    s->opts.from = snapshot_ref(opts->from);
+    s->opts.from = pinned_ref(opts->from);
     s->refs = 1;
     pthread_mutex_init(&s->lock, NULL);
     s->parts[0].args = (struct fetch_args){.offset = opts->offset, .length = opts->first.len};
@@ -105,7 +105,7 @@ int value_stream_new(const struct value_stream_opts *opts, struct value_stream *
     return 0;
 }
 
-/* Returns the part that has brought this byte of the snapshot, or NULL. */
+/* Returns the part that has brought this byte of the pinned value, or NULL. */
 static const struct part *find_locked(const struct value_stream *s, uint64_t at)
 {
     for (const struct part *p = s->parts; p < s->parts + s->opts.n_parts; p++)

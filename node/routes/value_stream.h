@@ -1,5 +1,5 @@
 /*
- * value_stream.h - streams a snapshot to a client. Reads it from the replicas part by part, a
+ * value_stream.h - streams a pinned value to a client. Reads it from the replicas part by part, a
  * few parts ahead of the client, so that neither a large value nor a slow client costs much memory.
  */
 #ifndef KVFS_NODE_ROUTES_VALUE_STREAM_H
@@ -11,7 +11,7 @@ struct value_stream;
 
 struct value_stream_opts {
     struct cluster *cluster; /* borrowed */
-    struct snapshot *from;   /* the stream takes a reference */
+    struct pinned *from;     /* the stream takes a reference */
     uint64_t offset, length; /* which of its bytes to stream; at least one */
     struct value first;      /* the first of them, if any are at hand; borrowed */
     unsigned n_parts;        /* held at most; each but `first` lies within one chunk */

@@ -37,10 +37,10 @@ static const struct sparse *model_of(struct run *r, const struct record *rec)
     return known ? &r->revisions[rec->uid] : NULL;
 }
 
-static void hold(struct run *r, struct snapshot *snapshot, const struct sparse *model)
+static void hold(struct run *r, struct pinned *pinned, const struct sparse *model)
 {
-    snapshot_unref(r->held.snapshot);
-    r->held = (struct sparse_source){snapshot_ref(snapshot), snapshot != NULL ? model : NULL};
+    pinned_unref(r->held.pinned);
+    r->held = (struct sparse_source){pinned_ref(pinned), pinned != NULL ? model : NULL};
 }
 
 static bool succeeded(struct run *r, int err)
@@ -84,7 +84,7 @@ static void write_done(void *arg, struct write_result *res)
         return;
     r->acknowledged = res->rec.rec.uid;
     if (rng_chance(&r->rng, 500))
-        hold(r, res->snapshot, model_of(r, &res->rec.rec));
+        hold(r, res->pinned, model_of(r, &res->rec.rec));
 }
 
 static void stage_done(void *arg, struct stage_result *res)
@@ -92,7 +92,7 @@ static void stage_done(void *arg, struct stage_result *res)
     struct run *r = arg;
 
     if (succeeded(r, res->err))
-        hold(r, res->snapshot, &r->revisions[r->newest]);
+        hold(r, res->pinned, &r->revisions[r->newest]);
 }
 
 static void fetch_done(void *arg, struct fetch_result *res)
@@ -112,7 +112,7 @@ static void read_done(void *arg, struct read_result *res)
         return;
     model = model_of(r, &res->rec.rec);
     CLAIM(r->net.lies || sparse_matches(model, res->value_offset, value_span(res->value)));
-    hold(r, res->snapshot, model);
+    hold(r, res->pinned, model);
 }
 
 static struct op *start(struct run *r, enum what what)

@@ -11,7 +11,7 @@
 #include "common/client/round/health.h"
 #include "common/proto/keypath.h"
 #include "common/proto/rename_note.h"
-#include "tests/lib/fake_snapshot.h"
+#include "tests/lib/fake_pinned.h"
 
 struct item {
     struct buf key;
@@ -142,7 +142,7 @@ static uint64_t store(struct cluster *c, struct span key, struct draft *d, struc
 {
     struct buf sums = {0};
     struct record rec = d->rec;
-    struct value value = d->patch != NULL ? fake_snapshot_patch(d->patch, old, &c->n_sent)
+    struct value value = d->patch != NULL ? fake_pinned_patch(d->patch, old, &c->n_sent)
                                           : value_ref(d->same_value ? old : d->value);
     struct record_copy copy = {0};
     struct item *it = find_or_add(c, key);
@@ -522,7 +522,7 @@ int cluster_read(struct cluster *c, const struct read_args *args, struct waiter 
     if (out->err == 0 && it != NULL) {
         assert(record_copy(&it->rec.rec, &out->rec) == 0);
         if (args->want_value)
-            out->snapshot = fake_snapshot_stored(it->value);
+            out->pinned = fake_pinned_stored(it->value);
         if (args->want_value && args->offset < it->value.len) {
             size_t from = args->offset - args->offset % CHUNK_SIZE, n = it->value.len - from;
 
@@ -582,7 +582,7 @@ static bool has_landed(struct cluster *c, const struct write_args *args, struct 
 
     if (old.len <= offset || args->edit(args->ctx, record_at(c, key), old, &next) < 0)
         return false;
-    patched = fake_snapshot_patch(next.patch, old, &(uint64_t){0});
+    patched = fake_pinned_patch(next.patch, old, &(uint64_t){0});
     len = patched.len - old.len;
     same = len > 0 && offset + len <= old.len &&
            memcmp(old.data + offset, patched.data + old.len, len) == 0;
@@ -634,7 +634,7 @@ static int apply(struct cluster *c, const struct write_args *args, struct span k
         if (c->supersedes)
             supersede(c, key, out);
         else if (next.patch != NULL)
-            out->snapshot = fake_snapshot_stored(value_at(c, key));
+            out->pinned = fake_pinned_stored(value_at(c, key));
     }
     value_fini(&next.value);
     return err;
@@ -656,7 +656,7 @@ int cluster_write(struct cluster *c, const struct write_args *args, struct waite
     if (arrives && args->resume != NULL && was_applied(c, args, key)) {
         out->rec_is = WRITE_SUPERSEDED;
         out->existed = args->resume->trace.replaces_live;
-        out->snapshot = fake_snapshot_stored(value_at(c, key));
+        out->pinned = fake_pinned_stored(value_at(c, key));
     } else if (arrives) {
         err = apply(c, args, key, out);
     }
@@ -702,7 +702,7 @@ int cluster_rename(struct cluster *c, const struct rename_args *args, struct wai
     out->err = fault != 0 ? fault : err;
     if (out->err == 0) {
         assert(record_copy(record_at(c, args->to), &out->rec) == 0);
-        out->snapshot = fake_snapshot_stored(value_at(c, args->to));
+        out->pinned = fake_pinned_stored(value_at(c, args->to));
     }
     pthread_mutex_unlock(&c->lock);
     pass_moment(c);
@@ -840,7 +840,7 @@ int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waite
     begin_call(c);
     *out = (struct fetch_result){.err = next_fault(c, w)};
     if (out->err == 0)
-        fake_snapshot_fetch(args, out);
+        fake_pinned_fetch(args, out);
     c->n_bytes += out->value.len;
     pthread_mutex_unlock(&c->lock);
     return out->err;
@@ -852,9 +852,9 @@ int cluster_stage(struct cluster *c, const struct stage_args *args, struct waite
     begin_call(c);
     *out = (struct stage_result){.err = next_fault(c, w)};
     if (out->err == 0) {
-        struct value staged = fake_snapshot_patch(&args->patch, (struct value){0}, &c->n_sent);
+        struct value staged = fake_pinned_patch(&args->patch, (struct value){0}, &c->n_sent);
 
-        out->snapshot = fake_snapshot_stored(staged);
+        out->pinned = fake_pinned_stored(staged);
         value_fini(&staged);
     }
     pthread_mutex_unlock(&c->lock);
@@ -974,14 +974,14 @@ void fetch_result_fini(struct fetch_result *r)
 
 void stage_result_fini(struct stage_result *r)
 {
-    snapshot_unref(r->snapshot);
+    pinned_unref(r->pinned);
 }
 
 void read_result_fini(struct read_result *r)
 {
     record_copy_fini(&r->rec);
-    snapshot_unref(r->snapshot);
-    r->snapshot = NULL;
+    pinned_unref(r->pinned);
+    r->pinned = NULL;
     value_fini(&r->value);
     buf_fini(&r->child_key);
     buf_fini(&r->moved_to);
@@ -990,8 +990,8 @@ void read_result_fini(struct read_result *r)
 void write_result_fini(struct write_result *r)
 {
     record_copy_fini(&r->rec);
-    snapshot_unref(r->snapshot);
-    r->snapshot = NULL;
+    pinned_unref(r->pinned);
+    r->pinned = NULL;
     buf_fini(&r->moved_to);
 }
 

@@ -20,7 +20,7 @@ struct actor {
     struct sim_client *cl;
     struct timer next;
     unsigned n_left;
-    struct sparse_source slots[N_SLOTS]; /* the snapshots that it holds */
+    struct sparse_source slots[N_SLOTS]; /* the pinned values that it holds */
     /* The operation in progress. */
     bool busy;
     struct sparse_source *slot;
@@ -69,10 +69,10 @@ static const struct revision *revision_of(struct patch_load *l, const struct rec
 
 /* --- the end of an operation ----------------------------------------------------------------- */
 
-static void hold(struct sparse_source *slot, struct snapshot *snapshot, const struct sparse *model)
+static void hold(struct sparse_source *slot, struct pinned *pinned, const struct sparse *model)
 {
-    snapshot_unref(slot->snapshot);
-    *slot = (struct sparse_source){snapshot_ref(snapshot), snapshot != NULL ? model : NULL};
+    pinned_unref(slot->pinned);
+    *slot = (struct sparse_source){pinned_ref(pinned), pinned != NULL ? model : NULL};
 }
 
 static void end_op(struct actor *a, const char *what, int err, const struct err *why)
@@ -123,10 +123,10 @@ static void read_done(void *arg, struct read_result *res)
         const struct revision *r = revision_of(a->load, &res->rec.rec);
 
         a->op->seen = r->seen;
-        if (snapshot_size(res->snapshot) != r->value.size ||
+        if (pinned_size(res->pinned) != r->value.size ||
             !sparse_matches(&r->value, res->value_offset, value_span(res->value)))
             workload_complain(w, "wrong contents: read of revision %" PRIu32, res->rec.rec.uid);
-        hold(a->slot, res->snapshot, &r->value);
+        hold(a->slot, res->pinned, &r->value);
     }
     history_end(a->op, res->err == 0 ? HISTORY_OK : HISTORY_NONE, w->sim->now_us);
     end_op(a, "read", res->err, &res->why);
@@ -182,7 +182,7 @@ static void stage_done(void *arg, struct stage_result *res)
     struct actor *a = arg;
 
     if (res->err == 0) {
-        hold(a->slot, res->snapshot, &draft_patch(a, a->base)->value);
+        hold(a->slot, res->pinned, &draft_patch(a, a->base)->value);
         a->load->counts->n_staged++;
     }
     end_op(a, "stage", res->err, &res->why);
@@ -245,9 +245,9 @@ static void write_done(void *arg, struct write_result *res)
         l->counts->n_written++;
         if (a->n_tries > 1) /* it need not be the last try that took effect */
             a->op->seen = (struct history_seen){0};
-        if (res->snapshot != NULL && rng_chance(l->rng, 500) &&
-            (l->opts.may_expire || snapshot_is_retained(res->snapshot)))
-            hold(a->slot, res->snapshot, &revision_of(l, &res->rec.rec)->value);
+        if (res->pinned != NULL && rng_chance(l->rng, 500) &&
+            (l->opts.may_expire || pinned_is_retained(res->pinned)))
+            hold(a->slot, res->pinned, &revision_of(l, &res->rec.rec)->value);
     } else if (res->err == -ENOENT) {
         outcome = HISTORY_FAILED;
     }
@@ -332,10 +332,10 @@ static bool await(struct actor *a)
 
 static void fetch_all_data(struct actor *a)
 {
-    struct fetch_args seek = {.from = a->slot->snapshot, .what = FETCH_NEXT_DATA};
+    struct fetch_args seek = {.from = a->slot->pinned, .what = FETCH_NEXT_DATA};
     struct fetch_args bytes = {.from = seek.from, .length = 4ull * BLOCK_LEN_MAX};
 
-    while (await(a) && seek.offset < snapshot_size(seek.from)) {
+    while (await(a) && seek.offset < pinned_size(seek.from)) {
         start_fetch(a, seek);
         if (!await(a))
             return;

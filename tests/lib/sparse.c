@@ -126,7 +126,7 @@ static uint64_t draw_position(struct rng *rng, const struct sparse *v, uint64_t 
 
 struct fetch_args sparse_draw_fetch(struct rng *rng, struct sparse_source from)
 {
-    struct fetch_args args = {.from = from.snapshot};
+    struct fetch_args args = {.from = from.pinned};
 
     args.offset = draw_position(rng, from.model, from.model->size);
     if (rng_chance(rng, 800))
@@ -153,7 +153,7 @@ void sparse_patch_write(struct sparse_patch *p, struct sparse_run run)
 
     assert(b != NULL);
     fill(b->data, run);
-    e.source = snapshot_of_value((struct value){b, b->data, b->len});
+    e.source = pinned_of_value((struct value){b, b->data, b->len});
     assert(e.source != NULL);
     blob_unref(b);
     add_extent(p, e);
@@ -178,7 +178,7 @@ static void draw_copy(struct rng *rng, struct sparse_patch *p, struct extent e,
         return;
     length = MIN(length, size - e.source_offset);
     e.length = MIN(e.length, length);
-    e.source = snapshot_ref(from.snapshot);
+    e.source = pinned_ref(from.pinned);
     add_extent(p, e);
     add_range(&p->written, e.offset, from.model, e.source_offset, e.source_offset + e.length);
 }
@@ -238,7 +238,7 @@ struct sparse sparse_patch_apply(const struct sparse_patch *p, const struct spar
 void sparse_patch_fini(struct sparse_patch *p)
 {
     for (size_t i = 0; i < p->patch.n_extents; i++)
-        snapshot_unref(p->extents[i].source);
+        pinned_unref(p->extents[i].source);
     sparse_fini(&p->written);
     *p = (struct sparse_patch){0};
 }

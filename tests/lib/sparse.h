@@ -23,9 +23,9 @@ struct sparse {
     size_t n_runs;
 };
 
-/* A snapshot, and the bytes that it must have. */
+/* A pinned value, and the bytes that it must have. */
 struct sparse_source {
-    struct snapshot *snapshot;
+    struct pinned *pinned;
     const struct sparse *model;
 };
 

@@ -100,7 +100,7 @@ struct actor {
 struct run {
     struct sim_tap tap;
     struct sim *sim;
-    struct snapshot *byte;
+    struct pinned *byte;
     struct actor actors[N_ACTORS];
     struct ns_history history;
     unsigned n_busy, n_failed, n_linked_ok[NS_KINDS];
@@ -431,7 +431,7 @@ static void run_init(struct run *run, struct sim_opts opts, uint32_t timeout_ms)
     if (!opts.may_batch)
         run->sim->tap = &run->tap;
     assert_int_equal(value_copy(span_str("x"), &byte), 0);
-    run->byte = snapshot_of_value(byte);
+    run->byte = pinned_of_value(byte);
     value_fini(&byte);
     for (unsigned i = 0; i < NS_NAMES; i++)
         sim_use_key(run->sim, span_str(names[i]));
@@ -456,7 +456,7 @@ static void run_end(struct run *run)
     require(run, ns_is_linearizable(&run->history), "no order explains the results");
     if (run->violation != NULL && planted == HONEST)
         ns_print(stderr, &run->history);
-    snapshot_unref(run->byte);
+    pinned_unref(run->byte);
     sim_free(run->sim);
 }
 
@@ -699,7 +699,7 @@ static void many_names_of_one_file_are_made_and_renamed_at_once(void **state)
         assert_non_null(client_rename(c, &m->rename, on_guest_done, m));
     await_actors(&run);
     assert_int_equal(perform(&run.actors[1], NS_READ, 0, 0)->seen.n_links, CROWD + 1);
-    snapshot_unref(run.byte);
+    pinned_unref(run.byte);
     sim_free(run.sim);
 }
 

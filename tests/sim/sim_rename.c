@@ -111,7 +111,7 @@ struct actor {
 
 struct run {
     struct sim *sim;
-    struct snapshot *byte;
+    struct pinned *byte;
     struct actor actors[N_ACTORS];
     struct fate files[FILES_MAX];
     unsigned n_files, n_busy, n_renamed, n_followed, n_resumed, n_failed;
@@ -350,7 +350,7 @@ static void run_init(struct run *run, uint64_t seed, uint32_t timeout_ms)
     opts.may_batch = true;
     assert_int_equal(sim_new(&opts, &run->sim), 0);
     assert_int_equal(value_copy(span_str("x"), &byte), 0);
-    run->byte = snapshot_of_value(byte);
+    run->byte = pinned_of_value(byte);
     value_fini(&byte);
     for (unsigned i = 0; i < N_NAMES; i++)
         sim_use_key(run->sim, span_str(names[i]));
@@ -371,7 +371,7 @@ static void run_end(struct run *run)
         sim_run(run->sim, 2000000);
     }
     check_names(run);
-    snapshot_unref(run->byte);
+    pinned_unref(run->byte);
     sim_free(run->sim);
 }
 

@@ -33,7 +33,7 @@ struct fixture {
     int err;
     struct ballot version;
     struct value value;
-    struct snapshot *snapshot; /* of the last read or staging */
+    struct pinned *pinned; /* of the last read or staging */
 };
 
 static bool is_old(const struct fixture *f, unsigned node)
@@ -79,7 +79,7 @@ static int teardown(void **state)
 {
     struct fixture *f = *state;
 
-    snapshot_unref(f->snapshot);
+    pinned_unref(f->pinned);
     value_fini(&f->value);
     value_fini(&f->bytes);
     client_stop_background(f->user);
@@ -125,7 +125,7 @@ static void on_mended(void *arg, struct mend_result *res)
 
 static void on_staged(void *arg, struct stage_result *res)
 {
-    ended(arg, res->err)->snapshot = snapshot_ref(res->snapshot);
+    ended(arg, res->err)->pinned = pinned_ref(res->pinned);
 }
 
 static void on_fetched(void *arg, struct fetch_result *res)
@@ -141,8 +141,8 @@ static void on_read(void *arg, struct read_result *res)
 
     f->version = res->rec.rec.version;
     f->value = value_ref(res->value);
-    snapshot_unref(f->snapshot);
-    f->snapshot = snapshot_ref(res->snapshot);
+    pinned_unref(f->pinned);
+    f->pinned = pinned_ref(res->pinned);
 }
 
 static int await(struct fixture *f, const struct op *op)
@@ -162,15 +162,15 @@ static int apply(void *ctx, const struct record *cur, struct value cur_value, st
 }
 
 /* Keeps `keep` bytes of the value, and takes the rest of `size` from source, or from f->bytes. */
-static int put(struct fixture *f, uint64_t keep, uint64_t size, struct snapshot *source)
+static int put(struct fixture *f, uint64_t keep, uint64_t size, struct pinned *source)
 {
-    struct snapshot *local = snapshot_of_value(f->bytes);
+    struct pinned *local = pinned_of_value(f->bytes);
     struct extent rest = {keep, size - keep, source != NULL ? source : local, keep};
     struct patch patch = {keep, size, &rest, size > keep};
     struct write_args args = {.key = f->key, .edit = apply, .ctx = &patch, .reserve = true};
     int err = await(f, client_write(f->user, &args, on_written, f));
 
-    snapshot_unref(local);
+    pinned_unref(local);
     return err;
 }
 
@@ -182,9 +182,9 @@ static void assert_reads(struct fixture *f, size_t size)
     assert_true(span_eq(value_span(f->value), span_of(f->bytes.data, size)));
 }
 
-static void assert_snapshot_is_intact(struct fixture *f)
+static void assert_pinned_is_intact(struct fixture *f)
 {
-    struct fetch_args args = {.from = f->snapshot, .length = LARGE_LEN};
+    struct fetch_args args = {.from = f->pinned, .length = LARGE_LEN};
 
     assert_int_equal(await(f, client_fetch(f->user, &args, on_fetched, f)), 0);
     assert_true(span_eq(value_span(f->value), value_span(f->bytes)));
@@ -403,21 +403,21 @@ static void a_replaced_value_stays_readable_throughout(void **state)
     assert_int_equal(put(f, 0, 10, NULL), 0);
     advance_to(f, LAYOUT_CLEANUP);
     assert_int_equal(hello(f, f->user, 0, NULL), 0);
-    assert_snapshot_is_intact(f);
+    assert_pinned_is_intact(f);
     retire_old_nodes(f);
-    assert_snapshot_is_intact(f);
+    assert_pinned_is_intact(f);
 }
 
 static void a_staged_upload_outlives_its_nodes(void **state)
 {
     struct fixture *f = *state;
-    struct extent all = {.length = LARGE_LEN, .source = snapshot_of_value(f->bytes)};
+    struct extent all = {.length = LARGE_LEN, .source = pinned_of_value(f->bytes)};
     struct stage_args args = {.key = f->key, .patch = {0, LARGE_LEN, &all, 1}};
 
     assert_int_equal(await(f, client_stage(f->user, &args, on_staged, f)), 0);
-    snapshot_unref(all.source);
+    pinned_unref(all.source);
     retire_old_nodes(f);
-    assert_int_equal(put(f, 0, LARGE_LEN, f->snapshot), 0);
+    assert_int_equal(put(f, 0, LARGE_LEN, f->pinned), 0);
     assert_reads(f, LARGE_LEN);
 }
 

@@ -228,7 +228,7 @@ static int edit_stride(void *ctx, const struct record *cur, struct value cur_val
 }
 
 /* Each patch misses another replica, so that the next one needs a transfer. */
-static bool sweep_patches_once(unsigned n, struct snapshot *byte)
+static bool sweep_patches_once(unsigned n, struct pinned *byte)
 {
     struct write_args args = {.key = span_str("k"), .edit = edit_stride, .ctx = byte};
     unsigned least = 0, most = 0;
@@ -260,15 +260,15 @@ static bool sweep_patches_once(unsigned n, struct snapshot *byte)
 
 static void patches_survive_any_one_allocation_that_fails(void **state)
 {
-    struct snapshot *byte;
+    struct pinned *byte;
     struct value x;
 
     (void)state;
     assert_int_equal(value_copy(span_str("x"), &x), 0);
-    byte = snapshot_of_value(x);
+    byte = pinned_of_value(x);
     for (unsigned n = 0; !sweep_patches_once(n, byte); n++)
         assert_true(n < SWEEP_MAX);
-    snapshot_unref(byte);
+    pinned_unref(byte);
     value_fini(&x);
 }
 

@@ -20,8 +20,8 @@
 
 struct fixture {
     struct world w;
-    struct value bytes;      /* SIZE random ones */
-    struct snapshot *source; /* of them */
+    struct value bytes;    /* SIZE random ones */
+    struct pinned *source; /* of them */
     const char *key;
     struct patch patch;
     unsigned n_rivals; /* tries to spoil by a higher ballot */
@@ -29,7 +29,7 @@ struct fixture {
     bool done;
     int err;
     struct record rec; /* without its lists */
-    struct snapshot *snapshot;
+    struct pinned *pinned;
 };
 
 static int setup(void **state)
@@ -40,7 +40,7 @@ static int setup(void **state)
     for (uint64_t i = 0; i < SIZE; i += 8)
         memcpy(b->data + i, &(uint64_t){rng_mix(i + 1)}, 8);
     f->bytes = (struct value){b, b->data, SIZE};
-    f->source = snapshot_of_value(f->bytes);
+    f->source = pinned_of_value(f->bytes);
     f->key = "k";
     world_open(&f->w, 3, 2);
     *state = f;
@@ -52,8 +52,8 @@ static int teardown(void **state)
     struct fixture *f = *state;
 
     world_close(&f->w);
-    snapshot_unref(f->snapshot); /* it outlives its client */
-    snapshot_unref(f->source);
+    pinned_unref(f->pinned); /* it outlives its client */
+    pinned_unref(f->source);
     value_fini(&f->bytes);
     free(f);
     return 0;
@@ -69,12 +69,12 @@ static int await(struct fixture *f, const struct op *op)
     return f->err;
 }
 
-static void ended(struct fixture *f, int err, struct snapshot *snapshot)
+static void ended(struct fixture *f, int err, struct pinned *pinned)
 {
     f->done = true;
     f->err = err;
-    snapshot_unref(f->snapshot);
-    f->snapshot = snapshot_ref(snapshot);
+    pinned_unref(f->pinned);
+    f->pinned = pinned_ref(pinned);
 }
 
 static void ignore_answer(void *arg, struct ask_result *res)
@@ -102,7 +102,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 static void on_written(void *arg, struct write_result *res)
 {
     ((struct fixture *)arg)->rec = res->rec.rec;
-    ended(arg, res->err, res->snapshot);
+    ended(arg, res->err, res->pinned);
 }
 
 static int write_extent(struct fixture *f, uint64_t keep, uint64_t size, struct extent e)
@@ -140,7 +140,7 @@ static void rewrite(struct fixture *f, uint64_t i)
 
 static void on_staged(void *arg, struct stage_result *res)
 {
-    ended(arg, res->err, res->snapshot);
+    ended(arg, res->err, res->pinned);
 }
 
 static void stage(struct fixture *f, uint64_t size)
@@ -157,7 +157,7 @@ static void on_read(void *arg, struct read_result *res)
 
     assert_int_equal(res->err, 0);
     assert_true(span_eq(value_span(res->value), span_of(f->bytes.data, f->rec.size)));
-    ended(f, 0, res->snapshot);
+    ended(f, 0, res->pinned);
 }
 
 static void assert_value(struct fixture *f)
@@ -271,7 +271,7 @@ static void a_copy_sends_blocks_only_to_other_replicas(void **state)
                                         ring_replicas(f->w.ring, span_str(key))[k]);
     }
     f->key = key;
-    assert_int_equal(write_extent(f, 0, SIZE, (struct extent){0, SIZE, f->snapshot, 0}), 0);
+    assert_int_equal(write_extent(f, 0, SIZE, (struct extent){0, SIZE, f->pinned, 0}), 0);
     world_run(&f->w, SECOND_US);
     for (unsigned k = 0; k < 3; k++) {
         unsigned node = ring_replicas(f->w.ring, span_str(key))[k];
@@ -366,20 +366,20 @@ static void staged_blocks_last_while_their_lease_is_renewed(void **state)
     collect_for(f, 10);
     assert_int_equal(f->w.nodes[0].n_calls[MSG_HOLD], 0);
     collect_for(f, 200);
-    assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->snapshot, 0}), 0);
+    assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->pinned, 0}), 0);
     stage(f, MIB);
     client_stop_background(f->w.client);
     collect_for(f, 200);
-    assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->snapshot, 0}), -ESTALE);
+    assert_int_equal(write_extent(f, 0, MIB, (struct extent){0, MIB, f->pinned, 0}), -ESTALE);
 }
 
 static void on_record(void *arg, struct read_result *res)
 {
     assert_int_equal(res->value.len, 0);
-    ended(arg, res->err, res->snapshot);
+    ended(arg, res->err, res->pinned);
 }
 
-static void the_snapshot_of_a_small_value_always_has_its_bytes(void **state)
+static void a_small_pinned_value_always_has_its_bytes(void **state)
 {
     struct fixture *f = *state;
     struct read_args args = {.key = span_str(f->key), .want_value = true, .length = 0};
@@ -387,7 +387,7 @@ static void the_snapshot_of_a_small_value_always_has_its_bytes(void **state)
 
     put(f, 100);
     assert_int_equal(await(f, client_read(f->w.client, &args, on_record, f)), 0);
-    assert_true(snapshot_bytes(f->snapshot, &bytes));
+    assert_true(pinned_bytes(f->pinned, &bytes));
     assert_true(span_eq(value_span(bytes), span_of(f->bytes.data, 100)));
 }
 
@@ -404,10 +404,10 @@ static void format_1_expands_patches_until_the_upgrade(void **state)
     spool_set_dir("/dev/null"); /* without temporary files, memory will do */
     stage(f, 5 * MIB);
     spool_set_dir(NULL);
-    assert_int_equal(write_extent(f, 0, 5 * MIB, (struct extent){0, 5 * MIB, f->snapshot, 0}), 0);
+    assert_int_equal(write_extent(f, 0, 5 * MIB, (struct extent){0, 5 * MIB, f->pinned, 0}), 0);
     append(f, 100);
     assert_int_equal(f->rec.generation, 0);
-    assert_false(snapshot_is_retained(f->snapshot));
+    assert_false(pinned_is_retained(f->pinned));
     assert_value(f);
     world_upgrade(&f->w, FORMAT_NEWEST);
     append(f, 100);
@@ -433,8 +433,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(staging_leaves_a_frozen_replica_behind, setup, teardown),
         cmocka_unit_test_setup_teardown(staged_blocks_last_while_their_lease_is_renewed, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(the_snapshot_of_a_small_value_always_has_its_bytes, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(a_small_pinned_value_always_has_its_bytes, setup, teardown),
         cmocka_unit_test_setup_teardown(format_1_expands_patches_until_the_upgrade, setup,
                                         teardown),
     };

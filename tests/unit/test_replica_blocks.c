@@ -437,7 +437,7 @@ static void fall_asleep(struct tree *staged, struct tree *read)
     write_tree("k", read);
     stay_awake(2 * LEASE_US);
     rig_read_value(rig, "k", &got);
-    stay_awake(2 * LEASE_US / LEASE_ROUNDS - PROBE_US); /* just before its first renewal */
+    stay_awake(2 * LEASE_US / LEASE_TICKS - PROBE_US); /* just before its first renewal */
     make_tree(staged);
     assert_int_equal(stage(staged->blocks, N_BLOCKS), ANS_ACCEPTED);
     collect_after(LEASE_US / 2);
@@ -452,14 +452,14 @@ static void a_mount_that_wakes_keeps_what_it_renews_and_frees_the_rest(void **st
 
     (void)state;
     fall_asleep(&staged, &read);
-    for (unsigned i = 0; i < 2 * LEASE_ROUNDS; i++) { /* too briefly to renew anything */
+    for (unsigned i = 0; i < 2 * LEASE_TICKS; i++) { /* too briefly to renew anything */
         stay_awake(PROBE_US);
         collect_after(HOUR_US);
     }
-    stay_awake(LEASE_US / LEASE_ROUNDS);
-    for (unsigned i = 0; i < 2 * LEASE_ROUNDS; i++) {
+    stay_awake(LEASE_US / LEASE_TICKS);
+    for (unsigned i = 0; i < 2 * LEASE_TICKS; i++) {
         assert_true(hold(staged.root));
-        stay_awake(LEASE_US / LEASE_ROUNDS);
+        stay_awake(LEASE_US / LEASE_TICKS);
     }
     assert_int_equal(n_stored(&read), 0);
     stay_awake(LEASE_US);

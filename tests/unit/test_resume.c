@@ -26,7 +26,7 @@ struct append {
     bool is_opaque; /* not declared as an append, so its bytes are not looked for */
     bool replaces;
     struct write_resume resume;
-    struct snapshot *bytes;
+    struct pinned *bytes;
     struct extent extents[2];
     struct patch patch;
     bool done;
@@ -75,7 +75,7 @@ static struct op *start(struct append *a, const char *key)
         struct blob *blob = blob_new(a->len);
 
         memset(blob->data, a->letter, a->len);
-        a->bytes = snapshot_of_value((struct value){blob, blob->data, a->len});
+        a->bytes = pinned_of_value((struct value){blob, blob->data, a->len});
         blob_unref(blob);
     }
     a->done = false;
@@ -95,7 +95,7 @@ static void append_fini(struct append *a)
 {
     write_resume_fini(&a->resume);
     write_result_fini(&a->res);
-    snapshot_unref(a->bytes);
+    pinned_unref(a->bytes);
 }
 
 static void write_other(const char *key, bool replaces)
@@ -181,7 +181,7 @@ static bool cut_and_resume(struct append a, struct meanwhile m, const char *key,
     if (await(&a) == 0) {
         assert_int_equal(count_appended(), m.replace && applied ? 0 : a.len);
         assert_int_equal(record_file_id(&a.res.rec.rec), FILE_ID);
-        assert_int_equal(snapshot_size(a.res.snapshot), a.res.rec.rec.size);
+        assert_int_equal(pinned_size(a.res.pinned), a.res.rec.rec.size);
         assert_int_equal(a.res.moved_to.len > 0, m.rename && key[0] == 'a');
         t->n_applied += in_doubt && a.res.rec_is == WRITE_SUPERSEDED;
         t->n_void += in_doubt && a.res.rec_is == WRITE_AS_DRAFTED;

@@ -19,7 +19,7 @@ struct run {
     struct rng rng;
     struct block_pool disk; /* every block that was built */
     struct sparse models[N_VERSIONS];
-    struct snapshot *versions[N_VERSIONS];
+    struct pinned *versions[N_VERSIONS];
 };
 
 /* Stores a batch as a replica does: only intact blocks, and only after their children. */
@@ -53,7 +53,7 @@ static void load_missing(struct run *run, struct block_pool *pool)
     }
 }
 
-static struct value read_range(struct run *run, const struct snapshot *s, uint64_t offset,
+static struct value read_range(struct run *run, const struct pinned *s, uint64_t offset,
                                uint64_t length)
 {
     struct value bytes;
@@ -63,12 +63,12 @@ static struct value read_range(struct run *run, const struct snapshot *s, uint64
     return bytes;
 }
 
-static struct snapshot *build(struct run *run, const struct patch *patch, struct snapshot *base)
+static struct pinned *build(struct run *run, const struct patch *patch, struct pinned *base)
 {
     struct overlay overlay;
     struct tree_builder b = {.overlay = &overlay,
                              .series = block_series_of(rng_next(&run->rng), 0)};
-    struct snapshot *s = snapshot_of_value((struct value){0});
+    struct pinned *s = pinned_of_value((struct value){0});
     int status;
 
     assert_int_equal(overlay_init(&overlay, patch, base), 0);
@@ -85,15 +85,14 @@ static struct snapshot *build(struct run *run, const struct patch *patch, struct
     assert_true(block_is_hole(b.root) || b.root.level == block_root_level(patch->size));
     s->size = patch->size;
     s->root = b.root;
-    s->kind =
-        s->size <= FLAT_SIZE_MAX && rng_chance(&run->rng, 200) ? SNAPSHOT_FLAT : SNAPSHOT_TREE;
+    s->kind = s->size <= FLAT_SIZE_MAX && rng_chance(&run->rng, 200) ? PINNED_FLAT : PINNED_TREE;
     tree_builder_fini(&b);
     overlay_fini(&overlay);
     return s;
 }
 
 /* Compares every stored block; as the model's runs have no zeros, a count finds missing ones. */
-static void check(struct run *run, const struct snapshot *s, const struct sparse *model)
+static void check(struct run *run, const struct pinned *s, const struct sparse *model)
 {
     uint64_t end = block_reach(BLOCK_LEVEL_MAX), n_bytes = 0;
 
@@ -132,7 +131,7 @@ static void run_chain(uint64_t seed, uint64_t size_max)
         sparse_patch_fini(&p);
     }
     for (unsigned v = 0; v < N_VERSIONS; v++) {
-        snapshot_unref(run.versions[v]);
+        pinned_unref(run.versions[v]);
         sparse_fini(&run.models[v]);
     }
     block_pool_clear(&run.disk);
@@ -152,7 +151,7 @@ static void one_byte_of_the_largest_value_costs_one_path(void **state)
 {
     struct sparse_patch p = {0};
     struct run run = {0};
-    struct snapshot *first;
+    struct pinned *first;
 
     (void)state;
     sparse_patch_write(&p, (struct sparse_run){VALUE_SIZE_LIMIT - 1, 1, 0});
@@ -160,9 +159,9 @@ static void one_byte_of_the_largest_value_costs_one_path(void **state)
     assert_int_equal(run.disk.held.n, BLOCK_LEVEL_MAX + 1);
     p.patch.keep = VALUE_SIZE_LIMIT;
     p.extents[0].offset = 0;
-    snapshot_unref(build(&run, &p.patch, first));
+    pinned_unref(build(&run, &p.patch, first));
     assert_int_equal(run.disk.held.n, 2 * (BLOCK_LEVEL_MAX + 1));
-    snapshot_unref(first);
+    pinned_unref(first);
     sparse_patch_fini(&p);
     block_pool_clear(&run.disk);
 }

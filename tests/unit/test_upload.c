@@ -45,7 +45,7 @@ static struct value bytes_of(const struct extent *e)
 {
     struct value v = {0};
 
-    assert_true(snapshot_bytes(e->source, &v));
+    assert_true(pinned_bytes(e->source, &v));
     return v;
 }
 
@@ -64,7 +64,7 @@ static void assert_pattern(struct patch p, uint8_t first)
     assert_int_equal(at, p.size);
 }
 
-/* Ends stage i. Its first byte stands for the whole snapshot, which was checked to follow it. */
+/* Ends stage i. Its first byte stands for the whole value, which was checked to follow it. */
 static void end_stage(unsigned i, int err)
 {
     struct stage_result res = {.err = err};
@@ -76,9 +76,9 @@ static void end_stage(unsigned i, int err)
     memmove(&pending[i], &pending[i + 1], (--n_pending - i) * sizeof(p));
     assert_int_equal(value_copy(span_of(bytes_of(p.args->patch.extents).data, 1), &v), 0);
     assert_pattern(p.args->patch, v.data[0]);
-    res.snapshot = err == 0 ? snapshot_of_value(v) : NULL;
+    res.pinned = err == 0 ? pinned_of_value(v) : NULL;
     p.done(p.arg, &res);
-    snapshot_unref(res.snapshot);
+    pinned_unref(res.pinned);
     value_fini(&v);
 }
 

@@ -12,21 +12,21 @@ static void put(struct value_cache *c, uint64_t inode, uint64_t content_id)
 {
     static const uint8_t zeros[VALUE_LEN];
     struct value bytes = {0};
-    struct snapshot *s;
+    struct pinned *s;
 
     assert_int_equal(value_copy(span_of(zeros, VALUE_LEN), &bytes), 0);
-    s = snapshot_of_value(bytes);
+    s = pinned_of_value(bytes);
     value_cache_put(c, inode, content_id, s);
-    snapshot_unref(s);
+    pinned_unref(s);
     value_fini(&bytes);
 }
 
 static bool has(struct value_cache *c, uint64_t inode, uint64_t content_id)
 {
-    struct snapshot *s = value_cache_get(c, inode, content_id);
-    bool hit = snapshot_size(s) == VALUE_LEN;
+    struct pinned *s = value_cache_get(c, inode, content_id);
+    bool hit = pinned_size(s) == VALUE_LEN;
 
-    snapshot_unref(s);
+    pinned_unref(s);
     return hit;
 }
 

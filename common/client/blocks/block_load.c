@@ -2,7 +2,7 @@
  * block_load.c - fetches blocks from whichever replicas have them.
  *
  * It asks one replica at a time, for what is still missing: the next one when that lacks a block,
- * fails or is slow. A pass tries the replicas of each home. Another pass follows, after a pause,
+ * fails or is slow. A pass tries the replicas of each donor. Another pass follows, after a pause,
  * while a replica that did not respond may change the outcome.
  *
  * The migration leaves behind trees that no record names. So once the ring has changed, a pass ends
@@ -17,13 +17,13 @@
 struct load {
     struct job job;
     struct block_pool *pool;
-    struct span homes;
+    struct span donors;
     unsigned lacking;
     uint64_t turn;
     struct lineup to;
     unsigned n_passes;
     /* of this pass: */
-    struct cursor homes_left;
+    struct cursor donors_left;
     bool elsewhere;   /* it has come to the other nodes */
     bool node_ahead;  /* some node has a newer layout, which a probe will bring */
     bool damaged;     /* some copy is damaged */
@@ -31,24 +31,24 @@ struct load {
     bool no_majority; /* so many did not that the blocks may well exist */
 };
 
-/* Keys that are placed alike, such as the 10,000 parts of an S3 upload, are one home. */
-void homes_add(struct buf *homes, struct span key)
+/* Keys that are placed alike, such as the 10,000 parts of an S3 upload, are one donor. */
+void donors_add(struct buf *donors, struct span key)
 {
-    struct cursor c = cursor_of(buf_span(homes));
+    struct cursor c = cursor_of(buf_span(donors));
 
     while (cursor_left(&c) > 0)
         if (span_eq(key_placed_as(cursor_bytes16(&c)), key_placed_as(key)))
             return;
-    buf_bytes16(homes, key);
+    buf_bytes16(donors, key);
 }
 
-int homes_of_overlay(struct buf *homes, const struct overlay *l, struct span key)
+int donors_of_overlay(struct buf *donors, const struct overlay *l, struct span key)
 {
     for (size_t i = 0; i < l->n; i++)
-        if (l->extents[i].source->kind == SNAPSHOT_TREE)
-            homes_add(homes, buf_span(&l->extents[i].source->key));
-    homes_add(homes, key);
-    return homes->err;
+        if (l->extents[i].source->kind == PINNED_TREE)
+            donors_add(donors, buf_span(&l->extents[i].source->key));
+    donors_add(donors, key);
+    return donors->err;
 }
 
 static struct span missing_refs(const struct load *l)
@@ -76,7 +76,7 @@ static void end_pass(struct load *l)
         job_finish(&l->job, err_set(why, -ESTALE, "the replicas no longer have this value"));
     } else {
         op->layout = client_layout(op->c);
-        l->homes_left = cursor_of(l->homes);
+        l->donors_left = cursor_of(l->donors);
         l->node_ahead = l->elsewhere = l->damaged = l->silent = l->no_majority = false;
         op_wake_at(op, transport_now_us(op->c->opts.transport) + op_backoff_us(op, l->n_passes++));
     }
@@ -87,7 +87,7 @@ static bool has_responded(const struct leg *leg)
     return leg->ended && (leg->err == 0 || is_damage(leg->err));
 }
 
-/* True if a quorum of the home's replicas have told what they have, or need not. */
+/* True if a quorum of the donor's replicas have told what they have, or need not. */
 static bool has_heard_quorum(const struct load *l, const struct round *r)
 {
     struct headcount heard = placement_weight(r->layout, buf_span(&r->key), l->lacking);
@@ -176,10 +176,10 @@ static void begin_round(struct load *l, struct span key)
 
 static void look_elsewhere(struct load *l)
 {
-    struct cursor homes = cursor_of(l->homes);
+    struct cursor donors = cursor_of(l->donors);
 
     l->elsewhere = true;
-    begin_round(l, cursor_bytes16(&homes));
+    begin_round(l, cursor_bytes16(&donors));
 }
 
 static void load_step(struct job *job)
@@ -188,8 +188,8 @@ static void load_step(struct job *job)
 
     if (job->op.round != NULL)
         continue_round(l, job->op.round);
-    else if (cursor_left(&l->homes_left) > 0)
-        begin_round(l, cursor_bytes16(&l->homes_left));
+    else if (cursor_left(&l->donors_left) > 0)
+        begin_round(l, cursor_bytes16(&l->donors_left));
     else if (!l->elsewhere && job->op.layout->epoch > 0)
         look_elsewhere(l);
     else
@@ -202,7 +202,7 @@ static void load_finish(struct job *job, int err)
     lineup_fini(&container_of(job, struct load, job)->to);
 }
 
-struct op *block_load(struct job *parent, struct span homes, unsigned lacking, uint64_t turn,
+struct op *block_load(struct job *parent, struct span donors, unsigned lacking, uint64_t turn,
                       struct block_pool *pool)
 {
     static const struct job_type type = {sizeof(struct load), OP_OF_NODE, load_step, load_finish};
@@ -211,8 +211,8 @@ struct op *block_load(struct job *parent, struct span homes, unsigned lacking, u
     if (l == NULL)
         return NULL;
     l->pool = pool;
-    l->homes = homes;
-    l->homes_left = cursor_of(homes);
+    l->donors = donors;
+    l->donors_left = cursor_of(donors);
     l->lacking = lacking;
     l->turn = turn;
     l->job.op.on_outdated = NULL; /* FETCH is served in any epoch */

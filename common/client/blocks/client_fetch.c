@@ -1,4 +1,4 @@
-/* client_fetch.c - reads a part of a snapshot, or finds its holes. */
+/* client_fetch.c - reads a part of a pinned value, or finds its holes. */
 #include <assert.h>
 
 #include "common/base/minmax.h"
@@ -11,8 +11,8 @@
 
 struct fetch {
     struct job job;
-    struct fetch_args args; /* its range is cut to the size of the snapshot */
-    struct buf homes;
+    struct fetch_args args; /* its range is cut to the size of the pinned value */
+    struct buf donors;
     struct block_pool pool;
     bool any_version; /* of a flat value: a change of attributes gives it a new one */
     struct fetch_result res;
@@ -28,7 +28,7 @@ void fetch_result_fini(struct fetch_result *r)
 static void on_flat(void *arg, struct read_result *got)
 {
     struct fetch *f = arg;
-    const struct snapshot *s = f->args.from;
+    const struct pinned *s = f->args.from;
     int err = got->err;
 
     if (err == 0 && (got->rec.rec.size != s->size || record_value_id(&got->rec.rec) != s->value_id))
@@ -44,7 +44,7 @@ static void on_flat(void *arg, struct read_result *got)
 
 static void fetch_flat(struct fetch *f)
 {
-    const struct snapshot *s = f->args.from;
+    const struct pinned *s = f->args.from;
     struct read_args args = {
         .key = buf_span(&s->key),
         .want_value = true,
@@ -61,7 +61,7 @@ static void fetch_flat(struct fetch *f)
 
 static void fetch_tree(struct fetch *f)
 {
-    const struct snapshot *s = f->args.from;
+    const struct pinned *s = f->args.from;
     int err;
 
     if (f->args.what == FETCH_BYTES) {
@@ -74,27 +74,27 @@ static void fetch_tree(struct fetch *f)
         job_finish(&f->job, err);
         return;
     }
-    homes_add(&f->homes, buf_span(&s->key));
-    if (f->homes.err < 0)
-        job_finish(&f->job, f->homes.err);
+    donors_add(&f->donors, buf_span(&s->key));
+    if (f->donors.err < 0)
+        job_finish(&f->job, f->donors.err);
     else
-        job_await(&f->job, block_load(&f->job, buf_span(&f->homes), MESSAGE_NODE_NONE,
+        job_await(&f->job, block_load(&f->job, buf_span(&f->donors), MESSAGE_NODE_NONE,
                                       f->args.offset / STRIPE_LEN, &f->pool));
 }
 
 static void fetch_step(struct job *job)
 {
     struct fetch *f = container_of(job, struct fetch, job);
-    const struct snapshot *s = f->args.from;
+    const struct pinned *s = f->args.from;
     struct value local;
 
-    if (s != NULL && s->kind == SNAPSHOT_TREE) {
+    if (s != NULL && s->kind == PINNED_TREE) {
         fetch_tree(f);
         return;
     }
     if (f->args.what == FETCH_NEXT_HOLE) {
-        f->res.found = snapshot_size(s); /* only trees have holes */
-    } else if (snapshot_bytes(s, &local)) {
+        f->res.found = pinned_size(s); /* only trees have holes */
+    } else if (pinned_bytes(s, &local)) {
         f->res.value = value_slice(local, f->args.offset, f->args.length);
     } else if (s != NULL && f->res.value.len < f->args.length) {
         fetch_flat(f);
@@ -108,7 +108,7 @@ static void fetch_finish(struct job *job, int err)
     struct fetch *f = container_of(job, struct fetch, job);
 
     block_pool_clear(&f->pool);
-    buf_fini(&f->homes);
+    buf_fini(&f->donors);
     f->res.err = err;
     f->res.why = job->why;
     f->done(f->arg, &f->res);
@@ -122,7 +122,7 @@ struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_d
                                          fetch_finish};
     struct span key = args->from != NULL ? buf_span(&args->from->key) : (struct span){0};
     struct fetch *f = job_new(&type, c, key, args->timeout_ms);
-    uint64_t size = snapshot_size(args->from);
+    uint64_t size = pinned_size(args->from);
 
     if (f == NULL)
         return NULL;
@@ -133,7 +133,7 @@ struct op *client_fetch(struct client *c, const struct fetch_args *args, fetch_d
     f->args.length = args->what == FETCH_BYTES ? min_u64(args->length, size - f->args.offset) : 0;
     assert(f->args.length <= FETCH_LEN_MAX);
     f->pool.cache = c->opts.cache;
-    f->any_version = !snapshot_is_retained(args->from) && !args->in_cut;
+    f->any_version = !pinned_is_retained(args->from) && !args->in_cut;
     f->done = done;
     f->arg = arg;
     return &f->job.op;

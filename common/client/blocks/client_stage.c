@@ -20,9 +20,9 @@
 struct staging {
     struct job job;
     struct tree_builder builder;
-    struct buf homes;
-    struct lease *orphans; /* staged subtrees that wait for their parent */
-    bool may_keep;         /* the batch may be left to an ACCEPT */
+    struct buf donors;
+    struct block_lease *orphans; /* staged subtrees that wait for their parent */
+    bool may_keep;               /* the batch may be left to an ACCEPT */
     struct built_tree *out;
     struct lineup to;
     const struct layout *first_layout;
@@ -47,7 +47,8 @@ static int batch_stored(struct staging *s)
 {
     struct op *op = &s->job.op;
     const struct rope *sent = &s->builder.batch.bytes;
-    struct lease_args lease = {.key = buf_span(&op->key), .placed = s->first_layout, .aged = true};
+    struct block_lease_args lease = {
+        .key = buf_span(&op->key), .placed = s->first_layout, .aged = true};
     struct buf refs = {0};
 
     for (size_t i = 0; i < sent->n; i++)
@@ -56,8 +57,8 @@ static int batch_stored(struct staging *s)
     s->storing = s->may_keep = false;
     tree_builder_orphans(&s->builder, &refs);
     lease.roots = buf_span(&refs);
-    lease_free(s->orphans);
-    s->orphans = refs.err == 0 ? lease_new(op->c->renewer, &lease) : NULL;
+    block_lease_free(s->orphans);
+    s->orphans = refs.err == 0 ? block_lease_new(op->c->renewer, &lease) : NULL;
     buf_fini(&refs);
     return s->orphans != NULL ? 0 : -ENOMEM;
 }
@@ -104,7 +105,7 @@ static void store_batch(struct staging *s)
         return;
     }
     r = round_of_quorum(op, &s->to, on_stage_answer);
-    if (r == NULL || delivery_attach(r, &s->builder.batch, BLOCK_HOLE, buf_span(&s->homes)) < 0) {
+    if (r == NULL || delivery_attach(r, &s->builder.batch, BLOCK_HOLE, buf_span(&s->donors)) < 0) {
         job_finish(&s->job, -ENOMEM);
         return;
     }
@@ -149,7 +150,7 @@ static struct op *fetch_window(struct staging *s)
 static int deliver(struct staging *s)
 {
     struct tree_builder *b = &s->builder;
-    const struct snapshot *source = NULL;
+    const struct pinned *source = NULL;
     int err;
 
     /* Without a new block nothing was sent, and the tree is only where its source is. */
@@ -157,11 +158,12 @@ static int deliver(struct staging *s)
         source = b->overlay->extents[0].source;
     s->out->unsent = b->batch;
     b->batch = (struct block_batch){0};
-    err = snapshot_of_tree(s->job.op.c, buf_span(source != NULL ? &source->key : &s->job.op.key),
-                           b->root, b->overlay->size, &s->out->snapshot);
+    err = pinned_of_tree(s->job.op.c, buf_span(source != NULL ? &source->key : &s->job.op.key),
+                         b->root, b->overlay->size, &s->out->pinned);
     if (err == 0 && !block_is_hole(b->root))
-        lease_set_placed(s->out->snapshot->lease,
-                         source != NULL ? lease_placed(source->lease) : s->job.op.layout);
+        block_lease_set_placed(s->out->pinned->lease, source != NULL
+                                                          ? block_lease_placed(source->lease)
+                                                          : s->job.op.layout);
     return err;
 }
 
@@ -191,7 +193,7 @@ static void build(struct staging *s)
         job_finish(job, status);
     else if (status == BUILDER_NEED_BLOCKS)
         job_await(job,
-                  block_load(job, buf_span(&s->homes), MESSAGE_NODE_NONE, 0, &s->builder.pool));
+                  block_load(job, buf_span(&s->donors), MESSAGE_NODE_NONE, 0, &s->builder.pool));
     else if (status == BUILDER_NEED_WINDOW)
         job_await(job, fetch_window(s));
     else
@@ -216,8 +218,8 @@ static void staging_finish(struct job *job, int err)
 
     (void)err;
     tree_builder_fini(&s->builder);
-    lease_free(s->orphans);
-    buf_fini(&s->homes);
+    block_lease_free(s->orphans);
+    buf_fini(&s->donors);
     lineup_fini(&s->to);
 }
 
@@ -251,7 +253,7 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, bool
     s->may_keep = may_keep;
     s->out = out;
     s->first_layout = s->job.op.layout;
-    err = homes_of_overlay(&s->homes, l, buf_span(&parent->key));
+    err = donors_of_overlay(&s->donors, l, buf_span(&parent->key));
     if (err == 0)
         err = new_series(parent->c, &s->builder.series);
     if (err < 0)
@@ -278,8 +280,8 @@ struct stage_call {
 
 void stage_result_fini(struct stage_result *r)
 {
-    snapshot_unref(r->snapshot);
-    r->snapshot = NULL;
+    pinned_unref(r->pinned);
+    r->pinned = NULL;
 }
 
 static void call_step(struct job *job)
@@ -289,9 +291,9 @@ static void call_step(struct job *job)
 
     if (s->overlay.size > VALUE_SIZE_LIMIT)
         job_finish(job, err_set(&job->why, -EFBIG, "the value is larger than 1 TiB"));
-    else if (s->overlay.size == 0 || s->tree.snapshot != NULL || s->expanded.len > 0)
+    else if (s->overlay.size == 0 || s->tree.pinned != NULL || s->expanded.len > 0)
         job_finish(job, 0);
-    else if (format1_in_use(job->op.c) && overlay_bytes_from(&s->overlay, SNAPSHOT_TREE) == 0)
+    else if (format1_in_use(job->op.c) && overlay_bytes_from(&s->overlay, PINNED_TREE) == 0)
         job_await(job, format1_expand(&job->op, &expand, job_resume, job));
     else
         job_await(job, staging_start(&job->op, &s->overlay, false, &s->tree, job_resume, job));
@@ -300,11 +302,11 @@ static void call_step(struct job *job)
 static void call_finish(struct job *job, int err)
 {
     struct stage_call *s = container_of(job, struct stage_call, job);
-    struct stage_result res = {.err = err, .why = job->why, .snapshot = s->tree.snapshot};
+    struct stage_result res = {.err = err, .why = job->why, .pinned = s->tree.pinned};
 
-    if (err == 0 && res.snapshot == NULL) {
-        res.snapshot = snapshot_of_value(s->expanded);
-        res.err = res.snapshot != NULL ? 0 : -ENOMEM;
+    if (err == 0 && res.pinned == NULL) {
+        res.pinned = pinned_of_value(s->expanded);
+        res.err = res.pinned != NULL ? 0 : -ENOMEM;
     }
     value_fini(&s->expanded);
     overlay_fini(&s->overlay);

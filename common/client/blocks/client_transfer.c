@@ -18,9 +18,10 @@
 
 struct frame {
     struct buf refs, absent;
-    unsigned n_probed;   /* of refs */
-    unsigned n_grouped;  /* of absent */
-    struct lease *lease; /* of refs: at their source, and at the node until their parents follow */
+    unsigned n_probed;  /* of refs */
+    unsigned n_grouped; /* of absent */
+    struct block_lease
+        *lease; /* of refs: at their source, and at the node until their parents follow */
     struct block_batch group;
 };
 
@@ -28,7 +29,7 @@ struct transfer {
     struct job job;
     unsigned node;
     bool restore;
-    struct buf homes;
+    struct buf donors;
     struct block_pool pool;
     struct frame frames[BLOCK_LEVEL_MAX + 1];
     unsigned depth; /* frames in use */
@@ -45,7 +46,7 @@ static struct frame *top(struct transfer *t)
 /* Begins a frame for these references, if there are any. */
 static int push(struct transfer *t, struct span refs)
 {
-    struct lease_args lease = {
+    struct block_lease_args lease = {
         .key = buf_span(&t->job.op.key), .roots = refs, .restore = t->restore, .node = t->node};
     struct frame *f;
 
@@ -53,7 +54,7 @@ static int push(struct transfer *t, struct span refs)
         return 0;
     f = &t->frames[t->depth++];
     buf_add_span(&f->refs, refs);
-    f->lease = lease_new(t->job.op.c->renewer, &lease);
+    f->lease = block_lease_new(t->job.op.c->renewer, &lease);
     return f->lease != NULL ? f->refs.err : -ENOMEM;
 }
 
@@ -63,7 +64,7 @@ static void pop(struct transfer *t)
 
     buf_fini(&f->refs);
     buf_fini(&f->absent);
-    lease_free(f->lease);
+    block_lease_free(f->lease);
     block_batch_fini(&f->group);
     *f = (struct frame){0};
     t->depth--;
@@ -191,7 +192,7 @@ static void transfer_step(struct job *job)
             pop(t);
     }
     if (err == -EAGAIN)
-        job_await(job, block_load(job, buf_span(&t->homes), t->node, 0, &t->pool));
+        job_await(job, block_load(job, buf_span(&t->donors), t->node, 0, &t->pool));
     else if (err < 0 || t->depth == 0)
         job_finish(job, err);
 }
@@ -204,12 +205,12 @@ static void transfer_finish(struct job *job, int err)
     while (t->depth > 0)
         pop(t);
     block_pool_clear(&t->pool);
-    buf_fini(&t->homes);
+    buf_fini(&t->donors);
     t->done(t->arg, &res);
 }
 
 struct op *transfer_start(struct client *c, const struct transfer_args *args, struct span roots,
-                          struct span homes, transfer_done_fn *done, void *arg)
+                          struct span donors, transfer_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct transfer), OP_OF_NODE, transfer_step,
                                          transfer_finish};
@@ -223,9 +224,9 @@ struct op *transfer_start(struct client *c, const struct transfer_args *args, st
     t->on_sent = args->on_sent;
     t->done = done;
     t->arg = arg;
-    buf_add_span(&t->homes, homes);
-    homes_add(&t->homes, args->key);
-    if (t->homes.err < 0 || push(t, roots) < 0)
+    buf_add_span(&t->donors, donors);
+    donors_add(&t->donors, args->key);
+    if (t->donors.err < 0 || push(t, roots) < 0)
         op_fail_soon(&t->job.op, -ENOMEM);
     return &t->job.op;
 }

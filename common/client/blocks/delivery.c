@@ -42,7 +42,7 @@ struct delivery {
 /* What a round has besides its message. */
 struct shipment {
     struct buf dependencies; /* the trees that a replica must have to store it */
-    struct buf homes;
+    struct buf donors;
     struct delivery deliveries[]; /* by leg */
 };
 
@@ -233,7 +233,7 @@ static void start_transfer(struct delivery *d)
                                  .timeout_ms = r->op != NULL ? op_timeout_ms(r->op) : 0};
 
     d->transfer = transfer_start(r->c, &args, buf_span(&r->shipment->dependencies),
-                                 buf_span(&r->shipment->homes), on_transferred, d);
+                                 buf_span(&r->shipment->donors), on_transferred, d);
     if (d->transfer == NULL) {
         fail(d, -ENOMEM);
         return;
@@ -353,17 +353,17 @@ void delivery_detach(struct round *r)
 }
 
 int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
-                    struct span homes)
+                    struct span donors)
 {
     struct shipment *s = calloc(1, sizeof(*s) + r->n * sizeof(s->deliveries[0]));
 
     if (s == NULL)
         return -ENOMEM;
     r->shipment = s;
-    buf_add_span(&s->homes, homes);
+    buf_add_span(&s->donors, donors);
     if (batch->n == 0 && !block_is_hole(root))
         block_ref_encode(&s->dependencies, root);
-    if (s->homes.err < 0 || block_batch_dependencies(batch, &s->dependencies) < 0)
+    if (s->donors.err < 0 || block_batch_dependencies(batch, &s->dependencies) < 0)
         return -ENOMEM;
     return block_batch_encode(batch, &r->blocks);
 }
@@ -382,7 +382,7 @@ void delivery_free(struct round *r)
     if (r->shipment == NULL)
         return;
     buf_fini(&r->shipment->dependencies);
-    buf_fini(&r->shipment->homes);
+    buf_fini(&r->shipment->donors);
     free(r->shipment);
 }
 

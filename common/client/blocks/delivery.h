@@ -30,10 +30,10 @@ struct deliveries {
 
 /*
  * Makes the batch the body of a round that has sent nothing yet. root: of the record in an ACCEPT,
- * else a hole. homes (job.h): where missing blocks can be found. 0 or -ENOMEM.
+ * else a hole. donors (job.h): where missing blocks can be found. 0 or -ENOMEM.
  */
 int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
-                    struct span homes);
+                    struct span donors);
 /* The same for the ACCEPT of a record that some replica has. flat: its value, unless a tree. */
 int delivery_attach_record(struct round *r, const struct record *rec, struct value flat);
 /* Returns -ESTALE or -EBADMSG if a leg failed since no replica has some block intact; else 0. */

@@ -33,7 +33,7 @@ struct flattening {
     struct output *out;
     uint64_t at;
     /* the bytes fetched last; the extents of a patched value take turns with its base */
-    const struct snapshot *window_source;
+    const struct pinned *window_source;
     uint64_t window_offset;
     struct value window;
 };
@@ -42,7 +42,7 @@ static bool is_in_one_piece(const struct flatten_args *args)
 {
     const struct overlay *l = args->overlay;
 
-    return !args->to_file && l->n == 1 && overlay_bytes_from(l, SNAPSHOT_LOCAL) == l->size;
+    return !args->to_file && l->n == 1 && overlay_bytes_from(l, PINNED_LOCAL) == l->size;
 }
 
 static struct output *output_new(const struct flatten_args *args)

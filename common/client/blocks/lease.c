@@ -10,7 +10,7 @@
 #include "common/proto/session_tag.h"
 
 /* A lease is renewed at each tick from its second on, so it survives a lost renewal. */
-#define TICK_MS LEASE_ROUND_MS
+#define TICK_MS LEASE_TICK_MS
 /* How often the layout is looked at while there are leases. Leaving nodes wait longer. */
 #define WATCH_US 500000u
 
@@ -21,15 +21,15 @@ struct renewer {
     pthread_mutex_t lock; /* guards the rest, and the leases */
     unsigned refs;
     struct list leases;
-    struct lease *moving; /* what the relocation is for; NULL once that is freed */
+    struct block_lease *moving; /* what the relocation is for; NULL once that is freed */
 };
 
-struct lease {
+struct block_lease {
     struct renewer *owner;
     struct list link;
     bool due;
-    uint64_t retry_us;      /* after a failed relocation */
-    struct lease_args args; /* its spans point into room */
+    uint64_t retry_us;            /* after a failed relocation */
+    struct block_lease_args args; /* its spans point into room */
     uint8_t room[];
 };
 
@@ -44,7 +44,7 @@ static void arm(struct renewer *rn)
 }
 
 static void add_former_replicas(struct lineup *to, const struct layout *l,
-                                const struct lease_args *args)
+                                const struct block_lease_args *args)
 {
     const unsigned *former = ring_replicas(args->placed->ring, args->key);
 
@@ -54,7 +54,8 @@ static void add_former_replicas(struct lineup *to, const struct layout *l,
 }
 
 /* Nobody waits for the responses: a lost lease shows when its value is used. */
-static void send_to_replicas(struct client *c, const struct lease_args *args, struct message *m)
+static void send_to_replicas(struct client *c, const struct block_lease_args *args,
+                             struct message *m)
 {
     struct op op = {0};
     struct lineup to = {0};
@@ -81,8 +82,8 @@ static bool same_replicas(const struct ring *ring, struct span a, struct span b)
                                   ring_n_replicas(ring) * sizeof(unsigned)) == 0;
 }
 
-static bool renews_with(const struct layout *l, const struct lease_args *a,
-                        const struct lease_args *b)
+static bool renews_with(const struct layout *l, const struct block_lease_args *a,
+                        const struct block_lease_args *b)
 {
     return ballot_is_none(b->pin) && a->restore == b->restore &&
            (!a->restore || a->node == b->node) && a->placed == b->placed &&
@@ -91,14 +92,14 @@ static bool renews_with(const struct layout *l, const struct lease_args *a,
 }
 
 /* Renews `first`, and the later leases that can share its requests. */
-static void renew_trees_locked(struct renewer *rn, struct lease *first)
+static void renew_trees_locked(struct renewer *rn, struct block_lease *first)
 {
     const size_t len_max = BLOCK_REFS_MAX * sizeof(struct block_ref);
     struct message hold = {.kind = MSG_HOLD};
     struct buf roots = {0};
 
     for (struct list *at = &first->link; at != &rn->leases; at = at->next) {
-        struct lease *l = container_of(at, struct lease, link);
+        struct block_lease *l = container_of(at, struct block_lease, link);
 
         if (l->due && renews_with(client_layout(rn->c), &first->args, &l->args)) {
             buf_add_span(&roots, l->args.roots);
@@ -118,7 +119,7 @@ static void on_tick(struct timer *timer)
 
     pthread_mutex_lock(&rn->lock);
     for (struct list *at = rn->leases.next; at != &rn->leases; at = at->next) {
-        struct lease *l = container_of(at, struct lease, link);
+        struct block_lease *l = container_of(at, struct block_lease, link);
         struct message read = {.kind = MSG_READ, .pin = l->args.pin};
 
         if (l->due && ballot_is_none(l->args.pin))
@@ -162,7 +163,7 @@ static void on_watch(struct timer *timer)
     pthread_mutex_lock(&rn->lock);
     for (struct list *at = rn->leases.next; at != &rn->leases && rn->relocation == NULL;
          at = at->next) {
-        struct lease *l = container_of(at, struct lease, link);
+        struct block_lease *l = container_of(at, struct block_lease, link);
 
         if (l->args.placed == NULL || l->args.placed->ring == ring || now_us < l->retry_us)
             continue;
@@ -174,7 +175,7 @@ static void on_watch(struct timer *timer)
     pthread_mutex_unlock(&rn->lock);
 }
 
-const struct layout *lease_placed(const struct lease *l)
+const struct layout *block_lease_placed(const struct block_lease *l)
 {
     const struct layout *placed;
 
@@ -184,7 +185,7 @@ const struct layout *lease_placed(const struct lease *l)
     return placed;
 }
 
-void lease_set_placed(struct lease *l, const struct layout *placed)
+void block_lease_set_placed(struct block_lease *l, const struct layout *placed)
 {
     pthread_mutex_lock(&l->owner->lock);
     l->args.placed = placed;
@@ -244,9 +245,9 @@ static struct span copy_to(uint8_t *room, struct span s)
     return span_of(room, s.len);
 }
 
-struct lease *lease_new(struct renewer *rn, const struct lease_args *args)
+struct block_lease *block_lease_new(struct renewer *rn, const struct block_lease_args *args)
 {
-    struct lease *l = calloc(1, sizeof(*l) + args->key.len + args->roots.len);
+    struct block_lease *l = calloc(1, sizeof(*l) + args->key.len + args->roots.len);
 
     if (l == NULL)
         return NULL;
@@ -264,7 +265,7 @@ struct lease *lease_new(struct renewer *rn, const struct lease_args *args)
     return l;
 }
 
-void lease_free(struct lease *l)
+void block_lease_free(struct block_lease *l)
 {
     if (l == NULL)
         return;

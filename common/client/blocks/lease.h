@@ -15,14 +15,14 @@
 #include "common/ring/layout.h"
 
 struct client;
-struct lease;
+struct block_lease;
 struct renewer; /* of one client */
 
 struct renewer *renewer_new(struct client *c); /* NULL: out of memory */
 void renewer_stop(struct renewer *rn);         /* no more renewals; on the client's thread */
 void renewer_unref(struct renewer *rn);        /* each lease has a reference, too */
 
-struct lease_args {
+struct block_lease_args {
     struct span key;
     struct span roots; /* of trees, see block_ref_at(); no holes */
     struct ballot pin; /* or the version of a flat value */
@@ -32,11 +32,11 @@ struct lease_args {
     const struct layout *placed; /* whose ring has the trees; NULL: they need not follow a change */
 };
 /* Copies args. On the client's thread. NULL: out of memory. */
-struct lease *lease_new(struct renewer *rn, const struct lease_args *args);
+struct block_lease *block_lease_new(struct renewer *rn, const struct block_lease_args *args);
 /* Read and change args.placed. Any thread. */
-const struct layout *lease_placed(const struct lease *l);
-void lease_set_placed(struct lease *l, const struct layout *placed);
+const struct layout *block_lease_placed(const struct block_lease *l);
+void block_lease_set_placed(struct block_lease *l, const struct layout *placed);
 /* Any thread, also after the client is gone. NULL is allowed. */
-void lease_free(struct lease *l);
+void block_lease_free(struct block_lease *l);
 
 #endif

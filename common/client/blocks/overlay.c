@@ -28,20 +28,20 @@ static void append(struct overlay *l, struct extent e)
         extent_source_at(last, e.offset) == e.source_offset) {
         last->length += e.length;
     } else {
-        snapshot_ref(e.source);
+        pinned_ref(e.source);
         l->extents[l->n++] = e;
     }
 }
 
-static void append_kept(struct overlay *l, struct snapshot *base, uint64_t from, uint64_t to)
+static void append_kept(struct overlay *l, struct pinned *base, uint64_t from, uint64_t to)
 {
     if (from < to)
         append(l, (struct extent){from, to - from, base, from});
 }
 
-int overlay_init(struct overlay *l, const struct patch *patch, struct snapshot *base)
+int overlay_init(struct overlay *l, const struct patch *patch, struct pinned *base)
 {
-    uint64_t keep = min_u64(min_u64(patch->keep, patch->size), snapshot_size(base)), at = 0;
+    uint64_t keep = min_u64(min_u64(patch->keep, patch->size), pinned_size(base)), at = 0;
 
     if (overlay_reserve(l, patch->size, 2 * patch->n_extents) < 0)
         return -ENOMEM;
@@ -62,7 +62,7 @@ int overlay_init(struct overlay *l, const struct patch *patch, struct snapshot *
 void overlay_fini(struct overlay *l)
 {
     for (size_t i = 0; i < l->n; i++)
-        snapshot_unref(l->extents[i].source);
+        pinned_unref(l->extents[i].source);
     free(l->extents);
     *l = (struct overlay){0};
 }
@@ -82,7 +82,7 @@ size_t overlay_find(const struct overlay *l, uint64_t offset)
     return low;
 }
 
-uint64_t overlay_bytes_from(const struct overlay *l, enum snapshot_kind kind)
+uint64_t overlay_bytes_from(const struct overlay *l, enum pinned_kind kind)
 {
     uint64_t n = 0;
 
@@ -119,7 +119,7 @@ bool overlay_same(const struct overlay *a, const struct overlay *b)
         const struct extent *x = &a->extents[i], *y = &b->extents[i];
 
         if (x->offset != y->offset || x->length != y->length ||
-            x->source_offset != y->source_offset || !snapshot_same(x->source, y->source))
+            x->source_offset != y->source_offset || !pinned_same(x->source, y->source))
             return false;
     }
     return true;
@@ -127,11 +127,11 @@ bool overlay_same(const struct overlay *a, const struct overlay *b)
 
 static bool shares_blocks(const struct extent *e)
 {
-    return e->source->kind == SNAPSHOT_TREE && (e->offset - e->source_offset) % BLOCK_LEN_MAX == 0;
+    return e->source->kind == PINNED_TREE && (e->offset - e->source_offset) % BLOCK_LEN_MAX == 0;
 }
 
 static struct extent reuse_extent(struct extent e, const struct overlay *earlier,
-                                  struct snapshot *built)
+                                  struct pinned *built)
 {
     if (built == NULL || e.length < REUSE_LEN_MIN || shares_blocks(&e))
         return e;
@@ -140,14 +140,14 @@ static struct extent reuse_extent(struct extent e, const struct overlay *earlier
         uint64_t skip = e.source_offset - old->source_offset;
         struct extent moved = {e.offset, e.length, built, old->offset + skip};
 
-        if (snapshot_same(old->source, e.source) && old->source_offset <= e.source_offset &&
+        if (pinned_same(old->source, e.source) && old->source_offset <= e.source_offset &&
             skip + e.length <= old->length && shares_blocks(&moved))
             return moved;
     }
     return e;
 }
 
-int overlay_reuse(const struct overlay *l, const struct overlay *earlier, struct snapshot *built,
+int overlay_reuse(const struct overlay *l, const struct overlay *earlier, struct pinned *built,
                   struct overlay *out)
 {
     if (overlay_reserve(out, l->size, l->n) < 0)

@@ -5,7 +5,7 @@
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_OVERLAY_H
 #define KVFS_COMMON_CLIENT_BLOCKS_OVERLAY_H
 
-#include "common/client/blocks/snapshot_impl.h"
+#include "common/client/blocks/pinned_impl.h"
 
 /* {0} is the empty value. */
 struct overlay {
@@ -28,12 +28,12 @@ static inline uint64_t extent_source_at(const struct extent *e, uint64_t offset)
 }
 
 /* base may be NULL, or shorter than patch->keep. 0 or -ENOMEM. */
-int overlay_init(struct overlay *l, const struct patch *patch, struct snapshot *base);
+int overlay_init(struct overlay *l, const struct patch *patch, struct pinned *base);
 void overlay_fini(struct overlay *l);
 /* Returns the index of the first extent that ends after offset, or n. */
 size_t overlay_find(const struct overlay *l, uint64_t offset);
 /* Returns how many bytes come from sources of this kind. */
-uint64_t overlay_bytes_from(const struct overlay *l, enum snapshot_kind kind);
+uint64_t overlay_bytes_from(const struct overlay *l, enum pinned_kind kind);
 /* Joins an overlay whose sources are all local, in memory. The caller owns *out. 0 or -ENOMEM. */
 int overlay_join(const struct overlay *l, struct value *out);
 /* True if the two are known to describe the same value. */
@@ -42,7 +42,7 @@ bool overlay_same(const struct overlay *a, const struct overlay *b);
  * Makes an overlay with the bytes of l that takes its large extents from `built`, the tree of an
  * `earlier` overlay, where that saves sending them again. built may be NULL. 0 or -ENOMEM.
  */
-int overlay_reuse(const struct overlay *l, const struct overlay *earlier, struct snapshot *built,
+int overlay_reuse(const struct overlay *l, const struct overlay *earlier, struct pinned *built,
                   struct overlay *out);
 
 #endif

@@ -45,7 +45,7 @@ static int find_existing(struct tree_builder *b, uint64_t at, struct unit *u)
 
     u->ref = BLOCK_HOLE;
     u->exists = i == l->n || e->offset >= end;
-    if (u->exists || e->source->kind != SNAPSHOT_TREE || e->offset > at ||
+    if (u->exists || e->source->kind != PINNED_TREE || e->offset > at ||
         (i + 1 < l->n && e[1].offset < end))
         return 0;
     /* An extent may stop short only at the end of its source, where that has zeros, too. */
@@ -83,7 +83,7 @@ static void request_sources(struct tree_builder *b, uint64_t at)
         const struct extent *e = &l->extents[i];
         uint64_t from = max_u64(at, e->offset);
 
-        if (e->source->kind == SNAPSHOT_TREE)
+        if (e->source->kind == PINNED_TREE)
             (void)tree_copy(&b->pool, e->source->root, extent_source_at(e, from),
                             min_u64(end, extent_end(e)) - from, NULL);
     }
@@ -110,7 +110,7 @@ static void look_ahead(struct tree_builder *b)
 /* --- data blocks ------------------------------------------------------------------------------ */
 
 /* Borrows what is in memory of a local or flat source from offset on, which may be nothing. */
-static struct value in_memory(const struct tree_builder *b, const struct snapshot *source,
+static struct value in_memory(const struct tree_builder *b, const struct pinned *source,
                               uint64_t offset)
 {
     struct value v = source->bytes;
@@ -131,7 +131,7 @@ static int fill_from(struct tree_builder *b, const struct extent *e, uint64_t en
         uint64_t from = extent_source_at(e, b->filled), n = end - b->filled;
         struct value bytes = in_memory(b, e->source, from);
 
-        if (e->source->kind == SNAPSHOT_TREE) {
+        if (e->source->kind == PINNED_TREE) {
             int err = tree_copy(&b->pool, e->source->root, from, n, to);
 
             if (err < 0)

@@ -24,7 +24,7 @@ struct tree_builder {
     struct block_series series;
     struct block_pool pool;
     struct {
-        struct snapshot *source; /* a flat one, borrowed from the overlay */
+        struct pinned *source; /* a flat one, borrowed from the overlay */
         uint64_t offset;
         struct value bytes; /* owned */
     } window;

@@ -132,15 +132,15 @@ static void on_accept_answer(struct round *r, struct leg *leg)
 
 static int attach_value(struct copy *cp, struct round *r)
 {
-    struct buf homes = {0};
+    struct buf donors = {0};
     int err;
 
-    if (cp->tree.snapshot == NULL)
+    if (cp->tree.pinned == NULL)
         return delivery_attach_record(r, &cp->rec, cp->flat);
-    homes_add(&homes, buf_span(&r->key));
-    err = homes.err < 0 ? homes.err
-                        : delivery_attach(r, &cp->tree.unsent, cp->rec.root, buf_span(&homes));
-    buf_fini(&homes);
+    donors_add(&donors, buf_span(&r->key));
+    err = donors.err < 0 ? donors.err
+                         : delivery_attach(r, &cp->tree.unsent, cp->rec.root, buf_span(&donors));
+    buf_fini(&donors);
     return err;
 }
 
@@ -149,8 +149,8 @@ static void store(struct copy *cp)
     struct op *op = &cp->job.op;
     struct round *r = NULL;
 
-    if (cp->tree.snapshot != NULL)
-        set_root(cp, cp->tree.snapshot->root);
+    if (cp->tree.pinned != NULL)
+        set_root(cp, cp->tree.pinned->root);
     if (op_line_up(op, &cp->to) == 0)
         r = round_of_quorum(op, &cp->to, on_accept_answer);
     if (r == NULL || attach_value(cp, r) < 0) {
@@ -173,7 +173,7 @@ static void on_read(void *arg, struct read_result *res)
 
     cp->phase = copy_needs_blocks(&cp->rec) ? BUILDING : STORING;
     if (err == 0 && cp->phase == BUILDING)
-        err = overlay_init(&cp->overlay, &whole, res->snapshot);
+        err = overlay_init(&cp->overlay, &whole, res->pinned);
     else
         cp->flat = value_ref(res->value);
     if (err == -ESTALE)
@@ -207,7 +207,7 @@ static void copy_finish(struct job *job, int err)
     (void)err;
     value_fini(&cp->flat);
     overlay_fini(&cp->overlay);
-    snapshot_unref(cp->tree.snapshot);
+    pinned_unref(cp->tree.pinned);
     block_batch_fini(&cp->tree.unsent);
     lineup_fini(&cp->to);
 }

@@ -47,7 +47,7 @@ static int copy_edit(void *ctx, const struct record *cur, struct value cur_value
     int err;
 
     (void)cur_value;
-    cp->extent = (struct extent){.length = source->size, .source = cp->source.snapshot};
+    cp->extent = (struct extent){.length = source->size, .source = cp->source.pinned};
     cp->patch = (struct patch){0, source->size, &cp->extent, source->size > 0};
     next->patch = &cp->patch;
     next->rec = *source;

@@ -1,4 +1,4 @@
-/* copy.c - a READ that takes a snapshot of the source, and a WRITE whose patch names it. */
+/* copy.c - a READ that pins the value of the source, and a WRITE whose patch names it. */
 #include "common/client/keys/copy.h"
 
 #include "common/client/register/write.h"
@@ -33,7 +33,7 @@ static int patch_with_part(struct copying *cp, uint64_t size, struct draft *next
 
     if (a->offset > size || length > size - a->offset)
         return -ERANGE;
-    cp->extent = (struct extent){0, length, cp->source.snapshot, a->offset};
+    cp->extent = (struct extent){0, length, cp->source.pinned, a->offset};
     cp->patch = (struct patch){0, length, &cp->extent, length > 0};
     next->patch = &cp->patch;
     next->replaces = true;

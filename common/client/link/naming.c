@@ -19,9 +19,9 @@ void naming_report_home(struct naming *n, struct span key, struct write_result *
 
     write_result_fini(res);
     res->rec = home->rec;
-    res->snapshot = home->snapshot;
+    res->pinned = home->pinned;
     home->rec = (struct record_copy){0};
-    home->snapshot = NULL;
+    home->pinned = NULL;
     buf_add_span(&res->home, key);
     if (res->home.err < 0 || ballot_is_none(res->rec.rec.version)) {
         write_result_fini(res);

@@ -74,7 +74,7 @@ static int take_home(struct read_op *rd, const struct alias *alias, struct read_
     res->rec = home->rec;
     res->value = home->value;
     res->value_offset = home->value_offset;
-    res->snapshot = home->snapshot;
+    res->pinned = home->pinned;
     res->followed &= home->followed;
     res->lone |= home->lone;
     *home = (struct read_result){.moved_to = home->moved_to};

@@ -242,8 +242,8 @@ static void remove_alias(struct chase *ch)
     struct client *c = ch->job.op.c;
 
     record_copy_fini(&ch->res.rec);
-    snapshot_unref(ch->res.snapshot);
-    ch->res.snapshot = NULL;
+    pinned_unref(ch->res.pinned);
+    ch->res.pinned = NULL;
     if (dangling_remove_soon(c, name_of(ch), &ch->link)) {
         ch->res.rec_is = WRITE_SUPERSEDED;
         job_finish(&ch->job, 0);

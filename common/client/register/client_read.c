@@ -90,9 +90,9 @@ void read_finish(struct read_op *rd, int err)
 
     if (err == 0 && read_follow_alias(rd))
         return;
-    if (err == 0 && rd->want_snapshot && rd->res.snapshot == NULL)
-        err = snapshot_of_record(rd->op.c, buf_span(&rd->op.key), rec, rd->res.value,
-                                 &rd->res.snapshot);
+    if (err == 0 && rd->want_pinned && rd->res.pinned == NULL)
+        err =
+            pinned_of_record(rd->op.c, buf_span(&rd->op.key), rec, rd->res.value, &rd->res.pinned);
     if (rd->op.c->opts.reservations != NULL)
         reservations_note_read(rd->op.c->opts.reservations, buf_span(&rd->op.key), version);
     rd->res.err = err;
@@ -113,8 +113,8 @@ void read_result_fini(struct read_result *r)
     buf_fini(&r->child_key);
     buf_fini(&r->moved_to);
     buf_fini(&r->home);
-    snapshot_unref(r->snapshot);
-    r->snapshot = NULL;
+    pinned_unref(r->pinned);
+    r->pinned = NULL;
 }
 
 struct span read_result_key(const struct read_result *r, struct span key)
@@ -298,10 +298,10 @@ static void read_fetch_tree(struct read_op *rd)
     op_wake_at(&rd->op, UINT64_MAX);
     value_fini(&rd->res.value);
     rd->res.value_offset = from;
-    if (snapshot_of_tree(rd->op.c, buf_span(&rd->op.key), rec->root, rec->size, &e.source) == 0 &&
+    if (pinned_of_tree(rd->op.c, buf_span(&rd->op.key), rec->root, rec->size, &e.source) == 0 &&
         overlay_init(&rd->range, &range, NULL) == 0)
         rd->sub = flatten(&rd->op, &args, on_tree_fetched, rd);
-    snapshot_unref(e.source);
+    pinned_unref(e.source);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
 }
@@ -329,7 +329,7 @@ void read_settled(struct read_op *rd)
 
     if (!read_resolve_intent(rd) || read_follow_forward(rd) || read_seek_home(rd))
         return;
-    if (rd->want_snapshot && rec->size <= INLINE_VALUE_MAX &&
+    if (rd->want_pinned && rec->size <= INLINE_VALUE_MAX &&
         rd->res.value.len < record_flat_size(rec)) {
         read_fetch(rd, 0, rec->size, read_peek); /* no lease keeps a small value */
     } else if (!wants_bytes(rd) || value_at_hand(rd)) {
@@ -827,7 +827,7 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
         return NULL;
     }
     rd->want_value = args->want_value && args->length > 0;
-    rd->want_snapshot = args->want_value;
+    rd->want_pinned = args->want_value;
     rd->offset = args->offset;
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;

@@ -38,8 +38,8 @@
 void write_result_fini(struct write_result *r)
 {
     record_copy_fini(&r->rec);
-    snapshot_unref(r->snapshot);
-    r->snapshot = NULL;
+    pinned_unref(r->pinned);
+    r->pinned = NULL;
     buf_fini(&r->moved_to);
     buf_fini(&r->home);
 }

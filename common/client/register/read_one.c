@@ -38,7 +38,7 @@ static void ask_majority(struct read_op *rd)
 {
     struct read_args args = {
         .key = buf_span(&rd->op.key),
-        .want_value = rd->want_snapshot,
+        .want_value = rd->want_pinned,
         .offset = rd->offset,
         .length = rd->length,
         .peek = rd->peek,

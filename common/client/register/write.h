@@ -239,7 +239,7 @@ void write_value(struct write_op *w);
 int write_value_attach(struct write_op *w, struct round *r);
 /* Tries again or ends the write: no replica has bytes that it needs. err: -ESTALE or -EBADMSG. */
 void write_value_lost(struct write_op *w, int err);
-int write_value_snapshot(struct write_op *w); /* sets res.snapshot; 0 or -ENOMEM */
+int write_value_pinned(struct write_op *w); /* sets res.pinned; 0 or -ENOMEM */
 void write_value_fini(struct write_op *w);
 
 /* --- write_accept.c: the second round --------------------------------------------------------- */

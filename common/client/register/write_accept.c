@@ -45,7 +45,7 @@ static int keep_record(struct write_op *w)
     /* A write that builds on this one puts its own id first; a settling adds none. */
     if (w->at.purpose == FOR_DONE_BEFORE)
         w->res.rec_is = rec->recent[0] == w->trace->id ? WRITE_AS_EARLIER : WRITE_SUPERSEDED;
-    return write_value_snapshot(w) < 0 ? -ENOMEM : record_copy(rec, &w->res.rec);
+    return write_value_pinned(w) < 0 ? -ENOMEM : record_copy(rec, &w->res.rec);
 }
 
 /* Called when a majority has stored it. */

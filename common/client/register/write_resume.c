@@ -235,11 +235,11 @@ static void report_applied(struct resumption *r)
     if (r->phase != RESUME_FOUND)
         return;
     r->res.rec = r->read.rec;
-    r->res.snapshot = r->read.snapshot;
+    r->res.pinned = r->read.pinned;
     r->res.moved_to = r->read.moved_to;
     r->res.home = r->read.home;
     r->read.rec = (struct record_copy){0};
-    r->read.snapshot = NULL;
+    r->read.pinned = NULL;
     r->read.moved_to = r->read.home = (struct buf){0};
 }
 

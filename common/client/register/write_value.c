@@ -23,7 +23,7 @@ static void new_value_discard(struct new_value *v)
     overlay_fini(&v->reduced);
     value_fini(&v->flat);
     buf_fini(&v->sums);
-    snapshot_unref(v->tree.snapshot);
+    pinned_unref(v->tree.pinned);
     block_batch_fini(&v->tree.unsent);
     *v = (struct new_value){0};
 }
@@ -79,9 +79,9 @@ static void accept_new_value(struct write_op *w)
     v->complete = true;
     rec->size = v->overlay.size;
     rec->sums = buf_span(&v->sums);
-    if (v->tree.snapshot != NULL) {
+    if (v->tree.pinned != NULL) {
         rec->flags |= RECORD_TREE;
-        rec->root = v->tree.snapshot->root;
+        rec->root = v->tree.pinned->root;
     }
     value_fini(&w->at.draft.value);
     w->at.draft.value = value_ref(v->flat);
@@ -109,21 +109,21 @@ static int overlay_of_draft(struct write_op *w, struct overlay *out)
 {
     const struct draft *d = &w->at.draft;
     struct patch whole = {.keep = d->value.len, .size = d->value.len};
-    struct snapshot *base = NULL;
+    struct pinned *base = NULL;
     int err = 0;
 
     if (d->patch == NULL) {
-        base = snapshot_of_value(d->value);
+        base = pinned_of_value(d->value);
         err = base != NULL ? 0 : -ENOMEM;
     } else if (d->patch->size > VALUE_SIZE_LIMIT) {
         err = err_set(&w->res.why, -EFBIG, "the value is larger than 1 TiB");
     } else if (d->patch->keep > 0) {
-        err = snapshot_of_record(w->op.c, buf_span(&w->op.key), &w->at.cur.rec, w->at.cur_value,
-                                 &base);
+        err =
+            pinned_of_record(w->op.c, buf_span(&w->op.key), &w->at.cur.rec, w->at.cur_value, &base);
     }
     if (err == 0)
         err = overlay_init(out, d->patch != NULL ? d->patch : &whole, base);
-    snapshot_unref(base);
+    pinned_unref(base);
     return err;
 }
 
@@ -131,7 +131,7 @@ static int overlay_of_draft(struct write_op *w, struct overlay *out)
 static int plan_new_value(struct write_op *w)
 {
     struct new_value *old = &w->next, v = {.format1 = w->at.draft.rec.generation == 0};
-    struct snapshot *staged = old->tree.unsent.n == 0 ? old->tree.snapshot : NULL;
+    struct pinned *staged = old->tree.unsent.n == 0 ? old->tree.pinned : NULL;
     int err = overlay_of_draft(w, &v.overlay);
     bool same =
         old->complete && old->format1 == v.format1 && overlay_same(&old->overlay, &v.overlay);
@@ -153,7 +153,7 @@ static int build_new_value(struct write_op *w)
     struct new_value *v = &w->next;
     const struct overlay *l = &v->overlay;
     struct flatten_args flat = {.overlay = l, .value = &v->flat, .sums = &v->sums};
-    bool local = overlay_bytes_from(l, SNAPSHOT_TREE) + overlay_bytes_from(l, SNAPSHOT_FLAT) == 0;
+    bool local = overlay_bytes_from(l, PINNED_TREE) + overlay_bytes_from(l, PINNED_FLAT) == 0;
 
     if (local && l->size <= (v->format1 ? CHUNK_SIZE : INLINE_VALUE_MAX)) {
         if (overlay_join(l, &v->flat) < 0)
@@ -231,25 +231,25 @@ void write_value(struct write_op *w)
 int write_value_attach(struct write_op *w, struct round *r)
 {
     const struct record *rec = &w->at.draft.rec;
-    struct buf homes = {0};
+    struct buf donors = {0};
     int err;
 
     if (!record_is_tree(rec) || w->at.draft.same_value)
         return delivery_attach_record(r, rec, w->at.draft.value);
-    err = homes_of_overlay(&homes, &w->next.overlay, buf_span(&w->op.key));
+    err = donors_of_overlay(&donors, &w->next.overlay, buf_span(&w->op.key));
     if (err == 0)
-        err = delivery_attach(r, &w->next.tree.unsent, rec->root, buf_span(&homes));
-    buf_fini(&homes);
+        err = delivery_attach(r, &w->next.tree.unsent, rec->root, buf_span(&donors));
+    buf_fini(&donors);
     return err;
 }
 
-int write_value_snapshot(struct write_op *w)
+int write_value_pinned(struct write_op *w)
 {
     const struct record *rec = &w->at.draft.rec;
     bool is_ours = span_eq(rec->sums, buf_span(&w->next.sums));
 
     if (w->at.draft.patch == NULL && w->at.purpose != FOR_DONE_BEFORE)
         return 0;
-    return snapshot_of_record(w->op.c, buf_span(&w->op.key), rec,
-                              is_ours ? w->next.flat : w->at.cur_value, &w->res.snapshot);
+    return pinned_of_record(w->op.c, buf_span(&w->op.key), rec,
+                            is_ours ? w->next.flat : w->at.cur_value, &w->res.pinned);
 }

@@ -72,7 +72,7 @@ static int claim_edit(void *ctx, const struct record *cur, struct value cur_valu
         return -EOPNOTSUPP;
     notes_add_intent(next->notes, ref_of(r, r->at), &effect);
     buf_add_span(next->notes, cur->notes);
-    r->patch = (struct patch){.keep = cur->size, .size = cur->size}; /* yields a snapshot */
+    r->patch = (struct patch){.keep = cur->size, .size = cur->size}; /* yields a pinned value */
     next->patch = &r->patch;
     r->n_claimed = r->at + 1;
     if (r->n_claimed == r->t->n_sources)
@@ -160,7 +160,7 @@ static int publish_edit(void *ctx, const struct record *cur, struct value cur_va
     if (err < 0)
         return err;
     size = record_is_alias(&next->rec) ? 0 : r->sources[0].rec.rec.size;
-    r->extent = (struct extent){.length = size, .source = r->sources[0].snapshot};
+    r->extent = (struct extent){.length = size, .source = r->sources[0].pinned};
     r->patch = (struct patch){0, size, &r->extent, size > 0};
     next->patch = &r->patch;
     return add_receipts(r, cur, &p, next->notes);

@@ -56,23 +56,23 @@ void job_resume(void *arg, int err, const struct err *why);
 
 /* --- block_load.c ----------------------------------------------------------------------------- */
 
-/* "Homes" are a list of keys whose replicas may have certain blocks. This adds one, once. */
-void homes_add(struct buf *homes, struct span key);
+/* "Donors" are a list of keys whose replicas may have certain blocks. This adds one, once. */
+void donors_add(struct buf *donors, struct span key);
 /* Adds the keys of the overlay's trees, and then `key`. 0 or -ENOMEM. */
-int homes_of_overlay(struct buf *homes, const struct overlay *l, struct span key);
+int donors_of_overlay(struct buf *donors, const struct overlay *l, struct span key);
 /*
  * Loads what the pool is missing. lacking: a node that need not be asked, or MESSAGE_NODE_NONE.
  * turn: picks the replica to ask first (lineup_take_turn()).
  * -ESTALE: a block is gone. -EBADMSG: every copy of one is damaged.
  */
-struct op *block_load(struct job *parent, struct span homes, unsigned lacking, uint64_t turn,
+struct op *block_load(struct job *parent, struct span donors, unsigned lacking, uint64_t turn,
                       struct block_pool *pool);
 
 /* --- client_transfer.c ------------------------------------------------------------------------ */
 
-/* client_transfer() for several trees, in place of args->root. Copies roots and homes. */
+/* client_transfer() for several trees, in place of args->root. Copies roots and donors. */
 struct op *transfer_start(struct client *c, const struct transfer_args *args, struct span roots,
-                          struct span homes, transfer_done_fn *done, void *arg);
+                          struct span donors, transfer_done_fn *done, void *arg);
 
 /* --- relocate.c ------------------------------------------------------------------------------- */
 
@@ -86,7 +86,7 @@ struct op *relocate(struct client *c, struct span key, struct span roots, job_do
 /* --- client_stage.c --------------------------------------------------------------------------- */
 
 struct built_tree {
-    struct snapshot *snapshot;
+    struct pinned *pinned;
     struct block_batch unsent; /* all new blocks if they are few; otherwise they are staged */
 };
 /* Builds the tree of an overlay for a write. The caller finishes *out, also after an error. */

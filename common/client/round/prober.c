@@ -227,8 +227,8 @@ static void on_timer(struct timer *t)
     struct message m = {.kind = MSG_HELLO, .node = p->opts.self};
     bool urgent = self_state(p, pr->node, &m);
 
-    if (p->opts.session != 0)
-        m.incarnation = session_tag(p->opts.session, now);
+    if (p->opts.lease_session != 0)
+        m.incarnation = session_tag(p->opts.lease_session, now);
     notice_layout(p);
     if (!is_probed(p, pr->node))
         return;
@@ -374,10 +374,10 @@ static void end_session(struct prober *p, unsigned node)
     struct health_info info = health_get(p->opts.health, node);
     struct hello_args args = {.node = node,
                               .self = MESSAGE_NODE_NONE,
-                              .incarnation = p->opts.session | SESSION_ENDED,
+                              .incarnation = p->opts.lease_session | SESSION_ENDED,
                               .timeout_ms = PROBE_TIMEOUT_MS};
 
-    if (p->opts.session != 0 && is_probed(p, node) && health_alive(&info))
+    if (p->opts.lease_session != 0 && is_probed(p, node) && health_alive(&info))
         p->n_under_way += client_hello(p->opts.client, &args, on_farewell, p) != NULL;
 }
 

@@ -29,7 +29,7 @@ struct prober_opts {
     struct health *health;
     uint32_t self; /* as in hello_args */
     /* A random id that makes nodes extend leases while this client sleeps; 0: they do not. */
-    uint64_t session;
+    uint64_t lease_session;
     /* Fills in what a HELLO to that node says about self; NULL if self is no node. */
     void (*self_state)(void *arg, unsigned node, struct message *hello);
     /* Called after every probe, however it ended, until prober_stop(). */

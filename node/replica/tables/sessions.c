@@ -26,11 +26,11 @@ struct session {
     uint32_t heard_s;
     uint32_t interval_s; /* between its last two HELLOs */
     /*
-     * When its latest rounds were first heard of, oldest first. It has used or renewed all that it
-     * holds since the oldest. A sleep of any length counts as one round.
+     * When its latest ticks were first heard of, oldest first. It has used or renewed all that it
+     * holds since the oldest. A sleep of any length counts as one tick.
      */
-    uint32_t rounds_s[LEASE_ROUNDS];
-    unsigned n_waking; /* rounds until the oldest is after its last sleep */
+    uint32_t ticks_s[LEASE_TICKS];
+    unsigned n_waking; /* ticks until the oldest is after its last sleep */
 };
 
 struct sessions {
@@ -82,7 +82,7 @@ void sessions_free(struct sessions *s)
 
 static bool has_ended(const struct session *one)
 {
-    return session_round(one->tag) == SESSION_ENDED;
+    return session_tick(one->tag) == SESSION_ENDED;
 }
 
 static int grow_locked(struct sessions *s)
@@ -108,8 +108,8 @@ static void add_locked(struct sessions *s, uint64_t tag, uint32_t now)
         id_map_set(&s->places, session_id(tag), s->n + 1) < 0)
         return;
     s->all[s->n] = (struct session){.tag = tag, .heard_s = now};
-    for (unsigned i = 0; i < LEASE_ROUNDS; i++)
-        s->all[s->n].rounds_s[i] = now - LEASE_S;
+    for (unsigned i = 0; i < LEASE_TICKS; i++)
+        s->all[s->n].ticks_s[i] = now - LEASE_S;
     s->n++;
 }
 
@@ -125,13 +125,13 @@ static void remove_locked(struct sessions *s, size_t i)
 static void advance(struct session *one, uint64_t tag, uint32_t now, uint32_t silence_s)
 {
     if (tag != one->tag) {
-        memmove(one->rounds_s, one->rounds_s + 1, (LEASE_ROUNDS - 1) * sizeof(one->rounds_s[0]));
-        one->rounds_s[LEASE_ROUNDS - 1] = now;
+        memmove(one->ticks_s, one->ticks_s + 1, (LEASE_TICKS - 1) * sizeof(one->ticks_s[0]));
+        one->ticks_s[LEASE_TICKS - 1] = now;
         one->n_waking -= one->n_waking > 0;
     }
     one->interval_s = now - one->heard_s;
     if (one->interval_s > silence_s)
-        one->n_waking = LEASE_ROUNDS;
+        one->n_waking = LEASE_TICKS;
     one->heard_s = now;
     one->tag = tag;
 }
@@ -198,7 +198,7 @@ static struct period period_of_holdings(const struct session *one)
 {
     uint32_t unheard_s = 2 * (uint32_t)min_u64(one->interval_s, LEASE_S) + SILENCE_MIN_S + 1;
 
-    return (struct period){one->rounds_s[0], one->heard_s + unheard_s};
+    return (struct period){one->ticks_s[0], one->heard_s + unheard_s};
 }
 
 /* Returns since when the sessions that are awake have used all that they hold. */
@@ -219,7 +219,7 @@ static uint32_t review_sessions_locked(struct sessions *s, uint32_t now)
             s->guarded[s->n_guarded++] = period_of_holdings(one);
             s->n_asleep += silent_s > s->silence_s;
         } else {
-            since_s = (uint32_t)min_u64(since_s, one->rounds_s[0]);
+            since_s = (uint32_t)min_u64(since_s, one->ticks_s[0]);
         }
     }
     return since_s;

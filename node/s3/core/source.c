@@ -123,7 +123,7 @@ void source_hash(struct source *s, struct s3_request *rq, uint64_t offset, uint6
 {
     s->rq = rq;
     s->then = then;
-    s->fetch = (struct fetch_args){.from = rq->read.snapshot, .offset = offset};
+    s->fetch = (struct fetch_args){.from = rq->read.pinned, .offset = offset};
     s->end = offset + length;
     s3_expect_delay(rq, length);
     if (!service_take_room(rq->service, rq->x, min_u64(length, CHUNK_SIZE), &rq->taken))

@@ -3,7 +3,7 @@
  * that as the object.
  *
  * The slow work, joining the parts, comes first, so that an abort can still win (claim.h).
- * The snapshots of the parts keep their blocks, whatever else happens to the upload meanwhile. The
+ * The pinned parts keep their blocks, whatever else happens to the upload meanwhile. The
  * object's seal names the upload, so a client that missed the response can repeat the request.
  */
 #include <errno.h>
@@ -26,7 +26,7 @@
 
 struct stored_part {
     struct seal seal; /* {0}: there is no such part */
-    struct snapshot *value;
+    struct pinned *value;
 };
 
 struct completion {
@@ -50,7 +50,7 @@ static int take_part(struct s3_request *rq, size_t i, struct read_result *res)
     struct stored_part *part = &((struct completion *)rq->state)->parts[i];
 
     if (res->err == 0 && seal_of_record(&res->rec.rec, &part->seal))
-        part->value = snapshot_ref(res->snapshot);
+        part->value = pinned_ref(res->pinned);
     return res->err;
 }
 
@@ -66,7 +66,7 @@ static enum s3_code make_patch(struct completion *c, struct patch *out, struct e
     *out = (struct patch){.extents = c->extents};
     for (size_t i = 0; i < c->list.n; i++) {
         const struct listed_part *listed = &c->list.parts[i];
-        uint64_t size = snapshot_size(c->parts[i].value);
+        uint64_t size = pinned_size(c->parts[i].value);
 
         if (!is_as_listed(listed, &c->parts[i].seal))
             return err_set(why, S3_INVALID_PART,
@@ -112,7 +112,7 @@ static enum s3_code join_digests(const struct completion *c, struct seal *s, str
         else if (s->composite)
             hasher_add(&composite, digest_span(&part->checksum));
         else if (algorithm != ALGORITHM_NONE)
-            digest_join(&s->checksum, &part->checksum, snapshot_size(c->parts[i].value));
+            digest_join(&s->checksum, &part->checksum, pinned_size(c->parts[i].value));
     }
     s->md5 = hasher_take(&md5);
     if (s->composite)
@@ -168,7 +168,7 @@ static enum s3_code make_table(struct s3_request *rq, struct err *why)
     if (parts == NULL)
         return s3_no_memory(why);
     for (size_t i = 0; i < c->list.n; i++) {
-        parts[i].size = snapshot_size(c->parts[i].value);
+        parts[i].size = pinned_size(c->parts[i].value);
         parts[i].checksum = c->parts[i].seal.checksum;
     }
     part_table_encode(&rq->object.parts, &rq->object.seal, parts);
@@ -264,7 +264,7 @@ static void on_joined(void *arg, struct stage_result *res)
         s3_fail_errno(rq, res->err, &res->why);
         return;
     }
-    c->joined = (struct extent){0, size, snapshot_ref(res->snapshot), 0};
+    c->joined = (struct extent){0, size, pinned_ref(res->pinned), 0};
     rq->object.patch = (struct patch){.size = size, .extents = &c->joined, .n_extents = 1};
     claim(rq);
 }
@@ -356,8 +356,8 @@ static void fini(void *state)
     struct completion *c = state;
 
     for (size_t i = 0; c->parts != NULL && i < c->list.n; i++)
-        snapshot_unref(c->parts[i].value);
-    snapshot_unref(c->joined.source);
+        pinned_unref(c->parts[i].value);
+    pinned_unref(c->joined.source);
     free(c->parts);
     free(c->extents);
     part_list_fini(&c->list);

@@ -57,7 +57,7 @@ static void hash_range(struct s3_request *rq)
     } else if (c->range.kind != RANGE_NONE && c->range.last >= rec->size) {
         s3_fail(rq, S3_INVALID_RANGE, "the source has %" PRIu64 " bytes", rec->size);
     } else {
-        e->source = rq->read.snapshot;
+        e->source = rq->read.pinned;
         (void)range_resolve(&c->range, rec->size, &e->source_offset, &e->length);
         source_hash(&c->source, rq, e->source_offset, e->length,
                     rq->multipart.seal.checksum.algorithm, write_part);

@@ -1,5 +1,5 @@
-/* fake_snapshot.c - snapshot.h for fake_cluster.c. */
-#include "tests/lib/fake_snapshot.h"
+/* fake_pinned.c - pinned.h for fake_cluster.c. */
+#include "tests/lib/fake_pinned.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -8,38 +8,38 @@
 
 #include "tests/lib/fake_cluster.h"
 
-struct snapshot {
+struct pinned {
     _Atomic unsigned refs;
     struct value bytes;
     bool remote;
 };
 
-struct snapshot *snapshot_of_value(struct value bytes)
+struct pinned *pinned_of_value(struct value bytes)
 {
-    struct snapshot *s = malloc(sizeof(*s));
+    struct pinned *s = malloc(sizeof(*s));
 
     assert(s != NULL);
-    *s = (struct snapshot){.refs = 1, .bytes = value_ref(bytes)};
+    *s = (struct pinned){.refs = 1, .bytes = value_ref(bytes)};
     return s;
 }
 
-struct snapshot *fake_snapshot_stored(struct value bytes)
+struct pinned *fake_pinned_stored(struct value bytes)
 {
-    struct snapshot *s = bytes.len > 0 ? snapshot_of_value(bytes) : NULL;
+    struct pinned *s = bytes.len > 0 ? pinned_of_value(bytes) : NULL;
 
     if (s != NULL)
         s->remote = bytes.len > INLINE_VALUE_MAX;
     return s;
 }
 
-struct snapshot *snapshot_ref(struct snapshot *s)
+struct pinned *pinned_ref(struct pinned *s)
 {
     if (s != NULL)
         s->refs++;
     return s;
 }
 
-void snapshot_unref(struct snapshot *s)
+void pinned_unref(struct pinned *s)
 {
     if (s == NULL || --s->refs > 0)
         return;
@@ -47,12 +47,12 @@ void snapshot_unref(struct snapshot *s)
     free(s);
 }
 
-uint64_t snapshot_size(const struct snapshot *s)
+uint64_t pinned_size(const struct pinned *s)
 {
     return s != NULL ? s->bytes.len : 0;
 }
 
-bool snapshot_bytes(const struct snapshot *s, struct value *out)
+bool pinned_bytes(const struct pinned *s, struct value *out)
 {
     if (s != NULL && s->remote)
         return false;
@@ -60,13 +60,13 @@ bool snapshot_bytes(const struct snapshot *s, struct value *out)
     return true;
 }
 
-bool snapshot_is_retained(const struct snapshot *s)
+bool pinned_is_retained(const struct pinned *s)
 {
     (void)s;
     return true;
 }
 
-struct value fake_snapshot_patch(const struct patch *patch, struct value old, uint64_t *n_sent)
+struct value fake_pinned_patch(const struct patch *patch, struct value old, uint64_t *n_sent)
 {
     struct blob *b = blob_new(patch->size);
     uint64_t end = 0;
@@ -100,7 +100,7 @@ static bool is_in_hole(struct value v, uint64_t offset)
     return memcmp(v.data + offset, zeros, MIN(BLOCK_LEN_MAX, v.len - offset)) == 0;
 }
 
-void fake_snapshot_fetch(const struct fetch_args *args, struct fetch_result *out)
+void fake_pinned_fetch(const struct fetch_args *args, struct fetch_result *out)
 {
     struct value all = args->from->bytes;
     uint64_t at = args->offset;
