@@ -1,8 +1,6 @@
 """faults.py - known faults of the product. A sequence that meets one does not fail.
 
 Each is a function of the run and a finding, and is as narrow as can be. Delete it together with its fault."""
-from findings import Invariant
-
 KNOWN = []
 
 

@@ -40,7 +40,7 @@ def keys(prefix):
 
 
 def link(first, *others):
-    """Makes a file with these names. With two, the last holds it."""
+    """Makes a file with these names."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
         info = tarfile.TarInfo(first)
@@ -63,6 +63,7 @@ with Claims() as t:
     with TokenCluster(base_port=BASE, store="memory") as c:
         c.start()
         c.create("team", "--prefix", "team/")
+        c.create("other", "--prefix", "other/")
         c.create("reader", "--role", "read-only")
 
         for name, data in ("empty", b""), ("small", b"v"), ("large", LARGE):
@@ -128,13 +129,13 @@ with Claims() as t:
 
         with t.claim("a token copies and moves only within its prefix, also through a link"):
             put("team/own")
-            link("team/window", "other/file")
+            link("other/file", "team/window")
             for how in "copy_from", "move_from":
                 for target, source in ("team/x", "from"), ("x", "team/own"), ("team/x", "team/window"), \
                                       ("team/window", "team/own"):
                     eq(call("POST", f"/{target}?{how}={source}", token="team").status, 403, f"{how} {source} {target}")
                 eq(call("POST", f"/team/{how}?{how}=team/own", token="team").status, 201)
-            eq((value("other/file"), value("team/x")), (b"team/window", 404))
+            eq((value("other/file"), value("team/x")), (b"other/file", 404))
 
         with t.claim("a prefix is deleted page by page, and nothing else"):
             for key in ["logs", "logs0", "logs/", *(f"logs/{n // 50}/{n}" for n in range(150))]:
@@ -163,7 +164,7 @@ with Claims() as t:
                 eq(call("DELETE", f"?prefix={prefix}", token=token).status, 403)
             stopped = call("DELETE", "?prefix=team/", token="team")
             eq((stopped.status, "team/window" in stopped.json()["detail"]), (403, True))
-            eq((keys("team/"), value("other/file")), (["team/window"], b"team/window"))
+            eq((keys("team/"), value("other/file")), (["team/window"], b"other/file"))
 
         with t.claim("all three work with a node down"):
             c.kill9(3)

@@ -83,8 +83,10 @@ def check_one_file(names, value):
 
 
 def is_tidy(files):
-    """True once no name is left with the value that a link has moved away. Reading the names brings that about."""
-    return all(sum(bool(c.call("admin", "GET", f"/replica/{name}").body) for name in names) == 1 for names in files)
+    """True once no name is left with the value that a link has moved away. Reading the names brings that about.
+
+    With tokens, a file that is linked across directories lives under none of its names."""
+    return not any(c.call("admin", "GET", f"/replica/{name}").body for names in files for name in names)
 
 
 with Claims() as t:
@@ -198,7 +200,7 @@ with Claims() as t:
             check_one_file(["day/0/large", "day/1/large", "day/2/large"], LARGE)
 
         with t.claim("a salvage keeps the links"):
-            wait_until(lambda: groups("day/") and is_tidy(before), 60, "node 1 has each file under one name")
+            wait_until(lambda: groups("day/") and is_tidy(before), 60, "node 1 has only aliases")
             c.kill9(2, 3)
             salvaged = kvctl(c, "backup", "--without-quorum", "--prefix", "day/", "-").stdout
             eq(files_of(salvaged), files_of(path.read_bytes()))
