@@ -228,6 +228,12 @@ static enum syscall_class classify(long number, const uint64_t args[6])
 {
     switch (number) {
 #ifdef SYS_open /* newer architectures have only the *at() calls */
+    case SYS_rename:
+        return SYSCALL_RENAME;
+    case SYS_mkdir:
+    case SYS_link:
+    case SYS_symlink:
+        return SYSCALL_MAKE;
     case SYS_open:
     case SYS_creat:
     case SYS_stat:
@@ -253,6 +259,17 @@ static enum syscall_class classify(long number, const uint64_t args[6])
     case SYS_removexattr:
     case SYS_lremovexattr:
         return SYSCALL_BY_PATH;
+#ifdef SYS_renameat
+    case SYS_renameat:
+#endif
+    case SYS_renameat2:
+        return SYSCALL_RENAME;
+    case SYS_mkdirat:
+    case SYS_mknodat:
+    case SYS_linkat:
+    case SYS_symlinkat:
+    case SYS_bind:
+        return SYSCALL_MAKE;
     case SYS_statx:
         return by_path_unless(args[2] & AT_EMPTY_PATH);
 #ifdef SYS_newfstatat

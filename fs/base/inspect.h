@@ -37,6 +37,8 @@ uint64_t inspect_write_call(pid_t thread);
 enum syscall_class {
     SYSCALL_UNKNOWN,
     SYSCALL_BY_PATH, /* walks a path, and does so again after ESTALE */
+    SYSCALL_RENAME,
+    SYSCALL_MAKE, /* of a name; its last lookup is not tried again */
     SYSCALL_WRITE,
     SYSCALL_BY_DESCRIPTOR,
 };

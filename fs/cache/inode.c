@@ -702,8 +702,9 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
 /* Call before the keys change. Returns the time, if the directory's name was cached. */
 static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
 {
-    bool misled = kernel_has_name_locked(dir);
+    uint64_t misled_us = kernel_has_name_locked(dir) ? clock_real()->mono_us(clock_real()) : 0;
 
+    dir->name.left_us = misled_us != 0 ? misled_us : dir->name.walked_us;
     kernel_forget_name_locked(dir);
     for (struct list *l = t->files.next; l != &t->files; l = l->next) {
         struct inode *in = container_of(l, struct file_entry, link)->inode;
@@ -713,7 +714,7 @@ static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
             attrs_track_locked(t, in);
         }
     }
-    return misled ? clock_real()->mono_us(clock_real()) : 0;
+    return misled_us;
 }
 
 int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,

@@ -288,6 +288,7 @@ void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
         kernel_await_names(t);
     pthread_mutex_lock(&t->lock);
     kernel_contend_locked(t, in);
+    t->refused_us[(unsigned)thread % REFUSED_SLOTS] = now_us();
     if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED))
         in->name.refused = thread;
     pthread_mutex_unlock(&t->lock);
@@ -301,6 +302,11 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread)
     has = in->name.refused == thread && (in->kind == INODE_DIR || in->name.state == NAME_EXPIRED);
     pthread_mutex_unlock(&t->lock);
     return has;
+}
+
+bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who)
+{
+    return who->begun_us < t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] + WALK_US;
 }
 
 void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct caller *who)
@@ -354,6 +360,20 @@ void kernel_expire_name(struct inode_table *t, struct inode *dir)
     revoke_key_locked(t, dir, key_of(dir), 0);
     pthread_mutex_unlock(&t->lock);
     kernel_await_names(t);
+}
+
+bool kernel_may_use_both_names(struct inode_table *t, const struct caller *who, struct span key)
+{
+    struct inode *dir;
+    bool may = false;
+
+    pthread_mutex_lock(&t->lock);
+    if ((dir = table_find_locked(t, key, INODE_DIR)) != NULL) {
+        may = who->begun_us < dir->name.left_us + WALK_US;
+        dir->name.left_us = 0;
+    }
+    pthread_mutex_unlock(&t->lock);
+    return may;
 }
 
 void kernel_visit(struct inode_table *t, struct inode *dir)

@@ -39,6 +39,7 @@ struct kernel_name {
     pid_t refused; /* by kernel_refuse(); -1: no thread */
     /* Of a file: see kernel_watch_walks(). Of a directory: the last walk that it has heard of. */
     uint64_t watched_dir, walked_us;
+    uint64_t left_us; /* of a directory whose entry has yet to follow a move: that name's last use */
 };
 
 /*
@@ -67,6 +68,7 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
 void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread);
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread);
+bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);
 /* id: what a lookup has found, or 0. Contention ends once that has long been the same. */
 bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id);
 
@@ -82,6 +84,11 @@ bool kernel_may_have_walked(struct inode_table *t, struct inode *in);
 void kernel_await_names(struct inode_table *t);
 /* Revokes the name of a directory even if that was done before, and waits likewise. */
 void kernel_expire_name(struct inode_table *t, struct inode *dir);
+/*
+ * Call once for a LOOKUP that has found a directory. True if it is the first since another client
+ * moved that here, and its system call may have used the old name too.
+ */
+bool kernel_may_use_both_names(struct inode_table *t, const struct caller *who, struct span key);
 /* Has the kernel look up a directory's new name soon, which makes it move its entry there. */
 void kernel_visit(struct inode_table *t, struct inode *dir);
 

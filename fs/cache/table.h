@@ -9,6 +9,7 @@
 #define CHANGE_SLOTS 8192u /* keys that share one are only cached less often */
 #define OWN_SLOTS 1024u
 #define CONTENDED_SLOTS 1024u
+#define REFUSED_SLOTS 64u
 #define PROPOSERS_MAX 8u /* a mount has one for each I/O thread */
 
 /* When a key or prefix with some hash was last changed, by the table's clock. */
@@ -52,6 +53,7 @@ struct inode_table {
     struct kernel_ops kernel;
     struct list strays; /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
+    _Atomic uint64_t refused_us[REFUSED_SLOTS]; /* by thread: its last kernel_refuse() */
     cache_track_fn *track; /* see cache_set_tracker() */
     void *track_arg;
 };

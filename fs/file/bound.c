@@ -35,7 +35,7 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
     if (!kernel_may_have_name(fs->inodes, in) || kernel_has_refused(fs->inodes, in, who->pid))
         return false;
     call = reach == REACH_OPEN ? SYSCALL_BY_PATH : inspect_syscall(who->pid);
-    if (call != SYSCALL_UNKNOWN)
+    if (call == SYSCALL_BY_PATH || call >= SYSCALL_WRITE)
         return call == SYSCALL_BY_PATH;
     return !is_in_use(fs, in) || (reach == REACH_CHANGE && kernel_may_have_walked(fs->inodes, in));
 }

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "fs/base/inspect.h"
 #include "fs/core/root.h"
 #include "fs/vfs/place.h"
 
@@ -182,6 +183,18 @@ static void displace_name(struct fs *fs, const struct name *n)
     inode_put(fs->inodes, in);
 }
 
+/* If another mount has made the same move first, the kernel would report success without asking. */
+static bool may_rename_onto_itself(struct fs *fs, const struct caller *who, struct span dir)
+{
+    enum syscall_class call;
+
+    if (!kernel_may_use_both_names(fs->inodes, who, dir))
+        return false;
+    call = inspect_syscall(who->pid);
+    return call == SYSCALL_RENAME ||
+           (call == SYSCALL_UNKNOWN && !kernel_may_be_retrying(fs->inodes, who));
+}
+
 /* -EAGAIN: look again, after *rival, if that is set, has been corrected. rival: may be NULL. */
 static int look_up(struct fs *fs, struct caller *who, const struct name *n, struct inode **rival,
                    struct fs_entry *out)
@@ -200,6 +213,8 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
         !r.is_recalled && (*rival = find_rival(fs, n, key, &r.found)) != NULL)
         err = -EAGAIN;
+    if (err == 0 && r.found.kind == INODE_DIR && may_rename_onto_itself(fs, who, name))
+        err = -ESTALE;
     if (err == 0 && r.found.group != 0)
         displace_name(fs, n);
     if (more.read.home.len > 0)

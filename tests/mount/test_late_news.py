@@ -42,6 +42,12 @@ def mode(st):
 
 
 def stale_names(claim, m, n):
+    with claim("a move of a directory fails if another mount has just made that move"):
+        (n / "job").mkdir()
+        eq(os.listdir(m / "job"), [])
+        (n / "job").rename(n / "claimed")
+        eq(failure((m / "job").rename, m / "claimed"), "ENOENT")
+
     with claim("an overwrite by a replaced name leaves the old file's other name alone"):
         (m / "linked").write_bytes(b"old")
         os.link(m / "linked", m / "backup")
