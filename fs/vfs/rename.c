@@ -254,14 +254,17 @@ void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *loo
     inode_put(fs->inodes, in);
 }
 
-/* Finds the file or directory that has the new name. The kernel has just looked it up, and that
- * result will do unless it was lost; but if nothing may be replaced, the cluster is asked again. */
-static int find_target(struct fs *fs, struct caller *who, const struct name *to, bool noreplace,
+/*
+ * Finds the file or directory that has the new name. The kernel has just looked it up, unless this
+ * is an exchange. That result will do, unless nothing may be replaced.
+ */
+static int find_target(struct fs *fs, struct caller *who, const struct name *to, unsigned flags,
                        struct found *out)
 {
     struct lookup_result looked;
 
-    if (noreplace || !walks_take_lookup(fs->walks, buf_span(&to->file), &looked))
+    if (!walks_take_lookup(fs->walks, buf_span(&to->file), &looked) ||
+        (flags & (RENAME_NOREPLACE | RENAME_EXCHANGE)))
         return find_name(fs, who, to, out);
     *out = looked.found;
     return out->meta.mode != 0 ? 0 : -ENOENT;
@@ -271,7 +274,7 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
                         const struct name *to, unsigned flags, const struct found *source)
 {
     struct found target;
-    int there = find_target(fs, who, to, flags & RENAME_NOREPLACE, &target);
+    int there = find_target(fs, who, to, flags, &target);
 
     if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))
         return there;

@@ -17,7 +17,7 @@ sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
 import platforms  # noqa: E402
 from kvtest import Claims, Cluster, Mount, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
-from renames import EXCHANGE, renameat2  # noqa: E402
+from renames import EXCHANGE, NOREPLACE, renameat2  # noqa: E402
 from rig import Proxy  # noqa: E402
 from users import ALICE, BOB, acting_as, failure  # noqa: E402
 
@@ -75,6 +75,12 @@ def stale_names(claim, m, n):
             for _ in range(8):
                 renameat2(m / "y", m / "x", EXCHANGE)
         eq({stored(m / "x"), stored(m / "y")}, {b"x", b"y"})
+
+    with claim("an exchange finds a name that was free when it was last looked up"):
+        was = stored(m / "x")
+        renameat2(m / "y", m / "z", NOREPLACE)
+        renameat2(m / "x", m / "z", EXCHANGE)
+        eq(stored(m / "z"), was)
 
     with claim("a file that is held as by a bind mount stays readable once it is replaced here"):
         (m / "bound").write_bytes(b"old")
