@@ -11,7 +11,7 @@
 /* An entry for n locks has the owner MERGED + n, so that it conflicts with every real one. */
 #define MERGED (UINT64_MAX - UINT32_MAX)
 
-#define HEAD_LEN_MAX (20 + KEY_LEN_MAX)
+#define HEAD_LEN_MAX (20 + STORED_KEY_LEN_MAX)
 #define ENTRY_LEN 48 /* without its host */
 
 _Static_assert(HEAD_LEN_MAX + HOSTS_ALL_MAX * (ENTRY_LEN + LOCK_HOST_LEN_MAX) <= INLINE_VALUE_MAX,

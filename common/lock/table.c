@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/key_class.h"
 #include "common/proto/keypath.h"
 
 #define TABLE_VERSION 1u
@@ -226,7 +227,8 @@ static int decode_head(struct cursor *c, struct lock_table *t)
     t->delegation = cursor_u64(c);
     recalled = cursor_u8(c);
     key = cursor_bytes16(c);
-    if (c->err < 0 || recalled > 1 || key_check(key) < 0)
+    if (c->err < 0 || recalled > 1 ||
+        (key_class_of(key) == KEY_HOME ? key_check_stored(key) : key_check(key)) < 0)
         return -EBADMSG;
     t->recalled = recalled;
     buf_add_span(&t->key, key);

@@ -52,11 +52,12 @@ static void add_text(struct json *j, const char *name, const char *text)
 static void add_lock(void *arg, struct span key, const struct lock *l)
 {
     struct listing *listing = arg;
+    bool is_named = key_subject(key, &key); /* a linked file goes by a name that it has had */
     struct span relative = subtree_relative(listing->subdir, key);
     struct json *j = &listing->json;
     struct buf path = {0};
 
-    if (relative.len == 0)
+    if (!is_named || relative.len == 0)
         return;
     key_to_path(&path, relative);
     json_begin(j, '{');

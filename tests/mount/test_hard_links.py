@@ -81,6 +81,17 @@ def links(t):
                 eq([failure(call, other, fcntl.LOCK_EX | fcntl.LOCK_NB) for call in (fcntl.flock, fcntl.lockf)],
                    ["EAGAIN"] * 2)
 
+    with t.claim("a lock holds on a file that lives under none of its names"):
+        os.link(put("away"), m / "away2")
+        os.link(m / "away", m / "away3")
+        os.unlink(m / "away2")
+        with open(m / "away", "r+b") as held, open(n / "away3", "r+b") as other:
+            fcntl.flock(held, fcntl.LOCK_EX)
+            eq(failure(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+            assert '"away2"' in (n / ".kvfs/locks").read_text()
+            fcntl.flock(held, fcntl.LOCK_UN)
+            fcntl.flock(other, fcntl.LOCK_EX)
+
     with t.claim("a rename between names of one file keeps both, and one over a name leaves the others"):
         os.link(put("r1", b"old"), m / "r2")
         os.rename(m / "r1", m / "r2")
