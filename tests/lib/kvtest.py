@@ -81,7 +81,7 @@ class Claims:
             except Skip as e:
                 print(f"# skipped: all tests: {e}", flush=True)
                 sys.exit(EXIT_SKIPPED)
-            platforms.prepare()
+        platforms.prepare()
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that `with` blocks clean up
         if self.turns:
             self.take_turns()

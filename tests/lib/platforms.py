@@ -37,11 +37,21 @@ def unshare(flags):
 
 
 def prepare():
-    """Call it before the first thread starts. Opens FUSE to users, in a mount namespace of this program."""
-    if NAME != "user":
+    """Call it before the first thread starts. Gives this program a mount namespace, if it may have one.
+
+    Otherwise a namespace that another test makes would copy our mounts, and keep kvfs running after its umount."""
+    try:
+        unshare(CLONE_NEWNS)
+    except PermissionError:
+        if NAME == "user":
+            raise
         return
-    unshare(CLONE_NEWNS)
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    if NAME == "user":
+        open_fuse_to_users()
+
+
+def open_fuse_to_users():
     with tempfile.TemporaryDirectory() as directory:
         subprocess.run(["mount", "-t", "tmpfs", "kvtest", directory], check=True)
         device, config = pathlib.Path(directory, "fuse"), pathlib.Path(directory, "fuse.conf")
