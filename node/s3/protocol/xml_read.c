@@ -7,6 +7,11 @@
 /* Bounds what expat itself allocates, such as for an element with a million attributes. */
 #define MARKUP_LEN_MAX (64u << 10)
 
+#if XML_MAJOR_VERSION * 100 + XML_MINOR_VERSION < 209
+#define XML_GetCurrentLineNumber64 XML_GetCurrentLineNumber
+#define XML_GetCurrentColumnNumber64 XML_GetCurrentColumnNumber
+#endif
+
 struct reader {
     XML_Parser parser;
     xml_element_fn *element;
@@ -109,8 +114,8 @@ enum s3_code xml_parse(struct span document, xml_element_fn *element, void *arg,
             XML_STATUS_OK &&
         r.code == S3_OK)
         r.code = err_set(why, S3_MALFORMED_XML, "line %lu, column %lu: %s",
-                         (unsigned long)XML_GetCurrentLineNumber(r.parser),
-                         (unsigned long)XML_GetCurrentColumnNumber(r.parser),
+                         (unsigned long)XML_GetCurrentLineNumber64(r.parser),
+                         (unsigned long)XML_GetCurrentColumnNumber64(r.parser),
                          XML_ErrorString(XML_GetErrorCode(r.parser)));
     XML_ParserFree(r.parser);
     return r.code;
