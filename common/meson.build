@@ -1,5 +1,6 @@
 common_lib = static_library('kvcommon',
   'base/base64.c',
+  'base/bg_task.c',
   'base/buf.c',
   'base/certificate.c',
   'base/clock.c',

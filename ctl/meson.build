@@ -42,6 +42,7 @@ ctl_lib = static_library('kvctlcore',
   'status/diagnosis.c',
   'status/status.c',
   'status/survey.c',
+  'status/tasks.c',
   dependencies: [common, libarchive])
 ctl_core = declare_dependency(link_with: ctl_lib, dependencies: [common, libarchive])
 

@@ -21,20 +21,12 @@
  *   kv-local         run the replica for this node's own I/O threads
  *   kv-disk          write and sync large values
  *   kv-s3            hash the sources of S3 copies
- *   kv-deadlines     ends connections that are late
  *   kv-watchers      wakes watching clients
- *   kv-store-watch   probes the store, which has threads of its own
- *   kv-scrub         verifies the stored data
- *   kv-collect       frees unreferenced blocks
- *   kv-expire        deletes the keys that are due
- *   kv-cleanup       erases the keys that a ring change gave to other nodes
- *   kv-marks         stores how far this node and its peers have come
- *   kv-keyring       refreshes the accepted tokens
- *   kv-credentials   reloads certificates and the token
+ *   kv-NAME          one for each background task (bg_task.h); docs/operating.md lists them
  *   resolver         look up host names
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
- * client requests finish, then those of other nodes and mounts (DRAIN_S at most) -> stop the scrub
+ * client requests finish, then those of other nodes and mounts (DRAIN_S at most) -> stop the upkeep
  * -> tell the workers to abandon what they have not begun -> stop the cluster, and with it every
  * operation and the repair, so that no request keeps waiting -> the server -> watchers -> free the
  * cluster, then the workers, which it uses -> watch, replica, store.
@@ -395,7 +387,7 @@ static int open_cluster(struct node *n, struct err *err)
     if (r != 0 || s->upkeep == NULL)
         return r;
     r = upkeep_start(s->upkeep, s->cluster);
-    return r == 0 ? 0 : err_set(err, r, "cannot start the scrub: %s", strerror(-r));
+    return r == 0 ? 0 : err_set(err, r, "cannot start the background tasks: %s", strerror(-r));
 }
 
 /*

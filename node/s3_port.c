@@ -31,6 +31,7 @@ int s3_port_serve(struct s3_port *p, const struct options *opts, struct service 
                   unsigned connections_max, struct err *err)
 {
     struct server_opts server = {
+        .task_name = "s3-deadlines",
         .clock = service->clock,
         .listener = p->listener,
         .connections_max = connections_max,

@@ -7,8 +7,6 @@
 #include "common/transport/credentials.h"
 
 #include <errno.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,8 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/certificate.h"
-#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/token.h"
 #include "common/ring/membership.h"
@@ -42,17 +40,14 @@ struct credentials {
     struct version empty;
     struct version *_Atomic current;
 
-    /* The thread's own, once it runs. */
+    /* The task's own, once it runs. */
     struct config *reloaded; /* NULL: opts.cfg is the latest */
     struct certificates cas;
     struct buf ca_pem;
     struct stamp config, token, ca, cert, key; /* as last loaded with success */
+    struct err logged;                         /* the problem of the previous reload */
 
-    pthread_t thread;
-    bool started;
-    pthread_mutex_t lock;
-    pthread_cond_t wake;
-    bool stop; /* lock */
+    struct bg_task task;
 };
 
 /* True if path may differ from what was loaded. A pipe can be read only once, so it never does. */
@@ -240,55 +235,30 @@ static int load_files(struct credentials *c, struct err *err)
     return first;
 }
 
-/* *logged is the problem of the previous round, which is not logged again. */
-static void reload(struct credentials *c, struct err *logged)
-{
-    const struct credential_set *before = credentials_get(c);
-    struct err why = {0};
-
-    (void)load_config(c, &why);
-    (void)load_files(c, &why);
-    if (credentials_get(c) != before)
-        log_event(LOG_LEVEL_INFO, "credentials-reloaded", "tls=%s",
-                  config_tls_mode_name(credentials_get(c)->mode));
-    if (why.msg[0] != '\0' && strcmp(why.msg, logged->msg) != 0)
-        log_event(LOG_LEVEL_WARN, "reload-failed",
-                  "reason=%s effect=\"the previous contents stay in use\"",
-                  log_quote(why.msg, strlen(why.msg)));
-    *logged = why;
-}
-
-static void *reload_thread(void *arg)
+/* A problem is logged once, however long it lasts. */
+static int reload(void *arg, struct bg_step *step)
 {
     struct credentials *c = arg;
-    struct err logged = {0};
+    const struct credential_set *before = credentials_get(c);
+    int config_err = load_config(c, &step->why), files_err = load_files(c, &step->why);
+    const char *why = step->why.msg;
 
-    pthread_mutex_lock(&c->lock);
-    while (!c->stop) {
-        struct timespec due = clock_after_us(RELOAD_PERIOD_US);
-
-        if (pthread_cond_clockwait(&c->wake, &c->lock, CLOCK_MONOTONIC, &due) == ETIMEDOUT)
-            reload(c, &logged);
+    if (credentials_get(c) != before) {
+        step->n_done++;
+        log_event(LOG_LEVEL_INFO, "credentials-reloaded", "tls=%s",
+                  config_tls_mode_name(credentials_get(c)->mode));
     }
-    pthread_mutex_unlock(&c->lock);
-    return NULL;
+    if (why[0] != '\0' && strcmp(why, c->logged.msg) != 0)
+        log_event(LOG_LEVEL_WARN, "reload-failed",
+                  "reason=%s effect=\"the previous contents stay in use\"",
+                  log_quote(why, strlen(why)));
+    c->logged = step->why;
+    step->pause_us = RELOAD_PERIOD_US;
+    return files_err < 0 ? files_err : config_err;
 }
 
-static int start_thread(struct credentials *c, struct err *err)
-{
-    sigset_t all, before;
-    int code;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    code = pthread_create(&c->thread, NULL, reload_thread, c);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (code != 0)
-        return err_set(err, -code, "cannot start a thread: %s", strerror(code));
-    pthread_setname_np(c->thread, "kv-credentials");
-    c->started = true;
-    return 0;
-}
+static const struct bg_type reloading = {"credentials", "reloads", reload,
+                                         .delay_us = RELOAD_PERIOD_US};
 
 int credentials_open(const struct credentials_opts *opts, struct credentials **out, struct err *err)
 {
@@ -300,11 +270,9 @@ int credentials_open(const struct credentials_opts *opts, struct credentials **o
     c->opts = *opts;
     c->empty.ca_fd = -1;
     c->current = &c->empty;
-    pthread_mutex_init(&c->lock, NULL);
-    pthread_cond_init(&c->wake, NULL);
     ret = load_files(c, err);
-    if (ret == 0 && !opts->no_reload)
-        ret = start_thread(c, err);
+    if (ret == 0 && !opts->no_reload && (ret = bg_task_start(&c->task, &reloading, c)) < 0)
+        err_set(err, ret, "cannot start a thread: %s", strerror(-ret));
     if (ret < 0)
         credentials_close(c);
     else
@@ -316,12 +284,7 @@ void credentials_close(struct credentials *c)
 {
     if (c == NULL)
         return;
-    pthread_mutex_lock(&c->lock);
-    c->stop = true;
-    pthread_cond_signal(&c->wake);
-    pthread_mutex_unlock(&c->lock);
-    if (c->started)
-        pthread_join(c->thread, NULL);
+    bg_task_stop(&c->task);
     for (struct version *v = c->current, *previous; v != &c->empty; v = previous) {
         previous = v->previous;
         if (v->set.authorization != previous->set.authorization)
@@ -335,8 +298,6 @@ void credentials_close(struct credentials *c)
     certificates_fini(&c->cas);
     buf_fini(&c->ca_pem);
     config_free(c->reloaded);
-    pthread_cond_destroy(&c->wake);
-    pthread_mutex_destroy(&c->lock);
     free(c);
 }
 

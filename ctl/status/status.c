@@ -4,6 +4,7 @@
 #include "common/cluster/peers.h"
 #include "ctl/base/output.h"
 #include "ctl/status/diagnosis.h"
+#include "ctl/status/tasks.h"
 
 /* --- text ------------------------------------------------------------------------------------- */
 
@@ -58,7 +59,7 @@ static void print_snapshots(const struct layout *l, const struct node_report *re
 }
 
 static int print_text(const struct layout *l, const struct node_report *reports,
-                      const struct diagnosis *d)
+                      const struct diagnosis *d, bool all_tasks)
 {
     struct buf spare = {0};
     int rc = print_nodes(l, reports);
@@ -67,6 +68,8 @@ static int print_text(const struct layout *l, const struct node_report *reports,
         if (d->may_stop[i] && reports[i].state == STATE_UP)
             buf_addf(&spare, "%s%s", spare.len > 0 ? ", " : "", l->nodes[i].id);
     putchar('\n');
+    if (rc == 0)
+        rc = tasks_print(l, reports, all_tasks);
     print_snapshots(l, reports);
     if (l->phase != LAYOUT_STABLE)
         output_line("The ring is changing: see 'kvctl ring status'.");
@@ -110,6 +113,7 @@ static void put_details(struct json *j, const struct node_report *r)
         json_key(j, "certificate_expires");
         peers_json_wall(j, (uint64_t)r->certificate_expires * 1000000);
     }
+    tasks_put(j, r);
 }
 
 static void put_problem(struct json *j, const struct problem *p)
@@ -166,7 +170,8 @@ static int report(const struct ctl *ctl, const struct node_report *reports,
     for (unsigned i = 0; !d->available && i < l->n_nodes; i++)
         if (reports[i].state == STATE_DENIED)
             return err_set(err, EXIT_DENIED, "%s: %s", l->nodes[i].id, reports[i].why.msg);
-    rc = ctl->json ? print_json(l, reports, d) : print_text(l, reports, d);
+    rc = ctl->json ? print_json(l, reports, d)
+                   : print_text(l, reports, d, ctl_option(ctl, "tasks") != NULL);
     if (rc < 0 || d->n_problems == 0)
         return rc;
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;
@@ -193,5 +198,6 @@ const struct command status_command = {
     .name = "status",
     .summary = "show the nodes, their problems, and whether one may be stopped",
     .details = "Exits with 0 if all is well, 5 if there are problems, and 3 without a quorum.",
+    .options = {{"tasks", NULL, "list the idle background tasks too"}},
     .run = run,
 };

@@ -11,6 +11,7 @@
 
 /* A command takes many surveys, and should wait for a frozen node in full only once. */
 #define SILENT_TIMEOUT_MS 1000u
+#define TASKS_MAX 256u
 
 struct query {
     const struct ctl *ctl;
@@ -45,6 +46,25 @@ static time_t moment(const json_t *object, const char *name)
     return strptime(text(object, name), "%Y-%m-%dT%H:%M:%S", &tm) != NULL ? timegm(&tm) : 0;
 }
 
+static void read_tasks(const json_t *tasks, struct node_report *r)
+{
+    size_t n = min_u64(json_array_size(tasks), TASKS_MAX);
+
+    r->tasks = n > 0 ? calloc(n, sizeof(*r->tasks)) : NULL;
+    for (; r->tasks != NULL && r->n_tasks < n; r->n_tasks++) {
+        const json_t *task = json_array_get(tasks, r->n_tasks);
+        struct task_report *t = &r->tasks[r->n_tasks];
+
+        (void)snprintf(t->name, sizeof(t->name), "%s", text(task, "name"));
+        (void)snprintf(t->state, sizeof(t->state), "%s", text(task, "state"));
+        (void)snprintf(t->unit, sizeof(t->unit), "%s", text(task, "unit"));
+        (void)snprintf(t->error_at, sizeof(t->error_at), "%s", text(task, "last_error_at"));
+        err_set(&t->error, 0, "%s", text(task, "last_error"));
+        t->done = number(task, "done");
+        t->step_s = number(task, "step_s");
+    }
+}
+
 static void read_details(const json_t *status, const json_t *self, struct node_report *r)
 {
     const json_t *repair = json_object_get(status, "repair");
@@ -69,6 +89,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");
+    read_tasks(json_object_get(status, "tasks"), r);
 }
 
 /* Returns the state of a node, by its entry in anybody's `nodes`. */
@@ -338,8 +359,10 @@ void survey_count_snapshots(const struct ctl *ctl, struct survey *s)
 
 void survey_fini(struct survey *s)
 {
-    for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++)
+    for (unsigned i = 0; s->reports != NULL && i < s->layout->n_nodes; i++) {
         free(s->reports[i].peer_errors);
+        free(s->reports[i].tasks);
+    }
     free(s->reports);
     s->reports = NULL;
 }

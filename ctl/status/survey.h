@@ -17,6 +17,13 @@ enum health_state {
     STATE_UP,
 };
 
+/* A background task, as in /status. */
+struct task_report {
+    char name[32], state[16], unit[32], error_at[40];
+    uint64_t done, step_s;
+    struct err error; /* the last; may be empty */
+};
+
 struct node_report {
     enum health_state state;
     struct err why; /* unless it is up */
@@ -38,6 +45,8 @@ struct node_report {
     struct phase_progress progress;
     struct err obstacle;     /* to its part of a move; may be empty */
     struct err *peer_errors; /* by node; empty if this node can count on that one */
+    struct task_report *tasks;
+    size_t n_tasks;
 };
 
 static inline bool report_has_details(const struct node_report *r)

@@ -1,4 +1,4 @@
-/* conns.c - the open connections, and the thread that shuts down those past their deadline. */
+/* conns.c - the open connections, and the task that shuts down those past their deadline. */
 #include "node/http/conns.h"
 
 #include <assert.h>
@@ -11,12 +11,14 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/list.h"
+#include "common/base/minmax.h"
 #include "node/http/response.h"
 
 /*
  * What requests free stays in the heap where it lies between blocks still in use. So long after a
- * request the thread looks how much that is, and returns it to the kernel.
+ * request the task looks how much that is, and returns it to the kernel.
  */
 #define HEAP_LOOK_US 5000000u
 #define HEAP_FREE_MAX (32u << 20)
@@ -49,15 +51,15 @@ struct conns {
     _Atomic bool closing; /* conns_close_waiting() */
     bool closing_kept;    /* lock */
     bool shed;            /* lock; conns_shed_slow() */
-    pthread_t thread;
+    struct bg_type type;
+    struct bg_task task;
     pthread_mutex_t lock;
-    pthread_cond_t wake;
     struct list all;          /* lock */
     unsigned n, n_evicted;    /* lock; n_evicted: shut down but not removed yet */
-    bool stop;                /* lock */
-    _Atomic bool worked;      /* a request has begun since the thread looked at the heap */
-    uint64_t heap_us;         /* used by the thread: when to look again; 0: not planned */
-    _Atomic uint64_t next_us; /* when the thread looks next; UINT64_MAX: when signalled */
+    uint64_t n_expired;       /* lock; deadlines that have passed */
+    _Atomic bool worked;      /* a request has begun since the task looked at the heap */
+    uint64_t heap_us;         /* used by the task: when to look again; 0: not planned */
+    _Atomic uint64_t next_us; /* when the task looks next; UINT64_MAX: when woken */
 };
 
 static bool is_waiting(enum conn_state state)
@@ -171,6 +173,7 @@ static void expire_one_locked(struct conn *c, uint64_t now)
     extended = state == SENDS ? send_deadline_us(c, now) : 0;
     if (!atomic_compare_exchange_strong(&c->deadline_us, &due, extended) || extended != 0)
         return;
+    c->owner->n_expired++;
     if (transfers || state == READS_HEADER)
         cut_locked(c, state, transfers ? CUT_INACTIVE : CUT_HEADER);
     else
@@ -243,7 +246,7 @@ static void make_room_locked(struct conns *cs)
 }
 
 /* Gives unused memory back if it is time for that. Returns when it will be, or UINT64_MAX. */
-static uint64_t tend_heap_locked(struct conns *cs, uint64_t now)
+static uint64_t tend_heap(struct conns *cs, uint64_t now)
 {
     if (!atomic_load(&cs->worked))
         return UINT64_MAX;
@@ -253,47 +256,31 @@ static uint64_t tend_heap_locked(struct conns *cs, uint64_t now)
         return cs->heap_us;
     cs->heap_us = 0;
     atomic_store(&cs->worked, false);
-    pthread_mutex_unlock(&cs->lock);
     if (mallinfo2().fordblks > HEAP_FREE_MAX)
         (void)malloc_trim(0);
-    pthread_mutex_lock(&cs->lock);
     return UINT64_MAX;
 }
 
-static void *conns_thread(void *arg)
+static int tend(void *arg, struct bg_step *step)
 {
     struct conns *cs = arg;
+    uint64_t now = cs->clock->mono_us(cs->clock), next = tend_heap(cs, now);
 
     pthread_mutex_lock(&cs->lock);
-    while (!cs->stop) {
-        uint64_t now, next, heap_us;
-
-        /*
-         * Reset it first: a deadline set while we look must not be compared with the old value,
-         * which may be earlier, and then go unnoticed.
-         */
-        atomic_store(&cs->next_us, UINT64_MAX);
-        now = cs->clock->mono_us(cs->clock);
-        heap_us = tend_heap_locked(cs, now);
-        cs->shed |= cs->n - cs->n_evicted > cs->soft_max && !atomic_load(&cs->closing);
-        next = expire_locked(cs, now);
-        make_room_locked(cs);
-        next = heap_us < next ? heap_us : next;
-        atomic_store(&cs->next_us, next);
-        if (next == UINT64_MAX) {
-            pthread_cond_wait(&cs->wake, &cs->lock);
-        } else {
-            struct timespec ts = clock_after_us(next - now);
-
-            pthread_cond_clockwait(&cs->wake, &cs->lock, CLOCK_MONOTONIC, &ts);
-        }
-    }
+    /* A deadline that is set during the search must not be compared with the old, earlier value. */
+    atomic_store(&cs->next_us, UINT64_MAX);
+    cs->shed |= cs->n - cs->n_evicted > cs->soft_max && !atomic_load(&cs->closing);
+    next = min_u64(next, expire_locked(cs, now));
+    make_room_locked(cs);
+    atomic_store(&cs->next_us, next);
+    step->n_done = cs->n_expired;
     pthread_mutex_unlock(&cs->lock);
-    return NULL;
+    step->pause_us = next == UINT64_MAX ? BG_UNTIL_WOKEN : next - now;
+    return BG_IDLE;
 }
 
-int conns_new(struct clock *clock, unsigned soft_max, response_problem_fn *problem,
-              struct conns **out)
+int conns_new(const char *name, struct clock *clock, unsigned soft_max,
+              response_problem_fn *problem, struct conns **out)
 {
     struct conns *cs = calloc(1, sizeof(*cs));
     int err;
@@ -307,30 +294,21 @@ int conns_new(struct clock *clock, unsigned soft_max, response_problem_fn *probl
     atomic_store(&cs->next_us, UINT64_MAX);
     list_init(&cs->all);
     pthread_mutex_init(&cs->lock, NULL);
-    pthread_cond_init(&cs->wake, NULL);
-    err = pthread_create(&cs->thread, NULL, conns_thread, cs);
-    if (err != 0) {
-        pthread_cond_destroy(&cs->wake);
-        pthread_mutex_destroy(&cs->lock);
-        free(cs);
-        return -err;
-    }
-    pthread_setname_np(cs->thread, "kv-deadlines");
-    *out = cs;
-    return 0;
+    cs->type = (struct bg_type){name, "timeouts", .step = tend};
+    err = bg_task_start(&cs->task, &cs->type, cs);
+    if (err < 0)
+        conns_free(cs);
+    else
+        *out = cs;
+    return err;
 }
 
 void conns_free(struct conns *cs)
 {
     if (cs == NULL)
         return;
-    pthread_mutex_lock(&cs->lock);
-    cs->stop = true;
-    pthread_cond_signal(&cs->wake);
-    pthread_mutex_unlock(&cs->lock);
-    pthread_join(cs->thread, NULL);
+    bg_task_stop(&cs->task);
     assert(list_empty(&cs->all));
-    pthread_cond_destroy(&cs->wake);
     pthread_mutex_destroy(&cs->lock);
     free(cs);
 }
@@ -350,7 +328,7 @@ void conns_shed_slow(struct conns *cs)
 {
     pthread_mutex_lock(&cs->lock);
     cs->shed = true;
-    pthread_cond_signal(&cs->wake);
+    bg_task_wake(&cs->task);
     pthread_mutex_unlock(&cs->lock);
 }
 
@@ -381,12 +359,10 @@ static void set_deadline(struct conn *c, uint64_t deadline_us)
     atomic_store(&c->deadline_us, deadline_us);
     if (deadline_us == 0 || deadline_us >= atomic_load(&cs->next_us))
         return;
-    /*
-     * With the lock held, the thread either has not looked at this deadline yet or waits for the
-     * signal.
-     */
+    /* The lock waits for a search under way, which may have found an earlier deadline. */
     pthread_mutex_lock(&cs->lock);
-    pthread_cond_signal(&cs->wake);
+    if (deadline_us < atomic_load(&cs->next_us))
+        bg_task_wake(&cs->task);
     pthread_mutex_unlock(&cs->lock);
 }
 
@@ -428,7 +404,7 @@ struct conn *conn_add(struct conns *cs, int fd, struct tls *tls, uint64_t deadli
     pthread_mutex_lock(&cs->lock);
     list_insert(&cs->all, &c->link);
     if (++cs->n - cs->n_evicted > cs->soft_max)
-        pthread_cond_signal(&cs->wake);
+        bg_task_wake(&cs->task);
     pthread_mutex_unlock(&cs->lock);
     (void)become(c, WAITS, deadline_us);
     return c;
@@ -469,11 +445,8 @@ bool conn_works(struct conn *c, uint64_t deadline_us)
 {
     struct conns *cs = c->owner;
 
-    if (!atomic_load(&cs->worked) && !atomic_exchange(&cs->worked, true)) {
-        pthread_mutex_lock(&cs->lock);
-        pthread_cond_signal(&cs->wake);
-        pthread_mutex_unlock(&cs->lock);
-    }
+    if (!atomic_load(&cs->worked) && !atomic_exchange(&cs->worked, true))
+        bg_task_wake(&cs->task);
     return become(c, WORKS, deadline_us);
 }
 

@@ -30,9 +30,9 @@ struct tls;
 /* Why a connection was shut down in the middle of a request. */
 enum conn_cut { CUT_NONE, CUT_HEADER, CUT_INACTIVE, CUT_SHED };
 
-/* problem makes the 408 and the farewell. */
-int conns_new(struct clock *clock, unsigned soft_max, response_problem_fn *problem,
-              struct conns **out);
+/* name: of its background task; borrowed. problem makes the 408 and the farewell. */
+int conns_new(const char *name, struct clock *clock, unsigned soft_max,
+              response_problem_fn *problem, struct conns **out);
 void conns_free(struct conns *cs); /* joins the thread; no connection may be left */
 unsigned conns_count(struct conns *cs);
 /* Makes *out the 503 for a connection that there is no room for; empty if out of memory. */

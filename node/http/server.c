@@ -214,7 +214,8 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
     pthread_cond_init(&s->drained, &attr);
     pthread_cond_init(&s->released, NULL);
     pthread_condattr_destroy(&attr);
-    r = conns_new(opts->clock, s->opts.connections_max / 4 * 3, s->opts.problem, &s->conns);
+    r = conns_new(opts->task_name != NULL ? opts->task_name : "deadlines", opts->clock,
+                  s->opts.connections_max / 4 * 3, s->opts.problem, &s->conns);
     if (r == 0)
         r = padder_new(&s->padder);
     if (r != 0) {

@@ -47,6 +47,7 @@ struct server_handler {
 };
 
 struct server_opts {
+    const char *task_name; /* of the task that ends late connections; NULL: "deadlines" */
     struct server_handler handler;
     void *ctx;
     struct clock *clock;

@@ -22,6 +22,8 @@
  * @typedef {{recovering: boolean, keys_found: number, keys_recovered: number, waits_for: string,
  *   behind: number, damaged: number, mended: number, healed: number,
  *   move_waits_for?: string}} Repair
+ * @typedef {{name: string, state: string, done: number, unit: string, step_s: number,
+ *   last_error?: string, last_error_at?: string}} Task
  * @typedef {{errors: number, buckets: number[]}} Counters
  * @typedef {"kv" | "list" | "s3" | "replica"} Route
  */
@@ -37,6 +39,7 @@
  * @property {string} [phase]
  * @property {boolean} [aborted]
  * @property {Repair} [repair]
+ * @property {Task[]} [tasks]
  * @property {{count: number, held_bytes: number, overdue_s: number}} [snapshots]
  * @property {number} [uptime_s]
  * @property {number} [live_keys]

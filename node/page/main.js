@@ -12,6 +12,7 @@ import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
 import { renderRing } from "./ring.js";
 import { startSnapshots } from "./snapshots.js";
+import { renderTasks } from "./tasks.js";
 import { renderTraffic } from "./traffic.js";
 
 /** @typedef {import("./api.js").Status} Status */
@@ -89,6 +90,7 @@ function renderDashboard({ status, samples }, states) {
   renderRing(status, states, samples);
   renderTraffic([...histories.values()]);
   renderNodes(status.nodes, states, histories);
+  renderTasks([...histories.values()].map(([newest]) => newest));
   byId("dashboard").hidden = false;
 }
 

@@ -76,13 +76,16 @@ static int mark(struct collector *c, struct span refs, uint64_t owner)
     return err;
 }
 
+static const char *explain(int err)
+{
+    return err == -EBADMSG ? "a record or index block is damaged" : strerror(-err);
+}
+
 static void end_cycle(struct collector *c, int err)
 {
-    if (err < 0 && err != c->last_err) {
-        const char *why = err == -EBADMSG ? "a record or index block is damaged" : strerror(-err);
-
-        log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s", log_quote(why, strlen(why)));
-    }
+    if (err < 0 && err != c->last_err)
+        log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s",
+                  log_quote(explain(err), strlen(explain(err))));
     c->last_err = err;
     atomic_fetch_add(err < 0 ? &c->r->blocks.n_failed_cycles : &c->r->blocks.n_cycles, 1);
     leases_end_cycle(c->r->leases);
@@ -289,12 +292,14 @@ static void expire_leases(struct collector *c)
     retained_expire(c->r->retained, pressure);
 }
 
-uint64_t replica_collect(struct replica *r)
+int replica_collect(struct replica *r, struct bg_step *step)
 {
     struct collector *c = r->collector;
     uint64_t tick_us = r->opts.lease_us / 8 < TICK_US ? r->opts.lease_us / 8 : TICK_US;
-    uint64_t start_us, rest_us = tick_us;
+    uint64_t start_us;
+    int result;
 
+    step->pause_us = tick_us;
     pthread_mutex_lock(&c->lock);
     start_us = now_us(c);
     if (start_us >= c->next_tick_us) {
@@ -303,9 +308,13 @@ uint64_t replica_collect(struct replica *r)
         expire_leases(c);
     }
     if (step_locked(c))
-        rest_us = collector_disk_is_full(c) ? 0 : STEP_REST * (now_us(c) - start_us);
+        step->pause_us = collector_disk_is_full(c) ? 0 : STEP_REST * (now_us(c) - start_us);
+    result = c->phase != IDLE ? BG_WORKING : BG_IDLE;
+    if (c->last_err < 0)
+        result = err_set(&step->why, c->last_err, "%s", explain(c->last_err));
     pthread_mutex_unlock(&c->lock);
-    return rest_us;
+    step->n_done = r->blocks.n_collected;
+    return result;
 }
 
 void collector_reclaim(struct collector *c)

@@ -150,14 +150,16 @@ void replica_check_mark(struct replica *r, unsigned node, const struct answer *h
     end_check_if_settled(r);
 }
 
-uint64_t replica_save_marks(struct replica *r, bool *has_news)
+int replica_save_marks(struct replica *r, bool *has_news, struct bg_step *step)
 {
     const struct layout *l = replica_layout(r);
+    int err = marks_save(r->marks); /* the next step tries again */
 
-    (void)marks_save(r->marks); /* the next call tries again, and the watch reports the store */
     end_check_if_settled(r);
     *has_news = false;
     for (unsigned i = 0; i < l->n_nodes && replica_votes(r) && r->reached; i++)
         *has_news |= is_witness(r, l, i) && marks_to_tell(r->marks, l->nodes[i].id) != 0;
-    return prober_idle_interval_us(l, SAVE_PERIOD_US);
+    step->n_done += err == 0;
+    step->pause_us = prober_idle_interval_us(l, SAVE_PERIOD_US);
+    return err;
 }

@@ -10,6 +10,7 @@
 
 #include <stdatomic.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/clock.h"
 #include "common/proto/message.h"
 #include "common/proto/scope.h"
@@ -226,10 +227,10 @@ void replica_fill_hello(struct replica *r, unsigned node, struct message *hello)
 /* Takes the result of a probe, NULL if it failed, after replica_learn(). May call on_rejoin(). */
 void replica_check_mark(struct replica *r, unsigned node, const struct answer *hello);
 /*
- * Stores the marks, with at most one sync. *has_news: the peers should be probed now. Returns the
- * microseconds until the next call, which while FRESHNESS_CHECKING is also due after each probe.
+ * Stores the marks, with at most one sync. *has_news: the peers should be probed now. While
+ * FRESHNESS_CHECKING, a step is also due after each probe.
  */
-uint64_t replica_save_marks(struct replica *r, bool *has_news);
+int replica_save_marks(struct replica *r, bool *has_news, struct bg_step *step);
 
 /* --- repair -------------------------------------------------------------------------- */
 
@@ -306,11 +307,8 @@ void replica_abandon_tree(struct replica *r, struct span key, struct block_ref r
 
 /* --- collection ---------------------------------------------------------------------- */
 
-/*
- * Expires leases, and does one short step of collecting unreferenced blocks. Returns how many
- * microseconds to wait before the next call; may be 0. Blocks on the disk.
- */
-uint64_t replica_collect(struct replica *r);
+/* Expires leases, and does a short step of collecting unreferenced blocks. Blocks on the disk. */
+int replica_collect(struct replica *r, struct bg_step *step);
 size_t replica_n_leases(struct replica *r); /* of trees: staged, replaced, erased or held */
 
 /* Counted since replica_open(). */

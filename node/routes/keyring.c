@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/log.h"
 #include "common/client/round/prober.h"
 
@@ -19,15 +20,15 @@ struct keyring {
     struct cluster *cluster;
     struct store *store;
     const struct config_auth *cfg;
-    pthread_t thread;
+    struct bg_task task;
 
-    /* Only the thread uses these. */
+    /* Only the task uses these. */
     struct read_result last; /* the source of `table`, if `has_last` */
     bool has_last, unsaved;
     int file_err;
+    uint64_t ended_us; /* of the last refresh, by clock_awake_us() */
 
     pthread_mutex_t lock; /* guards the rest; taken before the server's */
-    pthread_cond_t wake;
     struct buf node_hashes;
     struct token_table table;
     bool has_table;
@@ -36,7 +37,6 @@ struct keyring {
     int read_err;     /* and how it ended */
     struct exchange *waiters[WAITERS_MAX];
     unsigned n_waiters;
-    bool closing;
 };
 
 static uint64_t now_us(void)
@@ -77,15 +77,14 @@ static int load_node_tokens(struct keyring *k, struct err *err)
     return 0;
 }
 
-static void reload_node_tokens(struct keyring *k)
+static void reload_node_tokens(struct keyring *k, struct err *why)
 {
-    struct err why;
-    int err = load_node_tokens(k, &why);
+    int err = load_node_tokens(k, why);
 
     if (err < 0 && err != k->file_err)
         log_event(LOG_LEVEL_WARN, "node-token-unreadable",
                   "reason=%s effect=\"the previous tokens stay valid\"",
-                  log_quote(why.msg, strlen(why.msg)));
+                  log_quote(why->msg, strlen(why->msg)));
     k->file_err = err;
 }
 
@@ -105,7 +104,7 @@ static int install_table(struct keyring *k, struct span bytes)
 }
 
 /* Fetches the value only if the record has changed. */
-static int read_table(struct keyring *k)
+static int read_table(struct keyring *k, struct err *why)
 {
     struct read_args args = {.key = TOKEN_TABLE_KEY, .timeout_ms = READ_TIMEOUT_MS};
     struct read_result res = {0};
@@ -127,6 +126,8 @@ static int read_table(struct keyring *k)
     k->has_last = true;
     k->unsaved = k->store != NULL;
 out:
+    if (err < 0)
+        err_set(why, err, "the table of tokens: %s", res.err < 0 ? res.why.msg : strerror(-err));
     read_result_fini(&res);
     return err;
 }
@@ -148,7 +149,7 @@ static void load_saved_table(struct keyring *k)
     buf_fini(&bytes);
 }
 
-/* --- the thread ------------------------------------------------------------------------------- */
+/* --- the task --------------------------------------------------------------------------------- */
 
 /*
  * Every process reads the same few replicas, so in a large cluster those without clients read less
@@ -167,16 +168,17 @@ static bool may_skip_read(struct keyring *k)
 }
 
 /* Requests that arrive during a successful read wait for the next: it may predate their token. */
-static void refresh(struct keyring *k, unsigned n_served)
+static int refresh(struct keyring *k, unsigned n_served, struct bg_step *step)
 {
     struct exchange *served[WAITERS_MAX];
     uint64_t began_us = now_us();
     int err;
 
-    reload_node_tokens(k);
+    reload_node_tokens(k, &step->why);
     if (may_skip_read(k))
-        return;
-    err = read_table(k);
+        return k->file_err;
+    err = read_table(k, &step->why);
+    step->n_done += err == 0;
 
     pthread_mutex_lock(&k->lock);
     k->read_us = began_us;
@@ -192,45 +194,30 @@ static void refresh(struct keyring *k, unsigned n_served)
     for (unsigned i = 0; i < n_served; i++)
         exchange_go_on(served[i]);
     save_table(k);
+    return err < 0 ? err : k->file_err;
 }
 
-/* Waits until the next refresh is due. False: the keyring closes. */
-static bool await_refresh(struct keyring *k, unsigned *n_waiters)
+static int refresh_if_due(void *arg, struct bg_step *step)
 {
-    struct timespec soon = clock_after_us(REFRESH_GAP_US), due = clock_after_us(REFRESH_US);
-    bool open;
-    int ret = 0;
+    struct keyring *k = arg;
+    uint64_t now = clock_awake_us(), due_us;
+    unsigned n_waiters;
+    int err;
 
     pthread_mutex_lock(&k->lock);
-    while (!k->closing && ret == 0)
-        ret = pthread_cond_clockwait(&k->wake, &k->lock, CLOCK_MONOTONIC,
-                                     k->n_waiters > 0 ? &soon : &due);
-    *n_waiters = k->n_waiters;
-    open = !k->closing;
+    n_waiters = k->n_waiters;
     pthread_mutex_unlock(&k->lock);
-    return open;
+    due_us = k->ended_us + (n_waiters > 0 ? REFRESH_GAP_US : REFRESH_US);
+    if (now < due_us) {
+        step->pause_us = due_us - now;
+        return BG_UNCHANGED;
+    }
+    err = refresh(k, n_waiters, step);
+    k->ended_us = clock_awake_us();
+    return err;
 }
 
-static void *run(void *arg)
-{
-    unsigned n_waiters = 0;
-
-    (void)pthread_setname_np(pthread_self(), "kv-keyring");
-    do
-        refresh(arg, n_waiters);
-    while (await_refresh(arg, &n_waiters));
-    return NULL;
-}
-
-static void keyring_free(struct keyring *k)
-{
-    read_result_fini(&k->last);
-    token_table_fini(&k->table);
-    buf_fini(&k->node_hashes);
-    pthread_cond_destroy(&k->wake);
-    pthread_mutex_destroy(&k->lock);
-    free(k);
-}
+static const struct bg_type refreshing = {"keyring", "reads", .step = refresh_if_due};
 
 int keyring_open(struct cluster *cluster, struct store *store, struct keyring **out,
                  struct err *err)
@@ -244,13 +231,12 @@ int keyring_open(struct cluster *cluster, struct store *store, struct keyring **
     k->store = store;
     k->cfg = &cluster_config(cluster)->auth;
     pthread_mutex_init(&k->lock, NULL);
-    pthread_cond_init(&k->wake, NULL);
     load_saved_table(k);
     ret = load_node_tokens(k, err);
-    if (ret == 0 && pthread_create(&k->thread, NULL, run, k) != 0)
+    if (ret == 0 && bg_task_start(&k->task, &refreshing, k) < 0)
         ret = err_set(err, -EAGAIN, "cannot start the thread that refreshes tokens");
     if (ret < 0)
-        keyring_free(k);
+        keyring_close(k);
     else
         *out = k;
     return ret;
@@ -260,12 +246,12 @@ void keyring_close(struct keyring *k)
 {
     if (k == NULL)
         return;
-    pthread_mutex_lock(&k->lock);
-    k->closing = true;
-    pthread_cond_signal(&k->wake);
-    pthread_mutex_unlock(&k->lock);
-    pthread_join(k->thread, NULL);
-    keyring_free(k);
+    bg_task_stop(&k->task);
+    read_result_fini(&k->last);
+    token_table_fini(&k->table);
+    buf_fini(&k->node_hashes);
+    pthread_mutex_destroy(&k->lock);
+    free(k);
 }
 
 /* --- lookups ---------------------------------------------------------------------------------- */
@@ -318,7 +304,7 @@ bool keyring_await(struct keyring *k, struct exchange *x)
     waits = k->n_waiters < WAITERS_MAX && exchange_defer(x);
     if (waits) {
         k->waiters[k->n_waiters++] = x;
-        pthread_cond_signal(&k->wake);
+        bg_task_wake(&k->task);
     }
     pthread_mutex_unlock(&k->lock);
     return waits;

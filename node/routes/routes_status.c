@@ -1,6 +1,7 @@
 /* routes_status.c - /status, /ring, /layout: the cluster's state for kvctl and the page. */
 #include <stdlib.h>
 
+#include "common/base/bg_task.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
 #include "common/ring/balance.h"
@@ -118,6 +119,34 @@ static void add_snapshots(struct json *j, struct curator_report r)
     json_end(j, '}');
 }
 
+struct task_listing {
+    struct json *j;
+    bool hide_keys;
+};
+
+static void add_task(void *arg, const struct bg_status *s)
+{
+    const struct task_listing *listing = arg;
+    struct json *j = listing->j;
+
+    json_begin(j, '{');
+    json_key(j, "name");
+    json_text(j, s->type->name);
+    json_key(j, "state");
+    json_text(j, bg_state_name(s->state));
+    add_number(j, "done", s->n_done);
+    json_key(j, "unit");
+    json_text(j, s->type->unit);
+    add_number(j, "step_s", s->step_us / 1000000);
+    if (s->err < 0) {
+        json_key(j, "last_error");
+        json_text(j, listing->hide_keys ? strerror(-s->err) : s->why.msg);
+        json_key(j, "last_error_at");
+        peers_json_wall(j, s->failed_us);
+    }
+    json_end(j, '}');
+}
+
 static void add_phase(struct json *j, const struct layout *l)
 {
     add_number(j, "epoch", l->epoch);
@@ -194,6 +223,7 @@ static void send_status(struct task *t)
 {
     struct service *s = t->service;
     const struct layout *l = cluster_layout(s->cluster);
+    bool hide_keys = has_prefix(t) || asks_to_hide_keys(t->x);
     struct buf text = {0};
     struct json j = {.out = &text};
 
@@ -225,9 +255,13 @@ static void send_status(struct task *t)
     if (s->replica != NULL)
         add_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
     if (s->upkeep != NULL) {
-        add_repair(&j, s, has_prefix(t) || asks_to_hide_keys(t->x));
+        add_repair(&j, s, hide_keys);
         add_snapshots(&j, upkeep_snapshots(s->upkeep));
     }
+    json_key(&j, "tasks");
+    json_begin(&j, '[');
+    bg_tasks_visit(add_task, &(struct task_listing){&j, hide_keys});
+    json_end(&j, ']');
     add_process(&j, s);
     json_key(&j, "node");
     json_str(&j, span_str(s->name));

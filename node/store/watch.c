@@ -1,13 +1,12 @@
-/* watch.c - the thread that probes the store. */
+/* watch.c - the task that probes the store. */
 #include "node/store/watch.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/log.h"
 
 struct watch {
@@ -16,17 +15,15 @@ struct watch {
     void (*on_unfit)(void *arg);
     void *arg;
     bool unfit_told; /* used by the thread that probes */
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t wake;
-    bool stop; /* lock */
+    struct bg_task task;
     _Atomic int state;
     _Atomic uint64_t since_us; /* when the state last changed between 0 and an error */
     _Atomic uint64_t begun_us; /* when the present probe began; 0: there is none */
 };
 
-static void probe(struct watch *w)
+static int probe(void *arg, struct bg_step *step)
 {
+    struct watch *w = arg;
     int was = atomic_load(&w->state), now;
 
     atomic_store(&w->begun_us, w->clock->mono_us(w->clock));
@@ -37,39 +34,23 @@ static void probe(struct watch *w)
     atomic_store(&w->state, now);
     if ((now == 0) != (was == 0))
         atomic_store(&w->since_us, w->clock->mono_us(w->clock));
-    if (now != 0 && was == 0) {
-        struct err why;
-
-        store_explain(w->store, now, &why);
-        log_event(LOG_LEVEL_ERROR, "store-failed", "error=%s", log_quote(why.msg, strlen(why.msg)));
-    }
+    if (now != 0)
+        store_explain(w->store, now, &step->why);
+    if (now != 0 && was == 0)
+        log_event(LOG_LEVEL_ERROR, "store-failed", "error=%s",
+                  log_quote(step->why.msg, strlen(step->why.msg)));
     if (now == 0 && was != 0)
         log_event(LOG_LEVEL_INFO, "store-well-again", "probe=ok");
     if (!w->unfit_told && (w->store->ops->damage(w->store, NULL) < 0 || store_is_stuck(w->store))) {
         w->unfit_told = true;
         w->on_unfit(w->arg);
     }
+    step->n_done++;
+    step->pause_us = WATCH_PERIOD_US;
+    return now;
 }
 
-static void *watch_thread(void *arg)
-{
-    struct watch *w = arg;
-
-    pthread_mutex_lock(&w->lock);
-    while (!w->stop) {
-        struct timespec ts;
-
-        clock_gettime(CLOCK_MONOTONIC, &ts);
-        ts.tv_sec += WATCH_PERIOD_US / 1000000;
-        if (pthread_cond_clockwait(&w->wake, &w->lock, CLOCK_MONOTONIC, &ts) != ETIMEDOUT)
-            continue;
-        pthread_mutex_unlock(&w->lock);
-        probe(w);
-        pthread_mutex_lock(&w->lock);
-    }
-    pthread_mutex_unlock(&w->lock);
-    return NULL;
-}
+static const struct bg_type probing = {"store-watch", "probes", probe, .delay_us = WATCH_PERIOD_US};
 
 int watch_new(struct store *store, struct clock *clock, void (*on_unfit)(void *arg), void *arg,
               struct watch **out)
@@ -84,32 +65,19 @@ int watch_new(struct store *store, struct clock *clock, void (*on_unfit)(void *a
     w->on_unfit = on_unfit;
     w->arg = arg;
     w->since_us = clock->mono_us(clock);
-    pthread_mutex_init(&w->lock, NULL);
-    pthread_cond_init(&w->wake, NULL);
-    probe(w);
-    r = pthread_create(&w->thread, NULL, watch_thread, w);
-    if (r != 0) {
-        pthread_cond_destroy(&w->wake);
-        pthread_mutex_destroy(&w->lock);
+    (void)probe(w, &(struct bg_step){0});
+    r = bg_task_start(&w->task, &probing, w);
+    if (r < 0)
         free(w);
-        return -r;
-    }
-    pthread_setname_np(w->thread, "kv-store-watch");
-    *out = w;
-    return 0;
+    else
+        *out = w;
+    return r;
 }
 
 void watch_free(struct watch *w)
 {
-    if (w == NULL)
-        return;
-    pthread_mutex_lock(&w->lock);
-    w->stop = true;
-    pthread_cond_signal(&w->wake);
-    pthread_mutex_unlock(&w->lock);
-    pthread_join(w->thread, NULL);
-    pthread_cond_destroy(&w->wake);
-    pthread_mutex_destroy(&w->lock);
+    if (w != NULL)
+        bg_task_stop(&w->task);
     free(w);
 }
 

@@ -36,7 +36,7 @@ static int erase_some(struct cleanup *c)
     return err;
 }
 
-uint64_t cleanup_step(struct cleanup *c)
+int cleanup_step(struct cleanup *c, struct bg_step *step)
 {
     const struct layout *l = replica_layout(c->replica);
     uint64_t now = c->clock->mono_us(c->clock);
@@ -45,20 +45,26 @@ uint64_t cleanup_step(struct cleanup *c)
     /* A reverted store may hold keys that it had erased since. */
     if (l->phase != LAYOUT_CLEANUP && !replica_was_reverted(c->replica)) {
         c->err = 0;
-        return IDLE_US;
+        step->pause_us = IDLE_US;
+        return BG_IDLE;
     }
     if (c->erasure.epoch != l->epoch)
         c->begun_us = now;
-    if (erase_some(c) < 0)
-        return RETRY_US;
+    if (erase_some(c) < 0) {
+        step->pause_us = RETRY_US;
+        return c->err;
+    }
+    step->n_done = c->erasure.progress.keys_done;
     if (c->erasure.epoch != l->epoch)
-        return 0; /* another layout was installed meanwhile */
+        return BG_WORKING; /* another layout was installed meanwhile */
     done = c->erasure.done && !is_draining(c, l, now);
     if (l->phase == LAYOUT_CLEANUP)
         replica_report(c->replica, l->epoch, done, &c->erasure.progress);
     if (!c->erasure.done)
-        return c->clock->mono_us(c->clock) - now;
-    return done ? IDLE_US : DRAIN_POLL_US;
+        step->pause_us = c->clock->mono_us(c->clock) - now;
+    else
+        step->pause_us = done ? IDLE_US : DRAIN_POLL_US;
+    return done ? BG_IDLE : BG_WORKING;
 }
 
 void cleanup_fini(struct cleanup *c)

@@ -5,6 +5,7 @@
 #ifndef KVFS_NODE_UPKEEP_CLEANUP_H
 #define KVFS_NODE_UPKEEP_CLEANUP_H
 
+#include "common/base/bg_task.h"
 #include "node/replica/replica.h"
 
 struct cleanup {
@@ -17,8 +18,8 @@ struct cleanup {
     uint64_t begun_us;
 };
 
-/* Returns the microseconds until the next step. Call it also when a layout has been installed. */
-uint64_t cleanup_step(struct cleanup *c);
+/* Call it also when a layout has been installed. */
+int cleanup_step(struct cleanup *c, struct bg_step *step);
 void cleanup_fini(struct cleanup *c);
 
 #endif

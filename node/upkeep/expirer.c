@@ -70,7 +70,8 @@ static void sweep_page(struct expirer *e, struct expiry_sweep *s, int64_t until_
         buf_clear(&s->pos);
         buf_add_span(&s->pos, cursor_bytes16(&c));
     }
-    if (n < 0 || s->pos.err < 0) {
+    e->err = n < 0 ? n : s->pos.err;
+    if (e->err < 0) {
         s->from_ns = 0;
         s->rest_us = mono_us(e) + RETRY_US;
         buf_fini(&e->rows);

@@ -27,6 +27,7 @@ struct expirer {
     struct expiry_sweep own, overdue, doubtful;
     struct lineup lineup;
     struct buf rows;
+    int err; /* why the index could not be read the last time; else 0 */
     /* For any thread: */
     _Atomic uint64_t n_expired, n_failed;
     _Atomic int64_t oldest_ns; /* the expiry of the first overdue key; 0: there is none */

@@ -21,7 +21,6 @@ struct watched {
 };
 
 struct move_watch {
-    struct waiter *waiter;
     pthread_mutex_t lock; /* guards the next two; innermost */
     struct list queue;
     unsigned n;
@@ -36,10 +35,8 @@ struct move_watch *move_watch_new(void)
 {
     struct move_watch *w = calloc(1, sizeof(*w));
 
-    if (w == NULL || waiter_new(&w->waiter) < 0) {
-        free(w);
+    if (w == NULL)
         return NULL;
-    }
     pthread_mutex_init(&w->lock, NULL);
     list_init(&w->queue);
     return w;
@@ -61,7 +58,6 @@ void move_watch_free(struct move_watch *w)
         free(container_of(l, struct watched, link));
     }
     pthread_mutex_destroy(&w->lock);
-    waiter_free(w->waiter);
     free(w);
 }
 
@@ -99,12 +95,12 @@ bool move_watch_note(struct move_watch *w, struct span key, bool moving)
     return is_first;
 }
 
-uint64_t move_watch_step(struct move_watch *w, struct cluster *cluster)
+int move_watch_step(struct move_watch *w, struct cluster *cluster, struct waiter *waiter,
+                    struct bg_step *step)
 {
     struct await_args args = {.role = AWAIT_IF_ABANDONED};
     uint64_t now = now_us(), due_us = now + IDLE_US;
     struct watched *m = NULL;
-    struct err why;
     int err;
 
     pthread_mutex_lock(&w->lock);
@@ -113,20 +109,18 @@ uint64_t move_watch_step(struct move_watch *w, struct cluster *cluster)
     if (due_us <= now)
         m = take_locked(w, w->queue.next);
     pthread_mutex_unlock(&w->lock);
-    if (m == NULL)
-        return due_us - now;
+    if (m == NULL) {
+        step->pause_us = due_us - now;
+        return step->pause_us < IDLE_US ? BG_UNCHANGED : BG_IDLE;
+    }
     args.key = span_of(m->key, m->key_len);
-    err = cluster_await_move(cluster, &args, w->waiter, &why);
+    err = cluster_await_move(cluster, &args, waiter, &step->why);
     if (err < 0 && err != -EBUSY && err != -EINTR)
         log_event(LOG_LEVEL_WARN, "move-incomplete", "key=%s reason=%s",
-                  log_quote(m->key, m->key_len), log_quote(why.msg, strlen(why.msg)));
+                  log_quote(m->key, m->key_len), log_quote(step->why.msg, strlen(step->why.msg)));
     if (err < 0)
         (void)move_watch_note(w, args.key, true);
     free(m);
-    return 0;
-}
-
-void move_watch_interrupt(struct move_watch *w)
-{
-    waiter_interrupt(w->waiter);
+    step->n_done += err == 0;
+    return err == -EBUSY ? BG_WORKING : err;
 }

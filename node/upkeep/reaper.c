@@ -20,7 +20,6 @@
 #include "common/client/keys/reap.h"
 #include "common/proto/rename_note.h"
 #include "node/repair/tombstones.h"
-#include "node/upkeep/stepper.h"
 
 #define PER_DIGEST 8u /* tombstones */
 #define PASSES_PER_AGE 4u
@@ -43,8 +42,6 @@ struct range {
 
 struct reaper {
     struct reaper_opts opts;
-    struct stepper *stepper;
-    struct waiter *waiter;
     _Atomic uint64_t n_dropped;
 
     struct buf pos;      /* of the pass; empty: none is under way */
@@ -94,7 +91,9 @@ static int ask(struct reaper *r)
 {
     struct err why;
 
-    return r->ask.n > 0 ? cluster_run(r->opts.cluster, start_reaping, &r->ask, r->waiter, &why) : 0;
+    if (r->ask.n == 0)
+        return 0;
+    return cluster_run(r->opts.cluster, start_reaping, &r->ask, r->opts.waiter, &why);
 }
 
 /* Asks about the tombstones that were found. */
@@ -240,7 +239,7 @@ static int drop_range(struct reaper *r, struct range *range)
     return r->n_drops_left > 0 ? drop(r) : err;
 }
 
-/* --- the thread ------------------------------------------------------------------------------- */
+/* --- the task --------------------------------------------------------------------------------- */
 
 static uint64_t next_find_us(const struct reaper *r)
 {
@@ -249,9 +248,8 @@ static uint64_t next_find_us(const struct reaper *r)
     return list_empty(&r->resting) ? max_u64(r->find_us, r->pass_us) : UINT64_MAX;
 }
 
-static uint64_t step(void *arg)
+int reaper_step(struct reaper *r, struct bg_step *step)
 {
-    struct reaper *r = arg;
     struct range *next =
         list_empty(&r->resting) ? NULL : container_of(r->resting.next, struct range, link);
     uint64_t start_us = now_us(r), drop_us = next != NULL ? next->due_us : UINT64_MAX;
@@ -260,7 +258,8 @@ static uint64_t step(void *arg)
     if (r->n_drops_left > 0) {
         err = drop(r);
     } else if (!replica_votes(r->opts.replica)) {
-        return AGAIN_US;
+        step->pause_us = AGAIN_US;
+        return BG_IDLE;
     } else if (next != NULL && drop_us <= start_us) {
         err = drop_range(r, next);
     } else if (next_find_us(r) <= start_us) {
@@ -268,43 +267,33 @@ static uint64_t step(void *arg)
         if (r->ask.n < FEW)
             r->find_us = now_us(r) + REST_IF_FEW * (now_us(r) - start_us);
     } else {
-        return min_u64(drop_us, next_find_us(r)) - start_us;
+        step->pause_us = min_u64(drop_us, next_find_us(r)) - start_us;
+        return next != NULL || r->pos.len > 0 ? BG_WORKING : BG_IDLE;
     }
-    if (r->n_drops_left > 0)
-        return AGAIN_US;
+    step->n_done = r->n_dropped;
+    if (r->n_drops_left > 0) {
+        step->pause_us = AGAIN_US;
+        return BG_WORKING;
+    }
     put_down(r);
     if (err < 0)
-        return FAILED_US;
-    return replica_is_busy(r->opts.replica) ? REST_IF_BUSY * (now_us(r) - start_us) : 0;
+        step->pause_us = FAILED_US;
+    else if (replica_is_busy(r->opts.replica))
+        step->pause_us = REST_IF_BUSY * (now_us(r) - start_us);
+    return err < 0 ? err : BG_WORKING;
 }
 
-int reaper_start(const struct reaper_opts *opts, struct reaper **out)
+struct reaper *reaper_new(const struct reaper_opts *opts)
 {
     struct reaper *r = calloc(1, sizeof(*r));
-    int err;
 
     if (r == NULL)
-        return -ENOMEM;
+        return NULL;
     r->opts = *opts;
     /* The peers may not be known yet, and a pass skips the keys of those that seem down. */
     r->pass_us = now_us(r) + min_u64(opts->age_us / PASSES_PER_AGE, FAILED_US);
     list_init(&r->resting);
-    err = waiter_new(&r->waiter);
-    if (err == 0)
-        err = stepper_start("kv-reap", step, r, &r->stepper);
-    if (err < 0)
-        reaper_free(r);
-    else
-        *out = r;
-    return err;
-}
-
-void reaper_stop(struct reaper *r)
-{
-    if (r == NULL)
-        return;
-    waiter_interrupt(r->waiter);
-    stepper_stop(r->stepper);
+    return r;
 }
 
 void reaper_free(struct reaper *r)
@@ -315,8 +304,6 @@ void reaper_free(struct reaper *r)
         next = at->next;
         range_free(container_of(at, struct range, link));
     }
-    stepper_free(r->stepper);
-    waiter_free(r->waiter);
     put_down(r);
     buf_fini(&r->pos);
     free(r);
@@ -324,5 +311,5 @@ void reaper_free(struct reaper *r)
 
 uint64_t reaper_n_dropped(const struct reaper *r)
 {
-    return r != NULL ? r->n_dropped : 0;
+    return r->n_dropped;
 }

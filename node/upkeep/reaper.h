@@ -1,10 +1,11 @@
 /*
  * reaper.h - finds this node's old tombstones, and drops in bulk those that all replicas hold
- * (docs/repair.md, Dropping tombstones). It runs on a thread of its own.
+ * (docs/repair.md, Dropping tombstones).
  */
 #ifndef KVFS_NODE_UPKEEP_REAPER_H
 #define KVFS_NODE_UPKEEP_REAPER_H
 
+#include "common/base/bg_task.h"
 #include "common/cluster/cluster.h"
 #include "node/replica/replica.h"
 
@@ -14,6 +15,7 @@ struct reaper;
 struct reaper_opts {
     struct replica *replica;
     struct cluster *cluster;
+    struct waiter *waiter; /* interrupts a step */
     struct clock *clock;
     unsigned self;
     uint64_t age_us;
@@ -22,10 +24,10 @@ struct reaper_opts {
     void *arg;
 };
 
-int reaper_start(const struct reaper_opts *opts, struct reaper **out); /* 0 or -errno */
-/* These accept NULL. Stop it before the cluster. */
-void reaper_stop(struct reaper *r);
-void reaper_free(struct reaper *r);
+struct reaper *reaper_new(const struct reaper_opts *opts); /* NULL: out of memory */
+void reaper_free(struct reaper *r);                        /* accepts NULL */
+/* Blocks on the disk and the cluster. */
+int reaper_step(struct reaper *r, struct bg_step *step);
 uint64_t reaper_n_dropped(const struct reaper *r); /* any thread */
 
 #endif

@@ -1,6 +1,7 @@
 /* redating.c - passes over the store until none finds a record that is dated in the future. */
 #include "node/upkeep/redating.h"
 
+#include <errno.h>
 #include <inttypes.h>
 
 #include "common/base/log.h"
@@ -30,19 +31,24 @@ static void drop_keys(struct redating *r)
 }
 
 /* A key that fails is left to the next pass. */
-static void store_next_key(struct redating *r)
+static int store_next_key(struct redating *r, struct bg_step *step)
 {
     struct cursor c = cursor_of(buf_span(&r->keys));
     struct settle_args args = {.above = r->era};
     struct write_result res;
+    int err;
 
     (void)cursor_bytes(&c, r->keys_done_len);
     args.key = cursor_bytes16(&c);
-    r->n_stored += cluster_settle(r->cluster, &args, r->waiter, &res) == 0;
+    err = cluster_settle(r->cluster, &args, r->waiter, &res);
+    r->n_stored += err == 0;
+    step->n_done += err == 0;
+    step->why = res.why;
     write_result_fini(&res);
     r->keys_done_len = r->keys.len - cursor_left(&c);
     if (cursor_left(&c) == 0)
         drop_keys(r);
+    return err;
 }
 
 static void end_pass(struct redating *r)
@@ -67,30 +73,33 @@ static void follow_era(struct redating *r)
     buf_clear(&r->pos);
 }
 
-uint64_t redating_step(struct redating *r)
+int redating_step(struct redating *r, struct bg_step *step)
 {
     struct time_reading time = cluster_now(r->cluster);
     int err;
 
     follow_era(r);
+    step->pause_us = IDLE_US;
     if (r->n_passes == 0 || time.basis == TIME_OWN_CLOCK || !replica_votes(r->replica))
-        return IDLE_US;
+        return BG_IDLE;
+    step->pause_us = PASS_PAUSE_US;
     if (r->keys.len > 0) {
-        store_next_key(r);
+        err = store_next_key(r, step);
     } else {
         err = replica_find_postdated(r->replica, &r->pos, time.latest_us + CLOCK_ERROR_US, on_found,
                                      r);
-        if (err < 0 || r->keys.err < 0) { /* the scrub reports a store that cannot be read */
+        if (err < 0 || r->keys.err < 0) {
             drop_keys(r);
-            return PASS_PAUSE_US;
+            return err < 0 ? err : -ENOMEM;
         }
     }
     if (r->keys.len > 0)
-        return KEY_PAUSE_US;
-    if (r->pos.len > 0)
-        return STEP_PAUSE_US;
-    end_pass(r);
-    return PASS_PAUSE_US;
+        step->pause_us = KEY_PAUSE_US;
+    else if (r->pos.len > 0)
+        step->pause_us = STEP_PAUSE_US;
+    else
+        end_pass(r);
+    return err < 0 ? err : BG_WORKING;
 }
 
 void redating_fini(struct redating *r)

@@ -5,6 +5,7 @@
 #ifndef KVFS_NODE_UPKEEP_REDATING_H
 #define KVFS_NODE_UPKEEP_REDATING_H
 
+#include "common/base/bg_task.h"
 #include "common/cluster/cluster.h"
 #include "node/replica/replica.h"
 
@@ -22,11 +23,8 @@ struct redating {
     size_t keys_done_len;
 };
 
-/*
- * Reads a part of the store or stores one key, and blocks meanwhile. Returns the microseconds until
- * the next step. One thread, which is no I/O thread.
- */
-uint64_t redating_step(struct redating *r);
+/* Reads a part of the store or stores one key, and blocks meanwhile. Not on an I/O thread. */
+int redating_step(struct redating *r, struct bg_step *step);
 void redating_fini(struct redating *r);
 
 #endif

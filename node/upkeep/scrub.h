@@ -1,15 +1,14 @@
 /*
- * scrub.h - the thread that walks over this node's store: once to count the digests, and then again
+ * scrub.h - the task that walks over this node's store: once to count the digests, and then again
  * and again, slowly, to verify what nobody reads.
  */
 #ifndef KVFS_NODE_UPKEEP_SCRUB_H
 #define KVFS_NODE_UPKEEP_SCRUB_H
 
+#include "common/base/bg_task.h"
 #include "node/replica/replica.h"
 
-struct scrub;
-
-/* All callbacks run on the thread, must not block for long, and get arg. */
+/* All callbacks run within a step, must not block for long, and get arg. */
 struct scrub_opts {
     struct replica *replica; /* borrowed */
     struct clock *clock;     /* borrowed */
@@ -27,13 +26,22 @@ struct scrub_progress {
     uint64_t n_damaged;       /* found since the start */
 };
 
-/* Starts the thread. 0 or -errno. */
-int scrub_new(const struct scrub_opts *opts, struct scrub **out);
-void scrub_stop(struct scrub *s); /* ends and joins the thread */
-void scrub_free(struct scrub *s); /* after scrub_stop(); NULL is allowed */
+/* The caller sets opts, and zeroes the rest. */
+struct scrub {
+    struct scrub_opts opts;
+    _Atomic bool indexed; /* any thread may clear it: the next step counts the digests anew */
+    _Atomic uint64_t n_passes, last_us, n_keys, n_bytes, n_damaged;
 
-/* Has the digests counted anew, soon: they are no longer exact. Any thread. */
-void scrub_reindex(struct scrub *s);
-void scrub_get_progress(struct scrub *s, struct scrub_progress *out); /* any thread */
+    /* Of the pass under way: */
+    struct buf pos;
+    uint64_t begun_us, pass_bytes;
+    uint64_t size; /* of the whole store, by the last pass; 0: this is the first */
+    bool failing;  /* logged already */
+};
+
+/* Counts the digests, or verifies the next part of the store. Blocks on the disk. */
+int scrub_step(struct scrub *s, struct bg_step *step);
+struct scrub_progress scrub_progress(const struct scrub *s); /* any thread */
+void scrub_fini(struct scrub *s);
 
 #endif

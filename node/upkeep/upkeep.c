@@ -1,4 +1,4 @@
-/* upkeep.c - this node's repair engine and its scrub, and the way from one to the other. */
+/* upkeep.c - the table of background tasks, and the way from them to the repair engine. */
 #include "node/upkeep/upkeep.h"
 
 #include <errno.h>
@@ -12,30 +12,32 @@
 #include "node/upkeep/move_watch.h"
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
-#include "node/upkeep/stepper.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
 #define NOTES_MAX 65536u
 #define NOTES_FEW (NOTES_MAX / 8)
+#define BACKOFF_MAX_US 60000000u
+#define CLEANUP_BACKOFF_MAX_US 4000000u /* a ring change waits for the cleanup */
+
+enum { SCRUB, SCHEDULE, SNAPSHOTS, REAP, CLEANUP, MARKS, MOVES, REDATE, EXPIRE, COLLECT, N_TASKS };
 
 struct upkeep {
     struct upkeep_opts opts;
     struct replica *replica;
     struct client *client;
     struct repair *repair;
-    struct stepper *collector, *redater, *expiry;
+    _Atomic(struct cluster *) cluster; /* set by upkeep_start(), while other threads run already */
+    _Atomic unsigned n_notes;
+
+    struct bg_task tasks[N_TASKS];
+    struct waiter *waiters[N_TASKS]; /* of their calls to the cluster */
+    struct scrub scrub;
+    struct curator *curator;
+    struct reaper *reaper;
     struct cleanup cleanup;
+    struct move_watch *moves;
     struct redating redating;
     struct expirer expirer;
-    struct waiter *expiring; /* of its batches */
-    struct move_watch *moves;
-    /* Set by upkeep_start(), while other threads run already: */
-    _Atomic(struct cluster *) cluster;
-    _Atomic(struct scrub *) scrub;
-    _Atomic(struct stepper *) cleaner, marker, mover;
-    _Atomic(struct curator *) curator;
-    _Atomic(struct reaper *) reaper;
-    _Atomic unsigned n_notes;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
@@ -110,7 +112,7 @@ void upkeep_marker(void *arg, struct span key, bool moving)
     struct upkeep *up = arg;
 
     if (move_watch_note(up->moves, key, moving))
-        stepper_wake(atomic_load(&up->mover));
+        bg_task_wake(&up->tasks[MOVES]);
 }
 
 static void on_indexed(void *arg)
@@ -166,17 +168,16 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
                   log_quote(id, strlen(id)), log_quote(strerror(-err), strlen(strerror(-err))));
     replica_check_mark(up->replica, node, res->err == 0 ? &res->answer : NULL);
     if (replica_freshness(up->replica) == FRESHNESS_CHECKING)
-        stepper_wake(atomic_load(&up->marker));
+        bg_task_wake(&up->tasks[MARKS]);
     repair_on_hello(up->repair, node, res);
 }
 
 static void reindex(void *arg)
 {
     struct upkeep *up = arg;
-    struct scrub *scrub = atomic_load(&up->scrub);
 
-    if (scrub != NULL)
-        scrub_reindex(scrub);
+    up->scrub.indexed = false;
+    bg_task_wake(&up->tasks[SCRUB]);
 }
 
 void upkeep_layout(void *arg, enum layout_event event)
@@ -188,7 +189,7 @@ void upkeep_layout(void *arg, enum layout_event event)
         return;
     switch (event) {
     case LAYOUT_INSTALLED:
-        stepper_wake(atomic_load(&up->cleaner));
+        bg_task_wake(&up->tasks[CLEANUP]);
         if (replica_index_needed(up->replica))
             reindex(up);
         break;
@@ -250,40 +251,58 @@ void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opt
     out->arg = up;
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- the tasks -------------------------------------------------------------------------------- */
 
-int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
+static int verify(void *up, struct bg_step *step)
 {
-    struct upkeep *up = calloc(1, sizeof(*up));
-
-    if (up == NULL)
-        return -ENOMEM;
-    up->opts = *opts;
-    up->moves = move_watch_new();
-    if (up->moves == NULL || waiter_new(&up->expiring) < 0 ||
-        waiter_new(&up->redating.waiter) < 0) {
-        waiter_free(up->expiring);
-        move_watch_free(up->moves);
-        free(up);
-        return -ENOMEM;
-    }
-    *out = up;
-    return 0;
+    return scrub_step(&((struct upkeep *)up)->scrub, step);
 }
 
-static uint64_t collect(void *replica)
+static int schedule(void *arg, struct bg_step *step)
 {
-    return replica_collect(replica);
+    struct upkeep *up = arg;
+
+    return curator_schedule(up->curator, up->waiters[SCHEDULE], step);
 }
 
-static uint64_t clean_up(void *cleanup)
+static int follow_catalog(void *arg, struct bg_step *step)
 {
-    return cleanup_step(cleanup);
+    struct upkeep *up = arg;
+
+    return curator_follow(up->curator, up->waiters[SNAPSHOTS], step);
 }
 
-static uint64_t redate(void *redating)
+static int reap(void *up, struct bg_step *step)
 {
-    return redating_step(redating);
+    return reaper_step(((struct upkeep *)up)->reaper, step);
+}
+
+static int clean_up(void *up, struct bg_step *step)
+{
+    return cleanup_step(&((struct upkeep *)up)->cleanup, step);
+}
+
+static int save_marks(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+    bool has_news;
+    int result = replica_save_marks(up->replica, &has_news, step);
+
+    if (has_news)
+        cluster_wake(up->cluster);
+    return result;
+}
+
+static int complete_moves(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+
+    return move_watch_step(up->moves, up->cluster, up->waiters[MOVES], step);
+}
+
+static int redate(void *up, struct bg_step *step)
+{
+    return redating_step(&((struct upkeep *)up)->redating, step);
 }
 
 static struct op *start_expiring(struct client *c, void *batch, op_done_fn *done, void *arg)
@@ -291,69 +310,80 @@ static struct op *start_expiring(struct client *c, void *batch, op_done_fn *done
     return client_expire(c, batch, done, arg);
 }
 
-static uint64_t expire(void *arg)
+/* A key that is left will be found again. */
+static int expire(void *arg, struct bg_step *step)
 {
     struct upkeep *up = arg;
-    struct cluster *cluster = atomic_load(&up->cluster);
-    uint64_t pause_us = expirer_step(&up->expirer, cluster_now(cluster));
-    struct err why;
+    struct expire_batch *batch = &up->expirer.batch;
+    int err;
 
-    if (up->expirer.batch.keys.len > 0) /* what is left will be found again */
-        (void)cluster_run(cluster, start_expiring, &up->expirer.batch, up->expiring, &why);
-    return pause_us;
+    step->pause_us = expirer_step(&up->expirer, cluster_now(up->cluster));
+    if (batch->keys.len == 0)
+        return up->expirer.err;
+    err = cluster_run(up->cluster, start_expiring, batch, up->waiters[EXPIRE], &step->why);
+    step->n_done += batch->n_expired;
+    if (err == 0 && batch->n_failed > 0)
+        err = err_set(&step->why, -EIO, "keys that could not be deleted: %u", batch->n_failed);
+    return err < 0 ? err : BG_WORKING;
 }
 
-static uint64_t complete_moves(void *arg)
+static int collect(void *up, struct bg_step *step)
 {
-    struct upkeep *up = arg;
-
-    return move_watch_step(up->moves, atomic_load(&up->cluster));
+    return replica_collect(((struct upkeep *)up)->replica, step);
 }
 
-static uint64_t save_marks(void *arg)
+/* A task whose steps also have other work to do in time does not back off. */
+static const struct bg_type types[N_TASKS] = {
+    [SCRUB] = {"scrub", "keys", verify, .backoff_max_us = BACKOFF_MAX_US},
+    [SCHEDULE] = {"schedule", "snapshots", .step = schedule},
+    [SNAPSHOTS] = {"snapshots", "keys", .step = follow_catalog},
+    [REAP] = {"reap", "tombstones", reap, .backoff_max_us = BACKOFF_MAX_US},
+    [CLEANUP] = {"cleanup", "keys", clean_up, .backoff_max_us = CLEANUP_BACKOFF_MAX_US},
+    [MARKS] = {"marks", "checks", .step = save_marks},
+    [MOVES] = {"moves", "moves", .step = complete_moves},
+    [REDATE] = {"redate", "keys", .step = redate},
+    [EXPIRE] = {"expire", "keys", .step = expire},
+    [COLLECT] = {"collect", "blocks", .step = collect},
+};
+
+/* --- life ------------------------------------------------------------------------------------- */
+
+int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
 {
-    struct upkeep *up = arg;
-    bool has_news;
-    uint64_t pause_us = replica_save_marks(up->replica, &has_news);
+    struct upkeep *up = calloc(1, sizeof(*up));
+    int err;
 
-    if (has_news)
-        cluster_wake(atomic_load(&up->cluster));
-    return pause_us;
-}
-
-/* Starts a stepper that other threads wake, and makes up for a wake-up before it was published. */
-static int start_shared(const char *name, step_fn *step, void *arg, _Atomic(struct stepper *) *out)
-{
-    struct stepper *s;
-    int err = stepper_start(name, step, arg, &s);
-
+    if (up == NULL)
+        return -ENOMEM;
+    up->opts = *opts;
+    up->moves = move_watch_new();
+    err = up->moves == NULL ? -ENOMEM : 0;
+    for (unsigned i = 0; i < N_TASKS && err == 0; i++)
+        err = waiter_new(&up->waiters[i]);
     if (err < 0)
-        return err;
-    atomic_store(out, s);
-    stepper_wake(s);
-    return 0;
-}
-
-static int start_steppers(struct upkeep *up)
-{
-    int err = start_shared("kv-cleanup", clean_up, &up->cleanup, &up->cleaner);
-
-    if (err == 0)
-        err = start_shared("kv-marks", save_marks, up, &up->marker);
-    if (err == 0)
-        err = start_shared("kv-moves", complete_moves, up, &up->mover);
-    up->redating.replica = up->replica;
-    up->redating.cluster = atomic_load(&up->cluster);
-    if (err == 0)
-        err = stepper_start("kv-redate", redate, &up->redating, &up->redater);
-    if (err == 0)
-        err = stepper_start("kv-expire", expire, up, &up->expiry);
-    return err < 0 ? err : stepper_start("kv-collect", collect, up->replica, &up->collector);
+        upkeep_free(up);
+    else
+        *out = up;
+    return err;
 }
 
 int upkeep_start(struct upkeep *up, struct cluster *cluster)
 {
-    struct scrub_opts opts = {
+    struct curator_opts curating = {up->replica, cluster, up->opts.clock, up->opts.self,
+                                    .scheduler = &up->tasks[SCHEDULE]};
+    struct reaper_opts reaping = {
+        .replica = up->replica,
+        .cluster = cluster,
+        .waiter = up->waiters[REAP],
+        .clock = up->opts.clock,
+        .self = up->opts.self,
+        .age_us = up->opts.tombstone_age_us,
+        .hand_over = hand_over,
+        .arg = up,
+    };
+    int err;
+
+    up->scrub.opts = (struct scrub_opts){
         .replica = up->replica,
         .clock = up->opts.clock,
         .period_us = up->opts.scrub_period_us,
@@ -362,90 +392,58 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .on_tombstone = on_maybe_dead,
         .arg = up,
     };
-    struct reaper_opts reaping = {
-        .replica = up->replica,
-        .cluster = cluster,
-        .clock = up->opts.clock,
-        .self = up->opts.self,
-        .age_us = up->opts.tombstone_age_us,
-        .hand_over = hand_over,
-        .arg = up,
-    };
-    struct curator *curator = NULL;
-    struct reaper *reaper = NULL;
-    struct scrub *scrub;
-    int err;
-
-    atomic_store(&up->cluster, cluster);
-    err = scrub_new(&opts, &scrub);
-    if (err == 0)
-        atomic_store(&up->scrub, scrub);
-    if (err == 0)
-        err = curator_start(up->replica, cluster, up->opts.clock, up->opts.self, &curator);
-    atomic_store(&up->curator, curator);
-    if (err == 0)
-        err = reaper_start(&reaping, &reaper);
-    atomic_store(&up->reaper, reaper);
-    return err < 0 ? err : start_steppers(up);
+    up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
+    up->curator = curator_new(&curating);
+    up->reaper = reaper_new(&reaping);
+    up->cluster = cluster;
+    err = up->curator == NULL || up->reaper == NULL ? -ENOMEM : 0;
+    for (unsigned i = 0; i < N_TASKS && err == 0; i++)
+        err = bg_task_start(&up->tasks[i], &types[i], up);
+    return err;
 }
 
+/* All tasks are told first, so the stop takes as long as the longest step, and not their sum. */
 void upkeep_stop(struct upkeep *up)
 {
-    struct scrub *scrub = up == NULL ? NULL : atomic_load(&up->scrub);
-
-    if (scrub == NULL)
+    if (up == NULL || up->cluster == NULL)
         return;
-    scrub_stop(scrub);
-    reaper_stop(atomic_load(&up->reaper));
-    curator_stop(atomic_load(&up->curator));
-    stepper_stop(atomic_load(&up->cleaner));
-    stepper_stop(atomic_load(&up->marker));
-    (void)replica_save_marks(up->replica, &(bool){false}); /* what peers have told it since */
-    move_watch_interrupt(up->moves);
-    stepper_stop(atomic_load(&up->mover));
-    waiter_interrupt(up->expiring);
-    stepper_stop(up->expiry);
-    stepper_stop(up->collector);
-    waiter_interrupt(up->redating.waiter);
-    stepper_stop(up->redater);
+    for (unsigned i = 0; i < N_TASKS; i++) {
+        bg_task_cancel(&up->tasks[i]);
+        waiter_interrupt(up->waiters[i]);
+    }
+    for (unsigned i = 0; i < N_TASKS; i++)
+        bg_task_stop(&up->tasks[i]);
+    /* Peers may have told this node their marks since the last step. */
+    (void)replica_save_marks(up->replica, &(bool){false}, &(struct bg_step){0});
 }
 
 void upkeep_free(struct upkeep *up)
 {
     if (up == NULL)
         return;
-    scrub_free(atomic_load(&up->scrub));
-    reaper_free(atomic_load(&up->reaper));
-    curator_free(atomic_load(&up->curator));
-    stepper_free(atomic_load(&up->cleaner));
-    stepper_free(atomic_load(&up->marker));
-    stepper_free(atomic_load(&up->mover));
-    move_watch_free(up->moves);
-    stepper_free(up->expiry);
-    waiter_free(up->expiring);
-    expirer_fini(&up->expirer);
-    stepper_free(up->collector);
-    stepper_free(up->redater);
-    waiter_free(up->redating.waiter);
-    redating_fini(&up->redating);
+    for (unsigned i = 0; i < N_TASKS; i++)
+        waiter_free(up->waiters[i]);
+    scrub_fini(&up->scrub);
+    curator_free(up->curator);
+    reaper_free(up->reaper);
     cleanup_fini(&up->cleanup);
+    move_watch_free(up->moves);
+    redating_fini(&up->redating);
+    expirer_fini(&up->expirer);
     repair_free(up->repair);
     free(up);
 }
 
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub)
 {
-    struct scrub *s = atomic_load(&up->scrub);
     int err = up->cleanup.err;
 
     repair_get_progress(up->repair, repair);
-    repair->n_dropped += reaper_n_dropped(atomic_load(&up->reaper));
+    repair->n_dropped += reaper_n_dropped(up->reaper);
     if (err < 0)
         (void)snprintf(repair->move_waits_for, sizeof(repair->move_waits_for),
                        "cannot erase moved keys: %s", strerror(-err));
-    *scrub = (struct scrub_progress){0};
-    if (s != NULL)
-        scrub_get_progress(s, scrub);
+    *scrub = scrub_progress(&up->scrub);
 }
 
 const struct expirer *upkeep_expirer(const struct upkeep *up)
@@ -455,5 +453,5 @@ const struct expirer *upkeep_expirer(const struct upkeep *up)
 
 struct curator_report upkeep_snapshots(struct upkeep *up)
 {
-    return curator_report(atomic_load(&up->curator));
+    return curator_report(up->curator);
 }

@@ -1,6 +1,6 @@
 /*
- * upkeep.h - runs repair.h, scrub.h, cleanup.h and block collection in a node: starts and stops
- * them, and brings what other threads find out to the engine's loop.
+ * upkeep.h - runs a node's repair engine (repair.h) and the background tasks of this folder: starts
+ * and stops them, and brings what other threads find out to the engine's loop.
  */
 #ifndef KVFS_NODE_UPKEEP_UPKEEP_H
 #define KVFS_NODE_UPKEEP_UPKEEP_H

@@ -131,7 +131,7 @@ static void step(struct run *r, struct input *in)
     else if (how % 4 == 3)
         r->net.now_us += LEASE_US * 3 / 5;
     else
-        (void)replica_collect(r->net.replicas[0]);
+        (void)replica_collect(r->net.replicas[0], &(struct bg_step){0});
     claim_invariants(r);
 }
 
@@ -146,7 +146,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         step(&r, &in);
     for (unsigned i = 0; sim_trees_n_garbage(r.net.stores[0]) > 0; i++) {
         CLAIM(i < COLLECT_STEPS_MAX);
-        (void)replica_collect(r.net.replicas[0]);
+        (void)replica_collect(r.net.replicas[0], &(struct bg_step){0});
         claim_invariants(&r);
         r.net.now_us += LEASE_US / 4;
     }

@@ -41,9 +41,11 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
 static void on_save_marks(struct timer *t)
 {
     struct sim_node *n = container_of(t, struct sim_node, marks_timer);
+    struct bg_step step = {0};
     bool has_news;
 
-    sim_timer_set(n->sim, t, n->sim->now_us + replica_save_marks(n->replica, &has_news), n->agent);
+    (void)replica_save_marks(n->replica, &has_news, &step);
+    sim_timer_set(n->sim, t, n->sim->now_us + step.pause_us, n->agent);
     if (has_news)
         prober_wake(n->prober);
 }
@@ -129,17 +131,20 @@ static void on_scrub(struct timer *t)
 static void on_collect(struct timer *t)
 {
     struct sim_node *n = container_of(t, struct sim_node, collect);
-    uint64_t wait_us = replica_collect(n->replica);
+    struct bg_step step = {0};
 
-    wait_us += rng_between(&n->sim->rng, 1, COLLECT_STEP_US);
-    sim_timer_set(n->sim, t, n->sim->now_us + wait_us, n->agent);
+    (void)replica_collect(n->replica, &step);
+    step.pause_us += rng_between(&n->sim->rng, 1, COLLECT_STEP_US);
+    sim_timer_set(n->sim, t, n->sim->now_us + step.pause_us, n->agent);
 }
 
 static void on_cleanup(struct timer *t)
 {
     struct sim_node *n = container_of(t, struct sim_node, cleanup_timer);
+    struct bg_step step = {0};
 
-    sim_timer_set(n->sim, t, n->sim->now_us + cleanup_step(&n->cleanup), n->agent);
+    (void)cleanup_step(&n->cleanup, &step);
+    sim_timer_set(n->sim, t, n->sim->now_us + step.pause_us, n->agent);
 }
 
 static void on_expired(void *arg, int err, const struct err *why)

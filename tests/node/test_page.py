@@ -87,6 +87,15 @@ def check_figures(c):
         eq(labels, ["n is low on space", "n has a wrong clock", "n is open without authentication",
                     "n has 2 corrupt keys"])
 
+    with t.claim("each node's background tasks are listed, a failing one first, and its error stays text"):
+        wait_until(lambda: {f"scrub\nnode-{i}" for i in c.nodes()} <= set(page.texts("#tasks th")), LIMIT_S, "the tasks")
+        idle = {"name": "scrub", "state": "idle", "done": 3, "unit": "keys"}
+        failing = dict(idle, name="reap", state="failing", last_error=MARKUP[0], last_error_at="2020-01-01T00:00:00Z")
+        shown = page.eval("import('/page/tasks.js').then(m => m.renderTasks(arguments[0])).then(() =>"
+                          "[...document.querySelectorAll('#tasks :is(.state, bdi, img)')].map(e => e.textContent))",
+                          [{"node": "old"}, {"node": "n", "tasks": [idle, failing]}])
+        eq(shown, ["failing", MARKUP[0], "idle"])
+
     with t.claim("the page is light or dark as preferred, and fits a phone"):
         for name, width, height, scheme in [("phone", 360, 1800, "light"), ("dark", 1200, 950, "dark"),
                                             ("light", 1200, 950, "light")]:

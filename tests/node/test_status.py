@@ -1,9 +1,11 @@
 """test_status.py - what /status, /status/{id}, /ring and /metrics report, and the page's static files."""
+import json
 import os
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from kvctl import kvctl  # noqa: E402
 from kvtest import ROOT, Claims, Cluster, Gateway, eq, soon  # noqa: E402
 
 BASE = 26610
@@ -12,6 +14,14 @@ BASE = 26610
 def key_counts(i):
     status = c.http("GET", "/status", node=i).json()
     return status.get("live_keys"), status.get("tombstones")
+
+
+def task(name, path="/status"):
+    return next(task for task in c.http("GET", path).json()["tasks"] if task["name"] == name)
+
+
+def task_lines(*options):
+    return [line.split() for line in kvctl(c, "status", *options).stdout.decode().splitlines()]
 
 
 with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
@@ -39,6 +49,33 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         c.kill9(3)
         c.start(3)
         soon(lambda: key_counts(3), (1, 199))
+
+    with t.claim("each background task shows its state and progress, in /status and kvctl"):
+        names = ["cleanup", "collect", "compact", "credentials", "deadlines", "expire", "flush", "marks", "moves",
+                 "reap", "redate", "schedule", "scrub", "snapshots", "store-watch"]
+        eq(sorted(task["name"] for task in c.http("GET", "/status").json()["tasks"]), names)
+        eq(c.http("PUT", "/kv/brief?ttl=1", b"v").status, 201)
+        soon(lambda: sum(task("expire", f"/status/node-{i}")["done"] for i in c.nodes()), 1)
+        soon(lambda: task("expire")["state"], "idle")
+        for node in json.loads(kvctl(c, "--json", "status").stdout)["nodes"]:
+            eq(sorted(task["name"] for task in node["tasks"]), names)
+        eq(sorted(words[0] for words in task_lines("--tasks") if words[1:2] == ["node-2"]), names)
+        assert ["cleanup", "node-2", "idle", "0", "keys", "-"] in task_lines("--tasks")
+        assert not any(words[:1] == ["cleanup"] for words in task_lines())
+
+    with t.claim("a failing task says why, and its last error stays after it has recovered"):
+        config = c.config_path.read_text()
+        c.config_path.write_text("{")
+        soon(lambda: task("credentials")["state"], "failing")
+        assert c.config_path.name in task("credentials")["last_error"]
+        eq(task("credentials", "/status?keys=hidden")["last_error"], "Invalid argument")
+        c.config_path.write_text(config)
+        soon(lambda: task("credentials")["state"], "idle")
+        failed = task("credentials")
+        line = f"credentials node-1 idle 0 reloads {failed['last_error_at']} {failed['last_error']}"
+        soon(lambda: line.split() in task_lines(), True)
+        shown = json.loads(kvctl(c, "--json", "status").stdout)["nodes"][0]["tasks"]
+        eq([task["last_error"] for task in shown if task["name"] == "credentials"], [failed["last_error"]])
 
     with t.claim("the ring's samples match each node's share"):
         samples = c.http("GET", "/ring").json()["samples"]

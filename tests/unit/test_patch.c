@@ -204,7 +204,7 @@ static void collect_for(struct fixture *f, unsigned seconds)
 {
     for (unsigned i = 0; i < 30 * seconds; i++) {
         world_run(&f->w, SECOND_US / 30);
-        (void)replica_collect(f->w.nodes[i % 3].replica);
+        (void)replica_collect(f->w.nodes[i % 3].replica, &(struct bg_step){0});
     }
 }
 

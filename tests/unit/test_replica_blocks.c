@@ -160,7 +160,7 @@ static void corrupt(struct block_ref ref)
 static void step(unsigned n)
 {
     while (n-- > 0)
-        (void)replica_collect(rig->r);
+        (void)replica_collect(rig->r, &(struct bg_step){0});
 }
 
 static void collect_after(uint64_t us)

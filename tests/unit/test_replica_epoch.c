@@ -260,7 +260,7 @@ static void a_leaving_node_outlasts_the_probe_interval_of_a_large_cluster(void *
     change(NODE_REMOVE, "n0", NULL, 3, LAYOUT_CLEANUP);
     assert_int_equal(push(), ANS_HELLO);
     for (unsigned n_probes = 0; n_probes <= 2; n_probes++) {
-        cleanup_step(&cleanup);
+        cleanup_step(&cleanup, &(struct bg_step){0});
         assert_int_equal(replica_reported(f->r, chosen->epoch, &progress), n_probes == 2);
         f->now_us += prober_idle_interval_us(chosen, HEALTH_PROBE_US);
     }

@@ -371,7 +371,7 @@ static void in_cleanup_a_node_scans_once_it_has_erased(void **state)
     cleanup.clock = &sim->nodes[0].clock.clock;
     while (!cleanup.erasure.done) {
         assert_false(scan_for_dead_ranges(0));
-        cleanup_step(&cleanup);
+        cleanup_step(&cleanup, &(struct bg_step){0});
     }
     assert_true(scan_for_dead_ranges(0));
     assert_int_equal(n_entries_at(0), 0);

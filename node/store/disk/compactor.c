@@ -7,12 +7,12 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <semaphore.h>
 #include <stdlib.h>
 
-#include "common/base/clock.h"
+#include "common/base/bg_task.h"
 
 #define PERIOD_US 10000000U
+#define BACKOFF_MAX_US 60000000U
 #define GARBAGE_LEN_MIN (1U << 20)
 #define GARBAGE_PART 8U        /* of the range's bytes, at least */
 #define GROWTH_PART 32U        /* of the garbage, at most, in the last period */
@@ -26,15 +26,13 @@ struct garbage {
 struct family {
     enum rocks_family id;
     struct garbage fresh; /* guarded by the lock */
-    struct garbage known; /* the thread's own */
+    struct garbage known; /* the task's own */
 };
 
 struct compactor {
     struct rocks *rocks;
     struct reserve *reserve;
-    pthread_t thread;
-    sem_t wake;
-    _Atomic bool stopping;
+    struct bg_task task;
     pthread_mutex_t lock;
     struct family values, records;
 };
@@ -120,48 +118,42 @@ static int find_slice_end(struct compactor *c, const struct family *f, struct bu
 }
 
 /* After an error or without room, the rest of the range stays for the next period. */
-static void tend(struct compactor *c, struct family *f)
+static int tend(struct compactor *c, struct family *f, struct bg_step *step)
 {
     struct garbage *g = &f->known;
     struct buf end = {0};
+    int err;
 
-    if (!is_worthwhile(c, f) || !reserve_has_room(c->reserve) || rocks_flush(c->rocks) < 0)
-        return;
-    while (g->len > 0 && !c->stopping && reserve_lets_rewrite(c->reserve, false) &&
-           find_slice_end(c, f, &end) == 0 &&
-           rocks_compact(c->rocks, f->id, buf_span(&g->first), buf_span(&end)) == 0) {
+    if (!is_worthwhile(c, f) || !reserve_has_room(c->reserve))
+        return 0;
+    err = rocks_flush(c->rocks);
+    while (err == 0 && g->len > 0 && !*step->stop && reserve_lets_rewrite(c->reserve, false)) {
+        err = find_slice_end(c, f, &end);
+        if (err == 0)
+            err = rocks_compact(c->rocks, f->id, buf_span(&g->first), buf_span(&end));
+        if (err < 0)
+            break;
+        step->n_done++;
         if (span_eq(buf_span(&end), buf_span(&g->last)))
             g->len = 0;
         set_key(&g->first, buf_span(&end));
     }
     buf_fini(&end);
+    return err;
 }
 
-static void *run(void *arg)
+static int compact(void *arg, struct bg_step *step)
 {
     struct compactor *c = arg;
+    int values_err = tend(c, &c->values, step);
+    int records_err = *step->stop ? 0 : tend(c, &c->records, step);
 
-    while (!c->stopping) {
-        struct timespec next = clock_after_us(PERIOD_US);
-
-        if (sem_clockwait(&c->wake, CLOCK_MONOTONIC, &next) < 0) {
-            tend(c, &c->values);
-            tend(c, &c->records);
-        }
-    }
-    return NULL;
+    step->pause_us = PERIOD_US;
+    return values_err < 0 ? values_err : records_err;
 }
 
-static void compactor_free(struct compactor *c)
-{
-    garbage_fini(&c->values.fresh);
-    garbage_fini(&c->values.known);
-    garbage_fini(&c->records.fresh);
-    garbage_fini(&c->records.known);
-    pthread_mutex_destroy(&c->lock);
-    sem_destroy(&c->wake);
-    free(c);
-}
+static const struct bg_type compaction = {"compact", "slices", compact, .delay_us = PERIOD_US,
+                                          .backoff_max_us = BACKOFF_MAX_US};
 
 int compactor_start(struct rocks *rocks, struct reserve *reserve, struct compactor **out)
 {
@@ -175,23 +167,23 @@ int compactor_start(struct rocks *rocks, struct reserve *reserve, struct compact
     c->values.id = ROCKS_DATA;
     c->records.id = ROCKS_META;
     pthread_mutex_init(&c->lock, NULL);
-    sem_init(&c->wake, 0, 0);
-    err = -pthread_create(&c->thread, NULL, run, c);
-    if (err < 0) {
-        compactor_free(c);
-        return err;
-    }
-    (void)pthread_setname_np(c->thread, "kv-compact");
-    *out = c;
-    return 0;
+    err = bg_task_start(&c->task, &compaction, c);
+    if (err < 0)
+        compactor_stop(c);
+    else
+        *out = c;
+    return err;
 }
 
 void compactor_stop(struct compactor *c)
 {
     if (c == NULL)
         return;
-    c->stopping = true;
-    sem_post(&c->wake);
-    pthread_join(c->thread, NULL);
-    compactor_free(c);
+    bg_task_stop(&c->task);
+    garbage_fini(&c->values.fresh);
+    garbage_fini(&c->values.known);
+    garbage_fini(&c->records.fresh);
+    garbage_fini(&c->records.known);
+    pthread_mutex_destroy(&c->lock);
+    free(c);
 }

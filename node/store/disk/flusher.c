@@ -1,10 +1,11 @@
-/* flusher.c - the thread that removes the files of values, and syncs the log for everysec. */
+/* flusher.c - the task that removes the files of values, and syncs the log for everysec. */
 #include "node/store/disk/flusher.h"
 
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/clock.h"
 
 #define FLUSH_US 1000000u
@@ -13,10 +14,10 @@
 struct flusher {
     struct rocks *rocks;
     struct value_dir *values;
-    pthread_t thread;
-    pthread_cond_t wake, rests;
+    struct bg_task task;
+    pthread_cond_t rests;
     pthread_mutex_t lock; /* guards the fields below */
-    bool stopping, dirty;
+    bool dirty;
     bool working;    /* syncs the log or removes a file: the lock is free meanwhile */
     bool failed;     /* the last sync */
     unsigned n_holds;
@@ -39,14 +40,14 @@ static void set_dirty_locked(struct flusher *f)
         return;
     f->dirty = true;
     f->due_us = clock_awake_us() + FLUSH_US;
-    pthread_cond_signal(&f->wake);
+    bg_task_wake(&f->task);
 }
 
 /*
  * Syncs the log, which settles what is to be removed. On a full disk that may fail for a while, and
  * is tried again. Releases the lock meanwhile.
  */
-static void sync_locked(struct flusher *f)
+static int sync_locked(struct flusher *f)
 {
     struct buf ids = f->unsettled;
     int err;
@@ -61,6 +62,7 @@ static void sync_locked(struct flusher *f)
         set_dirty_locked(f);
     add_ids(err < 0 ? &f->unsettled : &f->settled, buf_span(&ids));
     buf_fini(&ids);
+    return err;
 }
 
 /* Removes one file. Releases the lock meanwhile. */
@@ -77,51 +79,33 @@ static void remove_locked(struct flusher *f)
     pthread_mutex_lock(&f->lock);
 }
 
-/* Waits for something to do. */
-static void rest_locked(struct flusher *f, uint64_t now)
-{
-    f->working = false;
-    f->hurried &= f->unsettled.len > 0;
-    pthread_cond_broadcast(&f->rests);
-    if (f->dirty) {
-        struct timespec due = clock_after_us(f->due_us - now);
-
-        (void)pthread_cond_clockwait(&f->wake, &f->lock, CLOCK_MONOTONIC, &due);
-    } else {
-        pthread_cond_wait(&f->wake, &f->lock);
-    }
-}
-
 /* The sync comes first: many files to remove must not delay it. */
-static void *flusher_main(void *arg)
+static int flush(void *arg, struct bg_step *step)
 {
     struct flusher *f = arg;
+    uint64_t now = clock_awake_us();
+    int result = BG_WORKING;
 
     pthread_mutex_lock(&f->lock);
-    while (!f->stopping || f->settled.len > 0) {
-        uint64_t now = clock_awake_us();
-
-        f->working = true;
-        if (f->dirty && now >= f->due_us)
-            sync_locked(f);
-        else if (f->settled.len > 0 && (f->n_holds == 0 || f->hurried))
-            remove_locked(f);
-        else
-            rest_locked(f, now);
+    f->working = true;
+    if (f->dirty && now >= f->due_us) {
+        result = sync_locked(f);
+        step->n_done += result == 0;
+    } else if (f->settled.len > 0 && (f->n_holds == 0 || f->hurried)) {
+        remove_locked(f);
+        step->n_done++;
+    } else {
+        f->working = false;
+        f->hurried &= f->unsettled.len > 0;
+        pthread_cond_broadcast(&f->rests);
+        step->pause_us = f->dirty ? f->due_us - now : BG_UNTIL_WOKEN;
+        result = f->failed ? BG_UNCHANGED : BG_IDLE;
     }
     pthread_mutex_unlock(&f->lock);
-    return NULL;
+    return result;
 }
 
-static void flusher_free(struct flusher *f)
-{
-    buf_fini(&f->settled);
-    buf_fini(&f->unsettled);
-    pthread_cond_destroy(&f->rests);
-    pthread_cond_destroy(&f->wake);
-    pthread_mutex_destroy(&f->lock);
-    free(f);
-}
+static const struct bg_type flushing = {"flush", "syncs and removals", .step = flush};
 
 int flusher_start(struct rocks *rocks, struct value_dir *values, struct flusher **out)
 {
@@ -133,28 +117,28 @@ int flusher_start(struct rocks *rocks, struct value_dir *values, struct flusher 
     f->rocks = rocks;
     f->values = values;
     pthread_mutex_init(&f->lock, NULL);
-    pthread_cond_init(&f->wake, NULL);
     pthread_cond_init(&f->rests, NULL);
-    err = -pthread_create(&f->thread, NULL, flusher_main, f);
-    if (err < 0) {
-        flusher_free(f);
-        return err;
-    }
-    (void)pthread_setname_np(f->thread, "kv-flush");
-    *out = f;
-    return 0;
+    err = bg_task_start(&f->task, &flushing, f);
+    if (err < 0)
+        flusher_stop(f);
+    else
+        *out = f;
+    return err;
 }
 
 void flusher_stop(struct flusher *f)
 {
     if (f == NULL)
         return;
-    pthread_mutex_lock(&f->lock);
-    f->stopping = f->hurried = true;
-    pthread_cond_signal(&f->wake);
-    pthread_mutex_unlock(&f->lock);
-    pthread_join(f->thread, NULL);
-    flusher_free(f);
+    bg_task_stop(&f->task);
+    f->hurried = true;
+    while (f->settled.len > 0)
+        (void)flush(f, &(struct bg_step){0});
+    buf_fini(&f->settled);
+    buf_fini(&f->unsettled);
+    pthread_cond_destroy(&f->rests);
+    pthread_mutex_destroy(&f->lock);
+    free(f);
 }
 
 void flusher_wrote(struct flusher *f)
@@ -172,7 +156,7 @@ void flusher_remove(struct flusher *f, uint64_t id, bool settled)
     pthread_mutex_lock(&f->lock);
     add_ids(settled ? &f->settled : &f->unsettled, buf_span(&bytes));
     if (settled)
-        pthread_cond_signal(&f->wake);
+        bg_task_wake(&f->task);
     else
         set_dirty_locked(f);
     pthread_mutex_unlock(&f->lock);
@@ -190,7 +174,7 @@ void flusher_release(struct flusher *f)
 {
     pthread_mutex_lock(&f->lock);
     f->n_holds--;
-    pthread_cond_signal(&f->wake);
+    bg_task_wake(&f->task);
     pthread_mutex_unlock(&f->lock);
 }
 
@@ -200,7 +184,7 @@ void flusher_wait(struct flusher *f)
 
     pthread_mutex_lock(&f->lock);
     f->hurried = true;
-    pthread_cond_signal(&f->wake);
+    bg_task_wake(&f->task);
     while ((f->working || f->settled.len > 0 || (f->unsettled.len > 0 && !f->failed)) &&
            pthread_cond_clockwait(&f->rests, &f->lock, CLOCK_MONOTONIC, &end) != ETIMEDOUT)
         ;
