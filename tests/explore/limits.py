@@ -5,6 +5,7 @@ local disk, and the sequence goes on without it. Any other forgiven finding ends
 import dataclasses
 import time
 
+import platforms
 from findings import Invariant
 from tree import parents
 
@@ -78,6 +79,17 @@ def file_is_gone(x, f):
     if x.handle is None:
         return x.races and refused(f, "ESTALE of a writer")
     return f.what == "result" and (x.races and f.got == "ESTALE" or not x.races and x.is_gone(x.handle))
+
+
+@limit("mount.md", "`fchmod` and the like get `ESTALE` if a path may have led there, as does an open through")
+def descriptor_passes_for_name(x, f):
+    return (platforms.BLIND and refused(f, "ESTALE") and x.step.name in ("fchmod", "reopen")
+            and x.handle.number in x.have_lost_names)
+
+
+@limit("mount.md", "`mkdir` and `link` of that name then get `ESTALE`, not `EEXIST`")
+def making_passes_for_rename(x, f):
+    return platforms.BLIND and x.races and refused(f, "ESTALE") and x.step.name in ("mkdir", "link", "symlink")
 
 
 @limit("mount.md", "Two directories that both have entries get `EINVAL`")

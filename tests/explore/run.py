@@ -76,7 +76,7 @@ class Run(contextlib.ExitStack):
         self.before, self.seen = {}, checks.Seen()
         self.old = {mount: collections.defaultdict(list) for mount in rig.mounts}  # entries that it may still have
         self.unstored = {}  # by inode number: the handle whose writes may not be stored yet
-        self.foreign, self.locked_by_the_dead = set(), set()  # inode numbers
+        self.foreign, self.locked_by_the_dead, self.have_lost_names = set(), set(), set()  # inode numbers
         self.began_to_hand_down = {}  # by key: when
         self.begin(None)
 
@@ -136,6 +136,8 @@ class Run(contextlib.ExitStack):
             if entry != self.oracle.entries.get(key):
                 for mount in self.old.keys() - {self.who and self.who.mount}:
                     self.old[mount][key].append(entry)
+            if getattr(self.oracle.entries.get(key), "number", None) != entry.number:
+                self.have_lost_names.add(entry.number)
         for key, entry in self.oracle.entries.items():
             if entry.hands_down and not (key in self.before and self.before[key].hands_down):
                 self.began_to_hand_down[key] = time.monotonic()

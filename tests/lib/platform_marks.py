@@ -25,7 +25,7 @@ LIMITS = [
     (["user"], "lifecycle", "tells the service manager", "the test's socket is root's"),
 ]
 
-# Faults of the product. Delete a row together with its fault.
+# Faults of the product, in the same form. Delete a row together with its fault.
 FAULTS = []
 
 

@@ -19,7 +19,7 @@ NAME = os.environ.get("KVTEST_PLATFORM", "host")
 if NAME not in NAMES:
     sys.exit(f"KVTEST_PLATFORM: {NAME!r} is not one of {', '.join(NAMES)}")
 N_NODES = 6 if NAME == "six-nodes" else 3
-NEEDS_ROOT = NAME in ("container", "user")
+BLIND = NEEDS_ROOT = NAME in ("container", "user")  # kvfs cannot inspect its callers
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 MOUNT_USER = 65534  # nobody: fusermount3 needs an account
 CLONE_NEWNS, CLONE_NEWPID = 0x20000, 0x20000000
