@@ -39,7 +39,7 @@ struct kernel_name {
     pid_t refused; /* by kernel_refuse(); -1: no thread */
     /* Of a file: see kernel_watch_walks(). Of a directory: the last walk that it has heard of. */
     uint64_t watched_dir, walked_us;
-    uint64_t left_us; /* of a directory whose entry has yet to follow a move: that name's last use */
+    uint64_t left_us; /* of a directory whose entry has not followed a move yet: its last use */
 };
 
 /*
