@@ -34,7 +34,11 @@ test_env = {
   'UBSAN_OPTIONS': 'halt_on_error=1:print_stacktrace=1',
   'MALLOC_PERTURB_': '0', # meson's default makes malloc touch every page of a large buffer
 }
-# Meson's timeouts only catch hangs. Long tests get a higher priority, so that none runs alone last.
+# These begin first, so that none runs alone last.
+long_tests = ['backup', 'clients', 'disasters', 'disk', 'displaced', 'explore', 'feed', 'interrupt', 'links',
+  'memory', 'nemesis', 'power', 'replace_nodes', 'second_upgrade', 'shared_locks', 'slow_clients',
+  'snapshot_commands', 'store', 'store_blocks', 'store_damage', 'store_faults', 'third_upgrade', 'upgrade']
+# Meson's timeouts only catch hangs.
 defaults = {'env': test_env, 'workdir': meson.project_source_root(), 'depends': preloads}
 
 test_programs = {'sim': [], 'unit': [], 'tools': []}
@@ -53,7 +57,8 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   if name in ['test_power', 'test_store_damage'] # node/test_disk.py runs these
     test_programs += {'tools': test_programs['tools'] + [program]}
   endif
-  test(name, program, suite: suite, priority: suite == 'sim' ? 1 : 0, timeout: 600, kwargs: defaults)
+  priority = name.substring(5) in long_tests ? 3 : 0
+  test(name, program, suite: suite, priority: suite == 'sim' ? 1 : priority, timeout: 600, kwargs: defaults)
 endforeach
 
 # tests/runner/plan.py says which of these the gate and the soak run, and on which build.
@@ -72,7 +77,7 @@ foreach entry : scripts.stdout().split()
   suite = paths.parent(script)
   how = {
     'suite': suite,
-    'priority': suite in ['compat', 'explore'] or name in ['nemesis', 'interrupt', 'slow_clients'] ? 3 : 2,
+    'priority': name in long_tests ? 3 : 2,
     # These build an earlier release, or the Debian package.
     'timeout': {'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
   }

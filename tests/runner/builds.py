@@ -4,7 +4,7 @@ import json
 import pathlib
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false", "-Doptimization=1"
+SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
 TARGETS = {"unit": "unit", "sim": "sim", "fuzz": "fuzz"}
 
@@ -33,14 +33,16 @@ class Build:
         return [*self.prefix, "nice", "-n", "10", "ninja", "-C", self.directory, "--quiet", *sorted(targets)]
 
     def tests(self):
-        """After the setup: meson's name of each test, by SUITE/NAME."""
+        """After the setup: meson's description of each test, by SUITE/NAME."""
         found = json.loads((self.path / "meson-info/intro-tests.json").read_text())
-        return {f"{test['suite'][0].removeprefix('kvfs:')}/{test['name'].rpartition('/')[2]}": test["name"]
+        return {f"{test['suite'][0].removeprefix('kvfs:')}/{test['name'].rpartition('/')[2]}": test
                 for test in found}
 
 
 PLAIN = Build("build", ("-Dtests=true",))
-ASAN = Build("build-asan", ("-Dtests=true", *SANITIZED), ("CC=clang",))
-FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", *SANITIZED), ("CC=clang",))
+ASAN = Build("build-asan", ("-Dtests=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
+# Optimizing the instrumented code takes longer than it saves the unit tests.
+ASAN_UNIT = Build("build-asan-unit", ("-Dtests=true", "-Doptimization=0", *SANITIZED), ("CC=clang",))
+FUZZ = Build("build-fuzz", ("-Dtests=false", "-Dfuzz=true", "-Doptimization=1", *SANITIZED), ("CC=clang",))
 DEBIAN_13 = Build("build", ("-Dtests=true",), prefix=("tests/platform/debian13.sh",),
                   seen_at="build-images/debian13-builds/build")

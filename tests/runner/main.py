@@ -1,8 +1,7 @@
-"""main.py - what tests/run.sh runs: builds, calls `meson test` for each phase of the plan, and reports."""
+"""main.py - what tests/run.sh runs: builds, runs the tests that meson lists for each phase of the plan, and reports."""
 import argparse
 import concurrent.futures
 import contextlib
-import json
 import os
 import random
 import shlex
@@ -13,6 +12,7 @@ import time
 
 import plan
 from builds import ROOT
+from pool import Job, Pool
 from report import Report
 
 SOAK_ROUND_S = 20 * 60
@@ -58,47 +58,59 @@ class Runner(contextlib.ExitStack):
             self.must(phase.build.setup_command())
             self.tests[phase.build] = phase.build.tests()
         if tests := phase.select(self.tests[phase.build], self.text):
+            print(f"Building for {phase.label}", flush=True)
             self.must(phase.build.compile_command(tests))
         return tests
 
-    def test(self, phase, tests):
+    def job(self, phase, test):
+        entry, build = self.tests[phase.build][test], phase.build
         variables = [f"{name}={os.environ.get(name, value)}" for name, value in phase.variables.items()]
-        command = [*phase.build.prefix, "env", *variables, "meson", "test", "-C", phase.build.directory, "--no-rebuild",
-                   "--timeout-multiplier", f"{phase.slowdown:g}", *(["--wrapper", phase.wrapper] * bool(phase.wrapper))]
-        names = self.tests[phase.build]
-        logs = phase.build.path / "meson-logs"
-        for old in logs.glob(f"{phase.label}*.json"):
-            old.unlink()
-        print(f"Testing {phase.label}", flush=True)
-        self.execute([*command, "--logbase", phase.label, "--num-processes", str(phase.jobs), *map(names.get, tests)])
-        results = {result["name"].split()[-1]: result for log in logs.glob(f"{phase.label}*.json")
-                   for result in map(json.loads, log.read_bytes().splitlines())}
-        for test in tests:
-            repeat = shlex.join([*command, "-v", names[test]])
-            self.report.add(f"{phase.label}/{test}", results.get(names[test]), repeat)
+        fixed = [f"{name}={value}" for name, value in entry["env"].items()]
+        command = [*build.prefix, "env", *variables, *fixed, *phase.wrapper, *entry["cmd"]]
+        repeat = [*build.prefix, "env", *variables, "meson", "test", "-C", build.directory, "--no-rebuild",
+                  "--timeout-multiplier", f"{phase.slowdown:g}",
+                  *(["--wrapper", shlex.join(phase.wrapper)] if phase.wrapper else []), "-v", entry["name"]]
+        return Job(f"{phase.label}/{test}", test, command, shlex.join(repeat),
+                   build.path / "test-logs" / phase.label / f"{test}.log", entry["priority"],
+                   entry["timeout"] * phase.slowdown or float("inf"))
 
-    def run(self, phases, end=float("inf")):
+    def begin_builds(self, phases):
+        return [(phase, self.compiler.submit(self.prepare, phase)) for phase in phases]
+
+    def test(self, builds):
+        """Runs the tests of these phases in one pool, each from when it is built."""
+        with Pool(ROOT, *min(phase.jobs for phase, _ in builds)) as pool:
+            while builds or not pool.is_done():
+                while builds and builds[0][1].done():
+                    phase, built = builds.pop(0)
+                    try:
+                        pool.add([self.job(phase, test) for test in built.result()])
+                    except BuildFailed as failure:
+                        self.report.fail(f"the build for {phase.label}", str(failure))
+                for result in pool.step():
+                    self.report.add(result)
+
+    def run_together(self, phases):
+        self.test(self.begin_builds(phases))
+
+    def run_in_turn(self, phases, end):
         """Begins no phase after the end."""
-        for phase, built in [(phase, self.compiler.submit(self.prepare, phase)) for phase in phases]:
+        for phase, built in self.begin_builds(phases):
             if time.monotonic() > end:
                 built.cancel()
                 self.report.skip(f"{phase.label}: the time is over")
-                continue
-            try:
-                if tests := built.result():
-                    self.test(phase, tests)
-            except BuildFailed as failure:
-                self.report.fail(f"the build for {phase.label}", str(failure))
+            else:
+                self.test([(phase, built)])
 
     def soak(self, minutes):
         """Fresh seeds get half of the time, and whatever the rest leaves. Without a limit, one round."""
         def fresh_round(seconds):
             print(f"Seed {(seed := random.SystemRandom().randrange(1 << 30))}", flush=True)
-            self.run(plan.fresh_seeds(seed, int(seconds)), end)
+            self.run_in_turn(plan.fresh_seeds(seed, int(seconds)), end)
 
         end = time.monotonic() + (minutes * 60 if minutes else float("inf"))
         fresh_round(minutes * 30 if minutes else SOAK_ROUND_S)
-        self.run(plan.once(), end)
+        self.run_in_turn(plan.once(), end)
         while minutes and not self.report.failures and (left := end - time.monotonic()) > 0 and not self.text:
             fresh_round(min(left, SOAK_ROUND_S))
 
@@ -131,9 +143,11 @@ def main():
         if args.soak is not None:
             runner.soak(args.soak)
         elif args.platform:
-            runner.run([plan.on_platform(args.platform)])
+            runner.run_together([plan.on_platform(args.platform)])
+        elif args.quick:
+            runner.run_together(plan.quick())
         else:
-            runner.run(plan.quick() if args.quick else plan.both() if args.both or args.filter else plan.gate())
+            runner.run_together(plan.both() if args.both or args.filter else plan.gate())
     if leaked := processes_and_mounts() - before:
         runner.report.fail("leaked processes or mounts", "\n".join(sorted(leaked)))
     return runner.report.finish()

@@ -1,15 +1,17 @@
 """plan.py - which tests run on which build and platform: in the gate, and in the soak."""
 import dataclasses
 import fnmatch
-import shlex
 
-from builds import ASAN, DEBIAN_13, FUZZ, PLAIN, ROOT, Build
+from builds import ASAN, ASAN_UNIT, DEBIAN_13, FUZZ, PLAIN, ROOT, Build
 
 SEEDS = ("SEED", "KVFS_SIM_SEED", "FUZZ_SEED", "NEMESIS_SEED", "BANK_SEED", "RENAME_SEED", "DISK_SEED", "POWER_SEED",
          "KVTEST_SEED")
 FIXED_SEEDS = {name: 1 for name in SEEDS if name != "KVFS_SIM_SEED"}  # each simulation has a first seed of its own
 EXPLORER, FAULT_RUN, ANALYZER = "explore/*", "mount/test_nemesis.py", "lint/analyzer"
 SCRIPTS = "node/*", "mount/*", "s3/*", EXPLORER
+# Each builds a release. The gate has the data of all releases, and the rolling upgrade from the last.
+OLDER_UPGRADES = "compat/test_upgrade.py", "compat/test_second_upgrade.py"
+SOAK_ONLY = ANALYZER, *OLDER_UPGRADES
 MOUNT_SUITE = "mount/*", EXPLORER
 
 
@@ -28,15 +30,15 @@ KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence hard_links open_flags 
 
 @dataclasses.dataclass(frozen=True)
 class Phase:
-    """One call of `meson test`."""
+    """Tests that share a build and an environment."""
     label: str
     build: Build
     patterns: tuple
     excluded: tuple = ()
     variables: dict = dataclasses.field(default_factory=lambda: FIXED_SEEDS)
-    jobs: int = 3  # on two cores: most tests often wait
+    jobs: tuple = (3, 5)  # at a time: always, and while a processor is idle. Time limits assume two cores
     slowdown: float = 1  # multiplies the time limits
-    wrapper: str = ""
+    wrapper: tuple = ()  # words before each test
 
     def select(self, tests, text):
         def matches(test, patterns):
@@ -54,8 +56,8 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name == "debian-13":
         return Phase(name, DEBIAN_13, (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
     if name.startswith("linux-"):
-        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=1, slowdown=10,
-                     wrapper=shlex.join([f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")]))
+        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=(1, 1), slowdown=10,
+                     wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     excluded = FAULT_RUN, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
@@ -64,11 +66,13 @@ PLATFORMS = "container", "user", "six-nodes", "debian-13", "linux-6.1", "linux-6
 
 
 def gate():
-    """What is not named here runs on the plain build, so no new test is left out."""
+    """What is not named here runs on the plain build, so no new test is left out. Builds are made in this order."""
     return [
-        Phase("plain", PLAIN, ("*",), ("unit/*", ANALYZER), with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150)),
-        on_platform("container", CONTAINER_GATE, SEED=2, EXPLORE_SEQUENCES=20),
-        Phase("asan", ASAN, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
+        Phase("plain", PLAIN, ("*",), ("unit/*", "sim/*", *SOAK_ONLY),
+              with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=15)),
+        on_platform("container", CONTAINER_GATE, SEED=2, EXPLORE_SEQUENCES=8),
+        Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
+        Phase("plain", PLAIN, ("sim/*",)),
     ]
 
 
@@ -77,7 +81,7 @@ def quick():
 
 
 def both():
-    return [*quick(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",), jobs=2)]
+    return [*quick(), Phase("asan", ASAN, ("unit/*", "sim/*", *SCRIPTS)), Phase("fuzz", FUZZ, ("*",))]
 
 
 def fresh_seeds(seed, seconds):
@@ -92,8 +96,8 @@ def fresh_seeds(seed, seconds):
           for i, platform in enumerate(("host", "container"))),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
-        Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=2),
-        Phase("seeded", PLAIN, ("sim/*", *seeded), variables={**seeds, "KVFS_SIM_FULL": 1}, jobs=3, slowdown=2),
+        Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
+        Phase("seeded", PLAIN, ("sim/*", *seeded), variables={**seeds, "KVFS_SIM_FULL": 1}, slowdown=2),
     ]
 
 
@@ -101,8 +105,7 @@ def once():
     """The part of the soak that is the same each time."""
     return [
         *(on_platform(name) for name in PLATFORMS if not name.startswith("linux-")),
-        Phase("asan", ASAN, ("sim/*", *SCRIPTS), variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150),
-              jobs=3),
-        Phase("plain", PLAIN, ("unit/*", ANALYZER), jobs=2),
+        Phase("asan", ASAN, ("sim/*", *SCRIPTS), variables=with_variables(NEMESIS_SECONDS=100, NEMESIS_PAUSE_MS=150)),
+        Phase("plain", PLAIN, ("unit/*", *SOAK_ONLY)),
         *(on_platform(name, KERNEL_SOAK) for name in PLATFORMS if name.startswith("linux-")),
     ]

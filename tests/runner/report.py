@@ -1,4 +1,5 @@
-"""report.py - the summary of tests/run.sh. Meson counts programs; this counts the test cases in their output."""
+"""report.py - the summary of tests/run.sh. It counts the test cases in the output of each program."""
+import os
 import re
 import time
 
@@ -11,43 +12,43 @@ N_SLOWEST = 10
 LINKER_NOISE = "Cannot export local symbol"  # gold, for each symbol of the sanitizer runtime
 
 
-def print_tail(name, *outputs):
-    print(f"--- {name} failed:")
-    for output in filter(None, outputs):
-        lines = [line for line in output.splitlines() if LINKER_NOISE not in line]
-        print(*lines[-TAIL_LINES:], sep="\n")
+def print_tail(name, output):
+    lines = [line for line in output.splitlines() if LINKER_NOISE not in line]
+    print(f"--- {name} failed:", *lines[-TAIL_LINES:], sep="\n", flush=True)
 
 
-def cases(test):
+def cases(result):
     """Returns the passed, failed and skipped cases of one program. A crash, or no result at all, is a failure."""
-    output = f"{test['stdout']}\n{test.get('stderr', '')}"
-    passed = PASSED.findall(output)
-    failed = list(dict.fromkeys(FAILED.findall(output)))
-    skipped = list(dict.fromkeys(SKIPPED.findall(output)))
-    if not failed and test["result"] not in ("OK", "SKIP"):
-        failed.append(f"{test['result']}, exit status {test['returncode']}")
+    passed = PASSED.findall(result.output)
+    failed = list(dict.fromkeys(FAILED.findall(result.output)))
+    skipped = list(dict.fromkeys(SKIPPED.findall(result.output)))
+    if not failed and result.error:
+        failed.append(result.error)
     if not (passed or failed or skipped):
         failed.append("reported no result")
     return passed, failed, skipped
+
+
+def times(result):
+    return f"{result.seconds:4.0f} s {result.cpu_seconds:4.0f} s CPU  {result.job.label}"
 
 
 class Report:
     def __init__(self):
         self.began, self.n_passed, self.failures, self.skips, self.durations = time.monotonic(), 0, [], [], []
 
-    def add(self, name, test, repeat):
-        """test: its entry in meson's log, or None if there is none. repeat: the command that runs it again."""
-        if test is None:
-            self.failures.append(f"FAILED {name}: meson did not run it")
-            return
-        passed, failed, skipped = cases(test)
+    def add(self, result):
+        name = result.job.label
+        passed, failed, skipped = cases(result)
         self.n_passed += len(passed)
         self.failures += [f"FAILED {name}: {case}" for case in failed]
         self.skips += [f"SKIPPED {name}: {case}" for case in skipped]
-        self.durations.append((test["duration"], name))
+        self.durations.append((result.seconds, times(result)))
+        print(f"at {time.monotonic() - self.began:4.0f} s: {'FAIL' if failed else 'pass' if passed else 'skip'}",
+              times(result), flush=True)
         if failed:
-            print_tail(name, test["stdout"], test.get("stderr"))
-            self.failures[-1] += f"\n  repeat with: {repeat}"
+            print_tail(name, result.output)
+            self.failures[-1] += f"\n  repeat with: {result.job.repeat}"
 
     def skip(self, what):
         self.skips.append(f"SKIPPED {what}")
@@ -58,8 +59,10 @@ class Report:
 
     def finish(self):
         """Returns the exit status: 1 if anything failed, or nothing passed."""
-        print(f"{time.monotonic() - self.began:.0f} s in all. The slowest tests:")
-        for seconds, name in sorted(self.durations, reverse=True)[:N_SLOWEST]:
-            print(f"{seconds:6.0f} s  {name}")
+        used = os.times()
+        print(f"{time.monotonic() - self.began:.0f} s in all, {used.children_user + used.children_system:.0f} s CPU. "
+              "The slowest tests:")
+        for _, line in sorted(self.durations, reverse=True)[:N_SLOWEST]:
+            print(line)
         print(*self.skips, *self.failures, f"{self.n_passed} passed, {len(self.failures)} failed", sep="\n")
         return 0 if self.n_passed and not self.failures else 1
