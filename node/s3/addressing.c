@@ -1,7 +1,7 @@
 /*
  * addressing.c - without --s3-domain, "box.example.org" may be a bucket or just a name of this
- * server. It counts as a bucket if the rest is an S3 endpoint or a name that this process knows
- * itself by, and the bucket exists.
+ * server. It counts as a bucket if that exists, and the rest is an S3 endpoint or a name that this
+ * process knows itself by. For a change, any name that a server may have will do.
  */
 #include "node/s3/addressing.h"
 
@@ -27,6 +27,12 @@ static bool compare(struct span host, const char *own, struct span *labels)
     return host.len == name.len && strncasecmp((const char *)host.data, own, host.len) == 0;
 }
 
+static bool changes(const char *method)
+{
+    return strcmp(method, "PUT") == 0 || strcmp(method, "POST") == 0 ||
+           strcmp(method, "DELETE") == 0;
+}
+
 static struct span likely_bucket(const struct s3_request *rq, struct span host)
 {
     const char *const own[] = {"localhost", rq->s3->opts.addr, rq->service->addr, rq->s3->hostname};
@@ -41,7 +47,9 @@ static struct span likely_bucket(const struct s3_request *rq, struct span host)
     for (unsigned i = 0; i < l->n_nodes; i++)
         if (compare(host, l->nodes[i].host, &labels))
             return (struct span){0};
-    return labels.len > 0 ? labels : host_before_s3(host);
+    if (labels.len == 0)
+        labels = host_before_s3(host);
+    return labels.len == 0 && changes(exchange_method(rq->x)) ? host_before_server(host) : labels;
 }
 
 static enum s3_code note_suspect(struct s3_request *rq, struct span host, struct err *why)

@@ -34,10 +34,11 @@ static void check_name(const struct s3_name *name)
 static void check_host(struct span authority, struct span path)
 {
     struct span host = host_name(authority), bucket = host_below(host, span_str("example"));
-    struct span labels = host_before_s3(host);
+    struct span labels = host_before_s3(host), first = host_before_server(host);
     struct s3_name name = {0};
 
     CLAIM(labels.len == 0 || (span_has_prefix(host, labels) && host.data[labels.len] == '.'));
+    CLAIM(first.len == 0 || (span_has_prefix(host, first) && host.data[first.len] == '.'));
     if (bucket.len > 0 && name_parse_hosted(bucket, path, &name, NULL) == S3_OK) {
         CLAIM(name.bucket.len == bucket.len && span_eq(name.host_bucket, name.bucket));
         CLAIM(name.path.len == 1 + name.object.len && key_check(name.key) == 0);

@@ -256,11 +256,19 @@ def hosts(t, c, s3):
             for refused in (box.put("logs/today", b"for box"), box.put("done.flag"), box.call("DELETE", "spare"),
                             box.get(""), box.put(""), box.delete_many("logs", ["today"])):
                 assert "--s3-domain" in fails(refused, 400, "InvalidRequest")
+        for host in "box.files.example.org", "box.gateway":
+            box = at(host)
+            for refused in (box.put("logs/today", b"for box"), box.put("done.flag"), box.call("DELETE", "spare"),
+                            box.delete_many("logs", ["today"])):
+                assert "--s3-domain" in fails(refused, 400, "InvalidRequest")
         fails(at("new.localhost").put(""), 400, "InvalidRequest")
         eq((s3.get("logs/today").body, s3.get("done.flag").status, s3.get("spare").status), (b"precious", 404, 200))
 
     with t.claim("other names of the server go on working with the bucket in the path"):
-        for host in "s3.example.org", "box.example.org", "s3.localhost", "kvfs.localhost", "eu.s3.example.org":
+        s3.store("192")
+        for host in ("s3.example.org", "box.example.org", "s3.localhost", "kvfs.localhost", "eu.s3.example.org",
+                     "files.corp.example.org", "logs.corp.example.org", "192.0.2.1"):
+            at(host).store("logs/today", b"precious")
             eq(at(host).get("logs/today").body, b"precious", host)
 
     with t.claim("with --s3-domain, both styles reach the same objects"):

@@ -39,3 +39,13 @@ struct span host_before_s3(struct span name)
     }
     return found;
 }
+
+struct span host_before_server(struct span name)
+{
+    struct span rest = name, first = text_until(&rest, '.'), last = {0};
+    unsigned n_rest = 0;
+
+    for (; rest.len > 0; n_rest++)
+        last = text_until(&rest, '.');
+    return n_rest == 2 || last.len == 0 || isdigit(last.data[0]) ? (struct span){0} : first;
+}

@@ -10,5 +10,10 @@ struct span host_name(struct span authority);
 struct span host_below(struct span name, struct span domain);
 /* Returns what precedes the last label that is "s3" or begins with "s3-"; may be empty. */
 struct span host_before_s3(struct span name);
+/*
+ * Returns the first label, if the rest can be a server's name. An address cannot, and two labels,
+ * as in "storage.example.org", are taken for a domain.
+ */
+struct span host_before_server(struct span name);
 
 #endif
