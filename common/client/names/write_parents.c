@@ -17,13 +17,8 @@ static void on_stored(void *arg, int err, const struct err *why)
 {
     struct write_op *w = arg;
 
-    w->sub = NULL;
-    if (err < 0)
-        w->res.why = *why;
-    if (w->ending != 0 || err < 0) {
-        write_finish(w, w->ending != 0 ? w->ending : err);
+    if (!write_end_sub(w, err, why))
         return;
-    }
     w->at.has_parents = true;
     write_accept(w);
 }

@@ -94,6 +94,17 @@ void write_finish(struct write_op *w, int err)
     free(w);
 }
 
+bool write_end_sub(struct write_op *w, int err, const struct err *why)
+{
+    w->sub = NULL;
+    if (err < 0)
+        w->res.why = *why;
+    if (w->ending == 0 && err >= 0)
+        return true;
+    write_finish(w, w->ending != 0 ? w->ending : err);
+    return false;
+}
+
 void write_finish_with(struct write_op *w, int err, const struct record *rec)
 {
     if (record_copy(rec, &w->res.rec) < 0)

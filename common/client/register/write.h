@@ -158,6 +158,8 @@ void write_result_take(struct write_result *to, struct write_result *from);
 /* Ends the write's turn: its outcome is clear, and the next write of the key may begin. */
 void write_turn_over(struct write_op *w);
 void write_finish(struct write_op *w, int err);
+/* Takes the result of w->sub. False: that failed or the write was ending, and it has ended. */
+bool write_end_sub(struct write_op *w, int err, const struct err *why);
 /* Ends the write with a failed condition, and passes on the record on which it failed. */
 void write_finish_with(struct write_op *w, int err, const struct record *rec);
 /* Ends the write as stored, without its record: there is no memory for that. */
