@@ -11,8 +11,9 @@ AGE_S = 1  # stands for the day
 POLL_S = 0.25
 
 
-def n_tombstones() -> float:
-    return mean(float(fetch(8080 + n, "/status")["tombstones"]) for n in NODES)
+def n_records(*kinds: str) -> float:
+    statuses = [fetch(8080 + n, "/status") for n in NODES]
+    return mean(sum(float(status[kind]) for kind in kinds) for status in statuses)
 
 
 def nodes_cpu_ms(t: Trial) -> float:
@@ -39,8 +40,8 @@ def idle_cluster(t: Trial) -> None:
     put_cpu_ms = nodes_cpu_ms(t) - cpu_before
     t.fill(n_keys, "DELETE")
     restart_with_short_age(t)
-    began, cpu_before, n_found = time.monotonic(), nodes_cpu_ms(t), n_tombstones()
-    while n_tombstones() > 0:
+    began, cpu_before, n_found = time.monotonic(), nodes_cpu_ms(t), n_records("tombstones")
+    while n_records("tombstones") > 0:
         time.sleep(POLL_S)
     rate, drop_cpu_ms = n_found / (time.monotonic() - began), nodes_cpu_ms(t) - cpu_before
     row = f"dropping {n_keys:,} tombstones, idle"
@@ -50,20 +51,19 @@ def idle_cluster(t: Trial) -> None:
 
 
 def steady_load(t: Trial) -> None:
-    """Each key is new, and expires after a second."""
+    """Each key is new, and expires after a second. Keys whose expiry is late count too."""
     assert t.box.endpoint
-    seconds, samples = t.sizes.quiet_s, []
+    seconds, samples = t.sizes.quiet_s / 2, []
     with ThreadPoolExecutor(1) as pool:
         writes = pool.submit(t.load, "kvbench", *t.box.endpoint, "EXPIRE", 10 ** 9, 16, 10 ** 9,
                              seconds=seconds)
         while not writes.done():
-            time.sleep(4 * POLL_S)
-            samples.append(n_tombstones())
+            time.sleep(POLL_S)
+            samples.append(n_records("live_keys", "tombstones"))
     rate, third = writes.result().rate, len(samples) // 3
-    t.record(f"keys that expire, for {seconds} s", "keys/s", rate)
+    t.record(f"keys that expire, for {seconds:g} s", "keys/s", rate)
     for name, part in ("middle", samples[third:-third]), ("last", samples[-third:]):
-        t.record(f"most tombstones in the {name} third, at an age of {AGE_S} s", "s of writes",
-                 max(part) / rate)
+        t.record(f"most keys and tombstones in the {name} third", "s of writes", max(part) / rate)
 
 
 def tombstones(t: Trial) -> None:
