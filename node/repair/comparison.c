@@ -220,6 +220,15 @@ static bool peer_catches_up(const struct comparison *c)
            health_get(client_health(o->client), c->opts.peer).frame != FRAME_1;
 }
 
+/* True if one has an old tombstone, and the other nothing. */
+static bool is_half_dropped(const struct comparison *c, const struct entry e[2])
+{
+    unsigned empty = ballot_is_none(e[1].version);
+
+    return !((e[0].flags | e[1].flags) & ENTRY_DAMAGED) && ballot_is_none(e[empty].version) &&
+           !repair_is_behind(c->part, &e[empty], &e[!empty]);
+}
+
 /* Decides who repairs a key. False: it is to be mended, but there was no room. */
 static bool comparison_take(struct comparison *c, const struct merged_key *k)
 {
@@ -227,6 +236,9 @@ static bool comparison_take(struct comparison *c, const struct merged_key *k)
     const struct ring *ring = c->opts.layout->ring;
 
     if (!entries_differ(k->entries))
+        return true;
+    /* The two lists show different moments of a reaper's pass. Its leftovers are found later. */
+    if (is_half_dropped(c, k->entries) && replica_is_reaping(c->part->opts->replica))
         return true;
     if (repair_is_behind(c->part, own, theirs)) {
         const unsigned *replicas = ring_replicas(ring, k->key);

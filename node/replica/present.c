@@ -1,6 +1,7 @@
 /* present.c - a key as this node's store has it now, whole or damaged, counted in the digests. */
 #include "node/replica/present.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <string.h>
 
@@ -9,18 +10,12 @@
 #include "node/replica/expiries.h"
 #include "node/replica/replica_impl.h"
 
-int present_load(struct replica *r, struct span key, bool want_value, struct present *out)
+/* Takes p.item. err: the result of getting it. */
+static int decode(struct replica *r, struct span key, struct present p, int err,
+                  struct present *out)
 {
-    struct store *s = r->opts.store;
-    struct present p = PRESENT_NONE;
-    int err = s->ops->get(s, key, want_value, &p.item);
-
     if (damage_has(r->damage, key))
         p.state = PRESENT_DAMAGED_VALUE;
-    if (err == -EBADMSG && want_value) {
-        p.state = PRESENT_DAMAGED_VALUE;
-        err = s->ops->get(s, key, false, &p.item);
-    }
     if (err == 0 && p.item.record.len > 0)
         err = record_decode(buf_span(&p.item.record), key, &p.rec);
     if (err == -EBADMSG) {
@@ -32,6 +27,47 @@ int present_load(struct replica *r, struct span key, bool want_value, struct pre
         store_item_fini(&p.item);
     else
         *out = p;
+    return err;
+}
+
+int present_load(struct replica *r, struct span key, bool want_value, struct present *out)
+{
+    struct store *s = r->opts.store;
+    struct present p = PRESENT_NONE;
+    int err = s->ops->get(s, key, want_value, &p.item);
+
+    if (err == -EBADMSG && want_value) {
+        p.state = PRESENT_DAMAGED_VALUE;
+        err = s->ops->get(s, key, false, &p.item);
+    }
+    return decode(r, key, p, err, out);
+}
+
+int present_load_many(struct replica *r, const struct span *keys, unsigned n, struct present *out)
+{
+    struct store *s = r->opts.store;
+    struct store_item items[STORE_DROP_MAX];
+    bool has_all;
+    int err = 0;
+
+    assert(n <= STORE_DROP_MAX);
+    for (unsigned i = 0; i < n; i++)
+        items[i] = STORE_ITEM_NONE;
+    has_all = s->ops->get_many != NULL && s->ops->get_many(s, keys, n, items) == 0;
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        if (has_all) {
+            err = decode(r, keys[i], (struct present){.item = items[i]}, 0, &out[i]);
+            items[i] = STORE_ITEM_NONE;
+        } else {
+            err = present_load(r, keys[i], false, &out[i]);
+        }
+        if (err == -EPROTO) {
+            out[i].state = PRESENT_DAMAGED_RECORD;
+            err = 0;
+        }
+    }
+    for (unsigned i = 0; i < n; i++)
+        store_item_fini(&items[i]);
     return err;
 }
 

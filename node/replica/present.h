@@ -27,6 +27,11 @@ struct present {
 
 /* Loads a key, with or without its lock. 0, also if it is damaged; -EIO, -ENOMEM, -EPROTO, ... */
 int present_load(struct replica *r, struct span key, bool want_value, struct present *out);
+/*
+ * The same without values, for up to STORE_DROP_MAX keys. A newer program's record comes as a
+ * damaged one. `out` starts as PRESENT_NONE, and is the caller's to finish either way.
+ */
+int present_load_many(struct replica *r, const struct span *keys, unsigned n, struct present *out);
 void present_fini(struct present *p);
 /* Replaces *p by an earlier version of the key, if retained.h or a view has it. 0 or -errno. */
 int present_load_retained(struct replica *r, struct span key, struct ballot version,

@@ -9,6 +9,8 @@
 
 _Static_assert(REAP_TOMBSTONES_MAX <= STORE_DROP_MAX, "a REAP takes one write");
 
+#define REAPING_US 3000000u /* after a drop; the other replicas may still be at it */
+
 struct reaping {
     unsigned n;
     struct span keys[REAP_TOMBSTONES_MAX];
@@ -16,6 +18,16 @@ struct reaping {
     struct present found[REAP_TOMBSTONES_MAX];
     uint8_t states[REAP_TOMBSTONES_MAX];
 };
+
+static uint64_t now_us(const struct replica *r)
+{
+    return r->opts.clock->mono_us(r->opts.clock);
+}
+
+bool replica_is_reaping(const struct replica *r)
+{
+    return now_us(r) < r->reaping_until_us;
+}
 
 static int take_list(struct replica_request *rq, struct reaping *g)
 {
@@ -43,17 +55,15 @@ static enum tombstone_state state_of(const struct present *p, struct ballot vers
 
 static int look(struct replica_request *rq, struct reaping *g)
 {
+    int err;
+
     if (replica_check_certain(rq) < 0)
         return rq->err;
-    for (unsigned i = 0; i < g->n; i++) {
-        int err = present_load(rq->r, g->keys[i], false, &g->found[i]);
-
-        if (err < 0 && err != -EPROTO)
-            return replica_fail_load(rq, err);
-        g->states[i] = err < 0 || damage_has(rq->r->damage, g->keys[i])
-                           ? TOMBSTONE_OTHER
-                           : state_of(&g->found[i], g->versions[i]);
-    }
+    err = present_load_many(rq->r, g->keys, g->n, g->found);
+    if (err < 0)
+        return replica_fail_load(rq, err);
+    for (unsigned i = 0; i < g->n; i++)
+        g->states[i] = state_of(&g->found[i], g->versions[i]);
     return request_check_current(rq);
 }
 
@@ -90,6 +100,7 @@ static int drop(struct replica_request *rq, struct reaping *g)
     unsigned slots[REAP_TOMBSTONES_MAX];
     int err;
 
+    rq->r->reaping_until_us = now_us(rq->r) + REAPING_US;
     for (unsigned i = 0; i < g->n; i++)
         slots[i] = promises_slot(g->keys[i]);
     promises_lock_many(rq->r->promises, slots, g->n);

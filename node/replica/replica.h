@@ -284,6 +284,8 @@ int replica_sweep(struct replica *r, struct buf *pos, uint64_t old_counter,
  */
 int replica_find_postdated(struct replica *r, struct buf *pos, uint64_t latest_us,
                            scrub_tombstone_fn *found, void *arg);
+/* True shortly after a REAP that drops. Never blocks. */
+bool replica_is_reaping(const struct replica *r);
 /* Returns the tombstones that listings skip. Valid until replica_close(). */
 struct dead_ranges *replica_dead_ranges(struct replica *r);
 /* False while a put that failed may yet appear in the store. Never blocks. */

@@ -49,6 +49,7 @@ struct replica {
     _Atomic uint64_t ballot_lead_us;      /* see guard.c */
     struct era_state era;
     struct load load;
+    _Atomic uint64_t reaping_until_us;
     struct headroom headroom;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */
     struct damage *damage;

@@ -73,6 +73,11 @@ struct store_ops {
     /* 0, also for an absent key; -EBADMSG: what is stored is damaged; -EIO, -EHOSTDOWN, ... */
     int (*get)(struct store *s, struct span key, bool want_value, struct store_item *out);
     /*
+     * The records of up to STORE_DROP_MAX keys. The items start as STORE_ITEM_NONE, and are the
+     * caller's to finish either way. After an error get() tells which key it concerns. May be NULL.
+     */
+    int (*get_many)(struct store *s, const struct span *keys, unsigned n, struct store_item *out);
+    /*
      * Replaces record and value in one atomic step, durable (as far as the fsync mode promises)
      * when this returns 0. The value is exactly one of these: inline bytes (up to INLINE_VALUE_MAX;
      * none for the empty value and tombstones); `file`, which the store takes over on success and

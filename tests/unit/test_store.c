@@ -362,6 +362,22 @@ static void many_keys_are_dropped_at_once(void **state)
     assert_text(f->s, "other", "r", "v");
 }
 
+static void many_records_are_read_at_once(void **state)
+{
+    struct fixture *f = *state;
+    const struct span keys[] = {span_str("c"), span_str("b"), span_str("a")};
+    const char *const records[] = {"r-c", "", "r-a"};
+    struct store_item items[] = {STORE_ITEM_NONE, STORE_ITEM_NONE, STORE_ITEM_NONE};
+
+    put_text(f->s, "a", "r-a", "v");
+    put_text(f->s, "c", "r-c", "");
+    assert_int_equal(f->s->ops->get_many(f->s, keys, 3, items), 0);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_true(span_eq(buf_span(&items[i].record), span_str(records[i])));
+        store_item_fini(&items[i]);
+    }
+}
+
 static void a_dropped_key_is_gone(void **state)
 {
     struct fixture *f = *state;
@@ -1332,6 +1348,7 @@ int main(int argc, char **argv)
         IN_MEMORY(memory_that_caches_files_counts_as_free),
         IN_MEMORY(large_values_in_memory_take_no_descriptors),
         IN_MEMORY(a_hundred_thousand_keys_in_order_are_all_stored),
+        IN_DIR(many_records_are_read_at_once),
         IN_DIR(all_is_there_after_reopening),
         IN_DIR(it_is_open_once_and_for_one_node),
         IN_DIR(a_directory_is_made_with_its_parents),

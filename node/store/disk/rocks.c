@@ -494,22 +494,53 @@ void rocks_close(struct rocks *r)
 
 /* --- reading --------------------------------------------------------------------------- */
 
+static struct rocks_slice slice_of(rocksdb_pinnableslice_t *pin)
+{
+    size_t len;
+    const char *data;
+
+    if (pin == NULL)
+        return ROCKS_SLICE_NONE;
+    data = rocksdb_pinnableslice_value(pin, &len);
+    return (struct rocks_slice){span_of(data, len), pin};
+}
+
 int rocks_get(struct rocks *r, enum rocks_family family, struct span key, struct rocks_slice *out)
 {
     char *text = NULL;
-    size_t len;
     rocksdb_pinnableslice_t *pin = rocksdb_get_pinned_cf(
         r->db, r->read_options, r->families[family], (const char *)key.data, key.len, &text);
 
     if (text != NULL)
         return take_error(r, text);
-    *out = ROCKS_SLICE_NONE;
-    if (pin != NULL) {
-        const char *data = rocksdb_pinnableslice_value(pin, &len);
-
-        *out = (struct rocks_slice){span_of(data, len), pin};
-    }
+    *out = slice_of(pin);
     return 0;
+}
+
+int rocks_get_many(struct rocks *r, enum rocks_family family, const struct span *keys, unsigned n,
+                   struct rocks_slice *out)
+{
+    const char *names[ROCKS_GET_MAX] = {0};
+    size_t lens[ROCKS_GET_MAX] = {0};
+    rocksdb_pinnableslice_t *pins[ROCKS_GET_MAX];
+    char *texts[ROCKS_GET_MAX];
+    int err = 0;
+
+    assert(n <= ROCKS_GET_MAX);
+    for (unsigned i = 0; i < n; i++) {
+        names[i] = (const char *)keys[i].data;
+        lens[i] = keys[i].len;
+    }
+    rocksdb_batched_multi_get_cf(r->db, r->read_options, r->families[family], n, names, lens, pins,
+                                 texts, false);
+    for (unsigned i = 0; i < n; i++) {
+        if (texts[i] != NULL)
+            err = take_error(r, texts[i]);
+        out[i] = slice_of(pins[i]);
+    }
+    for (unsigned i = 0; err < 0 && i < n; i++)
+        rocks_slice_fini(&out[i]);
+    return err;
 }
 
 void rocks_slice_fini(struct rocks_slice *s)

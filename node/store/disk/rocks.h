@@ -71,6 +71,10 @@ struct rocks_slice {
 };
 #define ROCKS_SLICE_NONE ((struct rocks_slice){0})
 int rocks_get(struct rocks *r, enum rocks_family family, struct span key, struct rocks_slice *out);
+/* The same for up to ROCKS_GET_MAX keys; cheaper if they lie close. After an error out is empty. */
+#define ROCKS_GET_MAX 255u
+int rocks_get_many(struct rocks *r, enum rocks_family family, const struct span *keys, unsigned n,
+                   struct rocks_slice *out);
 void rocks_slice_fini(struct rocks_slice *s);
 
 /* NULL without memory. */

@@ -110,18 +110,83 @@ struct occupant {
     int64_t expires_ns;  /* under which it is indexed */
 };
 
+/* Of a record that is damaged, and so may have had a value in the tables. */
+#define OCCUPANT_UNKNOWN ((struct occupant){.where.place = PLACE_INLINE})
+
+static struct occupant occupant_of(struct span key, struct where where, struct span record)
+{
+    struct occupant o = {where, record.len, .expires_ns = expiry_of_stored(key, record)};
+    struct record rec;
+
+    if (where.place == PLACE_INLINE && record_decode(record, key, &rec) == 0)
+        o.inline_len = rec.size;
+    return o;
+}
+
 static int get_occupant(struct disk *s, struct span key, struct occupant *out)
 {
     struct rocks_slice row = ROCKS_SLICE_NONE;
-    struct span found = {0};
-    int err = get_row(s, key, &row, &out->where, &found);
-    struct record rec;
+    struct span record = {0};
+    struct where where = {0};
+    int err = get_row(s, key, &row, &where, &record);
 
-    out->record_len = found.len;
-    out->expires_ns = expiry_of_stored(key, found);
-    if (out->where.place == PLACE_INLINE && record_decode(found, key, &rec) == 0)
-        out->inline_len = rec.size;
+    *out = err < 0 ? OCCUPANT_UNKNOWN : occupant_of(key, where, record);
     rocks_slice_fini(&row);
+    return err;
+}
+
+/* The rows of several keys. */
+struct rows {
+    struct rocks_slice slices[STORE_DROP_MAX];
+    struct where wheres[STORE_DROP_MAX];
+    struct span records[STORE_DROP_MAX]; /* empty: the key is absent */
+};
+
+_Static_assert(STORE_DROP_MAX <= ROCKS_GET_MAX, "one call gets all rows");
+
+static void rows_fini(struct rows *rows, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++)
+        rocks_slice_fini(&rows->slices[i]);
+}
+
+/* All or none: -EBADMSG if any is damaged. *out starts zeroed, and needs rows_fini() either way. */
+static int get_rows(struct disk *s, const struct span *keys, unsigned n, struct rows *out)
+{
+    int err = rocks_get_many(s->rocks, ROCKS_META, keys, n, out->slices);
+
+    for (unsigned i = 0; err == 0 && i < n; i++)
+        if (out->slices[i].bytes.data != NULL)
+            err = where_decode(out->slices[i].bytes, &out->wheres[i], &out->records[i]);
+    return err;
+}
+
+static int get_occupants(struct disk *s, const struct span *keys, unsigned n, struct occupant *out)
+{
+    struct rows rows = {0};
+    int all_err = get_rows(s, keys, n, &rows), err = 0;
+
+    for (unsigned i = 0; i < n && (err == 0 || err == -EBADMSG); i++) {
+        if (all_err == 0)
+            out[i] = occupant_of(keys[i], rows.wheres[i], rows.records[i]);
+        else
+            err = get_occupant(s, keys[i], &out[i]);
+    }
+    rows_fini(&rows, n);
+    return err == -EBADMSG ? 0 : err;
+}
+
+static int disk_get_many(struct store *base, const struct span *keys, unsigned n,
+                         struct store_item *out)
+{
+    struct rows rows = {0};
+    int err = get_rows(disk_of(base), keys, n, &rows);
+
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        buf_add_span(&out[i].record, rows.records[i]);
+        err = out[i].record.err;
+    }
+    rows_fini(&rows, n);
     return err;
 }
 
@@ -349,19 +414,17 @@ static int disk_drop_many(struct store *base, const struct span *keys, unsigned 
     int err;
 
     assert(n <= STORE_DROP_MAX);
-    for (unsigned i = 0; i < n; i++) {
-        err = get_occupant(s, keys[i], &old[i]);
-        if (err < 0 && err != -EBADMSG)
-            return err;
-    }
+    err = get_occupants(s, keys, n, old);
+    if (err < 0)
+        return err;
     reserve_yield(s->reserve);
     batch = rocks_batch_new(s->rocks);
     if (batch == NULL)
         return -ENOMEM;
-    err = 0;
     for (unsigned i = 0; err == 0 && i < n; i++) {
         rocks_batch_delete(batch, ROCKS_META, keys[i]);
-        rocks_batch_delete(batch, ROCKS_DATA, keys[i]);
+        if (old[i].where.place == PLACE_INLINE)
+            rocks_batch_delete(batch, ROCKS_DATA, keys[i]);
         err = expiries_change(batch, keys[i], old[i].expires_ns, 0);
     }
     if (err == 0)
@@ -712,6 +775,7 @@ static bool disk_stuck(struct store *base)
 
 const struct store_ops disk_ops = {
     .get = disk_get,
+    .get_many = disk_get_many,
     .put = disk_put,
     .put_many = disk_put_many,
     .drop = disk_drop,
