@@ -1,4 +1,4 @@
-"""layers.py BUILDDIR - checks the dependency rule of docs/architecture.md, in includes and in linked symbols."""
+"""layers.py [BUILDDIR] - checks the dependency rule of docs/architecture.md, in includes and in linked symbols."""
 import json
 import os
 import pathlib
@@ -8,9 +8,12 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
+CLIENT = ["client/" + floor for floor in ["round", "blocks", "register", "rename", "link", "format1", "listing",
+                                          "names", "keys", "move", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "proto", "proto/attrs", "proto/snapshot",
-               "ring", "io", "transport", "client", "lock", "cluster"],
+               "ring", "io", "transport",
+               *CLIENT, "client", "lock", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
              "repair", "upkeep", "http", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
@@ -21,8 +24,7 @@ LAYERS = {
 
 def layer(path):
     top, _, folder = os.path.dirname(path).partition("/")
-    # The parts of the client call each other, so they are one layer.
-    return top, "client" if (top, folder.partition("/")[0]) == ("common", "client") else folder
+    return top, folder
 
 
 def has_layer(path):
@@ -73,12 +75,16 @@ def main(build):
     checks = {
         "every source folder has a layer": [s for s in sources if not has_layer(s)],
         "includes follow the dependency rule": list(bad_includes(sources)),
-        "calls follow the dependency rule": list(bad_symbols(sources, build)),
+        "the rule refuses each floor of the client the next one": [
+            low for low, high in zip(CLIENT, CLIENT[1:] + ["client"])
+            if may_use(f"common/{low}/a.c", f"common/{high}/b.h")],
     }
+    if build:
+        checks["calls follow the dependency rule"] = list(bad_symbols(sources, build))
     for name, violations in checks.items():
         print(f"{'not ok' if violations else 'ok'} {name}", *violations, sep="\n    ")
     return int(any(checks.values()))
 
 
 if __name__ == "__main__":
-    sys.exit(main(pathlib.Path(sys.argv[1]).resolve()))
+    sys.exit(main(pathlib.Path(sys.argv[1]).resolve() if sys.argv[1:] else None))

@@ -75,4 +75,6 @@ check flake8 "${python[@]}"
 check mypy "${typed[@]}"
 check eslint "${js[@]}"
 check tsc "${js[@]}"
+# Without a build this sees the includes; the test "layers" also sees the calls.
+python3 -B tests/layers.py || failures=$((failures + 1))
 [ "$failures" -eq 0 ]

@@ -1,65 +1,92 @@
 /*
- * client.c - what all operations of the client share: ballots, the order in which replicas are
- * asked, deadlines.
- *
- * The parts, in reading order:
- *
- *   round/      an operation (op.h), its rounds of messages, and whom they ask
- *   register/   READ (read.h), WRITE (write.h) and repair of one key; agreement on layouts
- *   blocks/     large values: patches, block trees, staging, leases
- *   rename/     the rename protocol (intent.h)
- *   names/      parent records, and the lookups that rely on them
- *   listing/    listings and the change feed
- *   format1/    what only a cluster in format 1 needs
+ * client.c - puts the floors together. The three tables are all the calls that lead from a floor to
+ * one above it.
  */
 #include "common/client/client.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <stdlib.h>
 
-#include "common/base/minmax.h"
 #include "common/client/blocks/lease.h"
+#include "common/client/blocks/tree.h"
+#include "common/client/link/link_impl.h"
+#include "common/client/listing/listing.h"
+#include "common/client/names/inherit.h"
 #include "common/client/names/known_dirs.h"
-#include "common/client/rename/outcomes.h"
-#include "common/client/round/op.h"
+#include "common/client/names/parents.h"
 
-#define BACKOFF_MIN_US 500u
-#define BACKOFF_MAX_US 200000u
-/*
- * An operation gives up when its quorum has been out of reach for its timeout, no matter when the
- * call began. Otherwise the last of many calls in a row would end many timeouts after the nodes
- * were lost. Even a late call still asks, for this long.
- */
-#define PATIENCE_MIN_US 50000u
-/* In a large cluster a node may not be asked for longer than this, which is no silence. */
-#define UNHEARD_MAX_US 2000000u
-#define CHECK_EVERY_US 250000u
-#define BYTES_PER_SECOND_PLANNED (10u << 20)
+static const struct round_hooks round_hooks = {
+    .delivery_begin = delivery_begin,
+    .delivery_continues = delivery_continues,
+    .delivery_is_deferred = delivery_is_deferred,
+    .delivery_detach = delivery_detach,
+    .delivery_free = delivery_free,
+    .tree_unpack_chunk = tree_unpack_chunk,
+};
+
+static const struct block_hooks block_hooks = {
+    .fetch_flat = fetch_flat,
+    .background_mend = background_mend,
+};
+
+static const struct register_hooks register_hooks = {
+    .read_resolve_intent = read_resolve_intent,
+    .read_follow_forward = read_follow_forward,
+    .write_resolve_intent = write_resolve_intent,
+    .write_intent_chosen = write_intent_chosen,
+    .receipts_confirm = receipts_confirm,
+    .read_seek_home = read_seek_home,
+    .read_follow_alias = read_follow_alias,
+    .read_ask_to_reclaim = read_ask_to_reclaim,
+    .read_children = read_children,
+    .write_inherit = write_inherit,
+    .write_has_parents = write_has_parents,
+    .parents_keep_tombstone = parents_keep_tombstone,
+    .client_read = client_read,
+};
+
+struct floors {
+    struct client client;
+    struct blocks blocks;
+    struct registers registers;
+    /* Those of the options' tables that the caller did not give: */
+    struct tree_cache *cache;
+    struct outcomes *outcomes;
+    struct known_dirs *known_dirs;
+};
 
 int client_new(const struct client_opts *opts, struct client **out)
 {
-    struct client *c = calloc(1, sizeof *c);
+    struct floors *f = calloc(1, sizeof(*f));
+    struct client *c;
 
     assert(opts->proposer != 0 && opts->proposer != BALLOT_PROPOSER_MAX);
     assert(opts->reservations == NULL || (opts->proposer & BALLOT_STEP_MAX) == 0);
-    if (c == NULL)
+    if (f == NULL)
         return -ENOMEM;
-    c->opts = *opts;
-    c->rng = opts->seed;
+    c = &f->client;
+    *c = (struct client){.opts = *opts,
+                         .rng = opts->seed,
+                         .hooks = &round_hooks,
+                         .blocks = &f->blocks,
+                         .registers = &f->registers};
     list_init(&c->waiting);
-    list_init(&c->clearings);
-    turns_init(&c->turns);
-    background_init(&c->background);
-    deliveries_init(&c->deliveries);
-    c->renewer = renewer_new(c);
+    list_init(&c->background);
+
+    f->blocks = (struct blocks){.hooks = &block_hooks, .renewer = renewer_new(c)};
+    deliveries_init(&f->blocks.deliveries, c);
+
+    f->registers.hooks = &register_hooks;
+    turns_init(&f->registers.turns);
+    background_init(&f->registers.background);
+
     if (opts->cache == NULL)
-        c->opts.cache = c->own_cache = tree_cache_new();
+        c->opts.cache = f->cache = tree_cache_new();
     if (opts->outcomes == NULL)
-        c->opts.outcomes = c->own_outcomes = outcomes_new();
+        c->opts.outcomes = f->outcomes = outcomes_new();
     if (opts->known_dirs == NULL)
-        c->opts.known_dirs = c->own_dirs = known_dirs_new();
-    if (c->renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL ||
+        c->opts.known_dirs = f->known_dirs = known_dirs_new();
+    if (f->blocks.renewer == NULL || c->opts.cache == NULL || c->opts.outcomes == NULL ||
         c->opts.known_dirs == NULL) {
         client_free(c);
         return -ENOMEM;
@@ -68,354 +95,25 @@ int client_new(const struct client_opts *opts, struct client **out)
     return 0;
 }
 
-const struct client_opts *client_options(const struct client *c)
+void client_stop_background(struct client *c)
 {
-    return &c->opts;
+    c->stopped = true;
+    jobs_stop_background(c);
+    renewer_stop(c->blocks->renewer);
+    deliveries_stop(c);
+    background_stop(c);
 }
 
 void client_free(struct client *c)
 {
+    struct floors *f = (struct floors *)c;
+
     if (c == NULL)
         return;
     assert(c->n_ops == 0 && c->n_rounds == 0);
-    renewer_unref(c->renewer);
-    tree_cache_free(c->own_cache);
-    outcomes_free(c->own_outcomes);
-    known_dirs_free(c->own_dirs);
-    free(c);
-}
-
-/*
- * splitmix64 (Steele, Lea, Flood 2014): small, and good enough for ids and jitter; seeded, so that
- * tests repeat.
- */
-uint64_t client_random(struct client *c)
-{
-    uint64_t z = c->rng += 0x9e3779b97f4a7c15u;
-
-    z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9u;
-    z = (z ^ z >> 27) * 0x94d049bb133111ebu;
-    return z ^ z >> 31;
-}
-
-struct time_reading client_time(const struct client *c)
-{
-    return cluster_time_read(health_time(c->opts.health), c->opts.transport->clock);
-}
-
-/*
- * The clock only makes it likely that the ballot is above all others. None is used twice, because
- * the counters of a proposer rise. If they have run ahead with a clock that has since been set
- * back, the client goes on as a new proposer: nodes might refuse the old one's for good.
- */
-struct ballot client_ballot(struct client *c, uint32_t epoch)
-{
-    uint64_t now_us = client_time(c).now_us;
-
-    if (c->used > ballot_next_counter(c->seen, now_us) + BALLOT_LEAD_MAX_US) {
-        do
-            c->opts.proposer = client_random(c) & ~BALLOT_STEP_MAX;
-        while (c->opts.proposer == 0);
-        c->used = 0;
-    }
-    c->used = ballot_next_counter(max_u64(c->seen, c->used), now_us);
-    return (struct ballot){.epoch = epoch, .counter = c->used, .proposer = c->opts.proposer};
-}
-
-void client_saw(struct client *c, struct ballot b)
-{
-    if (b.counter > c->seen && b.counter <= BALLOT_COUNTER_MAX)
-        c->seen = b.counter;
-}
-
-struct health *client_health(const struct client *c)
-{
-    return c->opts.health;
-}
-
-const struct layout *client_layout(const struct client *c)
-{
-    return health_layout(c->opts.health);
-}
-
-const char *client_node_name(const struct client *c, unsigned node)
-{
-    const struct layout *l = client_layout(c);
-
-    return node < l->n_nodes ? l->nodes[node].id : "node";
-}
-
-bool client_quorum_is_fit(const struct client *c, struct span key)
-{
-    return placement_has_quorum(client_layout(c), key, c->opts.health, health_fit);
-}
-
-/* --- op --------------------------------------------------------------------------------------- */
-
-static void op_rearm(struct op *op)
-{
-    struct transport *t = op->c->opts.transport;
-    uint64_t due = op->wake_us < op->deadline_us ? op->wake_us : op->deadline_us;
-
-    if (op->check_us < due)
-        due = op->check_us;
-    if (op->cancelled || op->failed != 0)
-        due = 0;
-    if (op->timer.slot == 0 || op->timer.due_us != due)
-        t->ops->timer_set(t, &op->timer, due);
-}
-
-/* True if the nodes with up[i] set are enough for this scope. */
-static bool suffices(const struct layout *l, struct span key, enum op_scope scope, const bool *up)
-{
-    struct headcount have = {0};
-
-    if (scope == OP_OF_RING)
-        return layout_covered(l, up);
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        if (up[i])
-            headcount_add(&have, placement_weight(l, key, i));
-    return scope == OP_OF_REPLICA ? have.ring + have.next > 0
-                                  : headcount_meets(have, placement_quorum(l, key));
-}
-
-/*
- * Returns for how long what the op needs has been out of reach; 0: it is not. Takes away the nodes
- * that are down one by one, the longest down first, until the rest does not suffice.
- */
-static uint64_t silent_us(const struct client *c, struct span key, enum op_scope scope,
-                          uint64_t now)
-{
-    const struct layout *l = client_layout(c);
-    unsigned n = l->n_nodes;
-    uint64_t *since, silent = 0;
-    bool *up;
-
-    if (scope == OP_OF_NODE ||
-        (scope != OP_OF_RING && placement_has_quorum(l, key, c->opts.health, health_up)))
-        return 0;
-    since = calloc(n, sizeof *since);
-    up = calloc(n, sizeof *up);
-    if (since == NULL || up == NULL)
-        goto out; /* no memory: the op waits for its whole timeout */
-    for (unsigned i = 0; i < n; i++) {
-        struct health_info info = health_get(c->opts.health, i);
-
-        /* silent since its last answer; a node never heard from, since it was first missed */
-        uint64_t from = info.seen_us != 0 ? info.seen_us : info.since_us;
-
-        if (info.since_us > from + UNHEARD_MAX_US)
-            from = info.since_us - UNHEARD_MAX_US;
-        up[i] = true;
-        since[i] = info.up || from > now ? now : from;
-    }
-    while (silent == 0) {
-        unsigned next = n;
-
-        for (unsigned i = 0; i < n; i++)
-            if (up[i] && since[i] < now && (next == n || since[i] < since[next]))
-                next = i;
-        if (next == n)
-            goto out; /* all others are up */
-        up[next] = false;
-        if (!suffices(l, key, scope, up))
-            silent = now - since[next];
-    }
-out:
-    free(since);
-    free(up);
-    return silent;
-}
-
-/*
- * True if the extra time for the op's bytes is pointless: what it needs has been out of reach for
- * its whole timeout. Otherwise sets when to look again.
- */
-static bool is_lost(struct op *op, uint64_t now)
-{
-    if (op->deadline_us == UINT64_MAX) { /* it is ending already */
-        op->check_us = UINT64_MAX;
-        return false;
-    }
-    op->check_us = now + CHECK_EVERY_US;
-    return silent_us(op->c, buf_span(&op->key), op->scope, now) >= op->timeout_us;
-}
-
-static void on_op_timer(struct timer *timer)
-{
-    struct op *op = container_of(timer, struct op, timer);
-    uint64_t now = transport_now_us(op->c->opts.transport);
-
-    if (op->failed != 0) {
-        op->on_end(op, op->failed);
-    } else if (op->cancelled) {
-        op->on_end(op, -EINTR);
-    } else if (now >= op->deadline_us) {
-        op->on_end(op, -ETIMEDOUT);
-    } else if (now >= op->check_us && is_lost(op, now)) {
-        op->on_end(op, -ETIMEDOUT);
-    } else if (now >= op->wake_us) {
-        op->wake_us = UINT64_MAX;
-        op_rearm(op);
-        op->on_wake(op);
-    } else {
-        op_rearm(op);
-    }
-}
-
-/*
- * Returns how long the op may wait: its timeout, less the time for which what it needs has already
- * been out of reach. So calls that queue behind one another all end within one timeout.
- */
-static uint64_t patience_us(const struct op *op, uint64_t now)
-{
-    uint64_t silent = silent_us(op->c, buf_span(&op->key), op->scope, now);
-
-    return op->timeout_us > silent + PATIENCE_MIN_US ? op->timeout_us - silent : PATIENCE_MIN_US;
-}
-
-int op_init(struct op *op, struct client *c, struct span key, enum op_scope scope,
-            uint32_t timeout_ms, uint64_t size)
-{
-    uint64_t now = transport_now_us(c->opts.transport);
-    uint64_t timeout_us = 1000ull * (timeout_ms != 0 ? timeout_ms : c->opts.timeout_ms);
-
-    op->c = c;
-    op->layout = client_layout(c);
-    op->scope = scope;
-    op->timeout_us = timeout_us;
-    op->wake_us = UINT64_MAX;
-    op->timer.fire = on_op_timer;
-    buf_add_span(&op->key, key);
-    if (op->key.err != 0)
-        return -ENOMEM;
-    timeout_us = patience_us(op, now);
-    op->check_us = size > 0 ? now + timeout_us : UINT64_MAX;
-    op->deadline_us = now + timeout_us + size * 1000000u / BYTES_PER_SECOND_PLANNED;
-    c->n_ops++;
-    op_rearm(op);
-    return 0;
-}
-
-int op_line_up(struct op *op, struct lineup *out)
-{
-    op->layout = client_layout(op->c);
-    return lineup_replicas(out, op->layout, buf_span(&op->key), op->c->opts.health);
-}
-
-bool op_is_outdated(const struct op *op)
-{
-    return op->layout->epoch < client_layout(op->c)->epoch;
-}
-
-bool op_restart(struct op *op)
-{
-    round_drop(op);
-    op_wake_at(op, transport_now_us(op->c->opts.transport));
-    return true;
-}
-
-void op_needs(struct op *op, enum op_scope scope)
-{
-    uint64_t now = transport_now_us(op->c->opts.transport), until;
-
-    if (op->scope == scope)
-        return;
-    op->scope = scope;
-    if (silent_us(op->c, buf_span(&op->key), scope, now) == 0)
-        return; /* it is reachable: the op keeps all its time, also that for its bytes */
-    until = now + patience_us(op, now);
-    if (until < op->deadline_us)
-        op->deadline_us = until;
-    op_rearm(op);
-}
-
-void op_fini(struct op *op)
-{
-    struct transport *t = op->c->opts.transport;
-
-    round_drop(op);
-    t->ops->timer_clear(t, &op->timer);
-    buf_fini(&op->key);
-    op->c->n_ops--;
-}
-
-void op_wake_at(struct op *op, uint64_t due_us)
-{
-    op->wake_us = due_us;
-    op_rearm(op);
-}
-
-uint32_t op_left_ms(const struct op *op)
-{
-    uint64_t now = transport_now_us(op->c->opts.transport);
-
-    return op->deadline_us > now ? (uint32_t)((op->deadline_us - now) / 1000 + 1) : 1;
-}
-
-void op_add_bytes(struct op *op, uint64_t size)
-{
-    if (size == 0)
-        return;
-    if (op->check_us == UINT64_MAX)
-        op->check_us = op->deadline_us;
-    op->deadline_us += size * 1000000u / BYTES_PER_SECOND_PLANNED;
-    op_rearm(op);
-}
-
-void op_progress(struct op *op, uint64_t size)
-{
-    uint64_t now = transport_now_us(op->c->opts.transport);
-
-    for (; op != NULL && size >= CHUNK_SIZE / 2; op = op->parent) {
-        uint64_t check_us = now + patience_us(op, now);
-        uint64_t deadline_us = check_us + size * 1000000u / BYTES_PER_SECOND_PLANNED;
-
-        if (op->firm_deadline || deadline_us <= op->deadline_us)
-            continue;
-        op->deadline_us = deadline_us;
-        if (check_us < op->check_us)
-            op->check_us = check_us;
-        op_rearm(op);
-    }
-}
-
-uint32_t op_timeout_ms(const struct op *op)
-{
-    return (uint32_t)(op->timeout_us / 1000);
-}
-
-void op_fail_soon(struct op *op, int err)
-{
-    op->failed = err;
-    op_rearm(op);
-}
-
-void op_cancel(struct op *op)
-{
-    if (op->c->at_once) {
-        op->on_end(op, -EINTR);
-        return;
-    }
-    op->cancelled = true;
-    op_rearm(op);
-}
-
-void op_end_now(struct op *op)
-{
-    struct client *c = op->c;
-    bool was_at_once = c->at_once;
-
-    c->at_once = true;
-    op->on_end(op, -EINTR);
-    c->at_once = was_at_once;
-}
-
-uint64_t op_backoff_us(struct op *op, unsigned tries)
-{
-    uint64_t most = BACKOFF_MIN_US;
-
-    while (tries-- > 0 && most < BACKOFF_MAX_US)
-        most *= 2;
-    return BACKOFF_MIN_US + client_random(op->c) % most;
+    renewer_unref(f->blocks.renewer);
+    tree_cache_free(f->cache);
+    outcomes_free(f->outcomes);
+    known_dirs_free(f->known_dirs);
+    free(f);
 }

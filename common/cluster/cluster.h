@@ -8,8 +8,8 @@
 
 #include "common/client/client.h"
 #include "common/client/keys/copy.h"
+#include "common/client/keys/propose.h"
 #include "common/client/move/move.h"
-#include "common/client/register/propose.h"
 #include "common/io/loop.h"
 #include "common/io/workers.h"
 #include "common/ring/config.h"

@@ -20,7 +20,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 #include "common/client/register/reservations.h"
 #include "common/client/names/known_dirs.h"
 #include "common/client/rename/outcomes.h"

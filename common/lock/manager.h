@@ -8,6 +8,7 @@
 #ifndef KVFS_COMMON_LOCK_MANAGER_H
 #define KVFS_COMMON_LOCK_MANAGER_H
 
+#include "common/client/client.h"
 #include "common/client/listing/feed.h"
 #include "common/lock/fence.h"
 #include "common/lock/table.h"

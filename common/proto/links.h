@@ -19,6 +19,12 @@ struct alias {
     struct span home;
 };
 
+/* An alias whose id the home has lost. alias.home is where its file is now, as far as is known. */
+struct dangling {
+    struct alias alias;
+    int64_t deleted_ns;
+};
+
 /* A change of a home's link ids. An id of 0 stands for none, and a ctime of 0 for no change. */
 struct relink {
     uint64_t dropped, added;

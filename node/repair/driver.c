@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 #include "common/ring/layout_change.h"
 
 #define POLL_MIN_US 50000U

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 
 #define RING_NODES_MAX 7u
 #define FACTOR_MAX 5u

@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/format1/format1.h"
+
 #define OVERDUE_US 1000u /* an operation may end this long after its timeout */
 
 #define CLOCK_ERROR_US 10000u /* of right clocks, as they are read over the network */

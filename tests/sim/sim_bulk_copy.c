@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 #include "tests/lib/sim.h"
 
 #define SECOND_US UINT64_C(1000000)

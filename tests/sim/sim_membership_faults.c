@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 #include "common/client/round/placement.h"
 #include "node/repair/census.h"
 #include "node/replica/durable/promises.h"

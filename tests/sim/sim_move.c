@@ -43,7 +43,7 @@ int __wrap_entry_next(struct cursor *c, struct entry *out)
 }
 
 struct op *__wrap_survey_move(struct client *c, struct span key, struct move_survey *out,
-                              job_done_fn *done, void *arg)
+                              op_done_fn *done, void *arg)
 {
     return __real_survey_move(c, planted == OTHER_CLAIMS_IGNORED ? span_str("none/") : key, out,
                               done, arg);

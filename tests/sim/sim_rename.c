@@ -63,8 +63,8 @@ struct rename_facts __wrap_outcomes_get(struct outcomes *o, struct rename_ref re
     return facts;
 }
 
-struct op *__wrap_receipts_confirm(struct op *parent, const struct record *target,
-                                   job_done_fn *done, void *arg)
+struct op *__wrap_receipts_confirm(struct op *parent, const struct record *target, op_done_fn *done,
+                                   void *arg)
 {
     static const struct record none;
 

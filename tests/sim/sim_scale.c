@@ -11,8 +11,8 @@
 
 #include <cmocka.h>
 
+#include "common/client/keys/propose.h"
 #include "common/client/listing/feed.h"
-#include "common/client/register/propose.h"
 #include "tests/lib/workload.h"
 
 #define SECOND_US 1000000ull

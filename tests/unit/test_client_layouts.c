@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 #include "common/client/register/reservations.h"
 #include "common/ring/layout_change.h"
 #include "tests/lib/layouts.h"

@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/client/round/op.h" /* for the number of mends under way */
+#include "common/client/register/hooks.h" /* for the number of mends under way */
 #include "tests/lib/hand.h"
 
 struct fixture {
@@ -224,7 +224,7 @@ static void a_newer_record_than_the_deletion_is_believed(void **state)
 
 static unsigned n_mending(const struct fixture *f)
 {
-    return f->h.client->background.n_mends;
+    return f->h.client->registers->background.n_mends;
 }
 
 static void a_replica_that_is_seen_to_be_stale_is_mended(void **state)

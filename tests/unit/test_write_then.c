@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/client/format1/format1.h"
 #include "common/proto/status.h"
 #include "tests/lib/hand.h"
 

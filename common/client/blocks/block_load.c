@@ -8,7 +8,7 @@
  * The migration leaves behind trees that no record names. So once the ring has changed, a pass ends
  * with the other nodes.
  */
-#include "common/client/round/job.h"
+#include "common/client/blocks/blocks_impl.h"
 #include "common/proto/key_class.h"
 
 /* Time for the bytes of a response is added to a node's usual latency at this rate. */

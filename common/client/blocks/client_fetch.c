@@ -2,61 +2,16 @@
 #include <assert.h>
 
 #include "common/base/minmax.h"
+#include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/tree.h"
-#include "common/client/round/job.h"
 
 #define SEEK_POOL_BYTES_MAX (1u << 20)
 /* Replicas serve a value in turns of this length: about a pack, which a disk reads in one sweep. */
 #define STRIPE_LEN (4u << 20)
 
-struct fetch {
-    struct job job;
-    struct fetch_args args; /* its range is cut to the size of the pinned value */
-    struct buf donors;
-    struct block_pool pool;
-    bool any_version; /* of a flat value: a change of attributes gives it a new one */
-    struct fetch_result res;
-    fetch_done_fn *done;
-    void *arg;
-};
-
 void fetch_result_fini(struct fetch_result *r)
 {
     value_fini(&r->value);
-}
-
-static void on_flat(void *arg, struct read_result *got)
-{
-    struct fetch *f = arg;
-    const struct pinned *s = f->args.from;
-    int err = got->err;
-
-    if (err == 0 && (got->rec.rec.size != s->size || record_value_id(&got->rec.rec) != s->value_id))
-        err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
-    if (err == 0) {
-        f->res.value = value_slice(got->value, f->args.offset - got->value_offset, f->args.length);
-    } else if (err == -ESTALE && !f->any_version) {
-        f->any_version = true;
-        err = 0;
-    }
-    job_resume(&f->job, err, &got->why);
-}
-
-static void fetch_flat(struct fetch *f)
-{
-    const struct pinned *s = f->args.from;
-    struct read_args args = {
-        .key = buf_span(&s->key),
-        .want_value = true,
-        .offset = f->args.offset,
-        .length = f->args.length,
-        .pin = s->version,
-        .pin_value = f->any_version ? s->value_id : 0,
-        .timeout_ms = f->args.timeout_ms,
-    };
-
-    op_progress(&f->job.op, args.length);
-    job_await(&f->job, client_read(f->job.op.c, &args, on_flat, f));
 }
 
 static void fetch_tree(struct fetch *f)
@@ -97,7 +52,7 @@ static void fetch_step(struct job *job)
     } else if (pinned_bytes(s, &local)) {
         f->res.value = value_slice(local, f->args.offset, f->args.length);
     } else if (s != NULL && f->res.value.len < f->args.length) {
-        fetch_flat(f);
+        job->op.c->blocks->hooks->fetch_flat(f);
         return;
     }
     job_finish(job, 0);

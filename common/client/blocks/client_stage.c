@@ -5,10 +5,9 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/lease.h"
 #include "common/client/blocks/tree_builder.h"
-#include "common/client/format1/format1.h"
-#include "common/client/round/job.h"
 #include "common/io/spool.h"
 
 /* New blocks of up to this many bytes travel with their ACCEPT, which saves a round and a sync. */
@@ -58,7 +57,7 @@ static int batch_stored(struct staging *s)
     tree_builder_orphans(&s->builder, &refs);
     lease.roots = buf_span(&refs);
     block_lease_free(s->orphans);
-    s->orphans = refs.err == 0 ? block_lease_new(op->c->renewer, &lease) : NULL;
+    s->orphans = refs.err == 0 ? block_lease_new(op->c->blocks->renewer, &lease) : NULL;
     buf_fini(&refs);
     return s->orphans != NULL ? 0 : -ENOMEM;
 }
@@ -239,7 +238,7 @@ static int new_series(struct client *c, struct block_series *out)
 }
 
 static struct op *staging_start(struct op *parent, const struct overlay *l, bool may_keep,
-                                struct built_tree *out, job_done_fn *done, void *arg)
+                                struct built_tree *out, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct staging), OP_OF_KEY, staging_step,
                                          staging_finish};
@@ -262,7 +261,7 @@ static struct op *staging_start(struct op *parent, const struct overlay *l, bool
 }
 
 struct op *stage_for_write(struct op *parent, const struct overlay *l, struct built_tree *out,
-                           job_done_fn *done, void *arg)
+                           op_done_fn *done, void *arg)
 {
     return staging_start(parent, l, true, out, done, arg);
 }

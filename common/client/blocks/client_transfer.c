@@ -10,8 +10,8 @@
  *   store    STAGE sends the group, now that the node has its children
  */
 #include "common/base/minmax.h"
+#include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/lease.h"
-#include "common/client/round/job.h"
 
 /* The children of a group fit one HOLD. */
 #define GROUP_INDEX_BLOCKS_MAX (BLOCK_REFS_MAX / BLOCK_FANOUT)
@@ -54,7 +54,7 @@ static int push(struct transfer *t, struct span refs)
         return 0;
     f = &t->frames[t->depth++];
     buf_add_span(&f->refs, refs);
-    f->lease = block_lease_new(t->job.op.c->renewer, &lease);
+    f->lease = block_lease_new(t->job.op.c->blocks->renewer, &lease);
     return f->lease != NULL ? f->refs.err : -ENOMEM;
 }
 

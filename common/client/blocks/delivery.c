@@ -14,7 +14,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
-#include "common/client/round/job.h"
+#include "common/client/blocks/blocks_impl.h"
 
 /* These four bound the late deliveries to one node. */
 #define LATE_MAX 128u
@@ -78,7 +78,7 @@ static bool is_stored(const struct round *r)
 
 static bool is_abandoned(const struct round *r)
 {
-    return r->op == NULL && (r->c->background.stopped || !is_stored(r));
+    return r->op == NULL && (r->c->stopped || !is_stored(r));
 }
 
 static bool same_lane(const struct delivery *a, const struct delivery *b)
@@ -97,7 +97,8 @@ static struct backlog backlog_of(struct client *c, unsigned node)
 {
     struct backlog b = {0};
 
-    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all; at = at->next) {
+    for (struct list *at = c->blocks->deliveries.all.next; at != &c->blocks->deliveries.all;
+         at = at->next) {
         const struct delivery *d = delivery_at(at);
 
         if (d->leg->node == node && is_late(d)) {
@@ -116,13 +117,14 @@ static void reschedule(struct client *c)
 {
     struct transport *t = c->opts.transport;
 
-    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all; at = at->next) {
+    for (struct list *at = c->blocks->deliveries.all.next; at != &c->blocks->deliveries.all;
+         at = at->next) {
         if (is_waiting(delivery_at(at))) {
-            t->ops->timer_set(t, &c->deliveries.timer, transport_now_us(t));
+            t->ops->timer_set(t, &c->blocks->deliveries.timer, transport_now_us(t));
             return;
         }
     }
-    t->ops->timer_clear(t, &c->deliveries.timer);
+    t->ops->timer_clear(t, &c->blocks->deliveries.timer);
 }
 
 static void stop_transfer(struct delivery *d)
@@ -153,7 +155,7 @@ static void request_repair(const struct delivery *d)
     struct round *r = d->leg->round;
 
     if (d->leg->asked == MSG_ACCEPT && health_fit(r->c->opts.health, d->leg->node))
-        background_mend(r->c, buf_span(&r->key), 0);
+        r->c->blocks->hooks->background_mend(r->c, buf_span(&r->key), 0);
 }
 
 static void leave_to_repair(struct delivery *d)
@@ -174,7 +176,7 @@ static uint64_t due_us(struct delivery *d)
 
     if (r->shipment->dependencies.len == 0)
         return 0;
-    for (struct list *at = d->link.prev; at != &r->c->deliveries.all; at = at->prev) {
+    for (struct list *at = d->link.prev; at != &r->c->blocks->deliveries.all; at = at->prev) {
         const struct delivery *before = delivery_at(at);
 
         if (!same_lane(before, d) || !is_stored(before->leg->round))
@@ -216,8 +218,8 @@ static void on_transferred(void *arg, struct transfer_result *res)
     d->state = RESENT;
     reschedule(c);
     if (res->err == -ENOSPC) {
-        c->deliveries.full_node = d->leg->node;
-        c->deliveries.full_until_us = transport_now_us(c->opts.transport) + FULL_PAUSE_US;
+        c->blocks->deliveries.full_node = d->leg->node;
+        c->blocks->deliveries.full_until_us = transport_now_us(c->opts.transport) + FULL_PAUSE_US;
     }
     if (res->err < 0)
         fail(d, res->err);
@@ -245,11 +247,12 @@ static void start_transfer(struct delivery *d)
 /* Moves one delivery on at a time, since that may change the list. */
 static void on_timer(struct timer *timer)
 {
-    struct client *c = container_of(timer, struct client, deliveries.timer);
+    struct client *c = container_of(timer, struct deliveries, timer)->c;
     struct transport *t = c->opts.transport;
     uint64_t now = transport_now_us(t), next = UINT64_MAX;
 
-    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all; at = at->next) {
+    for (struct list *at = c->blocks->deliveries.all.next; at != &c->blocks->deliveries.all;
+         at = at->next) {
         struct delivery *d = delivery_at(at);
 
         if (is_waiting(d))
@@ -260,8 +263,8 @@ static void on_timer(struct timer *timer)
             fail(d, -EHOSTDOWN);
         else if (d->state == QUEUED)
             transmit(d, SENT);
-        else if (d->leg->node == c->deliveries.full_node && now < c->deliveries.full_until_us &&
-                 is_stored(d->leg->round))
+        else if (d->leg->node == c->blocks->deliveries.full_node &&
+                 now < c->blocks->deliveries.full_until_us && is_stored(d->leg->round))
             fail(d, -ENOSPC);
         else
             start_transfer(d);
@@ -279,7 +282,7 @@ static void bound_backlog(struct delivery *d)
     struct backlog b = backlog_of(c, d->leg->node);
     bool full = b.n > LATE_MAX || b.n_bytes > 2ull * LATE_BYTES_MAX, made_room = false;
 
-    for (struct list *at = c->deliveries.all.next; at != &d->link;) {
+    for (struct list *at = c->blocks->deliveries.all.next; at != &d->link;) {
         struct delivery *before = delivery_at(at);
 
         at = at->next;
@@ -303,7 +306,7 @@ void delivery_begin(struct leg *leg)
     d->state = QUEUED;
     d->leg = leg;
     d->begun_us = transport_now_us(c->opts.transport);
-    list_insert(&c->deliveries.all, &d->link);
+    list_insert(&c->blocks->deliveries.all, &d->link);
     if (due_us(d) > d->begun_us) {
         reschedule(c);
         return;
@@ -379,8 +382,6 @@ int delivery_attach_record(struct round *r, const struct record *rec, struct val
 
 void delivery_free(struct round *r)
 {
-    if (r->shipment == NULL)
-        return;
     buf_fini(&r->shipment->dependencies);
     buf_fini(&r->shipment->donors);
     free(r->shipment);
@@ -410,19 +411,20 @@ bool delivery_should_throttle(struct client *c, const unsigned *nodes, unsigned 
     for (unsigned i = 0; i < n; i++)
         congested |= delivery_is_congested(c, nodes[i]);
     if (congested && now >= since_us + THROTTLE_MAX_US)
-        c->deliveries.unthrottled_until_us = now + UNTHROTTLED_US;
-    return congested && now >= c->deliveries.unthrottled_until_us;
+        c->blocks->deliveries.unthrottled_until_us = now + UNTHROTTLED_US;
+    return congested && now >= c->blocks->deliveries.unthrottled_until_us;
 }
 
-void deliveries_init(struct deliveries *all)
+void deliveries_init(struct deliveries *all, struct client *c)
 {
+    all->c = c;
     list_init(&all->all);
     all->timer.fire = on_timer;
 }
 
 void deliveries_stop(struct client *c)
 {
-    for (struct list *at = c->deliveries.all.next; at != &c->deliveries.all;) {
+    for (struct list *at = c->blocks->deliveries.all.next; at != &c->blocks->deliveries.all;) {
         struct delivery *d = delivery_at(at);
 
         at = at->next;

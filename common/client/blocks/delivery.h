@@ -21,6 +21,7 @@ struct round;
 
 /* Of one client. */
 struct deliveries {
+    struct client *c;
     struct list all; /* oldest first */
     struct timer timer;
     uint64_t unthrottled_until_us; /* see delivery_should_throttle() */
@@ -30,7 +31,7 @@ struct deliveries {
 
 /*
  * Makes the batch the body of a round that has sent nothing yet. root: of the record in an ACCEPT,
- * else a hole. donors (job.h): where missing blocks can be found. 0 or -ENOMEM.
+ * else a hole. donors (blocks_impl.h): where missing blocks can be found. 0 or -ENOMEM.
  */
 int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
                     struct span donors);
@@ -45,20 +46,15 @@ bool delivery_is_congested(struct client *c, unsigned node);
 bool delivery_should_throttle(struct client *c, const unsigned *nodes, unsigned n,
                               uint64_t since_us);
 
-void deliveries_init(struct deliveries *all);
+void deliveries_init(struct deliveries *all, struct client *c);
 /* Abandons what no operation waits for. */
 void deliveries_stop(struct client *c);
 
-/* --- for round.c ------------------------------------------------------------------------------ */
-
-/* Transmits the leg, now or later. */
+/* These are round_hooks. */
 void delivery_begin(struct leg *leg);
-/* Called with each outcome of a call. True: the leg goes on. */
 bool delivery_continues(struct leg *leg);
-/* Called when the round's op stops listening. May end legs, without any callback. */
-void delivery_detach(struct round *r);
-/* True if the leg has begun and not ended, but its call is not under way. */
 bool delivery_is_deferred(const struct leg *leg);
+void delivery_detach(struct round *r);
 void delivery_free(struct round *r);
 
 #endif

@@ -2,12 +2,13 @@
  * flatten.c - gathers the bytes of an overlay into one value, a batch of pieces at a time. A large
  * value goes to a temporary file (spool.h), which a worker writes: the loop never waits for a disk.
  */
+#include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/client/round/job.h"
+#include "common/client/blocks/blocks_impl.h"
 #include "common/io/spool.h"
 #include "common/proto/sums.h"
 
@@ -232,7 +233,7 @@ static void flatten_finish(struct job *job, int err)
     output_unref(f->out);
 }
 
-struct op *flatten(struct op *parent, const struct flatten_args *args, job_done_fn *done, void *arg)
+struct op *flatten(struct op *parent, const struct flatten_args *args, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct flattening), OP_OF_NODE, flatten_step,
                                          flatten_finish};
@@ -245,4 +246,18 @@ struct op *flatten(struct op *parent, const struct flatten_args *args, job_done_
     if (f->out == NULL)
         op_fail_soon(&f->job.op, -ENOMEM);
     return &f->job.op;
+}
+
+struct op *format1_expand(struct op *parent, const struct flatten_args *args, op_done_fn *done,
+                          void *arg)
+{
+    uint64_t size = args->overlay->size, size_max = parent->c->opts.flat_size_max;
+    struct op *op = flatten(parent, args, done, arg);
+
+    if (op != NULL && size_max != 0 && size > size_max)
+        op_fail_soon(op, err_set(&container_of(op, struct job, op)->why, -EFBIG,
+                                 "the value has %" PRIu64 " bytes; the limit is %" PRIu64
+                                 " until the cluster is upgraded (POST /admin/upgrade)",
+                                 size, size_max));
+    return op;
 }

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/client/round/job.h"
+#include "common/client/blocks/blocks_impl.h"
 #include "common/proto/session_tag.h"
 
 /* A lease is renewed at each tick from its second on, so it survives a lost renewal. */

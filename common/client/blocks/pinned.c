@@ -4,9 +4,8 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "common/client/blocks/blocks_impl.h"
 #include "common/client/blocks/lease.h"
-#include "common/client/format1/format1.h"
-#include "common/client/round/job.h"
 
 static struct pinned *pinned_new(enum pinned_kind kind, uint64_t size)
 {
@@ -35,7 +34,7 @@ static int place(struct client *c, struct pinned *s, const struct block_lease_ar
 {
     buf_add_span(&s->key, at->key);
     if (leased)
-        s->lease = block_lease_new(c->renewer, at);
+        s->lease = block_lease_new(c->blocks->renewer, at);
     if (s->key.err < 0 || (leased && s->lease == NULL)) {
         pinned_unref(s);
         return -ENOMEM;

@@ -1,5 +1,5 @@
 /* relocate.c - brings leased trees to the replicas of a new ring, one replica after the other. */
-#include "common/client/round/job.h"
+#include "common/client/blocks/blocks_impl.h"
 
 struct relocation {
     struct job job; /* has no deadline: each of its transfers has one */
@@ -42,7 +42,7 @@ static void relocation_finish(struct job *job, int err)
     buf_fini(&container_of(job, struct relocation, job)->roots);
 }
 
-struct op *relocate(struct client *c, struct span key, struct span roots, job_done_fn *done,
+struct op *relocate(struct client *c, struct span key, struct span roots, op_done_fn *done,
                     void *arg)
 {
     static const struct job_type type = {sizeof(struct relocation), OP_OF_NODE, relocation_step,

@@ -20,7 +20,7 @@ struct capture_args {
 };
 
 /*
- * An operation as in client.h, without a deadline; args is in use until done(). Errors are those of
+ * An operation as in core.h, without a deadline; args is in use until done(). Errors are those of
  * writes and of cut.h, and -EEXIST, -EMLINK (too many), -EOPNOTSUPP (before format 3), -ECANCELED
  * (it was deleted meanwhile). After an error there is no such snapshot, unless `why` says that
  * there may be. After op_cancel() its name stays taken until the nodes give it up.

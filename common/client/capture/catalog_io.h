@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_CAPTURE_CATALOG_IO_H
 #define KVFS_COMMON_CLIENT_CAPTURE_CATALOG_IO_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 #include "common/proto/snapshot/catalog.h"
 
 struct read_args catalog_read_args(void);

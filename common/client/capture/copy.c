@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 
 #include "common/base/hash.h"
-#include "common/client/round/job.h"
+#include "common/client/blocks/blocks_impl.h"
 #include "common/proto/key_class.h"
 
 /* A longer value takes more room than the reference to a block that snapshots share. */

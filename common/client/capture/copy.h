@@ -19,7 +19,7 @@ struct copy_args {
     const struct cut_row *row; /* borrowed until done(), and the cut stays open */
     struct block_ref shared;   /* the root of an earlier copy of this version, or a hole */
 };
-/* An operation as in client.h. Errors are those of a write. */
+/* An operation as in core.h. Errors are those of a write. */
 struct op *copy_start(struct client *c, const struct copy_args *args, op_done_fn *done, void *arg);
 
 #endif

@@ -7,13 +7,13 @@
  *   plan.c   finds the renames and directory moves that were under way
  *   walk.c   lists the files under the names that they had
  *
- * These are operations like those of client.h; arguments and outputs are in use until done(). A cut
+ * These are operations like those of core.h; arguments and outputs are in use until done(). A cut
  * belongs to its client's thread. -ESTALE: too many nodes have lost their views; open another.
  */
 #ifndef KVFS_COMMON_CLIENT_CUT_CUT_H
 #define KVFS_COMMON_CLIENT_CUT_CUT_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 struct cut;
 

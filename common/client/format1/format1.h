@@ -1,19 +1,20 @@
-/*
- * format1.h - what the rest of the client needs to know of a cluster that has not been upgraded. On
- * the client's thread; nothing here blocks.
- */
+/* format1.h - renames in a cluster that has not been upgraded, and so knows no intents. */
 #ifndef KVFS_COMMON_CLIENT_FORMAT1_FORMAT1_H
 #define KVFS_COMMON_CLIENT_FORMAT1_FORMAT1_H
 
-#include "common/client/round/job.h"
+#include "common/client/link/link.h"
 
-/* True if the cluster may have nodes that know neither trees nor generations. */
-bool format1_in_use(const struct client *c);
-/* Takes the place of building a tree there: flatten(), or -EFBIG if no such node would take it. */
-struct op *format1_expand(struct op *parent, const struct flatten_args *args, job_done_fn *done,
-                          void *arg);
-/* client_rename() there, which is not atomic. (rename_by_copy.c) */
+/* Copies the file, and then deletes its old name. (rename_by_copy.c) */
 struct op *format1_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
                           void *arg);
+
+/*
+ * Writes args[0], and then args[1] once the first is stored. The second prepares in the meantime,
+ * which saves a round trip over two separate writes. args and their keys are borrowed until done().
+ * If the first fails, res[1] has an error, and is certain. (write_then.c)
+ */
+typedef void write_then_done_fn(void *arg, struct write_result res[2]);
+struct op *client_write_then(struct client *c, const struct write_args args[2],
+                             write_then_done_fn *done, void *arg);
 
 #endif

@@ -4,6 +4,7 @@
  * two clients may both succeed.
  */
 #include "common/client/format1/format1.h"
+#include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
 
 #define TRIES_LIMIT_US 10000000U /* for a key that others keep writing */
@@ -157,7 +158,7 @@ static void copying_step(struct job *job)
 
     switch (cp->phase) {
     case PHASE_READ:
-        job_await(job, client_read(job->op.c, &read, on_read, cp));
+        job_await(job, above(&job->op)->client_read(job->op.c, &read, on_read, cp));
         break;
     case PHASE_COPY:
         cp->writes[0] = copy;
@@ -165,10 +166,10 @@ static void copying_step(struct job *job)
         job_await(job, client_write_then(job->op.c, cp->writes, on_copied, cp));
         break;
     case PHASE_TAKE_BACK:
-        job_await(job, client_write(job->op.c, &deletion, on_taken_back, cp));
+        job_await(job, write_following(job->op.c, &deletion, on_taken_back, cp));
         break;
     case PHASE_UPGRADED:
-        job_await(job, client_rename(job->op.c, a, on_renamed, cp));
+        job_await(job, rename_begin(job->op.c, a, on_renamed, cp));
         break;
     case PHASE_DONE:
         job_finish(job, 0);

@@ -14,6 +14,8 @@
 #include <stdlib.h>
 
 #include "common/base/limits.h"
+#include "common/client/format1/format1.h"
+#include "common/client/link/link_impl.h"
 
 enum { FIRST, THEN };
 
@@ -141,7 +143,7 @@ struct op *client_write_then(struct client *c, const struct write_args args[2],
     op_wake_at(&t->op, UINT64_MAX);
     first.edit = first_edit;
     first.ctx = t;
-    t->writes[FIRST] = client_write(c, &first, on_first, t);
+    t->writes[FIRST] = write_following(c, &first, on_first, t);
     if (t->writes[FIRST] == NULL) {
         op_fini(&t->op);
         free(t);

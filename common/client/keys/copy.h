@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_KEYS_COPY_H
 #define KVFS_COMMON_CLIENT_KEYS_COPY_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 struct key_copy_args {
     struct span from, to;

@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_KEYS_DELETE_PREFIX_H
 #define KVFS_COMMON_CLIENT_KEYS_DELETE_PREFIX_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 struct prefix_deletion {
     struct list_args list; /* the page; without a delimiter */

@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_KEYS_EACH_H
 #define KVFS_COMMON_CLIENT_KEYS_EACH_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 struct each_args {
     struct span keys; /* each as by buf_bytes16(); borrowed until done() */

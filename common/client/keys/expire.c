@@ -1,7 +1,6 @@
-/* expire.c - dates expiries, and deletes the keys that are due. */
+/* expire.c - deletes the keys that are due. */
 #include "common/client/keys/expire.h"
 
-#include "common/base/minmax.h"
 #include "common/client/keys/each.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
@@ -10,48 +9,13 @@
 #define NOT_DUE (-ECANCELED)
 #define TIMEOUT_MS 1000u /* the next batch waits for this one */
 
-/* Returns the longest ttl that a mark stands for. From 64 s on they are 3 % apart at most. */
-static uint64_t marked_ttl_ms(unsigned mark)
-{
-    return UINT64_C(1000) * (mark < 64 ? mark : (uint64_t)(32 + mark % 32) << (mark / 32 - 1));
-}
-
-int64_t expiry_after(struct time_reading now, uint64_t ttl_ms)
-{
-    const uint64_t last_us = INT64_MAX / 1000 - 1;
-    uint64_t at_us = min_u64(now.latest_us + min_u64(ttl_ms, last_us / 1000) * 1000, last_us);
-    unsigned mark = now.latest_us - now.reached_us > CLOCK_SKEW_WARNING_US;
-
-    if (now.basis == TIME_OWN_CLOCK)
-        return 0;
-    while (mark > 0 && marked_ttl_ms(mark) < ttl_ms)
-        mark = (mark + 1) % EXPIRY_MARKS;
-    return (int64_t)(at_us * 1000 + mark);
-}
-
-enum expiry_dating expiry_dating(int64_t expires_ns, struct time_reading now)
-{
-    uint64_t at_us = (uint64_t)expires_ns / 1000;
-    uint64_t longest_us = marked_ttl_ms(expires_ns % EXPIRY_MARKS) * 1000 + CLOCK_SKEW_WARNING_US;
-
-    if (!expiry_is_marked(expires_ns) || at_us <= now.reached_us + longest_us)
-        return DATED_WELL;
-    return now.basis != TIME_OWN_CLOCK && at_us > now.latest_us + longest_us ? DATED_LATE
-                                                                             : DATED_IN_DOUBT;
-}
-
-bool expiry_is_due(int64_t expires_ns, struct time_reading now)
-{
-    return expires_ns > 0 && (uint64_t)expires_ns / 1000 <= now.reached_us;
-}
-
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     struct time_reading now = client_time(ctx);
 
     (void)cur_value;
     if (expiry_dating(cur->expires_ns, now) == DATED_LATE) {
-        next->ttl_ms = marked_ttl_ms(cur->expires_ns % EXPIRY_MARKS);
+        next->ttl_ms = expiry_mark_ttl_ms(cur->expires_ns % EXPIRY_MARKS);
         next->same_value = true;
         return 0;
     }

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "common/client/round/ask.h"
 #include "common/client/round/job.h"
 
 #define N_SLOTS 32u

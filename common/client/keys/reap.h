@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_KEYS_REAP_H
 #define KVFS_COMMON_CLIENT_KEYS_REAP_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 /* Later ones outweigh earlier ones. */
 enum reap_verdict {

@@ -3,7 +3,7 @@
  * anybody may do that at any time. A forward keeps the file within reach of those who opened it by
  * this name.
  */
-#include "common/client/link/link.h"
+#include "common/client/link/link_impl.h"
 
 #include "common/client/register/reservations.h"
 #include "common/client/register/write.h"
@@ -54,7 +54,6 @@ struct op *dangling_remove(struct client *c, struct span key, struct dangling *d
 
 struct removal {
     struct job job;
-    struct list link;         /* in background.removals */
     struct dangling dangling; /* borrows from `home` */
     struct buf home;
 };
@@ -74,7 +73,6 @@ static void removal_finish(struct job *job, int err)
     struct removal *r = (struct removal *)job;
 
     (void)err;
-    list_remove(&r->link);
     buf_fini(&r->home);
 }
 
@@ -87,13 +85,13 @@ bool dangling_remove_soon(struct client *c, struct span key, const struct dangli
     struct reservations *table = c->opts.reservations;
     struct removal *r;
 
-    if (c->background.stopped || table == NULL ||
+    if (c->stopped || table == NULL ||
         ballot_is_none(reservations_peek(table, key, transport_now_us(c->opts.transport))))
         return false;
     r = job_new(&type, c, key, 0);
     if (r == NULL)
         return false;
-    list_insert(&c->background.removals, &r->link);
+    job_in_background(&r->job);
     buf_add_span(&r->home, d->alias.home);
     if (r->home.err < 0) {
         job_finish(&r->job, -ENOMEM);
@@ -105,10 +103,4 @@ bool dangling_remove_soon(struct client *c, struct span key, const struct dangli
     op_wake_at(&r->job.op, UINT64_MAX);
     job_await(&r->job, write_begin(c, &args, on_removed, r));
     return true;
-}
-
-void danglings_stop(struct client *c)
-{
-    while (!list_empty(&c->background.removals))
-        op_end_now(&container_of(c->background.removals.next, struct removal, link)->job.op);
 }

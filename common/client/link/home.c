@@ -1,5 +1,5 @@
 /* home.c - the three transactions that move a home: the first link, eviction and return. */
-#include "common/client/link/link.h"
+#include "common/client/link/link_impl.h"
 
 #include <sys/stat.h>
 

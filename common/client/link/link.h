@@ -1,93 +1,65 @@
-/*
- * link.h - the client's side of hard links (docs/names.md, Hard links).
- *
- *   read_alias.c    a READ that meets an alias
- *   write_chase.c   a WRITE that meets an alias or a forward, or deletes a name of a linked file
- *   naming.c        the job that changes names, by the plans of link.c and rename.c
- *   home.c          the transactions that move a home
- *   alias.c         the removal of an alias that dangles
- *   reclaim.c       the return of a file to its last name
- */
+/* link.h - changes the names of files: renames and hard links (docs/names.md); see core.h. */
 #ifndef KVFS_COMMON_CLIENT_LINK_LINK_H
 #define KVFS_COMMON_CLIENT_LINK_LINK_H
 
-#include "common/client/rename/transaction.h"
-#include "common/client/round/job.h"
+#include "common/client/register/register.h"
+#include "common/proto/effect.h"
 
-/* The failed condition of a step that finds other records than expected. Not an errno. */
-#define LINKS_CHANGED (-5020)
-
-/* Returns a group number or link id: random, and never 0. */
-static inline uint64_t link_random(struct client *c)
-{
-    return client_random(c) | 1;
-}
-
-static inline int64_t link_now_ns(const struct client *c)
-{
-    return (int64_t)client_time(c).now_us * 1000;
-}
-
-/* --- home.c ----------------------------------------------------------------------------------- */
-
-/* A transaction and its state. It must stay in place while that runs, and borrows its keys. */
-struct home_move {
-    struct transaction txn;
-    struct ballot version_before; /* of a home that has left its key */
-    /* Private: */
-    uint64_t group; /* that the source must have; 0: it has one name */
-    uint64_t file;  /* that it must be; 0: any */
-    uint64_t number;
-    int64_t ctime_ns;
-    struct alias alias; /* that is left at the source, or is replaced at the target */
-    struct buf key, ids;
+/* What takes the place of the file under its old name, in the same step. */
+enum leaves {
+    LEAVES_NOTHING,
+    LEAVES_REMNANT, /* rename_args.remnant, as for RENAME_WHITEOUT */
+    LEAVES_TARGET,  /* the file that had the new name, which must exist: RENAME_EXCHANGE */
 };
 
 /*
- * These set up m->txn, which fails with LINKS_CHANGED if a key does not hold what they assume. *m
- * is {0}, or was set up before.
+ * The callbacks run at least once per try, like an edit_fn; an error from them ends the rename.
+ * They get the records of files, also for aliases. A linked file ignores what edit does to *next.
+ * Once they have accepted a file, it keeps that version for them while only this rename writes it.
  */
-
-/* The first link of the file at `from`: it moves to args->to, and leaves an alias. */
-void home_plan_link(struct home_move *m, struct client *c, struct span from,
-                    const struct link_args *args);
-/*
- * Moves the file at `key` to its internal key, and leaves an alias. No name changes. group: that
- * it has, or 0. Returns 0 or -ENOMEM.
- */
-int home_plan_eviction(struct home_move *m, struct client *c, struct span key, uint64_t group,
-                       uint32_t timeout_ms);
-/* Makes an ordinary record of the alias at `key`, which is the last one of an internal home. */
-void home_plan_return(struct home_move *m, struct span key, const struct alias *a,
-                      uint32_t timeout_ms);
-void home_move_fini(struct home_move *m);
-
-/* Returns the inode number that the file has once it is linked. offered: as in link_args. */
-uint64_t home_number(const struct record *file, uint64_t offered);
-
-/* --- reclaim.c -------------------------------------------------------------------------------- */
-
-/* A job that moves a file to the parent's key, if that is an alias and the file's only name. */
-struct op *home_reclaim(struct op *parent, job_done_fn *done, void *arg);
-
-/* --- alias.c ---------------------------------------------------------------------------------- */
-
-/* An alias whose id the home has lost. alias.home is where its file is now, as far as is known. */
-struct dangling {
-    struct alias alias;
-    int64_t deleted_ns;
+struct rename_args {
+    struct span from, to;                                 /* different keys */
+    int (*check)(void *ctx, const struct record *source); /* before it is claimed; may be NULL */
+    /* Decides whether `target` may be replaced. *next has the source's attributes, to adjust. */
+    int (*edit)(void *ctx, const struct record *source, const struct record *target,
+                struct record *next);
+    void *ctx;
+    uint32_t timeout_ms; /* of each write; 0: the client's */
+    enum leaves leaves;
+    struct remnant remnant;
+    int64_t ctime_ns; /* for a linked file that moves; 0: it keeps its own */
+    /* Ask the callbacks before anything is written, or a refusal changes the source's version. */
+    bool looks_first;
+    /*
+     * One of many that are all but sure to succeed, and that a listing follows. Its claim skips the
+     * replicas beyond a majority, and it waits until the source is cleared.
+     */
+    bool in_bulk;
+    const struct scope *scope; /* as in read_args */
 };
-
-/* Turns a copy of the alias into the tombstone that it stands for. 0 or -ENOMEM. */
-int dangling_hide(const struct dangling *d, struct record_copy *alias);
-/* Stores that tombstone; LINKS_CHANGED if the alias is gone. *d is borrowed until done(). */
-struct op *dangling_remove(struct client *c, struct span key, struct dangling *d,
-                           uint32_t timeout_ms, write_done_fn *done, void *arg);
 /*
- * If the key is reserved, tries that once in the background, with the next ACCEPT for each replica.
- * Copies key and *d. False: nothing was begun.
+ * Moves a value to another key atomically. args is borrowed until done(), which gets the result of
+ * writing the target. Further errors: -ENOENT, -EBUSY (other writers kept aborting it), -EOPNOTSUPP
+ * (something is to be left, and the cluster is not in format 3).
  */
-bool dangling_remove_soon(struct client *c, struct span key, const struct dangling *d);
-void danglings_stop(struct client *c); /* ends those, for client_stop_background() */
+struct op *rename_begin(struct client *c, const struct rename_args *args, write_done_fn *done,
+                        void *arg);
+
+struct link_args {
+    struct span from, to;
+    uint64_t file;       /* if not 0, link this file, wherever its forwards lead from `from` */
+    bool by_name;        /* with `file`: follow none, so that it must still have that name */
+    bool no_tokens;      /* would lose the file if it moved to `to`; cluster_link() sets this */
+    uint64_t number;     /* the rdev that the file gets if it has none; 0: a random one */
+    int64_t ctime_ns;    /* that it gets; 0: now */
+    uint32_t timeout_ms; /* of each write; 0: the client's */
+};
+/*
+ * Gives a file another name, atomically. args is borrowed until done(), whose result has the file's
+ * record, and `home` unless that is at `to`. Further errors: -ENOENT, -EEXIST, -EPERM (a
+ * directory), -EMLINK (it has LINKS_MAX names), -EBUSY, -EOPNOTSUPP (not in format 3).
+ */
+struct op *client_link(struct client *c, const struct link_args *args, write_done_fn *done,
+                       void *arg);
 
 #endif

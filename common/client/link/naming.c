@@ -49,7 +49,7 @@ static struct op *start_read(struct naming *n, const struct name *name, uint64_t
                              .scope = n->scope,
                              .timeout_ms = n->timeout_ms};
 
-    return client_read(n->job.op.c, &args, on_read, n);
+    return above(&n->job.op)->client_read(n->job.op.c, &args, on_read, n);
 }
 
 static void on_transaction(void *arg, struct write_result *res, struct write_result *sources)

@@ -6,7 +6,7 @@
 #ifndef KVFS_COMMON_CLIENT_LINK_NAMING_H
 #define KVFS_COMMON_CLIENT_LINK_NAMING_H
 
-#include "common/client/link/link.h"
+#include "common/client/link/link_impl.h"
 
 struct name {
     struct span key;

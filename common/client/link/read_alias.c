@@ -5,7 +5,7 @@
  * the name stands for that record at that moment. If not, the name may have become something else
  * in the same step: only a second look shows that the alias dangles.
  */
-#include "common/client/link/link.h"
+#include "common/client/link/link_impl.h"
 #include "common/client/register/read.h"
 #include "common/client/round/delegate.h"
 #include "common/proto/key_class.h"
@@ -116,7 +116,7 @@ static struct op *start_home_read(struct read_op *rd, const struct alias *alias)
     args.peek = args.resolve = false;
     args.from = rd->from;
     args.timeout_ms = op_left_ms(&rd->op);
-    return client_read(rd->op.c, &args, on_home_read, rd);
+    return above(&rd->op)->client_read(rd->op.c, &args, on_home_read, rd);
 }
 
 /* --- a home beyond the token's prefix --------------------------------------------------------- */

@@ -2,7 +2,7 @@
  * reclaim.c - makes an ordinary record of a file's last alias. A home does not know the names of
  * its aliases, so this is left to a reader whose token has the name, but not the home.
  */
-#include "common/client/link/link.h"
+#include "common/client/link/link_impl.h"
 
 enum reclaim_phase { RECLAIM_READ, RECLAIM_RETURN, RECLAIM_DONE };
 
@@ -42,7 +42,7 @@ static void reclaim_step(struct job *job)
 
     switch (r->phase) {
     case RECLAIM_READ:
-        job_await(job, client_read(job->op.c, &args, on_read, r));
+        job_await(job, above(&job->op)->client_read(job->op.c, &args, on_read, r));
         break;
     case RECLAIM_RETURN:
         home_plan_return(&r->move, args.key, &last, args.timeout_ms);
@@ -63,7 +63,7 @@ static void reclaim_finish(struct job *job, int err)
     home_move_fini(&r->move);
 }
 
-struct op *home_reclaim(struct op *parent, job_done_fn *done, void *arg)
+struct op *home_reclaim(struct op *parent, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct reclaim), OP_OF_KEY, reclaim_step,
                                          reclaim_finish};

@@ -6,9 +6,6 @@
  * A name that holds a home first becomes an alias. So does the target of an exchange, because an
  * intent has room for an alias, but not for a value.
  */
-#include <assert.h>
-
-#include "common/client/format1/format1.h"
 #include "common/client/link/naming.h"
 
 /* A file as the caller's callbacks last accepted it. */
@@ -236,17 +233,13 @@ static enum naming_phase report(struct naming *n, struct write_result *sources)
     return NAMING_TIDY;
 }
 
-struct op *client_rename(struct client *c, const struct rename_args *args, write_done_fn *done,
-                         void *arg)
+struct op *rename_begin(struct client *c, const struct rename_args *args, write_done_fn *done,
+                        void *arg)
 {
     static const struct naming_type type = {
         {sizeof(struct renaming), OP_OF_KEY, naming_step, naming_finish}, plan, report};
-    struct renaming *r;
+    struct renaming *r = naming_new(&type, c, args->from, args->to, args->timeout_ms, done, arg);
 
-    assert(!span_eq(args->from, args->to));
-    if (format1_in_use(c) && args->leaves == LEAVES_NOTHING)
-        return format1_rename(c, args, done, arg);
-    r = naming_new(&type, c, args->from, args->to, args->timeout_ms, done, arg);
     if (r == NULL)
         return NULL;
     r->args = args;

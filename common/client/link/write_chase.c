@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/client/link/link.h"
+#include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
 #include "common/proto/scope.h"
 
@@ -197,7 +197,7 @@ static struct op *start_read(struct chase *ch)
                              .scope = ch->args.scope,
                              .timeout_ms = ch->args.timeout_ms};
 
-    return client_read(ch->job.op.c, &args, on_read, ch);
+    return above(&ch->job.op)->client_read(ch->job.op.c, &args, on_read, ch);
 }
 
 static void on_evicted(void *arg, struct write_result *res, struct write_result *sources)

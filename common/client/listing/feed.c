@@ -23,6 +23,7 @@
 #include "common/base/json.h"
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
+#include "common/proto/links.h"
 
 /* Pauses before a stream is opened again: none at first, then doubling from least to most. */
 #define AGAIN_MIN_US 50000u

@@ -5,7 +5,7 @@
  * What may be cached, and for how long:
  *
  *   - Nothing, while the feed is neither live nor partial.
- *   - The result of a read or listing that says `followed` (client.h): the feed has followed every
+ *   - The result of a read or listing that says `followed`: the feed has followed every
  *     node that answered since before it was asked. changed() reports every write that the result
  *     does not show and that is ever acknowledged, unless live(false) comes first. Other results
  *     may be used, but not cached.
@@ -21,7 +21,7 @@
 #include <stdbool.h>
 
 #include "common/base/buf.h"
-#include "common/client/client.h"
+#include "common/client/round/core.h"
 #include "common/proto/ballot.h"
 #include "common/transport/transport.h"
 

@@ -205,7 +205,7 @@ static void list_settle_next(struct list_op *l)
             /* It may be healed in time. If not, there must be time left to end the listing. */
             if (item->damaged)
                 args.timeout_ms = (args.timeout_ms + 1) / 2;
-            item->sub = client_read(l->op.c, &args, on_key_settled, item);
+            item->sub = above(&l->op)->client_read(l->op.c, &args, on_key_settled, item);
         }
         if (item->sub == NULL) {
             list_end(&l->op, -ENOMEM);

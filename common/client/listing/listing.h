@@ -2,7 +2,8 @@
 #ifndef KVFS_COMMON_CLIENT_LISTING_LISTING_H
 #define KVFS_COMMON_CLIENT_LISTING_LISTING_H
 
-#include "common/client/round/op.h"
+#include "common/client/listing/list.h"
+#include "common/client/register/hooks.h"
 
 enum item_state {
     ITEM_SHOW,
@@ -78,5 +79,9 @@ int list_source_next(struct source *s);
  * (a source is damaged) or -ENOMEM.
  */
 int list_merge(struct list_op *l);
+
+/* --- read_children.c -------------------------------------------------------------------------- */
+
+void read_children(struct read_op *rd); /* a register hook: a settled listing decides */
 
 #endif

@@ -370,7 +370,7 @@ static void drain_finish(struct job *job, int err)
 }
 
 struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t claim_id,
-                      job_done_fn *done, void *arg)
+                      op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct drain), OP_OF_RING, drain_step,
                                          drain_finish};
@@ -384,8 +384,7 @@ struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t c
     return &d->job.op;
 }
 
-struct op *measure_keys(struct client *c, const struct move_args *args, job_done_fn *done,
-                        void *arg)
+struct op *measure_keys(struct client *c, const struct move_args *args, op_done_fn *done, void *arg)
 {
     return drain_keys(c, args, 0, done, arg);
 }

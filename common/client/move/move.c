@@ -12,7 +12,6 @@
  */
 #include <string.h>
 
-#include "common/client/format1/format1.h"
 #include "common/client/move/steps.h"
 #include "common/proto/rename_note.h"
 
@@ -480,7 +479,7 @@ static void move_finish(struct job *job, int err)
     buf_fini(&m->successor);
 }
 
-static struct move *move_new(struct client *c, const struct move_args *args, job_done_fn *done,
+static struct move *move_new(struct client *c, const struct move_args *args, op_done_fn *done,
                              void *arg)
 {
     static const struct job_type type = {sizeof(struct move), OP_OF_RING, move_step, move_finish};
@@ -505,8 +504,7 @@ struct op *client_move(struct client *c, const struct move_args *args, op_done_f
     return &m->job.op;
 }
 
-struct op *complete_move(struct client *c, const struct move_survey *s, job_done_fn *done,
-                         void *arg)
+struct op *complete_move(struct client *c, const struct move_survey *s, op_done_fn *done, void *arg)
 {
     static const enum step first[] = {[STAGE_CLAIMED] = STEP_WITHDRAW,
                                       [STAGE_RESERVED] = STEP_CHECK,

@@ -1,6 +1,6 @@
 /*
  * move.h - moves a directory: its marker and all keys below it (docs/names.md, Moving a
- * directory). These are operations like those of client.h. Their arguments are borrowed until
+ * directory). These are operations like those of core.h. Their arguments are borrowed until
  * done(). They have no deadline, but each of their steps has the client's timeout.
  *
  *   move.c     the steps of a move, for the mover and for whoever completes it
@@ -12,7 +12,7 @@
 #ifndef KVFS_COMMON_CLIENT_MOVE_MOVE_H
 #define KVFS_COMMON_CLIENT_MOVE_MOVE_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 /* A move whose claim stays unchanged for this long is taken over. */
 #define MOVE_ABANDONED_US 2000000U

@@ -31,29 +31,29 @@ static inline bool survey_is_claimed(const struct move_survey *s)
 }
 
 /* A job without a deadline, whose key is that of a marker. */
-void *move_job_new(const struct job_type *type, struct client *c, struct span key,
-                   job_done_fn *done, void *arg);
+void *move_job_new(const struct job_type *type, struct client *c, struct span key, op_done_fn *done,
+                   void *arg);
 
 /* Replaces *out by the move from or to a directory. -EACCES: one end is not ours to read. */
-struct op *survey_move(struct client *c, struct span key, struct move_survey *out,
-                       job_done_fn *done, void *arg);
+struct op *survey_move(struct client *c, struct span key, struct move_survey *out, op_done_fn *done,
+                       void *arg);
 void move_survey_fini(struct move_survey *s);
 
 /* Takes a surveyed move to its end, or withdraws it if that is not possible. */
-struct op *complete_move(struct client *c, const struct move_survey *s, job_done_fn *done,
+struct op *complete_move(struct client *c, const struct move_survey *s, op_done_fn *done,
                          void *arg);
 
 /* Fails with -ENAMETOOLONG if a key would become too long. */
-struct op *measure_keys(struct client *c, const struct move_args *args, job_done_fn *done,
+struct op *measure_keys(struct client *c, const struct move_args *args, op_done_fn *done,
                         void *arg);
 /* Renames all keys below the marker. CLAIM_LOST; -ENOTEMPTY, -ENAMETOOLONG: some have to stay. */
 struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t claim_id,
-                      job_done_fn *done, void *arg);
+                      op_done_fn *done, void *arg);
 
 /* Appends move_claim.successor. */
 void successor_encode(struct buf *out, const struct move_args *args);
 /* Gives the old name to the file that the claim stands for, if any. CLAIM_LOST. */
 struct op *place_successor(struct client *c, const struct move_args *args, struct move_claim claim,
-                           job_done_fn *done, void *arg);
+                           op_done_fn *done, void *arg);
 
 #endif

@@ -141,7 +141,7 @@ static void succession_finish(struct job *job, int err)
 }
 
 struct op *place_successor(struct client *c, const struct move_args *args, struct move_claim claim,
-                           job_done_fn *done, void *arg)
+                           op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct succession), OP_OF_RING, succession_step,
                                          succession_finish};

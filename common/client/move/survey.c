@@ -9,8 +9,8 @@ struct surveying {
     struct record_copy *into; /* of the read under way */
 };
 
-void *move_job_new(const struct job_type *type, struct client *c, struct span key,
-                   job_done_fn *done, void *arg)
+void *move_job_new(const struct job_type *type, struct client *c, struct span key, op_done_fn *done,
+                   void *arg)
 {
     struct job *job = job_new(type, c, key, 0);
 
@@ -117,8 +117,8 @@ static void surveying_finish(struct job *job, int err)
     (void)job, (void)err;
 }
 
-struct op *survey_move(struct client *c, struct span key, struct move_survey *out,
-                       job_done_fn *done, void *arg)
+struct op *survey_move(struct client *c, struct span key, struct move_survey *out, op_done_fn *done,
+                       void *arg)
 {
     static const struct job_type type = {sizeof(struct surveying), OP_OF_KEY, surveying_step,
                                          surveying_finish};

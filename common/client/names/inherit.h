@@ -5,7 +5,9 @@
 #ifndef KVFS_COMMON_CLIENT_NAMES_INHERIT_H
 #define KVFS_COMMON_CLIENT_NAMES_INHERIT_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
+
+struct write_op;
 
 /* What a process remembers of directories that hand nothing down. Any thread. */
 struct inheritance {
@@ -28,5 +30,7 @@ struct op *inherit_find(struct op *parent, struct inheritance *in, struct record
  * rec->attrs then borrows from *attrs, where the present ones come last. 0, -E2BIG or -ENOMEM.
  */
 int inherit_apply(const struct record *dir, struct span key, struct record *rec, struct buf *attrs);
+/* A register hook that completes a draft that `inherits`. It may fail with -E2BIG or -ENOMEM. */
+int write_inherit(struct write_op *w);
 
 #endif

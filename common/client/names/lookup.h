@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_NAMES_LOOKUP_H
 #define KVFS_COMMON_CLIENT_NAMES_LOOKUP_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 /* True if reads with `peek` are such lookups now. Otherwise they send PEEK (read_peek.c). */
 bool lookup_is_in_use(struct health *h);

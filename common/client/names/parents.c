@@ -113,8 +113,8 @@ static void parents_finish(struct job *job, int err)
     (void)job, (void)err;
 }
 
-struct op *parents_store(struct client *c, struct span key, uint32_t timeout_ms,
-                         parents_done_fn *done, void *arg)
+struct op *parents_store(struct client *c, struct span key, uint32_t timeout_ms, op_done_fn *done,
+                         void *arg)
 {
     static const struct job_type type = {sizeof(struct parents_job), OP_OF_NODE, parents_step,
                                          parents_finish};

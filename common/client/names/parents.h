@@ -5,9 +5,9 @@
 #ifndef KVFS_COMMON_CLIENT_NAMES_PARENTS_H
 #define KVFS_COMMON_CLIENT_NAMES_PARENTS_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
-typedef void parents_done_fn(void *arg, int err, const struct err *why);
+struct write_op;
 
 /* Returns the key's longest proper prefix that ends in '/'. Empty: none, or the key is internal. */
 struct span key_parent(struct span key);
@@ -17,9 +17,11 @@ bool parents_are_known(const struct client *c, struct span key);
  * Stores a tombstone at each parent of the key that has no record. If the token may
  * not, a node does it. Ends with 0, or an error of a write. timeout_ms 0: the client's.
  */
-struct op *parents_store(struct client *c, struct span key, uint32_t timeout_ms,
-                         parents_done_fn *done, void *arg);
+struct op *parents_store(struct client *c, struct span key, uint32_t timeout_ms, op_done_fn *done,
+                         void *arg);
 /* True if the key's tombstone must never be dropped in this layout. */
 bool parents_keep_tombstone(const struct client *c, const struct layout *l, struct span key);
+/* A register hook. False: parents are being stored and write_accept() follows, or w has ended. */
+bool write_has_parents(struct write_op *w);
 
 #endif

@@ -14,9 +14,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/client/format1/format1.h"
-#include "common/client/names/parents.h"
-#include "common/client/rename/intent.h"
+#include "common/client/register/hooks.h"
 
 /* The key may change again and again meanwhile, but each writer brings its version to all. */
 #define ASK_TRIES_MAX 3u
@@ -71,9 +69,8 @@ static bool is_old_tombstone(const struct mend_op *m)
     const struct record *top = &m->top.rec;
 
     return (top->flags & RECORD_TOMBSTONE) &&
-           ballot_time_us(top->version.counter) < m->old_counter &&
-           m->op.layout->next == NULL &&
-           !parents_keep_tombstone(m->op.c, m->op.layout, buf_span(&m->op.key));
+           ballot_time_us(top->version.counter) < m->old_counter && m->op.layout->next == NULL &&
+           !above(&m->op)->parents_keep_tombstone(m->op.c, m->op.layout, buf_span(&m->op.key));
 }
 
 static void mend_finish(struct mend_op *m, int err);
@@ -94,7 +91,7 @@ static void mend_finish(struct mend_op *m, int err)
     if (err == 0 && is_old_tombstone(m) && !m->confirmed && m->top.rec.notes.len > 0) {
         round_drop(&m->op);
         op_wake_at(&m->op, UINT64_MAX);
-        m->sub = receipts_confirm(&m->op, &m->top.rec, on_confirmed, m);
+        m->sub = above(&m->op)->receipts_confirm(&m->op, &m->top.rec, on_confirmed, m);
         if (m->sub != NULL)
             return;
         err = -ENOMEM;
@@ -324,7 +321,7 @@ static void mend_fetch(struct mend_op *m)
                              .timeout_ms = op_left_ms(&m->op)};
 
     op_add_bytes(&m->op, 2 * m->top.rec.size); /* here, and to the stale replicas */
-    m->sub = client_read(m->op.c, &args, on_fetched, m);
+    m->sub = read_begin(m->op.c, &args, on_fetched, m);
     if (m->sub == NULL)
         mend_finish(m, -ENOMEM);
 }

@@ -23,12 +23,9 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
-#include "common/client/keys/vestige.h"
-#include "common/client/names/lookup.h"
 #include "common/client/register/reservations.h"
 #include "common/client/round/delegate.h"
-#include "common/proto/attrs/marker.h"
-#include "common/proto/key_class.h"
+#include "common/proto/rename_note.h"
 
 /*
  * Of a value that is wanted whole, whatever its size, this much is asked for at first. If there is
@@ -88,7 +85,7 @@ void read_finish(struct read_op *rd, int err)
     struct ballot version = rd->res.home.len > 0 ? rd->alias.version : rec->version;
     uint64_t size = rd->res.home.len > 0 ? 0 : record_flat_size(rec);
 
-    if (err == 0 && read_follow_alias(rd))
+    if (err == 0 && above(&rd->op)->read_follow_alias(rd))
         return;
     if (err == 0 && rd->want_pinned && rd->res.pinned == NULL)
         err =
@@ -195,7 +192,7 @@ void read_retry(struct read_op *rd)
             return;
         }
     }
-    if (err == -EACCES && read_ask_to_reclaim(rd))
+    if (err == -EACCES && above(&rd->op)->read_ask_to_reclaim(rd))
         return;
     if (err != -EHOSTDOWN) {
         read_fail(rd, err);
@@ -255,7 +252,7 @@ static void read_fetch(struct read_op *rd, uint64_t offset, uint64_t length,
     round_drop(&rd->op);
     op_wake_at(&rd->op, UINT64_MAX); /* no more hedging: the fetch does that */
     rd->after_fetch = then;
-    rd->sub = client_read(rd->op.c, &args, on_fetched, rd);
+    rd->sub = read_begin(rd->op.c, &args, on_fetched, rd);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
 }
@@ -327,7 +324,8 @@ void read_settled(struct read_op *rd)
 {
     const struct record *rec = &rd->res.rec.rec;
 
-    if (!read_resolve_intent(rd) || read_follow_forward(rd) || read_seek_home(rd))
+    if (!above(&rd->op)->read_resolve_intent(rd) || above(&rd->op)->read_follow_forward(rd) ||
+        above(&rd->op)->read_seek_home(rd))
         return;
     if (rd->want_pinned && rec->size <= INLINE_VALUE_MAX &&
         rd->res.value.len < record_flat_size(rec)) {
@@ -391,7 +389,7 @@ static void read_settle_by_write(struct read_op *rd)
     if (rd->n_no_room > 0 && rd->res.rec.rec.n_recent > 0)
         args.avoid = rd->res.rec.rec.recent[0];
     round_drop(&rd->op);
-    rd->sub = client_write(rd->op.c, &args, on_nothing_written, rd);
+    rd->sub = write_begin(rd->op.c, &args, on_nothing_written, rd);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
     else
@@ -854,14 +852,4 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     else
         read_try(rd);
     return &rd->op;
-}
-
-struct op *client_read(struct client *c, const struct read_args *args, read_done_fn *done,
-                       void *arg)
-{
-    if (args->peek && !key_is_internal(args->key) && lookup_is_in_use(c->opts.health))
-        return lookup_start(c, args, done, arg);
-    if (key_is_marker(args->key) && !args->peek && !args->raw && ballot_is_none(args->pin))
-        return vestige_read(c, args, done, arg);
-    return read_begin(c, args, done, arg);
 }

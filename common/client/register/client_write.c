@@ -27,9 +27,6 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
-#include "common/client/format1/format1.h"
-#include "common/client/keys/vestige.h"
-#include "common/proto/attrs/marker.h"
 
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u
@@ -56,7 +53,7 @@ void write_result_take(struct write_result *to, struct write_result *from)
 void write_turn_over(struct write_op *w)
 {
     struct client *c = w->op.c;
-    struct turn *next = turns_leave(&c->turns, &w->turn);
+    struct turn *next = turns_leave(&c->registers->turns, &w->turn);
 
     if (next != NULL)
         op_wake_at(&container_of(next, struct write_op, turn)->op,
@@ -414,7 +411,7 @@ void write_start(struct write_op *w)
     if (w->args.out_of_turn)
         list_init(&w->turn.link);
     else
-        turns_join(&op->c->turns, &w->turn, key, enough);
+        turns_join(&op->c->registers->turns, &w->turn, key, enough);
     if (w->turn.waiting)
         op_wake_at(op, now + (left < op->timeout_us ? left : op->timeout_us) / 2);
     else
@@ -460,16 +457,4 @@ struct op *write_begin(struct client *c, const struct write_args *args, write_do
     }
     write_start(w);
     return &w->op;
-}
-
-struct op *client_write(struct client *c, const struct write_args *args, write_done_fn *done,
-                        void *arg)
-{
-    if (args->resume != NULL)
-        return write_resuming(c, args, done, arg);
-    if (args->raw)
-        return write_begin(c, args, done, arg);
-    if (args->as_keys && key_is_marker(args->key))
-        return vestige_write(c, args, done, arg);
-    return write_following(c, args, done, arg);
 }

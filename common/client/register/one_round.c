@@ -2,7 +2,6 @@
  * one_round.c - how READs and WRITEs make and use reservations. A try that uses one is an ordinary
  * try that has paused after its PREPARE, except that its record may be older than the operation.
  */
-#include "common/client/format1/format1.h"
 #include "common/client/register/read.h"
 #include "common/client/register/reservations.h"
 #include "common/client/register/write.h"
@@ -36,7 +35,7 @@ void read_prepare(struct read_op *rd)
 
     rd->prepare = false; /* a retry only reads */
     rd->ballot = BALLOT_NONE;
-    if (table == NULL || turns_has(&c->turns, key))
+    if (table == NULL || turns_has(&c->registers->turns, key))
         return;
     rd->prepared_us = now_of(c);
     if (!reservations_take(table, key, rd->prepared_us, &overtaken).contended)

@@ -2,7 +2,7 @@
 #ifndef KVFS_COMMON_CLIENT_REGISTER_READ_H
 #define KVFS_COMMON_CLIENT_REGISTER_READ_H
 
-#include "common/client/link/link.h"
+#include "common/client/register/hooks.h"
 
 struct holder {
     bool stale, agrees;   /* it named an older version, or the newest ... */
@@ -63,9 +63,6 @@ struct read_op {
     struct read_result res;
 };
 
-/* Starts a READ of the key alone: no lookup, and a vestige is taken as it is. */
-struct op *read_begin(struct client *c, const struct read_args *args, read_done_fn *done,
-                      void *arg);
 void read_finish(struct read_op *rd, int err);
 
 /* Asks leg i. hurry: the replica last asked for the value is slow. */
@@ -80,24 +77,6 @@ void read_retry(struct read_op *rd);
 void read_prepare(struct read_op *rd); /* sets the ballot of a try */
 /* Reserves the key if a quorum has promised. res.rec is the newest in the round, and settled. */
 void read_reserve(struct read_op *rd, const struct round *r);
-
-/* --- read_intent.c: a key that is being renamed, or was --------------------------------------- */
-
-/* Removes an intent from res.rec. False: the read goes on elsewhere, or has ended. */
-bool read_resolve_intent(struct read_op *rd);
-/* True if the read goes on under another key, or has ended. */
-bool read_follow_forward(struct read_op *rd);
-void read_again(struct read_op *rd);   /* begins another try from the loop */
-void read_move_on(struct read_op *rd); /* the same, under the key res.moved_to */
-
-/* --- link/read_alias.c: both return true if the read goes on elsewhere, or has ended ---------- */
-
-/* For a read with a group: turns to the internal key, unless res.rec is the home. */
-bool read_seek_home(struct read_op *rd);
-/* Call once all about the key itself is known. */
-bool read_follow_alias(struct read_op *rd);
-/* Call when the replicas deny our token the record, which may be an alias. */
-bool read_ask_to_reclaim(struct read_op *rd);
 
 /* --- read_pinned.c: a version that is known --------------------------------------------------- */
 
@@ -134,5 +113,6 @@ int read_note_children(struct read_op *rd, const struct round *r);
  * (a listing must decide).
  */
 void read_peek(struct read_op *rd);
+int read_set_child(struct read_op *rd, const struct entry *e); /* 0 or -ENOMEM */
 
 #endif

@@ -49,11 +49,11 @@ static void ask_majority(struct read_op *rd)
         .timeout_ms = op_left_ms(&rd->op),
     };
 
-    if (read_seek_home(rd))
+    if (above(&rd->op)->read_seek_home(rd))
         return;
     round_drop(&rd->op);
     op_wake_at(&rd->op, UINT64_MAX);
-    rd->sub = client_read(rd->op.c, &args, on_decided, rd);
+    rd->sub = above(&rd->op)->client_read(rd->op.c, &args, on_decided, rd);
     if (rd->sub == NULL)
         op_fail_soon(&rd->op, -ENOMEM);
     else

@@ -85,7 +85,7 @@ static bool children_are_dead(const struct round *r)
     return dead;
 }
 
-static int read_set_child(struct read_op *rd, const struct entry *e)
+int read_set_child(struct read_op *rd, const struct entry *e)
 {
     buf_clear(&rd->res.child_key);
     buf_add_span(&rd->res.child_key, e->key);
@@ -98,49 +98,12 @@ static int read_set_child(struct read_op *rd, const struct entry *e)
     return 0;
 }
 
-static void on_children(void *arg, struct list_result *list)
-{
-    struct read_op *rd = arg;
-    struct cursor c = cursor_of(buf_span(&list->entries));
-    struct entry e;
-    int err = list->err;
-
-    rd->sub = NULL;
-    if (rd->ending != 0) {
-        read_finish(rd, rd->ending);
-        return;
-    }
-    rd->res.followed &= list->followed;
-    if (err == 0 && list->n > 0) {
-        err = entry_next(&c, &e) == 1 ? read_set_child(rd, &e) : -EBADMSG;
-    }
-    if (err < 0)
-        rd->res.why = list->why;
-    read_finish(rd, err);
-}
-
-/* Nodes named different children, or too few named the same one: a settled listing decides. */
-static void read_children(struct read_op *rd)
-{
-    struct buf prefix = {0};
-    struct list_args args = {.limit = 1, .probes = true, .timeout_ms = op_left_ms(&rd->op)};
-
-    buf_add_span(&prefix, buf_span(&rd->op.key));
-    buf_u8(&prefix, '/');
-    args.prefix = buf_span(&prefix);
-    if (prefix.err == 0)
-        rd->sub = client_list(rd->op.c, &args, on_children, rd);
-    buf_fini(&prefix);
-    if (rd->sub == NULL)
-        read_finish(rd, -ENOMEM);
-}
-
 void read_peek(struct read_op *rd)
 {
     round_drop(&rd->op);
     if (rd->peek && rd->res.has_child && rd->res.child_key.len == 0) {
         rd->res.has_child = false;
-        read_children(rd);
+        above(&rd->op)->read_children(rd);
         return;
     }
     read_finish(rd, 0);

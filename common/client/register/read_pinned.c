@@ -78,3 +78,39 @@ void read_on_pinned_answer(struct round *r, struct leg *leg)
         read_retry(rd);
     }
 }
+
+/* --- a part of a pinned value that is flat ---------------------------------------------------- */
+
+static void on_flat(void *arg, struct read_result *got)
+{
+    struct fetch *f = arg;
+    const struct pinned *s = f->args.from;
+    int err = got->err;
+
+    if (err == 0 && (got->rec.rec.size != s->size || record_value_id(&got->rec.rec) != s->value_id))
+        err = err_set(&got->why, -EBADMSG, "replicas have different values under one version");
+    if (err == 0) {
+        f->res.value = value_slice(got->value, f->args.offset - got->value_offset, f->args.length);
+    } else if (err == -ESTALE && !f->any_version) {
+        f->any_version = true;
+        err = 0;
+    }
+    job_resume(&f->job, err, &got->why);
+}
+
+void fetch_flat(struct fetch *f)
+{
+    const struct pinned *s = f->args.from;
+    struct read_args args = {
+        .key = buf_span(&s->key),
+        .want_value = true,
+        .offset = f->args.offset,
+        .length = f->args.length,
+        .pin = s->version,
+        .pin_value = f->any_version ? s->value_id : 0,
+        .timeout_ms = f->args.timeout_ms,
+    };
+
+    op_progress(&f->job.op, args.length);
+    job_await(&f->job, read_begin(f->job.op.c, &args, on_flat, f));
+}

@@ -5,7 +5,7 @@
 #ifndef KVFS_COMMON_CLIENT_REGISTER_WRITE_H
 #define KVFS_COMMON_CLIENT_REGISTER_WRITE_H
 
-#include "common/client/round/job.h"
+#include "common/client/register/hooks.h"
 #include "common/proto/roots.h"
 
 /*
@@ -148,9 +148,6 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
                            write_done_fn *done, void *arg);
 /* Waits for the write's turn, then starts its first try. */
 void write_start(struct write_op *w);
-/* Does what client_write() does, but under args->key only, and with no search if hidden. */
-struct op *write_begin(struct client *c, const struct write_args *args, write_done_fn *done,
-                       void *arg);
 /* Lets a write that began ahead at since_us go on, with as much time left as it had then. */
 void write_proceed(struct op *op, uint64_t since_us);
 /* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
@@ -203,35 +200,6 @@ void write_count_refused_reservation(struct write_op *w);
 /* Call with each response to an ACCEPT, whose ballot is r->late_version. */
 void write_note_refusal(struct round *r, struct leg *leg);
 void write_reserve_next(struct write_op *w); /* call once, when a quorum has stored the draft */
-
-/* --- write_intent.c: a key that is being renamed ---------------------------------------------- */
-
-/* Removes an intent from cur. False: another try follows, or the write has ended. */
-bool write_resolve_intent(struct write_op *w);
-void write_intent_chosen(struct write_op *w); /* call when a majority has stored the draft */
-
-/* --- write_parents.c: a key that is being created --------------------------------------------- */
-
-/* False: parent records are being stored, and write_accept() follows, or the write has ended. */
-bool write_has_parents(struct write_op *w);
-
-/* --- write_inherit.c: a file that is being created -------------------------------------------- */
-
-#define WRITE_JUDGES_AGAIN 1 /* once its directory is known */
-/* Completes a draft that `inherits`. Returns 0, WRITE_JUDGES_AGAIN, -E2BIG or -ENOMEM. */
-int write_inherit(struct write_op *w);
-
-/* --- link/write_chase.c: a file that was renamed, or has several names ------------------------ */
-
-/* Does what client_write() does unless args->resume or args->raw is set. */
-struct op *write_following(struct client *c, const struct write_args *args, write_done_fn *done,
-                           void *arg);
-
-/* --- write_resume.c: a write that continues an earlier one ------------------------------------ */
-
-/* Does what client_write() does if args->resume is set. */
-struct op *write_resuming(struct client *c, const struct write_args *args, write_done_fn *done,
-                          void *arg);
 
 /* --- write_value.c: from the draft to the value that is to be stored -------------------------- */
 

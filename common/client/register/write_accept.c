@@ -53,7 +53,7 @@ static void write_accepted(struct write_op *w, struct round *r)
 {
     struct op *op = &w->op;
 
-    write_intent_chosen(w);
+    above(&w->op)->write_intent_chosen(w);
     if (w->phase != WRITE_STORED)
         write_reserve_next(w);
     if (w->at.purpose == FOR_SETTLING) {
@@ -174,7 +174,7 @@ void write_accept(struct write_op *w)
     uint64_t flat_size = record_flat_size(&w->at.draft.rec);
     struct round *r;
 
-    if (!write_has_parents(w))
+    if (!above(&w->op)->write_has_parents(w))
         return;
     if (write_omits_value(w) && w->setbacks.damage == DAMAGE_TOLERATED) {
         /* too few replicas may be able to keep theirs */

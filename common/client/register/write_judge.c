@@ -2,7 +2,7 @@
  * write_judge.c - the step of a WRITE (client_write.c) after its PREPARE: detects whether an
  * earlier attempt was applied, fetches the bytes that are needed, and calls the edit.
  */
-#include "common/client/keys/expire.h"
+#include "common/client/register/expiry.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 
@@ -149,7 +149,7 @@ void write_judge(struct write_op *w)
     }
     if (w->trace->fate == FATE_IN_DOUBT && !may_go_on(w))
         return;
-    if (!write_resolve_intent(w))
+    if (!above(&w->op)->write_resolve_intent(w))
         return;
     if (w->args.want_value && record_is_live(cur) && cur->size > 0 && !write_has_cur_value(w)) {
         write_fetch(w, cur->version);
@@ -160,7 +160,7 @@ void write_judge(struct write_op *w)
                        &w->at.draft);
     if (err >= 0)
         err = check_format(w);
-    if (err >= 0 && (err = write_inherit(w)) == WRITE_JUDGES_AGAIN)
+    if (err >= 0 && (err = above(&w->op)->write_inherit(w)) == WRITE_JUDGES_AGAIN)
         return;
     if (err < 0) {
         fail_condition(w, err);
@@ -234,7 +234,7 @@ void write_fetch(struct write_op *w, struct ballot pin)
         w->phase = WRITE_DRAFTING;
     round_drop(&w->op);
     op_wake_at(&w->op, UINT64_MAX);
-    w->sub = client_read(w->op.c, &args, on_fetched, w);
+    w->sub = read_begin(w->op.c, &args, on_fetched, w);
     if (w->sub == NULL)
         write_finish(w, -ENOMEM);
 }

@@ -1,6 +1,5 @@
 /* write_prepare.c - the first round of a WRITE (client_write.c): PREPARE. */
 #include "common/base/minmax.h"
-#include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
 
 #define GRACE_AFTER_US 50000U /* of wasted tries */

@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 
 #include "common/base/hash.h"
-#include "common/client/format1/format1.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"

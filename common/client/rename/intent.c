@@ -48,7 +48,6 @@ enum clear_phase {
 
 struct clearing {
     struct job job;
-    struct list link;      /* in client.clearings, if in the background */
     struct rename_ref ref; /* borrows from job.op.key and `to` */
     struct buf to;
     enum rename_outcome outcome; /* as of the start */
@@ -98,7 +97,7 @@ static void clearing_step(struct job *job)
         op_wake_at(&job->op, transport_now_us(c->opts.transport) + CLEAR_PAUSE_US);
         break;
     case CLEAR_CHECK:
-        job_await(job, client_read(c, &read, on_source_read, cl));
+        job_await(job, read_begin(c, &read, on_source_read, cl));
         break;
     case CLEAR_TRY:
     case CLEAR_WRITE:
@@ -117,19 +116,18 @@ static void clearing_finish(struct job *job, int err)
 
     if (err == 0 && cl->outcome == RENAME_COMMITTED)
         intent_cleared(job->op.c, cl->ref);
-    list_remove(&cl->link);
     buf_fini(&cl->to);
 }
+
+static const struct job_type clearing_type = {sizeof(struct clearing), OP_OF_KEY, clearing_step,
+                                              clearing_finish};
 
 static struct clearing *clearing_new(struct client *c, struct rename_ref ref,
                                      enum rename_outcome outcome, enum clear_phase phase)
 {
-    static const struct job_type type = {sizeof(struct clearing), OP_OF_KEY, clearing_step,
-                                         clearing_finish};
-    struct clearing *cl = job_new(&type, c, ref.from, 0);
+    struct clearing *cl = job_new(&clearing_type, c, ref.from, 0);
 
     if (cl != NULL) {
-        list_init(&cl->link);
         buf_add_span(&cl->to, ref.to);
         if (cl->to.err < 0) {
             job_finish(&cl->job, -ENOMEM);
@@ -142,7 +140,7 @@ static struct clearing *clearing_new(struct client *c, struct rename_ref ref,
     return cl;
 }
 
-static struct op *clearing_awaited(struct clearing *cl, job_done_fn *done, void *arg)
+static struct op *clearing_awaited(struct clearing *cl, op_done_fn *done, void *arg)
 {
     if (cl == NULL)
         return NULL;
@@ -151,7 +149,7 @@ static struct op *clearing_awaited(struct clearing *cl, job_done_fn *done, void 
     return &cl->job.op;
 }
 
-struct op *intent_clear(struct client *c, struct rename_ref ref, job_done_fn *done, void *arg)
+struct op *intent_clear(struct client *c, struct rename_ref ref, op_done_fn *done, void *arg)
 {
     return clearing_awaited(clearing_new(c, ref, RENAME_COMMITTED, CLEAR_WRITE), done, arg);
 }
@@ -160,9 +158,11 @@ static bool has_room_for(struct client *c, struct rename_ref ref)
 {
     unsigned n = 0;
 
-    for (struct list *l = c->clearings.next; l != &c->clearings; l = l->next) {
-        if (++n == CLEARINGS_MAX ||
-            ballot_cmp(container_of(l, struct clearing, link)->ref.id, ref.id) == 0)
+    for (struct list *l = c->background.next; l != &c->background; l = l->next) {
+        struct job *job = container_of(l, struct job, link);
+
+        if (job->type == &clearing_type &&
+            (++n == CLEARINGS_MAX || ballot_cmp(((struct clearing *)job)->ref.id, ref.id) == 0))
             return false;
     }
     return true;
@@ -173,20 +173,14 @@ void intent_clear_soon(struct client *c, struct rename_ref ref, enum clear_urgen
     enum rename_outcome outcome = outcomes_get(c->opts.outcomes, ref).outcome;
     struct clearing *cl;
 
-    if (c->background.stopped || (urgency == CLEARS_IF_IDLE && !has_room_for(c, ref)))
+    if (c->stopped || (urgency == CLEARS_IF_IDLE && !has_room_for(c, ref)))
         return;
     cl = clearing_new(c, ref, outcome, urgency == CLEARS_AT_ONCE ? CLEAR_TRY : CLEAR_PAUSE);
     if (cl == NULL)
         return;
-    list_insert(&c->clearings, &cl->link);
+    job_in_background(&cl->job);
     op_wake_at(&cl->job.op, UINT64_MAX);
     clearing_step(&cl->job); /* takes its ballot before the rename returns */
-}
-
-void intents_stop(struct client *c)
-{
-    while (!list_empty(&c->clearings))
-        op_end_now(&container_of(c->clearings.next, struct clearing, link)->job.op);
 }
 
 /* --- all receipts of a record ----------------------------------------------------------------- */
@@ -242,7 +236,7 @@ static void confirmation_finish(struct job *job, int err)
     (void)job, (void)err;
 }
 
-struct op *receipts_confirm(struct op *parent, const struct record *target, job_done_fn *done,
+struct op *receipts_confirm(struct op *parent, const struct record *target, op_done_fn *done,
                             void *arg)
 {
     static const struct job_type type = {sizeof(struct confirmation), OP_OF_KEY, confirmation_step,
@@ -255,7 +249,7 @@ struct op *receipts_confirm(struct op *parent, const struct record *target, job_
     return &cf->job.op;
 }
 
-struct op *notes_resolve(struct op *parent, const struct record *rec, job_done_fn *done, void *arg)
+struct op *notes_resolve(struct op *parent, const struct record *rec, op_done_fn *done, void *arg)
 {
     struct op *op = receipts_confirm(parent, rec, done, arg);
 

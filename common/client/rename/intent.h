@@ -9,8 +9,8 @@
 #ifndef KVFS_COMMON_CLIENT_RENAME_INTENT_H
 #define KVFS_COMMON_CLIENT_RENAME_INTENT_H
 
+#include "common/client/register/hooks.h"
 #include "common/client/rename/outcomes.h"
-#include "common/client/round/job.h"
 
 /* Returns the intent in a record of the op's key, borrowing from both. Id none: there is none. */
 struct rename_ref intent_in(const struct op *op, const struct record *rec);
@@ -28,13 +28,21 @@ enum clear_urgency {
 /* Removes an intent in the background, aborting its rename if that is pending. Best effort. */
 void intent_clear_soon(struct client *c, struct rename_ref ref, enum clear_urgency urgency);
 /* A job that removes the intent of a committed rename. Copies ref. */
-struct op *intent_clear(struct client *c, struct rename_ref ref, job_done_fn *done, void *arg);
-void intents_stop(struct client *c);
+struct op *intent_clear(struct client *c, struct rename_ref ref, op_done_fn *done, void *arg);
 
 /* A job that clears the intents of the receipts under the parent's key, so that they may go. */
-struct op *receipts_confirm(struct op *parent, const struct record *target, job_done_fn *done,
+struct op *receipts_confirm(struct op *parent, const struct record *target, op_done_fn *done,
                             void *arg);
 /* The same, which also removes the record's own intent, aborting a rename that stays pending. */
-struct op *notes_resolve(struct op *parent, const struct record *rec, job_done_fn *done, void *arg);
+struct op *notes_resolve(struct op *parent, const struct record *rec, op_done_fn *done, void *arg);
+
+/* These are register_hooks, as is receipts_confirm(). */
+bool read_resolve_intent(struct read_op *rd);
+bool read_follow_forward(struct read_op *rd);
+bool write_resolve_intent(struct write_op *w);
+void write_intent_chosen(struct write_op *w);
+
+void read_again(struct read_op *rd);   /* begins another try from the loop */
+void read_move_on(struct read_op *rd); /* the same, under the key res.moved_to */
 
 #endif

@@ -64,7 +64,7 @@ static void ask_target(struct read_op *rd, struct span target)
 
     round_drop(&rd->op);
     op_wake_at(&rd->op, UINT64_MAX);
-    rd->sub = client_read(rd->op.c, &args, on_target_read, rd);
+    rd->sub = read_begin(rd->op.c, &args, on_target_read, rd);
     if (rd->sub == NULL)
         read_finish(rd, -ENOMEM);
 }

@@ -6,7 +6,8 @@
 #ifndef KVFS_COMMON_CLIENT_RENAME_TRANSACTION_H
 #define KVFS_COMMON_CLIENT_RENAME_TRANSACTION_H
 
-#include "common/client/client.h"
+#include "common/client/register/register.h"
+#include "common/proto/effect.h"
 #include "common/proto/rename_note.h"
 
 #define SOURCES_MAX 3u

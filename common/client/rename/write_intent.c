@@ -86,8 +86,8 @@ static void ask_target(struct write_op *w, struct span target, bool fence)
                                .out_of_turn = true,
                                .timeout_ms = read.timeout_ms};
 
-    w->sub = fence ? client_write(w->op.c, &write, on_fenced, w)
-                   : client_read(w->op.c, &read, on_probed, w);
+    w->sub = fence ? write_begin(w->op.c, &write, on_fenced, w)
+                   : read_begin(w->op.c, &read, on_probed, w);
     if (w->sub == NULL)
         write_finish(w, -ENOMEM);
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/client/round/ask.h"
 #include "common/client/round/op.h"
 
 struct ask_op {

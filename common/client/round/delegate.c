@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "common/client/round/ask.h"
+
 struct delegation {
     struct job job;
     uint32_t flags;
@@ -62,7 +64,7 @@ static void delegation_finish(struct job *job, int err)
 }
 
 static struct op *delegate(struct op *parent, uint32_t flags, struct record_copy *out,
-                           job_done_fn *done, void *arg)
+                           op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct delegation), OP_OF_KEY, delegation_step,
                                          delegation_finish};
@@ -75,17 +77,17 @@ static struct op *delegate(struct op *parent, uint32_t flags, struct record_copy
     return &d->job.op;
 }
 
-struct op *delegate_settle(struct op *parent, struct record_copy *out, job_done_fn *done, void *arg)
+struct op *delegate_settle(struct op *parent, struct record_copy *out, op_done_fn *done, void *arg)
 {
     return delegate(parent, MSG_SETTLE, out, done, arg);
 }
 
-struct op *delegate_resolve(struct op *parent, job_done_fn *done, void *arg)
+struct op *delegate_resolve(struct op *parent, op_done_fn *done, void *arg)
 {
     return delegate(parent, MSG_SETTLE | MSG_RESOLVE, NULL, done, arg);
 }
 
-struct op *delegate_parents(struct op *parent, job_done_fn *done, void *arg)
+struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg)
 {
     return delegate(parent, MSG_SETTLE | MSG_PARENTS, NULL, done, arg);
 }

@@ -5,11 +5,10 @@
 #include "common/client/round/job.h"
 
 /* A job that replaces *out by the settled record of the parent's key. */
-struct op *delegate_settle(struct op *parent, struct record_copy *out, job_done_fn *done,
-                           void *arg);
+struct op *delegate_settle(struct op *parent, struct record_copy *out, op_done_fn *done, void *arg);
 /* A job that has a node run notes_resolve() for the parent's key. */
-struct op *delegate_resolve(struct op *parent, job_done_fn *done, void *arg);
+struct op *delegate_resolve(struct op *parent, op_done_fn *done, void *arg);
 /* A job that has a node run parents_store() for the parent's key. */
-struct op *delegate_parents(struct op *parent, job_done_fn *done, void *arg);
+struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg);
 
 #endif

@@ -34,6 +34,7 @@ void *job_new(const struct job_type *type, struct client *c, struct span key, ui
         return NULL;
     }
     job->type = type;
+    list_init(&job->link);
     job->op.on_wake = job_wake;
     job->op.on_end = job_end;
     job->op.on_outdated = op_restart;
@@ -41,7 +42,7 @@ void *job_new(const struct job_type *type, struct client *c, struct span key, ui
     return job;
 }
 
-void *job_new_child(const struct job_type *type, struct op *parent, job_done_fn *done, void *arg)
+void *job_new_child(const struct job_type *type, struct op *parent, op_done_fn *done, void *arg)
 {
     struct job *job = job_new(type, parent->c, buf_span(&parent->key), op_timeout_ms(parent));
 
@@ -53,7 +54,7 @@ void *job_new_child(const struct job_type *type, struct op *parent, job_done_fn 
     return job;
 }
 
-void *job_new_untimed(const struct job_type *type, struct client *c, job_done_fn *done, void *arg)
+void *job_new_untimed(const struct job_type *type, struct client *c, op_done_fn *done, void *arg)
 {
     struct job *job = job_new(type, c, (struct span){0}, 0);
 
@@ -71,6 +72,7 @@ void job_finish(struct job *job, int err)
     round_drop(&job->op);
     if (err == 0)
         job->why.msg[0] = '\0';
+    list_remove(&job->link);
     job->type->finish(job, err);
     if (job->done != NULL)
         job->done(job->arg, err, &job->why);
@@ -113,4 +115,15 @@ void job_resume(void *arg, int err, const struct err *why)
         job_finish(job, err);
     else
         job->type->step(job);
+}
+
+void job_in_background(struct job *job)
+{
+    list_insert(&job->op.c->background, &job->link);
+}
+
+void jobs_stop_background(struct client *c)
+{
+    while (!list_empty(&c->background))
+        op_end_now(&container_of(c->background.next, struct job, link)->op);
 }

@@ -1,5 +1,5 @@
 /*
- * op.h - the inside of the client (client.c names its parts): an operation under way, and the
+ * op.h - the inside of the client's lowest floor: an operation under way, and the
  * rounds of messages that it consists of.
  *
  *   op      one READ, WRITE, listing, mending or question, from its start to its done(). It has one
@@ -17,19 +17,27 @@
 
 #include <errno.h>
 
-#include "common/client/blocks/delivery.h"
-#include "common/client/client.h"
-#include "common/client/register/turns.h"
+#include "common/base/list.h"
+#include "common/client/round/core.h"
 #include "common/client/round/placement.h"
 #include "common/proto/quorum.h"
 
-/* Read repair (background.c). */
-struct background {
-    bool stopped;
-    struct list mends, checks, removals; /* alive; the last are of aliases (link.h) */
-    unsigned n_mends;
-    uint64_t mend_bytes; /* of the values of keys in mends */
-    uint64_t mends_paid_us, checks_paid_us;
+struct leg;
+struct round;
+
+/* What rounds need of blocks/, and their only way up. The first five are for a shipment. */
+struct round_hooks {
+    void (*delivery_begin)(struct leg *leg); /* transmits the leg, now or later */
+    /* Called with each outcome of a call. True: the leg goes on. */
+    bool (*delivery_continues)(struct leg *leg);
+    /* True if the leg has begun and not ended, but its call is not under way. */
+    bool (*delivery_is_deferred)(const struct leg *leg);
+    /* Called when the round's op stops listening. May end legs, without any callback. */
+    void (*delivery_detach)(struct round *r);
+    void (*delivery_free)(struct round *r);
+    /* Verifies the blocks in a READ response, and joins them. 0, -EBADMSG or -ENOMEM. */
+    int (*tree_unpack_chunk)(struct tree_cache *cache, const struct record *rec, uint64_t offset,
+                             struct value list, struct value *out);
 };
 
 struct client {
@@ -41,14 +49,11 @@ struct client {
     bool at_once;             /* see op_end_now() */
     struct list waiting;      /* legs under way, sorted by when each counts as slow */
     struct timer slow_timer;
-    struct turns turns; /* of writes to one key */
-    struct background background;
-    struct deliveries deliveries;
-    struct renewer *renewer;
-    struct tree_cache *own_cache; /* opts.cache, if the caller gave none */
-    struct outcomes *own_outcomes; /* likewise */
-    struct known_dirs *own_dirs;   /* likewise */
-    struct list clearings;         /* of intents, in the background (intent.c) */
+    bool stopped;           /* no work begins in the background any more */
+    struct list background; /* jobs that nobody waits for (job.h) */
+    const struct round_hooks *hooks;
+    struct blocks *blocks; /* the states of the next two floors, opaque here */
+    struct registers *registers;
 };
 
 uint64_t client_random(struct client *c);
@@ -57,6 +62,8 @@ void client_saw(struct client *c, struct ballot b);
 const char *client_node_name(const struct client *c, unsigned node);
 /* True if a quorum of the key's replicas are thought to be up and whole. */
 bool client_quorum_is_fit(const struct client *c, struct span key);
+/* True if the cluster may have nodes that know neither trees nor generations. */
+bool format1_in_use(const struct client *c);
 
 /* --- op --------------------------------------------------------------------------------------- */
 
@@ -279,19 +286,5 @@ bool round_verdict_awaited(const struct round *r);
  * which others have may be just about to finish storing it.
  */
 #define STORED_BYTES_PER_US 50u
-
-/* --- read repair (background.c) --------------------------------------------------------------- */
-
-void background_init(struct background *b);
-/*
- * Asks `nodes`, which a READ did not need, whether they have the version that it found settled.
- * size: of its value. Reorders nodes.
- */
-void background_check(struct client *c, struct span key, struct ballot version, uint64_t size,
-                      unsigned *nodes, unsigned n);
-/* Mends the key soon: a replica is stale or damaged. size: of the value that may have to travel. */
-void background_mend(struct client *c, struct span key, uint64_t size);
-/* True if the leg's answer is a reason to mend: the replica is damaged, or older than version. */
-bool background_is_behind(const struct leg *leg, struct ballot version);
 
 #endif

@@ -14,7 +14,7 @@
 #ifndef KVFS_COMMON_CLIENT_ROUND_PROBER_H
 #define KVFS_COMMON_CLIENT_ROUND_PROBER_H
 
-#include "common/client/client.h"
+#include "common/client/round/ask.h"
 
 #define PROBER_SMALL_CLUSTER 5u
 

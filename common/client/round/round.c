@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/client/blocks/tree.h"
 #include "common/io/spool.h"
 #include "common/proto/status.h"
 #include "common/ring/membership.h"
@@ -97,7 +96,8 @@ static void round_free(struct round *r)
         blob_unref(r->legs[i].body);
         value_fini(&r->legs[i].chunk);
     }
-    delivery_free(r);
+    if (r->shipment != NULL)
+        r->c->hooks->delivery_free(r);
     value_fini(&r->body);
     rope_fini(&r->blocks);
     tally_fini(&r->tally);
@@ -119,7 +119,7 @@ void round_drop(struct op *op)
             leg_resume(&r->legs[i].pause); /* only calls outlive an op, not timers */
     if (r->shipment != NULL) {
         r->in_flight++; /* the legs that end here must not free it */
-        delivery_detach(r);
+        r->c->hooks->delivery_detach(r);
         r->in_flight--;
     }
     if (r->in_flight == 0)
@@ -315,7 +315,7 @@ void round_send(struct round *r, unsigned i, struct message *m)
     leg->call.wanted = m->kind == MSG_READ && m->length != READ_ALL ? m->length : 0;
     r->in_flight++;
     if (r->shipment != NULL)
-        delivery_begin(leg);
+        r->c->hooks->delivery_begin(leg);
     else
         leg_transmit(leg);
 }
@@ -393,8 +393,9 @@ static void leg_arrived(struct call *call, struct blob *answer, size_t len)
 
 static int unpack_chunk(struct leg *leg)
 {
-    int err = tree_unpack_chunk(leg->round->c->opts.cache, &leg->ans.record, leg->ans.value_offset,
-                                leg->value, &leg->chunk);
+    const struct client *c = leg->round->c;
+    int err = c->hooks->tree_unpack_chunk(c->opts.cache, &leg->ans.record, leg->ans.value_offset,
+                                          leg->value, &leg->chunk);
 
     leg->value = leg->chunk;
     return err;
@@ -689,7 +690,7 @@ static void leg_done(struct call *call, int err, struct blob *answer)
     blob_unref(answer);
     if (leg->err == 0) /* even if nobody listens any more */
         client_saw(r->c, leg->ans.kind == ANS_REFUSE ? leg->ans.ballot : leg->ans.record.version);
-    if (leg_pause(leg) || (r->shipment != NULL && delivery_continues(leg)))
+    if (leg_pause(leg) || (r->shipment != NULL && r->c->hooks->delivery_continues(leg)))
         leg_reopen(leg);
     else
         leg_end(leg);
@@ -747,7 +748,8 @@ uint64_t round_slow_us(const struct round *r)
     uint64_t until = 0, now = transport_now_us(r->c->opts.transport);
 
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
-        uint64_t slow_us = delivery_is_deferred(leg) ? now + HEALTH_SLOW_MIN_US : leg->slow_us;
+        uint64_t slow_us =
+            r->c->hooks->delivery_is_deferred(leg) ? now + HEALTH_SLOW_MIN_US : leg->slow_us;
 
         if (leg->sent && !leg->ended && slow_us > until)
             until = slow_us;

@@ -68,7 +68,7 @@ static void explain_leg(const struct round *r, unsigned i, struct buf *text)
 
     if (!leg->sent)
         buf_addf(text, "down");
-    else if (delivery_is_deferred(leg))
+    else if (r->c->hooks->delivery_is_deferred(leg))
         buf_addf(text, "catching up");
     else if (!leg->ended)
         buf_addf(text, "no answer yet");

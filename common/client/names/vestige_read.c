@@ -2,7 +2,7 @@
  * vestige_read.c - reads a marker. A vestige is followed by the steps of rmdir: list, delete, list
  * again, and store it anew if a key has appeared.
  */
-#include "common/client/keys/vestige.h"
+#include "common/client/names/vestige.h"
 
 #include "common/client/register/read.h"
 #include "common/client/register/write.h"

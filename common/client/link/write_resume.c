@@ -10,6 +10,7 @@
  *   applied   read the file's present record, for the result
  */
 #include "common/base/minmax.h"
+#include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
 
 /* Not an errno, so that no edit returns it. */
@@ -111,7 +112,7 @@ static struct op *start_read(struct resumption *r, uint64_t offset)
                              .length = APPEND_SAMPLE_LEN,
                              .timeout_ms = r->args.timeout_ms};
 
-    return client_read(r->job.op.c, &args, on_read, r);
+    return above(&r->job.op)->client_read(r->job.op.c, &args, on_read, r);
 }
 
 /* --- recognizing an append -------------------------------------------------------------------- */

@@ -8,10 +8,10 @@
  *   vestige_read.c    a READ of a marker
  *   vestige_write.c   a WRITE of a marker with `as_keys`
  */
-#ifndef KVFS_COMMON_CLIENT_KEYS_VESTIGE_H
-#define KVFS_COMMON_CLIENT_KEYS_VESTIGE_H
+#ifndef KVFS_COMMON_CLIENT_NAMES_VESTIGE_H
+#define KVFS_COMMON_CLIENT_NAMES_VESTIGE_H
 
-#include "common/client/client.h"
+#include "common/client/names/names.h"
 
 /* These do what client_read() and client_write() do for such keys. */
 struct op *vestige_read(struct client *c, const struct read_args *args, read_done_fn *done,

@@ -2,8 +2,9 @@
  * vestige_write.c - writes a marker as a key. The caller's edit sees a vestige as a tombstone. Its
  * deletion becomes a vestige, and its new key takes the rights of one.
  */
-#include "common/client/keys/vestige.h"
+#include "common/client/names/vestige.h"
 
+#include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 

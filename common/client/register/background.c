@@ -11,10 +11,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "common/client/blocks/lease.h"
-#include "common/client/link/link.h"
-#include "common/client/rename/intent.h"
-#include "common/client/round/op.h"
+#include "common/client/register/hooks.h"
 
 #define CHECKS_PER_SECOND 50u
 #define MENDS_PER_SECOND 50u
@@ -57,8 +54,8 @@ static void mending_free(struct mending *m)
 
     t->ops->timer_clear(t, &m->delay);
     list_remove(&m->link);
-    m->c->background.n_mends--;
-    m->c->background.mend_bytes -= m->size;
+    m->c->registers->background.n_mends--;
+    m->c->registers->background.mend_bytes -= m->size;
     buf_fini(&m->key);
     free(m);
 }
@@ -81,7 +78,7 @@ static void mending_begin(struct timer *t)
 
 static bool is_being_mended(struct client *c, struct span key)
 {
-    struct list *mends = &c->background.mends;
+    struct list *mends = &c->registers->background.mends;
 
     for (struct list *at = mends->next; at != mends; at = at->next)
         if (span_eq(buf_span(&container_of(at, struct mending, link)->key), key))
@@ -91,12 +88,12 @@ static bool is_being_mended(struct client *c, struct span key)
 
 void background_mend(struct client *c, struct span key, uint64_t size)
 {
-    struct background *b = &c->background;
+    struct background *b = &c->registers->background;
     struct transport *t = c->opts.transport;
     uint64_t now = transport_now_us(t);
     struct mending *m;
 
-    if (b->stopped || b->n_mends >= MENDS_MAX || is_being_mended(c, key) ||
+    if (c->stopped || b->n_mends >= MENDS_MAX || is_being_mended(c, key) ||
         (b->n_mends > 0 && b->mend_bytes + size > MEND_BYTES_MAX) ||
         !bucket_take(&b->mends_paid_us, MENDS_PER_SECOND, now))
         return;
@@ -177,12 +174,12 @@ static unsigned only_fit(const struct client *c, unsigned *nodes, unsigned n)
 void background_check(struct client *c, struct span key, struct ballot version, uint64_t size,
                       unsigned *nodes, unsigned n)
 {
-    struct background *b = &c->background;
+    struct background *b = &c->registers->background;
     struct message m = {.kind = MSG_READ};
     struct check_op *k;
     struct round *r;
 
-    if (b->stopped)
+    if (c->stopped)
         return;
     n = only_fit(c, nodes, n);
     if (n == 0 ||
@@ -212,18 +209,12 @@ void background_init(struct background *b)
 {
     list_init(&b->mends);
     list_init(&b->checks);
-    list_init(&b->removals);
 }
 
-void client_stop_background(struct client *c)
+void background_stop(struct client *c)
 {
-    struct background *b = &c->background;
+    struct background *b = &c->registers->background;
 
-    b->stopped = true;
-    intents_stop(c);
-    danglings_stop(c);
-    renewer_stop(c->renewer);
-    deliveries_stop(c);
     while (!list_empty(&b->mends)) {
         struct mending *m = container_of(b->mends.next, struct mending, link);
 

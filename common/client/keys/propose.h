@@ -1,11 +1,11 @@
 /*
  * propose.h - agreement on layouts, which are the successive values of LAYOUT_KEY. These are
- * operations as in client.h, for nodes and admins only.
+ * operations as in core.h, for nodes and admins only.
  */
-#ifndef KVFS_COMMON_CLIENT_REGISTER_PROPOSE_H
-#define KVFS_COMMON_CLIENT_REGISTER_PROPOSE_H
+#ifndef KVFS_COMMON_CLIENT_KEYS_PROPOSE_H
+#define KVFS_COMMON_CLIENT_KEYS_PROPOSE_H
 
-#include "common/client/client.h"
+#include "common/client/round/core.h"
 
 struct layout_result {
     int err;

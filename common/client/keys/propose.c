@@ -4,11 +4,11 @@
  * Layout e + 1 is proposed only in epoch e, and decided by the ring of e. The key is thus not
  * migrated like others: on a later ring it may hold a proposal that lost, which nobody adopts.
  */
-#include "common/client/register/propose.h"
+#include "common/client/keys/propose.h"
 
 #include <string.h>
 
-#include "common/client/format1/format1.h"
+#include "common/client/names/names.h"
 #include "common/client/round/job.h"
 #include "common/ring/membership.h"
 

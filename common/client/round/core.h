@@ -1,0 +1,62 @@
+/*
+ * core.h - what all floors of the client share: its options, and the handle of an operation.
+ *
+ * Single-threaded: everything runs on the transport's loop. The same code runs over HTTP and over
+ * the tests' in-memory network; all randomness comes from opts.seed. Operations copy their key.
+ * Each operation calls done() exactly once, never from inside the call that started it, and within
+ * its timeout plus the time that large values need. Requests that are still under way then (to
+ * replicas that the quorum did not need) end on their own.
+ */
+#ifndef KVFS_COMMON_CLIENT_ROUND_CORE_H
+#define KVFS_COMMON_CLIENT_ROUND_CORE_H
+
+#include "common/base/err.h"
+#include "common/client/round/health.h"
+#include "common/proto/message.h"
+#include "common/proto/record.h"
+#include "common/ring/layout.h"
+#include "common/transport/transport.h"
+
+struct client;
+struct known_dirs;
+struct outcomes;
+struct reservations;
+struct tree_cache;
+
+struct client_opts {
+    struct transport *transport; /* borrowed, as is health */
+    struct health *health;
+    uint64_t seed; /* for all randomness: backoff, operation ids */
+    /* unique among all clients, past and future; neither 0 nor BALLOT_PROPOSER_MAX */
+    uint64_t proposer;
+    uint32_t timeout_ms;                 /* for operations that set none */
+    struct tree_cache *cache;            /* borrowed; NULL: the client has one of its own */
+    struct outcomes *outcomes;           /* likewise */
+    struct known_dirs *known_dirs;       /* likewise */
+    int (*secure_random)(uint64_t *out); /* for block names; NULL: they come from the seed */
+    uint64_t flat_size_max;              /* of a value in format 1; 0: no limit */
+    /* For one-round writes, which need a proposer with step 0. Borrowed; NULL: there are none. */
+    struct reservations *reservations;
+    bool thrifty;        /* every write is: see write_args */
+    const char *self_id; /* of the node in this process, which is asked first; or NULL */
+};
+
+const struct client_opts *client_options(const struct client *c); /* borrowed */
+/* Returns the newest layout that the process knows. It stays valid as long as the client. */
+const struct layout *client_layout(const struct client *c);
+struct time_reading client_time(const struct client *c); /* any thread */
+struct health *client_health(const struct client *c);    /* as given in client_opts */
+
+/*
+ * An operation under way: a handle for op_cancel(), valid until its done() returns. A function that
+ * starts one returns NULL only when out of memory; done() is not called then.
+ */
+struct op;
+/* Ends it soon with -EINTR. What was sent may still take effect: see write_result.certain. */
+void op_cancel(struct op *op);
+/* The done() of an operation whose result is 0 or an error, which `why` may explain. */
+typedef void op_done_fn(void *arg, int err, const struct err *why);
+
+#define READ_ALL UINT64_MAX /* as a length: up to the end of the value */
+
+#endif
