@@ -16,6 +16,7 @@ import unittest.mock
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
 import platforms  # noqa: E402
+from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Mount, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
 from renames import EXCHANGE, NOREPLACE, renameat2  # noqa: E402
 from rig import Proxy  # noqa: E402
@@ -179,6 +180,14 @@ def identity(claim, m, n):
             with open(n / "third", "rb") as there:
                 eq(os.fstat(there.fileno()).st_ino, number)
                 eq(failure(fcntl.flock, there, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+
+    with claim("it also has a number of its own when a backup is restored over it"):
+        c.http("PUT", f"/kv/{m.name}/saved/object", b"v")
+        archive = kvctl(c, "backup", "--prefix", f"{m.name}/saved/", "-").stdout
+        kvctl(c, "restore", "--overwrite", "-", input=archive)
+        number = (n / "saved/object").stat().st_ino
+        (n / "saved/object").rename(n / "restored")
+        eq((m / "restored").stat().st_ino, number)
 
 
 with Claims() as t, Cluster(base_port=PORT, fsync="never") as c, Proxy(c, PROXY_PORT) as proxy:

@@ -179,13 +179,17 @@ static uint64_t generation_of_draft(const struct write_op *w)
     return w->at.draft.rec.generation;
 }
 
-/* True for a new file whose writer has chosen no inode number, as those over HTTP do not. */
+/*
+ * True for a new file whose writer has chosen no inode number, as those over HTTP do not. A file
+ * that an older node has stored without one stays the same file.
+ */
 static bool needs_number(const struct write_op *w)
 {
     const struct record *rec = &w->at.draft.rec;
     struct span key = buf_span(&w->op.key);
 
-    return !record_is_live(&w->at.cur.rec) && !(rec->flags & RECORD_TOMBSTONE) && rec->rdev == 0 &&
+    return (!record_is_live(&w->at.cur.rec) || w->at.cur.rec.rdev != 0) &&
+           !(rec->flags & RECORD_TOMBSTONE) && rec->rdev == 0 &&
            (rec->generation == 0 || w->at.draft.replaces) && !w->args.raw &&
            !key_is_internal(key) && !key_is_marker(key) &&
            ((rec->mode & S_IFMT) == 0 || S_ISREG(rec->mode));
