@@ -289,13 +289,18 @@ static void start_cleanup(struct edit *e, const struct ring *ring)
 
 int layout_advance(const struct layout *l, struct layout **out, struct err *why)
 {
+    static const enum layout_phase next_phase[] = {
+        [LAYOUT_JOINING] = LAYOUT_MOVING,
+        [LAYOUT_MOVING] = LAYOUT_CLEANUP,
+        [LAYOUT_CLEANUP] = LAYOUT_STABLE,
+    };
     struct edit e;
     int err;
 
     if (l->phase == LAYOUT_STABLE)
         return err_set(why, -EALREADY, "no change is under way");
     err = edit_start(&e, l, 0, why);
-    e.draft.fields.phase = l->phase == LAYOUT_CLEANUP ? LAYOUT_STABLE : l->phase + 1;
+    e.draft.fields.phase = next_phase[l->phase];
     if (l->phase == LAYOUT_MOVING)
         start_cleanup(&e, l->target);
     else if (l->phase == LAYOUT_CLEANUP && l->parents == PARENTS_KEPT)

@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "node/repair/key_merge.h"
 
 #define PERIOD_US 5000000u /* for each two peers: the cost does not grow with their number */
@@ -31,6 +32,16 @@
 _Static_assert(DIGEST_GROUPS == 64 && DIGEST_BUCKETS == 64 * 64, "a group is one word of bits");
 
 enum step { IDLE, ROOT, GROUPS, PAUSE, KEYS, PULL, CLOSED };
+
+static const unsigned transitions[] = {
+    [IDLE] = TO(ROOT) | TO(CLOSED),
+    [ROOT] = TO(GROUPS) | TO(IDLE) | TO(CLOSED),
+    [GROUPS] = TO(PAUSE) | TO(KEYS) | TO(IDLE) | TO(CLOSED),
+    [PAUSE] = TO(GROUPS) | TO(IDLE) | TO(CLOSED),
+    [KEYS] = TO(PULL) | TO(IDLE) | TO(CLOSED),
+    [PULL] = TO(IDLE) | TO(CLOSED),
+    [CLOSED] = 0,
+};
 
 struct comparison {
     const struct repair_part *part;
@@ -71,7 +82,7 @@ static uint64_t period_us(const struct comparison *c)
 
 static void comparison_rest(struct comparison *c, uint64_t us)
 {
-    c->step = IDLE;
+    TRANSITION(transitions, c->step, IDLE);
     if (c->hurry_after) {
         c->hurry = true;
         us = 0;
@@ -188,7 +199,7 @@ static void comparison_pull(struct comparison *c)
         comparison_fail(c);
         return;
     }
-    c->step = PULL;
+    TRANSITION(transitions, c->step, PULL);
     c->opts.all->pulling = c;
     pull_from(c->pull, is_source);
 }
@@ -313,7 +324,7 @@ static void comparison_keys(struct comparison *c)
         return;
     }
     work_begin(c->part->work);
-    c->step = KEYS;
+    TRANSITION(transitions, c->step, KEYS);
     comparison_pump(c);
 }
 
@@ -346,7 +357,7 @@ static void comparison_looked(struct comparison *c)
         comparison_keys(c);
     } else {
         memcpy(c->before, c->differ, sizeof(c->before));
-        c->step = PAUSE;
+        TRANSITION(transitions, c->step, PAUSE);
         repair_timer_set(c->part, &c->timer, repair_now_us(c->part) + SECOND_LOOK_US);
     }
 }
@@ -406,7 +417,7 @@ static void comparison_groups(struct comparison *c)
     const struct digests *d = replica_digests(c->part->opts->replica);
     uint64_t own[DIGEST_GROUPS];
 
-    c->step = GROUPS;
+    TRANSITION(transitions, c->step, GROUPS);
     if (d == NULL) {
         comparison_fail(c);
         return;
@@ -432,7 +443,7 @@ static void comparison_begin(struct comparison *c)
     }
     c->second = false;
     memset(c->differ, 0, sizeof(c->differ));
-    c->step = ROOT;
+    TRANSITION(transitions, c->step, ROOT);
     comparison_ask(c, MESSAGE_GROUP_NONE, digests_root(d, c->opts.peer));
 }
 
@@ -501,7 +512,7 @@ void comparison_close(struct comparison *c)
     merge_close(c);
     stop_pulling(c);
     c->opts.all->n--;
-    c->step = CLOSED;
+    TRANSITION(transitions, c->step, CLOSED);
     if (c->op != NULL)
         op_cancel(c->op);
     else

@@ -8,12 +8,20 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/transition.h"
 #include "common/ring/move.h"
 #include "node/repair/pull.h"
 
 #define RETRY_US 250000U
 
 enum migration_state { MIGRATION_WAITING, MIGRATION_PAUSED, MIGRATION_COPYING, MIGRATION_DONE };
+
+static const unsigned transitions[] = {
+    [MIGRATION_WAITING] = TO(MIGRATION_COPYING),
+    [MIGRATION_COPYING] = TO(MIGRATION_PAUSED) | TO(MIGRATION_DONE),
+    [MIGRATION_PAUSED] = TO(MIGRATION_WAITING),
+    [MIGRATION_DONE] = 0,
+};
 
 struct migration {
     const struct repair_part *part;
@@ -60,7 +68,7 @@ void migration_poll(struct migration *m)
     if (!sources_suffice(m))
         memset(m->failed, 0, m->layout->n_nodes * sizeof(*m->failed));
     if (sources_suffice(m)) {
-        m->state = MIGRATION_COPYING;
+        TRANSITION(transitions, m->state, MIGRATION_COPYING);
         pull_from(m->pull, is_source);
     }
     for (unsigned i = 0; i < m->layout->n_nodes && m->state == MIGRATION_WAITING; i++)
@@ -73,7 +81,7 @@ static void on_paused(struct timer *t)
 {
     struct migration *m = container_of(t, struct migration, pause);
 
-    m->state = MIGRATION_WAITING;
+    TRANSITION(transitions, m->state, MIGRATION_WAITING);
     migration_poll(m);
 }
 
@@ -87,7 +95,7 @@ static void on_interrupted(void *arg, unsigned node, const struct err *why)
     m->interruption = *why;
     m->interrupted_at = n_listed(m);
     m->failed[node] = true;
-    m->state = MIGRATION_PAUSED;
+    TRANSITION(transitions, m->state, MIGRATION_PAUSED);
     repair_timer_set(m->part, &m->pause, repair_now_us(m->part) + RETRY_US);
     m->part->changed(m->part->arg);
 }
@@ -97,7 +105,7 @@ static void on_done(void *arg)
     struct migration *m = arg;
     struct phase_progress *copied = &m->counts.copied;
 
-    m->state = MIGRATION_DONE;
+    TRANSITION(transitions, m->state, MIGRATION_DONE);
     copied->bytes_found = copied->bytes_done;
     log_event(LOG_LEVEL_INFO, "migrated", "epoch=%" PRIu32 " keys=%" PRIu64 " bytes=%" PRIu64,
               m->layout->epoch, copied->keys_done, copied->bytes_done);

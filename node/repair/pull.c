@@ -8,6 +8,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "node/repair/key_filter.h"
 #include "node/repair/pull_plan.h"
 #include "node/repair/throttle.h"
@@ -15,6 +16,13 @@
 #define KEY_SHOWN_MAX 64U
 
 enum pull_state { PULL_IDLE, PULL_LISTING, PULL_DRAINING, PULL_CLOSED };
+
+static const unsigned transitions[] = {
+    [PULL_IDLE] = TO(PULL_LISTING) | TO(PULL_CLOSED),
+    [PULL_LISTING] = TO(PULL_DRAINING) | TO(PULL_IDLE) | TO(PULL_CLOSED),
+    [PULL_DRAINING] = TO(PULL_CLOSED),
+    [PULL_CLOSED] = 0,
+};
 
 /* A recovery lists twice. Versions cannot tell which keys are new, since clocks may be wrong. */
 enum pull_pass { PASS_NOTE, PASS_COPY };
@@ -193,7 +201,7 @@ static void end_listing(struct pull *p, enum pull_state state)
         key_merge_close(p->merge, work_ended, p->opts.part->work);
     p->merge = NULL;
     p->has_next = false;
-    p->state = state;
+    TRANSITION(transitions, p->state, state);
 }
 
 /* Deals with p->next. Returns as start_rescue(). */

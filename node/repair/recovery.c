@@ -31,6 +31,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/transition.h"
 #include "node/repair/census.h"
 #include "node/repair/pull.h"
 
@@ -40,6 +41,13 @@
 #define TELL_AFTER_US 2000000u /* nodes that start together wait for each other a moment */
 
 enum phase { ASKING, COPYING, DONE, SUPERSEDED };
+
+static const unsigned transitions[] = {
+    [ASKING] = TO(COPYING) | TO(DONE) | TO(SUPERSEDED),
+    [COPYING] = TO(ASKING) | TO(DONE) | TO(SUPERSEDED),
+    [DONE] = TO(SUPERSEDED),
+    [SUPERSEDED] = 0,
+};
 
 struct recovery {
     const struct repair_part *part;
@@ -131,7 +139,7 @@ static void tell_failure(struct recovery *rc, const char *what, int err)
 
 static void recovery_end(struct recovery *rc)
 {
-    rc->phase = DONE;
+    TRANSITION(transitions, rc->phase, DONE);
     rc->waits_for[0] = '\0';
     rc->n_expected = 0;
     stop_copying(rc);
@@ -189,7 +197,7 @@ static void on_source_failed(void *arg, unsigned node, const struct err *why)
 
     log_event(LOG_LEVEL_WARN, "recovery-interrupted", "node=%s error=%s keys=%" PRIu64,
               log_quote(name, strlen(name)), log_quote(why->msg, strlen(why->msg)), n_done(rc));
-    rc->phase = ASKING;
+    TRANSITION(transitions, rc->phase, ASKING);
     rc->waits = false;
     if (node == opts_of(rc)->self) {
         repair_timer_set(rc->part, &rc->timer, repair_now_us(rc->part) + AGAIN_US);
@@ -248,7 +256,7 @@ static void recovery_copy(struct recovery *rc)
         tell_failure(rc, "cannot begin to copy", -ENOMEM);
         return;
     }
-    rc->phase = COPYING;
+    TRANSITION(transitions, rc->phase, COPYING);
     rc->waits = false;
     rc->waits_for[0] = '\0';
     rc->n_expected = opts.n_expected;
@@ -375,7 +383,7 @@ static void recovery_superseded(struct recovery *rc, unsigned told_by)
              repair_node_name(rc->part, told_by));
     set_text(rc->waits_for, sizeof(rc->waits_for), &text);
     buf_fini(&text);
-    rc->phase = SUPERSEDED;
+    TRANSITION(transitions, rc->phase, SUPERSEDED);
     repair_timer_clear(rc->part, &rc->timer);
     log_event(LOG_LEVEL_ERROR, "superseded", "reason=%s",
               log_quote(rc->waits_for, strlen(rc->waits_for)));
@@ -399,7 +407,7 @@ static void recovery_renew(struct recovery *rc, uint64_t than)
     log_event(LOG_LEVEL_WARN, "incarnation-renewed",
               "reason=\"an earlier life's clock was ahead\"");
     census_begin(&rc->census, false);
-    rc->phase = ASKING;
+    TRANSITION(transitions, rc->phase, ASKING);
     rc->waits = false;
     stop_copying(rc);
 }
@@ -437,7 +445,7 @@ int recovery_set_layout(struct recovery *rc, const struct layout *l)
 {
     stop_copying(rc);
     if (rc->phase == COPYING)
-        rc->phase = ASKING;
+        TRANSITION(transitions, rc->phase, ASKING);
     rc->waits = false;
     return census_set_layout(&rc->census, l, opts_of(rc)->self);
 }

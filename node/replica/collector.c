@@ -20,6 +20,7 @@
 
 #include "common/base/id_map.h"
 #include "common/base/log.h"
+#include "common/base/transition.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
@@ -34,6 +35,13 @@
 #define RECLAIM_MAX_US 1000000u
 
 enum phase { IDLE, MARK, SWEEP, COMPACT };
+
+static const unsigned transitions[] = {
+    [IDLE] = TO(MARK) | TO(COMPACT),
+    [MARK] = TO(SWEEP) | TO(COMPACT),
+    [SWEEP] = TO(COMPACT),
+    [COMPACT] = TO(IDLE),
+};
 
 struct collector {
     struct replica *r;
@@ -94,7 +102,7 @@ static void end_cycle(struct collector *c, int err)
     for (unsigned level = 0; level <= BLOCK_LEVEL_MAX; level++)
         id_map_fini(&c->expected[level]);
     c->next_cycle_us = now_us(c) + c->r->opts.lease_us / 8 + CYCLE_REST * c->busy_us;
-    c->phase = COMPACT;
+    TRANSITION(transitions, c->phase, COMPACT);
 }
 
 /* --- the phases: each step returns 0, CYCLE_DONE or an error, which also ends the cycle ------- */
@@ -110,7 +118,7 @@ static int begin_cycle(struct collector *c)
     if (n <= 0)
         return n < 0 ? n : CYCLE_DONE;
     buf_clear(&c->last_key);
-    c->phase = MARK;
+    TRANSITION(transitions, c->phase, MARK);
     /* A record whose put failed must not appear after its blocks were dropped. */
     return replica_settle_doubts(c->r);
 }
@@ -153,7 +161,7 @@ static int mark_step(struct collector *c)
     if (err == 0 && !s->ops->iter_valid(it)) {
         id_map_fini(&c->damaged_owners);
         c->after = (struct block_ref){.level = BLOCK_LEVEL_MAX};
-        c->phase = SWEEP;
+        TRANSITION(transitions, c->phase, SWEEP);
     }
     s->ops->iter_free(it);
     return err;
@@ -218,7 +226,7 @@ static int compact_step(struct collector *c)
     if (more < 0)
         leases_collect_later(c->r->leases);
     if (more <= 0)
-        c->phase = IDLE;
+        TRANSITION(transitions, c->phase, IDLE);
     return 0;
 }
 
