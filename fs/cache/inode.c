@@ -9,7 +9,6 @@
 
 #include "common/base/hash.h"
 
-#define BUCKETS_MIN 1024u
 #define SHRINK_MIN 1024u /* with fewer inodes it is not worth giving memory back */
 
 static struct change_slot *slot_of(struct inode_table *t, struct span key)
@@ -17,38 +16,32 @@ static struct change_slot *slot_of(struct inode_table *t, struct span key)
     return &t->slots[hash_xxh3(key) % CHANGE_SLOTS];
 }
 
-/* --- chains ----------------------------------------------------------------------------------- */
+/* --- indexes ---------------------------------------------------------------------------------- */
 
-static struct inode **chain_of_number(struct inode_table *t, enum inode_index by, uint64_t number)
+static struct inode *inode_of(struct hash_link *link, enum inode_index by)
 {
-    return &t->buckets[hash_fmix64(number) & (t->n_buckets - 1)][by];
+    return link != NULL ? container_of(link - by, struct inode, links) : NULL;
 }
 
-static struct inode **chain_of(struct inode_table *t, enum inode_index by, const struct inode *in)
+/* Returns the next inode with this id, number or hash of its key, or NULL. after: NULL at first. */
+static struct inode *indexed_locked(struct inode_table *t, enum inode_index by, uint64_t hash,
+                                    struct inode *after)
 {
-    uint64_t number = by == BY_KEY ? hash_xxh3(key_of(in)) : by == BY_ID ? in->id : in->number;
-
-    return chain_of_number(t, by, number);
+    return inode_of(hash_table_find(&t->indexes[by], hash, after ? &after->links[by] : NULL), by);
 }
 
-static void chain_locked(struct inode_table *t, enum inode_index by, struct inode *in)
+static void index_locked(struct inode_table *t, enum inode_index by, struct inode *in)
 {
-    struct inode **head = chain_of(t, by, in);
+    uint64_t hash = by == BY_KEY ? hash_xxh3(key_of(in)) : by == BY_ID ? in->id : in->number;
 
-    if (by != BY_NUMBER || in->number != 0) {
-        in->next[by] = *head;
-        *head = in;
-    }
+    if (by != BY_NUMBER || in->number != 0)
+        hash_table_add(&t->indexes[by], &in->links[by], hash);
 }
 
-static void unchain_locked(struct inode_table *t, enum inode_index by, struct inode *in)
+static void unindex_locked(struct inode_table *t, enum inode_index by, struct inode *in)
 {
-    struct inode **p = chain_of(t, by, in);
-
-    while (*p != NULL && *p != in)
-        p = &(*p)->next[by];
-    if (*p != NULL)
-        *p = in->next[by];
+    if (by != BY_NUMBER || in->number != 0)
+        hash_table_remove(&t->indexes[by], &in->links[by]);
 }
 
 void table_renumber_locked(struct inode_table *t, struct inode *in)
@@ -56,28 +49,32 @@ void table_renumber_locked(struct inode_table *t, struct inode *in)
     uint64_t number = in != t->root ? in->attrs.found.meta.ino : 0;
 
     if (number != in->number) {
-        unchain_locked(t, BY_NUMBER, in);
+        unindex_locked(t, BY_NUMBER, in);
         in->number = number;
-        chain_locked(t, BY_NUMBER, in);
+        index_locked(t, BY_NUMBER, in);
     }
 }
 
 struct inode *table_get_locked(struct inode_table *t, uint64_t id)
 {
-    struct inode *in = *chain_of_number(t, BY_ID, id);
+    return indexed_locked(t, BY_ID, id, NULL);
+}
 
-    while (in != NULL && in->id != id)
-        in = in->next[BY_ID];
-    return in;
+struct inode *table_each_locked(struct inode_table *t, struct inode *after)
+{
+    struct hash_link *link = after != NULL ? &after->links[BY_ID] : NULL;
+
+    return inode_of(hash_table_next(&t->indexes[BY_ID], link), BY_ID);
 }
 
 struct inode *table_next_locked(struct inode_table *t, struct inode *after, struct span key,
                                 enum inode_kind kind)
 {
-    struct inode *in = after ? after->next[BY_KEY] : *chain_of_number(t, BY_KEY, hash_xxh3(key));
+    uint64_t hash = hash_xxh3(key);
+    struct inode *in = indexed_locked(t, BY_KEY, hash, after);
 
     while (in != NULL && (in->kind != kind || inode_is_gone(in) || !span_eq(key_of(in), key)))
-        in = in->next[BY_KEY];
+        in = indexed_locked(t, BY_KEY, hash, in);
     return in;
 }
 
@@ -94,10 +91,10 @@ struct inode *table_find_locked(struct inode_table *t, struct span key, enum ino
 static struct inode *next_numbered_locked(struct inode_table *t, struct inode *after,
                                           uint64_t number, enum inode_kind kind)
 {
-    struct inode *in = after ? after->next[BY_NUMBER] : *chain_of_number(t, BY_NUMBER, number);
+    struct inode *in = indexed_locked(t, BY_NUMBER, number, after);
 
-    while (in != NULL && (in->number != number || in->kind != kind || inode_is_gone(in)))
-        in = in->next[BY_NUMBER];
+    while (in != NULL && (in->kind != kind || inode_is_gone(in)))
+        in = indexed_locked(t, BY_NUMBER, number, in);
     return in;
 }
 
@@ -141,40 +138,12 @@ bool table_has_claimant_locked(struct inode_table *t, const struct inode *in)
     return find_claimant_locked(t, key_of(in), &in->attrs.found) != NULL;
 }
 
-/* Changes the number of buckets. If there is no memory for that, longer chains do as well. */
-static void rehash_locked(struct inode_table *t, size_t n_buckets)
+/* True once most of many inodes are forgotten: malloc() may have memory to give back. */
+static bool has_shrunk_locked(struct inode_table *t)
 {
-    size_t n_old = t->n_buckets;
-    struct inode *(*old)[N_INDEXES] = t->buckets;
-    struct inode *(*new)[N_INDEXES] = calloc(n_buckets, sizeof(*new));
-
-    if (new == NULL)
-        return;
-    t->buckets = new;
-    t->n_buckets = n_buckets;
-    for (size_t i = 0; i < n_old; i++) {
-        for (struct inode *in = old[i][BY_ID], *next; in != NULL; in = next) {
-            next = in->next[BY_ID];
-            for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
-                chain_locked(t, by, in);
-        }
-    }
-    free(old);
-}
-
-/* Gives buckets back when the kernel has forgotten most of many inodes. True: malloc() may have
- * memory to give back, too. */
-static bool shrink_locked(struct inode_table *t)
-{
-    size_t n_buckets = t->n_buckets;
-
-    if (t->n_peak < SHRINK_MIN || t->n_inodes > t->n_peak / 4)
+    if (t->n_peak < SHRINK_MIN || t->indexes[BY_ID].n > t->n_peak / 4)
         return false;
-    t->n_peak = t->n_inodes;
-    while (n_buckets > BUCKETS_MIN && n_buckets / 4 > t->n_inodes)
-        n_buckets /= 2;
-    if (n_buckets < t->n_buckets)
-        rehash_locked(t, n_buckets);
+    t->n_peak = t->indexes[BY_ID].n;
     return true;
 }
 
@@ -197,13 +166,10 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     in->kernel.stale_from = PAGES_NONE;
     in->name.refused = -1;
     in->id = t->next_id++;
-    if (t->n_inodes >= t->n_buckets)
-        rehash_locked(t, 2 * t->n_buckets);
-    chain_locked(t, BY_ID, in);
-    chain_locked(t, BY_KEY, in);
-    t->n_inodes++;
-    if (t->n_peak < t->n_inodes)
-        t->n_peak = t->n_inodes;
+    index_locked(t, BY_ID, in);
+    index_locked(t, BY_KEY, in);
+    if (t->n_peak < t->indexes[BY_ID].n)
+        t->n_peak = t->indexes[BY_ID].n;
     return in;
 }
 
@@ -221,8 +187,7 @@ static void release_locked(struct inode_table *t, struct inode *in)
         return;
     assert(in->file == NULL);
     for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
-        unchain_locked(t, by, in);
-    t->n_inodes--;
+        unindex_locked(t, by, in);
     inode_free(in);
 }
 
@@ -265,17 +230,15 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
                     struct inode_table **out)
 {
     struct inode_table *t = calloc(1, sizeof(*t));
-    struct inode *root = NULL;
+    struct inode *root;
 
     if (t == NULL)
         return -ENOMEM;
-    rehash_locked(t, BUCKETS_MIN);
     t->next_id = INODE_ROOT;
     list_init(&t->files);
     list_init(&t->strays);
     pthread_mutex_init(&t->lock, NULL);
-    if (t->buckets != NULL)
-        root = add_locked(t, root_prefix, INODE_DIR);
+    root = add_locked(t, root_prefix, INODE_DIR);
     if (root == NULL) {
         inode_table_free(t);
         return -ENOMEM;
@@ -292,13 +255,12 @@ void inode_table_free(struct inode_table *t)
 {
     if (t == NULL)
         return;
-    for (size_t i = 0; i < t->n_buckets; i++) {
-        for (struct inode *in = t->buckets[i][BY_ID], *next; in != NULL; in = next) {
-            next = in->next[BY_ID];
-            inode_free(in);
-        }
+    for (struct inode *in = table_each_locked(t, NULL), *next; in != NULL; in = next) {
+        next = table_each_locked(t, in);
+        inode_free(in);
     }
-    free(t->buckets);
+    for (enum inode_index by = BY_ID; by < N_INDEXES; by++)
+        hash_table_fini(&t->indexes[by]);
     pthread_mutex_destroy(&t->lock);
     free(t);
 }
@@ -308,7 +270,7 @@ size_t inode_count(struct inode_table *t)
     size_t n;
 
     pthread_mutex_lock(&t->lock);
-    n = t->n_inodes;
+    n = t->indexes[BY_ID].n;
     pthread_mutex_unlock(&t->lock);
     return n;
 }
@@ -424,11 +386,11 @@ static int rekey_locked(struct inode_table *t, struct inode *in, struct span to)
     if (key == NULL)
         return -ENOMEM;
     memcpy(key, to.data, to.len);
-    unchain_locked(t, BY_KEY, in);
+    unindex_locked(t, BY_KEY, in);
     free(in->key);
     in->key = key;
     in->key_len = to.len;
-    chain_locked(t, BY_KEY, in);
+    index_locked(t, BY_KEY, in);
     in->attrs.valid = 0;
     in->attrs.updated = ++t->clock;
     in->attrs.newest = in->attrs.found.version = BALLOT_NONE;
@@ -562,7 +524,7 @@ bool inode_forget(struct inode_table *t, uint64_t id, uint64_t nlookup)
         last = in->nlookup == 0;
         release_locked(t, in);
     }
-    shrunk = shrink_locked(t);
+    shrunk = has_shrunk_locked(t);
     pthread_mutex_unlock(&t->lock);
     if (shrunk)
         malloc_trim(0);
@@ -722,25 +684,23 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
 {
     struct buf key = {0};
     uint64_t misled_us = 0;
-    size_t n_buckets;
+    bool moves;
     int err = 0;
 
     pthread_mutex_lock(&t->lock);
     t->tree_renamed = ++t->clock;
-    n_buckets = span_eq(key_of(dir), from) && !span_has_prefix(to, from) ? t->n_buckets : 0;
-    if (n_buckets > 0 && mover == MOVED_ELSEWHERE)
+    moves = span_eq(key_of(dir), from) && !span_has_prefix(to, from);
+    if (moves && mover == MOVED_ELSEWHERE)
         misled_us = leave_behind_locked(t, dir);
-    for (size_t i = 0; i < n_buckets && err == 0; i++) {
-        for (struct inode *in = t->buckets[i][BY_ID]; in && err == 0; in = in->next[BY_ID]) {
-            /* A displaced file finds its own way, by the forwards under its key. */
-            if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
-                continue;
-            buf_clear(&key);
-            buf_add_span(&key, to);
-            buf_add(&key, in->key + from.len, in->key_len - from.len);
-            if ((err = key.err) == 0)
-                err = move_below_locked(t, in, buf_span(&key), mover, misled_us);
-        }
+    for (struct inode *in = NULL; moves && err == 0 && (in = table_each_locked(t, in)) != NULL;) {
+        /* A displaced file finds its own way, by the forwards under its key. */
+        if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
+            continue;
+        buf_clear(&key);
+        buf_add_span(&key, to);
+        buf_add(&key, in->key + from.len, in->key_len - from.len);
+        if ((err = key.err) == 0)
+            err = move_below_locked(t, in, buf_span(&key), mover, misled_us);
     }
     if (misled_us != 0)
         kernel_contend_locked(t, dir);

@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 #include "common/proto/keypath.h"
 #include "fs/cache/attrs.h"
@@ -97,7 +98,7 @@ struct inode {
     struct kernel_state kernel;
     struct kernel_name name;
     struct dirtime time;
-    struct inode *next[N_INDEXES]; /* hash chains */
+    struct hash_link links[N_INDEXES];
 };
 
 static inline bool inode_is_named(const struct inode *in)

@@ -230,11 +230,9 @@ void cache_on_live(void *arg, bool live)
         begin_epoch_locked(t);
     t->partial = false;
     t->n_resets += !live;
-    for (size_t i = 0; !live && i < t->n_buckets; i++) {
-        for (struct inode *in = t->buckets[i][BY_ID]; in != NULL; in = in->next[BY_ID]) {
-            kernel_revoke_attrs_locked(t, in);
-            kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
-        }
+    for (struct inode *in = NULL; !live && (in = table_each_locked(t, in)) != NULL;) {
+        kernel_revoke_attrs_locked(t, in);
+        kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
     }
     pthread_mutex_unlock(&t->lock);
     if (!live && t->listener.changed_all != NULL)

@@ -8,11 +8,11 @@
 #include <sys/stat.h>
 
 #include "common/base/hash.h"
+#include "common/base/hash_table.h"
 #include "common/base/limits.h"
 #include "common/base/list.h"
 #include "common/proto/attrs/marker.h"
 
-#define BUCKETS 1024u
 #define WALK_GAP_MAX 8u /* small files that a walk may skip */
 #define WALK_WINDOW_MIN 4u
 #define WALK_WINDOW_MAX 64u
@@ -29,8 +29,8 @@ struct page {
 
 /* The pages of one directory. */
 struct listing {
-    struct listing *next; /* hash chain */
-    struct list used;     /* listings.used */
+    struct hash_link link;
+    struct list used; /* listings.used */
     struct buf prefix;
     struct page *pages;
 };
@@ -39,7 +39,7 @@ struct listings {
     struct inode_table *inodes;
     size_t bytes_max;
     pthread_mutex_t lock; /* all below; taken before the inode table's */
-    struct listing *buckets[BUCKETS];
+    struct hash_table by_prefix;
     struct list used; /* most recently read first */
     size_t bytes;
 };
@@ -51,22 +51,21 @@ static void page_free(struct page *p)
     free(p);
 }
 
-static struct listing **place_locked(struct listings *l, struct span prefix)
+static struct listing *find_locked(struct listings *l, struct span prefix)
 {
-    struct listing **p = &l->buckets[hash_xxh3(prefix) % BUCKETS];
+    uint64_t hash = hash_xxh3(prefix);
 
-    while (*p != NULL && !span_eq(buf_span(&(*p)->prefix), prefix))
-        p = &(*p)->next;
-    return p;
+    for (struct hash_link *at = NULL; (at = hash_table_find(&l->by_prefix, hash, at)) != NULL;)
+        if (span_eq(buf_span(&container_of(at, struct listing, link)->prefix), prefix))
+            return container_of(at, struct listing, link);
+    return NULL;
 }
 
-static void drop_locked(struct listings *l, struct listing **p)
+static void drop_locked(struct listings *l, struct listing *d)
 {
-    struct listing *d = *p;
-
     if (d == NULL)
         return;
-    *p = d->next;
+    hash_table_remove(&l->by_prefix, &d->link);
     list_remove(&d->used);
     while (d->pages != NULL) {
         struct page *page = d->pages;
@@ -81,10 +80,9 @@ static void drop_locked(struct listings *l, struct listing **p)
 
 static void make_room_locked(struct listings *l, size_t bytes)
 {
-    while (l->bytes + bytes > l->bytes_max && !list_empty(&l->used)) {
-        struct listing *oldest = container_of(l->used.prev, struct listing, used);
-
-        drop_locked(l, place_locked(l, buf_span(&oldest->prefix)));
+    for (struct list *at = l->used.prev; l->bytes + bytes > l->bytes_max && at != &l->used;) {
+        at = at->prev;
+        drop_locked(l, container_of(at->next, struct listing, used));
     }
 }
 
@@ -93,7 +91,7 @@ static void drop_below(void *arg, struct span prefix)
     struct listings *l = (struct listings *)arg;
 
     pthread_mutex_lock(&l->lock);
-    drop_locked(l, place_locked(l, prefix));
+    drop_locked(l, find_locked(l, prefix));
     pthread_mutex_unlock(&l->lock);
 }
 
@@ -157,7 +155,7 @@ bool listings_get(struct listings *l, const struct list_args *args, struct list_
     bool there;
 
     pthread_mutex_lock(&l->lock);
-    d = *place_locked(l, args->prefix);
+    d = find_locked(l, args->prefix);
     p = find_page(d, args);
     there = p != NULL && copy_result(&p->res, out) == 0;
     if (there) {
@@ -195,7 +193,7 @@ static struct page *siblings_locked(struct listings *l, struct span key)
 
     while (parent.len > 0 && parent.data[parent.len - 1] != '/')
         parent.len--;
-    d = *place_locked(l, parent);
+    d = find_locked(l, parent);
     return d != NULL ? d->pages : NULL;
 }
 
@@ -273,8 +271,7 @@ static struct page *page_new(const struct list_args *args, const struct list_res
 
 static struct listing *listing_of_locked(struct listings *l, struct span prefix)
 {
-    struct listing **place = place_locked(l, prefix);
-    struct listing *d = *place;
+    struct listing *d = find_locked(l, prefix);
 
     if (d != NULL)
         return d;
@@ -287,7 +284,7 @@ static struct listing *listing_of_locked(struct listings *l, struct span prefix)
         free(d);
         return NULL;
     }
-    *place = d;
+    hash_table_add(&l->by_prefix, &d->link, hash_xxh3(prefix));
     list_insert(l->used.next, &d->used);
     return d;
 }

@@ -32,9 +32,7 @@ struct inode_table {
     struct cache_listener listener; /* constant while calls are under way */
 
     pthread_mutex_t lock; /* guards all below, and the inodes' fields */
-    struct inode *(*buckets)[N_INDEXES];
-    size_t n_buckets; /* a power of two */
-    size_t n_inodes;
+    struct hash_table indexes[N_INDEXES];
     size_t n_peak; /* the most inodes since memory was last given back */
     uint64_t next_id;
     struct inode *root;
@@ -54,7 +52,7 @@ struct inode_table {
     struct list strays; /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
     _Atomic uint64_t refused_us[REFUSED_SLOTS]; /* by thread: its last kernel_refuse() */
-    cache_track_fn *track; /* see cache_set_tracker() */
+    cache_track_fn *track;                      /* see cache_set_tracker() */
     void *track_arg;
 };
 
@@ -71,6 +69,7 @@ static inline bool table_is_rendezvous(const struct inode *in)
 
 /* inode.c */
 struct inode *table_get_locked(struct inode_table *t, uint64_t id);
+struct inode *table_each_locked(struct inode_table *t, struct inode *after); /* NULL at first */
 /* True if an INODE_MOVED inode is waiting to take this one's place. */
 bool table_has_claimant_locked(struct inode_table *t, const struct inode *in);
 /* Returns the next inode with this key that is not gone, or NULL. after: NULL at first. */

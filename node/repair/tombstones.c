@@ -26,16 +26,16 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/base/hash_table.h"
 
 #define CANDIDATES_MAX 65536u
 #define CANDIDATES_LEN_MAX (16u << 20) /* of their keys */
-#define BUCKETS 1024u
 #define PARALLEL 2u
 
 struct candidate {
     struct tombstones *all;
-    struct list link;   /* in fresh, resting or active */
-    struct list bucket; /* by hash of the key */
+    struct list link; /* in fresh, resting or active */
+    struct hash_link by_key;
     const struct layout *layout;
     struct ballot version;
     uint64_t due_us; /* while it rests */
@@ -56,7 +56,7 @@ struct drop_leg {
 struct tombstones {
     const struct repair_part *part;
     struct list fresh, resting, active; /* resting: by due_us, as they came */
-    struct list buckets[BUCKETS];
+    struct hash_table by_key;
     _Atomic unsigned n;
     _Atomic size_t keys_len;
     unsigned n_active;
@@ -81,7 +81,7 @@ static void candidate_free(struct candidate *c)
     c->all->n--;
     c->all->keys_len -= c->key_len;
     list_remove(&c->link);
-    list_remove(&c->bucket);
+    hash_table_remove(&c->all->by_key, &c->by_key);
     free(c->asks);
     free(c);
 }
@@ -256,15 +256,15 @@ static void on_timer(struct timer *timer)
 
 void tombstones_add(struct tombstones *t, struct span key, struct ballot version)
 {
-    struct list *bucket = &t->buckets[hash_xxh3(key) % BUCKETS];
+    uint64_t hash = hash_xxh3(key);
     const struct layout *l = repair_layout(t->part);
     struct candidate *c;
 
     if (t->part->work->stopped || l->phase != LAYOUT_STABLE || t->n >= CANDIDATES_MAX ||
         t->keys_len + key.len > CANDIDATES_LEN_MAX)
         return;
-    for (struct list *at = bucket->next; at != bucket; at = at->next) {
-        if (span_eq(key_of(container_of(at, struct candidate, bucket)), key))
+    for (struct hash_link *at = NULL; (at = hash_table_find(&t->by_key, hash, at)) != NULL;) {
+        if (span_eq(key_of(container_of(at, struct candidate, by_key)), key))
             return;
     }
     c = calloc(1, sizeof(*c) + key.len);
@@ -279,8 +279,7 @@ void tombstones_add(struct tombstones *t, struct span key, struct ballot version
     t->keys_len += key.len;
     list_init(&c->link);
     list_insert(&t->fresh, &c->link);
-    list_init(&c->bucket);
-    list_insert(bucket, &c->bucket);
+    hash_table_add(&t->by_key, &c->by_key, hash);
     tombstones_pump(t);
 }
 
@@ -307,8 +306,6 @@ int tombstones_new(const struct repair_part *part, struct tombstones **out)
     list_init(&t->fresh);
     list_init(&t->resting);
     list_init(&t->active);
-    for (unsigned i = 0; i < BUCKETS; i++)
-        list_init(&t->buckets[i]);
     *out = t;
     return 0;
 }

@@ -88,7 +88,8 @@ def check_figures(c):
                     "n has 2 corrupt keys"])
 
     with t.claim("each node's background tasks are listed, a failing one first, and its error stays text"):
-        wait_until(lambda: {f"scrub\nnode-{i}" for i in c.nodes()} <= set(page.texts("#tasks th")), LIMIT_S, "the tasks")
+        scrubs = {f"scrub\nnode-{i}" for i in c.nodes()}
+        wait_until(lambda: scrubs <= set(page.texts("#tasks th")), LIMIT_S, "the tasks")
         idle = {"name": "scrub", "state": "idle", "done": 3, "unit": "keys"}
         failing = dict(idle, name="reap", state="failing", last_error=MARKUP[0], last_error_at="2020-01-01T00:00:00Z")
         shown = page.eval("import('/page/tasks.js').then(m => m.renderTasks(arguments[0])).then(() =>"

@@ -156,11 +156,11 @@ static void one_byte_of_the_largest_value_costs_one_path(void **state)
     (void)state;
     sparse_patch_write(&p, (struct sparse_run){VALUE_SIZE_LIMIT - 1, 1, 0});
     first = build(&run, &p.patch, NULL);
-    assert_int_equal(run.disk.held.n, BLOCK_LEVEL_MAX + 1);
+    assert_int_equal(run.disk.held.by_ref.n, BLOCK_LEVEL_MAX + 1);
     p.patch.keep = VALUE_SIZE_LIMIT;
     p.extents[0].offset = 0;
     pinned_unref(build(&run, &p.patch, first));
-    assert_int_equal(run.disk.held.n, 2 * (BLOCK_LEVEL_MAX + 1));
+    assert_int_equal(run.disk.held.by_ref.n, 2 * (BLOCK_LEVEL_MAX + 1));
     pinned_unref(first);
     sparse_patch_fini(&p);
     block_pool_clear(&run.disk);

@@ -2,13 +2,13 @@
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_BLOCK_MAP_H
 #define KVFS_COMMON_CLIENT_BLOCKS_BLOCK_MAP_H
 
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 #include "common/proto/block.h"
 
 /* {0} is empty. A map with entries must not be moved. */
 struct block_map {
-    struct block_entry **buckets;
-    size_t n_buckets, n;
+    struct hash_table by_ref;
     size_t n_bytes;  /* of the blocks and their entries */
     struct list lru; /* oldest first */
 };

@@ -6,12 +6,12 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/base/hash_table.h"
 #include "common/base/list.h"
 
-#define N_BUCKETS (RESERVATIONS_MAX / 4)
-
 struct key_entry {
-    struct list in_bucket, by_age;
+    struct hash_link link;
+    struct list by_age;
     uint64_t last_id, stored_us, contended_until_us;
     struct reservation reservation;
     size_t key_len;
@@ -22,9 +22,9 @@ struct reservations {
     uint64_t contended_us;
     pthread_mutex_t lock; /* guards the rest */
     struct reservation_counts counts;
-    size_t n, n_bytes;
+    size_t n_bytes;
     struct list by_age; /* oldest first */
-    struct list buckets[N_BUCKETS];
+    struct hash_table by_key;
 };
 
 void reservation_fini(struct reservation *r)
@@ -50,28 +50,26 @@ static void exchange(struct reservations *t, struct key_entry *e, struct reserva
 
 static void trim(struct reservations *t, size_t n_max)
 {
-    for (struct list *at = t->by_age.next; t->n > n_max || t->n_bytes > RESERVED_BYTES_MAX;) {
+    struct list *at = t->by_age.next;
+
+    while (t->by_key.n > n_max || t->n_bytes > RESERVED_BYTES_MAX) {
         struct key_entry *e = container_of(at, struct key_entry, by_age);
 
         at = at->next;
-        t->n--;
         t->n_bytes -= e->key_len + size_of(&e->reservation);
-        list_remove(&e->in_bucket);
+        hash_table_remove(&t->by_key, &e->link);
         list_remove(&e->by_age);
         reservation_fini(&e->reservation);
         free(e);
     }
 }
 
-static struct list *bucket_of(struct reservations *t, struct span key)
+static struct key_entry *find(struct reservations *t, struct span key)
 {
-    return &t->buckets[hash_fmix64(hash_fnv1a(key)) % N_BUCKETS];
-}
+    uint64_t hash = hash_xxh3(key);
 
-static struct key_entry *find(struct list *bucket, struct span key)
-{
-    for (struct list *at = bucket->next; at != bucket; at = at->next) {
-        struct key_entry *e = container_of(at, struct key_entry, in_bucket);
+    for (struct hash_link *l = NULL; (l = hash_table_find(&t->by_key, hash, l)) != NULL;) {
+        struct key_entry *e = container_of(l, struct key_entry, link);
 
         if (span_eq(span_of(e->key, e->key_len), key))
             return e;
@@ -82,11 +80,10 @@ static struct key_entry *find(struct list *bucket, struct span key)
 /* Locks the table, and makes the key's entry the newest. NULL: out of memory. */
 static struct key_entry *enter(struct reservations *t, struct span key)
 {
-    struct list *bucket = bucket_of(t, key);
     struct key_entry *e;
 
     pthread_mutex_lock(&t->lock);
-    e = find(bucket, key);
+    e = find(t, key);
     if (e != NULL) {
         list_remove(&e->by_age);
         list_insert(&t->by_age, &e->by_age);
@@ -97,9 +94,8 @@ static struct key_entry *enter(struct reservations *t, struct span key)
         return NULL;
     memcpy(e->key, key.data, key.len);
     e->key_len = key.len;
-    list_insert(bucket->next, &e->in_bucket);
+    hash_table_add(&t->by_key, &e->link, hash_xxh3(key));
     list_insert(&t->by_age, &e->by_age);
-    t->n++;
     t->n_bytes += key.len;
     return e;
 }
@@ -119,8 +115,6 @@ struct reservations *reservations_new(uint64_t contended_us)
     t->contended_us = contended_us;
     pthread_mutex_init(&t->lock, NULL);
     list_init(&t->by_age);
-    for (unsigned i = 0; i < N_BUCKETS; i++)
-        list_init(&t->buckets[i]);
     return t;
 }
 
@@ -176,7 +170,7 @@ struct ballot reservations_peek(struct reservations *t, struct span key, uint64_
     const struct key_entry *e;
 
     pthread_mutex_lock(&t->lock);
-    e = find(bucket_of(t, key), key);
+    e = find(t, key);
     if (e != NULL && now_us < e->reservation.prepared_us + RESERVATION_US)
         ballot = e->reservation.ballot;
     pthread_mutex_unlock(&t->lock);
@@ -189,7 +183,7 @@ void reservations_note_read(struct reservations *t, struct span key, struct ball
     struct key_entry *e;
 
     pthread_mutex_lock(&t->lock);
-    e = find(bucket_of(t, key), key);
+    e = find(t, key);
     if (e != NULL && ballot_cmp(version, e->reservation.ballot) > 0)
         exchange(t, e, &overtaken);
     pthread_mutex_unlock(&t->lock);
