@@ -133,6 +133,9 @@ enum node_state {
  * deleted, or stored as part of a move.
  */
 #define KNOWN_DEPARTURE (KNOWN_WHOLE - 5)
+/* ACCEPTED of a marker: for how many more microseconds a reader relies on the one before. */
+#define KNOWN_RELIANCE (KNOWN_WHOLE - 6)
+#define RELIANCE_US 1000000U
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */
@@ -198,6 +201,12 @@ struct message {
     uint64_t cut;         /* PAUSE, RESUME, VIEW: random, not 0 */
     uint64_t view;        /* RESUME: the token in the answer to the PAUSE; 0: close the view */
 };
+
+/* True for a READ whose result is cached for RELIANCE_US. Older nodes would refuse a new flag. */
+static inline bool message_relies(const struct message *m)
+{
+    return m->kind == MSG_READ && !(m->flags & MSG_WANT_VALUE) && m->length == RELIANCE_US;
+}
 
 enum answer_kind {
     ANS_PROMISE = 1, /* record; the value if asked for and at hand */

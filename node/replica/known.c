@@ -110,6 +110,14 @@ static void add_departure(struct naming *n, enum answer_kind kind)
         add_pair(n, KNOWN_DEPARTURE, change_stamp(changes_life(c), changes_departure(c)));
 }
 
+static void add_reliance(struct naming *n, struct span key)
+{
+    uint64_t left_us = reliance_left_us(&n->r->reliance, n->r->opts.clock, key);
+
+    if (left_us > 0)
+        add_pair(n, KNOWN_RELIANCE, left_us);
+}
+
 int known_fill(const struct replica_request *rq, struct span key, struct answer *a, struct buf *own)
 {
     const struct message *m = &rq->m;
@@ -127,6 +135,8 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         add_hello_facts(&n, m->node);
     if (a->frame == FRAME_3)
         add_departure(&n, a->kind);
+    if (a->frame == FRAME_3 && a->kind == ANS_ACCEPTED)
+        add_reliance(&n, key);
     a->known = buf_span(own);
     a->n_known = n.n;
     return own->err;

@@ -540,6 +540,7 @@ static int hello(struct replica_request *rq, struct reply *out)
 int replica_perform(struct replica_request *rq, struct reply *out)
 {
     load_note(&rq->r->load, rq->r->opts.clock, &rq->m);
+    reliance_note(&rq->r->reliance, rq->r->opts.clock, &rq->m);
     switch (rq->m.kind) {
     case MSG_PREPARE:
         return replica_prepare(rq, out);

@@ -21,6 +21,7 @@
 #include "node/replica/tables/damage.h"
 #include "node/replica/tables/leases.h"
 #include "node/replica/tables/load.h"
+#include "node/replica/tables/reliance.h"
 #include "node/replica/tables/retained.h"
 
 struct phase_report {
@@ -49,6 +50,7 @@ struct replica {
     _Atomic uint64_t ballot_lead_us;      /* see guard.c */
     struct era_state era;
     struct load load;
+    struct reliance reliance;
     _Atomic uint64_t reaping_until_us;
     struct headroom headroom;
     _Atomic uint64_t n_doubts, n_settled; /* see replica_check_certain() */

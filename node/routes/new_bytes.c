@@ -7,7 +7,7 @@
 #include "common/proto/attrs/overwrite.h"
 
 #define TERM_US 100000U
-#define TERM_IF_TOLD_US 1000000U /* on a node whose own replica gets every marker */
+#define TERM_IF_TOLD_US RELIANCE_US /* on a node whose own replica gets every marker */
 
 static uint64_t present_term(struct inheritance *in)
 {

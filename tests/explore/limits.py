@@ -3,7 +3,6 @@
 A rule gets the run and a finding, and says whether it explains that. A refusal is judged before the call is made on the
 local disk, and the sequence goes on without it. Any other forgiven finding ends the sequence."""
 import dataclasses
-import time
 
 import platforms
 from findings import Invariant
@@ -58,12 +57,6 @@ def old_rights_admit(x, f):
 @limit("caching.md", "| attributes of directories | the kernel | a change is reported, at most `attr_timeout` |")
 def old_rights_are_inherited(x, f):
     return f.what == "rights" and f.keys[0] not in x.before and x.has_old("rights", parents(f.keys[0])[:1])
-
-
-@limit("http.md", "A node learns of a directory's first default ACL or set-group-ID bit [within a second]")
-def node_inherits_late(x, f):
-    return (f.what == "rights" and x.who is None and f.keys[0] not in x.before
-            and any(time.monotonic() < x.began_to_hand_down.get(key, 0) + 1 for key in parents(f.keys[0])))
 
 
 @limit("caching.md", "| existing names | the kernel | the name is reported to lead elsewhere")

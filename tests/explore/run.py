@@ -6,7 +6,6 @@ import errno
 import itertools
 import os
 import tempfile
-import time
 
 import checks
 import faults
@@ -77,7 +76,6 @@ class Run(contextlib.ExitStack):
         self.old = {mount: collections.defaultdict(list) for mount in rig.mounts}  # entries that it may still have
         self.unstored = {}  # by inode number: the handle whose writes may not be stored yet
         self.foreign, self.locked_by_the_dead, self.have_lost_names = set(), set(), set()  # inode numbers
-        self.began_to_hand_down = {}  # by key: when
         self.begin(None)
 
     def clean_up(self):
@@ -139,8 +137,6 @@ class Run(contextlib.ExitStack):
             if getattr(self.oracle.entries.get(key), "number", None) != entry.number:
                 self.have_lost_names.add(entry.number)
         for key, entry in self.oracle.entries.items():
-            if entry.hands_down and not (key in self.before and self.before[key].hands_down):
-                self.began_to_hand_down[key] = time.monotonic()
             if entry.kind != "dir" and entry.links > 1:
                 if not any(name.startswith(TEAM) for name in self.oracle.names(entry.number)):
                     self.foreign.add(entry.number)

@@ -1,5 +1,6 @@
 """test_doors.py - rights, metadata and conditions follow the bytes, whether S3, /kv or a mount writes them."""
 import email.utils
+import errno
 import gzip
 import os
 import pathlib
@@ -9,7 +10,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, eq, need_fuse, need_root, soon, together  # noqa: E402
+from kvtest import Claims, Gateway, eq, need_fuse, need_root, request, soon, together  # noqa: E402
 from s3 import OpenS3, fails, md5_etag, texts  # noqa: E402
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
@@ -22,10 +23,19 @@ def acl(owner, user_7, group, mask, other):
     return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
 
 
+def attribute(path, name):
+    """None if it has gone since it was listed."""
+    try:
+        return os.getxattr(path, name)
+    except OSError as e:
+        eq(e.errno, errno.ENODATA)
+        return None
+
+
 def rights(path):
     found = path.stat()
     return (oct(stat.S_IMODE(found.st_mode)), found.st_uid, found.st_gid,
-            {name: os.getxattr(path, name) for name in os.listxattr(path) if not name.startswith("user.")})
+            {name: attribute(path, name) for name in os.listxattr(path) if not name.startswith("user.")})
 
 
 def writers(c, s3):
@@ -83,11 +93,22 @@ def linux_rules(t, c, s3, box):
         s3.store("box/team/before")
         s3.store("box/team/old/a")
         (box / "team").chmod(0o2775)
-        c.wait_same(["box/team/"], 30, "every replica has the new mode")
         for key in "after", "old/b", "folder/", "before":
             s3.store(f"box/team/{key}")
         soon(lambda: [rights(box / "team" / name)[:3] for name in ("after", "folder", "before", "old", "old/b")],
              [("0o644", 1000, 2000), ("0o2755", 1000, 2000), ("0o644", 0, 0), ("0o755", 0, 0), ("0o644", 0, 0)])
+
+    with t.claim("a gateway that has just stored a key in a directory honours its new default ACL at once"):
+        need_root()
+        with Gateway(c.config_path, c.port(9), c.dir / "gateway.log") as gateway:
+            gateway.wait_ready()
+            for i in range(3):
+                make_directory(c, box / f"fresh-{i}", 0o755)
+                eq(request(gateway.port, "PUT", f"/kv/box/fresh-{i}/before", b"").status, 201)
+                os.setxattr(box / f"fresh-{i}", DEFAULT_ACL, acl(7, 7, 5, 7, 0))
+                eq(request(gateway.port, "PUT", f"/kv/box/fresh-{i}/after", b"").status, 201)
+                soon((box / f"fresh-{i}/after").exists, True)
+                eq(rights(box / f"fresh-{i}/after")[0], "0o660")
 
 
 def encodings(t, c, s3, box):

@@ -37,11 +37,6 @@ struct search {
     struct buf attrs; /* of a new marker */
 };
 
-static bool hands_down(const struct record *dir)
-{
-    return (dir->mode & S_ISGID) || xattr_find(dir->attrs, ACL_DEFAULT_ATTR, NULL);
-}
-
 int inherit_apply(const struct record *dir, struct span key, struct record *rec, struct buf *attrs)
 {
     uint32_t mode = key_is_marker(key) ? S_IFDIR | ACCESSPERMS : S_IFREG | DEFFILEMODE;
@@ -85,7 +80,7 @@ static int descend(struct search *s, const struct record *marker)
 {
     const uint8_t *below = s->dir.data + s->dir.len;
 
-    if (!hands_down(marker)) {
+    if (!marker_hands_down(marker)) {
         remember_plain(s);
         end_plain(s);
         return 0;
@@ -171,10 +166,10 @@ static void search_step(struct job *job)
     struct search *s = container_of(job, struct search, job);
     struct client *c = job->op.c;
     uint32_t timeout_ms = op_left_ms(&job->op) / 2 + 1; /* the write needs the rest */
-    const struct read_args read = {.key = s->dir, .timeout_ms = timeout_ms};
+    const struct read_args read = {.key = s->dir, .relies = true, .timeout_ms = timeout_ms};
     const struct list_args list = {.prefix = s->dir, .limit = 1, .timeout_ms = timeout_ms};
     const struct write_args write = {
-        .key = s->dir, .edit = edit_marker, .ctx = s, .timeout_ms = timeout_ms};
+        .key = s->dir, .edit = edit_marker, .ctx = s, .inherited = true, .timeout_ms = timeout_ms};
 
     if (s->phase == PHASE_DONE)
         job_finish(job, 0);

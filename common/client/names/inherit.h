@@ -12,7 +12,7 @@ struct write_op;
 /* What a process remembers of directories that hand nothing down. Any thread. */
 struct inheritance {
     struct known_dirs *plain;
-    /* An entry holds while this returns what it did before the directory was read. */
+    /* An entry holds while this returns what it did before the read: RELIANCE_US at most. */
     uint64_t (*term)(struct inheritance *in);
 };
 

@@ -645,6 +645,8 @@ void read_send(struct read_op *rd, struct round *r, unsigned i, bool hurry)
         m.flags |= MSG_PROMISE;
         m.ballot = rd->ballot;
     }
+    if (rd->relies)
+        m.length = RELIANCE_US;
     if (rd->peek)
         m.flags |= MSG_PEEK;
     if (rd->in_lookup)
@@ -830,6 +832,7 @@ struct op *read_begin(struct client *c, const struct read_args *args, read_done_
     rd->length = args->length;
     rd->first_length = args->length == READ_ALL ? READ_ALL_FIRST : known;
     rd->peek = args->peek;
+    rd->relies = args->relies;
     rd->in_lookup = args->in_lookup && !args->want_value;
     rd->prepare = args->prepare && !alone;
     rd->resolve = args->resolve;

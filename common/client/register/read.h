@@ -21,6 +21,7 @@ struct alias_read {
 struct read_op {
     struct op op;
     bool want_value, want_pinned, peek, in_lookup;
+    bool relies;
     bool resolve; /* read_args.resolve, until that has begun */
     uint64_t offset, length;
     uint64_t first_length; /* how much to ask for before the size is known */

@@ -65,6 +65,7 @@ struct read_args {
     /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
     bool as_keys;
     /* For the client's own reads: */
+    bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */
 };
 
@@ -190,6 +191,7 @@ struct write_args {
     bool ahead;           /* stop once it is prepared, until write_proceed() */
     bool raw;             /* leave a pending intent in place, and take aliases as they are */
     bool out_of_turn;     /* take no part in turns.h */
+    bool inherited;       /* a new marker with its parent's rights: no reader relies on less */
     bool one_try;         /* fail instead of retrying */
     bool thrifty;         /* send the first PREPARE to a majority; to the others only in need */
     bool transient;       /* likewise the first ACCEPT: a deletion follows, which goes to all */

@@ -115,6 +115,7 @@ struct write_op {
     struct report *reports; /* in ring order */
 
     struct write_heritage heritage;
+    bool outwaits_readers; /* of a marker: see message_relies() */
     struct new_value next;
     unsigned n_builds;
     uint64_t planned; /* bytes that the deadline allows for */

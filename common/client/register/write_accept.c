@@ -7,6 +7,9 @@
 #include <assert.h>
 #include <errno.h>
 
+#include "common/base/minmax.h"
+#include "common/proto/attrs/marker.h"
+
 static struct report *report_of(struct write_op *w, unsigned node)
 {
     for (unsigned i = 0; i < w->to.n; i++)
@@ -48,11 +51,43 @@ static int keep_record(struct write_op *w)
     return write_value_pinned(w) < 0 ? -ENOMEM : record_copy(rec, &w->res.rec);
 }
 
+/* Returns for how long other writers may not know yet that this directory hands something down. */
+static uint64_t reliance_us(const struct write_op *w, const struct round *r)
+{
+    uint64_t longest_us = 0, left_us;
+
+    /* After an earlier attempt, cur no longer tells what the marker was. */
+    if (w->args.inherited || !key_is_marker(w->args.key) || !marker_hands_down(&w->at.draft.rec) ||
+        (w->at.purpose == FOR_WRITE && marker_hands_down(&w->at.cur.rec)))
+        return 0;
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
+        if (leg->ended && leg->err == 0 && answer_find_known(&leg->ans, KNOWN_RELIANCE, &left_us))
+            longest_us = max_u64(longest_us, left_us);
+    return min_u64(longest_us, RELIANCE_US);
+}
+
+/* Ends a successful write, unless it waits for the other replicas or for readers. */
+static void write_linger(struct write_op *w, struct round *r)
+{
+    uint64_t reports_us = round_awaits(r) ? 1000ull * w->args.report_wait_ms : 0;
+    uint64_t readers_us = reliance_us(w, r);
+
+    if (keep_record(w) < 0) {
+        write_finish_unknown(w);
+    } else if (reports_us == 0 && readers_us == 0) {
+        write_finish(w, 0);
+    } else {
+        w->phase = WRITE_STORED;
+        w->outwaits_readers = readers_us > 0;
+        op_wake_at(&w->op,
+                   transport_now_us(w->op.c->opts.transport) + max_u64(reports_us, readers_us));
+        write_turn_over(w);
+    }
+}
+
 /* Called when a majority has stored it. */
 static void write_accepted(struct write_op *w, struct round *r)
 {
-    struct op *op = &w->op;
-
     above(&w->op)->write_intent_chosen(w);
     if (w->phase != WRITE_STORED)
         write_reserve_next(w);
@@ -69,25 +104,10 @@ static void write_accepted(struct write_op *w, struct round *r)
         return;
     }
     w->res.existed = w->trace->replaces_live;
-    if (w->args.report_wait_ms > 0 && round_awaits(r)) {
-        if (w->phase != WRITE_STORED) {
-            uint64_t until =
-                transport_now_us(op->c->opts.transport) + 1000ull * w->args.report_wait_ms;
-
-            if (keep_record(w) < 0) {
-                write_finish_unknown(w);
-                return;
-            }
-            w->phase = WRITE_STORED;
-            op_wake_at(op, until);
-            write_turn_over(w);
-        }
-        return;
-    }
-    if (w->phase == WRITE_STORED || keep_record(w) == 0)
+    if (w->phase != WRITE_STORED)
+        write_linger(w, r);
+    else if (!w->outwaits_readers && !round_awaits(r))
         write_finish(w, 0);
-    else
-        write_finish_unknown(w);
 }
 
 static bool anyone_needs_value(const struct round *r)

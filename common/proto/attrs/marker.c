@@ -2,7 +2,9 @@
 #include "common/proto/attrs/marker.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 
+#include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/attr_list.h"
 #include "common/proto/keypath.h"
 
@@ -111,4 +113,9 @@ int marker_set_origin(struct span attrs, struct move_origin origin, struct buf *
         buf_add_span(&value, origin.from);
     }
     return set_only(attrs, ORIGIN_ATTR, &value, out);
+}
+
+bool marker_hands_down(const struct record *marker)
+{
+    return (marker->mode & S_ISGID) || xattr_find(marker->attrs, ACL_DEFAULT_ATTR, NULL);
 }

@@ -33,6 +33,9 @@ static inline bool key_is_marker(struct span key)
     return key.len > 0 && key.data[key.len - 1] == '/';
 }
 
+/* True if new entries inherit from the directory: it has a default ACL, or is set-group-ID. */
+bool marker_hands_down(const struct record *marker);
+
 /*
  * A *vestige* is a marker whose key was deleted, and which keeps the rights of its directory for as
  * long as that has entries. The mode has this bit, since listings show it and older mounts drop it.

@@ -47,7 +47,7 @@ void changes_gap(struct changes *c, const struct layout *installed);
 const struct layout *changes_layout(struct changes *c, uint64_t *latest);
 /* Returns the number of the last change, 0 if there is none yet. */
 uint64_t changes_latest(struct changes *c);
-/* Counts the changes that stored the marker of a directory. Takes no lock. */
+/* Counts the changes of markers of directories. Takes no lock. */
 uint32_t changes_n_markers(const struct changes *c);
 uint64_t changes_departure(const struct changes *c); /* the number of the last with `departs` */
 
