@@ -84,7 +84,8 @@ static int verify(struct scrub *s, struct bg_step *step)
     s->pass_bytes += res.n_bytes;
     s->n_bytes += res.n_bytes;
     s->n_damaged += res.n_damaged;
-    step->n_done = s->n_keys += res.n_keys;
+    s->n_keys += res.n_keys;
+    step->n_done = s->n_keys;
     if (!res.done) {
         step->pause_us = s->size > 0 ? pause_us(s, res.n_bytes, s->size)
                                      : first_pause_us(s, res.n_bytes, mono_us(s) - now);
