@@ -2,10 +2,15 @@
 import contextlib
 import json
 import socket
+import subprocess
 import threading
 import time
 
 RECORD_MAGIC = b"KVR"  # of all requests, only an ACCEPT has a record
+
+
+# Debian 12's Python stops all threads during vfork, so a child that enters the mount would wait for the relay in vain.
+subprocess._USE_VFORK = False
 
 
 class Tripwire:

@@ -218,7 +218,8 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
                      True)
 
         with t.claim("a file beside a directory can be read while the directory's keys move"):
-            make_tree(n / "beside/old")
+            names = [str(i) for i in range(400)]  # with the delay, their move far outlasts a read
+            make_tree(n / "beside/old", names)
             (n / "beside/file").write_text("v")
             wire.write_delay_s = 0.4
             with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside") as mv:
@@ -226,7 +227,7 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
                 eq((victim.path / "beside/file").read_text(), "v")
                 assert "old/" in keys("beside/"), "the move has ended"
                 wire.write_delay_s = 0
-            eq((mv.returncode, old_or_new(victim.path / "beside")), (0, "new"))
+            eq((mv.returncode, sorted(os.listdir(victim.path / "beside/new"))), (0, sorted(names)))
 
         with t.claim("the nodes complete a move that no mount looks at, also after they restart"):
             eq(kill_at(7, "alone"), True)
