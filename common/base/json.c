@@ -188,6 +188,30 @@ void json_none(struct json *j)
     buf_add_str(j->out, "null");
 }
 
+void field_begin(struct json *j, const char *name, char bracket)
+{
+    json_key(j, name);
+    json_begin(j, bracket);
+}
+
+void field_text(struct json *j, const char *name, const char *text)
+{
+    json_key(j, name);
+    json_text(j, text);
+}
+
+void field_number(struct json *j, const char *name, uint64_t n)
+{
+    json_key(j, name);
+    json_u64(j, n);
+}
+
+void field_flag(struct json *j, const char *name, bool flag)
+{
+    json_key(j, name);
+    json_bool(j, flag);
+}
+
 void json_field_key(struct json *j, const char *name, struct span key)
 {
     char base64_name[NAME_LEN_MAX];

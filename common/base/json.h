@@ -29,6 +29,11 @@ void json_u64(struct json *j, uint64_t v);
 void json_double(struct json *j, double v); /* null for infinities and NaN */
 void json_bool(struct json *j, bool v);
 void json_none(struct json *j); /* null; the name json_null is jansson's */
+/* Each adds a member to an open object. */
+void field_begin(struct json *j, const char *name, char bracket);
+void field_text(struct json *j, const char *name, const char *text);
+void field_number(struct json *j, const char *name, uint64_t n);
+void field_flag(struct json *j, const char *name, bool flag);
 /* Writes "name":"key" if the key is UTF-8, else "name_base64":"...". */
 void json_field_key(struct json *j, const char *name, struct span key);
 bool json_is_utf8(struct span s);

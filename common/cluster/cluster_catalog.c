@@ -39,20 +39,16 @@ static void snap_json(struct json *j, const struct snap *s, struct span scope)
     json_begin(j, '{');
     json_key(j, "name");
     json_str(j, s->name);
-    json_key(j, "state");
-    json_text(j, s->state == SNAP_COMPLETE ? "complete" : "creating");
-    json_key(j, "tier");
-    json_text(j, tier_word(s->tier));
+    field_text(j, "state", s->state == SNAP_COMPLETE ? "complete" : "creating");
+    field_text(j, "tier", tier_word(s->tier));
     json_field_key(j, "prefix", s->prefix);
     if (s->state == SNAP_COMPLETE) {
         json_key(j, "taken");
         peers_json_wall(j, s->time_us);
     }
     if (span_has_prefix(s->prefix, scope)) {
-        json_key(j, "keys");
-        json_u64(j, s->n_keys);
-        json_key(j, "bytes");
-        json_u64(j, s->n_bytes);
+        field_number(j, "keys", s->n_keys);
+        field_number(j, "bytes", s->n_bytes);
     }
     json_end(j, '}');
 }
@@ -60,18 +56,15 @@ static void snap_json(struct json *j, const struct snap *s, struct span scope)
 void catalog_json(struct json *j, const struct catalog *c, struct span scope)
 {
     json_begin(j, '{');
-    json_key(j, "snapshots");
-    json_begin(j, '[');
+    field_begin(j, "snapshots", '[');
     for (unsigned i = 0; i < c->n; i++)
         if (snap_overlaps(&c->snaps[i], scope))
             snap_json(j, &c->snaps[i], scope);
     json_end(j, ']');
-    json_key(j, "schedule");
-    json_begin(j, '{');
+    field_begin(j, "schedule", '{');
     for (enum tier t = TIER_HOURLY; t < N_TIERS; t++) {
         if (c->keep[t] > 0) {
-            json_key(j, tier_word(t));
-            json_u64(j, c->keep[t]);
+            field_number(j, tier_word(t), c->keep[t]);
         }
     }
     json_end(j, '}');

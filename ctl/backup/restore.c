@@ -490,11 +490,9 @@ static int report(const struct ctl *ctl, const struct restore *r, const char *ve
     }
     json_begin(&j, '{');
     progress_json(r->from.progress, &j);
-    json_key(&j, "skipped");
-    json_u64(&j, r->n_existing + r->n_broken_links);
+    field_number(&j, "skipped", r->n_existing + r->n_broken_links);
     if (r->n_expired > 0) {
-        json_key(&j, "expired");
-        json_u64(&j, r->n_expired);
+        field_number(&j, "expired", r->n_expired);
     }
     if (r->n_incomplete > 0)
         field_number(&j, "incomplete", r->n_incomplete);

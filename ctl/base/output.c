@@ -113,24 +113,6 @@ void output_warn(const char *fmt, ...)
     va_end(ap);
 }
 
-void field_text(struct json *j, const char *name, const char *text)
-{
-    json_key(j, name);
-    json_text(j, text);
-}
-
-void field_number(struct json *j, const char *name, uint64_t n)
-{
-    json_key(j, name);
-    json_u64(j, n);
-}
-
-void field_flag(struct json *j, const char *name, bool flag)
-{
-    json_key(j, name);
-    json_bool(j, flag);
-}
-
 int output_json(FILE *to, struct json *j)
 {
     int rc;

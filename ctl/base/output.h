@@ -30,10 +30,6 @@ int table_print(struct table *t);
 void output_line(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 /* Prints "kvctl: ..." to stderr, over the progress bar if there is one. */
 void output_warn(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-/* Each adds a member to an open JSON object. */
-void field_text(struct json *j, const char *name, const char *text);
-void field_number(struct json *j, const char *name, uint64_t n);
-void field_flag(struct json *j, const char *name, bool flag);
 /* Prints the document and a newline, and frees j->out. 0 or -ENOMEM. */
 int output_json(FILE *to, struct json *j);
 /* Returns rc. If that is an error, puts the key in front of its message. */

@@ -54,10 +54,8 @@ void progress_print(const struct progress *p, FILE *to, const char *verb)
 
 void progress_json(const struct progress *p, struct json *j)
 {
-    json_key(j, "keys");
-    json_u64(j, p->n_keys);
-    json_key(j, "bytes");
-    json_u64(j, p->n_bytes);
+    field_number(j, "keys", p->n_keys);
+    field_number(j, "bytes", p->n_bytes);
     json_key(j, "seconds");
     json_double(j, elapsed_s(p));
 }

@@ -146,13 +146,11 @@ void plan_json(const struct plan *p, struct json *j)
 {
     const struct layout *l = p->survey->layout;
 
-    json_key(j, "plan");
-    json_begin(j, '{');
+    field_begin(j, "plan", '{');
     field_number(j, "keys", whole(p->moved.keys));
     field_number(j, "bytes", whole(p->moved.bytes));
     field_flag(j, "exact", p->exact);
-    json_key(j, "nodes");
-    json_begin(j, '[');
+    field_begin(j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         const struct node_report *r = &p->survey->reports[i];
         const struct node_plan *n = &p->nodes[i];

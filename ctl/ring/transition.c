@@ -140,8 +140,7 @@ void transition_print(const struct survey *s, const struct layout *begun)
 
 static void add_ring(struct json *j, const char *name, const struct ring *ring)
 {
-    json_key(j, name);
-    json_begin(j, '{');
+    field_begin(j, name, '{');
     field_number(j, "replication_factor", ring_replication_factor(ring));
     field_number(j, "virtual_nodes", ring_virtual_nodes(ring));
     field_text(j, "hash", ring_hash_name(ring_hash(ring)));
@@ -172,14 +171,12 @@ void transition_json(const struct survey *s, const struct layout *begun, struct 
     add_ring(j, "ring", l->ring);
     if (l->target != NULL)
         add_ring(j, "target", l->target);
-    json_key(j, "nodes");
-    json_begin(j, '[');
+    field_begin(j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++)
         if (layout_is_member(l, i))
             add_node(j, s, i);
     json_end(j, ']');
-    json_key(j, "may_switch_off");
-    json_begin(j, '[');
+    field_begin(j, "may_switch_off", '[');
     for (unsigned i = 0; i < begun->n_nodes; i++)
         if (may_switch_off(s, begun, i))
             json_text(j, begun->nodes[i].id);

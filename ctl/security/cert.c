@@ -26,8 +26,7 @@ static int publish(const struct ctl *ctl, struct new_file *files, size_t n, cons
     }
     json_begin(&j, '{');
     for (size_t i = 0; i < n; i++) {
-        json_key(&j, i == CERT ? "certificate" : "key");
-        json_text(&j, files[i].path);
+        field_text(&j, i == CERT ? "certificate" : "key", files[i].path);
     }
     json_end(&j, '}');
     return output_json(stdout, &j);

@@ -126,8 +126,7 @@ static int make_files(struct ctl *ctl, struct new_file *files, struct err *err)
 static void add_machine(struct json *j, const char *name, const struct new_file *files,
                         const unsigned *own, unsigned n)
 {
-    json_key(j, name);
-    json_begin(j, '[');
+    field_begin(j, name, '[');
     json_text(j, names[CONFIG]);
     json_text(j, names[CA_CERT]);
     for (unsigned i = 0; i < n; i++)
@@ -141,8 +140,7 @@ static int print_json(const struct config *cfg, const struct new_file *files)
     struct json j = {.out = &out};
 
     json_begin(&j, '{');
-    json_key(&j, "nodes");
-    json_begin(&j, '{');
+    field_begin(&j, "nodes", '{');
     for (unsigned i = 0, at = N_SHARED; i < cfg->n_nodes; i++, at += 2)
         add_machine(&j, cfg->nodes[i].id, files, (unsigned[]){NODE_TOKEN, at, at + 1}, 3);
     json_end(&j, '}');

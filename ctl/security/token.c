@@ -156,11 +156,9 @@ static int print_result(const struct ctl *ctl, const char *const *members)
     struct json j = {.out = &out};
 
     json_begin(&j, '{');
-    json_key(&j, "name");
-    json_text(&j, ctl->operands[0]);
+    field_text(&j, "name", ctl->operands[0]);
     for (; members[0] != NULL; members += 2) {
-        json_key(&j, members[0]);
-        json_text(&j, members[1]);
+        field_text(&j, members[0], members[1]);
     }
     json_end(&j, '}');
     return output_json(stdout, &j);
@@ -292,18 +290,14 @@ static void add_row(const struct token_row *row, struct json *j, struct table *t
         return;
     }
     json_begin(j, '{');
-    json_key(j, "name");
-    json_text(j, row->name);
-    json_key(j, "role");
-    json_text(j, role_name(row->scope.role));
+    field_text(j, "name", row->name);
+    field_text(j, "role", role_name(row->scope.role));
     json_field_key(j, "prefix", prefix);
     if (row->secret[0] != '\0') {
-        json_key(j, "s3");
-        json_bool(j, true);
+        field_flag(j, "s3", true);
     }
     if (seconds != 0) {
-        json_key(j, "created");
-        json_text(j, created);
+        field_text(j, "created", created);
     }
     json_end(j, '}');
 }
@@ -341,8 +335,7 @@ static int print_tokens(const struct ctl *ctl, struct token_table *tokens)
         return table_print(&t);
     }
     json_begin(&j, '{');
-    json_key(&j, "tokens");
-    json_begin(&j, '[');
+    field_begin(&j, "tokens", '[');
     add_rows(ctl->cfg, tokens, &j, NULL);
     json_end(&j, ']');
     json_end(&j, '}');

@@ -135,8 +135,7 @@ static int print_json(const struct layout *l, const struct node_report *reports,
     json_begin(&j, '{');
     field_flag(&j, "available", d->available);
     field_flag(&j, "may_stop_any", d->may_stop_any);
-    json_key(&j, "nodes");
-    json_begin(&j, '[');
+    field_begin(&j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!layout_is_member(l, i))
             continue;
@@ -149,8 +148,7 @@ static int print_json(const struct layout *l, const struct node_report *reports,
         json_end(&j, '}');
     }
     json_end(&j, ']');
-    json_key(&j, "problems");
-    json_begin(&j, '[');
+    field_begin(&j, "problems", '[');
     for (size_t i = 0; i < d->n_problems; i++)
         put_problem(&j, &d->problems[i]);
     json_end(&j, ']');

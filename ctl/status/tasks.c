@@ -51,8 +51,7 @@ int tasks_print(const struct layout *l, const struct node_report *reports, bool 
 
 void tasks_put(struct json *j, const struct node_report *r)
 {
-    json_key(j, "tasks");
-    json_begin(j, '[');
+    field_begin(j, "tasks", '[');
     for (size_t k = 0; k < r->n_tasks; k++) {
         const struct task_report *task = &r->tasks[k];
 

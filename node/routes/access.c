@@ -146,8 +146,7 @@ static void token_end(struct task *t)
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    json_key(&j, "role");
-    json_text(&j, role_name(t->grant.scope.role));
+    field_text(&j, "role", role_name(t->grant.scope.role));
     json_field_key(&j, "prefix", scope_prefix(&t->grant.scope));
     json_end(&j, '}');
     buf_u8(&text, '\n');

@@ -32,8 +32,7 @@ static void on_deleted(void *arg, int err, const struct err *why)
         return;
     }
     json_begin(&j, '{');
-    json_key(&j, "deleted");
-    json_u64(&j, d->n_deleted);
+    field_number(&j, "deleted", d->n_deleted);
     paging_add_next(&j, d->more, buf_span(&d->next));
     add_plus_warning(&j, &t->task);
     json_end(&j, '}');

@@ -12,12 +12,6 @@
 #define HIDE_KEYS "keys=hidden" /* a query */
 #define RING_SAMPLES 1024U      /* a ring may have millions of points */
 
-static void add_number(struct json *j, const char *name, uint64_t n)
-{
-    json_key(j, name);
-    json_u64(j, n);
-}
-
 static void add_store(struct json *j, struct service *s)
 {
     struct store_stats st;
@@ -26,15 +20,11 @@ static void add_store(struct json *j, struct service *s)
     json_str(j, span_str(s->store->ops->kind));
     if (s->store->ops->stats(s->store, &st) != 0)
         return;
-    json_key(j, "keys");
-    json_u64(j, st.n_keys);
-    json_key(j, "bytes");
-    json_u64(j, st.n_bytes);
-    json_key(j, "disk_free");
-    json_u64(j, st.disk_free);
-    add_number(j, "disk_room", st.disk_room);
-    json_key(j, "disk_total");
-    json_u64(j, st.disk_total);
+    field_number(j, "keys", st.n_keys);
+    field_number(j, "bytes", st.n_bytes);
+    field_number(j, "disk_free", st.disk_free);
+    field_number(j, "disk_room", st.disk_room);
+    field_number(j, "disk_total", st.disk_total);
 }
 
 static void add_self(struct json *j, struct service *s)
@@ -42,24 +32,20 @@ static void add_self(struct json *j, struct service *s)
     struct err why;
     int err = watch_explain(s->watch, &why);
 
-    json_key(j, "alive");
-    json_bool(j, err == 0);
+    field_flag(j, "alive", err == 0);
     json_key(j, "since");
     peers_json_moment(j, watch_since_us(s->watch));
-    json_key(j, "self");
-    json_bool(j, true);
+    field_flag(j, "self", true);
     if (err != 0) {
-        json_key(j, "last_error");
-        json_text(j, why.msg);
+        field_text(j, "last_error", why.msg);
     }
-    json_key(j, "ring_agrees");
-    json_bool(j, !cluster_ring_differs(s->cluster, s->self, &why));
+    field_flag(j, "ring_agrees", !cluster_ring_differs(s->cluster, s->self, &why));
     peers_json_format(j, replica_format(s->replica), replica_cluster(s->replica));
-    add_number(j, "max_format", FORMAT_NEWEST);
+    field_number(j, "max_format", FORMAT_NEWEST);
     peers_json_hex(j, "incarnation", replica_incarnation(s->replica));
-    json_key(j, "recovering");
-    json_bool(j, !replica_votes(s->replica) ||
-                     health_get(cluster_health(s->cluster), s->self).recovering);
+    field_flag(j, "recovering",
+               !replica_votes(s->replica) ||
+                   health_get(cluster_health(s->cluster), s->self).recovering);
     add_store(j, s);
 }
 
@@ -72,35 +58,30 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
     upkeep_get(s->upkeep, &p, &scrub);
     if (hide_keys)
         repair_hide_keys(&p);
-    json_key(j, "repair");
-    json_begin(j, '{');
-    json_key(j, "recovering");
-    json_bool(j, p.recovering);
-    add_number(j, "keys_found", p.n_found);
-    add_number(j, "keys_recovered", p.n_done);
-    json_key(j, "waits_for");
-    json_text(j, p.waits_for);
-    add_number(j, "keys_copied", p.keys_copied);
-    add_number(j, "bytes_copied", p.bytes_copied);
-    json_key(j, "move_waits_for");
-    json_text(j, p.move_waits_for);
-    add_number(j, "compared", p.n_compared);
-    add_number(j, "behind", p.n_behind);
-    add_number(j, "mended", p.n_mended);
-    add_number(j, "healed", p.n_healed);
-    add_number(j, "failed", p.n_failed);
-    add_number(j, "tombstones_dropped", p.n_dropped);
-    add_number(j, "damaged", replica_n_damaged(s->replica));
+    field_begin(j, "repair", '{');
+    field_flag(j, "recovering", p.recovering);
+    field_number(j, "keys_found", p.n_found);
+    field_number(j, "keys_recovered", p.n_done);
+    field_text(j, "waits_for", p.waits_for);
+    field_number(j, "keys_copied", p.keys_copied);
+    field_number(j, "bytes_copied", p.bytes_copied);
+    field_text(j, "move_waits_for", p.move_waits_for);
+    field_number(j, "compared", p.n_compared);
+    field_number(j, "behind", p.n_behind);
+    field_number(j, "mended", p.n_mended);
+    field_number(j, "healed", p.n_healed);
+    field_number(j, "failed", p.n_failed);
+    field_number(j, "tombstones_dropped", p.n_dropped);
+    field_number(j, "damaged", replica_n_damaged(s->replica));
     if (p.last_same_us != 0) {
         json_key(j, "last_same");
         peers_json_wall(j, p.last_same_us);
     }
-    json_key(j, "scrub");
-    json_begin(j, '{');
-    add_number(j, "passes", scrub.n_passes);
-    add_number(j, "keys", scrub.n_keys);
-    add_number(j, "bytes", scrub.n_bytes);
-    add_number(j, "damaged", scrub.n_damaged);
+    field_begin(j, "scrub", '{');
+    field_number(j, "passes", scrub.n_passes);
+    field_number(j, "keys", scrub.n_keys);
+    field_number(j, "bytes", scrub.n_bytes);
+    field_number(j, "damaged", scrub.n_damaged);
     if (scrub.last_us != 0) {
         json_key(j, "last");
         peers_json_wall(j, scrub.last_us);
@@ -111,11 +92,10 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
 
 static void add_snapshots(struct json *j, struct curator_report r)
 {
-    json_key(j, "snapshots");
-    json_begin(j, '{');
-    add_number(j, "count", r.n_complete);
-    add_number(j, "held_bytes", r.held_bytes);
-    add_number(j, "overdue_s", r.overdue_us / 1000000);
+    field_begin(j, "snapshots", '{');
+    field_number(j, "count", r.n_complete);
+    field_number(j, "held_bytes", r.held_bytes);
+    field_number(j, "overdue_s", r.overdue_us / 1000000);
     json_end(j, '}');
 }
 
@@ -130,17 +110,13 @@ static void add_task(void *arg, const struct bg_status *s)
     struct json *j = listing->j;
 
     json_begin(j, '{');
-    json_key(j, "name");
-    json_text(j, s->type->name);
-    json_key(j, "state");
-    json_text(j, bg_state_name(s->state));
-    add_number(j, "done", s->n_done);
-    json_key(j, "unit");
-    json_text(j, s->type->unit);
-    add_number(j, "step_s", s->step_us / 1000000);
+    field_text(j, "name", s->type->name);
+    field_text(j, "state", bg_state_name(s->state));
+    field_number(j, "done", s->n_done);
+    field_text(j, "unit", s->type->unit);
+    field_number(j, "step_s", s->step_us / 1000000);
     if (s->err < 0) {
-        json_key(j, "last_error");
-        json_text(j, listing->hide_keys ? strerror(-s->err) : s->why.msg);
+        field_text(j, "last_error", listing->hide_keys ? strerror(-s->err) : s->why.msg);
         json_key(j, "last_error_at");
         peers_json_wall(j, s->failed_us);
     }
@@ -149,11 +125,9 @@ static void add_task(void *arg, const struct bg_status *s)
 
 static void add_phase(struct json *j, const struct layout *l)
 {
-    add_number(j, "epoch", l->epoch);
-    json_key(j, "phase");
-    json_text(j, layout_phase_name(l->phase));
-    json_key(j, "aborted");
-    json_bool(j, l->aborted);
+    field_number(j, "epoch", l->epoch);
+    field_text(j, "phase", layout_phase_name(l->phase));
+    field_flag(j, "aborted", l->aborted);
 }
 
 static void add_member(struct json *j, struct service *s, const struct layout *l, unsigned node)
@@ -167,14 +141,12 @@ static void add_member(struct json *j, struct service *s, const struct layout *l
         h.phase_done = replica_reported(s->replica, l->epoch, &h.progress);
     else if (h.epoch != l->epoch)
         h = (struct health_info){0};
-    json_key(j, "phase_done");
-    json_bool(j, h.phase_done);
-    json_key(j, "progress");
-    json_begin(j, '{');
-    add_number(j, "keys_done", h.progress.keys_done);
-    add_number(j, "keys_found", h.progress.keys_found);
-    add_number(j, "bytes_done", h.progress.bytes_done);
-    add_number(j, "bytes_found", h.progress.bytes_found);
+    field_flag(j, "phase_done", h.phase_done);
+    field_begin(j, "progress", '{');
+    field_number(j, "keys_done", h.progress.keys_done);
+    field_number(j, "keys_found", h.progress.keys_found);
+    field_number(j, "bytes_done", h.progress.bytes_done);
+    field_number(j, "bytes_found", h.progress.bytes_found);
     json_end(j, '}');
 }
 
@@ -191,21 +163,18 @@ static void add_process(struct json *j, struct service *s)
     }
     json_key(j, "uptime_s");
     json_double(j, (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
-    json_key(j, "auth");
-    json_text(j, access_mode(s->cfg));
-    json_key(j, "exposed");
-    json_bool(j, s->exposed);
-    json_key(j, "tls");
-    json_text(j, config_tls_mode_name(credentials->mode));
+    field_text(j, "auth", access_mode(s->cfg));
+    field_flag(j, "exposed", s->exposed);
+    field_text(j, "tls", config_tls_mode_name(credentials->mode));
     if (credentials->expires != 0) {
         json_key(j, "certificate_expires");
         peers_json_wall(j, (uint64_t)credentials->expires * 1000000);
     }
     if (digests != NULL) {
-        add_number(j, "live_keys", digests_n_keys(digests, KEY_LIVE));
-        add_number(j, "tombstones", digests_n_keys(digests, KEY_TOMBSTONE));
+        field_number(j, "live_keys", digests_n_keys(digests, KEY_LIVE));
+        field_number(j, "tombstones", digests_n_keys(digests, KEY_TOMBSTONE));
     }
-    add_number(j, "quorum_failures", health_quorum_failures(cluster_health(s->cluster)));
+    field_number(j, "quorum_failures", health_quorum_failures(cluster_health(s->cluster)));
     metrics_json(s->metrics, j);
 }
 
@@ -228,8 +197,7 @@ static void send_status(struct task *t)
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    json_key(&j, "nodes");
-    json_begin(&j, '[');
+    field_begin(&j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!layout_is_member(l, i))
             continue;
@@ -246,20 +214,17 @@ static void send_status(struct task *t)
     peers_json_format(&j, health_format(cluster_health(s->cluster)),
                       health_cluster(cluster_health(s->cluster)));
     add_phase(&j, l);
-    json_key(&j, "state");
-    json_text(&j, service_state(s, l));
-    json_key(&j, "addr");
-    json_text(&j, s->addr);
+    field_text(&j, "state", service_state(s, l));
+    field_text(&j, "addr", s->addr);
     if (s->store != NULL && !layout_is_member(l, s->self))
         add_store(&j, s);
     if (s->replica != NULL)
-        add_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
+        field_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
     if (s->upkeep != NULL) {
         add_repair(&j, s, hide_keys);
         add_snapshots(&j, upkeep_snapshots(s->upkeep));
     }
-    json_key(&j, "tasks");
-    json_begin(&j, '[');
+    field_begin(&j, "tasks", '[');
     bg_tasks_visit(add_task, &(struct task_listing){&j, hide_keys});
     json_end(&j, ']');
     add_process(&j, s);
@@ -374,8 +339,7 @@ static void add_samples(struct json *j, const char *name, const struct layout *l
 {
     const uint64_t step = UINT64_MAX / RING_SAMPLES + 1;
 
-    json_key(j, name);
-    json_begin(j, '[');
+    field_begin(j, name, '[');
     for (unsigned i = 0; i < RING_SAMPLES; i++) {
         unsigned owner = ring_replicas_at(ring, i * step)[0], index = 0;
 
@@ -392,12 +356,9 @@ static void add_imbalance(struct json *j, const struct layout *l)
 
     if (balance_check(l, &found) <= 0)
         return;
-    json_key(j, "uneven");
-    json_begin(j, '{');
-    json_key(j, "cause");
-    json_text(j, found.cause);
-    json_key(j, "command");
-    json_text(j, found.command);
+    field_begin(j, "uneven", '{');
+    field_text(j, "cause", found.cause);
+    field_text(j, "command", found.command);
     json_end(j, '}');
 }
 
@@ -412,8 +373,7 @@ struct task *ring_begin(struct service *s, struct exchange *x, struct span rest)
         return NULL;
     json_begin(&j, '{');
     add_phase(&j, l);
-    json_key(&j, "nodes");
-    json_begin(&j, '[');
+    field_begin(&j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!layout_is_member(l, i))
             continue;
