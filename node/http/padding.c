@@ -9,17 +9,17 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/base/bg_task.h"
 #include "common/base/list.h"
 #include "node/http/exchange.h"
 
 #define PERIOD_US 1000000U
 
 struct padder {
+    struct bg_task task;
     pthread_mutex_t lock;
-    pthread_cond_t wake;
-    pthread_t thread;
-    enum { PADDER_UNUSED, PADDER_RUNNING, PADDER_STOPPING } state; /* lock */
-    struct list waiting;                                           /* lock; by due_us */
+    bool started;        /* lock; the task starts with the first padding */
+    struct list waiting; /* lock; by due_us */
 };
 
 struct padding {
@@ -67,37 +67,36 @@ static void schedule_locked(struct padder *pr, struct padding *p)
     list_insert(&pr->waiting, &p->link);
 }
 
-static void tend_first_locked(struct padder *pr)
+/* Returns the microseconds until the next blank is due. */
+static uint64_t tend_first_locked(struct padder *pr, uint64_t *n_sent)
 {
     struct padding *p = container_of(pr->waiting.next, struct padding, link);
     uint64_t now_us = server_now_us(p->x->server);
 
-    if (now_us < p->due_us) {
-        struct timespec until = clock_after_us(p->due_us - now_us);
-
-        pthread_cond_clockwait(&pr->wake, &pr->lock, CLOCK_MONOTONIC, &until);
-        return;
-    }
-    if (atomic_load(&p->x->state) == WAITING)
+    if (now_us < p->due_us)
+        return p->due_us - now_us;
+    if (atomic_load(&p->x->state) == WAITING) {
         send_blank(p);
+        ++*n_sent;
+    }
     list_remove(&p->link);
     schedule_locked(pr, p);
+    return 0;
 }
 
-static void *padder_thread(void *arg)
+static int pad(void *arg, struct bg_step *step)
 {
     struct padder *pr = arg;
+    bool is_idle;
 
     pthread_mutex_lock(&pr->lock);
-    while (pr->state != PADDER_STOPPING) {
-        if (list_empty(&pr->waiting))
-            pthread_cond_wait(&pr->wake, &pr->lock);
-        else
-            tend_first_locked(pr);
-    }
+    is_idle = list_empty(&pr->waiting);
+    step->pause_us = is_idle ? BG_UNTIL_WOKEN : tend_first_locked(pr, &step->n_done);
     pthread_mutex_unlock(&pr->lock);
-    return NULL;
+    return is_idle ? BG_IDLE : BG_WORKING;
 }
+
+static const struct bg_type padding_type = {"padding", "blanks", .step = pad};
 
 int padder_new(struct padder **out)
 {
@@ -106,7 +105,6 @@ int padder_new(struct padder **out)
     if (pr == NULL)
         return -ENOMEM;
     pthread_mutex_init(&pr->lock, NULL);
-    pthread_cond_init(&pr->wake, NULL);
     list_init(&pr->waiting);
     *out = pr;
     return 0;
@@ -116,14 +114,7 @@ void padder_free(struct padder *p)
 {
     if (p == NULL)
         return;
-    if (p->state == PADDER_RUNNING) {
-        pthread_mutex_lock(&p->lock);
-        p->state = PADDER_STOPPING;
-        pthread_cond_signal(&p->wake);
-        pthread_mutex_unlock(&p->lock);
-        pthread_join(p->thread, NULL);
-    }
-    pthread_cond_destroy(&p->wake);
+    bg_task_stop(&p->task);
     pthread_mutex_destroy(&p->lock);
     free(p);
 }
@@ -146,12 +137,10 @@ void exchange_pad(struct exchange *x, struct response *start)
     list_init(&p->link);
     x->padding = p;
     pthread_mutex_lock(&pr->lock);
-    if (pr->state == PADDER_UNUSED && pthread_create(&pr->thread, NULL, padder_thread, pr) == 0) {
-        pthread_setname_np(pr->thread, "kv-padding");
-        pr->state = PADDER_RUNNING;
-    }
+    if (!pr->started)
+        pr->started = bg_task_start(&pr->task, &padding_type, pr) == 0;
     if (list_empty(&pr->waiting))
-        pthread_cond_signal(&pr->wake);
+        bg_task_wake(&pr->task);
     schedule_locked(pr, p);
     pthread_mutex_unlock(&pr->lock);
 }
