@@ -115,6 +115,14 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory", args=["--format
                 change(documents[1])
                 eq(diagnosis(c), (5, [problem], may_stop) if problem else (0, [], may_stop))
 
+        with t.claim("a task's error cannot control the terminal, and a node without tasks shows none"):
+            documents[1] = json.loads(healthy[1])
+            documents[1]["tasks"] = [{"name": "reap", "state": "failing", "step_s": 7, "last_error": "a\x1b[2J\nb"}, 5]
+            del documents[2]["tasks"]
+            text = kvctl(c, "status", "--tasks").stdout
+            assert b"failing (7 s)" in text and b"a\\x1b[2J\\x0ab" in text and b"\x1b" not in text, text
+            eq(json.loads(kvctl(c, "--json", "status").stdout)["nodes"][1]["tasks"], [])
+
         with t.claim("a refused token exits with 4, and is not called an outage"):
             documents.update({i: {"status": 401, "detail": "unknown token"} for i in c.nodes()})
             done = kvctl(c, "status", code=4)
