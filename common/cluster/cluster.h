@@ -120,10 +120,10 @@ int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_f
 int cluster_get_async(struct cluster *c, const struct get_args *args, get_done_fn *done, void *arg);
 int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
                        void *arg);
-/* parents_store() for args->key. The result has no record. */
-int cluster_store_parents_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
+/* parents_store() for args->key. */
+int cluster_store_parents_async(struct cluster *c, const struct read_args *args, op_done_fn *done,
                                 void *arg);
-int cluster_propose_async(struct cluster *c, const struct layout *next, layout_done_fn *done,
+int cluster_propose_async(struct cluster *c, const struct layout *next, op_done_fn *done,
                           void *arg);
 /* Runs the operation that start() makes. All of these share one I/O thread and client. */
 typedef struct op *cluster_start_fn(struct client *c, void *ctx, op_done_fn *done, void *arg);

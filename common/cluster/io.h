@@ -86,26 +86,9 @@ struct cluster {
     struct io ios[];
 };
 
-enum task_kind {
-    TASK_ASK,
-    TASK_GET,
-    TASK_READ,
-    TASK_WRITE,
-    TASK_SETTLE,
-    TASK_RENAME,
-    TASK_LINK,
-    TASK_COPY,
-    TASK_FETCH,
-    TASK_STAGE,
-    TASK_LIST,
-    TASK_PARENTS,
-    TASK_PROPOSE,
-    TASK_REFRESH,
-    TASK_RUN,
-};
-
 struct task {
-    enum task_kind kind;
+    struct op *(*begin)(struct task *task); /* starts the client's operation; NULL: out of memory */
+    void (*fail)(struct task *task, int err, const struct err *why); /* calls done() without one */
     const void *args;
     union {
         ask_done_fn *ask;
@@ -115,12 +98,16 @@ struct task {
         fetch_done_fn *fetch;
         stage_done_fn *stage;
         list_done_fn *list;
-        layout_done_fn *layout;
-        op_done_fn *run;
+        op_done_fn *op;
     } done;
     void *arg;
     void (*release)(struct task *task); /* called after done(); may free the task */
-    bool rides; /* see cluster_read_along() */
+
+    const struct span *writes; /* the key that chooses its I/O thread; or NULL */
+    bool on_first_io;
+    bool rides;       /* see cluster_read_along() */
+    bool of_one_node; /* it needs no quorum */
+    bool in_doubt;    /* it continues a write that may have taken effect */
 
     struct io *io;
     struct loop_job start;

@@ -147,11 +147,11 @@ static bool phase_is_over(struct driver *d)
     return l->target == NULL || ring_covered(l->target, d->done);
 }
 
-static void on_proposed(void *arg, struct layout_result *res)
+static void on_proposed(void *arg, int err, const struct err *why)
 {
     struct driver *d = arg;
 
-    (void)res; /* a new layout gets a new driver */
+    (void)err, (void)why; /* a new layout gets a new driver */
     if (op_ended(d, &d->proposal))
         poll_later(d);
 }
@@ -249,13 +249,14 @@ void driver_check(struct driver *d)
         repair_timer_set(d->part, &d->check_timer, repair_now_us(d->part) + KEY_CHECK_US);
 }
 
-static void on_refreshed(void *arg, struct layout_result *res)
+static void on_refreshed(void *arg, int err, const struct err *why)
 {
     struct driver *d = arg;
 
+    (void)why;
     if (!op_ended(d, &d->check))
         return;
-    if (res->err == 0)
+    if (err == 0)
         d->checked = d->checking;
     else
         driver_check(d);

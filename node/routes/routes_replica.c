@@ -287,6 +287,11 @@ static void on_settled(void *arg, struct read_result *res)
     send_reply(&w->task, &reply);
 }
 
+static void on_parents(void *arg, int err, const struct err *why)
+{
+    on_settled(arg, &(struct read_result){.err = err, .why = *why});
+}
+
 static void raw_settle(struct raw *w)
 {
     const struct message *m = replica_to_settle(w->rq);
@@ -294,7 +299,7 @@ static void raw_settle(struct raw *w)
 
     w->settle = (struct read_args){.key = m->key, .raw = true, .resolve = m->flags & MSG_RESOLVE};
     res.err = m->flags & MSG_PARENTS
-                  ? cluster_store_parents_async(w->task.service->cluster, &w->settle, on_settled, w)
+                  ? cluster_store_parents_async(w->task.service->cluster, &w->settle, on_parents, w)
                   : cluster_read_async(w->task.service->cluster, &w->settle, on_settled, w);
     if (res.err < 0)
         on_settled(w, &res);

@@ -140,14 +140,15 @@ static bool needs_new_epoch(const struct upgrade *u, const struct answer *a)
     return u->layout->epoch == 0 && !ring_is_full(u->layout->ring) && answer_format(a) < 3;
 }
 
-static void on_proposed(void *arg, struct layout_result *res)
+static void on_proposed(void *arg, int err, const struct err *why)
 {
     struct upgrade *u = arg;
 
+    (void)err;
     if (u->layout != cluster_layout(u->task.service->cluster))
         ask_next(&u->task);
     else
-        reply_problem(u->task.x, 503, "%s: %s", outcome(u), res->why.msg);
+        reply_problem(u->task.x, 503, "%s: %s", outcome(u), why->msg);
 }
 
 static void leave_first_epoch(struct upgrade *u, uint64_t cluster)

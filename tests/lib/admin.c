@@ -117,12 +117,13 @@ static void on_kill(struct timer *t)
     container_of(t, struct proposal, kill)->process->killed = true;
 }
 
-static void on_proposed(void *arg, struct layout_result *res)
+static void on_proposed(void *arg, int err, const struct err *why)
 {
     struct proposal *p = arg;
     struct sim *s = p->admin->sim;
 
-    p->admin->misled |= res->err == 0 && !sim_was_chosen(s, p->next);
+    (void)why;
+    p->admin->misled |= err == 0 && !sim_was_chosen(s, p->next);
     p->admin->n_pending--;
     sim_timer_clear(s, &p->kill);
     sim_timer_clear(s, &p->process->probe);

@@ -102,10 +102,10 @@ static int stop(void **state)
     return 0;
 }
 
-static void on_proposed(void *arg, struct layout_result *res)
+static void on_proposed(void *arg, int err, const struct err *why)
 {
-    (void)arg;
-    assert_int_equal(res->err, 0);
+    (void)arg, (void)why;
+    assert_int_equal(err, 0);
 }
 
 /* The proposer tells no node of its layout. */

@@ -151,9 +151,9 @@ static void lie(struct exchange *x)
 
 /* --- steps ----------------------------------------------------------------------------------- */
 
-static void on_proposed(void *arg, struct layout_result *res)
+static void on_proposed(void *arg, int err, const struct err *why)
 {
-    (void)res;
+    (void)err, (void)why;
     *(bool *)arg = true;
 }
 

@@ -234,10 +234,10 @@ static void count_idle(struct sim *s)
     assert_in_range(m->n_hellos / n_active / seconds, 1, 8);
 }
 
-static void on_proposed(void *arg, struct layout_result *res)
+static void on_proposed(void *arg, int err, const struct err *why)
 {
-    (void)arg;
-    assert_int_equal(res->err, 0);
+    (void)arg, (void)why;
+    assert_int_equal(err, 0);
 }
 
 static void count_change(struct sim_client *cl)

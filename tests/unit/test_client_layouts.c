@@ -108,9 +108,10 @@ static void on_asked(void *arg, struct ask_result *res)
     ended(arg, res->err);
 }
 
-static void on_layout(void *arg, struct layout_result *res)
+static void on_layout(void *arg, int err, const struct err *why)
 {
-    ended(arg, res->err);
+    (void)why;
+    ended(arg, err);
 }
 
 static void on_written(void *arg, struct write_result *res)

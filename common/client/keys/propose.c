@@ -18,8 +18,6 @@ struct agreement {
     uint64_t ring; /* fingerprint of the proposal's */
     struct value proposal;
     struct value rival; /* what the last edit found instead of a predecessor */
-    layout_done_fn *done;
-    void *arg;
 };
 
 /* Ends the job with err, after adopting a chosen layout if there is one. */
@@ -103,12 +101,12 @@ static void agreement_finish(struct job *job, int err)
 {
     struct agreement *a = container_of(job, struct agreement, job);
 
+    (void)err;
     value_fini(&a->proposal);
     value_fini(&a->rival);
-    a->done(a->arg, &(struct layout_result){err, job->why});
 }
 
-static struct agreement *agreement_new(struct client *c, layout_done_fn *done, void *arg)
+static struct agreement *agreement_new(struct client *c, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct agreement), OP_OF_KEY, agreement_step,
                                          agreement_finish};
@@ -116,14 +114,13 @@ static struct agreement *agreement_new(struct client *c, layout_done_fn *done, v
 
     if (a != NULL) {
         a->job.op.deadline_us = UINT64_MAX;
-        a->done = done;
-        a->arg = arg;
+        a->job.done = done;
+        a->job.arg = arg;
     }
     return a;
 }
 
-struct op *client_propose(struct client *c, const struct layout *next, layout_done_fn *done,
-                          void *arg)
+struct op *client_propose(struct client *c, const struct layout *next, op_done_fn *done, void *arg)
 {
     struct agreement *a = agreement_new(c, done, arg);
     struct buf encoded = {0};
@@ -139,7 +136,7 @@ struct op *client_propose(struct client *c, const struct layout *next, layout_do
     return &a->job.op;
 }
 
-struct op *client_refresh_layout(struct client *c, layout_done_fn *done, void *arg)
+struct op *client_refresh_layout(struct client *c, op_done_fn *done, void *arg)
 {
     struct agreement *a = agreement_new(c, done, arg);
 

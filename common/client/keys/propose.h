@@ -7,12 +7,6 @@
 
 #include "common/client/round/core.h"
 
-struct layout_result {
-    int err;
-    struct err why;
-};
-typedef void layout_done_fn(void *arg, struct layout_result *res);
-
 /*
  * Proposes a successor of a layout that this process has adopted. next is borrowed during the call.
  *
@@ -22,9 +16,8 @@ typedef void layout_done_fn(void *arg, struct layout_result *res);
  *
  * After any other error of a write, it may still be chosen.
  */
-struct op *client_propose(struct client *c, const struct layout *next, layout_done_fn *done,
-                          void *arg);
+struct op *client_propose(struct client *c, const struct layout *next, op_done_fn *done, void *arg);
 /* Reads the newest chosen layout from a quorum, and adopts it. 0, or an error of a read. */
-struct op *client_refresh_layout(struct client *c, layout_done_fn *done, void *arg);
+struct op *client_refresh_layout(struct client *c, op_done_fn *done, void *arg);
 
 #endif

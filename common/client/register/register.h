@@ -240,6 +240,8 @@ typedef void write_done_fn(void *arg, struct write_result *res);
 struct op *write_begin(struct client *c, const struct write_args *args, write_done_fn *done,
                        void *arg);
 void write_result_fini(struct write_result *r);
+/* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
+void write_result_take(struct write_result *to, struct write_result *from);
 
 /* --- repair (docs/repair.md) ------------------------------------------------------------------ */
 

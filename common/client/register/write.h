@@ -151,8 +151,6 @@ struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_m
 void write_start(struct write_op *w);
 /* Lets a write that began ahead at since_us go on, with as much time left as it had then. */
 void write_proceed(struct op *op, uint64_t since_us);
-/* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
-void write_result_take(struct write_result *to, struct write_result *from);
 /* Ends the write's turn: its outcome is clear, and the next write of the key may begin. */
 void write_turn_over(struct write_op *w);
 void write_finish(struct write_op *w, int err);
