@@ -1,13 +1,13 @@
 /* backup.c - kvctl backup: lists the files page by page, and reads many ahead of the archive. */
 #include <inttypes.h>
 
+#include "common/base/window.h"
 #include "ctl/backup/destination.h"
 #include "ctl/backup/download.h"
 #include "ctl/backup/markers.h"
 #include "ctl/backup/source.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
-#include "ctl/base/window.h"
 
 #define N_READS 64u
 #define N_TRIES 20u            /* of a key */
@@ -18,7 +18,7 @@ struct key_read {
     size_t row; /* in the page */
     struct read_args args;
     struct read_result res;
-    sem_t *done;
+    struct window_slot *slot;
 };
 
 struct backup {
@@ -36,18 +36,18 @@ static void on_read(void *arg, struct read_result *res)
 
     r->res = *res;
     *res = (struct read_result){0};
-    sem_post(r->done);
+    window_post(r->slot);
 }
 
 static void start_read(struct backup *b, size_t row)
 {
-    unsigned slot = window_push(&b->window);
-    struct key_read *r = &b->reads[slot];
+    struct window_slot *slot = window_enter(&b->window, NULL, 0);
+    struct key_read *r = &b->reads[slot->index];
     const struct record *rec = &b->page.rows[row].rec.rec;
     int rc;
 
     r->row = row;
-    r->done = &b->window.done[slot];
+    r->slot = slot;
     r->args = source_read_args(&b->source, &b->page.rows[row]);
     if (b->source.kind == SOURCE_CUT && rec->size == 0) {
         on_read(r, &(struct read_result){.err = record_is_alias(rec) ? -EACCES : 0});
@@ -134,7 +134,7 @@ static bool is_denied(const struct backup *b, const struct key_read *r)
 /* Saves the oldest read unless rc is an error already. Returns the new rc. */
 static int finish_read(struct backup *b, int rc)
 {
-    struct key_read *r = &b->reads[window_pop(&b->window)];
+    struct key_read *r = &b->reads[window_await(&b->window)];
     struct span name = buf_span(&b->page.rows[r->row].name);
 
     if (rc == 0)
@@ -160,7 +160,7 @@ static int save_page(struct backup *b)
 
     for (size_t i = 0; rc == 0 && i < b->page.n; i++) {
         start_read(b, i);
-        if (window_is_full(&b->window))
+        if (!window_has_room(&b->window, 0))
             rc = finish_read(b, rc);
     }
     while (b->window.n > 0)
@@ -235,7 +235,7 @@ static int write_archive(struct backup *b, FILE *file)
     b->to.in_cut = b->source.kind == SOURCE_CUT;
     b->to.writer = NULL;
     rc = writer_new(file, b->to.err, &b->to.writer);
-    window_init(&b->window, N_READS);
+    window_init(&b->window, NULL, N_READS, 0);
     if (rc == 0 && b->to.progress->visible)
         rc = each_page(b, measure_page);
     if (rc == 0)
@@ -246,7 +246,6 @@ static int write_archive(struct backup *b, FILE *file)
         rc = source_complete(&b->source, save_late, b, b->to.err);
     if (rc == 0)
         rc = writer_finish(b->to.writer);
-    window_fini(&b->window);
     writer_free(b->to.writer);
     return rc;
 }

@@ -2,8 +2,8 @@
 #include "ctl/backup/download.h"
 
 #include "common/base/minmax.h"
+#include "common/base/window.h"
 #include "common/io/spool.h"
-#include "ctl/base/window.h"
 
 #define PART_LEN (1u << 20)
 #define N_PARTS 8u
@@ -11,7 +11,7 @@
 struct part {
     struct fetch_args args;
     struct fetch_result res;
-    sem_t *done;
+    struct window_slot *slot;
 };
 
 static int seek(const struct download *d, struct pinned *from, enum fetch_what what,
@@ -54,7 +54,7 @@ static void on_fetched(void *arg, struct fetch_result *res)
 
     p->res = *res;
     res->value = (struct value){0};
-    sem_post(p->done);
+    window_post(p->slot);
 }
 
 static void start_part(const struct download *d, struct part *p, struct value head)
@@ -96,26 +96,25 @@ static int copy_data(const struct download *d, const struct writer_key *k,
     struct window window;
     int rc = 0;
 
-    window_init(&window, N_PARTS);
+    window_init(&window, NULL, N_PARTS, 0);
     for (size_t i = 0; i < k->n_data; i++) {
         uint64_t end = k->data[i].offset + k->data[i].length;
 
         for (uint64_t at = k->data[i].offset; rc == 0 && at < end; at += PART_LEN) {
-            unsigned slot = window_push(&window);
+            struct window_slot *slot = window_enter(&window, NULL, 0);
 
-            parts[slot].args = (struct fetch_args){.from = found->pinned,
-                                                   .offset = at,
-                                                   .length = min_u64(end - at, PART_LEN),
-                                                   .in_cut = d->in_cut};
-            parts[slot].done = &window.done[slot];
-            start_part(d, &parts[slot], found->value);
-            if (window_is_full(&window))
-                rc = finish_part(d, &parts[window_pop(&window)], rc);
+            parts[slot->index].args = (struct fetch_args){.from = found->pinned,
+                                                          .offset = at,
+                                                          .length = min_u64(end - at, PART_LEN),
+                                                          .in_cut = d->in_cut};
+            parts[slot->index].slot = slot;
+            start_part(d, &parts[slot->index], found->value);
+            if (!window_has_room(&window, 0))
+                rc = finish_part(d, &parts[window_await(&window)], rc);
         }
     }
     while (window.n > 0)
-        rc = finish_part(d, &parts[window_pop(&window)], rc);
-    window_fini(&window);
+        rc = finish_part(d, &parts[window_await(&window)], rc);
     return rc;
 }
 

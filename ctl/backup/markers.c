@@ -3,14 +3,16 @@
 
 #include <errno.h>
 
+#include "common/base/window.h"
 #include "ctl/base/output.h"
-#include "ctl/base/window.h"
+
+#define N_DELETIONS 64u
 
 struct deletion {
     struct write_args args;
     int rc;
     struct err why;
-    sem_t *done;
+    struct window_slot *slot;
 };
 
 int marker_is_missing(struct cluster *cluster, struct span key, bool *out, struct err *err)
@@ -40,7 +42,7 @@ static void on_written(void *arg, struct write_result *res)
 
     d->rc = res->err == -EALREADY ? 0 : res->err;
     d->why = res->why;
-    sem_post(d->done);
+    window_post(d->slot);
 }
 
 static void start(struct cluster *cluster, struct deletion *d, struct span key)
@@ -55,20 +57,20 @@ static void start(struct cluster *cluster, struct deletion *d, struct span key)
 
 int markers_delete(struct cluster *cluster, const struct buf *keys, struct err *err)
 {
-    struct deletion slots[WINDOW_SIZE_MAX];
+    struct deletion slots[N_DELETIONS];
     struct cursor left = cursor_of(buf_span(keys));
     struct window window;
     int rc = keys->err;
 
-    window_init(&window, WINDOW_SIZE_MAX);
+    window_init(&window, NULL, N_DELETIONS, 0);
     while (window.n > 0 || (rc == 0 && cursor_left(&left) > 0)) {
-        if (rc == 0 && cursor_left(&left) > 0 && !window_is_full(&window)) {
-            unsigned slot = window_push(&window);
+        if (rc == 0 && cursor_left(&left) > 0 && window_has_room(&window, 0)) {
+            struct window_slot *slot = window_enter(&window, NULL, 0);
 
-            slots[slot].done = &window.done[slot];
-            start(cluster, &slots[slot], cursor_bytes16(&left));
+            slots[slot->index].slot = slot;
+            start(cluster, &slots[slot->index], cursor_bytes16(&left));
         } else {
-            const struct deletion *d = &slots[window_pop(&window)];
+            const struct deletion *d = &slots[window_await(&window)];
 
             if (rc == 0 && d->rc < 0) {
                 *err = d->why;
@@ -76,6 +78,5 @@ int markers_delete(struct cluster *cluster, const struct buf *keys, struct err *
             }
         }
     }
-    window_fini(&window);
     return rc;
 }

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/base/window.h"
 #include "common/client/cut/cut.h"
 #include "common/client/keys/expire.h"
 #include "common/proto/rename_note.h"
@@ -25,7 +26,6 @@
 #include "ctl/backup/upload.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
-#include "ctl/base/window.h"
 
 #define N_WRITES 64u
 #define N_WARNINGS_MAX 20u
@@ -45,7 +45,7 @@ struct key_write {
     struct link_args link; /* ... these */
     int rc;
     struct err why;
-    sem_t *done;
+    struct window_slot *slot;
 };
 
 struct restore {
@@ -59,7 +59,6 @@ struct restore {
     /* By the hash of a key outside the prefix: the first link to it inside, which gets the file. */
     struct link_table stand_ins;
     bool copies_links; /* the user was told that the cluster has no hard links */
-    uint64_t n_bytes_writing;
     struct window window;
     struct key_write writes[N_WRITES];
 };
@@ -122,15 +121,15 @@ static void on_written(void *arg, struct write_result *res)
 
     w->rc = res->err;
     w->why = res->why;
-    sem_post(w->done);
+    window_post(w->slot);
 }
 
-static struct key_write *push_write(struct restore *r, struct span key)
+static struct key_write *push_write(struct restore *r, struct span key, uint64_t size)
 {
-    unsigned slot = window_push(&r->window);
-    struct key_write *w = &r->writes[slot];
+    struct window_slot *slot = window_enter(&r->window, NULL, size);
+    struct key_write *w = &r->writes[slot->index];
 
-    *w = (struct key_write){.restore = r, .done = &r->window.done[slot]};
+    *w = (struct key_write){.restore = r, .slot = slot};
     buf_add_span(&w->key, key);
     w->args = (struct write_args){.key = buf_span(&w->key), .edit = edit, .ctx = w};
     return w;
@@ -140,7 +139,7 @@ static struct key_write *push_write(struct restore *r, struct span key)
 static void start_write(struct restore *r, const struct tar_member *m, struct buf *extents,
                         uint64_t n_bytes)
 {
-    struct key_write *w = push_write(r, m->key);
+    struct key_write *w = push_write(r, m->key, m->rec.size);
     int rc = w->key.err != 0 ? w->key.err : record_copy(&m->rec, &w->rec);
 
     if (m->digests.len > 0) {
@@ -152,7 +151,6 @@ static void start_write(struct restore *r, const struct tar_member *m, struct bu
     w->extents = *extents;
     *extents = (struct buf){0};
     w->n_bytes = n_bytes;
-    r->n_bytes_writing += m->rec.size;
     w->patch = extents_patch(&w->extents, m->rec.size);
     w->args.size_hint = m->rec.size;
     if (rc == 0)
@@ -163,7 +161,7 @@ static void start_write(struct restore *r, const struct tar_member *m, struct bu
 
 static void start_link(struct restore *r, const struct tar_member *m, const struct record *file)
 {
-    struct key_write *w = push_write(r, m->key);
+    struct key_write *w = push_write(r, m->key, 0);
     int rc;
 
     w->rec.rec.expires_ns = file->expires_ns;
@@ -210,7 +208,7 @@ static void retry_on_free_name(struct restore *r, struct key_write *w)
 /* Waits for the oldest write. Returns its error, unless rc is one already. */
 static int finish_write(struct restore *r, int rc)
 {
-    struct key_write *w = &r->writes[window_pop(&r->window)];
+    struct key_write *w = &r->writes[window_await(&r->window)];
 
     if (rc == 0 && w->rc == (w->link_to.len > 0 ? -EEXIST : NAME_IS_TAKEN))
         retry_on_free_name(r, w);
@@ -228,7 +226,6 @@ static int finish_write(struct restore *r, int rc)
         *r->from.err = w->why;
         rc = output_blame_key(r->from.err, w->rc, w->args.key);
     }
-    r->n_bytes_writing -= w->patch.size;
     extents_fini(&w->extents);
     record_copy_fini(&w->rec);
     buf_fini(&w->attrs);
@@ -253,8 +250,7 @@ static int await_turn(struct restore *r, const struct tar_member *m)
 {
     int rc = 0;
 
-    while (window_is_full(&r->window) || r->n_bytes_writing > WRITE_BYTES_MAX ||
-           is_writing(r, m->key) || is_writing(r, m->copy_of))
+    while (!window_has_room(&r->window, 0) || is_writing(r, m->key) || is_writing(r, m->copy_of))
         rc = finish_write(r, rc);
     return rc;
 }
@@ -450,7 +446,7 @@ static int each_member(struct restore *r, int fd,
     rc = reader_new(fd, r->from.err, &r->from.reader);
     if (rc < 0)
         return rc;
-    window_init(&r->window, N_WRITES);
+    window_init(&r->window, NULL, N_WRITES, WRITE_BYTES_MAX);
     while (rc == 0 && (rc = reader_next(r->from.reader, &m)) == 1) {
         rc = visit(r, &m);
         progress->done = reader_position(r->from.reader);
@@ -458,7 +454,6 @@ static int each_member(struct restore *r, int fd,
     }
     while (r->window.n > 0)
         rc = finish_write(r, rc);
-    window_fini(&r->window);
     reader_free(r->from.reader);
     progress_end(progress);
     return rc;

@@ -2,7 +2,7 @@
 #include "ctl/backup/upload.h"
 
 #include "common/base/minmax.h"
-#include "ctl/base/window.h"
+#include "common/base/window.h"
 
 #define N_STAGES 4u
 #define N_EXTENTS_MAX 256u /* each has a lease to renew, so more are joined into one */
@@ -12,7 +12,7 @@ struct stage {
     struct extent part;
     struct stage_args args;
     struct stage_result res;
-    sem_t *done;
+    struct window_slot *slot;
 };
 
 struct staging {
@@ -77,7 +77,7 @@ static int join_if_many(struct staging *s, uint64_t size)
 /* Adds the oldest stage to the extents unless rc is an error already. Returns the new rc. */
 static int finish_stage(struct staging *s, int rc)
 {
-    struct stage *stage = &s->stages[window_pop(&s->window)];
+    struct stage *stage = &s->stages[window_await(&s->window)];
 
     if (rc == 0)
         rc = add_staged(s, stage->offset, &stage->res);
@@ -92,27 +92,27 @@ static void on_staged(void *arg, struct stage_result *res)
 
     stage->res = *res;
     res->pinned = NULL;
-    sem_post(stage->done);
+    window_post(stage->slot);
 }
 
 static int stage_part(struct staging *s)
 {
-    unsigned slot = window_push(&s->window);
-    struct stage *stage = &s->stages[slot];
+    struct window_slot *slot = window_enter(&s->window, NULL, 0);
+    struct stage *stage = &s->stages[slot->index];
     int rc = -ENOMEM;
 
     *stage = (struct stage){
         .offset = s->part_offset,
         .part = {.length = s->part.len, .source = pinned_of_value(s->part)},
         .args = {s->member->key, .patch = {0, s->part.len, &stage->part, 1}},
-        .done = &s->window.done[slot],
+        .slot = slot,
     };
     value_fini(&s->part);
     if (stage->part.source != NULL)
         rc = cluster_stage_async(s->u->cluster, &stage->args, on_staged, stage);
     if (rc < 0)
         on_staged(stage, &(struct stage_result){.err = rc});
-    return window_is_full(&s->window) ? finish_stage(s, 0) : 0;
+    return !window_has_room(&s->window, 0) ? finish_stage(s, 0) : 0;
 }
 
 /* Makes the current part one that covers the offset. Parts are aligned, so blocks are sent once. */
@@ -158,7 +158,7 @@ int upload_value(const struct upload *u, const struct tar_member *m, struct buf 
     uint64_t offset;
     int rc;
 
-    window_init(&s.window, N_STAGES);
+    window_init(&s.window, NULL, N_STAGES, 0);
     while ((rc = reader_data(u->reader, &offset, &bytes)) == 1) {
         rc = add_bytes(&s, offset, bytes);
         if (rc < 0)
@@ -169,7 +169,6 @@ int upload_value(const struct upload *u, const struct tar_member *m, struct buf 
     }
     while (s.window.n > 0)
         rc = finish_stage(&s, rc);
-    window_fini(&s.window);
     if (rc == 0 && s.part.len > 0)
         rc = extents_add(extents, s.part_offset, pinned_of_value(s.part));
     value_fini(&s.part);

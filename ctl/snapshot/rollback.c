@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "common/base/window.h"
 #include "common/client/capture/copy.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
-#include "ctl/base/window.h"
 
 #define N_CHANGES 64u
 #define NAME_IS_LINKED (-EMLINK) /* the failed condition of a name that must be deleted first */
@@ -34,7 +34,7 @@ struct change {
     struct patch patch;
     int rc;
     struct err why;
-    sem_t *done;
+    struct window_slot *slot;
 };
 
 struct rollback {
@@ -54,7 +54,7 @@ static void end_change(struct change *c, int rc, const struct err *why)
 {
     c->rc = rc;
     c->why = *why;
-    sem_post(c->done);
+    window_post(c->slot);
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -116,12 +116,12 @@ static void on_read(void *arg, struct read_result *res)
 static void begin_change(struct rollback *r, struct span name, const struct cut_row *saved,
                          uint64_t kept_rdev)
 {
-    unsigned slot = window_push(&r->window);
-    struct change *c = &r->changes[slot];
+    struct window_slot *slot = window_enter(&r->window, NULL, 0);
+    struct change *c = &r->changes[slot->index];
     int rc = 0;
 
     *c = (struct change){r, saved != NULL ? STEP_STORE : STEP_DELETE, .kept_rdev = kept_rdev,
-                         .done = &r->window.done[slot]};
+                         .slot = slot};
     buf_add_span(&c->name, name);
     if (saved != NULL) {
         buf_add_span(&c->source, buf_span(&saved->key));
@@ -141,7 +141,7 @@ static void begin_change(struct rollback *r, struct span name, const struct cut_
 /* Waits for the oldest change. Returns its error, unless rc is one already. */
 static int finish_change(struct rollback *r, int rc)
 {
-    struct change *c = &r->changes[window_pop(&r->window)];
+    struct change *c = &r->changes[window_await(&r->window)];
 
     if (c->rc == 0) {
         r->progress->n_bytes += c->rec.rec.size;
@@ -218,7 +218,7 @@ int rollback_apply(struct rollback *r, const struct name_pair *p)
         begin_change(r, p->name, NULL, 0);
     if (is_vestige || (p->saved != NULL && p->difference != DIFF_NONE))
         rc = restore_name(r, p);
-    return window_is_full(&r->window) ? finish_change(r, rc) : rc;
+    return !window_has_room(&r->window, 0) ? finish_change(r, rc) : rc;
 }
 
 int rollback_finish(struct rollback *r, int rc)
@@ -242,7 +242,7 @@ int rollback_new(struct comparison *compare, struct progress *progress, struct e
     r->anchors = &compare->saved_files;
     r->progress = progress;
     r->err = err;
-    window_init(&r->window, N_CHANGES);
+    window_init(&r->window, NULL, N_CHANGES, 0);
     *out = r;
     return 0;
 }
@@ -251,7 +251,6 @@ void rollback_free(struct rollback *r)
 {
     if (r == NULL)
         return;
-    window_fini(&r->window);
     buf_fini(&r->markers);
     free(r);
 }

@@ -9,16 +9,12 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/window.h"
 #include "common/client/names/parents.h"
 
 #define PAGE_KEYS 1000U
 #define PARALLEL 8U
 #define RETRY_US 1000000U
-
-struct lane {
-    struct parent_scan *scan;
-    struct op *op;
-};
 
 struct parent_scan {
     const struct repair_part *part;
@@ -32,8 +28,7 @@ struct parent_scan {
     struct cursor rest;     /* of those */
     int err;                /* the first of this page */
     struct op *listing;
-    unsigned n_storing;
-    struct lane lanes[PARALLEL];
+    struct window stores;
 };
 
 static void on_stored(void *arg, int err, const struct err *why);
@@ -65,29 +60,23 @@ static void end_page(struct parent_scan *s)
 
 static void store_more(struct parent_scan *s)
 {
-    for (struct lane *l = s->lanes; l < s->lanes + PARALLEL; l++) {
-        if (l->op != NULL || s->err < 0 || cursor_left(&s->rest) == 0)
-            continue;
-        l->op = parents_store(s->part->opts->client, cursor_bytes16(&s->rest), REPAIR_TIMEOUT_MS,
-                              on_stored, l);
-        if (l->op == NULL)
-            s->err = -ENOMEM;
-        else
-            s->n_storing++;
+    while (s->err == 0 && cursor_left(&s->rest) > 0 && window_has_room(&s->stores, 0)) {
+        struct window_slot *slot = window_enter(&s->stores, NULL, 0);
+
+        s->err = window_begun(slot, parents_store(s->part->opts->client, cursor_bytes16(&s->rest),
+                                                  REPAIR_TIMEOUT_MS, on_stored, slot));
     }
-    if (s->n_storing == 0)
+    if (s->stores.n == 0)
         end_page(s);
 }
 
 static void on_stored(void *arg, int err, const struct err *why)
 {
-    struct lane *l = arg;
+    struct parent_scan *s = window_leave(arg);
 
-    l->op = NULL;
-    l->scan->n_storing--;
     if (err < 0)
-        note_failure(l->scan, err, why);
-    store_more(l->scan);
+        note_failure(s, err, why);
+    store_more(s);
 }
 
 static int take_page(struct parent_scan *s, const struct ask_result *res)
@@ -145,7 +134,7 @@ void parent_scan_poll(struct parent_scan *s)
     struct message m = {.kind = MSG_KEYS, .node = o->self, .limit = PAGE_KEYS};
     struct ask_args args = {.node = o->self, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
 
-    if (s->listing != NULL || s->n_storing > 0 || s->part->work->stopped)
+    if (s->listing != NULL || s->stores.n > 0 || s->part->work->stopped)
         return;
     plan(s);
     if (!s->due || repair_now_us(s->part) < s->retry_us)
@@ -170,8 +159,7 @@ int parent_scan_new(const struct repair_part *part, struct parent_scan **out)
     if (s == NULL)
         return -ENOMEM;
     s->part = part;
-    for (unsigned i = 0; i < PARALLEL; i++)
-        s->lanes[i].scan = s;
+    window_init(&s->stores, s, PARALLEL, 0);
     *out = s;
     return 0;
 }
@@ -180,9 +168,8 @@ void parent_scan_stop(struct parent_scan *s)
 {
     if (s->listing != NULL)
         op_cancel(s->listing);
-    for (unsigned i = 0; i < PARALLEL; i++)
-        if (s->lanes[i].op != NULL)
-            op_cancel(s->lanes[i].op);
+    for (struct window_slot *at = NULL; (at = window_next(&s->stores, at)) != NULL;)
+        op_cancel(at->op);
 }
 
 void parent_scan_free(struct parent_scan *s)

@@ -30,8 +30,9 @@ enum pull_pass { PASS_NOTE, PASS_COPY };
 struct pull {
     struct pull_opts opts;
     enum pull_state state;
-    struct timer timer; /* the next step */
-    struct throttle throttle;
+    struct timer timer;       /* the next step */
+    struct throttle throttle; /* its window has the rescues */
+    bool is_stopping;         /* a rescue that ends now must not free the pull */
 
     enum pull_pass pass;
     struct key_filter *noted; /* owned; NULL unless it is a recovery */
@@ -39,10 +40,6 @@ struct pull {
     struct merged_key next; /* taken from the merge, but not begun */
     bool has_next;
     struct buf position; /* the last key begun */
-
-    struct list rescues; /* oldest first */
-    unsigned n_rescues;
-    uint64_t bytes_in_flight;
 
     unsigned n_peers;
     struct key_source sources[]; /* the peers, then this node */
@@ -62,6 +59,11 @@ static void pull_free(struct pull *p)
 
 /* --- rescues ---------------------------------------------------------------------------------- */
 
+static struct pull *pull_of(const struct window_slot *slot)
+{
+    return container_of(slot->window, struct pull, throttle.window);
+}
+
 static void log_key(enum log_level level, const char *event, const struct rescue *r)
 {
     struct span key = rescue_key(r);
@@ -72,7 +74,7 @@ static void log_key(enum log_level level, const char *event, const struct rescue
 
 static void on_failed(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan)
 {
-    struct pull *p = arg;
+    struct pull *p = pull_of(arg);
 
     pull_plan_retry(&p->opts, rescue_key(r), tries, plan);
     if (tries == STUCK_TRIES && plan->way != RESCUE_NOBODY)
@@ -82,7 +84,7 @@ static void on_failed(void *arg, const struct rescue *r, unsigned tries, struct 
 
 static uint64_t on_bytes(void *arg, uint64_t n)
 {
-    struct pull *p = arg;
+    struct pull *p = pull_of(arg);
     struct phase_progress *copied;
 
     p->opts.part->copied->n_bytes += n;
@@ -97,19 +99,17 @@ static uint64_t on_bytes(void *arg, uint64_t n)
 
 static void on_rescued(void *arg, struct rescue *r)
 {
-    struct pull *p = arg;
+    struct pull *p = pull_of(arg);
 
-    list_remove(rescue_link(r));
-    p->n_rescues--;
-    p->bytes_in_flight -= rescue_size(r);
+    window_leave(arg);
     p->opts.part->copied->n_keys += rescue_stored(r);
     p->opts.part->copied->n_caught_up += rescue_stored(r) && p->opts.purpose == COPY_CATCH_UP;
     if (p->state == PULL_CLOSED) {
-        if (p->n_rescues == 0)
+        if (p->throttle.window.n == 0 && !p->is_stopping)
             pull_free(p);
         return;
     }
-    throttle_end_key(&p->throttle, p->bytes_in_flight);
+    throttle_end_key(&p->throttle);
     p->opts.counts->copied.keys_done++;
     if (rescue_gave_up(r) && p->opts.purpose == COPY_CATCH_UP) {
         p->opts.part->copied->n_failed++;
@@ -134,17 +134,15 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
         .again = on_failed,
         .on_bytes = on_bytes,
         .done = on_rescued,
-        .arg = p,
     };
+    struct window_slot *slot;
     struct rescue *r;
 
-    if (!throttle_has_room(&p->throttle, p->n_rescues, p->bytes_in_flight + opts.plan.size))
+    if (!throttle_has_room(&p->throttle, opts.plan.size))
         return -EAGAIN;
-    if (rescue_start(&opts, &r) < 0)
+    opts.arg = slot = window_enter(&p->throttle.window, NULL, opts.plan.size);
+    if (window_begun(slot, rescue_start(&opts, &r) == 0 ? r : NULL) < 0)
         return -ENOMEM;
-    list_insert(&p->rescues, rescue_link(r));
-    p->n_rescues++;
-    p->bytes_in_flight += opts.plan.size;
     p->opts.counts->copied.keys_found++;
     p->opts.counts->copied.bytes_found += plan->n_bytes;
     throttle_begin_key(&p->throttle, opts.plan.size);
@@ -155,8 +153,8 @@ static int start_rescue(struct pull *p, const struct key_plan *plan)
 
 void pull_explain(const struct pull *p, char text[WAITS_FOR_LEN], char anonymous[WAITS_FOR_LEN])
 {
-    for (struct list *at = p->rescues.next; at != &p->rescues; at = at->next) {
-        const struct rescue *r = rescue_of(at);
+    for (struct window_slot *at = NULL; (at = window_next(&p->throttle.window, at)) != NULL;) {
+        const struct rescue *r = at->op;
         struct span key = rescue_key(r);
 
         if (rescue_tries(r) < STUCK_TRIES)
@@ -289,7 +287,7 @@ static void step(struct timer *t)
         end_pass(p);
     if (err < 0 && err != -EAGAIN)
         interrupt(p, err);
-    else if (p->state == PULL_DRAINING && p->n_rescues == 0)
+    else if (p->state == PULL_DRAINING && p->throttle.window.n == 0)
         p->opts.on_done(p->opts.arg);
 }
 
@@ -322,8 +320,7 @@ int pull_new(const struct pull_opts *opts, struct pull **out)
     }
     p->opts = *opts;
     p->timer.fire = step;
-    p->throttle = (struct throttle){.part = opts->part, .layout = opts->layout};
-    list_init(&p->rescues);
+    throttle_init(&p->throttle, opts->part, opts->layout);
     *opts->counts = (struct pull_counts){0};
     *out = p;
     return 0;
@@ -335,11 +332,13 @@ void pull_close(struct pull *p)
         return;
     repair_timer_clear(p->opts.part, &p->timer);
     end_listing(p, PULL_CLOSED);
-    p->n_rescues++; /* a rescue that ends in this loop must not free p */
-    for (struct list *at = p->rescues.next, *next; at != &p->rescues; at = next) {
-        next = at->next;
-        rescue_stop(rescue_of(at));
+    p->is_stopping = true;
+    for (struct window_slot *at = window_next(&p->throttle.window, NULL), *next; at != NULL;
+         at = next) {
+        next = window_next(&p->throttle.window, at);
+        rescue_stop(at->op);
     }
-    if (--p->n_rescues == 0)
+    p->is_stopping = false;
+    if (p->throttle.window.n == 0)
         pull_free(p);
 }

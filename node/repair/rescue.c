@@ -43,13 +43,11 @@ struct search {
 struct rescue {
     const struct repair_part *part;
     struct rescue_opts opts;
-    struct list link;
     struct buf key;
     struct rescue_plan plan;
     bool has_suspect; /* see rescue_opts */
     struct ballot suspect;
     bool with_value; /* fetch the value, too, whatever its size */
-    uint64_t first_size;
     unsigned tries;
     struct err why; /* the last try failed */
     struct search search;
@@ -608,10 +606,8 @@ int rescue_start(const struct rescue_opts *opts, struct rescue **out)
     r->plan = opts->plan;
     r->has_suspect = opts->suspect != NULL;
     r->suspect = r->has_suspect ? opts->suspect->version : BALLOT_NONE;
-    r->first_size = opts->plan.size;
     r->with_value = opts->plan.size <= INLINE_VALUE_MAX;
     r->timer.fire = on_rested;
-    list_init(&r->link);
     buf_add_span(&r->key, opts->key);
     if (r->key.err != 0) {
         free(r);
@@ -662,19 +658,4 @@ bool rescue_stored(const struct rescue *r)
 bool rescue_gave_up(const struct rescue *r)
 {
     return r->gave_up;
-}
-
-uint64_t rescue_size(const struct rescue *r)
-{
-    return r->first_size;
-}
-
-struct list *rescue_link(struct rescue *r)
-{
-    return &r->link;
-}
-
-struct rescue *rescue_of(struct list *link)
-{
-    return container_of(link, struct rescue, link);
 }

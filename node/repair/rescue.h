@@ -71,9 +71,5 @@ const char *rescue_why(const struct rescue *r); /* the last try failed */
 unsigned rescue_tries(const struct rescue *r);  /* that have failed */
 bool rescue_stored(const struct rescue *r);     /* this node has accepted the record */
 bool rescue_gave_up(const struct rescue *r);    /* in a recovery: the key is lost */
-uint64_t rescue_size(const struct rescue *r);   /* of its value, by the first plan */
-/* For a list that the caller keeps. */
-struct list *rescue_link(struct rescue *r);
-struct rescue *rescue_of(struct list *link);
 
 #endif

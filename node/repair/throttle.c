@@ -11,6 +11,13 @@
 #define YIELD_BYTES_PER_S (16U << 20)
 #define YIELD_KEYS_PER_S 2000U
 
+void throttle_init(struct throttle *t, const struct repair_part *part, const struct layout *layout)
+{
+    t->part = part;
+    t->layout = layout;
+    window_init(&t->window, t, WINDOW_KEYS, WINDOW_BYTES);
+}
+
 static bool any_is_busy(const struct throttle *t)
 {
     for (unsigned i = 0; i < t->layout->n_nodes; i++)
@@ -32,15 +39,13 @@ bool throttle_is_ahead(const struct throttle *t)
     return t->next_us > repair_now_us(t->part);
 }
 
-bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_bytes)
+bool throttle_has_room(const struct throttle *t, uint64_t size)
 {
-    if (n_keys == 0)
-        return true;
-    if (throttle_is_ahead(t))
-        return false;
-    if (t->rate > 0 && n_bytes + n_keys * t->key_cost > t->rate / WINDOWS_PER_S)
-        return false;
-    return n_keys < WINDOW_KEYS && n_bytes <= WINDOW_BYTES;
+    const struct window *w = &t->window;
+    bool exceeds_rate =
+        t->rate > 0 && w->n_bytes + size + w->n * t->key_cost > t->rate / WINDOWS_PER_S;
+
+    return w->n == 0 || (!throttle_is_ahead(t) && !exceeds_rate && window_has_room(w, size));
 }
 
 static uint64_t charge(struct throttle *t, uint64_t n_bytes)
@@ -71,9 +76,9 @@ uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes)
     return charge(t, n_bytes - paid);
 }
 
-void throttle_end_key(struct throttle *t, uint64_t n_bytes)
+void throttle_end_key(struct throttle *t)
 {
-    uint64_t unused = t->prepaid - min_u64(t->prepaid, n_bytes);
+    uint64_t unused = t->prepaid - min_u64(t->prepaid, t->window.n_bytes);
 
     t->prepaid -= unused;
     if (t->rate > 0)

@@ -2,26 +2,30 @@
 #ifndef KVFS_NODE_REPAIR_THROTTLE_H
 #define KVFS_NODE_REPAIR_THROTTLE_H
 
+#include "common/base/window.h"
 #include "node/repair/repair_impl.h"
 
 struct throttle {
     const struct repair_part *part; /* borrowed */
-    const struct layout *layout;    /* that of part->peers; the rest starts as 0 */
+    const struct layout *layout;    /* that of part->peers */
     uint64_t rate;                  /* bytes a second; 0: unlimited */
     uint64_t key_cost;              /* the bytes that a key counts as, besides its value */
     uint64_t next_us;               /* nothing more may begin before this */
     uint64_t prepaid;               /* bytes that were charged, and have not arrived */
+    struct window window;           /* of the keys in flight */
 };
 
+/* *t is zeroed. */
+void throttle_init(struct throttle *t, const struct repair_part *part, const struct layout *layout);
 /* Takes the layout's copy_rate, or else a low rate while any node is busy with clients. */
 void throttle_update(struct throttle *t);
 bool throttle_is_ahead(const struct throttle *t); /* of its rate, until next_us */
-/* True if a key may join n_keys others in flight, making n_bytes in all. The first always may. */
-bool throttle_has_room(const struct throttle *t, unsigned n_keys, uint64_t n_bytes);
+/* True if a key of this size may enter the window. The first always may. */
+bool throttle_has_room(const struct throttle *t, uint64_t size);
 /* Charges a key's first bytes as it begins, or all that fit in the window would begin at once. */
 void throttle_begin_key(struct throttle *t, uint64_t size);
 uint64_t throttle_charge(struct throttle *t, uint64_t n_bytes); /* on arrival; returns next_us */
-/* Refunds what the remaining keys, of n_bytes in all, cannot use: blocks may have been here. */
-void throttle_end_key(struct throttle *t, uint64_t n_bytes);
+/* Refunds what the keys that remain in the window cannot use: blocks may have been here. */
+void throttle_end_key(struct throttle *t);
 
 #endif

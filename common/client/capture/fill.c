@@ -10,12 +10,6 @@
 #define WINDOW_BYTES (16u << 20)
 #define COPY_BYTES_MAX (2 * BLOCK_LIST_LEN_MAX) /* that the copy of a large flat value holds */
 
-struct slot {
-    struct filling *f;
-    struct op *op; /* NULL: it is free */
-    const struct cut_row *row;
-};
-
 struct filling {
     struct job job;
     struct cut *cut;
@@ -29,9 +23,7 @@ struct filling {
     struct cut_page previous_page; /* `more` is set before the first one, too */
     size_t previous_at;
 
-    struct slot slots[WINDOW];
-    unsigned n_copying;
-    uint64_t n_bytes_copying;
+    struct window copies;
     int err; /* of the first copy that failed */
     struct err why;
 };
@@ -102,39 +94,28 @@ static bool is_above(const struct filling *f)
 
 static void on_copied(void *arg, int err, const struct err *why)
 {
-    struct slot *slot = arg;
-    struct filling *f = slot->f;
-    struct span name = buf_span(&slot->row->name);
+    struct window_slot *slot = arg;
+    struct filling *f = slot->window->owner;
+    const struct cut_row *row = slot->item;
+    struct span name = buf_span(&row->name);
 
-    slot->op = NULL;
-    f->n_copying--;
-    f->n_bytes_copying -= bytes_held(slot->row);
     if (err == 0 && !is_above(f)) {
         f->snap->n_keys++;
-        f->snap->n_bytes += slot->row->rec.rec.size;
+        f->snap->n_bytes += row->rec.rec.size;
     }
     if (err < 0 && f->err == 0)
         f->err = err_set(&f->why, err, "%s: %s", log_quote(name.data, name.len), why->msg);
-    if (!f->job.ending && f->job.child == NULL)
-        job_yield(&f->job);
+    job_slot_ended(slot);
 }
 
-static int start_copy(struct filling *f, const struct cut_row *row)
+static int start_copy(struct filling *f, struct cut_row *row)
 {
     struct copy_args args = {f->snap->number, row, BLOCK_HOLE};
-    struct slot *slot = f->slots;
+    struct window_slot *slot = window_enter(&f->copies, row, bytes_held(row));
 
     if (copy_needs_blocks(&row->rec.rec))
         args.shared = find_shared(f, row);
-    while (slot->op != NULL)
-        slot++;
-    *slot = (struct slot){.f = f, .row = row};
-    slot->op = copy_start(f->job.op.c, &args, on_copied, slot);
-    if (slot->op == NULL)
-        return -ENOMEM;
-    f->n_copying++;
-    f->n_bytes_copying += bytes_held(row);
-    return 0;
+    return window_begun(slot, copy_start(f->job.op.c, &args, on_copied, slot));
 }
 
 /* --- listing ---------------------------------------------------------------------------------- */
@@ -175,9 +156,9 @@ static void filling_step(struct job *job)
     struct filling *f = container_of(job, struct filling, job);
 
     for (; f->err == 0 && f->n_started < f->page.n; f->n_started++) {
-        const struct cut_row *row = &f->page.rows[f->n_started];
+        struct cut_row *row = &f->page.rows[f->n_started];
 
-        if (f->n_copying == WINDOW || f->n_bytes_copying > WINDOW_BYTES)
+        if (!window_has_room(&f->copies, 0))
             return;
         if (is_above(f) && row->name.len != f->listed_len)
             continue;
@@ -191,10 +172,10 @@ static void filling_step(struct job *job)
     if (f->err < 0) {
         job->why = f->why;
         job_finish(job, f->err);
-    } else if (f->n_copying == 0 && (f->page.more || is_above(f))) {
+    } else if (f->copies.n == 0 && (f->page.more || is_above(f))) {
         op_wake_at(&job->op, UINT64_MAX);
         job_await(job, list_next(f));
-    } else if (f->n_copying == 0) {
+    } else if (f->copies.n == 0) {
         job_finish(job, 0);
     }
 }
@@ -204,10 +185,6 @@ static void filling_finish(struct job *job, int err)
     struct filling *f = container_of(job, struct filling, job);
 
     (void)err;
-    job->ending = true;
-    for (struct slot *slot = f->slots; slot < f->slots + WINDOW; slot++)
-        if (slot->op != NULL)
-            op_end_now(slot->op);
     cut_page_fini(&f->page);
     cut_page_fini(&f->previous_page);
     buf_fini(&f->after);
@@ -224,6 +201,8 @@ struct op *fill_start(struct client *c, struct cut *cut, struct snap *snap, uint
 
     if (f == NULL)
         return NULL;
+    f->job.window = &f->copies;
+    window_init(&f->copies, f, WINDOW, WINDOW_BYTES);
     f->cut = cut;
     f->snap = snap;
     f->page.more = snap->prefix.len == 0;

@@ -6,14 +6,13 @@
 #include "common/client/round/ask.h"
 #include "common/client/round/job.h"
 
-#define N_SLOTS 32u
-#define N_REAPS 4u /* of them at a time: each may take a sync */
+#define N_READS 32u
+#define N_REAPS 4u /* at a time: each may take a sync */
 
 enum phase { PHASE_RECEIPTS, PHASE_ASK };
 
-struct slot {
-    struct reaping *r;
-    struct op *op; /* NULL: the slot is free */
+/* The tombstones of one REAP. */
+struct request {
     unsigned n;
     struct reap_item *items[REAP_TOMBSTONES_MAX];
 };
@@ -25,8 +24,8 @@ struct reaping {
     enum phase phase;
     unsigned node; /* with the next: where the following request begins */
     size_t at;
-    unsigned n_running;
-    struct slot slots[N_SLOTS];
+    struct window window;
+    struct request requests[N_REAPS]; /* by slot */
 };
 
 static void judge(struct reap_item *item, enum reap_verdict verdict)
@@ -35,56 +34,52 @@ static void judge(struct reap_item *item, enum reap_verdict verdict)
         item->verdict = verdict;
 }
 
-static void end_slot(struct slot *slot)
-{
-    slot->op = NULL;
-    slot->r->n_running--;
-    if (!slot->r->job.ending)
-        job_yield(&slot->r->job);
-}
-
 /* --- receipts --------------------------------------------------------------------------------- */
 
 static void on_resolved(void *arg, struct read_result *res)
 {
-    struct slot *slot = arg;
+    struct window_slot *slot = arg;
+    struct reap_item *item = slot->item;
 
-    if (res->err < 0 || ballot_cmp(res->rec.rec.version, slot->items[0]->version) != 0)
-        judge(slot->items[0], REAP_UNKNOWN);
-    end_slot(slot);
+    if (res->err < 0 || ballot_cmp(res->rec.rec.version, item->version) != 0)
+        judge(item, REAP_UNKNOWN);
+    job_slot_ended(slot);
 }
 
-/* These two return false if nothing is left to start. Otherwise slot->op NULL is out of memory. */
-static bool start_resolving(struct reaping *r, struct slot *slot)
+/* These two fill the window. 0 or -ENOMEM. */
+static int resolve_some(struct reaping *r)
 {
-    for (; r->args->drops && r->at < r->args->n; r->at++) {
-        struct reap_item *item = &r->args->items[r->at];
+    while (r->args->drops && r->at < r->args->n && window_has_room(&r->window, 0)) {
+        struct reap_item *item = &r->args->items[r->at++];
         struct read_args read = {item->key, .resolve = true, .timeout_ms = r->args->timeout_ms};
+        struct window_slot *slot;
 
-        if (item->verdict == REAP_HELD && item->has_receipts) {
-            slot->items[0] = &r->args->items[r->at++];
-            slot->op = client_read(r->job.op.c, &read, on_resolved, slot);
-            return true;
-        }
+        if (item->verdict != REAP_HELD || !item->has_receipts)
+            continue;
+        slot = window_enter(&r->window, item, 0);
+        if (window_begun(slot, client_read(r->job.op.c, &read, on_resolved, slot)) < 0)
+            return -ENOMEM;
     }
-    return false;
+    return 0;
 }
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
 static void on_reaped(void *arg, struct ask_result *res)
 {
-    struct slot *slot = arg;
-    bool told = res->err == 0 && res->answer->states.len == slot->n;
+    struct window_slot *slot = arg;
+    const struct reaping *r = slot->window->owner;
+    const struct request *rq = &r->requests[slot->index];
+    bool told = res->err == 0 && res->answer->states.len == rq->n;
 
-    for (unsigned i = 0; i < slot->n; i++) {
+    for (unsigned i = 0; i < rq->n; i++) {
         if (!told) /* -EINVAL is what an older node makes of the message */
-            judge(slot->items[i], res->err == -EINVAL ? REAP_ALONE : REAP_UNKNOWN);
+            judge(rq->items[i], res->err == -EINVAL ? REAP_ALONE : REAP_UNKNOWN);
         else if (res->answer->states.data[i] != TOMBSTONE_HELD &&
-                 !(slot->r->args->drops && res->answer->states.data[i] == TOMBSTONE_ABSENT))
-            judge(slot->items[i], REAP_ALONE);
+                 !(r->args->drops && res->answer->states.data[i] == TOMBSTONE_ABSENT))
+            judge(rq->items[i], REAP_ALONE);
     }
-    end_slot(slot);
+    job_slot_ended(slot);
 }
 
 static bool is_asked_about(const struct reaping *r, size_t item)
@@ -96,12 +91,12 @@ static bool is_asked_about(const struct reaping *r, size_t item)
     return false;
 }
 
-/* Fills the slot and the list with the next tombstones of r->node. */
-static void gather(struct reaping *r, struct slot *slot, struct buf *list)
+/* Fills the request and the list with the next tombstones of r->node. */
+static void gather(struct reaping *r, struct request *rq, struct buf *list)
 {
     bool is_fit = health_fit(r->job.op.c->opts.health, r->node);
 
-    for (; r->at < r->args->n && slot->n < REAP_TOMBSTONES_MAX && list->len < REAP_LIST_LEN;
+    for (; r->at < r->args->n && rq->n < REAP_TOMBSTONES_MAX && list->len < REAP_LIST_LEN;
          r->at++) {
         struct reap_item *item = &r->args->items[r->at];
 
@@ -109,32 +104,40 @@ static void gather(struct reaping *r, struct slot *slot, struct buf *list)
             continue;
         if (is_fit) {
             tombstone_list_add(list, item->key, item->version);
-            slot->items[slot->n++] = item;
+            rq->items[rq->n++] = item;
         } else {
             judge(item, REAP_UNKNOWN);
         }
     }
 }
 
-static bool start_asking(struct reaping *r, struct slot *slot)
+static int ask_some(struct reaping *r)
 {
     struct message m = {.kind = MSG_REAP, .flags = r->args->drops ? MSG_DROPS : 0};
     struct ask_args ask = {.m = &m, .layout = r->args->layout, .timeout_ms = r->args->timeout_ms};
-    struct buf list = {0};
+    int err = 0;
 
-    for (slot->n = 0; slot->n == 0 && r->node < r->args->layout->n_nodes;) {
+    while (err == 0 && r->node < r->args->layout->n_nodes && window_has_room(&r->window, 0)) {
+        struct window_slot *slot = window_enter(&r->window, NULL, 0);
+        struct request *rq = &r->requests[slot->index];
+        struct buf list = {0};
+
         ask.node = r->node;
-        gather(r, slot, &list);
+        rq->n = 0;
+        gather(r, rq, &list);
         if (r->at == r->args->n) {
             r->at = 0;
             r->node++;
         }
+        m.tombstones = buf_span(&list);
+        if (rq->n == 0)
+            window_leave(slot);
+        else
+            err = window_begun(slot, list.err == 0 ? client_ask(r->job.op.c, &ask, on_reaped, slot)
+                                                   : NULL);
+        buf_fini(&list);
     }
-    m.tombstones = buf_span(&list);
-    if (slot->n > 0 && list.err == 0)
-        slot->op = client_ask(r->job.op.c, &ask, on_reaped, slot);
-    buf_fini(&list);
-    return slot->n > 0;
+    return err;
 }
 
 /* --- the job ---------------------------------------------------------------------------------- */
@@ -145,6 +148,7 @@ static void begin_asking(struct reaping *r)
 
     r->phase = PHASE_ASK;
     r->at = 0;
+    window_init(&r->window, r, N_REAPS, 0);
     for (size_t i = 0; i < r->args->n; i++)
         if (items[i].verdict == REAP_HELD)
             r->replicas[i] = ring_replicas(r->args->layout->ring, items[i].key);
@@ -153,21 +157,11 @@ static void begin_asking(struct reaping *r)
 static void reaping_step(struct job *job)
 {
     struct reaping *r = (struct reaping *)job;
-    bool asks = r->phase == PHASE_ASK;
+    int err = r->phase == PHASE_ASK ? ask_some(r) : resolve_some(r);
 
-    for (struct slot *slot = r->slots; slot < r->slots + (asks ? N_REAPS : N_SLOTS); slot++) {
-        slot->r = r;
-        if (slot->op != NULL || !(asks ? start_asking : start_resolving)(r, slot))
-            continue;
-        if (slot->op == NULL) {
-            job_finish(job, -ENOMEM);
-            return;
-        }
-        r->n_running++;
-    }
-    if (r->n_running == 0 && asks) {
-        job_finish(job, 0);
-    } else if (r->n_running == 0) {
+    if (err < 0 || (r->window.n == 0 && r->phase == PHASE_ASK)) {
+        job_finish(job, err);
+    } else if (r->window.n == 0) {
         begin_asking(r);
         job_yield(job);
     }
@@ -178,10 +172,6 @@ static void reaping_finish(struct job *job, int err)
     struct reaping *r = (struct reaping *)job;
 
     (void)err;
-    job->ending = true;
-    for (struct slot *slot = r->slots; slot < r->slots + N_SLOTS; slot++)
-        if (slot->op != NULL)
-            op_end_now(slot->op);
     free(r->replicas);
 }
 
@@ -193,6 +183,8 @@ struct op *client_reap(struct client *c, struct reap_args *args, op_done_fn *don
 
     if (r == NULL)
         return NULL;
+    r->job.window = &r->window;
+    window_init(&r->window, r, N_READS, 0);
     r->args = args;
     r->replicas = calloc(args->n + 1, sizeof(*r->replicas));
     if (r->replicas == NULL)

@@ -28,11 +28,9 @@ enum item_state {
 };
 
 struct item {
-    struct drain *drain;
     struct entry entry;
     unsigned depth;
     enum item_state state;
-    struct op *op; /* while it is being renamed */
     struct rename_args rename;
     struct buf to, attrs;
 };
@@ -49,8 +47,8 @@ struct drain {
     struct list_result page;
     struct item *items; /* by depth */
     unsigned n_items, next;
-    unsigned n_running, n_changed;
-    uint64_t running_bytes;
+    unsigned n_changed;
+    struct window renames;
     int err; /* of a rename */
 };
 
@@ -98,13 +96,11 @@ static void rename_some(struct drain *d);
 
 static void on_renamed(void *arg, struct write_result *res)
 {
-    struct item *it = arg;
-    struct drain *d = it->drain;
+    struct window_slot *slot = arg;
+    struct item *it = slot->item;
+    struct drain *d = window_leave(slot);
 
-    it->op = NULL;
     it->state = res->err == CHANGED && it->state == ITEM_LISTED ? ITEM_CHANGED : ITEM_DONE;
-    d->n_running--;
-    d->running_bytes -= it->entry.size;
     d->n_changed += it->state == ITEM_CHANGED;
     d->n_kept += res->err == -EEXIST || res->same_file;
     if (d->args->wrote != NULL) {
@@ -121,6 +117,7 @@ static void on_renamed(void *arg, struct write_result *res)
 
 static int start_rename(struct drain *d, struct item *it)
 {
+    struct window_slot *slot = window_enter(&d->renames, it, it->entry.size);
     struct span key = it->entry.key;
 
     buf_clear(&it->to);
@@ -132,12 +129,8 @@ static int start_rename(struct drain *d, struct item *it)
                                       .edit = edit_target,
                                       .ctx = it,
                                       .in_bulk = true};
-    it->op = it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, it) : NULL;
-    if (it->op == NULL)
-        return -ENOMEM;
-    d->n_running++;
-    d->running_bytes += it->entry.size;
-    return 0;
+    return window_begun(
+        slot, it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, slot) : NULL);
 }
 
 /* --- one page --------------------------------------------------------------------------------- */
@@ -150,8 +143,10 @@ static bool is_heartbeat_due(const struct drain *d)
 /* The renames of one file's names would queue at its home, and could time out there. */
 static bool shares_file_with_running(const struct drain *d, const struct item *it)
 {
-    for (unsigned i = 0; it->entry.group != 0 && i < d->next; i++) {
-        if (d->items[i].op != NULL && d->items[i].entry.group == it->entry.group)
+    const struct window_slot *slot = NULL;
+
+    while (it->entry.group != 0 && (slot = window_next(&d->renames, slot)) != NULL) {
+        if (((const struct item *)slot->item)->entry.group == it->entry.group)
             return true;
     }
     return false;
@@ -161,10 +156,10 @@ static bool may_start(const struct drain *d, const struct item *it)
 {
     bool same_wave = d->next > 0 && it[-1].depth == it->depth;
 
-    if (d->n_running == 0)
+    if (d->renames.n == 0)
         return d->n_changed == 0 || same_wave;
-    return same_wave && d->n_running < WINDOW_KEYS &&
-           d->running_bytes + it->entry.size <= WINDOW_BYTES && !shares_file_with_running(d, it);
+    return same_wave && window_has_room(&d->renames, it->entry.size) &&
+           !shares_file_with_running(d, it);
 }
 
 static void rename_some(struct drain *d)
@@ -177,7 +172,7 @@ static void rename_some(struct drain *d)
 
         d->err = it->state != ITEM_DONE ? start_rename(d, it) : 0;
     }
-    if (d->n_running > 0)
+    if (d->renames.n > 0)
         return;
     if (d->err < 0) {
         job_finish(&d->job, d->err);
@@ -259,8 +254,6 @@ static void await_inner_move(struct drain *d)
 static void free_items(struct drain *d)
 {
     for (unsigned i = 0; i < d->n_items; i++) {
-        if (d->items[i].op != NULL)
-            op_end_now(d->items[i].op);
         buf_fini(&d->items[i].to);
         buf_fini(&d->items[i].attrs);
     }
@@ -300,7 +293,7 @@ static int take_page(struct drain *d)
         if (e.key.len - from_len + d->args->to.len > KEY_LEN_MAX)
             return -ENAMETOOLONG;
         if (e.key.len > from_len && d->claim_id != 0)
-            d->items[d->n_items++] = (struct item){d, e, .depth = depth_of(e.key)};
+            d->items[d->n_items++] = (struct item){e, .depth = depth_of(e.key)};
     }
     qsort(d->items, d->n_items, sizeof(*d->items), by_depth);
     d->n_seen += d->n_items;
@@ -378,6 +371,8 @@ struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t c
 
     if (d == NULL)
         return NULL;
+    d->job.window = &d->renames;
+    window_init(&d->renames, d, WINDOW_KEYS, WINDOW_BYTES);
     d->args = args;
     d->claim_id = claim_id;
     d->heartbeat_us = now_us(d);

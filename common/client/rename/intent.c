@@ -231,16 +231,11 @@ static void confirmation_step(struct job *job)
     job_await(job, clearing_awaited(cl, on_cleared, job));
 }
 
-static void confirmation_finish(struct job *job, int err)
-{
-    (void)job, (void)err;
-}
-
 struct op *receipts_confirm(struct op *parent, const struct record *target, op_done_fn *done,
                             void *arg)
 {
     static const struct job_type type = {sizeof(struct confirmation), OP_OF_KEY, confirmation_step,
-                                         confirmation_finish};
+                                         NULL};
     struct confirmation *cf = job_new_child(&type, parent, done, arg);
 
     if (cf == NULL)

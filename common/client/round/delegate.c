@@ -58,16 +58,11 @@ static void delegation_step(struct job *job)
     }
 }
 
-static void delegation_finish(struct job *job, int err)
-{
-    (void)job, (void)err;
-}
-
 static struct op *delegate(struct op *parent, uint32_t flags, struct record_copy *out,
                            op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct delegation), OP_OF_KEY, delegation_step,
-                                         delegation_finish};
+                                         NULL};
     struct delegation *d = job_new_child(&type, parent, done, arg);
 
     if (d == NULL)

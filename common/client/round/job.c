@@ -72,8 +72,12 @@ void job_finish(struct job *job, int err)
     round_drop(&job->op);
     if (err == 0)
         job->why.msg[0] = '\0';
+    job->ending = true;
+    while (job->window != NULL && job->window->n > 0)
+        op_end_now(window_next(job->window, NULL)->op);
     list_remove(&job->link);
-    job->type->finish(job, err);
+    if (job->type->finish != NULL)
+        job->type->finish(job, err);
     if (job->done != NULL)
         job->done(job->arg, err, &job->why);
     op_fini(&job->op);
@@ -115,6 +119,14 @@ void job_resume(void *arg, int err, const struct err *why)
         job_finish(job, err);
     else
         job->type->step(job);
+}
+
+void job_slot_ended(struct window_slot *slot)
+{
+    struct job *job = window_leave(slot);
+
+    if (!job->ending && job->child == NULL)
+        job_yield(job);
 }
 
 void job_in_background(struct job *job)

@@ -1,6 +1,6 @@
 /*
- * job.h - operations that consist of steps. A job waits for at most one other operation at a time,
- * and ends that one when it ends itself.
+ * job.h - operations that consist of steps. A job waits for one child at a time, or for a window of
+ * operations, and ends those when it ends itself.
  *
  * A function that starts a job returns NULL when out of memory. Its arguments are borrowed, and its
  * outputs written, until done(). The job has its parent's key and timeout.
@@ -8,6 +8,7 @@
 #ifndef KVFS_COMMON_CLIENT_ROUND_JOB_H
 #define KVFS_COMMON_CLIENT_ROUND_JOB_H
 
+#include "common/base/window.h"
 #include "common/client/round/op.h"
 
 struct job;
@@ -16,7 +17,7 @@ struct job_type {
     enum op_scope scope;
     /* Called at the start, when woken, and after each successful child. */
     void (*step)(struct job *job);
-    /* Releases what the job owns, before done(). */
+    /* Releases what the job owns, before done(). May be NULL. */
     void (*finish)(struct job *job, int err);
 };
 
@@ -24,7 +25,8 @@ struct job {
     struct op op;
     const struct job_type *type;
     struct op *child;
-    struct list link; /* in client.background, if it is there */
+    struct window *window; /* or NULL; the job is its owner */
+    struct list link;      /* in client.background, if it is there */
     bool ending;
     struct err why;
     op_done_fn *done; /* may be NULL */
@@ -49,6 +51,8 @@ void job_await(struct job *job, struct op *child);
 bool job_begin_with(struct job *job, struct op *child);
 /* An op_done_fn whose arg is the waiting job: it takes its next step, or ends with the error. */
 void job_resume(void *arg, int err, const struct err *why);
+/* Vacates a slot of a job's window. The job then takes a step, unless it waits for a child. */
+void job_slot_ended(struct window_slot *slot);
 /* Declares that nobody waits for the job: jobs_stop_background() ends it. */
 void job_in_background(struct job *job);
 void jobs_stop_background(struct client *c);
