@@ -1,10 +1,6 @@
 /*
  * delivery.c - the queue of messages that refer to blocks, and the transfers on their behalf.
  *
- *   QUEUED -> SENT -> end
- *              | NEED_VALUE
- *           LACKING -> TRANSFERRING -> RESENT -> end
- *
  * A lane is the deliveries of one key to one node. A delivery is "late" once its operation has
  * stopped listening. Late ones are bounded in number and bytes. To drop one is always safe: the
  * next of its lane, read repair or anti-entropy makes up for it.
@@ -14,6 +10,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "common/client/blocks/blocks_impl.h"
 
 /* These four bound the late deliveries to one node. */
@@ -30,6 +27,16 @@
 #define FULL_PAUSE_US 5000000u
 
 enum state { INACTIVE, QUEUED, SENT, LACKING, TRANSFERRING, RESENT };
+
+/* NEED_VALUE leads to LACKING. */
+static const unsigned transitions[] = {
+    [INACTIVE] = TO(QUEUED),
+    [QUEUED] = TO(SENT) | TO(INACTIVE),
+    [SENT] = TO(LACKING) | TO(INACTIVE),
+    [LACKING] = TO(TRANSFERRING) | TO(INACTIVE),
+    [TRANSFERRING] = TO(RESENT) | TO(LACKING),
+    [RESENT] = TO(INACTIVE),
+};
 
 struct delivery {
     enum state state;
@@ -130,7 +137,7 @@ static void reschedule(struct client *c)
 static void stop_transfer(struct delivery *d)
 {
     if (d->state == TRANSFERRING) {
-        d->state = LACKING;
+        TRANSITION(transitions, d->state, LACKING);
         op_end_now(d->transfer);
     }
 }
@@ -138,7 +145,7 @@ static void stop_transfer(struct delivery *d)
 static void deactivate(struct delivery *d)
 {
     stop_transfer(d);
-    d->state = INACTIVE;
+    TRANSITION(transitions, d->state, INACTIVE);
     list_remove(&d->link);
     reschedule(d->leg->round->c);
 }
@@ -201,7 +208,7 @@ static void transmit(struct delivery *d, enum state next)
 
     if (r->op != NULL)
         r->deadline_us = r->op->deadline_us;
-    d->state = next;
+    TRANSITION(transitions, d->state, next);
     if (transport_now_us(r->c->opts.transport) >= r->deadline_us)
         leave_to_repair(d);
     else if (leg_retransmit(d->leg) < 0)
@@ -215,7 +222,7 @@ static void on_transferred(void *arg, struct transfer_result *res)
 
     if (d->state != TRANSFERRING)
         return; /* stopped */
-    d->state = RESENT;
+    TRANSITION(transitions, d->state, RESENT);
     reschedule(c);
     if (res->err == -ENOSPC) {
         c->blocks->deliveries.full_node = d->leg->node;
@@ -241,7 +248,7 @@ static void start_transfer(struct delivery *d)
         return;
     }
     d->transfer->parent = r->op;
-    d->state = TRANSFERRING;
+    TRANSITION(transitions, d->state, TRANSFERRING);
 }
 
 /* Moves one delivery on at a time, since that may change the list. */
@@ -303,7 +310,7 @@ void delivery_begin(struct leg *leg)
     struct client *c = leg->round->c;
     struct delivery *d = delivery_of(leg);
 
-    d->state = QUEUED;
+    TRANSITION(transitions, d->state, QUEUED);
     d->leg = leg;
     d->begun_us = transport_now_us(c->opts.transport);
     list_insert(&c->blocks->deliveries.all, &d->link);
@@ -311,7 +318,7 @@ void delivery_begin(struct leg *leg)
         reschedule(c);
         return;
     }
-    d->state = SENT;
+    TRANSITION(transitions, d->state, SENT);
     leg_transmit(leg);
 }
 
@@ -321,7 +328,7 @@ bool delivery_continues(struct leg *leg)
     bool lacking = leg->err == 0 && leg->ans.kind == ANS_NEED_VALUE;
 
     if (lacking && d->state == SENT && !is_abandoned(leg->round)) {
-        d->state = LACKING;
+        TRANSITION(transitions, d->state, LACKING);
         reschedule(leg->round->c);
         return true;
     }

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 #include "common/client/capture/fill.h"
 #include "common/client/round/job.h"
 #include "common/proto/snapshot/tiers.h"
@@ -20,10 +21,20 @@
 
 enum phase { RESERVE, CUT, FILL, CLOSE, COMMIT, GIVE_UP, DONE };
 
+static const unsigned transitions[] = {
+    [RESERVE] = TO(CUT) | TO(GIVE_UP) | TO(DONE),
+    [CUT] = TO(FILL) | TO(CLOSE) | TO(GIVE_UP),
+    [FILL] = TO(CLOSE),
+    [CLOSE] = TO(COMMIT) | TO(GIVE_UP),
+    [COMMIT] = TO(DONE) | TO(GIVE_UP),
+    [GIVE_UP] = TO(DONE),
+    [DONE] = 0,
+};
+
 struct capture {
     struct job job;
     struct capture_args *args;
-    enum phase phase; /* the next one */
+    enum phase phase;
     struct catalog_change change;
     uint64_t last_number, previous; /* in the catalog, as last seen */
     struct cut *cut;
@@ -174,36 +185,40 @@ static void stop_ticking(struct capture *cp)
 
 /* --- the steps -------------------------------------------------------------------------------- */
 
-/* The job goes on after an error, to clean up. */
+/* The job goes on after an error, but only to clean up. */
+static void go_to(struct capture *cp, enum phase next, int err, const struct err *why)
+{
+    if (err < 0)
+        fail(cp, err, why);
+    if (cp->err < 0 && next != DONE)
+        next = cp->cut != NULL ? CLOSE : GIVE_UP;
+    TRANSITION(transitions, cp->phase, next);
+    job_resume(&cp->job, 0, why);
+}
+
 static void on_step_done(void *arg, int err, const struct err *why)
 {
     struct capture *cp = arg;
 
-    if (err < 0)
-        fail(cp, err, why);
-    job_resume(&cp->job, 0, why);
+    go_to(cp, cp->phase == CUT ? FILL : cp->phase == FILL ? CLOSE : COMMIT, err, why);
 }
 
 static void on_reserved(void *arg, struct write_result *res)
 {
-    struct capture *cp = arg;
-
     if (res->err == -ERANGE)
-        cp->phase = RESERVE;
-    else if (res->err < 0)
-        cp->phase = res->certain ? DONE : GIVE_UP;
-    on_step_done(cp, res->err == -ERANGE ? 0 : res->err, &res->why);
+        go_to(arg, RESERVE, 0, &res->why);
+    else
+        go_to(arg, res->err < 0 && res->certain ? DONE : CUT, res->err, &res->why);
 }
 
 static void on_committed(void *arg, struct write_result *res)
 {
     struct capture *cp = arg;
 
-    cp->phase = res->err < 0 ? GIVE_UP : DONE;
     if (res->err == 0)
         cp->args->snap.state = SNAP_COMPLETE;
     cp->in_doubt = res->err < 0 && !res->certain;
-    on_step_done(cp, res->err, &res->why);
+    go_to(cp, res->err < 0 ? GIVE_UP : DONE, res->err, &res->why);
 }
 
 static void on_given_up(void *arg, struct write_result *res)
@@ -212,7 +227,7 @@ static void on_given_up(void *arg, struct write_result *res)
 
     if (cp->in_doubt && res->err < 0 && res->err != -ECANCELED)
         err_wrap(&cp->why, 0, "the snapshot may have been created all the same");
-    on_step_done(cp, 0, &res->why);
+    go_to(cp, DONE, 0, &res->why);
 }
 
 static struct op *change_catalog(struct capture *cp, int (*apply)(void *ctx, struct catalog *c),
@@ -224,14 +239,13 @@ static struct op *change_catalog(struct capture *cp, int (*apply)(void *ctx, str
     return client_write(cp->job.op.c, &args, done, cp);
 }
 
-static struct op *begin_phase(struct capture *cp, enum phase phase)
+static struct op *begin_phase(struct capture *cp)
 {
     struct client *c = cp->job.op.c;
     struct snap *s = &cp->args->snap;
     struct cut *cut = cp->cut;
 
-    cp->phase = phase + 1;
-    switch (phase) {
+    switch (cp->phase) {
     case RESERVE: /* The time keeps numbers apart even if the catalog was lost. */
         s->time_us = cluster_time_us(cp);
         s->number = max_u64(s->time_us, cp->last_number + 1);
@@ -259,12 +273,10 @@ static void capture_step(struct job *job)
 {
     struct capture *cp = container_of(job, struct capture, job);
 
-    if (cp->err < 0 && cp->phase != DONE)
-        cp->phase = cp->cut != NULL ? CLOSE : GIVE_UP;
     if (cp->phase > FILL)
         stop_ticking(cp);
     if (cp->phase != DONE) {
-        job_await(job, begin_phase(cp, cp->phase));
+        job_await(job, begin_phase(cp));
         return;
     }
     job->why = cp->why;

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 
 /*
  * Every further view is a spare, without which the cut ends when a node fails. But writes stand
@@ -22,6 +23,15 @@
 #define RENEWAL_US (CUT_LEASE_MS * UINT64_C(1000) / 6)
 
 enum phase { RESTING, PAUSING, AWAITING_SPARES, RESUMING, AWAITING_RESUMED, PLANNING };
+
+static const unsigned transitions[] = {
+    [RESTING] = TO(PAUSING),
+    [PAUSING] = TO(AWAITING_SPARES) | TO(RESUMING) | TO(RESTING),
+    [AWAITING_SPARES] = TO(RESUMING) | TO(RESTING),
+    [RESUMING] = TO(AWAITING_RESUMED) | TO(PLANNING) | TO(RESTING),
+    [AWAITING_RESUMED] = TO(PLANNING) | TO(RESTING),
+    [PLANNING] = 0,
+};
 
 struct opening {
     struct job job;
@@ -147,7 +157,7 @@ static struct cut *cut_new(struct client *c)
 
 static void enter(struct opening *o, enum phase phase, uint64_t for_us)
 {
-    o->phase = phase;
+    TRANSITION(transitions, o->phase, phase);
     op_wake_at(&o->job.op, transport_now_us(o->job.op.c->opts.transport) + for_us);
 }
 
@@ -180,7 +190,7 @@ static void plan(struct opening *o)
     struct op *op = &o->job.op;
 
     round_drop(op);
-    o->phase = PLANNING;
+    TRANSITION(transitions, o->phase, PLANNING);
     op->deadline_us = UINT64_MAX; /* each page has a timeout of its own */
     op_wake_at(op, UINT64_MAX);
     t->ops->timer_set(t, &o->cut->renewal, transport_now_us(t) + RENEWAL_US);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/transition.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
 #include "common/proto/scope.h"
@@ -24,6 +25,18 @@ enum chase_phase {
     CHASE_EVICT,   /* the name that is to be deleted holds the home */
     CHASE_REMOVE,  /* it is deleted, and its alias dangles */
     CHASE_DONE,
+};
+
+static const unsigned transitions[] = {
+    [CHASE_WRITE] = TO(CHASE_DONE) | TO(CHASE_READ) | TO(CHASE_LOOK) | TO(CHASE_GO_HOME) |
+                    TO(CHASE_EVICT) | TO(CHASE_REMOVE),
+    [CHASE_READ] = TO(CHASE_WRITE),
+    [CHASE_LOOK] = TO(CHASE_WRITE),
+    [CHASE_GO_HOME] =
+        TO(CHASE_DONE) | TO(CHASE_READ) | TO(CHASE_LOOK) | TO(CHASE_EVICT) | TO(CHASE_REMOVE),
+    [CHASE_EVICT] = TO(CHASE_LOOK),
+    [CHASE_REMOVE] = TO(CHASE_DONE),
+    [CHASE_DONE] = 0,
 };
 
 struct chase {
@@ -143,14 +156,14 @@ static void on_written(void *arg, struct write_result *res)
     const struct record *rec = &res->rec.rec;
 
     if (res->err == WRITE_WITHDRAWN || res->err == LINKS_CHANGED) {
-        ch->phase = ch->detour;
+        TRANSITION(transitions, ch->phase, ch->detour);
     } else {
         /* An earlier edit than the last may have been stored. */
         bool unlinked = res->err == 0 && ch->detour == CHASE_REMOVE &&
                         !ballot_is_none(rec->version) &&
                         !record_has_link(rec, ch->link.alias.group, ch->link.alias.id);
 
-        ch->phase = unlinked ? CHASE_REMOVE : CHASE_DONE;
+        TRANSITION(transitions, ch->phase, unlinked ? CHASE_REMOVE : CHASE_DONE);
         res->n_links_left = unlinked ? record_n_links(rec) : 0;
         keep_result(ch, res);
     }
@@ -185,7 +198,7 @@ static void on_read(void *arg, struct read_result *res)
         ch->link.alias = read_result_alias(res);
         ch->link.alias.home = buf_span(&ch->home);
     }
-    ch->phase = CHASE_WRITE;
+    TRANSITION(transitions, ch->phase, CHASE_WRITE);
     job_resume(ch, res->err, &res->why);
 }
 
@@ -207,7 +220,7 @@ static void on_evicted(void *arg, struct write_result *res, struct write_result 
     (void)sources;
     if (res->err == 0 && res->rec_is != WRITE_SUPERSEDED)
         ch->evicted = res->rec.rec.version;
-    ch->phase = CHASE_LOOK;
+    TRANSITION(transitions, ch->phase, CHASE_LOOK);
     job_resume(ch, res->err == LINKS_CHANGED ? 0 : res->err, &res->why);
 }
 
@@ -232,7 +245,7 @@ static void on_removed(void *arg, struct write_result *res)
     }
     if (res->err < 0 || res->rec_is == WRITE_SUPERSEDED)
         ch->res.rec_is = WRITE_SUPERSEDED;
-    ch->phase = CHASE_DONE;
+    TRANSITION(transitions, ch->phase, CHASE_DONE);
     job_resume(ch, 0, NULL);
 }
 

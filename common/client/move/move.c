@@ -2,16 +2,12 @@
  * move.c - the steps of a directory move. Each is conditional on the claim, so anybody may take
  * them, at any time and more than once.
  *
- *   CLAIM -> INSPECT -> RESERVE -> CHECK -> COMMIT -> DRAIN -> RETIRE -> ARRIVE
- *     ^         '----------'---------'---------'--------'--------'         ^
- *     '---- AWAIT_OBSTACLE <---- REVIEW <---- WITHDRAW <-'                 |
- *                                   '--------------------------------------'
- *
- * SUCCEED follows DRAIN. Whoever takes a move over starts at the step that the markers show to be
- * next, and does not review it. DISCARD removes the empty target that a withdrawn move leaves.
+ * Whoever takes a move over starts at the step that the markers show to be next, and does not
+ * review it. DISCARD removes the empty target that a withdrawn move leaves.
  */
 #include <string.h>
 
+#include "common/base/transition.h"
 #include "common/client/move/steps.h"
 #include "common/proto/rename_note.h"
 
@@ -39,6 +35,27 @@ enum step {
     STEP_DISCARD,
 };
 
+static const unsigned transitions[] = {
+    [STEP_MEASURE] = TO(STEP_CLAIM),
+    [STEP_CLAIM] = TO(STEP_INSPECT) | TO(STEP_WITHDRAW) | TO(STEP_AWAIT_OBSTACLE),
+    [STEP_INSPECT] = TO(STEP_LIST) | TO(STEP_RESERVE) | TO(STEP_WITHDRAW),
+    [STEP_LIST] = TO(STEP_RESERVE) | TO(STEP_WITHDRAW),
+    [STEP_RESERVE] = TO(STEP_CHECK) | TO(STEP_WITHDRAW),
+    [STEP_CHECK] = TO(STEP_COMMIT) | TO(STEP_WITHDRAW),
+    [STEP_COMMIT] = TO(STEP_DRAIN) | TO(STEP_WITHDRAW),
+    [STEP_DRAIN] = TO(STEP_SUCCEED) | TO(STEP_WITHDRAW),
+    [STEP_SUCCEED] = TO(STEP_RETIRE) | TO(STEP_WITHDRAW),
+    [STEP_RETIRE] = TO(STEP_ARRIVE) | TO(STEP_WITHDRAW),
+    [STEP_ARRIVE] = TO(STEP_DONE),
+    [STEP_DONE] = 0,
+    [STEP_WITHDRAW] = TO(STEP_AWAIT_TARGET) | TO(STEP_DONE),
+    [STEP_AWAIT_TARGET] = TO(STEP_REVIEW),
+    [STEP_REVIEW] = TO(STEP_AWAIT_OBSTACLE) | TO(STEP_ARRIVE) | TO(STEP_DONE),
+    [STEP_AWAIT_OBSTACLE] = TO(STEP_CLAIM),
+    [STEP_LIST_LEFTOVER] = TO(STEP_DISCARD) | TO(STEP_DONE),
+    [STEP_DISCARD] = TO(STEP_DONE),
+};
+
 struct move {
     struct job job;
     struct move_args args;
@@ -57,7 +74,7 @@ struct move {
 
 static void go_to(struct move *m, enum step step, int err, const struct err *why)
 {
-    m->step = step;
+    TRANSITION(transitions, m->step, step);
     job_resume(m, err, why);
 }
 
@@ -72,13 +89,18 @@ static bool is_refusal(const struct move *m, int err)
 /* Takes the next step, or withdraws. */
 static void proceed(void *arg, int err, const struct err *why)
 {
+    static const enum step next[] = {
+        [STEP_MEASURE] = STEP_CLAIM, [STEP_CLAIM] = STEP_INSPECT,      [STEP_INSPECT] = STEP_LIST,
+        [STEP_LIST] = STEP_RESERVE,  [STEP_RESERVE] = STEP_CHECK,      [STEP_CHECK] = STEP_COMMIT,
+        [STEP_COMMIT] = STEP_DRAIN,  [STEP_DRAIN] = STEP_SUCCEED,      [STEP_SUCCEED] = STEP_RETIRE,
+        [STEP_RETIRE] = STEP_ARRIVE, [STEP_AWAIT_TARGET] = STEP_REVIEW};
     struct move *m = arg;
 
-    if (m->step > STEP_CLAIM && m->step < STEP_ARRIVE && is_refusal(m, err)) {
+    if (m->step != STEP_CLAIM && (transitions[m->step] & TO(STEP_WITHDRAW)) && is_refusal(m, err)) {
         m->failure = err;
         go_to(m, STEP_WITHDRAW, 0, why);
     } else {
-        go_to(m, m->step + 1, err, why);
+        go_to(m, next[m->step], err, why);
     }
 }
 
@@ -391,7 +413,7 @@ static void on_obstacle_gone(void *arg, int err, const struct err *why)
         return;
     }
     m->job.child = NULL;
-    m->step = STEP_CLAIM;
+    TRANSITION(transitions, m->step, STEP_CLAIM);
     op_wake_at(op, transport_now_us(op->c->opts.transport) + op_backoff_us(op, m->n_attempts));
 }
 
@@ -412,7 +434,7 @@ static struct op *check_next(struct move *m)
     m->obstacle.key = key.len > 0 ? key : m->args.from;
     if (key.len > 0)
         return survey_move(m->job.op.c, key, &m->other, on_checked, m);
-    m->step = STEP_COMMIT;
+    TRANSITION(transitions, m->step, STEP_COMMIT);
     return write_marker(m);
 }
 

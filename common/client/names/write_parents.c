@@ -32,7 +32,7 @@ bool write_has_parents(struct write_op *w)
         health_parents(op->c->opts.health, op->layout) == PARENTS_OFF ||
         parents_are_known(op->c, key))
         return true;
-    w->phase = WRITE_DRAFTING;
+    write_enter(w, WRITE_DRAFTING);
     round_drop(op);
     op_wake_at(op, UINT64_MAX);
     w->sub = parents_store(op->c, key, op_left_ms(op), on_stored, w);

@@ -43,7 +43,7 @@ void settle_stored(struct write_op *w)
     bool lacking = false;
 
     if (w->phase != WRITE_STORED) {
-        w->phase = WRITE_STORED; /* its outcome is clear */
+        write_enter(w, WRITE_STORED); /* its outcome is clear */
         if (record_copy(&w->at.draft.rec, &w->res.rec) < 0)
             w->res.rec = (struct record_copy){0};
         w->res.existed = record_is_live(&w->at.draft.rec);

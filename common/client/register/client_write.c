@@ -27,10 +27,25 @@
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/base/transition.h"
 
 #define SENT_PAUSE_US 200u
 #define GONE_PAUSE_US 10000u
 #define LARGE_PAUSE 4u /* the pause is at most this many times as long as the try took */
+
+static const unsigned transitions[] = {
+    [WRITE_WAITING] = TO(WRITE_PREPARING) | TO(WRITE_PREPARED),
+    [WRITE_PREPARING] = TO(WRITE_PREPARED) | TO(WRITE_WAITING),
+    [WRITE_PREPARED] = TO(WRITE_DRAFTING),
+    [WRITE_DRAFTING] = TO(WRITE_ACCEPTING) | TO(WRITE_WAITING) | TO(WRITE_PREPARING),
+    [WRITE_ACCEPTING] = TO(WRITE_STORED) | TO(WRITE_DRAFTING) | TO(WRITE_WAITING),
+    [WRITE_STORED] = 0,
+};
+
+void write_enter(struct write_op *w, enum write_phase phase)
+{
+    TRANSITION(transitions, w->phase, phase);
+}
 
 void write_result_fini(struct write_result *r)
 {
@@ -222,7 +237,7 @@ void write_retry(struct write_op *w)
 
 void write_pause(struct write_op *w, uint64_t us)
 {
-    w->phase = WRITE_WAITING;
+    write_enter(w, WRITE_WAITING);
     op_wake_at(&w->op, transport_now_us(w->op.c->opts.transport) + us);
 }
 
@@ -324,7 +339,7 @@ void write_try(struct write_op *w)
         return;
     }
     w->at.n_asked = w->to.n_fit;
-    w->phase = WRITE_PREPARED;
+    write_enter(w, WRITE_PREPARED);
     op_wake_at(op, w->args.ahead ? UINT64_MAX : w->at.began_us);
 }
 
@@ -334,7 +349,7 @@ static bool write_outdated(struct op *op)
 
     if (w->phase == WRITE_STORED)
         return false;
-    w->phase = WRITE_WAITING;
+    write_enter(w, WRITE_WAITING);
     return op_restart(op);
 }
 

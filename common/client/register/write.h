@@ -8,10 +8,7 @@
 #include "common/client/register/hooks.h"
 #include "common/proto/roots.h"
 
-/*
- * WAITING -> PREPARING -> DRAFTING -> ACCEPTING -> STORED, and back to WAITING when an attempt is
- * lost. A write with a reservation, or one that began ahead, passes through PREPARED.
- */
+/* client_write.c has the transitions. A lost attempt leads back to WAITING. */
 enum write_phase {
     WRITE_WAITING,   /* for its turn, or for the end of a pause; the next wake begins an attempt */
     WRITE_PREPARING, /* the first round */
@@ -144,6 +141,7 @@ static inline bool write_omits_value(const struct write_op *w)
 
 /* --- client_write.c: the start, the sequence of attempts, and the end ------------------------- */
 
+void write_enter(struct write_op *w, enum write_phase phase);
 /* Creates a write that has not begun. Returns NULL when out of memory. */
 struct write_op *write_new(struct client *c, struct span key, uint32_t timeout_ms, uint64_t size,
                            write_done_fn *done, void *arg);

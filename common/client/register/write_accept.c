@@ -77,7 +77,7 @@ static void write_linger(struct write_op *w, struct round *r)
     } else if (reports_us == 0 && readers_us == 0) {
         write_finish(w, 0);
     } else {
-        w->phase = WRITE_STORED;
+        write_enter(w, WRITE_STORED);
         w->outwaits_readers = readers_us > 0;
         op_wake_at(&w->op,
                    transport_now_us(w->op.c->opts.transport) + max_u64(reports_us, readers_us));
@@ -214,7 +214,7 @@ void write_accept(struct write_op *w)
         write_finish(w, -ENOMEM);
         return;
     }
-    w->phase = WRITE_ACCEPTING;
+    write_enter(w, WRITE_ACCEPTING);
     r->late_version = w->at.ballot;
     r->on_late = write_note_refusal;
     if (w->at.began_us >

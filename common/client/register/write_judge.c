@@ -142,7 +142,7 @@ void write_judge(struct write_op *w)
     const struct record *cur = &w->at.cur.rec;
     int err;
 
-    w->phase = WRITE_DRAFTING;
+    write_enter(w, WRITE_DRAFTING);
     if (write_is_settling(w)) {
         judge_settling(w);
         return;
@@ -231,7 +231,7 @@ void write_fetch(struct write_op *w, struct ballot pin)
                w->planned + 2 * w->at.cur.rec.size); /* here, and to the replicas that lack them */
     w->at.fetch_pin = pin;
     if (w->phase != WRITE_STORED)
-        w->phase = WRITE_DRAFTING;
+        write_enter(w, WRITE_DRAFTING);
     round_drop(&w->op);
     op_wake_at(&w->op, UINT64_MAX);
     w->sub = read_begin(w->op.c, &args, on_fetched, w);

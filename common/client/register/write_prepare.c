@@ -55,7 +55,7 @@ static void write_promised(struct write_op *w, struct round *r)
     if (w->at.n_asked < w->to.n_fit)
         w->at.n_asked = w->to.n_fit;
     w->setbacks.avoid = 0;
-    w->phase = WRITE_PREPARED;
+    write_enter(w, WRITE_PREPARED);
     if (!w->args.ahead)
         write_judge(w);
 }
@@ -122,7 +122,7 @@ void write_prepare(struct write_op *w)
     }
     w->at.ballot = client_ballot(op->c, op->layout->epoch);
     w->at.prepared_us = w->at.began_us;
-    w->phase = WRITE_PREPARING;
+    write_enter(w, WRITE_PREPARING);
     while (w->at.n_asked < w->to.n_fit && (!w->args.thrifty || tally_is_short(&r->tally)))
         prepare_send(w, r, w->at.n_asked++);
     if (tally_is_short(&r->tally))

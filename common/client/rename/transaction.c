@@ -10,6 +10,7 @@
  */
 #include "common/client/rename/transaction.h"
 
+#include "common/base/transition.h"
 #include "common/client/register/write.h"
 #include "common/client/rename/intent.h"
 
@@ -27,6 +28,16 @@ enum phase {
     PHASE_BACK_OFF,
     PHASE_CLEAR,
     PHASE_DONE
+};
+
+static const unsigned transitions[] = {
+    [PHASE_NEXT] = TO(PHASE_CLAIMING),
+    [PHASE_CLAIMING] = TO(PHASE_NEXT) | TO(PHASE_PUBLISH) | TO(PHASE_BACK_OFF),
+    [PHASE_PUBLISH] = TO(PHASE_DONE) | TO(PHASE_CLEAR) | TO(PHASE_CONFIRM) | TO(PHASE_BACK_OFF),
+    [PHASE_CONFIRM] = TO(PHASE_PUBLISH),
+    [PHASE_BACK_OFF] = TO(PHASE_NEXT),
+    [PHASE_CLEAR] = TO(PHASE_DONE),
+    [PHASE_DONE] = 0,
 };
 
 struct run {
@@ -89,9 +100,11 @@ static void on_claimed(void *arg, struct write_result *res)
     if (source->err == -EOPNOTSUPP && source->why.msg[0] == '\0')
         err_set(&source->why, 0, "this needs a newer format of the cluster: run kvctl upgrade");
     if (!record_has_intent(&source->rec.rec, ref_of(r, r->at)))
-        r->phase = PHASE_BACK_OFF;
+        TRANSITION(transitions, r->phase, PHASE_BACK_OFF);
+    else if (++r->at < r->t->n_sources)
+        TRANSITION(transitions, r->phase, PHASE_NEXT);
     else
-        r->phase = ++r->at < r->t->n_sources ? PHASE_NEXT : PHASE_PUBLISH;
+        TRANSITION(transitions, r->phase, PHASE_PUBLISH);
     op_wake_at(&r->job.op, UINT64_MAX);
     job_resume(r, source->err, &source->why);
 }
@@ -107,7 +120,7 @@ static void claim(struct run *r)
                               .thrifty = true,
                               .timeout_ms = r->t->timeout_ms};
 
-    r->phase = PHASE_CLAIMING;
+    TRANSITION(transitions, r->phase, PHASE_CLAIMING);
     if (r->at == 0)
         r->id = client_ballot(r->job.op.c, 0); /* fences order ids across epochs */
     else
@@ -178,11 +191,11 @@ static void on_published(void *arg, struct write_result *res)
     write_result_take(&r->target, res);
     r->outcome = err == 0 ? RENAME_COMMITTED : r->target.certain ? RENAME_ABORTED : RENAME_PENDING;
     if (err == RECEIPTS_FULL)
-        r->phase = PHASE_CONFIRM;
+        TRANSITION(transitions, r->phase, PHASE_CONFIRM);
     else if (err == FENCED || (err == -ESTALE && r->target.certain))
-        r->phase = PHASE_BACK_OFF;
+        TRANSITION(transitions, r->phase, PHASE_BACK_OFF);
     else
-        r->phase = err == 0 && r->t->in_bulk ? PHASE_CLEAR : PHASE_DONE;
+        TRANSITION(transitions, r->phase, err == 0 && r->t->in_bulk ? PHASE_CLEAR : PHASE_DONE);
     job_resume(r, r->phase == PHASE_DONE ? err : 0, &r->target.why);
 }
 
@@ -255,16 +268,16 @@ static void run_step(struct job *job)
         publish(r);
         break;
     case PHASE_CONFIRM:
-        r->phase = PHASE_PUBLISH;
+        TRANSITION(transitions, r->phase, PHASE_PUBLISH);
         job_await(job, receipts_confirm(&job->op, &r->target.rec.rec, job_resume, r));
         break;
     case PHASE_BACK_OFF:
         end_attempt(r);
-        r->phase = PHASE_NEXT;
+        TRANSITION(transitions, r->phase, PHASE_NEXT);
         op_wake_at(&job->op, now_us + op_backoff_us(&job->op, r->n_attempts));
         break;
     case PHASE_CLEAR:
-        r->phase = PHASE_DONE;
+        TRANSITION(transitions, r->phase, PHASE_DONE);
         job_await(job, intent_clear(job->op.c, ref_of(r, 0), on_cleared, r));
         break;
     case PHASE_DONE:
