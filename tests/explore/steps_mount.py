@@ -313,6 +313,7 @@ def bind_socket(x, who, key):
 def catch_up(x, mount):
     x.store(*x.unstored)
     x.check()
+    x.by_token = mount == "T"
     checks.mount_catches_up(x, mount)
 
 
