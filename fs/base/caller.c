@@ -10,12 +10,14 @@
 #include "fs/base/inspect.h"
 
 #define WATCH_US 100000u
+#define COMPANY_US 1000000u /* a rename holds its directories during its lookups too */
 #define POOL_MAX 64u
 
 struct callers {
-    _Atomic uint64_t walked_us;
+    _Atomic uint64_t crowded_us; /* when a path walk last came while n_in_dirs was not 0 */
     pthread_mutex_t lock; /* guards all below; only the waiters' own locks are taken under it */
     pthread_cond_t changed;
+    unsigned n_in_dirs;  /* calls under way that may be part of a rename */
     struct list all;     /* struct caller: calls under way, oldest first */
     struct list watched; /* those that got a signal which did not mean "stop" */
     struct waiter *pool[POOL_MAX];
@@ -134,6 +136,11 @@ void callers_free(struct callers *c)
     free(c);
 }
 
+static bool holds_dir(const struct caller *who)
+{
+    return who->call == CALL_LOOKUP || who->call == CALL_RENAME;
+}
+
 void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pid_t pid,
                   struct caller *who)
 {
@@ -153,8 +160,6 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     who->lineage.n = 0;
     who->answer_early = NULL;
     who->callers = c;
-    if (call == CALL_GETATTR || call == CALL_LOOKUP)
-        c->walked_us = who->begun_us;
     list_init(&who->watched);
     pthread_mutex_lock(&c->lock);
     if (c->n_pool > 0) {
@@ -166,6 +171,9 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
         pthread_mutex_lock(&c->lock);
     }
     who->waiter = w; /* from here on other threads can end its wait */
+    if ((call == CALL_GETATTR || call == CALL_LOOKUP) && c->n_in_dirs > 0)
+        c->crowded_us = who->begun_us;
+    c->n_in_dirs += holds_dir(who);
     list_insert(&c->all, &who->link);
     pthread_mutex_unlock(&c->lock);
 }
@@ -180,6 +188,7 @@ void caller_end(struct caller *who)
     struct callers *c = who->callers;
 
     pthread_mutex_lock(&c->lock);
+    c->n_in_dirs -= holds_dir(who);
     list_remove(&who->link);
     list_remove(&who->watched);
     /* An interrupted waiter stays interrupted, so it cannot be reused. */
@@ -216,7 +225,7 @@ bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us)
 
 bool caller_has_company(const struct caller *who)
 {
-    return who->callers->walked_us > who->begun_us;
+    return who->callers->crowded_us + COMPANY_US > who->begun_us;
 }
 
 size_t callers_list(struct callers *c, struct call_info *out, size_t max)

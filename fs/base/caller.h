@@ -56,7 +56,7 @@ void caller_stop(struct caller *who);
 void callers_stop_all(struct callers *c);
 /* True if a call that is older than this has the directory as its `dir`. */
 bool callers_wait_in(struct callers *c, uint64_t dir, uint64_t age_us);
-/* True if a request that may be part of a path walk has come since this call began. */
+/* True if another thread has walked a path during this rename, and so may be waiting for it. */
 bool caller_has_company(const struct caller *who);
 /* Lists the calls under way, oldest first. Fills at most max entries of out; returns how many calls
  * there are. */
