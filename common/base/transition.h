@@ -8,12 +8,16 @@
 #ifndef KVFS_COMMON_BASE_TRANSITION_H
 #define KVFS_COMMON_BASE_TRANSITION_H
 
-#include <assert.h>
-
 #define TO(state) (1U << (state))
 
-/* Assigns `next` to the variable `state`. A step that the table lacks is a bug, and aborts. */
+/*
+ * Returns `to`. A step that the table lacks is logged. The table may be what is wrong, so that
+ * aborts only if the environment has KVFS_FATAL_TRANSITIONS, as it does in the tests.
+ */
+unsigned transition_check(const unsigned *table, unsigned from, unsigned to, const char *file);
+
+/* Assigns `next` to the variable `state`. */
 #define TRANSITION(table, state, next)                                                             \
-    (assert((state) == (next) || ((table)[state] & TO(next))), (void)((state) = (next)))
+    ((void)((state) = transition_check(table, state, next, __FILE__)))
 
 #endif

@@ -1,0 +1,55 @@
+/* test_transition.c - a step that its table lacks is fatal only on request. */
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "common/base/transition.h"
+
+enum door { OPEN, SHUT, LOCKED };
+
+static const unsigned transitions[] = {[OPEN] = TO(SHUT), [SHUT] = TO(LOCKED), [LOCKED] = 0};
+
+/* Returns the wait status of a process that takes the step, and exits with its new state. */
+static int take_step(enum door door, enum door next, bool fatal)
+{
+    pid_t child = fork();
+    int status;
+
+    if (child == 0) {
+        (void)signal(SIGABRT, SIG_DFL);
+        if (fatal)
+            setenv("KVFS_FATAL_TRANSITIONS", "1", 1);
+        else
+            unsetenv("KVFS_FATAL_TRANSITIONS");
+        TRANSITION(transitions, door, next);
+        _exit((int)door);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    return status;
+}
+
+static void only_a_missing_step_is_fatal_and_only_on_request(void **state)
+{
+    (void)state;
+    assert_int_equal(take_step(OPEN, SHUT, true), W_EXITCODE(SHUT, 0));
+    assert_int_equal(take_step(LOCKED, LOCKED, true), W_EXITCODE(LOCKED, 0));
+    assert_int_equal(take_step(OPEN, LOCKED, false), W_EXITCODE(LOCKED, 0));
+    assert_int_equal(WTERMSIG(take_step(OPEN, LOCKED, true)), SIGABRT);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_a_missing_step_is_fatal_and_only_on_request),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
