@@ -223,9 +223,9 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
             (n / "beside/file").write_text("v")
             wire.write_delay_s = 0.4
             with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside") as mv:
-                wait_until(lambda: "new/" in keys("beside/"), 60, "the move begins")
+                wait_until(lambda: c.http("GET", "/kv/beside/new/").status == 200, 60, "the move begins")
                 eq((victim.path / "beside/file").read_text(), "v")
-                assert "old/" in keys("beside/"), "the move has ended"
+                eq(c.http("GET", "/kv/beside/old/").status, 200, "the move goes on")
                 wire.write_delay_s = 0
             eq((mv.returncode, sorted(os.listdir(victim.path / "beside/new"))), (0, sorted(names)))
 
