@@ -135,17 +135,24 @@ void kernel_forget_name_locked(struct inode *in)
 
 bool kernel_has_name_locked(struct inode *in)
 {
-    if (in->name.state != NAME_UNCACHED && now_us() >= in->name.until_us)
+    if (in->name.state != NAME_UNCACHED && now_us() >= in->name.until_us) {
+        in->name.ended_us = in->name.until_us;
         kernel_forget_name_locked(in);
+    }
     return in->name.state != NAME_UNCACHED;
 }
 
-bool kernel_may_have_name(struct inode_table *t, struct inode *in)
+bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struct inode *in)
 {
     bool has;
 
     pthread_mutex_lock(&t->lock);
     has = kernel_has_name_locked(in);
+    if (!has && who != NULL && who->begun_us < in->name.ended_us) {
+        has = true;
+        if (now_us() > in->name.ended_us) /* the walk of a slow call goes on after it */
+            in->name.ended_us = now_us() + WALK_US;
+    }
     pthread_mutex_unlock(&t->lock);
     return has;
 }
@@ -244,15 +251,12 @@ int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out)
 /* Returns the next one, or NULL, and drops those on the way that have ended. */
 static struct stray *next_stray_locked(struct inode_table *t, struct list **at)
 {
-    uint64_t now = now_us();
-
     while (*at != &t->strays) {
         struct stray *s = container_of(*at, struct stray, link);
 
         *at = (*at)->next;
-        if (now < s->in->name.until_us)
+        if (kernel_has_name_locked(s->in))
             return s;
-        kernel_forget_name_locked(s->in);
     }
     return NULL;
 }
@@ -298,7 +302,7 @@ void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
     /* All unknown threads are 0. For a directory that is gone, only the errno is at stake. */
     bool is_known = thread > 0 && in->kind == INODE_FILE && !inode_is_named(in);
 
-    if (is_known && kernel_may_have_name(t, in))
+    if (is_known && kernel_may_have_name(t, NULL, in))
         kernel_await_names(t);
     pthread_mutex_lock(&t->lock);
     kernel_contend_locked(t, in);
@@ -368,7 +372,7 @@ void kernel_await_names(struct inode_table *t)
 
 void kernel_expire_name(struct inode_table *t, struct inode *dir)
 {
-    if (!kernel_may_have_name(t, dir))
+    if (!kernel_may_have_name(t, NULL, dir))
         return;
     pthread_mutex_lock(&t->lock);
     revoke_key_locked(t, dir, key_of(dir), 0);

@@ -34,6 +34,7 @@ enum name_state {
 struct kernel_name {
     enum name_state state;
     uint64_t granted_us, until_us; /* monotonic, as are all times here */
+    uint64_t ended_us;             /* calls that began earlier may have used a name that is gone */
     unsigned n_notices;            /* revocations that have not returned */
     struct stray *stray;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
@@ -50,8 +51,8 @@ unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct
                            enum found_source source);
 /* Call if a LOOKUP is answered from an earlier listing, which is as good as a cached name. */
 void kernel_lend_name(struct inode_table *t, struct inode *in);
-/* True if a call may have reached the inode without a lookup, by a name that it had. */
-bool kernel_may_have_name(struct inode_table *t, struct inode *in);
+/* True if the call may have reached the inode by a name, without a lookup. NULL: the next call. */
+bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struct inode *in);
 /* True if that name was not revoked, so that a LOOKUP of it precedes a change of the name. */
 bool kernel_trusts_name(struct inode_table *t, uint64_t id);
 /* Appends the key of the inode's stray name. -ENOENT: it has none; -ENOMEM. */

@@ -32,7 +32,8 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
 
     if (reach == REACH_HANDLE || reach == REACH_NAME)
         return reach == REACH_NAME;
-    if (!kernel_may_have_name(fs->inodes, in) || kernel_has_refused(fs->inodes, in, who->pid))
+    if (!kernel_may_have_name(fs->inodes, who, in) ||
+        kernel_has_refused(fs->inodes, in, who->pid))
         return false;
     call = reach == REACH_OPEN ? SYSCALL_BY_PATH : inspect_syscall(who->pid);
     if (call == SYSCALL_BY_PATH || call >= SYSCALL_WRITE)
@@ -48,7 +49,7 @@ int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
     int err;
 
     if (in->state != INODE_SHARED || in->checked_us > who->begun_us ||
-        !kernel_may_have_name(fs->inodes, in))
+        !kernel_may_have_name(fs->inodes, who, in))
         return 0;
     file = inode_attrs(fs->inodes, in);
     asked_us = core_now_us();
@@ -57,7 +58,7 @@ int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
         err = key_find_file(fs, who, buf_span(&key), &found);
     if (err == 0 && found_is_same_file(&file, &found))
         in->checked_us = asked_us;
-    else if ((err == 0 || err == -ENOENT) && kernel_may_have_name(fs->inodes, in))
+    else if ((err == 0 || err == -ENOENT) && kernel_may_have_name(fs->inodes, who, in))
         inode_set_state(fs->inodes, in, INODE_MOVED);
     buf_fini(&key);
     return err == -ENOENT ? 0 : err;

@@ -69,7 +69,7 @@ static int link_file(struct fs *fs, struct caller *who, struct file *f, struct s
     args.file = found_file_id(&file);
     err = inode_key(fs->inodes, in, &from);
     args.from = buf_span(&from);
-    args.by_name = inode_is_named(in) && kernel_may_have_name(fs->inodes, in);
+    args.by_name = inode_is_named(in) && kernel_may_have_name(fs->inodes, who, in);
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
     if (err == 0)

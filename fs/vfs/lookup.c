@@ -82,7 +82,7 @@ static bool find_listed(struct fs *fs, struct caller *who, const struct buf *key
                         enum inode_kind kind, struct found *out)
 {
     struct inode *in = key->len > 0 ? inode_find(fs->inodes, buf_span(key), kind) : NULL;
-    bool listed = in != NULL && !kernel_may_have_name(fs->inodes, in) &&
+    bool listed = in != NULL && !kernel_may_have_name(fs->inodes, who, in) &&
                   inode_recall(fs->inodes, in, VALID_LISTED, who->pid, out) == ATTRS_VALID;
 
     if (listed) {
@@ -308,7 +308,7 @@ int fs_check_listed_dir(struct fs *fs, struct caller *who, uint64_t id)
     /* No lookup refreshes the root, whose group new files may inherit. */
     if (id == INODE_ROOT && cache_is_live(fs->inodes))
         root_refresh(fs, who, dir);
-    if (err == 0 && dir != NULL && kernel_may_have_name(fs->inodes, dir) &&
+    if (err == 0 && dir != NULL && kernel_may_have_name(fs->inodes, who, dir) &&
         inode_recall(fs->inodes, dir, VALID_CACHED, 0, &found) != ATTRS_VALID &&
         found.meta.ino == 0)
         err = place_refresh(fs, who, dir, REACH_NAME);

@@ -263,7 +263,7 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
     struct unlinking u = {.fs = fs};
     struct write_args args = {.edit = unlink_edit, .ctx = &u};
     struct inode *in = file_inode(f);
-    bool was_cached = kernel_may_have_name(fs->inodes, in);
+    bool was_cached = kernel_may_have_name(fs->inodes, who, in);
     int err = file_retain(fs, who, f, !cluster_is_reserved(fs->cluster, buf_span(&n->file)));
 
     if (err == 0)

@@ -10,6 +10,7 @@ import socket
 import stat
 import subprocess
 import sys
+import threading
 import time
 import unittest.mock
 
@@ -63,6 +64,17 @@ def stale_names(claim, m, n):
             (m / "held").chmod(0o600)
             eq((mode(os.fstat(old.fileno())), old.read()), (0o644, b"old"))
         soon(lambda: mode((n / "held").stat()), 0o600)
+
+    with claim("an open that outlasts the revocation of its name does not get the replaced file"):
+        (m / "slow").write_bytes(b"old")
+        eq((m / "slow").read_bytes(), b"old")
+        with open(m / "slow", "rb"):
+            replace(n / "slow", b"new")
+            for i in c.nodes():
+                c.sigstop(i)
+            threading.Timer(1.5, lambda: [c.sigcont(i) for i in c.nodes()]).start()
+            eq((m / "slow").read_bytes(), b"new")
+        wait_feed(m.parent, c.n)
 
     with claim("no open fails while another mount keeps replacing the file"):
         replace(n / "busy", b"v")
