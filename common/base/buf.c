@@ -108,6 +108,13 @@ void buf_add_span(struct buf *b, struct span s)
     buf_add(b, s.data, s.len);
 }
 
+int buf_set(struct buf *b, struct span s)
+{
+    buf_clear(b);
+    buf_add_span(b, s);
+    return b->err;
+}
+
 void buf_add_str(struct buf *b, const char *s)
 {
     buf_add(b, s, strlen(s));

@@ -47,6 +47,8 @@ void buf_clear(struct buf *b); /* len = 0, err = 0, keeps the memory */
 uint8_t *buf_reserve(struct buf *b, size_t n);
 void buf_add(struct buf *b, const void *data, size_t n);
 void buf_add_span(struct buf *b, struct span s);
+/* Replaces the contents by s, which must lie elsewhere. Clears err first, and returns it. */
+int buf_set(struct buf *b, struct span s);
 void buf_add_str(struct buf *b, const char *s);
 void buf_addf(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void buf_u8(struct buf *b, uint8_t v);

@@ -61,8 +61,7 @@ static void on_read(void *arg, struct read_result *res)
 
     actor_resume(&p->actor);
     p->read_us = manager_now_us(p->actor.m);
-    buf_clear(&p->chains);
-    buf_add_span(&p->chains, value.chains);
+    buf_set(&p->chains, value.chains);
     if (res->err < 0) {
         p->seq = 0; /* the holder may have had no quorum either */
     } else if (!record_is_live(&res->rec.rec)) {

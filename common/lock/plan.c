@@ -222,9 +222,7 @@ int plan_table(struct lock_register *r, struct lock_table *t)
         t->delegation = p.self + ++p.m->serial;
     }
     if (err == 0 && r->key.len > 0) {
-        buf_clear(&t->key);
-        buf_add_span(&t->key, buf_span(&r->key));
-        err = t->key.err;
+        err = buf_set(&t->key, buf_span(&r->key));
     }
     return err < 0 ? err : p.changed;
 }

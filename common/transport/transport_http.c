@@ -244,8 +244,7 @@ static int handle_load(struct handle *hd, struct request *rq)
     if (size < SMALL_BODY_MAX && size == c->head.len) {
         bytes = c->head.data;
     } else if (size < SMALL_BODY_MAX) {
-        buf_clear(&hd->small);
-        buf_add_span(&hd->small, c->head);
+        buf_set(&hd->small, c->head);
         buf_add_span(&hd->small, value_span(c->body));
         for (size_t i = 0; i < c->blocks.n; i++)
             buf_add_span(&hd->small, value_span(c->blocks.pieces[i]));

@@ -128,8 +128,7 @@ static bool enter_key(struct writer *w, struct span key)
     memset(w->is_file + same + 1, 0, w->last_key.len - same);
     for (size_t len = 1; len <= same && len < key.len; len++)
         blocked |= w->is_file[len] && key.data[len] == '/';
-    buf_clear(&w->last_key);
-    buf_add_span(&w->last_key, key);
+    buf_set(&w->last_key, key);
     return blocked;
 }
 

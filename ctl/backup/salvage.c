@@ -106,8 +106,7 @@ static void on_page(void *arg, struct ask_result *res)
 {
     struct holder *src = arg;
 
-    buf_clear(&src->page);
-    buf_add_span(&src->page, res->entries);
+    buf_set(&src->page, res->entries);
     src->err = res->err < 0 ? res->err : src->page.err;
     src->why = res->why;
     src->more = res->err == 0 && res->answer->more;
@@ -189,8 +188,7 @@ int salvage_list(struct salvage *s, const struct list_args *args, struct list_re
     while ((rc = find_lowest(s, &e, &out->more)) == 1) {
         for (struct holder *src = s->sources; src < s->sources + s->layout->n_nodes; src++)
             src->has_entry = src->has_entry && !span_eq(src->entry.key, e.key);
-        buf_clear(&out->next);
-        buf_add_span(&out->next, e.key);
+        buf_set(&out->next, e.key);
         entry_encode(&out->entries, &e);
         out->n++;
     }

@@ -696,8 +696,7 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
         /* A displaced file finds its own way, by the forwards under its key. */
         if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
             continue;
-        buf_clear(&key);
-        buf_add_span(&key, to);
+        buf_set(&key, to);
         buf_add(&key, in->key + from.len, in->key_len - from.len);
         if ((err = key.err) == 0)
             err = move_below_locked(t, in, buf_span(&key), mover, misled_us);

@@ -284,8 +284,7 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
 
         if (!forth && !(exchange && span_eq(buf_span(&s->key), to)))
             continue;
-        buf_clear(&s->key);
-        buf_add_span(&s->key, forth ? to : from);
+        buf_set(&s->key, forth ? to : from);
         s->in->name.state = NAME_REVOKED;
         s->in->name.until_us = s->in->name.granted_us + (NAME_TIMEOUT_S + NAME_MARGIN_S) * 1000000u;
         s->in->name.watched_dir = 0;

@@ -115,8 +115,7 @@ static int root_edit(void *ctx, const struct record *cur, struct value cur_value
     (void)cur_value;
     e->result = old;
     meta_apply(&e->result, e->change);
-    buf_clear(&e->xattrs);
-    buf_add_span(&e->xattrs, xattrs_of(e->fs, cur));
+    buf_set(&e->xattrs, xattrs_of(e->fs, cur));
     err = e->edit != NULL ? e->edit(e->ctx, cur, &e->xattrs, &e->result) : 0;
     acl_apply_mode(&e->xattrs, e->result.mode);
     next->rec.attrs = buf_span(&e->xattrs);

@@ -79,8 +79,7 @@ static bool is_overwritten(const struct commit *c, const struct found *cur)
 
 static int edit_xattrs(struct commit *c, struct span old, bool overwrites, struct draft *next)
 {
-    buf_clear(&c->xattrs);
-    buf_add_span(&c->xattrs, old);
+    buf_set(&c->xattrs, old);
     if (overwrites)
         xattr_remove(&c->xattrs, CAPABILITY_ATTR);
     if (!batch_is_blank(c->batch) || c->batch->kind == BATCH_REPLACE)

@@ -38,8 +38,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->same_value = live;
     if (dir)
         (void)dirtime_join(c->fs, c->in, cur->version, &m, &c->time);
-    buf_clear(&c->xattrs);
-    buf_add_span(&c->xattrs, cur->attrs);
+    buf_set(&c->xattrs, cur->attrs);
     if (change->attrs != NULL)
         meta_apply(&m, change->attrs);
     if (change->attrs != NULL && !dir && (change->attrs->set & (CHANGE_UID | CHANGE_GID)))

@@ -130,8 +130,7 @@ static int hold_last(struct dir_handle *d, struct span key)
         d->held_cap += 8;
     }
     h = &d->held[d->n_held];
-    buf_clear(&h->key);
-    buf_add_span(&h->key, key);
+    buf_set(&h->key, key);
     buf_u8(&h->key, '/');
     if (h->key.err < 0)
         return h->key.err;
@@ -224,8 +223,7 @@ static int take_page(struct fs *fs, struct dir_handle *d, const struct list_resu
     }
     if (err < 0)
         return err;
-    buf_clear(&d->position);
-    buf_add_span(&d->position, buf_span(&page->next));
+    buf_set(&d->position, buf_span(&page->next));
     d->complete = !page->more;
     while (d->complete && d->n_held > 0)
         settle_at(d, d->n_held - 1, false);

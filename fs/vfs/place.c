@@ -184,8 +184,7 @@ static int follow_forwards(struct search *s)
     int err = 0;
 
     for (unsigned hops = 0; err == 0 && s->number != 0 && hops < HOPS_MAX; hops++) {
-        buf_clear(&at);
-        buf_add_span(&at, to);
+        buf_set(&at, to);
         err = at.err < 0 ? at.err : marker_read(s->fs, s->who, buf_span(&at), &marker);
         if (err == 0 && hops == 0)
             s->deleted = marker.rec.version;

@@ -114,8 +114,7 @@ static void finish_page(struct dead_scan *s)
         end_pass(s, 0);
         return;
     }
-    buf_clear(&s->after);
-    buf_add_span(&s->after, s->keys[s->n_keys - 1].key);
+    buf_set(&s->after, s->keys[s->n_keys - 1].key);
     request_page(s);
 }
 
@@ -197,8 +196,7 @@ static int take_page(struct dead_scan *s, const struct ask_result *res)
 {
     struct cursor c;
 
-    buf_clear(&s->entries);
-    buf_add_span(&s->entries, res->entries);
+    buf_set(&s->entries, res->entries);
     s->n_keys = res->answer->n_entries;
     s->more = res->answer->more;
     s->at = 0;

@@ -178,10 +178,8 @@ static void source_take_page(struct source *s, const struct ask_result *res)
         return;
     }
     source_check_incarnations(s, a);
-    buf_clear(&s->page);
-    buf_add_span(&s->page, res->entries);
-    buf_clear(&s->after);
-    buf_add_span(&s->after, a->next);
+    buf_set(&s->page, res->entries);
+    buf_set(&s->after, a->next);
     s->more = a->more;
     if (s->page.err != 0 || s->after.err != 0) {
         source_fail(s, -ENOMEM, NULL);

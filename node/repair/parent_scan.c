@@ -93,8 +93,7 @@ static int take_page(struct parent_scan *s, const struct ask_result *res)
         if (!parents_are_known(s->part->opts->client, e.key))
             buf_bytes16(&s->keys, e.key);
     }
-    buf_clear(&s->next);
-    buf_add_span(&s->next, res->answer->next);
+    buf_set(&s->next, res->answer->next);
     return got < 0 ? got : s->keys.err < 0 ? s->keys.err : s->next.err;
 }
 

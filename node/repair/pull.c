@@ -236,8 +236,7 @@ static int take_keys(struct pull *p)
         p->has_next = err < 0;
         if (err == 0) {
             /* Without memory the position is empty, and a resumed listing starts over. */
-            buf_clear(&p->position);
-            buf_add_span(&p->position, p->next.key);
+            buf_set(&p->position, p->next.key);
         }
     }
     return err;

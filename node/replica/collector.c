@@ -149,9 +149,7 @@ static int mark_step(struct collector *c)
         return err;
     err = scan_seek_above(s, it, buf_span(&c->last_key));
     for (unsigned n = 0; err == 0 && n < c->batch && s->ops->iter_valid(it); n++) {
-        buf_clear(&c->last_key);
-        buf_add_span(&c->last_key, s->ops->iter_key(it));
-        err = c->last_key.err;
+        err = buf_set(&c->last_key, s->ops->iter_key(it));
         if (err == 0)
             err = mark_record(c, buf_span(&c->last_key), s->ops->iter_record(it));
         s->ops->iter_next(it);

@@ -318,9 +318,7 @@ static int read_page(struct replica_request *rq, const struct view *v, struct an
             break;
         if (layout_is_replica(v->layout, row.key, rq->r->opts.self))
             add_row(rq, row, a, rows);
-        buf_clear(next);
-        buf_add_span(next, row.key);
-        err = next->err;
+        err = buf_set(next, row.key);
         s->ops->iter_next(v->it);
     }
     if (a->more)

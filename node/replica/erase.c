@@ -52,8 +52,7 @@ static int find_keys(struct replica *r, struct span after, struct step *st)
             buf_bytes16(&st->names, key);
             st->n++;
         }
-        buf_clear(&st->last);
-        buf_add_span(&st->last, key);
+        buf_set(&st->last, key);
         st->walked_len += inline_len(key, s->ops->iter_record(it));
         err = st->names.err < 0 ? st->names.err : st->last.err;
         s->ops->iter_next(it);

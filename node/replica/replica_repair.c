@@ -331,9 +331,7 @@ static int sweep(struct replica *r, struct buf *pos, record_filter *filter, uint
 
         if (record_decode(s->ops->iter_record(it), key, &rec) == 0 && filter(r, key, &rec, time_us))
             found(arg, key, &rec);
-        buf_clear(pos);
-        buf_add_span(pos, key);
-        err = pos->err;
+        err = buf_set(pos, key);
         s->ops->iter_next(it);
     }
     if (err == 0)

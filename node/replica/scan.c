@@ -145,8 +145,7 @@ static bool skip_unlisted(struct replica *r, struct store_iter *it, bool dead)
 
 static int keep_entry(const struct entry *e, struct buf *own, struct entry *out)
 {
-    buf_clear(own);
-    buf_add_span(own, e->key);
+    buf_set(own, e->key);
     if (own->err < 0)
         return own->err;
     *out = *e;
@@ -315,8 +314,7 @@ int scan_keys(struct replica *r, const struct message *m, struct buf *entries, u
         return err;
     err = scan_seek_above(s, it, m->start_after);
     while (err == 0 && s->ops->iter_valid(it) && !full) {
-        buf_clear(next);
-        buf_add_span(next, s->ops->iter_key(it));
+        buf_set(next, s->ops->iter_key(it));
         keys_step(r, it, m, entries, &n);
         full = n == m->limit || ++n_walked == KEYS_WALK_MAX || entries->len >= PAGE_LEN_MAX;
     }

@@ -183,8 +183,7 @@ static int visit_records(struct store *s, struct store_iter *it, struct space_su
             s->ops->iter_seek(it, span_str("\1")); /* no internal key behind them has a file */
         if (t->phase == SPACE_OF_LIVE ? !s->ops->iter_valid(it) : !is_at_snapshot(s, it))
             return s->ops->iter_err(it) < 0 ? s->ops->iter_err(it) : 1;
-        buf_clear(&t->pos);
-        buf_add_span(&t->pos, s->ops->iter_key(it));
+        buf_set(&t->pos, s->ops->iter_key(it));
         err = t->pos.err < 0 ? t->pos.err
                              : visit_record(t, buf_span(&t->pos), s->ops->iter_record(it));
         s->ops->iter_next(it);

@@ -33,8 +33,7 @@ void new_bytes_fini(struct service *s)
 
 int new_bytes_draft(struct service *s, struct draft *next, struct buf *attrs)
 {
-    buf_clear(attrs);
-    buf_add_span(attrs, next->rec.attrs);
+    buf_set(attrs, next->rec.attrs);
     xattr_remove(attrs, CAPABILITY_ATTR);
     attrs_drop_seal(attrs);
     next->rec.attrs = buf_span(attrs);

@@ -38,8 +38,7 @@ void post_begin(struct s3_request *rq)
 
 static void use_fields_as_headers(struct s3_request *rq)
 {
-    buf_clear(&rq->headers.list);
-    buf_add_span(&rq->headers.list, buf_span(&rq->post->form.fields.list));
+    buf_set(&rq->headers.list, buf_span(&rq->post->form.fields.list));
 }
 
 static enum s3_code check(struct s3_request *rq, struct err *why)

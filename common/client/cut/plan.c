@@ -84,8 +84,7 @@ const struct cut_move *cut_move_of(const struct cut *cut, struct span key)
 
 void cut_rebase(struct buf *out, struct span key, struct span from, struct span to)
 {
-    buf_clear(out);
-    buf_add_span(out, to);
+    buf_set(out, to);
     if (key.len > from.len)
         buf_add(out, key.data + from.len, key.len - from.len);
 }

@@ -88,9 +88,7 @@ static int conclude(struct deleting *del, struct span keys)
     if (del->err < 0 || keys.len == 0 || last.data + last.len == keys.data + keys.len)
         return del->err;
     d->more = true;
-    buf_clear(&d->next);
-    buf_add_span(&d->next, last);
-    return d->next.err;
+    return buf_set(&d->next, last);
 }
 
 static void drop_markers_beyond_page(struct deleting *del)

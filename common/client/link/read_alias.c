@@ -54,8 +54,7 @@ static void note_missing(struct read_op *rd, struct alias alias, const struct re
 {
     bool has_moved = record_is_home(&home->rec.rec) && home->moved_to.len > 0;
 
-    buf_clear(&rd->alias.home);
-    buf_add_span(&rd->alias.home, has_moved ? buf_span(&home->moved_to) : alias.home);
+    buf_set(&rd->alias.home, has_moved ? buf_span(&home->moved_to) : alias.home);
     alias.home = buf_span(&rd->alias.home);
     rd->alias.dangling = (struct dangling){alias, link_now_ns(rd->op.c)};
 }

@@ -84,8 +84,7 @@ static int go_home(struct chase *ch, const struct record *alias)
     ch->link.alias = record_alias(alias);
     if (ch->args.file != 0 && ch->link.alias.file != ch->args.file)
         return make_detour(ch, CHASE_LOOK);
-    buf_clear(&ch->next_home);
-    buf_add_span(&ch->next_home, ch->link.alias.home);
+    buf_set(&ch->next_home, ch->link.alias.home);
     return ch->next_home.err < 0 ? ch->next_home.err : make_detour(ch, CHASE_GO_HOME);
 }
 

@@ -241,8 +241,7 @@ int list_merge(struct list_op *l)
     int err = 0;
 
     l->exhausted = false;
-    buf_clear(&l->merged);
-    buf_add_span(&l->merged, buf_span(&l->after));
+    buf_set(&l->merged, buf_span(&l->after));
     while (l->n_items < want && l->n_doubtful < PAGE_DOUBTFUL_MAX && !horizon) {
         bool is_prefix = false;
         struct span name = next_name(l, &is_prefix);
@@ -251,9 +250,7 @@ int list_merge(struct list_op *l)
             l->exhausted = true;
             break;
         }
-        buf_clear(&l->merged);
-        buf_add_span(&l->merged, name);
-        err = l->merged.err;
+        err = buf_set(&l->merged, name);
         if (err == 0)
             err = add_item(l, name, is_prefix);
         if (err == 0)

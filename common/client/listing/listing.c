@@ -277,8 +277,7 @@ static void list_page_done(struct list_op *l)
             return;
         }
         buf_add(&l->res.entries, item->bytes.data, item->bytes.len);
-        buf_clear(&l->res.next);
-        buf_add_span(&l->res.next, list_entry_name(&e));
+        buf_set(&l->res.next, list_entry_name(&e));
         if (l->res.entries.err != 0 || l->res.next.err != 0) {
             list_finish(l, -ENOMEM);
             return;
@@ -293,8 +292,7 @@ static void list_page_done(struct list_op *l)
         return;
     }
     l->res.more = !l->exhausted;
-    buf_clear(&l->res.next);
-    buf_add_span(&l->res.next, buf_span(&l->after)); /* deleted keys may follow the last entry */
+    buf_set(&l->res.next, buf_span(&l->after)); /* deleted keys may follow the last entry */
     list_finish(l, l->res.next.err);
 }
 

@@ -120,8 +120,7 @@ static int start_rename(struct drain *d, struct item *it)
     struct window_slot *slot = window_enter(&d->renames, it, it->entry.size);
     struct span key = it->entry.key;
 
-    buf_clear(&it->to);
-    buf_add_span(&it->to, d->args->to);
+    buf_set(&it->to, d->args->to);
     buf_add(&it->to, key.data + d->args->from.len, key.len - d->args->from.len);
     it->rename = (struct rename_args){.from = key,
                                       .to = buf_span(&it->to),

@@ -47,9 +47,7 @@ void known_dirs_add(struct known_dirs *k, struct span dir, uint64_t term)
     struct slot *s = &k->slots[hash_xxh3(dir) % N_SLOTS];
 
     pthread_mutex_lock(&k->lock);
-    buf_clear(&s->dir);
-    buf_add_span(&s->dir, dir);
-    if (s->dir.err < 0)
+    if (buf_set(&s->dir, dir) < 0)
         buf_fini(&s->dir);
     s->term = term;
     pthread_mutex_unlock(&k->lock);

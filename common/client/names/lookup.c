@@ -133,9 +133,7 @@ static void take_child(struct lookup *lk, const struct entry *e)
 {
     struct read_result *found = &lk->found;
 
-    buf_clear(&found->child_key);
-    buf_add_span(&found->child_key, e->key);
-    found->err = found->child_key.err;
+    found->err = buf_set(&found->child_key, e->key);
     found->child = *e;
     found->child.key = buf_span(&found->child_key);
     found->has_child = found->err == 0;

@@ -111,9 +111,7 @@ static int take_child(struct read_op *rd, const struct round *r)
             leg->ans.peek.flags != 0 ||
             (rd->res.has_child && span_cmp(leg->ans.peek.key, buf_span(&rd->res.child_key)) >= 0))
             continue;
-        buf_clear(&rd->res.child_key);
-        buf_add_span(&rd->res.child_key, leg->ans.peek.key);
-        if (rd->res.child_key.err != 0)
+        if (buf_set(&rd->res.child_key, leg->ans.peek.key) < 0)
             return -ENOMEM;
         rd->res.child = leg->ans.peek;
         rd->res.child.key = buf_span(&rd->res.child_key);

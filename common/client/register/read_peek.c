@@ -87,9 +87,7 @@ static bool children_are_dead(const struct round *r)
 
 int read_set_child(struct read_op *rd, const struct entry *e)
 {
-    buf_clear(&rd->res.child_key);
-    buf_add_span(&rd->res.child_key, e->key);
-    if (rd->res.child_key.err != 0)
+    if (buf_set(&rd->res.child_key, e->key) < 0)
         return -ENOMEM;
     rd->res.child = *e;
     rd->res.child.key = buf_span(&rd->res.child_key);

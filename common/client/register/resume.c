@@ -22,8 +22,7 @@ int resume_note_draft(struct write_resume *r, struct span key, const struct reco
 
     if (r->trace.fate == FATE_UNSENT) {
         buf_clear(&r->landings);
-        buf_clear(&r->key);
-        buf_add_span(&r->key, key);
+        buf_set(&r->key, key);
     }
     if (record_is_live(cur))
         at = (struct landing){cur->size, record_generation(cur)};

@@ -110,8 +110,7 @@ bool read_resolve_intent(struct read_op *rd)
 
 void read_move_on(struct read_op *rd)
 {
-    buf_clear(&rd->op.key);
-    buf_add_span(&rd->op.key, buf_span(&rd->res.moved_to));
+    buf_set(&rd->op.key, buf_span(&rd->res.moved_to));
     if (rd->op.key.err < 0 || rd->res.moved_to.err < 0) {
         read_finish(rd, -ENOMEM);
     } else if (rd->op.scope == OP_OF_REPLICA && rd->from != READ_MAJORITY) {
@@ -130,8 +129,7 @@ bool read_follow_forward(struct read_op *rd)
     if (rd->file == 0 || !record_forward(&rd->res.rec.rec, rd->file, &to) ||
         rd->n_hops++ >= HOPS_MAX)
         return false;
-    buf_clear(&rd->res.moved_to);
-    buf_add_span(&rd->res.moved_to, to);
+    buf_set(&rd->res.moved_to, to);
     read_move_on(rd);
     return true;
 }

@@ -92,8 +92,7 @@ static void remember(struct roster_cache *c, unsigned node, const struct answer 
 
 static int restore(const struct roster *r, unsigned node, struct answer *a, struct buf *own)
 {
-    buf_clear(own);
-    buf_add_span(own, a->known);
+    buf_set(own, a->known);
     for (const struct pair *p = r->pairs; p < r->pairs + r->n; p++) {
         if ((p->index & ~KNOWN_WHOLE) != node) {
             answer_add_known(own, p->index, p->incarnation);

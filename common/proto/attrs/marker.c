@@ -75,8 +75,7 @@ static int set_only(struct span attrs, const char *name, struct buf *value, stru
 {
     int err = value->err;
 
-    buf_clear(out);
-    buf_add_span(out, attrs);
+    buf_set(out, attrs);
     xattr_remove(out, CLAIM_ATTR);
     xattr_remove(out, ORIGIN_ATTR);
     xattr_remove(out, SUCCESSOR_ATTR);

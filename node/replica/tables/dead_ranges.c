@@ -149,8 +149,7 @@ bool dead_ranges_find(struct dead_ranges *d, struct span key, struct buf *end)
     pthread_mutex_lock(&d->lock);
     found = contains(d, key, &at);
     if (found) {
-        buf_clear(end);
-        buf_add_span(end, d->ranges[at]->to);
+        buf_set(end, d->ranges[at]->to);
     }
     pthread_mutex_unlock(&d->lock);
     return found && end->err == 0;

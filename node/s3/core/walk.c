@@ -104,8 +104,7 @@ static void add_entry(struct s3_request *rq, const struct entry *e)
     record_etag(&(struct record){.size = e->size}, item.etag); /* unless it is read */
     buf_add(&w->list, &item, sizeof(item));
     buf_add_span(&w->names, name);
-    buf_clear(&w->last);
-    buf_add_span(&w->last, name);
+    buf_set(&w->last, name);
     w->items = (struct walk_item *)(void *)w->list.data;
     w->n++;
 }
@@ -121,8 +120,7 @@ static void take_page(struct s3_request *rq)
 
     while (!w->truncated && entry_next(&c, &e) == 1)
         add_entry(rq, &e);
-    buf_clear(&w->position);
-    buf_add_span(&w->position, buf_span(&rq->listed.next));
+    buf_set(&w->position, buf_span(&rq->listed.next));
     if (w->list.err < 0 || w->names.err < 0 || w->last.err < 0 || w->position.err < 0)
         s3_fail_errno(rq, -ENOMEM, NULL);
     else if (!w->truncated && rq->listed.more)

@@ -50,8 +50,7 @@ static int edit(void *ctx, const struct record *source, const struct record *tar
     else if (!record_same_value(source, &rq->read.rec.rec))
         return -EAGAIN; /* it has changed since it was hashed */
     o->seal.upload = 0;
-    buf_clear(&o->parts);
-    buf_add_span(&o->parts, part_table_of(source, &o->seal).encoded);
+    buf_set(&o->parts, part_table_of(source, &o->seal).encoded);
     if (c->keeps_metadata) {
         buf_clear(&o->metadata);
         metadata_of_record(source, &o->metadata);

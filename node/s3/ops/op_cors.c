@@ -28,8 +28,7 @@ static int edit_marker(void *ctx, const struct record *cur, struct value value, 
     (void)value;
     if (!record_is_live(cur))
         return -EALREADY;
-    buf_clear(&c->attrs);
-    buf_add_span(&c->attrs, cur->attrs);
+    buf_set(&c->attrs, cur->attrs);
     if (c->rules.len > 0)
         err = xattr_set(&c->attrs, CORS_ATTR, buf_span(&c->rules));
     else

@@ -84,8 +84,7 @@ static enum s3_code take_field(struct rule *r, const char *name, struct span tex
         if (strcmp(name, elements[list]) == 0)
             return take_item(r, list, text, why);
     if (strcmp(name, "ID") == 0) {
-        buf_clear(&r->id);
-        buf_add_span(&r->id, text);
+        buf_set(&r->id, text);
         return r->id.err < 0 ? s3_no_memory(why) : S3_OK;
     }
     if (strcmp(name, "MaxAgeSeconds") != 0)

@@ -44,22 +44,14 @@ static void garbage_fini(struct garbage *g)
     g->len = 0;
 }
 
-/* Without memory the range is too small, and the rest is left to RocksDB. */
-static void set_key(struct buf *b, struct span key)
-{
-    b->err = 0;
-    buf_clear(b);
-    buf_add_span(b, key);
-}
-
 static void garbage_add(struct garbage *g, struct span first, struct span last, uint64_t len)
 {
     if (len == 0)
         return;
     if (g->len == 0 || span_cmp(first, buf_span(&g->first)) < 0)
-        set_key(&g->first, first);
+        buf_set(&g->first, first);
     if (g->len == 0 || span_cmp(last, buf_span(&g->last)) > 0)
-        set_key(&g->last, last);
+        buf_set(&g->last, last);
     g->len += len;
 }
 
@@ -103,12 +95,12 @@ static int find_slice_end(struct compactor *c, const struct family *f, struct bu
 
     if (it == NULL)
         return -ENOMEM;
-    set_key(out, last);
+    buf_set(out, last);
     rocks_iter_seek(it, buf_span(&f->known.first));
     for (; rocks_iter_valid(it) && span_cmp(rocks_iter_key(it), last) < 0; rocks_iter_next(it)) {
         len += rocks_iter_key(it).len + rocks_iter_value(it).len;
         if (len >= SLICE_LEN) {
-            set_key(out, rocks_iter_key(it));
+            buf_set(out, rocks_iter_key(it));
             break;
         }
     }
@@ -136,7 +128,7 @@ static int tend(struct compactor *c, struct family *f, struct bg_step *step)
         step->n_done++;
         if (span_eq(buf_span(&end), buf_span(&g->last)))
             g->len = 0;
-        set_key(&g->first, buf_span(&end));
+        buf_set(&g->first, buf_span(&end));
     }
     buf_fini(&end);
     return err;

@@ -256,9 +256,7 @@ void redis_iter_seek(struct store_iter *it, struct span key)
 {
     if (it->err < 0 || seek_in_page(it, key))
         return;
-    buf_clear(&it->from);
-    buf_add_span(&it->from, key);
-    it->err = it->from.err;
+    it->err = buf_set(&it->from, key);
     if (it->err == 0)
         it->err = load(it, false);
     fill(it);

@@ -233,9 +233,7 @@ static bool forget_behind_locked(struct views *vs, struct view *v)
 
     if (first == NULL || span_cmp(key_of(first), buf_span(&v->at)) >= 0)
         return false;
-    buf_clear(&v->floor);
-    buf_add_span(&v->floor, buf_span(&v->at));
-    if (v->floor.err < 0)
+    if (buf_set(&v->floor, buf_span(&v->at)) < 0)
         return false;
     forget_locked(vs, first);
     return true;
