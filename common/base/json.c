@@ -145,6 +145,10 @@ void json_text(struct json *j, const char *text)
     struct span rest = span_str(text);
     struct buf clean = {0};
 
+    if (json_is_utf8(rest)) {
+        json_str(j, rest);
+        return;
+    }
     while (rest.len > 0) {
         size_t n = utf8_char_len(rest);
 
@@ -204,6 +208,12 @@ void field_number(struct json *j, const char *name, uint64_t n)
 {
     json_key(j, name);
     json_u64(j, n);
+}
+
+void field_double(struct json *j, const char *name, double v)
+{
+    json_key(j, name);
+    json_double(j, v);
 }
 
 void field_flag(struct json *j, const char *name, bool flag)

@@ -33,6 +33,7 @@ void json_none(struct json *j); /* null; the name json_null is jansson's */
 void field_begin(struct json *j, const char *name, char bracket);
 void field_text(struct json *j, const char *name, const char *text);
 void field_number(struct json *j, const char *name, uint64_t n);
+void field_double(struct json *j, const char *name, double v);
 void field_flag(struct json *j, const char *name, bool flag);
 /* Writes "name":"key" if the key is UTF-8, else "name_base64":"...". */
 void json_field_key(struct json *j, const char *name, struct span key);

@@ -42,10 +42,8 @@ static void snap_json(struct json *j, const struct snap *s, struct span scope)
     field_text(j, "state", s->state == SNAP_COMPLETE ? "complete" : "creating");
     field_text(j, "tier", tier_word(s->tier));
     json_field_key(j, "prefix", s->prefix);
-    if (s->state == SNAP_COMPLETE) {
-        json_key(j, "taken");
-        peers_json_wall(j, s->time_us);
-    }
+    if (s->state == SNAP_COMPLETE)
+        peers_json_wall(j, "taken", s->time_us);
     if (span_has_prefix(s->prefix, scope)) {
         field_number(j, "keys", s->n_keys);
         field_number(j, "bytes", s->n_bytes);
@@ -63,9 +61,8 @@ void catalog_json(struct json *j, const struct catalog *c, struct span scope)
     json_end(j, ']');
     field_begin(j, "schedule", '{');
     for (enum tier t = TIER_HOURLY; t < N_TIERS; t++) {
-        if (c->keep[t] > 0) {
+        if (c->keep[t] > 0)
             field_number(j, tier_word(t), c->keep[t]);
-        }
     }
     json_end(j, '}');
     json_end(j, '}');

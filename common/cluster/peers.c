@@ -12,7 +12,7 @@
 
 /* --- values ----------------------------------------------------------------------------------- */
 
-void peers_json_wall(struct json *j, uint64_t us)
+void peers_json_wall(struct json *j, const char *name, uint64_t us)
 {
     time_t t = (time_t)(us / 1000000);
     struct tm tm;
@@ -21,14 +21,14 @@ void peers_json_wall(struct json *j, uint64_t us)
     if (gmtime_r(&t, &tm) == NULL || strftime(date, sizeof(date), "%Y-%m-%dT%H:%M:%S", &tm) == 0)
         date[0] = '\0';
     snprintf(text, sizeof(text), "%s.%03uZ", date, (unsigned)(us / 1000 % 1000));
-    json_str(j, span_str(text));
+    field_text(j, name, text);
 }
 
-void peers_json_moment(struct json *j, uint64_t mono_us)
+void peers_json_moment(struct json *j, const char *name, uint64_t mono_us)
 {
     struct clock *clock = clock_real();
 
-    peers_json_wall(j, clock->wall_us(clock) - (clock->mono_us(clock) - mono_us));
+    peers_json_wall(j, name, clock->wall_us(clock) - (clock->mono_us(clock) - mono_us));
 }
 
 void peers_json_hex(struct json *j, const char *name, uint64_t v)
@@ -36,37 +36,24 @@ void peers_json_hex(struct json *j, const char *name, uint64_t v)
     char hex[17];
 
     snprintf(hex, sizeof(hex), "%016" PRIx64, v);
-    json_key(j, name);
-    json_str(j, span_str(hex));
-}
-
-static void add_number(struct json *j, const char *name, uint64_t n)
-{
-    json_key(j, name);
-    json_u64(j, n);
+    field_text(j, name, hex);
 }
 
 /* --- nodes and ring --------------------------------------------------------------------------- */
 
 void peers_json_member(struct json *j, const struct layout *l, unsigned node)
 {
-    json_key(j, "id");
-    json_str(j, span_str(l->nodes[node].id));
-    json_key(j, "addr");
-    json_str(j, span_str(l->nodes[node].addr));
-    json_key(j, "membership");
-    json_str(j, span_str(member_state_name(l->nodes[node].state)));
-    json_key(j, "weight");
-    json_double(j, l->nodes[node].weight);
-    if (l->nodes[node].zone != NULL) {
-        json_key(j, "zone");
-        json_str(j, span_str(l->nodes[node].zone));
-    }
+    field_text(j, "id", l->nodes[node].id);
+    field_text(j, "addr", l->nodes[node].addr);
+    field_text(j, "membership", member_state_name(l->nodes[node].state));
+    field_double(j, "weight", l->nodes[node].weight);
+    if (l->nodes[node].zone != NULL)
+        field_text(j, "zone", l->nodes[node].zone);
 }
 
 void peers_json_format(struct json *j, unsigned format, uint64_t cluster)
 {
-    add_number(j, "format", format);
+    field_number(j, "format", format);
     if (cluster != 0)
         peers_json_hex(j, "cluster_id", cluster);
 }
@@ -93,57 +80,42 @@ void peers_json_state(struct json *j, struct cluster *c, unsigned node)
     struct health_about about = health_get_about(cluster_health(c), node);
     struct err why;
 
-    json_key(j, "alive");
-    json_bool(j, health_alive(&h) && h.seen_us != 0);
-    if (h.since_us != 0) {
-        json_key(j, "since");
-        peers_json_moment(j, h.since_us);
-    }
-    if (peers_error(c, node, &why)) {
-        json_key(j, "last_error");
-        json_text(j, why.msg);
-    }
+    field_flag(j, "alive", health_alive(&h) && h.seen_us != 0);
+    if (h.since_us != 0)
+        peers_json_moment(j, "since", h.since_us);
+    if (peers_error(c, node, &why))
+        field_text(j, "last_error", why.msg);
     if (h.seen_us == 0)
         return;
-    json_key(j, "last_heard");
-    peers_json_moment(j, h.seen_us);
-    json_key(j, "ring_agrees");
-    json_bool(j, !cluster_ring_differs(c, node, &why));
-    if (about.store[0] != '\0') {
-        json_key(j, "store");
-        json_str(j, span_str(about.store));
-    }
+    peers_json_moment(j, "last_heard", h.seen_us);
+    field_flag(j, "ring_agrees", !cluster_ring_differs(c, node, &why));
+    if (about.store[0] != '\0')
+        field_text(j, "store", about.store);
     peers_json_format(j, h.format, h.cluster);
-    add_number(j, "max_format", frame_number(h.frame));
-    add_number(j, "latency_us", h.latency_us);
+    field_number(j, "max_format", frame_number(h.frame));
+    field_number(j, "latency_us", h.latency_us);
     peers_json_hex(j, "incarnation", h.incarnation);
-    json_key(j, "recovering");
-    json_bool(j, h.recovering);
-    add_number(j, "keys", h.n_keys);
-    add_number(j, "bytes", h.n_bytes);
-    add_number(j, "disk_free", h.disk_free);
-    add_number(j, "disk_total", h.disk_total);
+    field_flag(j, "recovering", h.recovering);
+    field_number(j, "keys", h.n_keys);
+    field_number(j, "bytes", h.n_bytes);
+    field_number(j, "disk_free", h.disk_free);
+    field_number(j, "disk_total", h.disk_total);
 }
 
 void peers_json_ring(struct json *j, const struct layout *l)
 {
-    json_key(j, "ring");
-    json_begin(j, '{');
-    add_number(j, "total_vnodes", ring_n_points(l->ring));
-    json_key(j, "hash");
-    json_str(j, span_str(ring_hash_name(ring_hash(l->ring))));
-    add_number(j, "replication_factor", ring_replication_factor(l->ring));
+    field_begin(j, "ring", '{');
+    field_number(j, "total_vnodes", ring_n_points(l->ring));
+    field_text(j, "hash", ring_hash_name(ring_hash(l->ring)));
+    field_number(j, "replication_factor", ring_replication_factor(l->ring));
     peers_json_hex(j, "fingerprint", ring_fingerprint(l->ring));
-    add_number(j, "epoch", l->epoch);
-    json_key(j, "phase");
-    json_str(j, span_str(layout_phase_name(l->phase)));
-    json_key(j, "share");
-    json_begin(j, '{');
+    field_number(j, "epoch", l->epoch);
+    field_text(j, "phase", layout_phase_name(l->phase));
+    field_begin(j, "share", '{');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!layout_is_member(l, i))
             continue;
-        json_key(j, l->nodes[i].id);
-        json_double(j, ring_share(l->ring, i));
+        field_double(j, l->nodes[i].id, ring_share(l->ring, i));
     }
     json_end(j, '}');
     json_end(j, '}');

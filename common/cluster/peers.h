@@ -15,9 +15,9 @@ void peers_json_state(struct json *j, struct cluster *c, unsigned node);
 bool peers_error(struct cluster *c, unsigned node, struct err *out);
 /* Adds the member "ring", which includes the epoch and phase. */
 void peers_json_ring(struct json *j, const struct layout *l);
-/* Add a value, a time in RFC 3339: of the wall clock, or of the monotonic clock, both in us. */
-void peers_json_wall(struct json *j, uint64_t us);
-void peers_json_moment(struct json *j, uint64_t mono_us);
+/* Add a member, a time in RFC 3339: of the wall clock, or of the monotonic clock, both in us. */
+void peers_json_wall(struct json *j, const char *name, uint64_t us);
+void peers_json_moment(struct json *j, const char *name, uint64_t mono_us);
 /* Adds a member of 16 hex digits. */
 void peers_json_hex(struct json *j, const char *name, uint64_t v);
 

@@ -19,14 +19,10 @@
 
 static void add_placement(struct json *j, const struct member *m)
 {
-    if (m->zone != NULL) {
-        json_key(j, "zone");
-        json_str(j, span_str(m->zone));
-    }
-    if (m->weight != 1) {
-        json_key(j, "weight");
-        json_double(j, m->weight);
-    }
+    if (m->zone != NULL)
+        field_text(j, "zone", m->zone);
+    if (m->weight != 1)
+        field_double(j, "weight", m->weight);
 }
 
 void layout_ring_json(const struct layout *l, struct buf *out)
@@ -37,26 +33,19 @@ void layout_ring_json(const struct layout *l, struct buf *out)
     for (unsigned i = 0; i < l->n_nodes; i++)
         ids_len += ring_has(l->ring, i) ? strlen(l->nodes[i].id) + 3 : 0;
     json_begin(&j, '{');
-    json_key(&j, "hash");
-    json_str(&j, span_str(ring_hash_name(ring_hash(l->ring))));
-    json_key(&j, "virtual_nodes");
-    json_u64(&j, ring_virtual_nodes(l->ring));
-    json_key(&j, "replication_factor");
-    json_u64(&j, ring_replication_factor(l->ring));
-    json_key(&j, "n_nodes");
-    json_u64(&j, ring_n_members(l->ring));
+    field_text(&j, "hash", ring_hash_name(ring_hash(l->ring)));
+    field_number(&j, "virtual_nodes", ring_virtual_nodes(l->ring));
+    field_number(&j, "replication_factor", ring_replication_factor(l->ring));
+    field_number(&j, "n_nodes", ring_n_members(l->ring));
     if (ids_len <= IDS_LEN_MAX) {
-        json_key(&j, "nodes");
-        json_begin(&j, '[');
+        field_begin(&j, "nodes", '[');
         for (unsigned i = 0; i < l->n_nodes; i++)
             if (ring_has(l->ring, i))
                 json_str(&j, span_str(l->nodes[i].id));
         json_end(&j, ']');
     }
-    if (!ring_is_uniform(l->ring)) {
-        json_key(&j, "zones_or_weights");
-        json_bool(&j, true);
-    }
+    if (!ring_is_uniform(l->ring))
+        field_flag(&j, "zones_or_weights", true);
     json_end(&j, '}');
 }
 
@@ -70,30 +59,23 @@ static void add_layout(struct json *j, const struct layout *l, uint64_t cluster_
 {
     char hex[17];
 
-    json_key(j, "nodes");
-    json_begin(j, '[');
+    field_begin(j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!ring_has(l->ring, i) && l->nodes[i].state != MEMBER_JOINING)
             continue;
         json_begin(j, '{');
-        json_key(j, "id");
-        json_str(j, span_str(l->nodes[i].id));
-        json_key(j, "addr");
-        json_str(j, span_str(l->nodes[i].addr));
+        field_text(j, "id", l->nodes[i].id);
+        field_text(j, "addr", l->nodes[i].addr);
         add_placement(j, &l->nodes[i]);
         json_end(j, '}');
     }
     json_end(j, ']');
-    json_key(j, "replication_factor");
-    json_u64(j, ring_replication_factor(l->ring));
-    json_key(j, "virtual_nodes");
-    json_u64(j, ring_virtual_nodes(l->ring));
-    json_key(j, "hash");
-    json_str(j, span_str(ring_hash_name(ring_hash(l->ring))));
+    field_number(j, "replication_factor", ring_replication_factor(l->ring));
+    field_number(j, "virtual_nodes", ring_virtual_nodes(l->ring));
+    field_text(j, "hash", ring_hash_name(ring_hash(l->ring)));
     if (cluster_id != 0) {
         (void)snprintf(hex, sizeof(hex), "%016" PRIx64, cluster_id);
-        json_key(j, "cluster_id");
-        json_str(j, span_str(hex));
+        field_text(j, "cluster_id", hex);
     }
 }
 
@@ -127,11 +109,9 @@ void config_json(const struct config *c, const struct layout *l, struct buf *out
 
     json_begin(&j, '{');
     add_layout(&j, l, l->cluster != 0 ? l->cluster : c->cluster_id);
-    json_key(&j, "max_value_size");
-    json_u64(&j, c->max_value_size);
+    field_number(&j, "max_value_size", c->max_value_size);
     if (c->plus_is_space) { /* omitted by default: older versions refuse the field */
-        json_key(&j, "query_plus");
-        json_str(&j, span_str("space"));
+        field_text(&j, "query_plus", "space");
     }
     json_end(&j, '}');
     buf_u8(out, '\n');
@@ -144,14 +124,11 @@ void layout_owners_json(const struct layout *l, struct span key, struct buf *out
 
     json_begin(&j, '{');
     json_field_key(&j, "key", key);
-    json_key(&j, "replicas");
-    json_begin(&j, '[');
+    field_begin(&j, "replicas", '[');
     for (unsigned i = 0; i < ring_n_replicas(l->ring); i++) {
         json_begin(&j, '{');
-        json_key(&j, "id");
-        json_str(&j, span_str(l->nodes[nodes[i]].id));
-        json_key(&j, "addr");
-        json_str(&j, span_str(l->nodes[nodes[i]].addr));
+        field_text(&j, "id", l->nodes[nodes[i]].id);
+        field_text(&j, "addr", l->nodes[nodes[i]].addr);
         json_end(&j, '}');
     }
     json_end(&j, ']');

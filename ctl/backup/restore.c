@@ -486,9 +486,8 @@ static int report(const struct ctl *ctl, const struct restore *r, const char *ve
     json_begin(&j, '{');
     progress_json(r->from.progress, &j);
     field_number(&j, "skipped", r->n_existing + r->n_broken_links);
-    if (r->n_expired > 0) {
+    if (r->n_expired > 0)
         field_number(&j, "expired", r->n_expired);
-    }
     if (r->n_incomplete > 0)
         field_number(&j, "incomplete", r->n_incomplete);
     json_end(&j, '}');

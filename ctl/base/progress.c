@@ -56,6 +56,5 @@ void progress_json(const struct progress *p, struct json *j)
 {
     field_number(j, "keys", p->n_keys);
     field_number(j, "bytes", p->n_bytes);
-    json_key(j, "seconds");
-    json_double(j, elapsed_s(p));
+    field_double(j, "seconds", elapsed_s(p));
 }

@@ -25,9 +25,8 @@ static int publish(const struct ctl *ctl, struct new_file *files, size_t n, cons
         return 0;
     }
     json_begin(&j, '{');
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         field_text(&j, i == CERT ? "certificate" : "key", files[i].path);
-    }
     json_end(&j, '}');
     return output_json(stdout, &j);
 }

@@ -157,9 +157,8 @@ static int print_result(const struct ctl *ctl, const char *const *members)
 
     json_begin(&j, '{');
     field_text(&j, "name", ctl->operands[0]);
-    for (; members[0] != NULL; members += 2) {
+    for (; members[0] != NULL; members += 2)
         field_text(&j, members[0], members[1]);
-    }
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -293,12 +292,10 @@ static void add_row(const struct token_row *row, struct json *j, struct table *t
     field_text(j, "name", row->name);
     field_text(j, "role", role_name(row->scope.role));
     json_field_key(j, "prefix", prefix);
-    if (row->secret[0] != '\0') {
+    if (row->secret[0] != '\0')
         field_flag(j, "s3", true);
-    }
-    if (seconds != 0) {
+    if (seconds != 0)
         field_text(j, "created", created);
-    }
     json_end(j, '}');
 }
 

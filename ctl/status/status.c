@@ -107,12 +107,9 @@ static void put_details(struct json *j, const struct node_report *r)
     field_number(j, "snapshot_bytes", r->snapshot_bytes);
     field_number(j, "behind", r->behind);
     field_number(j, "damaged", r->damaged);
-    json_key(j, "clock_skew_s");
-    json_double(j, r->clock_skew_s);
-    if (r->certificate_expires > 0) {
-        json_key(j, "certificate_expires");
-        peers_json_wall(j, (uint64_t)r->certificate_expires * 1000000);
-    }
+    field_double(j, "clock_skew_s", r->clock_skew_s);
+    if (r->certificate_expires > 0)
+        peers_json_wall(j, "certificate_expires", (uint64_t)r->certificate_expires * 1000000);
     tasks_put(j, r);
 }
 

@@ -43,12 +43,6 @@ static bool read_registers(struct locks *ls)
     return complete;
 }
 
-static void add_text(struct json *j, const char *name, const char *text)
-{
-    json_key(j, name);
-    json_text(j, text);
-}
-
 static void add_lock(void *arg, struct span key, const struct lock *l)
 {
     struct listing *listing = arg;
@@ -62,20 +56,15 @@ static void add_lock(void *arg, struct span key, const struct lock *l)
     key_to_path(&path, relative);
     json_begin(j, '{');
     json_field_key(j, "path", buf_span(&path));
-    add_text(j, "state", l->ticket == 0 ? "held" : "waiting");
-    add_text(j, "host", l->host);
-    json_key(j, "pid");
-    json_u64(j, l->pid);
-    if (lock_n_holders(l) > 1) {
-        json_key(j, "holders");
-        json_u64(j, lock_n_holders(l));
-    }
-    add_text(j, "kind", l->flags & LOCK_FLOCK ? "flock" : "fcntl");
-    add_text(j, "type", l->type == LOCK_SHARED ? "shared" : "exclusive");
-    json_key(j, "start");
-    json_u64(j, l->start);
-    json_key(j, "length");
-    json_u64(j, l->end == LOCK_EOF ? 0 : l->end - l->start + 1);
+    field_text(j, "state", l->ticket == 0 ? "held" : "waiting");
+    field_text(j, "host", l->host);
+    field_number(j, "pid", l->pid);
+    if (lock_n_holders(l) > 1)
+        field_number(j, "holders", lock_n_holders(l));
+    field_text(j, "kind", l->flags & LOCK_FLOCK ? "flock" : "fcntl");
+    field_text(j, "type", l->type == LOCK_SHARED ? "shared" : "exclusive");
+    field_number(j, "start", l->start);
+    field_number(j, "length", l->end == LOCK_EOF ? 0 : l->end - l->start + 1);
     json_end(j, '}');
     buf_fini(&path);
 }
@@ -88,15 +77,11 @@ void locks_report(void *locks, struct buf *out)
     bool shared = ls != NULL && health_format(cluster_health(ls->fs->cluster)) >= 2;
 
     json_begin(j, '{');
-    add_text(j, "scope", shared ? "cluster" : "mount");
-    if (shared) {
-        json_key(j, "lease_ms");
-        json_u64(j, ls->opts.lease_ms);
-    }
-    json_key(j, "complete");
-    json_bool(j, shared ? read_registers(ls) : ls != NULL);
-    json_key(j, "locks");
-    json_begin(j, '[');
+    field_text(j, "scope", shared ? "cluster" : "mount");
+    if (shared)
+        field_number(j, "lease_ms", ls->opts.lease_ms);
+    field_flag(j, "complete", shared ? read_registers(ls) : ls != NULL);
+    field_begin(j, "locks", '[');
     if (ls != NULL) {
         listing.subdir = ls->fs->subdir;
         lock_manager_visit(ls->manager, add_lock, &listing);

@@ -11,12 +11,6 @@
 
 #define SHOWN_MAX 100u /* calls and dirty files listed at most; all are counted */
 
-static void add_number(struct json *j, const char *name, uint64_t n)
-{
-    json_key(j, name);
-    json_u64(j, n);
-}
-
 /* --- files ------------------------------------------------------------------------------------ */
 
 struct dirty_list {
@@ -32,15 +26,11 @@ static void add_dirty(void *arg, struct span key, const struct file_status *s)
         return;
     json_begin(l->j, '{');
     json_field_key(l->j, "key", key);
-    add_number(l->j, "size", s->meta.size);
-    if (s->queued) {
-        json_key(l->j, "queued");
-        json_bool(l->j, true);
-    }
-    if (s->last_err < 0) {
-        json_key(l->j, "last_error");
-        json_str(l->j, span_str(strerror(-s->last_err)));
-    }
+    field_number(l->j, "size", s->meta.size);
+    if (s->queued)
+        field_flag(l->j, "queued", true);
+    if (s->last_err < 0)
+        field_text(l->j, "last_error", strerror(-s->last_err));
     json_end(l->j, '}');
 }
 
@@ -49,19 +39,16 @@ static void add_files(struct json *j, struct fs *fs)
     struct dirty_list l = {.j = j};
     struct fs_usage u;
 
-    json_key(j, "files");
-    json_begin(j, '{');
-    json_key(j, "dirty");
-    json_begin(j, '[');
+    field_begin(j, "files", '{');
+    field_begin(j, "dirty", '[');
     fs_get_usage(fs, add_dirty, &l, &u);
     json_end(j, ']');
-    add_number(j, "n_dirty", u.n_dirty);
-    add_number(j, "dirty_bytes", u.dirty_bytes);
-    add_number(j, "n_open", u.n_open);
-    add_number(j, "n_queued", u.n_queued);
+    field_number(j, "n_dirty", u.n_dirty);
+    field_number(j, "dirty_bytes", u.dirty_bytes);
+    field_number(j, "n_open", u.n_open);
+    field_number(j, "n_queued", u.n_queued);
     json_end(j, '}');
-    json_key(j, "feed_live");
-    json_bool(j, u.feed_live);
+    field_flag(j, "feed_live", u.feed_live);
 }
 
 /* --- calls ------------------------------------------------------------------------------------ */
@@ -72,18 +59,17 @@ static void add_calls(struct json *j, struct callers *callers)
     size_t n = callers_list(callers, info, SHOWN_MAX);
     uint64_t now_us = clock_real()->mono_us(clock_real());
 
-    json_key(j, "calls");
-    json_begin(j, '[');
+    field_begin(j, "calls", '[');
     for (size_t i = 0; i < n && i < SHOWN_MAX; i++) {
         json_begin(j, '{');
-        json_key(j, "call");
-        json_str(j, span_str(call_name(info[i].call)));
-        add_number(j, "pid", (uint64_t)info[i].pid);
-        add_number(j, "for_ms", now_us > info[i].begun_us ? (now_us - info[i].begun_us) / 1000 : 0);
+        field_text(j, "call", call_name(info[i].call));
+        field_number(j, "pid", (uint64_t)info[i].pid);
+        field_number(j, "for_ms",
+                     now_us > info[i].begun_us ? (now_us - info[i].begun_us) / 1000 : 0);
         json_end(j, '}');
     }
     json_end(j, ']');
-    add_number(j, "n_calls", n);
+    field_number(j, "n_calls", n);
 }
 
 /* --- all of it -------------------------------------------------------------------------------- */
@@ -94,8 +80,7 @@ void report_status(const struct report_source *src, struct buf *out)
     struct json j = {.out = out};
 
     json_begin(&j, '{');
-    json_key(&j, "nodes");
-    json_begin(&j, '[');
+    field_begin(&j, "nodes", '[');
     for (unsigned i = 0; i < l->n_nodes; i++) {
         if (!layout_is_member(l, i))
             continue;
@@ -108,15 +93,11 @@ void report_status(const struct report_source *src, struct buf *out)
     peers_json_ring(&j, l);
     add_files(&j, src->fs);
     add_calls(&j, src->callers);
-    if (json_is_utf8(span_str(src->mountpoint))) {
-        json_key(&j, "mountpoint");
-        json_str(&j, span_str(src->mountpoint));
-    }
-    json_key(&j, "since");
-    peers_json_moment(&j, src->since_us);
-    add_number(&j, "pid", (uint64_t)getpid());
-    json_key(&j, "version");
-    json_str(&j, span_str(KVFS_VERSION));
+    if (json_is_utf8(span_str(src->mountpoint)))
+        field_text(&j, "mountpoint", src->mountpoint);
+    peers_json_moment(&j, "since", src->since_us);
+    field_number(&j, "pid", (uint64_t)getpid());
+    field_text(&j, "version", KVFS_VERSION);
     json_end(&j, '}');
     buf_u8(out, '\n');
 }

@@ -111,14 +111,10 @@ void response_problem(struct response *r, unsigned status, const char *fmt, ...)
     if (status == 503)
         response_header(r, "Retry-After", "1");
     json_begin(&j, '{');
-    json_key(&j, "type");
-    json_str(&j, span_str("about:blank"));
-    json_key(&j, "title");
-    json_str(&j, span_str(status_reason(status)));
-    json_key(&j, "status");
-    json_u64(&j, status);
-    json_key(&j, "detail");
-    json_text(&j, detail);
+    field_text(&j, "type", "about:blank");
+    field_text(&j, "title", status_reason(status));
+    field_number(&j, "status", status);
+    field_text(&j, "detail", detail);
     json_end(&j, '}');
     buf_u8(&r->text, '\n');
 }

@@ -119,12 +119,9 @@ static uint64_t count_server_errors(struct metrics *m, enum route route)
 
 static void add_route(struct metrics *m, struct json *j, enum route route)
 {
-    json_key(j, route_names[route]);
-    json_begin(j, '{');
-    json_key(j, "errors");
-    json_u64(j, count_server_errors(m, route));
-    json_key(j, "buckets");
-    json_begin(j, '[');
+    field_begin(j, route_names[route], '{');
+    field_number(j, "errors", count_server_errors(m, route));
+    field_begin(j, "buckets", '[');
     for (unsigned b = 0; b <= PROM_N_BUCKETS; b++)
         json_u64(j, atomic_load(&m->took[route].n[b]));
     json_end(j, ']');
@@ -133,10 +130,8 @@ static void add_route(struct metrics *m, struct json *j, enum route route)
 
 void metrics_json(struct metrics *m, struct json *j)
 {
-    json_key(j, "requests");
-    json_begin(j, '{');
-    json_key(j, "bounds_us");
-    json_begin(j, '[');
+    field_begin(j, "requests", '{');
+    field_begin(j, "bounds_us", '[');
     for (unsigned b = 0; b < PROM_N_BUCKETS; b++)
         json_u64(j, prom_bounds_us[b]);
     json_end(j, ']');

@@ -77,16 +77,11 @@ static struct task *reply_ok(struct service *s, struct exchange *x)
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    json_key(&j, "status");
-    json_str(&j, span_str("ok"));
-    json_key(&j, "node");
-    json_str(&j, span_str(s->name));
-    if (s->store != NULL && !service_is_member(s)) {
-        json_key(&j, "state");
-        json_text(&j, service_state(s, cluster_layout(s->cluster)));
-    }
-    json_key(&j, "version");
-    json_str(&j, span_str(KVFS_VERSION));
+    field_text(&j, "status", "ok");
+    field_text(&j, "node", s->name);
+    if (s->store != NULL && !service_is_member(s))
+        field_text(&j, "state", service_state(s, cluster_layout(s->cluster)));
+    field_text(&j, "version", KVFS_VERSION);
     json_end(&j, '}');
     return reply_json(x, &text);
 }

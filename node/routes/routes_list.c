@@ -40,25 +40,19 @@ static void add_key(const struct kv_list *l, struct json *j, const struct entry 
     list_date(e->mtime_ns, date);
     json_begin(j, '{');
     json_field_key(j, "key", shown(l, e->key));
-    json_key(j, "size");
-    json_u64(j, e->size);
-    json_key(j, "version");
-    json_str(j, span_str(version));
-    json_key(j, "mtime");
-    json_str(j, span_str(date));
+    field_number(j, "size", e->size);
+    field_text(j, "version", version);
+    field_text(j, "mtime", date);
     if (e->expires_ns != 0) {
         list_date(e->expires_ns, date);
-        json_key(j, "expires");
-        json_text(j, date);
+        field_text(j, "expires", date);
     }
     if (e->group != 0) {
-        json_key(j, "links");
-        json_u64(j, e->n_links);
+        field_number(j, "links", e->n_links);
         peers_json_hex(j, "link_id", e->group);
     }
     if (e->flags & ENTRY_DAMAGED) { /* on too many replicas: only the name is known */
-        json_key(j, "damaged");
-        json_bool(j, true);
+        field_flag(j, "damaged", true);
     }
     json_end(j, '}');
 }
@@ -70,8 +64,7 @@ static int add_keys(const struct kv_list *l, struct json *j, struct span entries
     struct entry e;
     int r;
 
-    json_key(j, "keys");
-    json_begin(j, '[');
+    field_begin(j, "keys", '[');
     while ((r = entry_next(&c, &e)) == 1)
         if (e.prefix_len == 0)
             add_key(l, j, &e);
@@ -91,8 +84,7 @@ static void add_prefixes(const struct kv_list *l, struct json *j, struct span en
     struct entry e;
 
     *n_other = 0;
-    json_key(j, as_base64 ? "prefixes_base64" : "prefixes");
-    json_begin(j, '[');
+    field_begin(j, as_base64 ? "prefixes_base64" : "prefixes", '[');
     while (entry_next(&c, &e) == 1) {
         struct span prefix = shown(l, span_of(e.key.data, e.prefix_len));
 

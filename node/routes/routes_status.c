@@ -16,8 +16,7 @@ static void add_store(struct json *j, struct service *s)
 {
     struct store_stats st;
 
-    json_key(j, "store");
-    json_str(j, span_str(s->store->ops->kind));
+    field_text(j, "store", s->store->ops->kind);
     if (s->store->ops->stats(s->store, &st) != 0)
         return;
     field_number(j, "keys", st.n_keys);
@@ -33,12 +32,10 @@ static void add_self(struct json *j, struct service *s)
     int err = watch_explain(s->watch, &why);
 
     field_flag(j, "alive", err == 0);
-    json_key(j, "since");
-    peers_json_moment(j, watch_since_us(s->watch));
+    peers_json_moment(j, "since", watch_since_us(s->watch));
     field_flag(j, "self", true);
-    if (err != 0) {
+    if (err != 0)
         field_text(j, "last_error", why.msg);
-    }
     field_flag(j, "ring_agrees", !cluster_ring_differs(s->cluster, s->self, &why));
     peers_json_format(j, replica_format(s->replica), replica_cluster(s->replica));
     field_number(j, "max_format", FORMAT_NEWEST);
@@ -73,19 +70,15 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
     field_number(j, "failed", p.n_failed);
     field_number(j, "tombstones_dropped", p.n_dropped);
     field_number(j, "damaged", replica_n_damaged(s->replica));
-    if (p.last_same_us != 0) {
-        json_key(j, "last_same");
-        peers_json_wall(j, p.last_same_us);
-    }
+    if (p.last_same_us != 0)
+        peers_json_wall(j, "last_same", p.last_same_us);
     field_begin(j, "scrub", '{');
     field_number(j, "passes", scrub.n_passes);
     field_number(j, "keys", scrub.n_keys);
     field_number(j, "bytes", scrub.n_bytes);
     field_number(j, "damaged", scrub.n_damaged);
-    if (scrub.last_us != 0) {
-        json_key(j, "last");
-        peers_json_wall(j, scrub.last_us);
-    }
+    if (scrub.last_us != 0)
+        peers_json_wall(j, "last", scrub.last_us);
     json_end(j, '}');
     json_end(j, '}');
 }
@@ -117,8 +110,7 @@ static void add_task(void *arg, const struct bg_status *s)
     field_number(j, "step_s", s->step_us / 1000000);
     if (s->err < 0) {
         field_text(j, "last_error", listing->hide_keys ? strerror(-s->err) : s->why.msg);
-        json_key(j, "last_error_at");
-        peers_json_wall(j, s->failed_us);
+        peers_json_wall(j, "last_error_at", s->failed_us);
     }
     json_end(j, '}');
 }
@@ -157,19 +149,14 @@ static void add_process(struct json *j, struct service *s)
     const struct digests *digests = s->replica != NULL ? replica_digests(s->replica) : NULL;
     struct time_reading time = cluster_now(s->cluster);
 
-    if (time.basis != TIME_OWN_CLOCK) {
-        json_key(j, "clock_skew_s");
-        json_double(j, (double)time.skew_us / 1e6);
-    }
-    json_key(j, "uptime_s");
-    json_double(j, (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
+    if (time.basis != TIME_OWN_CLOCK)
+        field_double(j, "clock_skew_s", (double)time.skew_us / 1e6);
+    field_double(j, "uptime_s", (double)(s->clock->mono_us(s->clock) - s->started_us) / 1e6);
     field_text(j, "auth", access_mode(s->cfg));
     field_flag(j, "exposed", s->exposed);
     field_text(j, "tls", config_tls_mode_name(credentials->mode));
-    if (credentials->expires != 0) {
-        json_key(j, "certificate_expires");
-        peers_json_wall(j, (uint64_t)credentials->expires * 1000000);
-    }
+    if (credentials->expires != 0)
+        peers_json_wall(j, "certificate_expires", (uint64_t)credentials->expires * 1000000);
     if (digests != NULL) {
         field_number(j, "live_keys", digests_n_keys(digests, KEY_LIVE));
         field_number(j, "tombstones", digests_n_keys(digests, KEY_TOMBSTONE));
@@ -228,10 +215,8 @@ static void send_status(struct task *t)
     bg_tasks_visit(add_task, &(struct task_listing){&j, hide_keys});
     json_end(&j, ']');
     add_process(&j, s);
-    json_key(&j, "node");
-    json_str(&j, span_str(s->name));
-    json_key(&j, "version");
-    json_str(&j, span_str(KVFS_VERSION));
+    field_text(&j, "node", s->name);
+    field_text(&j, "version", KVFS_VERSION);
     json_end(&j, '}');
     (void)reply_json(t->x, &text);
 }

@@ -48,8 +48,7 @@ static void json_position(struct json *j, const char *name, uint64_t life, uint6
     char text[BALLOT_TEXT_LEN];
 
     ballot_text((struct ballot){life, number, 0}, text);
-    json_key(j, name);
-    json_str(j, span_str(text));
+    field_text(j, name, text);
 }
 
 static void line_begin(struct json *j, const struct watch_task *w)
@@ -68,8 +67,7 @@ static void json_epoch(struct json *j, uint32_t epoch)
 {
     if (epoch == 0)
         return;
-    json_key(j, "epoch");
-    json_u64(j, epoch);
+    field_number(j, "epoch", epoch);
 }
 
 static const struct layout *installed_layout(const struct watch_task *w, uint64_t *latest)
@@ -86,8 +84,7 @@ static void add_greeting(struct watch_task *w, const struct layout *l, uint64_t 
     struct json j = {.out = &w->lines};
 
     line_begin(&j, w);
-    json_key(&j, "node");
-    json_str(&j, span_str(s->name));
+    field_text(&j, "node", s->name);
     peers_json_hex(&j, "ring", ring_fingerprint(l->ring));
     json_epoch(&j, l->epoch);
     if (l->cluster != 0)
@@ -103,8 +100,7 @@ static void add_gap(struct watch_task *w, uint32_t epoch, const char *why)
     struct json j = {.out = &w->lines};
 
     line_begin(&j, w);
-    json_key(&j, "gap");
-    json_str(&j, span_str(why));
+    field_text(&j, "gap", why);
     json_epoch(&j, epoch);
     line_end(&j);
 }
@@ -135,11 +131,9 @@ static void add_change(struct watch_task *w, const struct change *c)
         json_field_key(&j, "home", key_placed_as(c->key));
     if (group != 0)
         peers_json_hex(&j, "link_id", group);
-    json_key(&j, "version");
-    json_str(&j, span_str(version));
+    field_text(&j, "version", version);
     json_epoch(&j, c->version.epoch);
-    json_key(&j, "kind");
-    json_str(&j, span_str(c->deleted ? "delete" : "put"));
+    field_text(&j, "kind", c->deleted ? "delete" : "put");
     line_end(&j);
 }
 

@@ -138,16 +138,13 @@ static void add_report(struct json *j, struct service *s, const struct report *r
         [REPORT_PENDING] = "pending", [REPORT_OK] = "ok", [REPORT_FAILED] = "failed"};
 
     json_begin(j, '{');
-    json_key(j, "node");
-    json_str(j, span_str(cluster_layout(s->cluster)->nodes[rep->node].id));
-    json_key(j, "status");
-    json_str(j, span_str(states[rep->state]));
+    field_text(j, "node", cluster_layout(s->cluster)->nodes[rep->node].id);
+    field_text(j, "status", states[rep->state]);
     if (rep->state == REPORT_FAILED) {
         struct err why;
 
         report_error(s, rep, &why);
-        json_key(j, "error");
-        json_text(j, why.msg);
+        field_text(j, "error", why.msg);
     }
     json_end(j, '}');
 }
@@ -168,8 +165,7 @@ void kv_add_stored(struct service *s, struct response *r, struct json *j, struct
     kv_add_version(s, r, rec);
     if (rec->expires_ns != 0) {
         list_date(rec->expires_ns, expires);
-        json_key(j, "expires");
-        json_text(j, expires);
+        field_text(j, "expires", expires);
     }
 }
 
@@ -183,10 +179,9 @@ static void reply_stored(struct kv_write *w, const struct write_result *res)
     /* If it was superseded, the present record is not what this client sent. */
     kv_add_stored(w->task.service, &r, &j, buf_span(&w->key),
                   res->rec_is != WRITE_SUPERSEDED ? &res->rec.rec : NULL);
-    json_key(&j, "primary_node");
-    json_str(&j, span_str(cluster_layout(w->task.service->cluster)->nodes[res->primary].id));
-    json_key(&j, "replications");
-    json_begin(&j, '[');
+    field_text(&j, "primary_node",
+               cluster_layout(w->task.service->cluster)->nodes[res->primary].id);
+    field_begin(&j, "replications", '[');
     for (unsigned i = 0; i < res->n_reports; i++)
         if (res->reports[i].node != res->primary)
             add_report(&j, w->task.service, &res->reports[i]);

@@ -333,9 +333,9 @@ void add_plus_warning(struct json *j, const struct task *t)
     if (t->service->cfg->plus_is_space || query.len == 0 ||
         memchr(query.data, '+', query.len) == NULL)
         return;
-    json_key(j, "warning");
-    json_text(j, "'+' in the query was read as a plus sign: send a space as %20 and a plus as "
-                 "%2B, or set \"query_plus\": \"space\" in cluster.json");
+    field_text(j, "warning",
+               "'+' in the query was read as a plus sign: send a space as %20 and a plus as "
+               "%2B, or set \"query_plus\": \"space\" in cluster.json");
 }
 
 bool take_key(struct exchange *x, struct span path, struct buf *key)
