@@ -39,4 +39,23 @@ static inline void list_remove(struct list *item)
     list_init(item);
 }
 
+/* Moves `item` from its list, if it is in one, to before `at`, which must be another node. */
+static inline void list_move(struct list *at, struct list *item)
+{
+    list_remove(item);
+    list_insert(at, item);
+}
+
+/* Moves all items of `from` to the end of `to`, in constant time. */
+static inline void list_splice(struct list *to, struct list *from)
+{
+    if (list_empty(from))
+        return;
+    from->next->prev = to->prev;
+    from->prev->next = to;
+    to->prev->next = from->next;
+    to->prev = from->prev;
+    list_init(from);
+}
+
 #endif

@@ -41,8 +41,7 @@ void *window_leave(struct window_slot *slot)
     struct window *w = slot->window;
 
     sem_destroy(&slot->ended);
-    list_remove(&slot->link);
-    list_insert(&w->vacant, &slot->link);
+    list_move(&w->vacant, &slot->link);
     w->n--;
     w->n_bytes -= slot->n_bytes;
     return w->owner;

@@ -82,11 +82,7 @@ void loop_run_jobs(struct loop *l)
 
     list_init(&now);
     pthread_mutex_lock(&l->lock);
-    if (!list_empty(&l->jobs)) {
-        /* `now` replaces the head, and so takes over all jobs. */
-        list_insert(&l->jobs, &now);
-        list_remove(&l->jobs);
-    }
+    list_splice(&now, &l->jobs);
     pthread_mutex_unlock(&l->lock);
     while (!list_empty(&now)) {
         struct loop_job *job = container_of(now.next, struct loop_job, link);

@@ -153,8 +153,7 @@ static void member_enqueue(struct member *m)
         q->awaited = !m->call->spare;
         schedule_flush(q);
     }
-    list_remove(&m->link);
-    list_insert(&q->members, &m->link);
+    list_move(&q->members, &m->link);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
@@ -246,8 +245,7 @@ static bool request_add(struct request *rq, struct member *m)
     rq->call.fresh_us = max_u64(rq->call.fresh_us, c->fresh_us);
     rq->awaited |= !c->spare;
     m->index = rq->n_sent++;
-    list_remove(&m->link);
-    list_insert(&rq->members, &m->link);
+    list_move(&rq->members, &m->link);
     return true;
 }
 

@@ -112,17 +112,11 @@ static void on_came(struct timer *t)
 
     /* Move each stream over once, so that data() may close and open any of them. */
     list_init(&now);
-    while (!list_empty(&ss->all)) {
-        struct list *l = ss->all.next;
-
-        list_remove(l);
-        list_insert(&now, l);
-    }
+    list_splice(&now, &ss->all);
     while (!list_empty(&now)) {
         struct list *l = now.next;
 
-        list_remove(l);
-        list_insert(&ss->all, l);
+        list_move(&ss->all, l);
         (void)transfer_tell(container_of(l, struct stream_transfer, link));
     }
 }

@@ -532,12 +532,7 @@ static void end_failed(struct http *h)
 
     /* Calls that fail inside done() wait for the next turn. */
     list_init(&now);
-    while (!list_empty(&h->failed)) {
-        struct list *item = h->failed.next;
-
-        list_remove(item);
-        list_insert(&now, item);
-    }
+    list_splice(&now, &h->failed);
     while (!list_empty(&now)) {
         struct call *c = container_of(now.next, struct call, link);
 

@@ -108,8 +108,7 @@ struct pinned *value_cache_get(struct value_cache *c, uint64_t inode, uint64_t c
     v = c->slots[inode % N_SLOTS];
     if (v != NULL && v->inode == inode && v->content_id == content_id) {
         s = pinned_ref(v->pinned);
-        list_remove(&v->link);
-        list_insert(&c->lru, &v->link);
+        list_move(&c->lru, &v->link);
     }
     pthread_mutex_unlock(&c->lock);
     return s;

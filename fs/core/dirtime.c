@@ -48,23 +48,13 @@ static bool is_pending(const struct dirtime *t)
     return t->changed_ns != 0 && ballot_is_none(t->stored_in) && !t->kept_here;
 }
 
-static void begin_round_locked(struct dirtimes *d)
-{
-    while (!list_empty(&d->waiting)) {
-        struct list *first = d->waiting.next;
-
-        list_remove(first);
-        list_insert(&d->going, first);
-    }
-}
-
 static void on_round(struct delayed_job *job)
 {
     struct dirtimes *d = container_of(job, struct dirtimes, round);
 
     pthread_mutex_lock(&d->lock);
     d->armed = false;
-    begin_round_locked(d);
+    list_splice(&d->going, &d->waiting);
     pthread_mutex_unlock(&d->lock);
     store_next(d);
 }
@@ -424,7 +414,7 @@ void dirtimes_store_all(struct fs *fs, struct caller *who)
     d->ending = true;
     d->failing = false;
     d->n_failed = d->n_lost = 0;
-    begin_round_locked(d);
+    list_splice(&d->going, &d->waiting);
     pthread_mutex_unlock(&d->lock);
     if (!caller_stopped(who))
         store_next(d);

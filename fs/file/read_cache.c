@@ -223,8 +223,7 @@ int read_cache_read(struct read_cache *c, struct caller *who, const void *owner,
     end = offset + range->length + MIN(ahead, window_max_locked(c));
     r = find_locked(c, range->source, offset);
     if (r != NULL) {
-        list_remove(&r->link);
-        list_insert(&c->runs, &r->link);
+        list_move(&c->runs, &r->link);
         r->refs++;
     } else {
         r = fetch_locked(c, owner, range->source, offset, end);

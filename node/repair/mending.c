@@ -360,12 +360,8 @@ static bool job_start(struct job *j)
 /* Puts heals that have rested long enough back into the queue. */
 static void mending_wake(struct mending *m, uint64_t now)
 {
-    while (!list_empty(&m->resting) && job_of(m->resting.next)->due_us <= now) {
-        struct list *link = m->resting.next;
-
-        list_remove(link);
-        list_insert(&m->waiting, link);
-    }
+    while (!list_empty(&m->resting) && job_of(m->resting.next)->due_us <= now)
+        list_move(&m->waiting, m->resting.next);
 }
 
 static void mending_pump(struct mending *m)
@@ -394,8 +390,7 @@ static void mending_pump(struct mending *m)
             return;
         }
         pace_take(part->pace, now, j->size);
-        list_remove(&j->link);
-        list_insert(&m->active, &j->link);
+        list_move(&m->active, &j->link);
         m->large = j->size > REPAIR_LARGE;
         m->n_active++;
         work_begin(part->work);

@@ -96,8 +96,7 @@ static void candidate_leave(struct candidate *c, bool rests)
     t->n_active--;
     if (rests && !work->stopped) {
         c->due_us = repair_now_us(t->part) + tombstones_rest_us(t->part->opts->tombstone_age_us);
-        list_remove(&c->link);
-        list_insert(&t->resting, &c->link);
+        list_move(&t->resting, &c->link);
     } else {
         candidate_free(c);
     }
@@ -240,8 +239,7 @@ static void tombstones_pump(struct tombstones *t)
             continue;
         }
         pace_take(part->pace, now, 0);
-        list_remove(&c->link);
-        list_insert(&t->active, &c->link);
+        list_move(&t->active, &c->link);
         t->n_active++;
         work_begin(part->work);
     }

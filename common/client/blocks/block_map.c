@@ -25,8 +25,7 @@ const struct value *block_map_find(struct block_map *m, struct block_ref ref)
 
     if (e == NULL)
         return NULL;
-    list_remove(&e->lru);
-    list_insert(&m->lru, &e->lru);
+    list_move(&m->lru, &e->lru);
     return &e->bytes;
 }
 

@@ -85,8 +85,7 @@ static struct key_entry *enter(struct reservations *t, struct span key)
     pthread_mutex_lock(&t->lock);
     e = find(t, key);
     if (e != NULL) {
-        list_remove(&e->by_age);
-        list_insert(&t->by_age, &e->by_age);
+        list_move(&t->by_age, &e->by_age);
         return e;
     }
     e = calloc(1, sizeof(*e) + key.len);
