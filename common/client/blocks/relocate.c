@@ -47,13 +47,10 @@ struct op *relocate(struct client *c, struct span key, struct span roots, op_don
 {
     static const struct job_type type = {sizeof(struct relocation), OP_OF_NODE, relocation_step,
                                          relocation_finish};
-    struct relocation *r = job_new(&type, c, key, 0);
+    struct relocation *r = job_new_untimed(&type, c, key, done, arg);
 
     if (r == NULL)
         return NULL;
-    r->job.op.deadline_us = UINT64_MAX;
-    r->job.done = done;
-    r->job.arg = arg;
     r->last_err = -EHOSTDOWN;
     buf_add_span(&r->roots, roots);
     if (r->roots.err < 0)

@@ -296,7 +296,7 @@ struct op *client_capture(struct client *c, struct capture_args *args, op_done_f
 {
     static const struct job_type type = {sizeof(struct capture), OP_OF_NODE, capture_step,
                                          capture_finish};
-    struct capture *cp = job_new_untimed(&type, c, done, arg);
+    struct capture *cp = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     if (cp == NULL)
         return NULL;

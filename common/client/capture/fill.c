@@ -197,7 +197,7 @@ struct op *fill_start(struct client *c, struct cut *cut, struct snap *snap, uint
 {
     static const struct job_type type = {sizeof(struct filling), OP_OF_NODE, filling_step,
                                          filling_finish};
-    struct filling *f = job_new_untimed(&type, c, done, arg);
+    struct filling *f = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     if (f == NULL)
         return NULL;

@@ -200,7 +200,7 @@ struct op *cut_plan(struct cut *cut, struct span prefix, op_done_fn *done, void 
 {
     static const struct job_type type = {sizeof(struct planning), OP_OF_NODE, planning_step,
                                          planning_finish};
-    struct planning *p = job_new_untimed(&type, cut->c, done, arg);
+    struct planning *p = job_new_untimed(&type, cut->c, (struct span){0}, done, arg);
 
     if (p == NULL)
         return NULL;

@@ -325,7 +325,7 @@ struct op *cut_list(struct cut *cut, const struct cut_range *range, struct cut_p
                     op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct walk), OP_OF_NODE, walk_step, walk_finish};
-    struct walk *w = job_new_untimed(&type, cut->c, done, arg);
+    struct walk *w = job_new_untimed(&type, cut->c, (struct span){0}, done, arg);
     int err;
 
     if (w == NULL)

@@ -131,7 +131,7 @@ struct op *client_copy(struct client *c, const struct key_copy_args *args, write
 {
     static const struct job_type type = {sizeof(struct copying), OP_OF_KEY, copying_step,
                                          copying_finish};
-    struct copying *cp = job_new_untimed(&type, c, NULL, NULL);
+    struct copying *cp = job_new_untimed(&type, c, (struct span){0}, NULL, NULL);
 
     if (cp == NULL)
         return NULL;

@@ -154,7 +154,7 @@ struct op *client_delete_prefix(struct client *c, struct prefix_deletion *d, op_
 {
     static const struct job_type type = {sizeof(struct deleting), OP_OF_KEY, deleting_step,
                                          deleting_finish};
-    struct deleting *del = job_new_untimed(&type, c, done, arg);
+    struct deleting *del = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     if (del == NULL)
         return NULL;

@@ -41,7 +41,7 @@ static void each_step(struct job *job)
 struct op *write_each(struct client *c, const struct each_args *args, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct each), OP_OF_KEY, each_step, NULL};
-    struct each *e = job_new_untimed(&type, c, done, arg);
+    struct each *e = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     if (e == NULL)
         return NULL;

@@ -110,14 +110,8 @@ static struct agreement *agreement_new(struct client *c, op_done_fn *done, void 
 {
     static const struct job_type type = {sizeof(struct agreement), OP_OF_KEY, agreement_step,
                                          agreement_finish};
-    struct agreement *a = job_new(&type, c, LAYOUT_KEY, 0);
 
-    if (a != NULL) {
-        a->job.op.deadline_us = UINT64_MAX;
-        a->job.done = done;
-        a->job.arg = arg;
-    }
-    return a;
+    return job_new_untimed(&type, c, LAYOUT_KEY, done, arg);
 }
 
 struct op *client_propose(struct client *c, const struct layout *next, op_done_fn *done, void *arg)

@@ -179,7 +179,7 @@ struct op *client_reap(struct client *c, struct reap_args *args, op_done_fn *don
 {
     static const struct job_type type = {sizeof(struct reaping), OP_OF_NODE, reaping_step,
                                          reaping_finish};
-    struct reaping *r = job_new_untimed(&type, c, done, arg);
+    struct reaping *r = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     if (r == NULL)
         return NULL;

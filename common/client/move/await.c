@@ -148,7 +148,7 @@ struct op *client_await_move(struct client *c, const struct await_args *args, op
 {
     static const struct job_type type = {sizeof(struct awaiting), OP_OF_KEY, awaiting_step,
                                          awaiting_finish};
-    struct awaiting *a = move_job_new(&type, c, args->key, done, arg);
+    struct awaiting *a = job_new_untimed(&type, c, args->key, done, arg);
 
     if (a == NULL)
         return NULL;

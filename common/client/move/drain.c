@@ -366,7 +366,7 @@ struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t c
 {
     static const struct job_type type = {sizeof(struct drain), OP_OF_RING, drain_step,
                                          drain_finish};
-    struct drain *d = move_job_new(&type, c, args->from, done, arg);
+    struct drain *d = job_new_untimed(&type, c, args->from, done, arg);
 
     if (d == NULL)
         return NULL;

@@ -505,7 +505,7 @@ static struct move *move_new(struct client *c, const struct move_args *args, op_
                              void *arg)
 {
     static const struct job_type type = {sizeof(struct move), OP_OF_RING, move_step, move_finish};
-    struct move *m = move_job_new(&type, c, args->from, done, arg);
+    struct move *m = job_new_untimed(&type, c, args->from, done, arg);
 
     if (m != NULL)
         m->args = *args;

@@ -30,10 +30,6 @@ static inline bool survey_is_claimed(const struct move_survey *s)
     return s->stage >= STAGE_CLAIMED && s->stage <= STAGE_COMMITTED;
 }
 
-/* A job without a deadline, whose key is that of a marker. */
-void *move_job_new(const struct job_type *type, struct client *c, struct span key, op_done_fn *done,
-                   void *arg);
-
 /* Replaces *out by the move from or to a directory. -EACCES: one end is not ours to read. */
 struct op *survey_move(struct client *c, struct span key, struct move_survey *out, op_done_fn *done,
                        void *arg);

@@ -145,7 +145,7 @@ struct op *place_successor(struct client *c, const struct move_args *args, struc
 {
     static const struct job_type type = {sizeof(struct succession), OP_OF_RING, succession_step,
                                          succession_finish};
-    struct succession *s = move_job_new(&type, c, args->from, done, arg);
+    struct succession *s = job_new_untimed(&type, c, args->from, done, arg);
 
     if (s == NULL)
         return NULL;

@@ -9,19 +9,6 @@ struct surveying {
     struct record_copy *into; /* of the read under way */
 };
 
-void *move_job_new(const struct job_type *type, struct client *c, struct span key, op_done_fn *done,
-                   void *arg)
-{
-    struct job *job = job_new(type, c, key, 0);
-
-    if (job != NULL) {
-        job->op.deadline_us = UINT64_MAX;
-        job->done = done;
-        job->arg = arg;
-    }
-    return job;
-}
-
 void move_survey_fini(struct move_survey *s)
 {
     buf_fini(&s->from);
@@ -122,7 +109,7 @@ struct op *survey_move(struct client *c, struct span key, struct move_survey *ou
 {
     static const struct job_type type = {sizeof(struct surveying), OP_OF_KEY, surveying_step,
                                          surveying_finish};
-    struct surveying *sv = move_job_new(&type, c, key, done, arg);
+    struct surveying *sv = job_new_untimed(&type, c, key, done, arg);
 
     if (sv == NULL)
         return NULL;

@@ -54,9 +54,10 @@ void *job_new_child(const struct job_type *type, struct op *parent, op_done_fn *
     return job;
 }
 
-void *job_new_untimed(const struct job_type *type, struct client *c, op_done_fn *done, void *arg)
+void *job_new_untimed(const struct job_type *type, struct client *c, struct span key,
+                      op_done_fn *done, void *arg)
 {
-    struct job *job = job_new(type, c, (struct span){0}, 0);
+    struct job *job = job_new(type, c, key, 0);
 
     if (job != NULL) {
         job->op.deadline_us = UINT64_MAX;

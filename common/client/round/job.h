@@ -36,8 +36,9 @@ struct job {
 /* These two return the zeroed struct of the type. Its first step follows from the loop. */
 void *job_new(const struct job_type *type, struct client *c, struct span key, uint32_t timeout_ms);
 void *job_new_child(const struct job_type *type, struct op *parent, op_done_fn *done, void *arg);
-/* The same without a key or deadline, for a job whose children have their own. */
-void *job_new_untimed(const struct job_type *type, struct client *c, op_done_fn *done, void *arg);
+/* The same without a deadline, for a job whose children have their own. key may be empty. */
+void *job_new_untimed(const struct job_type *type, struct client *c, struct span key,
+                      op_done_fn *done, void *arg);
 /* Ends and frees a job that has no child. */
 void job_finish(struct job *job, int err);
 /* Lets the loop serve others before the next step. */
