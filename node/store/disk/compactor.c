@@ -44,6 +44,7 @@ static void garbage_fini(struct garbage *g)
     g->len = 0;
 }
 
+/* Without memory the range is too small, and the rest is left to RocksDB. */
 static void garbage_add(struct garbage *g, struct span first, struct span last, uint64_t len)
 {
     if (len == 0)
