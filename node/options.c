@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/ring/address.h"
 
 #define SECONDS_MAX 315360000u /* ten years */
@@ -162,12 +163,9 @@ static int take_fsync(const char *arg, struct options *o)
 
 static int take_seconds(const char *name, const char *arg, uint64_t *out)
 {
-    unsigned long long s;
-    char *end;
+    uint64_t s;
 
-    errno = 0;
-    s = strtoull(arg, &end, 10);
-    if (!isdigit((unsigned char)arg[0]) || *end != '\0' || errno != 0 || s < 1 || s > SECONDS_MAX)
+    if (!text_number(span_str(arg), SECONDS_MAX, &s) || s < 1)
         return complain("--%s %s: it is a number of seconds, 1 to %u", name, arg, SECONDS_MAX);
     *out = s;
     return -1;

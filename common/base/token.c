@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
+
 #define TOKEN_LEN_MIN 32U
 #define TOKEN_LEN_MAX 256U
 #define FILE_LEN_MAX 4096U
@@ -17,7 +19,7 @@ static int random_digits(char out[TOKEN_HASH_TEXT_SIZE])
 
     if (gnutls_rnd(GNUTLS_RND_KEY, secret, sizeof(secret)) < 0)
         return -EIO;
-    token_hash_text(secret, out);
+    text_hex(span_of(secret, sizeof(secret)), out);
     return 0;
 }
 
@@ -52,12 +54,6 @@ int token_hash_access_key(const char *access_key, uint8_t out[TOKEN_HASH_LEN])
 int token_hash(struct span token, uint8_t out[TOKEN_HASH_LEN])
 {
     return gnutls_hash_fast(GNUTLS_DIG_SHA256, token.data, token.len, out) < 0 ? -EIO : 0;
-}
-
-void token_hash_text(const uint8_t hash[TOKEN_HASH_LEN], char out[TOKEN_HASH_TEXT_SIZE])
-{
-    for (size_t i = 0; i < TOKEN_HASH_LEN; i++)
-        (void)snprintf(out + 2 * i, 3, "%02x", hash[i]);
 }
 
 struct span token_next_line(struct span *text)

@@ -17,7 +17,6 @@ int token_generate_s3(char access_key[ACCESS_KEY_SIZE], char secret[SECRET_KEY_S
 /* An access key is public, so no bearer token has this hash: it covers the NUL. */
 int token_hash_access_key(const char *access_key, uint8_t out[TOKEN_HASH_LEN]);
 int token_hash(struct span token, uint8_t out[TOKEN_HASH_LEN]);
-void token_hash_text(const uint8_t hash[TOKEN_HASH_LEN], char out[TOKEN_HASH_TEXT_SIZE]);
 
 /*
  * Appends the text of a file of one or more tokens, one per line, each safe to send in a header.

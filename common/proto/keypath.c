@@ -57,6 +57,7 @@
 #include <string.h>
 
 #include "common/base/limits.h"
+#include "common/base/text.h"
 
 #define MARK_LEN (sizeof(KEY_PIECE_MARK) - 1)
 #define CONTROL_ESCAPED "%2Ekvfs"
@@ -83,11 +84,6 @@ static bool is_dots(struct span s)
     return is_str(s, ".") || is_str(s, "..");
 }
 
-static struct span skip(struct span s, size_t n)
-{
-    return span_of(s.data + n, s.len - n);
-}
-
 /* Returns the number of bytes before the next '/' or the end. */
 static size_t part_len(struct span s)
 {
@@ -98,17 +94,6 @@ static size_t part_len(struct span s)
 
 /* --- URL paths -------------------------------------------------------------------------------- */
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return -1;
-}
-
 int url_decode(struct buf *out, struct span text, size_t max)
 {
     size_t start = out->len;
@@ -118,10 +103,8 @@ int url_decode(struct buf *out, struct span text, size_t max)
         uint8_t c = text.data[i];
 
         if (c == '%') {
-            int high = text.len - i > 2 ? hex_digit(text.data[i + 1]) : -1;
-            int low = text.len - i > 2 ? hex_digit(text.data[i + 2]) : -1;
-
-            c = high < 0 || low < 0 ? 0 : (uint8_t)(high << 4 | low);
+            if (text.len - i <= 2 || !text_unhex(span_of(text.data + i + 1, 2), &c, 1))
+                c = 0;
             i += 2;
         }
         if (c == 0)
@@ -159,7 +142,8 @@ static size_t n_escaped(struct span s)
 {
     size_t n = 0;
 
-    for (s = skip(s, 1); s.len >= 2 && s.data[0] == '2' && s.data[1] == '5'; s = skip(s, 2))
+    for (s = text_from(s, 1); s.len >= 2 && s.data[0] == '2' && s.data[1] == '5';
+         s = text_from(s, 2))
         n++;
     return n;
 }
@@ -198,7 +182,7 @@ static bool is_reserved(struct span s, bool in_root, size_t *n)
     assert(s.len <= FILE_NAME_LEN_MAX);
     for (size_t i = 0; i < s.len; i++) {
         if (s.data[i] == '%') {
-            size_t here = n_escaped(skip(s, i));
+            size_t here = n_escaped(text_from(s, i));
 
             depth = here < depth ? here : depth;
         }
@@ -275,7 +259,7 @@ static bool stem_of(struct span prefix, struct span *stem)
 {
     const uint8_t *slash = prefix.len > 0 ? memrchr(prefix.data, '/', prefix.len) : NULL;
 
-    *stem = slash != NULL ? skip(prefix, (size_t)(slash + 1 - prefix.data)) : prefix;
+    *stem = slash != NULL ? text_from(prefix, (size_t)(slash + 1 - prefix.data)) : prefix;
     return stem->len % KEY_PIECE_LEN == 0;
 }
 
@@ -357,7 +341,7 @@ int key_name_in(struct buf *out, struct span prefix, struct span key, bool *is_d
     if (!stem_of(prefix, &stem) || key.len == prefix.len || !span_has_prefix(key, prefix))
         return -ENOENT;
     left = key.len - prefix.len;
-    rest = skip(key, prefix.len);
+    rest = text_from(key, prefix.len);
     rest.len = part_len(rest);
     if (!belongs_behind(prefix, stem, rest))
         return -ENOENT;
@@ -380,7 +364,7 @@ void key_to_path(struct buf *out, struct span key)
 
     assert(key_check(key) == 0);
     while (done < key.len) {
-        struct span rest = skip(key, done);
+        struct span rest = text_from(key, done);
 
         rest.len = part_len(rest);
         if (done > 0)
@@ -394,30 +378,4 @@ void key_to_path(struct buf *out, struct span key)
             done += rest.len + 1; /* and its '/', or past the end */
         }
     }
-}
-
-int key_from_path(struct buf *out, struct span path)
-{
-    struct buf prefix = {0}, next = {0};
-    int err;
-
-    for (;;) {
-        struct span name = span_of(path.data, part_len(path));
-        bool last = name.len == path.len;
-
-        err = key_of_name(&next, buf_span(&prefix), name, !last);
-        if (err < 0 || last)
-            break;
-        buf_fini(&prefix);
-        prefix = next;
-        next = (struct buf){0};
-        path = skip(path, name.len + 1);
-    }
-    if (err == 0) {
-        buf_add_span(out, buf_span(&next));
-        err = out->err;
-    }
-    buf_fini(&prefix);
-    buf_fini(&next);
-    return err;
 }

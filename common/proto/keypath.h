@@ -67,7 +67,5 @@ int key_name_in(struct buf *out, struct span prefix, struct span key, bool *is_d
  * "a"). For messages and the control directory.
  */
 void key_to_path(struct buf *out, struct span key);
-/* The inverse of key_to_path() for keys that are not markers. Errors as key_of_name(). */
-int key_from_path(struct buf *out, struct span path);
 
 #endif

@@ -19,6 +19,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
+#include "common/base/text.h"
 #include "common/ring/layout_draft.h"
 
 #define FILE_LEN_MAX (16u << 20) /* some 200,000 nodes */
@@ -385,10 +386,8 @@ static int get_sha256(json_t *object, const char *field, uint8_t out[32], struct
     if (hex == NULL)
         return e;
     /* The value is not shown: it may be a token, pasted in place of its hash. */
-    if (strlen(hex) != 64 || strspn(hex, "0123456789abcdefABCDEF") != 64)
+    if (!text_unhex(span_str(hex), out, 32))
         return err_set(err, -EINVAL, "%s: needs 64 hexadecimal digits", field);
-    for (size_t i = 0; i < 32; i++)
-        out[i] = (uint8_t)strtoul((char[]){hex[2 * i], hex[2 * i + 1], '\0'}, NULL, 16);
     return 0;
 }
 

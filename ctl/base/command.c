@@ -12,6 +12,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/nearest.h"
+#include "common/base/text.h"
 
 #define OPTION_BASE 256 /* getopt_long() returns this plus the option's index */
 
@@ -38,12 +39,11 @@ int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, uns
                       struct err *err)
 {
     const char *text = ctl_option(ctl, name);
-    unsigned long n;
+    uint64_t n;
 
     if (text == NULL)
         return EXIT_OK;
-    n = strtoul(text, NULL, 10);
-    if (text[strspn(text, "0123456789")] != '\0' || n < 1 || n > max)
+    if (!text_number(span_str(text), max, &n) || n < 1)
         return err_set(err, EXIT_USAGE, "--%s: '%s' is not a number from 1 to %u", name, text, max);
     *out = (unsigned)n;
     return EXIT_OK;

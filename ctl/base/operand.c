@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/json.h"
+#include "common/base/text.h"
 #include "common/ring/address.h"
 #include "ctl/base/command.h"
 
@@ -52,9 +53,9 @@ int operand_node(char *text, bool has_addr, struct node_change *out, struct err 
 
 static int parse_count(const char *text, unsigned *out, struct err *err)
 {
-    unsigned long long n = strtoull(text, NULL, 10);
+    uint64_t n;
 
-    if (text[strspn(text, DIGITS)] != '\0' || n < 1 || n > INT_MAX)
+    if (!text_number(span_str(text), INT_MAX, &n) || n < 1)
         return err_set(err, EXIT_USAGE, "'%s' is not a number from 1 to %d", text, INT_MAX);
     *out = (unsigned)n;
     return EXIT_OK;

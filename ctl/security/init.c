@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/base/text.h"
 #include "common/base/token.h"
 #include "common/ring/config.h"
 #include "ctl/base/command.h"
@@ -30,7 +31,7 @@ static int make_token(struct new_file *file, char hash_text[TOKEN_HASH_TEXT_SIZE
         return err_set(err, -EIO, "GnuTLS cannot generate a token");
     buf_addf(&file->text, "%s\n", token);
     if (hash_text != NULL)
-        token_hash_text(hash, hash_text);
+        text_hex(span_of(hash, TOKEN_HASH_LEN), hash_text);
     return 0;
 }
 

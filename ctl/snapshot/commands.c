@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "common/base/text.h"
 #include "common/cluster/cluster_catalog.h"
 #include "common/cluster/cluster_cut.h"
 #include "common/proto/snapshot/tiers.h"
@@ -146,13 +147,12 @@ static int parse_tier(const char *text, uint32_t keep[N_TIERS], struct err *err)
     for (enum tier t = TIER_HOURLY; t < N_TIERS; t++) {
         size_t len = strlen(tier_word(t));
         const char *count;
-        unsigned long n;
+        uint64_t n;
 
         if (strncmp(text, tier_word(t), len) != 0 || text[len] != '=')
             continue;
         count = text + len + 1;
-        n = strtoul(count, NULL, 10);
-        if (count[strspn(count, "0123456789")] != '\0' || n < 1 || n > TIERS_KEEP_MAX)
+        if (!text_number(span_str(count), TIERS_KEEP_MAX, &n) || n < 1)
             return err_set(err, EXIT_USAGE, "%s: '%s' is not a number from 1 to %u", tier_word(t),
                            count, TIERS_KEEP_MAX);
         if (keep[t] != 0)

@@ -5,6 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/text.h"
+
 /*
  * Returns where the line end begins, given the NUL that ends a value. libmicrohttpd 1.0 puts that
  * NUL on the first trailing blank, and leaves the other blanks and the line end in place.
@@ -41,24 +43,6 @@ bool framing_add(struct framing *f, const char *name, size_t name_len, const cha
     return true;
 }
 
-/* Accepts digits only. */
-static bool parse_length(const char *s, uint64_t *out)
-{
-    uint64_t v = 0;
-
-    if (*s == '\0')
-        return false;
-    for (; *s != '\0'; s++) {
-        unsigned d = (unsigned)*s - '0';
-
-        if (d > 9 || v > (BODY_LENGTH_UNKNOWN - 1 - d) / 10)
-            return false;
-        v = v * 10 + d;
-    }
-    *out = v;
-    return true;
-}
-
 /*
  * True if only line ends, or NULs in their place, lie between the last value and the header's end.
  */
@@ -90,7 +74,7 @@ const char *framing_finish(struct framing *f, const char *end, const char *versi
         return "there are both Content-Length and Transfer-Encoding";
     if (f->n_coding > 1 || (f->n_coding == 1 && (old || strcasecmp(f->coding, "chunked") != 0)))
         return "the only Transfer-Encoding understood is chunked, of HTTP/1.1";
-    if (f->n_length > 0 && !parse_length(f->length, &n))
+    if (f->n_length > 0 && !text_number(span_str(f->length), BODY_LENGTH_UNKNOWN - 1, &n))
         return "Content-Length is not a number";
     *has_length = f->n_length + f->n_coding > 0;
     *length = f->n_coding > 0 ? BODY_LENGTH_UNKNOWN : n;

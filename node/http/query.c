@@ -6,17 +6,8 @@
 
 #include "common/base/base64.h"
 #include "common/base/limits.h"
+#include "common/base/text.h"
 #include "common/proto/keypath.h"
-
-static struct span take_until(struct span *rest, char mark)
-{
-    const uint8_t *p = rest->len == 0 ? NULL : memchr(rest->data, mark, rest->len);
-    struct span head = {rest->data, p == NULL ? rest->len : (size_t)(p - rest->data)};
-    size_t skip = p == NULL ? rest->len : head.len + 1;
-
-    *rest = span_of(rest->data + skip, rest->len - skip);
-    return head;
-}
 
 static int decode_value(struct query_param *p, struct span text)
 {
@@ -61,8 +52,8 @@ static int parse_one(struct span name, struct span value, struct query_param *pa
 int query_parse(struct span query, struct query_param *params, unsigned n, struct err *err)
 {
     while (query.len > 0) {
-        struct span value = take_until(&query, '&');
-        struct span name = take_until(&value, '=');
+        struct span value = text_until(&query, '&');
+        struct span name = text_until(&value, '=');
         int r;
 
         if (name.len == 0 && value.len == 0)

@@ -9,9 +9,9 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/text.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/protocol/host.h"
-#include "node/s3/protocol/text.h"
 
 #define REFUSAL                                                                                    \
     "the bucket is in the host name %.*s: use path-style addressing, or start kvnode with "        \

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 static int64_t now_s(const struct s3_request *rq)
 {

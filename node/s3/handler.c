@@ -12,6 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/text.h"
 #include "node/s3/addressing.h"
 #include "node/s3/auth.h"
 #include "node/s3/body.h"
@@ -21,7 +22,6 @@
 #include "node/s3/core/walk.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/post.h"
-#include "node/s3/protocol/text.h"
 
 #define N_WORKERS 4u
 

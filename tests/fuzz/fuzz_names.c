@@ -11,6 +11,7 @@
 
 #include "common/base/limits.h"
 #include "common/proto/keypath.h"
+#include "tests/lib/key_from_path.h"
 #include "tests/lib/key_url.h"
 
 static bool is_marker(struct span key)

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "common/base/base64.h"
+#include "common/base/text.h"
 #include "node/s3/protocol/policy.h"
 #include "node/s3/protocol/signature.h"
-#include "node/s3/protocol/text.h"
 #include "tests/fuzz/fuzz.h"
 
 #define NOW_S 1700000000

@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/keypath.h"
 #include "node/http/conditions.h"
 #include "node/s3/protocol/content.h"
@@ -14,7 +15,6 @@
 #include "node/s3/protocol/name.h"
 #include "node/s3/protocol/preconditions.h"
 #include "node/s3/protocol/seal.h"
-#include "node/s3/protocol/text.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_name(const struct s3_name *name)

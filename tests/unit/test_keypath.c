@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "common/base/limits.h"
+#include "tests/lib/key_from_path.h"
 #include "tests/lib/key_url.h"
 #include "tests/lib/rng.h"
 

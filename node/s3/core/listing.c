@@ -5,7 +5,7 @@
 
 #include "common/base/base64.h"
 #include "common/base/minmax.h"
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 static enum s3_code allow_prefix(const struct s3_request *rq, struct span prefix, struct err *why)

@@ -5,10 +5,10 @@
 #include <inttypes.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "common/proto/key_class.h"
 #include "node/s3/core/each.h"
 #include "node/s3/core/walk.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 /* A part's key has the number id << PART_BITS | part; an upload's has 0. */

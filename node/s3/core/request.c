@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "common/base/log.h"
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define QUICK_SIZE_MAX                                                                             \

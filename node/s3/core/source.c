@@ -4,8 +4,8 @@
 #include <errno.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "node/s3/core/calls.h"
-#include "node/s3/protocol/text.h"
 
 static enum s3_code parse_allowed(const struct s3_request *rq, struct span path,
                                   struct s3_name *out, struct err *why)

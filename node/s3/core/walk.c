@@ -10,9 +10,9 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "common/proto/key_class.h"
 #include "node/s3/core/each.h"
-#include "node/s3/protocol/text.h"
 
 struct span walk_key(const struct walk *w, size_t i)
 {

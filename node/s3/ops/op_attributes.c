@@ -2,13 +2,13 @@
 #include <errno.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "node/http/conditions.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/walk.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/parts.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define ROOT "GetObjectAttributesResponse"

@@ -2,12 +2,12 @@
 #include <errno.h>
 #include <time.h>
 
+#include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/walk.h"
 #include "node/s3/ops/operations.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_read.h"
 #include "node/s3/protocol/xml_write.h"
 

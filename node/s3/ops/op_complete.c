@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "node/s3/core/claim.h"
 #include "node/s3/core/each.h"
 #include "node/s3/core/multipart.h"
@@ -19,7 +20,6 @@
 #include "node/s3/protocol/documents.h"
 #include "node/s3/protocol/metadata.h"
 #include "node/s3/protocol/parts.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define TRIES_MAX 64U /* each is lost to another write of the key */

@@ -4,13 +4,13 @@
  */
 #include <errno.h>
 
+#include "common/base/text.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/source.h"
 #include "node/s3/core/store.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/metadata.h"
 #include "node/s3/protocol/parts.h"
-#include "node/s3/protocol/text.h"
 
 struct copy {
     struct source source;

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/base/text.h"
 #include "node/routes/download.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
@@ -10,7 +11,6 @@
 #include "node/s3/protocol/documents.h"
 #include "node/s3/protocol/metadata.h"
 #include "node/s3/protocol/parts.h"
-#include "node/s3/protocol/text.h"
 
 struct get {
     struct s3_request *rq;

@@ -1,9 +1,9 @@
 /* op_list_buckets.c - ListBuckets: the top-level directories that the token can use. */
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/listing.h"
 #include "node/s3/ops/operations.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define BUCKETS_PAGE_MAX 10000u

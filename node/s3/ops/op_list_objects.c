@@ -1,7 +1,7 @@
 /* op_list_objects.c - ListObjects, ListObjectsV2 and ListObjectVersions. */
+#include "common/base/text.h"
 #include "node/s3/core/listing.h"
 #include "node/s3/ops/operations.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 struct object_list {

@@ -1,8 +1,8 @@
 /* op_list_uploads.c - ListMultipartUploads. */
+#include "common/base/text.h"
 #include "node/s3/core/listing.h"
 #include "node/s3/core/multipart.h"
 #include "node/s3/ops/operations.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 struct upload_list {

@@ -2,12 +2,12 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/multipart.h"
 #include "node/s3/core/store.h"
 #include "node/s3/ops/operations.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define REDIRECT_LEN_MAX 2048U

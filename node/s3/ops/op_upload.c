@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/claim.h"
 #include "node/s3/core/multipart.h"
@@ -9,7 +10,6 @@
 #include "node/s3/core/walk.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/metadata.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 /* --- CreateMultipartUpload -------------------------------------------------------------------- */

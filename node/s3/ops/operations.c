@@ -4,7 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 #define NOT_IMPLEMENTED_TEXT " is not implemented by kvfs"
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 #define SIZE_DIGITS_MAX 16u
 

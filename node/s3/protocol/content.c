@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 enum s3_code content_algorithm(const struct fields *headers, const char *name, enum algorithm *out,
                                struct err *why)

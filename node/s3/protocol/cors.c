@@ -6,7 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 #include "node/s3/protocol/xml_read.h"
 #include "node/s3/protocol/xml_write.h"
 

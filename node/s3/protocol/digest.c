@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "common/base/base64.h"
+#include "common/base/text.h"
 #include "node/s3/protocol/crc.h"
-#include "node/s3/protocol/text.h"
 
 static const struct {
     struct algorithm_info info;

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 #include "node/s3/protocol/xml_read.h"
 
 #define PART_PATH "CompleteMultipartUpload/Part"

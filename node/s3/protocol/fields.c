@@ -5,8 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/text.h"
 #include "common/proto/keypath.h"
-#include "node/s3/protocol/text.h"
 
 void fields_add(struct fields *f, const char *name, const char *value)
 {

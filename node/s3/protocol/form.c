@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 #define CRLF "\r\n"
 #define FILENAME_VARIABLE "${filename}"

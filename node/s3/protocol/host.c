@@ -4,7 +4,7 @@
 #include <ctype.h>
 #include <strings.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 struct span host_name(struct span authority)
 {

@@ -6,9 +6,9 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/base/text.h"
 #include "common/proto/attrs/attr_list.h"
 #include "node/s3/protocol/seal.h"
-#include "node/s3/protocol/text.h"
 
 #define META_PREFIX "x-amz-meta-"
 #define USER_PREFIX "user."

@@ -5,8 +5,8 @@
 #include <errno.h>
 #include <stdint.h>
 
+#include "common/base/text.h"
 #include "common/proto/keypath.h"
-#include "node/s3/protocol/text.h"
 
 /* Finds the parts of the "/BUCKET/KEY" in out->own. err: of putting it there. */
 static enum s3_code split(struct s3_name *out, int err, struct err *why)

@@ -8,7 +8,7 @@
 
 #include "common/base/base64.h"
 #include "common/base/minmax.h"
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 /* A checksum can only make an upload fail, and the field "bucket" is ignored. */
 #define FREE_FIELDS                                                                                \

@@ -3,9 +3,9 @@
 
 #include <errno.h>
 
+#include "common/base/text.h"
 #include "node/http/conditions.h"
 #include "node/s3/protocol/seal.h"
-#include "node/s3/protocol/text.h"
 
 #define NS_PER_S 1000000000
 

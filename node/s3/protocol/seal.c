@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "common/base/base64.h"
+#include "common/base/text.h"
 #include "common/proto/attrs/attr_list.h"
-#include "node/s3/protocol/text.h"
 #include "node/s3/protocol/xml_write.h"
 
 static void add_digest(struct buf *out, const struct digest *d)

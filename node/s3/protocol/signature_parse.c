@@ -4,7 +4,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
 #define TIMESTAMP_FORMAT "%Y%m%dT%H%M%SZ"

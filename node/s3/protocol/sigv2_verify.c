@@ -11,7 +11,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 #define SHA1_LEN 20U
 

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/base/token.h"
-#include "node/s3/protocol/text.h"
 
 #define HEX_SIZE (2 * SHA256_LEN + 1)
 #define CANONICAL_LEN_USUAL 1024u

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "common/base/json.h"
+#include "common/base/text.h"
 #include "node/http/conditions.h"
-#include "node/s3/protocol/text.h"
 
 #define REPLACEMENT_CHARACTER "\xEF\xBF\xBD"
 

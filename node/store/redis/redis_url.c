@@ -8,27 +8,17 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/base/text.h"
 #include "common/proto/keypath.h"
 
 #define SCHEME "redis://"
 #define PASSWORD_LEN_MAX 4096u
 
-static int take_number(const char *text, unsigned long max, unsigned long *out)
-{
-    char *end;
-
-    if (!isdigit((unsigned char)text[0]))
-        return -EINVAL;
-    errno = 0;
-    *out = strtoul(text, &end, 10);
-    return *end != '\0' || errno != 0 || *out > max ? -EINVAL : 0;
-}
-
 /* HOST, HOST:PORT, [::1] or [::1]:PORT. */
 static int take_host(char *text, struct redis_url *u)
 {
     char *host = text, *rest;
-    unsigned long port = REDIS_PORT_DEFAULT;
+    uint64_t port = REDIS_PORT_DEFAULT;
 
     if (text[0] == '[') {
         host = text + 1;
@@ -43,7 +33,7 @@ static int take_host(char *text, struct redis_url *u)
     }
     if (rest[0] == ':') {
         *rest++ = '\0';
-        if (take_number(rest, UINT16_MAX, &port) < 0 || port == 0)
+        if (!text_number(span_str(rest), UINT16_MAX, &port) || port == 0)
             return -EINVAL;
     }
     if (host[0] == '\0')
@@ -81,7 +71,7 @@ static int take_user(char *text, struct redis_url *u, struct err *err)
 static int take_parts(char *text, struct redis_url *u, struct err *err)
 {
     char *at = strrchr(text, '@'), *slash;
-    unsigned long db = 0;
+    uint64_t db = 0;
     int ret;
 
     if (at != NULL) {
@@ -94,7 +84,7 @@ static int take_parts(char *text, struct redis_url *u, struct err *err)
     slash = strchr(text, '/');
     if (slash != NULL) {
         *slash++ = '\0';
-        if (slash[0] != '\0' && take_number(slash, REDIS_DB_MAX, &db) < 0)
+        if (slash[0] != '\0' && !text_number(span_str(slash), REDIS_DB_MAX, &db))
             return err_set(err, -EINVAL, "\"%s\" is no number of a Redis database", slash);
     }
     u->db = (unsigned)db;

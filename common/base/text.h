@@ -1,6 +1,6 @@
-/* text.h - numbers, hex digits and percent-encoding, as S3 writes them. Pure. */
-#ifndef KVFS_NODE_S3_PROTOCOL_TEXT_H
-#define KVFS_NODE_S3_PROTOCOL_TEXT_H
+/* text.h - reads and writes numbers, hex digits, percent-encoding and lists. Pure. */
+#ifndef KVFS_COMMON_BASE_TEXT_H
+#define KVFS_COMMON_BASE_TEXT_H
 
 #include "common/base/buf.h"
 

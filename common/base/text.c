@@ -1,5 +1,5 @@
 /* text.c - small parsers and encoders. */
-#include "node/s3/protocol/text.h"
+#include "common/base/text.h"
 
 #include <ctype.h>
 #include <string.h>
