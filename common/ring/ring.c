@@ -415,21 +415,6 @@ static int build_fingerprint(struct ring *r)
     return err;
 }
 
-int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes, enum ring_hash hash,
-             unsigned replication_factor, struct ring **out)
-{
-    struct ring_node *nodes = calloc(n, sizeof(*nodes));
-    int err;
-
-    if (nodes == NULL)
-        return -ENOMEM;
-    for (unsigned i = 0; i < n; i++)
-        nodes[i] = (struct ring_node){.id = ids[i], .weight = RING_WEIGHT_ONE};
-    err = ring_build(&(struct ring_spec){nodes, n, virtual_nodes, hash, replication_factor}, out);
-    free(nodes);
-    return err;
-}
-
 /* A counting sort of the sets' members. 0 or -ENOMEM. */
 static int index_sets(struct ring *r)
 {

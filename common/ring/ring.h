@@ -44,13 +44,6 @@ const char *ring_hash_name(enum ring_hash hash); /* as in cluster.json */
 
 /* Builds a ring from a copy of spec. 0 or -ENOMEM; the caller owns *out. */
 int ring_build(const struct ring_spec *spec, struct ring **out);
-/*
- * The same without gaps, zones and weights. ids: n distinct, non-empty strings.
- * replication_factor is at least 1 and may exceed n: every key then has n replicas. 0 or -ENOMEM;
- * the caller owns *out.
- */
-int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes, enum ring_hash hash,
-             unsigned replication_factor, struct ring **out);
 struct ring *ring_ref(struct ring *r); /* takes one more ring_free(); any thread */
 void ring_free(struct ring *r);
 

@@ -2,6 +2,7 @@
 #ifndef KVFS_TESTS_LIB_LAYOUTS_H
 #define KVFS_TESTS_LIB_LAYOUTS_H
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,6 +12,22 @@
 
 #define TEST_LAYOUT_CLUSTER 0xc1U
 #define TEST_ADDR_LEN 32
+
+/* ring_build() without gaps, zones and weights. ids: n distinct, non-empty strings. */
+static inline int ring_new(const char *const *ids, unsigned n, unsigned virtual_nodes,
+                           enum ring_hash hash, unsigned replication_factor, struct ring **out)
+{
+    struct ring_node *nodes = calloc(n, sizeof(*nodes));
+    int err;
+
+    if (nodes == NULL)
+        return -ENOMEM;
+    for (unsigned i = 0; i < n; i++)
+        nodes[i] = (struct ring_node){.id = ids[i], .weight = RING_WEIGHT_ONE};
+    err = ring_build(&(struct ring_spec){nodes, n, virtual_nodes, hash, replication_factor}, out);
+    free(nodes);
+    return err;
+}
 
 /* Returns a layout of epoch 0 with the ring of ring_new(). Node i is at "h<i>:1". */
 static inline struct layout *test_layout(const char *const *ids, unsigned n, unsigned virtual_nodes,

@@ -8,6 +8,8 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/layouts.h"
+
 #define N_NODES 5u
 #define N_KEYS 500u
 
