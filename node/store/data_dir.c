@@ -96,22 +96,19 @@ static int lock_dir(int dir_fd, const char *dir, int *out, struct err *err)
     return 0;
 }
 
-/* Reads the id, without the end of line. -ENOENT: the directory has none yet. */
-static int read_id(int dir_fd, char id[NODE_ID_LEN_MAX + 2])
+int data_dir_read(int dir_fd, const char *name, char *text, size_t cap)
 {
-    int fd = openat(dir_fd, ID_NAME, O_RDONLY | O_CLOEXEC), err = 0;
+    int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC), err = 0;
     ssize_t n;
 
     if (fd < 0)
         return -errno;
-    n = read(fd, id, NODE_ID_LEN_MAX + 1);
+    n = read(fd, text, cap - 1);
     if (n < 0)
         err = -errno;
     else
-        id[n] = '\0';
+        text[n] = '\0';
     close(fd);
-    if (err == 0)
-        id[strcspn(id, "\n")] = '\0';
     return err;
 }
 
@@ -178,9 +175,10 @@ int data_dir_probe(const char *dir)
  */
 static int bind_id(int dir_fd, const char *dir, const char *node_id, struct err *err)
 {
-    char id[NODE_ID_LEN_MAX + 2];
-    int ret = read_id(dir_fd, id);
+    char id[NODE_ID_LEN_MAX + 2] = "";
+    int ret = data_dir_read(dir_fd, ID_NAME, id, sizeof(id));
 
+    id[strcspn(id, "\n")] = '\0';
     if (ret == -ENOENT && faccessat(dir_fd, "db", F_OK, 0) == 0)
         return err_set(err, -EINVAL,
                        "%s has data but no file " ID_NAME

@@ -6,6 +6,7 @@
 #define KVFS_NODE_STORE_DATA_DIR_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #include "common/base/err.h"
 
@@ -20,6 +21,8 @@ bool data_dir_is_bound(const char *dir); /* true if some node has opened it befo
 
 /* Returns a descriptor of the directory, which the caller closes, or -errno. */
 int data_dir_fd(const char *dir);
+/* Reads at most cap - 1 bytes of the file `name`, and appends a NUL. 0 or -errno. */
+int data_dir_read(int dir_fd, const char *name, char *text, size_t cap);
 /*
  * Writes text into the file `name` of the directory, durably. A crash leaves the old text or the
  * new one, never a part. Any thread: concurrent calls wait for each other. 0 or -errno.

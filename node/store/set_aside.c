@@ -59,16 +59,13 @@ void set_aside_forbid(void)
 static char read_mark(const char *dir)
 {
     int dir_fd = data_dir_fd(dir);
-    int fd = dir_fd >= 0 ? openat(dir_fd, MARK_NAME, O_RDONLY | O_CLOEXEC) : -1;
-    char mark;
+    char mark[2] = "";
 
-    if (fd < 0 || read(fd, &mark, 1) != 1)
-        mark = 0;
-    if (fd >= 0)
-        close(fd);
-    if (dir_fd >= 0)
-        close(dir_fd);
-    return mark;
+    if (dir_fd < 0)
+        return 0;
+    (void)data_dir_read(dir_fd, MARK_NAME, mark, sizeof(mark));
+    close(dir_fd);
+    return mark[0];
 }
 
 bool set_aside_has_copies(const char *dir)
@@ -148,16 +145,9 @@ static int read_note(int dir_fd, char name[NAME_LEN])
 {
     char text[NAME_LEN] = "";
     struct tm tm = {0};
-    int fd = openat(dir_fd, NOTE_NAME, O_RDONLY | O_CLOEXEC), err = 0;
+    int err = data_dir_read(dir_fd, NOTE_NAME, text, sizeof(text));
     const char *end;
-    ssize_t n;
 
-    if (fd < 0)
-        return -errno;
-    n = read(fd, text, sizeof(text) - 1);
-    if (n < 0)
-        err = -errno;
-    close(fd);
     if (err < 0)
         return err;
     text[strcspn(text, "\n")] = '\0';

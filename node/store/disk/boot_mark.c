@@ -16,23 +16,6 @@
 #define BOOT_ID "/proc/sys/kernel/random/boot_id"
 #define MARK_LEN 64 /* a line with the boot id, one with a number, NUL */
 
-/* Reads a short file as text, with its end of line; "" if it is empty. */
-static int read_text(int dir_fd, const char *name, char out[MARK_LEN])
-{
-    int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC), err = 0;
-    ssize_t n;
-
-    if (fd < 0)
-        return -errno;
-    n = read(fd, out, MARK_LEN - 1);
-    if (n < 0)
-        err = -errno;
-    else
-        out[n] = '\0';
-    close(fd);
-    return err;
-}
-
 /*
  * Returns a number that changes when the file system is mounted anew; 0: there is none. A mount id
  * would also change with each mount namespace, as when systemd restarts the node. The directory
@@ -62,7 +45,7 @@ static void make_mark(int dir_fd, char out[MARK_LEN])
 {
     unsigned long long superblock = superblock_id(dir_fd);
 
-    if (read_text(AT_FDCWD, BOOT_ID, out) < 0)
+    if (data_dir_read(AT_FDCWD, BOOT_ID, out, MARK_LEN) < 0)
         out[0] = '\0';
     else if (superblock != 0)
         (void)snprintf(out + strlen(out), MARK_LEN - strlen(out), "%llu\n", superblock);
@@ -83,7 +66,7 @@ int boot_mark_check(const char *dir, bool *lost)
 
     if (fd < 0)
         return fd;
-    err = read_text(fd, MARK_NAME, mark);
+    err = data_dir_read(fd, MARK_NAME, mark, MARK_LEN);
     if (err == 0) {
         make_mark(fd, now);
         *lost = !is_current(mark, now);
