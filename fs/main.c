@@ -201,9 +201,8 @@ static void on_ready(void *arg)
 
     if (p->ready_fd >= 0)
         log_to_syslog();
-    log_event(LOG_LEVEL_INFO, "mounted", "config=%s mountpoint=%s",
-              log_quote(p->cfg->path, strlen(p->cfg->path)),
-              log_quote(p->opts.mountpoint, strlen(p->opts.mountpoint)));
+    log_event(LOG_LEVEL_INFO, "mounted", "config=%s mountpoint=%s", log_text(p->cfg->path),
+              log_text(p->opts.mountpoint));
     process_notify("READY=1");
     if (p->ready_fd >= 0)
         daemon_ready(p->ready_fd);
@@ -371,8 +370,7 @@ static int connect_cluster(struct program *p)
     if (ready < 0 && !(ready == -EHOSTDOWN && cluster_is_partly_ready(p->cluster)))
         return fail(p->opts.config, err.msg);
     if (ready < 0)
-        log_event(LOG_LEVEL_WARN, "partly-available", "reason=%s",
-                  log_quote(err.msg, strlen(err.msg)));
+        log_event(LOG_LEVEL_WARN, "partly-available", "reason=%s", log_text(err.msg));
     return 0;
 }
 
@@ -572,8 +570,7 @@ static int serve(struct program *p)
     if (flush_and_join(p) < 0)
         code = fail(p->opts.mountpoint, "changes to open files were not stored (see not_stored)");
     if (mounted) {
-        log_event(LOG_LEVEL_INFO, "unmounted", "mountpoint=%s",
-                  log_quote(p->opts.mountpoint, strlen(p->opts.mountpoint)));
+        log_event(LOG_LEVEL_INFO, "unmounted", "mountpoint=%s", log_text(p->opts.mountpoint));
         unmount_own(p);
     }
     return code;

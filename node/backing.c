@@ -86,8 +86,7 @@ static int check_reinstate(const struct backing *b, struct err *err)
     if (empty)
         return err_set(err, -EINVAL, "--reinstate: %s holds no keys; is its volume mounted?", name);
     log_event(LOG_LEVEL_WARN, "reinstating",
-              "dir=%s remedy=\"remove --reinstate once the node is healthy\"",
-              log_quote(name, strlen(name)));
+              "dir=%s remedy=\"remove --reinstate once the node is healthy\"", log_text(name));
     return 0;
 }
 
@@ -112,12 +111,11 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
                                  err);
     b->replaces = opts->store == STORE_KIND_ROCKSDB && set_aside_before(b->dir);
     if (ret == 0 && fresh)
-        log_event(LOG_LEVEL_INFO, "new-data-directory", "dir=%s",
-                  log_quote(backing_name(b), strlen(backing_name(b))));
+        log_event(LOG_LEVEL_INFO, "new-data-directory", "dir=%s", log_text(backing_name(b)));
     if (ret == 0 && b->distrusted)
         log_event(LOG_LEVEL_WARN, "power-loss",
                   "dir=%s effect=\"what it acknowledged last may be lost here: it recovers\"",
-                  log_quote(backing_name(b), strlen(backing_name(b))));
+                  log_text(backing_name(b)));
     return ret == 0 && opts->reinstate ? check_reinstate(b, err) : ret;
 }
 

@@ -120,7 +120,7 @@ bool enrollment_check_addresses(struct enrollment *e, enum former_addresses form
                   "effect=\"it neither serves nor calls peers\" remedy=\"if the machines have "
                   "moved, kvctl node move all of them; if this is a copy, give the file a new "
                   "cluster_id and start with --separate; otherwise use a current file\"",
-                  log_quote(e->cfg->path, strlen(e->cfg->path)));
+                  log_text(e->cfg->path));
     return e->displaced;
 }
 
@@ -177,8 +177,7 @@ static void join_if_named(struct enrollment *e, const struct layout *l)
         err_set(&remedy, 0, "kvctl node add %s=%s, or omit --join if it is a member", id, addr);
     else
         err_set(&remedy, 0, "kvctl node add %s=%s", id, addr);
-    log_event(LOG_LEVEL_INFO, "waiting-to-join", "remedy=%s",
-              log_quote(remedy.msg, strlen(remedy.msg)));
+    log_event(LOG_LEVEL_INFO, "waiting-to-join", "remedy=%s", log_text(remedy.msg));
 }
 
 static enum enrollment_news compare(struct enrollment *e, const struct layout *old,

@@ -236,8 +236,7 @@ static int check_placement(struct node *n, struct err *err)
         log_event(LOG_LEVEL_ERROR, "ring-changed",
                   "dir=%s reason=%s effect=\"all requests get 409\" remedy=\"start it with the "
                   "cluster.json that its data was placed by, and change the ring with kvctl\"",
-                  log_quote(backing_name(&n->backing), strlen(backing_name(&n->backing))),
-                  log_quote(why.msg, strlen(why.msg)));
+                  log_text(backing_name(&n->backing)), log_text(why.msg));
     }
     return 0;
 }
@@ -399,7 +398,7 @@ static int check_ring(struct node *n, struct err *err)
     int r = cluster_wait_ready(n->service.cluster, GATEWAY_WAIT_MS, err);
 
     if (r == -EHOSTDOWN) {
-        log_event(LOG_LEVEL_WARN, "no-quorum", "reason=%s", log_quote(err->msg, strlen(err->msg)));
+        log_event(LOG_LEVEL_WARN, "no-quorum", "reason=%s", log_text(err->msg));
         return 0;
     }
     return r == 0 ? 0 : err_wrap(err, r, "%s", n->opts.config);
@@ -515,9 +514,8 @@ static int services_start(struct node *n, struct err *err)
     if (r == 0)
         r = open_server(n, err);
     if (r == 0)
-        log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s bound=%s",
-                  log_quote(s->name, strlen(s->name)), s->addr,
-                  n->opts.gateway != NULL ? " gateway=yes" : "",
+        log_event(LOG_LEVEL_INFO, "listening", "node=%s addr=%s%s bound=%s", log_text(s->name),
+                  s->addr, n->opts.gateway != NULL ? " gateway=yes" : "",
                   log_quote(n->endpoint.bound.data, n->endpoint.bound.len));
     return r;
 }
@@ -632,7 +630,7 @@ static int take_new_address(struct node *n, struct err *err)
     if (endpoint_open(&next, &n->opts, n->cfg, addr, err) < 0) {
         log_event(LOG_LEVEL_WARN, "address-differs",
                   "expected=%s reason=%s remedy=\"restart it there, or use kvctl node move\"", addr,
-                  log_quote(err->msg, strlen(err->msg)));
+                  log_text(err->msg));
         return 0;
     }
     spend_options(n);
@@ -719,15 +717,14 @@ static int start_anew(struct node *n, char **argv, const char *why)
     int r = backing_condemn(&n->backing, why, &err);
 
     if (r < 0) {
-        log_event(LOG_LEVEL_ERROR, "store-damaged", "error=%s effect=\"stops\"",
-                  log_quote(err.msg, strlen(err.msg)));
+        log_event(LOG_LEVEL_ERROR, "store-damaged", "error=%s effect=\"stops\"", log_text(err.msg));
         process_notify("STOPPING=1");
         node_stop(n);
         fprintf(stderr, "kvnode: %s\n", err.msg);
         return 1;
     }
     log_event(LOG_LEVEL_ERROR, "store-damaged", "error=%s effect=\"starts anew without it\"",
-              log_quote(why, strlen(why)));
+              log_text(why));
     return start_again(n, argv);
 }
 

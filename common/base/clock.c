@@ -31,6 +31,11 @@ struct clock *clock_real(void)
     return &real;
 }
 
+uint64_t clock_now_us(void)
+{
+    return clock_real()->mono_us(clock_real());
+}
+
 uint64_t clock_awake_us(void)
 {
     return read_us(CLOCK_MONOTONIC);

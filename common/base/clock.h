@@ -20,6 +20,7 @@ struct clock {
 
 /* Returns the machine's clock: static, thread-safe. */
 struct clock *clock_real(void);
+uint64_t clock_now_us(void); /* its mono_us */
 /*
  * Reads CLOCK_MONOTONIC. It stands still in suspend, as the kernel's own timeouts do, so it is
  * behind mono_us by all the time that the machine has slept.

@@ -175,3 +175,8 @@ const char *log_quote(const void *data, unsigned long len)
     out[n] = '\0';
     return out;
 }
+
+const char *log_text(const char *text)
+{
+    return log_quote(text, strlen(text));
+}

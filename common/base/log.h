@@ -34,5 +34,6 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
  * has four static buffers, used in turn.
  */
 const char *log_quote(const void *data, unsigned long len);
+const char *log_text(const char *text); /* the same for a C string */
 
 #endif

@@ -64,7 +64,7 @@ static const char *quoted_id(const struct cluster *c, unsigned node)
 static void log_change_locked(struct cluster *c, unsigned node, const struct health_info *info)
 {
     struct health_about about = health_get_about(c->health, node);
-    uint64_t now_us = clock_real()->mono_us(clock_real());
+    uint64_t now_us = clock_now_us();
     const char *id = quoted_id(c, node);
     const char *why = info->up ? about.ailment : transport_strerror(info->last_err);
     struct sign *sign = &c->signs[node];
@@ -77,7 +77,7 @@ static void log_change_locked(struct cluster *c, unsigned node, const struct hea
                   (unsigned long long)(now_us - sign->went_down_us) / 1000);
     else
         log_event(LOG_LEVEL_WARN, "node-down", "node=%s addr=%s reason=%s%s", id,
-                  node_of(c, node)->addr, log_quote(why, strlen(why)),
+                  node_of(c, node)->addr, log_text(why),
                   info->up ? " effect=\"its store does not work: it is asked last\"" : "");
     if (sign->logged_down)
         sign->went_down_us = info->since_us;
@@ -147,7 +147,7 @@ static void note_probe_locked(struct cluster *c, unsigned node, const struct hel
         log_change_locked(c, node, &info);
     if (res->err == -EBADE && (!sign->ring_differs || strcmp(why->msg, sign->why.msg) != 0))
         log_event(LOG_LEVEL_ERROR, "ring-differs", "node=%s addr=%s reason=%s", quoted_id(c, node),
-                  node_of(c, node)->addr, log_quote(why->msg, strlen(why->msg)));
+                  node_of(c, node)->addr, log_text(why->msg));
     else if (res->err == 0 && sign->ring_differs)
         log_event(LOG_LEVEL_INFO, "ring-agrees", "node=%s addr=%s", quoted_id(c, node),
                   node_of(c, node)->addr);
@@ -693,7 +693,7 @@ struct time_reading cluster_now(struct cluster *c)
 
 bool cluster_is_reserved(struct cluster *c, struct span key)
 {
-    struct ballot b = reservations_peek(c->reservations, key, clock_real()->mono_us(clock_real()));
+    struct ballot b = reservations_peek(c->reservations, key, clock_now_us());
 
     return !ballot_is_none(b) && reservation_is_current(b, cluster_now(c).now_us);
 }

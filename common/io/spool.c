@@ -74,7 +74,7 @@ void spool_check(void)
     else
         log_event(LOG_LEVEL_WARN, "no-temporary-files",
                   "dir=%s error=%s effect=\"large values cannot be changed\" remedy=TMPDIR",
-                  log_quote(dir, strlen(dir)), log_quote(strerror(-fd), strlen(strerror(-fd))));
+                  log_text(dir), log_text(strerror(-fd)));
 }
 
 /* Makes a file of `has` bytes cap bytes long, and reserves disk space for those it lacks. */

@@ -250,8 +250,7 @@ static int reload(void *arg, struct bg_step *step)
     }
     if (why[0] != '\0' && strcmp(why, c->logged.msg) != 0)
         log_event(LOG_LEVEL_WARN, "reload-failed",
-                  "reason=%s effect=\"the previous contents stay in use\"",
-                  log_quote(why, strlen(why)));
+                  "reason=%s effect=\"the previous contents stay in use\"", log_text(why));
     c->logged = step->why;
     step->pause_us = RELOAD_PERIOD_US;
     return files_err < 0 ? files_err : config_err;

@@ -31,13 +31,6 @@ struct host {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards all hosts; innermost */
 static struct host *hosts;
 
-static uint64_t now_us(void)
-{
-    struct clock *clock = clock_real();
-
-    return clock->mono_us(clock);
-}
-
 /* Writes as many addresses as fit, in the system's order of preference. */
 static void format_addresses(const struct addrinfo *all, char *text, size_t cap)
 {
@@ -78,7 +71,7 @@ static void *lookup_main(void *arg)
         host->addresses = found;
     }
     host->state = status == 0 ? LOOKUP_SUCCEEDED : LOOKUP_FAILED;
-    host->ended_us = now_us();
+    host->ended_us = clock_now_us();
     pthread_mutex_unlock(&lock);
     return NULL;
 }
@@ -90,7 +83,7 @@ static bool is_due_locked(const struct host *host, uint64_t fresh_us)
 
     if (host->state == LOOKUP_RUNNING)
         return false;
-    return host->state == LOOKUP_NONE || now_us() - host->ended_us >= max_age_us;
+    return host->state == LOOKUP_NONE || clock_now_us() - host->ended_us >= max_age_us;
 }
 
 bool resolver_poll(struct host *host, uint64_t fresh_us, uint64_t generation,

@@ -13,6 +13,7 @@
 #include "common/base/base64.h"
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/archive/member.h"
@@ -93,18 +94,13 @@ int writer_new(FILE *file, struct err *err, struct writer **out)
 
 /* --- headers ---------------------------------------------------------------------------------- */
 
-static bool is_marker(struct span key)
-{
-    return key.data[key.len - 1] == '/';
-}
-
 /* Whatever tar cannot create, or would create without its value, becomes a regular file. */
 static mode_t type_of(const struct writer_key *k)
 {
     uint32_t mode = k->rec->mode;
     uint64_t size = k->rec->size;
 
-    if (is_marker(k->key))
+    if (key_is_marker(k->key))
         return size == 0 ? S_IFDIR : S_IFREG;
     if (size == 0)
         return S_ISCHR(mode) || S_ISBLK(mode) || S_ISFIFO(mode) ? mode & S_IFMT : S_IFREG;
@@ -134,7 +130,7 @@ static bool enter_key(struct writer *w, struct span key)
 
 static int set_path(struct writer *w, const struct writer_key *k)
 {
-    bool blocked = enter_key(w, k->key), marker = is_marker(k->key);
+    bool blocked = enter_key(w, k->key), marker = key_is_marker(k->key);
     struct buf *path = &w->text;
 
     buf_clear(path);

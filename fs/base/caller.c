@@ -147,7 +147,7 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     struct waiter *w = NULL;
 
     who->call = call;
-    who->begun_us = clock_real()->mono_us(clock_real());
+    who->begun_us = clock_now_us();
     who->uid = uid;
     who->gid = gid;
     who->pid = pid;
@@ -180,7 +180,7 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
 
 uint64_t caller_age_us(const struct caller *who)
 {
-    return clock_real()->mono_us(clock_real()) - who->begun_us;
+    return clock_now_us() - who->begun_us;
 }
 
 void caller_end(struct caller *who)

@@ -207,7 +207,7 @@ enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wa
     once = thread != 0 && thread == a->thread ? a->valid & wanted & ~(unsigned)VALID_CACHED : 0;
     a->valid &= ~once;
     if (((wanted & VALID_CACHED) && attrs_are_cached_locked(t, in)) ||
-        (once != 0 && clock_real()->mono_us(clock_real()) < a->until_us))
+        (once != 0 && clock_now_us() < a->until_us))
         result = ATTRS_VALID;
     else
         result = is_outdated(a) ? ATTRS_OUTDATED : ATTRS_UNKNOWN;
@@ -264,7 +264,7 @@ bool inode_is_placed(struct inode_table *t, struct inode *dir, pid_t thread)
     pthread_mutex_lock(&t->lock);
     placed = dir->number != 0 && ((t->epoch != 0 && a->place_epoch == t->epoch) ||
                                   (thread != 0 && thread == a->thread && a->unplaced < a->updated &&
-                                   clock_real()->mono_us(clock_real()) < a->until_us));
+                                   clock_now_us() < a->until_us));
     pthread_mutex_unlock(&t->lock);
     return placed;
 }

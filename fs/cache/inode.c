@@ -664,7 +664,7 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
 /* Call before the keys change. Returns the time, if the directory's name was cached. */
 static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
 {
-    uint64_t misled_us = kernel_has_name_locked(dir) ? clock_real()->mono_us(clock_real()) : 0;
+    uint64_t misled_us = kernel_has_name_locked(dir) ? clock_now_us() : 0;
 
     dir->name.left_us = misled_us != 0 ? misled_us : dir->name.walked_us;
     kernel_forget_name_locked(dir);

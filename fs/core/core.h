@@ -79,7 +79,7 @@ static inline int core_refuse(struct fs *fs, const struct caller *who, struct in
 /* Monotonic time. */
 static inline uint64_t core_now_us(void)
 {
-    return clock_real()->mono_us(clock_real());
+    return clock_now_us();
 }
 
 static inline int core_fence(const struct fs *fs, uint64_t term)

@@ -231,8 +231,7 @@ static void log_failure_locked(struct dirtimes *d, const struct storing *s, int 
 {
     if (!d->failing)
         log_event(LOG_LEVEL_WARN, "dir_time_not_stored", "key=%s error=%s reason=%s",
-                  log_quote(s->key.data, s->key.len), strerrorname_np(-err),
-                  log_quote(why->msg, strlen(why->msg)));
+                  log_quote(s->key.data, s->key.len), strerrorname_np(-err), log_text(why->msg));
     d->failing = true;
     d->n_failed++;
 }

@@ -76,7 +76,7 @@ int request_end(fuse_req_t req, struct caller *who, int err)
     caller_end(who);
     if (code == EIO || code == ENOMEM || code == EHOSTDOWN)
         log_event(LOG_LEVEL_DEBUG, "failed", "error=%s reason=%s", strerrorname_np(code),
-                  log_quote(who->why.msg, strlen(who->why.msg)));
+                  log_text(who->why.msg));
     return code;
 }
 

@@ -368,8 +368,7 @@ int fs_flush_all(struct fs *fs, struct caller *who)
             result = err;
         if (err < 0 && inode_key(fs->inodes, file_inode(f), &key) == 0)
             log_event(LOG_LEVEL_ERROR, "not_stored", "key=%s error=%s reason=%s",
-                      log_quote(key.data, key.len), strerrorname_np(-err),
-                      log_quote(why, strlen(why)));
+                      log_quote(key.data, key.len), strerrorname_np(-err), log_text(why));
         buf_fini(&key);
     }
     dirtimes_store_all(fs, who);

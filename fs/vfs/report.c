@@ -57,7 +57,7 @@ static void add_calls(struct json *j, struct callers *callers)
 {
     struct call_info info[SHOWN_MAX];
     size_t n = callers_list(callers, info, SHOWN_MAX);
-    uint64_t now_us = clock_real()->mono_us(clock_real());
+    uint64_t now_us = clock_now_us();
 
     field_begin(j, "calls", '[');
     for (size_t i = 0; i < n && i < SHOWN_MAX; i++) {
@@ -113,7 +113,7 @@ static unsigned n_followed(struct cluster *c)
 
 void report_metrics(const struct report_source *src, struct buf *out)
 {
-    uint64_t now_us = clock_real()->mono_us(clock_real());
+    uint64_t now_us = clock_now_us();
     struct fs_usage u;
 
     fs_get_usage(src->fs, NULL, NULL, &u);

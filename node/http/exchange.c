@@ -712,9 +712,8 @@ static void report_cut(struct exchange *x)
         return;
     if (!x->queued)
         x->status = 408;
-    log_event(LOG_LEVEL_WARN, "request-timeout", "method=%s path=%s reason=%s",
-              log_quote(x->method, strlen(x->method)), log_quote(x->target, x->path_len),
-              log_quote(text, strlen(text)));
+    log_event(LOG_LEVEL_WARN, "request-timeout", "method=%s path=%s reason=%s", log_text(x->method),
+              log_quote(x->target, x->path_len), log_text(text));
 }
 
 void exchange_on_completed(void *cls, struct MHD_Connection *connection, void **context,

@@ -70,7 +70,7 @@ static void source_free(struct listener *l, struct source *s)
 static int source_add(struct listener *l, int fd, bool listens)
 {
     struct source *s = calloc(1, sizeof(*s));
-    uint64_t now = clock_real()->mono_us(clock_real());
+    uint64_t now = clock_now_us();
 
     if (s == NULL)
         return -ENOMEM;
@@ -243,8 +243,7 @@ static void accept_some(struct listener *l, struct source *s)
         err = errno;
         if (err == EMFILE || err == ENFILE || err == ENOBUFS || err == ENOMEM) {
             if (!l->complained)
-                log_event(LOG_LEVEL_WARN, "accept-failed", "error=%s",
-                          log_quote(strerror(err), strlen(strerror(err))));
+                log_event(LOG_LEVEL_WARN, "accept-failed", "error=%s", log_text(strerror(err)));
             l->complained = true;
             arm(l, false);
         }
@@ -262,7 +261,7 @@ static bool drain(struct source *s)
     if (n < 0)
         return errno == EAGAIN || errno == EINTR;
     s->n_read += (uint64_t)n;
-    s->due_us = clock_real()->mono_us(clock_real()) + LISTENER_LINGER_US;
+    s->due_us = clock_now_us() + LISTENER_LINGER_US;
     if (s->due_us > s->end_us)
         s->due_us = s->end_us;
     return n > 0 && s->n_read <= LISTENER_LINGER_BYTES_MAX;
@@ -294,7 +293,7 @@ static bool is_over_locked(const struct listener *l, const struct source *s, uin
  */
 static int tend(struct listener *l)
 {
-    uint64_t now = clock_real()->mono_us(clock_real()), next = UINT64_MAX;
+    uint64_t now = clock_now_us(), next = UINT64_MAX;
     bool stop, deaf, stopping;
 
     pthread_mutex_lock(&l->lock);
@@ -402,7 +401,7 @@ int listener_await(struct listener *l, int fd, uint64_t within_us, listener_read
                    void *arg)
 {
     struct source *s = malloc(sizeof(*s));
-    uint64_t due_us = clock_real()->mono_us(clock_real()) + within_us;
+    uint64_t due_us = clock_now_us() + within_us;
     bool stopping;
 
     if (s == NULL)

@@ -90,8 +90,7 @@ static void on_interrupted(void *arg, unsigned node, const struct err *why)
     struct migration *m = arg;
 
     if (strcmp(why->msg, m->interruption.msg) != 0 && repair_layout(m->part) == m->layout)
-        log_event(LOG_LEVEL_WARN, "migration-interrupted", "error=%s",
-                  log_quote(why->msg, strlen(why->msg)));
+        log_event(LOG_LEVEL_WARN, "migration-interrupted", "error=%s", log_text(why->msg));
     m->interruption = *why;
     m->interrupted_at = n_listed(m);
     m->failed[node] = true;

@@ -69,7 +69,7 @@ static void log_key(enum log_level level, const char *event, const struct rescue
     struct span key = rescue_key(r);
 
     log_event(level, event, "key=%s reason=%s", log_quote(key.data, key.len),
-              log_quote(rescue_why(r), strlen(rescue_why(r))));
+              log_text(rescue_why(r)));
 }
 
 static void on_failed(void *arg, const struct rescue *r, unsigned tries, struct rescue_plan *plan)

@@ -119,8 +119,7 @@ static void tell_waiting(struct recovery *rc)
     if (repair_now_us(rc->part) >= rc->waits_since_us + TELL_AFTER_US && rc->waits_for[0] != '\0' &&
         strcmp(rc->logged, rc->waits_for) != 0) {
         memcpy(rc->logged, rc->waits_for, sizeof(rc->logged));
-        log_event(LOG_LEVEL_WARN, "recovery-waits", "for=%s",
-                  log_quote(rc->waits_for, strlen(rc->waits_for)));
+        log_event(LOG_LEVEL_WARN, "recovery-waits", "for=%s", log_text(rc->waits_for));
     }
     rc->part->changed(rc->part->arg);
 }
@@ -129,8 +128,8 @@ static void tell_waiting(struct recovery *rc)
 static void tell_failure(struct recovery *rc, const char *what, int err)
 {
     if (rc->told_failure != err && err != -EAGAIN)
-        log_event(LOG_LEVEL_ERROR, "recovery-failed", "what=%s error=%s",
-                  log_quote(what, strlen(what)), log_quote(strerror(-err), strlen(strerror(-err))));
+        log_event(LOG_LEVEL_ERROR, "recovery-failed", "what=%s error=%s", log_text(what),
+                  log_text(strerror(-err)));
     rc->told_failure = err;
     repair_timer_set(rc->part, &rc->timer, repair_now_us(rc->part) + AGAIN_US);
 }
@@ -196,7 +195,7 @@ static void on_source_failed(void *arg, unsigned node, const struct err *why)
     const char *name = repair_node_name(rc->part, node);
 
     log_event(LOG_LEVEL_WARN, "recovery-interrupted", "node=%s error=%s keys=%" PRIu64,
-              log_quote(name, strlen(name)), log_quote(why->msg, strlen(why->msg)), n_done(rc));
+              log_text(name), log_text(why->msg), n_done(rc));
     TRANSITION(transitions, rc->phase, ASKING);
     rc->waits = false;
     if (node == opts_of(rc)->self) {
@@ -306,8 +305,7 @@ static void recovery_accept_loss(struct recovery *rc)
         recovery_announce(rc);
         return;
     }
-    log_event(LOG_LEVEL_WARN, "data-loss-accepted", "without=%s",
-              log_quote(rc->waits_for, strlen(rc->waits_for)));
+    log_event(LOG_LEVEL_WARN, "data-loss-accepted", "without=%s", log_text(rc->waits_for));
     recovery_copy(rc);
 }
 
@@ -385,8 +383,7 @@ static void recovery_superseded(struct recovery *rc, unsigned told_by)
     buf_fini(&text);
     TRANSITION(transitions, rc->phase, SUPERSEDED);
     repair_timer_clear(rc->part, &rc->timer);
-    log_event(LOG_LEVEL_ERROR, "superseded", "reason=%s",
-              log_quote(rc->waits_for, strlen(rc->waits_for)));
+    log_event(LOG_LEVEL_ERROR, "superseded", "reason=%s", log_text(rc->waits_for));
     rc->part->changed(rc->part->arg);
 }
 

@@ -92,8 +92,7 @@ static const char *explain(int err)
 static void end_cycle(struct collector *c, int err)
 {
     if (err < 0 && err != c->last_err)
-        log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s",
-                  log_quote(explain(err), strlen(explain(err))));
+        log_event(LOG_LEVEL_WARN, "collection-postponed", "reason=%s", log_text(explain(err)));
     c->last_err = err;
     atomic_fetch_add(err < 0 ? &c->r->blocks.n_failed_cycles : &c->r->blocks.n_cycles, 1);
     leases_end_cycle(c->r->leases);

@@ -113,7 +113,7 @@ static void note_reverted(struct replica *r, const char *witness)
                   "witness=%s reason=\"the store is older than this peer has seen it\" "
                   "effect=\"it recovers once a peer reaches it\" remedy=\"none, unless most nodes "
                   "were put back: then restart all with --reinstate\"",
-                  log_quote(witness, strlen(witness)));
+                  log_text(witness));
 }
 
 static void reopen_if_reverted(struct replica *r)

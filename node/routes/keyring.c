@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/bg_task.h"
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/client/round/prober.h"
 
@@ -38,11 +39,6 @@ struct keyring {
     struct exchange *waiters[WAITERS_MAX];
     unsigned n_waiters;
 };
-
-static uint64_t now_us(void)
-{
-    return clock_real()->mono_us(clock_real());
-}
 
 /* --- sources ---------------------------------------------------------------------------------- */
 
@@ -83,8 +79,7 @@ static void reload_node_tokens(struct keyring *k, struct err *why)
 
     if (err < 0 && err != k->file_err)
         log_event(LOG_LEVEL_WARN, "node-token-unreadable",
-                  "reason=%s effect=\"the previous tokens stay valid\"",
-                  log_quote(why->msg, strlen(why->msg)));
+                  "reason=%s effect=\"the previous tokens stay valid\"", log_text(why->msg));
     k->file_err = err;
 }
 
@@ -162,7 +157,7 @@ static bool may_skip_read(struct keyring *k)
 
     pthread_mutex_lock(&k->lock);
     skip = k->has_last && k->read_err == 0 && !k->consulted && k->n_waiters == 0 &&
-           now_us() < k->read_us + every_us;
+           clock_now_us() < k->read_us + every_us;
     pthread_mutex_unlock(&k->lock);
     return skip;
 }
@@ -171,7 +166,7 @@ static bool may_skip_read(struct keyring *k)
 static int refresh(struct keyring *k, unsigned n_served, struct bg_step *step)
 {
     struct exchange *served[WAITERS_MAX];
-    uint64_t began_us = now_us();
+    uint64_t began_us = clock_now_us();
     int err;
 
     reload_node_tokens(k, &step->why);
@@ -280,7 +275,7 @@ static enum token_state find_locked(struct keyring *k, const uint8_t hash[TOKEN_
     *out = row != NULL ? row->scope : admin;
     if (row != NULL && secret != NULL)
         memcpy(secret, row->secret, SECRET_KEY_SIZE);
-    if (k->read_err == 0 && now_us() - k->read_us > TOKEN_TABLE_FRESH_MS * 1000)
+    if (k->read_err == 0 && clock_now_us() - k->read_us > TOKEN_TABLE_FRESH_MS * 1000)
         return TOKEN_STALE;
     return TOKEN_VALID;
 }

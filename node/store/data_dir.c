@@ -190,7 +190,7 @@ static int bind_id(int dir_fd, const char *dir, const char *node_id, struct err 
         ret = data_dir_write(dir_fd, ID_NAME, id);
     } else if (ret == 0 && strcmp(id, node_id) != 0) {
         return err_set(err, -EINVAL, "%s holds the data of node %s, not of %s (file " ID_NAME ")",
-                       dir, log_quote(id, strlen(id)), node_id);
+                       dir, log_text(id), node_id);
     }
     if (ret < 0)
         return err_set(err, ret, "%s/" ID_NAME ": %s", dir, strerror(-ret));

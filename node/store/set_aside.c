@@ -203,7 +203,7 @@ int set_aside_noted(const char *dir, struct err *err)
         ret = move_parts(fd, name);
         if (ret == 0)
             log_event(LOG_LEVEL_ERROR, "store-set-aside", "dir=%s to=%s reason=\"see %s in it\"",
-                      log_quote(dir, strlen(dir)), name, REASON_NAME);
+                      log_text(dir), name, REASON_NAME);
     } else if (ret == -ENOENT) {
         ret = 0;
     }

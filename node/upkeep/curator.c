@@ -178,8 +178,7 @@ static int take(struct curator *c, enum tier tier, const char *name, struct wait
                   args.snap.n_keys);
     } else if (err != -EEXIST && err != -EINTR) {
         c->n_failed++;
-        log_event(LOG_LEVEL_WARN, "snapshot-failed", "name=%s error=%s", name,
-                  log_quote(why->msg, strlen(why->msg)));
+        log_event(LOG_LEVEL_WARN, "snapshot-failed", "name=%s error=%s", name, log_text(why->msg));
     }
     return err;
 }

@@ -26,11 +26,6 @@ struct move_watch {
     unsigned n;
 };
 
-static uint64_t now_us(void)
-{
-    return clock_real()->mono_us(clock_real());
-}
-
 struct move_watch *move_watch_new(void)
 {
     struct move_watch *w = calloc(1, sizeof(*w));
@@ -85,7 +80,7 @@ bool move_watch_note(struct move_watch *w, struct span key, bool moving)
     else if (known == NULL && moving && w->n < WATCHED_MAX)
         added = malloc(sizeof(*added) + key.len);
     if (added != NULL) {
-        *added = (struct watched){.due_us = now_us() + DELAY_US, .key_len = key.len};
+        *added = (struct watched){.due_us = clock_now_us() + DELAY_US, .key_len = key.len};
         memcpy(added->key, key.data, key.len);
         list_insert(&w->queue, &added->link);
         w->n++;
@@ -99,7 +94,7 @@ int move_watch_step(struct move_watch *w, struct cluster *cluster, struct waiter
                     struct bg_step *step)
 {
     struct await_args args = {.role = AWAIT_IF_ABANDONED};
-    uint64_t now = now_us(), due_us = now + IDLE_US;
+    uint64_t now = clock_now_us(), due_us = now + IDLE_US;
     struct watched *m = NULL;
     int err;
 
@@ -117,7 +112,7 @@ int move_watch_step(struct move_watch *w, struct cluster *cluster, struct waiter
     err = cluster_await_move(cluster, &args, waiter, &step->why);
     if (err < 0 && err != -EBUSY && err != -EINTR)
         log_event(LOG_LEVEL_WARN, "move-incomplete", "key=%s reason=%s",
-                  log_quote(m->key, m->key_len), log_quote(step->why.msg, strlen(step->why.msg)));
+                  log_quote(m->key, m->key_len), log_text(step->why.msg));
     if (err < 0)
         (void)move_watch_note(w, args.key, true);
     free(m);

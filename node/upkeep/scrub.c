@@ -23,7 +23,7 @@ static int fail(struct scrub *s, const char *what, int err, struct bg_step *step
 {
     if (err != -EINTR && !s->failing)
         log_event(LOG_LEVEL_ERROR, "scrub-failed", "what=%s error=%s", what,
-                  log_quote(strerror(-err), strlen(strerror(-err))));
+                  log_text(strerror(-err)));
     s->failing = err != -EINTR;
     step->pause_us = AGAIN_US;
     return err;

@@ -164,8 +164,8 @@ static void on_hello(void *arg, unsigned node, const struct hello_result *res)
     if (res->err == 0 && node != up->opts.self)
         err = replica_learn(up->replica, node, &res->answer);
     if (err != 0)
-        log_event(LOG_LEVEL_ERROR, "cannot-store-incarnation", "node=%s error=%s",
-                  log_quote(id, strlen(id)), log_quote(strerror(-err), strlen(strerror(-err))));
+        log_event(LOG_LEVEL_ERROR, "cannot-store-incarnation", "node=%s error=%s", log_text(id),
+                  log_text(strerror(-err)));
     replica_check_mark(up->replica, node, res->err == 0 ? &res->answer : NULL);
     if (replica_freshness(up->replica) == FRESHNESS_CHECKING)
         bg_task_wake(&up->tasks[MARKS]);

@@ -10,6 +10,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/limits.h"
+#include "common/base/minmax.h"
 
 #define RANDOM_BITS 12u
 #define BORN_US_MAX (UINT64_MAX >> RANDOM_BITS)
@@ -412,11 +413,6 @@ int incarnations_found(struct incarnations *in, const struct founder *others, un
 
 /* --- the other nodes ----------------------------------------------------------------- */
 
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 uint64_t incarnations_get(const struct incarnations *in, unsigned node)
 {
     uint64_t newest;
@@ -426,7 +422,7 @@ uint64_t incarnations_get(const struct incarnations *in, unsigned node)
     newest = atomic_load(cell(in, NEWEST, node));
     if (newest <= atomic_load(cell(in, OVER, node)))
         newest = 0;
-    return larger(newest, incarnations_whole(in, node));
+    return max_u64(newest, incarnations_whole(in, node));
 }
 
 uint64_t incarnations_whole(const struct incarnations *in, unsigned node)
@@ -436,8 +432,8 @@ uint64_t incarnations_whole(const struct incarnations *in, unsigned node)
 
 uint64_t incarnations_highest(const struct incarnations *in, unsigned node)
 {
-    return larger(larger(atomic_load(cell(in, NEWEST, node)), atomic_load(cell(in, OVER, node))),
-                  incarnations_whole(in, node));
+    return max_u64(max_u64(atomic_load(cell(in, NEWEST, node)), atomic_load(cell(in, OVER, node))),
+                   incarnations_whole(in, node));
 }
 
 bool incarnations_cofounder(const struct incarnations *in, unsigned node, uint64_t incarnation)
@@ -489,7 +485,7 @@ static void give_up(struct incarnations *in, unsigned node, uint64_t now_us)
     pthread_mutex_lock(&in->lock);
     newest = atomic_load(cell(in, NEWEST, node));
     heard_us = atomic_load(cell(in, HEARD_US, node));
-    if (newest > larger(atomic_load(cell(in, OVER, node)), incarnations_whole(in, node))) {
+    if (newest > max_u64(atomic_load(cell(in, OVER, node)), incarnations_whole(in, node))) {
         if (heard_us == 0)
             atomic_store(cell(in, HEARD_US, node), now_us);
         else if (now_us >= heard_us + INCARNATION_SILENT_US && newest < UINT64_MAX)

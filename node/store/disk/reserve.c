@@ -102,8 +102,7 @@ static void give_up(struct reserve *r)
     if (atomic_load(&r->held_len) > 0) {
         empty_locked(r);
         log_event(LOG_LEVEL_WARN, "disk-full",
-                  "dir=%s effect=\"the last reserve is used, for deletes\"",
-                  log_quote(r->dir, strlen(r->dir)));
+                  "dir=%s effect=\"the last reserve is used, for deletes\"", log_text(r->dir));
     }
     pthread_mutex_unlock(&r->lock);
 }
@@ -167,11 +166,10 @@ bool reserve_admits(struct reserve *r, uint64_t len, bool in_tables)
         log_event(LOG_LEVEL_WARN, "disk-full",
                   "dir=%s free=%llu needed=%llu "
                   "effect=\"values are refused; reads and deletes go on\"",
-                  log_quote(r->dir, strlen(r->dir)), (unsigned long long)free_len,
-                  (unsigned long long)(kept + len));
+                  log_text(r->dir), (unsigned long long)free_len, (unsigned long long)(kept + len));
     if (fits && atomic_load(&r->full) && atomic_exchange(&r->full, false))
-        log_event(LOG_LEVEL_INFO, "disk-has-room", "dir=%s free=%llu",
-                  log_quote(r->dir, strlen(r->dir)), (unsigned long long)free_len);
+        log_event(LOG_LEVEL_INFO, "disk-has-room", "dir=%s free=%llu", log_text(r->dir),
+                  (unsigned long long)free_len);
     return fits;
 }
 

@@ -121,10 +121,10 @@ static void sweep_orphans(struct disk *s)
             (void)value_dir_count(s->values);
     }
     if (n < 0)
-        log_event(LOG_LEVEL_WARN, "sweep-skipped", "dir=%s error=%s",
-                  log_quote(s->dir, strlen(s->dir)), strerror(-n));
+        log_event(LOG_LEVEL_WARN, "sweep-skipped", "dir=%s error=%s", log_text(s->dir),
+                  strerror(-n));
     else if (n > 0)
-        log_event(LOG_LEVEL_INFO, "swept", "dir=%s files=%d", log_quote(s->dir, strlen(s->dir)), n);
+        log_event(LOG_LEVEL_INFO, "swept", "dir=%s files=%d", log_text(s->dir), n);
     buf_fini(&ids);
 }
 
@@ -152,7 +152,7 @@ static int open_database(struct disk *s, const char *path, bool forgive, struct 
     log_event(LOG_LEVEL_WARN, "log-torn",
               "dir=%s effect=\"its last write, which was not "
               "acknowledged, is dropped\"",
-              log_quote(path, strlen(path)));
+              log_text(path));
     return rocks_open(path, true, &s->broken, &s->rocks, err);
 }
 
@@ -200,8 +200,7 @@ static int check_high_water(struct disk *s, const char *db, bool lossy, struct e
         return rocks_verify(db, reached, err);
     if (ret == -EBADMSG)
         log_event(LOG_LEVEL_WARN, "high-water-corrupt",
-                  "dir=%s effect=\"this start cannot check for lost writes\"",
-                  log_quote(s->dir, strlen(s->dir)));
+                  "dir=%s effect=\"this start cannot check for lost writes\"", log_text(s->dir));
     else if (ret != -ENODATA)
         return err_set(err, ret, "%s/" HIGH_WATER_NAME ": %s", s->dir, strerror(-ret));
     return 0;
@@ -347,8 +346,7 @@ static void on_damage(void *arg, const char *why)
     struct err err;
 
     if (set_aside_note(s->dir, why, &err) < 0)
-        log_event(LOG_LEVEL_ERROR, "store-damage-not-noted", "error=%s",
-                  log_quote(err.msg, strlen(err.msg)));
+        log_event(LOG_LEVEL_ERROR, "store-damage-not-noted", "error=%s", log_text(err.msg));
 }
 
 /*

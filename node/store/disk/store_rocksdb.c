@@ -669,8 +669,7 @@ void disk_tend_room(struct disk *s)
     if (may == s->rest_told) {
         s->rest_told = !may;
         log_event(may ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, may ? "disk-has-room" : "disk-full",
-                  "dir=%s effect=\"tables are %srewritten\"", log_quote(s->dir, strlen(s->dir)),
-                  may ? "" : "not ");
+                  "dir=%s effect=\"tables are %srewritten\"", log_text(s->dir), may ? "" : "not ");
     }
 }
 
@@ -696,7 +695,7 @@ static int probe_values(const struct disk *s)
     if (err < 0 && atomic_load(&s->probed) != err)
         log_event(LOG_LEVEL_ERROR, "values-gone",
                   "dir=%s effect=\"the node restarts, and repairs large values from its peers\"",
-                  log_quote(path, strlen(path)));
+                  log_text(path));
     free(path);
     return err;
 }
@@ -710,7 +709,7 @@ static int disk_probe(struct store *base)
         atomic_store(&s->broken, true);
         log_event(LOG_LEVEL_ERROR, "data-directory-gone",
                   "dir=%s effect=\"writes are refused, as the next start would not find them\"",
-                  log_quote(s->dir, strlen(s->dir)));
+                  log_text(s->dir));
     }
     err = disk_state_put(base, "probe", span_str("ok"));
     if (err == 0)

@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/minmax.h"
 #include "node/store/data_dir.h"
 #include "node/store/store.h"
 
@@ -220,13 +221,6 @@ int value_dir_punch(struct value_dir *d, uint64_t id, struct value_extent *keep,
 
 /* --- what a crash left ----------------------------------------------------------------- */
 
-static int id_cmp(const void *a, const void *b)
-{
-    const uint64_t *x = a, *y = b;
-
-    return *x < *y ? -1 : *x > *y;
-}
-
 /* Reads the id from a file's name. False: the file is not ours to touch. */
 static bool parse_name(const char *name, uint64_t *out)
 {
@@ -301,7 +295,7 @@ static int sweep(struct value_dir *d, const uint64_t *ids, size_t n_ids, bool ke
 
             if (!parse_name(e->d_name, &id))
                 continue;
-            if (keep_all || (n_ids > 0 && bsearch(&id, ids, n_ids, sizeof(id), id_cmp) != NULL)) {
+            if (keep_all || (n_ids > 0 && bsearch(&id, ids, n_ids, sizeof(id), u64_cmp) != NULL)) {
                 file_name(id, name);
                 atomic_fetch_add(&d->size, file_size(d, name));
             } else {
@@ -317,7 +311,7 @@ static int sweep(struct value_dir *d, const uint64_t *ids, size_t n_ids, bool ke
 int value_dir_sweep(struct value_dir *d, uint64_t *ids, size_t n_ids)
 {
     if (n_ids > 0)
-        qsort(ids, n_ids, sizeof(ids[0]), id_cmp);
+        qsort(ids, n_ids, sizeof(ids[0]), u64_cmp);
     return sweep(d, ids, n_ids, false);
 }
 

@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "common/base/buf.h"
+#include "common/base/minmax.h"
 
 #define BLOCK 32768u
 #define HEAD 7u
@@ -172,13 +173,6 @@ static int read_log(const char *db, uint64_t number, struct buf *out)
     return err;
 }
 
-static int number_cmp(const void *a, const void *b)
-{
-    const uint64_t *x = a, *y = b;
-
-    return *x < *y ? -1 : *x > *y;
-}
-
 /* Lists the numbers of the logs, in order, as u64 in host order. */
 static int list_logs(const char *db, struct buf *out)
 {
@@ -196,7 +190,7 @@ static int list_logs(const char *db, struct buf *out)
     }
     closedir(dir);
     if (out->err == 0 && out->len > 0)
-        qsort(out->data, out->len / sizeof(uint64_t), sizeof(uint64_t), number_cmp);
+        qsort(out->data, out->len / sizeof(uint64_t), sizeof(uint64_t), u64_cmp);
     return out->err;
 }
 

@@ -346,8 +346,7 @@ static int ended(struct redis_claim *c, const struct redis_reply *r, struct err 
         return err_set(err, -EBADMSG, "another kvnode has taken over what this node keeps in it");
     ret = note_own(c, REDIS_NOTE_LOST, 0);
     if (ret < 0)
-        log_event(LOG_LEVEL_ERROR, "redis-loss-not-noted", "error=%s",
-                  log_quote(strerror(-ret), strlen(strerror(-ret))));
+        log_event(LOG_LEVEL_ERROR, "redis-loss-not-noted", "error=%s", log_text(strerror(-ret)));
     return err_set(err, -EBADMSG, "it has lost what it had acknowledged: %.*s",
                    text.len > 9 ? (int)text.len - 9 : 0, (const char *)text.data + 9);
 }
