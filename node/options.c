@@ -1,8 +1,6 @@
 /* options.c - kvnode's command line. */
 #include "node/options.h"
 
-#include <ctype.h>
-#include <errno.h>
 #include <getopt.h>
 #include <stdarg.h>
 #include <stdio.h>

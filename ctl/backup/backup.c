@@ -6,7 +6,6 @@
 #include "ctl/backup/download.h"
 #include "ctl/backup/markers.h"
 #include "ctl/backup/source.h"
-#include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 
 #define N_READS 64u

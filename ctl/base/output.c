@@ -2,7 +2,6 @@
 #include "ctl/base/output.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>

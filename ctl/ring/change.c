@@ -2,7 +2,6 @@
 #include "ctl/ring/change.h"
 
 #include <semaphore.h>
-#include <strings.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"

@@ -1,8 +1,6 @@
 /* acquire.c - takes and tests locks, and revalidates what a new holder may read. */
 #include "fs/lock/internal.h"
 
-#include <stdlib.h>
-
 /* --- revalidation --- */
 
 /* Lists the other files that the caller or an ancestor has opened for reading, with references. */

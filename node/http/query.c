@@ -2,7 +2,6 @@
 #include "node/http/query.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "common/base/base64.h"
 #include "common/base/limits.h"

@@ -1,8 +1,6 @@
 /* batch.c - carries out the messages of a batch in order, and frames their responses. */
 #include "node/replica/batch.h"
 
-#include <errno.h>
-
 #include "common/proto/batch_frame.h"
 #include "node/replica/replica_impl.h"
 

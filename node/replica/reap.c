@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/proto/key_class.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 

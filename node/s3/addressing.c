@@ -9,7 +9,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "common/base/text.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/protocol/host.h"
 

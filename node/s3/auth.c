@@ -1,10 +1,6 @@
 /* auth.c - checks a signature against the token table. */
 #include "node/s3/auth.h"
 
-#include <string.h>
-
-#include "common/base/text.h"
-
 static int64_t now_s(const struct s3_request *rq)
 {
     return (int64_t)(cluster_now(rq->service->cluster).now_us / 1000000);

@@ -5,7 +5,6 @@
  */
 #include "common/client/format1/format1.h"
 #include "common/client/link/link_impl.h"
-#include "common/client/register/write.h"
 
 #define TRIES_LIMIT_US 10000000U /* for a key that others keep writing */
 #define CHANGED (-ECANCELED)

@@ -6,7 +6,6 @@
 #include "common/client/link/link_impl.h"
 
 #include "common/client/register/reservations.h"
-#include "common/client/register/write.h"
 
 static struct record tombstone_of(const struct dangling *d, const struct record *alias,
                                   struct buf *notes)

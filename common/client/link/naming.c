@@ -1,8 +1,6 @@
 /* naming.c - plans, commits, and plans again if the names have changed. */
 #include "common/client/link/naming.h"
 
-#include "common/client/register/write.h"
-
 #define LOOKS_MAX 64u
 
 int naming_evict(struct naming *n, struct span key, uint64_t group)

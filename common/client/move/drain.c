@@ -10,7 +10,6 @@
 #include <stdlib.h>
 
 #include "common/client/move/steps.h"
-#include "common/proto/rename_note.h"
 
 #define WINDOW_KEYS 128U
 #define WINDOW_BYTES (64U << 20) /* a larger value moves alone */

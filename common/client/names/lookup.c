@@ -14,7 +14,6 @@
 
 #include "common/client/names/known_dirs.h"
 #include "common/client/round/job.h"
-#include "common/proto/key_class.h"
 
 #define WATCH_US 50000U /* between looks at which nodes are down */
 

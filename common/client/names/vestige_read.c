@@ -4,7 +4,6 @@
  */
 #include "common/client/names/vestige.h"
 
-#include "common/client/register/read.h"
 #include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"

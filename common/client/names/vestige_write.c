@@ -5,7 +5,6 @@
 #include "common/client/names/vestige.h"
 
 #include "common/client/link/link_impl.h"
-#include "common/client/register/write.h"
 #include "common/proto/attrs/marker.h"
 
 #define MUST_LOOK (-5030) /* the failed condition of a vestige whose directory may be empty */

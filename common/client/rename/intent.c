@@ -1,7 +1,6 @@
 /* intent.c - removes the intents of renames. Any write does that, so this one changes nothing. */
 #include "common/client/rename/intent.h"
 
-#include "common/client/register/write.h"
 #include "common/client/round/delegate.h"
 
 #define CLEAR_PAUSE_US 50000u

@@ -1,7 +1,6 @@
 /* request.c - replies, and checks that several operations make. */
 #include "node/s3/core/request.h"
 
-#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 

@@ -1,6 +1,5 @@
 /* op_delete.c - DeleteObject and DeleteObjects. An absent key counts as deleted. */
 #include <errno.h>
-#include <string.h>
 
 #include "node/s3/core/each.h"
 #include "node/s3/ops/operations.h"

@@ -1,7 +1,6 @@
 /* redis_url.c - which Redis a node keeps its data in, and the password. */
 #include "node/store/redis/redis_url.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
