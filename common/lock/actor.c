@@ -111,8 +111,7 @@ void lock_manager_stop(struct lock_manager *m, void (*idle)(void *arg), void *ar
         struct actor *a = container_of(l, struct actor, link);
 
         actor_sleep(a, NEVER);
-        if (a->op != NULL)
-            op_cancel(a->op);
+        op_cancel(a->op);
     }
     run_and_unlock(m);
 }

@@ -221,8 +221,7 @@ int plan_table(struct lock_register *r, struct lock_table *t)
         t->delegate = p.self;
         t->delegation = p.self + ++p.m->serial;
     }
-    if (err == 0 && r->key.len > 0) {
+    if (err == 0 && r->key.len > 0)
         err = buf_set(&t->key, buf_span(&r->key));
-    }
     return err < 0 ? err : p.changed;
 }

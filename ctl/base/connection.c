@@ -65,8 +65,7 @@ int ctl_connect(struct ctl *ctl, struct err *err)
 
 void ctl_close(struct ctl *ctl)
 {
-    if (ctl->cluster != NULL)
-        cluster_close(ctl->cluster);
+    cluster_close(ctl->cluster);
     workers_free(ctl->workers);
     spool_set_workers(NULL);
     credentials_close(ctl->credentials);

@@ -197,8 +197,7 @@ void caller_end(struct caller *who)
         who->waiter = NULL;
     }
     pthread_mutex_unlock(&c->lock);
-    if (who->waiter != NULL)
-        waiter_free(who->waiter);
+    waiter_free(who->waiter);
 }
 
 void callers_stop_all(struct callers *c)

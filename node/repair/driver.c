@@ -320,8 +320,7 @@ int driver_new(const struct repair_part *part, const struct layout *l, struct dr
 
 static void cancel(struct op *op)
 {
-    if (op != NULL)
-        op_cancel(op);
+    op_cancel(op);
 }
 
 void driver_close(struct driver *d)

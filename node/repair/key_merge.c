@@ -104,8 +104,7 @@ void key_merge_close(struct key_merge *m, void (*closed)(void *arg), void *arg)
     m->closed = closed;
     m->closed_arg = arg;
     for (unsigned i = 0; i < m->n_sources; i++) {
-        if (m->sources[i].op != NULL)
-            op_cancel(m->sources[i].op);
+        op_cancel(m->sources[i].op);
     }
     if (m->n_under_way == 0)
         merge_end(m);

@@ -163,8 +163,7 @@ int parent_scan_new(const struct repair_part *part, struct parent_scan **out)
 
 void parent_scan_stop(struct parent_scan *s)
 {
-    if (s->listing != NULL)
-        op_cancel(s->listing);
+    op_cancel(s->listing);
     for (struct window_slot *at = NULL; (at = window_next(&s->stores, at)) != NULL;)
         op_cancel(at->op);
 }

@@ -425,8 +425,7 @@ void repair_stop(struct repair *rp, void (*on_idle)(void *arg), void *arg)
     work_begin(&rp->work); /* so that the work cannot end in the middle of this */
     rp->work.stopped = true;
     recovery_stop(rp->recovery);
-    if (rp->greeting != NULL)
-        op_cancel(rp->greeting);
+    op_cancel(rp->greeting);
     mending_stop(rp->mending);
     tombstones_stop(rp->tombstones);
     dead_scan_stop(rp->dead_scan);

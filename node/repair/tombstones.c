@@ -329,10 +329,8 @@ void tombstones_stop(struct tombstones *t)
     for (struct list *at = t->active.next; at != &t->active; at = at->next) {
         struct candidate *c = candidate_of(at);
 
-        if (c->op != NULL)
-            op_cancel(c->op);
+        op_cancel(c->op);
         for (unsigned i = 0; c->asks != NULL && i < ring_n_replicas(c->layout->ring); i++)
-            if (c->asks[i] != NULL)
-                op_cancel(c->asks[i]);
+            op_cancel(c->asks[i]);
     }
 }

@@ -66,9 +66,8 @@ static void sweep_page(struct expirer *e, struct expiry_sweep *s, int64_t until_
         s->from_ns = INT64_MAX;
     }
     n = expiries_list(e->replica, buf_span(&s->pos), until_ns, cap, &e->rows);
-    for (struct cursor c = cursor_of(buf_span(&e->rows)); n > 0 && cursor_left(&c) > 0;) {
+    for (struct cursor c = cursor_of(buf_span(&e->rows)); n > 0 && cursor_left(&c) > 0;)
         buf_set(&s->pos, cursor_bytes16(&c));
-    }
     e->err = n < 0 ? n : s->pos.err;
     if (e->err < 0) {
         s->from_ns = 0;

@@ -216,8 +216,7 @@ void renewer_stop(struct renewer *rn)
     if (rn->c == NULL)
         return;
     t = rn->c->opts.transport;
-    if (rn->relocation != NULL)
-        op_end_now(rn->relocation);
+    op_end_now(rn->relocation);
     t->ops->timer_clear(t, &rn->tick);
     t->ops->timer_clear(t, &rn->watch);
     rn->c = NULL;

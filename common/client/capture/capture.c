@@ -144,8 +144,7 @@ static int give_up(void *ctx, struct catalog *c)
 static void interrupt(struct capture *cp, int err, const struct err *why)
 {
     fail(cp, err, why);
-    if (cp->job.child != NULL)
-        op_cancel(cp->job.child);
+    op_cancel(cp->job.child);
 }
 
 static void on_beaten(void *arg, struct write_result *res)
@@ -179,8 +178,7 @@ static void stop_ticking(struct capture *cp)
     struct transport *t = cp->job.op.c->opts.transport;
 
     t->ops->timer_clear(t, &cp->ticker);
-    if (cp->beating != NULL)
-        op_end_now(cp->beating);
+    op_end_now(cp->beating);
 }
 
 /* --- the steps -------------------------------------------------------------------------------- */

@@ -118,10 +118,8 @@ static void two_end(struct op *op, int err)
     t->stopped = true;
     op->cancelled = false;
     op_wake_at(op, UINT64_MAX);
-    if (then != NULL)
-        op_cancel(then);
-    if (first != NULL)
-        op_cancel(first);
+    op_cancel(then);
+    op_cancel(first);
 }
 
 struct op *client_write_then(struct client *c, const struct write_args args[2],

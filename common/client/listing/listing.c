@@ -79,8 +79,7 @@ static void list_end(struct op *op, int err)
     op->cancelled = false;
     op_wake_at(op, UINT64_MAX);
     for (unsigned i = 0; i < l->n_items; i++)
-        if (l->items[i].sub != NULL)
-            op_cancel(l->items[i].sub);
+        op_cancel(l->items[i].sub);
 }
 
 static void list_retry(struct list_op *l)

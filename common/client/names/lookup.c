@@ -76,8 +76,7 @@ static void finish_with_half(struct lookup *lk, struct read_result *unknown)
     read_result_fini(unknown);
     *unknown = (struct read_result){.followed = !ring_passes(lk, health_is_followed)};
     lk->job.ending = true;
-    if (lk->job.child != NULL)
-        op_end_now(lk->job.child);
+    op_end_now(lk->job.child);
     job_finish(&lk->job, 0);
 }
 
@@ -85,8 +84,7 @@ static void finish_with_error(struct lookup *lk, const struct read_result *faile
 {
     lk->job.why = failed->why;
     lk->job.ending = true;
-    if (lk->job.child != NULL)
-        op_end_now(lk->job.child);
+    op_end_now(lk->job.child);
     job_finish(&lk->job, failed->err);
 }
 
@@ -244,8 +242,7 @@ static void lookup_finish(struct job *job, int err)
     struct read_result *res = &lk->file;
 
     job->ending = true;
-    if (lk->below != NULL)
-        op_end_now(lk->below);
+    op_end_now(lk->below);
     res->err = err;
     res->why = job->why;
     res->has_child = err == 0 && lk->found.has_child;

@@ -235,8 +235,7 @@ static void end_attempt(struct run *r)
 {
     bool late = r->t->clears_late && r->outcome == RENAME_COMMITTED;
 
-    if (r->ahead != NULL)
-        op_end_now(r->ahead);
+    op_end_now(r->ahead);
     for (unsigned i = 0; i < r->n_claimed; i++) {
         intent_decided(r->job.op.c, ref_of(r, i), r->outcome);
         intent_clear_soon(r->job.op.c, ref_of(r, i), late ? CLEARS_LATE : CLEARS_AT_ONCE);

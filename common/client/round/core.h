@@ -53,7 +53,7 @@ struct health *client_health(const struct client *c);    /* as given in client_o
  */
 struct op;
 /* Ends it soon with -EINTR. What was sent may still take effect: see write_result.certain. */
-void op_cancel(struct op *op);
+void op_cancel(struct op *op); /* NULL is allowed */
 /* The done() of an operation whose result is 0 or an error, which `why` may explain. */
 typedef void op_done_fn(void *arg, int err, const struct err *why);
 

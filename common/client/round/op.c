@@ -337,6 +337,8 @@ void op_fail_soon(struct op *op, int err)
 
 void op_cancel(struct op *op)
 {
+    if (op == NULL)
+        return;
     if (op->c->at_once) {
         op->on_end(op, -EINTR);
         return;
@@ -347,9 +349,13 @@ void op_cancel(struct op *op)
 
 void op_end_now(struct op *op)
 {
-    struct client *c = op->c;
-    bool was_at_once = c->at_once;
+    struct client *c;
+    bool was_at_once;
 
+    if (op == NULL)
+        return;
+    c = op->c;
+    was_at_once = c->at_once;
     c->at_once = true;
     op->on_end(op, -EINTR);
     c->at_once = was_at_once;

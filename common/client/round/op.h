@@ -121,7 +121,7 @@ void op_wake_at(struct op *op, uint64_t due_us);
 /* Returns what is left of the op's time, for an operation that it starts itself; at least 1. */
 uint32_t op_left_ms(const struct op *op);
 /* Ends the op with -EINTR from inside this call, as well as the operations that it has started. */
-void op_end_now(struct op *op);
+void op_end_now(struct op *op); /* NULL is allowed */
 /* Ends the op with err, from the loop. */
 void op_fail_soon(struct op *op, int err);
 /* Extends the deadline: more bytes are to travel than the op began with. */

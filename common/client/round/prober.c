@@ -392,8 +392,7 @@ void prober_stop(struct prober *p, void (*on_idle)(void *arg), void *arg)
     t->ops->timer_clear(t, &p->wake);
     for (unsigned i = 0; i < p->n_probes; i++) {
         t->ops->timer_clear(t, &p->probes[i]->timer);
-        if (p->probes[i]->op != NULL)
-            op_cancel(p->probes[i]->op);
+        op_cancel(p->probes[i]->op);
         end_session(p, i);
     }
 }

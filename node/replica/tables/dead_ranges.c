@@ -147,9 +147,8 @@ bool dead_ranges_find(struct dead_ranges *d, struct span key, struct buf *end)
         return false;
     pthread_mutex_lock(&d->lock);
     found = contains(d, key, &at);
-    if (found) {
+    if (found)
         buf_set(end, d->ranges[at]->to);
-    }
     pthread_mutex_unlock(&d->lock);
     return found && end->err == 0;
 }
