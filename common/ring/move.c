@@ -9,14 +9,6 @@ struct move {
     bool needs[];    /* by node */
 };
 
-static bool has_node(const unsigned *nodes, unsigned n, unsigned node)
-{
-    for (unsigned i = 0; i < n; i++)
-        if (nodes[i] == node)
-            return true;
-    return false;
-}
-
 static bool are_same(const struct layout *l, const unsigned *old, const unsigned *next)
 {
     unsigned n = ring_n_replicas(l->ring);
@@ -24,7 +16,7 @@ static bool are_same(const struct layout *l, const unsigned *old, const unsigned
     if (n != ring_n_replicas(l->next))
         return false;
     for (unsigned i = 0; i < n; i++)
-        if (!has_node(old, n, next[i]))
+        if (!ring_set_has(old, n, next[i]))
             return false;
     return true;
 }

@@ -578,15 +578,17 @@ bool ring_is_replica(const struct ring *r, struct span key, unsigned node)
     return ring_is_replica_at(r, place(r->spec.hash, key_placed_as(key)), node);
 }
 
+bool ring_set_has(const unsigned *set, unsigned n, unsigned node)
+{
+    for (unsigned i = 0; i < n; i++)
+        if (set[i] == node)
+            return true;
+    return false;
+}
+
 bool ring_is_replica_at(const struct ring *r, uint64_t hash, unsigned node)
 {
-    const unsigned *replicas = ring_replicas_at(r, hash);
-
-    for (unsigned i = 0; i < r->n_replicas; i++) {
-        if (replicas[i] == node)
-            return true;
-    }
-    return false;
+    return ring_set_has(ring_replicas_at(r, hash), r->n_replicas, node);
 }
 
 static bool set_is_covered(const struct ring *r, uint32_t set, const bool *answered)

@@ -87,6 +87,7 @@ bool ring_covers_any(const struct ring *r, const bool *answered); /* the same fo
  */
 uint32_t ring_n_sets(const struct ring *r);
 const unsigned *ring_set(const struct ring *r, uint32_t i);
+bool ring_set_has(const unsigned *set, unsigned n, unsigned node); /* of any list of n nodes */
 /* True if some replica set contains both nodes. For a == b: if the node has any keys at all. */
 bool ring_shares(const struct ring *r, unsigned a, unsigned b);
 

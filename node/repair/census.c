@@ -83,15 +83,6 @@ static bool is_blank(const struct citizen *z)
     return z->state == NODE_COFOUNDER || (z->state == NODE_RECOVERING && z->n_keys == 0);
 }
 
-static bool set_has(const unsigned *nodes, unsigned n, unsigned node)
-{
-    for (unsigned i = 0; i < n; i++) {
-        if (nodes[i] == node)
-            return true;
-    }
-    return false;
-}
-
 /*
  * Returns how many others of a replica set must know this incarnation. Sets without this node count
  * too: its lost store may have voted for their keys in a layout that it has forgotten.
@@ -100,7 +91,7 @@ static unsigned peers_needed(const struct census *c, const struct ring *ring, co
 {
     unsigned n = ring_n_replicas(ring), majority = ring_majority(ring);
 
-    if (set_has(set, n, c->self))
+    if (ring_set_has(set, n, c->self))
         return majority < n - 1 ? majority : n - 1;
     if (c->layout->next != NULL || !ring_has(ring, c->self))
         return majority;

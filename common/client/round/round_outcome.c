@@ -78,14 +78,6 @@ static void explain_leg(const struct round *r, unsigned i, struct buf *text)
         buf_addf(text, "refused");
 }
 
-static bool set_contains(const struct ring *ring, const unsigned *set, unsigned node)
-{
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
-        if (set[i] == node)
-            return true;
-    return false;
-}
-
 struct set_state {
     const struct ring *ring;
     const unsigned *nodes;
@@ -100,7 +92,7 @@ static struct set_state set_state_of(const struct round *r, const struct ring *r
     unsigned n_failed = 0;
 
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
-        if (!leg->ended || !set_contains(ring, set, leg->node))
+        if (!leg->ended || !ring_set_has(set, ring_n_replicas(ring), leg->node))
             continue;
         if (leg->err == 0 && leg->ans.incarnation >= leg->newest)
             state.n_answered++;
@@ -150,7 +142,8 @@ void round_explain(const struct round *r, struct err *why)
         buf_addf(&text, "%u of %u replicas needed, %u answered", r->tally.need.ring, r->n_votes,
                  tally_count(&r->tally, VOTE_YES));
     for (unsigned i = 0; i < r->n; i++) {
-        if (set.nodes != NULL && !set_contains(set.ring, set.nodes, r->legs[i].node))
+        if (set.nodes != NULL &&
+            !ring_set_has(set.nodes, ring_n_replicas(set.ring), r->legs[i].node))
             continue;
         buf_clear(&of_leg);
         explain_leg(r, i, &of_leg);
