@@ -64,11 +64,6 @@ struct collector {
     int last_err;
 };
 
-static uint64_t now_us(const struct collector *c)
-{
-    return c->r->opts.clock->mono_us(c->r->opts.clock);
-}
-
 /* Marks blocks. owner 0: no record is known to reach them. */
 static int mark(struct collector *c, struct span refs, uint64_t owner)
 {
@@ -100,7 +95,7 @@ static void end_cycle(struct collector *c, int err)
         leases_collect_later(c->r->leases);
     for (unsigned level = 0; level <= BLOCK_LEVEL_MAX; level++)
         id_map_fini(&c->expected[level]);
-    c->next_cycle_us = now_us(c) + c->r->opts.lease_us / 8 + CYCLE_REST * c->busy_us;
+    c->next_cycle_us = replica_now_us(c->r) + c->r->opts.lease_us / 8 + CYCLE_REST * c->busy_us;
     TRANSITION(transitions, c->phase, COMPACT);
 }
 
@@ -236,7 +231,7 @@ static bool is_resting(const struct collector *c, uint64_t at_us)
 /* Returns false if there is nothing to do now. */
 static bool step_locked(struct collector *c)
 {
-    uint64_t start_us = now_us(c);
+    uint64_t start_us = replica_now_us(c->r);
     int ret = 0;
 
     switch (c->phase) {
@@ -256,7 +251,7 @@ static bool step_locked(struct collector *c)
         ret = compact_step(c);
         break;
     }
-    c->busy_us += now_us(c) - start_us;
+    c->busy_us += replica_now_us(c->r) - start_us;
     if (ret != 0)
         end_cycle(c, ret < 0 ? ret : 0);
     return true;
@@ -266,12 +261,12 @@ static bool step_locked(struct collector *c)
 
 void collector_note_full(struct collector *c)
 {
-    atomic_store(&c->full_until_us, now_us(c) + FULL_US);
+    atomic_store(&c->full_until_us, replica_now_us(c->r) + FULL_US);
 }
 
 bool collector_disk_is_full(const struct collector *c)
 {
-    return now_us(c) < atomic_load(&c->full_until_us);
+    return replica_now_us(c->r) < atomic_load(&c->full_until_us);
 }
 
 static enum disk_pressure disk_pressure(struct collector *c)
@@ -306,14 +301,15 @@ int replica_collect(struct replica *r, struct bg_step *step)
 
     step->pause_us = tick_us;
     pthread_mutex_lock(&c->lock);
-    start_us = now_us(c);
+    start_us = replica_now_us(c->r);
     if (start_us >= c->next_tick_us) {
         c->next_tick_us = start_us + tick_us;
         buffer_pool_tick(&r->buffers);
         expire_leases(c);
     }
     if (step_locked(c))
-        step->pause_us = collector_disk_is_full(c) ? 0 : STEP_REST * (now_us(c) - start_us);
+        step->pause_us =
+            collector_disk_is_full(c) ? 0 : STEP_REST * (replica_now_us(c->r) - start_us);
     result = c->phase != IDLE ? BG_WORKING : BG_IDLE;
     if (c->last_err < 0)
         result = err_set(&step->why, c->last_err, "%s", explain(c->last_err));
@@ -324,12 +320,12 @@ int replica_collect(struct replica *r, struct bg_step *step)
 
 void collector_reclaim(struct collector *c)
 {
-    uint64_t end_us = now_us(c) + RECLAIM_MAX_US;
+    uint64_t end_us = replica_now_us(c->r) + RECLAIM_MAX_US;
 
     collector_note_full(c);
     pthread_mutex_lock(&c->lock);
     expire_leases(c);
-    while (now_us(c) < end_us && step_locked(c))
+    while (replica_now_us(c->r) < end_us && step_locked(c))
         continue;
     pthread_mutex_unlock(&c->lock);
 }

@@ -55,11 +55,6 @@ struct cuts {
     unsigned n_ended;
 };
 
-static uint64_t now_us(const struct cuts *c)
-{
-    return c->r->opts.clock->mono_us(c->r->opts.clock);
-}
-
 static void view_unref(struct cuts *c, struct view *v)
 {
     if (v == NULL || atomic_fetch_sub(&v->refs, 1) > 1)
@@ -93,7 +88,8 @@ static void end_pause_locked(struct cuts *c, struct view *v)
 {
     if (v->state == VIEW_PAUSED && v->of_guest)
         c->guests_wait_until_us =
-            v->opened_us + GUEST_TIME_SHARE * (min_u64(now_us(c), v->expiry_us) - v->opened_us);
+            v->opened_us +
+            GUEST_TIME_SHARE * (min_u64(replica_now_us(c->r), v->expiry_us) - v->opened_us);
     v->state = VIEW_OPEN;
     update_pause_locked(c);
 }
@@ -128,7 +124,7 @@ static void close_expired(struct cuts *c, uint64_t at_us)
 
 void cuts_expire(struct cuts *c)
 {
-    close_expired(c, now_us(c));
+    close_expired(c, replica_now_us(c->r));
 }
 
 bool cuts_hold_blocks(const struct cuts *c)
@@ -165,7 +161,8 @@ int cuts_check_unpaused(struct replica_request *rq)
     uint64_t until_us = atomic_load(&c->paused_until_us);
     enum key_class class = key_class_of(rq->m.key);
 
-    if (until_us == 0 || (class != KEY_USER && class != KEY_HOME) || now_us(c) >= until_us)
+    if (until_us == 0 || (class != KEY_USER && class != KEY_HOME) ||
+        replica_now_us(c->r) >= until_us)
         return 0;
     return request_fail(rq, -EAGAIN, "paused for a snapshot or backup");
 }
@@ -183,7 +180,7 @@ static int admit_locked(struct cuts *c, struct replica_request *rq)
             return request_fail(rq, -ENOENT, "the cut has ended");
     if (c->n >= (is_guest(rq) ? VIEWS_MAX / 2 : VIEWS_MAX))
         return request_fail(rq, -ECANCELED, "too many snapshots and backups are under way");
-    if (is_guest(rq) && now_us(c) < c->guests_wait_until_us)
+    if (is_guest(rq) && replica_now_us(c->r) < c->guests_wait_until_us)
         return request_fail(rq, -ECANCELED, "it has just paused for another backup");
     return 0;
 }
@@ -203,7 +200,7 @@ static int open_locked(struct cuts *c, struct replica_request *rq, struct view *
     v->token = hash_fmix64(c->r->opts.seed + ++c->n_opened) | 1;
     v->of_guest = is_guest(rq);
     v->layout = rq->layout;
-    v->opened_us = now_us(c);
+    v->opened_us = replica_now_us(c->r);
     v->expiry_us = v->opened_us + PAUSE_US;
     pthread_mutex_init(&v->lock, NULL);
     if (v->of_guest)
@@ -246,10 +243,10 @@ int replica_resume(struct replica_request *rq, struct reply *out)
 
     pthread_mutex_lock(&c->lock);
     v = find_locked(c, rq->m.cut);
-    stays = v != NULL && v->token == rq->m.view && now_us(c) < v->expiry_us;
+    stays = v != NULL && v->token == rq->m.view && replica_now_us(c->r) < v->expiry_us;
     if (stays) {
         end_pause_locked(c, v);
-        v->expiry_us = now_us(c) + LEASE_US;
+        v->expiry_us = replica_now_us(c->r) + LEASE_US;
     } else {
         c->ended[c->n_ended++ % ENDED_MAX] = rq->m.cut;
         if (v != NULL)
@@ -346,10 +343,8 @@ int replica_view(struct replica_request *rq, struct reply *out)
     else if (err < 0)
         (void)request_fail(rq, err == -ENOMEM ? err : -ENOENT, "its view cannot be read: %s",
                            strerror(-err));
-    else if (replica_answer(rq, (struct span){0}, &a, out) == 0)
-        buf_add_span(&out->head, buf_span(&rows));
-    if (rq->err == 0 && out->head.err < 0)
-        (void)request_fail(rq, out->head.err, "no memory for the answer");
+    else
+        (void)replica_answer_page(rq, &a, buf_span(&rows), out);
     buf_fini(&rows);
     buf_fini(&next);
     return rq->err;

@@ -14,16 +14,11 @@
 #define FIRST_PAUSE_US UINT64_C(5000000)
 #define DOUBLINGS_MAX 20U
 
-static uint64_t mono_us(const struct replica *r)
-{
-    return r->opts.clock->mono_us(r->opts.clock);
-}
-
 uint64_t era_now_us(const struct replica *r)
 {
     int64_t offset_us = atomic_load(&r->era.offset_us);
 
-    return offset_us != 0 ? mono_us(r) + (uint64_t)offset_us
+    return offset_us != 0 ? replica_now_us(r) + (uint64_t)offset_us
                           : r->opts.clock->wall_us(r->opts.clock);
 }
 
@@ -48,7 +43,7 @@ static void begin_next(struct replica *r, uint64_t floor, uint64_t now_us)
 {
     uint64_t era = ballot_era_start(floor) + BALLOT_ERA_LEN;
 
-    r->era.next_us = mono_us(r) + (FIRST_PAUSE_US << min_u64(r->era.n_begun, DOUBLINGS_MAX));
+    r->era.next_us = replica_now_us(r) + (FIRST_PAUSE_US << min_u64(r->era.n_begun, DOUBLINGS_MAX));
     if (enter(r, era, now_us) < 0)
         return; /* the store's watch reports a failing disk */
     r->era.n_begun++;
@@ -65,12 +60,12 @@ void era_follow_time(struct replica *r, struct time_reading time)
 
     if (time.basis == TIME_OWN_CLOCK)
         return;
-    atomic_store(&r->era.offset_us, (int64_t)(time.now_us - mono_us(r)));
+    atomic_store(&r->era.offset_us, (int64_t)(time.now_us - replica_now_us(r)));
     if (!replica_votes(r))
         return;
     if (r->era.entered < highest && highest < BALLOT_COUNTER_MAX)
         (void)enter(r, highest, time.now_us); /* the next probe tries again */
-    else if (time.basis == TIME_MAJORITY && mono_us(r) >= r->era.next_us &&
+    else if (time.basis == TIME_MAJORITY && replica_now_us(r) >= r->era.next_us &&
              ballot_time_us(floor) > time.latest_us + BALLOT_LEAD_MAX_US &&
              floor < BALLOT_COUNTER_MAX - BALLOT_ERA_LEN)
         begin_next(r, floor, time.now_us);

@@ -43,7 +43,7 @@ int freshness_open(struct replica *r, struct err *err)
 /* A recovering store needs no check: it compares its marks before it may announce. */
 void freshness_begin(struct replica *r)
 {
-    r->opened_us = r->opts.clock->mono_us(r->opts.clock);
+    r->opened_us = replica_now_us(r);
     r->freshness = r->opts.probes && !replica_recovering(r) ? FRESHNESS_CHECKING : FRESHNESS_FRESH;
     end_check_if_settled(r);
 }
@@ -129,7 +129,7 @@ static void reopen_if_reverted(struct replica *r)
 static bool cannot_be_told(const struct replica *r, const struct layout *l, unsigned node)
 {
     return !is_witness(r, l, node) ||
-           (!r->reached && r->opts.clock->mono_us(r->opts.clock) > r->opened_us + REACH_WAIT_US);
+           (!r->reached && replica_now_us(r) > r->opened_us + REACH_WAIT_US);
 }
 
 void replica_check_mark(struct replica *r, unsigned node, const struct answer *hello)

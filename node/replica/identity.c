@@ -15,7 +15,7 @@ void identity_await_discovery(struct replica *r)
     if (r->opts.discovery_us == 0 || l->epoch > 0 || ring_n_replicas(l->ring) > 1 ||
         store_is_empty(r->opts.store, &empty) < 0 || !empty)
         return;
-    r->held_until_us = r->opts.clock->mono_us(r->opts.clock) + r->opts.discovery_us;
+    r->held_until_us = replica_now_us(r) + r->opts.discovery_us;
     log_event(LOG_LEVEL_INFO, "awaiting-discovery", "ms=%u effect=\"requests for keys wait\"",
               (unsigned)(r->opts.discovery_us / 1000));
 }

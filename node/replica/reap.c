@@ -18,14 +18,9 @@ struct reaping {
     uint8_t states[REAP_TOMBSTONES_MAX];
 };
 
-static uint64_t now_us(const struct replica *r)
-{
-    return r->opts.clock->mono_us(r->opts.clock);
-}
-
 bool replica_is_reaping(const struct replica *r)
 {
-    return now_us(r) < r->reaping_until_us;
+    return replica_now_us(r) < r->reaping_until_us;
 }
 
 static int take_list(struct replica_request *rq, struct reaping *g)
@@ -99,7 +94,7 @@ static int drop(struct replica_request *rq, struct reaping *g)
     unsigned slots[REAP_TOMBSTONES_MAX];
     int err;
 
-    rq->r->reaping_until_us = now_us(rq->r) + REAPING_US;
+    rq->r->reaping_until_us = replica_now_us(rq->r) + REAPING_US;
     for (unsigned i = 0; i < g->n; i++)
         slots[i] = promises_slot(g->keys[i]);
     promises_lock_many(rq->r->promises, slots, g->n);

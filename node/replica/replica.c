@@ -285,7 +285,7 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
     struct buf known = {0};
     int err;
 
-    a->clock_ms = r->opts.clock->mono_us(r->opts.clock) / 1000;
+    a->clock_ms = replica_now_us(r) / 1000;
     a->incarnation = replica_incarnation(r);
     a->frame = rq->m.frame;
     format_describe(r->format, a);
@@ -317,6 +317,17 @@ int replica_answer(struct replica_request *rq, struct span key, struct answer *a
         return request_fail(rq, -EACCES, SCOPE_HIDES_RECORD);
     err = encode_answer(rq, key, a, out);
     return err < 0 ? request_fail(rq, err, "no memory for the answer") : 0;
+}
+
+int replica_answer_page(struct replica_request *rq, struct answer *a, struct span entries,
+                        struct reply *out)
+{
+    int err = replica_answer(rq, (struct span){0}, a, out);
+
+    if (err < 0)
+        return err;
+    buf_add_span(&out->head, entries);
+    return out->head.err < 0 ? request_fail(rq, out->head.err, "no memory for the answer") : 0;
 }
 
 int replica_fail_load(struct replica_request *rq, int err)
@@ -418,17 +429,10 @@ static int list(struct replica_request *rq, struct reply *out)
     struct buf entries = {0};
     int err = scan_list(rq, &entries, &a.n_entries, &a.more);
 
-    if (err < 0) {
-        (void)request_fail(rq, err, "this node's store cannot be listed: %s", strerror(-err));
-        goto out;
-    }
-    err = replica_answer(rq, (struct span){0}, &a, out);
     if (err < 0)
-        goto out;
-    buf_add_span(&out->head, buf_span(&entries));
-    if (out->head.err < 0)
-        err = request_fail(rq, out->head.err, "no memory for the answer");
-out:
+        (void)request_fail(rq, err, "this node's store cannot be listed: %s", strerror(-err));
+    else
+        err = replica_answer_page(rq, &a, buf_span(&entries), out);
     buf_fini(&entries);
     return err;
 }
@@ -511,7 +515,7 @@ static int hello(struct replica_request *rq, struct reply *out)
         sessions_hear(r->sessions, m->incarnation);
     if (of_peer)
         err = incarnations_on_hello(r->incarnations, m->node, m->incarnation, m->recovering,
-                                    r->opts.clock->mono_us(r->opts.clock));
+                                    replica_now_us(r));
     if (err == 0 && of_peer)
         err = freshness_on_hello(r, rq->layout, m);
     if (err < 0)

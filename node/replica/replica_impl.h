@@ -79,6 +79,11 @@ struct replica {
     struct block_stats blocks;
 };
 
+static inline uint64_t replica_now_us(const struct replica *r)
+{
+    return r->opts.clock->mono_us(r->opts.clock);
+}
+
 static inline bool replica_owns(const struct replica *r, struct span key)
 {
     return layout_is_replica(replica_layout(r), key, r->opts.self);
@@ -154,6 +159,9 @@ int request_finish_value(struct replica_request *rq);
  */
 int replica_answer(struct replica_request *rq, struct span key, struct answer *a,
                    struct reply *out);
+/* The same for an answer about no key, which encoded entries follow. */
+int replica_answer_page(struct replica_request *rq, struct answer *a, struct span entries,
+                        struct reply *out);
 /* Records that the key cannot be loaded; -EBADMSG: it is damaged. */
 int replica_fail_load(struct replica_request *rq, int err);
 /*

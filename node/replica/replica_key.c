@@ -129,17 +129,12 @@ static int load_good_locked(struct replica_request *rq, bool want_value, struct 
 
 /* --- PREPARE ------------------------------------------------------------------------- */
 
-static uint64_t now_us(const struct replica *r)
-{
-    return r->opts.clock->mono_us(r->opts.clock);
-}
-
 static int prepare_locked(struct replica_request *rq, unsigned slot, struct present *p,
                           struct answer *a)
 {
     struct replica *r = rq->r;
     const struct message *m = &rq->m;
-    uint64_t grace_end_us = now_us(r) + 1000ull * m->grace_ms;
+    uint64_t grace_end_us = replica_now_us(r) + 1000ull * m->grace_ms;
     struct ballot top;
     int err = request_check_current(rq);
 
@@ -203,7 +198,7 @@ static bool try_promise(struct replica *r, struct span key, struct ballot b)
 {
     unsigned slot = promises_lock(r->promises, key);
     bool promised = ballot_cmp(b, promises_get(r->promises, slot)) >= 0 &&
-                    now_us(r) >= promises_grace_end_us(r->promises, slot) &&
+                    replica_now_us(r) >= promises_grace_end_us(r->promises, slot) &&
                     replica_settle_doubts(r) == 0 && promises_raise(r->promises, slot, b) == 0;
 
     promises_unlock(r->promises, slot);

@@ -65,19 +65,12 @@ int replica_keys(struct replica_request *rq, struct reply *out)
     if (err < 0)
         return err;
     err = scan_keys(rq->r, &rq->m, &entries, &a.n_entries, &next);
-    if (err < 0) {
-        (void)request_fail(rq, err, "this node's store cannot be listed: %s", strerror(-err));
-        goto out;
-    }
     a.more = next.len > 0;
     a.next = buf_span(&next);
-    err = replica_answer(rq, (struct span){0}, &a, out);
     if (err < 0)
-        goto out;
-    buf_add_span(&out->head, buf_span(&entries));
-    if (out->head.err < 0)
-        err = request_fail(rq, out->head.err, "no memory for the answer");
-out:
+        (void)request_fail(rq, err, "this node's store cannot be listed: %s", strerror(-err));
+    else
+        err = replica_answer_page(rq, &a, buf_span(&entries), out);
     buf_fini(&next);
     buf_fini(&entries);
     return err;

@@ -311,7 +311,7 @@ int replica_begin(struct replica *r, uint64_t total, struct replica_request **ou
     rq->layout = replica_layout(r);
     rq->reply = REPLY_NONE;
     rq->total = total;
-    rq->arrived_us = r->opts.clock->mono_us(r->opts.clock);
+    rq->arrived_us = replica_now_us(r);
     if (total > MESSAGE_HEAD_MAX + VALUE_SIZE_LIMIT)
         (void)request_fail(rq, -EFBIG, "a request of %" PRIu64 " bytes is longer than any", total);
     *out = rq;
