@@ -141,7 +141,6 @@ bool access_is_revoked(struct service *s, const struct grant *grant)
 
 static void token_end(struct task *t)
 {
-    struct response r = {0};
     struct buf text = {0};
     struct json j = {.out = &text};
 
@@ -149,13 +148,7 @@ static void token_end(struct task *t)
     field_text(&j, "role", role_name(t->grant.scope.role));
     json_field_key(&j, "prefix", scope_prefix(&t->grant.scope));
     json_end(&j, '}');
-    buf_u8(&text, '\n');
-    if (text.err == 0)
-        response_json(&r, 200, &text);
-    else
-        response_problem(&r, 503, "out of memory");
-    buf_fini(&text);
-    exchange_reply(t->x, &r);
+    (void)reply_json(t->x, &text);
 }
 
 static void token_free(struct task *t)

@@ -12,20 +12,12 @@
 
 struct task *replicas_begin(struct service *s, struct exchange *x, struct span rest)
 {
-    struct buf key = {0}, text = {0};
-    struct response r = {0};
+    struct buf key = {0};
 
     if (!only_get(x) || !no_query(x) || !take_key(x, rest, &key))
         return NULL;
-    layout_owners_json(cluster_layout(s->cluster), buf_span(&key), &text);
+    reply_owners(s, x, 200, buf_span(&key));
     buf_fini(&key);
-    if (text.err != 0) {
-        buf_fini(&text);
-        reply_problem(x, 503, "out of memory");
-        return NULL;
-    }
-    response_json(&r, 200, &text);
-    exchange_reply(x, &r);
     return NULL;
 }
 

@@ -22,7 +22,7 @@ struct kv_get {
 
 /* --- shared with writes ----------------------------------------------------------------------- */
 
-void reply_not_here(struct service *s, struct exchange *x, struct span key)
+void reply_owners(struct service *s, struct exchange *x, unsigned status, struct span key)
 {
     struct response r = {0};
     struct buf json = {0};
@@ -33,7 +33,7 @@ void reply_not_here(struct service *s, struct exchange *x, struct span key)
         reply_problem(x, 503, "out of memory");
         return;
     }
-    response_json(&r, 421, &json);
+    response_json(&r, status, &json);
     exchange_reply(x, &r);
 }
 
@@ -61,7 +61,7 @@ bool kv_take_key(struct service *s, struct exchange *x, struct span path, struct
     if (s->forward || s->self == MESSAGE_NODE_NONE ||
         layout_is_replica(cluster_layout(s->cluster), buf_span(key), s->self))
         return true;
-    reply_not_here(s, x, buf_span(key));
+    reply_owners(s, x, 421, buf_span(key));
     buf_fini(key);
     return false;
 }

@@ -404,7 +404,7 @@ static void on_peek(struct loop_job *job)
     int err = replica_peek(s->replica, key, &rec, &value);
 
     if (err == -EREMCHG) {
-        reply_not_here(s, t->x, key);
+        reply_owners(s, t->x, 421, key);
     } else if (err != 0) {
         reply_problem(t->x, status_from_errno(err), "this node's copy cannot be read: %s",
                       err != -EAGAIN                   ? strerror(-err)

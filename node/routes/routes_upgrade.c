@@ -39,21 +39,13 @@ static void on_answer(void *arg, struct ask_result *res);
 
 static void reply_upgraded(const struct upgrade *u, uint64_t cluster)
 {
-    struct response r = {0};
     struct buf text = {0};
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
     peers_json_format(&j, FORMAT_NEWEST, cluster);
     json_end(&j, '}');
-    buf_u8(&text, '\n');
-    if (text.err != 0) {
-        buf_fini(&text);
-        reply_problem(u->task.x, 503, "out of memory");
-        return;
-    }
-    response_json(&r, 200, &text);
-    exchange_reply(u->task.x, &r);
+    (void)reply_json(u->task.x, &text);
 }
 
 /* Says what state a request that fails now leaves the cluster in. */
