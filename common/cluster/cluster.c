@@ -291,7 +291,7 @@ int cluster_wait_ready(struct cluster *c, uint32_t timeout_ms, struct err *err)
     pthread_mutex_lock(&c->ready_lock);
     while (!c->closing && !enough_answer_locked(c) &&
            enough_agree_locked(c) && !is_denied_locked(c) && code == 0)
-        code = -pthread_cond_timedwait(&c->ready_changed, &c->ready_lock, &limit);
+        code = -pthread_cond_clockwait(&c->ready_changed, &c->ready_lock, CLOCK_MONOTONIC, &limit);
     if (c->closing)
         code = err_set(err, -EHOSTDOWN, "the connection to the cluster is being closed");
     else if (enough_answer_locked(c))
@@ -489,14 +489,10 @@ static unsigned threads_default(void)
 /* Sets up everything but the threads. After a failure c is left for cluster_close(). */
 static int cluster_init(struct cluster *c, unsigned n_threads)
 {
-    pthread_condattr_t attr;
     int err;
 
     pthread_mutex_init(&c->ready_lock, NULL);
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    pthread_cond_init(&c->ready_changed, &attr);
-    pthread_condattr_destroy(&attr);
+    pthread_cond_init(&c->ready_changed, NULL);
     c->cache = tree_cache_new();
     c->outcomes = outcomes_new();
     c->known_dirs = known_dirs_new();

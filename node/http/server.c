@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "node/http/listener.h"
 #include "node/http/padding.h"
@@ -198,7 +199,6 @@ static void on_accepted(void *arg, int fd)
 int server_open(const struct server_opts *opts, struct server **out, struct err *err)
 {
     struct server *s = calloc(1, sizeof(*s));
-    pthread_condattr_t attr;
     int r;
 
     if (s == NULL)
@@ -209,11 +209,8 @@ int server_open(const struct server_opts *opts, struct server **out, struct err 
     if (s->opts.problem == NULL)
         s->opts.problem = response_problem;
     pthread_mutex_init(&s->lock, NULL);
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    pthread_cond_init(&s->drained, &attr);
+    pthread_cond_init(&s->drained, NULL);
     pthread_cond_init(&s->released, NULL);
-    pthread_condattr_destroy(&attr);
     r = conns_new(opts->task_name != NULL ? opts->task_name : "deadlines", opts->clock,
                   s->opts.connections_max / 4 * 3, s->opts.problem, &s->conns);
     if (r == 0)
@@ -246,7 +243,7 @@ static void await_end(struct server *s, bool kept, const struct timespec *until)
 {
     pthread_mutex_lock(&s->lock);
     while (s->n_exchanges > (kept ? 0 : s->n_kept) &&
-           pthread_cond_timedwait(&s->drained, &s->lock, until) == 0)
+           pthread_cond_clockwait(&s->drained, &s->lock, CLOCK_MONOTONIC, until) == 0)
         ;
     pthread_mutex_unlock(&s->lock);
 }
@@ -257,20 +254,17 @@ static void await_end(struct server *s, bool kept, const struct timespec *until)
  */
 static void await_answers_locked(struct server *s)
 {
-    struct timespec until;
+    struct timespec until = clock_after_us(LAST_ANSWERS_S * UINT64_C(1000000));
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += LAST_ANSWERS_S;
-    while (s->n_answering > 0 && pthread_cond_timedwait(&s->drained, &s->lock, &until) == 0)
+    while (s->n_answering > 0 &&
+           pthread_cond_clockwait(&s->drained, &s->lock, CLOCK_MONOTONIC, &until) == 0)
         ;
 }
 
 void server_drain(struct server *s, unsigned timeout_s)
 {
-    struct timespec until;
+    struct timespec until = clock_after_us(timeout_s * UINT64_C(1000000));
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += timeout_s;
     atomic_store(&s->draining, DRAIN_CLIENTS);
     listener_stop_accepting(s->opts.listener);
     conns_close_waiting(s->conns, false);
