@@ -76,15 +76,9 @@ static inline int core_refuse(struct fs *fs, const struct caller *who, struct in
 #define NEXT_CALL_US 20000u
 #define LISTED_US 1000000u
 
-/* Monotonic time. */
-static inline uint64_t core_now_us(void)
-{
-    return clock_now_us();
-}
-
 static inline int core_fence(const struct fs *fs, uint64_t term)
 {
-    return term != 0 ? fence_check(&fs->fence, term, core_now_us()) : 0;
+    return term != 0 ? fence_check(&fs->fence, term, clock_now_us()) : 0;
 }
 
 /* A name in a directory, resolved to the keys that it can stand for. */

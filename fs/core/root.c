@@ -85,12 +85,12 @@ void root_refresh(struct fs *fs, struct caller *who, struct inode *root)
 
     pthread_mutex_lock(&fs->root_lock);
     due = inode_recall(fs->inodes, root, VALID_CACHED, 0, &found) != ATTRS_VALID &&
-          !cache_mark_holds(fs->inodes, &fs->root_mark) && core_now_us() >= fs->root_retry_us;
+          !cache_mark_holds(fs->inodes, &fs->root_mark) && clock_now_us() >= fs->root_retry_us;
     pthread_mutex_unlock(&fs->root_lock);
     err = due ? root_load(fs, who, REFRESH_TIMEOUT_MS) : 0;
     if (err < 0 && err != -EINTR) {
         pthread_mutex_lock(&fs->root_lock);
-        fs->root_retry_us = core_now_us() + BACKOFF_US;
+        fs->root_retry_us = clock_now_us() + BACKOFF_US;
         pthread_mutex_unlock(&fs->root_lock);
     }
 }

@@ -52,7 +52,7 @@ int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
         !kernel_may_have_name(fs->inodes, who, in))
         return 0;
     file = inode_attrs(fs->inodes, in);
-    asked_us = core_now_us();
+    asked_us = clock_now_us();
     err = kernel_stray_key(fs->inodes, in, &key);
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), &found);

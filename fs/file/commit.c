@@ -166,7 +166,7 @@ static void finish_locked(struct commit *c)
 
     f->commit = NULL;
     f->state = FILE_IDLE;
-    writeback_ended_locked(f->fs, f, c->cause, core_now_us() - c->sent_us);
+    writeback_ended_locked(f->fs, f, c->cause, clock_now_us() - c->sent_us);
     pthread_cond_broadcast(&f->changed);
     bound_write_fini(&c->write);
     buf_fini(&c->new_xattrs);
@@ -218,7 +218,7 @@ void commit_resume_locked(struct file *f, int err, const struct err *why)
     if (err == 0) {
         f->state = FILE_COMMITTING;
         c->write.args.size_hint = c->batch->memory;
-        c->sent_us = core_now_us();
+        c->sent_us = clock_now_us();
         pthread_mutex_unlock(&f->lock);
         err = cluster_write_async(f->fs->cluster, &c->write.args, on_written, c);
         pthread_mutex_lock(&f->lock);

@@ -33,7 +33,7 @@ bool tail_all_wait_locked(struct file *f)
 
 void tail_count_poll_locked(struct file *f, pid_t thread, struct handle *h)
 {
-    uint64_t now_us = core_now_us();
+    uint64_t now_us = clock_now_us();
 
     if (h != NULL) {
         /* Otherwise the read has only passed an earlier end. */

@@ -373,7 +373,7 @@ static bool waited_for_move_locked(struct fs *fs, struct caller *who, struct fil
 /* Time spent waiting for a background commit that failed counts against a flush's timeout. */
 static uint32_t timeout_left_ms(const struct writeback *wb, uint64_t begun_us)
 {
-    uint64_t spent_ms = (core_now_us() - begun_us) / 1000;
+    uint64_t spent_ms = (clock_now_us() - begun_us) / 1000;
 
     if (spent_ms + FLUSH_TIMEOUT_MIN_MS > wb->opts.timeout_ms)
         return FLUSH_TIMEOUT_MIN_MS;
@@ -382,7 +382,7 @@ static uint32_t timeout_left_ms(const struct writeback *wb, uint64_t begun_us)
 
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
 {
-    uint64_t serial = f->last_serial, begun_us = core_now_us();
+    uint64_t serial = f->last_serial, begun_us = clock_now_us();
     unsigned n_flushes = f->failure.n_flushes;
     struct inode *in = f->entry.inode;
     int err = 0;

@@ -65,14 +65,14 @@ int locks_new(const struct locks_opts *opts, struct locks **out)
 
 void locks_drain(struct locks *ls)
 {
-    uint64_t until_us = core_now_us() + DRAIN_US;
+    uint64_t until_us = clock_now_us() + DRAIN_US;
 
     if (ls == NULL)
         return;
     lock_manager_drain(ls->manager);
     workers_free(ls->workers);
     ls->workers = NULL;
-    while (!lock_manager_is_drained(ls->manager) && core_now_us() < until_us)
+    while (!lock_manager_is_drained(ls->manager) && clock_now_us() < until_us)
         (void)nanosleep(&(struct timespec){.tv_nsec = DRAIN_STEP_NS}, NULL);
 }
 

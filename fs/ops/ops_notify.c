@@ -135,7 +135,7 @@ static void expire_name(struct fuse_session *session, const struct notice *notic
 static void send_name(struct notifier *n, const struct notice *notice)
 {
     struct inode_table *t = fs_inodes(n->mount->fs);
-    uint64_t sent_us = core_now_us();
+    uint64_t sent_us = clock_now_us();
 
     if (!kernel_trusts_name(t, notice->id)) /* else a lookup has granted it again */
         expire_name(n->session, notice);
@@ -182,7 +182,7 @@ static void wait_for_notices_locked(struct lane *lane)
 /* While we wait for a directory, further lookups in it wait for us, uninterruptibly. */
 static bool is_put_off(const struct notifier *n, const struct notice *notice)
 {
-    return core_now_us() < notice->due_us ||
+    return clock_now_us() < notice->due_us ||
            (notice->parent != 0 && callers_wait_in(n->mount->callers, notice->parent, STUCK_US));
 }
 

@@ -88,7 +88,7 @@ int control_new(const struct control_opts *opts, struct control **out)
     c->opts = *opts;
     pthread_mutex_init(&c->lock, NULL);
     c->since_ns = attr_now_ns();
-    c->opts.source.since_us = core_now_us();
+    c->opts.source.since_us = clock_now_us();
     c->subdir = fs->subdir;
     *out = c;
     return 0;
@@ -217,13 +217,13 @@ static void make_wish(struct control *c, struct caller *who, struct span prefix)
 {
     pthread_mutex_lock(&c->lock);
     c->wishes[c->next_wish++ % N_WISHES] =
-        (struct wish){who->pid, hash_fnv1a(prefix), core_now_us() + WISH_US};
+        (struct wish){who->pid, hash_fnv1a(prefix), clock_now_us() + WISH_US};
     pthread_mutex_unlock(&c->lock);
 }
 
 static bool has_wish(struct control *c, struct caller *who, struct span prefix)
 {
-    uint64_t now_us = core_now_us(), what = hash_fnv1a(prefix);
+    uint64_t now_us = clock_now_us(), what = hash_fnv1a(prefix);
     bool found = false;
 
     pthread_mutex_lock(&c->lock);

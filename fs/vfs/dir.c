@@ -327,7 +327,7 @@ static int list_page(struct fs *fs, struct caller *who, struct dir_handle *d,
         return err;
     args = core_page_args(buf_span(&d->prefix));
     args.start_after = buf_span(&d->position);
-    d->read_us = core_now_us();
+    d->read_us = clock_now_us();
     err = core_list_dir(fs, who, &args, page, mark);
     dir_moves_leave(&fs->moves, &use);
     if (err < 0)
@@ -436,7 +436,7 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     buf_clear(&d->position);
     buf_clear(&d->prefix);
     d->began = cache_mark_dir(fs->inodes, span_of(NULL, 0)).clock;
-    d->read_us = core_now_us();
+    d->read_us = clock_now_us();
     err = inode_key(fs->inodes, d->in, &d->prefix);
     d->complete = d->started = err == -ENOENT; /* removed: it is empty */
     if (err < 0)

@@ -79,7 +79,7 @@ int fs_open(struct fs *fs, struct caller *who, uint64_t id, int flags, struct ha
             !h->mode.append)
             h->page_use = PAGES_DROP;
         /* Nearly every program calls fstat next. */
-        inode_vouch(fs->inodes, in, VALID_NEXT_CALL, who->pid, core_now_us() + NEXT_CALL_US);
+        inode_vouch(fs->inodes, in, VALID_NEXT_CALL, who->pid, clock_now_us() + NEXT_CALL_US);
     }
     inode_put(fs->inodes, in);
     return err;

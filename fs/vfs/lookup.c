@@ -219,7 +219,7 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
         displace_name(fs, n);
     if (more.read.home.len > 0)
         r.mark.epoch = 0; /* it does not cover the home */
-    terms.until_us = core_now_us() + NEXT_CALL_US;
+    terms.until_us = clock_now_us() + NEXT_CALL_US;
     if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir))
         terms.name = name;
     if (err == 0)

@@ -384,7 +384,7 @@ struct anchor {
 /* False if it has left. If the marker cannot be read, storing its time checks it later. */
 static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, uint64_t since_us)
 {
-    uint64_t asked_us = core_now_us();
+    uint64_t asked_us = clock_now_us();
     struct span prefix;
 
     if (a->dir == NULL || inode_last_key(fs->inodes, a->dir, &a->prefix) < 0)

@@ -85,7 +85,7 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     dirtime_touch(fs, n->dir);
     if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir))
         terms.name = key;
-    terms.until_us = core_now_us() + NEXT_CALL_US;
+    terms.until_us = clock_now_us() + NEXT_CALL_US;
     err = fs_entry_of(fs, who, key, made, &terms, out);
     if (err == 0) {
         struct inode *in = inode_get(fs->inodes, out->id);

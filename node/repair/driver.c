@@ -318,11 +318,6 @@ int driver_new(const struct repair_part *part, const struct layout *l, struct dr
     return 0;
 }
 
-static void cancel(struct op *op)
-{
-    op_cancel(op);
-}
-
 void driver_close(struct driver *d)
 {
     if (d == NULL)
@@ -330,10 +325,10 @@ void driver_close(struct driver *d)
     d->closed = true;
     repair_timer_clear(d->part, &d->poll_timer);
     repair_timer_clear(d->part, &d->check_timer);
-    cancel(d->proposal);
-    cancel(d->check);
+    op_cancel(d->proposal);
+    op_cancel(d->check);
     for (unsigned i = 0; i < d->layout->n_nodes; i++)
-        cancel(d->nodes[i].op);
+        op_cancel(d->nodes[i].op);
     if (d->n_ops == 0)
         driver_free(d);
 }

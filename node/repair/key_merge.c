@@ -103,9 +103,8 @@ void key_merge_close(struct key_merge *m, void (*closed)(void *arg), void *arg)
     m->closing = true;
     m->closed = closed;
     m->closed_arg = arg;
-    for (unsigned i = 0; i < m->n_sources; i++) {
+    for (unsigned i = 0; i < m->n_sources; i++)
         op_cancel(m->sources[i].op);
-    }
     if (m->n_under_way == 0)
         merge_end(m);
 }

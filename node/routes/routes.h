@@ -62,7 +62,7 @@ void kv_add_version(struct service *s, struct response *r, const struct record *
 void kv_add_browser_policy(struct response *r);
 /* service_take_room() for a task. Returns false if there is no room and it has replied. */
 bool answer_take_room(struct task *t, uint64_t len, uint64_t *taken);
-/* Replies 421 with the replicas of the key as JSON. */
+/* Replies with the replicas of the key as JSON. */
 void reply_owners(struct service *s, struct exchange *x, unsigned status, struct span key);
 /*
  * Replies that an operation failed with err. prefix tells the client what that means ("nothing was
