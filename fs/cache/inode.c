@@ -636,7 +636,7 @@ int inode_move(struct inode_table *t, struct inode *in, struct span from, struct
     if (in != NULL) {
         err = rekey_locked(t, in, to);
         in->attrs.found.facts |= FOUND_NAMED_HERE;
-        kernel_carry_name_locked(t, in);
+        in->name.watched_dir = 0;
     }
     supplant_locked(t, table_find_locked(t, from, INODE_FILE));
     pthread_mutex_unlock(&t->lock);

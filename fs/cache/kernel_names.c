@@ -47,11 +47,6 @@ static void revoke_key_locked(struct inode_table *t, struct inode *in, struct sp
     buf_fini(&name);
 }
 
-static struct span granted_key(const struct inode *in)
-{
-    return in->name.stray != NULL ? buf_span(&in->name.stray->key) : key_of(in);
-}
-
 /* --- contention --- */
 
 static void contend_locked(struct inode_table *t, struct span key)
@@ -63,7 +58,7 @@ static void contend_locked(struct inode_table *t, struct span key)
 
 void kernel_contend_locked(struct inode_table *t, struct inode *in)
 {
-    contend_locked(t, granted_key(in));
+    contend_locked(t, in->name.stray != NULL ? buf_span(&in->name.stray->key) : key_of(in));
 }
 
 /* Only lookups end it, so it outlasts a stall between a refusal and the second try. */
@@ -205,28 +200,22 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
         n->until_us = MIN(n->until_us, now_us() + WALK_US);
 }
 
-void kernel_carry_name_locked(struct inode_table *t, struct inode *in)
-{
-    in->name.watched_dir = 0;
-    if (in->name.n_notices > 0 && in->name.state == NAME_REVOKED && in->name.stray == NULL)
-        revoke_key_locked(t, in, key_of(in), 0);
-}
-
-/* A reply that grants the name may overtake its revocation, which is then repeated. */
+/*
+ * A reply that grants the name may overtake its revocation, which is then repeated. That too may
+ * come early on a starved machine, so a name that is not known to be stray counts to its timeout.
+ */
 void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 {
     struct inode *in;
 
     pthread_mutex_lock(&t->lock);
     in = table_get_locked(t, id);
-    if (in != NULL && --in->name.n_notices == 0 && in->name.state >= NAME_REVOKED &&
-        (in->name.stray != NULL || in->kind == INODE_FILE)) {
+    if (in != NULL && --in->name.n_notices == 0 && in->name.stray != NULL) {
         struct kernel_name *n = &in->name;
 
-        if (n->stray != NULL)
-            n->state = NAME_EXPIRED;
+        n->state = NAME_EXPIRED;
         if (sent_us < n->granted_us + WALK_US && t->kernel.expires_names)
-            revoke_key_locked(t, in, granted_key(in), n->granted_us + WALK_US);
+            revoke_key_locked(t, in, buf_span(&n->stray->key), n->granted_us + WALK_US);
         else
             n->until_us = MIN(n->until_us, now_us() + WALK_US);
     }

@@ -107,8 +107,6 @@ enum name_doubt {
 void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
 /* Makes its cached name stray. Call before its state or key changes. */
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
-/* Call when this mount has renamed the file: a revocation that waits would miss its entry. */
-void kernel_carry_name_locked(struct inode_table *t, struct inode *in);
 void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
 bool kernel_has_name_locked(struct inode *in);
 void kernel_contend_locked(struct inode_table *t, struct inode *in);
