@@ -11,9 +11,11 @@ from trial import Trial
 CLUSTER_SIZES = (3, 30)
 
 
-def cpu_ms(pid: int) -> float:
+def cpu_ms(pid: int, thread: str = "") -> float:
+    """Of the threads whose names begin so."""
     return sum(int(path.read_text().split()[0])
-               for path in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e6
+               for path in Path(f"/proc/{pid}/task").glob("*/schedstat")
+               if not thread or path.with_name("comm").read_text().startswith(thread)) / 1e6
 
 
 def start_cluster(t: Trial, kvnode: Path, size: int) -> list[str]:

@@ -5,6 +5,7 @@
  * Each thread has one persistent connection. It uses a plain socket because the client shares its
  * processors with the servers. A value holds its key's number, which GET checks.
  * With $KVBENCH_TOKEN it speaks TLS, trusting any certificate, and sends that token.
+ * With $KVBENCH_DIRECTORIES, PUT and GET at a kvnode spread the keys over so many directories.
  */
 #include <arpa/inet.h>
 #include <err.h>
@@ -22,7 +23,7 @@
 enum { TEXT_CAP = 256, MESSAGE_CAP = 4096 };
 
 static uint16_t port;
-static long n_keys;
+static long n_keys, n_directories;
 static bool writing;
 static char (*signatures)[SIGN_HEADERS_CAP]; /* by key; NULL unless it speaks S3 */
 static char authorization[TEXT_CAP];         /* a header line, or empty */
@@ -118,7 +119,10 @@ static long key_of(long index)
 
 static void name_key(long key, char path[TEXT_CAP], char value[TEXT_CAP])
 {
-    (void)snprintf(path, TEXT_CAP, "/%s/%09ld", signatures != NULL ? "bench" : "kv", key);
+    if (n_directories > 0)
+        (void)snprintf(path, TEXT_CAP, "/kv/%03ld/%09ld", key % n_directories, key);
+    else
+        (void)snprintf(path, TEXT_CAP, "/%s/%09ld", signatures != NULL ? "bench" : "kv", key);
     (void)snprintf(value, TEXT_CAP, "%0100ld", key);
 }
 
@@ -192,6 +196,7 @@ static bool choose(const char *arg, const char *first, const char *second)
 int main(int argc, char **argv)
 {
     const char *token = getenv("KVBENCH_TOKEN");
+    const char *directories = getenv("KVBENCH_DIRECTORIES");
     load_op *op;
     bool s3;
 
@@ -209,6 +214,8 @@ int main(int argc, char **argv)
     else
         writing = choose(argv[3], "PUT", "GET");
     n_keys = load_number(argv[4], 1000000000);
+    if (directories != NULL)
+        n_directories = load_number(directories, 1000);
     if (s3)
         sign_all();
     load_run(argv + 5, open_connection, op);

@@ -24,6 +24,7 @@ from source_tree import GIT_COMMIT, UNTAR, pack_tree
 from systems import NODES, Feature, fetch
 from tombstones import tombstones
 from trial import Group, Load, Sizes, Trial, reporting_failure
+from usage import quotas, usage
 
 PAGE = 4096
 MIB = 1 << 20
@@ -332,4 +333,6 @@ GROUPS = {
     "backup-keys": Group(backup_keys, Feature.KVFS, timeout_s=3600, default=False),
     "snapshots": Group(snapshots, Feature.KVFS, timeout_s=600, default=False),
     "tombstones": Group(tombstones, Feature.KVFS, timeout_s=600, default=False),
+    "quotas": Group(quotas, Feature.KVFS, default=False),
+    "usage": Group(usage, Feature.KVFS, timeout_s=600, default=False),
 }

@@ -6,6 +6,7 @@
  *   status/     surveys the nodes, and diagnoses what they report
  *   backup/     keeps a window of calls under way, and moves values by download and upload
  *   snapshot/   edits the catalog; a restore compares a cut with a snapshot, and rolls keys back
+ *   usage/      du and quotas
  *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
  *   security/   the CA, certificates and tokens
  */
@@ -29,6 +30,7 @@ extern const struct command node_set_command, config_command;
 extern const struct command ring_set_command, ring_status_command, ring_abort_command;
 extern const struct command snapshot_create_command, snapshot_list_command, snapshot_delete_command;
 extern const struct command snapshot_restore_command, snapshot_schedule_command;
+extern const struct command du_command, quota_set_command, quota_list_command, quota_remove_command;
 
 static const struct command *const commands[] = {
     &init_command,
@@ -51,6 +53,10 @@ static const struct command *const commands[] = {
     &snapshot_delete_command,
     &snapshot_restore_command,
     &snapshot_schedule_command,
+    &du_command,
+    &quota_set_command,
+    &quota_list_command,
+    &quota_remove_command,
     &backup_command,
     &restore_command,
     &verify_command,

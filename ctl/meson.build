@@ -41,6 +41,9 @@ ctl_lib = static_library('kvctlcore',
   'status/diagnosis.c',
   'status/status.c',
   'status/survey.c',
+  'usage/document.c',
+  'usage/du.c',
+  'usage/quota.c',
   'status/tasks.c',
   dependencies: [common, libarchive])
 ctl_core = declare_dependency(link_with: ctl_lib, dependencies: [common, libarchive])

@@ -323,6 +323,7 @@ static int open_replica(struct node *n, struct err *err)
     opts.on_damage = upkeep_damaged;
     opts.on_layout = upkeep_layout;
     opts.on_marker = upkeep_marker;
+    opts.on_quotas = upkeep_quotas;
     opts.on_damage_arg = s->upkeep;
     r = replica_open(&opts, &s->replica, err);
     note_damaged(n, r, err);

@@ -201,7 +201,7 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_PREPARE:
         return MSG_WANT_VALUE | MSG_RECORD_ONLY | MSG_GRACE;
     case MSG_ACCEPT:
-        return MSG_SAME_VALUE | MSG_RESTORE;
+        return MSG_SAME_VALUE | MSG_RESTORE | MSG_EXEMPT;
     case MSG_READ:
         return MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
                MSG_PROMISE | MSG_PARENTS | MSG_LOOKUP;
@@ -213,13 +213,15 @@ static uint32_t flags_of_kind(enum message_kind kind)
     case MSG_KEYS:
     case MSG_PAUSE:
     case MSG_RESUME:
+    case MSG_USAGE:
         return 0;
     case MSG_VIEW:
         return MSG_UNSETTLED;
     case MSG_REAP:
         return MSG_DROPS;
-    case MSG_DROP:
     case MSG_STAGE:
+        return MSG_RESTORE | MSG_EXEMPT;
+    case MSG_DROP:
     case MSG_FETCH:
     case MSG_HOLD:
         return MSG_RESTORE;
@@ -306,6 +308,9 @@ static bool message_is_well_formed(const struct message *m)
     case MSG_LIST: /* a prefix and a position may be any bytes */
         return m->key.len <= STORED_KEY_LEN_MAX && m->start_after.len <= STORED_KEY_LEN_MAX &&
                m->limit >= 1 && m->limit <= LIST_LIMIT_MAX;
+    case MSG_USAGE:
+        return m->question <= USAGE_OF_DIRECTORIES && m->key.len <= KEY_LEN_MAX &&
+               m->start_after.len <= STORED_KEY_LEN_MAX;
     case MSG_HELLO:
         return m->key.len == 0 &&
                (m->recovering <= NODE_RECOVERING || m->recovering == NODE_ANNOUNCING);
@@ -341,13 +346,26 @@ static void get_cut_fields(struct cursor *c, struct message *m)
     }
 }
 
-void message_encode(struct buf *out, const struct message *m)
+static void add_usage_fields(struct buf *out, const struct message *m)
 {
-    size_t start;
+    buf_u8(out, (uint8_t)m->question);
+    buf_u64(out, m->serial);
+    buf_u32(out, m->depth);
+    buf_bytes16(out, m->earlier);
+    buf_bytes16(out, m->start_after);
+}
 
-    assert(message_is_well_formed(m));
-    start = frame_begin(out, request_magic,
-                        (struct envelope){m->frame, m->format, m->cluster, m->epoch});
+static void get_usage_fields(struct cursor *c, struct message *m)
+{
+    m->question = (enum usage_question)cursor_u8(c);
+    m->serial = cursor_u64(c);
+    m->depth = cursor_u32(c);
+    m->earlier = cursor_bytes16(c);
+    m->start_after = cursor_bytes16(c);
+}
+
+static void add_message_fields(struct buf *out, const struct message *m)
+{
     buf_u8(out, (uint8_t)m->kind);
     buf_u32(out, m->flags);
     buf_u64(out, m->ring);
@@ -417,7 +435,20 @@ void message_encode(struct buf *out, const struct message *m)
     case MSG_REAP:
         buf_bytes32(out, m->tombstones);
         break;
+    case MSG_USAGE:
+        add_usage_fields(out, m);
+        break;
     }
+}
+
+void message_encode(struct buf *out, const struct message *m)
+{
+    size_t start;
+
+    assert(message_is_well_formed(m));
+    start = frame_begin(out, request_magic,
+                        (struct envelope){m->frame, m->format, m->cluster, m->epoch});
+    add_message_fields(out, m);
     if (m->flags & MSG_ROSTER)
         buf_u64(out, m->roster);
     frame_end(out, start);
@@ -494,6 +525,9 @@ static void get_message_fields(struct cursor *c, struct message *m)
     case MSG_REAP:
         m->tombstones = cursor_bytes32(c);
         break;
+    case MSG_USAGE:
+        get_usage_fields(c, m);
+        break;
     }
 }
 
@@ -529,7 +563,7 @@ int message_decode(struct span bytes, struct message *out, size_t *head_len)
 static bool answer_is_well_formed(const struct answer *a)
 {
     if (a->known.len != (size_t)KNOWN_LEN * a->n_known || a->kind < ANS_PROMISE ||
-        a->kind > ANS_VIEW || a->states.len > BLOCK_REFS_MAX)
+        a->kind > ANS_USAGE || a->states.len > BLOCK_REFS_MAX)
         return false;
     for (size_t i = 0; i < a->states.len; i++)
         if (a->states.data[i] > BLOCK_DAMAGED)
@@ -540,7 +574,7 @@ static bool answer_is_well_formed(const struct answer *a)
     if (a->kind == ANS_DIGEST && (a->n_digests != (a->same ? 0 : DIGEST_GROUPS) ||
                                   a->digests.len != (size_t)DIGEST_LEN * a->n_digests))
         return false;
-    if ((a->kind == ANS_KEYS || a->kind == ANS_VIEW) &&
+    if ((a->kind == ANS_KEYS || a->kind == ANS_VIEW || a->kind == ANS_USAGE) &&
         (a->more != (a->next.len > 0) || a->next.len > STORED_KEY_LEN_MAX))
         return false;
     if ((a->has_peek || a->promised) && a->kind != ANS_STATE)
@@ -691,6 +725,11 @@ void answer_encode(struct buf *out, struct span key, const struct answer *a)
         if (a->kind == ANS_VIEW)
             buf_u64(out, a->view);
         break;
+    case ANS_USAGE:
+        buf_u8(out, a->more);
+        buf_bytes16(out, a->next);
+        buf_u8(out, a->counted);
+        break;
     }
     frame_end(out, start);
 }
@@ -750,6 +789,11 @@ static void get_answer_fields(struct cursor *c, struct span key, struct answer *
         a->n_entries = cursor_u32(c);
         if (a->kind == ANS_VIEW)
             a->view = cursor_u64(c);
+        break;
+    case ANS_USAGE:
+        a->more = get_bool(c);
+        a->next = cursor_bytes16(c);
+        a->counted = get_bool(c);
         break;
     }
 }

@@ -48,6 +48,7 @@ enum message_kind {
     MSG_RESUME, /* cut, view: go on storing, and keep the view for a lease time, or close it */
     MSG_VIEW,   /* cut, key = prefix, start_after, limit: return records of the view */
     MSG_REAP,   /* tombstones: tell which are here; with MSG_DROPS, do a DROP of each */
+    MSG_USAGE,  /* question, key = prefix, and the fields that the question names */
 };
 
 enum message_flags {
@@ -79,6 +80,14 @@ enum message_flags {
     MSG_ROSTER = 32768, /* any kind, in frame 3: name no members if `roster` is their digest */
     MSG_UNSETTLED = 1 << 16, /* VIEW: only homes, and records in a rename or directory move */
     MSG_DROPS = 1 << 17,     /* REAP */
+    /* ACCEPT, STAGE: it adds nothing to the cluster. Only to a node that has named a quota. */
+    MSG_EXEMPT = 1 << 18,
+};
+
+enum usage_question {
+    USAGE_TOTALS,         /* the quotas on keys of the prefix, with the cluster's use */
+    USAGE_OF_QUOTAS,      /* serial, earlier: this node's share of each */
+    USAGE_OF_DIRECTORIES, /* depth, earlier, start_after: a page of its share of the prefix */
 };
 
 #define CUT_PAUSE_MS 250u   /* after which a node resumes by itself */
@@ -136,6 +145,10 @@ enum node_state {
 /* ACCEPTED of a marker: for how many more microseconds a reader relies on the one before. */
 #define KNOWN_RELIANCE (KNOWN_WHOLE - 6)
 #define RELIANCE_US 1000000U
+/* ERROR with 507: a quota is full, not the disk. Older programs see no difference. */
+#define KNOWN_OVER_QUOTA (KNOWN_WHOLE - 7)
+/* HELLO and STATE, in frame 3: the serial of the quotas, if there are any. */
+#define KNOWN_QUOTAS (KNOWN_WHOLE - 8)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */
@@ -200,6 +213,10 @@ struct message {
     struct span buckets;  /* KEYS: a bitmap of DIGEST_BUCKETS bits, lowest first; empty: all */
     uint64_t cut;         /* PAUSE, RESUME, VIEW: random, not 0 */
     uint64_t view;        /* RESUME: the token in the answer to the PAUSE; 0: close the view */
+    enum usage_question question;
+    uint64_t serial;     /* USAGE: of the newest table of quotas that the sender knows */
+    uint32_t depth;      /* USAGE: levels of directories */
+    struct span earlier; /* USAGE: a bitmap of nodes, whose replica sets are left out */
 };
 
 /* True for a READ whose result is cached for RELIANCE_US. Older nodes would refuse a new flag. */
@@ -222,6 +239,7 @@ enum answer_kind {
     ANS_BLOCKS,     /* FETCH, HOLD, REAP: states; for FETCH a list of the present blocks follows */
     ANS_LAYOUT,     /* to a request of an earlier epoch, which was not carried out: layout */
     ANS_VIEW,       /* view; for VIEW, rows follow the head (view_page.h): n_entries, more, next */
+    ANS_USAGE,      /* a usage_table.h follows the head: counted, more, next */
 };
 
 enum block_state { BLOCK_ABSENT, BLOCK_PRESENT, BLOCK_DAMAGED };
@@ -300,6 +318,7 @@ struct answer {
     bool more;
     struct span next; /* KEYS: start_after of the next page; this page may have no entries at all */
     uint64_t view;    /* VIEW: its token */
+    bool counted;     /* USAGE: the node has finished counting what was asked */
     uint64_t wall_us; /* HELLO: the node's wall clock; 0: it does not report one */
     uint64_t floor;   /* HELLO: after a restart, counters below this count as promised */
     uint64_t disk_free, disk_total, n_keys, n_bytes;

@@ -139,6 +139,8 @@ bool scope_allows_message(const struct scope *s, const struct message *m)
     case MSG_LIST:
     case MSG_VIEW:
         return scope_allows_list(s, m->key);
+    case MSG_USAGE: /* a scan would name the keys of others */
+        return m->question == USAGE_TOTALS && m->serial == 0 && scope_allows_list(s, m->key);
     case MSG_PAUSE: /* for a backup; the node limits how often */
     case MSG_RESUME:
         return true;

@@ -47,6 +47,7 @@ static const struct row {
     {ENOMEM, 503, "Service Unavailable"},
     {EINTR, 503, "Service Unavailable"}, /* stopping */
     {ENOSPC, 507, "Insufficient Storage"},
+    {EDQUOT, 507, "Insufficient Storage"},
     {EIO, 304, "Not Modified"}, /* our own programs never ask for it */
 };
 

@@ -55,6 +55,7 @@ struct ring {
     struct point *points; /* by hash, ties by node */
     struct rows lists;    /* replicas in ring order */
     struct rows sets;     /* replicas in order of their index */
+    uint32_t *set_of_list;
     /* The sets of node i are sets_of[starts[i]] up to sets_of[starts[i + 1]], exclusive. */
     uint32_t *starts, *sets_of;
     double *shares;       /* of each node */
@@ -334,10 +335,11 @@ static void spread(const struct ring *r, const unsigned *order, const unsigned *
 static int build_lists(struct ring *r)
 {
     unsigned n = r->n_replicas, n_order = 0, cap = r->zoned ? r->n_members : n;
-    uint32_t set;
     unsigned *order = calloc(r->spec.n_nodes, 5 * sizeof(*order)), *sorted, *zones, *seen, *list;
-    int err = order != NULL ? 0 : -ENOMEM;
+    int err;
 
+    r->set_of_list = calloc(r->n_points, sizeof(*r->set_of_list));
+    err = order != NULL && r->set_of_list != NULL ? 0 : -ENOMEM;
     if (err != 0)
         goto out;
     sorted = order + r->spec.n_nodes;
@@ -359,7 +361,7 @@ static int build_lists(struct ring *r)
             continue;
         memcpy(sorted, list, n * sizeof(*list));
         qsort(sorted, n, sizeof(*sorted), node_cmp);
-        err = rows_intern(&r->sets, sorted, &set);
+        err = rows_intern(&r->sets, sorted, &r->set_of_list[n_before]);
     }
     rows_seal(&r->lists);
     rows_seal(&r->sets);
@@ -479,6 +481,7 @@ void ring_free(struct ring *r)
     rows_fini(&r->lists);
     rows_fini(&r->sets);
     free(r->starts);
+    free(r->set_of_list);
     free(r->sets_of);
     free(r->points);
     free(r->shares);
@@ -620,6 +623,11 @@ bool ring_covers_any(const struct ring *r, const bool *answered)
 uint32_t ring_n_sets(const struct ring *r)
 {
     return r->sets.n;
+}
+
+uint32_t ring_set_of(const struct ring *r, struct span key)
+{
+    return r->set_of_list[(size_t)(ring_replicas(r, key) - r->lists.items) / r->lists.width];
 }
 
 const unsigned *ring_set(const struct ring *r, uint32_t i)

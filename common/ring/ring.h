@@ -39,7 +39,7 @@ struct ring_spec {
 
 bool ring_spec_has(const struct ring_spec *spec, unsigned node);
 uint64_t ring_spec_points(const struct ring_spec *spec);
-int ring_weight(double weight, uint32_t *out); /* -EINVAL unless it is RING_WEIGHT_RANGE */
+int ring_weight(double weight, uint32_t *out);   /* -EINVAL unless it is RING_WEIGHT_RANGE */
 const char *ring_hash_name(enum ring_hash hash); /* as in cluster.json */
 
 /* Builds a ring from a copy of spec. 0 or -ENOMEM; the caller owns *out. */
@@ -50,15 +50,15 @@ void ring_free(struct ring *r);
 const struct ring_spec *ring_spec(const struct ring *r);
 bool ring_matches(const struct ring *r, const struct ring_spec *spec);
 bool ring_has(const struct ring *r, unsigned node); /* any number is allowed */
-bool ring_is_uniform(const struct ring *r);        /* no node has a zone or a weight */
+bool ring_is_uniform(const struct ring *r);         /* no node has a zone or a weight */
 enum ring_hash ring_hash(const struct ring *r);
 unsigned ring_virtual_nodes(const struct ring *r);
 unsigned ring_replication_factor(const struct ring *r);
 
 /* Replicas of each key: min(replication_factor, nodes). */
 unsigned ring_n_replicas(const struct ring *r);
-unsigned ring_majority(const struct ring *r); /* ring_n_replicas / 2 + 1 */
-unsigned ring_n_nodes(const struct ring *r);  /* its highest number + 1 */
+unsigned ring_majority(const struct ring *r);  /* ring_n_replicas / 2 + 1 */
+unsigned ring_n_nodes(const struct ring *r);   /* its highest number + 1 */
 unsigned ring_n_members(const struct ring *r); /* the numbers that it has */
 bool ring_is_full(const struct ring *r);       /* each of them holds every key */
 unsigned ring_n_points(const struct ring *r);
@@ -88,6 +88,7 @@ bool ring_covers_any(const struct ring *r, const bool *answered); /* the same fo
 uint32_t ring_n_sets(const struct ring *r);
 const unsigned *ring_set(const struct ring *r, uint32_t i);
 bool ring_set_has(const unsigned *set, unsigned n, unsigned node); /* of any list of n nodes */
+uint32_t ring_set_of(const struct ring *r, struct span key);       /* the i of the key's replicas */
 /* True if some replica set contains both nodes. For a == b: if the node has any keys at all. */
 bool ring_shares(const struct ring *r, unsigned a, unsigned b);
 

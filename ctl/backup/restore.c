@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/base/quantity.h"
 #include "common/base/window.h"
 #include "common/client/cut/cut.h"
 #include "common/client/keys/expire.h"
@@ -325,7 +326,7 @@ static int restore_value(struct restore *r, const struct tar_member *m, struct b
 
     if (m->rec.size > size_max)
         return err_set(r->from.err, -EFBIG, "it has %" PRIu64 " bytes; the cluster's limit is %s",
-                       m->rec.size, output_size(size_max).text);
+                       m->rec.size, quantity_size(size_max).text);
     /* The write decides; this read only saves uploading a large value in vain. */
     rc = m->rec.size > UPLOAD_PART_LEN && !r->overwrite ? read_key(r, m->key, &cur) : 0;
     exists = rc == 0 && !may_replace(r, m->key, &cur.rec.rec);

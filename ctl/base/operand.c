@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/json.h"
+#include "common/base/limits.h"
 #include "common/base/text.h"
 #include "common/ring/address.h"
 #include "ctl/base/command.h"
@@ -112,4 +113,18 @@ int operand_setting(char *text, struct ring_settings *settings, struct err *err)
                      "expected replication_factor, virtual_nodes, hash or copy_rate, once each");
     }
     return rc == EXIT_OK ? rc : err_wrap(err, rc, "%s", name);
+}
+
+int operand_directory(const char *text, struct buf *out, struct err *err)
+{
+    struct span path = span_str(text);
+
+    if (path.len == 0 || strcmp(text, "/") == 0)
+        return EXIT_OK;
+    buf_add_span(out, path);
+    if (text[path.len - 1] != '/')
+        buf_u8(out, '/');
+    if (out->len > KEY_LEN_MAX)
+        return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
+    return out->err;
 }

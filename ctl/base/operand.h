@@ -1,6 +1,6 @@
 /*
- * operand.h - parses the operands that describe nodes and rings. Each function cuts up `text`, from
- * which its result borrows, and returns EXIT_OK or EXIT_USAGE.
+ * operand.h - parses the operands that describe nodes, rings and directories. Each function may cut
+ * up `text`, from which its result borrows, and returns EXIT_OK or EXIT_USAGE.
  */
 #ifndef KVFS_CTL_BASE_OPERAND_H
 #define KVFS_CTL_BASE_OPERAND_H
@@ -19,5 +19,8 @@ struct ring_settings {
 };
 /* Adds NAME=VALUE to *settings, which starts as {0}. */
 int operand_setting(char *text, struct ring_settings *settings, struct err *err);
+
+/* Appends the prefix of a directory, which ends in '/'; none for "/". May also return -ENOMEM. */
+int operand_directory(const char *text, struct buf *out, struct err *err);
 
 #endif

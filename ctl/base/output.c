@@ -159,16 +159,3 @@ void output_redraw(const char *line)
     fputs("\033[K", stderr);
     fflush(stderr);
 }
-
-struct size_text output_size(uint64_t n_bytes)
-{
-    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
-    double amount = (double)n_bytes;
-    struct size_text size;
-    unsigned unit = 0;
-
-    for (; n_bytes >= 1024; n_bytes /= 1024, unit++)
-        amount /= 1024;
-    snprintf(size.text, sizeof(size.text), "%.*f %s", unit > 0, amount, units[unit]);
-    return size;
-}

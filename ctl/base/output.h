@@ -39,10 +39,4 @@ bool output_is_interactive(void);
 /* Replaces that line. */
 void output_redraw(const char *line);
 
-struct size_text {
-    char text[16];
-};
-/* Returns "512 B", "1.5 GiB", ... */
-struct size_text output_size(uint64_t n_bytes);
-
 #endif

@@ -5,6 +5,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
+#include "common/base/quantity.h"
 #include "ctl/base/output.h"
 
 #define REDRAW_US 100000u
@@ -35,8 +36,8 @@ void progress_update(struct progress *p)
                  (int)(part * 100));
     }
     snprintf(line, sizeof(line), "%s%" PRIu64 " keys  %s  %s/s", bar, p->n_keys,
-             output_size(p->n_bytes).text,
-             output_size((uint64_t)((double)p->n_bytes / elapsed_s(p))).text);
+             quantity_size(p->n_bytes).text,
+             quantity_size((uint64_t)((double)p->n_bytes / elapsed_s(p))).text);
     output_redraw(line);
 }
 
@@ -49,7 +50,7 @@ void progress_end(struct progress *p)
 void progress_print(const struct progress *p, FILE *to, const char *verb)
 {
     fprintf(to, "%s %" PRIu64 " key%s, %s, in %.1f s.\n", verb, p->n_keys,
-            p->n_keys == 1 ? "" : "s", output_size(p->n_bytes).text, elapsed_s(p));
+            p->n_keys == 1 ? "" : "s", quantity_size(p->n_bytes).text, elapsed_s(p));
 }
 
 void progress_json(const struct progress *p, struct json *j)

@@ -8,6 +8,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
+#include "common/base/quantity.h"
 #include "common/cluster/peers.h"
 
 #define N_SAMPLES 65536u
@@ -96,8 +97,8 @@ int plan_check_space(const struct plan *p, struct err *err)
 
         if (r->disk_total > 0 && gained > 0 && needed > r->disk_free)
             return err_set(err, -ENOSPC, "the data would not fit: %s needs %s, and has %s free",
-                           l->nodes[i].id, output_size(needed).text,
-                           output_size(r->disk_free).text);
+                           l->nodes[i].id, quantity_size(needed).text,
+                           quantity_size(r->disk_free).text);
     }
     return 0;
 }
@@ -121,7 +122,7 @@ int plan_print(const struct plan *p)
     struct table t;
 
     output_line("To copy: %s%.0f keys, %s.", p->exact ? "" : "about ", p->moved.keys,
-                output_size(whole(p->moved.bytes)).text);
+                quantity_size(whole(p->moved.bytes)).text);
     putchar('\n');
     table_init(&t, headings);
     for (unsigned i = 0; i < l->n_nodes; i++) {
@@ -134,10 +135,10 @@ int plan_print(const struct plan *p)
         table_cell(&t, "%s", l->nodes[i].addr);
         table_cell(&t, "%s", member_state_name(l->nodes[i].state));
         table_cell(&t, "%.0f", n->gained.keys);
-        table_cell(&t, "%s", output_size(whole(n->gained.bytes)).text);
-        table_cell(&t, "%s", output_size(whole(n->lost.bytes)).text);
-        table_cell(&t, "%s", output_size(bytes_after(n)).text);
-        table_cell(&t, "%s", r->disk_total > 0 ? output_size(free_after(n, r)).text : "-");
+        table_cell(&t, "%s", quantity_size(whole(n->gained.bytes)).text);
+        table_cell(&t, "%s", quantity_size(whole(n->lost.bytes)).text);
+        table_cell(&t, "%s", quantity_size(bytes_after(n)).text);
+        table_cell(&t, "%s", r->disk_total > 0 ? quantity_size(free_after(n, r)).text : "-");
     }
     return table_print(&t);
 }

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <limits.h>
 
+#include "common/base/quantity.h"
 #include "ctl/base/operand.h"
 #include "ctl/ring/change.h"
 #include "ctl/ring/transition.h"
@@ -51,7 +52,7 @@ static int print_text(const struct survey *s, const struct layout *first)
     if (l->target != NULL)
         print_ring("Target:", l->target);
     if (l->copy_rate > 0)
-        output_line("Each node copies at most %s/s.", output_size(l->copy_rate).text);
+        output_line("Each node copies at most %s/s.", quantity_size(l->copy_rate).text);
     transition_print(s, first);
     return rc;
 }

@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
+#include "common/base/quantity.h"
 #include "common/cluster/peers.h"
 #include "ctl/status/diagnosis.h"
 
@@ -104,7 +105,7 @@ static struct err describe(const struct survey *s, const char *estimate)
 
     if (phase == LAYOUT_MOVING)
         buf_addf(&text, "Moving: %" PRIu64 " keys, %s copied%s.", p.keys_done,
-                 output_size(p.bytes_done).text, estimate);
+                 quantity_size(p.bytes_done).text, estimate);
     else if (phase == LAYOUT_CLEANUP)
         buf_addf(&text, "The %s ring is in use; nodes erase keys that are not theirs.",
                  s->layout->aborted ? "old" : "new");

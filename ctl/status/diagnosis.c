@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "common/base/quantity.h"
 #include "common/client/round/cluster_time.h"
 #include "common/ring/balance.h"
 #include "ctl/base/output.h"
@@ -47,6 +48,8 @@ static const struct advice held_space = {
                  "nothing that a snapshot holds."};
 static const struct advice snapshot_overdue = {"snapshot_overdue",
                                                "Look for snapshot-failed in the nodes' logs."};
+static const struct advice quota_full = {
+    "quota_full", "Delete data there, or raise the limit: see 'kvctl quota list'."};
 static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
 static const struct advice clock_skew = {
@@ -115,10 +118,10 @@ static void check_space(struct buf *problems, const char *id, const struct node_
     if (r->disk_room >= r->disk_total / 10 || r->disk_room >= DISK_WARNING_BYTES)
         return;
     if (r->n_snapshots > 0)
-        snprintf(held, sizeof(held), "; snapshots hold %s", output_size(r->snapshot_bytes).text);
+        snprintf(held, sizeof(held), "; snapshots hold %s", quantity_size(r->snapshot_bytes).text);
     add(problems, r->n_snapshots > 0 ? held_space : low_space, id,
-        "only %s of %s are left for new data%s", output_size(r->disk_room).text,
-        output_size(r->disk_total).text, held);
+        "only %s of %s are left for new data%s", quantity_size(r->disk_room).text,
+        quantity_size(r->disk_total).text, held);
 }
 
 static void check_schedule(struct buf *problems, const struct node_report *reports, unsigned n)
@@ -131,6 +134,17 @@ static void check_schedule(struct buf *problems, const struct node_report *repor
     if (overdue_s > SNAPSHOT_WARNING_S)
         add(problems, snapshot_overdue, NULL, "a scheduled snapshot has been due for %s",
             duration((double)overdue_s).text);
+}
+
+static void check_quotas(struct buf *problems, const struct node_report *reports, unsigned n)
+{
+    for (const struct node_report *r = reports; r < reports + n; r++) {
+        if (r->state == STATE_UP && r->n_full_quotas > 0) {
+            add(problems, quota_full, NULL, "%zu %s full or nearly so: %s", r->n_full_quotas,
+                r->n_full_quotas > 1 ? "quotas are" : "quota is", r->full_quotas.msg);
+            return;
+        }
+    }
 }
 
 static void check_node(struct buf *problems, const char *id, const struct node_report *r,
@@ -250,6 +264,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
     }
     check_versions(&problems, reports, l->n_nodes);
     check_schedule(&problems, reports, l->n_nodes);
+    check_quotas(&problems, reports, l->n_nodes);
     if (check_balance(&problems, l) < 0)
         problems.err = -ENOMEM;
     free(voting);

@@ -1,6 +1,7 @@
 /* status.c - kvctl status: prints the survey of the nodes, and its diagnosis. */
 #include <inttypes.h>
 
+#include "common/base/quantity.h"
 #include "common/cluster/peers.h"
 #include "ctl/base/output.h"
 #include "ctl/status/diagnosis.h"
@@ -17,8 +18,8 @@ static void add_details(struct table *t, const struct node_report *r)
         strftime(expires, sizeof(expires), "%Y-%m-%d", &tm);
     table_cell(t, "%s", r->version);
     table_cell(t, "%" PRIu64, r->keys);
-    table_cell(t, "%s", output_size(r->bytes).text);
-    table_cell(t, "%s", r->disk_total > 0 ? output_size(r->disk_room).text : "-");
+    table_cell(t, "%s", quantity_size(r->bytes).text);
+    table_cell(t, "%s", r->disk_total > 0 ? quantity_size(r->disk_room).text : "-");
     table_cell(t, "%" PRIu64, r->behind + r->damaged);
     table_cell(t, "%s", expires);
 }
@@ -55,7 +56,7 @@ static void print_snapshots(const struct layout *l, const struct node_report *re
     }
     if (n > 0)
         output_line("%" PRIu64 " snapshot%s about %s, counting all replicas.", n,
-                    n == 1 ? " holds" : "s hold", output_size(n_bytes).text);
+                    n == 1 ? " holds" : "s hold", quantity_size(n_bytes).text);
 }
 
 static int print_text(const struct layout *l, const struct node_report *reports,

@@ -65,6 +65,19 @@ static void read_tasks(const json_t *tasks, struct node_report *r)
     }
 }
 
+static void read_quotas(const json_t *quotas, struct node_report *r)
+{
+    r->n_full_quotas = json_array_size(quotas);
+    for (size_t i = 0; i < r->n_full_quotas; i++) {
+        const json_t *q = json_array_get(quotas, i);
+        const char *name = text(q, json_object_get(q, "prefix") ? "prefix" : "prefix_base64");
+
+        err_set(&r->full_quotas, 0, "%s%s%s (%lld%%)", r->full_quotas.msg, i > 0 ? ", " : "",
+                name[0] != '\0' ? name : "all keys",
+                (long long)json_number_value(json_object_get(q, "percent")));
+    }
+}
+
 static void read_details(const json_t *status, const json_t *self, struct node_report *r)
 {
     const json_t *repair = json_object_get(status, "repair");
@@ -85,6 +98,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->n_snapshots = number(snapshots, "count");
     r->snapshot_bytes = number(snapshots, "held_bytes");
     r->snapshot_overdue_s = number(snapshots, "overdue_s");
+    read_quotas(json_object_get(status, "quotas"), r);
     r->certificate_expires = moment(status, "certificate_expires");
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));

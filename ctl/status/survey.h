@@ -34,6 +34,8 @@ struct node_report {
     uint64_t disk_room;                          /* of disk_free: what it would still admit */
     uint64_t behind, damaged;
     uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s;
+    size_t n_full_quotas;       /* at QUOTA_WARNING_PERCENT or more ... */
+    struct err full_quotas;     /* ... and as many of them as fit, for people */
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */
     bool exposed;

@@ -7,6 +7,7 @@
 #include <pthread.h>
 
 #include "common/lock/fence.h"
+#include "common/proto/usage/usage_table.h"
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
@@ -42,6 +43,8 @@ struct fs {
     pthread_mutex_t root_lock;    /* guards the next two, see root.h */
     struct cache_mark root_mark;  /* the root's attributes are current while this holds */
     uint64_t root_retry_us;       /* no refresh before then; monotonic */
+    pthread_mutex_t quotas_lock;  /* guards the next; innermost */
+    struct usage_table quotas;    /* as last heard, see quota.h */
     pthread_mutex_t open_lock; /* guards the lists of open files and directories */
     struct list open_files, open_dirs; /* struct handle, struct dir_handle */
 };

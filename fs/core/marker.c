@@ -119,7 +119,7 @@ static int give_back_edit(void *ctx, const struct record *cur, struct value cur_
 
 int marker_give_back(struct fs *fs, struct caller *who, struct span key, struct record *taken)
 {
-    struct write_args args = {.key = key, .edit = give_back_edit, .ctx = taken};
+    struct write_args args = {.key = key, .edit = give_back_edit, .ctx = taken, .exempt = true};
     struct write_result res = {0};
     int err = core_write(fs, who, &args, &res);
 

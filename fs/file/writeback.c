@@ -52,7 +52,7 @@ bool writeback_is_in_place(const struct writeback *wb)
 /* True if waiting for the nodes to come back will not help. */
 static bool is_permanent(int err)
 {
-    return err == -ESTALE || err == -EFBIG || err == -ENOSPC || err == -EBADMSG;
+    return err == -ESTALE || err == -EFBIG || err == -ENOSPC || err == -EDQUOT || err == -EBADMSG;
 }
 
 void writeback_discard_locked(struct fs *fs, struct file *f, unsigned first, unsigned n, int why)

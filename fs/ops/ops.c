@@ -134,9 +134,8 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
     struct statvfs st;
     struct caller who;
 
-    (void)ino;
     request_begin(req, CALL_STATFS, &who);
-    fs_statfs(mount_of(req)->fs, &st);
+    fs_statfs(mount_of(req)->fs, &who, ino, &st);
     request_end(req, &who, 0);
     fuse_reply_statfs(req, &st);
 }

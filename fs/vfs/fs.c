@@ -11,6 +11,7 @@
 #include "common/client/round/health.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
+#include "fs/vfs/quota.h"
 
 #define BLOCK_SIZE 4096u
 
@@ -31,6 +32,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
     pthread_mutex_init(&fs->root_lock, NULL);
+    pthread_mutex_init(&fs->quotas_lock, NULL);
     dir_moves_init(&fs->moves);
     pthread_mutex_init(&fs->open_lock, NULL);
     list_init(&fs->open_files);
@@ -87,6 +89,8 @@ void fs_free(struct fs *fs)
     inode_table_free(fs->inodes);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);
+    pthread_mutex_destroy(&fs->quotas_lock);
+    usage_table_fini(&fs->quotas);
     dir_moves_fini(&fs->moves);
     free(fs);
 }
@@ -137,8 +141,10 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
     return err;
 }
 
-int fs_statfs(struct fs *fs, struct statvfs *out)
+int fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *out)
 {
+    struct inode *in = inode_get(fs->inodes, id); /* NULL within .kvfs */
+    struct buf key = {0};
     const struct layout *l = cluster_layout(fs->cluster);
     uint64_t free_bytes = 0, total_bytes = 0;
     unsigned copies = ring_n_replicas(l->ring);
@@ -159,5 +165,9 @@ int fs_statfs(struct fs *fs, struct statvfs *out)
         .f_bavail = free_bytes / copies / BLOCK_SIZE,
         .f_namemax = FILE_NAME_LEN_MAX,
     };
+    if (in != NULL && inode_last_key(fs->inodes, in, &key) == 0)
+        quota_apply_to_statfs(fs, who, buf_span(&key), out);
+    inode_put(fs->inodes, in);
+    buf_fini(&key);
     return 0;
 }

@@ -9,6 +9,7 @@
 
 #include "common/base/log.h"
 #include "fs/core/marker.h"
+#include "fs/vfs/quota.h"
 
 /* Stores all open files below prefix, so that the records that move have what is seen here. */
 static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
@@ -49,6 +50,8 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
 {
     int err = fs_has_pending(fs, args->to) ? -ENOTEMPTY : store_tree(fs, who, args->from);
 
+    if (err == 0)
+        err = quota_check_move(fs, who, args->from, args->to);
     if (err == 0)
         err = dir_keep(fs, who, dir);
     if (err == 0)

@@ -14,6 +14,7 @@ import { renderRing } from "./ring.js";
 import { startSnapshots } from "./snapshots.js";
 import { renderTasks } from "./tasks.js";
 import { renderTraffic } from "./traffic.js";
+import { startUsage } from "./usage.js";
 
 /** @typedef {import("./api.js").Status} Status */
 /** @typedef {import("./health.js").State} State */
@@ -159,6 +160,7 @@ async function startKeyBrowser() {
   const browser = new KeyBrowser(nodeIds, scope);
   browser.start();
   startSnapshots((name) => browser.showSnapshot(name));
+  startUsage();
 }
 
 /** @param {Cluster} [last] the result of the last poll that succeeded */

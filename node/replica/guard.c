@@ -6,8 +6,6 @@
  * LEAD_US in an era that some node is in, or by as much as some node's counters have led it. That
  * ceiling rises with the clock and no faster: a ballot just below it can always be outbid.
  */
-#include "node/replica/guard.h"
-
 #include <errno.h>
 
 #include "common/base/log.h"

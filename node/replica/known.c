@@ -1,6 +1,4 @@
 /* known.c - names the other replicas of a key, or all members unless the client has that list. */
-#include "node/replica/known.h"
-
 #include "common/base/hash.h"
 #include "node/replica/freshness.h"
 #include "node/replica/replica_impl.h"
@@ -118,12 +116,23 @@ static void add_reliance(struct naming *n, struct span key)
         add_pair(n, KNOWN_RELIANCE, left_us);
 }
 
+static int publish(const struct naming *n, struct answer *a)
+{
+    a->known = buf_span(n->pairs);
+    a->n_known = n->n;
+    return n->pairs->err;
+}
+
 int known_fill(const struct replica_request *rq, struct span key, struct answer *a, struct buf *own)
 {
     const struct message *m = &rq->m;
     struct naming n = {.r = rq->r, .layout = rq->layout, .pairs = own};
     bool is_hello = a->kind == ANS_HELLO, has_roster = m->flags & MSG_ROSTER;
 
+    if (a->kind == ANS_ERROR && rq->over_quota) {
+        add_pair(&n, KNOWN_OVER_QUOTA, 1);
+        return publish(&n, a);
+    }
     if (!is_hello && (a->kind == ANS_ERROR || a->epoch != m->epoch))
         return 0;
     if (key.len > 0 && !(m->flags & MSG_PEEK)) /* any node may hold what is below a key */
@@ -137,7 +146,7 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         add_departure(&n, a->kind);
     if (a->frame == FRAME_3 && a->kind == ANS_ACCEPTED)
         add_reliance(&n, key);
-    a->known = buf_span(own);
-    a->n_known = n.n;
-    return own->err;
+    if (a->frame == FRAME_3 && (is_hello || a->kind == ANS_STATE) && quotas_exist(rq->r->quotas))
+        add_pair(&n, KNOWN_QUOTAS, quotas_serial(rq->r->quotas));
+    return publish(&n, a);
 }

@@ -165,6 +165,7 @@ static void count_locked(struct replica *r, struct span key, const struct presen
 {
     const struct record *from = &before->rec;
 
+    quotas_note_change(r->quotas, replica_layout(r)->ring, key, from, to);
     if (r->fresh == NULL && !atomic_load(&r->indexed))
         return;
     if (damage_n(r->damage) > 0 && damage_uncounted(r->damage, key)) {
@@ -302,6 +303,7 @@ int present_count(struct replica *r, struct span key, struct span record)
         return count_damaged(r, key);
     if (err == 0) {
         count_in(r->fresh, key, &absent, &rec);
+        quotas_count(r->quotas, key, &rec);
         expiries_note_doubt(r, &rec);
     }
     if (err == 0 && r->opts.on_marker != NULL && marker_is_moving(key, &rec))

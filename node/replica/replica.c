@@ -16,9 +16,7 @@
 #include "common/proto/status.h"
 #include "node/replica/epoch.h"
 #include "node/replica/freshness.h"
-#include "node/replica/guard.h"
 #include "node/replica/identity.h"
-#include "node/replica/known.h"
 #include "node/replica/present.h"
 #include "node/replica/scan.h"
 
@@ -83,6 +81,8 @@ int replica_open(const struct replica_opts *opts, struct replica **out, struct e
     if (ret == 0)
         ret = dead_ranges_new(&r->dead);
     if (ret == 0)
+        ret = quotas_new(opts->self, &r->quotas);
+    if (ret == 0)
         ret = cuts_new(r, &r->cuts);
     if (ret < 0)
         err_set(err, ret, "no memory for the replica");
@@ -116,6 +116,7 @@ void replica_close(struct replica *r)
     if (r->opts.membership != NULL)
         membership_set_check(r->opts.membership, NULL, NULL);
     cuts_free(r->cuts);
+    quotas_free(r->quotas);
     promises_close(r->promises);
     incarnations_close(r->incarnations);
     marks_close(r->marks);
@@ -304,7 +305,8 @@ static int encode_answer(struct replica_request *rq, struct span key, struct ans
 static bool reads_unlocked(const struct message *m)
 {
     return m->kind == MSG_READ || m->kind == MSG_LIST || m->kind == MSG_KEYS ||
-           m->kind == MSG_DIGEST || m->kind == MSG_HELLO || m->kind == MSG_RESUME;
+           m->kind == MSG_DIGEST || m->kind == MSG_HELLO || m->kind == MSG_RESUME ||
+           m->kind == MSG_USAGE;
 }
 
 int replica_answer(struct replica_request *rq, struct span key, struct answer *a, struct reply *out)
@@ -577,6 +579,8 @@ int replica_perform(struct replica_request *rq, struct reply *out)
         return replica_view(rq, out);
     case MSG_REAP:
         return replica_reap(rq, out);
+    case MSG_USAGE:
+        return replica_usage(rq, out);
     }
     return request_fail(rq, -EINVAL, "unknown kind of request");
 }

@@ -20,6 +20,7 @@
 #include "node/replica/tables/changes.h"
 #include "node/replica/tables/dead_ranges.h"
 #include "node/replica/tables/digests.h"
+#include "node/replica/tables/quotas.h"
 #include "node/store/store.h"
 #include "node/store/watch.h"
 
@@ -104,7 +105,8 @@ struct replica_opts {
     void (*on_layout)(void *arg, enum layout_event event);
     /* Likewise, for each marker that is stored, and for those that replica_index() finds moving. */
     void (*on_marker)(void *arg, struct span key, bool moving);
-    void *on_damage_arg; /* for these four callbacks */
+    void (*on_quotas)(void *arg); /* likewise: their table may have changed */
+    void *on_damage_arg;          /* for these five callbacks */
     /*
      * The membership was refused a layout, because this node has another number in it or began to
      * vote without knowing the cluster; or the store was reverted.
@@ -306,6 +308,12 @@ void replica_tree_repaired(struct replica *r, struct span key);
  * counts as damaged from now on, so that the others settle it. Blocks on the disk.
  */
 void replica_abandon_tree(struct replica *r, struct span key, struct block_ref root);
+
+/* --- quotas -------------------------------------------------------------------------- */
+
+/* Valid until replica_close(). replica_index() counts the store for the installed table. */
+struct quotas *replica_quotas(struct replica *r);
+uint64_t replica_n_over_quota(const struct replica *r); /* refused requests */
 
 /* --- collection ---------------------------------------------------------------------- */
 

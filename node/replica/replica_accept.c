@@ -88,10 +88,12 @@ static void accept_begin(struct accept *a, struct replica_request *rq)
 
     *a = (struct accept){.rq = rq, .slot = promises_slot(rq->m.key), .before = PRESENT_NONE};
     record_encode(&a->record, rq->m.key, rec);
-    if (record_is_tree(rec)) {
+    if (record_is_tree(rec))
         leases_pin(rq->r->leases, &a->root, span_of(&rec->root, sizeof(rec->root)));
+    if (admission_check_accept(rq) == 0 && record_is_tree(rec))
         (void)staging_store(rq, rec->root);
-    }
+    if (rq->lacks_blocks)
+        admission_expect_blocks(rq);
     if (a->record.err < 0)
         (void)request_fail(rq, -ENOMEM, "no memory for the record");
 }
@@ -186,6 +188,8 @@ static void put_end_locked(struct accept *a)
         r->opts.on_marker(r->opts.on_damage_arg, m->key, marker_is_moving(m->key, &m->record));
     if (span_eq(m->key, LAYOUT_KEY))
         epoch_notify(r, LAYOUT_PROPOSED);
+    if (span_eq(m->key, QUOTAS_KEY))
+        replica_note_quotas(r);
     if (a->put.store.err < 0)
         (void)fail_store(rq, a->put.store.err);
     else

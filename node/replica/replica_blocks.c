@@ -72,7 +72,7 @@ int replica_answer_chunk(struct replica_request *rq, uint64_t offset, struct ans
 
 int replica_stage(struct replica_request *rq, struct reply *out)
 {
-    int err = staging_store(rq, BLOCK_HOLE);
+    int err = admission_check_stage(rq) < 0 ? rq->err : staging_store(rq, BLOCK_HOLE);
     struct answer a = {.kind = rq->lacks_blocks ? ANS_NEED_VALUE : ANS_ACCEPTED};
 
     return err < 0 ? err : replica_answer(rq, rq->m.key, &a, out);

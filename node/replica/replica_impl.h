@@ -57,6 +57,8 @@ struct replica {
     struct damage *damage;
     struct dead_ranges *dead;
     struct cuts *cuts;
+    struct quotas *quotas;
+    _Atomic uint64_t n_over_quota;
     _Atomic int64_t earliest_expiry_ns; /* see expiries_take_earliest(); 0: none */
     _Atomic bool has_doubtful_expiry;   /* see expiries_take_doubt() */
     /*
@@ -117,6 +119,7 @@ struct replica_request {
     uint64_t value_got;
     struct cursor sums; /* of the chunks still to come */
     bool lacks_blocks;  /* see staging_store() */
+    bool over_quota;    /* err is not the disk's own -EDQUOT */
 
     bool in_batch;         /* its response must be in memory */
     bool may_defer;        /* in replica_ask() */
@@ -182,6 +185,34 @@ void replica_note_damage(struct replica *r, int err);
  */
 void replica_accept_many(struct replica_request *const *rqs, unsigned n);
 
+/*
+ * guard.c keeps a request within the scope of its token, and from harming what keys share: ballot
+ * counters and blocks. The checks return 0 or an error recorded in rq.
+ */
+int guard_check_head(struct replica_request *rq);
+/* Refuses to replace a stored block by other bytes. Blocks on the disk. */
+int guard_check_blocks(struct replica_request *rq, const struct block *blocks, unsigned n);
+/* Refuses an inline value of LAYOUT_KEY that no node could adopt: it would block all changes. */
+int guard_check_layout(struct replica_request *rq);
+/* Notes a node's promise floor: every token may use the counters that it has reached. */
+void guard_note_floor(struct replica *r, uint64_t floor);
+
+/*
+ * admission.c refuses writes that would exceed a quota. Call the checks without the key's lock,
+ * before anything of the request is stored. They block, and return 0 or an error recorded in rq.
+ */
+int admission_check_accept(struct replica_request *rq);
+int admission_check_stage(struct replica_request *rq);
+/* For an admitted ACCEPT that lacks blocks: the STAGEs that bring them will need no room. */
+void admission_expect_blocks(struct replica_request *rq);
+
+/*
+ * known.c sets a->known and a->n_known of a response whose other fields are set. key: what it is
+ * about; empty: any key. a->known borrows from *own, which the caller finishes. 0 or -ENOMEM.
+ */
+int known_fill(const struct replica_request *rq, struct span key, struct answer *a,
+               struct buf *own);
+
 /* replica_key.c */
 int replica_prepare(struct replica_request *rq, struct reply *out);
 int replica_read(struct replica_request *rq, struct reply *out);
@@ -212,6 +243,10 @@ int replica_answer_chunk(struct replica_request *rq, uint64_t offset, struct ans
                          struct reply *out);
 /* Has the key's tree verified and repaired. Never blocks. */
 void replica_report_tree(struct replica *r, struct span key);
+
+/* replica_usage.c */
+int replica_usage(struct replica_request *rq, struct reply *out);
+void replica_note_quotas(struct replica *r); /* calls on_quotas() */
 
 /* replica_repair.c */
 int replica_digest(struct replica_request *rq, struct reply *out);

@@ -108,8 +108,12 @@ static int index_begin(struct replica *r, struct store_iter **out)
         return err;
     pthread_mutex_lock(&r->install_lock);
     promises_lock_all(r->promises);
-    err = s->ops->iter_new(s, out);
-    if (err == 0) {
+    err = quotas_begin_count(r->quotas, digests_ring(fresh));
+    if (err == 0)
+        err = s->ops->iter_new(s, out);
+    if (err < 0) {
+        quotas_end_count(r->quotas, false);
+    } else {
         damage_recount(r->damage);
         atomic_store(&r->index_needed, false);
         r->fresh = fresh;
@@ -130,6 +134,7 @@ static bool index_end(struct replica *r, bool done)
     promises_lock_all(r->promises);
     r->fresh = NULL;
     done = done && digests_ring(fresh) == replica_layout(r)->ring;
+    quotas_end_count(r->quotas, done);
     if (done) {
         r->digests = digests_replace(r->digests, fresh);
         fresh = NULL;

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "node/replica/epoch.h"
-#include "node/replica/guard.h"
 
 /* Bytes to read before the length of the head is known; any surplus belongs to the value. */
 #define HEAD_FIRST 64u

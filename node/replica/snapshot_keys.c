@@ -130,17 +130,36 @@ int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct b
 
 /* --- measuring -------------------------------------------------------------------------------- */
 
+static int add_sole(struct space_survey *t, uint64_t number, int64_t len)
+{
+    int64_t sum = (int64_t)id_map_get(&t->sole, number) + len;
+
+    return number != 0 ? id_map_set(&t->sole, number, sum > 0 ? (uint64_t)sum : 0) : 0;
+}
+
+/* The blocks of a slot were written together, so the same snapshot has them first. */
 static int visit_block(struct space_survey *t, struct block_ref ref, uint64_t len)
 {
-    uint64_t id = block_id(ref), bit = UINT64_C(1) << id % 64, seen = id_map_get(&t->seen, id | 63);
+    uint64_t id = block_id(ref), slot = id | 63, bit = UINT64_C(1) << id % 64;
+    uint64_t first = id_map_get(&t->first, slot), data_len = ref.level == 0 ? len : 0;
+    bool is_new = t->phase == SPACE_OF_SNAPSHOTS && !(id_map_get(&t->seen, slot) & bit);
+    struct id_map *marks = is_new ? &t->seen : &t->shared;
+    int err = 0;
 
-    if (block_is_hole(ref) || (seen & bit))
+    if (block_is_hole(ref) || (id_map_get(&t->shared, slot) & bit) ||
+        (!is_new && first != 0 && first == t->number))
         return 0;
+    if (is_new && first == 0)
+        err = id_map_set(&t->first, slot, t->number);
+    t->n_bytes += is_new ? data_len : 0;
+    if (err == 0)
+        err = is_new ? add_sole(t, t->number, (int64_t)data_len)
+                     : add_sole(t, first, -(int64_t)data_len);
     if (ref.level > 0)
         buf_add(&t->unread, &ref, sizeof(ref));
-    else if (t->phase == SPACE_OF_SNAPSHOTS)
-        t->n_bytes += len;
-    return t->unread.err < 0 ? t->unread.err : id_map_set(&t->seen, id | 63, seen | bit);
+    if (err == 0)
+        err = t->unread.err;
+    return err < 0 ? err : id_map_set(marks, slot, id_map_get(marks, slot) | bit);
 }
 
 /* A block that is gone or corrupt is left out. */
@@ -164,8 +183,14 @@ static int visit_record(struct space_survey *t, struct span key, struct span enc
 
     if (record_decode(encoded, key, &rec) < 0)
         return 0;
-    if (t->phase == SPACE_OF_SNAPSHOTS)
-        t->n_bytes += key.len + encoded.len + record_flat_size(&rec);
+    if (t->phase == SPACE_OF_SNAPSHOTS) {
+        uint64_t len = key.len + encoded.len + record_flat_size(&rec);
+
+        t->n_bytes += len;
+        t->number = key_number(key);
+        if (add_sole(t, t->number, (int64_t)len) < 0)
+            return -ENOMEM;
+    }
     return record_is_tree(&rec) ? visit_block(t, rec.root, rec.size) : 0;
 }
 
@@ -183,6 +208,9 @@ static int visit_records(struct store *s, struct store_iter *it, struct space_su
             s->ops->iter_seek(it, span_str("\1")); /* no internal key behind them has a file */
         if (t->phase == SPACE_OF_LIVE ? !s->ops->iter_valid(it) : !is_at_snapshot(s, it))
             return s->ops->iter_err(it) < 0 ? s->ops->iter_err(it) : 1;
+        if (t->phase == SPACE_OF_SNAPSHOTS && t->unread.len > 0 &&
+            key_number(s->ops->iter_key(it)) != t->number)
+            break; /* the blocks of one snapshot at a time */
         buf_set(&t->pos, s->ops->iter_key(it));
         err = t->pos.err < 0 ? t->pos.err
                              : visit_record(t, buf_span(&t->pos), s->ops->iter_record(it));
@@ -221,5 +249,8 @@ void space_survey_fini(struct space_survey *t)
     buf_fini(&t->pos);
     buf_fini(&t->unread);
     id_map_fini(&t->seen);
+    id_map_fini(&t->shared);
+    id_map_fini(&t->first);
+    id_map_fini(&t->sole);
     *t = (struct space_survey){0};
 }

@@ -18,13 +18,18 @@ int replica_has_snapshots(struct replica *r);
  */
 int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct buf *pos);
 
-/* A pass that counts the bytes which deleting all snapshots would free. Starts as {0}. */
+/* A pass that counts the bytes which deleting snapshots would free. Starts as {0}. */
 struct space_survey {
     enum { SPACE_OF_LIVE, SPACE_OF_SNAPSHOTS } phase;
-    uint64_t n_bytes; /* so far; a block below a root counts as full */
+    uint64_t n_bytes;   /* for all of them, so far; a block below a root counts as full */
+    struct id_map sole; /* likewise for each alone, by its number */
     struct buf pos;
-    struct buf unread;  /* references of index blocks */
-    struct id_map seen; /* of blocks, 64 to a slot */
+    uint64_t number;   /* of the snapshot at pos */
+    struct buf unread; /* references of its index blocks */
+    /* Of blocks, 64 to a slot: */
+    struct id_map seen;   /* in a snapshot */
+    struct id_map shared; /* in a live key, or in two snapshots */
+    struct id_map first;  /* the number of the snapshot that has the slot's blocks first */
 };
 /* Returns 1 when n_bytes is final, 0 if there is more to do, or -errno. */
 int replica_measure_snapshots(struct replica *r, struct space_survey *t);

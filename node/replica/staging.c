@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "common/base/id_map.h"
-#include "node/replica/guard.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 

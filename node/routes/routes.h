@@ -17,6 +17,8 @@ struct task *kv_transfer_begin(struct service *s, struct exchange *x, struct buf
 route_begin_fn list_begin, delete_prefix_begin;
 /* routes_snapshots.c: /snapshots */
 route_begin_fn snapshots_begin;
+/* routes_usage.c: /usage, /quotas */
+route_begin_fn usage_begin, quotas_begin;
 /* routes_replica.c: POST /replica, GET /replica/{key} */
 route_begin_fn replica_begin_raw, replica_begin_peek;
 /* routes_join.c: POST /replica on a waiting node */

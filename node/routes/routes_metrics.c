@@ -1,4 +1,6 @@
 /* routes_metrics.c - /metrics: the state of this process, for Prometheus. */
+#include <stdlib.h>
+
 #include "common/base/prometheus.h"
 #include "common/cluster/peers.h"
 #include "common/io/spool.h"
@@ -104,15 +106,61 @@ static void write_expiry(const struct expirer *e, struct time_reading now, struc
                oldest_ns != 0 && late_ns > 0 ? (double)late_ns / 1e9 : 0);
 }
 
-struct task *metrics_begin(struct service *s, struct exchange *x, struct span rest)
+/* A label is UTF-8, so other bytes of a prefix are percent-encoded, and then so is '%'. */
+static void write_quota_sample(const char *name, struct span prefix, int64_t value, struct buf *out)
 {
+    bool is_text = json_is_utf8(prefix);
+    struct buf label = {0};
+
+    for (const uint8_t *c = prefix.data; c < prefix.data + prefix.len; c++) {
+        if (*c != '%' && (is_text || *c < 0x80))
+            buf_u8(&label, *c);
+        else
+            buf_addf(&label, "%%%02X", *c);
+    }
+    buf_u8(&label, 0);
+    if (label.err == 0 && value != QUOTA_NO_LIMIT) {
+        buf_addf(out, "%s{prefix=\"", name);
+        prom_label(out, (const char *)label.data);
+        buf_addf(out, "\"} %lld\n", (long long)value);
+    }
+    buf_fini(&label);
+}
+
+static void write_quotas(struct replica *r, struct span scope, struct buf *out)
+{
+    static const char *const gauges[][2] = {
+        {"kvfs_quota_used_bytes", "Data below the prefix of a quota, in the whole cluster."},
+        {"kvfs_quota_limit_bytes", "The most data that the quota allows."},
+        {"kvfs_quota_used_keys", "Keys below the prefix of a quota, in the whole cluster."},
+        {"kvfs_quota_limit_keys", "The most keys that the quota allows."},
+    };
+    struct usage_table quotas = {0};
+
+    (void)quotas_get(replica_quotas(r), scope, &quotas);
+    for (size_t g = 0; g < sizeof(gauges) / sizeof(gauges[0]); g++) {
+        prom_head(out, gauges[g][0], "gauge", gauges[g][1]);
+        for (size_t i = 0; i < quotas.n; i++) {
+            const struct usage_row *q = &quotas.rows[i];
+            const int64_t values[] = {q->used.bytes, q->limit.bytes, q->used.keys, q->limit.keys};
+
+            if (span_has_prefix(q->prefix, scope))
+                write_quota_sample(gauges[g][0], q->prefix, values[g], out);
+        }
+    }
+    usage_table_fini(&quotas);
+    prom_counter(out, "kvfs_quota_refusals_total",
+                 "Messages that this replica refused for a quota.", replica_n_over_quota(r));
+}
+
+static void send_metrics(struct task *t)
+{
+    struct service *s = t->service;
+    struct exchange *x = t->x;
     const struct credential_set *credentials = credentials_get(s->credentials);
     struct response r = {.status = 200};
     struct buf *out = &r.text;
 
-    (void)rest;
-    if (!only_get(x) || !no_query(x))
-        return NULL;
     metrics_write(s->metrics, out);
     if (s->watchers != NULL)
         prom_gauge(out, "kvfs_watchers", "Clients that watch this node's changes.",
@@ -139,14 +187,27 @@ struct task *metrics_begin(struct service *s, struct exchange *x, struct span re
         write_repair(s->upkeep, out);
         write_expiry(upkeep_expirer(s->upkeep), cluster_now(s->cluster), out);
         write_snapshots(upkeep_snapshots(s->upkeep), out);
+        write_quotas(s->replica, scope_prefix(&t->grant.scope), out);
     }
     peers_metrics(out, s->cluster, s->self);
     if (out->err != 0) {
         response_fini(&r);
         reply_problem(x, 503, "out of memory");
-        return NULL;
+        return;
     }
     response_header(&r, "Content-Type", "text/plain; version=0.0.4; charset=utf-8");
     exchange_reply(x, &r);
-    return NULL;
+}
+
+static void free_task(struct task *t)
+{
+    free(t);
+}
+
+struct task *metrics_begin(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = send_metrics, .free = free_task};
+
+    (void)rest;
+    return only_get(x) && no_query(x) ? task_new(sizeof(struct task), &ops, s, x) : NULL;
 }

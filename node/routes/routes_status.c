@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "common/base/bg_task.h"
+#include "common/cluster/cluster_usage.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
 #include "common/ring/balance.h"
@@ -83,12 +84,18 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
     json_end(j, '}');
 }
 
-static void add_snapshots(struct json *j, struct curator_report r)
+static void add_snapshots(struct json *j, const struct task *t, bool hide_keys)
 {
+    struct curator_report r = upkeep_snapshots(t->service->upkeep);
+
     field_begin(j, "snapshots", '{');
     field_number(j, "count", r.n_complete);
     field_number(j, "held_bytes", r.held_bytes);
     field_number(j, "overdue_s", r.overdue_us / 1000000);
+    if (!hide_keys) {
+        json_key(j, "sole_bytes");
+        curator_sole_json(upkeep_curator(t->service->upkeep), j, scope_prefix(&t->grant.scope));
+    }
     json_end(j, '}');
 }
 
@@ -113,6 +120,15 @@ static void add_task(void *arg, const struct bg_status *s)
         peers_json_wall(j, "last_error_at", s->failed_us);
     }
     json_end(j, '}');
+}
+
+static void add_full_quotas(struct json *j, struct replica *r, struct span scope)
+{
+    struct usage_table quotas = {0};
+
+    (void)quotas_get(replica_quotas(r), scope, &quotas);
+    quotas_json(j, &quotas, scope, QUOTA_WARNING_PERCENT);
+    usage_table_fini(&quotas);
 }
 
 static void add_phase(struct json *j, const struct layout *l)
@@ -209,11 +225,13 @@ static void send_status(struct task *t)
         field_number(&j, "installed_epoch", replica_layout(s->replica)->epoch);
     if (s->upkeep != NULL) {
         add_repair(&j, s, hide_keys);
-        add_snapshots(&j, upkeep_snapshots(s->upkeep));
+        add_snapshots(&j, t, asks_to_hide_keys(t->x));
     }
     field_begin(&j, "tasks", '[');
     bg_tasks_visit(add_task, &(struct task_listing){&j, hide_keys});
     json_end(&j, ']');
+    if (s->replica != NULL && !asks_to_hide_keys(t->x))
+        add_full_quotas(&j, s->replica, scope_prefix(&t->grant.scope));
     add_process(&j, s);
     field_text(&j, "node", s->name);
     field_text(&j, "version", KVFS_VERSION);

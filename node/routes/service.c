@@ -33,6 +33,8 @@ static const struct route_entry routes[] = {
     {"/replicas/", ROUTE_REPLICAS, true, ACCESS_KEY, replicas_begin},
     {"/replica/", ROUTE_REPLICA, true, ACCESS_KEY, replica_begin_peek},
     {"/snapshots", ROUTE_LIST, false, ACCESS_SCOPED, snapshots_begin},
+    {"/usage", ROUTE_STATUS, false, ACCESS_SCOPED, usage_begin},
+    {"/quotas", ROUTE_STATUS, false, ACCESS_SCOPED, quotas_begin},
     {"/watch", ROUTE_WATCH, true, ACCESS_SCOPED, watch_begin},
     {"/health", ROUTE_HEALTH, true, ACCESS_PUBLIC, health_begin},
     {"/ready", ROUTE_READY, true, ACCESS_PUBLIC, ready_begin},

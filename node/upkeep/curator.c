@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,6 +28,7 @@ struct curator {
 
     pthread_mutex_t lock;
     struct catalog catalog; /* lock; only the follower changes it, and reads it without */
+    struct id_map sole;     /* lock; of the last survey */
     _Atomic uint64_t held_bytes, n_failed;
 
     /* The follower's: */
@@ -106,6 +108,16 @@ static int refresh(struct curator *c, struct waiter *w, struct err *why)
     return 0;
 }
 
+static void publish_survey(struct curator *c)
+{
+    c->held_bytes = c->catalog.n > 0 ? c->survey.n_bytes : 0;
+    pthread_mutex_lock(&c->lock);
+    id_map_fini(&c->sole);
+    c->sole = c->survey.sole;
+    pthread_mutex_unlock(&c->lock);
+    c->survey.sole = (struct id_map){0};
+}
+
 static int survey(struct curator *c)
 {
     uint64_t start_us = now_us(c);
@@ -115,7 +127,7 @@ static int survey(struct curator *c)
     if (ret == 0)
         return 0;
     if (ret == 1)
-        c->held_bytes = c->catalog.n > 0 ? c->survey.n_bytes : 0;
+        publish_survey(c);
     space_survey_fini(&c->survey);
     c->survey_us = c->catalog.n > 0 ? now_us(c) + SURVEY_US + SURVEY_REST * c->survey_busy_us : 0;
     c->survey_busy_us = 0;
@@ -271,6 +283,7 @@ void curator_free(struct curator *c)
         return;
     buf_fini(&c->erased_to);
     space_survey_fini(&c->survey);
+    id_map_fini(&c->sole);
     catalog_fini(&c->catalog);
     pthread_mutex_destroy(&c->lock);
     free(c);
@@ -289,4 +302,23 @@ struct curator_report curator_report(struct curator *c)
     report.overdue_us = tiers_overdue_us(&c->catalog, time_us);
     pthread_mutex_unlock(&c->lock);
     return report;
+}
+
+void curator_sole_json(struct curator *c, struct json *j, struct span scope)
+{
+    json_begin(j, '{');
+    if (c != NULL) {
+        pthread_mutex_lock(&c->lock);
+        for (const struct snap *s = c->catalog.snaps; s < c->catalog.snaps + c->catalog.n; s++) {
+            char name[CATALOG_NAME_LEN_MAX + 1];
+            uint64_t n_bytes = id_map_get(&c->sole, s->number);
+
+            if (n_bytes == 0 || !span_has_prefix(s->prefix, scope))
+                continue;
+            (void)snprintf(name, sizeof(name), "%.*s", (int)s->name.len, s->name.data);
+            field_number(j, name, n_bytes);
+        }
+        pthread_mutex_unlock(&c->lock);
+    }
+    json_end(j, '}');
 }

@@ -7,6 +7,7 @@
 #define KVFS_NODE_UPKEEP_CURATOR_H
 
 #include "common/base/bg_task.h"
+#include "common/base/json.h"
 #include "common/cluster/cluster.h"
 #include "node/replica/replica.h"
 
@@ -35,5 +36,7 @@ struct curator_report {
     uint64_t n_failed;   /* scheduled snapshots that this node tried in vain */
 };
 struct curator_report curator_report(struct curator *c); /* any thread */
+/* Adds an object: by name, what each snapshot within the scope holds alone. Any thread. */
+void curator_sole_json(struct curator *c, struct json *j, struct span scope);
 
 #endif

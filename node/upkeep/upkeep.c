@@ -12,6 +12,7 @@
 #include "node/upkeep/move_watch.h"
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
+#include "node/upkeep/warden.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
 #define NOTES_MAX 65536u
@@ -19,7 +20,20 @@
 #define BACKOFF_MAX_US 60000000u
 #define CLEANUP_BACKOFF_MAX_US 4000000u /* a ring change waits for the cleanup */
 
-enum { SCRUB, SCHEDULE, SNAPSHOTS, REAP, CLEANUP, MARKS, MOVES, REDATE, EXPIRE, COLLECT, N_TASKS };
+enum {
+    SCRUB,
+    SCHEDULE,
+    SNAPSHOTS,
+    REAP,
+    CLEANUP,
+    MARKS,
+    MOVES,
+    REDATE,
+    EXPIRE,
+    COLLECT,
+    QUOTAS,
+    N_TASKS
+};
 
 struct upkeep {
     struct upkeep_opts opts;
@@ -38,6 +52,7 @@ struct upkeep {
     struct move_watch *moves;
     struct redating redating;
     struct expirer expirer;
+    struct warden warden;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
@@ -115,8 +130,17 @@ void upkeep_marker(void *arg, struct span key, bool moving)
         bg_task_wake(&up->tasks[MOVES]);
 }
 
+void upkeep_quotas(void *arg)
+{
+    struct upkeep *up = arg;
+
+    up->warden.is_stale = true;
+    bg_task_wake(&up->tasks[QUOTAS]);
+}
+
 static void on_indexed(void *arg)
 {
+    bg_task_wake(&((struct upkeep *)arg)->tasks[QUOTAS]);
     post_note(arg, NOTE_INDEXED, span_of(NULL, 0), BALLOT_NONE);
 }
 
@@ -332,6 +356,11 @@ static int collect(void *up, struct bg_step *step)
     return replica_collect(((struct upkeep *)up)->replica, step);
 }
 
+static int follow_quotas(void *up, struct bg_step *step)
+{
+    return warden_step(&((struct upkeep *)up)->warden, step);
+}
+
 /* A task whose steps also have other work to do in time does not back off. */
 static const struct bg_type types[N_TASKS] = {
     [SCRUB] = {"scrub", "keys", verify, .backoff_max_us = BACKOFF_MAX_US},
@@ -344,6 +373,7 @@ static const struct bg_type types[N_TASKS] = {
     [REDATE] = {"redate", "keys", .step = redate},
     [EXPIRE] = {"expire", "keys", .step = expire},
     [COLLECT] = {"collect", "blocks", .step = collect},
+    [QUOTAS] = {"quotas", "sums", .step = follow_quotas},
 };
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -393,6 +423,8 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
         .arg = up,
     };
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
+    up->warden.opts = (struct warden_opts){
+        up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->curator = curator_new(&curating);
     up->reaper = reaper_new(&reaping);
     up->cluster = cluster;
@@ -454,4 +486,9 @@ const struct expirer *upkeep_expirer(const struct upkeep *up)
 struct curator_report upkeep_snapshots(struct upkeep *up)
 {
     return curator_report(up->curator);
+}
+
+struct curator *upkeep_curator(struct upkeep *up)
+{
+    return up->curator;
 }

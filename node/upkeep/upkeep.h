@@ -22,7 +22,7 @@ struct upkeep_opts {
 };
 
 /*
- * Call them in this order. At the start: upkeep_new(); replica_open(), with the next three as its
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with the next four as its
  * callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(), with the options that it
  * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
  * upkeep_free(), after it is closed.
@@ -31,6 +31,7 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
 void upkeep_damaged(void *arg, struct span key);
 void upkeep_layout(void *arg, enum layout_event event);
 void upkeep_marker(void *arg, struct span key, bool moving);
+void upkeep_quotas(void *arg);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
 int upkeep_start(struct upkeep *up, struct cluster *cluster);
 void upkeep_stop(struct upkeep *up); /* NULL is allowed, as below */
@@ -39,6 +40,7 @@ void upkeep_free(struct upkeep *up);
 /* Any thread, while the cluster is open. */
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
 struct curator_report upkeep_snapshots(struct upkeep *up);
+struct curator *upkeep_curator(struct upkeep *up); /* NULL before upkeep_start() */
 const struct expirer *upkeep_expirer(const struct upkeep *up); /* for its counters */
 
 #endif

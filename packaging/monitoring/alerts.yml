@@ -76,6 +76,14 @@ groups:
         annotations:
           summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.
 
+      - alert: KvfsQuotaNearlyFull
+        expr: >
+          max by (job, prefix) (kvfs_quota_used_bytes / kvfs_quota_limit_bytes) >= 0.9
+          or max by (job, prefix) (kvfs_quota_used_keys / kvfs_quota_limit_keys) >= 0.9
+        labels: {severity: warning}
+        annotations:
+          summary: A quota is 90 % full. Delete data below its prefix, or raise it with kvctl quota set.
+
       - alert: KvfsCertificateExpiring
         expr: kvfs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: {severity: warning}

@@ -177,3 +177,20 @@ tests:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
               summary: A scheduled snapshot is 30 minutes late. The nodes log the reason as snapshot-failed.
+
+  - name: a quota fills up
+    interval: 1m
+    input_series:
+      - {series: 'kvfs_quota_used_bytes{job="kvfs", instance="a", prefix="x/"}', values: 89 90 0}
+      - {series: 'kvfs_quota_limit_bytes{job="kvfs", instance="a", prefix="x/"}', values: 100x2}
+      - {series: 'kvfs_quota_used_keys{job="kvfs", instance="a", prefix="x/"}', values: 0 0 9}
+      - {series: 'kvfs_quota_limit_keys{job="kvfs", instance="a", prefix="x/"}', values: 10x2}
+    alert_rule_test:
+      - {alertname: KvfsQuotaNearlyFull, eval_time: 0m, exp_alerts: []}
+      - alertname: KvfsQuotaNearlyFull
+        eval_time: 1m
+        exp_alerts: &quota
+          - exp_labels: {job: kvfs, prefix: x/, severity: warning}
+            exp_annotations:
+              summary: A quota is 90 % full. Delete data below its prefix, or raise it with kvctl quota set.
+      - {alertname: KvfsQuotaNearlyFull, eval_time: 2m, exp_alerts: *quota}

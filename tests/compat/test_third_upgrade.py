@@ -1,5 +1,6 @@
 """A rolling restart from the third release under load, while its mount shares files, links and locks with a new one."""
 import contextlib
+import errno
 import os
 import pathlib
 import sys
@@ -10,9 +11,10 @@ import dataset
 import release
 import third_dataset
 from kvctl import kvctl
-from kvtest import Claims, eq, need_root, soon
+from kvtest import Claims, eq, need_root, soon, together
 from load import roll
 from lockers import Lockers
+from quotas import set_quota
 from renames import EXCHANGE, renameat2
 from third_dataset import PARTS, UPLOAD
 
@@ -52,6 +54,17 @@ def take_snapshots(c, mounts):
             eq((mount / ".kvfs/snapshots" / name / third_dataset.TEAM_FILE).read_bytes(), b"the team's")
 
 
+def meet_quota(c, top):
+    eq(c.http("PUT", "/kv/limited/implied/large", LARGE).status, 201)
+    set_quota(c, "limited", "--bytes=1", "--keys=1")
+    for call in (top / "new").mkdir, lambda: (top / "implied/large").write_bytes(LARGE + b"+"):
+        eq([e.errno for e in together(call)], [errno.ENOSPC])
+    os.rename(top / "implied/large", top / "implied/renamed")
+    os.rename(top / "implied", top / "moved")
+    assert (top / "moved/renamed").read_bytes() == LARGE
+    os.unlink(top / "moved/renamed")
+
+
 with Claims() as t:
     need_root()
     with third_dataset.open_cluster("rocksdb", release.build(release.THIRD), PORT) as c:
@@ -65,6 +78,8 @@ with Claims() as t:
 
         with t.claim("a new mount works with old nodes"):
             third_dataset.check_all(c, new, expected)
+        with t.claim("quota set names the nodes that know no quotas"):
+            assert b"node-1, node-2, node-3" in kvctl(c, "quota", "set", "/", "--keys=1", code=1).stderr
         with t.claim("no operation fails during a rolling restart, locks exclude, and open files stay usable"):
             (old.path / "counter").write_text("0")
             (old.path / "deleted").write_bytes(LARGE)
@@ -85,6 +100,8 @@ with Claims() as t:
                 third_dataset.check_all(c, mount, expected)
         with t.claim("the old mount and kvctl work with new nodes"):
             mix(c)
+        with t.claim("a quota stops the old mount, which can still rename and delete"):
+            meet_quota(c, old.path / "limited")
         with t.claim("an upload that an old node began is completed by a new one"):
             third_dataset.complete(c.s3(expected["credentials"], 3), UPLOAD, expected["upload"])
             soon(lambda: (old.path / UPLOAD).read_bytes() == b"".join(PARTS), True)

@@ -18,6 +18,7 @@ FEED_DELAY_S = 0.1
 TEAM = "team/"  # the prefix of the token "team"
 BUCKETS = (TEAM, "pub/")
 OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
+ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
 
 
 class Nodes(ServesS3, TokenCluster):
@@ -71,6 +72,7 @@ class Rig(contextlib.ExitStack):
         self.s3 = Client(c.s3_port(2), created["access_key"], created["secret_key"])
         for bucket in BUCKETS:
             self.s3.store(bucket.rstrip("/"))
+        self.kvctl("quota", "set", "/", TEAM, *ROOMY)
         self.proxy = self.enter_context(Proxy(c))
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M", OPTIONS)),

@@ -12,6 +12,7 @@ import races
 import steps_doors  # noqa: F401 (each registers its steps)
 import steps_kvctl  # noqa: F401
 import steps_mount  # noqa: F401
+import steps_quotas  # noqa: F401
 from findings import SequenceOver
 from run import Run
 from steps import STEPS, WEIGHT_MIN

@@ -579,6 +579,7 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_PAUSE:
     case MSG_RESUME:
     case MSG_VIEW:
+    case MSG_USAGE:
         abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);

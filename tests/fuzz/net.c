@@ -171,6 +171,8 @@ static enum answer_kind fitting(enum message_kind kind)
     case MSG_RESUME:
     case MSG_VIEW:
         return ANS_VIEW;
+    case MSG_USAGE:
+        return ANS_USAGE;
     }
     return ANS_ERROR;
 }

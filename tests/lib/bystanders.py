@@ -10,7 +10,7 @@ import time
 from xml.etree import ElementTree
 
 from kvtest import Threads, eq, wait_until
-from s3 import MIB, Client, md5_etag
+from s3 import MIB, Client, md5_etag, texts
 from world import GATE
 
 PAUSE_S = 0.1
@@ -153,6 +153,10 @@ class Uploader(Bystander):
         elif self.s3().put(path, data).status == 200:
             self.objects[path] = data, md5_etag(data)
             self.counts["plain"] += 1
+
+    def unfinished(self):
+        """Returns the keys of the uploads that were neither completed nor aborted."""
+        return [f"{self.BUCKET}/{key}" for key in texts(self.s3().get(self.BUCKET, uploads=""), "Upload/Key")]
 
     def verify(self, s3, path):
         """Returns False if it cannot be read now."""

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "common/client/round/health.h"
+#include "common/cluster/cluster_usage.h"
 #include "common/proto/keypath.h"
 #include "common/proto/rename_note.h"
 #include "tests/lib/fake_pinned.h"
@@ -926,6 +927,20 @@ static size_t rolled_up(const struct list_args *args, struct span key)
         return 0;
     slash = memchr(key.data + args->prefix.len, '/', key.len - args->prefix.len);
     return slash != NULL ? (size_t)(slash + 1 - key.data) : 0;
+}
+
+/* It has no quotas. */
+struct op *cluster_query_quotas(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    (void)c, (void)ctx, (void)done, (void)arg;
+    return NULL;
+}
+
+int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
+                struct err *why)
+{
+    (void)c, (void)start, (void)ctx, (void)w;
+    return err_set(why, -EOPNOTSUPP, "the fake cluster runs no operations");
 }
 
 int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,

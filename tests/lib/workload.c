@@ -257,6 +257,9 @@ static void write_done(void *arg, struct write_result *res)
             workload_complain(a->w, "the condition of %" PRIu32 " failed, but not for certain",
                               a->op->id);
     }
+    a->w->n_over_quota += res->err == -EDQUOT;
+    if (res->err == -EDQUOT && !res->certain)
+        workload_complain(a->w, "write %" PRIu32 " met a quota, but may be stored", a->op->id);
     op_ended(a, outcome, &res->rec.rec, res->why.msg);
 }
 

@@ -37,6 +37,7 @@ struct workload {
     uint32_t last_id;
     unsigned n_outcomes[4]; /* by enum history_outcome, of writes */
     unsigned n_reads, n_reads_failed;
+    unsigned n_over_quota;
     unsigned n_while_moving; /* operations that succeeded in LAYOUT_MOVING */
     char complaint[256]; /* the first thing found wrong before the verdict */
 };

@@ -10,6 +10,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVFS, ROOT, Claims, Skip, eq, metric, request, soon  # noqa: E402
+from quotas import set_quota  # noqa: E402
 from secured import SecuredCluster  # noqa: E402
 
 PORT = 26630
@@ -56,6 +57,7 @@ with Claims() as t, SecuredCluster(base_port=PORT, fsync="never") as c:
         eq(metric(scrape_node(), "kvfs_certificate_expiry_timestamp_seconds"), expires)
 
     with t.claim("every metric that the alerts, the dashboard and the manual name is exported"):
+        set_quota(c, "team", "--bytes=1G", "--keys=1M")
         for file in MONITORING / "alerts.yml", MONITORING / "dashboard.json", ROOT / "docs/monitoring.md":
             named = set(re.findall(r"\bkv(?:fs|node)_\w+", file.read_text()))
             assert named, file

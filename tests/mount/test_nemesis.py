@@ -40,6 +40,7 @@ from lockers import Lockers
 from machines import machines
 from nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
 from photographer import BANK, Photographer
+from quotas import by_prefix, set_quota
 from world import GATE, REPAIRS, World
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
@@ -297,6 +298,24 @@ def listed(world, node):
     return names
 
 
+def check_quotas(run):
+    """Where files have holes or links, which a listing does not show, bytes are compared with a fresh count."""
+    world = run.world
+
+    def differences():
+        keys = listed(world, GATE)
+        uploads = run.uploader.unfinished()
+        want = {prefix: (world.http("GET", f"/usage?prefix={prefix}", node=GATE).json().get("bytes"),
+                         sum(key.startswith(prefix) for key in keys + uploads))
+                for prefix in ("", linked_files.FOLDER)}
+        counted = [by_prefix(world.http("GET", "/quotas", node=i).json().get("quotas", [])) for i in world.nodes()]
+        moved = world.http("GET", f"/kv?prefix={moving_files.FOLDER}", node=GATE).json()["keys"]
+        want[moving_files.FOLDER] = sum(entry["size"] for entry in moved), len(moved)
+        return [(got, want) for got in counted if got != want]
+
+    soon(differences, [], CALLS_LIMIT_S)
+
+
 def check_dates_return(world):
     def is_current():
         etag = world.http("PUT", "/kv/beside-date", b"", node=GATE).headers["ETag"]
@@ -330,6 +349,7 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     judge = Judge()
     stack.callback(judge.close)
     world = stack.enter_context(World(net, n, N_CLIENTS, base_port=20000))
+    set_quota(world, "/", moving_files.FOLDER, linked_files.FOLDER, "--bytes=1T")
     clients = Clients(world, judge)
     stack.callback(clients.close)
     run = Run(world, clients, judge, rng, kinds)
@@ -409,6 +429,8 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     with t.claim("each S3 upload is whole with its ETag, or absent if it did not succeed"):
         run.uploader.check()
     print(f"# keys with a ttl: {dict(run.expirer.counts)}; uploads: {dict(run.uploader.counts)}", flush=True)
+    with t.claim("the counters of quotas equal a full listing"):
+        check_quotas(run)
     with t.claim("all processes end with exit code 0"):
         eq([m.stop() for m in world.mounts], [0] * len(world.mounts), "mounts")
         eq(world.stop(), [0] * (len(world.nodes()) + 1), "nodes and the gateway")

@@ -1,6 +1,7 @@
 /*
  * sim_full_disks.c - a majority of the replicas refuses values, so the others hold writes that can
- * never be completed. Keys stay linearizable, and readable.
+ * never be completed. Keys stay linearizable, and readable. The same goes for a quota, of which
+ * each replica has its own idea.
  */
 #include <inttypes.h>
 #include <setjmp.h>
@@ -13,6 +14,10 @@
 
 #define FILLS_WITHIN_US 100000U
 #define LINGER_US 20000U
+#define DOWN_US 60000000U
+#define QUOTA_BYTES_MAX 24U /* a few of the workload's ids */
+
+enum shortage { OF_DISKS, OF_QUOTA };
 
 struct full_disks {
     struct sim_tap tap;
@@ -47,9 +52,27 @@ static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_clien
     return 0;
 }
 
-static void run_schedule(uint64_t seed, bool faulty)
+/* The replicas refuse by themselves. One that restarts gets another limit, and counts from zero. */
+static int serve_with_quota(struct sim_tap *tap, struct sim_node *n, const struct sim_client *from,
+                            struct span request, struct blob **out)
 {
-    unsigned n_nodes = seed % 5 == 0 ? 5 : 3, n_broken;
+    const struct full_disks *full = container_of(tap, struct full_disks, tap);
+    struct quotas *quotas = replica_quotas(n->replica);
+
+    if (n->index < full->n_nodes && !quotas_exist(quotas)) {
+        struct usage_table table = {.serial = 1};
+        int64_t limit = (int64_t)rng_below(&n->sim->rng, QUOTA_BYTES_MAX);
+
+        usage_table_add(&table, (struct usage_row){.limit = {limit, QUOTA_NO_LIMIT}});
+        (void)quotas_install(quotas, &table);
+    }
+    return sim_node_serve(n, from, request, out);
+}
+
+/* Returns how many writes were refused for a quota. */
+static unsigned run_schedule(uint64_t seed, enum shortage shortage, bool faulty)
+{
+    unsigned n_nodes = seed % 5 == 0 ? 5 : 3, n_broken, n_refused;
     struct sim_opts sim_opts = {.seed = seed,
                                 .n_nodes = n_nodes,
                                 .replication_factor = n_nodes,
@@ -71,6 +94,10 @@ static void run_schedule(uint64_t seed, bool faulty)
     struct workload w;
     struct sim *s;
 
+    if (shortage == OF_QUOTA) {
+        full.tap.serve = serve_with_quota;
+        full.n_nodes = n_nodes - seed % 3;
+    }
     if (faulty)
         sim_opts.net.lose = sim_opts.net.duplicate = sim_opts.net.linger = 30;
     assert_int_equal(sim_new(&sim_opts, &s), 0);
@@ -84,27 +111,46 @@ static void run_schedule(uint64_t seed, bool faulty)
     workload_finish(&w);
     chaos_end(&chaos);
     sim_run(s, LINGER_US);
-    if (faulty) /* the full replicas may differ, and then need room to agree */
+    if (faulty && shortage == OF_DISKS) /* the full replicas may differ, and need room to agree */
         s->tap = NULL;
+    if (shortage == OF_QUOTA && !faulty && w.n_reads_failed > 0)
+        workload_complain(&w, "%u reads failed", w.n_reads_failed);
+    if (shortage == OF_QUOTA) /* so that the reads need replicas that have refused the value */
+        sim_node_crash(&s->nodes[n_nodes - 1], DOWN_US);
     workload_read_all(&w);
     if (!workload_judge(&w, stderr, &n_broken))
         fail_msg("repeat it with KVFS_SIM_SEED=%" PRIu64 " KVFS_SIM_COUNT=1", seed);
     sim_free(s);
+    n_refused = w.n_over_quota;
     workload_fini(&w);
+    return n_refused;
 }
 
 static void keys_are_linearizable_amid_other_faults(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < schedule_count(1000); i++)
-        run_schedule(schedule_first_seed(1) + i, true);
+        run_schedule(schedule_first_seed(1) + i, OF_DISKS, true);
 }
 
 static void keys_can_be_read_while_the_disks_are_full(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < schedule_count(500); i++)
-        run_schedule(schedule_first_seed(1) + i, false);
+        run_schedule(schedule_first_seed(1) + i, OF_DISKS, false);
+}
+
+static void a_write_that_a_quota_refuses_never_shows_and_keys_can_be_read(void **state)
+{
+    unsigned n_refused = 0, n = schedule_count(400);
+
+    (void)state;
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t seed = schedule_first_seed(1) + i;
+
+        n_refused += run_schedule(seed, OF_QUOTA, seed % 2 == 0);
+    }
+    assert_true(n == 1 || n_refused > n);
 }
 
 int main(void)
@@ -112,6 +158,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_are_linearizable_amid_other_faults),
         cmocka_unit_test(keys_can_be_read_while_the_disks_are_full),
+        cmocka_unit_test(a_write_that_a_quota_refuses_never_shows_and_keys_can_be_read),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -44,10 +44,11 @@ void fetch_result_fini(struct fetch_result *r);
 struct stage_args {
     struct span key;
     struct patch patch;  /* borrowed until done() */
+    bool exempt;         /* as in write_args */
     uint32_t timeout_ms; /* without progress; 0: the client's */
 };
 struct stage_result {
-    int err; /* 0, -ENOSPC, -EFBIG, or as in fetch_result */
+    int err; /* 0, -ENOSPC, -EDQUOT, -EFBIG, or as in fetch_result */
     struct err why;
     struct pinned *pinned;
 };

@@ -77,7 +77,9 @@ static void on_stage_answer(struct round *r, struct leg *leg)
         err = batch_stored(s);
     } else {
         round_explain(r, &s->job.why);
-        err = delivery_lost_blocks(r) < 0 ? delivery_lost_blocks(r) : round_verdict(r);
+        err = round_over_quota(r) != NULL ? -EDQUOT : delivery_lost_blocks(r);
+        if (err == 0)
+            err = round_verdict(r);
     }
     round_drop(op);
     if (err == 0)
@@ -108,6 +110,7 @@ static void store_batch(struct staging *s)
         job_finish(&s->job, -ENOMEM);
         return;
     }
+    r->adds_usage = !op->exempt;
     for (unsigned i = 0; i < s->to.n_fit; i++)
         if (!delivery_is_congested(c, s->to.nodes[i]))
             round_send(r, i, &m);
@@ -325,6 +328,7 @@ struct op *client_stage(struct client *c, const struct stage_args *args, stage_d
         return NULL;
     s->done = done;
     s->arg = arg;
+    s->job.op.exempt = args->exempt;
     if (overlay_init(&s->overlay, &args->patch, NULL) < 0)
         op_fail_soon(&s->job.op, -ENOMEM);
     return &s->job.op;

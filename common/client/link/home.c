@@ -130,5 +130,6 @@ void home_plan_return(struct home_move *m, struct span key, const struct alias *
                                   .claim = claim_last,
                                   .publish = publish_ordinary,
                                   .ctx = m,
-                                  .timeout_ms = timeout_ms};
+                                  .timeout_ms = timeout_ms,
+                                  .exempt = true};
 }

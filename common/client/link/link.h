@@ -35,6 +35,7 @@ struct rename_args {
      * replicas beyond a majority, and it waits until the source is cleared.
      */
     bool in_bulk;
+    bool exempt;               /* as in write_args */
     const struct scope *scope; /* as in read_args */
 };
 /*

@@ -144,7 +144,8 @@ static bool plan_transaction(struct renaming *r)
                               .publish = publish,
                               .ctx = r,
                               .timeout_ms = r->args->timeout_ms,
-                              .in_bulk = r->args->in_bulk};
+                              .in_bulk = r->args->in_bulk,
+                              .exempt = r->args->exempt};
     if (r->from.id != 0) {
         t->sources[t->n_sources++] = r->from.home;
         r->from_moved = renewed(c, r->from);

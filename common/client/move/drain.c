@@ -126,7 +126,8 @@ static int start_rename(struct drain *d, struct item *it)
                                       .check = check_source,
                                       .edit = edit_target,
                                       .ctx = it,
-                                      .in_bulk = true};
+                                      .in_bulk = true,
+                                      .exempt = true};
     return window_begun(
         slot, it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, slot) : NULL);
 }

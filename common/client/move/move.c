@@ -83,7 +83,7 @@ static bool is_refusal(const struct move *m, int err)
 {
     return err == OBSTRUCTED || err == CLAIM_LOST || err == -EEXIST || err == -ENOTEMPTY ||
            err == -ENOENT || err == -ENAMETOOLONG || err == -ENOLCK ||
-           (err == -ENOSPC && m->step == STEP_RESERVE);
+           ((err == -ENOSPC || err == -EDQUOT) && m->step == STEP_RESERVE);
 }
 
 /* Takes the next step, or withdraws. */

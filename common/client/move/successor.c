@@ -119,7 +119,8 @@ static void on_written(void *arg, struct write_result *res)
 static void succession_step(struct job *job)
 {
     struct succession *s = (struct succession *)job;
-    struct write_args whiteout = {.key = s->rename.to, .edit = whiteout_edit, .ctx = s};
+    struct write_args whiteout = {
+        .key = s->rename.to, .edit = whiteout_edit, .ctx = s, .exempt = true};
     struct read_args read = {.key = s->kind == SUCCESSOR_FILE ? s->rename.from : s->rename.to};
     struct client *c = job->op.c;
 
@@ -157,6 +158,7 @@ struct op *place_successor(struct client *c, const struct move_args *args, struc
                                      .to = file_key_of(args->from),
                                      .check = check_version,
                                      .edit = keep_target,
-                                     .ctx = s};
+                                     .ctx = s,
+                                     .exempt = true};
     return &s->job.op;
 }

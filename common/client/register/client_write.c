@@ -465,6 +465,7 @@ struct op *write_begin(struct client *c, const struct write_args *args, write_do
     w->args.key = buf_span(&w->op.key);
     w->args.thrifty |= c->opts.thrifty;
     w->setbacks.avoid = args->avoid;
+    w->op.exempt = args->exempt;
     if (args->resume != NULL) {
         w->trace = &args->resume->trace;
         if (w->trace->fate == FATE_UNSENT)

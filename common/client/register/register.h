@@ -185,6 +185,7 @@ struct write_args {
      * needs no cur_value. A hidden append is recognized by them, unless the value was replaced.
      */
     bool appends;
+    bool exempt; /* no quota refuses it: it replaces other keys, or finishes what was admitted */
     /* For the client's own writes: */
     struct ballot rename; /* the rename whose target this writes, if any */
     uint64_t avoid;       /* id of a write whose holders the first PREPARE does without; or 0 */
@@ -216,7 +217,10 @@ enum write_record {
 };
 
 struct write_result {
-    /* 0, edit's error, -EHOSTDOWN, -ENOSPC, -EFBIG, -ESTALE, -EBADMSG, -EBADE, -EINTR, -ENOMEM */
+    /*
+     * 0, edit's error, -EHOSTDOWN, -ENOSPC, -EDQUOT, -EFBIG, -ESTALE, -EBADMSG, -EBADE, -EINTR,
+     * -ENOMEM
+     */
     int err;
     /* err < 0: nothing was stored, nor ever will be. Otherwise it may still take effect, once */
     bool certain;

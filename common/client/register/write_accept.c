@@ -9,6 +9,7 @@
 
 #include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/usage/usage.h"
 
 static struct report *report_of(struct write_op *w, unsigned node)
 {
@@ -100,6 +101,8 @@ static void write_accepted(struct write_op *w, struct round *r)
         return;
     }
     if (w->at.purpose == FOR_CONDITION) {
+        if (w->at.condition == -EDQUOT)
+            w->res.why = w->setbacks.over_quota;
         write_finish_with(w, w->at.condition, &w->at.draft.rec);
         return;
     }
@@ -118,13 +121,34 @@ static bool anyone_needs_value(const struct round *r)
     return false;
 }
 
+/*
+ * Other replicas may have stored the record. The next attempt settles the key, if possible without
+ * them, so that the caller learns for certain whether the old value stays.
+ */
+static void settle_over_quota(struct write_op *w)
+{
+    const struct round *r = w->op.round;
+    struct headcount refusers = {0};
+
+    for (unsigned i = 0; i < r->n_votes; i++)
+        if (r->legs[i].ended && r->legs[i].err == -EDQUOT)
+            headcount_add(&refusers, round_weight(r, i));
+    if (headcount_meets(refusers, r->tally.need))
+        w->setbacks.avoid = w->trace->id;
+    round_explain(r, &w->setbacks.over_quota);
+    round_drop(&w->op);
+    write_pause(w, 0);
+}
+
 void write_accept_lost(struct write_op *w)
 {
     /*
      * Replicas that lack the value get it under the same ballot: it is the same message, with its
      * value written out. A replica that took the message holds these very bytes under its version.
      */
-    if (write_omits_value(w) && anyone_needs_value(w->op.round))
+    if (w->op.round->adds_usage && round_over_quota(w->op.round) != NULL)
+        settle_over_quota(w);
+    else if (write_omits_value(w) && anyone_needs_value(w->op.round))
         write_fetch(w, w->at.ballot);
     else if (delivery_lost_blocks(w->op.round) < 0)
         write_value_lost(w, delivery_lost_blocks(w->op.round));
@@ -188,6 +212,12 @@ void write_accept_others(struct write_op *w)
         accept_send(w, w->op.round, w->at.n_asked++);
 }
 
+static bool adds_usage(const struct write_op *w)
+{
+    return w->at.purpose == FOR_WRITE && !w->op.exempt &&
+           !usage_is_zero(usage_demand(w->args.key, &w->at.cur.rec, &w->at.draft.rec).more);
+}
+
 void write_accept(struct write_op *w)
 {
     struct op *op = &w->op;
@@ -215,6 +245,7 @@ void write_accept(struct write_op *w)
         return;
     }
     write_enter(w, WRITE_ACCEPTING);
+    r->adds_usage = adds_usage(w);
     r->late_version = w->at.ballot;
     r->on_late = write_note_refusal;
     if (w->at.began_us >

@@ -149,6 +149,11 @@ void write_judge(struct write_op *w)
     }
     if (w->trace->fate == FATE_IN_DOUBT && !may_go_on(w))
         return;
+    if (w->setbacks.over_quota.msg[0] != '\0') {
+        w->at.condition = -EDQUOT;
+        draft_settle(w, FOR_CONDITION);
+        return;
+    }
     if (!above(&w->op)->write_resolve_intent(w))
         return;
     if (w->args.want_value && record_is_live(cur) && cur->size > 0 && !write_has_cur_value(w)) {

@@ -207,6 +207,7 @@ static struct op *publish_begin(struct run *r, bool ahead)
                               .thrifty = true,
                               .rename = r->id,
                               .ahead = ahead,
+                              .exempt = r->t->exempt,
                               .timeout_ms = r->t->timeout_ms};
 
     return write_begin(r->job.op.c, &args, on_published, r);

@@ -35,6 +35,7 @@ struct transaction {
     /* The caller is likely to write the sources next, which then clears them at no cost. */
     bool clears_late;
     bool in_bulk; /* for the first source: see rename_args */
+    bool exempt;  /* for the target: see write_args */
 };
 
 /*

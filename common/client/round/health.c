@@ -30,6 +30,7 @@ struct health {
     health_changed_fn *changed; /* set before h is shared */
     void *changed_arg;
     _Atomic uint64_t n_quorum_failures;
+    _Atomic uint64_t quotas_serial;
     _Atomic uint64_t commonest_cluster; /* changed under the table's lock */
     _Atomic uint32_t n_new_stores;
     _Atomic uint64_t in_format_3;       /* our cluster's id, once it is known to be */
@@ -295,6 +296,19 @@ void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, ui
         info->caught_up_us < sent_us)
         info->caught_up_us = sent_us;
     unlock(h);
+}
+
+void health_note_quotas(struct health *h, uint64_t serial)
+{
+    uint64_t known = h->quotas_serial;
+
+    while (serial > known && !atomic_compare_exchange_weak(&h->quotas_serial, &known, serial))
+        continue;
+}
+
+uint64_t health_quotas(const struct health *h)
+{
+    return h->quotas_serial;
 }
 
 static bool has_caught_up(const struct health *h, const struct ring *ring, struct span key,

@@ -109,6 +109,10 @@ void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, ui
 /* True if the feed is known to have reported each deletion or move of a marker before that time. */
 bool health_feed_has_passed(const struct health *h, struct span marker, uint64_t when_us);
 
+/* The highest KNOWN_QUOTAS that a node has sent; 0: none has. */
+void health_note_quotas(struct health *h, uint64_t serial);
+uint64_t health_quotas(const struct health *h);
+
 /*
  * Returns the cluster's format: the newest in which any of its nodes has answered. A write thus
  * reads it after its PREPARE. During an upgrade, nodes that lag answer 503 for a moment.

@@ -48,6 +48,7 @@ void *job_new_child(const struct job_type *type, struct op *parent, op_done_fn *
 
     if (job != NULL) {
         job->op.parent = parent;
+        job->op.exempt = parent->exempt;
         job->done = done;
         job->arg = arg;
     }

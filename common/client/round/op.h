@@ -89,6 +89,7 @@ struct op {
     enum op_scope scope;
     struct op *parent;  /* the op that waits for this one, for op_progress(); or NULL */
     bool firm_deadline; /* op_progress() leaves it alone */
+    bool exempt;        /* as in write_args; its child jobs are too */
     uint64_t n_sent;    /* bytes of values and blocks, including those of its descendants */
     uint64_t wake_us; /* when to call on_wake; UINT64_MAX: never */
     struct timer timer;
@@ -190,6 +191,7 @@ struct round {
     unsigned n_votes, n;
     const struct roster *applied; /* whose incarnations are counted already */
     bool whole_ring; /* it has a leg for each node, and needs a majority of every replica set */
+    bool adds_usage; /* otherwise a replica that names a quota is asked again with MSG_EXEMPT */
     struct value body; /* sent after each head */
     struct rope blocks; /* and after that */
     struct shipment *shipment; /* if the message refers to blocks: see delivery.h */
@@ -210,6 +212,8 @@ struct round *round_of_quorum(struct op *op, const struct lineup *u,
 struct headcount round_weight(const struct round *r, unsigned i);
 /* Counts the replicas that said yes and named this version. */
 struct headcount round_holders(const struct round *r, struct ballot version);
+/* Returns a leg that was refused for a quota, or NULL. */
+const struct leg *round_over_quota(const struct round *r);
 /* See placement_is_settled(). */
 bool round_is_settled(const struct round *r, struct ballot version);
 /* True if a quorum said yes, whatever the round itself needs. */

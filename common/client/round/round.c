@@ -359,6 +359,8 @@ static bool answers(enum answer_kind kind, enum message_kind asked)
     case MSG_RESUME:
     case MSG_VIEW:
         return kind == ANS_VIEW;
+    case MSG_USAGE:
+        return kind == ANS_USAGE;
     }
     return false;
 }
@@ -496,6 +498,8 @@ static int leg_decode(struct leg *leg, struct blob *body)
         return leg_adopt(leg);
     leg->body = blob_ref(body);
     if (leg->ans.kind == ANS_ERROR) {
+        if (answer_find_known(&leg->ans, KNOWN_OVER_QUOTA, &(uint64_t){0}))
+            return -EDQUOT;
         err = status_to_errno(leg->ans.status);
         return err < 0 ? err : -EPROTO;
     }
@@ -504,7 +508,7 @@ static int leg_decode(struct leg *leg, struct blob *body)
         return record_is_tree(&leg->ans.record) ? unpack_chunk(leg) : verify_rest(leg);
     }
     if (leg->ans.kind == ANS_LIST || leg->ans.kind == ANS_KEYS || leg->asked == MSG_FETCH ||
-        leg->asked == MSG_VIEW)
+        leg->asked == MSG_VIEW || leg->asked == MSG_USAGE)
         leg->value = (struct value){leg->body, body->data + head_len, body->len - head_len};
     else if (head_len != body->len)
         return -EBADMSG;
@@ -565,11 +569,13 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
     struct client *c = leg->round->c;
     uint64_t now = transport_now_us(c->opts.transport);
     bool large = leg->call.body.len + leg->call.blocks.len + answer_len > LARGE_CALL;
-    uint64_t departure;
+    uint64_t departure, serial;
 
     leg_begun(leg, now);
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_DEPARTURE, &departure))
         health_note_departure(c->opts.health, leg->node, leg->sent_us, departure);
+    if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_QUOTAS, &serial))
+        health_note_quotas(c->opts.health, serial);
     if (leg->body != NULL) {
         /* First what it says of itself: a node that recovers must not seem well for a moment. */
         if (leg->err == 0 && leg->ans.kind == ANS_HELLO) {
@@ -580,7 +586,8 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
             cluster_time_note(health_time(c->opts.health), c->opts.transport->clock,
                               client_layout(c), leg->node,
                               (struct clock_sample){leg->ans.wall_us, leg->sent_us, now});
-        } else if (leg->ans.kind == ANS_ERROR && leg->ans.status >= 500 && !is_behind(leg)) {
+        } else if (leg->ans.kind == ANS_ERROR && leg->ans.status >= 500 && !is_behind(leg) &&
+                   leg->err != -EDQUOT) {
             health_refused(c->opts.health, leg->node);
         }
         health_answered(c->opts.health, leg->node, now, now - leg->sent_us, large,
@@ -610,7 +617,30 @@ static enum frame_version frame_wanted(const struct answer *a, enum frame_versio
     return frame_number(a->frame) < frame_number(sent) ? a->frame : sent;
 }
 
-/* If the node refused the request's frame, sends it again in another one and returns true. */
+/*
+ * Changes a request that the node has refused for its frame, or for a quota although it only
+ * brings that replica up to date. False: that would not help.
+ */
+static bool amend(const struct leg *leg, struct message *m)
+{
+    const struct message sent = *m;
+
+    if (leg->err != -EDQUOT)
+        m->frame = frame_wanted(&leg->ans, m->frame);
+    else if (m->kind == MSG_ACCEPT || m->kind == MSG_STAGE)
+        m->flags |= MSG_EXEMPT;
+    return m->frame != sent.frame || m->flags != sent.flags;
+}
+
+static bool may_amend(const struct leg *leg)
+{
+    if (leg->err == -EDQUOT)
+        return !leg->round->adds_usage;
+    return leg->ans.kind == ANS_ERROR &&
+           (leg->ans.status == STATUS_FRAME_TOO_OLD || leg->ans.status == STATUS_FRAME_TOO_NEW);
+}
+
+/* Sends a refused request again if it can be amended, and then returns true. */
 static bool leg_resend(struct leg *leg)
 {
     struct transport *t = leg->round->c->opts.transport;
@@ -619,12 +649,9 @@ static bool leg_resend(struct leg *leg)
     struct message m;
     size_t head_len;
 
-    if (leg->ans.kind != ANS_ERROR || now >= leg->call.deadline_us ||
-        (leg->ans.status != STATUS_FRAME_TOO_OLD && leg->ans.status != STATUS_FRAME_TOO_NEW) ||
-        message_decode(buf_span(&leg->head), &m, &head_len) < 0 ||
-        frame_wanted(&leg->ans, m.frame) == m.frame)
+    if (!may_amend(leg) || now >= leg->call.deadline_us ||
+        message_decode(buf_span(&leg->head), &m, &head_len) < 0 || !amend(leg, &m))
         return false;
-    m.frame = frame_wanted(&leg->ans, m.frame);
     name_roster(leg, &m);
     m.budget_ms = (uint32_t)((leg->call.deadline_us - now + 999) / 1000);
     message_encode(&head, &m);

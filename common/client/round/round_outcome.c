@@ -48,6 +48,14 @@ const struct leg *round_newest(const struct round *r)
     return top;
 }
 
+const struct leg *round_over_quota(const struct round *r)
+{
+    for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
+        if (leg->ended && leg->err == -EDQUOT)
+            return leg;
+    return NULL;
+}
+
 /* --- explaining failures ---------------------------------------------------------------------- */
 
 /* Returns what the node said, if that is meant for people, else the text of the error. */
@@ -130,9 +138,14 @@ static struct set_state explain_worst_set(const struct round *r, struct buf *tex
 
 void round_explain(const struct round *r, struct err *why)
 {
+    const struct leg *refused = round_over_quota(r);
     struct set_state set = {0};
     struct buf text = {0}, of_leg = {0};
 
+    if (refused != NULL) {
+        err_set(why, 0, "%.*s", (int)refused->ans.text.len, (const char *)refused->ans.text.data);
+        return;
+    }
     if (r->whole_ring && !placement_is_full(r->layout))
         set = explain_worst_set(r, &text);
     else if (r->tally.need.next > 0)

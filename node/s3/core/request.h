@@ -58,6 +58,7 @@ struct s3_object {
     struct seal seal;
     struct buf parts; /* the table of parts.h; may be empty */
     struct patch patch;
+    bool replaces_parts;    /* which a quota has counted already */
     struct buf kept, attrs; /* of the latest draft: the file's earlier attributes; all */
 };
 

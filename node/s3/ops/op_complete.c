@@ -275,7 +275,7 @@ static void join_parts(struct s3_request *rq)
     int err;
 
     s3_expect_delay(rq, rq->object.patch.size);
-    c->stage = (struct stage_args){.key = rq->name.key, .patch = rq->object.patch};
+    c->stage = (struct stage_args){.key = rq->name.key, .patch = rq->object.patch, .exempt = true};
     err = cluster_stage_async(rq->service->cluster, &c->stage, on_joined, rq);
     if (err < 0)
         s3_fail_errno(rq, err, NULL);
@@ -345,6 +345,7 @@ static void run(struct s3_request *rq)
         s3_fail(rq, code, "%s", why.msg);
         return;
     }
+    rq->object.replaces_parts = true;
     rq->object.conditions = preconditions_of_target(&rq->headers);
     key = multipart_upload_key(rq);
     if (key.len > 0)

@@ -27,6 +27,7 @@ static const struct {
     [S3_ENTITY_TOO_SMALL] = {"EntityTooSmall", 400},
     [S3_INCOMPLETE_BODY] = {"IncompleteBody", 400},
     [S3_INSUFFICIENT_STORAGE] = {"InsufficientStorage", 507},
+    [S3_QUOTA_EXCEEDED] = {"QuotaExceeded", 403},
     [S3_INTERNAL_ERROR] = {"InternalError", 500},
     [S3_INVALID_ACCESS_KEY_ID] = {"InvalidAccessKeyId", 403},
     [S3_INVALID_ARGUMENT] = {"InvalidArgument", 400},
@@ -83,6 +84,8 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return S3_ENTITY_TOO_LARGE;
     case ENOSPC:
         return S3_INSUFFICIENT_STORAGE;
+    case EDQUOT:
+        return S3_QUOTA_EXCEEDED;
     case EOPNOTSUPP:
         return S3_NOT_IMPLEMENTED;
     case EAGAIN:

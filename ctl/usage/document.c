@@ -1,0 +1,61 @@
+/* document.c - fetches and reads the documents about usage. */
+#include "ctl/usage/document.h"
+
+#include <errno.h>
+#include <jansson.h>
+
+#include "common/base/base64.h"
+#include "common/client/round/health.h"
+#include "ctl/base/connection.h"
+
+#define TIMEOUT_MS 3600000U /* a count takes as long as there are keys */
+
+/* A node that is too old has no such route, so the others are tried as well. */
+static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct err *err)
+{
+    const struct http_request request = {"GET", target, .timeout_ms = TIMEOUT_MS};
+    const struct layout *l = ctl_layout(ctl);
+    int rc = -EHOSTDOWN;
+
+    for (unsigned i = 0; i < l->n_nodes && (rc == -EHOSTDOWN || rc == -ENOENT); i++)
+        if (layout_is_member(l, i) && health_fit(cluster_health(ctl->cluster), i))
+            rc = ctl_request_node(ctl, ctl_address(ctl, l, i), &request, body, err);
+    return rc == -ENOENT ? err_set(err, rc, "the nodes are too old for this: update them") : rc;
+}
+
+int document_show(struct ctl *ctl, const char *target, document_print_fn *print, struct err *err)
+{
+    struct buf body = {0};
+    int rc = ctl_connect(ctl, err);
+
+    if (rc == 0)
+        rc = fetch(ctl, target, &body, err);
+    if (rc == 0 && ctl->json) {
+        fwrite(body.data, 1, body.len, stdout);
+    } else if (rc == 0) {
+        json_t *document = json_loadb((const char *)body.data, body.len, 0, NULL);
+
+        rc = document != NULL ? print(document) : err_set(err, -EPROTO, "the node sent no JSON");
+        json_decref(document);
+    }
+    buf_fini(&body);
+    return rc;
+}
+
+int64_t document_number(const json_t *object, const char *name)
+{
+    return json_integer_value(json_object_get(object, name));
+}
+
+void document_prefix_cell(struct table *t, const json_t *object)
+{
+    const char *plain = json_string_value(json_object_get(object, "prefix"));
+    const char *coded = json_string_value(json_object_get(object, "prefix_base64"));
+    struct buf bytes = {0};
+
+    if (coded != NULL && base64_decode(&bytes, span_str(coded)) == 0 && bytes.len > 0)
+        table_cell(t, "%.*s", (int)bytes.len, (const char *)bytes.data);
+    else
+        table_cell(t, "%s", plain != NULL && plain[0] != '\0' ? plain : "(all keys)");
+    buf_fini(&bytes);
+}

@@ -1,0 +1,299 @@
+/* quota.c - kvctl quota set, remove and list. */
+#include <errno.h>
+#include <jansson.h>
+#include <limits.h>
+#include <string.h>
+#include <time.h>
+
+#include "common/base/quantity.h"
+#include "common/client/round/health.h"
+#include "common/cluster/cluster_usage.h"
+#include "ctl/base/connection.h"
+#include "ctl/base/operand.h"
+#include "ctl/usage/document.h"
+
+#define QUERY_TIMEOUT_MS 2000U
+#define AWAIT_US 10000000U
+#define POLL_NS 10000000L
+#define UNCHANGED (-1) /* as a limit */
+
+struct request {
+    struct usage_table named; /* the operands; after a change, with the limits that they have */
+    struct usage limit;
+    struct err refusal;
+};
+
+/* --- the nodes -------------------------------------------------------------------------------- */
+
+/* 0: it enforces the table with that serial, or a later one. -EAGAIN: not yet. */
+static int ask_node(struct ctl *ctl, unsigned node, uint64_t serial, struct err *err)
+{
+    struct quota_query q = {.node = node, .serial = serial, .timeout_ms = QUERY_TIMEOUT_MS};
+    int rc = -EHOSTDOWN;
+
+    if (health_up(cluster_health(ctl->cluster), node))
+        rc = cluster_run(ctl->cluster, cluster_query_quotas, &q, NULL, err);
+    if (rc == 0 && (q.table.serial < serial || !q.counted))
+        rc = -EAGAIN;
+    usage_table_fini(&q.table);
+    return rc;
+}
+
+static int check_nodes(struct ctl *ctl, struct err *err)
+{
+    const struct layout *l = ctl_layout(ctl);
+    struct err old = {{0}}, why;
+
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        int rc = layout_is_member(l, i) ? ask_node(ctl, i, 0, &why) : 0;
+
+        if (rc == -EOPNOTSUPP)
+            err_set(&old, 0, "%s%s%s", old.msg, old.msg[0] != '\0' ? ", " : "", l->nodes[i].id);
+        else if (rc == -EHOSTDOWN)
+            output_warn("%s is unavailable; it will enforce quotas if its version knows them",
+                        l->nodes[i].id);
+    }
+    if (old.msg[0] != '\0')
+        return err_set(err, -EOPNOTSUPP, "update these nodes first, which know no quotas: %s",
+                       old.msg);
+    if (health_format(cluster_health(ctl->cluster)) < 2)
+        return err_set(err, -EOPNOTSUPP, "quotas need a newer format: run 'kvctl upgrade' first");
+    return 0;
+}
+
+/* All nodes are told in each pass, since one cannot finish counting before the others have. */
+static void await_nodes(struct ctl *ctl, uint64_t serial)
+{
+    const struct layout *l = ctl_layout(ctl);
+    uint64_t until_us = clock_now_us() + AWAIT_US;
+
+    for (;;) {
+        const char *behind = NULL;
+        struct err why;
+
+        for (unsigned i = 0; i < l->n_nodes; i++)
+            if (layout_is_member(l, i) && ask_node(ctl, i, serial, &why) == -EAGAIN)
+                behind = l->nodes[i].id;
+        if (behind == NULL)
+            return;
+        if (clock_now_us() > until_us) {
+            output_warn("%s is still counting; 'kvctl quota list' tells when it is done", behind);
+            return;
+        }
+        nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
+    }
+}
+
+/* --- changing --------------------------------------------------------------------------------- */
+
+static struct span shown(struct span prefix)
+{
+    return prefix.len > 0 ? prefix : span_str("all keys");
+}
+
+static int take_operands(struct ctl *ctl, struct request *r, struct err *err)
+{
+    struct buf prefix = {0};
+    int rc = EXIT_OK;
+
+    for (unsigned i = 0; rc == EXIT_OK && i < ctl->n_operands; i++) {
+        buf_clear(&prefix);
+        rc = operand_directory(ctl->operands[i], &prefix, err);
+        usage_table_add(&r->named, (struct usage_row){.prefix = buf_span(&prefix)});
+    }
+    usage_table_sort(&r->named);
+    buf_fini(&prefix);
+    return rc != EXIT_OK ? rc : r->named.err;
+}
+
+static int change(struct ctl *ctl, int (*apply)(void *ctx, struct usage_table *quotas),
+                  struct request *r, struct err *err)
+{
+    struct quota_change c = {.apply = apply, .ctx = r};
+    int rc = cluster_change_quotas(ctl->cluster, &c, err);
+
+    if (rc == 0)
+        await_nodes(ctl, c.serial);
+    else if (rc == -EACCES)
+        err_set(err, rc, "only an admin may change quotas");
+    else if (r->refusal.msg[0] != '\0')
+        *err = r->refusal;
+    return rc;
+}
+
+static int apply_limits(void *ctx, struct usage_table *quotas)
+{
+    static const struct usage none = {QUOTA_NO_LIMIT, QUOTA_NO_LIMIT};
+    struct request *r = ctx;
+
+    for (struct usage_row *row = r->named.rows; row < r->named.rows + r->named.n; row++) {
+        struct usage_row *old = usage_table_find(quotas, row->prefix);
+
+        row->limit = old != NULL ? old->limit : none;
+        if (r->limit.bytes != UNCHANGED)
+            row->limit.bytes = r->limit.bytes;
+        if (r->limit.keys != UNCHANGED)
+            row->limit.keys = r->limit.keys;
+        if (old != NULL)
+            usage_table_remove(quotas, old);
+    }
+    for (size_t i = 0; i < r->named.n; i++)
+        usage_table_add(quotas, r->named.rows[i]);
+    if (quotas->n > QUOTAS_MAX)
+        return err_set(&r->refusal, -E2BIG, "a cluster has at most %u quotas", QUOTAS_MAX);
+    return 0;
+}
+
+static int take_limit(const struct ctl *ctl, const char *name, enum quantity_kind kind,
+                      int64_t *out, struct err *err)
+{
+    const char *text = ctl_option(ctl, name);
+    int rc;
+
+    *out = text == NULL ? UNCHANGED : QUOTA_NO_LIMIT;
+    if (text == NULL || strcmp(text, "none") == 0)
+        return EXIT_OK;
+    rc = quantity_parse(text, kind, out);
+    if (rc == -ERANGE)
+        return err_set(err, EXIT_USAGE, "--%s: '%s' is too large", name, text);
+    if (rc < 0)
+        return err_set(err, EXIT_USAGE, "--%s: '%s' is not %s, or 'none'", name, text,
+                       kind == QUANTITY_BYTES ? "a size such as 20G, 20GB or 1.5TiB"
+                                              : "a number such as 5000 or 1M");
+    return EXIT_OK;
+}
+
+static void print_limits(const struct usage_row *q)
+{
+    bool has_bytes = q->limit.bytes != QUOTA_NO_LIMIT, has_keys = q->limit.keys != QUOTA_NO_LIMIT;
+    struct span name = shown(q->prefix);
+
+    output_line("Quota of %.*s: %s, %s keys", (int)name.len, name.data,
+                has_bytes ? quantity_exact(q->limit.bytes).text : "any number of bytes",
+                has_keys ? quantity_grouped(q->limit.keys).text : "any number of");
+}
+
+static int run_list(struct ctl *ctl, struct err *err);
+
+static int run_set(struct ctl *ctl, struct err *err)
+{
+    struct request r = {0};
+    int rc = take_limit(ctl, "bytes", QUANTITY_BYTES, &r.limit.bytes, err);
+
+    if (rc == EXIT_OK)
+        rc = take_limit(ctl, "keys", QUANTITY_COUNT, &r.limit.keys, err);
+    if (rc == EXIT_OK && r.limit.bytes == UNCHANGED && r.limit.keys == UNCHANGED)
+        rc = err_set(err, EXIT_USAGE, "give --bytes, --keys or both");
+    if (rc == EXIT_OK)
+        rc = take_operands(ctl, &r, err);
+    if (rc == EXIT_OK)
+        rc = ctl_connect(ctl, err);
+    if (rc == EXIT_OK)
+        rc = check_nodes(ctl, err);
+    if (rc == EXIT_OK)
+        rc = change(ctl, apply_limits, &r, err);
+    for (size_t i = 0; rc == EXIT_OK && !ctl->json && i < r.named.n; i++)
+        print_limits(&r.named.rows[i]);
+    usage_table_fini(&r.named);
+    return rc == EXIT_OK && ctl->json ? run_list(ctl, err) : rc;
+}
+
+const struct command quota_set_command = {
+    .name = "quota set",
+    .operands = "PREFIX...",
+    .summary = "limit the bytes or keys below directories; / is the whole cluster",
+    .details = "20G and 20GiB are 20 * 2^30 bytes, 20GB is 20 * 10^9, and 1M keys are a million.\n"
+               "A limit that is left out stays as it is, and 'none' lifts one. A quota may be\n"
+               "overrun by what is written in about two seconds, or by a directory move.",
+    .n_operands_min = 1,
+    .n_operands_max = UINT_MAX,
+    .options = {{"bytes", "SIZE", "the most data"},
+                {"keys", "N", "the most files and directories"}},
+    .run = run_set,
+};
+
+static int apply_removal(void *ctx, struct usage_table *quotas)
+{
+    struct request *r = ctx;
+
+    for (size_t i = 0; i < r->named.n; i++) {
+        struct usage_row *row = usage_table_find(quotas, r->named.rows[i].prefix);
+        struct span name = shown(r->named.rows[i].prefix);
+
+        if (row == NULL)
+            return err_set(&r->refusal, -ENOENT, "there is no quota of %.*s", (int)name.len,
+                           name.data);
+        usage_table_remove(quotas, row);
+    }
+    return 0;
+}
+
+static int run_remove(struct ctl *ctl, struct err *err)
+{
+    struct request r = {0};
+    int rc = take_operands(ctl, &r, err);
+
+    if (rc == EXIT_OK)
+        rc = ctl_connect(ctl, err);
+    if (rc == EXIT_OK && health_format(cluster_health(ctl->cluster)) < 2)
+        rc = err_set(err, -ENOENT, "there are no quotas");
+    if (rc == EXIT_OK)
+        rc = change(ctl, apply_removal, &r, err);
+    for (size_t i = 0; rc == EXIT_OK && !ctl->json && i < r.named.n; i++) {
+        struct span name = shown(r.named.rows[i].prefix);
+
+        output_line("Removed the quota of %.*s", (int)name.len, name.data);
+    }
+    usage_table_fini(&r.named);
+    return rc == EXIT_OK && ctl->json ? run_list(ctl, err) : rc;
+}
+
+const struct command quota_remove_command = {
+    .name = "quota remove",
+    .operands = "PREFIX...",
+    .summary = "remove quotas",
+    .n_operands_min = 1,
+    .n_operands_max = UINT_MAX,
+    .run = run_remove,
+};
+
+/* --- listing ---------------------------------------------------------------------------------- */
+
+static void add_row(struct table *t, const json_t *quota)
+{
+    bool has_bytes = json_is_integer(json_object_get(quota, "max_bytes"));
+    bool has_keys = json_is_integer(json_object_get(quota, "max_keys"));
+
+    document_prefix_cell(t, quota);
+    table_cell(t, "%s", quantity_size((uint64_t)document_number(quota, "bytes")).text);
+    table_cell(t, "%s", has_bytes ? quantity_exact(document_number(quota, "max_bytes")).text : "-");
+    table_cell(t, "%s", quantity_grouped(document_number(quota, "keys")).text);
+    table_cell(t, "%s", has_keys ? quantity_grouped(document_number(quota, "max_keys")).text : "-");
+    table_cell(t, "%lld%%", (long long)json_number_value(json_object_get(quota, "percent")));
+}
+
+static int print_quotas(const json_t *document)
+{
+    static const char *const headings[] = {"PREFIX", ">SIZE", ">LIMIT", ">KEYS",
+                                           ">LIMIT", ">USED", NULL};
+    const json_t *quotas = json_object_get(document, "quotas");
+    struct table t;
+
+    if (json_is_false(json_object_get(document, "counted")))
+        output_warn("the nodes are still counting, so the use may be too low");
+    table_init(&t, headings);
+    for (size_t i = 0; i < json_array_size(quotas); i++)
+        add_row(&t, json_array_get(quotas, i));
+    return table_print(&t);
+}
+
+static int run_list(struct ctl *ctl, struct err *err)
+{
+    return document_show(ctl, "/quotas", print_quotas, err);
+}
+
+const struct command quota_list_command = {
+    .name = "quota list",
+    .summary = "show each quota's limits and use",
+    .run = run_list,
+};
