@@ -207,6 +207,16 @@ def check_secured(c):
         eq(page.eval("Object.values(sessionStorage).join()"), "")
 
 
+def check_usage(c):
+    with t.claim("the largest directory comes first, and a quota shows as a bar"):
+        eq(c.http("PUT", "/kv/%3Cb%3E/large", b"x" * (9 << 20)).status, 201)
+        kvctl(c, "quota", "set", "<b>", "--bytes", "10M")
+        page.open(c.url(1))
+        page.expect("#usage tr:first-child th", ["<b>/"])
+        page.expect("#quotas [data-label='Size']", ["9 MiB of 10 MiB"])
+        eq(page.eval("document.querySelector('#quotas progress.warn').value"), 90)
+
+
 with Claims() as t, chromium(BASE) as page:
     with Cluster(base_port=BASE, fsync="never") as cluster:
         put(cluster, *MARKUP, "é\u202e", b"\xff/inside", *(f"a+b %/{k:02}" for k in range(51)))
@@ -221,6 +231,7 @@ with Claims() as t, chromium(BASE) as page:
                 page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
         check_move(cluster)
         check_snapshots(cluster)
+        check_usage(cluster)
 
     with SecuredCluster(base_port=BASE + 5, fsync="never") as cluster:
         check_secured(cluster)

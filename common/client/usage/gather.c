@@ -103,7 +103,7 @@ static void on_page(void *arg, struct ask_result *res)
 {
     struct share *s = arg;
     struct gathering *g = s->g;
-    struct usage_table page;
+    struct usage_table page = {0};
     int err;
 
     s->op = NULL;
