@@ -66,7 +66,8 @@ class Runner(contextlib.ExitStack):
         entry, build = self.tests[phase.build][test], phase.build
         variables = [f"{name}={os.environ.get(name, value)}" for name, value in phase.variables.items()]
         fixed = [f"{name}={value}" for name, value in entry["env"].items()]
-        command = [*build.prefix, "env", *variables, *fixed, *phase.wrapper, *entry["cmd"]]
+        # A shell ignores SIGINT in what it starts in the background, and the tests would inherit that.
+        command = [*build.prefix, "env", "--default-signal", *variables, *fixed, *phase.wrapper, *entry["cmd"]]
         repeat = [*build.prefix, "env", *variables, "meson", "test", "-C", build.directory, "--no-rebuild",
                   "--timeout-multiplier", f"{phase.slowdown:g}",
                   *(["--wrapper", shlex.join(phase.wrapper)] if phase.wrapper else []), "-v", entry["name"]]
