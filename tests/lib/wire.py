@@ -50,7 +50,7 @@ def record(key, counter, value, notes, tree, links=b""):
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0, links=b"", counter=None):
+            form=0, links=b"", counter=None, question=0):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
     counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
@@ -71,6 +71,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "PAUSE": struct.pack("<Q", 1),
         "RESUME": struct.pack("<QQ", 2, 0),
         "VIEW": struct.pack("<QHI", 2, 0, 100),
+        "USAGE": struct.pack("<BQIHH", question, 0, 0, 0, 0),
         "REAP": sized(sized(b"team/gone", "H") + ballot),
     }[kind]
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)

@@ -43,6 +43,10 @@ REQUESTS = [
     ("GET /metrics", VALID),
     ("GET /token", VALID),
     ("GET /snapshots", VALID),
+    ("GET /quotas", VALID),
+    ("GET /usage", VALID),
+    ("GET /usage?prefix=team/", VALID),
+    ("GET /usage?prefix=other/", READERS),
     ("POST /admin/upgrade", ADMINS),
     ("GET /admin/layout", ADMINS),
     ("GET /kv/team/a", VALID),
@@ -80,7 +84,8 @@ READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "REC
          ("LIST", None), ("LIST", "DELIMITER"),
          ("LIST", "NO_SKIP"), ("FETCH", None), ("HOLD", None)]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
-          ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"})]
+          ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
+          ("ACCEPT", {"flag": "EXEMPT"})]
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (TABLE, ADMINS)]),
@@ -110,6 +115,9 @@ MESSAGES = [
     ("HELLO", b"", {"node": 0}, ADMINS),
     ("HELLO", b"", {"flag": "UPGRADE"}, ADMINS),
     ("HELLO", b"", {"flag": "MARK"}, ADMINS),
+    ("USAGE", b"team/", {}, VALID),
+    ("USAGE", b"other/", {}, READERS),
+    *(("USAGE", b"team/", {"question": question}, ADMINS) for question in (1, 2)),
     ("DIGEST", b"", {}, ADMINS),
     ("KEYS", b"", {}, ADMINS),
     ("DROP", b"team/gone", {}, ADMINS),
