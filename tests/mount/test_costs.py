@@ -97,6 +97,17 @@ def count_default(a):
         with t.claim(f"rounds of {what}: {rounds[-1][1]}"):
             check_costs(each(requests_sent, a / directory, operation), *rounds)
 
+    for what, directory, operation, rounds in (
+        ("a rename in a series", "tar", lambda path: os.rename(path, f"{path}.new"), 3),
+        ("a create, and a rename to a new name", "save", save, 5),
+        ("a create, and a rename over a file", "save", save, 5),
+        ("an exclusive create, link and unlink, as git stores an object", "git", store_object, 7),
+    ):
+        with t.claim(f"rounds of {what}: {rounds}"):
+            check_costs(each(rounds_sent, a / directory, operation), (40, rounds))
+            eq([name[:3] for name in os.listdir(a / directory)], NAMES)
+
+    # After the renames: until the feed has reported a removed directory, each checks its own.
     for operation, rounds, messages in (os.unlink, 1, 80), (os.rmdir, 3, 195):
         what = operation.__name__
         with t.claim(f"rounds of {what} in the order of an open listing: {rounds}, and what is sent ahead"):
@@ -107,16 +118,6 @@ def count_default(a):
             check_waste(sum(costs), messages)
             os.close(fd)
             eq(os.listdir(a / what), [])
-
-    for what, directory, operation, rounds in (
-        ("a rename in a series", "tar", lambda path: os.rename(path, f"{path}.new"), 3),
-        ("a create, and a rename to a new name", "save", save, 5),
-        ("a create, and a rename over a file", "save", save, 5),
-        ("an exclusive create, link and unlink, as git stores an object", "git", store_object, 7),
-    ):
-        with t.claim(f"rounds of {what}: {rounds}"):
-            check_costs(each(rounds_sent, a / directory, operation), (40, rounds))
-            eq([name[:3] for name in os.listdir(a / directory)], NAMES)
 
     for what, operation, calls in ("create", write, 5), ("overwrite", write, 3), ("read", read, 4), ("reread", read, 3):
         with t.claim(f"FUSE calls of {what}: {calls}"):

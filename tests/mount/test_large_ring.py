@@ -46,7 +46,8 @@ def absent(path):
 
 def costs(t, c, a, b):
     (a.path / "d").mkdir()
-    with t.claim("a create in a series takes 7 messages, and 4 to check its directory"), TimelessMount(c, "counted") as writer:
+    with t.claim("a create in a series takes 7 messages, and 4 to check its directory"), \
+            TimelessMount(c, "counted") as writer:
         spend_checks(writer)
         # A check is free if the marker's replicas have just responded, and so is one by a clock that stands still.
         costs = each(writer, lambda path: path.write_bytes(path.name.encode()))
