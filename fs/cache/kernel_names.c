@@ -19,11 +19,6 @@ struct stray {
     struct buf key;
 };
 
-static uint64_t now_us(void)
-{
-    return clock_real()->mono_us(clock_real());
-}
-
 static struct inode *parent_locked(struct inode_table *t, struct span key)
 {
     key.len -= key.len > 0;
@@ -71,8 +66,8 @@ bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id)
     pthread_mutex_lock(&t->lock);
     is = c->hash == hash;
     if (is && id != 0 && id != c->id)
-        *c = (struct contention){hash, id, now_us()};
-    else if (is && id != 0 && now_us() > c->since_us + CALM_US)
+        *c = (struct contention){hash, id, clock_now_us()};
+    else if (is && id != 0 && clock_now_us() > c->since_us + CALM_US)
         c->hash = is = false;
     pthread_mutex_unlock(&t->lock);
     return is;
@@ -86,7 +81,7 @@ static void grant_locked(struct inode *in, enum name_state state, unsigned secon
 
     n->state = state;
     n->refused = -1;
-    n->granted_us = now_us();
+    n->granted_us = clock_now_us();
     n->until_us = MAX(n->until_us, n->granted_us + (seconds + NAME_MARGIN_S) * UINT64_C(1000000));
 }
 
@@ -130,7 +125,7 @@ void kernel_forget_name_locked(struct inode *in)
 
 bool kernel_has_name_locked(struct inode *in)
 {
-    if (in->name.state != NAME_UNCACHED && now_us() >= in->name.until_us) {
+    if (in->name.state != NAME_UNCACHED && clock_now_us() >= in->name.until_us) {
         in->name.ended_us = in->name.until_us;
         kernel_forget_name_locked(in);
     }
@@ -145,8 +140,8 @@ bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struc
     has = kernel_has_name_locked(in);
     if (!has && who != NULL && who->begun_us < in->name.ended_us) {
         has = true;
-        if (now_us() > in->name.ended_us) /* the walk of a slow call goes on after it */
-            in->name.ended_us = now_us() + WALK_US;
+        if (clock_now_us() > in->name.ended_us) /* the walk of a slow call goes on after it */
+            in->name.ended_us = clock_now_us() + WALK_US;
     }
     pthread_mutex_unlock(&t->lock);
     return has;
@@ -195,9 +190,9 @@ void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name
     /* The old name of a link is usually removed next, which a cached entry saves a lookup. */
     if (n->stray != NULL && n->stray->key.err == 0 && may_revoke(t, doubt))
         revoke_key_locked(t, in, buf_span(&n->stray->key),
-                          doubt == NAME_IS_ALIAS ? now_us() + WALK_US : 0);
+                          doubt == NAME_IS_ALIAS ? clock_now_us() + WALK_US : 0);
     else if (doubt == NAME_IS_TAKEN)
-        n->until_us = MIN(n->until_us, now_us() + WALK_US);
+        n->until_us = MIN(n->until_us, clock_now_us() + WALK_US);
 }
 
 /*
@@ -217,7 +212,7 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
         if (sent_us < n->granted_us + WALK_US && t->kernel.expires_names)
             revoke_key_locked(t, in, buf_span(&n->stray->key), n->granted_us + WALK_US);
         else
-            n->until_us = MIN(n->until_us, now_us() + WALK_US);
+            n->until_us = MIN(n->until_us, clock_now_us() + WALK_US);
     }
     pthread_mutex_unlock(&t->lock);
 }
@@ -294,7 +289,7 @@ void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
         kernel_await_names(t);
     pthread_mutex_lock(&t->lock);
     kernel_contend_locked(t, in);
-    t->refused_us[(unsigned)thread % REFUSED_SLOTS] = now_us();
+    t->refused_us[(unsigned)thread % REFUSED_SLOTS] = clock_now_us();
     if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED))
         in->name.refused = thread;
     pthread_mutex_unlock(&t->lock);
@@ -334,7 +329,7 @@ void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct ca
 void kernel_note_walk(struct inode_table *t, struct inode *dir)
 {
     pthread_mutex_lock(&t->lock);
-    dir->name.walked_us = now_us();
+    dir->name.walked_us = clock_now_us();
     pthread_mutex_unlock(&t->lock);
 }
 
