@@ -31,8 +31,7 @@ static void stop_asking(struct gathering *g)
 {
     g->is_stopping = true;
     for (unsigned i = 0; g->shares != NULL && i < g->layout->n_nodes; i++)
-        if (g->shares[i].op != NULL)
-            op_end_now(g->shares[i].op);
+        op_end_now(g->shares[i].op);
     g->is_stopping = false;
 }
 

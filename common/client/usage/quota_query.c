@@ -61,15 +61,9 @@ static void querying_step(struct job *job)
     job_await(job, client_ask(job->op.c, &args, on_totals, g));
 }
 
-static void querying_finish(struct job *job, int err)
-{
-    (void)job, (void)err;
-}
-
 struct op *client_query_quotas(struct client *c, struct quota_query *q, op_done_fn *done, void *arg)
 {
-    static const struct job_type type = {sizeof(struct querying), OP_OF_NODE, querying_step,
-                                         querying_finish};
+    static const struct job_type type = {sizeof(struct querying), OP_OF_NODE, querying_step, NULL};
     struct querying *g = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
     if (g == NULL)
