@@ -196,6 +196,8 @@ static void leave_state_locked(struct inode_table *t, struct inode *in, enum ino
 {
     if (in == NULL || in->state >= state)
         return;
+    if (state == INODE_UNLINKED && in->state == INODE_LINKED && kernel_has_name_locked(in))
+        in->name.removed_us = clock_now_us();
     if (state == INODE_UNLINKED && inode_is_named(in)) /* the kernel drops the name by itself */
         kernel_forget_name_locked(in);
     kernel_leave_name_locked(t, in, doubt);

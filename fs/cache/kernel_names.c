@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <time.h>
 
 #include "common/base/hash.h"
 #include "fs/base/subtree.h"
@@ -102,6 +103,13 @@ unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct
         grant_locked(in, NAME_CACHED, seconds);
     pthread_mutex_unlock(&t->lock);
     return seconds;
+}
+
+void kernel_withhold_name(struct inode_table *t, struct inode *in)
+{
+    pthread_mutex_lock(&t->lock);
+    in->name.withheld_us = clock_now_us();
+    pthread_mutex_unlock(&t->lock);
 }
 
 void kernel_lend_name(struct inode_table *t, struct inode *in)
@@ -256,6 +264,24 @@ void kernel_name_removed(struct inode_table *t, struct span key, const struct fo
             kernel_forget_name_locked(s->in);
     }
     pthread_mutex_unlock(&t->lock);
+}
+
+bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in)
+{
+    uint64_t removed_us, ends_us, now_us = clock_now_us();
+
+    pthread_mutex_lock(&t->lock);
+    removed_us = in->name.granted_us > in->name.withheld_us ? in->name.removed_us : 0;
+    pthread_mutex_unlock(&t->lock);
+    ends_us = removed_us + WALK_US;
+    if (removed_us == 0 || who->begun_us >= ends_us)
+        return false;
+    if (who->pid > 0)
+        return t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] < removed_us;
+    /* Only its time tells an unknown thread's second try from another's first. */
+    if (now_us < ends_us)
+        (void)nanosleep(&(struct timespec){.tv_nsec = (long)(ends_us - now_us) * 1000}, NULL);
+    return true;
 }
 
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange)

@@ -11,7 +11,8 @@
  * The kernel repeats a call that got -ESTALE only once. So a name that has led astray is
  * *contended*: it is not cached, and its second try cannot be refused.
  *
- * Any thread may call. Only kernel_await_names(), kernel_expire_name() and kernel_refuse() block.
+ * Any thread may call. Only kernel_await_names(), kernel_expire_name(), kernel_refuse() and
+ * kernel_may_open_removed() block.
  */
 #ifndef KVFS_FS_CACHE_KERNEL_NAMES_H
 #define KVFS_FS_CACHE_KERNEL_NAMES_H
@@ -35,6 +36,8 @@ struct kernel_name {
     enum name_state state;
     uint64_t granted_us, until_us; /* monotonic, as are all times here */
     uint64_t ended_us;             /* calls that began earlier may have used a name that is gone */
+    uint64_t withheld_us;          /* a lookup has last found it, and not granted it */
+    uint64_t removed_us;           /* this mount has removed it while it was cached */
     unsigned n_notices;            /* revocations that have not returned */
     struct stray *stray;
     pid_t refused; /* by kernel_refuse(); -1: no thread */
@@ -49,6 +52,8 @@ struct kernel_name {
  */
 unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
                            enum found_source source);
+/* Call instead if the name is contended. The reply then ends an earlier grant. */
+void kernel_withhold_name(struct inode_table *t, struct inode *in);
 /* Call if a LOOKUP is answered from an earlier listing, which is as good as a cached name. */
 void kernel_lend_name(struct inode_table *t, struct inode *in);
 /* True if the call may have reached the inode by a name, without a lookup. NULL: the next call. */
@@ -62,6 +67,11 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);
 
 /* The kernel drops its entry for this key, which this mount has found to be a name of the file. */
 void kernel_name_removed(struct inode_table *t, struct span key, const struct found *file);
+/*
+ * True if an open may have come by the name after this mount has removed it: the kernel keeps its
+ * entry until the reply, and others see the change before. It is then false for the second try.
+ */
+bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in);
 /* The kernel moves its entry, whichever inode that has; with `exchange`, both. */
 void kernel_name_moved(struct inode_table *t, struct span from, struct span to, bool exchange);
 

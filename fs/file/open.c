@@ -94,7 +94,8 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     pthread_mutex_unlock(&f->lock);
     if (err < 0) /* the second try keeps what it finds */
         return err == -ENOENT ? core_refuse(fs, who, in) : err;
-    err = file_check_pinned(fs, who, f, REACH_OPEN);
+    err = kernel_may_open_removed(fs->inodes, who, in) ? core_refuse(fs, who, in)
+                                                       : file_check_pinned(fs, who, f, REACH_OPEN);
     if (err == 0 && checks)
         err = check_permissions(fs, who, h, acl);
     pthread_mutex_lock(&f->lock);

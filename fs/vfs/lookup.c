@@ -55,6 +55,8 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
     out->name_s = 0;
     if (terms->name.len > 0 && !kernel_is_contended(fs->inodes, terms->name, in->id))
         out->name_s = kernel_grant_name(fs->inodes, in, terms->mark, found->source);
+    else
+        kernel_withhold_name(fs->inodes, in);
     inode_put(fs->inodes, in);
     return 0;
 }

@@ -18,7 +18,8 @@ class Tripwire:
 
     def __init__(self, cluster):
         self.tripped = threading.Event()
-        self.limit, self.counts, self.write_delay_s = None, {}, 0
+        self.limit, self.counts = None, {}
+        self.write_delay_s = self.acknowledgement_delay_s = 0
         self.listeners = [socket.create_server(("127.0.0.1", 0)) for _ in cluster.config["nodes"]]
         nodes = [{**node, "addr": f"127.0.0.1:{s.getsockname()[1]}"}
                  for node, s in zip(cluster.config["nodes"], self.listeners)]
@@ -43,14 +44,19 @@ class Tripwire:
                 node = socket.create_connection(("localhost", port))
                 for s in client, node:
                     s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=self._copy, args=(client, node, port), daemon=True).start()
-                threading.Thread(target=self._copy, args=(node, client, None), daemon=True).start()
+                writing = threading.Event()
+                threading.Thread(target=self._copy, args=(client, node, port, writing), daemon=True).start()
+                threading.Thread(target=self._copy, args=(node, client, None, writing), daemon=True).start()
 
-    def _copy(self, source, sink, counted_at):
+    def _copy(self, source, sink, counted_at, writing):
         with contextlib.suppress(OSError), source:
             while data := source.recv(1 << 20):
                 if counted_at and RECORD_MAGIC in data:
                     time.sleep(self.write_delay_s)
+                    writing.set()
+                elif not counted_at and writing.is_set():
+                    writing.clear()
+                    time.sleep(self.acknowledgement_delay_s)
                 if counted_at and self.limit is not None:
                     self.counts[counted_at] = self.counts.get(counted_at, 0) + data.count(RECORD_MAGIC)
                     if self.counts[counted_at] >= self.limit:

@@ -1,6 +1,7 @@
 """test_late_news.py - calls on a mount that has not yet heard what another has done. Its change feed is 0.1 s late.
 
 Each case runs on this platform, and with kvfs in a pid namespace, where it learns nothing about its callers."""
+import contextlib
 import ctypes
 import fcntl
 import mmap
@@ -18,9 +19,10 @@ sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
 import platforms  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, Mount, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
+from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
 from renames import EXCHANGE, NOREPLACE, renameat2  # noqa: E402
 from rig import Proxy  # noqa: E402
+from tripwire import Tripwire  # noqa: E402
 from users import ALICE, BOB, acting_as, failure  # noqa: E402
 
 PORT, PROXY_PORT = 24100, 24110
@@ -41,6 +43,11 @@ def stored(path):
 
 def mode(st):
     return stat.S_IMODE(st.st_mode)
+
+
+def mount_on(place, relay, name):
+    with unittest.mock.patch.object(platforms, "NAME", place):
+        return Mount(relay.config_path, c.dir / f"{name}-{place}", OPTIONS)
 
 
 def stale_names(claim, m, n):
@@ -202,16 +209,37 @@ def identity(claim, m, n):
         eq((m / "restored").stat().st_ino, number)
 
 
+def late_acknowledgements(claim, m, n, wire):
+    """The kernel keeps a name until the call that removes it returns, but others see the change before."""
+    for name, remove in ("replaced", lambda path: (m / "mine").rename(path)), ("unlinked", os.unlink):
+        with claim(f"an open gets another mount's file, while this one has not heard that it has {name} the last"):
+            (m / "mine").write_bytes(b"mine")
+            (m / name).write_bytes(b"old")
+            with open(m / name, "rb"):
+                wire.acknowledgement_delay_s = 0.8
+                removal = Threads(1, lambda _, name=name, remove=remove: remove(m / name))
+                soon(lambda name=name: stored(m / name) != b"old", True)
+                replace(n / name, b"theirs")
+                reads = Threads(2, lambda _, name=name: (m / name).read_bytes())
+                wire.acknowledgement_delay_s = 0
+                removal.join()
+                eq(reads.join(), [b"theirs"] * 2)
+
+
 with Claims() as t, Cluster(base_port=PORT, fsync="never") as c, Proxy(c, PROXY_PORT) as proxy:
     need_root()
     os.umask(0o022)
     c.dir.chmod(0o755)
     other = c.mount("other", OPTIONS).path
     for place in dict.fromkeys([platforms.NAME, "container"]):
-        with unittest.mock.patch.object(platforms, "NAME", place):
-            late = Mount(proxy.config_path, c.dir / place, OPTIONS)
-        with late:
+        def claim(text, place=place):
+            return t.claim(f"{place}: {text}")
+
+        with mount_on(place, proxy, "late") as late:
             wait_feed(late.path, c.n)
             (late.path / place).mkdir()
             for kind in stale_names, directories_and_rights, open_files, writes, identity:
-                kind(lambda text, place=place: t.claim(f"{place}: {text}"), late.path / place, other / place)
+                kind(claim, late.path / place, other / place)
+        with contextlib.closing(Tripwire(c)) as wire, mount_on(place, wire, "slow") as slow:
+            wait_feed(slow.path, c.n)
+            late_acknowledgements(claim, slow.path / place, other / place, wire)
