@@ -194,7 +194,8 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
                     eq(wait_until(lambda: (s := os.listdir(n / "release1")) != ["tmp"] and s, 60, "it moves"), ["out"])
                 eq(sorted(os.listdir(n / f"release{i}/out")), ["_SUCCESS", *parts])
 
-    with contextlib.closing(Tripwire(c)) as wire, Mount(wire.config_path, c.dir / "victim") as victim:
+    with (contextlib.closing(Tripwire(c)) as wire,
+          Mount(wire.config_path, c.dir / "victim", ["default_permissions"]) as victim):
         reader = c.mount("reader", ["ro", "attr_timeout=0", "timeout=30"]).path
         writer = c.mount("writer", ["attr_timeout=0", "timeout=30"]).path
 
@@ -218,16 +219,16 @@ with Claims() as t, Cluster(base_port=23730, fsync="never") as c:
                      True)
 
         with t.claim("a file beside a directory can be read while the directory's keys move"):
-            names = [str(i) for i in range(400)]  # with the delay, their move far outlasts a read
-            make_tree(n / "beside/old", names)
+            chain = "d/" * 80  # one level moves at a time, so with the delay the move far outlasts a read
+            (n / "beside/old" / chain).mkdir(parents=True)
             (n / "beside/file").write_text("v")
-            wire.write_delay_s = 0.4
+            wire.write_delay_s = 0.05  # a mover that is much slower would be taken over
             with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside") as mv:
                 wait_until(lambda: c.http("GET", "/kv/beside/new/").status == 200, 60, "the move begins")
                 eq((victim.path / "beside/file").read_text(), "v")
                 eq(c.http("GET", "/kv/beside/old/").status, 200, "the move goes on")
                 wire.write_delay_s = 0
-            eq((mv.returncode, sorted(os.listdir(victim.path / "beside/new"))), (0, sorted(names)))
+            eq((mv.returncode, os.listdir(victim.path / "beside/new" / chain)), (0, []))
 
         with t.claim("the nodes complete a move that no mount looks at, also after they restart"):
             eq(kill_at(7, "alone"), True)
