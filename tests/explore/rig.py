@@ -79,7 +79,8 @@ class Rig(contextlib.ExitStack):
             "N": c.mount("N", OPTIONS),
             "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }
-        self.observer = c.mount("O", [*OPTIONS, "attr_timeout=0"]).path
+        self.observing_mount = c.mount("O", [*OPTIONS, "attr_timeout=0"])
+        self.observer = self.observing_mount.path
         for mount in self.mounts.values():
             wait_feed(mount.path, c.n)
 

@@ -76,6 +76,7 @@ class Run(contextlib.ExitStack):
         self.old = {mount: collections.defaultdict(list) for mount in rig.mounts}  # entries that it may still have
         self.unstored = {}  # by inode number: the handle whose writes may not be stored yet
         self.foreign, self.locked_by_the_dead, self.have_lost_names = set(), set(), set()  # inode numbers
+        self.diverged = collections.defaultdict(set)  # by inode number: the mounts that lack a write of the twin
         self.begin(None)
 
     def clean_up(self):
@@ -187,6 +188,8 @@ class Run(contextlib.ExitStack):
         if name := limits.explanation(self, finding):
             tally["limit", name] += 1
             self.note_result(f", by the limit {name}")
+            if name == limits.file_is_gone.__name__ and self.handle:
+                self.diverged[self.handle.number].update(self.rig.mounts)
             raise StepOver
 
     def open(self, path, flags, mode=0o666):
@@ -231,6 +234,12 @@ class Run(contextlib.ExitStack):
         self.will_access(key)
         for handle in self.handles:
             handle.overwritten |= handle.number == self.number_at(key)
+
+    def write_through(self, handle, user, data, offset):
+        """A write to a deleted file stays on its mount."""
+        self.call_on(handle, user, lambda fd: os.pwrite(fd, data, offset))
+        if self.is_gone(handle):
+            self.diverged[handle.number].update(self.rig.mounts.keys() - {handle.mount})
 
     def appended(self, number, data):
         """The concurrent mode has no oracle, and keeps these."""

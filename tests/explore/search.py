@@ -53,7 +53,11 @@ class Search:
     """Keeps the shortest failure itself: Hypothesis gives up on one that does not always repeat, as a race may not."""
 
     def __init__(self, rig):
-        self.rig, self.failures, self.began = rig, [], None
+        self.rig, self.failures, self.began, self.latest = rig, [], None, None
+
+    def progress(self):
+        """Changes with each step."""
+        return (x := self.latest) and (x.name, len(x.drawn))
 
     def shortest(self):
         return min(reversed(self.failures), key=lambda failure: len(failure.log), default=None)
@@ -61,9 +65,13 @@ class Search:
     @contextlib.contextmanager
     def run(self):
         with Run(self.rig, SHRINKING_LAG_LIMIT_S if self.failures else checks.LAG_LIMIT_S) as x:
+            self.latest = x
             try:
                 with contextlib.suppress(SequenceOver):
                     yield x
+            except KeyboardInterrupt:
+                x.pop_all()  # the cluster may be gone, and an error of the cleanup would let Hypothesis go on
+                raise
             except Exception as error:
                 self.began = self.began or time.monotonic()
                 self.failures.append(Failure(error, x.log, json.dumps(x.drawn[len(PLANTING):])))

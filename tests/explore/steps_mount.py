@@ -227,7 +227,7 @@ def close(x, handle):
       sync=Choice(True, False))
 def write(x, handle, user, data, offset, sync):
     x.store(handle.number, but=handle)
-    x.call_on(handle, user, lambda fd: os.pwrite(fd, data, offset))
+    x.write_through(handle, user, data, offset)
     x.unstored[handle.number] = handle
     if sync:
         x.store(handle.number)
@@ -264,7 +264,7 @@ def update_under_lock(x, handle, data):
     x.store(handle.number)
     lock(x, handle, "flock", "exclusive")
     with contextlib.suppress(StepOver):
-        x.call_on(handle, "root", lambda fd: os.pwrite(fd, data, 0))
+        x.write_through(handle, "root", data, 0)
     unlock(x, handle)
 
 
@@ -291,7 +291,9 @@ def reopen(x, handle):
             return f.read()
 
     x.store(handle.number)
-    x.expect("contents by O_PATH", x.oracle.names(handle.number), x.call_on(handle, "root", through_proc))
+    contents = x.call_on(handle, "root", through_proc)
+    if handle.mount not in x.diverged[handle.number]:
+        x.expect("contents by O_PATH", x.oracle.names(handle.number), contents)
 
 
 @step(who=WHO, key=NEW)

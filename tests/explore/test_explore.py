@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import sys
 import time
 import traceback
@@ -16,6 +17,7 @@ from kvtest import ROOT, Claims, eq, need_root, use_debian_python
 
 use_debian_python("hypothesis")
 
+import hangs
 import limits
 import platforms
 from findings import Finding
@@ -37,7 +39,8 @@ def searching(repeat):
     with Rig() as rig:
         search = Search(rig)
         try:
-            yield search
+            with hangs.watching(search):
+                yield search
         except Exception:
             if not search.failures:
                 raise
@@ -77,6 +80,7 @@ with Claims() as t:
         for limit in limits.RULES:
             assert limit.quote in re.sub(r"\s+", " ", (ROOT / "docs" / limit.page).read_text()), limit.name
     need_root()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Hypothesis would catch a SystemExit, and go on
     os.umask(0o022)
     os.setgroups([])
     if steps := os.environ.get("EXPLORE_STEPS"):
