@@ -40,26 +40,33 @@ bool bound_would_refuse(struct fs *fs, struct caller *who, struct inode *in, enu
     return !is_in_use(fs, in) || (reach == REACH_CHANGE && kernel_may_have_walked(fs->inodes, in));
 }
 
-int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
+/* 0: the inode's stray name has led to its file since the call began. -ENOENT: it does not. */
+static int follow_stray(struct fs *fs, struct caller *who, struct inode *in)
 {
-    struct found file, found;
+    struct found file = inode_attrs(fs->inodes, in), found;
+    uint64_t asked_us = clock_now_us();
     struct buf key = {0};
-    uint64_t asked_us;
     int err;
 
-    if (in->state != INODE_SHARED || in->checked_us > who->begun_us ||
-        !kernel_may_have_name(fs->inodes, who, in))
+    if (in->checked_us > who->begun_us)
         return 0;
-    file = inode_attrs(fs->inodes, in);
-    asked_us = clock_now_us();
     err = kernel_stray_key(fs->inodes, in, &key);
     if (err == 0)
         err = key_find_file(fs, who, buf_span(&key), &found);
-    if (err == 0 && found_is_same_file(&file, &found))
-        in->checked_us = asked_us;
-    else if ((err == 0 || err == -ENOENT) && kernel_may_have_name(fs->inodes, who, in))
-        inode_set_state(fs->inodes, in, INODE_MOVED);
     buf_fini(&key);
+    if (err < 0 || !found_is_same_file(&file, &found))
+        return err < 0 ? err : -ENOENT;
+    in->checked_us = asked_us;
+    return 0;
+}
+
+int bound_check_stray(struct fs *fs, struct caller *who, struct inode *in)
+{
+    bool may_mislead = in->state == INODE_SHARED && kernel_may_have_name(fs->inodes, who, in);
+    int err = may_mislead ? follow_stray(fs, who, in) : 0;
+
+    if (err == -ENOENT && kernel_may_have_name(fs->inodes, who, in))
+        inode_set_state(fs->inodes, in, INODE_MOVED);
     return err == -ENOENT ? 0 : err;
 }
 
@@ -75,8 +82,11 @@ static int find_route(struct fs *fs, struct caller *who, struct inode *in, enum 
     if (reach > REACH_NAME)
         err = bound_check_stray(fs, who, in);
     if (err == 0 && (in->state != INODE_SHARED || reach == REACH_NAME) &&
-        bound_would_refuse(fs, who, in, reach))
-        return core_refuse(fs, who, in);
+        bound_would_refuse(fs, who, in, reach)) {
+        /* After an overwrite, a name and a descriptor lead to the same attributes. */
+        if (reach != REACH_CHANGE || in->state != INODE_DISPLACED || follow_stray(fs, who, in) < 0)
+            return core_refuse(fs, who, in);
+    }
     return err == 0 && inode_is_gone(in) ? -ENOENT : err;
 }
 

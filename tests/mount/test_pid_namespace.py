@@ -66,4 +66,14 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=27320, fsync="never") as c:
             c.http("POST", "/kv/held?append", b"b")
             eq(pathlib.Path(f"/proc/self/fd/{f.fileno()}").read_bytes(), b"ab")
 
+    with t.claim("fchmod reaches a file that was overwritten under its reader, and so does chmod"):
+        (m.path / "kept").write_bytes(b"old")
+        with open(m.path / "kept", "rb") as f:
+            c.http("PUT", "/kv/kept", b"new")
+            eq((m.path / "kept").read_bytes(), b"new")
+            os.fchmod(f.fileno(), 0o600)
+            eq((f.read(), (m.path / "kept").stat().st_mode & 0o777), (b"old", 0o600))
+            (m.path / "kept").chmod(0o640)
+        eq((m.path / "kept").stat().st_mode & 0o777, 0o640)
+
     m.kill9()  # unshare ignores SIGTERM
