@@ -33,6 +33,7 @@ struct streak {
     uint64_t last_us;
     unsigned n_created; /* lately, less the files that its lookups have found */
     uint64_t last_source, next_source;
+    bool is_astray;
     struct prefetch prefetch;
 };
 
@@ -174,6 +175,22 @@ struct pinned *walks_take_contents(struct walks *w, const struct caller *who,
 
     value_fini(&p.contents);
     return pinned;
+}
+
+void walks_went_astray(struct walks *w, const struct caller *who)
+{
+    lock_streak(w, who)->is_astray = true;
+    pthread_mutex_unlock(&w->lock);
+}
+
+bool walks_take_astray(struct walks *w, const struct caller *who)
+{
+    struct streak *s = lock_streak(w, who);
+    bool was = s->is_astray;
+
+    s->is_astray = false;
+    pthread_mutex_unlock(&w->lock);
+    return was;
 }
 
 void walks_created(struct walks *w, const struct caller *who)

@@ -49,6 +49,10 @@ void walks_prefetched(struct walks *w, const struct caller *who, const struct fo
 struct pinned *walks_take_contents(struct walks *w, const struct caller *who,
                                    const struct found *found);
 
+/* Notes that the thread's walk may have led to a directory by its old name. That is told once. */
+void walks_went_astray(struct walks *w, const struct caller *who);
+bool walks_take_astray(struct walks *w, const struct caller *who);
+
 /* Notes that the thread has given a file a new name. */
 void walks_created(struct walks *w, const struct caller *who);
 bool walks_is_creating(struct walks *w, const struct caller *who);

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "fs/base/inspect.h"
+#include "fs/core/marker.h"
 #include "fs/core/root.h"
 #include "fs/vfs/place.h"
 
@@ -24,7 +25,8 @@ static int remember(struct fs *fs, struct caller *who, struct span key, const st
 
         if (err < 0)
             return err;
-        err = bound_check_stray(fs, who, *out);
+        if (kernel_may_have_name(fs->inodes, NULL, *out)) /* or the next try would find it again */
+            err = bound_check_stray(fs, who, *out);
         f = inode_file(fs->inodes, *out);
         if (f != NULL && file_is_pinned(f))
             inode_set_state(fs->inodes, *out, INODE_DISPLACED);
@@ -267,16 +269,20 @@ static int look_up_in_place(struct fs *fs, struct caller *who, struct inode *dir
 }
 
 /*
- * If the directory has lost its name (place.h), only a lookup that finds something is refused:
- * mkdir, mknod, symlink and link do not try again after their last lookup.
+ * If the directory has lost its name (place.h), a lookup that finds something is refused. But
+ * mkdir, mknod, symlink and link do not try again after their last lookup, so for those, and after
+ * a lookup that has found nothing, fs_check_dir() refuses the request that follows.
  */
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *text,
               struct fs_entry *out)
 {
     struct inode *dir = inode_get(fs->inodes, parent);
     int err = dir != NULL ? look_up_in_place(fs, who, dir, text, out) : -ESTALE;
+    bool misled = err == 0 && dir->misled_us > who->begun_us;
 
-    if (err == 0 && dir->misled_us > who->begun_us) {
+    if (misled && inspect_syscall(who->pid) == SYSCALL_MAKE) {
+        walks_went_astray(fs->walks, who);
+    } else if (misled) {
         fs_forget(fs, out->id, 1);
         err = -ESTALE;
     } else if (err == -ENOENT && place_may_be_replaced(fs, who, dir) &&
@@ -318,15 +324,27 @@ int fs_check_listed_dir(struct fs *fs, struct caller *who, uint64_t id)
     return err;
 }
 
-/* The kernel looks a name up before it gives it to anything, so that lookup is of this call. */
+/*
+ * The kernel looks a name up before it gives it to anything, so that lookup is of this call. The
+ * ACL is fetched while the marker has it: the call may have to give that back (place.h).
+ */
 int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
 {
     struct inode *dir = inode_get(fs->inodes, id);
-    struct buf prefix = {0};
+    struct buf prefix = {0}, xattrs = {0};
+    int err;
 
     if (dir != NULL && inode_key(fs->inodes, dir, &prefix) == 0)
         (void)place_prove(fs, who, buf_span(&prefix), dir->searched_us);
+    err = fs_check_listed_dir(fs, who, id);
+    if (dir != NULL && (walks_take_astray(fs->walks, who) || dir->misled_us > dir->searched_us)) {
+        dir->searched_us = clock_now_us();
+        err = core_refuse(fs, who, dir);
+    }
+    if (err == 0 && dir != NULL && dir_number(fs, dir) != 0)
+        err = fs_xattrs(fs, who, dir, XATTRS_AS_SHOWN, &xattrs);
     buf_fini(&prefix);
+    buf_fini(&xattrs);
     inode_put(fs->inodes, dir);
-    return fs_check_listed_dir(fs, who, id);
+    return err;
 }

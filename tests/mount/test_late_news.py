@@ -41,6 +41,10 @@ def stored(path):
     return c.http("GET", f"/kv/{path.parent.name}/{path.name}").body
 
 
+def is_blind(m):
+    return platforms.BLIND or m.name == "container"
+
+
 def mode(st):
     return stat.S_IMODE(st.st_mode)
 
@@ -56,6 +60,16 @@ def stale_names(claim, m, n):
         eq(os.listdir(m / "job"), [])
         (n / "job").rename(n / "claimed")
         eq(failure((m / "job").rename, m / "claimed"), "ENOENT")
+
+    with claim("a mkdir in a working directory that another mount has just moved finds the name taken"):
+        (m / "work").mkdir()
+        (n / "work/lock").mkdir()
+        fd = os.open(m / "work", os.O_PATH)
+        os.fstat(fd)  # so that no GETATTR finds the move first
+        (n / "work").rename(n / "worked")
+        error = failure(lambda: os.mkdir("lock", dir_fd=fd))
+        os.close(fd)
+        assert error == "EEXIST" or is_blind(m) and error == "ESTALE", error
 
     with claim("an overwrite by a replaced name leaves the old file's other name alone"):
         (m / "linked").write_bytes(b"old")
@@ -81,6 +95,17 @@ def stale_names(claim, m, n):
                 c.sigstop(i)
             threading.Timer(1.5, lambda: [c.sigcont(i) for i in c.nodes()]).start()
             eq((m / "slow").read_bytes(), b"new")
+        wait_feed(m.parent, c.n)
+
+    with claim("a lookup of an open, linked file returns, though the file's old name expires meanwhile"):
+        (m / "first").write_bytes(b"v")
+        with open(m / "first", "rb") as f:
+            number = os.fstat(f.fileno()).st_ino
+            os.link(m / "first", m / "twin")
+            for i in c.nodes():
+                c.sigstop(i)
+            threading.Timer(0.8, lambda: [c.sigcont(i) for i in c.nodes()]).start()
+            eq(Threads(1, lambda _: (m / "twin").stat().st_ino).join(30), [number])
         wait_feed(m.parent, c.n)
 
     with claim("no open fails while another mount keeps replacing the file"):
@@ -128,6 +153,17 @@ def directories_and_rights(claim, m, n):
         (n / "again").mkdir(0o700)
         (m / "again/note").write_bytes(b"private")
         eq((n / "again/note").read_bytes(), b"private")
+
+    with claim("a new name goes to the successor of a directory that another mount has just moved"):
+        (m / "source").write_bytes(b"")
+        calls = os.mkdir, pathlib.Path.touch, lambda path: os.link(m / "source", path), (m / "source").rename
+        for i, call in enumerate(calls):
+            (m / f"spool{i}").mkdir()
+            (n / f"spool{i}").rename(n / f"spooled{i}")
+            (n / f"spool{i}").mkdir()
+            call(m / f"spool{i}/new")
+            eq([key["key"].split("/")[1] for name in (f"spool{i}", f"spooled{i}")
+                for key in c.http("GET", f"/kv?prefix={m.name}/{name}/new").json()["keys"]], [f"spool{i}"])
 
     with claim("a user whose ACL entry is gone cannot open the file"):
         (n / "secret").touch(0o600)
