@@ -2,6 +2,7 @@
 #include "fs/vfs/place.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "common/proto/rename_note.h"
 #include "fs/base/inspect.h"
@@ -20,9 +21,15 @@ struct search {
     uint64_t number;
     uint64_t n_moves_ended;
     struct buf key, moved_to;
-    struct found found;    /* under the key */
-    struct ballot deleted; /* the version of the marker there, if that is not live */
+    struct found found; /* under the key */
 };
+
+static bool has_stayed(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
+
+static struct span parent_of(struct span key)
+{
+    return span_of(key.data, key.len - 1); /* inode_anchor() goes up from there */
+}
 
 /* --- keys that were stored under the old name too late ---------------------------------------- */
 
@@ -35,6 +42,11 @@ static bool is_stray(struct fs *fs, const struct entry *e)
 
     inode_put(fs->inodes, in);
     return (known.facts & FOUND_NAMED_HERE) && ballot_cmp(known.version, e->version) == 0;
+}
+
+static uint64_t file_of(const struct entry *e)
+{
+    return e->rdev != 0 ? e->rdev : e->generation;
 }
 
 static int expect_file(void *ctx, const struct record *source)
@@ -74,15 +86,20 @@ static int move_stray(void *ctx, const struct entry *e)
 
     if (!is_stray(s->fs, e))
         return 0;
-    return take_along(s->fs, s->who, e->key, e->rdev != 0 ? e->rdev : e->generation,
-                      buf_span(&s->key), buf_span(&s->moved_to));
+    return take_along(s->fs, s->who, e->key, file_of(e), buf_span(&s->key), buf_span(&s->moved_to));
 }
 
-static int is_late_stray(void *ctx, const struct entry *e)
+/* Also finds a stray that has no inode under its key, or that another client has written since. */
+static int find_stray(void *ctx, const struct entry *e)
 {
-    const struct search *s = ctx;
+    struct fs *fs = ctx;
+    const uint8_t *slash = memrchr(e->key.data, '/', e->key.len - 1);
+    size_t len = slash != NULL ? (size_t)(slash + 1 - e->key.data) : 0;
+    struct inode *dir = inode_find(fs->inodes, span_of(e->key.data, len), INODE_DIR);
+    bool is_last = dir != NULL && dir->last_named == file_of(e);
 
-    return is_stray(s->fs, e) && ballot_cmp(e->version, s->deleted) > 0 ? 1 : -ENOENT;
+    inode_put(fs->inodes, dir);
+    return is_last || is_stray(fs, e);
 }
 
 /* --- changing the inodes, while no call is in the directory ----------------------------------- */
@@ -120,23 +137,47 @@ static int relocate(struct search *s)
     return err;
 }
 
-/*
- * The marker is deleted, but there are keys below it. If this mount has stored them after an rmdir
- * that it had not heard of, they must not show in a directory that is open to all.
- */
-static int outlive_marker(struct search *s)
+/* If its ACL is not known, only the owner keeps any rights. -EAGAIN: its parent comes first. */
+static int give_back(struct search *s)
 {
     struct meta meta = inode_attrs(s->fs->inodes, s->dir).meta;
     struct record marker = {0};
-    int err = core_each_key(s->fs, s->who, buf_span(&s->key), is_late_stray, s);
+    struct buf xattrs = {0};
+    int err;
 
-    if (err > 0) {
-        meta_to_record(&meta, &marker);
-        return marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
-    }
-    if (err == 0 || err == -ENOENT)
+    if (!has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
+        return -EAGAIN;
+    if (inode_kept_xattrs(s->fs->inodes, s->dir, &xattrs) == 0)
+        marker.attrs = buf_span(&xattrs);
+    else
+        meta.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
+    meta_to_record(&meta, &marker);
+    err = marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
+    buf_fini(&xattrs);
+    return err;
+}
+
+/*
+ * The marker is deleted. Keys that this mount has stored behind the back of that rmdir must not
+ * show in a directory that is open to all. They may be newer than s->found.
+ */
+static int outlive_marker(struct search *s)
+{
+    int err = quiesce(s, false);
+
+    if (err == 0 && s->number != 0 && !(s->found.facts & (FOUND_MARKER | FOUND_VESTIGE)))
+        err = core_each_key(s->fs, s->who, buf_span(&s->key), find_stray, s->fs);
+    if (err != 0)
+        return err > 0 ? give_back(s) : err;
+    if (s->found.meta.mode != 0 && !(s->found.facts & FOUND_MARKER)) {
         inode_adopt(s->fs->inodes, s->dir, &s->found);
-    return err == -ENOENT ? 0 : err;
+        return 0;
+    }
+    err = quiesce(s, true);
+    if (s->telling == TELL_BY_NOTICE)
+        kernel_expire_name(s->fs->inodes, s->dir);
+    inode_set_state(s->fs->inodes, s->dir, INODE_STALE);
+    return err;
 }
 
 static bool is_unchanged(struct search *s)
@@ -157,18 +198,8 @@ static int apply(struct search *s)
 
     if (err < 0)
         return err;
-    if (!is_unchanged(s)) {
-        err = 0; /* another thread was faster */
-    } else if (s->moved_to.len > 0) {
-        err = relocate(s);
-    } else if (s->found.meta.mode != 0 && !(s->found.facts & FOUND_MARKER)) {
-        err = outlive_marker(s);
-    } else {
-        err = quiesce(s, true);
-        if (s->telling == TELL_BY_NOTICE)
-            kernel_expire_name(s->fs->inodes, s->dir);
-        inode_set_state(s->fs->inodes, s->dir, INODE_STALE);
-    }
+    if (is_unchanged(s)) /* or another thread was faster */
+        err = s->moved_to.len > 0 ? relocate(s) : outlive_marker(s);
     dir_moves_end(&s->fs->moves, &move);
     return err;
 }
@@ -186,8 +217,6 @@ static int follow_forwards(struct search *s)
     for (unsigned hops = 0; err == 0 && s->number != 0 && hops < HOPS_MAX; hops++) {
         buf_set(&at, to);
         err = at.err < 0 ? at.err : marker_read(s->fs, s->who, buf_span(&at), &marker);
-        if (err == 0 && hops == 0)
-            s->deleted = marker.rec.version;
         if (err == 0 && record_is_live(&marker.rec) && marker.rec.rdev == s->number) {
             err = span_eq(buf_span(&at), buf_span(&s->key)) ? -EAGAIN : 0;
             s->moved_to = at;
@@ -364,11 +393,6 @@ int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct s
     return err < 0 ? err : judge(fs, who, dir, prefix, reach, -EAGAIN);
 }
 
-static struct span parent_of(struct span key)
-{
-    return span_of(key.data, key.len - 1); /* inode_anchor() goes up from there */
-}
-
 static int is_other_key(void *ctx, const struct entry *e)
 {
     return !span_eq(e->key, *(const struct span *)ctx);
@@ -381,7 +405,10 @@ struct anchor {
     struct record_copy marker;
 };
 
-/* False if it has left. If the marker cannot be read, storing its time checks it later. */
+/*
+ * False if it has left, by the latest responses or else by a read. If the marker cannot be read,
+ * storing its time checks it later.
+ */
 static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, uint64_t since_us)
 {
     uint64_t asked_us = clock_now_us();
@@ -390,8 +417,7 @@ static bool anchor_holds(struct fs *fs, struct caller *who, struct anchor *a, ui
     if (a->dir == NULL || inode_last_key(fs->inodes, a->dir, &a->prefix) < 0)
         return true;
     prefix = buf_span(&a->prefix);
-    if ((a->dir->proven_us >= since_us ||
-         health_feed_has_passed(cluster_health(fs->cluster), prefix, since_us)) &&
+    if (health_feed_has_passed(cluster_health(fs->cluster), prefix, since_us) &&
         inode_is_placed(fs->inodes, a->dir, 0))
         return true;
     if (marker_peek(fs, who, prefix, &a->marker) < 0)
@@ -411,16 +437,24 @@ static void anchor_fini(struct fs *fs, struct anchor *a)
     inode_put(fs->inodes, a->dir);
 }
 
+static bool has_stayed(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us)
+{
+    struct anchor a = {.dir = inode_anchor(fs->inodes, prefix)};
+    bool holds = anchor_holds(fs, who, &a, since_us);
+
+    anchor_fini(fs, &a);
+    return holds;
+}
+
 /* An anchor that the feed does not vouch for is checked by place_check() in any case. */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us)
 {
-    struct anchor a = {.dir = inode_anchor(fs->inodes, prefix)};
-    bool holds = a.dir == NULL ||
-                 (!cache_is_live(fs->inodes) && !inode_is_placed(fs->inodes, a.dir, 0)) ||
-                 anchor_holds(fs, who, &a, since_us);
+    struct inode *dir = inode_anchor(fs->inodes, prefix);
+    bool placed = dir != NULL && inode_is_placed(fs->inodes, dir, 0);
+    bool settled = placed ? dir->proven_us >= since_us : !cache_is_live(fs->inodes);
 
-    anchor_fini(fs, &a);
-    return holds ? 0 : -EAGAIN;
+    inode_put(fs->inodes, dir);
+    return settled || has_stayed(fs, who, prefix, since_us) ? 0 : -EAGAIN;
 }
 
 /* The key is one that this call has created and not acknowledged yet. Any other version stays. */
@@ -518,14 +552,15 @@ void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_
     struct inode *dir = inode_ref(fs->inodes, n->dir);
     struct buf old = n->prefix, key = n->file, new = {0};
     unsigned n_moves = dir->n_foreign_moves;
+    bool has_left = !has_stayed(fs, who, buf_span(&old), who->begun_us);
 
+    dir->last_named = file;
     n->prefix = n->file = (struct buf){0};
     name_fini(fs, n);
-    (void)place_prove(fs, who, buf_span(&old), who->begun_us);
     /* Strays are known by their inodes, which a shared file does not have under this key. */
-    if (locate_anchor(fs, who, buf_span(&old), 0) == 0 && dir->n_foreign_moves != n_moves &&
-        key.len > old.len && inode_key(fs->inodes, dir, &new) == 0 &&
-        !span_eq(buf_span(&old), buf_span(&new)))
+    if (has_left && locate_anchor(fs, who, buf_span(&old), 0) == 0 &&
+        dir->n_foreign_moves != n_moves && key.len > old.len &&
+        inode_key(fs->inodes, dir, &new) == 0 && !span_eq(buf_span(&old), buf_span(&new)))
         (void)take_along(fs, who, buf_span(&key), file, buf_span(&old), buf_span(&new));
     buf_fini(&old);
     buf_fini(&key);

@@ -55,7 +55,10 @@ int place_track(struct fs *fs, struct caller *who, struct inode *dir);
 
 /* name_fini(). Returns err, unless that is -ENOENT and place_recheck() fails. */
 int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err);
-/* name_fini() for a name that a file has just got. Takes it along if the directory has left. */
+/*
+ * name_fini() for a name that a file has just got. Takes it along if the directory has moved, and
+ * gives a removed one its marker back.
+ */
 void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_t file);
 
 #endif

@@ -183,7 +183,7 @@ int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f)
 }
 
 static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
-                       const struct name *to, unsigned flags)
+                       const struct name *to, unsigned flags, struct found *source)
 {
     struct renaming r = {.fs = fs,
                          .who = who,
@@ -214,6 +214,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         return err;
     }
     err = rename_held(fs, who, &r, moved, replaced);
+    *source = r.moved;
     if (err == 0)
         walks_renamed(fs->walks, who, moved != NULL ? file_inode(moved)->id : 0);
     fs_unhold(fs, moved);
@@ -271,7 +272,7 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
 }
 
 static int rename_found(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, unsigned flags, const struct found *source)
+                        const struct name *to, unsigned flags, struct found *source)
 {
     struct found target;
     int there = find_target(fs, who, to, flags, &target);
@@ -286,7 +287,7 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
         return fs_exchange_dir(fs, who, to, from, &target, source);
     if (there == 0 && source->kind != target.kind)
         return source->kind == INODE_DIR ? -ENOTDIR : -EISDIR;
-    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags)
+    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags, source)
                                       : fs_rename_dir(fs, who, from, to, source, flags);
 }
 

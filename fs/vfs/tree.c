@@ -52,10 +52,10 @@ static int create_or_open(struct fs *fs, struct caller *who, const struct meta *
     return err;
 }
 
-/* *unconfirmed: gets the key, if the directory may have left. */
+/* Sets *unconfirmed if the directory may have left. */
 static int make_named(struct fs *fs, struct caller *who, const struct name *n,
                       enum creation_mode mode, const struct contents *contents, struct found *made,
-                      struct buf *unconfirmed, struct fs_entry *out)
+                      bool *unconfirmed, struct fs_entry *out)
 {
     struct span key = buf_span(made->kind == INODE_DIR ? &n->subdir : &n->file);
     struct meta dir = inode_attrs(fs->inodes, n->dir).meta;
@@ -78,9 +78,8 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
         err = place_confirm(fs, who, key, made->version, who->begun_us);
     else if (err == -EAGAIN)
         err = -EHOSTDOWN;
-    if (err == -EAGAIN)
-        buf_add_span(unconfirmed, key);
-    else if (err < 0)
+    *unconfirmed = err == -EAGAIN;
+    if (err < 0 && !*unconfirmed)
         return err;
     dirtime_touch(fs, n->dir);
     if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir))
@@ -101,7 +100,8 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
             enum creation_mode mode, struct span value, struct found *made, struct fs_entry *out)
 {
     struct inode *dir = inode_get(fs->inodes, parent);
-    struct buf unconfirmed = {0}, xattrs = {0};
+    struct buf xattrs = {0};
+    bool unconfirmed = false;
     struct name n;
     int err = fs_check_dir(fs, who, parent);
 
@@ -120,10 +120,10 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
     if (err == 0)
         err = make_named(fs, who, &n, mode, &(struct contents){value, buf_span(&xattrs)}, made,
                          &unconfirmed, out);
-    err = name_leave(fs, who, &n, REACH_NAME, err);
-    if (unconfirmed.len > 0)
-        place_follow(fs, who, buf_span(&unconfirmed));
-    buf_fini(&unconfirmed);
+    if (unconfirmed)
+        name_leave_named(fs, who, &n, found_file_id(made));
+    else
+        err = name_leave(fs, who, &n, REACH_NAME, err);
     buf_fini(&xattrs);
     return err == -EAGAIN ? -ESTALE : err;
 }
@@ -304,17 +304,21 @@ bool fs_has_pending(struct fs *fs, struct span prefix)
     return pending;
 }
 
-enum { HAS_MARKER = 1, HAS_KEYS };
+enum { HAS_NEW_MARKER = 1, HAS_KEYS };
 
-static int judge_first_key(void *prefix, const struct entry *e)
+/* The marker may also be the one that was taken, which a late creator has given back. */
+static int judge_first_key(void *ctx, const struct entry *e)
 {
-    return span_eq(e->key, *(const struct span *)prefix) ? HAS_MARKER : HAS_KEYS;
+    const struct entry *taken = ctx;
+
+    return span_eq(e->key, taken->key) && (e->rdev == 0 || e->rdev != taken->rdev) ? HAS_NEW_MARKER
+                                                                                   : HAS_KEYS;
 }
 
 /*
  * Deletes the marker of a directory that was found empty. If somebody has made something in it
  * since, the directory still exists through its keys, and gets its marker back: -EAGAIN, or the
- * error that kept us from finding out. But if there is a marker again, ours is gone, and somebody
+ * error that kept us from finding out. But if there is a new marker, ours is gone, and somebody
  * has made a new directory: it is theirs.
  */
 static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uint64_t number)
@@ -323,8 +327,9 @@ static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uin
     int err = marker_take(fs, who, prefix, number, &marker);
 
     if (err == 0) {
-        err = core_each_key(fs, who, prefix, judge_first_key, &prefix);
-        if (err == 0 || err == HAS_MARKER) {
+        err = core_each_key(fs, who, prefix, judge_first_key,
+                            &(struct entry){.key = prefix, .rdev = marker.rec.rdev});
+        if (err == 0 || err == HAS_NEW_MARKER) {
             err = 0;
         } else { /* also if it cannot be known */
             int given = marker_give_back(fs, who, prefix, &marker.rec);

@@ -23,6 +23,7 @@ class Tripwire:
         self.listeners = [socket.create_server(("127.0.0.1", 0)) for _ in cluster.config["nodes"]]
         nodes = [{**node, "addr": f"127.0.0.1:{s.getsockname()[1]}"}
                  for node, s in zip(cluster.config["nodes"], self.listeners)]
+        self.hold = None
         self.config_path = cluster.dir / "tripwire.json"
         self.config_path.write_text(json.dumps({**cluster.config, "nodes": nodes}))
         for i, listener in enumerate(self.listeners, 1):
@@ -32,6 +33,21 @@ class Tripwire:
         """None lets everything through."""
         self.limit, self.counts = n, {}
         self.tripped.clear()
+
+    @contextlib.contextmanager
+    def holding(self, word):
+        """Holds back the writes that contain these bytes until the block ends. Yields an event that the first sets."""
+        self.hold = _, held, released = word, threading.Event(), threading.Event()
+        try:
+            yield held
+        finally:
+            self.hold = None
+            released.set()
+
+    def _wait_if_held(self, data):
+        if (hold := self.hold) and RECORD_MAGIC in data and hold[0] in data:
+            hold[1].set()
+            hold[2].wait()
 
     def close(self):
         for listener in self.listeners:
@@ -61,6 +77,8 @@ class Tripwire:
                     self.counts[counted_at] = self.counts.get(counted_at, 0) + data.count(RECORD_MAGIC)
                     if self.counts[counted_at] >= self.limit:
                         self.tripped.set()
+                if counted_at:
+                    self._wait_if_held(data)
                 if not (counted_at and self.tripped.is_set()):
                     sink.sendall(data)
             sink.shutdown(socket.SHUT_RDWR)

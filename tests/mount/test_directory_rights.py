@@ -1,5 +1,6 @@
 """A directory keeps its owner, mode and ACL while it has entries, however its key goes or comes back."""
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -11,8 +12,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, connect, eq, need_root, soon  # noqa: E402
+from kvtest import Claims, Mount, Threads, connect, eq, need_root, soon, wait_feed  # noqa: E402
 from s3 import OpenS3, texts  # noqa: E402
+from tripwire import Tripwire  # noqa: E402
 from users import ALICE, BOB, ROOT, acting_as, failure  # noqa: E402
 
 
@@ -130,6 +132,46 @@ def returning(t, b):
         eq(b.keys("box/moved"), [])
 
 
+def racing_rmdir(t, b, label):
+    """A mount has found the directory in place, but its write arrives after another mount's rmdir has returned."""
+    def new_file(near, n_links=1):
+        file = late.path / "box" / f"for-{near.name}"
+        file.write_text("secret")
+        for i in range(1, n_links):
+            os.link(file, f"{file}.{i}")
+        return file
+
+    def outcome(call, path, *inner):
+        target = late.path.joinpath("box", path.name, *inner, "late-name")
+        with wire.holding(b"late-name") as held:
+            caller = Threads(1, lambda _: failure(call, target))
+            assert held.wait(30), caller.join()
+            for depth in reversed(range(len(inner) + 1)):
+                path.joinpath(*inner[:depth]).rmdir()
+        return caller.join()[0]
+
+    with contextlib.closing(Tripwire(b.c)) as wire, Mount(wire.config_path, b.c.dir / "late", ["timeout=30"]) as late:
+        wait_feed(late.path, b.c.n)
+        for name, call in ("mkdir", os.mkdir), ("mknod", os.mkfifo), ("create", lambda path: path.write_text("secret")):
+            with t.claim(f"{label}: a {name} that loses to rmdir leaves nothing"):
+                path, key, _ = b.private()
+                eq((outcome(call, path), b.keys(key)), ("ENOENT", []))
+        for call, n_links in itertools.product((os.link, os.rename), (1, 2)):
+            with t.claim(f"{label}: a {call.__name__} of a file with {n_links} names brings back a directory's rights"):
+                path, key, want = b.private()
+                eq(outcome(functools.partial(call, new_file(path, n_links)), path), None)
+                eq(b.keys(key), [key, key + "late-name"])
+                b.expect_kept(path, want)
+        with t.claim(f"{label}: a directory above it comes back too, and is open to nobody new"):
+            path, key, _ = b.private()
+            (path / "sub").mkdir()
+            want = rights(path / "sub")
+            eq(outcome(functools.partial(os.link, new_file(path)), path, "sub"), None)
+            eq(b.keys(key), [key, key + "sub/", key + "sub/late-name"])
+            b.expect_kept(path / "sub", want)
+            soon(lambda: (path.stat().st_uid, path.stat().st_mode & 0o707), (ALICE, 0o700))
+
+
 def restoring(t, b):
     archive = b.c.dir / "saved.tar"
 
@@ -189,6 +231,9 @@ with Claims() as claims:
         bench = Bench(full)
         deleting(claims, bench, "3 nodes")
         returning(claims, bench)
+        racing_rmdir(claims, bench, "3 nodes")
         restoring(claims, bench)
     with OpenS3(n=4, base_port=25020, store="memory") as partial:
-        deleting(claims, Bench(partial), "4 nodes")
+        bench = Bench(partial)
+        deleting(claims, bench, "4 nodes")
+        racing_rmdir(claims, bench, "4 nodes")
