@@ -75,12 +75,18 @@ static int change_file(struct changing *c, struct caller *who, enum reach reach,
 
     if (err < 0)
         return err;
+    if (kernel_is_contended(c->fs->inodes, args->key, 0))
+        c->uid = 0; /* a path has brought fresh attributes, and this may be the second try */
     err = file_hold(who, f); /* a commit under way would bring back the old attributes */
     if (err == 0) {
         err = bound_write(c->fs, who, c->in, reach, args);
         if (err == 0 && c->change->attrs != NULL)
             file_attrs_changed(f, c->change->attrs);
         file_unhold(f);
+    }
+    if (err == -ESTALE && c->uid != 0) {
+        inode_invalidate(c->fs->inodes, c->in, VALID_CACHED);
+        err = core_refuse(c->fs, who, c->in);
     }
     file_put(c->fs, f);
     return err;

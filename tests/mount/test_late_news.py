@@ -23,7 +23,7 @@ from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, so
 from renames import EXCHANGE, NOREPLACE, renameat2  # noqa: E402
 from rig import Proxy  # noqa: E402
 from tripwire import Tripwire  # noqa: E402
-from users import ALICE, BOB, acting_as, failure  # noqa: E402
+from users import ALICE, BOB, acting_as, as_file_user, failure  # noqa: E402
 
 PORT, PROXY_PORT = 24100, 24110
 OPTIONS = ["allow_other", "timeout=30"]
@@ -164,6 +164,18 @@ def directories_and_rights(claim, m, n):
             call(m / f"spool{i}/new")
             eq([key["key"].split("/")[1] for name in (f"spool{i}", f"spooled{i}")
                 for key in c.http("GET", f"/kv?prefix={m.name}/{name}/new").json()["keys"]], [f"spool{i}"])
+
+    with claim("a user who may write a file can change it while another mount keeps changing its mode, but no longer"):
+        def set_note():
+            with as_file_user(BOB):
+                return failure(os.setxattr, m / "open", "user.note", b"v")
+
+        (n / "open").touch()
+        (n / "open").chmod(0o666)
+        with meanwhile(1, lambda _, k: (n / "open").chmod(0o066 | k % 8 << 6)):
+            eq({set_note() for _ in range(10)}, {None})
+        (n / "open").chmod(0o644)
+        eq(set_note(), "EACCES")
 
     with claim("a user whose ACL entry is gone cannot open the file"):
         (n / "secret").touch(0o600)
