@@ -50,7 +50,7 @@ def report(log, mounts):
 
 @contextlib.contextmanager
 def watching(search):
-    """Ends the block with Hang if no step begins for too long. For the main thread, whose SIGTERM must raise."""
+    """Ends the block with Hang if no step begins for too long. For the main thread, on which SIGTERM must raise."""
     ended, hung = threading.Event(), threading.Event()
 
     def watch():

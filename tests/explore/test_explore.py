@@ -9,6 +9,7 @@ import pathlib
 import re
 import signal
 import sys
+import threading
 import time
 import traceback
 
@@ -31,6 +32,13 @@ SEED = int(os.environ.get("SEED", 1))
 MODES = os.environ.get("EXPLORE_MODE", "turns race").split()
 SEQUENCES = int(os.environ.get("EXPLORE_SEQUENCES", 40))
 SHRINK_S = float(os.environ.get("EXPLORE_SHRINK_S", 90))
+terminated = threading.Event()
+
+
+def terminate(*_):
+    """Hypothesis would catch a SystemExit, and go on. This too can get lost, if a step's cleanup fails."""
+    terminated.set()
+    raise KeyboardInterrupt
 
 
 @contextlib.contextmanager
@@ -67,6 +75,8 @@ def explore(t):
         with t.claim(f"{SEQUENCES} sequences, mode {mode}, seed {seed}"), \
                 searching(with_steps if mode == "turns" else lambda _: with_seed) as search:
             search.explore(mode, seed, SEQUENCES, SHRINK_S)
+        if terminated.is_set():
+            raise KeyboardInterrupt
     for what in "step", "limit", "known fault":
         counts = [f"{name} {n}" for (kind, name), n in sorted(tally.items()) if kind == what]
         print(f"# {what}s: {', '.join(counts) or 'none'}", flush=True)
@@ -80,7 +90,7 @@ with Claims() as t:
         for limit in limits.RULES:
             assert limit.quote in re.sub(r"\s+", " ", (ROOT / "docs" / limit.page).read_text()), limit.name
     need_root()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Hypothesis would catch a SystemExit, and go on
+    signal.signal(signal.SIGTERM, terminate)
     os.umask(0o022)
     os.setgroups([])
     if steps := os.environ.get("EXPLORE_STEPS"):
