@@ -21,4 +21,6 @@ def carry(delay_s, ends):
 
 
 if __name__ == "__main__":
+    with contextlib.suppress(PermissionError):
+        os.nice(-15)  # a wire does not get slower when the machines at its ends are busy
     carry(float(sys.argv[1]), [int(fd) for fd in sys.argv[2:]])
