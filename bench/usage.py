@@ -2,6 +2,7 @@
 import json
 import os
 import time
+from functools import partial
 from statistics import median
 
 from idle import cpu_ms
@@ -55,15 +56,20 @@ def idle_cpu_ms(t: Trial) -> float:
     return (spent() - before) / (4 * t.sizes.seconds) / len(NODES)
 
 
+def check_counts(t: Trial, n_keys: int) -> bool:
+    listed = json.loads(run(*kvctl(t, "quota", "list")))["quotas"]
+    counts = json.loads(run(*kvctl(t, "du")))["keys"], sum(quota["keys"] for quota in listed)
+    if counts != (n_keys, n_keys):
+        raise Failure(f"du and the quotas count {counts} of {n_keys} keys")
+    return True
+
+
 def usage(t: Trial) -> None:
     os.environ["KVBENCH_DIRECTORIES"] = str(N_QUOTAS)
     set_quotas(t)
     for n_keys in t.sizes.keys:
         t.fill(n_keys)
-        listed = json.loads(run(*kvctl(t, "quota", "list")))["quotas"]
-        counts = json.loads(run(*kvctl(t, "du")))["keys"], sum(quota["keys"] for quota in listed)
-        if counts != (n_keys, n_keys):
-            raise Failure(f"du and the quotas count {counts} of {n_keys} keys")
+        t.box.wait_for("the repair of missed writes", partial(check_counts, t, n_keys))
         t.record(f"{n_keys:,} keys: du", "s", timed(t, "du"))
         t.record(f"{n_keys:,} keys: quota list", "s", timed(t, "quota", "list"))
         t.record(f"{n_keys:,} keys: keeping {N_QUOTAS:,} quotas current", "CPU ms/s a node", idle_cpu_ms(t))

@@ -334,5 +334,5 @@ GROUPS = {
     "snapshots": Group(snapshots, Feature.KVFS, timeout_s=600, default=False),
     "tombstones": Group(tombstones, Feature.KVFS, timeout_s=600, default=False),
     "quotas": Group(quotas, Feature.KVFS, default=False),
-    "usage": Group(usage, Feature.KVFS, timeout_s=600, default=False),
+    "usage": Group(usage, Feature.KVFS, timeout_s=1800, default=False),
 }
