@@ -11,7 +11,7 @@ import sys
 import time
 
 import plan
-from builds import ROOT
+from builds import PLAIN, ROOT
 from pool import Job, Pool
 from report import Report
 
@@ -52,12 +52,19 @@ class Runner(contextlib.ExitStack):
         if status != 0:
             raise BuildFailed(output)
 
+    def tests_of(self, build):
+        if build not in self.tests:
+            self.must(build.setup_command())
+            self.tests[build] = build.tests()
+        return self.tests[build]
+
+    def is_selected(self, phase):
+        """A chroot has the same tests as this system, and takes minutes to make."""
+        return not self.text or phase.select(self.tests_of(PLAIN if phase.build.prefix else phase.build), self.text)
+
     def prepare(self, phase):
         """Returns the phase's tests, once they are built."""
-        if phase.build not in self.tests:
-            self.must(phase.build.setup_command())
-            self.tests[phase.build] = phase.build.tests()
-        if tests := phase.select(self.tests[phase.build], self.text):
+        if tests := phase.select(self.tests_of(phase.build), self.text):
             print(f"Building for {phase.label}", flush=True)
             self.must(phase.build.compile_command(tests))
         return tests
@@ -106,13 +113,17 @@ class Runner(contextlib.ExitStack):
     def soak(self, minutes):
         """Fresh seeds get half of the time, and whatever the rest leaves. Without a limit, one round."""
         def fresh_round(seconds):
-            print(f"Seed {(seed := random.SystemRandom().randrange(1 << 30))}", flush=True)
-            self.run_in_turn(plan.fresh_seeds(seed, int(seconds)), end)
+            """Returns False if the filter leaves nothing of it."""
+            seed = random.SystemRandom().randrange(1, 1 << 30)
+            if phases := list(filter(self.is_selected, plan.fresh_seeds(seed, int(seconds)))):
+                print(f"Seed {seed}", flush=True)
+                self.run_in_turn(phases, end)
+            return bool(phases)
 
         end = time.monotonic() + (minutes * 60 if minutes else float("inf"))
-        fresh_round(minutes * 30 if minutes else SOAK_ROUND_S)
-        self.run_in_turn(plan.once(), end)
-        while minutes and not self.report.failures and (left := end - time.monotonic()) > 0 and not self.text:
+        has_seeds = fresh_round(minutes * 30 if minutes else SOAK_ROUND_S)
+        self.run_in_turn(list(filter(self.is_selected, plan.once())), end)
+        while minutes and has_seeds and not self.report.failures and (left := end - time.monotonic()) > 0:
             fresh_round(min(left, SOAK_ROUND_S))
 
 
@@ -142,7 +153,10 @@ def main():
     before = processes_and_mounts()
     with Runner(args.filter) as runner:
         if args.soak is not None:
-            runner.soak(args.soak)
+            try:
+                runner.soak(args.soak)
+            except BuildFailed as failure:
+                runner.report.fail("the setup of a build", str(failure))
         elif args.platform:
             runner.run_together([plan.on_platform(args.platform)])
         elif args.quick:
