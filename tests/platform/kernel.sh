@@ -1,7 +1,7 @@
 #!/bin/bash
 # kernel.sh SERIES COMMAND... - runs a command on Debian's Linux of that series, such as 6.1, under qemu's software
-# emulation: 10 to 20 times slower, and without a network card. The guest sees this machine's files read-only, has
-# our environment and working directory, and an empty ext4 as $TMPDIR. Kernels are cached in build-images/.
+# emulation, with one processor and no network card. The guest sees this machine's files read-only, has our
+# environment and working directory, and an empty ext4 as $TMPDIR. Kernels are cached in build-images/.
 set -euo pipefail
 [ $# -gt 1 ] || { echo "usage: tests/platform/kernel.sh SERIES COMMAND..." >&2; exit 2; }
 series=$1
@@ -50,8 +50,10 @@ mount -t sysfs sys /root/sys
 mount -t fusectl fusectl /root/sys/fs/fuse/connections
 mount -t tmpfs run /root/run
 mkdir -m 1777 /root/dev/shm /root/run/tmp
+mkdir /root/dev/pts && mount -t devpts pts /root/dev/pts
 mount -t ext4 /root/dev/vda /root/run/tmp && chmod 1777 /root/run/tmp
 ln -s /proc/self/fd /root/dev/fd
+ln -s fd/0 /root/dev/stdin && ln -s fd/1 /root/dev/stdout && ln -s fd/2 /root/dev/stderr
 ip link set lo up
 cp /command /busybox /root/run/
 exec switch_root /root /bin/sh -c 'bash /run/command; echo "guest status $?"; /run/busybox poweroff -f'
@@ -61,7 +63,9 @@ chmod +x "$work/initrd/init"
 truncate -s 40G "$work/disk"
 mkfs.ext4 -q -O ^has_journal "$work/disk"
 
-qemu-system-x86_64 -accel tcg -cpu max -smp 2 -m 4G -nic none -display none -serial stdio -no-reboot \
+# With -icount the guest's clock counts a nanosecond for each instruction, and runs in real time only while it is idle.
+# So timeouts and leases hold as on a slow machine, however slow the emulation is. Newer processors emulate more slowly.
+qemu-system-x86_64 -accel tcg -icount shift=0 -cpu Nehalem -m 4G -nic none -display none -serial stdio -no-reboot \
     -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
     -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -kernel "$image/vmlinuz" -initrd "$work/initrd.cpio" \
     -append 'console=ttyS0 quiet loglevel=3 panic=-1 mitigations=off' </dev/null |
