@@ -9,7 +9,8 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, meanwhile, wait_until
+import platforms
+from kvtest import Claims, Cluster, Skip, eq, meanwhile, wait_until
 
 KEEP_SIZE, PUNCH_HOLE, COLLAPSE_RANGE, ZERO_RANGE, INSERT_RANGE = 1, 2, 8, 16, 32
 MIB = 1 << 20
@@ -201,14 +202,15 @@ with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_s
         same(stored("mp"), b"!" + text[1:-3] + b"END")
 
     with t.claim("an O_APPEND handle can be mapped, and reads what was written to the mapping (from Linux 6.6 on)"):
-        if tuple(map(int, os.uname().release.split(".")[:2])) >= (6, 6):
-            with opened(put("am", b"0" * 5000), os.O_RDWR | os.O_APPEND) as fd, mmap.mmap(fd, 5000) as mm:
-                mm[10:13] = b"map"
-                mm.flush()
-                os.write(fd, b"end")
-                eq(os.pread(fd, 5, 9), b"0map0")
-                eq((mm[9:14], os.fstat(fd).st_size), (b"0map0", 5003))
-            eq(stored("am"), b"0" * 10 + b"map" + b"0" * 4987 + b"end")
+        if platforms.KERNEL < (6, 6):
+            raise Skip("needs Linux 6.6")
+        with opened(put("am", b"0" * 5000), os.O_RDWR | os.O_APPEND) as fd, mmap.mmap(fd, 5000) as mm:
+            mm[10:13] = b"map"
+            mm.flush()
+            os.write(fd, b"end")
+            eq(os.pread(fd, 5, 9), b"0map0")
+            eq((mm[9:14], os.fstat(fd).st_size), (b"0map0", 5003))
+        eq(stored("am"), b"0" * 10 + b"map" + b"0" * 4987 + b"end")
 
     with t.claim("appends to a large file can be read before they are stored"):
         p = put("ap", text)
