@@ -20,7 +20,7 @@ list=
 want=("${build[@]}")
 case ${1:-build} in
 build) ;;
-chroot) want+=("${scripts[@]}" redis-server) ;;
+chroot) want+=("${scripts[@]}" redis-server python3-boto3) ;;
 test | ci | soak)
     [ "$1" != ci ] || want+=(prometheus) # for promtool; it also starts a server
     [ "$1" != soak ] || want+=("${platforms[@]}")
