@@ -25,7 +25,7 @@ CONTAINER_GATE = (EXPLORER, *mount_tests("identity coherence hard_links append w
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               read_one scopes sequential shared_locks sleep two_mounts writeback""")
 # Where kernels differ. Under emulation the whole suite would take hours.
-KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence hard_links open_flags locks acl watchdog"))
+KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl watchdog"))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -56,7 +56,7 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name == "debian-13":
         return Phase(name, DEBIAN_13, (*patterns, "s3/*", "node/test_protocol_abuse.py"), ("s3/test_clients.py",))
     if name.startswith("linux-"):
-        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=(1, 1), slowdown=10,
+        return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
     excluded = FAULT_RUN, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
