@@ -43,6 +43,15 @@ static void revoke_key_locked(struct inode_table *t, struct inode *in, struct sp
     buf_fini(&name);
 }
 
+/* For a time that is less than a second away. */
+static void sleep_until(uint64_t us)
+{
+    uint64_t now_us = clock_now_us();
+
+    if (now_us < us)
+        (void)nanosleep(&(struct timespec){.tv_nsec = (long)(us - now_us) * 1000}, NULL);
+}
+
 /* --- contention --- */
 
 static void contend_locked(struct inode_table *t, struct span key)
@@ -126,6 +135,7 @@ void kernel_forget_name_locked(struct inode *in)
         buf_fini(&in->name.stray->key);
         free(in->name.stray);
     }
+    buf_fini(&in->name.ended_key);
     in->name.stray = NULL;
     in->name.state = NAME_UNCACHED;
     in->name.until_us = 0;
@@ -134,8 +144,13 @@ void kernel_forget_name_locked(struct inode *in)
 bool kernel_has_name_locked(struct inode *in)
 {
     if (in->name.state != NAME_UNCACHED && clock_now_us() >= in->name.until_us) {
+        struct buf key = {0};
+
+        if (in->name.stray != NULL)
+            buf_set(&key, buf_span(&in->name.stray->key));
         in->name.ended_us = in->name.until_us;
         kernel_forget_name_locked(in);
+        in->name.ended_key = key;
     }
     return in->name.state != NAME_UNCACHED;
 }
@@ -229,15 +244,10 @@ void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us)
 
 int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out)
 {
-    int err = -ENOENT;
-
     pthread_mutex_lock(&t->lock);
-    if (in->name.stray != NULL) {
-        buf_add_span(out, buf_span(&in->name.stray->key));
-        err = out->err;
-    }
+    buf_set(out, buf_span(in->name.stray != NULL ? &in->name.stray->key : &in->name.ended_key));
     pthread_mutex_unlock(&t->lock);
-    return err;
+    return out->err == 0 && out->len == 0 ? -ENOENT : out->err;
 }
 
 /* Returns the next one, or NULL, and drops those on the way that have ended. */
@@ -268,7 +278,7 @@ void kernel_name_removed(struct inode_table *t, struct span key, const struct fo
 
 bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, struct inode *in)
 {
-    uint64_t removed_us, ends_us, now_us = clock_now_us();
+    uint64_t removed_us, ends_us;
 
     pthread_mutex_lock(&t->lock);
     removed_us = in->name.granted_us > in->name.withheld_us ? in->name.removed_us : 0;
@@ -278,9 +288,7 @@ bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, st
         return false;
     if (who->pid > 0)
         return t->refused_us[(unsigned)who->pid % REFUSED_SLOTS] < removed_us;
-    /* Only its time tells an unknown thread's second try from another's first. */
-    if (now_us < ends_us)
-        (void)nanosleep(&(struct timespec){.tv_nsec = (long)(ends_us - now_us) * 1000}, NULL);
+    sleep_until(ends_us); /* only its time tells an unknown thread's second try from a first */
     return true;
 }
 
@@ -310,6 +318,7 @@ void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
 {
     /* All unknown threads are 0. For a directory that is gone, only the errno is at stake. */
     bool is_known = thread > 0 && in->kind == INODE_FILE && !inode_is_named(in);
+    uint64_t ended_us;
 
     if (is_known && kernel_may_have_name(t, NULL, in))
         kernel_await_names(t);
@@ -318,7 +327,9 @@ void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
     t->refused_us[(unsigned)thread % REFUSED_SLOTS] = clock_now_us();
     if (in->kind == INODE_DIR || (is_known && in->name.state == NAME_EXPIRED))
         in->name.refused = thread;
+    ended_us = in->kind == INODE_FILE ? in->name.ended_us : 0;
     pthread_mutex_unlock(&t->lock);
+    sleep_until(ended_us); /* or the second try would pass for a slow call's walk too */
 }
 
 bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread)

@@ -36,6 +36,7 @@ struct kernel_name {
     enum name_state state;
     uint64_t granted_us, until_us; /* monotonic, as are all times here */
     uint64_t ended_us;             /* calls that began earlier may have used a name that is gone */
+    struct buf ended_key;          /* that name, if it was stray */
     uint64_t withheld_us;          /* a lookup has last found it, and not granted it */
     uint64_t removed_us;           /* this mount has removed it while it was cached */
     unsigned n_notices;            /* revocations that have not returned */
@@ -60,7 +61,7 @@ void kernel_lend_name(struct inode_table *t, struct inode *in);
 bool kernel_may_have_name(struct inode_table *t, const struct caller *who, struct inode *in);
 /* True if that name was not revoked, so that a LOOKUP of it precedes a change of the name. */
 bool kernel_trusts_name(struct inode_table *t, uint64_t id);
-/* Appends the key of the inode's stray name. -ENOENT: it has none; -ENOMEM. */
+/* Gets the key of the inode's stray name, or of one that has ended. -ENOENT; -ENOMEM. */
 int kernel_stray_key(struct inode_table *t, struct inode *in, struct buf *out);
 /* Call for each revoke_name() when it has returned, or was dropped as needless. */
 void kernel_name_revoked(struct inode_table *t, uint64_t id, uint64_t sent_us);

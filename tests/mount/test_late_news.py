@@ -97,16 +97,20 @@ def stale_names(claim, m, n):
             eq((m / "slow").read_bytes(), b"new")
         wait_feed(m.parent, c.n)
 
-    with claim("a lookup of an open, linked file returns, though the file's old name expires meanwhile"):
-        (m / "first").write_bytes(b"v")
-        with open(m / "first", "rb") as f:
-            number = os.fstat(f.fileno()).st_ino
-            os.link(m / "first", m / "twin")
-            for i in c.nodes():
-                c.sigstop(i)
-            threading.Timer(0.8, lambda: [c.sigcont(i) for i in c.nodes()]).start()
-            eq(Threads(1, lambda _: (m / "twin").stat().st_ino).join(30), [number])
-        wait_feed(m.parent, c.n)
+    for i, slow in enumerate(("lookup", "chmod")):
+        with claim(f"an open, linked file stays usable though its old name expires during a {slow}"):
+            first, twin = m / f"first{i}", m / f"twin{i}"
+            first.write_bytes(b"v")
+            with open(first, "rb") as f:
+                os.link(first, twin)
+                for node in c.nodes():
+                    c.sigstop(node)
+                threading.Timer(0.8, lambda: [c.sigcont(node) for node in c.nodes()]).start()
+                Threads(1, lambda _, i=i: os.fchmod(f.fileno(), 0o640) if i else twin.stat()).join(30)
+                twin.chmod(0o600)
+                os.fchmod(f.fileno(), 0o604)
+                eq(mode(twin.stat()), 0o604)
+            wait_feed(m.parent, c.n)
 
     with claim("no open fails while another mount keeps replacing the file"):
         replace(n / "busy", b"v")
