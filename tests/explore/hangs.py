@@ -10,7 +10,7 @@ import time
 from kvtest import tell_of_hang
 
 STILL_LIMIT_S = 80  # a call gives up after 30 s, and a join of threads after 100 s
-PART_LIMIT_S = 20  # for each part of the report, which may hang as well
+PART_LIMIT_S = 65  # for each part of the report, which may hang as well; gdb has 60 s
 
 
 class Hang(Exception):

@@ -49,8 +49,8 @@ def searching(repeat):
         try:
             with hangs.watching(search):
                 yield search
-        except Exception:
-            if not search.failures:
+        except Exception as error:
+            if isinstance(error, hangs.Hang) or not search.failures:
                 raise
     if failure := search.shortest():
         if not isinstance(failure.error, Finding):
