@@ -681,20 +681,13 @@ static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
     return misled_us;
 }
 
-int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,
-                    enum mover mover)
+static int move_all_locked(struct inode_table *t, struct span from, struct span to,
+                           enum mover mover, uint64_t misled_us)
 {
     struct buf key = {0};
-    uint64_t misled_us = 0;
-    bool moves;
     int err = 0;
 
-    pthread_mutex_lock(&t->lock);
-    t->tree_renamed = ++t->clock;
-    moves = span_eq(key_of(dir), from) && !span_has_prefix(to, from);
-    if (moves && mover == MOVED_ELSEWHERE)
-        misled_us = leave_behind_locked(t, dir);
-    for (struct inode *in = NULL; moves && err == 0 && (in = table_each_locked(t, in)) != NULL;) {
+    for (struct inode *in = NULL; err == 0 && (in = table_each_locked(t, in)) != NULL;) {
         /* A displaced file finds its own way, by the forwards under its key. */
         if (!inode_is_named(in) || in == t->root || !span_has_prefix(key_of(in), from))
             continue;
@@ -703,10 +696,33 @@ int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, 
         if ((err = key.err) == 0)
             err = move_below_locked(t, in, buf_span(&key), mover, misled_us);
     }
+    buf_fini(&key);
+    return err;
+}
+
+int inode_move_tree(struct inode_table *t, struct inode *dir, struct span from, struct span to,
+                    enum mover mover)
+{
+    uint64_t misled_us = 0;
+    bool moves;
+    int err = 0;
+
+    pthread_mutex_lock(&t->lock);
+    t->tree_renamed = ++t->clock;
+    moves = span_eq(key_of(dir), from);
+    if (moves && mover == MOVED_ELSEWHERE)
+        misled_us = leave_behind_locked(t, dir);
+    if (moves && span_has_prefix(to, from)) { /* into its successor: old and new keys overlap */
+        struct span aside = span_of("\0\0/", 3);
+
+        err = move_all_locked(t, from, aside, MOVED_HERE, 0);
+        from = aside;
+    }
+    if (moves && err == 0)
+        err = move_all_locked(t, from, to, mover, misled_us);
     if (misled_us != 0)
         kernel_contend_locked(t, dir);
     pthread_mutex_unlock(&t->lock);
-    buf_fini(&key);
     return err;
 }
 

@@ -81,6 +81,17 @@ def identity(t, m, n, tag, has_feed):
         os.close(fd)
         eq(keys(f"{tag}-out.2/"), ["", "2", "sub/", "sub/3"])
 
+    with t.claim(f"{tag}: an open directory follows a move into the next one of its name"):
+        make_tree(m / f"{tag}-nest")
+        fd = os.open(m / f"{tag}-nest", os.O_DIRECTORY)
+        os.rename(n / f"{tag}-nest", n / f"{tag}-aside")
+        (n / f"{tag}-nest").mkdir()
+        os.rename(n / f"{tag}-aside", n / f"{tag}-nest/sub")
+        Threads(1, lambda _: soon(lambda: os.listdir(m / f"{tag}-nest"), ["sub"])).join(60)
+        eq(files_in(m / f"{tag}-nest/sub"), FILES)
+        soon(lambda: sorted(os.listdir(fd)), ["1", "2", "sub"])
+        os.close(fd)
+
     with t.claim(f"{tag}: a removed directory does not come back, or become the next one of its name"):
         (m / f"{tag}-gone").mkdir()
         with working_in(m / f"{tag}-gone"):
