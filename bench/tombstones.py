@@ -53,7 +53,7 @@ def idle_cluster(t: Trial) -> None:
 def steady_load(t: Trial) -> None:
     """Each key is new, and expires after a second. Keys whose expiry is late count too."""
     assert t.box.endpoint
-    seconds, samples = t.sizes.quiet_s / 2, []
+    seconds, samples = t.sizes.quiet_s, []
     with ThreadPoolExecutor(1) as pool:
         writes = pool.submit(t.load, "kvbench", *t.box.endpoint, "EXPIRE", 10 ** 9, 16, 10 ** 9,
                              seconds=seconds)
