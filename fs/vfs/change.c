@@ -75,8 +75,9 @@ static int change_file(struct changing *c, struct caller *who, enum reach reach,
 
     if (err < 0)
         return err;
-    if (kernel_is_contended(c->fs->inodes, args->key, 0))
-        c->uid = 0; /* a path has brought fresh attributes, and this may be the second try */
+    if (kernel_may_be_retrying(c->fs->inodes, who) &&
+        kernel_is_contended(c->fs->inodes, args->key, 0))
+        c->uid = 0; /* the second try has brought fresh attributes, and there is no third */
     err = file_hold(who, f); /* a commit under way would bring back the old attributes */
     if (err == 0) {
         err = bound_write(c->fs, who, c->in, reach, args);
