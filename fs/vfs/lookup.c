@@ -166,6 +166,7 @@ static struct inode *find_rival(struct fs *fs, const struct name *n, struct span
                                                       : rival;
 }
 
+/* A rival whose forwards lead beyond the token's prefix must not close the name. */
 static int correct_rival(struct fs *fs, struct caller *who, struct inode *rival)
 {
     struct read_result res = {0};
@@ -175,7 +176,7 @@ static int correct_rival(struct fs *fs, struct caller *who, struct inode *rival)
                   : bound_read(fs, who, rival, REACH_HANDLE, (struct read_args){0}, &res, &found);
 
     read_result_fini(&res);
-    return err == -ENOENT || err == -ESTALE ? 0 : err;
+    return err == -ENOENT || err == -ESTALE || err == -EACCES ? 0 : err;
 }
 
 /* The name is that of a shared file, and so no longer that of another. */

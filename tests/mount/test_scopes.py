@@ -130,6 +130,13 @@ with Claims() as t, TokenCluster(base_port=26420, store="memory") as c:
             fcntl.flock(shared, fcntl.LOCK_SH)
             eq(error_of(fcntl.flock, exclusive, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
 
+    with t.claim("an open file that leaves the prefix and comes back can be opened by its new name"):
+        (rw / "leaves").write_text("v")
+        with open(rw / "leaves"):
+            (everything / "team/leaves").rename(everything / "abroad")
+            (everything / "abroad").rename(everything / "team/returned")
+            eq((rw / "returned").read_text(), "v")
+
     with t.claim("a mount beyond the prefix is refused with the reason"):
         for options in ("rw", "subdir=other"):
             said = refusal(f"{options},token_file={c.file('writer')}")
