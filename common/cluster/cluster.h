@@ -8,6 +8,7 @@
 
 #include "common/client/client.h"
 #include "common/client/keys/copy.h"
+#include "common/client/keys/move_key.h"
 #include "common/client/keys/propose.h"
 #include "common/client/move/move.h"
 #include "common/io/loop.h"
@@ -106,8 +107,8 @@ int cluster_read_along(struct cluster *c, const struct read_args *args, read_don
                        void *arg);
 int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
                         void *arg);
-int cluster_rename_async(struct cluster *c, const struct rename_args *args, write_done_fn *done,
-                         void *arg);
+int cluster_move_key_async(struct cluster *c, const struct move_key_args *args, write_done_fn *done,
+                           void *arg);
 int cluster_copy_async(struct cluster *c, const struct key_copy_args *args, write_done_fn *done,
                        void *arg);
 int cluster_link_async(struct cluster *c, const struct link_args *args, write_done_fn *done,

@@ -19,7 +19,7 @@ struct kv_transfer {
     struct ballot refused; /* the version on which a condition last failed; none: it was absent */
     struct buf attrs;      /* of the last draft */
     struct key_copy_args copy;
-    struct rename_args rename;
+    struct move_key_args move;
 };
 
 /* --- the edits -------------------------------------------------------------------------------- */
@@ -142,7 +142,8 @@ static int start_move(struct kv_transfer *t)
 {
     const struct conditions *c = &t->of_target;
 
-    t->rename = (struct rename_args){
+    t->move.inherits = &t->task.service->inheritance;
+    t->move.rename = (struct rename_args){
         .from = buf_span(&t->query.source),
         .to = buf_span(&t->key),
         .check = check_source,
@@ -153,7 +154,7 @@ static int start_move(struct kv_transfer *t)
             c->if_match != NULL || c->if_none_match != NULL || c->if_unmodified_since != NULL,
         .scope = &t->task.grant.scope,
     };
-    return cluster_rename_async(t->task.service->cluster, &t->rename, on_done, t);
+    return cluster_move_key_async(t->task.service->cluster, &t->move, on_done, t);
 }
 
 static void transfer_end(struct task *task)

@@ -87,6 +87,17 @@ def linux_rules(t, c, s3, box):
         together(*(lambda i=i: c.s3(i % 3 + 1).store(f"box/shared/race/d/{i}") for i in range(9)))
         soon(lambda: {rights(box / f"shared/race/d/{i}")[:3] for i in range(9)}, {("0o660", 1000, 2000)})
 
+    with t.claim("so do the missing directories of a move, unless it is refused; the file keeps its own rights"):
+        need_root()
+        s3.store("box/moves", PLAIN)
+        target = "/kv/box/shared/moved/a/b?move_from=box/"
+        eq(c.http("POST", f"{target}absent").status, 404)
+        eq(c.http("POST", f"{target}moves", headers={"If-Match": "*"}).status, 412)
+        eq(c.http("GET", "/kv?prefix=box/shared/moved").json()["keys"], [])
+        eq(c.http("POST", f"{target}moves").status, 201)
+        eq([rights(box / "shared/moved" / name)[:3] for name in ("", "a", "a/b")],
+           [("0o2770", 1000, 2000), ("0o2770", 1000, 2000), ("0o644", 0, 0)])
+
     with t.claim("a directory hands its group down once it is set-group-ID, but not into one that exists already"):
         need_root()
         make_directory(c, box / "team", 0o775)
