@@ -80,9 +80,10 @@ class Sandbox:
         self.spawn("mount", *self.as_client, *command)
         self.wait_for("the mount", self.mount.is_mount)
 
-    def wait_for(self, what: str, ready: Callable[[], object]) -> None:
+    def wait_for(self, what: str, ready: Callable[[], object],
+                 limit_s: float = START_TIMEOUT_S) -> None:
         """Polls until ready() is true without raising. Fails at once if a daemon exits."""
-        deadline, reason = time.monotonic() + START_TIMEOUT_S, ""
+        deadline, reason = time.monotonic() + limit_s, ""
         while time.monotonic() < deadline:
             for name, daemon in self.daemons.items():
                 if daemon.poll() is not None:

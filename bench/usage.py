@@ -13,6 +13,7 @@ from trial import Trial
 
 N_QUOTAS = 1000
 N_TURNS = 9
+REPAIR_S = 400  # anti-entropy rests for 100 s per million keys
 DIRECTORIES = [f"{n:03}/" for n in range(N_QUOTAS)]
 
 
@@ -69,7 +70,7 @@ def usage(t: Trial) -> None:
     set_quotas(t)
     for n_keys in t.sizes.keys:
         t.fill(n_keys)
-        t.box.wait_for("the repair of missed writes", partial(check_counts, t, n_keys))
         t.record(f"{n_keys:,} keys: du", "s", timed(t, "du"))
         t.record(f"{n_keys:,} keys: quota list", "s", timed(t, "quota", "list"))
         t.record(f"{n_keys:,} keys: keeping {N_QUOTAS:,} quotas current", "CPU ms/s a node", idle_cpu_ms(t))
+        t.box.wait_for("the repair of missed writes", partial(check_counts, t, n_keys), REPAIR_S)
