@@ -9,11 +9,11 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
 CLIENT = ["client/" + floor for floor in ["round", "blocks", "register", "rename", "link", "format1", "listing",
-                                          "names", "keys", "move", "cut", "capture", "usage"]]
+                                          "names", "keys", "move", "journal", "cut", "capture", "usage"]]
 LAYERS = {
     "common": ["base", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "ring", "io", "transport",
-               *CLIENT, "client", "lock", "cluster"],
+               *CLIENT, "client", "lock", "keycache", "cluster"],
     "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
              "repair", "upkeep", "http", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],

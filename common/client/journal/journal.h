@@ -1,0 +1,76 @@
+/*
+ * journal.h - stores the changes of many keys as one: all of them or none, whenever their writer
+ * dies (docs/writebehind.md). These are operations like those of core.h. Their arguments are
+ * borrowed until done(). They have no deadline, but each of their steps has the client's timeout.
+ *
+ * A *batch* is committed by writing it to the *journal* of its tree, an internal key. Its
+ * mutations are then applied as conditional writes, by the writer or by whoever replays the journal.
+ */
+#ifndef KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
+#define KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
+
+#include "common/client/names/names.h"
+
+#define JOURNAL_MUTATIONS_MAX 2048U
+/* A journal that stays unchanged for this long is replayed. */
+#define JOURNAL_ABANDONED_US 2000000U
+
+enum mutation_outcome {
+    MUTATION_PENDING,
+    MUTATION_STORED,     /* `result` is its record */
+    MUTATION_SUPERSEDED, /* it was stored or needless, and another client has written the key */
+    MUTATION_SKIPPED,    /* a conflict: a deletion, or the change of a marker, was left out */
+    MUTATION_COPIED,     /* a conflict: the file is under `copy_key`, and `result` is that record */
+};
+
+/* The net change of one key. */
+struct mutation {
+    struct span key;
+    /* What the key must have. Any record that is not live stands for all such. Never flat and
+     * larger than INLINE_VALUE_MAX. */
+    const struct record *before;
+    /* A tombstone, or else mode, owner, rdev, times, attrs, generation, links and expiry. */
+    const struct record *after;
+    /* Of before's value. Of a flat one it keeps all, with no extents, or nothing. */
+    struct patch patch;
+
+    /* Results. The owner of the batch frees them with mutation_fini(). */
+    enum mutation_outcome outcome;
+    struct record_copy result;
+    struct buf copy_key;
+    struct record_copy rival; /* after the outcomes from MUTATION_SUPERSEDED on: what the key has */
+};
+void mutation_fini(struct mutation *m);
+
+enum journal_phase {
+    JOURNAL_UNCOMMITTED, /* the journal may have the batch all the same, after a failed write */
+    JOURNAL_COMMITTED,
+    JOURNAL_APPLIED,
+    JOURNAL_CLEARED,
+};
+
+struct journal_batch {
+    struct span tree; /* the prefix of all its keys: empty, or it ends in '/' */
+    uint64_t id;      /* random, not 0 */
+    struct mutation *mutations; /* of different keys, in any order */
+    size_t n;
+    /* Called once no mutation is pending, before the journal is cleared. May be NULL. */
+    void (*applied)(void *ctx);
+    void *ctx;
+
+    enum journal_phase phase; /* the journal's, as is the rest; zero at first */
+    struct ballot born;
+};
+
+/*
+ * Commits and applies a batch, and clears the journal. One mutation needs no journal. After an error,
+ * call it again with the same batch: it goes on, and nothing is applied twice. -EDQUOT: the batch
+ * would overrun a quota, and is not committed.
+ */
+struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_fn *done,
+                         void *arg);
+
+/* Applies and clears what the journals of this tree hold, and those of the trees above and below. */
+struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done, void *arg);
+
+#endif

@@ -1,0 +1,108 @@
+/*
+ * keycache.h - the keys as one mount knows them: what the change feed vouches for and, with
+ * write-behind, the mount's own changes that are not stored yet (docs/writebehind.md).
+ *
+ * Each call of the client has two forms here. keycache_try_*() answers from memory on any thread,
+ * or returns false. The other is an operation (core.h) that loads what is missing, waits for room,
+ * or passes the call on to the cluster once the changes before it are stored. With write-behind
+ * these operations must run on the loop of the cache's own client.
+ *
+ * Edits and the callbacks of a rename may run under the cache's mutex, and must not call it.
+ */
+#ifndef KVFS_COMMON_KEYCACHE_KEYCACHE_H
+#define KVFS_COMMON_KEYCACHE_KEYCACHE_H
+
+#include "common/client/listing/feed.h"
+#include "common/client/move/move.h"
+
+#define KEYCACHE_CLEAN_BYTES_MAX ((size_t)64 << 20)
+#define KEYCACHE_UNSTORED_BYTES_MAX ((size_t)64 << 20)
+#define KEYCACHE_UNSTORED_KEYS_MAX 4096U
+#define KEYCACHE_CONFLICTS_KEPT 100U
+
+struct keycache;
+
+struct keycache_opts {
+    bool write_behind;
+    struct span tree;  /* borrowed; the prefix of the keys that it caches */
+    uint32_t delay_ms; /* how long a change may wait for others to merge with */
+    size_t clean_bytes_max;
+    /* A key has another record than the cache has shown. On the loop; as feed_opts.changed. */
+    void (*changed)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+    void *arg;
+
+    /* With write-behind. cluster_start_keycache() fills these in. */
+    struct client *client;        /* borrowed; has no other user, and no reservations */
+    void (*wake)(void *wake_arg); /* must cause a call of keycache_run(); any thread */
+    void *wake_arg;
+};
+
+int keycache_new(const struct keycache_opts *opts, struct keycache **out); /* 0 or -ENOMEM */
+void keycache_run(struct keycache *kc);  /* on the loop */
+void keycache_stop(struct keycache *kc); /* on the loop; stores nothing more */
+void keycache_free(struct keycache *kc); /* accepts NULL; no operation may be under way */
+
+/* --- what others change; any thread --- */
+
+/* Takes a report of the feed. False: it is of a change that was made through the cache. */
+bool keycache_note_change(struct keycache *kc, struct span key, struct ballot version);
+void keycache_note_live(struct keycache *kc, bool live);
+/* Forgets all that is stored, for a caller that must not rely on the feed's silence. */
+void keycache_invalidate(struct keycache *kc);
+
+/* --- calls --- */
+
+bool keycache_try_read(struct keycache *kc, const struct read_args *args, struct read_result *out);
+bool keycache_try_list(struct keycache *kc, const struct list_args *args, struct list_result *out);
+bool keycache_try_write(struct keycache *kc, const struct write_args *args,
+                        struct write_result *out);
+bool keycache_try_rename(struct keycache *kc, const struct rename_args *args,
+                         struct write_result *out);
+bool keycache_try_link(struct keycache *kc, const struct link_args *args, struct write_result *out);
+bool keycache_try_move(struct keycache *kc, const struct move_args *args); /* true: it has moved */
+bool keycache_try_barrier(struct keycache *kc); /* true: there is nothing to wait for or report */
+
+struct op *keycache_read(struct keycache *kc, struct client *c, const struct read_args *args,
+                         read_done_fn *done, void *arg);
+struct op *keycache_list(struct keycache *kc, struct client *c, const struct list_args *args,
+                         list_done_fn *done, void *arg);
+struct op *keycache_write(struct keycache *kc, struct client *c, const struct write_args *args,
+                          write_done_fn *done, void *arg);
+struct op *keycache_rename(struct keycache *kc, struct client *c, const struct rename_args *args,
+                           write_done_fn *done, void *arg);
+struct op *keycache_link(struct keycache *kc, struct client *c, const struct link_args *args,
+                         write_done_fn *done, void *arg);
+struct op *keycache_move(struct keycache *kc, struct client *c, const struct move_args *args,
+                         op_done_fn *done, void *arg);
+/*
+ * Ends once all earlier changes are stored. -ESTALE: since the last barrier, one has met a rival's.
+ * Otherwise an error is that which keeps them from being stored; they are retried.
+ */
+struct op *keycache_barrier(struct keycache *kc, struct client *c, op_done_fn *done, void *arg);
+
+/* True if the cache has the key's record and value. Any thread. */
+bool keycache_has_value(struct keycache *kc, struct span key);
+/* Makes further changes fail with err, until it is called with 0. Any thread. */
+void keycache_refuse_changes(struct keycache *kc, int err, const char *why);
+
+/* --- status; any thread --- */
+
+struct keycache_status {
+    uint64_t n_keys, n_bytes, age_us; /* of the changes that are not stored; the oldest one's age */
+    uint64_t clean_bytes;
+    uint64_t n_batches, n_barriers, n_conflicts; /* since the start */
+    int err;                                     /* of the last try to store; 0: it has succeeded */
+    struct err why;
+};
+
+struct conflict {
+    struct span key;
+    struct span copy_key; /* empty: the change was left out */
+    uint64_t time_us;     /* wall clock */
+};
+typedef void conflict_fn(void *arg, const struct conflict *c);
+
+/* visit gets the latest conflicts, oldest first, under the cache's mutex. It may be NULL. */
+struct keycache_status keycache_status(struct keycache *kc, conflict_fn *visit, void *arg);
+
+#endif
