@@ -433,6 +433,7 @@ static int make_core(struct program *p)
         .read_one = p->opts.read_one,
         .read_only = (p->opts.flags & MS_RDONLY) || cluster_is_read_only(p->cluster),
         .nocto = p->opts.nocto,
+        .write_behind = p->opts.writebehind,
         .checks_permissions = p->opts.default_permissions,
         .max_threads = threads_max(p->opts.max_threads),
         .writeback = {.delay_ms = p->opts.writeback_ms,

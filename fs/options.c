@@ -44,6 +44,8 @@ const char options_usage[] =
     "  -o overwrite=atomic|inplace  a truncating overwrite is published by its first fsync or\n"
     "                        close; or it is written back like any other change\n"
     "  -o nocto              opening a cached file for reading trusts the change feed\n"
+    "  -o writebehind        for the only writer of a tree: changes return at once and are stored\n"
+    "                        in order within about a second; fsync waits for all of them\n"
     "  -o local_lock         flock and fcntl locks hold only within this mount\n"
     "  -o lock_lease=S       seconds after which a silent mount can lose its locks\n"
     "                        (3 x timeout, at least 15)\n"
@@ -160,7 +162,7 @@ static const char *const option_names[N_KINDS] = {
     [OPT_KERNEL] = "default_permissions ro rw suid nosuid dev nodev exec noexec dirsync "
                    "auto_unmount allow_root",
     [OPT_TOGGLE] = "cto nocto local_lock nolocal_lock remount atime noatime sync async symfollow "
-                   "nosymfollow",
+                   "nosymfollow writebehind",
     /* mount(8)'s own, and those that describe how things are anyway */
     [OPT_IGNORED] = "auto noauto user nouser users owner group _netdev nofail defaults relatime "
                     "norelatime strictatime nostrictatime lazytime nolazytime iversion noiversion "
@@ -230,6 +232,7 @@ static int set_value(struct options *o, enum option_kind kind, const char *name,
             return err_set(err, -EINVAL, "option lock_lease: must be at least 1 second");
         return code;
     case OPT_OVERWRITE:
+        o->asks_atomic = strcmp(value, "atomic") == 0;
         return parse_choice(name, value, "atomic", "inplace", &o->overwrite_in_place, err);
     case OPT_READ:
         return parse_choice(name, value, "quorum", "one", &o->read_one, err);
@@ -300,6 +303,9 @@ static int parse_option(struct options *o, char *text, struct err *err)
         return err_set(err, -EINVAL, "option %s takes no value", text);
     set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
     set_toggle(&o->nocto, text, "nocto", "cto");
+    set_toggle(&o->asks_cto, text, "cto", "nocto");
+    o->writebehind |= strcmp(text, "writebehind") == 0;
+    o->dirsync |= strcmp(text, "dirsync") == 0;
     /* Others are let in only to files whose modes allow it. */
     o->default_permissions |= kind == OPT_ALLOW_OTHER || strcmp(text, "default_permissions") == 0;
     o->remount |= strcmp(text, "remount") == 0;
@@ -334,6 +340,31 @@ static int parse_list(struct options *o, char *list, struct err *err)
         if (code < 0)
             return code;
     }
+    return 0;
+}
+
+/* Refuses what writebehind contradicts, and sets what it implies. */
+static int apply_writebehind(struct options *o, struct err *err)
+{
+    const struct {
+        bool is_set;
+        const char *name, *why;
+    } contrary[] = {
+        {o->attr_timeout_s == 0, "attr_timeout=0", "it needs the change feed and the caches"},
+        {o->read_one, "read=one", "its changes rest on what it has read"},
+        {o->asks_cto, "cto", "close does not store a file, and open trusts the cache"},
+        {o->asks_atomic, "overwrite=atomic", "it stores all changes in the order of their calls"},
+        {o->flags & MS_RDONLY, "ro", "there is nothing to write; nocto caches as much"},
+        {o->flags & MS_SYNCHRONOUS, "sync", "each write would wait for the cluster"},
+        {o->dirsync, "dirsync", "each change of a name would wait for the cluster"},
+    };
+
+    for (size_t i = 0; i < sizeof(contrary) / sizeof(contrary[0]); i++) {
+        if (contrary[i].is_set)
+            return err_set(err, -EINVAL, "option writebehind cannot be combined with %s: %s",
+                           contrary[i].name, contrary[i].why);
+    }
+    o->nocto = o->overwrite_in_place = true;
     return 0;
 }
 
@@ -396,6 +427,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
         return err_set(err, -EINVAL,
                        argc - optind < 2 ? "CONFIG and MOUNTPOINT are needed"
                                          : "too many arguments");
+    if (out->writebehind && !out->remount && apply_writebehind(out, err) < 0)
+        return -EINVAL;
     out->config = argv[optind];
     out->mountpoint = argv[optind + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */

@@ -19,6 +19,8 @@ struct options {
     bool overwrite_in_place, local_lock, nocto, default_permissions;
     unsigned max_threads;
     bool read_one, remount;
+    bool writebehind;                    /* implies nocto and overwrite_in_place */
+    bool asks_cto, asks_atomic, dirsync; /* given explicitly; writebehind would break them */
     unsigned long flags; /* of mount(2) */
     char *token_file;  /* absolute; NULL: the one that the configuration names */
     char *metrics_host; /* NULL: metrics are not served */

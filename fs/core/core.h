@@ -28,7 +28,7 @@ struct fs {
     struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
-    bool read_one, read_only, checks_permissions; /* see fs_opts */
+    bool read_one, read_only, write_behind, checks_permissions; /* see fs_opts */
     unsigned max_threads;
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */

@@ -28,6 +28,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .defaults = opts->defaults,
                       .read_one = opts->read_one,
                       .read_only = opts->read_only,
+                      .write_behind = opts->write_behind,
                       .checks_permissions = opts->checks_permissions,
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
