@@ -17,13 +17,16 @@ class CountingTrial(Trial):
     """Records the costs of one fsbench operation, or of a whole command, in place of each row."""
     latest: dict[str, float] = field(default_factory=dict)  # by unit
 
-    def record(self, row: str, unit: str, value: float) -> None:
+    def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
         for counted, cost in self.latest.items():
             super().record(row, counted, cost)
 
-    def time(self, row: str, action: Callable[[int], object], repeats: int = REPEATS_MAX) -> None:
+    def time(self, row: str, action: Callable[[int], object], repeats: int = REPEATS_MAX, *,
+             writes: bool = False, until_return: bool = False) -> None:
         before = self._totals()
         action(0)
+        if writes:
+            self.barrier()
         self._note(before, 1)
         self.record(row, "", 0)
 

@@ -117,11 +117,11 @@ int main(int argc, char **argv)
         pause();
     } else if (argc == 6 && strcmp(argv[1], "curl") == 0) {
         start_server();
-        load_run(argv + 3, open_curl, op_curl);
+        load_run(argv + 3, open_curl, op_curl, NULL);
     } else if (argc == 6 && strcmp(argv[1], "sync") == 0) {
-        load_run(argv + 3, open_log, op_sync);
+        load_run(argv + 3, open_log, op_sync, NULL);
     } else if (argc == 6 && strcmp(argv[1], "fuse") == 0) {
-        load_run(argv + 3, open_file, op_flush);
+        load_run(argv + 3, open_file, op_flush, NULL);
     } else {
         errx(2, "usage: floorbench serve PORT | {curl PORT|sync DIR|fuse FILE} " LOAD_USAGE);
     }

@@ -2,7 +2,8 @@
  * fsbench: one operation on each of many 100-byte files in a directory.
  *
  * A file holds its number and a generation, so that read, which expects what overwrite wrote,
- * detects stale and swapped contents. unlink removes the names that rename gave.
+ * detects stale and swapped contents. unlink removes the names that rename gave. With --barrier,
+ * the run ends with an fsync of the directory.
  */
 #include <err.h>
 #include <fcntl.h>
@@ -102,6 +103,14 @@ static void op_unlink(long index)
         err(1, "unlink %s", s.new_name);
 }
 
+static void sync_directory(void)
+{
+    int fd = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    if (fd < 0 || fsync(fd) != 0 || close(fd) != 0)
+        err(1, "fsync of the directory");
+}
+
 static const struct {
     const char *name;
     load_op *op;
@@ -114,13 +123,19 @@ static const struct {
 
 int main(int argc, char **argv)
 {
+    bool barrier = argc > 1 && strcmp(argv[1], "--barrier") == 0;
+
+    if (barrier) {
+        argc--;
+        argv++;
+    }
     if (argc != 6)
-        errx(2, "usage: fsbench DIRECTORY OPERATION " LOAD_USAGE);
+        errx(2, "usage: fsbench [--barrier] DIRECTORY OPERATION " LOAD_USAGE);
     if (chdir(argv[1]) != 0)
         err(1, "%s", argv[1]);
     for (size_t i = 0; i < sizeof operations / sizeof *operations; i++) {
         if (strcmp(argv[2], operations[i].name) == 0) {
-            load_run(argv + 3, NULL, operations[i].op);
+            load_run(argv + 3, NULL, operations[i].op, barrier ? sync_directory : NULL);
             return 0;
         }
     }

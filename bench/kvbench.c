@@ -218,6 +218,6 @@ int main(int argc, char **argv)
         n_directories = load_number(directories, 1000);
     if (s3)
         sign_all();
-    load_run(argv + 5, open_connection, op);
+    load_run(argv + 5, open_connection, op, NULL);
     return 0;
 }

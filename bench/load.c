@@ -70,15 +70,16 @@ static int ascending(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-static void report(double *latency_ms, long n, double elapsed_ms)
+static void report(double *latency_ms, long n, double operations_ms, double total_ms)
 {
     qsort(latency_ms, (size_t)n, sizeof *latency_ms, ascending);
-    printf("{\"count\": %ld, \"rate\": %g, \"p50_ms\": %g, \"p99_ms\": %g, \"max_ms\": %g}\n", n,
-           (double)n * 1e3 / elapsed_ms, latency_ms[(n - 1) / 2], latency_ms[n - 1 - n / 100],
-           latency_ms[n - 1]);
+    printf("{\"count\": %ld, \"rate\": %g, \"rate_before_barrier\": %g, ", n,
+           (double)n * 1e3 / total_ms, (double)n * 1e3 / operations_ms);
+    printf("\"p50_ms\": %g, \"p99_ms\": %g, \"max_ms\": %g}\n", latency_ms[(n - 1) / 2],
+           latency_ms[n - 1 - n / 100], latency_ms[n - 1]);
 }
 
-void load_run(char *const args[3], void (*prepare)(void), load_op *op)
+void load_run(char *const args[3], void (*prepare)(void), load_op *op, void (*barrier)(void))
 {
     pthread_t threads[THREADS_MAX];
     long n_threads = load_number(args[0], THREADS_MAX);
@@ -99,8 +100,13 @@ void load_run(char *const args[3], void (*prepare)(void), load_op *op)
     for (long i = 0; i < n_threads; i++)
         pthread_join(threads[i], NULL);
 
+    double operations_ms = now_ms() - load.start_ms;
+    if (barrier != NULL)
+        barrier();
+
     long taken = atomic_load(&load.next);
-    report(load.latency_ms, taken < load.count ? taken : load.count, now_ms() - load.start_ms);
+    report(load.latency_ms, taken < load.count ? taken : load.count, operations_ms,
+           now_ms() - load.start_ms);
     pthread_barrier_destroy(&load.prepared);
     free(load.latency_ms);
 }

@@ -13,8 +13,9 @@ long load_number(const char *text, long max);
 /*
  * Runs op for 0, 1, 2 ... until COUNT are done or the time is up; args are those of LOAD_USAGE.
  * No index is skipped, and at least one runs. Each thread first calls prepare, untimed, unless it
- * is NULL. Blocks, then prints the count, rate and latencies as one JSON object.
+ * is NULL. barrier, unless it is NULL, runs once after the last operation, and counts for the rate.
+ * Blocks, then prints the count, rates and latencies as one JSON object.
  */
-void load_run(char *const args[3], void (*prepare)(void), load_op *op);
+void load_run(char *const args[3], void (*prepare)(void), load_op *op, void (*barrier)(void));
 
 #endif

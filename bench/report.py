@@ -3,7 +3,7 @@ from collections.abc import Iterator
 from statistics import median
 
 from systems import System
-from trial import Outcome
+from trial import Outcome, Row
 
 Results = dict[str, dict[str, list[Outcome]]]  # by group, system and round
 
@@ -16,18 +16,23 @@ def ratio(value: float) -> str:
     return number(value) if value >= 0.1 else f"{value:.2g}"
 
 
-def cell(row: tuple[str, str], rounds: list[Outcome], baseline: list[Outcome]) -> str:
-    """A system's median, and how many times better the baseline's is."""
-    def figure(outcomes: list[Outcome]) -> float | None:
-        values = [outcome.figures[row] for outcome in outcomes if row in outcome.figures]
-        return median(values) if values and len(values) == len(outcomes) else None
+def median_of(row: Row, rounds: list[dict[Row, float]]) -> float | None:
+    """Returns None unless every round has the row."""
+    values = [figures[row] for figures in rounds if row in figures]
+    return median(values) if values and len(values) == len(rounds) else None
 
-    value, base = figure(rounds), figure(baseline)
+
+def cell(row: Row, rounds: list[Outcome], baseline: list[Outcome]) -> str:
+    """A system's median, that without the barrier, and how many times better the baseline's median is."""
+    value, base = (median_of(row, [outcome.figures for outcome in outcomes]) for outcomes in (rounds, baseline))
     if value is None:
         return "failed" if any(outcome.errors for outcome in rounds) else "n/a"
+    text = number(value)
+    if before_barrier := median_of(row, [outcome.before_barrier for outcome in rounds]):
+        text += f" [{number(before_barrier)}]"
     if rounds is baseline or not base or not value:
-        return number(value)
-    return f"{number(value)} ({ratio(base / value if row[1].endswith('/s') else value / base)}x)"
+        return text
+    return f"{text} ({ratio(base / value if row[1].endswith('/s') else value / base)}x)"
 
 
 def table_row(*cells: str) -> str:
@@ -36,7 +41,11 @@ def table_row(*cells: str) -> str:
 
 def markdown(systems: dict[str, System], results: Results) -> Iterator[str]:
     first = next(iter(systems))
-    yield f"Medians. In brackets: how many times better {first} is; below 1 it loses.\n"
+    yield f"Medians. In parentheses: how many times better {first} is; below 1 it loses."
+    if any(outcome.before_barrier for by_system in results.values()
+           for rounds in by_system.values() for outcome in rounds):
+        yield "With `writebehind`, a row that writes ends with a barrier. In square brackets: the figure without it."
+    yield ""
     yield table_row("work", "unit", *systems)
     yield table_row("---", "---", *("---:" for _ in systems))
     failures = []

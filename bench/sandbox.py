@@ -24,6 +24,11 @@ class Failure(Exception):
     """A command failed, or a system returned wrong data."""
 
 
+def expect(correct: bool, what: str) -> None:
+    if not correct:
+        raise Failure(f"wrong data in {what}")
+
+
 def run(*command: object, cwd: Path | None = None) -> str:
     """Returns a command's output, or raises Failure with the end of its messages."""
     done = subprocess.run([str(word) for word in command], cwd=cwd, stdin=subprocess.DEVNULL,
@@ -55,6 +60,7 @@ class Sandbox:
         self.start_s3: Callable[[], None] | None = None  # serves the bucket "bench"
         self.as_client: tuple[str, ...] = ()  # runs a command in the clients' network namespace
         self.client_host = HOST
+        self.writes_behind = False  # whether the mount's changes are stored only by a barrier
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{HOST}/32", "dev", "lo")
 

@@ -15,6 +15,7 @@ from sandbox import HOST, Sandbox, run
 
 NODES = (1, 2, 3)
 S3_PORT = 8333
+WRITE_BEHIND = "writebehind"
 PASSTHROUGH = "/usr/share/doc/libfuse3-dev/examples/passthrough_ll.c"
 
 
@@ -77,6 +78,7 @@ def start_nodes(build: Path, config: Path, box: Sandbox) -> None:
 
 
 def mount_kvfs(build: Path, config: Path, options: list[str], box: Sandbox) -> None:
+    box.writes_behind = WRITE_BEHIND in options
     box.spawn_mount(build / "fs/kvfs", config, box.mount, "-f",
                     *(word for option in options for word in ("-o", option)))
 
@@ -106,8 +108,9 @@ def start_kvfs(build: Path, options: list[str], box: Sandbox) -> None:
 
 
 def kvfs(build: Path, mount_options: list[str], secured: bool) -> System:
+    synced = "fsync, barrier" if WRITE_BEHIND in mount_options else "close, fsync"
     return System(partial(start_secured_kvfs if secured else start_kvfs, build, mount_options),
-                  "data and metadata, 3 copies", "every close, fsync and PUT, at a majority",
+                  "data and metadata, 3 copies", f"every {synced} and PUT, at a majority",
                   (str(build / "node/kvnode"), "--version"),
                   features=Feature.MOUNT | Feature.HTTP | Feature.KVFS | Feature.S3)
 

@@ -18,6 +18,9 @@ from systems import Feature, System
 
 UNLIMITED_S = 86_400
 REPEATS_MAX = 50
+READING = ("read", "stat")  # the operations of fsbench that change nothing
+
+Row = tuple[str, str]  # the work, and its unit
 
 
 @dataclass(frozen=True)
@@ -25,6 +28,7 @@ class Sizes:
     seconds: float  # the time box of a repeated operation
     files: int
     tree_files: int
+    unpacked_files: tuple[int, int]
     large_mib: tuple[int, ...]
     copy_mib: int
     random_writes: int
@@ -38,6 +42,7 @@ class Load:
     """The output of fsbench or kvbench."""
     count: int
     rate: float
+    rate_before_barrier: float
     p50_ms: float
     p99_ms: float
     max_ms: float
@@ -45,7 +50,8 @@ class Load:
 
 @dataclass
 class Outcome:
-    figures: dict[tuple[str, str], float] = field(default_factory=dict)  # by row and unit
+    figures: dict[Row, float] = field(default_factory=dict)
+    before_barrier: dict[Row, float] = field(default_factory=dict)  # for rows that end with one
     errors: list[str] = field(default_factory=list)
 
 
@@ -56,22 +62,47 @@ class Trial:
     sizes: Sizes
     shared: Path  # the load generators, and input files that all trials use
 
-    def record(self, row: str, unit: str, value: float) -> None:
+    def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
         """Reports a figure. More is better if the unit ends in /s, and worse otherwise."""
-        print(json.dumps([row, unit, value]), flush=True)
+        print(json.dumps([row, unit, value, before_barrier if self.box.writes_behind else None]), flush=True)
 
-    def time(self, row: str, action: Callable[[int], object], repeats: int = REPEATS_MAX) -> None:
-        """Records the median time of action(0), action(1) ... within the time box."""
+    def barrier(self) -> float:
+        """Has a write-behind mount store all its changes. Returns the seconds that this took."""
+        if not self.box.writes_behind:
+            return 0
+        began = time.perf_counter()
+        fd = os.open(self.box.mount, os.O_RDONLY)
+        try:
+            os.fsync(fd)
+        finally:
+            os.close(fd)
+        return time.perf_counter() - began
+
+    def time(self, row: str, action: Callable[[int], object], repeats: int = REPEATS_MAX, *,
+             writes: bool = False, until_return: bool = False) -> None:
+        """Records the median time of action(0), action(1) ... within the time box.
+
+        writes: a barrier follows, and the actions share its time. until_return: a second row leaves that out."""
         with reporting_failure(row):
             took: list[float] = []
             while len(took) < repeats and sum(took) < self.sizes.seconds:
                 began = time.perf_counter()
                 action(len(took))
                 took.append(time.perf_counter() - began)
-            self.record(row, "ms", statistics.median(took) * 1000)
+            barrier_ms = self.barrier() * 1000 / len(took) if writes else 0
+            median_ms = statistics.median(took) * 1000
+            self.record(row, "ms", median_ms + barrier_ms, median_ms if writes else None)
+            if until_return:
+                self.record(f"{row}, until it returns", "ms", median_ms)
+
+    def shell(self, row: str, command: str, *, writes: bool, until_return: bool = False) -> None:
+        """Times one run of a command in the mount."""
+        self.time(row, lambda _: run("sh", "-c", command, cwd=self.box.mount), 1,
+                  writes=writes, until_return=until_return)
 
     def fsbench(self, directory: str, operation: str, threads: int, count: int) -> Load:
-        return self.load("fsbench", self.box.mkdir(f"mnt/{directory}"), operation, threads, count)
+        flags = ["--barrier"] if self.box.writes_behind and operation not in READING else []
+        return self.load("fsbench", *flags, self.box.mkdir(f"mnt/{directory}"), operation, threads, count)
 
     def kvbench(self, method: str, connections: int, keys: int) -> Load:
         assert self.box.endpoint
@@ -81,6 +112,12 @@ class Trial:
         """Stores or deletes the keys that kvbench uses, however long that takes."""
         assert self.box.endpoint
         self.load("kvbench", *self.box.endpoint, method, keys, 96, keys, seconds=UNLIMITED_S)
+
+    def peak_mib(self, prefix: str) -> float:
+        """The highest peak resident memory among the daemons whose names start with prefix."""
+        statuses = (Path(f"/proc/{daemon.pid}/status").read_text()
+                    for name, daemon in self.box.daemons.items() if name.startswith(prefix))
+        return max(int(status.split("VmHWM:")[1].split()[0]) for status in statuses) / 1024
 
     def load(self, program: str, *args: object, seconds: float | None = None) -> Load:
         limit_ms = round((seconds or self.sizes.seconds) * 1000)
@@ -128,8 +165,10 @@ def launch(system: System, group: Group, sizes: Sizes, shared: Path, timeout_s: 
         if isinstance(message, str):
             outcome.errors.append(message)
         else:
-            row, unit, value = message
+            row, unit, value, before_barrier = message
             outcome.figures[row, unit] = value
+            if before_barrier is not None:
+                outcome.before_barrier[row, unit] = before_barrier
     return outcome
 
 
@@ -144,6 +183,7 @@ def main() -> None:
         system.start(box)
         if Feature.MOUNT in system.features:
             box.write("mnt/warm-up", "Some systems allocate storage at the first write.").unlink()
+            trial.barrier()
         run("sync", "--file-system", box.dir)  # or this trial pays for the last one's writes
         with reporting_failure("workload"):
             group.work(trial)

@@ -16,23 +16,25 @@ from idle import idle
 from costs import CountingTrial
 from locks import locks
 from membership import membership
+from projects import make, npm_install
 from ring_size import ring_size
 from s3 import s3
-from sandbox import Failure, run
+from sandbox import expect, run
 from snapshots import snapshots
 from source_tree import GIT_COMMIT, UNTAR, pack_tree
 from systems import NODES, Feature, fetch
 from tombstones import tombstones
-from trial import Group, Load, Sizes, Trial, reporting_failure
+from trial import READING, Group, Load, Sizes, Trial, reporting_failure
+from unpack import unpack
 from usage import quotas, usage
 
 PAGE = 4096
 MIB = 1 << 20
 
-FULL = Sizes(seconds=1, files=500, tree_files=1000, large_mib=(1, 100, 1024), copy_mib=10240,
-             random_writes=100_000, quiet_s=90, keys=(10_000, 1_000_000))
-SHORT = Sizes(seconds=0.2, files=100, tree_files=50, large_mib=(1, 8), copy_mib=16,
-              random_writes=200, quiet_s=2, keys=(100, 1000))
+FULL = Sizes(seconds=1, files=500, tree_files=1000, unpacked_files=(10_000, 100_000), large_mib=(1, 100, 1024),
+             copy_mib=10240, random_writes=100_000, quiet_s=90, keys=(10_000, 1_000_000))
+SHORT = Sizes(seconds=0.2, files=100, tree_files=50, unpacked_files=(100, 500), large_mib=(1, 8),
+              copy_mib=16, random_writes=200, quiet_s=2, keys=(100, 1000))
 
 
 def size_name(mib: int) -> str:
@@ -41,11 +43,6 @@ def size_name(mib: int) -> str:
 
 def counted(n: int, noun: str) -> str:
     return f"{n:,} {noun}{'' if n == 1 else 's'}"
-
-
-def expect(correct: bool, what: str) -> None:
-    if not correct:
-        raise Failure(f"wrong data in {what}")
 
 
 def write_file(path: Path, blocks: Iterable[bytes], mode: str = "wb", offset: int = 0) -> None:
@@ -71,23 +68,24 @@ def small(t: Trial) -> None:
         count = t.sizes.files
         for row, operation in chosen:
             load = t.fsbench(f"small-{threads}", operation, threads, count)
-            t.record(f"{row}, {counted(threads, 'thread')}", "ops/s", load.rate)
+            t.record(f"{row}, {counted(threads, 'thread')}", "ops/s", load.rate,
+                     None if operation in READING else load.rate_before_barrier)
             count = load.count  # the next phase uses the files that this one reached
     load = t.fsbench("durable", "create+fsync", 1, t.sizes.files)
-    t.record("create + fsync, 1 thread", "ops/s", load.rate)
+    t.record("create + fsync, 1 thread", "ops/s", load.rate, load.rate_before_barrier)
 
 
 def tree(t: Trial) -> None:
-    for row, command in (
-        (f"untar {pack_tree(t)} files", UNTAR),
-        ("grep -r", "grep -rc define linux"),
-        ("ls -lR", "ls -lR linux"),
-        ("git add + commit", GIT_COMMIT),
-        ("git status", "git -C linux status -s"),
-        ("mv of the repository", "mv linux moved"),
-        ("rm -r of the repository", "rm -r moved"),
-    ):
-        t.time(row, lambda _: run("sh", "-c", command, cwd=t.box.mount), repeats=1)
+    t.shell(f"untar {pack_tree(t)} files", UNTAR, writes=True)
+    t.shell("grep -r", "grep -rc define linux", writes=False)
+    t.shell("ls -lR", "ls -lR linux", writes=False)
+    t.shell("git add + commit", GIT_COMMIT, writes=True)
+    t.shell("git status", "git -C linux status -s", writes=True)  # it refreshes the index
+    t.shell("mv of the repository", "mv linux moved", writes=True, until_return=True)
+    t.shell("rm -r of the repository", "rm -r moved", writes=True)
+    make(t)
+    if shutil.which("npm"):
+        npm_install(t)
 
 
 def costs(t: Trial) -> None:
@@ -144,10 +142,10 @@ def small_changes(t: Trial, path: Path, size: str) -> None:
         path = path.rename(path.with_suffix(f".{i}"))
 
     with closing(sqlite3.connect(path, isolation_level=None)) as db:
-        t.time(f"sqlite commit, {size}", lambda i: db.execute("insert into t values(?)", [i]))
-    t.time(f"append + fsync, {size}", lambda _: write_file(path, [line], "ab"))
-    t.time(f"4 KiB pwrite + fsync, {size}", patch)
-    t.time(f"rename, {size}", rename)
+        t.time(f"sqlite commit, {size}", lambda i: db.execute("insert into t values(?)", [i]), writes=True)
+    t.time(f"append + fsync, {size}", lambda _: write_file(path, [line], "ab"), writes=True)
+    t.time(f"4 KiB pwrite + fsync, {size}", patch, writes=True)
+    t.time(f"rename, {size}", rename, writes=True)
     with open(path, "rb") as file:
         for offset, data in (*pages.items(), (path.stat().st_size - len(line), line)):
             expect(os.pread(file.fileno(), len(data), offset) == data, "the changed file")
@@ -183,13 +181,6 @@ def degraded(t: Trial) -> None:
         t.record(f"one node {state}: slowest call", "ms", max(x.max_ms for x in loads.values()))
 
 
-def peak_mib(t: Trial, prefix: str) -> float:
-    """The highest peak resident memory among the daemons whose names start with prefix."""
-    statuses = (Path(f"/proc/{daemon.pid}/status").read_text()
-                for name, daemon in t.box.daemons.items() if name.startswith(prefix))
-    return max(int(status.split("VmHWM:")[1].split()[0]) for status in statuses) / 1024
-
-
 def memory(t: Trial) -> None:
     path, checksums = t.box.mount / "copy", []
 
@@ -203,7 +194,7 @@ def memory(t: Trial) -> None:
     expect(list(map(zlib.crc32, read_file(path, cached=False))) == checksums, "the copy")
     for daemon in ("mount", "node"):
         t.record(f"peak memory of a {daemon}, {size_name(t.sizes.copy_mib)} in and out", "MiB",
-                 peak_mib(t, daemon))
+                 t.peak_mib(daemon))
 
 
 def allocated_mib(directory: Path) -> float:
@@ -254,6 +245,7 @@ def keys(t: Trial) -> None:
         expect([e["key"] for e in listed if e["key"] != ".kvfs-root"] == names, "the listing")
 
     names = [t.box.write(f"mnt/kept-{n:02}", "").name for n in range(100)]
+    t.barrier()
     t.time("list 100 keys", listing)
     for count in t.sizes.keys:
         t.fill(count)
@@ -262,7 +254,7 @@ def keys(t: Trial) -> None:
             cache_tables(t, cached)
             load = t.kvbench(name.split()[0], 8, count)
             t.record(f"{name}, 8 connections, {count:,} keys", "ops/s", load.rate)
-        t.record(f"peak memory of a node, {count:,} keys", "MiB", peak_mib(t, "node"))
+        t.record(f"peak memory of a node, {count:,} keys", "MiB", t.peak_mib("node"))
     t.fill(count, "DELETE")
     t.time(f"list 100 keys among {count:,} deleted ones, at once", listing, repeats=1)
     for pause_s in (t.sizes.quiet_s / 9, t.sizes.quiet_s):
@@ -294,6 +286,7 @@ def backup(t: Trial) -> None:
             run("sync", "--file-system", t.box.dir)
             began = time.perf_counter()
             run(*command, cwd=t.box.mount)
+            t.barrier()
             t.record(f"{row}, {name}", unit, amount / (time.perf_counter() - began))
         unpacked = t.box.mkdir(f"unpacked {name}")
         run("tar", "-C", unpacked, "-xf", saved)
@@ -315,6 +308,7 @@ GROUPS = {
     "small": Group(small, Feature.MOUNT, rounds=3, delayable=True),
     "tree": Group(tree, Feature.MOUNT, delayable=True),
     "large": Group(large, Feature.MOUNT, delayable=True),
+    "unpack": Group(unpack, Feature.KVFS, timeout_s=900, default=False),
     "http": Group(http, Feature.HTTP, rounds=3, delayable=True),
     "s3": Group(s3, Feature.S3, rounds=2, default=False, delayable=True),
     "degraded": Group(degraded, Feature.KVFS, delayable=True),
