@@ -27,6 +27,7 @@ static const struct key_rules classes[] = {
     [KEY_PART] = {PREFIX("\0part/"), true, KEY_WRITERS_NONE, .feed = KEY_FEED_NEVER,
                   .expires = true},
     [KEY_CATALOG] = {PREFIX("\0snapshots"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
+    [KEY_JOURNAL] = {PREFIX("\0journal/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER},
     [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
 };
 
@@ -99,6 +100,23 @@ void key_derive(struct buf *out, enum key_class class, uint64_t number, struct s
         buf_u8(out, (uint8_t)digits[number >> (60 - 4 * i) & 15]);
     buf_u8(out, '/');
     buf_add_span(out, subject);
+}
+
+void key_of_journal(struct buf *out, struct span tree)
+{
+    buf_add_span(out, classes[KEY_JOURNAL].prefix);
+    buf_add_span(out, tree);
+    buf_add_str(out, "batch");
+}
+
+struct span key_journal_tree(struct span key)
+{
+    size_t start = classes[KEY_JOURNAL].prefix.len;
+
+    assert(key_class_of(key) == KEY_JOURNAL);
+    while (key.data[key.len - 1] != '/')
+        key.len--;
+    return span_of(key.data + start, key.len - start);
 }
 
 int key_check_stored(struct span key)

@@ -25,6 +25,7 @@ enum key_class {
     KEY_SNAPSHOT, /* derived: a key as it was in a snapshot, by the snapshot's number */
     KEY_PART, /* derived: an S3 multipart upload, or one of its parts (node/s3/core/multipart.h) */
     KEY_CATALOG, /* the list of snapshots, which every token may read */
+    KEY_JOURNAL, /* the batch of a write-behind mount that is being stored (journal.h) */
     KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 
@@ -66,6 +67,11 @@ uint64_t key_number(struct span key);
 
 /* Appends a derived key, or with a prefix as the subject, the prefix of such keys. */
 void key_derive(struct buf *out, enum key_class class, uint64_t number, struct span subject);
+
+/* Appends the key of a tree's journal. It does not end in '/', or it would pass for a marker. */
+void key_of_journal(struct buf *out, struct span tree);
+/* Returns the tree of a key or prefix of that class: the rest of it, up to the last '/'. */
+struct span key_journal_tree(struct span key);
 
 /* Like key_check(), but also accepts internal keys, of up to STORED_KEY_LEN_MAX bytes. */
 int key_check_stored(struct span key);

@@ -16,6 +16,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/hash.h"
 #include "common/proto/links.h"
@@ -73,6 +74,15 @@ uint64_t record_state_id(const struct record *r)
                               (uint64_t)r->expires_ns};
 
     return hash_xxh3(span_of(state, sizeof(state)));
+}
+
+uint64_t record_renumbered(const struct record *r, uint64_t number)
+{
+    uint64_t ino = hash_fmix64(r->rdev ^ hash_fmix64(number)) | UINT64_C(1) << 32;
+
+    if (S_ISCHR(r->mode) || S_ISBLK(r->mode))
+        return ino >> 32 << 32 | (uint32_t)r->rdev;
+    return r->rdev != 0 ? ino : 0;
 }
 
 struct record record_tombstone(const struct record *r)

@@ -111,6 +111,12 @@ bool record_same_value(const struct record *a, const struct record *b);
  */
 uint64_t record_state_id(const struct record *r);
 
+/*
+ * Returns the rdev of a copy of the file, by a number that names the copy. It has an inode number
+ * of its own, or programs would take it for the original.
+ */
+uint64_t record_renumbered(const struct record *r, uint64_t number);
+
 /* True if only programs of format 3 can decode the record. */
 bool record_needs_format_3(const struct record *r);
 

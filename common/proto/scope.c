@@ -39,6 +39,8 @@ bool scope_allows_key(const struct scope *s, enum role needed, struct span key)
 
     if (key_class_of(key) == KEY_CATALOG && needed == ROLE_READ_ONLY)
         return s->role != ROLE_NONE;
+    if (key_class_of(key) == KEY_JOURNAL) /* it has, and nodes write, any key of its tree */
+        key = key_journal_tree(key);
     if (!key_subject(key, &subject) ||
         (needed > ROLE_READ_ONLY && key_rules(key_class_of(key))->writers == KEY_WRITERS_NONE))
         return s->role == ROLE_ADMIN;

@@ -123,7 +123,7 @@ static int compare(struct comparison *c, struct name_pair *p, struct err *err)
     bool same = same_attributes(live, saved);
     int rc = 0;
 
-    p->same_file = copy_rdev(live, c->number) == saved->rdev;
+    p->same_file = record_renumbered(live, c->number) == saved->rdev;
     if (same && live->size > 0 && !copy_is_of(saved, live)) {
         if (live->size <= INLINE_VALUE_MAX)
             rc = same_bytes(c->cluster, p, &same, err);

@@ -13,7 +13,6 @@
 #include <sys/random.h>
 
 #include "common/base/window.h"
-#include "common/client/capture/copy.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 
@@ -128,7 +127,7 @@ static void begin_change(struct rollback *r, struct span name, const struct cut_
         c->read = cut_read_args(saved, saved->rec.rec.size <= INLINE_VALUE_MAX ? READ_ALL : 0);
         c->read.key = buf_span(&c->source);
         rc = record_copy(&saved->rec.rec, &c->rec);
-        c->rec.rec.rdev = copy_rdev(&saved->rec.rec, r->seed);
+        c->rec.rec.rdev = record_renumbered(&saved->rec.rec, r->seed);
     }
     if (c->name.err < 0 || c->source.err < 0)
         rc = -ENOMEM;

@@ -6,7 +6,6 @@
  */
 #include "common/client/capture/copy.h"
 
-#include <sys/stat.h>
 
 #include "common/base/hash.h"
 #include "common/client/blocks/blocks_impl.h"
@@ -41,15 +40,6 @@ bool copy_is_of(const struct record *copy, const struct record *rec)
            copy->recent[0] == rec->version.proposer && copy->size == rec->size;
 }
 
-uint64_t copy_rdev(const struct record *rec, uint64_t number)
-{
-    uint64_t ino = hash_fmix64(rec->rdev ^ hash_fmix64(number)) | UINT64_C(1) << 32;
-
-    if (S_ISCHR(rec->mode) || S_ISBLK(rec->mode))
-        return ino >> 32 << 32 | (uint32_t)rec->rdev;
-    return rec->rdev != 0 ? ino : 0;
-}
-
 /* Returns the longest prefix that has both the name and the key of its record, as its length. */
 static size_t shared_len(const struct cut_row *row)
 {
@@ -69,7 +59,7 @@ static struct record record_of_copy(const struct cut_row *row, uint64_t number)
     copy.seq = rec->version.counter;
     copy.n_recent = 1;
     copy.recent[0] = rec->version.proposer;
-    copy.rdev = copy_rdev(rec, number);
+    copy.rdev = record_renumbered(rec, number);
     copy.generation = hash_fmix64(record_generation(rec) ^ number) | 1;
     copy.notes = (struct span){0};
     copy.links = (struct links){0};

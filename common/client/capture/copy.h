@@ -8,11 +8,6 @@
 bool copy_needs_blocks(const struct record *rec);
 /* True if `copy` was made of this very version. */
 bool copy_is_of(const struct record *copy, const struct record *rec);
-/*
- * Returns the rdev of a file's copy. It has an inode number of its own, or programs would take it
- * for the live file.
- */
-uint64_t copy_rdev(const struct record *rec, uint64_t number);
 
 struct copy_args {
     uint64_t number;           /* of the snapshot, which nobody else writes */

@@ -12,6 +12,8 @@
 #include "common/client/names/names.h"
 
 #define JOURNAL_MUTATIONS_MAX 2048U
+#define JOURNAL_TREE_LEN_MAX (KEY_LEN_MAX - 64U)
+#define JOURNAL_TABLE_LEN_MAX (96U << 20) /* of a batch's keys, attributes and lists of extents */
 /* A journal that stays unchanged for this long is replayed. */
 #define JOURNAL_ABANDONED_US 2000000U
 
@@ -19,7 +21,7 @@ enum mutation_outcome {
     MUTATION_PENDING,
     MUTATION_STORED,     /* `result` is its record */
     MUTATION_SUPERSEDED, /* it was stored or needless, and another client has written the key */
-    MUTATION_SKIPPED,    /* a conflict: a deletion, or the change of a marker, was left out */
+    MUTATION_SKIPPED,    /* a conflict: a change that brings no data was left out */
     MUTATION_COPIED,     /* a conflict: the file is under `copy_key`, and `result` is that record */
 };
 
@@ -27,9 +29,10 @@ enum mutation_outcome {
 struct mutation {
     struct span key;
     /* What the key must have. Any record that is not live stands for all such. Never flat and
-     * larger than INLINE_VALUE_MAX. */
+     * larger than INLINE_VALUE_MAX. Pass the key's real tombstone if it is known: its history
+     * rules out a false conflict on a name that is used often. */
     const struct record *before;
-    /* A tombstone, or else mode, owner, rdev, times, attrs, generation, links and expiry. */
+    /* RECORD_TOMBSTONE, or else mode, owner, rdev, times, attrs, generation, links and expiry. */
     const struct record *after;
     /* Of before's value. Of a flat one it keeps all, with no extents, or nothing. */
     struct patch patch;
@@ -50,8 +53,8 @@ enum journal_phase {
 };
 
 struct journal_batch {
-    struct span tree; /* the prefix of all its keys: empty, or it ends in '/' */
-    uint64_t id;      /* random, not 0 */
+    struct span tree;           /* the prefix of all its keys: empty, or it ends in '/' */
+    uint64_t id;                /* random, not 0 */
     struct mutation *mutations; /* of different keys, in any order */
     size_t n;
     /* Called once no mutation is pending, before the journal is cleared. May be NULL. */
@@ -65,12 +68,22 @@ struct journal_batch {
 /*
  * Commits and applies a batch, and clears the journal. One mutation needs no journal. After an error,
  * call it again with the same batch: it goes on, and nothing is applied twice. -EDQUOT: the batch
- * would overrun a quota, and is not committed.
+ * would overrun a quota, and is not committed. -EINVAL: it is not as described above. -E2BIG: it is
+ * beyond these limits, or its extents add up to more than one value can hold.
  */
 struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_fn *done,
                          void *arg);
 
-/* Applies and clears what the journals of this tree hold, and those of the trees above and below. */
+/*
+ * Applies and clears the batch that the journal with this key holds, if any. -EILSEQ: it was
+ * malformed or reached beyond its tree, and is cleared without any effect.
+ */
+struct op *journal_replay(struct client *c, struct span key, op_done_fn *done, void *arg);
+
+/*
+ * Replays the journals of this tree, and those of the trees above and below. Those that the token
+ * may not read are left to the nodes.
+ */
 struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done, void *arg);
 
 #endif

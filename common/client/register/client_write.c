@@ -466,6 +466,8 @@ struct op *write_begin(struct client *c, const struct write_args *args, write_do
     w->args.thrifty |= c->opts.thrifty;
     w->setbacks.avoid = args->avoid;
     w->op.exempt = args->exempt;
+    if (args->id != 0)
+        w->own_trace.id = args->id;
     if (args->resume != NULL) {
         w->trace = &args->resume->trace;
         if (w->trace->fate == FATE_UNSENT)

@@ -136,7 +136,7 @@ void write_reserve_next(struct write_op *w)
 
     if (table == NULL || write_is_settling(w))
         return;
-    if (w->at.purpose == FOR_WRITE || w->at.purpose == FOR_DONE_BEFORE)
+    if (w->args.id == 0 && (w->at.purpose == FOR_WRITE || w->at.purpose == FOR_DONE_BEFORE))
         reservations_note_stored(table, buf_span(&w->op.key), w->trace->id, now_of(w->op.c));
     if (w->at.reserved)
         (void)reservations_count(table, (struct reservation_counts){step > 0, step == 0, 0});

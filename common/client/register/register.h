@@ -187,6 +187,7 @@ struct write_args {
     bool appends;
     bool exempt; /* no quota refuses it: it replaces other keys, or finishes what was admitted */
     /* For the client's own writes: */
+    uint64_t id;          /* if not 0, its id in `recent`, which other clients look for too */
     struct ballot rename; /* the rename whose target this writes, if any */
     uint64_t avoid;       /* id of a write whose holders the first PREPARE does without; or 0 */
     bool ahead;           /* stop once it is prepared, until write_proceed() */

@@ -1,0 +1,161 @@
+/* journal.c - what the writer of a batch does: commit, apply, clear. */
+#include "common/client/journal/journal.h"
+
+#include <errno.h>
+
+#include "common/client/journal/codec.h"
+#include "common/client/journal/steps.h"
+#include "common/proto/key_class.h"
+#include "common/proto/roots.h"
+
+enum step { STEP_PLAN, STEP_COMMIT, STEP_APPLY, STEP_CLEAR, STEP_DONE };
+
+struct storing {
+    struct job job; /* its key is the journal's */
+    struct journal_batch *batch;
+    enum step step;
+    enum commitment how;
+    struct redo_set set;
+    struct journal_value value;
+    struct pinned *stored;
+};
+
+void mutation_fini(struct mutation *m)
+{
+    record_copy_fini(&m->result);
+    record_copy_fini(&m->rival);
+    buf_fini(&m->copy_key);
+}
+
+static int commit_edit(void *ctx, const struct record *cur, struct value cur_value,
+                       struct draft *next)
+{
+    const struct storing *s = ctx;
+
+    (void)cur_value;
+    if (record_is_recent(cur, s->batch->id))
+        return -EALREADY;
+    if (record_is_live(cur))
+        return -EBUSY;
+    next->rec.rdev = s->batch->id;
+    next->patch = &s->value.patch;
+    return 0;
+}
+
+static void on_replayed(void *arg, int err, const struct err *why)
+{
+    job_resume(arg, err == -EILSEQ ? 0 : err, why);
+}
+
+static void on_committed(void *arg, struct write_result *res)
+{
+    struct storing *s = arg;
+    struct op *op = &s->job.op;
+
+    if (res->err == -EBUSY && !s->job.ending) { /* a predecessor's batch comes first */
+        s->job.child = NULL;
+        job_await(&s->job, journal_replay(op->c, buf_span(&op->key), on_replayed, s));
+        return;
+    }
+    if (res->err == 0 || res->err == -EALREADY) {
+        s->batch->phase = JOURNAL_COMMITTED;
+        s->step = STEP_APPLY;
+    }
+    if (res->err == 0 && journal_holds(&res->rec.rec, s->batch->id)) {
+        s->how = JUST_COMMITTED;
+        s->stored = pinned_ref(res->pinned);
+        if (pinned_size(s->stored) == s->value.patch.size)
+            journal_share(&s->set, &s->value, s->stored);
+    }
+    job_resume(s, res->err == -EALREADY ? 0 : res->err, &res->why);
+}
+
+static int plan(struct storing *s)
+{
+    struct journal_batch *b = s->batch;
+    struct client *c = s->job.op.c;
+    int err;
+
+    if (ballot_is_none(b->born))
+        b->born = client_ballot(c, client_layout(c)->epoch);
+    err = redo_set_of_batch(b, &s->set);
+    s->how = b->n > 1 ? ONCE_COMMITTED : NOT_JOURNALED;
+    s->step = b->n > 1 && b->phase == JOURNAL_UNCOMMITTED ? STEP_COMMIT : STEP_APPLY;
+    if (err == 0 && s->step == STEP_COMMIT)
+        err = journal_encode(&s->set, &s->value);
+    if (err == -EINVAL || err == -E2BIG)
+        err_set(&s->job.why, err, "the batch is %s", err == -E2BIG ? "too large" : "malformed");
+    return err;
+}
+
+static void storing_step(struct job *job)
+{
+    struct storing *s = (struct storing *)job;
+    struct journal_batch *b = s->batch;
+    struct write_args commit = {
+        .key = buf_span(&job->op.key), .edit = commit_edit, .ctx = s, .id = b->id, .thrifty = true};
+    int err;
+
+    switch (s->step) {
+    case STEP_PLAN:
+        err = plan(s);
+        if (err < 0)
+            job_finish(job, err);
+        else
+            job_yield(job);
+        break;
+    case STEP_COMMIT:
+        job_await(job, write_begin(job->op.c, &commit, on_committed, s));
+        break;
+    case STEP_APPLY:
+        s->step = STEP_CLEAR;
+        job_await(job, redo_apply(job, &s->set, s->how));
+        break;
+    case STEP_CLEAR:
+        s->step = STEP_DONE;
+        if (b->phase < JOURNAL_APPLIED) {
+            b->phase = JOURNAL_APPLIED;
+            if (b->applied != NULL)
+                b->applied(b->ctx);
+        }
+        if (s->how == NOT_JOURNALED)
+            job_yield(job);
+        else
+            job_await(job, journal_clear(job, &b->id));
+        break;
+    case STEP_DONE:
+        b->phase = JOURNAL_CLEARED;
+        job_finish(job, 0);
+        break;
+    }
+}
+
+static void storing_finish(struct job *job, int err)
+{
+    struct storing *s = (struct storing *)job;
+
+    (void)err;
+    redo_set_fini(&s->set);
+    journal_value_fini(&s->value);
+    pinned_unref(s->stored);
+}
+
+struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_fn *done, void *arg)
+{
+    static const struct job_type type = {sizeof(struct storing), OP_OF_NODE, storing_step,
+                                         storing_finish};
+    struct buf key = {0};
+    struct storing *s;
+
+    key_of_journal(&key, batch->tree);
+    s = key.err == 0 ? job_new_untimed(&type, c, buf_span(&key), done, arg) : NULL;
+    buf_fini(&key);
+    if (s == NULL)
+        return NULL;
+    s->batch = batch;
+    if (batch->phase >= JOURNAL_APPLIED) { /* its owner may have freed the mutations */
+        s->how = batch->n > 1 ? ONCE_COMMITTED : NOT_JOURNALED;
+        s->step = STEP_CLEAR;
+    }
+    return &s->job.op;
+}

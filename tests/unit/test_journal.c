@@ -1,0 +1,605 @@
+/* test_journal.c - batches on a simulated cluster: commits, replays and conflicts, one by one. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include <cmocka.h>
+
+#include "common/client/journal/codec.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
+#include "common/proto/rename_note.h"
+#include "common/proto/scope.h"
+#include "tests/lib/sim.h"
+
+#define EDITS_MAX 600U
+#define LARGE_LEN 300000U
+#define TIMEOUT_MS 2000U
+
+struct edit {
+    char key[KEY_LEN_MAX + 1];
+    struct record_copy before;
+    struct record after;
+    struct extent extent;
+};
+
+struct rig {
+    struct sim_tap tap;
+    struct sim *sim;
+    struct sim_client *writer, *other;
+    bool done;
+    int err;
+    struct read_result got;
+    uint64_t n_ids;
+    struct journal_batch batch;
+    struct mutation mutations[EDITS_MAX];
+    struct edit edits[EDITS_MAX];
+    enum sim_fate fate; /* of the writer's messages about users' keys */
+    unsigned n_journal_messages;
+};
+
+static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, unsigned node,
+                           const struct message *m, bool is_answer)
+{
+    struct rig *r = container_of(tap, struct rig, tap);
+
+    (void)node;
+    r->n_journal_messages += key_class_of(m->key) == KEY_JOURNAL;
+    return from == r->writer && !is_answer && m->key.len > 0 && !key_is_internal(m->key)
+               ? r->fate
+               : SIM_DELIVER;
+}
+
+static void on_done(void *arg, int err, const struct err *why)
+{
+    struct rig *r = arg;
+
+    (void)why;
+    r->err = err;
+    r->done = true;
+}
+
+static int await(struct rig *r, const struct op *op)
+{
+    assert_non_null(op);
+    for (r->done = false; !r->done;)
+        sim_step(r->sim);
+    return r->err;
+}
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct rig *r = arg;
+
+    on_done(r, res->err, &res->why);
+    read_result_fini(&r->got);
+    r->got = *res;
+    *res = (struct read_result){0};
+}
+
+static const struct record *look_at(struct rig *r, struct span key)
+{
+    struct read_args args = {.key = key, .want_value = true, .length = READ_ALL};
+
+    assert_int_equal(await(r, client_read(r->other->client, &args, on_read, r)), 0);
+    return &r->got.rec.rec;
+}
+
+static const struct record *look(struct rig *r, const char *key)
+{
+    return look_at(r, span_str(key));
+}
+
+static void assert_value(struct rig *r, struct span key, struct span value)
+{
+    assert_true(record_is_live(look_at(r, key)));
+    assert_true(span_eq(value_span(r->got.value), value));
+}
+
+static void assert_text(struct rig *r, const char *key, const char *text)
+{
+    assert_value(r, span_str(key), span_str(text));
+}
+
+#define JOURNAL span_of("\0journal/t/batch", 16)
+
+/* --- batches ---------------------------------------------------------------------------------- */
+
+static void begin(struct rig *r)
+{
+    for (size_t i = 0; i < r->batch.n; i++) {
+        mutation_fini(&r->mutations[i]);
+        record_copy_fini(&r->edits[i].before);
+        pinned_unref(r->edits[i].extent.source);
+    }
+    r->batch =
+        (struct journal_batch){.tree = span_str("t/"), .id = ++r->n_ids, .mutations = r->mutations};
+}
+
+/* Adds a mutation that keeps all of the key's present record. */
+static struct edit *change(struct rig *r, const char *key)
+{
+    struct edit *e = &r->edits[r->batch.n];
+
+    *e = (struct edit){0};
+    snprintf(e->key, sizeof(e->key), "%s", key);
+    assert_int_equal(record_copy(look(r, key), &e->before), 0);
+    e->after = e->before.rec;
+    if (!record_is_live(&e->after))
+        e->after = (struct record){.mode = key_is_marker(span_str(key)) ? S_IFDIR | 0755 : S_IFREG,
+                                   .rdev = ++r->n_ids,
+                                   .generation = r->n_ids};
+    e->after.ctime_ns = (int64_t)++r->n_ids;
+    r->mutations[r->batch.n++] = (struct mutation){.key = span_str(e->key),
+                                                   .before = &e->before.rec,
+                                                   .after = &e->after,
+                                                   .patch = {e->after.size, e->after.size}};
+    return e;
+}
+
+/* Keeps what is before the offset. */
+static struct edit *write_at(struct rig *r, const char *key, uint64_t offset, struct span bytes)
+{
+    struct edit *e = change(r, key);
+    struct value value;
+
+    assert_int_equal(value_copy(bytes, &value), 0);
+    e->extent = (struct extent){offset, bytes.len, pinned_of_value(value), 0};
+    value_fini(&value);
+    r->mutations[r->batch.n - 1].patch = (struct patch){offset, offset + bytes.len, &e->extent, 1};
+    return e;
+}
+
+static struct edit *put(struct rig *r, const char *key, const char *text)
+{
+    return write_at(r, key, 0, span_str(text));
+}
+
+static void erase(struct rig *r, const char *key)
+{
+    change(r, key)->after = (struct record){.flags = RECORD_TOMBSTONE};
+}
+
+static int store(struct rig *r)
+{
+    return await(r, journal_store(r->writer->client, &r->batch, on_done, r));
+}
+
+static void store_and_begin(struct rig *r)
+{
+    assert_int_equal(store(r), 0);
+    for (size_t i = 0; i < r->batch.n; i++)
+        assert_int_equal(r->mutations[i].outcome, MUTATION_STORED);
+    begin(r);
+}
+
+static void commit_only(struct rig *r)
+{
+    r->fate = SIM_RESET;
+    assert_int_equal(store(r), -EHOSTDOWN);
+    assert_int_equal(r->batch.phase, JOURNAL_COMMITTED);
+    r->fate = SIM_DELIVER;
+    sim_run(r->sim, 3000000);
+}
+
+static void recover(struct rig *r, const char *tree)
+{
+    assert_int_equal(await(r, journal_recover(r->other->client, span_str(tree), on_done, r)), 0);
+}
+
+static struct span large(void)
+{
+    static uint8_t bytes[LARGE_LEN];
+
+    for (size_t i = 0; i < sizeof(bytes); i++)
+        bytes[i] = (uint8_t)(i % 251 + 1);
+    return span_of(bytes, sizeof(bytes));
+}
+
+/* --- a rival ---------------------------------------------------------------------------------- */
+
+struct foreign {
+    struct span value; /* data NULL: a deletion */
+    const struct patch *patch;
+};
+
+static int foreign_edit(void *ctx, const struct record *cur, struct value cur_value,
+                        struct draft *next)
+{
+    const struct foreign *f = ctx;
+
+    (void)cur, (void)cur_value;
+    next->rec.mtime_ns++;
+    next->rec.flags = f->value.data == NULL && f->patch == NULL ? RECORD_TOMBSTONE : 0;
+    next->replaces = true;
+    next->patch = f->patch;
+    if (f->patch != NULL)
+        next->rec.rdev = 1;
+    return f->value.data != NULL ? value_copy(f->value, &next->value) : 0;
+}
+
+static void on_written(void *arg, struct write_result *res)
+{
+    on_done(arg, res->err, &res->why);
+}
+
+/* With an id, its own next write does not take it out of the key's history. */
+static void write_foreign(struct rig *r, struct span key, struct foreign f)
+{
+    struct write_args args = {.key = key, .edit = foreign_edit, .ctx = &f, .id = ++r->n_ids};
+
+    assert_int_equal(await(r, write_begin(r->other->client, &args, on_written, r)), 0);
+}
+
+static void rival(struct rig *r, const char *key, const char *text)
+{
+    write_foreign(r, span_str(key),
+                  (struct foreign){.value = text != NULL ? span_str(text) : (struct span){0}});
+}
+
+/* --- tests ------------------------------------------------------------------------------------ */
+
+static void a_batch_stores_its_records_as_they_are(void **state)
+{
+    struct rig *r = *state;
+    char key[32];
+
+    change(r, "t/d/");
+    write_at(r, "t/large", 0, large());
+    for (unsigned i = 0; i < 500; i++) {
+        snprintf(key, sizeof(key), "t/d/%u", i);
+        put(r, key, key);
+    }
+    assert_int_equal(store(r), 0);
+    for (size_t i = 0; i < r->batch.n; i++) {
+        const struct record *rec = look_at(r, r->mutations[i].key);
+
+        assert_int_equal(r->mutations[i].outcome, MUTATION_STORED);
+        assert_int_equal(record_state_id(rec), record_state_id(&r->mutations[i].result.rec));
+        assert_int_equal(rec->generation, r->edits[i].after.generation);
+        assert_int_equal(rec->rdev, r->edits[i].after.rdev);
+    }
+    assert_text(r, "t/d/499", "t/d/499");
+    assert_value(r, span_str("t/large"), large());
+    assert_false(record_is_live(look_at(r, JOURNAL)));
+    assert_int_equal(r->got.rec.rec.seq, 2);
+}
+
+static void one_mutation_needs_no_journal(void **state)
+{
+    struct rig *r = *state;
+
+    put(r, "t/a", "1");
+    store_and_begin(r);
+    assert_int_equal(r->n_journal_messages, 0);
+}
+
+static void large_runs_travel_once(void **state)
+{
+    struct rig *r = *state;
+    uint64_t n_bytes = 0;
+
+    put(r, "t/a", "odd");
+    write_at(r, "t/b", 0, large());
+    write_at(r, "t/c", 70001, large());
+    store_and_begin(r);
+    for (unsigned i = 0; i < 3; i++)
+        n_bytes += r->sim->nodes[i].n_bytes_received;
+    assert_in_range(n_bytes, 3 * 2 * LARGE_LEN, 3 * 3 * LARGE_LEN);
+}
+
+static void a_replay_completes_the_batch_and_its_writer_learns_that(void **state)
+{
+    static const char *const trees[] = {"t/", "", "t/below/"};
+    struct rig *r = *state;
+
+    for (unsigned i = 0; i < 3; i++) {
+        put(r, "t/a", trees[i][0] != '\0' ? trees[i] : "root");
+        write_at(r, "t/large", 0, large());
+        commit_only(r);
+        recover(r, "u/");
+        assert_true(record_is_live(look_at(r, JOURNAL)));
+        recover(r, trees[i]);
+        assert_false(record_is_live(look_at(r, JOURNAL)));
+        assert_value(r, span_str("t/large"), large());
+        store_and_begin(r);
+        assert_int_equal(look(r, "t/a")->seq, i + 1);
+    }
+}
+
+static void a_predecessors_batch_comes_first(void **state)
+{
+    struct rig *r = *state;
+
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    commit_only(r);
+    begin(r);
+    put(r, "t/c", "3");
+    put(r, "t/d", "4");
+    store_and_begin(r);
+    assert_text(r, "t/b", "2");
+}
+
+static void a_rename_leaves_a_forward(void **state)
+{
+    struct rig *r = *state;
+    struct span to;
+    uint64_t file = put(r, "t/a", "1")->after.rdev;
+
+    store_and_begin(r);
+    erase(r, "t/a");
+    put(r, "t/b", "1")->after.rdev = file;
+    store_and_begin(r);
+    assert_true(record_forward(look(r, "t/a"), file, &to));
+    assert_true(span_eq(to, span_str("t/b")));
+}
+
+static void an_alias_leads_to_its_home(void **state)
+{
+    struct rig *r = *state;
+    struct edit *home = put(r, "t/home", "1"), *alias = change(r, "t/alias");
+
+    home->after.links = (struct links){LINK_HOME, 9, .ids = span_of("\7\0\0\0\0\0\0", 8)};
+    alias->after =
+        record_as_alias(&home->after, &(struct alias){home->after.rdev, 9, 7, span_str("t/home")});
+    store_and_begin(r);
+    assert_text(r, "t/alias", "1");
+    assert_int_equal(record_n_links(&r->got.rec.rec), 2);
+}
+
+static void a_conflict_keeps_both_versions(void **state)
+{
+    struct rig *r = *state;
+    const struct mutation *m = r->mutations;
+
+    write_at(r, "t/patched", 0, large());
+    put(r, "t/deleted", "old");
+    put(r, "t/gone", "old");
+    put(r, "t/touched", "old");
+    store_and_begin(r);
+    put(r, "t/new", "ours");
+    write_at(r, "t/patched", LARGE_LEN - 1, span_of(large().data + LARGE_LEN - 1, 1));
+    erase(r, "t/deleted");
+    erase(r, "t/gone");
+    change(r, "t/touched");
+    for (unsigned i = 0; i < 5; i++)
+        rival(r, r->edits[i].key, i != 3 ? "theirs" : NULL);
+    assert_int_equal(store(r), 0);
+    assert_int_equal(m[0].outcome, MUTATION_COPIED);
+    assert_value(r, buf_span(&m[0].copy_key), span_str("ours"));
+    assert_int_not_equal(r->got.rec.rec.rdev, r->edits[0].after.rdev);
+    assert_int_equal(m[0].rival.rec.size, 6);
+    assert_value(r, buf_span(&m[1].copy_key), large());
+    assert_int_equal(m[2].outcome, MUTATION_SKIPPED);
+    assert_int_equal(m[3].outcome, MUTATION_SUPERSEDED);
+    assert_int_equal(m[4].outcome, MUTATION_SKIPPED);
+    for (unsigned i = 0; i < 3; i++)
+        assert_text(r, r->edits[i].key, "theirs");
+}
+
+static void a_copy_outlives_the_lease_of_its_base(void **state)
+{
+    struct rig *r = *state;
+
+    write_at(r, "t/a", 0, large());
+    store_and_begin(r);
+    write_at(r, "t/a", LARGE_LEN, span_str("x"));
+    rival(r, "t/a", "theirs");
+    read_result_fini(&r->got);
+    sim_run(r->sim, 200000000);
+    assert_int_equal(store(r), 0);
+    assert_int_equal(look_at(r, buf_span(&r->mutations[0].copy_key))->size, LARGE_LEN + 1);
+    assert_int_equal(r->got.value.data[0], 0);
+    assert_int_equal(r->got.value.data[LARGE_LEN], 'x');
+}
+
+static void the_names_of_copies_are_within_the_limits(void **state)
+{
+    static const size_t lengths[] = {2 + FILE_NAME_LEN_MAX, KEY_LEN_MAX};
+    struct rig *r = *state;
+
+    for (unsigned i = 0; i < 2; i++) {
+        char key[KEY_LEN_MAX + 1] = "t/";
+
+        memset(key + 2, 'n', lengths[i] - 2);
+        for (size_t at = 200; i == 1 && at < KEY_LEN_MAX; at += 200)
+            key[at] = '/';
+        put(r, key, "ours");
+        rival(r, key, "theirs");
+        assert_int_equal(store(r), 0);
+        assert_int_equal(r->mutations[0].copy_key.len, lengths[i]);
+        assert_value(r, buf_span(&r->mutations[0].copy_key), span_str("ours"));
+        begin(r);
+    }
+}
+
+static void a_directory_stays_for_a_rivals_key(void **state)
+{
+    static const char *const dirs[] = {"t/a/", "t/a/b/", "t/a/c/", "t/d/"};
+    struct rig *r = *state;
+
+    for (unsigned i = 0; i < 4; i++)
+        change(r, dirs[i]);
+    store_and_begin(r);
+    for (unsigned i = 0; i < 4; i++)
+        erase(r, dirs[i]);
+    rival(r, "t/a/b/file", "theirs");
+    rival(r, "t/d/", ""); /* only its times change */
+    assert_int_equal(store(r), 0);
+    for (unsigned i = 0; i < 4; i++) {
+        assert_int_equal(r->mutations[i].outcome, i < 2 ? MUTATION_SKIPPED : MUTATION_STORED);
+        assert_int_equal(record_is_live(look(r, dirs[i])), i < 2);
+    }
+}
+
+static void only_the_rights_of_a_marker_conflict(void **state)
+{
+    struct rig *r = *state;
+
+    change(r, "t/touched/");
+    change(r, "t/chmod/");
+    store_and_begin(r);
+    change(r, "t/touched/");
+    change(r, "t/chmod/")->after.mode = S_IFDIR | 0700;
+    change(r, "t/both/");
+    rival(r, "t/touched/", NULL);
+    rival(r, "t/chmod/", NULL);
+    rival(r, "t/both/", "");
+    assert_int_equal(store(r), 0);
+    assert_int_equal(r->mutations[0].outcome, MUTATION_SUPERSEDED);
+    assert_int_equal(r->mutations[1].outcome, MUTATION_SKIPPED);
+    assert_int_equal(r->mutations[2].outcome, MUTATION_SUPERSEDED);
+    assert_false(record_is_live(look(r, "t/chmod/")));
+}
+
+static void a_late_writer_revives_and_copies_nothing(void **state)
+{
+    struct rig *r = *state;
+    struct buf copy = {0};
+    struct redo_set set;
+
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    commit_only(r);
+    recover(r, "t/");
+    for (unsigned i = 0; i < RECENT_MAX; i++)
+        rival(r, "t/a", "later");
+    rival(r, "t/a", NULL);
+    assert_int_equal(store(r), 0);
+    assert_int_equal(r->mutations[0].outcome, MUTATION_SUPERSEDED);
+    assert_false(record_is_live(look(r, "t/a")));
+    assert_int_equal(redo_set_of_batch(&r->batch, &set), 0);
+    assert_int_equal(redo_judge(&set, &set.records[0], &r->got.rec.rec, true), MUTATION_COPIED);
+    redo_copy_key(&set, &set.records[0], &copy);
+    assert_false(record_is_live(look_at(r, buf_span(&copy))));
+    redo_set_fini(&set);
+    buf_fini(&copy);
+}
+
+static void a_name_that_is_used_often_is_no_conflict(void **state)
+{
+    struct rig *r = *state;
+
+    for (unsigned i = 0; i < 2 * RECENT_MAX; i++) {
+        if (i % 2 == 0)
+            put(r, "t/lock", "1");
+        else
+            erase(r, "t/lock");
+        r->batch.born = (struct ballot){.counter = 1}; /* as if the key had been settled since */
+        store_and_begin(r);
+    }
+}
+
+/* Stores the batch in the journal of "t/", whatever its own tree is. */
+static int replay_forged(struct rig *r)
+{
+    struct journal_value value;
+    struct redo_set set;
+
+    (void)redo_set_of_batch(&r->batch, &set);
+    assert_int_equal(journal_encode(&set, &value), 0);
+    write_foreign(r, JOURNAL, (struct foreign){.patch = &value.patch});
+    journal_value_fini(&value);
+    redo_set_fini(&set);
+    begin(r);
+    return await(r, journal_replay(r->other->client, JOURNAL, on_done, r));
+}
+
+static void a_replay_stays_in_its_tree(void **state)
+{
+    struct rig *r = *state;
+    struct edit *e;
+
+    put(r, "t/a", "1");
+    put(r, "u/a", "1");
+    assert_int_equal(store(r), -EINVAL);
+    assert_int_equal(replay_forged(r), -EILSEQ);
+    put(r, "t/a", "1");
+    e = change(r, "t/alias");
+    e->after = record_as_alias(&e->after, &(struct alias){1, 9, 7, span_str("u/home")});
+    assert_int_equal(replay_forged(r), -EILSEQ);
+    assert_false(record_is_live(look(r, "t/a")));
+    assert_false(record_is_live(look_at(r, JOURNAL)));
+    put(r, "t/a", "1");
+    assert_int_equal(replay_forged(r), 0);
+    assert_text(r, "t/a", "1");
+}
+
+static void a_journal_needs_the_right_to_its_whole_tree(void **state)
+{
+    static const char *const prefixes[] = {"", "t", "t/", "t/b", "t/batch", "t/d/", "u/"};
+    struct scope s;
+
+    (void)state;
+    for (unsigned i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
+        assert_int_equal(scope_init(&s, ROLE_READ_WRITE, span_str(prefixes[i])), 0);
+        assert_int_equal(scope_allows_key(&s, ROLE_READ_WRITE, JOURNAL), i < 3);
+        assert_int_equal(scope_allows_list(&s, span_of(JOURNAL.data, 11)), i < 3);
+        assert_int_equal(scope_allows_list(&s, span_of(JOURNAL.data, 9)), i == 0);
+        s.role = ROLE_READ_ONLY;
+        assert_false(scope_allows_key(&s, ROLE_READ_WRITE, JOURNAL));
+    }
+}
+
+static int setup(void **state)
+{
+    struct sim_opts opts = {.seed = 1,
+                            .n_nodes = 3,
+                            .replication_factor = 3,
+                            .net = {.delay_us = 200},
+                            .clocks_apart_us = 1000};
+    struct rig *r = sim_alloc(sizeof(*r));
+
+    assert_int_equal(sim_new(&opts, &r->sim), 0);
+    r->writer = sim_client_start(r->sim, TIMEOUT_MS);
+    r->other = sim_client_start(r->sim, TIMEOUT_MS);
+    r->tap.route = route;
+    r->sim->tap = &r->tap;
+    begin(r);
+    *state = r;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct rig *r = *state;
+
+    begin(r);
+    read_result_fini(&r->got);
+    sim_run(r->sim, 3000000);
+    sim_free(r->sim);
+    free(r);
+    return 0;
+}
+
+#define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(a_batch_stores_its_records_as_they_are),
+        TEST(one_mutation_needs_no_journal),
+        TEST(large_runs_travel_once),
+        TEST(a_replay_completes_the_batch_and_its_writer_learns_that),
+        TEST(a_predecessors_batch_comes_first),
+        TEST(a_rename_leaves_a_forward),
+        TEST(an_alias_leads_to_its_home),
+        TEST(a_conflict_keeps_both_versions),
+        TEST(a_copy_outlives_the_lease_of_its_base),
+        TEST(the_names_of_copies_are_within_the_limits),
+        TEST(a_directory_stays_for_a_rivals_key),
+        TEST(only_the_rights_of_a_marker_conflict),
+        TEST(a_late_writer_revives_and_copies_nothing),
+        TEST(a_name_that_is_used_often_is_no_conflict),
+        TEST(a_replay_stays_in_its_tree),
+        cmocka_unit_test(a_journal_needs_the_right_to_its_whole_tree),
+    };
+
+    return cmocka_run_group_tests_name("journal", tests, NULL, NULL);
+}
