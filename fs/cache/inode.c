@@ -277,28 +277,25 @@ size_t inode_count(struct inode_table *t)
     return n;
 }
 
-struct inode *inode_get(struct inode_table *t, uint64_t id)
+/* Returns `in`, which may be NULL. */
+static struct inode *ref_and_unlock(struct inode_table *t, struct inode *in)
 {
-    struct inode *in;
-
-    pthread_mutex_lock(&t->lock);
-    in = table_get_locked(t, id);
     if (in != NULL)
         in->refs++;
     pthread_mutex_unlock(&t->lock);
     return in;
 }
 
+struct inode *inode_get(struct inode_table *t, uint64_t id)
+{
+    pthread_mutex_lock(&t->lock);
+    return ref_and_unlock(t, table_get_locked(t, id));
+}
+
 struct inode *inode_find(struct inode_table *t, struct span key, enum inode_kind kind)
 {
-    struct inode *in;
-
     pthread_mutex_lock(&t->lock);
-    in = table_find_locked(t, key, kind);
-    if (in != NULL)
-        in->refs++;
-    pthread_mutex_unlock(&t->lock);
-    return in;
+    return ref_and_unlock(t, table_find_locked(t, key, kind));
 }
 
 struct inode *inode_anchor(struct inode_table *t, struct span key)
@@ -308,12 +305,7 @@ struct inode *inode_anchor(struct inode_table *t, struct span key)
     pthread_mutex_lock(&t->lock);
     for (; key.len > t->root->key_len && (in == NULL || in->number == 0); key.len--)
         in = key_is_marker(key) ? table_find_locked(t, key, INODE_DIR) : NULL;
-    if (in != NULL && in->number != 0)
-        in->refs++;
-    else
-        in = NULL;
-    pthread_mutex_unlock(&t->lock);
-    return in;
+    return ref_and_unlock(t, in != NULL && in->number != 0 ? in : NULL);
 }
 
 struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const struct found *found)
@@ -328,10 +320,7 @@ struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const s
     } else {
         in = next_numbered_locked(t, NULL, number, INODE_DIR);
     }
-    if (in != NULL)
-        in->refs++;
-    pthread_mutex_unlock(&t->lock);
-    return in;
+    return ref_and_unlock(t, in);
 }
 
 static bool is_rival(const struct inode *in, struct span key, const struct found *found)
@@ -351,18 +340,13 @@ struct inode *inode_rival_file(struct inode_table *t, struct span key, const str
             in = next_numbered_locked(t, in, found->meta.ino, INODE_FILE);
         while (in != NULL && !is_rival(in, key, found));
     }
-    if (in != NULL)
-        in->refs++;
-    pthread_mutex_unlock(&t->lock);
-    return in;
+    return ref_and_unlock(t, in);
 }
 
 struct inode *inode_ref(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);
-    in->refs++;
-    pthread_mutex_unlock(&t->lock);
-    return in;
+    return ref_and_unlock(t, in);
 }
 
 void inode_put(struct inode_table *t, struct inode *in)

@@ -6,9 +6,8 @@
  *
  * The key "a" and keys below "a/" show as one directory, which hides the file. In key order other
  * names can stand between the two ("a-b", "a.c"), and so can the end of a page. So a file is *held*
- * back until the listing has passed its name with a '/', and is then either shown or hidden. At
- * most as many files are held as a name has bytes, since each of their keys is the beginning of the
- * next.
+ * back until the listing has passed its name with a '/', and is then either shown or hidden. The
+ * held files form a stack, since each of their keys is the beginning of the next.
  */
 #include "fs/vfs/impl.h"
 
@@ -31,19 +30,17 @@
 #define DOTS 2u
 #define AHEAD_MAX 32u /* files: few enough to be removed before their reservations expire */
 #define DIR_WEIGHT 4u /* a subdirectory counts as so many files */
-#define NS_PER_S 1000000000
 
 struct listed {
-    uint32_t name;     /* offset in names; ends with a NUL */
-    bool held, hidden; /* see above */
+    uint32_t name; /* offset in names; ends with a NUL */
+    enum { SHOWN, HELD, HIDDEN } state;
     struct found found;
     uint64_t read_us; /* when its page was asked for; monotonic */
     uint64_t id;      /* of its inode, once that was told to the kernel; 0: it was not */
 };
 
 struct held {
-    struct buf key; /* the file's key, and '/' */
-    size_t entry;
+    size_t entry, key_len; /* its key is the beginning of held_key */
 };
 
 struct dir_handle {
@@ -61,8 +58,8 @@ struct dir_handle {
     struct buf names;
     struct listed *entries;
     size_t n, cap;
-    struct held *held; /* n_held are in use; the buffers of the others are kept for later */
-    size_t n_held, held_cap;
+    struct buf held;     /* struct held */
+    struct buf held_key; /* of the file that was held last, without the prefix */
     size_t piece;        /* entry of the piece of a long name that was listed last, whose keys stand
                             together; SIZE_MAX: none */
     size_t n_pending;    /* so many entries, the first ones, are files not stored yet */
@@ -116,55 +113,35 @@ static bool is_pending(const struct dir_handle *d, const char *name)
 
 /* --- held files ------------------------------------------------------------------------------- */
 
+static struct span without_prefix(const struct dir_handle *d, struct span key)
+{
+    return subtree_relative(buf_span(&d->prefix), key);
+}
+
 static int hold_last(struct dir_handle *d, struct span key)
 {
-    struct held *h;
-
-    if (d->n_held == d->held_cap) {
-        struct held *held = realloc(d->held, (d->held_cap + 8) * sizeof(*held));
-
-        if (held == NULL)
-            return -ENOMEM;
-        memset(held + d->held_cap, 0, 8 * sizeof(*held));
-        d->held = held;
-        d->held_cap += 8;
-    }
-    h = &d->held[d->n_held];
-    buf_set(&h->key, key);
-    buf_u8(&h->key, '/');
-    if (h->key.err < 0)
-        return h->key.err;
-    h->entry = d->n - 1;
-    d->entries[h->entry].held = true;
-    d->n_held++;
-    return 0;
+    d->entries[d->n - 1].state = HELD;
+    buf_set(&d->held_key, key);
+    buf_add(&d->held, &(struct held){d->n - 1, key.len}, sizeof(struct held));
+    return d->held_key.err < 0 ? d->held_key.err : d->held.err;
 }
 
-static void settle_at(struct dir_handle *d, size_t i, bool hidden)
-{
-    struct held h = d->held[i];
-
-    d->entries[h.entry].held = false;
-    d->entries[h.entry].hidden = hidden;
-    memmove(&d->held[i], &d->held[i + 1], (d->n_held - i - 1) * sizeof(h));
-    d->held[--d->n_held] = h;
-}
-
-/* The listing has come to `key`: decides which of the held files before it show. Returns true if
- * the directory that `key` shows hides one of them. */
+/* The listing has come to `key`, or to its end if that is empty: decides which of the held files
+ * before it show. Returns true if the directory that `key` shows hides one of them. */
 static bool settle(struct dir_handle *d, struct span key)
 {
     bool hides = false;
 
-    for (size_t i = d->n_held; i-- > 0;) {
-        struct span dir = buf_span(&d->held[i].key);
+    for (; d->held.len > 0; d->held.len -= sizeof(struct held)) {
+        const struct held *h = (const struct held *)(void *)(d->held.data + d->held.len) - 1;
+        bool extends =
+            key.len > h->key_len && span_has_prefix(key, span_of(d->held_key.data, h->key_len));
+        bool is_below = extends && key.data[h->key_len] == '/';
 
-        if (span_has_prefix(key, dir)) {
-            settle_at(d, i, true);
-            hides = true;
-        } else if (span_cmp(key, dir) > 0) {
-            settle_at(d, i, false);
-        }
+        if (extends && key.data[h->key_len] < '/')
+            break;
+        d->entries[h->entry].state = is_below ? HIDDEN : SHOWN;
+        hides |= is_below;
     }
     return hides;
 }
@@ -175,7 +152,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
 {
     size_t start = d->names.len;
     struct found found;
-    bool hides = settle(d, e->key);
+    bool hides = settle(d, without_prefix(d, e->key));
     bool is_dir, marker;
     int err;
 
@@ -207,7 +184,7 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     }
     if (is_dir && e->prefix_len == 0)
         d->piece = d->n - 1;
-    return is_dir ? 0 : hold_last(d, e->key);
+    return is_dir ? 0 : hold_last(d, without_prefix(d, e->key));
 }
 
 static int take_page(struct fs *fs, struct dir_handle *d, const struct list_result *page)
@@ -225,41 +202,24 @@ static int take_page(struct fs *fs, struct dir_handle *d, const struct list_resu
         return err;
     buf_set(&d->position, buf_span(&page->next));
     d->complete = !page->more;
-    while (d->complete && d->n_held > 0)
-        settle_at(d, d->n_held - 1, false);
+    if (d->complete)
+        (void)settle(d, span_of(NULL, 0));
     return d->position.err;
 }
 
-/* Replaces the prefix of a key, which is prefix_len bytes long. */
-static int rebase_key(struct buf *key, size_t prefix_len, struct span to)
-{
-    struct buf moved = {0};
-
-    if (key->len < prefix_len)
-        return 0; /* still empty */
-    buf_add_span(&moved, to);
-    buf_add(&moved, key->data + prefix_len, key->len - prefix_len);
-    if (moved.err < 0)
-        return moved.err;
-    buf_fini(key);
-    *key = moved;
-    return 0;
-}
-
 /* The directory has moved: the listing goes on under its new prefix. */
-static int rebase(struct dir_handle *d, struct buf *prefix)
+static int rebase(struct dir_handle *d, struct span prefix)
 {
-    size_t old_len = d->prefix.len;
-    int err = rebase_key(&d->position, old_len, buf_span(prefix));
+    struct buf position = {0};
 
-    for (size_t i = 0; i < d->n_held && err == 0; i++)
-        err = rebase_key(&d->held[i].key, old_len, buf_span(prefix));
-    if (err < 0)
-        return d->broken = err;
-    buf_fini(&d->prefix);
-    d->prefix = *prefix;
-    *prefix = (struct buf){0};
-    return 0;
+    if (d->position.len > 0) {
+        buf_add_span(&position, prefix);
+        buf_add_span(&position, without_prefix(d, buf_span(&d->position)));
+    }
+    buf_fini(&d->position);
+    d->position = position;
+    buf_set(&d->prefix, prefix);
+    return d->broken = position.err < 0 ? position.err : d->prefix.err;
 }
 
 /* Enters the directory (dir_moves.h), waiting while this mount moves it. */
@@ -274,7 +234,7 @@ static int enter(struct fs *fs, struct caller *who, struct dir_handle *d, struct
         n_ended = dir_moves_ended(&fs->moves);
         err = inode_key(fs->inodes, d->in, &prefix);
         if (err == 0 && !span_eq(buf_span(&prefix), buf_span(&d->prefix)))
-            err = rebase(d, &prefix);
+            err = rebase(d, buf_span(&prefix));
         buf_fini(&prefix);
         if (err < 0 && err != -ENOENT) /* removed meanwhile: it is listed by its last name */
             return err;
@@ -428,10 +388,11 @@ static int start(struct fs *fs, struct caller *who, struct dir_handle *d)
     int err;
 
     drop_listed(fs, d);
-    d->n = d->n_held = d->n_pending = d->n_unlinked = d->n_prepared = 0;
+    d->n = d->n_pending = d->n_unlinked = d->n_prepared = 0;
     d->piece = d->last = SIZE_MAX;
     d->broken = 0;
     d->exists = d->in->id == INODE_ROOT;
+    buf_clear(&d->held);
     buf_clear(&d->names);
     buf_clear(&d->position);
     buf_clear(&d->prefix);
@@ -493,9 +454,8 @@ void fs_releasedir(struct fs *fs, struct dir_handle *d)
     list_remove(&d->link);
     pthread_mutex_unlock(&fs->open_lock);
     drop_listed(fs, d);
-    for (size_t i = 0; i < d->held_cap; i++)
-        buf_fini(&d->held[i].key);
-    free(d->held);
+    buf_fini(&d->held);
+    buf_fini(&d->held_key);
     free(d->entries);
     buf_fini(&d->names);
     buf_fini(&d->position);
@@ -577,9 +537,9 @@ static int read_locked(struct fs *fs, struct caller *who, struct dir_handle *d, 
 
     /* Find the first entry that shows. A held one may be decided by the next page. */
     for (;;) {
-        while (i < d->n && d->entries[i].hidden)
+        while (i < d->n && d->entries[i].state == HIDDEN)
             i++;
-        if (i < d->n && !d->entries[i].held)
+        if (i < d->n && d->entries[i].state == SHOWN)
             break;
         if (d->complete)
             return 0;
@@ -690,7 +650,7 @@ int fs_readdir_remember(struct fs *fs, struct caller *who, struct dir_handle *d,
 
 static bool has_key(const struct listed *e)
 {
-    return e->found.kind == INODE_FILE ? !e->hidden : (e->found.facts & FOUND_MARKER) != 0;
+    return e->found.kind == INODE_FILE ? e->state != HIDDEN : (e->found.facts & FOUND_MARKER) != 0;
 }
 
 /* Returns the end of the entries from n_unlinked on that count as this many files. */
