@@ -10,6 +10,7 @@ class Invariant(enum.Enum):
     DOORS = "all doors show the same bytes, with metadata that describes them"
     DATA = "no acknowledged change is lost"
     IDENTITY = "a file stays that file"
+    PREFIX = "a crash leaves a prefix of the changes, with all before the last barrier"
     LAG = "a mount catches up with the changes of others"
 
 

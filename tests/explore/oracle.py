@@ -44,12 +44,17 @@ class Oracle:
     def place(self, key):
         return f"{self.root}/{key}"
 
-    def refresh(self):
-        """Returns the entries as they were."""
-        before, self.entries = self.entries, tree.walk(self.place, self.tops)
-        for key, entry in self.entries.items():
+    def look(self):
+        """Returns the entries as they are now."""
+        entries = tree.walk(self.place, self.tops)
+        for key, entry in entries.items():
             if entry.number not in self.pins:
                 self.pins[entry.number] = os.open(self.place(key), os.O_PATH | os.O_NOFOLLOW)
+        return entries
+
+    def refresh(self):
+        """Returns the entries as they were."""
+        before, self.entries = self.entries, self.look()
         return before
 
     def kind(self, key):

@@ -19,6 +19,9 @@ TEAM = "team/"  # the prefix of the token "team"
 BUCKETS = (TEAM, "pub/")
 OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
+# M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
+WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3"]
+                for mode, age_s in (("behind", 600), ("behind-eager", 0.005))}
 
 
 class Nodes(ServesS3, TokenCluster):
@@ -55,8 +58,9 @@ class Rig(contextlib.ExitStack):
 
     The observer caches nothing, so the checks see the cluster's state and refresh no cache of the others."""
 
-    def __init__(self):
+    def __init__(self, mode):
         super().__init__()
+        self.mode = mode
         try:
             self.start()
         except BaseException:
@@ -75,7 +79,8 @@ class Rig(contextlib.ExitStack):
         self.kvctl("quota", "set", "/", TEAM, *ROOMY)
         self.proxy = self.enter_context(Proxy(c))
         self.mounts = {
-            "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M", OPTIONS)),
+            "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
+                                          [*OPTIONS, *WRITE_BEHIND.get(self.mode, ())])),
             "N": c.mount("N", OPTIONS),
             "T": c.mount("T", [*OPTIONS, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }

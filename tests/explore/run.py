@@ -94,6 +94,9 @@ class Run(contextlib.ExitStack):
     def begin(self, step):
         self.step, self.keys, self.who, self.handle, self.by_token = step, [], None, None, False
 
+    def prepare(self, arguments):
+        """Called before each step that has something to act on."""
+
     def take(self, name, drawn):
         """Runs a step and checks the invariants. Raises a Finding, or SequenceOver."""
         self.begin(STEPS[name])
@@ -103,6 +106,7 @@ class Run(contextlib.ExitStack):
                 arguments = {name: kind.resolve(self, drawn[name]) for name, kind in self.step.arguments.items()}
                 if "who" in arguments:
                     arguments["who"] = arguments["who"].reaching(self.keys)
+                self.prepare(arguments)
                 self.note(f"{name}({', '.join(f'{name}={value!r}' for name, value in arguments.items())})")
                 self.last_use.update(dict.fromkeys(self.keys, len(self.log)))
                 self.step.function(self, **arguments)
@@ -130,6 +134,10 @@ class Run(contextlib.ExitStack):
         self.log[-1] += text
 
     def check(self):
+        self.follow_oracle()
+        checks.cluster_matches(self)
+
+    def follow_oracle(self):
         self.before = self.oracle.refresh()
         for key, entry in self.before.items():
             if entry != self.oracle.entries.get(key):
@@ -141,7 +149,6 @@ class Run(contextlib.ExitStack):
             if entry.kind != "dir" and entry.links > 1:
                 if not any(name.startswith(TEAM) for name in self.oracle.names(entry.number)):
                     self.foreign.add(entry.number)
-        checks.cluster_matches(self)
 
     # --- for arguments ---
 
@@ -225,7 +232,18 @@ class Run(contextlib.ExitStack):
             if self.unstored.get(number, but) is not but:
                 with contextlib.suppress(StepOver):
                     self.call_on(self.unstored.pop(number), "root", os.fsync)
+                    self.synced(self.handle)
         self.who = self.handle = None
+
+    def store_all(self):
+        self.store(*self.unstored)
+
+    def store_opened(self, fd):
+        """So that others see a new file."""
+        os.fsync(fd)
+
+    def synced(self, handle):
+        """Called after an fsync or an unlock has succeeded."""
 
     def will_access(self, *keys):
         self.store(*map(self.number_at, keys))

@@ -9,11 +9,14 @@ from hypothesis import strategies
 
 import checks
 import races
-import steps_doors  # noqa: F401 (each registers its steps)
+import steps_behind  # noqa: F401 (each registers its steps)
+import steps_doors  # noqa: F401
 import steps_kvctl  # noqa: F401
 import steps_mount  # noqa: F401
 import steps_quotas  # noqa: F401
+from behind import BehindRun
 from findings import SequenceOver
+from rig import WRITE_BEHIND
 from run import Run
 from steps import STEPS, WEIGHT_MIN
 
@@ -64,7 +67,8 @@ class Search:
 
     @contextlib.contextmanager
     def run(self):
-        with Run(self.rig, SHRINKING_LAG_LIMIT_S if self.failures else checks.LAG_LIMIT_S) as x:
+        kind = BehindRun if self.rig.mode in WRITE_BEHIND else Run
+        with kind(self.rig, SHRINKING_LAG_LIMIT_S if self.failures else checks.LAG_LIMIT_S) as x:
             self.latest = x
             try:
                 with contextlib.suppress(SequenceOver):
@@ -91,11 +95,14 @@ class Search:
                 x.take(name, drawn)
             races.race(x, pair)
 
-    def explore(self, mode, seed, n_sequences, shrink_s):
+    def explore(self, seed, n_sequences, shrink_s):
+        mode = self.rig.mode
+        common = [step for step in STEPS.values() if not step.behind]
         racing = [step for step in STEPS.values() if step.races]
         gentle = [step for step in racing if not step.destroys]
         function, drawn = {
-            "turns": (self.take_turns, sequences(list(STEPS.values()))),
+            "turns": (self.take_turns, sequences(common)),
+            **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences([*STEPS.values(), *racing * 3]))),
             "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),
         }[mode]
 
@@ -105,7 +112,7 @@ class Search:
                              phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
         @hypothesis.given(drawn)
         def holds(example):
-            if self.failures and time.monotonic() > self.began + (shrink_s if mode == "turns" else 0):
+            if self.failures and time.monotonic() > self.began + (0 if mode == "race" else shrink_s):
                 raise OutOfTime
             try:
                 function(example)

@@ -29,15 +29,17 @@ class Step:
     races: bool
     opens: bool
     destroys: bool
+    behind: bool
 
 
-def step(weight=1, races=False, opens=False, destroys=False, **arguments):
+def step(weight=1, races=False, opens=False, destroys=False, behind=False, **arguments):
     """Registers function(x, **arguments), where x is the run.
 
-    races: the concurrent mode uses it too. opens: it begins by opening a file. destroys: it may overwrite bytes."""
+    races: the concurrent mode uses it too. opens: it begins by opening a file. destroys: it may overwrite bytes.
+    behind: only the write-behind modes use it."""
     def register(function):
         name = function.__name__
-        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys)
+        STEPS[name] = Step(name, function, arguments, weight, races, opens, destroys, behind)
         return function
     return register
 

@@ -24,7 +24,7 @@ class Saved:
 def save(x, kept):
     if len(kept) >= SAVED_MAX:
         raise StepOver
-    x.store(*x.unstored)
+    x.store_all()
     x.check()
     return Saved(f"{x.name}-{len(x.log)}", x.oracle.entries, set(x.oracle.markers))
 
@@ -68,7 +68,7 @@ def prepare_restore(x, saved, index):
     for handle in [handle for handle in x.handles if handle.number in numbers]:
         with contextlib.suppress(StepOver):
             x.release(handle)
-    x.store(*x.unstored)
+    x.store_all()
     x.check()
     x.keys.append(directory)
     return directory

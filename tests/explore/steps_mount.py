@@ -208,7 +208,7 @@ def open_file(x, who, key, how):
     def open_and_store(path):
         fd = x.open(path, OPEN_FLAGS[how])
         with once_open():
-            os.fsync(fd)
+            x.store_opened(fd)
         if how != "append":
             os.pread(fd, 1 << 20, 0)
         return fd
@@ -274,6 +274,7 @@ def unlock(x, handle):
         kind = min(handle.locks)
         handle.locks.remove(kind)
         x.call_on(handle, "root", lambda fd: set_lock(fd, kind, None))
+        x.synced(handle)
 
 
 @step(2, who=WHO, key=FILE)
@@ -313,7 +314,7 @@ def bind_socket(x, who, key):
 
 @step(3, mount=Choice("M", "N", "T"))
 def catch_up(x, mount):
-    x.store(*x.unstored)
+    x.store_all()
     x.check()
     x.by_token = mount == "T"
     checks.mount_catches_up(x, mount)
@@ -333,7 +334,7 @@ def kill_and_restart(x, mount):
 
 @step(0.5, mount=Choice("M", "N"))
 def kill(x, mount):
-    x.store(*x.unstored)
+    x.store_all()
     kill_and_restart(x, mount)
 
 
@@ -344,7 +345,7 @@ INTERRUPTED = {"rename": os.rename, "exchange": lambda a, b: renameat2(a, b, EXC
 @step(0.5, call=Choice(*INTERRUPTED), one=NAME, other=ANY, after_requests=Choice(*range(60, 0, -3)))
 def kill_during(x, call, one, other, after_requests):
     """M dies in the middle of a call, which takes effect whole or not at all. Either may show, so it is the end."""
-    x.store(*x.unstored)
+    x.store_all()
     x.check()
     done, done_writer = os.pipe()
     x.fds.update((done, done_writer))

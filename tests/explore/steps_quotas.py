@@ -12,10 +12,11 @@ from steps import DATA, FILE, NEW, WHO, Key, step
 
 @contextlib.contextmanager
 def full(x, prefix):
-    x.store(*x.unstored)
+    x.store_all()
     x.rig.kvctl("quota", "set", prefix, "--bytes=0", "--keys=0")
     try:
         yield
+        x.store_all()
     finally:
         x.rig.kvctl("quota", "set", prefix, *ROOMY)
 
@@ -32,7 +33,7 @@ def count_usage(x):
         n_keys = sum(x.rig.kvctl("du", top)["keys"] for top in x.tops)
         require(Invariant.DOORS, "keys that du counts", x.tops, n_keys, len(checks.listed(x)) + len(x.uploads))
 
-    x.store(*x.unstored)
+    x.store_all()
     checks.eventually(x, agree)
 
 

@@ -42,9 +42,9 @@ def terminate(*_):
 
 
 @contextlib.contextmanager
-def searching(repeat):
+def searching(mode, repeat):
     """Each batch has a new cluster, so that its seed alone repeats it. repeat(failure) returns the variables."""
-    with Rig() as rig:
+    with Rig(mode) as rig:
         search = Search(rig)
         try:
             with hangs.watching(search):
@@ -56,7 +56,8 @@ def searching(repeat):
         if not isinstance(failure.error, Finding):
             traceback.print_exception(failure.error)
         print(*(f"#   {line}" for line in failure.log), f"# {failure.error}", sep="\n")
-        print(f"# repeat with: KVTEST_PLATFORM={platforms.NAME} {repeat(failure)}", "python3", SCRIPT)
+        print(f"# repeat with: KVTEST_PLATFORM={platforms.NAME} EXPLORE_MODE={mode} {repeat(failure)}",
+              "python3", SCRIPT)
         raise failure.error
 
 
@@ -71,10 +72,10 @@ def seeds():
 
 def explore(t):
     for seed, mode in ((seed, mode) for seed in seeds() for mode in MODES):
-        with_seed = f"SEED={seed} EXPLORE_MODE={mode} EXPLORE_SEQUENCES={SEQUENCES}"
+        with_seed = f"SEED={seed} EXPLORE_SEQUENCES={SEQUENCES}"
         with t.claim(f"{SEQUENCES} sequences, mode {mode}, seed {seed}"), \
-                searching(with_steps if mode == "turns" else lambda _: with_seed) as search:
-            search.explore(mode, seed, SEQUENCES, SHRINK_S)
+                searching(mode, (lambda _: with_seed) if mode == "race" else with_steps) as search:
+            search.explore(seed, SEQUENCES, SHRINK_S)
         if terminated.is_set():
             raise KeyboardInterrupt
     for what in "step", "limit", "known fault":
@@ -82,7 +83,8 @@ def explore(t):
         print(f"# {what}s: {', '.join(counts) or 'none'}", flush=True)
     if "turns" in MODES and SEQUENCES >= 40:
         with t.claim("most kinds of step have succeeded, so the sequences were not cut short"):
-            eq(sum(bool(tally["step", name]) for name in STEPS) > len(STEPS) * 3 / 4, True)
+            names = [name for name, step in STEPS.items() if not step.behind]
+            eq(sum(bool(tally["step", name]) for name in names) > len(names) * 3 / 4, True)
 
 
 with Claims() as t:
@@ -94,7 +96,7 @@ with Claims() as t:
     os.umask(0o022)
     os.setgroups([])
     if steps := os.environ.get("EXPLORE_STEPS"):
-        with t.claim("the given steps"), searching(with_steps) as search:
+        with t.claim("the given steps"), searching(MODES[0], with_steps) as search:
             search.take_turns(json.loads(steps))
     else:
         explore(t)

@@ -1,0 +1,105 @@
+"""steps_behind.py - what is new with write-behind: barriers, a crash with unstored changes, and a rival writer."""
+import os
+import select
+
+import checks
+import tree
+from behind import sync_directory
+from findings import Finding, Invariant, SequenceOver, StepOver, require
+from kvtest import STOP_LIMIT_S, Threads
+from run import attempt, tally
+from steps import DATA, FILE_OR_NEW, Choice, step
+from steps_doors import http_put
+from steps_mount import kill_and_restart, opened, set_lock, writer
+
+SCRATCH = "pub/scratch"  # outside of every run's directories
+
+
+def sync_data(path):
+    with opened(path, os.O_WRONLY | os.O_CREAT) as fd:
+        os.fdatasync(fd)
+
+
+def lock_and_unlock(path):
+    with opened(path, os.O_WRONLY | os.O_CREAT) as fd:
+        set_lock(fd, "flock", "exclusive")
+        set_lock(fd, "flock", None)
+
+
+BARRIERS = {"fdatasync": sync_data, "O_SYNC": writer(b".", os.O_SYNC), "unlock": lock_and_unlock}
+
+
+@step(8, behind=True, how=Choice(*BARRIERS))
+def barrier(x, how):
+    """On a file that has nothing to do with the changes."""
+    x.barrier(BARRIERS[how], SCRATCH)
+
+
+@step(2, behind=True)
+def terminate(x):
+    """The end of the daemon is a barrier, also for files that are open."""
+    x.rig.mounts["M"].proc.terminate()
+    require(Invariant.RESULT, "exit code", (), x.rig.mounts["M"].proc.wait(STOP_LIMIT_S), 0)
+    kill_and_restart(x, "M")
+    x.passed_barrier()
+
+
+def is_state(found, state, before):
+    """A step opens, writes and closes in one call, so the file that it wrote may be anywhere in between."""
+    versions = {(entry.number, entry.data, entry.mtime_ns) for entry in before.values()}
+    return found.keys() == state.keys() and all(
+        found[key] and (not tree.differences(found[key], entry)
+                        or entry.kind == found[key].kind == "file"
+                        and (entry.number, entry.data, entry.mtime_ns) not in versions)
+        for key, entry in state.items())
+
+
+@step(4, behind=True, after_requests=Choice(*range(24), 30, 40, 60))
+def crash(x, after_requests):
+    """M dies in the middle of a barrier, and its successor starts. Any prefix may show, so it is the end."""
+    if len(x.states) < 3:
+        raise StepOver
+    done, done_writer = os.pipe()
+    x.fds.update((done, done_writer))
+
+    def make_barrier(_):
+        result, _ = attempt("root", sync_directory, x.rig.place("M", ""))
+        os.write(done_writer, b".")
+        return result
+
+    x.rig.proxy.cut_after(after_requests)
+    caller = Threads(1, make_barrier)
+    select.select([done, x.rig.proxy.stdout], [], [])
+    kill_and_restart(x, "M")
+    if caller.join() == ["ok"]:
+        x.passed_barrier()
+    found = checks.reading("a walk", x.tops, tree.walk, checks.place_in(x.rig.observer), x.tops)
+    if not any(is_state(found, state, before) for state, before in zip(x.states, [x.states[0], *x.states])):
+        raise Finding(Invariant.PREFIX, "the difference from the last state", (), [
+            (key, field) for key in sorted(found.keys() | x.states[-1].keys())
+            for field, *_ in tree.differences(found.get(key), x.states[-1].get(key))], "that of an earlier one")
+    checks.shows(lambda key: x.rig.place("M", key), found, x.tops, invariant=Invariant.PREFIX)
+    tally["step", "crash"] += 1
+    raise SequenceOver
+
+
+@step(4, behind=True, key=FILE_OR_NEW, ours=DATA, theirs=DATA, deleting=Choice(False, False, True))
+def conflict(x, key, ours, theirs, deleting):
+    """M changes a name, and HTTP stores it before M's batch. No version is lost, and one barrier says so."""
+    entry = x.oracle.entries.get(key)
+    is_plain = entry is None or entry.links == 1 and all(handle.number != entry.number for handle in x.handles)
+    if x.rig.mode != "behind" or not is_plain or deleting and entry is None:
+        raise StepOver
+    x.store_all()
+    x.check()
+    change = os.unlink if deleting else writer(ours, os.O_TRUNC)
+    require(Invariant.RESULT, "result", key, attempt("root", change, x.rig.place("M", key))[0], "ok")
+    x.states = []
+    http_put(x, "admin", key, theirs, None)
+    results = [attempt("root", sync_directory, x.rig.place("M", ""))[0] for _ in range(2)]
+    require(Invariant.RESULT, "results of two barriers", key, results, ["ESTALE", "ok"])
+    copies = [name for name in checks.listed(x) if name.startswith(f"{key}.conflict-")]
+    require(Invariant.DATA, "conflict copies", key, [x.rig.http("GET", name).body for name in copies],
+            [] if deleting else [ours])
+    for name in copies:
+        x.rig.http("DELETE", name)
