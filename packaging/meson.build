@@ -2,6 +2,9 @@ datadir = get_option('datadir')
 
 install_man('man/kvctl.1', 'man/kvfs.1', 'man/kvnode.1')
 
+# umount(8) looks only in /sbin, which is /usr/sbin on most systems.
+install_data('umount.fuse.kvfs', install_mode: 'rwxr-xr-x', install_dir: get_option('sbindir'))
+
 completions = datadir / 'bash-completion/completions'
 install_data('completion.sh', rename: 'kvfs', install_dir: completions)
 foreach program : ['kvctl', 'kvnode']

@@ -123,6 +123,12 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
                                units], capture_output=True, text=True, timeout=120)
         eq((done.returncode, done.stderr), (0, "kvfs-generator: mnt-early.mount needs the option _netdev\n"))
         eq(sorted(path.name for path in units.glob("mnt-*")), ["mnt-\\xc3\\xa4\\x5c.mount.d", "mnt-old.mount.d"])
+    with t.claim("a write-behind mount gets time to store, and the umount helper is installed"):
+        (stage / "fstab").write_text("/c.json /mnt/behind fuse.kvfs _netdev,writebehind 0 0\n")
+        run("env", f"SYSTEMD_FSTAB={stage}/fstab", next(stage.rglob("kvfs-generator")), units)
+        eq((units / "mnt-behind.mount.d/kvfs.conf").read_text(),
+           "[Unit]\nAfter=kvnode.target\n[Mount]\nTimeoutSec=15min\n")
+        assert os.access(prefix / "sbin/umount.fuse.kvfs", os.X_OK)
     with t.claim("needrestart is told to leave nodes alone"):
         verdicts = 'do $ARGV[0]; for $unit (@ARGV[1, 2]) { $unit =~ $_ and print "$unit=$nrconf{override_rc}{$_}"' \
                    " for keys %{$nrconf{override_rc}} }"
