@@ -194,6 +194,7 @@ common_lib = static_library('kvcommon',
   'cluster/cluster_usage.c',
   'cluster/peers.c',
   'cluster/token_table.c',
+  'cluster/tree_lock.c',
   include_directories: root,
   implicit_include_directories: false, # or <limits.h> would be ours
   dependencies: [threads, curl, gnutls, jansson, xxhash])

@@ -16,7 +16,8 @@
  * files), "signals" (caller.c), "notify" (ops_notify.c), and the one that waits for signals
  * (stop_on_signal() below). "kvfs-lock" threads finish lock calls, and "tracker" threads follow
  * others' changes. "kv-credentials" reloads the CAs and the token, and "resolver" threads look up
- * host names. The option metrics adds libmicrohttpd's (exporter.h). watchdog.h starts a process.
+ * host names. The option metrics adds libmicrohttpd's (exporter.h), and writebehind "tree-lock".
+ * watchdog.h starts a process.
  *
  * Shutdown, by SIGTERM, SIGINT or umount: no more requests are read; those in flight end within
  * `timeout`, and after a signal within CALLS_LIMIT_S; dirty files are stored, or named in the log;
@@ -41,6 +42,7 @@
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "common/base/process.h"
+#include "common/cluster/tree_lock.h"
 #include "common/io/spool.h"
 #include "common/transport/transport_http.h"
 #include "fs/base/mountpoint.h"
@@ -68,6 +70,7 @@ struct program {
     struct workers *workers; /* for work that waits long for the disk */
     struct cluster *cluster;
     struct feeding feeding;
+    struct tree_lock *tree_lock;   /* NULL without writebehind */
     void (*guest_idle)(void *arg); /* see stop_guests() */
     void *guest_idle_arg;
     struct exporter *exporter; /* NULL without the option metrics */
@@ -152,6 +155,7 @@ static int flush_and_join(struct program *p)
     struct caller who;
     int err;
 
+    tree_lock_close(p->tree_lock);
     caller_begin(p->mount.callers, CALL_NONE, 0, 0, 0, &who);
     pthread_mutex_lock(&p->lock);
     p->loop_ended = true;
@@ -335,6 +339,13 @@ static void stop_feeding(void *arg)
     feeding_guest_stop(&p->feeding, p->guest_idle, p->guest_idle_arg);
 }
 
+static void stop_tree_lock(void *arg)
+{
+    struct program *p = arg;
+
+    tree_lock_stop(p->tree_lock, stop_feeding, p);
+}
+
 /* The locks and the change feed share the cluster's guest thread, and stop in that order. */
 static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 {
@@ -342,7 +353,7 @@ static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 
     p->guest_idle = idle;
     p->guest_idle_arg = idle_arg;
-    locks_stop(p->mount.locks, stop_feeding, p);
+    locks_stop(p->mount.locks, stop_tree_lock, p);
 }
 
 /* Connects to the cluster and waits until it answers. */
@@ -408,9 +419,9 @@ static uint32_t choose_lease_ms(const struct options *o)
 
 static int make_locks(struct program *p)
 {
-    struct locks_opts opts = {
-        .fs = p->mount.fs, .client = p->feeding.client, .lease_ms = choose_lease_ms(&p->opts)};
+    struct locks_opts opts = {.fs = p->mount.fs, .client = p->feeding.client};
 
+    opts.lease_ms = p->opts.lock_lease_ms = choose_lease_ms(&p->opts);
     return p->opts.local_lock ? 0 : locks_new(&opts, &p->mount.locks);
 }
 
@@ -457,6 +468,8 @@ static int make_core(struct program *p)
     p->mount.attr_timeout_s = p->opts.attr_timeout_s;
     p->mount.max_threads = opts.max_threads;
     p->mount.checks_permissions = opts.checks_permissions;
+    p->mount.noacl = p->opts.noacl;
+    p->mount.write_behind = p->opts.writebehind;
     p->mount.sync = p->opts.flags & MS_SYNCHRONOUS;
     p->mount.on_ready = on_ready;
     p->mount.on_ready_arg = p;
@@ -477,6 +490,31 @@ static int load_root(struct program *p)
     if (err == -EACCES)
         return fail("option subdir must lie within the token's prefix", who.why.msg);
     return err < 0 && err != -EHOSTDOWN ? fail("reading the root directory", who.why.msg) : 0;
+}
+
+/* Until the mount is made, no thread waits for these signals. */
+static bool is_told_to_stop(void)
+{
+    sigset_t set;
+
+    return sigpending(&set) == 0 &&
+           (sigismember(&set, SIGTERM) || sigismember(&set, SIGINT) || sigismember(&set, SIGHUP));
+}
+
+static int lock_tree(struct program *p)
+{
+    struct tree_lock_opts opts = {.cluster = p->cluster,
+                                  .client = p->feeding.client,
+                                  .tree = buf_span(&p->opts.subdir),
+                                  .lease_ms = p->opts.lock_lease_ms,
+                                  .is_interrupted = is_told_to_stop};
+    struct err why = {0};
+
+    if (cluster_is_read_only(p->cluster))
+        return fail("option writebehind", "the token may only read");
+    if (tree_lock_new(&opts, &p->tree_lock) < 0)
+        return fail("no memory", "");
+    return tree_lock_take(p->tree_lock, &why) < 0 ? fail("option writebehind", why.msg) : 0;
 }
 
 static void write_metrics(void *control, struct buf *out)
@@ -551,6 +589,8 @@ static int serve(struct program *p)
     code = connect_cluster(p);
     if (code == 0)
         code = make_core(p);
+    if (code == 0 && p->opts.writebehind)
+        code = lock_tree(p);
     if (code == 0)
         code = load_root(p);
     if (code == 0 && p->opts.metrics_host != NULL)
@@ -610,6 +650,7 @@ static int mount_and_serve(struct program *p)
         process_block_signals(&blocked);
         code = serve(p);
     }
+    tree_lock_release(p->tree_lock);
     watchdog_stop(p->watchdog);
     exporter_close(p->exporter);
     if (p->session != NULL)
@@ -619,6 +660,7 @@ static int mount_and_serve(struct program *p)
     cluster_close(p->cluster);
     credentials_close(p->credentials);
     locks_free(p->mount.locks);
+    tree_lock_free(p->tree_lock);
     feeding_fini(&p->feeding);
     notifier_free(p->mount.notifier);
     control_free(p->mount.control);

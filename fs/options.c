@@ -35,6 +35,8 @@ const char options_usage[] =
     "  -o allow_root         for root as well as the user who mounts\n"
     "  -o fsname=NAME        the source shown by mount and df (the path of CONFIG)\n"
     "  -o default_permissions  let file modes decide who may do what\n"
+    "  -o noacl              a file without an ACL or security label says that they are not\n"
+    "                        supported, so that ls stops asking\n"
     "  -o uid=N,gid=N,umask=N  owner and mask of keys that carry none (stored over HTTP)\n"
     "  -o attr_timeout=S     seconds for which the kernel may believe attributes of directories, "
     "while the nodes\n"
@@ -162,7 +164,7 @@ static const char *const option_names[N_KINDS] = {
     [OPT_KERNEL] = "default_permissions ro rw suid nosuid dev nodev exec noexec dirsync "
                    "auto_unmount allow_root",
     [OPT_TOGGLE] = "cto nocto local_lock nolocal_lock remount atime noatime sync async symfollow "
-                   "nosymfollow writebehind",
+                   "nosymfollow writebehind acl noacl",
     /* mount(8)'s own, and those that describe how things are anyway */
     [OPT_IGNORED] = "auto noauto user nouser users owner group _netdev nofail defaults relatime "
                     "norelatime strictatime nostrictatime lazytime nolazytime iversion noiversion "
@@ -303,6 +305,7 @@ static int parse_option(struct options *o, char *text, struct err *err)
         return err_set(err, -EINVAL, "option %s takes no value", text);
     set_toggle(&o->local_lock, text, "local_lock", "nolocal_lock");
     set_toggle(&o->nocto, text, "nocto", "cto");
+    set_toggle(&o->noacl, text, "noacl", "acl");
     set_toggle(&o->asks_cto, text, "cto", "nocto");
     o->writebehind |= strcmp(text, "writebehind") == 0;
     o->dirsync |= strcmp(text, "dirsync") == 0;
@@ -429,6 +432,10 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
                                          : "too many arguments");
     if (out->writebehind && !out->remount && apply_writebehind(out, err) < 0)
         return -EINVAL;
+    if (out->noacl && out->default_permissions && !out->remount)
+        return err_set(err, -EINVAL,
+                       "option noacl cannot be combined with default_permissions or allow_other: "
+                       "the kernel needs a file's ACL to check permissions");
     out->config = argv[optind];
     out->mountpoint = argv[optind + 1];
     if (strncmp(out->config, "kvfs#", 5) == 0) /* the old way to name the program in fstab */

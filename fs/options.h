@@ -16,7 +16,7 @@ struct options {
     uint32_t uid, gid, umask;
     double attr_timeout_s;
     uint32_t timeout_ms, writeback_ms, lock_lease_ms;
-    bool overwrite_in_place, local_lock, nocto, default_permissions;
+    bool overwrite_in_place, local_lock, nocto, noacl, default_permissions;
     unsigned max_threads;
     bool read_one, remount;
     bool writebehind;                    /* implies nocto and overwrite_in_place */

@@ -24,6 +24,7 @@ struct lock_manager_opts {
     struct fence *fence;   /* maintained by the manager */
     const char *host;
     uint32_t lease_ms;
+    bool never_delegates;    /* others always see who holds a lock, and a holder needs no feed */
     void (*wake)(void *arg); /* must cause a call of lock_manager_run(); any thread */
     void *arg;
 };
@@ -86,6 +87,9 @@ void lock_manager_free(struct lock_manager *m); /* after idle(); accepts NULL */
 int lock_submit(struct lock_manager *m, struct lock_request *rq);
 /* Ends a request with -EINTR, unless it has ended. May precede its submission. Any thread. */
 void lock_cancel(struct lock_manager *m, struct lock_request *rq);
+
+/* True if the lease of a conflicting lock was renewed while requests met it. Any thread. */
+bool lock_manager_saw_renewal(struct lock_manager *m, uint64_t lease);
 
 /* Visits this mount's locks and waiters, and those of others that it last read. Any thread. */
 typedef void lock_visit_fn(void *arg, struct span key, const struct lock *l);

@@ -154,6 +154,18 @@ uint64_t peers_revocation(struct lock_manager *m, uint64_t lease)
     return p != NULL ? p->revocation : 0;
 }
 
+bool lock_manager_saw_renewal(struct lock_manager *m, uint64_t lease)
+{
+    const struct peer *p;
+    bool saw;
+
+    pthread_mutex_lock(&m->mutex);
+    p = find(m, lease);
+    saw = p != NULL && p->renewed && p->revocation == 0;
+    pthread_mutex_unlock(&m->mutex);
+    return saw;
+}
+
 struct span peers_chains(struct lock_manager *m, uint64_t lease)
 {
     const struct peer *p = find(m, lease);

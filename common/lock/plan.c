@@ -193,7 +193,7 @@ static bool may_delegate(const struct plan *p)
         if (p->t->locks[i].lease != p->self)
             return false;
     }
-    return p->t->n > 0 && p->t->delegate == 0 &&
+    return !p->m->opts.never_delegates && p->t->n > 0 && p->t->delegate == 0 &&
            (p->begins_turn || manager_now_us(p->m) >= p->r->contended_until_us);
 }
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/base/json.h"
+#include "common/cluster/tree_lock.h"
 #include "common/lock/condense.h"
 #include "common/lock/keys.h"
 
@@ -51,7 +52,7 @@ static void add_lock(void *arg, struct span key, const struct lock *l)
     struct json *j = &listing->json;
     struct buf path = {0};
 
-    if (!is_named || relative.len == 0)
+    if (!is_named || relative.len == 0 || span_eq(key, span_str(TREE_LOCK_KEY)))
         return;
     key_to_path(&path, relative);
     json_begin(j, '{');

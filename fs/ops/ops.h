@@ -27,6 +27,8 @@ struct mount {
     void (*on_ready)(void *arg); /* called at INIT: the mount answers from now on */
     void *on_ready_arg;
     bool checks_permissions;
+    bool noacl;           /* see on_getxattr() */
+    bool write_behind;
     bool sync;            /* mounted with -o sync */
     bool parallel_dirops; /* the kernel supports it, see ops_init.c */
     atomic_bool greeted;

@@ -1,0 +1,41 @@
+/*
+ * tree_lock.h - makes a write-behind mount the only one of its tree (docs/writebehind.md).
+ *
+ * It locks the tree's prefix exclusively, and each prefix above it shared. It has its own lock
+ * manager and lease, so it neither needs nor affects the locks of files. A thread notices when the
+ * lease was revoked, and has the cluster's key cache refuse changes until it has the lock again.
+ */
+#ifndef KVFS_COMMON_CLUSTER_TREE_LOCK_H
+#define KVFS_COMMON_CLUSTER_TREE_LOCK_H
+
+#include "common/cluster/cluster.h"
+
+/* A lock table must name a file. Those of trees name this one, which need not exist. */
+#define TREE_LOCK_KEY ".kvfs-writebehind"
+
+struct tree_lock;
+
+struct tree_lock_opts {
+    struct cluster *cluster; /* borrowed, as are client and tree */
+    struct client *client;   /* of the cluster's guest thread */
+    struct span tree;        /* empty, or it ends in '/' */
+    uint32_t lease_ms;
+    bool (*is_interrupted)(void); /* true ends the wait of tree_lock_take() */
+};
+
+/* The steps of its life, in order. Those after tree_lock_take() accept NULL. */
+int tree_lock_new(const struct tree_lock_opts *opts, struct tree_lock **out); /* 0 or -ENOMEM */
+/*
+ * Takes the lock, and replays what earlier holders have committed. Blocks while a holder is
+ * closing, or may be dead. -EBUSY: one is at work; -EOPNOTSUPP: the cluster cannot replay; -EINTR.
+ */
+int tree_lock_take(struct tree_lock *tl, struct err *why);
+/* Tells successors to wait rather than give up. Call it once. Does not block. */
+void tree_lock_close(struct tree_lock *tl);
+/* Releases the lock. Waits briefly. */
+void tree_lock_release(struct tree_lock *tl);
+/* On the guest thread, as cluster_opts.guest_stop. */
+void tree_lock_stop(struct tree_lock *tl, void (*idle)(void *arg), void *arg);
+void tree_lock_free(struct tree_lock *tl);
+
+#endif
