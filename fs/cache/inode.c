@@ -164,6 +164,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
     in->kind = kind;
     in->state = INODE_LINKED;
     in->kernel.stale_from = PAGES_NONE;
+    list_init(&in->grant_link);
     in->name.refused = -1;
     in->id = t->next_id++;
     index_locked(t, BY_ID, in);
@@ -176,6 +177,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
 static void inode_free(struct inode *in)
 {
     kernel_forget_name_locked(in);
+    list_remove(&in->grant_link);
     buf_fini(&in->attrs.xattrs);
     free(in->key);
     free(in);
@@ -238,6 +240,7 @@ int inode_table_new(struct span root_prefix, const struct meta *root_meta,
         return -ENOMEM;
     t->next_id = INODE_ROOT;
     list_init(&t->files);
+    list_init(&t->granted);
     list_init(&t->strays);
     pthread_mutex_init(&t->lock, NULL);
     root = add_locked(t, root_prefix, INODE_DIR);

@@ -97,6 +97,7 @@ struct inode {
     struct file *file; /* while it is open, see file.h */
     struct cached_attrs attrs;
     struct kernel_state kernel;
+    struct list grant_link; /* in the table's `granted`, while kernel.granted_us is set */
     struct kernel_name name;
     struct dirtime time;
     struct hash_link links[N_INDEXES];

@@ -41,6 +41,60 @@ void kernel_revoke_attrs_locked(struct inode_table *t, struct inode *in)
     in->kernel.has_attrs = false;
 }
 
+/*
+ * Not while the kernel's size may be too large: it then depends on a short read, which the end of
+ * the grant could make it discard. Nor with set-ID bits, which a write clears without its knowing.
+ */
+bool kernel_grant_file_attrs(struct inode_table *t, struct inode *in, uint64_t size)
+{
+    struct kernel_state *k = &in->kernel;
+    bool granted;
+
+    pthread_mutex_lock(&t->lock);
+    granted = inode_is_named(in) && attrs_are_cached_locked(t, in) && k->size_peak == size &&
+              (in->file == NULL || k->stale_from == PAGES_NONE) && !(k->mode & (S_ISUID | S_ISGID));
+    if (granted && k->granted_us == 0) {
+        k->granted_us = clock_now_us();
+        list_insert(&t->granted, &in->grant_link);
+    }
+    pthread_mutex_unlock(&t->lock);
+    return granted;
+}
+
+static bool end_grant_locked(struct inode *in)
+{
+    bool had = in->kernel.granted_us != 0;
+
+    in->kernel.granted_us = 0;
+    list_remove(&in->grant_link);
+    return had;
+}
+
+void kernel_expire_file_attrs(struct inode_table *t, struct inode *in)
+{
+    bool had;
+
+    pthread_mutex_lock(&t->lock);
+    had = end_grant_locked(in);
+    pthread_mutex_unlock(&t->lock);
+    if (had && t->kernel.drop_pages != NULL)
+        t->kernel.drop_pages(t->kernel.arg, in->id, PAGES_NONE);
+}
+
+struct inode *kernel_oldest_grant(struct inode_table *t, uint64_t until_us)
+{
+    struct inode *in;
+
+    pthread_mutex_lock(&t->lock);
+    in = list_empty(&t->granted) ? NULL : container_of(t->granted.next, struct inode, grant_link);
+    if (in != NULL && in->kernel.granted_us <= until_us)
+        in->refs++;
+    else
+        in = NULL;
+    pthread_mutex_unlock(&t->lock);
+    return in;
+}
+
 void kernel_tell(struct inode_table *t, struct inode *in, const struct meta *m)
 {
     struct kernel_state *k = &in->kernel;
@@ -124,6 +178,7 @@ void kernel_sync(struct inode_table *t, struct inode *in, const struct kernel_st
     struct kernel_state *k = &in->kernel;
 
     pthread_mutex_lock(&t->lock);
+    (void)end_grant_locked(in);
     if (seen->stale_from == 0)
         k->has_pages = false;
     k->size_min = last_byte != NULL ? size : MIN(size, k->size_min);

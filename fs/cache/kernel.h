@@ -3,8 +3,9 @@
  *
  * Names, and the attributes of directories, are revoked in the background when a change is
  * reported. Pages and sizes are revoked by the call that is about to show a new version, before it
- * replies: see kernel_sync(). The attributes of files get no timeout, because the kernel discards
- * all that it learns about an inode while that is being invalidated, even that a read was short.
+ * replies: see kernel_sync(). The attributes of files are never revoked in the background, because
+ * the kernel discards all that it learns about an inode while that is being invalidated, even that
+ * a read was short. So they get a timeout only with write-behind, where they may be a second old.
  *
  * Any thread may call. Only kernel_sync() blocks. For names, see kernel_names.h.
  */
@@ -39,7 +40,7 @@ struct kernel_ops {
 void kernel_set_ops(struct inode_table *t, struct kernel_ops ops);
 
 struct kernel_state {
-    bool has_attrs;          /* with a timeout */
+    bool has_attrs;          /* of a directory, with a timeout */
     uint32_t mode, uid, gid; /* by which it checks permissions; mode 0: it was told nothing yet */
     /* Replies overtake each other, so its size is only known to be within these bounds. */
     uint64_t size_min, size_max;
@@ -48,12 +49,19 @@ struct kernel_state {
     uint64_t content_id; /* of the version under its pages */
     uint64_t stale_from; /* pages from this offset on may differ from what the mount would read */
     unsigned n_changes;  /* of stale_from */
+    uint64_t granted_us; /* since when a file's attributes may have a timeout; 0: they have none */
 };
 
 /* --- attributes --- */
 
 /* True if the attributes of a directory may get a timeout; they are in `shown`. */
 bool kernel_grant_attrs(struct inode_table *t, struct inode *in, struct found *shown);
+/* The same for a file that is about to show this size. */
+bool kernel_grant_file_attrs(struct inode_table *t, struct inode *in, uint64_t size);
+/* Ends that grant now. Must not overlap with kernel_sync() of the inode, which ends it too. */
+void kernel_expire_file_attrs(struct inode_table *t, struct inode *in);
+/* Returns a file whose grant began by this monotonic time, with a reference; or NULL. */
+struct inode *kernel_oldest_grant(struct inode_table *t, uint64_t until_us);
 /* Call before a reply with attributes. */
 void kernel_tell(struct inode_table *t, struct inode *in, const struct meta *m);
 /* True if the kernel may have checked permissions against another mode or owner. */

@@ -49,7 +49,8 @@ struct inode_table {
     unsigned n_proposers;              /* seen so far */
 
     struct kernel_ops kernel;
-    struct list strays; /* kernel_names.c, as is the next */
+    struct list granted; /* struct inode, by kernel.granted_us */
+    struct list strays;  /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
     _Atomic uint64_t refused_us[REFUSED_SLOTS]; /* by thread: its last kernel_refuse() */
     cache_track_fn *track;                      /* see cache_set_tracker() */

@@ -143,6 +143,9 @@ enum sync_result { SYNC_NOT_NEEDED, SYNC_DONE, SYNC_POSTPONED };
 enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file *f,
                                   enum sync_what what, struct meta *view);
 
+/* Makes the kernel ask for a file's attributes, if they have a timeout. Blocks. 0 or -ENOMEM. */
+int file_expire_attrs(struct fs *fs, struct inode *in);
+
 /* Keeps a held file readable after its key is deleted or replaced. unopened: file_keep() too. */
 int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened);
 /*

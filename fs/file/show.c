@@ -113,6 +113,8 @@ bool file_may_be_mapped(struct file *f)
 /* Samples the view together with the kernel's state. True if they disagree. */
 static bool sample(struct file *f, enum sync_what what, struct meta *view, struct kernel_state *k)
 {
+    bool needs_size;
+
     pthread_mutex_lock(&f->lock);
     *view = file_meta_locked(f);
     view->ino = file_st_ino_locked(f);
@@ -120,7 +122,9 @@ static bool sample(struct file *f, enum sync_what what, struct meta *view, struc
     if (what == SYNC_MAPPINGS && file_may_be_mapped_locked(f))
         k->stale_from = 0;
     pthread_mutex_unlock(&f->lock);
-    return k->stale_from != PAGES_NONE || (what == SYNC_SIZE && !kernel_has_size(k, view->size));
+    /* While its attributes have a timeout, the kernel does not ask at the end of the file. */
+    needs_size = what == SYNC_SIZE || (what == SYNC_UNASKED && k->granted_us != 0);
+    return k->stale_from != PAGES_NONE || (needs_size && !kernel_has_size(k, view->size));
 }
 
 static bool sync_serially(struct fs *fs, struct caller *who, struct file *f, enum sync_what what,
@@ -161,6 +165,7 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     /* The kernel waits for reads of these pages, so one thread must remain to serve them. */
     if (++fs->n_syncing >= fs->max_threads && who->call != CALL_LOCK && what != SYNC_UNASKED) {
         result = SYNC_POSTPONED;
+        kernel_expire_file_attrs(fs->inodes, f->entry.inode); /* so that it asks for the size */
     } else {
         pthread_mutex_lock(&f->sync_lock);
         if (sync_serially(fs, who, f, what, view))
@@ -169,4 +174,18 @@ enum sync_result file_sync_kernel(struct fs *fs, struct caller *who, struct file
     }
     fs->n_syncing--;
     return result;
+}
+
+int file_expire_attrs(struct fs *fs, struct inode *in)
+{
+    struct file *f;
+    int err = file_get(fs, in, &f);
+
+    if (err < 0)
+        return err;
+    pthread_mutex_lock(&f->sync_lock);
+    kernel_expire_file_attrs(fs->inodes, in);
+    pthread_mutex_unlock(&f->sync_lock);
+    file_put(fs, f);
+    return 0;
 }

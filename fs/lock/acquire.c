@@ -26,6 +26,20 @@ static int list_companions(struct lock_call *call, struct buf *out)
     return out->err;
 }
 
+/* Makes the kernel ask for the attributes of all files. Each grant costs this once. */
+static int expire_attrs(struct fs *fs)
+{
+    uint64_t now_us = clock_now_us();
+    struct inode *in;
+    int err = 0;
+
+    while (err == 0 && (in = kernel_oldest_grant(fs->inodes, now_us)) != NULL) {
+        err = file_expire_attrs(fs, in);
+        inode_put(fs->inodes, in);
+    }
+    return err;
+}
+
 static int revalidate(struct lock_call *call)
 {
     struct locks *ls = call->locks;
@@ -34,7 +48,9 @@ static int revalidate(struct lock_call *call)
 
     /* The previous holder's changes may still be on their way through the change feed. */
     cache_invalidate_all(ls->fs->inodes);
-    err = file_catch_up(ls->fs, call->who, call->handle->file, true);
+    err = expire_attrs(ls->fs);
+    if (err == 0)
+        err = file_catch_up(ls->fs, call->who, call->handle->file, true);
     if (err == 0)
         err = list_companions(call, &companions);
     for (size_t at = 0; at < companions.len; at += sizeof(struct file *)) {

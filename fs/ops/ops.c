@@ -174,7 +174,7 @@ static void on_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_dat
 /*
  * asked: the kernel asked for these attributes, and will drop them if it was notified of a change
  * meanwhile. It does not check this for attributes that come back from its own changes, so those
- * get no timeout.
+ * of a directory get no timeout. Those of a file only expire.
  */
 static void reply_attr(fuse_req_t req, struct caller *who, int err, fuse_ino_t ino,
                        const struct stat *st, bool asked)
@@ -184,7 +184,7 @@ static void reply_attr(fuse_req_t req, struct caller *who, int err, fuse_ino_t i
 
     if (!request_succeeds(req, who, err))
         return;
-    if (asked && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
+    if ((asked || !S_ISDIR(st->st_mode)) && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
         attr_s = m->attr_timeout_s;
     fuse_reply_attr(req, st, attr_s);
 }
@@ -282,6 +282,17 @@ static void reply_xattr(fuse_req_t req, struct caller *who, int err, const struc
         fuse_reply_buf(req, (const char *)b->data, b->len);
 }
 
+/*
+ * With noacl, an absent ACL or label is "not supported", after which ls asks for no other file's.
+ * One that is stored still shows: a copy without its ACL would give the mask's rights to the group.
+ * The kernel itself would only stop asking after ENOSYS, which ends all extended attributes.
+ */
+static bool is_unsupported(const struct mount *m, const char *name)
+{
+    return m->noacl && (span_has_prefix(span_str(name), span_str("system.")) ||
+                        span_has_prefix(span_str(name), span_str("security.")));
+}
+
 static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
 {
     struct buf value = {0};
@@ -293,6 +304,8 @@ static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t
         err = snapfs_getxattr(snapfs_of(req), &who, ino, name, &value);
     else
         err = control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, &who, ino, name, &value);
+    if (err == -ENODATA && is_unsupported(mount_of(req), name))
+        err = -EOPNOTSUPP;
     reply_xattr(req, &who, err, &value, size);
     buf_fini(&value);
 }

@@ -61,6 +61,9 @@ void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
                     open_flags(m, fi), &e, &h);
     if (!request_succeeds(req, &who, err))
         return;
+    /* Through its pages the kernel would ask for a capability first, and split unaligned writes. */
+    if (m->write_behind && !h->mode.read)
+        h->page_use = PAGES_BYPASS;
     fill_info(h, fi);
     fill_entry(m, &e, &param);
     if (fuse_reply_create(req, &param, fi) == -ENOENT) {
@@ -106,6 +109,8 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
         err = open_control(req, &who, ino, fi);
     else if ((err = fs_open(m->fs, &who, ino, open_flags(m, fi), &h)) == 0)
         fill_info(h, fi);
+    /* Any close releases the process's fcntl locks, of which only FLUSH would tell the mount. */
+    fi->noflush = m->write_behind && m->locks == NULL && (fi->flags & O_ACCMODE) == O_RDONLY;
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
         undo_open(m, ino, fi);
 }

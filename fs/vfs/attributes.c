@@ -52,18 +52,34 @@ void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *o
     to_stat(fs, in, &found.meta, out);
 }
 
-bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st)
+static bool dir_attrs_hold(struct fs *fs, struct inode *in, const struct stat *st)
 {
-    struct inode *in = S_ISDIR(st->st_mode) ? inode_get(fs->inodes, id) : NULL;
     struct found found;
     struct stat now;
-    bool holds = in != NULL && kernel_grant_attrs(fs->inodes, in, &found);
 
-    if (holds) {
-        dirtime_show(fs, in, found.version, &found.meta);
-        to_stat(fs, in, &found.meta, &now);
-        holds = memcmp(&now, st, sizeof(now)) == 0 && !fs_steady_dir_times(fs, -1, in, &found.meta);
-    }
+    if (!kernel_grant_attrs(fs->inodes, in, &found))
+        return false;
+    dirtime_show(fs, in, found.version, &found.meta);
+    to_stat(fs, in, &found.meta, &now);
+    return memcmp(&now, st, sizeof(now)) == 0 && !fs_steady_dir_times(fs, -1, in, &found.meta);
+}
+
+/* Readers of an overwritten version must go on asking: that shows if they wait at its end. */
+static bool file_attrs_hold(struct fs *fs, struct inode *in, const struct stat *st)
+{
+    struct file *f = inode_file(fs->inodes, in);
+    bool pinned = f != NULL && file_is_pinned(f);
+
+    file_put(fs, f);
+    return !pinned && kernel_grant_file_attrs(fs->inodes, in, (uint64_t)st->st_size);
+}
+
+bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st)
+{
+    bool is_dir = S_ISDIR(st->st_mode);
+    struct inode *in = is_dir || fs->write_behind ? inode_get(fs->inodes, id) : NULL;
+    bool holds = in != NULL && (is_dir ? dir_attrs_hold(fs, in, st) : file_attrs_hold(fs, in, st));
+
     inode_put(fs->inodes, in);
     return holds;
 }

@@ -74,7 +74,7 @@ struct fs_entry {
     unsigned name_s; /* how long the kernel may believe the name */
 };
 
-/* True if *st is what this directory is known to have now, so that the kernel may cache it. */
+/* True if *st is what this inode is known to have now, so that the kernel may cache it. */
 bool fs_attrs_hold(struct fs *fs, uint64_t id, const struct stat *st);
 
 int fs_lookup(struct fs *fs, struct caller *who, uint64_t parent, const char *name,

@@ -348,6 +348,8 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
         err = change_store(fs, who, in, REACH_CHANGE, &ch);
     if (err == -ENOENT)
         err = change_locally(fs, in, e);
+    if (err == 0 && in->kind == INODE_FILE && strcmp(e->name, ACL_ACCESS_ATTR) == 0)
+        err = file_expire_attrs(fs, in); /* the kernel may not know that this sets the mode */
     file_put(fs, f);
     inode_put(fs->inodes, in);
     return err;

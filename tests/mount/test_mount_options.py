@@ -2,12 +2,13 @@
 import errno
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import KVFS, Claims, Cluster, eq, need_root, wait_until
+from kvtest import KVFS, Claims, Cluster, eq, metric, need_root, wait_until
 
 LIMIT_S = 30
 
@@ -23,6 +24,10 @@ def error_of(call, *args):
     with unittest.TestCase().assertRaises(OSError) as caught:
         call(*args)
     return caught.exception.errno
+
+
+def getxattr_calls(mount):
+    return metric((mount.path / ".kvfs/metrics").read_text(), 'kvfs_call_seconds_count{call="getxattr"}')
 
 
 def mode(path):
@@ -70,6 +75,27 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=27330, fsync="never") as c:
             link.symlink_to(".")
             eq((os.readlink(link), error_of(os.stat, link)), (".", errno.ELOOP))
             link.unlink()
+
+    with t.claim("with noacl ls -l stops asking, while user attributes work and a stored ACL is still copied"), \
+            c.mount(options=["noacl"]) as m:
+        d = m.path / "noacl"
+        d.mkdir()
+        for i in range(20):
+            (d / f"f{i}").write_bytes(b"")
+        os.setxattr(d / "f0", "user.a", b"v")
+        eq((os.getxattr(d / "f0", "user.a"), error_of(os.getxattr, d / "f0", "user.b")), (b"v", errno.ENODATA))
+        before = getxattr_calls(m)
+        subprocess.run(["ls", "-l", d], check=True, stdout=subprocess.DEVNULL)
+        assert getxattr_calls(m) - before < 10, getxattr_calls(m) - before
+        subprocess.run(["setfacl", "--set", "u::rw,u:7:rw,g::-,o::-", top / "noacl/f1"], check=True)
+        subprocess.run(["sed", "-i", "s/a/b/", d / "f1"], check=True)
+        assert "group::---\nmask::rw-" in subprocess.check_output(["getfacl", "-p", d / "f1"], text=True)
+        shutil.rmtree(d)
+
+    with t.claim("noacl is refused where the kernel checks permissions"):
+        for option in "default_permissions", "allow_other":
+            done = subprocess.run([KVFS, c.config_path, top, "-o", f"noacl,{option}"], capture_output=True, text=True)
+            eq((done.returncode, "noacl cannot be combined" in done.stderr), (1, True), done.stderr)
 
     with t.claim("a chmod of the root that changes nothing stores nothing"):
         top.chmod(0o755)
