@@ -436,6 +436,27 @@ static int make_control(struct program *p)
     return control_new(&opts, &p->mount.control);
 }
 
+/* With write-behind, data waits in its open file and then in a batch. */
+static uint32_t choose_delay_ms(const struct options *o)
+{
+    uint32_t ms = o->writeback_ms != 0 ? o->writeback_ms : WRITEBACK_DEFAULT_MS;
+
+    return o->writebehind ? (ms + 1) / 2 : ms;
+}
+
+static int start_keycache(struct program *p)
+{
+    struct keycache_opts opts = {.write_behind = p->opts.writebehind,
+                                 .tree = buf_span(&p->opts.subdir),
+                                 .delay_ms = choose_delay_ms(&p->opts),
+                                 .clean_bytes_max = KEYCACHE_CLEAN_BYTES_MAX,
+                                 .changed = cache_on_change,
+                                 .diverged = feeding_on_diverged,
+                                 .arg = fs_inodes(p->mount.fs)};
+
+    return p->opts.nocto ? cluster_start_keycache(p->cluster, opts) : 0;
+}
+
 static int make_core(struct program *p)
 {
     struct fs_opts opts = {
@@ -447,7 +468,7 @@ static int make_core(struct program *p)
         .write_behind = p->opts.writebehind,
         .checks_permissions = p->opts.default_permissions,
         .max_threads = threads_max(p->opts.max_threads),
-        .writeback = {.delay_ms = p->opts.writeback_ms,
+        .writeback = {.delay_ms = choose_delay_ms(&p->opts),
                       .timeout_ms = p->opts.timeout_ms,
                       .in_place = p->opts.overwrite_in_place},
         .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask}};
@@ -458,6 +479,8 @@ static int make_core(struct program *p)
         err = -ENOMEM;
     if (err == 0)
         err = fs_new(&opts, &p->mount.fs);
+    if (err == 0)
+        err = start_keycache(p);
     if (err == 0)
         err = make_locks(p);
     if (err == 0)

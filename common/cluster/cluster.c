@@ -342,6 +342,13 @@ static int random_proposer(uint64_t *out)
     return err;
 }
 
+int io_draw_identity(struct client_opts *opts)
+{
+    int err = random_proposer(&opts->proposer);
+
+    return err < 0 ? err : random_u64(&opts->seed);
+}
+
 static int io_init_batcher(struct io *io)
 {
     const struct cluster_opts *o = &io->c->opts;
@@ -381,9 +388,7 @@ static int io_init(struct io *io, struct cluster *c)
     list_init(&io->active);
     pthread_mutex_init(&io->lock, NULL);
     c->n_ios++; /* from here on cluster_close() cleans up */
-    err = random_proposer(&opts.proposer);
-    if (err == 0)
-        err = random_u64(&opts.seed);
+    err = io_draw_identity(&opts);
     if (err == 0)
         err = transport_http_new(c->opts.cfg, clock_real(), c->opts.workers, &io->transport);
     if (err == 0 && c->opts.self_addr != NULL)
@@ -565,6 +570,10 @@ static void io_drain(struct loop_job *job)
 
     for (struct list *at = io->active.next; at != &io->active; at = at->next)
         op_cancel(container_of(at, struct task, link)->op);
+    if (io == &c->ios[0] && c->storer != NULL) {
+        keycache_stop(c->keycache);
+        client_stop_background(c->storer);
+    }
     client_stop_background(io->client);
     batcher_stop(io->batcher);
     if (io == &c->ios[0])
@@ -619,6 +628,8 @@ static void io_fini(struct io *io)
     local_replica_free(io->local);
     transport_http_free(io->transport);
     client_free(io->client);
+    if (io == &io->c->ios[0])
+        client_free(io->c->storer);
     batcher_free(io->batcher);
     pthread_mutex_destroy(&io->lock);
 }
@@ -655,6 +666,7 @@ void cluster_close(struct cluster *c)
     cluster_stop(c);
     for (unsigned i = 0; i < c->n_ios; i++)
         io_fini(&c->ios[i]);
+    keycache_free(c->keycache);
     prober_free(c->prober);
     health_free(c->health);
     tree_cache_free(c->cache);

@@ -13,6 +13,7 @@
 #include "common/client/move/move.h"
 #include "common/io/loop.h"
 #include "common/io/workers.h"
+#include "common/keycache/keycache.h"
 #include "common/ring/config.h"
 #include "common/transport/credentials.h"
 #include "common/transport/local_replica.h"
@@ -77,6 +78,17 @@ uint64_t cluster_value_size_max(struct cluster *c);
  * difference, as config_ring_compare() does. Any thread.
  */
 bool cluster_ring_differs(struct cluster *c, unsigned node, struct err *why);
+
+/*
+ * From now on, reads, listings, writes, renames, links and moves go through a cache of keys, which
+ * the cluster owns. The caller passes the feed's reports on to it. Call it once, while no other call
+ * is under way. 0, -ENOMEM or -EIO.
+ */
+int cluster_start_keycache(struct cluster *c, struct keycache_opts opts);
+struct keycache *cluster_keycache(struct cluster *c); /* NULL: there is none */
+/* As keycache_try_write() and keycache_has_value(); false without a cache. */
+bool cluster_try_write(struct cluster *c, const struct write_args *args, struct write_result *out);
+bool cluster_has_value(struct cluster *c, struct span key);
 
 /* Runs job->fn on the guest's thread. Any thread. False: the cluster stops, and it will not run. */
 bool cluster_post(struct cluster *c, struct loop_job *job);
@@ -158,6 +170,8 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
                  struct list_result *out);
 int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
                 struct err *why);
+/* As keycache_barrier(); 0 without write-behind. */
+int cluster_barrier(struct cluster *c, struct waiter *w, struct err *why);
 /* As in move.h. */
 int cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w,
                  struct err *why);

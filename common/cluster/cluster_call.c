@@ -68,6 +68,8 @@ static void task_start(struct loop_job *job)
 /* Writes of one key go to one client, which makes them take turns; all else goes round robin. */
 static unsigned io_for(struct cluster *c, const struct task *task)
 {
+    if (c->storer != NULL && (task->via_cache || task->writes != NULL))
+        return 0;
     if (task->writes != NULL)
         return (unsigned)(hash_fnv1a(*task->writes) % c->n_ios);
     return task->on_first_io ? 0 : atomic_fetch_add(&c->next_io, task->rides ? 0 : 1) % c->n_ios;
@@ -328,12 +330,8 @@ static struct op *client_parents(struct client *c, const struct read_args *args,
     return parents_store(c, args->key, 0, done, arg);
 }
 
-/* Defines NAME_task(), which makes a task of client_NAME(). The rest: further fields of it. */
-#define TASK(name, args_type, kind, ...)                                                           \
-    static struct op *begin_##name(struct task *task)                                              \
-    {                                                                                              \
-        return client_##name(task->io->client, task->args, on_##kind, task);                       \
-    }                                                                                              \
+/* Defines NAME_task(), which makes a task of begin_NAME(). The rest: further fields of it. */
+#define MAKE_TASK(name, args_type, kind, ...)                                                      \
     static struct task name##_task(const args_type *args, kind##_done_fn *done, void *arg)         \
     {                                                                                              \
         return (struct task){.begin = begin_##name,                                                \
@@ -344,20 +342,41 @@ static struct op *client_parents(struct client *c, const struct read_args *args,
                              __VA_ARGS__};                                                         \
     }
 
+/* A task of client_NAME(). */
+#define TASK(name, args_type, kind, ...)                                                           \
+    static struct op *begin_##name(struct task *task)                                              \
+    {                                                                                              \
+        return client_##name(task->io->client, task->args, on_##kind, task);                       \
+    }                                                                                              \
+    MAKE_TASK(name, args_type, kind, __VA_ARGS__)
+
+/* The same, or of keycache_NAME() if there is a cache. */
+#define CACHED_TASK(name, kind, ...)                                                               \
+    static struct op *begin_##name(struct task *task)                                              \
+    {                                                                                              \
+        struct io *io = task->io;                                                                  \
+                                                                                                   \
+        if (io->c->keycache != NULL)                                                               \
+            return keycache_##name(io->c->keycache, io->client, task->args, on_##kind, task);      \
+        return client_##name(io->client, task->args, on_##kind, task);                             \
+    }                                                                                              \
+    MAKE_TASK(name, struct name##_args, kind, .via_cache = true, __VA_ARGS__)
+
 TASK(ask, struct ask_args, ask, .of_one_node = true)
 TASK(get, struct get_args, get, .of_one_node = true)
-TASK(read, struct read_args, read, )
-TASK(write, struct write_args, write, .writes = &args->key,
-     .in_doubt = args->resume != NULL && write_resume_has_begun(args->resume))
+CACHED_TASK(read, read, )
+CACHED_TASK(write, write, .writes = &args->key,
+            .in_doubt = args->resume != NULL && write_resume_has_begun(args->resume))
 TASK(settle, struct settle_args, write, )
-TASK(rename, struct rename_args, write, .writes = &args->to)
+CACHED_TASK(rename, write, .writes = &args->to)
 TASK(move_key, struct move_key_args, write, .writes = &args->rename.to)
-TASK(link, struct link_args, write, .writes = &args->to)
+CACHED_TASK(link, write, .writes = &args->to)
 TASK(copy, struct key_copy_args, write, .writes = &args->to)
 TASK(fetch, struct fetch_args, fetch, )
 /* Its write must not overtake it: see delivery.h. */
 TASK(stage, struct stage_args, stage, .writes = &args->key)
-TASK(list, struct list_args, list, )
+CACHED_TASK(list, list, )
+CACHED_TASK(move, op, .on_first_io = true)
 TASK(parents, struct read_args, op, )
 TASK(propose, struct layout, op, )
 TASK(refresh, void, op, )
@@ -400,13 +419,23 @@ int cluster_read_along(struct cluster *c, const struct read_args *args, read_don
         return out->err;                                                                           \
     }
 
-BLOCKING(cluster_read, read, read)
-BLOCKING(cluster_write, write, write)
+/* The same, but without a switch of threads if the cache can answer. */
+#define CACHED(function, name, kind)                                                               \
+    int function(struct cluster *c, const struct name##_args *args, struct waiter *w,              \
+                 struct kind##_result *out)                                                        \
+    {                                                                                              \
+        if (c->keycache == NULL || !keycache_try_##name(c->keycache, args, out))                   \
+            task_await(c, name##_task(args, keep_##kind, out), w);                                 \
+        return out->err;                                                                           \
+    }
+
+CACHED(cluster_read, read, read)
+CACHED(cluster_write, write, write)
+CACHED(cluster_rename, rename, write)
+CACHED(cluster_list, list, list)
 BLOCKING(cluster_settle, settle, write)
-BLOCKING(cluster_rename, rename, write)
 BLOCKING(cluster_fetch, fetch, fetch)
 BLOCKING(cluster_stage, stage, stage)
-BLOCKING(cluster_list, list, list)
 
 static int await_op(struct cluster *c, struct task task, struct waiter *w, struct err *why)
 {
@@ -415,6 +444,13 @@ static int await_op(struct cluster *c, struct task task, struct waiter *w, struc
     task.arg = &res;
     task_await(c, task, w);
     return res.err;
+}
+
+int cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w, struct err *why)
+{
+    if (c->keycache != NULL && keycache_try_move(c->keycache, args))
+        return 0;
+    return await_op(c, move_task(args, keep_op, NULL), w, why);
 }
 
 int cluster_propose(struct cluster *c, const struct layout *next, struct err *why)
@@ -468,6 +504,8 @@ int cluster_link(struct cluster *c, const struct link_args *args, struct waiter 
 {
     struct link_args placed = *args;
 
+    if (c->keycache != NULL && keycache_try_link(c->keycache, args, out))
+        return out->err;
     placed.no_tokens = !cluster_config(c)->auth.enabled || may_hand_over(c, args, w);
     task_await(c, link_task(&placed, keep_write, out), w);
     return out->err;

@@ -1,17 +1,5 @@
-/* cluster_move.c - the calls of move.h, blocking. */
+/* cluster_move.c - waiting for the move of a directory. */
 #include "common/cluster/cluster.h"
-
-static struct op *start_move(struct client *c, void *args, op_done_fn *done, void *arg)
-{
-    return client_move(c, args, done, arg);
-}
-
-int cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w, struct err *why)
-{
-    struct move_args copy = *args;
-
-    return cluster_run(c, start_move, &copy, w, why);
-}
 
 static struct op *start_await(struct client *c, void *args, op_done_fn *done, void *arg)
 {

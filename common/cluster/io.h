@@ -70,6 +70,9 @@ struct cluster {
     struct reservations *reservations;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
+    struct keycache *keycache; /* or NULL */
+    struct client *storer;     /* its own, on ios[0]; NULL without write-behind */
+    struct loop_job keycache_job;
 
     pthread_mutex_t ready_lock;
     pthread_cond_t ready_changed;
@@ -105,6 +108,7 @@ struct task {
 
     const struct span *writes; /* the key that chooses its I/O thread; or NULL */
     bool on_first_io;
+    bool via_cache;   /* if there is one */
     bool rides;       /* see cluster_read_along() */
     bool of_one_node; /* it needs no quorum */
     bool in_doubt;    /* it continues a write that may have taken effect */
@@ -116,6 +120,8 @@ struct task {
     bool interrupted; /* by its waiter, which expects -EINTR */
 };
 
+/* Gives a client a proposer and a seed of its own. 0 or -EIO. */
+int io_draw_identity(struct client_opts *opts);
 /* On its thread: stops the loop if it is draining and nothing is under way any more. */
 void io_stop_if_drained(struct io *io);
 

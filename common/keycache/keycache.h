@@ -29,6 +29,7 @@ struct keycache_opts {
     size_t clean_bytes_max;
     /* A key has another record than the cache has shown. On the loop; as feed_opts.changed. */
     void (*changed)(void *arg, struct span key, struct ballot version, enum feed_kind kind);
+    void (*diverged)(void *arg); /* the same for any number of keys */
     void *arg;
 
     /* With write-behind. cluster_start_keycache() fills these in. */

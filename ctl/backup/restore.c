@@ -227,7 +227,7 @@ static int finish_write(struct restore *r, int rc)
         *r->from.err = w->why;
         rc = output_blame_key(r->from.err, w->rc, w->args.key);
     }
-    extents_fini(&w->extents);
+    extent_list_fini(&w->extents);
     record_copy_fini(&w->rec);
     buf_fini(&w->attrs);
     buf_fini(&w->key);
@@ -404,7 +404,7 @@ static int restore_member(struct restore *r, const struct tar_member *member)
         output_warn("'%.*s': cannot restore %.*s", (int)m->key.len, m->key.data, (int)m->lost.len,
                     m->lost.data);
     rc = m->copy_of.len > 0 ? restore_link(r, *m, &extents) : restore_value(r, m, &extents);
-    extents_fini(&extents);
+    extent_list_fini(&extents);
     return output_blame_key(r->from.err, rc, m->key);
 }
 

@@ -42,7 +42,7 @@ struct patch extents_patch(const struct buf *extents, uint64_t size)
                           .n_extents = extents->len / sizeof(struct extent)};
 }
 
-void extents_fini(struct buf *extents)
+void extent_list_fini(struct buf *extents)
 {
     struct patch all = extents_patch(extents, 0);
 
@@ -68,7 +68,7 @@ static int join_if_many(struct staging *s, uint64_t size)
     if (args.patch.n_extents < N_EXTENTS_MAX)
         return 0;
     (void)cluster_stage(s->u->cluster, &args, NULL, &res);
-    extents_fini(s->extents);
+    extent_list_fini(s->extents);
     rc = add_staged(s, 0, &res);
     stage_result_fini(&res);
     return rc;

@@ -25,6 +25,6 @@ int upload_value(const struct upload *u, const struct tar_member *m, struct buf 
 int extents_add(struct buf *extents, uint64_t offset, struct pinned *source);
 /* Returns the value that they make up; it borrows them. */
 struct patch extents_patch(const struct buf *extents, uint64_t size);
-void extents_fini(struct buf *extents);
+void extent_list_fini(struct buf *extents);
 
 #endif

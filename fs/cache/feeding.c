@@ -23,15 +23,45 @@ void feeding_guest_stop(void *arg, void (*idle)(void *idle_arg), void *idle_arg)
         idle(idle_arg);
 }
 
+static void on_change(void *arg, struct span key, struct ballot version, enum feed_kind kind)
+{
+    struct feeding *f = arg;
+
+    if (f->keys == NULL || keycache_note_change(f->keys, key, version))
+        cache_on_change(f->inodes, key, version, kind);
+}
+
+static void on_live(void *arg, bool live)
+{
+    struct feeding *f = arg;
+
+    if (f->keys != NULL)
+        keycache_note_live(f->keys, live);
+    cache_on_live(f->inodes, live);
+}
+
+static void on_partial(void *arg)
+{
+    cache_on_partial(((struct feeding *)arg)->inodes);
+}
+
+void feeding_on_diverged(void *inodes)
+{
+    if (cache_is_live(inodes)) {
+        cache_on_live(inodes, false);
+        cache_on_live(inodes, true);
+    }
+}
+
 static void start(struct loop_job *job)
 {
     struct feeding *f = container_of(job, struct feeding, start);
     struct feed_opts opts = {.client = f->client,
                              .transport = f->transport,
-                             .changed = cache_on_change,
-                             .live = cache_on_live,
-                             .partial = cache_on_partial,
-                             .arg = f->inodes};
+                             .changed = on_change,
+                             .live = on_live,
+                             .partial = on_partial,
+                             .arg = f};
 
     if (!f->stopped && feed_new(&opts, &f->feed) < 0)
         log_event(LOG_LEVEL_WARN, "no_feed", "reason=\"no memory\" effect=\"nothing is cached\"");
@@ -40,6 +70,7 @@ static void start(struct loop_job *job)
 void feeding_begin(struct feeding *f, struct cluster *cluster, struct inode_table *inodes)
 {
     f->inodes = inodes;
+    f->keys = cluster_keycache(cluster);
     f->start.fn = start;
     (void)cluster_post(cluster, &f->start); /* false: the cluster is closing */
 }

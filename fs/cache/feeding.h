@@ -11,6 +11,7 @@ struct feeding {
     struct client *client; /* both belong to the guest thread */
     struct transport *transport;
     struct inode_table *inodes; /* set before the job is posted */
+    struct keycache *keys;      /* likewise; NULL: there is none */
     struct loop_job start;
     struct feed *feed; /* touched by the guest thread only; NULL: not started */
     bool stopped;
@@ -21,6 +22,7 @@ int feeding_guest_start(void *arg, struct client *client, struct transport *tran
 void feeding_guest_stop(void *arg, void (*idle)(void *idle_arg), void *idle_arg);
 /* Starts the feed. Call it once. */
 void feeding_begin(struct feeding *f, struct cluster *cluster, struct inode_table *inodes);
+void feeding_on_diverged(void *inodes); /* for keycache_opts */
 /* Call it after cluster_close(). */
 void feeding_fini(struct feeding *f);
 

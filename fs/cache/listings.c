@@ -4,18 +4,10 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include <sys/param.h>
-#include <sys/stat.h>
 
 #include "common/base/hash.h"
 #include "common/base/hash_table.h"
-#include "common/base/limits.h"
 #include "common/base/list.h"
-#include "common/proto/attrs/marker.h"
-
-#define WALK_GAP_MAX 8u /* small files that a walk may skip */
-#define WALK_WINDOW_MIN 4u
-#define WALK_WINDOW_MAX 64u
 
 struct page {
     struct page *next;
@@ -24,7 +16,6 @@ struct page {
     struct list_result res;
     struct cache_mark mark;
     size_t bytes;
-    unsigned walk_end, walk_window; /* of listings_walk(), counting small files */
 };
 
 /* The pages of one directory. */
@@ -206,49 +197,6 @@ bool listings_contradict(struct listings *l, struct span key, bool exists)
         differs = page_covers(p, key) && page_has(p, key) != exists;
     pthread_mutex_unlock(&l->lock);
     return differs;
-}
-
-static bool next_small_file(struct cursor *c, struct entry *e)
-{
-    while (entry_next(c, e) > 0) {
-        bool is_file = e->prefix_len == 0 && !key_is_marker(e->key);
-
-        if (is_file && e->size > 0 && e->size <= INLINE_VALUE_MAX &&
-            (e->mode == 0 || S_ISREG(e->mode)))
-            return true;
-    }
-    return false;
-}
-
-static void page_walk(struct page *p, struct span key, struct buf *keys)
-{
-    struct cursor c = cursor_of(buf_span(&p->res.entries));
-    struct entry e;
-    unsigned i = 0;
-    int order = -1;
-
-    while (order < 0 && next_small_file(&c, &e)) {
-        order = span_cmp(e.key, key);
-        i++;
-    }
-    if (order != 0 || (i <= p->walk_end && i + p->walk_window > p->walk_end))
-        return; /* it is large, or was asked for already */
-    if (i > p->walk_end && i <= p->walk_end + WALK_GAP_MAX)
-        p->walk_window = MIN(MAX(4 * p->walk_window, WALK_WINDOW_MIN), WALK_WINDOW_MAX);
-    else
-        p->walk_window = 0;
-    for (p->walk_end = i + p->walk_window; i < p->walk_end && next_small_file(&c, &e); i++)
-        buf_bytes16(keys, e.key);
-}
-
-void listings_walk(struct listings *l, struct span key, struct buf *keys)
-{
-    pthread_mutex_lock(&l->lock);
-    for (struct page *p = siblings_locked(l, key); p != NULL; p = p->next) {
-        if (page_covers(p, key))
-            page_walk(p, key, keys);
-    }
-    pthread_mutex_unlock(&l->lock);
 }
 
 static struct page *page_new(const struct list_args *args, const struct list_result *res)

@@ -32,11 +32,4 @@ void listings_put(struct listings *l, const struct list_args *args, const struct
  * ends in '/' stands for a subdirectory. */
 bool listings_contradict(struct listings *l, struct span key, bool exists);
 
-/*
- * Notes that a file is being opened. If that continues a walk through a cached page, appends the
- * keys of the small files that follow to *keys, each with buf_bytes16(). Like read-ahead, their
- * number grows while the pattern holds.
- */
-void listings_walk(struct listings *l, struct span key, struct buf *keys);
-
 #endif

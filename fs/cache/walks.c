@@ -9,7 +9,6 @@
 #include "fs/base/inspect.h"
 
 #define N_SLOTS 1024u
-#define N_NOCTO_SLOTS 16384u
 #define PREFETCH_US 20000u /* the kernel may have refused the open */
 #define PAUSE_US 1000000u  /* ends a streak */
 #define STREAK_MIN 3u
@@ -40,19 +39,15 @@ struct streak {
 struct walks {
     pthread_mutex_t lock; /* innermost */
     struct streak streaks[N_SLOTS];
-    size_t n_lookups;
-    struct last_lookup lookups[];
+    struct last_lookup lookups[N_SLOTS];
 };
 
-struct walks *walks_new(bool nocto)
+struct walks *walks_new(void)
 {
-    size_t n = nocto ? N_NOCTO_SLOTS : N_SLOTS;
-    struct walks *w = calloc(1, sizeof(*w) + n * sizeof(w->lookups[0]));
+    struct walks *w = calloc(1, sizeof(*w));
 
-    if (w == NULL)
-        return NULL;
-    w->n_lookups = n;
-    pthread_mutex_init(&w->lock, NULL);
+    if (w != NULL)
+        pthread_mutex_init(&w->lock, NULL);
     return w;
 }
 
@@ -60,9 +55,9 @@ void walks_free(struct walks *w)
 {
     if (w == NULL)
         return;
-    for (size_t i = 0; i < w->n_lookups; i++) {
+    for (size_t i = 0; i < N_SLOTS; i++) {
         buf_fini(&w->lookups[i].key);
-        value_fini(&w->streaks[i % N_SLOTS].prefetch.contents);
+        value_fini(&w->streaks[i].prefetch.contents);
     }
     pthread_mutex_destroy(&w->lock);
     free(w);
@@ -70,7 +65,7 @@ void walks_free(struct walks *w)
 
 static struct last_lookup *lock_lookup(struct walks *w, struct span key)
 {
-    struct last_lookup *l = &w->lookups[hash_xxh3(key) % w->n_lookups];
+    struct last_lookup *l = &w->lookups[hash_xxh3(key) % N_SLOTS];
 
     pthread_mutex_lock(&w->lock);
     if (!span_eq(buf_span(&l->key), key)) {
@@ -99,8 +94,7 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
 {
     struct last_lookup *l = lock_lookup(w, key);
 
-    if (!r->is_recalled)
-        l->result = *r;
+    l->result = *r;
     l->is_usable = !r->is_recalled;
     l->lost_race &= r->found.meta.mode == 0;
     pthread_mutex_unlock(&w->lock);
@@ -124,16 +118,6 @@ bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *o
     l->is_usable = l->lost_race = false;
     pthread_mutex_unlock(&w->lock);
     return known;
-}
-
-bool walks_was_free(struct walks *w, struct span key, struct cache_mark *mark)
-{
-    const struct lookup_result *r = &lock_lookup(w, key)->result;
-    bool was = r->found.meta.mode == 0 && r->found.source == SOURCE_FEED;
-
-    *mark = r->mark;
-    pthread_mutex_unlock(&w->lock);
-    return was;
 }
 
 void walks_lost_race(struct walks *w, struct span key)

@@ -2,7 +2,7 @@
  * walks.h - what earlier requests suggest about the next.
  *
  * The last LOOKUP of a name: the kernel always looks a new name up before CREATE or RENAME, so the
- * cluster need not be asked for it again. With -o nocto it also answers for a name that was free.
+ * cluster need not be asked for it again.
  *
  * The contents that a LOOKUP has brought for the OPEN of the same system call, as far as /proc
  * shows that it is. They were read after that call began, so they are as fresh as an open has to
@@ -22,7 +22,7 @@
 
 struct walks;
 
-struct walks *walks_new(bool nocto); /* NULL: out of memory */
+struct walks *walks_new(void); /* NULL: out of memory */
 void walks_free(struct walks *w);
 
 struct lookup_result {
@@ -37,8 +37,6 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
                      const struct lookup_result *r);
 /* Takes the result of the last one, once. False: it is not known. */
 bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out);
-/* True if a quorum found the name free then. That holds as long as *mark does. */
-bool walks_was_free(struct walks *w, struct span key, struct cache_mark *mark);
 /* Notes that another client has created the name since then. */
 void walks_lost_race(struct walks *w, struct span key);
 

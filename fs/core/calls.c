@@ -67,7 +67,7 @@ static struct preparation *preparation_new(struct span key)
 
 void core_prepare(struct fs *fs, struct span key)
 {
-    struct preparation *p = preparation_new(key);
+    struct preparation *p = fs->write_behind ? NULL : preparation_new(key);
 
     if (p != NULL && cluster_read_async(fs->cluster, &p->args, on_prepared, p) < 0)
         free(p);
@@ -75,7 +75,7 @@ void core_prepare(struct fs *fs, struct span key)
 
 void core_prepare_source(struct fs *fs, struct span key, uint64_t size)
 {
-    struct preparation *p = preparation_new(key);
+    struct preparation *p = fs->write_behind ? NULL : preparation_new(key);
 
     if (p == NULL)
         return;
@@ -93,7 +93,7 @@ static bool is_conflict(int err)
 
 void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
 {
-    if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED)
+    if (res->err == 0 && res->rec_is == WRITE_AS_DRAFTED && !res->provisional)
         cache_proposed(fs->inodes, res->rec.rec.version);
     if (res->err == 0 && res->home.len > 0) { /* the version may be that of either key */
         cache_invalidate(fs->inodes, key);
@@ -134,6 +134,7 @@ static struct write_args fenced(struct fenced_write *w)
 
     args.edit = fenced_edit;
     args.ctx = w;
+    args.deferral = core_deferral(w->term);
     return args;
 }
 
@@ -179,6 +180,7 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
     checked.check = fenced_claim;
     checked.edit = fenced_commit;
     checked.ctx = &r;
+    checked.deferral = core_deferral(who->term);
     (void)cluster_rename(fs->cluster, &checked, who->waiter, out);
     cache_wrote(fs->inodes, args->from, BALLOT_NONE);
     core_wrote(fs, args->to, out);
@@ -188,11 +190,13 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
 int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
               struct write_result *out)
 {
+    struct link_args checked = *args;
     int err = core_fence(fs, who->term);
 
     if (err < 0)
         return err;
-    (void)cluster_link(fs->cluster, args, who->waiter, out);
+    checked.deferral = core_deferral(who->term);
+    (void)cluster_link(fs->cluster, &checked, who->waiter, out);
     cache_invalidate(fs->inodes, args->from);
     core_wrote(fs, args->to, out);
     return keep_reason(who, out->err, &out->why);
@@ -233,9 +237,14 @@ int core_move(struct fs *fs, struct caller *who, struct move_args *args)
     args->may_commit = may_commit;
     args->wrote = on_moved;
     args->ctx = &m;
+    args->deferral = core_deferral(who->term);
     err = cluster_move(fs->cluster, args, who->waiter, &why);
     args->ctx = NULL;
     cache_invalidate(fs->inodes, args->from); /* the listing of the old name goes too */
+    if (fs->write_behind) {                   /* the keys may have moved without on_moved() */
+        cache_invalidate(fs->inodes, args->to);
+        cache_invalidate_all(fs->inodes);
+    }
     return keep_reason(who, err, &why);
 }
 

@@ -13,7 +13,6 @@
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
-#include "fs/cache/value_cache.h"
 #include "fs/cache/walks.h"
 
 struct read_cache;
@@ -25,10 +24,9 @@ struct fs {
     struct inode_table *inodes;
     struct walks *walks;
     struct listings *listings;
-    struct value_cache *values; /* NULL without nocto */
     struct dirtimes *dirtimes;
     struct attr_defaults defaults;
-    bool read_one, read_only, write_behind, checks_permissions; /* see fs_opts */
+    bool read_one, read_only, nocto, write_behind, checks_permissions; /* see fs_opts */
     unsigned max_threads;
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */
@@ -82,6 +80,12 @@ static inline int core_refuse(struct fs *fs, const struct caller *who, struct in
 static inline int core_fence(const struct fs *fs, uint64_t term)
 {
     return term != 0 ? fence_check(&fs->fence, term, clock_now_us()) : 0;
+}
+
+/* A fence must be checked when the change is stored. */
+static inline enum deferral core_deferral(uint64_t term)
+{
+    return term != 0 ? DEFER_NEVER : DEFER_ALWAYS;
 }
 
 /* A name in a directory, resolved to the keys that it can stand for. */
@@ -155,6 +159,7 @@ uint64_t core_small_length(struct fs *fs, struct span key);
 /* What a lookup finds beside the attributes. The caller finishes `read`. */
 struct finding {
     bool wants_contents;     /* set by the caller */
+    bool was_cached;         /* nobody was asked */
     struct read_result read; /* of a file; has `home` if the name is an alias */
 };
 /* Finds the directory that shows under a name, or else the file. -ENOENT sets *out, too. */

@@ -188,6 +188,8 @@ static int find_both(struct fs *fs, struct caller *who, const struct read_args *
     } while (err == -EAGAIN);
     if (err < 0)
         goto out;
+    if (more != NULL)
+        more->was_cached = res.cached;
     live = record_is_live(&res.rec.rec);
     source = found_source_of(res.followed, res.lone);
     *out = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, source);
@@ -320,6 +322,7 @@ int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read
                              .peek = n->subdir.len > 0,
                              .from = from,
                              .want_value = more != NULL && more->wants_contents,
+                             .may_be_cached = more != NULL,
                              .prepare = walks_is_creating(fs->walks, who)};
 
     args.length = args.want_value ? core_small_length(fs, args.key) : 0;

@@ -6,7 +6,7 @@
 #define REFRESH_TRIES_MAX 16u
 #define PREFETCH_MEMORY_MAX ((size_t)32 << 20) /* in the bases of all open files */
 
-bool base_is_loaded(const struct base *base)
+static bool base_is_loaded(const struct base *base)
 {
     return base->pinned != NULL || base->found.meta.size == 0;
 }
@@ -153,43 +153,18 @@ int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, st
     return err == -EAGAIN ? -ESTALE : err;
 }
 
-/* Consumes next->pinned. */
-static bool advance_unasked_locked(struct file *f, struct base *next)
-{
-    bool advanced = base_is_loaded(next) && f->state == FILE_IDLE &&
-                    advance_locked(f, next, ADVANCE_UNLESS_PINNED) == 0;
-
-    pinned_unref(next->pinned);
-    return advanced;
-}
-
-bool base_recall_locked(struct file *f)
-{
-    struct fs *fs = f->fs;
-    struct inode *in = f->entry.inode;
-    struct base cached = {0};
-
-    if (inode_recall(fs->inodes, in, VALID_CACHED, 0, &cached.found) != ATTRS_VALID)
-        return false;
-    cached.pinned = value_cache_get(fs->values, in->id, found_content_id(&cached.found));
-    return advance_unasked_locked(f, &cached);
-}
-
-void base_cache_locked(struct file *f)
-{
-    if (f->fs->values != NULL)
-        value_cache_put(f->fs->values, f->entry.inode->id, found_content_id(&f->base.found),
-                        f->base.pinned);
-}
-
 bool base_take_prefetched_locked(struct caller *who, struct file *f)
 {
     struct inode *in = f->entry.inode;
     struct base next = {.found = inode_attrs(f->fs->inodes, in)};
+    bool advanced;
 
     if (inode_is_named(in))
         next.pinned = walks_take_contents(f->fs->walks, who, &next.found);
-    return next.pinned != NULL && advance_unasked_locked(f, &next);
+    advanced = next.pinned != NULL && f->state == FILE_IDLE &&
+               advance_locked(f, &next, ADVANCE_UNLESS_PINNED) == 0;
+    pinned_unref(next.pinned);
+    return advanced;
 }
 
 /* --- losing and changing the key --- */
@@ -282,6 +257,7 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
         err = core_read(fs, who, &(struct read_args){.key = buf_span(&key), .want_value = true},
                         &res);
         kept.found = found_of_record(&fs->defaults, &res.rec.rec, INODE_FILE, SOURCE_QUORUM);
+        kept.found.key_serial = inode_attrs(fs->inodes, f->entry.inode).key_serial;
         kept.pinned = pinned_of(&res);
     }
     if (err == 0 && kept.pinned != NULL && !pinned_is_retained(kept.pinned))
@@ -290,6 +266,9 @@ int file_retain(struct fs *fs, struct caller *who, struct file *f, bool unopened
     if (kept.pinned != NULL && kept.pinned != f->base.pinned &&
         has_same_bytes(&kept.found, &f->base.found))
         base_set_pinned_locked(f, kept.pinned);
+    else if (kept.pinned != NULL && !base_is_loaded(&f->base) &&
+             kept.found.meta.generation == f->base.found.meta.generation)
+        base_set_locked(f, &kept.found, kept.pinned, false); /* write-behind has stored it */
     pthread_mutex_unlock(&f->lock);
     pinned_unref(kept.pinned);
     read_result_fini(&res);

@@ -8,10 +8,10 @@
 #ifndef KVFS_FS_FILE_BATCH_H
 #define KVFS_FS_FILE_BATCH_H
 
+#include "common/client/blocks/extents.h"
 #include "common/client/register/resume.h"
 #include "fs/base/attr.h"
 #include "fs/base/lineage.h"
-#include "fs/file/extents.h"
 
 enum batch_kind {
     BATCH_PATCH,   /* changes at fixed offsets */

@@ -251,6 +251,7 @@ int bound_write_init(struct bound_write *w, struct fs *fs, struct inode *in, uin
     w->args.key = buf_span(&w->key);
     w->args.edit = checked_edit;
     w->args.ctx = w;
+    w->args.deferral = term != 0 ? core_deferral(term) : args->deferral;
     w->args.file = found_file_id(&w->file);
     w->mark = cache_mark(fs->inodes, w->args.key, w->args.key);
     return err;

@@ -146,8 +146,6 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
     f->failure.reported = false;
     file_drop_batches_locked(f->fs, f, 0, 1);
     base_set_locked(f, now, known ? res->pinned : NULL, exact && !c->merges);
-    if (known)
-        base_cache_locked(f);
     if (!exact || c->merges)
         inode_track(f->fs->inodes, f->entry.inode);
 }
@@ -205,6 +203,18 @@ static void on_written(void *arg, struct write_result *res)
 
 /* --- starting --- */
 
+static int send_commit(struct commit *c)
+{
+    struct cluster *cluster = c->file->fs->cluster;
+    struct write_result res;
+
+    if (!cluster_try_write(cluster, &c->write.args, &res))
+        return cluster_write_async(cluster, &c->write.args, on_written, c);
+    on_written(c, &res);
+    write_result_fini(&res);
+    return 0;
+}
+
 void commit_resume_locked(struct file *f, int err, const struct err *why)
 {
     struct commit *c = f->commit;
@@ -220,7 +230,7 @@ void commit_resume_locked(struct file *f, int err, const struct err *why)
         c->write.args.size_hint = c->batch->memory;
         c->sent_us = clock_now_us();
         pthread_mutex_unlock(&f->lock);
-        err = cluster_write_async(f->fs->cluster, &c->write.args, on_written, c);
+        err = send_commit(c);
         pthread_mutex_lock(&f->lock);
     }
     if (err < 0) {
@@ -230,7 +240,15 @@ void commit_resume_locked(struct file *f, int err, const struct err *why)
     }
 }
 
-void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
+/* An fsync waits in any case, and a large file would have to be stored before it is read. */
+static enum deferral deferral_locked(const struct file *f, enum fs_call call)
+{
+    bool is_large = (call == CALL_NONE || call == CALL_FLUSH) && file_size_locked(f) > CHUNK_SIZE;
+
+    return call == CALL_FSYNC || is_large ? DEFER_IF_BEHIND : DEFER_ALWAYS;
+}
+
+void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause, enum fs_call call,
                          uint32_t timeout_ms)
 {
     static const struct err no_reason;
@@ -254,6 +272,7 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
                                                 .resume = &b->resume,
                                                 .appends = b->kind == BATCH_APPEND,
                                                 .patches = b->kind != BATCH_REPLACE,
+                                                .deferral = deferral_locked(f, call),
                                                 .timeout_ms = timeout_ms});
     if (err == 0 && c->write.state == INODE_NEW &&
         inode_kept_xattrs(fs->inodes, f->entry.inode, &c->new_xattrs) == -ENOMEM)

@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_FILE_EXTENT_IO_H
 #define KVFS_FS_FILE_EXTENT_IO_H
 
-#include "fs/file/extents.h"
+#include "common/client/blocks/extents.h"
 #include "fs/file/read_cache.h"
 
 struct fs;

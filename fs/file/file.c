@@ -18,6 +18,7 @@ static struct file *file_new(struct fs *fs)
     list_init(&f->handles);
     list_init(&f->stages);
     list_init(&f->wb.queue_link);
+    list_init(&f->wb.dirty_link);
     pthread_mutex_init(&f->sync_lock, NULL);
     pthread_mutex_init(&f->lock, NULL);
     pthread_cond_init(&f->changed, NULL);

@@ -201,6 +201,13 @@ int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size
  */
 int file_flush(struct fs *fs, struct caller *who, struct file *f);
 
+/* --- write-behind (order.c); without it these do nothing --- */
+
+/* Call before any change, holding no file. changed: the inode whose data it changes, or NULL. */
+int file_order(struct fs *fs, struct caller *who, const struct inode *changed);
+/* Stores all changes of the mount. Errors as keycache_barrier(). */
+int fs_barrier(struct fs *fs, struct caller *who);
+
 /* --- locks (guard.c) --- */
 
 /* True if another client is known to have changed the file since file_catch_up(). */

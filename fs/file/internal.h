@@ -70,6 +70,8 @@ struct file {
         uint64_t rest_tick;     /* no background commit before this */
         uint64_t warn_tick;     /* of the hint that an overwrite is withheld; 0: not scheduled */
         struct list queue_link; /* under the queue's lock; the queue holds a reference */
+        struct list dirty_link; /* under the same lock; only with write-behind */
+        uint64_t id;            /* of the inode, while it is in that list; else 0 */
     } wb;
     struct piece {           /* the last request, if more of its append may follow */
         uint64_t until_tick; /* no background commit before this; 0: there is no such request */
@@ -114,10 +116,6 @@ enum advance { ADVANCE_UNLESS_PINNED, ADVANCE_ALL };
 /* Reads the current version as bound_read() does, and advances to it. Unlocks. */
 int base_refresh_locked(struct caller *who, struct file *f, enum reach reach, struct read_args args,
                         enum advance how);
-/* The same from the value cache. False: that does not have the current version. */
-bool base_recall_locked(struct file *f);
-/* Offers the base to the value cache, if there is one. */
-void base_cache_locked(struct file *f);
 /* The same for an open, from the lookup of the same system call. */
 bool base_take_prefetched_locked(struct caller *who, struct file *f);
 /* Replaces the base. same_view: the view's bytes stay. The pinned value is borrowed, or NULL. */
@@ -125,7 +123,6 @@ void base_set_locked(struct file *f, const struct found *found, struct pinned *p
                      bool same_view);
 void base_set_pinned_locked(struct file *f, struct pinned *pinned);
 bool base_is_kept_locked(const struct file *f); /* by file_keep(), and the newest that is known */
-bool base_is_loaded(const struct base *base);
 /* True if `found` is newer and has other bytes; and if readers keep the base from advancing. */
 bool base_is_behind_locked(const struct file *f, const struct found *found);
 bool base_is_pinned_locked(const struct file *f, const struct found *found);
@@ -167,9 +164,9 @@ void stages_cancel_locked(struct file *f, const struct batch *b);
 enum commit_cause { COMMIT_BACKGROUND, COMMIT_FLUSH };
 /*
  * Starts to commit the oldest batch of an idle file; it is dropped on success, and f->failure is
- * set otherwise. timeout_ms 0: the cluster's. Unlocks.
+ * set otherwise. call: that it is for, or CALL_NONE. timeout_ms 0: the cluster's. Unlocks.
  */
-void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
+void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause, enum fs_call call,
                          uint32_t timeout_ms);
 /* Continues a DRAINING file after a stage of its oldest batch has ended. Unlocks. */
 void commit_resume_locked(struct file *f, int err, const struct err *why);
@@ -201,14 +198,10 @@ void writeback_ended_locked(struct fs *fs, struct file *f, enum commit_cause cau
                             uint64_t took_us);
 /* Queues or discards what the last writer could not store because of err. */
 void writeback_abandon_locked(struct fs *fs, struct file *f, int err);
+/* Appends the ids of the dirty files' inodes but one, each by buf_u64(). 0 or -ENOMEM. */
+int writeback_list_dirty(struct writeback *wb, const struct inode *except, struct buf *ids);
 bool writeback_is_over_budget(const struct writeback *wb);
 bool writeback_is_in_place(const struct writeback *wb);
 int file_flush_locked(struct fs *fs, struct caller *who, struct file *f); /* unlocks */
-
-/* --- open_ahead.c --- */
-
-/* Call when the value cache lacks the file of an open. Begins to fetch the next ones, if it is
- * part of a walk through a listed directory. Never blocks. */
-void open_ahead(struct fs *fs, struct inode *in);
 
 #endif

@@ -10,22 +10,15 @@
 static int refresh_locked(struct fs *fs, struct caller *who, const struct handle *h)
 {
     struct file *f = h->file;
-    bool cached = fs->values != NULL && !h->mode.write;
     struct read_args args = {.want_value = h->mode.read && !h->mode.truncate,
+                             .may_be_cached = !h->mode.write,
                              .prepare = h->mode.truncate};
-    int err = 0;
 
-    if (cached && base_recall_locked(f))
-        return 0;
-    if (cached)
-        open_ahead(fs, f->entry.inode);
     if (!h->mode.write && file_users_locked(f).n_writers == 0)
         args.from = fs_from(fs, READ_ONE);
-    if (h->mode.write || !base_take_prefetched_locked(who, f))
-        err = base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
-    if (err == 0 && cached)
-        base_cache_locked(f);
-    return err;
+    if (!h->mode.write && base_take_prefetched_locked(who, f))
+        return 0;
+    return base_refresh_locked(who, f, REACH_OPEN, args, ADVANCE_UNLESS_PINNED);
 }
 
 static int revalidate_locked(struct fs *fs, struct caller *who, struct handle *h)
@@ -83,8 +76,10 @@ int file_open(struct fs *fs, struct caller *who, struct handle *h)
     struct inode *in = f->entry.inode;
     bool checks = fs->checks_permissions && who->uid != 0;
     uint64_t acl = checks ? acl_id(fs, in) : 0;
-    int err = bound_check(fs, who, in, REACH_OPEN);
+    int err = h->mode.truncate ? file_order(fs, who, in) : 0;
 
+    if (err == 0)
+        err = bound_check(fs, who, in, REACH_OPEN);
     if (err < 0)
         return err;
     pthread_mutex_lock(&f->lock);

@@ -212,10 +212,12 @@ static bool fills_request(size_t len)
 int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, struct span data,
                bool append)
 {
-    int err = -EFBIG;
+    int err = file_order(fs, who, f->entry.inode);
 
     pthread_mutex_lock(&f->lock);
-    if (!too_large(fs, append ? file_size_locked(f) : off, data.len)) {
+    if (err == 0 && too_large(fs, append ? file_size_locked(f) : off, data.len))
+        err = -EFBIG;
+    if (err == 0) {
         struct batch *top;
 
         writeback_begin_write_locked(who, f);
@@ -233,10 +235,10 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
 int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent e)
 {
     struct batch *b;
-    int err;
+    int err = too_large(fs, e.offset, e.length) ? -EFBIG : file_order(fs, who, f->entry.inode);
 
-    if (too_large(fs, e.offset, e.length))
-        return -EFBIG;
+    if (err < 0)
+        return err;
     pthread_mutex_lock(&f->lock);
     err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0) {
@@ -250,10 +252,10 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
 int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t size, bool withhold)
 {
     struct batch *b;
-    int err;
+    int err = too_large(fs, size, 0) ? -EFBIG : file_order(fs, who, f->entry.inode);
 
-    if (too_large(fs, size, 0))
-        return -EFBIG;
+    if (err < 0)
+        return err;
     pthread_mutex_lock(&f->lock);
     withhold = withhold && f->n_batches == 0 && file_users_locked(f).n_writers == 1;
     err = size == 0 ? file_empty_locked(fs, who, f) : batch_for_locked(fs, who, f, BATCH_PATCH, &b);
@@ -271,10 +273,10 @@ int file_truncate(struct fs *fs, struct caller *who, struct file *f, uint64_t si
 int file_extend(struct fs *fs, struct caller *who, struct file *f, uint64_t size)
 {
     struct batch *b;
-    int err;
+    int err = too_large(fs, size, 0) ? -EFBIG : file_order(fs, who, f->entry.inode);
 
-    if (too_large(fs, size, 0))
-        return -EFBIG;
+    if (err < 0)
+        return err;
     pthread_mutex_lock(&f->lock);
     err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0) {

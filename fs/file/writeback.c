@@ -33,7 +33,7 @@ struct writeback {
     atomic_size_t memory; /* of all dirty data */
 
     pthread_mutex_t lock; /* guards all below; taken after a file's */
-    struct list queue;
+    struct list queue, dirty;
     size_t n_queued, queued_memory;
 };
 
@@ -146,6 +146,33 @@ static bool is_withheld_locked(const struct file *f)
     return f->n_batches > 0 && f->batches[0]->policy == BATCH_WITHHELD;
 }
 
+static void list_if_dirty_locked(struct writeback *wb, struct file *f)
+{
+    bool is_dirty = wb->fs->write_behind && f->n_batches > 0 && !inode_is_gone(f->entry.inode);
+
+    if (is_dirty == (f->wb.id != 0))
+        return;
+    pthread_mutex_lock(&wb->lock);
+    list_remove(&f->wb.dirty_link);
+    if (is_dirty)
+        list_insert(&wb->dirty, &f->wb.dirty_link);
+    f->wb.id = is_dirty ? f->entry.inode->id : 0;
+    pthread_mutex_unlock(&wb->lock);
+}
+
+int writeback_list_dirty(struct writeback *wb, const struct inode *except, struct buf *ids)
+{
+    pthread_mutex_lock(&wb->lock);
+    for (struct list *l = wb->dirty.next; l != &wb->dirty; l = l->next) {
+        uint64_t id = container_of(l, struct file, wb.dirty_link)->wb.id;
+
+        if (except == NULL || id != except->id)
+            buf_u64(ids, id);
+    }
+    pthread_mutex_unlock(&wb->lock);
+    return ids->err;
+}
+
 void writeback_update_locked(struct fs *fs, struct file *f)
 {
     struct writeback *wb = fs->writeback;
@@ -155,6 +182,7 @@ void writeback_update_locked(struct fs *fs, struct file *f)
         memory += f->batches[i]->memory;
     wb->memory += memory - f->wb.memory;
     f->wb.memory = memory;
+    list_if_dirty_locked(wb, f);
     if (f->n_batches == 0)
         f->wb.due_tick = 0;
     else if (f->wb.due_tick == 0) /* a tick early, to leave time for the commit */
@@ -176,7 +204,7 @@ void writeback_start_locked(struct fs *fs, struct file *f)
     if (f->state == FILE_IDLE && wants_timer_locked(f) &&
         fs->writeback->now >= f->piece.until_tick && !inode_is_gone(in) &&
         !fs_is_moving(fs, &(struct caller){0}, in))
-        commit_start_locked(fs, f, COMMIT_BACKGROUND, 0);
+        commit_start_locked(fs, f, COMMIT_BACKGROUND, CALL_NONE, 0);
 }
 
 static void start_if_due_locked(struct writeback *wb, struct file *f)
@@ -342,6 +370,7 @@ struct writeback *writeback_new(struct fs *fs, const struct writeback_opts *opts
     wb->now = 1;
     pthread_mutex_init(&wb->lock, NULL);
     list_init(&wb->queue);
+    list_init(&wb->dirty);
     return wb;
 }
 
@@ -405,7 +434,7 @@ int file_flush_locked(struct fs *fs, struct caller *who, struct file *f)
         else if (waited_for_move_locked(fs, who, f))
             err = caller_stopped(who) ? -EINTR : 0;
         else
-            commit_start_locked(fs, f, COMMIT_FLUSH,
+            commit_start_locked(fs, f, COMMIT_FLUSH, who->call,
                                 f->failure.err < 0 ? timeout_left_ms(fs->writeback, begun_us) : 0);
     }
     if (f->n_batches == 0)

@@ -44,11 +44,15 @@ static int revalidate(struct lock_call *call)
 {
     struct locks *ls = call->locks;
     struct buf companions = {0};
-    int err;
+    struct keycache *keys = cluster_keycache(ls->fs->cluster);
+    int err = fs_barrier(ls->fs, call->who); /* other mounts must find the locked file */
 
     /* The previous holder's changes may still be on their way through the change feed. */
+    if (keys != NULL)
+        keycache_invalidate(keys);
     cache_invalidate_all(ls->fs->inodes);
-    err = expire_attrs(ls->fs);
+    if (err == 0)
+        err = expire_attrs(ls->fs);
     if (err == 0)
         err = file_catch_up(ls->fs, call->who, call->handle->file, true);
     if (err == 0)

@@ -52,6 +52,8 @@ int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held
         result = result < 0 ? result : err;
     }
     err = exclusive || is_written_under(h->file, held) ? file_flush_guarded(ls->fs, h->file) : 0;
+    if (result == 0 && err == 0)
+        err = fs_barrier(ls->fs, &(struct caller){0});
     return result < 0 ? result : err;
 }
 

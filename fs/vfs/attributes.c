@@ -163,6 +163,8 @@ static int change_file(struct fs *fs, struct caller *who, struct inode *in, enum
     if (err == 0 && f != NULL)
         err = file_change_fresh(fs, who, f, ch, &deferred);
     if (err == 0 && !deferred)
+        err = file_order(fs, who, NULL);
+    if (err == 0 && !deferred)
         err = change_store(fs, who, in, reach, &(struct record_change){.attrs = ch});
     if (err == -ENOENT) { /* only its handles can see the file any more */
         inode_change_locally(fs->inodes, in, ch);
@@ -185,7 +187,7 @@ static int truncate_by_path(struct fs *fs, struct caller *who, struct inode *in,
         return err;
     err = file_truncate(fs, who, h->file, size, true);
     if (err == 0)
-        err = fs_fsync(fs, who, h);
+        err = file_flush(fs, who, h->file);
     (void)fs_release(fs, who, h);
     return err;
 }
@@ -253,12 +255,13 @@ int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
     struct inode *in = inode_get(fs->inodes, id);
     enum reach reach = h != NULL || size != UINT64_MAX ? REACH_HANDLE : REACH_CHANGE;
     struct attr_change ch = *asked;
-    int err = 0;
+    int err;
 
     if (in == NULL)
         return -ESTALE;
     ch.ctime_ns = attr_now_ns();
-    if (size != UINT64_MAX)
+    err = file_order(fs, who, in);
+    if (err == 0 && size != UINT64_MAX)
         err = change_size(fs, who, in, h, size);
     if (err == 0 && ch.set != 0)
         err = in->kind == INODE_DIR ? change_dir(fs, who, in, &ch)

@@ -497,7 +497,9 @@ bool fs_steady_dir_times(struct fs *fs, pid_t thread, struct inode *dir, struct 
 
 int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d)
 {
-    return dirtime_store(fs, who, d->in);
+    int err = dirtime_store(fs, who, d->in);
+
+    return err < 0 ? err : fs_barrier(fs, who);
 }
 
 void fs_close_dirs(struct fs *fs)
@@ -698,6 +700,8 @@ static void prepare_ahead_locked(struct fs *fs, struct dir_handle *d, const char
 
 void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name)
 {
+    if (fs->write_behind)
+        return;
     pthread_mutex_lock(&fs->open_lock);
     for (struct list *l = fs->open_dirs.next; l != &fs->open_dirs; l = l->next) {
         struct dir_handle *d = container_of(l, struct dir_handle, link);

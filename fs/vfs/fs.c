@@ -29,6 +29,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .read_one = opts->read_one,
                       .read_only = opts->read_only,
                       .write_behind = opts->write_behind,
+                      .nocto = opts->nocto,
                       .checks_permissions = opts->checks_permissions,
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
@@ -43,12 +44,10 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
         err = listings_new(fs->inodes, LISTINGS_BYTES_MAX, &fs->listings);
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
-    fs->walks = walks_new(opts->nocto);
+    fs->walks = walks_new();
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
-    fs->values = opts->nocto ? value_cache_new(VALUE_CACHE_BYTES_MAX) : NULL;
-    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL ||
-        (opts->nocto && fs->values == NULL))
+    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL)
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -84,7 +83,6 @@ void fs_free(struct fs *fs)
     writeback_free(fs->writeback);
     read_cache_free(fs->read_cache);
     dirtimes_free(fs->dirtimes);
-    value_cache_free(fs->values);
     listings_free(fs->listings);
     walks_free(fs->walks);
     inode_table_free(fs->inodes);

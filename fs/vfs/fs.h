@@ -14,7 +14,7 @@
  *     that of the directory times (dirtime.c)
  *     that of the directory moves (dir_moves.c)
  *     root_lock and open_lock (core.h), the callers' (caller.c), the listings' (listings.c)
- *     the inode table's (table.h), the value cache's, the walks' (walks.c)
+ *     the inode table's (table.h), the walks' (walks.c)
  *     the notifier's (ops_notify.c)
  * No thread waits for the cluster or the kernel while it holds one of them, except a directory
  * handle's and a sync_lock.

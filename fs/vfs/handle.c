@@ -275,16 +275,6 @@ static bool is_redirection(struct fs *fs, struct caller *who, struct handle *h)
     return held >= 0 ? held : first && !h->mode.sync && !status.pending;
 }
 
-int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
-{
-    struct file_status status = file_status(h->file);
-
-    /* A reader stores only a file that it has created itself, as flock(1) does. */
-    if (!h->mode.write && (!status.pending || status.n_writers > 0))
-        return 0;
-    return is_redirection(fs, who, h) ? 0 : fs_fsync(fs, who, h);
-}
-
 /* The first commit creates the name, in a directory that may have left since the open. */
 static int store_new(struct fs *fs, struct caller *who, struct file *f)
 {
@@ -315,13 +305,30 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
     return err == -EAGAIN ? 0 : err == -ENOENT ? -ESTALE : err;
 }
 
-int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
+static int store(struct fs *fs, struct caller *who, struct handle *h)
 {
     int err = file_inode(h->file)->state == INODE_NEW ? store_new(fs, who, h->file)
                                                       : file_flush(fs, who, h->file);
     int lost_err = atomic_exchange(&h->lost_err, 0);
 
     return lost_err < 0 ? lost_err : err;
+}
+
+int fs_flush(struct fs *fs, struct caller *who, struct handle *h)
+{
+    struct file_status status = file_status(h->file);
+
+    /* A reader stores only a file that it has created itself, as flock(1) does. */
+    if (!h->mode.write && (!status.pending || status.n_writers > 0))
+        return 0;
+    return is_redirection(fs, who, h) ? 0 : store(fs, who, h);
+}
+
+int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
+{
+    int err = store(fs, who, h);
+
+    return err < 0 ? err : fs_barrier(fs, who);
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)
@@ -354,7 +361,7 @@ void fs_close_files(struct fs *fs)
 int fs_flush_all(struct fs *fs, struct caller *who)
 {
     struct file_list all = file_list(fs, &(struct span){0});
-    int result = all.err;
+    int result = all.err, unstored;
 
     if (result < 0)
         log_event(LOG_LEVEL_ERROR, "not_stored",
@@ -372,7 +379,12 @@ int fs_flush_all(struct fs *fs, struct caller *who)
         buf_fini(&key);
     }
     dirtimes_store_all(fs, who);
-    return result;
+    unstored = cluster_barrier(fs->cluster, who->waiter, &who->why);
+    if (unstored == 0 || unstored == -ESTALE) /* conflicts are logged, and lose nothing */
+        return result;
+    log_event(LOG_LEVEL_ERROR, "not_stored", "changes=write-behind error=%s reason=%s",
+              strerrorname_np(-unstored), log_text(who->why.msg));
+    return unstored;
 }
 
 void fs_get_usage(struct fs *fs,

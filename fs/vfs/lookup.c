@@ -108,24 +108,14 @@ static bool is_at_risk(struct fs *fs, struct span key)
     return is;
 }
 
-/*
- * -ENOENT with r->is_recalled: under nocto, the feed vouches that the name is still free. -EAGAIN:
- * the directory has left its key.
- */
+/* -EAGAIN: the directory has left its key. */
 static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
                        struct lookup_result *r, struct finding *more)
 {
     struct span key = buf_span(&n->file);
-    bool cacheable = fs->values != NULL && cache_is_live(fs->inodes) &&
-                     name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir);
     enum read_from from = fs_from(fs, READ_ONE_IN_NEED);
-    struct cache_mark then;
     int err;
 
-    r->is_recalled =
-        cacheable && walks_was_free(fs->walks, key, &then) && cache_mark_holds(fs->inodes, &then);
-    if (r->is_recalled)
-        return -ENOENT;
     fs_prepare_rename(fs, who, n);
     more->wants_contents = key.len > 0 && is_at_risk(fs, key);
     err = name_find(fs, who, n, from, &r->found, more);
@@ -133,8 +123,9 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
         more->wants_contents = false;
         err = name_find(fs, who, n, from, &r->found, more);
     }
+    r->is_recalled = more->was_cached && !fs->write_behind;
     /* On other rings that would take a second round, which only changes are worth. */
-    if ((err == 0 || err == -ENOENT) && r->found.source != SOURCE_ONE &&
+    if ((err == 0 || err == -ENOENT) && r->found.source != SOURCE_ONE && !more->was_cached &&
         ring_is_full(cluster_layout(fs->cluster)->ring) &&
         place_prove(fs, who, buf_span(&n->prefix), who->begun_us) == -EAGAIN)
         return -EAGAIN;
@@ -149,7 +140,7 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
     if (walks_take_lookup(fs->walks, buf_span(&n->file), out))
         return 0;
     *out = (struct lookup_result){.mark = name_mark(fs, n), .found.arrival = ARRIVAL_UNKNOWN};
-    if (fs->values == NULL)
+    if (!fs->nocto)
         return 0;
     err = name_prepare(fs, who, n, &out->found);
     if (err == 0)
@@ -333,11 +324,12 @@ int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
 {
     struct inode *dir = inode_get(fs->inodes, id);
     struct buf prefix = {0}, xattrs = {0};
-    int err;
+    int err = file_order(fs, who, NULL);
 
     if (dir != NULL && inode_key(fs->inodes, dir, &prefix) == 0)
         (void)place_prove(fs, who, buf_span(&prefix), dir->searched_us);
-    err = fs_check_listed_dir(fs, who, id);
+    if (err == 0)
+        err = fs_check_listed_dir(fs, who, id);
     if (dir != NULL && (walks_take_astray(fs->walks, who) || dir->misled_us > dir->searched_us)) {
         dir->searched_us = clock_now_us();
         err = core_refuse(fs, who, dir);

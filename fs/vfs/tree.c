@@ -264,7 +264,10 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
     struct write_args args = {.edit = unlink_edit, .ctx = &u};
     struct inode *in = file_inode(f);
     bool was_cached = kernel_may_have_name(fs->inodes, who, in);
-    int err = file_retain(fs, who, f, !cluster_is_reserved(fs->cluster, buf_span(&n->file)));
+    struct span key = buf_span(&n->file);
+    bool is_free = cluster_has_value(fs->cluster, key) ||
+                   (!fs->write_behind && !cluster_is_reserved(fs->cluster, key));
+    int err = file_retain(fs, who, f, is_free);
 
     if (err == 0)
         err = bound_write(fs, who, in, REACH_NAME, &args);
@@ -274,7 +277,7 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
         err = 0; /* it never was stored */
     if (err == 0) { /* another mount may just have linked it */
         file_removed(fs, f, &u.file, u.file.meta.n_links > 1);
-        kernel_name_removed(fs->inodes, buf_span(&n->file), &u.file);
+        kernel_name_removed(fs->inodes, key, &u.file);
     }
     return err;
 }

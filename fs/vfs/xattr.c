@@ -333,14 +333,16 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
         .attrs = &(struct attr_change){.ctime_ns = attr_now_ns()}, .edit = xattr_edit, .ctx = e};
     struct meta m;
     struct file *f;
-    int err = 0;
+    int err;
 
     if (in == NULL)
         return -ESTALE;
+    err = file_order(fs, who, NULL);
     f = inode_file(fs->inodes, in);
     /* The attribute needs a record; and storing earlier writes later would remove these two. */
-    if (file_status(f).fresh || (f != NULL && (strcmp(e->name, CAPABILITY_ATTR) == 0 ||
-                                               strcmp(e->name, ENCODING_ATTR) == 0)))
+    if (err == 0 && f != NULL &&
+        (file_status(f).fresh || strcmp(e->name, CAPABILITY_ATTR) == 0 ||
+         strcmp(e->name, ENCODING_ATTR) == 0))
         err = file_flush(fs, who, f);
     m = inode_attrs(fs->inodes, in).meta;
     e->drops_setgid = (m.mode & S_ISGID) && !caller_may_set_gid(who, m.gid);

@@ -879,6 +879,24 @@ int cluster_read_along(struct cluster *c, const struct read_args *args, read_don
     return cluster_read_async(c, args, done, arg);
 }
 
+bool cluster_try_write(struct cluster *c, const struct write_args *args, struct write_result *out)
+{
+    (void)c, (void)args, (void)out;
+    return false;
+}
+
+bool cluster_has_value(struct cluster *c, struct span key)
+{
+    (void)c, (void)key;
+    return false;
+}
+
+int cluster_barrier(struct cluster *c, struct waiter *w, struct err *why)
+{
+    (void)c, (void)w, (void)why;
+    return 0;
+}
+
 bool cluster_is_reserved(struct cluster *c, struct span key)
 {
     (void)c, (void)key;

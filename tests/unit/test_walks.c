@@ -12,7 +12,7 @@ static const struct lookup_result a_file = {.found.meta.mode = S_IFREG};
 
 static int setup(void **state)
 {
-    *state = walks_new(false);
+    *state = walks_new();
     return *state == NULL;
 }
 

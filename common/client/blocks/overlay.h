@@ -5,6 +5,7 @@
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_OVERLAY_H
 #define KVFS_COMMON_CLIENT_BLOCKS_OVERLAY_H
 
+#include "common/client/blocks/extents.h"
 #include "common/client/blocks/pinned_impl.h"
 
 /* {0} is the empty value. */
@@ -15,11 +16,6 @@ struct overlay {
     size_t n;
     struct block_ref base; /* root of the patched value, if that is a tree */
 };
-
-static inline uint64_t extent_end(const struct extent *e)
-{
-    return e->offset + e->length;
-}
 
 /* Returns where in its source the extent has the byte for this offset of the new value. */
 static inline uint64_t extent_source_at(const struct extent *e, uint64_t offset)

@@ -36,6 +36,7 @@ struct rename_args {
      */
     bool in_bulk;
     bool exempt;               /* as in write_args */
+    enum deferral deferral;    /* likewise */
     const struct scope *scope; /* as in read_args */
 };
 /*
@@ -54,6 +55,7 @@ struct link_args {
     uint64_t number;     /* the rdev that the file gets if it has none; 0: a random one */
     int64_t ctime_ns;    /* that it gets; 0: now */
     uint32_t timeout_ms; /* of each write; 0: the client's */
+    enum deferral deferral;
 };
 /*
  * Gives a file another name, atomically. args is borrowed until done(), whose result has the file's

@@ -64,6 +64,7 @@ struct read_args {
     const struct scope *scope;
     /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
     bool as_keys;
+    bool may_be_cached; /* what the feed vouches for will do (keycache.h) */
     /* For the client's own reads: */
     bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */
@@ -89,6 +90,7 @@ struct read_result {
      * cached until the feed reports a change (feed.h).
      */
     bool followed;
+    bool cached; /* nobody was asked */
     bool lone; /* the word of a single replica: nothing may be decided by it */
     /* If a forward was followed, the key at which that ended; internal if the name is gone. */
     struct buf moved_to;
@@ -152,6 +154,13 @@ struct draft {
 typedef int edit_fn(void *ctx, const struct record *cur, struct value cur_value,
                     struct draft *next);
 
+/* Whether write-behind may keep a change back (keycache.h). Clients ignore it. */
+enum deferral {
+    DEFER_ALWAYS,
+    DEFER_IF_BEHIND, /* only if other changes are: this one gains nothing by waiting */
+    DEFER_NEVER,
+};
+
 struct write_args {
     struct span key;
     edit_fn *edit;
@@ -186,6 +195,7 @@ struct write_args {
      */
     bool appends;
     bool exempt; /* no quota refuses it: it replaces other keys, or finishes what was admitted */
+    enum deferral deferral;
     /* For the client's own writes: */
     uint64_t id;          /* if not 0, its id in `recent`, which other clients look for too */
     struct ballot rename; /* the rename whose target this writes, if any */
@@ -238,6 +248,7 @@ struct write_result {
     struct buf moved_to; /* if a forward was followed, the key at which it ended; also on errors */
     struct buf home;     /* as in read_result. After a deletion rec is the name's tombstone. */
     uint32_t n_links_left; /* success: the names left to the file that was deleted or replaced */
+    bool provisional;      /* success: write-behind has kept it back, under a made-up version */
     bool same_file;        /* success of a rename: both are names of one file; nothing was done */
 };
 typedef void write_done_fn(void *arg, struct write_result *res);

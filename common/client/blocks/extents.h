@@ -1,6 +1,6 @@
 /* extents.h - a map of byte ranges to their sources. Not locked; never blocks. */
-#ifndef KVFS_FS_FILE_EXTENTS_H
-#define KVFS_FS_FILE_EXTENTS_H
+#ifndef KVFS_COMMON_CLIENT_BLOCKS_EXTENTS_H
+#define KVFS_COMMON_CLIENT_BLOCKS_EXTENTS_H
 
 #include "common/client/blocks/pinned.h"
 
@@ -21,6 +21,8 @@ struct extent extent_clip(struct extent e, uint64_t from, uint64_t to);
 void extents_fini(struct extents *map);
 /* Returns the index of the first extent that ends after `offset`, or map->n. */
 size_t extents_search(const struct extents *map, uint64_t offset);
+/* Makes room for n extents, of which a put takes up to two. 0 or -ENOMEM. */
+int extents_reserve(struct extents *map, size_t n);
 /* Maps a non-empty range, replacing what it overlaps. 0, or -ENOMEM with the map unchanged. */
 int extents_put(struct extents *map, struct extent e);
 void extents_truncate(struct extents *map, uint64_t size);

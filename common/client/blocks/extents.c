@@ -1,5 +1,5 @@
 /* extents.c - a map of byte ranges to their sources, as a sorted array. */
-#include "fs/file/extents.h"
+#include "common/client/blocks/extents.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -45,7 +45,7 @@ size_t extents_search(const struct extents *map, uint64_t offset)
     return low;
 }
 
-static int reserve(struct extents *map, size_t n)
+int extents_reserve(struct extents *map, size_t n)
 {
     struct extent *at;
 
@@ -78,7 +78,7 @@ int extents_put(struct extents *map, struct extent e)
     uint64_t end = extent_end(&e);
     struct extent run[3];
 
-    if (reserve(map, map->n + 2) < 0)
+    if (extents_reserve(map, map->n + 2) < 0)
         return -ENOMEM;
     while (last < map->n && map->at[last].offset <= end)
         last++;

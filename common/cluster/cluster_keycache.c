@@ -1,0 +1,62 @@
+/* cluster_keycache.c - puts a cache of keys in front of a cluster's calls. */
+#include "common/cluster/io.h"
+
+static void run(struct loop_job *job)
+{
+    keycache_run(container_of(job, struct cluster, keycache_job)->keycache);
+}
+
+static void wake(void *arg)
+{
+    struct cluster *c = arg;
+
+    (void)cluster_post(c, &c->keycache_job);
+}
+
+/* Its ballots tell the cache's own writes from all others. */
+static int make_storer(struct cluster *c)
+{
+    struct client_opts opts = *client_options(c->ios[0].client);
+    int err = io_draw_identity(&opts);
+
+    opts.reservations = NULL;
+    return err < 0 ? err : client_new(&opts, &c->storer);
+}
+
+int cluster_start_keycache(struct cluster *c, struct keycache_opts opts)
+{
+    int err = opts.write_behind ? make_storer(c) : 0;
+
+    c->keycache_job.fn = run;
+    opts.client = c->storer;
+    opts.wake = wake;
+    opts.wake_arg = c;
+    return err < 0 ? err : keycache_new(&opts, &c->keycache);
+}
+
+struct keycache *cluster_keycache(struct cluster *c)
+{
+    return c->keycache;
+}
+
+bool cluster_try_write(struct cluster *c, const struct write_args *args, struct write_result *out)
+{
+    return c->storer != NULL && keycache_try_write(c->keycache, args, out);
+}
+
+bool cluster_has_value(struct cluster *c, struct span key)
+{
+    return c->keycache != NULL && keycache_has_value(c->keycache, key);
+}
+
+static struct op *start_barrier(struct client *c, void *kc, op_done_fn *done, void *arg)
+{
+    return keycache_barrier(kc, c, done, arg);
+}
+
+int cluster_barrier(struct cluster *c, struct waiter *w, struct err *why)
+{
+    if (c->storer == NULL || keycache_try_barrier(c->keycache))
+        return 0;
+    return cluster_run(c, start_barrier, c->keycache, w, why);
+}

@@ -1,0 +1,271 @@
+/*
+ * impl.h - the inside of the key cache.
+ *
+ *   trie.c      the keys, by their components; eviction; what others change
+ *   value.c     the values of unstored changes
+ *   view.c      answers reads and listings
+ *   change.c    applies writes, renames, links and moves
+ *   load.c      asks the cluster, and takes in what it says
+ *   batches.c   batches, and how they are stored
+ *   call.c      the operation that gets a call whatever it needs
+ *
+ * One mutex guards everything. It is never held during a callback to a caller, except an edit.
+ */
+#ifndef KVFS_COMMON_KEYCACHE_IMPL_H
+#define KVFS_COMMON_KEYCACHE_IMPL_H
+
+#include <pthread.h>
+
+#include "common/base/hash_table.h"
+#include "common/client/blocks/extents.h"
+#include "common/client/journal/journal.h"
+#include "common/keycache/keycache.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
+
+#define CACHED_VALUE_MAX CHUNK_SIZE
+
+/* A live record in the cluster. */
+struct stored {
+    struct record_copy rec;
+    struct pinned *value; /* all of it, in memory; NULL: not loaded, or empty */
+};
+
+/* What the feed vouches for. */
+enum knowledge { KNOWN_NOTHING, KNOWN_ABSENT, KNOWN_ENTRY, KNOWN_RECORD };
+
+/* One component of a key. That of a directory ends in '/', and stands for its marker too. */
+struct node {
+    struct hash_link link; /* by parent and name */
+    struct node *parent;
+    struct list sibling, children;
+    struct list lru;
+
+    enum knowledge known;
+    struct entry *entry;   /* with KNOWN_ENTRY; has no key */
+    struct stored *stored; /* with KNOWN_RECORD; under changes it is their base in any case */
+    struct change *change; /* the newest one that is not stored; or NULL */
+    struct ballot heard;   /* the newest version that is known or reported */
+    uint64_t touched;      /* when the cluster last changed it or a key below, by the cache's clock */
+    unsigned n_changes;    /* of it and the keys below */
+    unsigned n_loads;      /* under way; they keep it and its children from being freed */
+
+    /* Of a directory: */
+    bool complete;     /* nothing is live below a name that has no node */
+    bool sorted;       /* the children are in key order */
+    unsigned n_misses; /* loads of its children, which decide on reading ahead */
+
+    uint8_t *name;
+    size_t name_len;
+};
+
+/* The net change of one key in one batch. */
+struct change {
+    struct list link;
+    struct batch *batch;
+    struct node *node;
+    struct change *earlier; /* of the node, in an older batch; or NULL */
+    struct buf key;         /* a later move gives the node another */
+    struct record_copy rec; /* has a provisional version, and for a tree a made-up root */
+    /* The value: extents over so many bytes of the one before. A small one is whole or the same. */
+    uint64_t keep;
+    struct extents extents;
+    size_t n_bytes; /* in memory */
+};
+
+/* The move of a directory. It outlives its batch, for as long as reports of old keys may come. */
+struct dir_rename {
+    struct list link;
+    struct buf from, to;
+    struct move_args args;
+    uint64_t serial;    /* of its batch */
+    uint64_t stored_us; /* 0: not yet */
+};
+
+struct batch {
+    struct list link;
+    uint64_t serial, born_us;
+    struct list changes;
+    struct dir_rename *move; /* instead of changes; or NULL */
+    size_t n_keys, n_bytes;
+    uint64_t begun; /* the first try to store it, by the cache's clock; 0: none, or without feed */
+    struct journal_batch journal; /* from that try on */
+};
+
+struct keycache {
+    struct keycache_opts opts;
+    pthread_mutex_t lock;
+
+    /* trie.c */
+    struct node root;
+    struct hash_table nodes;
+    struct list full, bare; /* unchanged nodes with and without a record; least recently used first */
+    size_t full_bytes, bare_bytes;
+    bool live;      /* the feed is */
+    uint64_t clock; /* orders loads and changes of the cluster */
+    uint64_t reset; /* no load that began before this is cached */
+
+    /* change.c */
+    uint64_t n_revisions;
+    struct list moves; /* oldest first */
+    int refusal;
+    struct err refusal_why;
+
+    /* batches.c */
+    struct list batches; /* oldest first */
+    struct batch *open;  /* the last of them, if it takes changes */
+    uint64_t last_serial, stored_serial, awaited_serial;
+    struct batch *storing; /* the one that `op` is about; it leaves `batches` once it is applied */
+    struct op *op;
+    struct timer timer;
+    uint64_t retry_us; /* after a failure; monotonic */
+    bool woken, stopped;
+    struct keycache_status status;
+    struct list conflicts;
+    uint64_t n_conflicts_reported; /* by a barrier */
+
+    /* call.c */
+    struct list waiting, passing;
+};
+
+/* What a call lacks to be answered from memory. */
+struct need {
+    enum need_kind {
+        NEED_NOTHING, /* it has its result */
+        NEED_KEY,
+        NEED_LISTING,
+        NEED_PROGRESS, /* the oldest batch must be stored first */
+        NEED_CLUSTER,
+    } kind;
+    struct span key; /* to be read or listed; borrowed from the call's arguments */
+};
+
+#define NEED(what) ((struct need){.kind = NEED_##what})
+#define NEED_OF(what, of) ((struct need){NEED_##what, (of)})
+
+/* All of these need the mutex, except those that take a client. */
+
+/* --- trie.c --- */
+
+void trie_init(struct keycache *kc);
+void trie_fini(struct keycache *kc);
+void trie_unlock(struct keycache *kc); /* evicts first; no pointer to a node may be kept */
+/* Returns the node of a key, or NULL. *known: what is known of the stored key in either case. */
+struct node *trie_find(struct keycache *kc, struct span key, enum knowledge *known);
+struct node *trie_child(struct keycache *kc, struct node *dir, struct span name);
+/* These two add nodes as needed. NULL: out of memory. */
+struct node *trie_make(struct keycache *kc, struct span key);
+struct node *trie_make_child(struct keycache *kc, struct node *dir, struct span name);
+/* Frees the node, and those above it, if they say nothing that their parents do not. */
+void trie_prune(struct keycache *kc, struct node *n);
+/* Gives the node, with all below it, the place of `to`, which has no changes or loads. */
+void trie_move(struct keycache *kc, struct node *n, struct node *to);
+int trie_sort(struct node *dir); /* 0 or -ENOMEM */
+/* Notes that the cluster has changed the key, to this version; none: it is not known. */
+void trie_doubt(struct keycache *kc, struct span key, struct ballot version);
+/* The same for all keys of a directory. */
+void trie_doubt_all(struct keycache *kc, struct span prefix);
+/* Forgets what is stored at and below a node, or with KNOWN_ABSENT knows that nothing is. */
+void trie_clear(struct keycache *kc, struct node *n, enum knowledge known);
+
+void node_use(struct keycache *kc, struct node *n);
+void node_touch(struct keycache *kc, struct node *n);
+void node_count_changes(struct keycache *kc, struct node *n, int delta);
+/* These take over their last argument. */
+void node_set_entry(struct keycache *kc, struct node *n, struct entry *e);
+void node_set_stored(struct keycache *kc, struct node *n, enum knowledge known, struct stored *s);
+void node_set_absent(struct keycache *kc, struct node *n); /* in an unknown version */
+void node_forget(struct keycache *kc, struct node *n);
+/* Returns the record that shows under the node's key; NULL: it is not known. */
+const struct record *node_record(const struct node *n, enum knowledge known);
+
+static inline struct span node_name(const struct node *n)
+{
+    return span_of(n->name, n->name_len);
+}
+
+static inline bool node_is_dir(const struct node *n)
+{
+    return n->parent == NULL || key_is_marker(node_name(n));
+}
+
+/* Keeps a reference to `value`, which may be NULL. NULL: out of memory. */
+struct stored *stored_new(const struct record *rec, struct pinned *value);
+void stored_free(struct stored *s);
+/* False for a record that only the client can interpret, or whose changes the feed would miss. */
+bool record_is_cacheable(struct span key, const struct record *rec);
+
+/* --- value.c --- */
+
+/* Maps the value that shows after a change (NULL: before all). -ENODATA: it is not in memory. */
+int value_map(const struct node *n, const struct change *c, struct extents *out);
+/* Returns it in one piece; *out is NULL if it is empty. -ENODATA: also if it is too long. */
+int value_join(const struct node *n, const struct change *c, struct pinned **out);
+
+/* The next state of a key. Its value is relative to the one that shows. */
+struct revision {
+    struct span key;
+    struct node *node;
+    struct record_copy rec;
+    uint64_t keep;
+    struct extents extents;
+};
+/* Fills in the value and record, for a patch of the present value. -ENODATA, -ENOMEM. */
+int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
+                   const struct patch *patch);
+void revision_fini(struct revision *r);
+/* Prepares to merge a revision into a change, so that change_merge() cannot fail. 0 or -ENOMEM. */
+int change_reserve(struct change *c, const struct revision *r);
+void change_merge(struct change *c, struct revision *r);
+
+/* --- view.c, change.c --- */
+
+struct need view_read(struct keycache *kc, const struct read_args *args, struct read_result *out);
+struct need view_list(struct keycache *kc, const struct list_args *args, struct list_result *out);
+struct need change_write(struct keycache *kc, const struct write_args *args,
+                         struct write_result *out);
+struct need change_rename(struct keycache *kc, const struct rename_args *args,
+                          struct write_result *out);
+struct need change_link(struct keycache *kc, const struct link_args *args,
+                        struct write_result *out);
+struct need change_move(struct keycache *kc, const struct move_args *args);
+
+uint64_t keycache_random(struct keycache *kc); /* never 0 */
+bool keycache_covers(const struct keycache *kc, struct span key);
+/* Returns the serial of the last unstored move that concerns the key or a key below it; or 0. */
+uint64_t moves_in_the_way(const struct keycache *kc, struct span key);
+
+/* --- load.c --- */
+
+/* As client_read() and client_list(). */
+struct op *load_key(struct keycache *kc, struct client *c, const struct read_args *args,
+                    read_done_fn *done, void *arg);
+struct op *load_listing(struct keycache *kc, struct client *c, const struct list_args *args,
+                        list_done_fn *done, void *arg);
+/* Begins to load what is likely to be asked for after this key. */
+void load_ahead(struct keycache *kc, struct client *c, const struct read_args *args);
+/* Takes in a write that went to the cluster directly. begun: as load_begin() returned before it. */
+uint64_t load_begin(struct keycache *kc);
+void load_written(struct keycache *kc, struct span key, const struct write_result *res,
+                  uint64_t begun);
+
+/* --- batches.c --- */
+
+void batches_init(struct keycache *kc);
+void batches_fini(struct keycache *kc);
+bool batches_has_room(struct keycache *kc);
+/* Makes the revisions part of the open batch, all or none. 0 or -ENOMEM. */
+int batches_revise(struct keycache *kc, struct revision *r, unsigned n);
+int batches_move(struct keycache *kc, struct dir_rename *move); /* adds a batch; 0 or -ENOMEM */
+void batches_hurry(struct keycache *kc, uint64_t serial);       /* somebody waits for that batch */
+uint64_t batches_now_us(const struct keycache *kc);
+void dir_rename_free(struct dir_rename *m);
+
+/* --- call.c --- */
+
+/* True if a call that concerns the key is going to the cluster, so that no change may be kept. */
+bool calls_are_passing(const struct keycache *kc, struct span key);
+/* On the loop: a try to store a batch has ended. */
+void calls_resume(struct keycache *kc, int err, const struct err *why);
+
+#endif

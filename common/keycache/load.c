@@ -1,0 +1,435 @@
+/*
+ * load.c - takes in what the cluster says, by the rules of feed.h.
+ *
+ * A load holds the nodes that it is about, so that they note what changes meanwhile. Its result is
+ * kept for each node that nothing has touched since it began. A node with changes keeps its base.
+ */
+#include "common/keycache/impl.h"
+
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "common/base/minmax.h"
+#include "common/client/round/job.h"
+
+#define AHEAD_MAX 64U
+#define MISSES_BEFORE_LISTING 4U /* lookups in a directory, after which it is listed */
+
+struct load {
+    struct keycache *kc;
+    uint64_t begun;
+    struct node *node, *dir; /* of the key, and of the prefix that is peeked or listed; or NULL */
+    struct buf key;
+    bool is_first_page;
+    union {
+        read_done_fn *read;
+        list_done_fn *list;
+    } done;
+    void *arg;
+};
+
+uint64_t load_begin(struct keycache *kc)
+{
+    return kc->live ? ++kc->clock : 0;
+}
+
+static struct node *hold(struct keycache *kc, struct span key)
+{
+    struct node *n = trie_make(kc, key);
+
+    if (n != NULL)
+        n->n_loads++;
+    return n;
+}
+
+static void release(struct keycache *kc, struct node *n)
+{
+    if (n != NULL) {
+        n->n_loads--;
+        trie_prune(kc, n);
+    }
+}
+
+static struct load *load_new(struct keycache *kc, struct span key, bool of_key, bool of_dir)
+{
+    struct load *l = calloc(1, sizeof(*l));
+
+    if (l == NULL)
+        return NULL;
+    buf_add_span(&l->key, key);
+    if (of_key && of_dir)
+        buf_u8(&l->key, '/');
+    l->kc = kc;
+    pthread_mutex_lock(&kc->lock);
+    l->begun = load_begin(kc);
+    if (l->key.err == 0 && keycache_covers(kc, key)) {
+        l->node = of_key ? hold(kc, key) : NULL;
+        l->dir = of_dir ? hold(kc, buf_span(&l->key)) : NULL;
+    }
+    trie_unlock(kc);
+    return l;
+}
+
+/* Unlocks. */
+static void load_release(struct load *l)
+{
+    release(l->kc, l->node);
+    release(l->kc, l->dir);
+    trie_unlock(l->kc);
+}
+
+static void load_free(struct load *l)
+{
+    buf_fini(&l->key);
+    free(l);
+}
+
+static struct op *load_started(struct load *l, struct op *op)
+{
+    if (op == NULL) {
+        pthread_mutex_lock(&l->kc->lock);
+        load_release(l);
+        load_free(l);
+    }
+    return op;
+}
+
+static bool is_untouched(const struct load *l, const struct node *n)
+{
+    return n->touched < l->begun;
+}
+
+/* --- records --- */
+
+/* A reference could keep a much larger buffer. Without memory, the value is not kept. */
+static struct pinned *copy_of(struct value bytes, uint64_t size)
+{
+    struct value copy = {0};
+    struct pinned *p = NULL;
+
+    if (size > 0 && bytes.len == size && size <= CACHED_VALUE_MAX &&
+        value_copy(value_span(bytes), &copy) == 0)
+        p = pinned_of_value(copy);
+    value_fini(&copy);
+    return p;
+}
+
+static void take_record(struct keycache *kc, struct node *n, const struct record *rec,
+                        struct value bytes)
+{
+    bool has_same = n->stored != NULL && record_same_value(&n->stored->rec.rec, rec);
+    struct pinned *value = has_same && n->stored->value != NULL ? pinned_ref(n->stored->value)
+                                                                : copy_of(bytes, rec->size);
+    struct stored *s = record_is_live(rec) ? stored_new(rec, value) : NULL;
+
+    pinned_unref(value);
+    n->heard = rec->version;
+    if (record_is_live(rec))
+        node_set_stored(kc, n, s != NULL ? KNOWN_RECORD : KNOWN_NOTHING, s);
+    else
+        node_set_stored(kc, n, KNOWN_ABSENT, NULL);
+}
+
+/* The same value is as good under changes, whatever else is known of the key. */
+static void take_base_value(struct keycache *kc, struct node *n, const struct read_result *res)
+{
+    struct stored *s = n->stored;
+
+    if (s != NULL && s->value == NULL && record_same_value(&s->rec.rec, &res->rec.rec)) {
+        s->value = copy_of(res->value, s->rec.rec.size);
+        kc->full_bytes += pinned_size(s->value);
+    }
+}
+
+static void take_read(const struct load *l, const struct read_result *res, bool is_vouched)
+{
+    struct node *n = l->node;
+    const struct record *rec = &res->rec.rec;
+    bool is_own = res->home.len == 0 && res->moved_to.len == 0;
+    struct span key = span_of(l->key.data, l->key.len - (l->dir != NULL));
+
+    if (n->change != NULL)
+        take_base_value(l->kc, n, res);
+    else if (!is_untouched(l, n) && ballot_cmp(rec->version, n->heard) < 0)
+        return;
+    else if (is_vouched && is_own && record_is_cacheable(key, rec))
+        take_record(l->kc, n, rec, res->value);
+    else
+        node_forget(l->kc, n);
+}
+
+void load_written(struct keycache *kc, struct span key, const struct write_result *res,
+                  uint64_t begun)
+{
+    const struct record *rec = &res->rec.rec;
+    struct node *n = trie_make(kc, key);
+    struct value bytes = {0};
+
+    if (res->err < 0 || res->rec_is != WRITE_AS_DRAFTED || res->home.len > 0 ||
+        res->moved_to.len > 0 || begun <= kc->reset || !record_is_cacheable(key, rec) ||
+        n == NULL || n->change != NULL || ballot_cmp(rec->version, n->heard) < 0) {
+        trie_doubt(kc, key, BALLOT_NONE);
+        if (res->moved_to.len > 0)
+            trie_doubt(kc, buf_span(&res->moved_to), BALLOT_NONE);
+        return;
+    }
+    (void)pinned_bytes(res->pinned, &bytes);
+    take_record(kc, n, rec, bytes);
+    node_touch(kc, n);
+}
+
+/* --- entries --- */
+
+/* e: the first live key at or below the node's, which is `key`; NULL: there is none. */
+static void take_entry(const struct load *l, struct node *n, size_t key_len, const struct entry *e)
+{
+    struct entry *copy;
+
+    if (!is_untouched(l, n) || n->change != NULL)
+        return;
+    if (e == NULL || e->key.len > key_len) {
+        node_set_absent(l->kc, n);
+        return;
+    }
+    if (n->known == KNOWN_RECORD && ballot_cmp(e->version, n->stored->rec.rec.version) == 0)
+        return;
+    copy = e->group == 0 && !(e->flags & ~RECORD_TREE) && !key_is_vestige(e->key, e->mode)
+               ? malloc(sizeof(*copy))
+               : NULL;
+    if (copy == NULL) {
+        node_forget(l->kc, n);
+        return;
+    }
+    *copy = *e;
+    copy->key = copy->home = (struct span){0};
+    copy->prefix_len = 0;
+    n->heard = e->version;
+    node_set_entry(l->kc, n, copy);
+}
+
+static void take_nothing(const struct load *l, struct node *n)
+{
+    if (is_untouched(l, n) && n->n_changes == 0)
+        trie_clear(l->kc, n, KNOWN_ABSENT);
+}
+
+/* Children that the listing has passed over are absent. Returns the next one after those. */
+static struct list *pass_over(const struct load *l, struct list *at, const struct node *listed)
+{
+    for (; at != &l->dir->children; at = at->next) {
+        struct node *n = container_of(at, struct node, sibling);
+
+        if (n == listed)
+            return at->next;
+        take_nothing(l, n);
+    }
+    return at;
+}
+
+/* Returns the node that an entry of the listing stands for, and its key's length. */
+static struct node *node_of_entry(const struct load *l, const struct entry *e, size_t *key_len)
+{
+    *key_len = e->prefix_len > 0 ? e->prefix_len : e->key.len;
+    if (*key_len == l->key.len)
+        return l->dir;
+    return trie_make_child(l->kc, l->dir, span_of(e->key.data + l->key.len, *key_len - l->key.len));
+}
+
+static void take_page(const struct load *l, const struct list_result *page)
+{
+    bool is_whole = l->is_first_page && !page->more, has_marker = false;
+    struct cursor c = cursor_of(buf_span(&page->entries));
+    struct list *at;
+    struct entry e;
+    size_t key_len;
+
+    while (entry_next(&c, &e) > 0) {
+        struct node *n = node_of_entry(l, &e, &key_len);
+
+        if (n == NULL)
+            return;
+        has_marker |= n == l->dir;
+        take_entry(l, n, key_len, &e);
+    }
+    if (!is_whole || trie_sort(l->dir) < 0)
+        return;
+    if (!has_marker)
+        take_entry(l, l->dir, l->key.len, NULL);
+    at = l->dir->children.next;
+    for (c = cursor_of(buf_span(&page->entries)); entry_next(&c, &e) > 0;) {
+        struct node *n = node_of_entry(l, &e, &key_len);
+
+        at = n != l->dir ? pass_over(l, at, n) : at;
+    }
+    (void)pass_over(l, at, NULL);
+    l->dir->complete = true;
+}
+
+/* --- loads --- */
+
+static void on_read(void *arg, struct read_result *res)
+{
+    struct load *l = arg;
+    bool is_vouched;
+
+    pthread_mutex_lock(&l->kc->lock);
+    is_vouched = res->err == 0 && res->followed && !res->lone && l->begun > l->kc->reset;
+    if (l->node != NULL && res->err == 0)
+        take_read(l, res, is_vouched);
+    if (l->dir != NULL && is_vouched && res->has_child)
+        take_entry(l, l->dir, l->key.len, &res->child);
+    else if (l->dir != NULL && is_vouched)
+        take_page(l, &(struct list_result){0});
+    load_release(l);
+    l->done.read(l->arg, res);
+    load_free(l);
+}
+
+struct op *load_key(struct keycache *kc, struct client *c, const struct read_args *args,
+                    read_done_fn *done, void *arg)
+{
+    struct load *l = load_new(kc, args->key, ballot_is_none(args->pin), args->peek);
+
+    if (l == NULL)
+        return NULL;
+    l->is_first_page = true;
+    l->done.read = done;
+    l->arg = arg;
+    return load_started(l, client_read(c, args, on_read, l));
+}
+
+static void on_listed(void *arg, struct list_result *page)
+{
+    struct load *l = arg;
+
+    pthread_mutex_lock(&l->kc->lock);
+    if (l->dir != NULL && page->err == 0 && page->followed && l->begun > l->kc->reset)
+        take_page(l, page);
+    load_release(l);
+    l->done.list(l->arg, page);
+    load_free(l);
+}
+
+struct op *load_listing(struct keycache *kc, struct client *c, const struct list_args *args,
+                        list_done_fn *done, void *arg)
+{
+    bool is_of_dir = args->delimiter && (args->prefix.len == 0 || key_is_marker(args->prefix));
+    struct load *l = load_new(kc, args->prefix, false, is_of_dir);
+
+    if (l == NULL)
+        return NULL;
+    l->is_first_page = args->start_after.len == 0;
+    l->done.list = done;
+    l->arg = arg;
+    return load_started(l, client_list(c, args, on_listed, l));
+}
+
+/* --- ahead --- */
+
+struct ahead {
+    struct job job;
+    struct window window;
+    struct buf keys; /* the directory's prefix, then the keys to read; each by buf_bytes16() */
+};
+
+static void ahead_step(struct job *job)
+{
+    if (job->window->n == 0)
+        job_finish(job, 0);
+}
+
+static void ahead_finish(struct job *job, int err)
+{
+    (void)err;
+    buf_fini(&((struct ahead *)job)->keys);
+}
+
+static void on_read_ahead(void *slot, struct read_result *res)
+{
+    (void)res;
+    job_slot_ended(slot);
+}
+
+static void on_listed_ahead(void *slot, struct list_result *page)
+{
+    (void)page;
+    job_slot_ended(slot);
+}
+
+static bool is_small_file(const struct node *n)
+{
+    return n->known == KNOWN_ENTRY && n->n_loads == 0 && !node_is_dir(n) &&
+           n->entry->size <= INLINE_VALUE_MAX;
+}
+
+/* Who has missed some listed files is likely to want the next ones, as grep -r and rm -r do. */
+static void choose_files(struct node *missed, struct span prefix, struct buf *keys)
+{
+    struct node *dir = missed->parent;
+    uint64_t n_left = min_u64(4U << 2 * min_u64(dir->n_misses++, 2), AHEAD_MAX);
+
+    for (struct list *l = missed->sibling.next; l != &dir->children && n_left > 0; l = l->next) {
+        const struct node *n = container_of(l, struct node, sibling);
+
+        n_left--;
+        if (!is_small_file(n))
+            continue;
+        buf_u16(keys, (uint16_t)(prefix.len + n->name_len));
+        buf_add_span(keys, prefix);
+        buf_add_span(keys, node_name(n));
+    }
+}
+
+/* Fills in the keys. True: the directory is to be listed instead. */
+static bool plan_ahead(struct keycache *kc, const struct read_args *args, struct buf *keys)
+{
+    const uint8_t *slash = memrchr(args->key.data, '/', args->key.len);
+    struct span prefix = {args->key.data, slash != NULL ? (size_t)(slash + 1 - args->key.data) : 0};
+    enum knowledge known;
+    struct node *n = trie_find(kc, args->key, &known), *dir;
+
+    if (!kc->live || key_is_marker(args->key) || !keycache_covers(kc, prefix) ||
+        moves_in_the_way(kc, prefix) != 0)
+        return false;
+    buf_bytes16(keys, prefix);
+    if (n != NULL && known == KNOWN_ENTRY && args->want_value && !args->peek)
+        choose_files(n, prefix, keys);
+    dir = args->peek && kc->opts.write_behind ? trie_find(kc, prefix, &known) : NULL;
+    return dir != NULL && !dir->complete && ++dir->n_misses == MISSES_BEFORE_LISTING;
+}
+
+/* The reads begin before the caller's own, so that they share its requests. */
+void load_ahead(struct keycache *kc, struct client *c, const struct read_args *args)
+{
+    static const struct job_type type = {sizeof(struct ahead), OP_OF_KEY, ahead_step, ahead_finish};
+    struct list_args listing = {.delimiter = true, .may_pause = true, .limit = LIST_LIMIT_DEFAULT};
+    struct read_args read = {.want_value = true, .length = INLINE_VALUE_MAX};
+    struct buf keys = {0};
+    struct ahead *a = NULL;
+    struct cursor left;
+    bool lists;
+
+    pthread_mutex_lock(&kc->lock);
+    lists = plan_ahead(kc, args, &keys);
+    trie_unlock(kc);
+    left = cursor_of(buf_span(&keys));
+    listing.prefix = cursor_bytes16(&left);
+    if (keys.err == 0 && !c->stopped && (lists || cursor_left(&left) > 0))
+        a = job_new_untimed(&type, c, (struct span){0}, NULL, NULL);
+    if (a == NULL) {
+        buf_fini(&keys);
+        return;
+    }
+    a->keys = keys;
+    a->job.window = &a->window;
+    window_init(&a->window, a, AHEAD_MAX, 0);
+    job_in_background(&a->job);
+    while (lists || cursor_left(&left) > 0) {
+        struct window_slot *slot = window_enter(&a->window, NULL, 0);
+
+        read.key = lists ? read.key : cursor_bytes16(&left);
+        (void)window_begun(slot, lists ? load_listing(kc, c, &listing, on_listed_ahead, slot)
+                                       : load_key(kc, c, &read, on_read_ahead, slot));
+        lists = false;
+    }
+}

@@ -1,0 +1,422 @@
+/* trie.c - the cached keys as a trie of their components, and how knowledge of them ends. */
+#include "common/keycache/impl.h"
+
+#include <stdlib.h>
+
+#include "common/base/hash.h"
+#include "common/proto/rename_note.h"
+
+#define EVICTIONS_TRIED_MAX 64U /* at a time; the others may all be in use */
+/* Above all versions, so that only a load which begins later is believed. */
+#define VERSION_UNKNOWN ((struct ballot){.counter = 1, .epoch = UINT32_MAX})
+
+static struct node *node_of_sibling(struct list *link)
+{
+    return container_of(link, struct node, sibling);
+}
+
+/* --- records --- */
+
+struct stored *stored_new(const struct record *rec, struct pinned *value)
+{
+    struct stored *s = malloc(sizeof(*s));
+
+    if (s == NULL || record_copy(rec, &s->rec) < 0) {
+        free(s);
+        return NULL;
+    }
+    s->value = pinned_ref(value);
+    return s;
+}
+
+void stored_free(struct stored *s)
+{
+    if (s == NULL)
+        return;
+    record_copy_fini(&s->rec);
+    pinned_unref(s->value);
+    free(s);
+}
+
+bool record_is_cacheable(struct span key, const struct record *rec)
+{
+    struct note intent;
+
+    return rec->links.role == LINK_NONE && !record_intent(rec, &intent) &&
+           !key_is_vestige(key, rec->mode) && !marker_is_moving(key, rec) &&
+           record_flat_size(rec) <= INLINE_VALUE_MAX;
+}
+
+const struct record *node_record(const struct node *n, enum knowledge known)
+{
+    static const struct record absent;
+
+    if (n != NULL && n->change != NULL)
+        return &n->change->rec.rec;
+    if (known == KNOWN_ABSENT)
+        return &absent;
+    return n != NULL && known == KNOWN_RECORD ? &n->stored->rec.rec : NULL;
+}
+
+/* --- one node --- */
+
+static size_t full_bytes_of(const struct node *n)
+{
+    if (n->stored != NULL)
+        return sizeof(*n->stored) + n->stored->rec.own.cap + pinned_size(n->stored->value);
+    return n->entry != NULL ? sizeof(*n->entry) : 0;
+}
+
+void node_use(struct keycache *kc, struct node *n)
+{
+    if (n->change != NULL || n == &kc->root)
+        list_remove(&n->lru);
+    else
+        list_move(n->stored != NULL || n->entry != NULL ? &kc->full : &kc->bare, &n->lru);
+}
+
+static void node_set(struct keycache *kc, struct node *n, enum knowledge known, struct entry *e,
+                     struct stored *s)
+{
+    kc->full_bytes -= full_bytes_of(n);
+    free(n->entry);
+    stored_free(n->stored);
+    n->known = known;
+    n->entry = e;
+    n->stored = s;
+    kc->full_bytes += full_bytes_of(n);
+    node_use(kc, n);
+}
+
+void node_set_entry(struct keycache *kc, struct node *n, struct entry *e)
+{
+    node_set(kc, n, KNOWN_ENTRY, e, NULL);
+}
+
+void node_set_stored(struct keycache *kc, struct node *n, enum knowledge known, struct stored *s)
+{
+    node_set(kc, n, known, NULL, s);
+}
+
+void node_set_absent(struct keycache *kc, struct node *n)
+{
+    n->heard = BALLOT_NONE;
+    node_set(kc, n, KNOWN_ABSENT, NULL, NULL);
+}
+
+void node_forget(struct keycache *kc, struct node *n)
+{
+    if (n->change != NULL)
+        n->known = KNOWN_NOTHING;
+    else
+        node_set(kc, n, KNOWN_NOTHING, NULL, NULL);
+}
+
+void node_touch(struct keycache *kc, struct node *n)
+{
+    for (kc->clock++; n != NULL; n = n->parent)
+        n->touched = kc->clock;
+}
+
+void node_count_changes(struct keycache *kc, struct node *n, int delta)
+{
+    node_use(kc, n);
+    for (; n != NULL; n = n->parent)
+        n->n_changes += (unsigned)delta;
+}
+
+/* --- finding and adding --- */
+
+static uint64_t hash_of(const struct node *dir, struct span name)
+{
+    return hash_xxh3(name) ^ (uintptr_t)dir;
+}
+
+/* Takes the first component off a key that is not empty. */
+static struct span take_name(struct span *key)
+{
+    const uint8_t *slash = memchr(key->data, '/', key->len);
+    struct span name = {key->data, slash != NULL ? (size_t)(slash + 1 - key->data) : key->len};
+
+    *key = span_of(key->data + name.len, key->len - name.len);
+    return name;
+}
+
+struct node *trie_child(struct keycache *kc, struct node *dir, struct span name)
+{
+    uint64_t hash = hash_of(dir, name);
+
+    for (struct hash_link *l = NULL; (l = hash_table_find(&kc->nodes, hash, l)) != NULL;) {
+        struct node *n = container_of(l, struct node, link);
+
+        if (n->parent == dir && span_eq(node_name(n), name))
+            return n;
+    }
+    return NULL;
+}
+
+/* Returns the deepest node on the way to the key, and leaves the rest of that in *key. */
+static struct node *descend(struct keycache *kc, struct span *key)
+{
+    struct node *n = &kc->root;
+
+    while (key->len > 0) {
+        struct span rest = *key;
+        struct node *child = trie_child(kc, n, take_name(&rest));
+
+        if (child == NULL)
+            break;
+        n = child;
+        *key = rest;
+    }
+    return n;
+}
+
+struct node *trie_find(struct keycache *kc, struct span key, enum knowledge *known)
+{
+    struct node *n = descend(kc, &key);
+
+    if (key.len > 0) {
+        *known = n->complete ? KNOWN_ABSENT : KNOWN_NOTHING;
+        return NULL;
+    }
+    *known = n->known;
+    node_use(kc, n);
+    return n;
+}
+
+static void attach(struct keycache *kc, struct node *dir, struct node *n)
+{
+    if (list_empty(&dir->children))
+        dir->sorted = true;
+    else if (span_cmp(node_name(node_of_sibling(dir->children.prev)), node_name(n)) > 0)
+        dir->sorted = false;
+    n->parent = dir;
+    list_insert(&dir->children, &n->sibling);
+    hash_table_add(&kc->nodes, &n->link, hash_of(dir, node_name(n)));
+    kc->bare_bytes += sizeof(*n) + n->name_len;
+}
+
+static void detach(struct keycache *kc, struct node *n)
+{
+    list_remove(&n->sibling);
+    hash_table_remove(&kc->nodes, &n->link);
+    kc->bare_bytes -= sizeof(*n) + n->name_len;
+}
+
+struct node *trie_make_child(struct keycache *kc, struct node *dir, struct span name)
+{
+    struct node *n = trie_child(kc, dir, name);
+    uint8_t *copy;
+
+    if (n != NULL)
+        return n;
+    n = calloc(1, sizeof(*n));
+    copy = malloc(name.len);
+    if (n == NULL || copy == NULL) {
+        free(n);
+        free(copy);
+        return NULL;
+    }
+    n->name = memcpy(copy, name.data, name.len);
+    n->name_len = name.len;
+    n->known = dir->complete ? KNOWN_ABSENT : KNOWN_NOTHING;
+    n->complete = dir->complete;
+    list_init(&n->children);
+    list_insert(&kc->bare, &n->lru);
+    attach(kc, dir, n);
+    return n;
+}
+
+struct node *trie_make(struct keycache *kc, struct span key)
+{
+    struct node *n = &kc->root;
+
+    while (n != NULL && key.len > 0)
+        n = trie_make_child(kc, n, take_name(&key));
+    return n;
+}
+
+static int compare_nodes(const void *a, const void *b)
+{
+    return span_cmp(node_name(*(struct node *const *)a), node_name(*(struct node *const *)b));
+}
+
+int trie_sort(struct node *dir)
+{
+    struct buf all = {0};
+    struct node **nodes;
+    int err;
+
+    for (struct list *l = dir->children.next; !dir->sorted && l != &dir->children; l = l->next)
+        buf_add(&all, &(struct node *){node_of_sibling(l)}, sizeof(struct node *));
+    nodes = (struct node **)(void *)all.data;
+    err = all.err;
+    if (err == 0 && all.len > 0) {
+        size_t n = all.len / sizeof(struct node *);
+
+        qsort(nodes, n, sizeof(struct node *), compare_nodes);
+        for (size_t i = 0; i < n; i++)
+            list_move(&dir->children, &nodes[i]->sibling);
+        dir->sorted = true;
+    }
+    buf_fini(&all);
+    return err;
+}
+
+/* --- removing --- */
+
+static bool is_removable(const struct node *n)
+{
+    return n->parent != NULL && list_empty(&n->children) && n->change == NULL && n->n_loads == 0 &&
+           n->parent->n_loads == 0;
+}
+
+static bool is_vacant(const struct node *n)
+{
+    return n->known == KNOWN_ABSENT && (n->complete || !node_is_dir(n));
+}
+
+/* True if its parent says the same without it. */
+static bool is_redundant(const struct node *n)
+{
+    if (!is_removable(n))
+        return false;
+    return n->parent->complete ? is_vacant(n) : n->known == KNOWN_NOTHING && !n->complete;
+}
+
+static void node_free(struct keycache *kc, struct node *n)
+{
+    node_set(kc, n, KNOWN_NOTHING, NULL, NULL);
+    list_remove(&n->lru);
+    detach(kc, n);
+    free(n->name);
+    free(n);
+}
+
+void trie_prune(struct keycache *kc, struct node *n)
+{
+    while (is_redundant(n)) {
+        struct node *parent = n->parent;
+
+        node_free(kc, n);
+        n = parent;
+    }
+}
+
+void trie_clear(struct keycache *kc, struct node *n, enum knowledge known)
+{
+    n->complete = known == KNOWN_ABSENT;
+    n->n_misses = 0;
+    node_forget(kc, n);
+    if (known == KNOWN_ABSENT)
+        node_set_absent(kc, n);
+    for (struct list *l = n->children.next, *next; l != &n->children; l = next) {
+        struct node *child = node_of_sibling(l);
+
+        next = l->next;
+        trie_clear(kc, child, known);
+        if (is_redundant(child))
+            node_free(kc, child);
+    }
+}
+
+static void evict_name(struct keycache *kc, struct node *n)
+{
+    if (!is_removable(n)) {
+        node_use(kc, n);
+        return;
+    }
+    if (!is_vacant(n))
+        n->parent->complete = false;
+    node_free(kc, n);
+}
+
+/* Records go first: the bare names keep a directory complete, which saves each create a round. */
+void trie_unlock(struct keycache *kc)
+{
+    size_t max = kc->opts.clean_bytes_max;
+
+    while (kc->full_bytes + kc->bare_bytes > max && !list_empty(&kc->full))
+        node_forget(kc, container_of(kc->full.next, struct node, lru));
+    for (unsigned i = 0; i < EVICTIONS_TRIED_MAX; i++) {
+        if (kc->bare_bytes <= max / 2 || list_empty(&kc->bare))
+            break;
+        evict_name(kc, container_of(kc->bare.next, struct node, lru));
+    }
+    pthread_mutex_unlock(&kc->lock);
+}
+
+/* The two exchange their places, so nothing has to be allocated. */
+void trie_move(struct keycache *kc, struct node *n, struct node *to)
+{
+    struct node *from_dir = n->parent, *to_dir = to->parent;
+    uint8_t *from_name = n->name;
+    size_t from_len = n->name_len;
+
+    node_count_changes(kc, from_dir, -(int)n->n_changes);
+    node_count_changes(kc, to_dir, (int)n->n_changes);
+    detach(kc, n);
+    detach(kc, to);
+    n->name = to->name;
+    n->name_len = to->name_len;
+    to->name = from_name;
+    to->name_len = from_len;
+    attach(kc, to_dir, n);
+    attach(kc, from_dir, to);
+    trie_clear(kc, to, KNOWN_ABSENT);
+    kc->reset = ++kc->clock; /* a load under way has the node under its old key */
+}
+
+/* --- what others change --- */
+
+void trie_doubt(struct keycache *kc, struct span key, struct ballot version)
+{
+    struct span rest = key;
+    struct node *above = descend(kc, &rest), *n = above;
+
+    if (rest.len > 0 && !above->complete && above->n_loads == 0) {
+        node_touch(kc, above);
+        return;
+    }
+    if (rest.len > 0)
+        n = trie_make(kc, key);
+    if (n == NULL) {
+        trie_clear(kc, above, KNOWN_NOTHING);
+        kc->reset = ++kc->clock;
+        return;
+    }
+    if (ballot_is_none(version))
+        version = VERSION_UNKNOWN;
+    else if (n->known != KNOWN_NOTHING && ballot_cmp(version, n->heard) <= 0)
+        return;
+    n->heard = ballot_max(n->heard, version);
+    node_forget(kc, n);
+    node_touch(kc, n);
+}
+
+void trie_doubt_all(struct keycache *kc, struct span prefix)
+{
+    enum knowledge known;
+    struct node *n;
+
+    trie_doubt(kc, prefix, BALLOT_NONE);
+    n = trie_find(kc, prefix, &known);
+    if (n != NULL)
+        trie_clear(kc, n, KNOWN_NOTHING);
+    kc->reset = ++kc->clock;
+}
+
+void trie_init(struct keycache *kc)
+{
+    list_init(&kc->root.children);
+    list_init(&kc->root.lru);
+    list_init(&kc->full);
+    list_init(&kc->bare);
+    kc->clock = 1;
+}
+
+void trie_fini(struct keycache *kc)
+{
+    trie_clear(kc, &kc->root, KNOWN_NOTHING);
+}
