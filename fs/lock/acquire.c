@@ -40,6 +40,14 @@ static int expire_attrs(struct fs *fs)
     return err;
 }
 
+/* A file that has left the token's prefix must not keep its process from locking others. */
+static int catch_up_companion(const struct lock_call *call, struct file *f)
+{
+    int err = file_catch_up(call->locks->fs, call->who, f, false);
+
+    return err == -EACCES ? 0 : err;
+}
+
 static int revalidate(struct lock_call *call)
 {
     struct locks *ls = call->locks;
@@ -62,7 +70,7 @@ static int revalidate(struct lock_call *call)
 
         memcpy(&f, companions.data + at, sizeof(f));
         if (err == 0)
-            err = file_catch_up(ls->fs, call->who, f, false);
+            err = catch_up_companion(call, f);
         file_put(ls->fs, f);
     }
     buf_fini(&companions);
