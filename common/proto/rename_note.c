@@ -3,6 +3,9 @@
 
 #include <errno.h>
 
+#include "common/proto/key_class.h"
+#include "common/proto/links.h"
+
 #define NOTE_HEAD_LEN 19u
 
 _Static_assert((2 + RECEIPTS_MAX + FORWARDS_MAX) * (NOTE_HEAD_LEN + STORED_KEY_LEN_MAX) +
@@ -187,6 +190,17 @@ enum rename_outcome record_outcome(const struct record *target, struct ballot id
     return ballot_cmp(id, record_fence(target)) <= 0 ? RENAME_ABORTED : RENAME_PENDING;
 }
 
+/*
+ * An internal home stays while its aliases move, and is within reach of the tokens that had the
+ * file. A home at a name may have left that long ago.
+ */
+static struct span destination_of(const struct record *source, struct span target)
+{
+    struct alias alias = record_alias(source);
+
+    return alias.id != 0 && key_is_internal(alias.home) ? alias.home : target;
+}
+
 int record_resolve(struct record_copy *source, bool moved)
 {
     struct record r = source->rec;
@@ -197,7 +211,7 @@ int record_resolve(struct record_copy *source, bool moved)
 
     moved = moved && record_intent(&r, &intent);
     if (moved && effect.kind != EFFECT_RELINK)
-        notes_add_forward(&notes, record_file_id(&r), intent.key, r.notes);
+        notes_add_forward(&notes, record_file_id(&r), destination_of(&r, intent.key), r.notes);
     else
         add_lasting(&notes, r.notes, FORWARDS_MAX);
     r.notes = buf_span(&notes);

@@ -184,7 +184,7 @@ def handle_follows(x, handle):
 def mount_catches_up(x, mount):
     """Descriptors come first, since a stat of their files would refresh them."""
     for handle in x.handles:
-        if handle.mount == mount:
+        if handle.mount == mount and not handle.revoked:
             eventually(x, lambda: handle_follows(x, handle))
     keys = [key for key in dict.fromkeys([*x.tops, *x.old[mount]]) if mount != "T" or key.startswith(TEAM)]
     eventually(x, lambda: shows(lambda key: x.rig.place(mount, key), x.oracle.entries, keys, tree.peek))

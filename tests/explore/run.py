@@ -32,6 +32,7 @@ class Handle:
     readable: bool = False
     locks: set = dataclasses.field(default_factory=set)
     overwritten: bool = False  # so it may stay with the version that it has
+    revoked: bool = False  # it is on T, and a name of its file has left the team's prefix
 
     def __repr__(self):
         return self.label
@@ -145,6 +146,8 @@ class Run(contextlib.ExitStack):
                     self.old[mount][key].append(entry)
             if getattr(self.oracle.entries.get(key), "number", None) != entry.number:
                 self.have_lost_names.add(entry.number)
+        for handle in self.handles:
+            handle.revoked |= handle.mount == "T" and self.has_left_prefix(handle.number)
         for key, entry in self.oracle.entries.items():
             if entry.kind != "dir" and entry.links > 1:
                 if not any(name.startswith(TEAM) for name in self.oracle.names(entry.number)):
@@ -197,6 +200,8 @@ class Run(contextlib.ExitStack):
             self.note_result(f", by the limit {name}")
             if name == limits.file_is_gone.__name__ and self.handle:
                 self.diverged[self.handle.number].update(self.rig.mounts)
+            if name == limits.moved_out_of_prefix.__name__:
+                raise SequenceOver  # the twin may have a write or a lock that was refused only now
             raise StepOver
 
     def open(self, path, flags, mode=0o666):
@@ -279,6 +284,11 @@ class Run(contextlib.ExitStack):
         """Whether the acting mount may still have another value of this field for one of the keys."""
         return any(getattr(old, field) != getattr(self.oracle.entries.get(key), field, None)
                    for key in keys for old in self.old_entries([key]))
+
+    def has_left_prefix(self, number):
+        """Whether the last step has taken a name of the file from the team, and given it one elsewhere."""
+        old, new = {key for key, entry in self.before.items() if entry.number == number}, {*self.oracle.names(number)}
+        return any(key.startswith(TEAM) for key in old - new) and any(not key.startswith(TEAM) for key in new - old)
 
     def is_gone(self, handle):
         return not self.oracle.names(handle.number)

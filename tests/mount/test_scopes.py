@@ -130,12 +130,27 @@ with Claims() as t, TokenCluster(base_port=26420, store="memory") as c:
             fcntl.flock(shared, fcntl.LOCK_SH)
             eq(error_of(fcntl.flock, exclusive, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
 
-    with t.claim("an open file that leaves the prefix and comes back can be opened by its new name"):
+    with t.claim("a file that leaves the prefix is closed to its descriptors, and can be opened again once it is back"):
         (rw / "leaves").write_text("v")
-        with open(rw / "leaves"):
+        with open(rw / "leaves") as before:
             (everything / "team/leaves").rename(everything / "abroad")
+            eq(error_of(fcntl.flock, before, fcntl.LOCK_SH), "EACCES")
             (everything / "abroad").rename(everything / "team/returned")
-            eq((rw / "returned").read_text(), "v")
+            with open(rw / "returned") as again:
+                fcntl.flock(again, fcntl.LOCK_SH)
+                eq(again.read(), "v")
+
+    with t.claim("an open file stays open if one of its names leaves the prefix, also the one that holds its home"):
+        (rw / "stays").write_text("v")
+        os.link(everything / "team/stays", everything / "team/goes")
+        with open(rw / "goes") as f:
+            writer.sigstop()  # so that it cannot follow the steps of the move
+            try:
+                eq(c.call("admin", "POST", "/kv/gone?move_from=team/goes", b"").status, 201)
+            finally:
+                writer.sigcont()
+            os.fchmod(f.fileno(), 0o600)
+        soon(lambda: (everything / "gone").stat().st_mode & 0o777, 0o600)
 
     with t.claim("a mount beyond the prefix is refused with the reason"):
         for options in ("rw", "subdir=other"):
