@@ -162,7 +162,7 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
                   uint64_t begun)
 {
     const struct record *rec = &res->rec.rec;
-    struct node *n = trie_make(kc, key);
+    struct node *n = keycache_covers(kc, key) ? trie_make(kc, key) : NULL;
     struct value bytes = {0};
 
     if (res->err < 0 || res->rec_is != WRITE_AS_DRAFTED || res->home.len > 0 ||

@@ -174,10 +174,11 @@ static struct node *descend(struct keycache *kc, struct span *key)
 
 struct node *trie_find(struct keycache *kc, struct span key, enum knowledge *known)
 {
+    bool is_listed = !key_is_internal(key); /* or a complete root says nothing of it */
     struct node *n = descend(kc, &key);
 
     if (key.len > 0) {
-        *known = n->complete ? KNOWN_ABSENT : KNOWN_NOTHING;
+        *known = n->complete && is_listed ? KNOWN_ABSENT : KNOWN_NOTHING;
         return NULL;
     }
     *known = n->known;
@@ -375,6 +376,8 @@ void trie_doubt(struct keycache *kc, struct span key, struct ballot version)
     struct span rest = key;
     struct node *above = descend(kc, &rest), *n = above;
 
+    if (key_is_internal(key))
+        return;
     if (rest.len > 0 && !above->complete && above->n_loads == 0) {
         node_touch(kc, above);
         return;

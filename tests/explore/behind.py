@@ -59,6 +59,7 @@ class BehindRun(Run):
         self.wait_for_feed()
         if self.has_looked:  # otherwise its caches stay cold
             checks.mount_catches_up(self, "M")
+            os.listdir(self.rig.place("M", ""))  # a complete root must not hide the internal keys
         self.old["M"].clear()
         self.states, self.has_looked = [self.oracle.entries], True
 

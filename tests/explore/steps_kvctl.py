@@ -46,8 +46,9 @@ def backup(x):
 
 @step(saved=SNAPSHOT)
 def read_snapshot(x, saved):
-    place = checks.place_in(x.rig.observer / ".kvfs/snapshots" / saved.name)
-    checks.shows(place, saved.entries, x.tops, invariant=Invariant.DATA)
+    for root in x.rig.observer, x.rig.mounts["M"].path:
+        place = checks.place_in(root / ".kvfs/snapshots" / saved.name)
+        checks.shows(place, saved.entries, x.tops, invariant=Invariant.DATA)
     for key, entry in saved.entries.items():
         if entry.kind == "file":
             answer = x.rig.http("GET", key, f"snapshot={saved.name}")
