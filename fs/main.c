@@ -3,7 +3,7 @@
  *
  * The folders; each uses only those above it:
  *   base/         parts that need neither inodes nor struct fs
- *   cache/        inode table, metadata and value caches, and their invalidation
+ *   cache/        inode table, attributes and listings, and their invalidation
  *   core/         mount state, name resolution, cluster calls, directory times
  *   file/         an open file: read, write, write-back
  *   vfs/          file system operations and .kvfs/; no FUSE types

@@ -170,8 +170,9 @@ int cluster_list(struct cluster *c, const struct list_args *args, struct waiter 
                  struct list_result *out);
 int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
                 struct err *why);
-/* As keycache_barrier(); 0 without write-behind. */
-int cluster_barrier(struct cluster *c, struct waiter *w, struct err *why);
+/* As keycache_barrier() or keycache_drain(); 0 without write-behind. */
+enum barrier_kind { BARRIER_REPORTS, BARRIER_DRAINS };
+int cluster_barrier(struct cluster *c, enum barrier_kind kind, struct waiter *w, struct err *why);
 /* As in move.h. */
 int cluster_move(struct cluster *c, const struct move_args *args, struct waiter *w,
                  struct err *why);

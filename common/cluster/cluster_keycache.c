@@ -54,9 +54,14 @@ static struct op *start_barrier(struct client *c, void *kc, op_done_fn *done, vo
     return keycache_barrier(kc, c, done, arg);
 }
 
-int cluster_barrier(struct cluster *c, struct waiter *w, struct err *why)
+static struct op *start_drain(struct client *c, void *kc, op_done_fn *done, void *arg)
+{
+    return keycache_drain(kc, c, done, arg);
+}
+
+int cluster_barrier(struct cluster *c, enum barrier_kind kind, struct waiter *w, struct err *why)
 {
     if (c->storer == NULL || keycache_try_barrier(c->keycache))
         return 0;
-    return cluster_run(c, start_barrier, c->keycache, w, why);
+    return cluster_run(c, kind == BARRIER_REPORTS ? start_barrier : start_drain, c->keycache, w, why);
 }

@@ -32,6 +32,7 @@ struct keycall {
         struct rename_args rename;
         struct link_args link;
         struct move_args move;
+        bool reports; /* a barrier does, of conflicts */
     } args;
     union {
         struct read_result read;
@@ -246,7 +247,7 @@ static struct op *start_pass(struct keycall *call)
 
     switch (call->kind) {
     case CALL_READ:
-        if (kc->opts.write_behind || call->args.read.may_be_cached)
+        if (view_may_answer(kc, &call->args.read))
             load_ahead(kc, c, &call->args.read);
         return load_key(kc, c, &call->args.read, on_read, call);
     case CALL_LIST:
@@ -268,9 +269,9 @@ static struct op *start_pass(struct keycall *call)
 static int end_barrier(struct keycall *call)
 {
     struct keycache *kc = call->kc;
-    uint64_t n = kc->status.n_conflicts - kc->n_conflicts_reported;
+    uint64_t n = call->args.reports ? kc->status.n_conflicts - kc->n_conflicts_reported : 0;
 
-    kc->n_conflicts_reported = kc->status.n_conflicts;
+    kc->n_conflicts_reported += n;
     kc->status.n_barriers++;
     if (n == 0)
         return 0;
@@ -442,6 +443,13 @@ CALL(link, CALL_LINK, write, from, to)
 CALL(move, CALL_MOVE, op, from, to)
 
 struct op *keycache_barrier(struct keycache *kc, struct client *c, op_done_fn *done, void *arg)
+{
+    struct keycall call = {.kind = CALL_BARRIER, .args.reports = true, .done.op = done, .arg = arg};
+
+    return call_start(kc, c, &call);
+}
+
+struct op *keycache_drain(struct keycache *kc, struct client *c, op_done_fn *done, void *arg)
 {
     return call_start(kc, c, &(struct keycall){.kind = CALL_BARRIER, .done.op = done, .arg = arg});
 }

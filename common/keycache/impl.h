@@ -220,6 +220,7 @@ void change_merge(struct change *c, struct revision *r);
 
 /* --- view.c, change.c --- */
 
+bool view_may_answer(const struct keycache *kc, const struct read_args *args); /* no mutex */
 struct need view_read(struct keycache *kc, const struct read_args *args, struct read_result *out);
 struct need view_list(struct keycache *kc, const struct list_args *args, struct list_result *out);
 struct need change_write(struct keycache *kc, const struct write_args *args,

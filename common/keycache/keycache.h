@@ -80,6 +80,8 @@ struct op *keycache_move(struct keycache *kc, struct client *c, const struct mov
  * Otherwise an error is that which keeps them from being stored; they are retried.
  */
 struct op *keycache_barrier(struct keycache *kc, struct client *c, op_done_fn *done, void *arg);
+/* The same for a caller that cannot report a conflict, which is left to the next barrier. */
+struct op *keycache_drain(struct keycache *kc, struct client *c, op_done_fn *done, void *arg);
 
 /* True if the cache has the key's record and value. Any thread. */
 bool keycache_has_value(struct keycache *kc, struct span key);

@@ -11,6 +11,9 @@
 #include "common/base/minmax.h"
 #include "common/client/blocks/overlay.h"
 
+#define STAGED_PER_BYTE 4096U
+#define PATCH_LEN_MAX ((uint64_t)64 << 30)
+
 static int put_all(struct extents *map, const struct extent *extents, size_t n)
 {
     int err = 0;
@@ -90,7 +93,9 @@ static struct block_ref made_up_root(struct keycache *kc, const struct record *c
     uint64_t name = keycache_random(kc);
     uint32_t n_data;
 
-    for (const struct extent *e = patch->extents; e < patch->extents + patch->n_extents; e++) {
+    for (size_t i = 0; i < patch->n_extents; i++) {
+        const struct extent *e = &patch->extents[i];
+
         if (e->source != NULL)
             n_blocks += (extent_end(e) - 1) / BLOCK_LEN_MAX - e->offset / BLOCK_LEN_MAX + 1;
     }
@@ -117,13 +122,18 @@ static int join_small(struct revision *r, uint64_t size, struct buf *sums)
 }
 
 /* A flat value of format 1 may be replaced before the patch is stored. */
-static bool has_flat_source(const struct patch *patch)
+static bool can_wait(const struct patch *patch)
 {
+    uint64_t len = 0;
+
     for (size_t i = 0; i < patch->n_extents; i++) {
-        if (patch->extents[i].source != NULL && patch->extents[i].source->kind == PINNED_FLAT)
-            return true;
+        const struct extent *e = &patch->extents[i];
+
+        if (e->source != NULL && e->source->kind == PINNED_FLAT)
+            return false;
+        len += e->source != NULL ? e->length : 0;
     }
-    return false;
+    return len <= PATCH_LEN_MAX;
 }
 
 int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
@@ -132,7 +142,7 @@ int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
     const struct record *cur = node_record(r->node, r->node->known);
     bool is_small = patch->size <= INLINE_VALUE_MAX;
     struct buf sums = {0};
-    int err = has_flat_source(patch) ? -ENODATA : 0;
+    int err = can_wait(patch) ? 0 : -ENODATA;
 
     r->keep = min_u64(min_u64(patch->keep, patch->size), cur->size);
     rec.size = patch->size;
@@ -171,15 +181,23 @@ int change_reserve(struct change *c, const struct revision *r)
     return extents_reserve(&c->extents, c->extents.n + 2 * r->extents.n + 2);
 }
 
+/* Staged bytes count a little, so that a journal can hold them all. */
+static size_t cost_of(const struct extent *e)
+{
+    struct value bytes;
+
+    if (e->source == NULL)
+        return sizeof(*e);
+    return sizeof(*e) + (pinned_bytes(e->source, &bytes) ? e->length : e->length / STAGED_PER_BYTE);
+}
+
 void change_merge(struct change *c, struct revision *r)
 {
     struct record_copy old = c->rec;
-    struct value bytes;
 
-    if (r->keep == 0)
-        c->n_bytes = 0;
-    for (const struct extent *e = r->extents.at; e < r->extents.at + r->extents.n; e++)
-        c->n_bytes += sizeof(*e) + (e->source != NULL && pinned_bytes(e->source, &bytes) ? e->length : 0);
+    c->n_bytes = (r->keep > 0 ? c->n_bytes - old.rec.attrs.len : 0) + r->rec.rec.attrs.len;
+    for (size_t i = 0; i < r->extents.n; i++)
+        c->n_bytes += cost_of(&r->extents.at[i]);
     c->keep = min_u64(c->keep, r->keep);
     extents_truncate(&c->extents, r->keep);
     (void)put_all(&c->extents, r->extents.at, r->extents.n);

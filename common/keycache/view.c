@@ -100,12 +100,18 @@ static struct need read_key(struct keycache *kc, const struct read_args *args,
     return record_copy(rec, &out->rec) == 0 ? NEED(NOTHING) : NEED(CLUSTER);
 }
 
+bool view_may_answer(const struct keycache *kc, const struct read_args *args)
+{
+    return ballot_is_none(args->pin) && args->caching != CACHE_NEVER &&
+           (kc->opts.write_behind || args->caching == CACHE_ALWAYS);
+}
+
 struct need view_read(struct keycache *kc, const struct read_args *args, struct read_result *out)
 {
     struct need need = NEED(CLUSTER);
 
     *out = (struct read_result){.followed = kc->live, .cached = true};
-    if ((kc->opts.write_behind || args->may_be_cached) && ballot_is_none(args->pin))
+    if (view_may_answer(kc, args))
         need = read_key(kc, args, out);
     if (need.kind != NEED_NOTHING) {
         read_result_fini(out);

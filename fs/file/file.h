@@ -206,7 +206,7 @@ int file_flush(struct fs *fs, struct caller *who, struct file *f);
 /* Call before any change, holding no file. changed: the inode whose data it changes, or NULL. */
 int file_order(struct fs *fs, struct caller *who, const struct inode *changed);
 /* Stores all changes of the mount. Errors as keycache_barrier(). */
-int fs_barrier(struct fs *fs, struct caller *who);
+int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind);
 
 /* --- locks (guard.c) --- */
 

@@ -11,7 +11,7 @@ static int refresh_locked(struct fs *fs, struct caller *who, const struct handle
 {
     struct file *f = h->file;
     struct read_args args = {.want_value = h->mode.read && !h->mode.truncate,
-                             .may_be_cached = !h->mode.write,
+                             .caching = h->mode.write ? CACHE_WITH_WRITE_BEHIND : CACHE_ALWAYS,
                              .prepare = h->mode.truncate};
 
     if (!h->mode.write && file_users_locked(f).n_writers == 0)

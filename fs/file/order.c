@@ -37,9 +37,9 @@ int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
     return err;
 }
 
-int fs_barrier(struct fs *fs, struct caller *who)
+int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
 {
     int err = file_order(fs, who, NULL);
 
-    return err < 0 ? err : cluster_barrier(fs->cluster, who->waiter, &who->why);
+    return err < 0 ? err : cluster_barrier(fs->cluster, kind, who->waiter, &who->why);
 }

@@ -53,7 +53,7 @@ static int revalidate(struct lock_call *call)
     struct locks *ls = call->locks;
     struct buf companions = {0};
     struct keycache *keys = cluster_keycache(ls->fs->cluster);
-    int err = fs_barrier(ls->fs, call->who); /* other mounts must find the locked file */
+    int err = fs_barrier(ls->fs, call->who, BARRIER_DRAINS); /* others must find the locked file */
 
     /* The previous holder's changes may still be on their way through the change feed. */
     if (keys != NULL)

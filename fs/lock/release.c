@@ -53,7 +53,7 @@ int flush_guarded(struct locks *ls, struct handle *h, const struct holding *held
     }
     err = exclusive || is_written_under(h->file, held) ? file_flush_guarded(ls->fs, h->file) : 0;
     if (result == 0 && err == 0)
-        err = fs_barrier(ls->fs, &(struct caller){0});
+        err = fs_barrier(ls->fs, &(struct caller){0}, BARRIER_DRAINS);
     return result < 0 ? result : err;
 }
 
@@ -81,11 +81,13 @@ static int release(struct locks *ls, struct handle *h, const struct holding *hel
 int locks_release(struct locks *ls, struct caller *who, struct handle *h, const struct lock *range)
 {
     struct holding held;
+    int err;
 
     if (!holders_find(ls, h, range, &held))
         return 0;
     collect_mapped(ls, who, &held);
-    return release(ls, h, &held, range);
+    err = release(ls, h, &held, range);
+    return err < 0 || held.is_wal ? err : fs_barrier(ls->fs, who, BARRIER_REPORTS);
 }
 
 int locks_on_close(struct locks *ls, struct handle *h, uint64_t owner)

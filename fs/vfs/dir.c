@@ -499,7 +499,7 @@ int fs_fsyncdir(struct fs *fs, struct caller *who, struct dir_handle *d)
 {
     int err = dirtime_store(fs, who, d->in);
 
-    return err < 0 ? err : fs_barrier(fs, who);
+    return err < 0 ? err : fs_barrier(fs, who, BARRIER_REPORTS);
 }
 
 void fs_close_dirs(struct fs *fs)

@@ -328,7 +328,7 @@ int fs_fsync(struct fs *fs, struct caller *who, struct handle *h)
 {
     int err = store(fs, who, h);
 
-    return err < 0 ? err : fs_barrier(fs, who);
+    return err < 0 ? err : fs_barrier(fs, who, BARRIER_REPORTS);
 }
 
 int fs_release(struct fs *fs, struct caller *who, struct handle *h)
@@ -379,8 +379,8 @@ int fs_flush_all(struct fs *fs, struct caller *who)
         buf_fini(&key);
     }
     dirtimes_store_all(fs, who);
-    unstored = cluster_barrier(fs->cluster, who->waiter, &who->why);
-    if (unstored == 0 || unstored == -ESTALE) /* conflicts are logged, and lose nothing */
+    unstored = cluster_barrier(fs->cluster, BARRIER_DRAINS, who->waiter, &who->why);
+    if (unstored == 0)
         return result;
     log_event(LOG_LEVEL_ERROR, "not_stored", "changes=write-behind error=%s reason=%s",
               strerrorname_np(-unstored), log_text(who->why.msg));

@@ -72,9 +72,10 @@ static int read_marker(struct fs *fs, struct caller *who, struct inode *in, stru
 }
 
 /* Reads the record that holds the attributes. -ENOENT: the file is gone, or not stored yet. */
-static int read_record(struct fs *fs, struct caller *who, struct inode *in, struct read_result *out)
+static int read_record(struct fs *fs, struct caller *who, struct inode *in, enum caching caching,
+                       struct read_result *out)
 {
-    struct read_args args = {.from = fs_from(fs, READ_ONE_IN_NEED)};
+    struct read_args args = {.from = fs_from(fs, READ_ONE_IN_NEED), .caching = caching};
     struct found found;
 
     return in->kind == INODE_DIR ? read_marker(fs, who, in, &args, out)
@@ -88,7 +89,7 @@ static int read_list(struct fs *fs, struct caller *who, struct inode *in, struct
     int err = in->kind == INODE_FILE ? file_get(fs, in, &f) : 0;
 
     if (err == 0)
-        err = read_record(fs, who, in, &res);
+        err = read_record(fs, who, in, CACHE_WITH_WRITE_BEHIND, &res);
     if (err == 0)
         buf_add_span(out, res.rec.rec.attrs);
     if (err == -ENOENT) { /* a second try keeps the list that it finds */
@@ -195,7 +196,7 @@ static int get_of_record(struct fs *fs, struct caller *who, uint64_t id, record_
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct read_result res = {0};
-    int err = in != NULL ? read_record(fs, who, in, &res) : -ESTALE;
+    int err = in != NULL ? read_record(fs, who, in, CACHE_NEVER, &res) : -ESTALE;
 
     inode_put(fs->inodes, in);
     if (err == -ENOENT || (err == 0 && !record_is_live(&res.rec.rec)))

@@ -891,9 +891,9 @@ bool cluster_has_value(struct cluster *c, struct span key)
     return false;
 }
 
-int cluster_barrier(struct cluster *c, struct waiter *w, struct err *why)
+int cluster_barrier(struct cluster *c, enum barrier_kind kind, struct waiter *w, struct err *why)
 {
-    (void)c, (void)w, (void)why;
+    (void)c, (void)kind, (void)w, (void)why;
     return 0;
 }
 

@@ -28,6 +28,9 @@ enum read_from {
     READ_ONE_IN_NEED, /* the same, but only while a majority is out of reach */
 };
 
+/* Whether a mount's cache of keys may answer (keycache.h). Clients ignore it. */
+enum caching { CACHE_WITH_WRITE_BEHIND, CACHE_ALWAYS, CACHE_NEVER };
+
 struct read_args {
     struct span key;
     bool want_value;
@@ -64,7 +67,7 @@ struct read_args {
     const struct scope *scope;
     /* For HTTP and S3: the vestige of a marker is a tombstone (names/vestige.h). Not with peek. */
     bool as_keys;
-    bool may_be_cached; /* what the feed vouches for will do (keycache.h) */
+    enum caching caching;
     /* For the client's own reads: */
     bool relies;    /* see message_relies(); not with want_value */
     uint64_t group; /* find the home of this group, at the key or else at its internal key */
