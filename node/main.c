@@ -322,7 +322,7 @@ static int open_replica(struct node *n, struct err *err)
         return err_set(err, r, "no memory");
     opts.on_damage = upkeep_damaged;
     opts.on_layout = upkeep_layout;
-    opts.on_marker = upkeep_marker;
+    opts.on_work = upkeep_work;
     opts.on_quotas = upkeep_quotas;
     opts.on_damage_arg = s->upkeep;
     r = replica_open(&opts, &s->replica, err);

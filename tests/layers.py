@@ -9,7 +9,7 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
 CLIENT = ["client/" + floor for floor in ["round", "blocks", "register", "rename", "link", "format1", "listing",
-                                          "names", "keys", "move", "journal", "cut", "capture", "usage"]]
+                                          "names", "keys", "move", "usage", "journal", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "ring", "io", "transport",

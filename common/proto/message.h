@@ -147,8 +147,10 @@ enum node_state {
 #define RELIANCE_US 1000000U
 /* ERROR with 507: a quota is full, not the disk. Older programs see no difference. */
 #define KNOWN_OVER_QUOTA (KNOWN_WHOLE - 7)
-/* HELLO and STATE, in frame 3: the serial of the quotas, if there are any. */
+/* HELLO, STATE and PROMISE, in frame 3: the serial of the quotas, if there are any. */
 #define KNOWN_QUOTAS (KNOWN_WHOLE - 8)
+/* HELLO, in frame 3: the node replays journals, and keeps their batches whole in cuts. */
+#define KNOWN_JOURNALS (KNOWN_WHOLE - 9)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */

@@ -6,6 +6,10 @@
  * A view ends when its pause or lease runs out, and with a RESUME that lacks its token. The token
  * keeps a late copy of a PAUSE, which opens a view of a later moment, from passing for the first.
  *
+ * A node whose journals hold a batch does not pause. A committed batch is on a majority until it
+ * is whole, so no cut shows a part of one. Each PAUSE also *holds* back new batches, or the
+ * coordinator's next attempt would only meet the next.
+ *
  * Lock order: all slots, the table. A view's own lock is taken with neither.
  */
 #include "node/replica/cuts.h"
@@ -27,6 +31,8 @@
 #define LEASE_US (CUT_LEASE_MS * UINT64_C(1000))
 /* Tokens other than an admin's get half of the views, and this part of the time. */
 #define GUEST_TIME_SHARE 5u
+#define HOLD_US 500000u      /* from a PAUSE; the next attempt comes sooner */
+#define HOLD_MAX_US 4000000u /* over all attempts: less than a writer's timeout */
 #define PAGE_LEN_MAX (256u << 10)
 #define WALK_MAX 8192u /* keys that one page looks at: some 5 ms */
 
@@ -45,12 +51,13 @@ struct view {
 
 struct cuts {
     struct replica *r;
-    _Atomic uint64_t paused_until_us;
+    _Atomic uint64_t paused_until_us, held_until_us;
     pthread_mutex_t lock; /* guards all below; n may be read without it */
     struct view *views[VIEWS_MAX];
     _Atomic unsigned n;
     uint64_t n_opened;
     uint64_t guests_wait_until_us;
+    uint64_t held_since_us;
     uint64_t ended[ENDED_MAX]; /* the last cuts, whose PAUSE may yet arrive */
     unsigned n_ended;
 };
@@ -161,10 +168,51 @@ int cuts_check_unpaused(struct replica_request *rq)
     uint64_t until_us = atomic_load(&c->paused_until_us);
     enum key_class class = key_class_of(rq->m.key);
 
-    if (until_us == 0 || (class != KEY_USER && class != KEY_HOME) ||
-        replica_now_us(c->r) >= until_us)
+    if (class == KEY_JOURNAL && record_is_live(&rq->m.record))
+        until_us = max_u64(until_us, atomic_load(&c->held_until_us));
+    else if (class != KEY_USER && class != KEY_HOME)
+        return 0;
+    if (until_us == 0 || replica_now_us(c->r) >= until_us)
         return 0;
     return request_fail(rq, -EAGAIN, "paused for a snapshot or backup");
+}
+
+/* Cuts that fail, and those of guests, hold batches back for their share of the time at most. */
+static void hold_batches_locked(struct cuts *c)
+{
+    uint64_t now_us = replica_now_us(c->r), until_us = c->held_until_us;
+
+    if (now_us >= c->held_since_us + GUEST_TIME_SHARE * (until_us - c->held_since_us))
+        c->held_since_us = until_us = now_us;
+    if (now_us <= until_us)
+        c->held_until_us = min_u64(now_us + HOLD_US, c->held_since_us + HOLD_MAX_US);
+}
+
+static void release_batches_locked(struct cuts *c, const struct view *v)
+{
+    c->held_until_us = min_u64(c->held_until_us, replica_now_us(c->r));
+    if (!v->of_guest)
+        c->held_since_us = c->held_until_us;
+}
+
+/* 0, or -ECANCELED if the view has a journal that holds a batch, or may. */
+static int check_journals(struct replica_request *rq, struct store_iter *it)
+{
+    const struct store_ops *ops = rq->r->opts.store->ops;
+    struct span prefix = key_rules(KEY_JOURNAL)->prefix;
+    struct record rec;
+
+    for (ops->iter_seek(it, prefix);
+         ops->iter_valid(it) && span_has_prefix(ops->iter_key(it), prefix); ops->iter_next(it)) {
+        struct span key = ops->iter_key(it);
+
+        if (layout_is_replica(rq->layout, key, rq->r->opts.self) &&
+            (record_decode(ops->iter_record(it), key, &rec) < 0 || record_is_live(&rec)))
+            return request_fail(rq, -ECANCELED, "a write-behind mount's batch is not stored yet");
+    }
+    if (!ops->iter_valid(it) && ops->iter_err(it) < 0)
+        return request_fail(rq, -ECANCELED, "its journals cannot be read");
+    return 0;
 }
 
 static bool is_guest(const struct replica_request *rq)
@@ -194,6 +242,12 @@ static int open_locked(struct cuts *c, struct replica_request *rq, struct view *
     if (err < 0) {
         free(v);
         return request_fail(rq, err, "cannot open a view of the store: %s", strerror(-err));
+    }
+    hold_batches_locked(c);
+    if (check_journals(rq, v->it) < 0) {
+        s->ops->iter_free(v->it);
+        free(v);
+        return rq->err;
     }
     v->refs = 1;
     v->cut = rq->m.cut;
@@ -244,6 +298,8 @@ int replica_resume(struct replica_request *rq, struct reply *out)
     pthread_mutex_lock(&c->lock);
     v = find_locked(c, rq->m.cut);
     stays = v != NULL && v->token == rq->m.view && replica_now_us(c->r) < v->expiry_us;
+    if (stays && v->state == VIEW_PAUSED)
+        release_batches_locked(c, v);
     if (stays) {
         end_pause_locked(c, v);
         v->expiry_us = replica_now_us(c->r) + LEASE_US;

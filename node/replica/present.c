@@ -294,6 +294,11 @@ static int count_damaged(struct replica *r, struct span key)
     return err;
 }
 
+bool record_is_unfinished(struct span key, const struct record *rec)
+{
+    return key_class_of(key) == KEY_JOURNAL ? record_is_live(rec) : marker_is_moving(key, rec);
+}
+
 int present_count(struct replica *r, struct span key, struct span record)
 {
     struct record rec;
@@ -306,7 +311,7 @@ int present_count(struct replica *r, struct span key, struct span record)
         quotas_count(r->quotas, key, &rec);
         expiries_note_doubt(r, &rec);
     }
-    if (err == 0 && r->opts.on_marker != NULL && marker_is_moving(key, &rec))
-        r->opts.on_marker(r->opts.on_damage_arg, key, true);
+    if (err == 0 && r->opts.on_work != NULL && record_is_unfinished(key, &rec))
+        r->opts.on_work(r->opts.on_damage_arg, key, true);
     return err == -EPROTO ? 0 : err; /* a newer program's, which nothing here can change */
 }

@@ -72,4 +72,7 @@ void present_dropped_locked(struct replica *r, struct span key, const struct pre
  */
 int present_count(struct replica *r, struct span key, struct span record);
 
+/* True for a marker that is part of a move, and for a journal that holds a batch. */
+bool record_is_unfinished(struct span key, const struct record *rec);
+
 #endif

@@ -103,8 +103,11 @@ struct replica_opts {
     void (*on_store_damage)(void *arg);
     /* On any thread, perhaps under a lock; must not block or call back. May be NULL. */
     void (*on_layout)(void *arg, enum layout_event event);
-    /* Likewise, for each marker that is stored, and for those that replica_index() finds moving. */
-    void (*on_marker)(void *arg, struct span key, bool moving);
+    /*
+     * Likewise, for each marker or journal that is stored, and for those that replica_index() finds
+     * unfinished: part of a move, or holding a batch.
+     */
+    void (*on_work)(void *arg, struct span key, bool unfinished);
     void (*on_quotas)(void *arg); /* likewise: their table may have changed */
     void *on_damage_arg;          /* for these five callbacks */
     /*

@@ -8,6 +8,7 @@
 
 #include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
+#include "common/proto/key_class.h"
 #include "common/proto/links.h"
 #include "node/replica/epoch.h"
 #include "node/replica/present.h"
@@ -184,8 +185,8 @@ static void put_end_locked(struct accept *a)
                                                      .deleted = deletes_key(m),
                                                      .departs = departs,
                                                      .group = group});
-    if (r->opts.on_marker != NULL && key_is_marker(m->key))
-        r->opts.on_marker(r->opts.on_damage_arg, m->key, marker_is_moving(m->key, &m->record));
+    if (r->opts.on_work != NULL && (key_is_marker(m->key) || key_class_of(m->key) == KEY_JOURNAL))
+        r->opts.on_work(r->opts.on_damage_arg, m->key, record_is_unfinished(m->key, &m->record));
     if (span_eq(m->key, LAYOUT_KEY))
         epoch_notify(r, LAYOUT_PROPOSED);
     if (span_eq(m->key, QUOTAS_KEY))

@@ -281,7 +281,7 @@ static void on_settled(void *arg, struct read_result *res)
     struct reply reply;
 
     if (w->settle.resolve && marker_is_moving(w->settle.key, &res->rec.rec))
-        upkeep_marker(w->task.service->upkeep, w->settle.key, true);
+        upkeep_work(w->task.service->upkeep, w->settle.key, true);
     replica_end_settled(w->rq, res->err, &res->rec.rec, &reply);
     w->rq = NULL;
     send_reply(&w->task, &reply);

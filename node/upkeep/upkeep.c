@@ -8,17 +8,23 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/client/journal/journal.h"
+#include "common/proto/key_class.h"
 #include "node/upkeep/cleanup.h"
-#include "node/upkeep/move_watch.h"
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
 #include "node/upkeep/warden.h"
+#include "node/upkeep/watchlist.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
 #define NOTES_MAX 65536u
 #define NOTES_FEW (NOTES_MAX / 8)
 #define BACKOFF_MAX_US 60000000u
 #define CLEANUP_BACKOFF_MAX_US 4000000u /* a ring change waits for the cleanup */
+#define MOVE_DELAY_US 1000000u          /* most moves are over by then */
+/* A journal's replicas begin in turn, since concurrent replays would spoil each other's writes. */
+#define REPLAY_STAGGER_US 250000u
+#define REPLAY_TURNS 4u
 
 enum {
     SCRUB,
@@ -28,6 +34,7 @@ enum {
     CLEANUP,
     MARKS,
     MOVES,
+    JOURNALS,
     REDATE,
     EXPIRE,
     COLLECT,
@@ -49,7 +56,7 @@ struct upkeep {
     struct curator *curator;
     struct reaper *reaper;
     struct cleanup cleanup;
-    struct move_watch *moves;
+    struct watchlist *moves, *journals;
     struct redating redating;
     struct expirer expirer;
     struct warden warden;
@@ -122,12 +129,15 @@ void upkeep_damaged(void *arg, struct span key)
     post_note(arg, NOTE_DAMAGED, key, BALLOT_NONE);
 }
 
-void upkeep_marker(void *arg, struct span key, bool moving)
+void upkeep_work(void *arg, struct span key, bool unfinished)
 {
     struct upkeep *up = arg;
+    bool is_journal = key_class_of(key) == KEY_JOURNAL;
 
-    if (move_watch_note(up->moves, key, moving))
-        bg_task_wake(&up->tasks[MOVES]);
+    if (is_journal) /* its time begins anew, also if this node has missed the last batch's end */
+        (void)watchlist_note(up->journals, key, false);
+    if (watchlist_note(is_journal ? up->journals : up->moves, key, unfinished))
+        bg_task_wake(&up->tasks[is_journal ? JOURNALS : MOVES]);
 }
 
 void upkeep_quotas(void *arg)
@@ -317,11 +327,43 @@ static int save_marks(void *arg, struct bg_step *step)
     return result;
 }
 
-static int complete_moves(void *arg, struct bg_step *step)
+static int complete_move(void *arg, struct span key, struct err *why)
 {
     struct upkeep *up = arg;
+    struct await_args args = {.key = key, .role = AWAIT_IF_ABANDONED};
+    int err = cluster_await_move(up->cluster, &args, up->waiters[MOVES], why);
 
-    return move_watch_step(up->moves, up->cluster, up->waiters[MOVES], step);
+    if (err < 0 && err != -EBUSY && err != -EINTR)
+        log_event(LOG_LEVEL_WARN, "move-incomplete", "key=%s reason=%s",
+                  log_quote(key.data, key.len), log_text(why->msg));
+    return err;
+}
+
+static int complete_moves(void *up, struct bg_step *step)
+{
+    return watchlist_step(((struct upkeep *)up)->moves, complete_move, up, step);
+}
+
+static struct op *start_replay(struct client *c, void *key, op_done_fn *done, void *arg)
+{
+    return journal_replay(c, *(struct span *)key, done, arg);
+}
+
+static int replay_journal(void *arg, struct span key, struct err *why)
+{
+    struct upkeep *up = arg;
+    struct span tree = key_journal_tree(key);
+    int err = cluster_run(up->cluster, start_replay, &key, up->waiters[JOURNALS], why);
+
+    if (err < 0 && err != -EINTR)
+        log_event(LOG_LEVEL_WARN, "replay-failed", "tree=%s reason=%s",
+                  log_quote(tree.data, tree.len), log_text(why->msg));
+    return err == -EILSEQ ? 0 : err;
+}
+
+static int replay_journals(void *up, struct bg_step *step)
+{
+    return watchlist_step(((struct upkeep *)up)->journals, replay_journal, up, step);
 }
 
 static int redate(void *up, struct bg_step *step)
@@ -370,6 +412,7 @@ static const struct bg_type types[N_TASKS] = {
     [CLEANUP] = {"cleanup", "keys", clean_up, .backoff_max_us = CLEANUP_BACKOFF_MAX_US},
     [MARKS] = {"marks", "checks", .step = save_marks},
     [MOVES] = {"moves", "moves", .step = complete_moves},
+    [JOURNALS] = {"journals", "journals", .step = replay_journals},
     [REDATE] = {"redate", "keys", .step = redate},
     [EXPIRE] = {"expire", "keys", .step = expire},
     [COLLECT] = {"collect", "blocks", .step = collect},
@@ -386,8 +429,10 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
     if (up == NULL)
         return -ENOMEM;
     up->opts = *opts;
-    up->moves = move_watch_new();
-    err = up->moves == NULL ? -ENOMEM : 0;
+    up->moves = watchlist_new(MOVE_DELAY_US);
+    up->journals =
+        watchlist_new(JOURNAL_ABANDONED_US + opts->self % REPLAY_TURNS * REPLAY_STAGGER_US);
+    err = up->moves == NULL || up->journals == NULL ? -ENOMEM : 0;
     for (unsigned i = 0; i < N_TASKS && err == 0; i++)
         err = waiter_new(&up->waiters[i]);
     if (err < 0)
@@ -459,7 +504,8 @@ void upkeep_free(struct upkeep *up)
     curator_free(up->curator);
     reaper_free(up->reaper);
     cleanup_fini(&up->cleanup);
-    move_watch_free(up->moves);
+    watchlist_free(up->moves);
+    watchlist_free(up->journals);
     redating_fini(&up->redating);
     expirer_fini(&up->expirer);
     repair_free(up->repair);

@@ -30,7 +30,7 @@ struct upkeep_opts {
 int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
 void upkeep_damaged(void *arg, struct span key);
 void upkeep_layout(void *arg, enum layout_event event);
-void upkeep_marker(void *arg, struct span key, bool moving);
+void upkeep_work(void *arg, struct span key, bool unfinished);
 void upkeep_quotas(void *arg);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
 int upkeep_start(struct upkeep *up, struct cluster *cluster);

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/client/journal/codec.h"
 #include "common/proto/message.h"
 #include "tests/fuzz/grammar.h"
 #include "tests/lib/layouts.h"
@@ -247,6 +248,33 @@ static void make_layouts(void)
     layout_free(first);
 }
 
+static void make_journals(void)
+{
+    struct record file = {.version = {1, 1, 0}, .mode = S_IFREG, .rdev = 7, .generation = 1};
+    struct record gone = {.flags = RECORD_TOMBSTONE};
+    struct record alias = record_as_alias(&file, &(struct alias){7, 8, 9, span_str("t/b")});
+    struct extent zeros = {.offset = 1, .length = 2};
+    struct mutation mutations[] = {
+        {span_str("t/a"), .before = &file, .after = &gone},
+        {span_str("t/b"), .before = &gone, .after = &file, .patch = {0, 9, &zeros, 1}},
+        {span_str("t/c"), .before = &gone, .after = &alias},
+        {span_str("t/d/"), .before = &file, .after = &file},
+    };
+
+    for (unsigned n = 1; n <= 4; n++) {
+        struct journal_batch batch = {span_str("t/"), 1, mutations, .n = n};
+        struct journal_value value;
+        struct redo_set set;
+        struct value bytes;
+
+        CLAIM(redo_set_of_batch(&batch, &set) == 0 && journal_encode(&set, &value) == 0);
+        CLAIM(pinned_bytes(value.table, &bytes));
+        save("journal", n, value_span(bytes));
+        journal_value_fini(&value);
+        redo_set_fini(&set);
+    }
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2) {
@@ -259,6 +287,7 @@ int main(int argc, char **argv)
     make_messages();
     make_entries();
     make_layouts();
+    make_journals();
     for (unsigned i = 0; i < sizeof texts / sizeof texts[0]; i++)
         save(texts[i].target, 50 + i, span_of(texts[i].bytes, texts[i].len));
     return 0;

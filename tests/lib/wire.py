@@ -39,23 +39,33 @@ def home(group, link_ids):
     return struct.pack("<IBQ", 1, 1, group) + sized(struct.pack(f"<{len(link_ids)}Q", *link_ids))
 
 
-def record(key, counter, value, notes, tree, links=b""):
+def record(key, counter, value, notes, tree, links=b"", rdev=0):
     size = 1 << 20 if tree else len(value)
     head = b"KVR\3" if links else b"KVR\2"
-    head += struct.pack("<I4Q3I4QBQ", 2 * tree + 4 * bool(notes), counter, 7, 1, size, 0, 0, 0, bool(links), 0, 0, 0, 1,
-                        counter)
+    head += struct.pack("<I4Q3I4QBQ", 2 * tree + 4 * bool(notes), counter, 7, 1, size, 0, 0, 0, rdev or bool(links),
+                        0, 0, 0, 1, counter)
     head += sized(b"") + sized(checksum(value) if value else b"") + struct.pack("<IQ", 0, 1) + bytes(24 * tree)
     head += (sized(notes) if notes else b"") + links
     return head + checksum(checksum(key) + checksum(head))
 
 
+def journal(files):
+    """The value of a journal whose batch creates these files, given as {key: bytes}."""
+    data, table = b"", struct.pack("<IQII", 0, 1, len(files), len(files))
+    for key, value in sorted(files.items()):
+        table += sized(key, "H") + bytes(32) + sized(record(key, 1, b"", b"", False))
+        table += struct.pack("<BQQI3Q", 0, 0, len(value), 1, 0, len(value), len(data))
+        data += value
+    return data + table + struct.pack("<Q", len(data)) + b"KVJ\1"
+
+
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=0, links=b"", counter=None, question=0):
+            form=0, links=b"", counter=None, question=0, rdev=0):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE."""
     counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     body = struct.pack("<I", 1) + block_ref(value) + sized(value) if kind == "STAGE" else value
-    stored = record(key, counter, value, notes, tree, links)
+    stored = record(key, counter, value, notes, tree, links, rdev)
     fields = {
         "PREPARE": ballot + bytes(8) + bytes(4 * (flag == "GRACE")),
         "ACCEPT": ballot * (flag == "SAME_VALUE") + sized(stored) + bytes(4 * tree),

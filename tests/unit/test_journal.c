@@ -10,11 +10,13 @@
 
 #include <cmocka.h>
 
+#include "common/client/cut/cut.h"
 #include "common/client/journal/codec.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/scope.h"
+#include "node/replica/tables/quotas.h"
 #include "tests/lib/sim.h"
 
 #define EDITS_MAX 600U
@@ -40,7 +42,8 @@ struct rig {
     struct mutation mutations[EDITS_MAX];
     struct edit edits[EDITS_MAX];
     enum sim_fate fate; /* of the writer's messages about users' keys */
-    unsigned n_journal_messages;
+    bool holds_commits;
+    unsigned n_journal_messages, n_usage_messages;
 };
 
 static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, unsigned node,
@@ -48,9 +51,13 @@ static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, u
 {
     struct rig *r = container_of(tap, struct rig, tap);
 
-    (void)node;
     r->n_journal_messages += key_class_of(m->key) == KEY_JOURNAL;
-    return from == r->writer && !is_answer && m->key.len > 0 && !key_is_internal(m->key)
+    (void)node;
+    if (r->holds_commits && from == r->writer && m->kind == MSG_ACCEPT && !is_answer)
+        return SIM_HOLD;
+    r->n_usage_messages += m->kind == MSG_USAGE;
+    return from == r->writer && m->kind != MSG_USAGE && !is_answer && m->key.len > 0 &&
+                   !key_is_internal(m->key)
                ? r->fate
                : SIM_DELIVER;
 }
@@ -268,6 +275,7 @@ static void a_batch_stores_its_records_as_they_are(void **state)
     assert_value(r, span_str("t/large"), large());
     assert_false(record_is_live(look_at(r, JOURNAL)));
     assert_int_equal(r->got.rec.rec.seq, 2);
+    assert_int_equal(await(r, journal_check_nodes(r->writer->client, on_done, r)), 0);
 }
 
 static void one_mutation_needs_no_journal(void **state)
@@ -475,7 +483,8 @@ static void a_late_writer_revives_and_copies_nothing(void **state)
     assert_int_equal(r->mutations[0].outcome, MUTATION_SUPERSEDED);
     assert_false(record_is_live(look(r, "t/a")));
     assert_int_equal(redo_set_of_batch(&r->batch, &set), 0);
-    assert_int_equal(redo_judge(&set, &set.records[0], &r->got.rec.rec, true), MUTATION_COPIED);
+    assert_int_equal(redo_judge(&set, &set.records[0], &r->got.rec.rec, APPLIERS_MAYBE),
+                     MUTATION_COPIED);
     redo_copy_key(&set, &set.records[0], &copy);
     assert_false(record_is_live(look_at(r, buf_span(&copy))));
     redo_set_fini(&set);
@@ -491,6 +500,10 @@ static void a_name_that_is_used_often_is_no_conflict(void **state)
             put(r, "t/lock", "1");
         else
             erase(r, "t/lock");
+        if (i % 2 == 0) { /* as from a cache that keeps no tombstones */
+            r->mutations[0].last_write = r->edits[0].before.rec.recent[0];
+            r->edits[0].before.rec = (struct record){0};
+        }
         r->batch.born = (struct ballot){.counter = 1}; /* as if the key had been settled since */
         store_and_begin(r);
     }
@@ -547,6 +560,90 @@ static void a_journal_needs_the_right_to_its_whole_tree(void **state)
     }
 }
 
+static void a_dead_writers_commit_cannot_follow_a_recovery(void **state)
+{
+    struct rig *r = *state;
+    struct op *op;
+
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    r->holds_commits = true;
+    op = journal_store(r->writer->client, &r->batch, on_done, r);
+    sim_run(r->sim, 10000);
+    op_cancel(op);
+    assert_int_equal(await(r, op), -EINTR);
+    recover(r, "t/below/");
+    for (unsigned i = 0; i < 3; i++)
+        sim_client_release(r->writer, i, SIM_DELIVER);
+    sim_run(r->sim, 10000);
+    assert_false(record_is_live(look_at(r, JOURNAL)));
+}
+
+static void limit_to(struct rig *r, const char *prefix, struct usage limit)
+{
+    for (unsigned i = 0; i < 3; i++) {
+        struct replica *replica = r->sim->nodes[i].replica;
+        struct quotas *q = replica_quotas(replica);
+        struct usage_table t = {.serial = quotas_serial(q) + 1};
+
+        usage_table_add(&t, (struct usage_row){.prefix = span_str(prefix), .limit = limit});
+        usage_table_sort(&t);
+        if (quotas_install(q, &t))
+            assert_int_equal(replica_index(replica, NULL), 0);
+        quotas_set_use(q, (struct quota_census){&t, replica_layout(replica)->ring, true});
+    }
+}
+
+static void a_quota_refuses_a_whole_batch_or_nothing(void **state)
+{
+    struct rig *r = *state;
+
+    put(r, "t/q/a", "1234");
+    put(r, "t/q/b", "5678");
+    store_and_begin(r);
+    sim_run(r->sim, 100000);
+    assert_int_equal(r->n_usage_messages, 0);
+    limit_to(r, "t/q/", (struct usage){6, 2}); /* which is overrun already */
+    put(r, "t/outside", "a long value");
+    put(r, "t/q/c", "12"); /* stored first, and so beyond both limits */
+    erase(r, "t/q/a");
+    store_and_begin(r);
+    sim_run(r->sim, 100000);
+    for (unsigned i = 0; i < 3; i++) {
+        put(r, i == 1 ? "t/q/d" : "t/q/c", i == 1 ? "1" : "123");
+        if (i < 2)
+            put(r, "t/outside", "");
+        if (i == 1)
+            put(r, "t/q/b", "1");
+        assert_int_equal(store(r), -EDQUOT);
+        assert_text(r, "t/outside", "a long value");
+        begin(r);
+    }
+    assert_false(record_is_live(look_at(r, JOURNAL)));
+}
+
+static int try_cut(struct rig *r)
+{
+    struct cut *cut;
+    int err = await(r, cut_open(r->other->client, span_str("t/"), &cut, on_done, r));
+
+    if (err == 0)
+        cut_free(cut);
+    return err;
+}
+
+static void no_cut_is_made_amid_a_batch(void **state)
+{
+    struct rig *r = *state;
+
+    put(r, "t/a", "1");
+    put(r, "t/b", "2");
+    commit_only(r);
+    assert_int_equal(try_cut(r), -EHOSTDOWN);
+    store_and_begin(r);
+    assert_int_equal(try_cut(r), 0);
+}
+
 static int setup(void **state)
 {
     struct sim_opts opts = {.seed = 1,
@@ -597,6 +694,9 @@ int main(void)
         TEST(only_the_rights_of_a_marker_conflict),
         TEST(a_late_writer_revives_and_copies_nothing),
         TEST(a_name_that_is_used_often_is_no_conflict),
+        TEST(a_dead_writers_commit_cannot_follow_a_recovery),
+        TEST(a_quota_refuses_a_whole_batch_or_nothing),
+        TEST(no_cut_is_made_amid_a_batch),
         TEST(a_replay_stays_in_its_tree),
         cmocka_unit_test(a_journal_needs_the_right_to_its_whole_tree),
     };

@@ -55,8 +55,9 @@ struct applying {
     struct task *tasks;     /* by change */
     struct id_map arrivals; /* by file id: 1 + the index of the change that puts the file */
     enum phase phase;
-    size_t next; /* task */
-    uint64_t check_us;
+    size_t next;             /* task */
+    uint64_t alone_until_us; /* no replay begins before */
+    uint64_t check_us;       /* when the journal must be read again */
     bool cleared;   /* somebody else has completed the batch: only find out what became of it */
     int err;        /* the first failure ... */
     struct err why; /* ... and its reason */
@@ -94,7 +95,7 @@ static struct op *start_write(struct task *t, struct span key, edit_fn *edit, wr
                               .edit = edit,
                               .ctx = t,
                               .id = redo_id(t->a->set, t->rd),
-                              .exempt = t->a->how != NOT_JOURNALED,
+                              .exempt = is_journaled(t->a->how),
                               .thrifty = true};
 
     return write_begin(t->a->job.op.c, &args, done, slot);
@@ -104,7 +105,13 @@ static struct op *start_write(struct task *t, struct span key, edit_fn *edit, wr
 
 static enum mutation_outcome judge(const struct task *t, const struct record *cur)
 {
-    return redo_judge(t->a->set, t->rd, cur, !t->a->cleared && !t->occupied);
+    const struct applying *a = t->a;
+    bool is_alone = transport_now_us(a->job.op.c->opts.transport) < a->alone_until_us;
+
+    return redo_judge(a->set, t->rd, cur,
+                      a->cleared || t->occupied ? APPLIERS_DECIDE
+                      : is_alone                ? APPLIERS_NONE
+                                                : APPLIERS_MAYBE);
 }
 
 /* Lets other mounts' writers follow a file that the batch moves to another key. */
@@ -149,8 +156,6 @@ static void on_changed(void *arg, struct write_result *res)
 
     if (res->err == 0 && ballot_is_none(rec->version))
         fail(t, -ENOMEM, NULL);
-    else if (res->err == -EOPNOTSUPP && t->rd->report == NULL) /* no retry would help */
-        conclude(t, MUTATION_SKIPPED, rec);
     else if (res->err < 0 && res->err != -EALREADY)
         fail(t, res->err, &res->why);
     else if (judge(t, rec) == MUTATION_COPIED)
@@ -296,7 +301,7 @@ static void on_checked(void *arg, struct read_result *res)
 
 static bool is_check_due(const struct applying *a)
 {
-    return a->how != NOT_JOURNALED && !a->cleared &&
+    return is_journaled(a->how) && !a->cleared &&
            transport_now_us(a->job.op.c->opts.transport) >= a->check_us;
 }
 
@@ -418,8 +423,10 @@ struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commi
     a->how = how;
     a->job.window = &a->window;
     window_init(&a->window, a, WINDOW_SIZE_MAX, WINDOW_BYTES_MAX);
+    if (how == SINGLE)
+        a->alone_until_us = UINT64_MAX;
     if (how == JUST_COMMITTED)
-        a->check_us = transport_now_us(c->opts.transport) + CHECK_EVERY_US;
+        a->alone_until_us = a->check_us = transport_now_us(c->opts.transport) + CHECK_EVERY_US;
     a->tasks = calloc(set->n + 1, sizeof(*a->tasks));
     if (a->tasks == NULL || plan(a) < 0)
         a->err = -ENOMEM;

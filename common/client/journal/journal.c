@@ -1,4 +1,4 @@
-/* journal.c - what the writer of a batch does: commit, apply, clear. */
+/* journal.c - what the writer of a batch does: admit, commit, apply, clear. */
 #include "common/client/journal/journal.h"
 
 #include <errno.h>
@@ -8,7 +8,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
 
-enum step { STEP_PLAN, STEP_COMMIT, STEP_APPLY, STEP_CLEAR, STEP_DONE };
+enum step { STEP_ADMIT, STEP_PLAN, STEP_COMMIT, STEP_APPLY, STEP_CLEAR, STEP_DONE };
 
 struct storing {
     struct job job; /* its key is the journal's */
@@ -79,7 +79,6 @@ static int plan(struct storing *s)
     if (ballot_is_none(b->born))
         b->born = client_ballot(c, client_layout(c)->epoch);
     err = redo_set_of_batch(b, &s->set);
-    s->how = b->n > 1 ? ONCE_COMMITTED : NOT_JOURNALED;
     s->step = b->n > 1 && b->phase == JOURNAL_UNCOMMITTED ? STEP_COMMIT : STEP_APPLY;
     if (err == 0 && s->step == STEP_COMMIT)
         err = journal_encode(&s->set, &s->value);
@@ -97,6 +96,13 @@ static void storing_step(struct job *job)
     int err;
 
     switch (s->step) {
+    case STEP_ADMIT: /* only once: a batch that has been born may be committed, and count already */
+        s->step = STEP_PLAN;
+        if (b->n > 1 && ballot_is_none(b->born) && health_quotas(client_health(job->op.c)) != 0)
+            job_await(job, journal_admit(job, b));
+        else
+            job_yield(job);
+        break;
     case STEP_PLAN:
         err = plan(s);
         if (err < 0)
@@ -118,7 +124,7 @@ static void storing_step(struct job *job)
             if (b->applied != NULL)
                 b->applied(b->ctx);
         }
-        if (s->how == NOT_JOURNALED)
+        if (!is_journaled(s->how))
             job_yield(job);
         else
             job_await(job, journal_clear(job, &b->id));
@@ -153,9 +159,8 @@ struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_
     if (s == NULL)
         return NULL;
     s->batch = batch;
-    if (batch->phase >= JOURNAL_APPLIED) { /* its owner may have freed the mutations */
-        s->how = batch->n > 1 ? ONCE_COMMITTED : NOT_JOURNALED;
+    s->how = batch->n > 1 ? ONCE_COMMITTED : ballot_is_none(batch->born) ? SINGLE : SINGLE_AGAIN;
+    if (batch->phase >= JOURNAL_APPLIED) /* its owner may have freed the mutations */
         s->step = STEP_CLEAR;
-    }
     return &s->job.op;
 }

@@ -4,7 +4,7 @@
  * borrowed until done(). They have no deadline, but each of their steps has the client's timeout.
  *
  * A *batch* is committed by writing it to the *journal* of its tree, an internal key. Its
- * mutations are then applied as conditional writes, by the writer or by whoever replays the journal.
+ * mutations are then applied as conditional writes, by the writer or by a replay.
  */
 #ifndef KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
 #define KVFS_COMMON_CLIENT_JOURNAL_JOURNAL_H
@@ -29,9 +29,11 @@ enum mutation_outcome {
 struct mutation {
     struct span key;
     /* What the key must have. Any record that is not live stands for all such. Never flat and
-     * larger than INLINE_VALUE_MAX. Pass the key's real tombstone if it is known: its history
-     * rules out a false conflict on a name that is used often. */
+     * larger than INLINE_VALUE_MAX. */
     const struct record *before;
+    /* If that has no history: its write_result.id, or 0. Rules out a false conflict on a name that
+     * is used often. A wrong one does no harm. */
+    uint64_t last_write;
     /* RECORD_TOMBSTONE, or else mode, owner, rdev, times, attrs, generation, links and expiry. */
     const struct record *after;
     /* Of before's value. Of a flat one it keeps all, with no extents, or nothing. */
@@ -66,7 +68,7 @@ struct journal_batch {
 };
 
 /*
- * Commits and applies a batch, and clears the journal. One mutation needs no journal. After an error,
+ * Commits and applies a batch, and clears the journal, which one mutation skips. After an error,
  * call it again with the same batch: it goes on, and nothing is applied twice. -EDQUOT: the batch
  * would overrun a quota, and is not committed. -EINVAL: it is not as described above. -E2BIG: it is
  * beyond these limits, or its extents add up to more than one value can hold.
@@ -82,8 +84,14 @@ struct op *journal_replay(struct client *c, struct span key, op_done_fn *done, v
 
 /*
  * Replays the journals of this tree, and those of the trees above and below. Those that the token
- * may not read are left to the nodes.
+ * may not write are left to the nodes. Call it before the first batch.
  */
 struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done, void *arg);
+
+/*
+ * Asks the nodes that are up whether they replay journals. -EOPNOTSUPP: `why` names those that do
+ * not, or says that the cluster's format is too old.
+ */
+struct op *journal_check_nodes(struct client *c, op_done_fn *done, void *arg);
 
 #endif

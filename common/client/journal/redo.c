@@ -87,6 +87,8 @@ static void add_change(struct redo_set *set, struct mutation *m)
 
     *rd = (struct redo){
         .key = m->key, .base = base_of(m->key, m->before), .after = bare(m->after), .report = m};
+    if (rd->base.last_write == 0)
+        rd->base.last_write = m->last_write;
     if (redo_deletes(rd))
         return;
     rd->patch = (struct patch){rd->base.state != 0 ? p->keep : 0, p->size, extents, p->n_extents};
@@ -216,7 +218,7 @@ static bool may_be_hidden(const struct redo_set *set, const struct redo *rd,
 }
 
 enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *rd,
-                                 const struct record *cur, bool may_write)
+                                 const struct record *cur, enum appliers others)
 {
     uint64_t id = redo_id(set, rd);
 
@@ -224,7 +226,8 @@ enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *
         return cur->recent[0] == id ? MUTATION_STORED : MUTATION_SUPERSEDED;
     if (redo_deletes(rd) && !record_is_live(cur))
         return MUTATION_SUPERSEDED;
-    if (may_write && state_of(rd->key, cur) == rd->base.state && !may_be_hidden(set, rd, cur))
+    if (others != APPLIERS_DECIDE && state_of(rd->key, cur) == rd->base.state &&
+        (others == APPLIERS_NONE || !may_be_hidden(set, rd, cur)))
         return MUTATION_PENDING;
     if (redo_deletes(rd))
         return MUTATION_SKIPPED;

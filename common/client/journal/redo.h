@@ -58,12 +58,19 @@ uint64_t marker_identity(uint32_t mode, uint32_t uid, uint32_t gid, uint64_t rde
 /* True if only the times of a marker change. */
 bool redo_is_touch(const struct redo *rd);
 
+/* What an applier knows of the others. */
+enum appliers {
+    APPLIERS_NONE, /* no write but this one can have applied the change */
+    APPLIERS_MAYBE,
+    APPLIERS_DECIDE, /* it must not write, and only finds out what they have done */
+};
+
 /*
- * Returns what becomes of the change if its key has `cur`. MUTATION_PENDING: it is to be written,
- * which may_write = false rules out. MUTATION_COPIED: a conflict copy is.
+ * Returns what becomes of the change if its key has `cur`. MUTATION_PENDING: it is to be written.
+ * MUTATION_COPIED: a conflict copy is.
  */
 enum mutation_outcome redo_judge(const struct redo_set *set, const struct redo *rd,
-                                 const struct record *cur, bool may_write);
+                                 const struct record *cur, enum appliers others);
 /* Appends the key of the conflict copy, which is in the tree. */
 void redo_copy_key(const struct redo_set *set, const struct redo *rd, struct buf *out);
 

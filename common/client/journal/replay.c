@@ -152,6 +152,7 @@ struct recovery {
     struct job job;  /* its key is the prefix of the journals in the tree */
     struct buf keys; /* that are to be replayed, each as by buf_bytes16() */
     size_t done_len; /* of them */
+    struct span key; /* the last of those */
     bool listed;
     struct buf after;
 };
@@ -170,7 +171,28 @@ static void on_listed(void *arg, struct list_result *res)
 
 static void on_replayed(void *arg, int err, const struct err *why)
 {
-    job_resume(arg, err == -EACCES || err == -EILSEQ ? 0 : err, why);
+    job_resume(arg, err == -EILSEQ ? 0 : err, why);
+}
+
+/* A dead writer's commit may be on a minority, or on its way. It must not turn up after ours. */
+static int fence_edit(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    (void)ctx, (void)cur_value;
+    next->rec.flags = RECORD_TOMBSTONE;
+    return record_is_live(cur) ? -EBUSY : 0;
+}
+
+static void on_fenced(void *arg, struct write_result *res)
+{
+    struct recovery *r = arg;
+
+    if (res->err == -EBUSY && !r->job.ending) {
+        r->job.child = NULL;
+        job_await(&r->job, journal_replay(r->job.op.c, r->key, on_replayed, r));
+    } else {
+        job_resume(r, res->err == -EACCES ? 0 : res->err, &res->why);
+    }
 }
 
 static void recovery_step(struct job *job)
@@ -183,10 +205,11 @@ static void recovery_step(struct job *job)
 
     (void)cursor_bytes(&left, r->done_len);
     if (r->keys.err == 0 && cursor_left(&left) > 0) {
-        struct span key = cursor_bytes16(&left);
+        struct write_args fence = {.key = cursor_bytes16(&left), .edit = fence_edit};
 
+        r->key = fence.key;
         r->done_len = r->keys.len - cursor_left(&left);
-        job_await(job, journal_replay(job->op.c, key, on_replayed, r));
+        job_await(job, write_begin(job->op.c, &fence, on_fenced, r));
     } else if (r->keys.err == 0 && !r->listed) {
         job_await(job, client_list(job->op.c, &list, on_listed, r));
     } else {
@@ -213,8 +236,8 @@ struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done,
     buf_add_span(&key, key_rules(KEY_JOURNAL)->prefix);
     buf_add_span(&key, tree);
     r = key.err == 0 ? job_new_untimed(&type, c, buf_span(&key), done, arg) : NULL;
-    while (r != NULL && tree.len > 0) {
-        tree = key_parent(tree);
+    for (bool more = r != NULL; more; tree = key_parent(tree)) {
+        more = tree.len > 0;
         buf_clear(&key);
         key_of_journal(&key, tree);
         buf_bytes16(&r->keys, buf_span(&key));

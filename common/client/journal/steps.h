@@ -1,4 +1,4 @@
-/* steps.h - the steps that the writer of a batch and a replay have in common. */
+/* steps.h - the steps of storing a batch, and of replaying it. */
 #ifndef KVFS_COMMON_CLIENT_JOURNAL_STEPS_H
 #define KVFS_COMMON_CLIENT_JOURNAL_STEPS_H
 
@@ -12,12 +12,20 @@ static inline bool journal_holds(const struct record *journal, uint64_t id)
 }
 
 enum commitment {
-    NOT_JOURNALED,  /* a single change, which a quota may refuse */
+    SINGLE,         /* one change without a journal, which a quota may refuse */
+    SINGLE_AGAIN,   /* the same, after a try that may have stored it */
     JUST_COMMITTED, /* the journal, which is the parent's key, held the set a moment ago */
     ONCE_COMMITTED, /* it may have been replayed since */
 };
 
-/* These are jobs (job.h). The first applies the changes that have no outcome yet. */
+static inline bool is_journaled(enum commitment how)
+{
+    return how >= JUST_COMMITTED;
+}
+
+/* These are jobs (job.h). The first ends with -EDQUOT if the batch would overrun a quota. */
+struct op *journal_admit(struct job *parent, const struct journal_batch *batch);
+/* Applies the changes that have no outcome yet. */
 struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commitment how);
 /* Empties the parent's journal if it holds the batch *id. */
 struct op *journal_clear(struct job *parent, uint64_t *id);

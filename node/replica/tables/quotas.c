@@ -6,8 +6,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "common/base/log.h"
-#include "common/base/quantity.h"
+#include "common/client/usage/room.h"
 #include "node/replica/tables/ledger.h"
 #include "node/replica/tables/uploads.h"
 
@@ -234,19 +233,6 @@ void quotas_set_use(struct quotas *q, struct quota_census census)
 
 /* --- admission -------------------------------------------------------------------------------- */
 
-/* The prefix comes last, since a long one is cut off. */
-static int check_room(const struct usage_row *quota, struct usage more, struct err *why)
-{
-    bool of_bytes = more.bytes > 0 && quota->used.bytes + more.bytes > quota->limit.bytes;
-
-    if (!of_bytes && (more.keys == 0 || quota->used.keys + more.keys <= quota->limit.keys))
-        return 0;
-    return err_set(why, -EDQUOT, "quota exceeded: the limit is %s%s for the prefix %s",
-                   of_bytes ? quantity_exact(quota->limit.bytes).text
-                            : quantity_grouped(quota->limit.keys).text,
-                   of_bytes ? "" : " keys", log_quote(quota->prefix.data, quota->prefix.len));
-}
-
 int quotas_admit(struct quotas *q, struct span subject, const struct demand *d, struct err *why)
 {
     const struct usage_row *quota;
@@ -257,7 +243,7 @@ int quotas_admit(struct quotas *q, struct span subject, const struct demand *d, 
     for (; err == 0 && quota != NULL; quota = quota->outer) {
         bool is_within = d->source.len > 0 && span_has_prefix(d->source, quota->prefix);
 
-        err = check_room(quota, is_within ? d->more_within : d->more, why);
+        err = quota_check_room(quota, is_within ? d->more_within : d->more, why);
     }
     pthread_mutex_unlock(&q->lock);
     return err;
@@ -278,7 +264,8 @@ int quotas_admit_blocks(struct quotas *q, struct span subject, int64_t n_bytes, 
         c->credit = credit > c->credit ? credit : c->credit;
         for (; err == 0 && quota != NULL && n_bytes > 0 && c->staged > c->credit;
              quota = quota->outer)
-            err = check_room(quota, (struct usage){uploads_charge(&q->uploads, c, quota), 0}, why);
+            err = quota_check_room(quota, (struct usage){uploads_charge(&q->uploads, c, quota), 0},
+                                   why);
         if (err < 0)
             c->staged -= n_bytes;
         if (err == 0 || c->refused_us == 0)

@@ -1,5 +1,5 @@
-/* move_watch.c - a queue of markers, in the order in which they are due. */
-#include "node/upkeep/move_watch.h"
+/* watchlist.c - a queue of keys, in the order in which they are due. */
+#include "node/upkeep/watchlist.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -7,9 +7,8 @@
 #include <string.h>
 
 #include "common/base/clock.h"
-#include "common/base/log.h"
+#include "common/base/list.h"
 
-#define DELAY_US 1000000U /* most moves are over by then */
 #define IDLE_US 60000000U
 #define WATCHED_MAX 1024U /* mounts complete the others when they meet them */
 
@@ -20,31 +19,33 @@ struct watched {
     uint8_t key[];
 };
 
-struct move_watch {
+struct watchlist {
+    uint64_t delay_us;
     pthread_mutex_t lock; /* guards the next two; innermost */
     struct list queue;
     unsigned n;
 };
 
-struct move_watch *move_watch_new(void)
+struct watchlist *watchlist_new(uint64_t delay_us)
 {
-    struct move_watch *w = calloc(1, sizeof(*w));
+    struct watchlist *w = calloc(1, sizeof(*w));
 
     if (w == NULL)
         return NULL;
+    w->delay_us = delay_us;
     pthread_mutex_init(&w->lock, NULL);
     list_init(&w->queue);
     return w;
 }
 
-static struct watched *take_locked(struct move_watch *w, struct list *link)
+static struct watched *take_locked(struct watchlist *w, struct list *link)
 {
     list_remove(link);
     w->n--;
     return container_of(link, struct watched, link);
 }
 
-void move_watch_free(struct move_watch *w)
+void watchlist_free(struct watchlist *w)
 {
     if (w == NULL)
         return;
@@ -56,7 +57,7 @@ void move_watch_free(struct move_watch *w)
     free(w);
 }
 
-static struct list *find_locked(struct move_watch *w, struct span key)
+static struct list *find_locked(struct watchlist *w, struct span key)
 {
     for (struct list *l = w->queue.next; l != &w->queue; l = l->next) {
         const struct watched *m = container_of(l, struct watched, link);
@@ -67,7 +68,7 @@ static struct list *find_locked(struct move_watch *w, struct span key)
     return NULL;
 }
 
-bool move_watch_note(struct move_watch *w, struct span key, bool moving)
+bool watchlist_note(struct watchlist *w, struct span key, bool unfinished)
 {
     struct watched *added = NULL;
     struct list *known;
@@ -75,12 +76,12 @@ bool move_watch_note(struct move_watch *w, struct span key, bool moving)
 
     pthread_mutex_lock(&w->lock);
     known = find_locked(w, key);
-    if (known != NULL && !moving)
+    if (known != NULL && !unfinished)
         free(take_locked(w, known));
-    else if (known == NULL && moving && w->n < WATCHED_MAX)
+    else if (known == NULL && unfinished && w->n < WATCHED_MAX)
         added = malloc(sizeof(*added) + key.len);
     if (added != NULL) {
-        *added = (struct watched){.due_us = clock_now_us() + DELAY_US, .key_len = key.len};
+        *added = (struct watched){.due_us = clock_now_us() + w->delay_us, .key_len = key.len};
         memcpy(added->key, key.data, key.len);
         list_insert(&w->queue, &added->link);
         w->n++;
@@ -90,10 +91,8 @@ bool move_watch_note(struct move_watch *w, struct span key, bool moving)
     return is_first;
 }
 
-int move_watch_step(struct move_watch *w, struct cluster *cluster, struct waiter *waiter,
-                    struct bg_step *step)
+int watchlist_step(struct watchlist *w, complete_fn *complete, void *arg, struct bg_step *step)
 {
-    struct await_args args = {.role = AWAIT_IF_ABANDONED};
     uint64_t now = clock_now_us(), due_us = now + IDLE_US;
     struct watched *m = NULL;
     int err;
@@ -108,13 +107,9 @@ int move_watch_step(struct move_watch *w, struct cluster *cluster, struct waiter
         step->pause_us = due_us - now;
         return step->pause_us < IDLE_US ? BG_UNCHANGED : BG_IDLE;
     }
-    args.key = span_of(m->key, m->key_len);
-    err = cluster_await_move(cluster, &args, waiter, &step->why);
-    if (err < 0 && err != -EBUSY && err != -EINTR)
-        log_event(LOG_LEVEL_WARN, "move-incomplete", "key=%s reason=%s",
-                  log_quote(m->key, m->key_len), log_text(step->why.msg));
+    err = complete(arg, span_of(m->key, m->key_len), &step->why);
     if (err < 0)
-        (void)move_watch_note(w, args.key, true);
+        (void)watchlist_note(w, span_of(m->key, m->key_len), true);
     free(m);
     step->n_done += err == 0;
     return err == -EBUSY ? BG_WORKING : err;

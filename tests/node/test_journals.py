@@ -1,0 +1,49 @@
+"""test_journals.py - nodes replay the batches that a write-behind mount has committed and abandoned."""
+import pathlib
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import wire  # noqa: E402
+from kvctl import kvctl  # noqa: E402
+from kvredis import RedisCluster  # noqa: E402
+from kvtest import Claims, eq, soon, wait_until  # noqa: E402
+
+BASE = 28750
+
+
+def main():
+    with Claims() as t, RedisCluster(n=3, base_port=BASE, on=[1]) as c:
+        ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+
+        def commit(tree, keys, nodes):
+            value = wire.journal({key.encode(): key.encode() for key in keys})
+            accept = wire.message(ring, "ACCEPT", b"\0journal/%sbatch" % tree.encode(), value=value, rdev=7, ahead_s=15)
+            for node in nodes:
+                eq(c.http("POST", "/replica", accept, node=node).status, 200)
+
+        def wait_for(*keys):
+            soon(lambda: [c.http("GET", f"/kv/{key}").body for key in keys], [key.encode() for key in keys])
+
+        with t.claim("an abandoned batch is applied, and a snapshot waits for that"):
+            commit("a/", ["a/1", "a/2"], c.nodes())
+            commit("b/", ["b/1", "outside"], c.nodes())
+            kvctl(c, "snapshot", "create", "s")
+            eq([c.http("GET", f"/kv/a/{n}?snapshot=s").body for n in (1, 2)], [b"a/1", b"a/2"])
+
+        with t.claim("one that reaches beyond its tree is dropped whole, with a warning"):
+            wait_until(lambda: any("replay-failed tree=b/" in c.log(i).replace('"', "") for i in c.nodes()), 10, "a warning")
+            eq([c.http("GET", f"/kv/{key}").status for key in ("b/1", "outside")], [404, 404])
+
+        with t.claim("a node finds a batch after a restart, also on Redis"):
+            c.kill9(3)
+            for node, other in (1, 2), (2, 1):
+                c.kill9(other)
+                commit(f"{node}/", [f"{node}/1", f"{node}/2"], [node])
+                c.kill9(node)
+                c.start(1, 2)
+                wait_for(f"{node}/1", f"{node}/2")
+
+
+if __name__ == "__main__":
+    main()
