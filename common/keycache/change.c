@@ -159,7 +159,7 @@ static struct need commit(struct keycache *kc, struct operand *o, unsigned n, in
 
 /* --- writes --- */
 
-/* Removes the older name of a file whose link is in the open batch, which makes that a rename. */
+/* Removes the older name of a file whose link is not stored. In one batch the two are a rename. */
 static struct need unlink_alias(struct keycache *kc, const struct write_args *args,
                                 const struct operand *alias, struct write_result *out)
 {
@@ -170,8 +170,7 @@ static struct need unlink_alias(struct keycache *kc, const struct write_args *ar
     struct draft d;
     int err;
 
-    if (alias->next.node->change->batch != kc->open ||
-        find_operand(kc, alias->cur->links.home, &o[0]).kind != NEED_NOTHING)
+    if (find_operand(kc, alias->cur->links.home, &o[0]).kind != NEED_NOTHING)
         return NEED(CLUSTER);
     home = *o[0].cur;
     d = write_draft_of(args->key, &home, &scratch);
