@@ -200,7 +200,7 @@ class Run(contextlib.ExitStack):
             self.note_result(f", by the limit {name}")
             if name == limits.file_is_gone.__name__ and self.handle:
                 self.diverged[self.handle.number].update(self.rig.mounts)
-            if name == limits.moved_out_of_prefix.__name__:
+            if limits.moved_out_of_prefix(self, finding):
                 raise SequenceOver  # the twin may have a write or a lock that was refused only now
             raise StepOver
 
