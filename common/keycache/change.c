@@ -64,6 +64,11 @@ static struct need find_two_files(struct keycache *kc, struct span from, struct 
 
 /* --- revisions --- */
 
+static int64_t now_ns(const struct keycache *kc)
+{
+    return (int64_t)client_time(kc->opts.client).now_us * 1000;
+}
+
 /*
  * A provisional version lies above all that the key has shown, and below any that the cluster can
  * give it next: a new ballot has a higher counter.
@@ -164,7 +169,7 @@ static struct need unlink_alias(struct keycache *kc, const struct write_args *ar
                                 const struct operand *alias, struct write_result *out)
 {
     struct operand o[2] = {[1] = *alias};
-    struct relink change = {.dropped = alias->cur->links.id};
+    struct relink change = {.dropped = alias->cur->links.id, .ctime_ns = now_ns(kc)};
     struct buf scratch = {0};
     struct record home;
     struct draft d;
@@ -293,7 +298,8 @@ struct need change_link(struct keycache *kc, const struct link_args *args, struc
     alias = (struct alias){home.rdev, keycache_random(kc), keycache_random(kc), args->to};
     home.generation = record_generation(&home);
     home.links = (struct links){.role = LINK_HOME, .group = alias.group};
-    err = record_relink(&home, (struct relink){.added = alias.id, .ctime_ns = args->ctime_ns}, &ids);
+    home.ctime_ns = args->ctime_ns != 0 ? args->ctime_ns : now_ns(kc);
+    err = record_relink(&home, (struct relink){.added = alias.id}, &ids);
     if (err == 0)
         err = revise_to_copy(kc, &o[1], &o[0], home);
     if (err == 0)
