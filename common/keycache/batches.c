@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "common/base/hash.h"
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/client/round/op.h"
@@ -230,6 +231,11 @@ static void note_conflict(struct keycache *kc, struct span key, struct span copy
     list_insert(&kc->conflicts, &k->link);
 }
 
+static uint64_t *last_write_of(struct keycache *kc, struct span key)
+{
+    return &kc->deletions[hash_xxh3(key) % DELETIONS_KEPT];
+}
+
 /* What the change has made of the key becomes the base of the next one, even after a conflict. */
 static void take_outcome(struct keycache *kc, struct change *c, const struct mutation *m)
 {
@@ -249,6 +255,8 @@ static void take_outcome(struct keycache *kc, struct change *c, const struct mut
         ballot_cmp(n->heard, rec->version) > 0 || (record_is_live(rec) && s == NULL) ||
         !record_is_cacheable(m->key, rec))
         known = KNOWN_NOTHING;
+    if (has_result && !record_is_live(rec))
+        *last_write_of(kc, m->key) = rec->recent[0];
     n->heard = ballot_max(n->heard, ballot_max(rec->version, m->rival.rec.version));
     change_detach(kc, c);
     node_set_stored(kc, n, known, s);
@@ -309,6 +317,8 @@ static void on_stored(void *arg, int err, const struct err *why)
     kc->op = NULL;
     pthread_mutex_lock(&kc->lock);
     kc->storing = NULL;
+    if (is_applied && b->journal.n > 0)
+        kc->is_uncleared = err < 0;
     if (err < 0 && !is_applied && !kc->stopped) {
         if (kc->status.err != err)
             log_event(LOG_LEVEL_ERROR, "write-behind-stalled", "error=%s reason=%s%s",
@@ -387,6 +397,7 @@ static int describe_batch(struct keycache *kc, struct batch *b)
                                         .id = keycache_random(kc),
                                         .mutations = m,
                                         .n = b->n_keys,
+                                        .follows_uncleared = kc->is_uncleared,
                                         .applied = on_applied,
                                         .ctx = kc};
     for (struct list *l = b->changes.next; l != &b->changes; l = l->next, m++) {
@@ -394,6 +405,7 @@ static int describe_batch(struct keycache *kc, struct batch *b)
 
         m->key = buf_span(&c->key);
         m->before = c->node->stored != NULL ? &c->node->stored->rec.rec : &absent;
+        m->last_write = *last_write_of(kc, m->key);
         m->after = &c->rec.rec;
         m->patch = (struct patch){c->keep, c->rec.rec.size, c->extents.at, c->extents.n};
         client_saw(kc->opts.client, c->rec.rec.version);

@@ -24,6 +24,7 @@
 #include "common/proto/key_class.h"
 
 #define CACHED_VALUE_MAX CHUNK_SIZE
+#define DELETIONS_KEPT 1024U
 
 /* A live record in the cluster. */
 struct stored {
@@ -120,6 +121,8 @@ struct keycache {
     struct timer timer;
     uint64_t retry_us; /* after a failure; monotonic */
     bool woken, stopped;
+    bool is_uncleared;                  /* the journal may still have an applied batch */
+    uint64_t deletions[DELETIONS_KEPT]; /* their ids, by key hash: see mutation.last_write */
     struct keycache_status status;
     struct list conflicts;
     uint64_t n_conflicts_reported; /* by a barrier */

@@ -27,6 +27,11 @@ void mutation_fini(struct mutation *m)
     buf_fini(&m->copy_key);
 }
 
+static bool needs_journal(const struct journal_batch *b)
+{
+    return b->n > 1 || b->follows_uncleared;
+}
+
 static int commit_edit(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
@@ -79,7 +84,7 @@ static int plan(struct storing *s)
     if (ballot_is_none(b->born))
         b->born = client_ballot(c, client_layout(c)->epoch);
     err = redo_set_of_batch(b, &s->set);
-    s->step = b->n > 1 && b->phase == JOURNAL_UNCOMMITTED ? STEP_COMMIT : STEP_APPLY;
+    s->step = needs_journal(b) && b->phase == JOURNAL_UNCOMMITTED ? STEP_COMMIT : STEP_APPLY;
     if (err == 0 && s->step == STEP_COMMIT)
         err = journal_encode(&s->set, &s->value);
     if (err == -EINVAL || err == -E2BIG)
@@ -98,7 +103,8 @@ static void storing_step(struct job *job)
     switch (s->step) {
     case STEP_ADMIT: /* only once: a batch that has been born may be committed, and count already */
         s->step = STEP_PLAN;
-        if (b->n > 1 && ballot_is_none(b->born) && health_quotas(client_health(job->op.c)) != 0)
+        if (needs_journal(b) && ballot_is_none(b->born) &&
+            health_quotas(client_health(job->op.c)) != 0)
             job_await(job, journal_admit(job, b));
         else
             job_yield(job);
@@ -159,7 +165,9 @@ struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_
     if (s == NULL)
         return NULL;
     s->batch = batch;
-    s->how = batch->n > 1 ? ONCE_COMMITTED : ballot_is_none(batch->born) ? SINGLE : SINGLE_AGAIN;
+    s->how = needs_journal(batch)          ? ONCE_COMMITTED
+             : ballot_is_none(batch->born) ? SINGLE
+                                           : SINGLE_AGAIN;
     if (batch->phase >= JOURNAL_APPLIED) /* its owner may have freed the mutations */
         s->step = STEP_CLEAR;
     return &s->job.op;

@@ -59,6 +59,9 @@ struct journal_batch {
     uint64_t id;                /* random, not 0 */
     struct mutation *mutations; /* of different keys, in any order */
     size_t n;
+    /* The last batch may be left in the journal. Nothing may overtake it, or a replay of it would
+     * find conflicts. */
+    bool follows_uncleared;
     /* Called once no mutation is pending, before the journal is cleared. May be NULL. */
     void (*applied)(void *ctx);
     void *ctx;
