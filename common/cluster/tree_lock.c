@@ -8,6 +8,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/log.h"
+#include "common/client/journal/journal.h"
 #include "common/lock/manager.h"
 
 #define PAUSE_US 100000U  /* between two tries, and two checks of the lease */
@@ -133,6 +134,19 @@ static int take_level(struct tree_lock *tl, const struct level *l, struct err *w
     return err < 0 ? err_set(why, err, "locking the tree: %s", strerror(-err)) : 0;
 }
 
+static struct op *start_check(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    (void)ctx;
+    return journal_check_nodes(c, done, arg);
+}
+
+static struct op *start_recovery(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    const struct tree_lock *tl = ctx;
+
+    return journal_recover(c, tl->opts.tree, done, arg);
+}
+
 static int take(struct tree_lock *tl, struct err *why)
 {
     uint64_t term = tl->fence.term;
@@ -140,25 +154,33 @@ static int take(struct tree_lock *tl, struct err *why)
 
     for (size_t i = 0; err == 0 && i < tl->n_levels; i++)
         err = take_level(tl, &tl->levels[i], why);
-    if (err == 0)
-        tl->term = term;
-    return err;
+    if (err < 0)
+        return err;
+    err = cluster_run(tl->opts.cluster, start_recovery, tl, tl->waiter, why);
+    if (err < 0)
+        return err_wrap(why, err, "replaying the journals of the tree");
+    tl->term = term;
+    return 0;
 }
 
 static void *keep(void *arg)
 {
     struct tree_lock *tl = arg;
+    struct keycache *kc = cluster_keycache(tl->opts.cluster);
     struct err why;
 
     for (; !tl->is_closing; pause_briefly()) {
         if (tl->term == tl->fence.term)
             continue;
+        keycache_refuse_changes(kc, -EROFS, "the mount has lost the lock of its tree");
         log_event(LOG_LEVEL_ERROR, "tree-lock-lost",
                   "effect=\"changes fail with EROFS until the tree is free\"");
         while (!tl->is_closing && take(tl, &why) < 0)
             pause_briefly();
         if (tl->is_closing)
             break;
+        keycache_invalidate(kc); /* the feed may not have reported the last holder's changes yet */
+        keycache_refuse_changes(kc, 0, "");
         log_event(LOG_LEVEL_INFO, "tree-lock-regained", "effect=\"changes are accepted\"");
     }
     return NULL;
@@ -166,8 +188,10 @@ static void *keep(void *arg)
 
 int tree_lock_take(struct tree_lock *tl, struct err *why)
 {
-    int err = take(tl, why);
+    int err = cluster_run(tl->opts.cluster, start_check, NULL, tl->waiter, why);
 
+    if (err == 0)
+        err = take(tl, why);
     if (err < 0)
         return err;
     tl->has_keeper = true;

@@ -16,7 +16,7 @@
 struct tree_lock;
 
 struct tree_lock_opts {
-    struct cluster *cluster; /* borrowed, as are client and tree */
+    struct cluster *cluster; /* with a key cache; borrowed, as are client and tree */
     struct client *client;   /* of the cluster's guest thread */
     struct span tree;        /* empty, or it ends in '/' */
     uint32_t lease_ms;
