@@ -60,6 +60,8 @@
 #define N_WORKERS 2u
 #define CALLS_LIMIT_S 5  /* on shutdown: for calls under way, */
 #define FLUSH_LIMIT_S 10 /* and then for all dirty files together */
+#define STALL_TIMEOUTS 2u /* with write-behind instead: for the next progress */
+#define RETRY_NS 200000000
 #define NOFILE_KEPT 192u /* descriptors for connections and files; threads get the rest */
 #define WAKE_MS 20
 
@@ -100,6 +102,31 @@ static bool wait_until_locked(struct program *p, struct timespec until)
     return pthread_cond_clockwait(&p->changed, &p->lock, CLOCK_MONOTONIC, &until) == 0;
 }
 
+/* One batch, such as a directory's move, may take any time. So a quorum and no error count too. */
+static bool makes_progress(struct program *p, uint64_t *n_batches)
+{
+    struct keycache_status now = cluster_cache_status(p->cluster, NULL, NULL);
+    bool has_stored = now.n_batches != *n_batches;
+    struct err why;
+
+    *n_batches = now.n_batches;
+    return has_stored || (now.err == 0 && cluster_wait_ready(p->cluster, 0, &why) == 0);
+}
+
+/* Waits until all is stored, or the time is over. With write-behind, progress restarts it. */
+static void await_flush_locked(struct program *p)
+{
+    uint64_t limit_us = p->opts.writebehind ? STALL_TIMEOUTS * UINT64_C(1000) * p->opts.timeout_ms
+                                            : FLUSH_LIMIT_S * UINT64_C(1000000);
+    uint64_t since_us = clock_now_us(), n_batches = 0;
+
+    while (!p->flushed && clock_now_us() < since_us + limit_us) {
+        (void)wait_until_locked(p, clock_after_us(WAKE_MS * 1000u));
+        if (p->opts.writebehind && makes_progress(p, &n_batches))
+            since_us = clock_now_us();
+    }
+}
+
 /*
  * Waits for a signal that ends the mount. libfuse's loop checks its exit flag only when a signal
  * interrupts the main thread's wait. That signal may come a moment too early, so it is repeated.
@@ -108,7 +135,6 @@ static bool wait_until_locked(struct program *p, struct timespec until)
 static void *stop_on_signal(void *arg)
 {
     struct program *p = arg;
-    struct timespec limit;
     sigset_t set;
     int sig;
 
@@ -128,9 +154,7 @@ static void *stop_on_signal(void *arg)
         pthread_kill(p->main_thread, SIGUSR1);
         (void)wait_until_locked(p, clock_after_us(WAKE_MS * 1000u));
     }
-    limit = clock_after_us(FLUSH_LIMIT_S * 1000000u);
-    while (!p->flushed && wait_until_locked(p, limit))
-        continue;
+    await_flush_locked(p);
     if (!p->flushed && p->flusher != NULL)
         caller_stop(p->flusher);
     pthread_mutex_unlock(&p->lock);
@@ -163,6 +187,9 @@ static int flush_and_join(struct program *p)
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->lock);
     pthread_kill(p->stop_thread, SIGTERM); /* in case it still waits for a signal */
+    while (p->opts.writebehind && fs_barrier(p->mount.fs, &who, BARRIER_DRAINS) < 0 &&
+           cluster_cache_status(p->cluster, NULL, NULL).err < 0 && !caller_stopped(&who))
+        (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
     err = fs_flush_all(p->mount.fs, &who);
     pthread_mutex_lock(&p->lock);
     p->flushed = true;

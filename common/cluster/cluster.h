@@ -89,6 +89,8 @@ struct keycache *cluster_keycache(struct cluster *c); /* NULL: there is none */
 /* As keycache_try_write() and keycache_has_value(); false without a cache. */
 bool cluster_try_write(struct cluster *c, const struct write_args *args, struct write_result *out);
 bool cluster_has_value(struct cluster *c, struct span key);
+/* As keycache_status(); all zero without a cache. */
+struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visit, void *arg);
 
 /* Runs job->fn on the guest's thread. Any thread. False: the cluster stops, and it will not run. */
 bool cluster_post(struct cluster *c, struct loop_job *job);

@@ -44,6 +44,13 @@ bool cluster_try_write(struct cluster *c, const struct write_args *args, struct 
     return c->storer != NULL && keycache_try_write(c->keycache, args, out);
 }
 
+struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visit, void *arg)
+{
+    struct keycache *kc = cluster_keycache(c);
+
+    return kc != NULL ? keycache_status(kc, visit, arg) : (struct keycache_status){0};
+}
+
 bool cluster_has_value(struct cluster *c, struct span key)
 {
     return c->keycache != NULL && keycache_has_value(c->keycache, key);

@@ -203,6 +203,16 @@ bool inspect_is_in_group(pid_t thread, gid_t group)
     return found;
 }
 
+bool inspect_is_program(pid_t thread, const char *name)
+{
+    char comm[32];
+
+    if (!is_visible(thread) || !read_proc(thread, "comm", comm, sizeof(comm)))
+        return false;
+    comm[strcspn(comm, "\n")] = 0;
+    return strcmp(comm, name) == 0;
+}
+
 uint64_t inspect_signals(pid_t thread, uint64_t *caught)
 {
     char *text = read_status(thread);

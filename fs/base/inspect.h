@@ -29,6 +29,8 @@ uint64_t inspect_n_faults(pid_t process);
 void inspect_parentage(pid_t thread, pid_t *process, pid_t *parent);
 /* True if the thread is known to have this supplementary group. */
 bool inspect_is_in_group(pid_t thread, gid_t group);
+/* True if the thread is known to run a program of this name. */
+bool inspect_is_program(pid_t thread, const char *name);
 /* Returns the mask of the signals that are about to be delivered; 0 also if that is unknown. */
 uint64_t inspect_signals(pid_t thread, uint64_t *caught);
 /* If the thread waits in a call of the write(2) family, returns its number among those; else 0. */

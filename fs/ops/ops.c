@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "fs/base/inspect.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */
@@ -135,6 +136,9 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
     struct caller who;
 
     request_begin(req, CALL_STATFS, &who);
+    /* umount(8) either runs our helper, or asks this and takes the mount for any FUSE. */
+    if (mount_of(req)->write_behind && inspect_is_program(who.pid, "umount"))
+        (void)fs_barrier(mount_of(req)->fs, &who, BARRIER_DRAINS);
     fs_statfs(mount_of(req)->fs, &who, ino, &st);
     request_end(req, &who, 0);
     fuse_reply_statfs(req, &st);

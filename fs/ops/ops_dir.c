@@ -227,14 +227,14 @@ void on_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     fuse_reply_err(req, 0);
 }
 
-/* Names are stored already, only the directory's times may not be, and fdatasync(2) does not ask
- * for them. */
+/* Without write-behind names are stored already, only the directory's times may not be, and
+ * fdatasync(2) does not ask for them. */
 void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
     struct caller who;
     int err = 0;
 
-    if (!control_has(ino) && !datasync) {
+    if (!control_has(ino) && (!datasync || mount_of(req)->write_behind)) {
         request_begin(req, CALL_FSYNC, &who);
         err = fs_fsyncdir(mount_of(req)->fs, &who, dir_of(fi));
         err = request_end(req, &who, err);

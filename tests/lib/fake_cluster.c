@@ -885,6 +885,14 @@ bool cluster_try_write(struct cluster *c, const struct write_args *args, struct 
     return false;
 }
 
+struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visit, void *arg)
+{
+    (void)c;
+    (void)visit;
+    (void)arg;
+    return (struct keycache_status){0};
+}
+
 bool cluster_has_value(struct cluster *c, struct span key)
 {
     (void)c, (void)key;
