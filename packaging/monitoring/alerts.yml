@@ -110,3 +110,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A mount cannot store closed files. Keep it mounted, and read its .kvfs/status.
+
+      - alert: KvfsWriteBehindStuck
+        expr: kvfs_unstored_failing == 1 and kvfs_unstored_age_seconds > 60
+        labels: {severity: critical}
+        annotations:
+          summary: A write-behind mount cannot store its changes. Keep it mounted, and read its .kvfs/status.
+
+      - alert: KvfsWriteBehindConflict
+        expr: increase(kvfs_conflicts_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Another client writes the tree of a write-behind mount. Its .kvfs/status names the files.

@@ -194,3 +194,27 @@ tests:
             exp_annotations:
               summary: A quota is 90 % full. Delete data below its prefix, or raise it with kvctl quota set.
       - {alertname: KvfsQuotaNearlyFull, eval_time: 2m, exp_alerts: *quota}
+
+  - name: write-behind waits, fails, and meets a rival
+    interval: 1m
+    input_series:
+      - {series: 'kvfs_unstored_age_seconds{job="kvfs"}', values: 0 60 120 180}
+      - {series: 'kvfs_unstored_failing{job="kvfs"}', values: 0 1 0 1}
+      - {series: 'kvfs_conflicts_total{job="kvfs"}', values: 0 0 1x70}
+    alert_rule_test:
+      - {alertname: KvfsWriteBehindStuck, eval_time: 1m, exp_alerts: []}
+      - {alertname: KvfsWriteBehindStuck, eval_time: 2m, exp_alerts: []}
+      - alertname: KvfsWriteBehindStuck
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: critical}
+            exp_annotations:
+              summary: A write-behind mount cannot store its changes. Keep it mounted, and read its .kvfs/status.
+      - {alertname: KvfsWriteBehindConflict, eval_time: 1m, exp_alerts: []}
+      - {alertname: KvfsWriteBehindConflict, eval_time: 65m, exp_alerts: []}
+      - alertname: KvfsWriteBehindConflict
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: kvfs, severity: warning}
+            exp_annotations:
+              summary: Another client writes the tree of a write-behind mount. Its .kvfs/status names the files.
