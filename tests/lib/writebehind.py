@@ -1,0 +1,25 @@
+"""writebehind.py - what the tests of -o writebehind share."""
+import os
+
+from kvtest import metric
+
+
+def barrier(directory):
+    fd = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def unstored(mount):
+    return mount.status()["write_behind"]
+
+
+def gauge(mount, name):
+    return metric((mount.path / ".kvfs/metrics").read_text(), name)
+
+
+def contents(root):
+    """Returns the bytes of all files below root, by relative path."""
+    return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
