@@ -370,17 +370,29 @@ static void on_target_read(void *arg, struct read_result *res)
         end_move(kc, record_is_live(marker) && marker->rdev == kc->storing->move->args.number);
 }
 
-/* An earlier try may have moved it, or left that to the nodes. */
-static void on_moved(void *arg, int err, const struct err *why)
+static void on_move_ended(void *arg, int err, const struct err *why)
 {
     struct keycache *kc = arg;
     struct read_args target = {.key = kc->storing->move->args.to};
 
-    if (err == 0)
-        end_move(kc, true);
-    else if ((err != -ENOENT && err != -EEXIST && err != -ENOTEMPTY && err != -ENAMETOOLONG) ||
-             (kc->op = client_read(kc->opts.client, &target, on_target_read, kc)) == NULL)
+    if (err < 0 || (kc->op = client_read(kc->opts.client, &target, on_target_read, kc)) == NULL)
+        on_stored(kc, err < 0 ? err : -ENOMEM, why);
+}
+
+/*
+ * An earlier try may have moved it. Any try may leave the last step to others, and until that is
+ * taken a change of the marker would be a conflict.
+ */
+static void on_moved(void *arg, int err, const struct err *why)
+{
+    struct keycache *kc = arg;
+    struct dir_rename *m = kc->storing->move;
+
+    m->awaited = (struct await_args){.key = m->args.to};
+    if (err < 0 && err != -ENOENT && err != -EEXIST && err != -ENOTEMPTY && err != -ENAMETOOLONG)
         on_stored(kc, err, why);
+    else if ((kc->op = client_await_move(kc->opts.client, &m->awaited, on_move_ended, kc)) == NULL)
+        on_stored(kc, -ENOMEM, why);
 }
 
 /* --- storing --- */

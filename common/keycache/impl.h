@@ -79,6 +79,7 @@ struct dir_rename {
     struct list link;
     struct buf from, to;
     struct move_args args;
+    struct await_args awaited;
     uint64_t serial;    /* of its batch */
     uint64_t stored_us; /* 0: not yet */
 };

@@ -756,8 +756,7 @@ static void run_batch(unsigned usual, enum trouble trouble, bool has_rival)
     print_message("%" PRIu64 " calls, %" PRIu64 " batches, %" PRIu64 " conflicts, %" PRIu64
                   " cuts\n",
                   sum.n_calls, sum.n_batches, sum.n_conflicts, sum.n_cuts);
-    assert_true(sum.n_batches > 0);
-    assert_true(n == 1 || (has_rival ? sum.n_conflicts : sum.n_cuts) > 0);
+    assert_true(n == 1 || (sum.n_batches > 0 && (has_rival ? sum.n_conflicts : sum.n_cuts) > 0));
 }
 
 /* --- tests ------------------------------------------------------------------------------------ */

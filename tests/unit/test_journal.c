@@ -466,6 +466,22 @@ static void only_the_rights_of_a_marker_conflict(void **state)
     assert_false(record_is_live(look(r, "t/chmod/")));
 }
 
+static void the_trace_of_a_completed_move_is_no_conflict(void **state)
+{
+    struct rig *r = *state;
+    struct buf attrs = {0};
+
+    assert_int_equal(
+        marker_set_origin((struct span){0}, (struct move_origin){5, span_str("t/old/")}, &attrs),
+        0);
+    change(r, "t/new/")->after.attrs = buf_span(&attrs);
+    store_and_begin(r);
+    erase(r, "t/new/");
+    r->edits[0].before.rec.attrs.len = 0; /* as the mover knows it */
+    store_and_begin(r);
+    buf_fini(&attrs);
+}
+
 static void a_late_writer_revives_and_copies_nothing(void **state)
 {
     struct rig *r = *state;
@@ -692,6 +708,7 @@ int main(void)
         TEST(the_names_of_copies_are_within_the_limits),
         TEST(a_directory_stays_for_a_rivals_key),
         TEST(only_the_rights_of_a_marker_conflict),
+        TEST(the_trace_of_a_completed_move_is_no_conflict),
         TEST(a_late_writer_revives_and_copies_nothing),
         TEST(a_name_that_is_used_often_is_no_conflict),
         TEST(a_dead_writers_commit_cannot_follow_a_recovery),

@@ -25,7 +25,22 @@ uint64_t marker_identity(uint32_t mode, uint32_t uid, uint32_t gid, uint64_t rde
     return digest((uint64_t[]){mode & ~MODE_VESTIGE, uid, gid, rdev}, 4);
 }
 
-/* Every mount touches the times of a marker, so only its rights count. A move is in its attrs. */
+/*
+ * Every mount touches the times of a marker, so only its rights count. A move that another client
+ * has completed leaves its origin behind.
+ */
+static uint64_t marker_state(struct span key, const struct record *r)
+{
+    uint64_t state = marker_identity(r->mode, r->uid, r->gid, r->rdev);
+    struct span name, value;
+    enum attr_kind kind;
+
+    for (size_t pos = 0; attr_next(r->attrs, &pos, &kind, &name, &value) == 1;)
+        if (!span_eq(name, span_str(ORIGIN_ATTR)))
+            state = digest((uint64_t[]){state, hash_xxh3(name), hash_xxh3(value)}, 3);
+    return digest((uint64_t[]){state, marker_is_moving(key, r)}, 2);
+}
+
 static uint64_t state_of(struct span key, const struct record *r)
 {
     const struct links *l = &r->links;
@@ -33,9 +48,7 @@ static uint64_t state_of(struct span key, const struct record *r)
     if (!record_is_live(r))
         return 0;
     if (key_is_marker(key))
-        return digest(
-            (uint64_t[]){marker_identity(r->mode, r->uid, r->gid, r->rdev), hash_xxh3(r->attrs)},
-            2);
+        return marker_state(key, r);
     return digest((uint64_t[]){record_state_id(r), l->role, l->group, l->id, hash_xxh3(l->ids),
                                hash_xxh3(l->home)},
                   6);
