@@ -70,5 +70,6 @@ int cluster_barrier(struct cluster *c, enum barrier_kind kind, struct waiter *w,
 {
     if (c->storer == NULL || keycache_try_barrier(c->keycache))
         return 0;
-    return cluster_run(c, kind == BARRIER_REPORTS ? start_barrier : start_drain, c->keycache, w, why);
+    return cluster_run(c, kind == BARRIER_REPORTS ? start_barrier : start_drain, c->keycache, w,
+                       why);
 }

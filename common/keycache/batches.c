@@ -10,8 +10,8 @@
 
 #define BATCH_KEYS_MAX 1024U
 #define BATCH_BYTES_MAX ((size_t)4 << 20)
-#define BATCH_KEYS_READY 256U /* enough to be worth a journal, if nothing else is being stored */
-#define MOVE_KEYS 64U         /* that a move counts as */
+#define BATCH_KEYS_READY 256U    /* enough to be worth a journal, if nothing else is being stored */
+#define MOVE_KEYS 64U            /* that a move counts as */
 #define AGE_LIMIT_MIN_US 100000U /* so that changes merge while a batch is stored */
 #define RETRY_US 250000U
 
@@ -52,7 +52,8 @@ bool batches_has_room(struct keycache *kc)
 
     return b == NULL || (kc->status.err == 0 && kc->status.n_keys < KEYCACHE_UNSTORED_KEYS_MAX &&
                          kc->status.n_bytes < KEYCACHE_UNSTORED_BYTES_MAX &&
-                         batches_now_us(kc) < b->born_us + max_u64(2000ULL * kc->opts.delay_ms, AGE_LIMIT_MIN_US));
+                         batches_now_us(kc) <
+                             b->born_us + max_u64(2000ULL * kc->opts.delay_ms, AGE_LIMIT_MIN_US));
 }
 
 static struct batch *batch_add(struct keycache *kc)
@@ -427,7 +428,8 @@ static int describe_batch(struct keycache *kc, struct batch *b)
 
 static uint64_t due_us(const struct keycache *kc, const struct batch *b)
 {
-    bool is_ready = b != kc->open || b->n_keys >= BATCH_KEYS_READY || kc->awaited_serial >= b->serial;
+    bool is_ready =
+        b != kc->open || b->n_keys >= BATCH_KEYS_READY || kc->awaited_serial >= b->serial;
 
     return is_ready ? kc->retry_us : b->born_us + 1000ULL * kc->opts.delay_ms;
 }

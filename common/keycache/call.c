@@ -10,7 +10,15 @@
 
 #define LOADS_MAX 3U /* two keys, and a value; more would not be cached either */
 
-enum call_kind { CALL_READ, CALL_LIST, CALL_WRITE, CALL_RENAME, CALL_LINK, CALL_MOVE, CALL_BARRIER };
+enum call_kind {
+    CALL_READ,
+    CALL_LIST,
+    CALL_WRITE,
+    CALL_RENAME,
+    CALL_LINK,
+    CALL_MOVE,
+    CALL_BARRIER
+};
 
 enum call_phase {
     CALL_TRYING,
@@ -275,7 +283,8 @@ static int end_barrier(struct keycall *call)
     kc->status.n_barriers++;
     if (n == 0)
         return 0;
-    return err_set(&call->job.why, -ESTALE, "another client has changed the same keys: %llu conflicts",
+    return err_set(&call->job.why, -ESTALE,
+                   "another client has changed the same keys: %llu conflicts",
                    (unsigned long long)n);
 }
 
@@ -391,7 +400,8 @@ static void call_finish(struct job *job, int err)
     } else if (call->kind == CALL_MOVE || call->kind == CALL_BARRIER) {
         call->done.op(call->arg, err, &job->why);
     } else {
-        const struct write_resume *resume = call->kind == CALL_WRITE ? call->args.write.resume : NULL;
+        const struct write_resume *resume =
+            call->kind == CALL_WRITE ? call->args.write.resume : NULL;
 
         if (!has_result)
             call->res.write = (struct write_result){

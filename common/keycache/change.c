@@ -205,7 +205,8 @@ static bool is_ordinary_draft(const struct draft *d)
 static struct need edit_key(struct keycache *kc, const struct write_args *args, struct operand *o,
                             struct write_result *out)
 {
-    bool has_file = args->file == 0 || (record_is_live(o->cur) && record_file_id(o->cur) == args->file);
+    bool has_file =
+        args->file == 0 || (record_is_live(o->cur) && record_file_id(o->cur) == args->file);
     struct buf notes = {0};
     struct draft d = write_draft_of(args->key, o->cur, &notes);
     int err = args->edit(args->ctx, o->cur, (struct value){0}, &d);
@@ -370,7 +371,8 @@ static struct dir_rename *dir_rename_new(const struct move_args *args, uint64_t 
 
 struct need change_move(struct keycache *kc, const struct move_args *args)
 {
-    struct need need = args->successor == SUCCESSOR_NONE ? admit(kc, args->deferral) : NEED(CLUSTER);
+    struct need need =
+        args->successor == SUCCESSOR_NONE ? admit(kc, args->deferral) : NEED(CLUSTER);
     struct write_result res = {0};
     struct operand from, to;
     struct dir_rename *m;
@@ -388,7 +390,8 @@ struct need change_move(struct keycache *kc, const struct move_args *args)
     marker = *from.cur;
     if (!record_is_live(&marker) || marker.rdev == 0 || marker.rdev != args->number ||
         !is_empty(to.next.node) ||
-        (args->to.len > args->from.len && !has_room_below(from.next.node, KEY_LEN_MAX - args->to.len)))
+        (args->to.len > args->from.len &&
+         !has_room_below(from.next.node, KEY_LEN_MAX - args->to.len)))
         return NEED(CLUSTER);
     m = dir_rename_new(args, marker.rdev);
     if (m == NULL || batches_move(kc, m) < 0) {

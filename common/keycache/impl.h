@@ -47,9 +47,9 @@ struct node {
     struct stored *stored; /* with KNOWN_RECORD; under changes it is their base in any case */
     struct change *change; /* the newest one that is not stored; or NULL */
     struct ballot heard;   /* the newest version that is known or reported */
-    uint64_t touched;      /* when the cluster last changed it or a key below, by the cache's clock */
-    unsigned n_changes;    /* of it and the keys below */
-    unsigned n_loads;      /* under way; they keep it and its children from being freed */
+    uint64_t touched;   /* when the cluster last changed it or a key below, by the cache's clock */
+    unsigned n_changes; /* of it and the keys below */
+    unsigned n_loads;   /* under way; they keep it and its children from being freed */
 
     /* Of a directory: */
     bool complete;     /* nothing is live below a name that has no node */
@@ -101,7 +101,8 @@ struct keycache {
     /* trie.c */
     struct node root;
     struct hash_table nodes;
-    struct list full, bare; /* unchanged nodes with and without a record; least recently used first */
+    struct list full,
+        bare; /* unchanged nodes with and without a record; least recently used first */
     size_t full_bytes, bare_bytes;
     bool live;      /* the feed is */
     uint64_t clock; /* orders loads and changes of the cluster */

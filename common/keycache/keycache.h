@@ -39,7 +39,7 @@ struct keycache_opts {
 };
 
 int keycache_new(const struct keycache_opts *opts, struct keycache **out); /* 0 or -ENOMEM */
-void keycache_run(struct keycache *kc);  /* on the loop */
+void keycache_run(struct keycache *kc);                                    /* on the loop */
 void keycache_stop(struct keycache *kc); /* on the loop; stores nothing more */
 void keycache_free(struct keycache *kc); /* accepts NULL; no operation may be under way */
 

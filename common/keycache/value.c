@@ -89,7 +89,8 @@ static struct block_ref made_up_root(struct keycache *kc, const struct record *c
 {
     struct block_ref root = {.level = (uint8_t)block_root_level(patch->size)};
     uint64_t holes = record_is_tree(cur) ? block_hole_len(cur->root, cur->size) : 0;
-    uint64_t n_blocks = (min_u64(cur->size - holes, patch->keep) + BLOCK_LEN_MAX - 1) / BLOCK_LEN_MAX;
+    uint64_t n_blocks =
+        (min_u64(cur->size - holes, patch->keep) + BLOCK_LEN_MAX - 1) / BLOCK_LEN_MAX;
     uint64_t name = keycache_random(kc);
     uint32_t n_data;
 

@@ -189,7 +189,8 @@ struct need view_list(struct keycache *kc, const struct list_args *args, struct 
     buf_add_span(&w.key, args->prefix);
     out->more = w.key.err < 0 || !visit(&w, dir);
     /* Who lists all keys often needs only the first. */
-    usable = !out->more || out->n == args->limit || (out->n > 0 && args->may_pause && !args->delimiter);
+    usable =
+        !out->more || out->n == args->limit || (out->n > 0 && args->may_pause && !args->delimiter);
     usable = usable && w.key.err == 0 && out->entries.err == 0 && out->next.err == 0;
     buf_fini(&w.key);
     if (usable)
