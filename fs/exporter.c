@@ -3,11 +3,11 @@
 
 #include <errno.h>
 #include <microhttpd.h>
-#include <netdb.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "common/io/binding.h"
 
 #define ADDRESSES_MAX 4U
 #define CONNECTIONS_MAX 16U /* scrapers must not use up the mount's descriptors */
@@ -60,17 +60,13 @@ static enum MHD_Result on_request(void *exporter, struct MHD_Connection *connect
     return result;
 }
 
-/* Binds the socket here, since libmicrohttpd would not tell why that failed. 0 or -errno. */
-static int serve_address(struct exporter *e, const struct addrinfo *a)
+static int serve_socket(void *exporter, int fd)
 {
-    int fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    struct exporter *e = exporter;
     struct MHD_Daemon *server;
 
-    if (fd < 0)
-        return -errno;
-    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) < 0 ||
-        bind(fd, a->ai_addr, a->ai_addrlen) < 0 || listen(fd, SOMAXCONN) < 0) {
-        int err = -errno;
+    if (e->n_daemons == ADDRESSES_MAX || listen(fd, SOMAXCONN) < 0) {
+        int err = e->n_daemons == ADDRESSES_MAX ? 0 : -errno;
 
         close(fd);
         return err;
@@ -85,54 +81,22 @@ static int serve_address(struct exporter *e, const struct addrinfo *a)
     return 0;
 }
 
-/* A name on several lines of /etc/hosts yields the same address again. */
-static bool is_duplicate(const struct addrinfo *list, const struct addrinfo *a)
-{
-    for (; list != a; list = list->ai_next)
-        if (list->ai_addrlen == a->ai_addrlen &&
-            memcmp(list->ai_addr, a->ai_addr, a->ai_addrlen) == 0)
-            return true;
-    return false;
-}
-
-/* Skips the addresses that this machine lacks, such as ::1 without IPv6. */
-static int serve_addresses(struct exporter *e, const struct addrinfo *list)
-{
-    for (const struct addrinfo *a = list; a != NULL && e->n_daemons < ADDRESSES_MAX;
-         a = a->ai_next) {
-        int err = is_duplicate(list, a) ? 0 : serve_address(e, a);
-
-        if (err < 0 && err != -EADDRNOTAVAIL && err != -EAFNOSUPPORT)
-            return err;
-    }
-    return e->n_daemons > 0 ? 0 : -EADDRNOTAVAIL;
-}
-
 int exporter_open(const char *host, uint16_t port, struct exporter_source source,
                   struct exporter **out, struct err *err)
 {
-    struct addrinfo *list;
-    struct exporter *e;
-    char service[sizeof("65535")];
+    struct exporter *e = malloc(sizeof(*e));
+    struct binding binding = {host, port, .dual_stack = true, .take = serve_socket, .arg = e};
     int ret;
 
-    (void)snprintf(service, sizeof(service), "%u", port);
-    ret = getaddrinfo(host, service, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &list);
-    if (ret != 0)
-        return err_set(err, -ENONET, "cannot resolve %s: %s", host, gai_strerror(ret));
-    e = calloc(1, sizeof(*e));
-    ret = -ENOMEM;
-    if (e != NULL) {
-        e->source = source;
-        ret = serve_addresses(e, list);
-    }
-    freeaddrinfo(list);
-    if (ret < 0) {
+    if (e == NULL)
+        return err_set(err, -ENOMEM, "no memory");
+    *e = (struct exporter){.source = source};
+    ret = binding_open(&binding, err);
+    if (ret < 0)
         exporter_close(e);
-        return err_set(err, ret, "cannot listen on %s port %u: %s", host, port, strerror(-ret));
-    }
-    *out = e;
-    return 0;
+    else
+        *out = e;
+    return ret;
 }
 
 void exporter_close(struct exporter *e)

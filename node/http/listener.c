@@ -19,6 +19,7 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/log.h"
+#include "common/io/binding.h"
 
 #define BACKLOG 1024
 #define BACKOFF_MS 100 /* how long to stop accepting when out of descriptors */
@@ -88,71 +89,19 @@ static int source_add(struct listener *l, int fd, bool listens)
 
 /* --- binding ---------------------------------------------------------------------------------- */
 
-static int bind_one(struct listener *l, const struct addrinfo *ai)
+static int take_bound(void *listener, int fd)
 {
-    int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    int one = 1, err;
+    int err = source_add(listener, fd, true);
 
-    if (fd < 0)
-        return -errno;
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    if (ai->ai_family == AF_INET6)
-        setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof(one));
-    if (bind(fd, ai->ai_addr, ai->ai_addrlen) != 0)
-        err = -errno;
-    else
-        err = source_add(l, fd, true);
     if (err != 0)
         close(fd);
     return err;
 }
 
-/* Resolvers may name an address twice (two lines of /etc/hosts). */
-static bool seen_before(const struct addrinfo *all, const struct addrinfo *ai)
-{
-    for (const struct addrinfo *i = all; i != ai; i = i->ai_next)
-        if (i->ai_addrlen == ai->ai_addrlen && memcmp(i->ai_addr, ai->ai_addr, ai->ai_addrlen) == 0)
-            return true;
-    return false;
-}
-
-/*
- * Binds every address. Skips address families that this machine lacks; any other failure ends it.
- */
-static int bind_all(struct listener *l, const char *host, uint16_t port, struct err *err)
-{
-    struct addrinfo hints = {.ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM}, *all;
-    char service[8];
-    int r, skipped = 0;
-    bool bound = false;
-
-    snprintf(service, sizeof(service), "%u", port);
-    r = getaddrinfo(host, service, &hints, &all);
-    if (r != 0)
-        return err_set(err, -EADDRNOTAVAIL, "cannot listen on %s: %s", l->name, gai_strerror(r));
-    r = 0;
-    for (struct addrinfo *ai = all; ai != NULL && r == 0; ai = ai->ai_next) {
-        if (seen_before(all, ai))
-            continue;
-        r = bind_one(l, ai);
-        if (r == -EADDRNOTAVAIL || r == -EAFNOSUPPORT) {
-            skipped = r;
-            r = 0;
-        } else if (r == 0) {
-            bound = true;
-        }
-    }
-    freeaddrinfo(all);
-    if (r == 0 && !bound)
-        r = skipped;
-    if (r != 0)
-        return err_set(err, r, "cannot listen on %s: %s", l->name, strerror(-r));
-    return 0;
-}
-
 int listener_bind(const char *host, uint16_t port, struct listener **out, struct err *err)
 {
     struct listener *l = calloc(1, sizeof(*l));
+    struct binding binding = {.host = host, .port = port, .take = take_bound, .arg = l};
     int r;
 
     if (l == NULL)
@@ -166,7 +115,7 @@ int listener_bind(const char *host, uint16_t port, struct listener **out, struct
     if (l->epoll < 0 || l->event < 0)
         r = err_set(err, -errno, "cannot listen: %s", strerror(errno));
     else
-        r = bind_all(l, host, port, err);
+        r = binding_open(&binding, err);
     if (r != 0) {
         listener_free(l);
         return r;
