@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/base/prometheus.h"
+#include "common/cluster/cache_report.h"
 #include "common/cluster/peers.h"
 #include "common/proto/keypath.h"
 #include "fs/core/core.h"
@@ -52,58 +53,6 @@ static void add_files(struct json *j, struct fs *fs)
     field_flag(j, "feed_live", u.feed_live);
 }
 
-/* --- write-behind ----------------------------------------------------------------------------- */
-
-static void add_conflict(void *arg, const struct conflict *c)
-{
-    struct json *j = arg;
-
-    json_begin(j, '{');
-    json_field_key(j, "key", c->key);
-    if (c->copy_key.len > 0)
-        json_field_key(j, "copy", c->copy_key);
-    peers_json_wall(j, "time", c->time_us);
-    json_end(j, '}');
-}
-
-/* umount.fuse.kvfs looks for this field. */
-static void add_write_behind(struct json *j, struct cluster *c)
-{
-    struct keycache_status s;
-
-    field_begin(j, "write_behind", '{');
-    field_begin(j, "conflicts", '[');
-    s = cluster_cache_status(c, add_conflict, j);
-    json_end(j, ']');
-    field_number(j, "n_conflicts", s.n_conflicts);
-    field_number(j, "n_keys", s.n_keys);
-    field_number(j, "n_bytes", s.n_bytes);
-    field_number(j, "age_ms", s.age_us / 1000);
-    if (s.err < 0)
-        field_text(j, "last_error",
-                   s.why.msg[0] != 0 && json_is_utf8(span_str(s.why.msg)) ? s.why.msg
-                                                                          : strerror(-s.err));
-    json_end(j, '}');
-}
-
-static void write_behind_metrics(struct cluster *c, struct buf *out)
-{
-    struct keycache_status s = cluster_cache_status(c, NULL, NULL);
-
-    prom_gauge(out, "kvfs_unstored_keys", "Keys whose changes wait in write-behind.",
-               (double)s.n_keys);
-    prom_gauge(out, "kvfs_unstored_bytes", "The size of those changes.", (double)s.n_bytes);
-    prom_gauge(out, "kvfs_unstored_age_seconds", "The age of the oldest.", (double)s.age_us / 1e6);
-    prom_gauge(out, "kvfs_unstored_failing", "Whether the last try to store them has failed.",
-               s.err < 0);
-    prom_counter(out, "kvfs_batches_total", "Batches that write-behind has stored.", s.n_batches);
-    prom_counter(out, "kvfs_barriers_total", "Barriers of write-behind.", s.n_barriers);
-    prom_counter(out, "kvfs_conflicts_total", "Changes of write-behind that met another client's.",
-                 s.n_conflicts);
-    prom_gauge(out, "kvfs_cached_bytes", "Stored records and values that the mount has cached.",
-               (double)s.clean_bytes);
-}
-
 /* --- calls ------------------------------------------------------------------------------------ */
 
 static void add_calls(struct json *j, struct callers *callers)
@@ -146,7 +95,7 @@ void report_status(const struct report_source *src, struct buf *out)
     peers_json_ring(&j, l);
     add_files(&j, src->fs);
     if (src->fs->write_behind)
-        add_write_behind(&j, src->cluster);
+        cache_report_json(&j, src->cluster);
     add_calls(&j, src->callers);
     if (json_is_utf8(span_str(src->mountpoint)))
         field_text(&j, "mountpoint", src->mountpoint);
@@ -182,7 +131,7 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_dirty_bytes", "Their sizes together.", (double)u.dirty_bytes);
     prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
                (double)u.n_queued);
-    write_behind_metrics(src->cluster, out);
+    cache_report_metrics(out, src->cluster);
     prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.", u.feed_live);
     prom_gauge(out, "kvfs_feed_nodes", "Nodes whose change feed is followed.",
                n_followed(src->cluster));

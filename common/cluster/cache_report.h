@@ -1,0 +1,13 @@
+/* cache_report.h - the status of a cluster's key cache, as JSON and as metrics. Any thread. */
+#ifndef KVFS_COMMON_CLUSTER_CACHE_REPORT_H
+#define KVFS_COMMON_CLUSTER_CACHE_REPORT_H
+
+#include "common/base/json.h"
+#include "common/cluster/cluster.h"
+
+/* Adds the member "write_behind", which umount.fuse.kvfs looks for, to an open object. */
+void cache_report_json(struct json *j, struct cluster *c);
+/* All are 0 without a cache. */
+void cache_report_metrics(struct buf *out, struct cluster *c);
+
+#endif
