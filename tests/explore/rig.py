@@ -20,7 +20,7 @@ BUCKETS = (TEAM, "pub/")
 OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
 # M's further options, by mode. In "behind" no batch is sealed by age, so they are the same on any machine.
-WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3"]
+WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
                 for mode, age_s in (("behind", 600), ("behind-eager", 0.005))}
 
 

@@ -467,6 +467,7 @@ class Cluster:
         self.frozen.discard(i)
 
     def http(self, method, path, body=None, headers=None, node=1, timeout=15, conn=None):
+        platforms.before_looking(self.mounts)
         return request(self.port(node), method, path, body, headers, timeout, self.host(node), conn)
 
     def repair(self, i):
@@ -506,6 +507,7 @@ class Cluster:
         shutil.rmtree(self.data_dir(i))
 
     def mount(self, name="mnt", options=()):
+        platforms.before_looking(self.mounts)
         m = Mount(self.config_path, self.dir / name, options)
         self.mounts.append(m)
         return m

@@ -17,7 +17,7 @@ OPTIONS = ["writebehind", f"subdir={FOLDER}", "writeback=0.2", "timeout=1.5", f"
 RECORD_SIZE = 64  # it divides a page, so that the kernel never splits an append
 SIZES = (RECORD_SIZE,) * 5 + (4096, 10 * 4096)
 N_NAMES, N_DIRECTORIES = 5, 3
-P_BARRIER, P_SLEEP = 0.15, 0.01  # after each step
+P_BARRIER, P_SLEEP = 0.25, 0.01  # after each step
 LIFE_STEPS_MAX = 40
 
 

@@ -1,9 +1,10 @@
 """platforms.py - how kvfs runs under test, as KVTEST_PLATFORM names it. tests/platform/ has other systems and kernels.
 
-host        as the user who runs the tests
-container   in a pid namespace of its own, where every caller arrives as pid 0
-user        as an ordinary user, through fusermount3; it may not inspect its callers
-six-nodes   on six nodes with three replicas, wherever a test does not choose the number"""
+host         as the user who runs the tests
+container    in a pid namespace of its own, where every caller arrives as pid 0
+user         as an ordinary user, through fusermount3; it may not inspect its callers
+six-nodes    on six nodes with three replicas, wherever a test does not choose the number
+writebehind  with that option, wherever a test does not name its mount"""
 import concurrent.futures
 import ctypes
 import os
@@ -14,7 +15,7 @@ import subprocess
 import sys
 import tempfile
 
-NAMES = "host", "container", "user", "six-nodes"
+NAMES = "host", "container", "user", "six-nodes", "writebehind"
 NAME = os.environ.get("KVTEST_PLATFORM", "host")
 if NAME not in NAMES:
     sys.exit(f"KVTEST_PLATFORM: {NAME!r} is not one of {', '.join(NAMES)}")
@@ -88,10 +89,23 @@ def start_as_user(args, config_path, mountpoint, **how):
                                 **{**how, "env": {**os.environ, "TMPDIR": "/tmp"}})
 
 
+def writes_behind(mountpoint):
+    return NAME == "writebehind" and mountpoint.name == "mnt"
+
+
+def before_looking(mounts):
+    """Makes a barrier, for a test that is about to use HTTP or another mount."""
+    for mount in mounts:
+        if mount.proc and writes_behind(mount.path):
+            subprocess.run(["sync", mount.path], check=True)
+
+
 def start_mount(args, config_path, mountpoint, **how):
     """Returns the Popen of kvfs, which args runs in the foreground."""
     if NAME == "container":
         return start_in_pid_namespace(args, **how)
     if NAME == "user" and args[0].endswith("kvfs"):  # not if the test starts it in a way of its own
         return start_as_user(args, config_path, mountpoint, **how)
+    if writes_behind(mountpoint):
+        args = [*args, "-o", "writebehind,lock_lease=3"]
     return subprocess.Popen(args, **how)

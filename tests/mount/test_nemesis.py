@@ -37,6 +37,7 @@ from kvtest import Claims, eq, soon, wait_until
 from large_files import FIRST_VERSION, OVERWRITTEN, RENAMED, SHARED, shared_size, version_bytes, version_of
 from linear import Op
 from lockers import Lockers
+from lone_writer import LoneWriter
 from machines import machines
 from nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
 from photographer import BANK, Photographer
@@ -170,8 +171,8 @@ class Clients:
 
 
 class Run:
-    def __init__(self, world, clients, judge, rng, kinds):
-        self.world, self.clients, self.judge = world, clients, judge
+    def __init__(self, world, clients, writer, judge, rng, kinds):
+        self.world, self.clients, self.writer, self.judge = world, clients, writer, judge
         self.events = open(world.dir / "events.txt", "w", encoding="utf-8")
         self.nemesis = Nemesis(world, clients, rng, kinds, self.events, brief=SECONDS < 60)
         self.counts, self.later, self.successes = collections.Counter(), {}, []
@@ -197,8 +198,9 @@ class Run:
                        "a snapshot is taken, and a transfer committed")
             wait_until(lambda: self.expirer.kept and self.expirer.expiring and self.uploader.objects, CALLS_LIMIT_S,
                        "keys get an expiry, and an object is uploaded")
+            wait_until(self.writer.has_worked, CALLS_LIMIT_S, "the write-behind mount passes a barrier, and is killed")
         finally:
-            for client in self.photographer, self.expirer, self.uploader:
+            for client in self.photographer, self.expirer, self.uploader, self.writer:
                 client.stopping.set()
             self.clients.stop()
             self.counts, self.later, self.successes = (
@@ -352,7 +354,8 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
     set_quota(world, "/", moving_files.FOLDER, linked_files.FOLDER, "--bytes=1T")
     clients = Clients(world, judge)
     stack.callback(clients.close)
-    run = Run(world, clients, judge, rng, kinds)
+    writer = stack.enter_context(contextlib.closing(LoneWriter(world, SEED)))
+    run = Run(world, clients, writer, judge, rng, kinds)
     eq(world.http("PUT", f"/kv/{COUNTER}", b"0").status, 201)
     lockers = Lockers([m.path / COUNTER for m in world.mounts])
     stack.callback(lockers.close)
@@ -374,6 +377,9 @@ with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
         run.photographer.stop()
         print(f"# {len(clients.tellers.committed())} transfers; snapshots: {dict(run.photographer.counts)}", flush=True)
         run.photographer.check_kept(patient)
+    with t.claim("each life of the write-behind mount has left a prefix of its changes, with all before its last barrier"):
+        writer.check(patient, [name for name, (prefix, _) in run.photographer.kept.items() if not prefix])
+    print(f"# write-behind: {dict(sorted(writer.counts.items()))}", flush=True)
     with t.claim("the mounts store or drop all queued data"):
         for m in world.mounts:
             soon(lambda: m.status()["files"]["dirty"], [], CALLS_LIMIT_S)

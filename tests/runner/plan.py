@@ -24,6 +24,8 @@ CONTAINER_GATE = (EXPLORER, *mount_tests("identity coherence hard_links append w
 # They take away two nodes for a majority, or look for each key on every node.
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               read_one scopes sequential shared_locks sleep two_mounts writeback""")
+# They work on one mount, and expect nothing of the cluster that write-behind gives up.
+FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
 # Where kernels differ. Under emulation the whole suite would take hours.
 KERNEL_SOAK = (EXPLORER, *mount_tests("identity coherence late_news hard_links open_flags locks acl watchdog"))
 
@@ -58,11 +60,13 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=8), jobs=(2, 2), slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
+    if name == "writebehind":
+        patterns = FOR_ONE_WRITER
     excluded = FAULT_RUN, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
 
-PLATFORMS = "container", "user", "six-nodes", "debian-13", "linux-6.1", "linux-6.12"
+PLATFORMS = "container", "user", "six-nodes", "writebehind", "debian-13", "linux-6.1", "linux-6.12"
 
 
 def gate():
@@ -70,6 +74,7 @@ def gate():
     return [
         Phase("plain", PLAIN, ("*",), ("unit/*", "sim/*", *SOAK_ONLY),
               with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=15)),
+        Phase("behind", PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE="behind", EXPLORE_SEQUENCES=4)),
         on_platform("container", CONTAINER_GATE, SEED=2, EXPLORE_SEQUENCES=8),
         Phase("asan", ASAN_UNIT, ("unit/*", "fuzz/*"), variables=with_variables(FUZZ_RUNS=2000)),
         Phase("plain", PLAIN, ("sim/*",)),
@@ -89,15 +94,19 @@ def fresh_seeds(seed, seconds):
     seeds = dict.fromkeys(SEEDS, seed)
     share = max(20, seconds // 4)
     seeded = ("unit/test_power", "node/test_disk.py", "node/test_linear.py", "node/test_listing_pages.py",
-              *mount_tests("bank random rename_crash hard_names"))
+              *mount_tests("bank random rename_crash hard_names writebehind_lifecycle"))
     return [
         *(Phase(f"explore-{platform}", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
                 variables={"SEED": seed + 10_000 * i, "EXPLORE_SECONDS": share // 2, "KVTEST_PLATFORM": platform})
           for i, platform in enumerate(("host", "container"))),
+        Phase("explore-behind", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
+              variables={"SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_MODE": "behind behind-eager",
+                         "EXPLORE_SEQUENCES": 20}),
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
         Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
-        Phase("seeded", PLAIN, ("sim/*", *seeded), variables={**seeds, "KVFS_SIM_FULL": 1}, slowdown=2),
+        Phase("seeded", PLAIN, ("sim/*", *seeded), slowdown=2,
+              variables={**seeds, "KVFS_SIM_FULL": 1, "WRITEBEHIND_KILLS": 100}),
     ]
 
 
