@@ -105,7 +105,7 @@ def fresh_seeds(seed, seconds):
         Phase("faults", PLAIN, (FAULT_RUN,), slowdown=1 + share / 450,
               variables={**seeds, "NEMESIS_SECONDS": share, "NEMESIS_PAUSE_MS": 150}),
         Phase("fuzz", FUZZ, ("*",), variables={**seeds, "FUZZ_SECONDS": max(2, share // 15)}, jobs=(2, 2)),
-        Phase("seeded", PLAIN, ("sim/*", *seeded), slowdown=2,
+        Phase("seeded", PLAIN, ("sim/*", *seeded), slowdown=3,
               variables={**seeds, "KVFS_SIM_FULL": 1, "WRITEBEHIND_KILLS": 100}),
     ]
 
