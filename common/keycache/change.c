@@ -121,11 +121,14 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
     return err;
 }
 
-/* Gives `to` the value of `from`. */
+/* Gives `to` the value of `from`. A stored tree must keep its root, from which ETags derive. */
 static int revise_to_copy(struct keycache *kc, struct operand *to, const struct operand *from,
                           struct record rec)
 {
-    int err = value_map(from->next.node, from->next.node->change, &to->next.extents);
+    const struct node *n = from->next.node;
+    bool is_stored_tree = n->stored != NULL && record_is_tree(from->cur) &&
+                          record_same_value(&n->stored->rec.rec, from->cur);
+    int err = is_stored_tree ? -ENODATA : value_map(n, n->change, &to->next.extents);
 
     return err < 0 ? err : revise_to(kc, to, rec);
 }

@@ -158,6 +158,15 @@ def data():
         (there / "c").unlink()
         soon(lambda: (here / "b").stat().st_nlink, 1)
 
+    with t.claim("a link and its removal advance the ctime"):
+        (here / "dated").write_bytes(b"v")
+        times = [(here / "dated").stat().st_ctime_ns]
+        os.link(here / "dated", here / "dated-too")
+        times.append((here / "dated-too").stat().st_ctime_ns)
+        (here / "dated").unlink()
+        times.append((here / "dated-too").stat().st_ctime_ns)
+        assert times[0] < times[1] < times[2], times
+
     with t.claim("a directory moves with its stored and unstored files, and is usable at once"):
         (here / "from/sub").mkdir(parents=True)
         (here / "from/sub/old").write_bytes(b"old")
