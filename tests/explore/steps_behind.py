@@ -29,7 +29,7 @@ def lock_and_unlock(path):
 BARRIERS = {"fdatasync": sync_data, "O_SYNC": writer(b".", os.O_SYNC), "unlock": lock_and_unlock}
 
 
-@step(8, behind=True, how=Choice(*BARRIERS))
+@step(6, behind=True, how=Choice(*BARRIERS))
 def barrier(x, how):
     """On a file that has nothing to do with the changes."""
     x.barrier(BARRIERS[how], SCRATCH)
@@ -54,7 +54,7 @@ def is_state(found, state, before):
         for key, entry in state.items())
 
 
-@step(4, behind=True, after_requests=Choice(*range(24), 30, 40, 60))
+@step(12, behind=True, after_requests=Choice(*range(12), 15, 20, 40))
 def crash(x, after_requests):
     """M dies in the middle of a barrier, and its successor starts. Any prefix may show, so it is the end."""
     if len(x.states) < 3:

@@ -12,6 +12,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Gateway, eq, need_fuse, need_root, request, soon, together  # noqa: E402
 from s3 import OpenS3, fails, md5_etag, texts  # noqa: E402
+from writebehind import barrier  # noqa: E402
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 CAP_NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
@@ -197,11 +198,24 @@ def conditions(t, c, s3, box):
             eq(s3.get(key, {"If-Unmodified-Since": got.headers["Last-Modified"]}).status, 200)
 
 
+def write_behind(t, c, s3, _):
+    with t.claim("a write-behind mount renames and links files without changing their ETags"), \
+            c.mount("behind", ["writebehind", "subdir=box"]) as mount:
+        for size in 100, 70_000:
+            path = mount.path / f"behind-{size}"
+            path.write_bytes(b"x" * size)
+            barrier(mount.path)
+            etag = s3.get(f"box/{path.name}").headers["ETag"]
+            os.link(path.rename(f"{path}.moved"), f"{path}.linked")
+            barrier(mount.path)
+            eq(s3.get(f"box/{path.name}.linked").headers["ETag"], etag, f"{size} bytes")
+
+
 with Claims() as claims, OpenS3(base_port=31500, fsync="never") as cluster:
     need_fuse()
     client = cluster.s3()
     client.store("box")
     client.store("box/plain", PLAIN)
     mounted = cluster.mount().path / "box"
-    for group in linux_rules, encodings, conditions:
+    for group in linux_rules, encodings, conditions, write_behind:
         group(claims, cluster, client, mounted)
