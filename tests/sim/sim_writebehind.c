@@ -477,6 +477,7 @@ static void check_remains(struct run *run)
     struct tree_image image = {{0}};
     struct entry e;
 
+    run->observer = sim_client_start(run->sim, PATIENT_MS)->client; /* it knows the last ring */
     assert_int_equal(await(run, journal_recover(run->observer, TREE, on_done, run)), 0);
     for (unsigned i = 1; i < MODEL_DIRS; i++) {
         struct await_args move = {.key = model_key(i)};

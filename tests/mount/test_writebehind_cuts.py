@@ -1,0 +1,57 @@
+"""test_writebehind_cuts.py - snapshots and backups hold whole batches, while a mount stores them back to back."""
+import pathlib
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from backups import files_of  # noqa: E402
+from kvctl import kvctl  # noqa: E402
+from kvtest import Claims, eq, meanwhile, need_fuse, wait_until  # noqa: E402
+from tokens import TokenCluster  # noqa: E402
+from writebehind import barrier  # noqa: E402
+
+N_FILES = 100
+N_CUTS = 3
+
+
+def assert_whole(names):
+    """A batch stores all new names before it deletes an old one, so a part of it has too many."""
+    eq(sorted(int(name.rsplit("/", 1)[1].split("-")[0]) for name in names), list(range(N_FILES)))
+
+
+need_fuse()
+with Claims() as t, TokenCluster(n=3, base_port=28770) as c:
+    c.start()
+    eq(c.call("admin", "PUT", "/kv/team/", b"").status, 201)
+    c.create("team", "--prefix=team/")
+    c.create("reader", "--prefix=team/dir/", "--role=read-only")
+    directory = c.mount("team", ["writebehind", "subdir=team", f"token_file={c.file('team')}"]).path / "dir"
+    directory.mkdir()
+    for n in range(N_FILES):
+        (directory / f"{n}-0").write_text("x")
+    barrier(directory)
+    rounds = []
+
+    def rename_all(*_):
+        for i in range(N_FILES):
+            (directory / f"{i}-{len(rounds)}").rename(directory / f"{i}-{len(rounds) + 1}")
+        barrier(directory)
+        rounds.append(None)
+
+    def amid_batches():
+        for i in range(N_CUTS):
+            goal = len(rounds) + 2
+            wait_until(lambda goal=goal: len(rounds) >= goal, 30, "the mount goes on")
+            yield i
+
+    with meanwhile(1, rename_all):
+        with t.claim("a snapshot holds whole batches"):
+            for n in amid_batches():
+                kvctl(c, "snapshot", "create", f"s{n}")
+                listing = c.call("admin", "GET", f"/kv?prefix=team/dir/&snapshot=s{n}").json()
+                assert_whole(entry["key"] for entry in listing["keys"] if entry["key"] != "team/dir/")
+
+        with t.claim("so does the backup by a read-only token that cannot see the journal"):
+            for _ in amid_batches():
+                archive = kvctl(c, "--token-file", c.file("reader"), "backup", "--prefix=team/dir/", "-").stdout
+                assert_whole(name for name in files_of(archive) if "team/dir/" in name)
