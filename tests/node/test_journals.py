@@ -32,7 +32,7 @@ def main():
             eq([c.http("GET", f"/kv/a/{n}?snapshot=s").body for n in (1, 2)], [b"a/1", b"a/2"])
 
         with t.claim("one that reaches beyond its tree is dropped whole, with a warning"):
-            wait_until(lambda: any("replay-failed tree=b/" in c.log(i).replace('"', "") for i in c.nodes()), 10, "a warning")
+            wait_until(lambda: any("replay-failed tree=b/" in c.log(i) for i in c.nodes()), 10, "a warning")
             eq([c.http("GET", f"/kv/{key}").status for key in ("b/1", "outside")], [404, 404])
 
         with t.claim("a node finds a batch after a restart, also on Redis"):

@@ -3,8 +3,8 @@
  * its journal and make cuts.
  *
  * Alone, it must see what the model has, and meet no conflict. Each cut, and what is left in the
- * end, must be a state of the model that is no older than the last barrier. With a rival, no version
- * may vanish unless a call has replaced it; its mtime names a version.
+ * end, must be a state of the model that is no older than the last barrier. With a rival, no
+ * version may vanish unless a call has replaced it; its mtime names a version.
  */
 #include <errno.h>
 #include <inttypes.h>

@@ -77,7 +77,7 @@ static void on_fetched(void *arg, struct fetch_result *res)
 /* Goes on with the part that was fetched. */
 static void parse(struct replay *r)
 {
-    uint64_t offset, length;
+    uint64_t offset = 0, length = 0;
     int err = r->step == STEP_TRAILER ? journal_find_table(buf_span(&r->bytes),
                                                            pinned_size(r->stored), &offset, &length)
                                       : journal_decode(buf_span(&r->bytes), r->stored, &r->set);
