@@ -2,7 +2,6 @@
 
 The mount has a long `writeback`, so that only barriers store."""
 import fcntl
-import itertools
 import os
 import pathlib
 import re
@@ -13,9 +12,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
 from kvtest import KVFS, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
 from quotas import set_quota
-from tokens import TokenCluster
+from tokens import TokenCluster, bearer
 from users import failure
-from writebehind import barrier, contents, gauge, unstored
+from writebehind import barrier, contents, fill_quota, gauge, unstored
 
 LIMIT_S = 30
 MIB = 1 << 20
@@ -298,11 +297,9 @@ def conflicts():
 
 
 def faults():
+    fill_quota(c, "limited", bearer(c.tokens["admin"]))
     with t.claim("a full quota fails barriers and changes, and nothing is lost once it is raised"), \
             mount("limited", "writeback=600") as limited:
-        set_quota(c, "limited", "--bytes=1K")
-        probes = itertools.count()
-        soon(lambda: c.call("admin", "PUT", f"/kv/limited/probe-{next(probes)}", b"x" * 1000).status, 507)
         for name in "ab":
             (limited.path / name).write_bytes(b"x" * 5000)
         eq((failure(barrier, limited.path), failure((limited.path / "d").mkdir)), ("EDQUOT", "EDQUOT"))

@@ -1,6 +1,5 @@
 """test_writebehind_lifecycle.py - how a mount with -o writebehind begins and ends: refusals, the tree's lock, umount,
 signals and kills. WRITEBEHIND_KILLS sets the number of kills, and SEED their moments."""
-import itertools
 import json
 import os
 import pathlib
@@ -16,7 +15,7 @@ from crashes import Git, Rsync, Tar
 from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_until
 from quotas import set_quota
 from users import failure
-from writebehind import barrier, unstored
+from writebehind import barrier, fill_quota, unstored
 
 N_KILLS = int(os.environ.get("WRITEBEHIND_KILLS", 3))
 SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
@@ -110,12 +109,9 @@ def endings():
         failure(os.close, fd)
         eq((code, stored("signalled"), stored("open")), (0, b"v", b"open"))
 
+    (other / "full").mkdir()
+    fill_quota(c, "full")
     with t.claim("a shutdown outlasts a failed try to store"), mount("patient", "timeout=30") as m:
-        (m.path / "full").mkdir()
-        barrier(m.path)
-        set_quota(c, "full", "--bytes=1")
-        probes = itertools.count()
-        soon(lambda: c.http("PUT", f"/kv/full/probe-{next(probes)}", b"probe").status, 507)
         for name in "ab":
             (m.path / "full" / name).write_bytes(b"value")
         m.proc.terminate()
