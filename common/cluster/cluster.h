@@ -81,8 +81,8 @@ bool cluster_ring_differs(struct cluster *c, unsigned node, struct err *why);
 
 /*
  * From now on, reads, listings, writes, renames, links and moves go through a cache of keys, which
- * the cluster owns. The caller passes the feed's reports on to it. Call it once, while no other call
- * is under way. 0, -ENOMEM or -EIO.
+ * the cluster owns. The caller passes the feed's reports on to it. Call it once, while no other
+ * call is under way. 0, -ENOMEM or -EIO.
  */
 int cluster_start_keycache(struct cluster *c, struct keycache_opts opts);
 struct keycache *cluster_keycache(struct cluster *c); /* NULL: there is none */
