@@ -455,8 +455,6 @@ static void check_cut(struct run *run, struct actor *a)
         struct read_args args = cut_read_args(row, READ_ALL);
         bool is_empty = row->rec.rec.size == 0;
 
-        if (S_ISDIR(row->rec.rec.mode) && row->rec.rec.rdev == 0)
-            continue; /* the target of a move that is reserved, but not committed */
         err = is_empty ? 0 : await(run, client_read(a->client, &args, on_read, run));
         add_to_image(run, &image, buf_span(&row->name), &row->rec.rec,
                      is_empty ? (struct span){0} : value_span(run->read.value));

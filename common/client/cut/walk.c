@@ -168,6 +168,16 @@ static const struct record *need(struct walk *w, struct span key)
     return rec;
 }
 
+/* True if a move has only reserved this marker. It then shows as it would after a withdrawal. */
+static bool is_only_reserved(const struct cut_row *row, struct span from,
+                             const struct record *source)
+{
+    struct move_claim claim = marker_claim(from, source);
+
+    return claim.id != 0 && !claim.committed && span_eq(claim.to, buf_span(&row->key)) &&
+           source->rdev == marker_origin(&row->rec.rec).number;
+}
+
 /* A directory that has arrived gets its number, and none keeps the attributes of a move. */
 static int resolve_marker(const struct cut *cut, struct cut_row *row)
 {
@@ -176,8 +186,11 @@ static int resolve_marker(const struct cut *cut, struct cut_row *row)
     const struct cut_move *m = origin.number != 0 ? cut_move_of(cut, origin.from) : NULL;
     const struct record *source = origin.number != 0 ? cut_fixed(cut, origin.from) : NULL;
     struct buf attrs = {0};
-    int err = marker_set_claim(rec.attrs, (struct move_claim){0}, &attrs);
+    int err;
 
+    if (source != NULL && is_only_reserved(row, origin.from, source))
+        return record_replace(&row->rec, &(struct record){0});
+    err = marker_set_claim(rec.attrs, (struct move_claim){0}, &attrs);
     if (source != NULL &&
         (source->rdev != origin.number || (m != NULL && span_eq(m->from, origin.from))))
         rec.rdev = origin.number;
