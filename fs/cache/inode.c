@@ -644,7 +644,6 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
     if (mover == MOVED_ELSEWHERE && there != NULL)
         kernel_revoke_name_locked(t, there, NAME_IS_WRONG);
     supplant_locked(t, there);
-    in->n_foreign_moves += mover == MOVED_ELSEWHERE;
     if (misled_us != 0)
         in->misled_us = misled_us;
     return rekey_locked(t, in, to);

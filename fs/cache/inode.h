@@ -82,8 +82,10 @@ struct inode {
     uint64_t id;
     enum inode_kind kind;
     _Atomic enum inode_state state;
-    atomic_uint n_foreign_moves; /* of a directory that it is in, or of itself */
-    _Atomic uint64_t last_named; /* the file to which this mount has last given a name in it */
+    struct { /* the file to which this mount has last given a name in this directory */
+        _Atomic uint64_t file, replaces;
+        _Atomic uint64_t key_hash; /* while that call follows the directory; else 0 */
+    } last_named;
     /* Monotonic times, of a directory. When such a move last made a cached name wrong: */
     _Atomic uint64_t misled_us;
     _Atomic uint64_t searched_us, proven_us; /* its last lookup began; it was in its place */

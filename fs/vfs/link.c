@@ -144,7 +144,7 @@ int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, con
 
         dirtime_touch(fs, n.dir);
         walks_created(fs->walks, who);
-        name_leave_named(fs, who, &n, found_file_id(&file));
+        name_leave_named(fs, who, &n, found_file_id(&file), 0);
         *out = (struct fs_entry){.id = inode_count_lookup(fs->inodes, in)};
         fs_show(fs, who, in, &out->st);
     } else {

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/hash.h"
+#include "common/client/names/parents.h"
 #include "common/proto/rename_note.h"
 #include "fs/base/inspect.h"
 #include "fs/core/marker.h"
@@ -49,57 +51,96 @@ static uint64_t file_of(const struct entry *e)
     return e->rdev != 0 ? e->rdev : e->generation;
 }
 
+/* Returns the key's directory, referenced, if this mount has last named that file in it. */
+static struct inode *last_named_in(struct fs *fs, const struct entry *e)
+{
+    struct inode *dir = inode_find(fs->inodes, key_parent(e->key), INODE_DIR);
+
+    if (dir != NULL && dir->last_named.file == file_of(e))
+        return dir;
+    inode_put(fs->inodes, dir);
+    return NULL;
+}
+
+struct stray {
+    uint64_t file, replaces;
+};
+
 static int expect_file(void *ctx, const struct record *source)
 {
-    return record_file_id(source) == *(const uint64_t *)ctx ? 0 : -ENOENT;
+    return record_file_id(source) == ((const struct stray *)ctx)->file ? 0 : -ENOENT;
 }
 
 static int keep_target(void *ctx, const struct record *source, const struct record *target,
                        struct record *next)
 {
-    (void)ctx, (void)source, (void)next;
-    return record_is_live(target) ? -EEXIST : 0;
+    uint64_t replaces = ((const struct stray *)ctx)->replaces;
+
+    (void)source, (void)next;
+    return !record_is_live(target) || (replaces != 0 && record_file_id(target) == replaces)
+               ? 0
+               : -EEXIST;
 }
 
-/* Renames a key from below one prefix to below another, if it still has the file. */
-static int take_along(struct fs *fs, struct caller *who, struct span key, uint64_t file,
-                      struct span old, struct span new)
+/* Gives the directories of a stray that stays the rights that they have under the new name. */
+static int shelter(const struct search *s, const struct entry *e, struct span to)
 {
+    struct record_copy marker = {0};
+    int err = 0;
+
+    for (size_t len = s->key.len; len < e->key.len && err == 0; len++) {
+        if (e->key.data[len - 1] != '/')
+            continue;
+        err = marker_read(s->fs, s->who, span_of(to.data, to.len + len - e->key.len), &marker);
+        marker.rec.rdev = record_renumbered(&marker.rec, file_of(e));
+        if (err == 0 && record_is_live(&marker.rec))
+            err = marker_give_back(s->fs, s->who, span_of(e->key.data, len), &marker.rec);
+    }
+    record_copy_fini(&marker);
+    return err;
+}
+
+/* Renames the key if it still has the file, unless a third file has taken the new name. */
+static int take_along(const struct search *s, const struct entry *e, uint64_t replaces)
+{
+    struct stray stray = {file_of(e), replaces};
     struct rename_args args = {
-        .from = key, .check = expect_file, .edit = keep_target, .ctx = &file};
+        .from = e->key, .check = expect_file, .edit = keep_target, .ctx = &stray};
     struct write_result res = {0};
     struct buf to = {0};
     int err;
 
-    buf_add_span(&to, new);
-    buf_add(&to, key.data + old.len, key.len - old.len);
+    buf_add_span(&to, buf_span(&s->moved_to));
+    buf_add(&to, e->key.data + s->key.len, e->key.len - s->key.len);
     args.to = buf_span(&to);
-    err = to.err < 0 || to.len > KEY_LEN_MAX ? to.err : core_rename(fs, who, &args, &res);
+    err = to.err < 0 || to.len > KEY_LEN_MAX ? to.err : core_rename(s->fs, s->who, &args, &res);
+    if (err == -EEXIST)
+        err = shelter(s, e, args.to);
     write_result_fini(&res);
     buf_fini(&to);
-    return err == -EEXIST || err == -ENOENT ? 0 : err;
+    return err == -ENOENT ? 0 : err;
 }
 
+/* A shared file has no inode under the key, but the call that has named it is still waiting. */
 static int move_stray(void *ctx, const struct entry *e)
 {
     const struct search *s = ctx;
+    struct inode *dir = last_named_in(s->fs, e);
+    bool is_awaited = dir != NULL && dir->last_named.key_hash == hash_xxh3(e->key);
+    uint64_t replaces = is_awaited ? dir->last_named.replaces : 0;
 
-    if (!is_stray(s->fs, e))
-        return 0;
-    return take_along(s->fs, s->who, e->key, file_of(e), buf_span(&s->key), buf_span(&s->moved_to));
+    inode_put(s->fs->inodes, dir);
+    return is_awaited || is_stray(s->fs, e) ? take_along(s, e, replaces) : 0;
 }
 
 /* Also finds a stray that has no inode under its key, or that another client has written since. */
 static int find_stray(void *ctx, const struct entry *e)
 {
     struct fs *fs = ctx;
-    const uint8_t *slash = memrchr(e->key.data, '/', e->key.len - 1);
-    size_t len = slash != NULL ? (size_t)(slash + 1 - e->key.data) : 0;
-    struct inode *dir = inode_find(fs->inodes, span_of(e->key.data, len), INODE_DIR);
-    bool is_last = dir != NULL && dir->last_named == file_of(e);
+    struct inode *dir = last_named_in(fs, e);
 
     inode_put(fs->inodes, dir);
-    return is_last || is_stray(fs, e);
+    return dir != NULL || is_stray(fs, e);
 }
 
 /* --- changing the inodes, while no call is in the directory ----------------------------------- */
@@ -547,23 +588,21 @@ int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach rea
     return moved < 0 ? moved : err;
 }
 
-void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_t file)
+void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_t file,
+                      uint64_t replaces)
 {
     struct inode *dir = inode_ref(fs->inodes, n->dir);
-    struct buf old = n->prefix, key = n->file, new = {0};
-    unsigned n_moves = dir->n_foreign_moves;
-    bool has_left = !has_stayed(fs, who, buf_span(&old), who->begun_us);
+    struct buf prefix = n->prefix;
+    bool has_left = !has_stayed(fs, who, buf_span(&prefix), who->begun_us);
 
-    dir->last_named = file;
-    n->prefix = n->file = (struct buf){0};
+    dir->last_named.file = file;
+    dir->last_named.replaces = replaces;
+    dir->last_named.key_hash = has_left ? hash_xxh3(buf_span(&n->file)) : 0;
+    n->prefix = (struct buf){0};
     name_fini(fs, n);
-    /* Strays are known by their inodes, which a shared file does not have under this key. */
-    if (has_left && locate_anchor(fs, who, buf_span(&old), 0) == 0 &&
-        dir->n_foreign_moves != n_moves && key.len > old.len &&
-        inode_key(fs->inodes, dir, &new) == 0 && !span_eq(buf_span(&old), buf_span(&new)))
-        (void)take_along(fs, who, buf_span(&key), file, buf_span(&old), buf_span(&new));
-    buf_fini(&old);
-    buf_fini(&key);
-    buf_fini(&new);
+    if (has_left)
+        (void)locate_anchor(fs, who, buf_span(&prefix), 0);
+    dir->last_named.key_hash = 0;
+    buf_fini(&prefix);
     inode_put(fs->inodes, dir);
 }

@@ -57,8 +57,9 @@ int place_track(struct fs *fs, struct caller *who, struct inode *dir);
 int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err);
 /*
  * name_fini() for a name that a file has just got. Takes it along if the directory has moved, and
- * gives a removed one its marker back.
+ * gives a removed one its marker back. replaces: the file that had the name, or 0.
  */
-void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_t file);
+void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_t file,
+                      uint64_t replaces);
 
 #endif

@@ -272,11 +272,13 @@ static int find_target(struct fs *fs, struct caller *who, const struct name *to,
 }
 
 static int rename_found(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, unsigned flags, struct found *source)
+                        const struct name *to, unsigned flags, struct found *source,
+                        uint64_t *replaces)
 {
     struct found target;
     int there = find_target(fs, who, to, flags, &target);
 
+    *replaces = there == 0 && flags == 0 ? found_file_id(&target) : 0;
     if (there < 0 && (there != -ENOENT || (flags & RENAME_EXCHANGE)))
         return there;
     if (there == 0 && (flags & RENAME_NOREPLACE))
@@ -296,17 +298,18 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
  * may need no PREPARE. But an error may come from the cache's age.
  */
 static int rename_names(struct fs *fs, struct caller *who, const struct name *from,
-                        const struct name *to, unsigned flags, struct found *source)
+                        const struct name *to, unsigned flags, struct found *source,
+                        uint64_t *replaces)
 {
     int err;
 
     if (!(flags & RENAME_EXCHANGE) && recall_file(fs, buf_span(&from->file), source)) {
-        err = rename_found(fs, who, from, to, flags, source);
+        err = rename_found(fs, who, from, to, flags, source, replaces);
         if (err != -ENOENT && err != -EEXIST && err != -EISDIR)
             return err;
     }
     err = find_name(fs, who, from, source);
-    return err < 0 ? err : rename_found(fs, who, from, to, flags, source);
+    return err < 0 ? err : rename_found(fs, who, from, to, flags, source, replaces);
 }
 
 /* Leaves both directories, and only then asks whether one of them has moved. */
@@ -332,6 +335,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
 {
     struct found source = {0};
     struct name from, to;
+    uint64_t replaces = 0;
     int err;
 
     if ((flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) ||
@@ -347,7 +351,7 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
         if (err < 0)
             return err;
         if (from.dir != to.dir || strcmp(text, new_text) != 0)
-            err = rename_names(fs, who, &from, &to, flags, &source);
+            err = rename_names(fs, who, &from, &to, flags, &source, &replaces);
         if (err == 0)
             break;
         err = leave_both(fs, who, &from, &to, err == -EAGAIN ? -EHOSTDOWN : err);
@@ -357,6 +361,6 @@ int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *te
     dirtime_touch(fs, from.dir);
     dirtime_touch(fs, to.dir);
     name_fini(fs, &from);
-    name_leave_named(fs, who, &to, found_file_id(&source));
+    name_leave_named(fs, who, &to, found_file_id(&source), replaces);
     return 0;
 }

@@ -121,7 +121,7 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
         err = make_named(fs, who, &n, mode, &(struct contents){value, buf_span(&xattrs)}, made,
                          &unconfirmed, out);
     if (unconfirmed)
-        name_leave_named(fs, who, &n, found_file_id(made));
+        name_leave_named(fs, who, &n, found_file_id(made), 0);
     else
         err = name_leave(fs, who, &n, REACH_NAME, err);
     buf_fini(&xattrs);

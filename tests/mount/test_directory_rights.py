@@ -132,8 +132,8 @@ def returning(t, b):
         eq(b.keys("box/moved"), [])
 
 
-def racing_rmdir(t, b, label):
-    """A mount has found the directory in place, but its write arrives after another mount's rmdir has returned."""
+def racing(t, b, label):
+    """A mount has found the directory in place, but its write arrives after another mount has removed or moved it."""
     def new_file(near, n_links=1):
         file = late.path / "box" / f"for-{near.name}"
         file.write_text("secret")
@@ -141,14 +141,21 @@ def racing_rmdir(t, b, label):
             os.link(file, f"{file}.{i}")
         return file
 
-    def outcome(call, path, *inner):
+    def outcome(call, path, *inner, instead_of_rmdir=None):
         target = late.path.joinpath("box", path.name, *inner, "late-name")
         with wire.holding(b"late-name") as held:
             caller = Threads(1, lambda _: failure(call, target))
             assert held.wait(30), caller.join()
-            for depth in reversed(range(len(inner) + 1)):
-                path.joinpath(*inner[:depth]).rmdir()
+            if instead_of_rmdir:
+                instead_of_rmdir(path, path.with_suffix(".moved"))
+            else:
+                for depth in reversed(range(len(inner) + 1)):
+                    path.joinpath(*inner[:depth]).rmdir()
         return caller.join()[0]
+
+    def move_and_take_the_name(old, new):
+        old.rename(new)
+        (new / "sub/late-name").write_text("theirs")
 
     with contextlib.closing(Tripwire(b.c)) as wire, Mount(wire.config_path, b.c.dir / "late", ["timeout=30"]) as late:
         wait_feed(late.path, b.c.n)
@@ -170,6 +177,24 @@ def racing_rmdir(t, b, label):
             eq(b.keys(key), [key, key + "sub/", key + "sub/late-name"])
             b.expect_kept(path / "sub", want)
             soon(lambda: (path.stat().st_uid, path.stat().st_mode & 0o707), (ALICE, 0o700))
+        for n_links in 1, 2:
+            with t.claim(f"{label}: a rename of a file with {n_links} names follows a move, and replaces its target"):
+                path, key, _ = b.private()
+                (path / "late-name").write_text("replaced")
+                eq(outcome(new_file(path, n_links).rename, path, instead_of_rmdir=os.rename), None)
+                eq((b.keys(key), (path.with_suffix(".moved") / "late-name").read_text()), ([], "secret"))
+        for call in os.link, os.rename:
+            with t.claim(f"{label}: a {call.__name__} whose name is taken after a move stays behind, with the rights"):
+                path, key, want = b.private("sub/other")
+                (path / "sub").chmod(0o710)
+                want_inner = rights(path / "sub")
+                eq(outcome(functools.partial(call, new_file(path)), path, "sub",
+                           instead_of_rmdir=move_and_take_the_name), None)
+                eq(b.keys(key), [key, key + "sub/", key + "sub/late-name"])
+                eq((path.with_suffix(".moved") / "sub/late-name").read_text(), "theirs")
+                b.expect_kept(path, want)
+                b.expect_kept(path / "sub", want_inner)
+                assert path.stat().st_ino != path.with_suffix(".moved").stat().st_ino
 
 
 def restoring(t, b):
@@ -231,9 +256,9 @@ with Claims() as claims:
         bench = Bench(full)
         deleting(claims, bench, "3 nodes")
         returning(claims, bench)
-        racing_rmdir(claims, bench, "3 nodes")
+        racing(claims, bench, "3 nodes")
         restoring(claims, bench)
     with OpenS3(n=4, base_port=25020, store="memory") as partial:
         bench = Bench(partial)
         deleting(claims, bench, "4 nodes")
-        racing_rmdir(claims, bench, "4 nodes")
+        racing(claims, bench, "4 nodes")
