@@ -124,7 +124,7 @@ class LoneWriter(Bystander):
         try:
             self.mount.start()
         except AssertionError:
-            assert self.mount.proc.poll() in (None, 1), self.mount.log()[-600:]
+            assert self.mount.proc.poll() in (None, 32), self.mount.log()[-600:]
             self.mount.kill9()
             self.counts["refused starts"] += 1
             return False
