@@ -300,7 +300,8 @@ static void on_applied(void *ctx)
     for (struct list *l = b->changes.next; l != &b->changes; l = l->next)
         take_outcome(kc, container_of(l, struct change, link), m++);
     retire(kc, b);
-    for (m = b->journal.mutations; m < b->journal.mutations + b->journal.n; m++) {
+    for (size_t i = 0; i < b->journal.n; i++) {
+        m = &b->journal.mutations[i];
         if (m->outcome != MUTATION_STORED)
             report(kc, m->key, &m->rival.rec);
         if (m->outcome == MUTATION_COPIED)

@@ -165,7 +165,8 @@ static bool patch_is_valid(const struct patch *p)
 {
     uint64_t end = 0;
 
-    for (const struct extent *e = p->extents; e < p->extents + p->n_extents; e++) {
+    for (size_t i = 0; i < p->n_extents; i++) {
+        const struct extent *e = &p->extents[i];
         uint64_t available = pinned_size(e->source);
 
         if (e->offset < end || e->offset >= p->size || e->length == 0 ||
