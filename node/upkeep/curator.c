@@ -309,7 +309,8 @@ void curator_sole_json(struct curator *c, struct json *j, struct span scope)
     json_begin(j, '{');
     if (c != NULL) {
         pthread_mutex_lock(&c->lock);
-        for (const struct snap *s = c->catalog.snaps; s < c->catalog.snaps + c->catalog.n; s++) {
+        for (size_t i = 0; i < c->catalog.n; i++) {
+            const struct snap *s = &c->catalog.snaps[i];
             char name[CATALOG_NAME_LEN_MAX + 1];
             uint64_t n_bytes = id_map_get(&c->sole, s->number);
 
