@@ -167,11 +167,12 @@ int cuts_check_unpaused(struct replica_request *rq)
     const struct cuts *c = rq->r->cuts;
     uint64_t until_us = atomic_load(&c->paused_until_us);
     enum key_class class = key_class_of(rq->m.key);
+    const struct record *rec = &rq->m.record;
 
-    if (class == KEY_JOURNAL && record_is_live(&rq->m.record))
-        until_us = max_u64(until_us, atomic_load(&c->held_until_us));
-    else if (class != KEY_USER && class != KEY_HOME)
+    if (class != KEY_USER && class != KEY_HOME && (class != KEY_JOURNAL || !record_is_live(rec)))
         return 0;
+    if (class == KEY_JOURNAL && rec->recent[0] == rec->rdev) /* a commit, and no renewal */
+        until_us = max_u64(until_us, atomic_load(&c->held_until_us));
     if (until_us == 0 || replica_now_us(c->r) >= until_us)
         return 0;
     return request_fail(rq, -EAGAIN, "paused for a snapshot or backup");

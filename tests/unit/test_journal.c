@@ -320,6 +320,23 @@ static void a_replay_completes_the_batch_and_its_writer_learns_that(void **state
     }
 }
 
+static void a_slow_writer_renews_the_journal_until_it_is_stuck(void **state)
+{
+    struct rig *r = *state;
+    uint64_t seq;
+
+    put(r, "t/a", "1");
+    write_at(r, "t/large", 0, large());
+    r->fate = SIM_HOLD;
+    assert_int_equal(store(r), -EHOSTDOWN);
+    seq = look_at(r, JOURNAL)->seq;
+    assert_true(seq > 3);
+    assert_int_equal(store(r), -EHOSTDOWN);
+    assert_int_equal(look_at(r, JOURNAL)->seq, seq);
+    recover(r, "t/");
+    assert_value(r, span_str("t/large"), large());
+}
+
 static void a_predecessors_batch_comes_first(void **state)
 {
     struct rig *r = *state;
@@ -700,6 +717,7 @@ int main(void)
         TEST(one_mutation_needs_no_journal),
         TEST(large_runs_travel_once),
         TEST(a_replay_completes_the_batch_and_its_writer_learns_that),
+        TEST(a_slow_writer_renews_the_journal_until_it_is_stuck),
         TEST(a_predecessors_batch_comes_first),
         TEST(a_rename_leaves_a_forward),
         TEST(an_alias_leads_to_its_home),

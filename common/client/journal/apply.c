@@ -5,6 +5,9 @@
  * each sees what the others did. One of them may also wake up after the journal was cleared and
  * later batches have changed the keys. Its writes then fail their conditions, which looks like a
  * conflict. So it reads the journal between finding conflicts and making their copies.
+ *
+ * Appliers also refuse each other's ballots, so a slow batch would get slower with each replay. One
+ * that makes progress therefore *renews* the journal, by storing it again, and the nodes wait.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -23,6 +26,7 @@
 
 #define WINDOW_BYTES_MAX (8U << 20)
 #define CHECK_EVERY_US 1000000U /* far less than tombstones, and the ids in them, are kept */
+#define RENEW_EVERY_US (JOURNAL_ABANDONED_US / 4)
 
 /* In this order a reader finds no entry without its directory, and no file without a name. */
 enum phase {
@@ -58,6 +62,8 @@ struct applying {
     size_t next;             /* task */
     uint64_t alone_until_us; /* no replay begins before */
     uint64_t check_us;       /* when the journal must be read again */
+    uint64_t renew_us;       /* when it is to be stored again; UINT64_MAX: not without progress */
+    struct op *renewal;
     bool cleared;   /* somebody else has completed the batch: only find out what became of it */
     int err;        /* the first failure ... */
     struct err why; /* ... and its reason */
@@ -72,6 +78,52 @@ static void fail(struct task *t, int err, const struct err *why)
                     why != NULL && why->msg[0] != '\0' ? why->msg : strerror(-err));
 }
 
+static uint64_t now_us(const struct applying *a)
+{
+    return transport_now_us(a->job.op.c->opts.transport);
+}
+
+/* --- renewing the journal --------------------------------------------------------------------- */
+
+static void begin_renewing(struct applying *a)
+{
+    if (is_journaled(a->how) && a->renew_us == UINT64_MAX)
+        a->renew_us = now_us(a) + RENEW_EVERY_US;
+}
+
+static int renew_edit(void *ctx, const struct record *cur, struct value cur_value,
+                      struct draft *next)
+{
+    const struct applying *a = ctx;
+
+    (void)cur_value;
+    next->same_value = true;
+    return journal_holds(cur, a->set->id) ? 0 : -EALREADY;
+}
+
+/* A failure only lets a replay begin. */
+static void on_renewed(void *arg, struct write_result *res)
+{
+    (void)res;
+    ((struct applying *)arg)->renewal = NULL;
+}
+
+/* Also sets the job's timer for the next time. */
+static void renew_if_due(struct applying *a)
+{
+    struct op *op = &a->job.op;
+    struct write_args args = {.key = buf_span(&op->key), .edit = renew_edit, .ctx = a};
+
+    if (now_us(a) >= a->renew_us) {
+        a->renew_us = now_us(a) + RENEW_EVERY_US;
+        if (a->renewal == NULL && a->err == 0 && !a->cleared)
+            a->renewal = write_begin(op->c, &args, on_renewed, a);
+    }
+    op_wake_at(op, a->renew_us);
+}
+
+/* --- outcomes --------------------------------------------------------------------------------- */
+
 /* rec: the result, or what the rival has stored. */
 static void conclude(struct task *t, enum mutation_outcome outcome, const struct record *rec)
 {
@@ -79,6 +131,7 @@ static void conclude(struct task *t, enum mutation_outcome outcome, const struct
     bool is_ours = outcome == MUTATION_STORED || outcome == MUTATION_COPIED;
 
     t->phase = PHASE_DONE;
+    begin_renewing(t->a);
     if (m == NULL)
         return;
     if (record_replace(is_ours ? &m->result : &m->rival, rec) < 0 ||
@@ -106,7 +159,7 @@ static struct op *start_write(struct task *t, struct span key, edit_fn *edit, wr
 static enum mutation_outcome judge(const struct task *t, const struct record *cur)
 {
     const struct applying *a = t->a;
-    bool is_alone = transport_now_us(a->job.op.c->opts.transport) < a->alone_until_us;
+    bool is_alone = now_us(a) < a->alone_until_us;
 
     return redo_judge(a->set, t->rd, cur,
                       a->cleared || t->occupied ? APPLIERS_DECIDE
@@ -294,15 +347,14 @@ static void on_checked(void *arg, struct read_result *res)
 {
     struct applying *a = arg;
 
-    a->check_us = transport_now_us(a->job.op.c->opts.transport) + CHECK_EVERY_US;
+    a->check_us = now_us(a) + CHECK_EVERY_US;
     a->cleared = res->err == 0 && !journal_holds(&res->rec.rec, a->set->id);
     job_resume(a, res->err, &res->why);
 }
 
 static bool is_check_due(const struct applying *a)
 {
-    return is_journaled(a->how) && !a->cleared &&
-           transport_now_us(a->job.op.c->opts.transport) >= a->check_us;
+    return is_journaled(a->how) && !a->cleared && now_us(a) >= a->check_us;
 }
 
 static void start_task(struct applying *a, struct task *t)
@@ -341,6 +393,7 @@ static void applying_step(struct job *job)
     struct read_args check = {.key = buf_span(&job->op.key), .raw = true};
     struct task *t;
 
+    renew_if_due(a);
     if (job->child != NULL)
         return;
     while ((t = next_task(a)) != NULL && (!a->cleared || t->rd->report != NULL)) {
@@ -361,6 +414,7 @@ static void applying_finish(struct job *job, int err)
     struct applying *a = (struct applying *)job;
 
     (void)err;
+    op_end_now(a->renewal);
     for (size_t i = 0; a->tasks != NULL && i < a->set->n; i++) {
         buf_fini(&a->tasks[i].key);
         overlay_fini(&a->tasks[i].overlay);
@@ -423,10 +477,13 @@ struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commi
     a->how = how;
     a->job.window = &a->window;
     window_init(&a->window, a, WINDOW_SIZE_MAX, WINDOW_BYTES_MAX);
+    a->renew_us = UINT64_MAX;
     if (how == SINGLE)
         a->alone_until_us = UINT64_MAX;
-    if (how == JUST_COMMITTED)
-        a->alone_until_us = a->check_us = transport_now_us(c->opts.transport) + CHECK_EVERY_US;
+    if (how == JUST_COMMITTED) {
+        a->alone_until_us = a->check_us = now_us(a) + CHECK_EVERY_US;
+        begin_renewing(a);
+    }
     a->tasks = calloc(set->n + 1, sizeof(*a->tasks));
     if (a->tasks == NULL || plan(a) < 0)
         a->err = -ENOMEM;
