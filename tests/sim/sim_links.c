@@ -579,13 +579,14 @@ static const char *crash_everywhere(const char *script, uint64_t seed)
 }
 
 /* Returns how many writes the steps take after the setting, those in the background included. */
-static unsigned count_writes(const char *setting, const char *steps, struct stored *left)
+static unsigned count_in_schedule(uint64_t seed, const char *setting, const char *steps,
+                                  struct stored *left)
 {
     struct run run;
     unsigned n;
 
     planted = HONEST;
-    run_init(&run, (struct sim_opts){.seed = 1}, 5000);
+    run_init(&run, (struct sim_opts){.seed = seed}, 5000);
     (void)perform_step(&run.actors[1], set_up(&run, setting));
     sim_run(run.sim, 200000);
     run.n_accepts = 0;
@@ -598,6 +599,19 @@ static unsigned count_writes(const char *setting, const char *steps, struct stor
     assert_null(run.violation);
     assert_int_equal(run.n_failed, 0);
     return n;
+}
+
+/* The most in four schedules, since a write in the background is needless in some. */
+static unsigned count_writes(const char *setting, const char *steps, struct stored *left)
+{
+    unsigned most = 0;
+
+    for (uint64_t seed = 1; seed < 8; seed += 2) {
+        unsigned n = count_in_schedule(seed, setting, steps, left);
+
+        most = n > most ? n : most;
+    }
+    return most;
 }
 
 /* --- a crowd of names ------------------------------------------------------------------------- */
