@@ -374,6 +374,15 @@ bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode
            !kernel_has_refused(fs->inodes, dir, who->pid);
 }
 
+/* An unknown stat may show a removed directory: it reaches nothing, and fstat has no second try. */
+static bool may_be_by_path(const struct caller *who, enum reach reach, bool is_gone)
+{
+    enum syscall_class call = reach >= REACH_EITHER ? inspect_syscall(who->pid) : SYSCALL_BY_PATH;
+
+    return reach != REACH_HANDLE && call != SYSCALL_BY_DESCRIPTOR &&
+           !(call == SYSCALL_UNKNOWN && reach == REACH_EITHER && is_gone);
+}
+
 /* moved: what to return if the directory is not at `prefix`. */
 static int judge(struct fs *fs, struct caller *who, struct inode *dir, struct span prefix,
                  enum reach reach, int moved)
@@ -385,10 +394,7 @@ static int judge(struct fs *fs, struct caller *who, struct inode *dir, struct sp
     if (err == 0 && !span_eq(buf_span(&key), prefix))
         err = moved;
     buf_fini(&key);
-    if (!misled || reach == REACH_HANDLE ||
-        (reach >= REACH_EITHER && inspect_syscall(who->pid) == SYSCALL_BY_DESCRIPTOR))
-        return err;
-    return core_refuse(fs, who, dir);
+    return misled && may_be_by_path(who, reach, err == -ENOENT) ? core_refuse(fs, who, dir) : err;
 }
 
 enum doubt { TRUST_CACHE, ASK_CLUSTER };

@@ -152,6 +152,13 @@ def directories_and_rights(claim, m, n):
         eq(failure((m / "gone/note").write_bytes, b"private"), "ENOENT")
         eq(c.http("GET", f"/kv?prefix={m.name}/gone/").json()["keys"], [])
 
+    with claim("fstat of a directory that another mount has just removed does not fail"):
+        (n / "held-dir").mkdir()
+        fd = os.open(m / "held-dir", os.O_PATH)
+        (n / "held-dir").rmdir()
+        soon(lambda: os.fstat(fd).st_nlink, 0)
+        os.close(fd)
+
     with claim("a create succeeds in a directory that was made again"), acting_as(ALICE):
         remove_after_use("again")
         (n / "again").mkdir(0o700)
