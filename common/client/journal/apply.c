@@ -25,6 +25,10 @@
 #include "common/proto/roots.h"
 
 #define WINDOW_BYTES_MAX (8U << 20)
+/* The window grows while writes are quick, so that slow nodes answer within the timeout. */
+#define WIDTH_FIRST 64U
+#define WIDTH_MIN 16U
+#define QUICK_WRITE_US 500000U
 #define CHECK_EVERY_US 1000000U /* far less than tombstones, and the ids in them, are kept */
 #define RENEW_EVERY_US (JOURNAL_ABANDONED_US / 4)
 
@@ -46,6 +50,7 @@ struct task {
     struct applying *a;
     const struct redo *rd;
     enum phase phase;       /* in which its next step is due */
+    uint64_t begun_us;      /* its last step */
     bool occupied;          /* a marker with a rival's keys below it */
     struct buf key;         /* of its conflict copy; in a survey, the last one that was listed */
     struct overlay overlay; /* the value of the copy ... */
@@ -68,6 +73,7 @@ struct applying {
     int err;        /* the first failure ... */
     struct err why; /* ... and its reason */
     struct window window;
+    unsigned width; /* of the window, at present */
 };
 
 static void fail(struct task *t, int err, const struct err *why)
@@ -201,12 +207,21 @@ static void note_conflict(struct task *t, const struct record *rival)
         fail(t, -ENOMEM, NULL);
 }
 
+static void adapt_width(struct applying *a, const struct task *t)
+{
+    if (now_us(a) < t->begun_us + QUICK_WRITE_US)
+        a->width += a->width < WINDOW_SIZE_MAX;
+    else
+        a->width -= a->width > WIDTH_MIN;
+}
+
 static void on_changed(void *arg, struct write_result *res)
 {
     struct window_slot *slot = arg;
     struct task *t = slot->item;
     const struct record *rec = &res->rec.rec;
 
+    adapt_width(t->a, t);
     if (res->err == 0 && ballot_is_none(rec->version))
         fail(t, -ENOMEM, NULL);
     else if (res->err < 0 && res->err != -EALREADY)
@@ -365,6 +380,7 @@ static void start_task(struct applying *a, struct task *t)
                         ? start_survey(t, slot)
                         : start_write(t, t->rd->key, change_edit, on_changed, slot);
 
+    t->begun_us = now_us(a);
     if (window_begun(slot, op) < 0)
         fail(t, -ENOMEM, NULL);
 }
@@ -372,10 +388,12 @@ static void start_task(struct applying *a, struct task *t)
 /* Returns the next task that may start now, or NULL. */
 static struct task *next_task(struct applying *a)
 {
+    bool has_room = a->window.n < a->width && window_has_room(&a->window, 0);
+
     while (a->err == 0 && a->phase != PHASE_DONE) {
         for (; a->next < a->set->n; a->next++)
             if (a->tasks[a->next].phase == a->phase)
-                return window_has_room(&a->window, 0) ? &a->tasks[a->next] : NULL;
+                return has_room ? &a->tasks[a->next] : NULL;
         if (a->window.n > 0)
             break;
         a->phase++;
@@ -477,6 +495,7 @@ struct op *redo_apply(struct job *parent, const struct redo_set *set, enum commi
     a->how = how;
     a->job.window = &a->window;
     window_init(&a->window, a, WINDOW_SIZE_MAX, WINDOW_BYTES_MAX);
+    a->width = WIDTH_FIRST;
     a->renew_us = UINT64_MAX;
     if (how == SINGLE)
         a->alone_until_us = UINT64_MAX;
