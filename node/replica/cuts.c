@@ -162,20 +162,32 @@ void cuts_free(struct cuts *c)
 
 /* --- pausing ---------------------------------------------------------------------------------- */
 
-int cuts_check_unpaused(struct replica_request *rq)
+static int refuse_until(struct replica_request *rq, uint64_t until_us)
 {
-    const struct cuts *c = rq->r->cuts;
-    uint64_t until_us = atomic_load(&c->paused_until_us);
-    enum key_class class = key_class_of(rq->m.key);
-    const struct record *rec = &rq->m.record;
-
-    if (class != KEY_USER && class != KEY_HOME && (class != KEY_JOURNAL || !record_is_live(rec)))
-        return 0;
-    if (class == KEY_JOURNAL && rec->recent[0] == rec->rdev) /* a commit, and no renewal */
-        until_us = max_u64(until_us, atomic_load(&c->held_until_us));
-    if (until_us == 0 || replica_now_us(c->r) >= until_us)
+    if (until_us == 0 || replica_now_us(rq->r) >= until_us)
         return 0;
     return request_fail(rq, -EAGAIN, "paused for a snapshot or backup");
+}
+
+static bool brings_batch(const struct message *m)
+{
+    return key_class_of(m->key) == KEY_JOURNAL && record_is_live(&m->record);
+}
+
+int cuts_check_unpaused(struct replica_request *rq)
+{
+    enum key_class class = key_class_of(rq->m.key);
+    bool is_paused = class == KEY_USER || class == KEY_HOME || brings_batch(&rq->m);
+
+    return is_paused ? refuse_until(rq, rq->r->cuts->paused_until_us) : 0;
+}
+
+/* With a batch here, be it a stale or an unchosen one, cuts wait for the writer to get on. */
+int cuts_check_unheld(struct replica_request *rq, const struct record *present)
+{
+    bool is_held = brings_batch(&rq->m) && !record_is_live(present);
+
+    return is_held ? refuse_until(rq, rq->r->cuts->held_until_us) : 0;
 }
 
 /* Cuts that fail, and those of guests, hold batches back for their share of the time at most. */

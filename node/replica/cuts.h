@@ -20,6 +20,8 @@ int replica_view(struct replica_request *rq, struct reply *out);
 
 /* Fails a request that would change a paused key. Call under the key's lock; never blocks. */
 int cuts_check_unpaused(struct replica_request *rq);
+/* The same for the ACCEPT of a batch into an empty journal, while a cut is being tried. */
+int cuts_check_unheld(struct replica_request *rq, const struct record *present);
 /* Finds a version of a key in the views, as the store's get() would. 0 or -ENOENT. Blocks. */
 int cuts_get(struct cuts *c, struct span key, struct ballot version, struct store_item *out);
 /* True while a view may name blocks that no record does. Never blocks. */

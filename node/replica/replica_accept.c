@@ -113,6 +113,8 @@ static bool decide_locked(struct accept *a)
         (void)replica_fail_load(rq, err);
         return false;
     }
+    if (cuts_check_unheld(rq, &a->before.rec) < 0)
+        return false;
     verdict = judge_accept_locked(rq->r, a->slot, m, &a->before, &a->top);
     if (verdict == 0 &&
         (m->flags & MSG_SAME_VALUE ? !has_same_value(m, &a->before) : rq->lacks_blocks))
