@@ -6,7 +6,6 @@
  */
 #include "common/client/capture/copy.h"
 
-
 #include "common/base/hash.h"
 #include "common/client/blocks/blocks_impl.h"
 #include "common/proto/key_class.h"

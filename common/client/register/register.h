@@ -94,7 +94,7 @@ struct read_result {
      */
     bool followed;
     bool cached; /* nobody was asked */
-    bool lone; /* the word of a single replica: nothing may be decided by it */
+    bool lone;   /* the word of a single replica: nothing may be decided by it */
     /* If a forward was followed, the key at which that ended; internal if the name is gone. */
     struct buf moved_to;
     struct buf home;  /* if the key (or moved_to) is an alias: the key of rec ... */
