@@ -15,6 +15,7 @@ LIMITS = [
     (["container"], "large_ring", "a first read takes", "an open cannot use what its lookup brought"),
     (["container"], "shared_locks", "an OFD lock lasts|lists holders and waiters", "every pid is 0"),
     (["container"], "coherence", "a directory's time that arrives late", "all callers are one"),
+    (["container"], "watchdog", "SIGKILL aborts", "Linux kills the watchdog with pid 1"),
     (BLIND, "versions", "a reader keeps its version although it polls", "its position is unknown"),
     (BLIND, "two_mounts", "shows on the other at once|an open sees what the other mount", EMPTIED_LATE),
     (BLIND, "writeback", "a log that another mount has truncated", EMPTIED_LATE),
