@@ -129,3 +129,12 @@ int key_check_stored(struct span key)
         return -EINVAL;
     return key.len > KEY_LEN_MAX ? -ENAMETOOLONG : key_check(span_of(key.data + 1, key.len - 1));
 }
+
+struct span key_parent(struct span key)
+{
+    const uint8_t *slash = NULL;
+
+    if (key.len > 1 && !key_is_internal(key))
+        slash = memrchr(key.data, '/', key.len - 1);
+    return span_of(key.data, slash != NULL ? (size_t)(slash - key.data) + 1 : 0);
+}

@@ -76,4 +76,7 @@ struct span key_journal_tree(struct span key);
 /* Like key_check(), but also accepts internal keys, of up to STORED_KEY_LEN_MAX bytes. */
 int key_check_stored(struct span key);
 
+/* Returns the key's longest proper prefix that ends in '/'. Empty: none, or the key is internal. */
+struct span key_parent(struct span key);
+
 #endif

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "common/client/names/parents.h"
+#include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "fs/base/inspect.h"
 #include "fs/core/marker.h"

@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "common/base/window.h"
 #include "common/client/names/parents.h"
+#include "common/proto/key_class.h"
 
 #define PAGE_KEYS 1000U
 #define PARALLEL 8U

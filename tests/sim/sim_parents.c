@@ -16,6 +16,7 @@
 #include "common/client/names/lookup.h"
 #include "common/client/names/parents.h"
 #include "common/client/register/write.h"
+#include "common/proto/key_class.h"
 #include "tests/lib/admin.h"
 #include "tests/lib/schedule.h"
 

@@ -19,8 +19,8 @@
 #include "common/base/minmax.h"
 #include "common/client/blocks/overlay.h"
 #include "common/client/journal/steps.h"
-#include "common/client/names/parents.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/roots.h"
 

@@ -5,7 +5,6 @@
 #include "common/client/blocks/blocks.h"
 #include "common/client/journal/codec.h"
 #include "common/client/journal/steps.h"
-#include "common/client/names/parents.h"
 #include "common/proto/key_class.h"
 
 static int clear_edit(void *ctx, const struct record *cur, struct value cur_value,

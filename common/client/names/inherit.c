@@ -9,10 +9,10 @@
 #include <sys/stat.h>
 
 #include "common/client/names/known_dirs.h"
-#include "common/client/names/parents.h"
 #include "common/client/round/job.h"
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
 
 #define USUAL_UMASK 022U
 #define DIRS_PER_TIMEOUT 32U /* a key may have hundreds of parents */

@@ -19,15 +19,6 @@ struct parents_job {
     unsigned n_found;
 };
 
-struct span key_parent(struct span key)
-{
-    const uint8_t *slash = NULL;
-
-    if (key.len > 1 && !key_is_internal(key))
-        slash = memrchr(key.data, '/', key.len - 1);
-    return span_of(key.data, slash != NULL ? (size_t)(slash - key.data) + 1 : 0);
-}
-
 static struct span first_unknown(const struct client *c, struct span dir)
 {
     uint64_t term = known_dirs_term(c->opts.health);

@@ -9,8 +9,6 @@
 
 struct write_op;
 
-/* Returns the key's longest proper prefix that ends in '/'. Empty: none, or the key is internal. */
-struct span key_parent(struct span key);
 /* True if this process knows that all parents of the key have a record. */
 bool parents_are_known(const struct client *c, struct span key);
 /*
