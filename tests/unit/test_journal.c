@@ -145,7 +145,7 @@ static struct edit *change(struct rig *r, const char *key)
     r->mutations[r->batch.n++] = (struct mutation){.key = span_str(e->key),
                                                    .before = &e->before.rec,
                                                    .after = &e->after,
-                                                   .patch = {e->after.size, e->after.size}};
+                                                   .patch = {e->after.size, .size = e->after.size}};
     return e;
 }
 
