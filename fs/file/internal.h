@@ -76,6 +76,7 @@ struct file {
     struct piece {           /* the last request, if more of its append may follow */
         uint64_t until_tick; /* no background commit before this; 0: there is no such request */
         uint64_t limit_tick;
+        uint64_t ended_us; /* the last one; monotonic */
         pid_t thread;
         uint64_t call; /* inspect_write_call() */
     } piece;

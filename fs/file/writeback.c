@@ -19,6 +19,8 @@
 #define NEXT_PIECE_MS 1500u /* how long the next piece of an append is waited for */
 #define PIECES_MS_MAX 2000u /* and all pieces of one, */
 #define CALL_MS_MAX 10000u  /* unless they are known to come from one system call */
+#define LATE_MS 500u        /* before that limit, */
+#define LATE_PAUSE_US 100000u /* so short a pause is taken for the end, to spare the next append */
 #define KEPT_MS 5000u
 #define WITHHELD_WARN_MS 10000u
 #define FLUSH_TIMEOUT_MIN_MS 100u
@@ -222,10 +224,13 @@ static void end_append_locked(struct file *f)
 
 void writeback_begin_write_locked(const struct caller *who, struct file *f)
 {
+    const struct writeback *wb = f->fs->writeback;
+    uint64_t late_ms = who->begun_us > f->piece.ended_us + LATE_PAUSE_US ? LATE_MS : 0;
+
     if (f->piece.until_tick == 0)
         return;
     /* The kernel lets one thread append at a time, and counts its calls when they return. */
-    if (who->pid != f->piece.thread || f->fs->writeback->now >= f->piece.limit_tick ||
+    if (who->pid != f->piece.thread || wb->now + late_ms / wb->tick_ms >= f->piece.limit_tick ||
         (f->piece.call != 0 && inspect_write_call(who->pid) != f->piece.call))
         end_append_locked(f);
     else
@@ -241,6 +246,7 @@ void writeback_end_write_locked(const struct caller *who, struct file *f, bool m
         f->piece.limit_tick =
             wb->now + (f->piece.call != 0 ? CALL_MS_MAX : PIECES_MS_MAX) / wb->tick_ms;
     }
+    f->piece.ended_us = clock_now_us();
     if (may_continue)
         f->piece.until_tick = MIN(wb->now + NEXT_PIECE_MS / wb->tick_ms, f->piece.limit_tick);
     else if (f->piece.until_tick != 0)
