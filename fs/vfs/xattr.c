@@ -351,6 +351,10 @@ static int change(struct fs *fs, struct caller *who, uint64_t id, struct xattr_e
         err = change_store(fs, who, in, REACH_CHANGE, &ch);
     if (err == -ENOENT)
         err = change_locally(fs, in, e);
+    /* The kernel removes capabilities before a write, which fails if another mount was faster. */
+    if (err == -ENODATA && e->remove && strcmp(e->name, CAPABILITY_ATTR) == 0 &&
+        file_status(f).n_writers > 0)
+        err = 0;
     if (err == 0 && in->kind == INODE_FILE && strcmp(e->name, ACL_ACCESS_ATTR) == 0)
         err = file_expire_attrs(fs, in); /* the kernel may not know that this sets the mode */
     file_put(fs, f);

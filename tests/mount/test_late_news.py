@@ -224,6 +224,15 @@ def writes(claim, m, n):
         os.close(fd)
         eq(stored(m / "log"), b"m" * 4096 + b"n")
 
+    with claim("a write succeeds although another mount's has just removed the file's capabilities"):
+        (m / "capable").write_bytes(b"old")
+        with open(m / "capable", "r+b", buffering=0) as f:
+            subprocess.run(["setcap", "cap_net_raw+ep", m / "capable"], check=True)
+            with open(n / "capable", "ab") as theirs:
+                theirs.write(b"er")
+            f.write(b"new")
+        eq(stored(m / "capable"), b"newer")
+
     with claim("steady appends that each fill a request are written back"):
         with mmap.mmap(-1, MIB) as aligned, open(m / "frames", "ab", buffering=0) as f:
             n_frames = 0
