@@ -2,6 +2,8 @@
 import json
 import random
 import time
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 from sandbox import expect, run
@@ -27,11 +29,23 @@ def archive_of(t: Trial, count: int) -> Path:
     return path
 
 
+def count_keys(t: Trial, prefix: str) -> int:
+    """A listing asks a quorum. `kvctl du` asks one replica, which may be behind."""
+    host = json.loads((t.box.dir / "cluster.json").read_text())["nodes"][0]["addr"]
+    n_keys, cursor = 0, ""
+    with closing(HTTPConnection(host, timeout=60)) as connection:
+        while True:
+            connection.request("GET", f"/kv?prefix={prefix}&limit=10000{cursor}")
+            page = json.load(connection.getresponse())
+            n_keys += len(page["keys"])
+            if page["cursor"] is None:
+                return n_keys
+            cursor = f"&cursor={page['cursor']}"
+
+
 def check(t: Trial, directory: Path, count: int) -> None:
     """The nodes count the keys, since the mount would also show what it has not stored."""
-    usage = json.loads(run(t.box.dir / "kvctl", "--config", t.box.dir / "cluster.json", "--json", "du",
-                           f"{directory.name}/"))
-    expect(usage["keys"] == count + count // FILES_PER_DIRECTORY + 1, "the count of keys")
+    expect(count_keys(t, f"{directory.name}/") == count + count // FILES_PER_DIRECTORY + 1, "the count of keys")
     for name, data in map(member, range(0, count, count // N_SAMPLES)):
         expect((directory / name).read_bytes() == data, name)
 
