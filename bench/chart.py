@@ -7,7 +7,7 @@ from itertools import dropwhile, takewhile
 ROWS = ("create, 1 thread", "overwrite, 1 thread", "create, 8 threads", "first read, 8 threads",
         "read again, 1 thread", "untar", "git add", "rm -r", "mv of",
         "PUT, 1 ", "PUT, 8 ", "PUT, 64 ", "GET, 1 ", "GET, 8 ", "GET, 64 ")
-COLUMNS, PANEL_WIDTH, LINE, NAME_WIDTH, BAR_WIDTH = 3, 300, 17, 100, 140
+COLUMNS, PANEL_WIDTH, LINE, NAME_WIDTH, BAR_WIDTH = 3, 300, 17, 112, 128
 
 
 def read_table(lines: Iterable[str]) -> list[list[str]]:
