@@ -2,14 +2,13 @@
 #include "fs/base/caller.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 
 #include "common/base/clock.h"
 #include "fs/base/inspect.h"
 
-#define WATCH_US 100000u
+#define WAIT_STEP_US 100000u
 #define COMPANY_US 1000000u /* a rename holds its directories during its lookups too */
 #define POOL_MAX 64u
 
@@ -68,10 +67,16 @@ void caller_signalled(struct caller *who)
     pthread_mutex_unlock(&c->lock);
 }
 
+void caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock)
+{
+    struct timespec until = clock_after_us(WAIT_STEP_US);
+
+    pthread_cond_clockwait(cond, lock, CLOCK_MONOTONIC, &until);
+}
+
 static void *watch(void *arg)
 {
     struct callers *c = (struct callers *)arg;
-    struct timespec until;
 
     pthread_mutex_lock(&c->lock);
     while (!c->stop) {
@@ -79,8 +84,7 @@ static void *watch(void *arg)
             pthread_cond_wait(&c->changed, &c->lock);
             continue;
         }
-        until = clock_after_us(WATCH_US);
-        pthread_cond_clockwait(&c->changed, &c->lock, CLOCK_MONOTONIC, &until);
+        caller_wait_step(&c->changed, &c->lock);
         for (struct list *l = c->watched.next, *next; l != &c->watched; l = next) {
             struct caller *who = container_of(l, struct caller, watched);
 

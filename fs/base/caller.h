@@ -10,6 +10,7 @@
 #ifndef KVFS_FS_BASE_CALLER_H
 #define KVFS_FS_BASE_CALLER_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -70,6 +71,8 @@ static inline bool caller_stopped(const struct caller *who)
 {
     return atomic_load(&who->stopped);
 }
+/* Waits on the condition, so briefly that a loop around it soon notices a signal or a stop. */
+void caller_wait_step(pthread_cond_t *cond, pthread_mutex_t *lock);
 
 /* True if the caller may have a set-group-ID bit on a file of this group. May read /proc. */
 bool caller_may_set_gid(const struct caller *who, gid_t group);

@@ -3,10 +3,6 @@
 
 #include <errno.h>
 
-#include "common/base/clock.h"
-
-#define WAIT_STEP_US 100000u
-
 void dir_moves_init(struct dir_moves *d)
 {
 
@@ -22,13 +18,6 @@ void dir_moves_fini(struct dir_moves *d)
 {
     pthread_cond_destroy(&d->changed);
     pthread_mutex_destroy(&d->lock);
-}
-
-static void wait_changed_locked(struct dir_moves *d)
-{
-    struct timespec until = clock_after_us(WAIT_STEP_US);
-
-    pthread_cond_clockwait(&d->changed, &d->lock, CLOCK_MONOTONIC, &until);
 }
 
 /* --- moving ----------------------------------------------------------------------------------- */
@@ -57,7 +46,7 @@ int dir_moves_begin(struct dir_moves *d, struct caller *who, struct dir_move *m,
     list_insert(&d->moves, &m->link);
     d->n++;
     while (is_used_locked(d, from) && !caller_stopped(who))
-        wait_changed_locked(d);
+        caller_wait_step(&d->changed, &d->lock);
     m->alone = !is_used_locked(d, from);
     if (!m->alone)
         end_locked(d, m);
@@ -140,6 +129,6 @@ void dir_moves_wait_step(struct dir_moves *d, uint64_t n_ended)
 {
     pthread_mutex_lock(&d->lock);
     if (d->n > 0 && d->n_ended == n_ended)
-        wait_changed_locked(d);
+        caller_wait_step(&d->changed, &d->lock);
     pthread_mutex_unlock(&d->lock);
 }

@@ -5,8 +5,6 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#define WAIT_STEP_US 100000u /* how soon a waiting caller notices that it was interrupted */
-
 static struct file *file_new(struct fs *fs)
 {
     struct file *f = calloc(1, sizeof(*f));
@@ -243,11 +241,9 @@ void file_attrs_changed(struct file *f, const struct attr_change *ch)
 
 int file_wait_locked(struct caller *who, struct file *f)
 {
-    struct timespec until = clock_after_us(WAIT_STEP_US);
-
     if (caller_stopped(who))
         return -EINTR;
-    pthread_cond_clockwait(&f->changed, &f->lock, CLOCK_MONOTONIC, &until);
+    caller_wait_step(&f->changed, &f->lock);
     return 0;
 }
 

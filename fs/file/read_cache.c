@@ -7,14 +7,11 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "common/base/clock.h"
-
 #define RUN_LEN_MAX ((uint64_t)CHUNK_SIZE) /* no run crosses a multiple of this */
 #define RUNS_MAX 64u
 #define AHEAD_MAX (8 * RUN_LEN_MAX)
 #define SEQUENTIAL_MIN ((uint64_t)128 << 10) /* bytes in sequence that start read-ahead */
 #define REORDER_MAX ((uint64_t)256 << 10)    /* the kernel's requests overtake each other */
-#define WAIT_STEP_US 100000u
 
 struct run {
     struct read_cache *cache;
@@ -200,11 +197,9 @@ static uint64_t window_max_locked(const struct read_cache *c)
 static int wait_locked(struct caller *who, const struct run *r)
 {
     while (!r->done) {
-        struct timespec until = clock_after_us(WAIT_STEP_US);
-
         if (caller_stopped(who))
             return -EINTR;
-        pthread_cond_clockwait(&r->cache->fetched, &r->cache->lock, CLOCK_MONOTONIC, &until);
+        caller_wait_step(&r->cache->fetched, &r->cache->lock);
     }
     if (r->result.err < 0)
         who->why = r->result.why;
