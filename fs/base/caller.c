@@ -150,20 +150,8 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
 {
     struct waiter *w = NULL;
 
-    who->call = call;
-    who->begun_us = clock_now_us();
-    who->uid = uid;
-    who->gid = gid;
-    who->pid = pid;
-    atomic_init(&who->stopped, false);
-    atomic_init(&who->dir, 0);
-    who->moves = false;
-    who->umask = 0;
-    who->why.msg[0] = 0;
-    who->term = 0;
-    who->lineage.n = 0;
-    who->answer_early = NULL;
-    who->callers = c;
+    *who = (struct caller){
+        .call = call, .begun_us = clock_now_us(), .uid = uid, .gid = gid, .pid = pid, .callers = c};
     list_init(&who->watched);
     pthread_mutex_lock(&c->lock);
     if (c->n_pool > 0) {

@@ -5,9 +5,7 @@
 
 void dir_moves_init(struct dir_moves *d)
 {
-
-    d->n = 0;
-    d->n_ended = 0;
+    *d = (struct dir_moves){0};
     list_init(&d->moves);
     list_init(&d->uses);
     pthread_mutex_init(&d->lock, NULL);
