@@ -15,6 +15,7 @@ struct row {
 };
 
 struct snapfs_dir {
+    struct snapfs *snapfs;
     struct snapfs_item item;
     struct buf names;
     struct buf rows; /* struct row */
@@ -67,8 +68,10 @@ static int list_top(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
     return err;
 }
 
-static int add_entry(struct snapfs *s, struct snapfs_dir *d, const struct entry *e)
+static int add_entry(void *ctx, const struct entry *e)
 {
+    struct snapfs_dir *d = ctx;
+    const struct snapfs *s = d->snapfs;
     struct span prefix = buf_span(&d->item.key), subject = key_placed_as(e->key);
     struct row row = {d->names.len, .has_attributes = !(e->flags & ENTRY_DAMAGED)}, *added;
     struct buf key = {0};
@@ -88,30 +91,6 @@ static int add_entry(struct snapfs *s, struct snapfs_dir *d, const struct entry 
     added->found = is_dir ? found_of_dir_entry(&s->fs->defaults, e, key.len == e->key.len)
                           : found_of_file_entry(&s->fs->defaults, e);
     buf_fini(&key);
-    return err;
-}
-
-static int add_pages(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
-{
-    struct list_args args = {.prefix = buf_span(&d->item.key),
-                             .delimiter = true,
-                             .may_pause = true,
-                             .limit = LIST_LIMIT_DEFAULT};
-    struct list_result page = {.more = true};
-    int err = 0;
-
-    while (err == 0 && page.more) {
-        struct list_result previous = page;
-        struct entry e;
-
-        args.start_after = buf_span(&previous.next);
-        err = core_list(s->fs, who, &args, &page);
-        list_result_fini(&previous);
-        for (struct cursor c = cursor_of(buf_span(&page.entries));
-             err == 0 && (err = entry_next(&c, &e)) > 0;)
-            err = add_entry(s, d, &e);
-    }
-    list_result_fini(&page);
     return err;
 }
 
@@ -163,7 +142,8 @@ static void merge_namesakes(struct snapfs_dir *d)
 
 static int list_directory(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
 {
-    int err = add_pages(s, who, d);
+    struct list_args args = core_page_args(buf_span(&d->item.key));
+    int err = core_each_entry(s->fs, who, args, add_entry, d, &(bool){false});
 
     if (err == 0 && (d->item.found.facts & FOUND_HIDES_FILE))
         err = add_shadowed(s, who, d);
@@ -178,8 +158,12 @@ static int list_directory(struct snapfs *s, struct caller *who, struct snapfs_di
 int snapfs_opendir(struct snapfs *s, struct caller *who, uint64_t id, struct snapfs_dir **out)
 {
     struct snapfs_dir *d = calloc(1, sizeof(*d));
-    int err = d != NULL ? snapfs_item(s, id, &d->item) : -ENOMEM;
+    int err;
 
+    if (d == NULL)
+        return -ENOMEM;
+    d->snapfs = s;
+    err = snapfs_item(s, id, &d->item);
     if (err == 0)
         err = id == SNAPFS_TOP ? list_top(s, who, d) : list_directory(s, who, d);
     if (err < 0)
@@ -226,8 +210,6 @@ int snapfs_readdir_remember(struct snapfs *s, const struct snapfs_dir *d, uint64
 
 void snapfs_releasedir(struct snapfs_dir *d)
 {
-    if (d == NULL)
-        return;
     buf_fini(&d->item.key);
     buf_fini(&d->names);
     buf_fini(&d->rows);
