@@ -10,7 +10,6 @@
 int daemon_start(int fail_code, int *ready_fd)
 {
     int fds[2], err;
-    ssize_t n;
     pid_t pid;
     char byte;
 
@@ -29,16 +28,12 @@ int daemon_start(int fail_code, int *ready_fd)
         return 0;
     }
     close(fds[1]);
-    do {
-        n = read(fds[0], &byte, 1);
-    } while (n < 0 && errno == EINTR);
-    _exit(n == 1 ? 0 : fail_code);
+    _exit(TEMP_FAILURE_RETRY(read(fds[0], &byte, 1)) == 1 ? 0 : fail_code);
 }
 
 void daemon_ready(int ready_fd)
 {
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
-    ssize_t n;
 
     (void)setsid();
     (void)!chdir("/");
@@ -49,8 +44,6 @@ void daemon_ready(int ready_fd)
         if (null > STDERR_FILENO)
             close(null);
     }
-    do {
-        n = write(ready_fd, "", 1);
-    } while (n < 0 && errno == EINTR);
+    (void)TEMP_FAILURE_RETRY(write(ready_fd, "", 1));
     close(ready_fd);
 }

@@ -79,6 +79,5 @@ void watchdog_stop(pid_t child)
     if (child <= 0 || waitpid(child, NULL, WNOHANG) != 0)
         return;
     (void)kill(child, SIGKILL);
-    while (waitpid(child, NULL, 0) < 0 && errno == EINTR)
-        continue;
+    (void)TEMP_FAILURE_RETRY(waitpid(child, NULL, 0));
 }

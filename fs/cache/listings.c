@@ -8,6 +8,7 @@
 #include "common/base/hash.h"
 #include "common/base/hash_table.h"
 #include "common/base/list.h"
+#include "common/proto/key_class.h"
 
 struct page {
     struct page *next;
@@ -177,23 +178,14 @@ static bool page_has(const struct page *p, struct span key)
     return order == 0;
 }
 
-static struct page *siblings_locked(struct listings *l, struct span key)
-{
-    struct span parent = span_of(key.data, key.len - 1);
-    const struct listing *d;
-
-    while (parent.len > 0 && parent.data[parent.len - 1] != '/')
-        parent.len--;
-    d = find_locked(l, parent);
-    return d != NULL ? d->pages : NULL;
-}
-
 bool listings_contradict(struct listings *l, struct span key, bool exists)
 {
+    const struct listing *d;
     bool differs = false;
 
     pthread_mutex_lock(&l->lock);
-    for (const struct page *p = siblings_locked(l, key); p != NULL && !differs; p = p->next)
+    d = find_locked(l, key_parent(key));
+    for (const struct page *p = d != NULL ? d->pages : NULL; p != NULL && !differs; p = p->next)
         differs = page_covers(p, key) && page_has(p, key) != exists;
     pthread_mutex_unlock(&l->lock);
     return differs;
@@ -202,14 +194,11 @@ bool listings_contradict(struct listings *l, struct span key, bool exists)
 static struct page *page_new(const struct list_args *args, const struct list_result *res)
 {
     struct page *p = calloc(1, sizeof(*p));
-    int err;
 
     if (p == NULL)
         return NULL;
     p->limit = args->limit;
-    buf_add_span(&p->start_after, args->start_after);
-    err = copy_result(res, &p->res);
-    if (err < 0 || p->start_after.err < 0) {
+    if (buf_set(&p->start_after, args->start_after) < 0 || copy_result(res, &p->res) < 0) {
         page_free(p);
         return NULL;
     }
@@ -226,8 +215,7 @@ static struct listing *listing_of_locked(struct listings *l, struct span prefix)
     d = calloc(1, sizeof(*d));
     if (d == NULL)
         return NULL;
-    buf_add_span(&d->prefix, prefix);
-    if (d->prefix.err < 0) {
+    if (buf_set(&d->prefix, prefix) < 0) {
         buf_fini(&d->prefix);
         free(d);
         return NULL;

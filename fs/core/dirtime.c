@@ -214,7 +214,7 @@ static int storing_begin(struct fs *fs, struct inode *in, struct storing *s)
 
     *s = (struct storing){.fs = fs, .in = in};
     err = inode_key(fs->inodes, in, &s->key);
-    if (err == 0 && (s->key.len == 0 || s->key.data[s->key.len - 1] != '/'))
+    if (err == 0 && !key_is_marker(buf_span(&s->key)))
         err = -ENOENT;
     s->args = (struct write_args){.key = buf_span(&s->key), .edit = time_edit, .ctx = s};
     if (err == 0)

@@ -160,7 +160,7 @@ bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t 
 static bool beside(struct span prefix, struct span *key)
 {
     *key = prefix;
-    if (prefix.len < 2 || prefix.data[prefix.len - 1] != '/')
+    if (prefix.len < 2 || !key_is_marker(prefix))
         return false;
     key->len--;
     return true;
@@ -197,7 +197,7 @@ static int find_both(struct fs *fs, struct caller *who, const struct read_args *
         *out = found_of_dir_entry(&fs->defaults, &res.child, res.child.key.len == key.len + 1);
         out->source = source;
         /* A key that ends in '/' is itself a marker, not a file that could be hidden. */
-        if (live && key.data[key.len - 1] != '/')
+        if (live && !key_is_marker(key))
             out->facts |= FOUND_HIDES_FILE;
         if (res.lone)
             out->facts &= ~(unsigned)FOUND_MARKER;
