@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/xattr.h>
 
 #include "common/base/date.h"
@@ -168,41 +169,28 @@ static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
     return err;
 }
 
-/* These append the same text as the headers ETag and Kvfs-Expires have. 0 or -ENODATA. */
-typedef int record_text_fn(const struct record *rec, struct buf *out);
+enum own_attr { OWN_VERSION, OWN_EXPIRY };
 
-static int version_text(const struct record *rec, struct buf *out)
-{
-    char text[BALLOT_TEXT_LEN];
-
-    ballot_text(rec->version, text);
-    buf_add_str(out, text);
-    return 0;
-}
-
-static int expiry_text(const struct record *rec, struct buf *out)
-{
-    char text[LIST_DATE_LEN];
-
-    if (rec->expires_ns == 0)
-        return -ENODATA;
-    list_date(rec->expires_ns, text);
-    buf_add_str(out, text);
-    return 0;
-}
-
-static int get_of_record(struct fs *fs, struct caller *who, uint64_t id, record_text_fn *text,
+/* Appends the same text as the header ETag or Kvfs-Expires has. */
+static int get_of_record(struct fs *fs, struct caller *who, uint64_t id, enum own_attr attr,
                          struct buf *out)
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct read_result res = {0};
+    const struct record *rec = &res.rec.rec;
+    char text[MAX(BALLOT_TEXT_LEN, LIST_DATE_LEN)];
     int err = in != NULL ? read_record(fs, who, in, CACHE_NEVER, &res) : -ESTALE;
+    bool live = err == 0 && record_is_live(rec);
 
     inode_put(fs->inodes, in);
-    if (err == -ENOENT || (err == 0 && !record_is_live(&res.rec.rec)))
+    if (live && attr == OWN_VERSION)
+        ballot_text(rec->version, text);
+    else if (live && rec->expires_ns != 0)
+        list_date(rec->expires_ns, text);
+    else if (err == 0 || err == -ENOENT)
         err = -ENODATA;
     if (err == 0)
-        err = text(&res.rec.rec, out);
+        buf_add_str(out, text);
     read_result_fini(&res);
     return err < 0 ? err : out->err;
 }
@@ -214,8 +202,8 @@ static int get_own(struct fs *fs, struct caller *who, uint64_t id, const char *n
     if (strcmp(name, "replicas") == 0)
         return get_replicas(fs, id, out);
     if (strcmp(name, "expires") == 0)
-        return get_of_record(fs, who, id, expiry_text, out);
-    return strcmp(name, "version") == 0 ? get_of_record(fs, who, id, version_text, out) : -ENODATA;
+        return get_of_record(fs, who, id, OWN_EXPIRY, out);
+    return strcmp(name, "version") == 0 ? get_of_record(fs, who, id, OWN_VERSION, out) : -ENODATA;
 }
 
 int xattr_show_value(struct span list, const char *name, struct buf *out)
