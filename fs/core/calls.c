@@ -105,13 +105,6 @@ void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
     }
 }
 
-static int wrote(struct fs *fs, struct caller *who, const struct write_args *args,
-                 const struct write_result *res)
-{
-    core_wrote(fs, args->key, res);
-    return keep_reason(who, res->err, &res->why);
-}
-
 /* A write that fails if the caller's locks are lost. */
 struct fenced_write {
     struct fs *fs;
@@ -128,24 +121,18 @@ static int fenced_edit(void *ctx, const struct record *cur, struct value cur_val
     return err < 0 ? err : w->args->edit(w->args->ctx, cur, cur_value, next);
 }
 
-static struct write_args fenced(struct fenced_write *w)
-{
-    struct write_args args = *w->args;
-
-    args.edit = fenced_edit;
-    args.ctx = w;
-    args.deferral = core_deferral(w->term);
-    return args;
-}
-
 int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
                struct write_result *out)
 {
     struct fenced_write w = {fs, who->term, args};
-    struct write_args checked = fenced(&w);
+    struct write_args checked = *args;
 
+    checked.edit = fenced_edit;
+    checked.ctx = &w;
+    checked.deferral = core_deferral(who->term);
     (void)cluster_write(fs->cluster, &checked, who->waiter, out);
-    return wrote(fs, who, args, out);
+    core_wrote(fs, args->key, out);
+    return keep_reason(who, out->err, &out->why);
 }
 
 struct fenced_rename {

@@ -41,7 +41,7 @@ struct handle {
     struct open_mode mode;
     enum page_use page_use;
     struct list link;            /* in fs->open_files */
-    atomic_bool append_now;      /* O_APPEND as of the latest write */
+    atomic_bool append_now;      /* O_APPEND as of the latest write: F_SETFL can change it */
     atomic_bool flushed;         /* one of its descriptors has been closed */
     pid_t opener;                /* a thread */
     _Atomic uint64_t lock_id;    /* of the file; 0: not known */

@@ -155,7 +155,7 @@ void on_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off
     (void)ino;
     request_begin(req, CALL_WRITE, &who);
     if (!fi->writepage) /* page write-back carries no flags */
-        handle_set_append(h, fi->flags & O_APPEND);
+        h->append_now = fi->flags & O_APPEND;
     locks_guard(m->locks, &who, h);
     err = fs_write(m->fs, &who, h, (uint64_t)off, span_of(data, size), fi->writepage);
     /* The kernel follows a synchronous write with FSYNC, except on a direct_io handle. */

@@ -169,18 +169,6 @@ static bool changes_always(const struct item *it)
            (it->fixed == FIXED_STATUS || it->fixed == FIXED_METRICS || it->fixed == FIXED_LOCKS);
 }
 
-/* A file that changes all the time is shown with size 0, as in /proc: a program that believed any
- * other size might read too little. */
-static int size_of(struct control *c, const struct item *it, uint64_t *out)
-{
-    struct buf text = {0};
-    int err = it->dir || changes_always(it) ? 0 : make_text(c, it, &text);
-
-    *out = text.len;
-    buf_fini(&text);
-    return err;
-}
-
 static uint64_t ino_of(const struct item *it)
 {
     struct buf path = {0};
@@ -197,12 +185,17 @@ static uint64_t ino_of(const struct item *it)
     return ino;
 }
 
+/* A file that changes all the time is shown with size 0, as in /proc: a program that believed any
+ * other size might read too little. */
 static int stat_item(struct control *c, const struct item *it, struct stat *out)
 {
     struct meta m = meta_new(it->dir ? S_IFDIR | 0555 : S_IFREG | 0444, 0, c->opts.defaults.uid,
                              c->opts.defaults.gid, c->since_ns);
-    int err = size_of(c, it, &m.size);
+    struct buf text = {0};
+    int err = it->dir || changes_always(it) ? 0 : make_text(c, it, &text);
 
+    m.size = text.len;
+    buf_fini(&text);
     m.ino = ino_of(it);
     if (changes_always(it))
         m.mtime_ns = m.ctime_ns = attr_now_ns();

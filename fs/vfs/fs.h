@@ -131,8 +131,6 @@ int fs_flush(struct fs *fs, struct caller *who, struct handle *h);
 int fs_fsync(struct fs *fs, struct caller *who, struct handle *h);
 /* Frees h even if it fails. Changes that could not be stored are queued, or logged as lost. */
 int fs_release(struct fs *fs, struct caller *who, struct handle *h);
-/* Sets whether later writes append: fcntl(F_SETFL) can change O_APPEND after the open. */
-void handle_set_append(struct handle *h, bool append);
 /* Stores all dirty files and directory times when the mount ends. Logs those that it could not
  * store, and returns an error if a file is among them. */
 int fs_flush_all(struct fs *fs, struct caller *who);

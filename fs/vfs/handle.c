@@ -147,11 +147,6 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
     return err;
 }
 
-void handle_set_append(struct handle *h, bool append)
-{
-    h->append_now = append;
-}
-
 int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, uint64_t off,
                  uint64_t len)
 {
