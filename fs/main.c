@@ -457,7 +457,6 @@ static int make_control(struct program *p)
     struct control_opts opts = {
         .source = {p->mount.fs, p->cluster, p->mount.callers, p->mount.metrics,
                    .mountpoint = p->opts.mountpoint},
-        .defaults = {.uid = p->opts.uid, .gid = p->opts.gid, .umask = p->opts.umask},
         .report_locks = locks_report,
         .locks = p->mount.locks};
 

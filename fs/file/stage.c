@@ -12,7 +12,6 @@
 enum stage_state { STAGE_PREPARED, STAGE_SENT, STAGE_FAILED };
 
 struct stage {
-    struct fs *fs;
     struct file *file;   /* referenced while SENT */
     struct batch *batch; /* NULL: dropped meanwhile */
     struct list link;    /* in file->stages */
@@ -57,7 +56,7 @@ int stage_add_locked(struct fs *fs, struct file *f, struct batch *b)
 
     if (s == NULL)
         return -ENOMEM;
-    *s = (struct stage){.fs = fs, .file = f, .batch = b};
+    *s = (struct stage){.file = f, .batch = b};
     list_insert(&f->stages, &s->link);
     if (inode_last_key(fs->inodes, f->entry.inode, &s->key) < 0) {
         stage_free(s);
@@ -78,7 +77,7 @@ static void on_staged(void *arg, struct stage_result *res)
 {
     struct stage *s = arg;
     struct file *f = s->file;
-    struct fs *fs = s->fs;
+    struct fs *fs = f->fs;
     struct batch *b;
     int err = res->err;
 
@@ -122,9 +121,9 @@ void stages_send_locked(struct file *f, bool retry)
         int err;
 
         s->state = STAGE_SENT;
-        file_ref(s->fs, f);
+        file_ref(f->fs, f);
         pthread_mutex_unlock(&f->lock);
-        err = cluster_stage_async(s->fs->cluster, &s->args, on_staged, s);
+        err = cluster_stage_async(f->fs->cluster, &s->args, on_staged, s);
         if (err < 0)
             on_staged(s, &(struct stage_result){.err = err});
         pthread_mutex_lock(&f->lock);

@@ -51,7 +51,6 @@ static const char *const fixed_names[N_FIXED] = {
 #define REPLICAS "replicas"
 #define SNAPSHOTS "snapshots"
 #define REPLICAS_ID (ID_BIT | INODE_ROOT)
-#define DOTS 2u
 #define N_WISHES 64u
 #define WISH_US 1000000u
 
@@ -189,8 +188,9 @@ static uint64_t ino_of(const struct item *it)
  * other size might read too little. */
 static int stat_item(struct control *c, const struct item *it, struct stat *out)
 {
-    struct meta m = meta_new(it->dir ? S_IFDIR | 0555 : S_IFREG | 0444, 0, c->opts.defaults.uid,
-                             c->opts.defaults.gid, c->since_ns);
+    const struct attr_defaults *d = &c->opts.source.fs->defaults;
+    struct meta m =
+        meta_new(it->dir ? S_IFDIR | 0555 : S_IFREG | 0444, 0, d->uid, d->gid, c->since_ns);
     struct buf text = {0};
     int err = it->dir || changes_always(it) ? 0 : make_text(c, it, &text);
 

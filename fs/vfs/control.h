@@ -26,7 +26,6 @@ struct control;
 
 struct control_opts { /* all borrowed */
     struct report_source source;
-    struct attr_defaults defaults;
     void (*report_locks)(void *locks, struct buf *out);
     void *locks;
 };

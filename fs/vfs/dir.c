@@ -27,7 +27,6 @@
 #include "fs/file/file.h"
 #include "fs/vfs/place.h"
 
-#define DOTS 2u
 #define AHEAD_MAX 32u /* files: few enough to be removed before their reservations expire */
 #define DIR_WEIGHT 4u /* a subdirectory counts as so many files */
 
@@ -191,13 +190,10 @@ static int take_page(struct fs *fs, struct dir_handle *d, const struct list_resu
 {
     struct cursor c = cursor_of(buf_span(&page->entries));
     struct entry e;
-    int err;
+    int err = 0;
 
-    while ((err = entry_next(&c, &e)) > 0) {
+    while (err == 0 && (err = entry_next(&c, &e)) > 0)
         err = add_listed(fs, d, &e);
-        if (err < 0)
-            return err;
-    }
     if (err < 0)
         return err;
     buf_set(&d->position, buf_span(&page->next));

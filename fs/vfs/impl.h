@@ -5,6 +5,8 @@
 #include "fs/core/core.h"
 #include "fs/vfs/fs.h"
 
+#define DOTS 2u /* "." and ".." come first in a listing */
+
 /* Finds a file that was created here and is not stored yet. False: there is none. (lookup.c) */
 bool fs_find_pending(struct fs *fs, const struct name *n, struct found *out);
 /*

@@ -5,8 +5,6 @@
 
 #include "fs/core/root.h"
 
-#define DOTS 2u
-
 struct row {
     size_t name; /* offset in names; ends with a NUL */
     uint64_t path_ino;
