@@ -3,10 +3,10 @@
 #include "fs/core/core.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/client/round/health.h"
+#include "common/client/round/placement.h"
 #include "common/proto/keypath.h"
 #include "fs/core/marker.h"
 #include "fs/core/root.h"
@@ -159,10 +159,9 @@ bool fs_has_moved(struct fs *fs, struct caller *who, struct inode *in, uint64_t 
  * finds the directory, too. False: there is no such key. */
 static bool beside(struct span prefix, struct span *key)
 {
-    *key = prefix;
     if (prefix.len < 2 || !key_is_marker(prefix))
         return false;
-    key->len--;
+    *key = span_of(prefix.data, prefix.len - 1);
     return true;
 }
 
@@ -270,21 +269,6 @@ int key_find_dir(struct fs *fs, struct caller *who, struct span prefix, enum rea
     return key_find_dir_by_listing(fs, who, prefix, out);
 }
 
-/* True if enough nodes are up to answer a read that asks them all. */
-static bool all_are_reachable(struct fs *fs)
-{
-    const struct layout *l = cluster_layout(fs->cluster);
-    bool *up = calloc(l->n_nodes, sizeof(*up)), covered;
-
-    if (up == NULL)
-        return false;
-    for (unsigned i = 0; i < l->n_nodes; i++)
-        up[i] = health_fit(cluster_health(fs->cluster), i);
-    covered = layout_covered(l, up);
-    free(up);
-    return covered;
-}
-
 int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
 {
     struct inode *in = inode_find(fs->inodes, prefix, INODE_DIR);
@@ -297,8 +281,8 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
         return 1;
     if (!beside(prefix, &args.key))
         return -EINVAL;
-    if (!all_are_reachable(fs))
-        return -EHOSTDOWN;
+    if (!placement_covers(cluster_layout(fs->cluster), cluster_health(fs->cluster), health_fit))
+        return -EHOSTDOWN; /* too few nodes are up for a read that asks them all */
     err = core_read(fs, who, &args, &res);
     if (err == 0)
         err = res.has_child ? 1 : 0;
