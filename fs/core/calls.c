@@ -105,68 +105,71 @@ void core_wrote(struct fs *fs, struct span key, const struct write_result *res)
     }
 }
 
-/* A write that fails if the caller's locks are lost. */
-struct fenced_write {
+/* A change that fails if the caller's locks are lost. */
+struct fenced {
     struct fs *fs;
-    uint64_t term;
-    const struct write_args *args;
+    struct caller *who;
+    union {
+        const struct write_args *write;
+        const struct rename_args *rename;
+        const struct move_args *move;
+    };
 };
+
+static int check_fence(void *ctx)
+{
+    const struct fenced *f = ctx;
+
+    return core_fence(f->fs, f->who->term);
+}
 
 static int fenced_edit(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
-    const struct fenced_write *w = ctx;
-    int err = core_fence(w->fs, w->term);
+    const struct write_args *args = ((const struct fenced *)ctx)->write;
+    int err = check_fence(ctx);
 
-    return err < 0 ? err : w->args->edit(w->args->ctx, cur, cur_value, next);
+    return err < 0 ? err : args->edit(args->ctx, cur, cur_value, next);
 }
 
 int core_write(struct fs *fs, struct caller *who, const struct write_args *args,
                struct write_result *out)
 {
-    struct fenced_write w = {fs, who->term, args};
     struct write_args checked = *args;
 
     checked.edit = fenced_edit;
-    checked.ctx = &w;
+    checked.ctx = &(struct fenced){fs, who, .write = args};
     checked.deferral = core_deferral(who->term);
     (void)cluster_write(fs->cluster, &checked, who->waiter, out);
     core_wrote(fs, args->key, out);
     return keep_reason(who, out->err, &out->why);
 }
 
-struct fenced_rename {
-    struct fs *fs;
-    uint64_t term;
-    const struct rename_args *args;
-};
-
 static int fenced_claim(void *ctx, const struct record *source)
 {
-    const struct fenced_rename *r = ctx;
-    int err = core_fence(r->fs, r->term);
+    const struct rename_args *args = ((const struct fenced *)ctx)->rename;
+    int err = check_fence(ctx);
 
-    return err < 0 || r->args->check == NULL ? err : r->args->check(r->args->ctx, source);
+    return err < 0 || args->check == NULL ? err : args->check(args->ctx, source);
 }
 
 static int fenced_commit(void *ctx, const struct record *source, const struct record *target,
                          struct record *next)
 {
-    const struct fenced_rename *r = ctx;
-    int err = core_fence(r->fs, r->term);
+    const struct rename_args *args = ((const struct fenced *)ctx)->rename;
+    int err = check_fence(ctx);
 
-    return err < 0 ? err : r->args->edit(r->args->ctx, source, target, next);
+    return err < 0 ? err : args->edit(args->ctx, source, target, next);
 }
 
 int core_rename(struct fs *fs, struct caller *who, const struct rename_args *args,
                 struct write_result *out)
 {
-    struct fenced_rename r = {fs, who->term, args};
     struct rename_args checked = *args;
 
     checked.check = fenced_claim;
     checked.edit = fenced_commit;
-    checked.ctx = &r;
+    checked.ctx = &(struct fenced){fs, who, .rename = args};
     checked.deferral = core_deferral(who->term);
     (void)cluster_rename(fs->cluster, &checked, who->waiter, out);
     cache_wrote(fs->inodes, args->from, BALLOT_NONE);
@@ -189,41 +192,27 @@ int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
     return keep_reason(who, out->err, &out->why);
 }
 
-struct moving {
-    struct fs *fs;
-    struct caller *who;
-    const struct move_args *args;
-};
-
-static int may_commit(void *ctx)
-{
-    const struct moving *m = ctx;
-
-    return core_fence(m->fs, m->who->term);
-}
-
 /* The kernel locks both parents until it has the reply. Keys below move only after the commit. */
 static void on_moved(void *ctx, struct span key, const struct write_result *res)
 {
-    const struct moving *m = ctx;
+    const struct fenced *m = ctx;
     struct caller *who = m->who;
 
     core_wrote(m->fs, key, res);
-    if (who->answer_early != NULL && m->args->successor == SUCCESSOR_NONE &&
-        key.len > m->args->to.len && span_has_prefix(key, m->args->to) && res->err == 0 &&
+    if (who->answer_early != NULL && m->move->successor == SUCCESSOR_NONE &&
+        key.len > m->move->to.len && span_has_prefix(key, m->move->to) && res->err == 0 &&
         caller_age_us(who) > (caller_has_company(who) ? MOVE_SHARED_US : MOVE_ALONE_US))
         who->answer_early(who);
 }
 
 int core_move(struct fs *fs, struct caller *who, struct move_args *args)
 {
-    struct moving m = {fs, who, args};
     struct err why = {0};
     int err;
 
-    args->may_commit = may_commit;
+    args->may_commit = check_fence;
     args->wrote = on_moved;
-    args->ctx = &m;
+    args->ctx = &(struct fenced){fs, who, .move = args};
     args->deferral = core_deferral(who->term);
     err = cluster_move(fs->cluster, args, who->waiter, &why);
     args->ctx = NULL;
