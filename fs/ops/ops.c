@@ -81,6 +81,11 @@ int request_end(fuse_req_t req, struct caller *who, int err)
     return code;
 }
 
+void reply_status(fuse_req_t req, struct caller *who, int err)
+{
+    fuse_reply_err(req, request_end(req, who, err));
+}
+
 bool request_succeeds(fuse_req_t req, struct caller *who, int err)
 {
     int code = request_end(req, who, err);
@@ -217,7 +222,7 @@ static void on_access(fuse_req_t req, fuse_ino_t ino, int mask)
         err = control_access(mount_of(req)->control, ino, mask);
     else
         err = fs_access(mount_of(req)->fs, &who, ino, mask);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, err);
 }
 
 static struct attr_change change_of(const struct stat *attr, int to_set)
@@ -246,14 +251,13 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
     uint64_t size = to_set & FUSE_SET_ATTR_SIZE ? (uint64_t)attr->st_size : UINT64_MAX;
     struct caller who;
     struct stat st;
-    int err;
+    int err = -EROFS;
 
     request_begin(req, CALL_SETATTR, &who);
-    if (!control_has(ino))
+    if (!control_has(ino)) {
         locks_guard(mount_of(req)->locks, &who, handle_of(fi));
-    err = control_has(ino)
-              ? -EROFS
-              : fs_setattr(mount_of(req)->fs, &who, ino, handle_of(fi), &ch, size, &st);
+        err = fs_setattr(mount_of(req)->fs, &who, ino, handle_of(fi), &ch, size, &st);
+    }
     reply_attr(req, &who, err, ino, &st, false);
 }
 
@@ -339,7 +343,7 @@ static void on_setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const 
     err = control_has(ino)
               ? -EROFS
               : fs_setxattr(mount_of(req)->fs, &who, ino, name, span_of(value, size), flags);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, err);
 }
 
 static void on_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
@@ -349,7 +353,7 @@ static void on_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 
     request_begin(req, CALL_REMOVEXATTR, &who);
     err = control_has(ino) ? -EROFS : fs_removexattr(mount_of(req)->fs, &who, ino, name);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, err);
 }
 
 const struct fuse_lowlevel_ops ops_table = {

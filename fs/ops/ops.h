@@ -41,6 +41,7 @@ void request_begin(fuse_req_t req, enum fs_call call, struct caller *who);
 int request_end(fuse_req_t req, struct caller *who, int err);
 /* request_end(), and the reply if it has failed. Otherwise the caller replies. */
 bool request_succeeds(fuse_req_t req, struct caller *who, int err);
+void reply_status(fuse_req_t req, struct caller *who, int err); /* request_end(), and the reply */
 /* Replies with the entry or the error. If the kernel did not get the entry, the core forgets it. */
 void reply_entry(fuse_req_t req, struct caller *who, int err, const struct fs_entry *e);
 void fill_entry(const struct mount *m, const struct fs_entry *e, struct fuse_entry_param *out);
@@ -50,21 +51,22 @@ static inline struct mount *mount_of(fuse_req_t req)
     return fuse_req_userdata(req);
 }
 
+/* What the open has stored for a file or directory. Its type follows from the inode's id. */
+static inline void *opened_of(const struct fuse_file_info *fi)
+{
+    return (void *)(uintptr_t)fi->fh;
+}
+
 /* The open file through which the request came; NULL if there is none. */
 static inline struct handle *handle_of(const struct fuse_file_info *fi)
 {
-    return fi != NULL ? (struct handle *)(uintptr_t)fi->fh : NULL;
+    return fi != NULL ? opened_of(fi) : NULL;
 }
 
-/* These two are for ids with snapfs_has(). */
+/* For ids with snapfs_has(). */
 static inline struct snapfs *snapfs_of(fuse_req_t req)
 {
     return control_snapshots(mount_of(req)->control);
-}
-
-static inline struct snapfs_file *snapfs_file_of(const struct fuse_file_info *fi)
-{
-    return (struct snapfs_file *)(uintptr_t)fi->fh;
 }
 
 /* ops_init.c */

@@ -8,33 +8,27 @@ void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 {
     struct caller who;
     struct fs_entry e;
-    int err;
 
     request_begin(req, CALL_MKDIR, &who);
-    err = fs_mkdir(mount_of(req)->fs, &who, parent, name, mode, &e);
-    reply_entry(req, &who, err, &e);
+    reply_entry(req, &who, fs_mkdir(mount_of(req)->fs, &who, parent, name, mode, &e), &e);
 }
 
 void on_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev)
 {
     struct caller who;
     struct fs_entry e;
-    int err;
 
     request_begin(req, CALL_MKNOD, &who);
-    err = fs_mknod(mount_of(req)->fs, &who, parent, name, mode, rdev, &e);
-    reply_entry(req, &who, err, &e);
+    reply_entry(req, &who, fs_mknod(mount_of(req)->fs, &who, parent, name, mode, rdev, &e), &e);
 }
 
 void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
 {
     struct caller who;
     struct fs_entry e;
-    int err;
 
     request_begin(req, CALL_SYMLINK, &who);
-    err = fs_symlink(mount_of(req)->fs, &who, target, parent, name, &e);
-    reply_entry(req, &who, err, &e);
+    reply_entry(req, &who, fs_symlink(mount_of(req)->fs, &who, target, parent, name, &e), &e);
 }
 
 void on_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)
@@ -51,21 +45,17 @@ void on_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name
 void on_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct caller who;
-    int err;
 
     request_begin(req, CALL_UNLINK, &who);
-    err = fs_unlink(mount_of(req)->fs, &who, parent, name);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, fs_unlink(mount_of(req)->fs, &who, parent, name));
 }
 
 void on_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct caller who;
-    int err;
 
     request_begin(req, CALL_RMDIR, &who);
-    err = fs_rmdir(mount_of(req)->fs, &who, parent, name);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, fs_rmdir(mount_of(req)->fs, &who, parent, name));
 }
 
 struct pending_rename {
@@ -94,29 +84,19 @@ void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t n
     p.who.answer_early = answer_rename;
     err = fs_rename(mount_of(req)->fs, &p.who, parent, name, new_parent, new_name, flags);
     if (p.req != NULL)
-        fuse_reply_err(req, request_end(req, &p.who, err));
+        reply_status(req, &p.who, err);
     else
         caller_end(&p.who);
 }
 
 /* --- reading directories ---------------------------------------------------------------------- */
 
-static struct dir_handle *dir_of(const struct fuse_file_info *fi)
-{
-    return (struct dir_handle *)(uintptr_t)fi->fh;
-}
-
-static struct snapfs_dir *snapfs_dir_of(const struct fuse_file_info *fi)
-{
-    return (struct snapfs_dir *)(uintptr_t)fi->fh;
-}
-
 static void release_dir(struct mount *m, fuse_ino_t ino, const struct fuse_file_info *fi)
 {
     if (snapfs_has(ino))
-        snapfs_releasedir(snapfs_dir_of(fi));
+        snapfs_releasedir(opened_of(fi));
     else if (!control_has(ino))
-        fs_releasedir(m->fs, dir_of(fi));
+        fs_releasedir(m->fs, opened_of(fi));
 }
 
 void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -180,17 +160,17 @@ static int fill_dir(struct caller *who, fuse_ino_t ino, const struct fuse_file_i
 
     for (struct fs_dirent e;; off = e.next_off) {
         struct fs_entry entry;
-        int got = snapfs_has(ino)    ? snapfs_readdir(snapfs_dir_of(fi), off, &e)
+        int got = snapfs_has(ino)    ? snapfs_readdir(opened_of(fi), off, &e)
                   : control_has(ino) ? control_readdir(m->control, ino, off, &e)
-                                     : fs_readdir(m->fs, who, dir_of(fi), off, b->len == 0, &e);
+                                     : fs_readdir(m->fs, who, opened_of(fi), off, b->len == 0, &e);
         int err = -EAGAIN;
 
         if (got <= 0 || !dirent_fits(b, &e))
             return got < 0 && b->len == 0 ? got : 0;
         if (b->plus && snapfs_has(ino))
-            err = snapfs_readdir_remember(snapfs_of(b->req), snapfs_dir_of(fi), off, &entry);
+            err = snapfs_readdir_remember(snapfs_of(b->req), opened_of(fi), off, &entry);
         else if (b->plus && !control_has(ino) && !e.dots)
-            err = fs_readdir_remember(m->fs, who, dir_of(fi), &entry);
+            err = fs_readdir_remember(m->fs, who, opened_of(fi), &entry);
         dirent_add(b, &e, err == 0 ? &entry : NULL);
     }
 }
@@ -236,7 +216,7 @@ void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_
 
     if (!control_has(ino) && (!datasync || mount_of(req)->write_behind)) {
         request_begin(req, CALL_FSYNC, &who);
-        err = fs_fsyncdir(mount_of(req)->fs, &who, dir_of(fi));
+        err = fs_fsyncdir(mount_of(req)->fs, &who, opened_of(fi));
         err = request_end(req, &who, err);
     }
     fuse_reply_err(req, err);

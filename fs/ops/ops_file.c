@@ -18,19 +18,13 @@ static void fill_info(struct handle *h, struct fuse_file_info *fi)
     fi->direct_io = h->page_use == PAGES_BYPASS;
 }
 
-/* The text of a file in .kvfs, which is made when that is opened. */
-static struct blob *text_of(const struct fuse_file_info *fi)
-{
-    return (struct blob *)(uintptr_t)fi->fh;
-}
-
 static int release(struct mount *m, struct caller *who, fuse_ino_t ino,
                    const struct fuse_file_info *fi)
 {
     if (snapfs_has(ino))
-        snapfs_release(snapfs_file_of(fi));
+        snapfs_release(opened_of(fi));
     else if (control_has(ino))
-        blob_unref(text_of(fi));
+        blob_unref(opened_of(fi));
     else
         (void)locks_on_last_close(m->locks, handle_of(fi)); /* losses are logged */
     return control_has(ino) ? 0 : fs_release(m->fs, who, handle_of(fi));
@@ -77,6 +71,7 @@ void on_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file
     on_create(req, parent, TMPFILE_NAME, mode, fi);
 }
 
+/* Stores a snapfs_file in fi, or else a blob with the text of the file, which is made now. */
 static int open_control(fuse_req_t req, struct caller *who, fuse_ino_t ino,
                         struct fuse_file_info *fi)
 {
@@ -132,9 +127,9 @@ void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse
 
     request_begin(req, CALL_READ, &who);
     if (snapfs_has(ino))
-        err = snapfs_read(snapfs_file_of(fi), &who, (uint64_t)off, size, &v);
+        err = snapfs_read(opened_of(fi), &who, (uint64_t)off, size, &v);
     else if (control_has(ino))
-        v = part_of(text_of(fi), (uint64_t)off, size);
+        v = part_of(opened_of(fi), (uint64_t)off, size);
     else if ((err = locks_check(m->locks, handle_of(fi))) == 0)
         err = fs_read(m->fs, &who, handle_of(fi), (uint64_t)off, size, &v);
     if (err == 0 && (snapfs_has(ino) || !control_has(ino)))
@@ -182,7 +177,7 @@ void on_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
     request_begin(req, CALL_FLUSH, &who);
     err = control_has(ino) ? 0 : close_descriptor(mount_of(req), &who, fi);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, err);
 }
 
 void on_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
@@ -193,7 +188,7 @@ void on_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_inf
     (void)datasync;
     request_begin(req, CALL_FSYNC, &who);
     err = control_has(ino) ? 0 : fs_fsync(mount_of(req)->fs, &who, handle_of(fi));
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, err);
 }
 
 void on_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -201,7 +196,7 @@ void on_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct caller who;
 
     request_begin(req, CALL_RELEASE, &who);
-    fuse_reply_err(req, request_end(req, &who, release(mount_of(req), &who, ino, fi)));
+    reply_status(req, &who, release(mount_of(req), &who, ino, fi));
 }
 
 void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
@@ -214,7 +209,7 @@ void on_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len
     request_begin(req, CALL_FALLOCATE, &who);
     locks_guard(mount_of(req)->locks, &who, handle_of(fi));
     err = fs_fallocate(mount_of(req)->fs, &who, handle_of(fi), mode, (uint64_t)off, (uint64_t)len);
-    fuse_reply_err(req, request_end(req, &who, err));
+    reply_status(req, &who, err);
 }
 
 void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse_file_info *fi)
@@ -228,7 +223,7 @@ void on_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence, struct fuse
     if (off < 0)
         err = -ENXIO;
     else if (seeks && snapfs_has(ino))
-        err = snapfs_lseek(snapfs_file_of(fi), &who, (uint64_t)off, whence == SEEK_HOLE, &found);
+        err = snapfs_lseek(opened_of(fi), &who, (uint64_t)off, whence == SEEK_HOLE, &found);
     else if (seeks && !control_has(ino))
         err = fs_lseek(mount_of(req)->fs, &who, handle_of(fi), (uint64_t)off, whence == SEEK_HOLE,
                        &found);
@@ -248,7 +243,7 @@ void on_copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
     request_begin(req, CALL_COPY, &who);
     locks_guard(mount_of(req)->locks, &who, handle_of(fi_out));
     if (snapfs_has(ino_in) && flags == 0)
-        err = snapfs_copy_range(snapfs_file_of(fi_in), &who, (uint64_t)off_in, handle_of(fi_out),
+        err = snapfs_copy_range(opened_of(fi_in), &who, (uint64_t)off_in, handle_of(fi_out),
                                 (uint64_t)off_out, len, &done);
     else if (control_has(ino_in)) /* the target cannot be in .kvfs */
         err = -EXDEV;             /* the kernel copies instead */
