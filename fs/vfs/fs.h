@@ -135,15 +135,6 @@ int fs_release(struct fs *fs, struct caller *who, struct handle *h);
  * store, and returns an error if a file is among them. */
 int fs_flush_all(struct fs *fs, struct caller *who);
 
-/* Counts the open files and the dirty ones. dirty, if not NULL, is called for each dirty file. */
-struct fs_usage {
-    uint64_t n_inodes, n_open, n_dirty, dirty_bytes, n_queued;
-    bool feed_live; /* the nodes report changes, so data kept here may be used */
-};
-void fs_get_usage(struct fs *fs,
-                  void (*dirty)(void *arg, struct span key, const struct file_status *s), void *arg,
-                  struct fs_usage *out);
-
 /* Reading a directory. A read at offset 0 lists it afresh. Until the next one each entry keeps its
  * offset, even if others come and go, so that seekdir() works. */
 struct fs_dirent {

@@ -381,27 +381,3 @@ int fs_flush_all(struct fs *fs, struct caller *who)
               strerrorname_np(-unstored), log_text(who->why.msg));
     return unstored;
 }
-
-void fs_get_usage(struct fs *fs,
-                  void (*dirty)(void *arg, struct span key, const struct file_status *s), void *arg,
-                  struct fs_usage *out)
-{
-    struct file_list all = file_list(fs, &(struct span){0});
-
-    *out = (struct fs_usage){.n_inodes = inode_count(fs->inodes),
-                             .feed_live = cache_is_live(fs->inodes)};
-    for (struct file *f; (f = file_next(&all)) != NULL;) {
-        struct buf key = {0};
-        struct file_status status = file_status(f);
-
-        out->n_open += status.in_use;
-        if (status.dirty) {
-            out->n_queued += status.queued;
-            out->n_dirty++;
-            out->dirty_bytes += file_dirty_bytes(f);
-            if (dirty != NULL && inode_key(fs->inodes, file_inode(f), &key) == 0)
-                dirty(arg, buf_span(&key), &status);
-        }
-        buf_fini(&key);
-    }
-}

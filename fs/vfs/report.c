@@ -15,42 +15,56 @@
 
 /* --- files ------------------------------------------------------------------------------------ */
 
-struct dirty_list {
-    struct json *j;
-    unsigned n;
-};
-
-static void add_dirty(void *arg, struct span key, const struct file_status *s)
+static void add_dirty(struct json *j, struct span key, const struct file_status *s)
 {
-    struct dirty_list *l = arg;
-
-    if (l->n++ >= SHOWN_MAX)
-        return;
-    json_begin(l->j, '{');
-    json_field_key(l->j, "key", key);
-    field_number(l->j, "size", s->meta.size);
+    json_begin(j, '{');
+    json_field_key(j, "key", key);
+    field_number(j, "size", s->meta.size);
     if (s->queued)
-        field_flag(l->j, "queued", true);
+        field_flag(j, "queued", true);
     if (s->last_err < 0)
-        field_text(l->j, "last_error", strerror(-s->last_err));
-    json_end(l->j, '}');
+        field_text(j, "last_error", strerror(-s->last_err));
+    json_end(j, '}');
+}
+
+struct file_usage report_files(struct fs *fs, struct json *dirty)
+{
+    struct file_list all = file_list(fs, &(struct span){0});
+    struct file_usage u = {0};
+    unsigned n_named = 0;
+
+    for (struct file *f; (f = file_next(&all)) != NULL;) {
+        struct buf key = {0};
+        struct file_status status = file_status(f);
+
+        u.n_open += status.in_use;
+        if (!status.dirty)
+            continue;
+        u.n_queued += status.queued;
+        u.n_dirty++;
+        u.dirty_bytes += file_dirty_bytes(f);
+        if (dirty != NULL && inode_key(fs->inodes, file_inode(f), &key) == 0 &&
+            n_named++ < SHOWN_MAX)
+            add_dirty(dirty, buf_span(&key), &status);
+        buf_fini(&key);
+    }
+    return u;
 }
 
 static void add_files(struct json *j, struct fs *fs)
 {
-    struct dirty_list l = {.j = j};
-    struct fs_usage u;
+    struct file_usage u;
 
     field_begin(j, "files", '{');
     field_begin(j, "dirty", '[');
-    fs_get_usage(fs, add_dirty, &l, &u);
+    u = report_files(fs, j);
     json_end(j, ']');
     field_number(j, "n_dirty", u.n_dirty);
     field_number(j, "dirty_bytes", u.dirty_bytes);
     field_number(j, "n_open", u.n_open);
     field_number(j, "n_queued", u.n_queued);
     json_end(j, '}');
-    field_flag(j, "feed_live", u.feed_live);
+    field_flag(j, "feed_live", cache_is_live(fs->inodes));
 }
 
 /* --- calls ------------------------------------------------------------------------------------ */
@@ -118,13 +132,13 @@ static unsigned n_followed(struct cluster *c)
 void report_metrics(const struct report_source *src, struct buf *out)
 {
     uint64_t now_us = clock_now_us();
-    struct fs_usage u;
+    struct inode_table *inodes = src->fs->inodes;
+    struct file_usage u = report_files(src->fs, NULL);
 
-    fs_get_usage(src->fs, NULL, NULL, &u);
     metrics_write(src->metrics, out);
     prom_gauge(out, "kvfs_calls_in_flight", "Calls begun and not yet answered.",
                (double)callers_list(src->callers, NULL, 0));
-    prom_gauge(out, "kvfs_inodes", "Entries in the inode table.", (double)u.n_inodes);
+    prom_gauge(out, "kvfs_inodes", "Entries in the inode table.", (double)inode_count(inodes));
     prom_gauge(out, "kvfs_open_files", "Files that are open.", (double)u.n_open);
     prom_gauge(out, "kvfs_dirty_files", "Files with something that is not stored yet.",
                (double)u.n_dirty);
@@ -132,11 +146,12 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
                (double)u.n_queued);
     cache_report_metrics(out, src->cluster);
-    prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.", u.feed_live);
+    prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.",
+               cache_is_live(inodes));
     prom_gauge(out, "kvfs_feed_nodes", "Nodes whose change feed is followed.",
                n_followed(src->cluster));
     prom_counter(out, "kvfs_feed_resets_total", "Times that a lost feed invalidated the cache.",
-                 cache_n_resets(fs_inodes(src->fs)));
+                 cache_n_resets(inodes));
     prom_gauge(out, "kvfs_uptime_seconds", "Since it was mounted.",
                (double)(now_us - src->since_us) / 1e6);
     peers_metrics(out, src->cluster, MESSAGE_NODE_NONE);

@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_VFS_REPORT_H
 #define KVFS_FS_VFS_REPORT_H
 
-#include "fs/base/metrics.h"
+#include "common/base/json.h"
 #include "fs/vfs/fs.h"
 
 struct report_source { /* all borrowed */
@@ -13,6 +13,12 @@ struct report_source { /* all borrowed */
     const char *mountpoint;
     uint64_t since_us; /* monotonic: when it was mounted */
 };
+
+struct file_usage {
+    uint64_t n_open, n_dirty, dirty_bytes, n_queued;
+};
+/* Counts the open files and the dirty ones. Lists the first dirty ones in `dirty`, unless NULL. */
+struct file_usage report_files(struct fs *fs, struct json *dirty);
 
 /* Appends JSON and a newline, for people who look for a fault. */
 void report_status(const struct report_source *src, struct buf *out);

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "common/base/hash.h"
+#include "fs/vfs/report.h"
 
 #define MIB ((size_t)1 << 20)
 #define MODEL_LEN_MAX (2 * MIB)
@@ -55,10 +56,7 @@ static int write_noise(struct mounted *m, struct handle *h, uint64_t off, size_t
 
 static uint64_t n_queued(struct mounted *m)
 {
-    struct fs_usage usage;
-
-    fs_get_usage(m->fs, NULL, NULL, &usage);
-    return usage.n_queued;
+    return report_files(m->fs, NULL).n_queued;
 }
 
 static void close_in_outage(struct world *w, struct handle *h)
