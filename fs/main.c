@@ -609,7 +609,7 @@ static int serve_mounted(struct program *p)
     int err;
 
     p->mount.device = is_descriptor(p->opts.mountpoint) ? 0 : mountpoint_device(p->opts.mountpoint);
-    fs_set_device(p->mount.fs, p->mount.device);
+    p->mount.fs->device = p->mount.device;
     if ((p->opts.flags & MS_NOSYMFOLLOW) && !HAVE_LIBFUSE_3_17) {
         err = mountpoint_set_nosymfollow(p->opts.mountpoint);
         if (err < 0)

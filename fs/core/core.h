@@ -31,7 +31,7 @@ struct fs {
     atomic_uint n_syncing;     /* threads that wait for the kernel, see show.c */
     atomic_size_t base_memory; /* bytes that the open files hold of their versions */
     _Atomic(const char *) refused_feature; /* the last that core_has_format_3() logged */
-    dev_t device; /* st_dev of the mount; 0: not known */
+    dev_t device; /* st_dev of the mount, set before the first request; 0: not known */
     uint64_t max_value_size;
     struct read_cache *read_cache;
     struct writeback *writeback;

@@ -94,11 +94,6 @@ void fs_free(struct fs *fs)
     free(fs);
 }
 
-void fs_set_device(struct fs *fs, dev_t device)
-{
-    fs->device = device;
-}
-
 struct inode_table *fs_inodes(struct fs *fs)
 {
     return fs->inodes;

@@ -63,8 +63,6 @@ void fs_free(struct fs *fs);
 
 /* Returns the table that the change feed and the kernel are connected to. */
 struct inode_table *fs_inodes(struct fs *fs);
-/* Tells the core the st_dev of its mount, before the first request. */
-void fs_set_device(struct fs *fs, dev_t device);
 
 /* The reply to a lookup, or to a call that makes a file. It counts as one lookup, which the kernel
  * gives back with fs_forget(). */
