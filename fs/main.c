@@ -24,7 +24,6 @@
  * the mount disappears; the connections to the cluster close.
  */
 #include <errno.h>
-#include <limits.h>
 #include <malloc.h>
 #include <mntent.h>
 #include <pthread.h>

@@ -1,7 +1,6 @@
 /* calls.c - the core's calls of the cluster, which note the reason of a failure in who->why. */
 #include "fs/core/core.h"
 
-#include <errno.h>
 #include <stdlib.h>
 
 #include "common/base/log.h"

@@ -1,7 +1,6 @@
 /* dirtime.c - the times of directories in which this mount makes and removes names. */
 #include "fs/core/dirtime.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>

@@ -1,8 +1,6 @@
 /* marker.c - reads and changes the markers of directories. */
 #include "fs/core/marker.h"
 
-#include <errno.h>
-
 /* --- reading ---------------------------------------------------------------------------------- */
 
 int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out)

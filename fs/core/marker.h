@@ -5,7 +5,6 @@
 #ifndef KVFS_FS_CORE_MARKER_H
 #define KVFS_FS_CORE_MARKER_H
 
-#include "common/proto/attrs/marker.h"
 #include "fs/core/core.h"
 
 /* Replaces *out by the marker, which need not be live. */

@@ -2,9 +2,6 @@
  * cluster. */
 #include "fs/core/core.h"
 
-#include <errno.h>
-#include <string.h>
-
 #include "common/client/round/health.h"
 #include "common/client/round/placement.h"
 #include "common/proto/keypath.h"

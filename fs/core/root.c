@@ -1,8 +1,6 @@
 /* root.c - the attributes of the mount's root directory, see root.h. */
 #include "fs/core/root.h"
 
-#include <errno.h>
-
 #include "common/proto/attrs/acl.h"
 
 #define REFRESH_TIMEOUT_MS 500u

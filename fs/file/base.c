@@ -1,8 +1,6 @@
 /* base.c - the version that an open file rests on, and when it advances to a newer one. */
 #include "fs/file/internal.h"
 
-#include <errno.h>
-
 #define REFRESH_TRIES_MAX 16u
 #define PREFETCH_MEMORY_MAX ((size_t)32 << 20) /* in the bases of all open files */
 

@@ -1,8 +1,6 @@
 /* bound.c - the one place that decides whether a record is that of an inode's file. */
 #include "fs/file/bound.h"
 
-#include <errno.h>
-
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
 #include "fs/file/internal.h"

@@ -7,9 +7,7 @@
  */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <stdlib.h>
-#include <sys/param.h>
 
 #include "common/proto/attrs/acl.h"
 

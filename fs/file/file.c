@@ -1,7 +1,6 @@
 /* file.c - an open file: its lifetime, attributes and exclusive use. */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <sys/param.h>
 

@@ -1,7 +1,6 @@
 /* open.c - adds handles to a file and removes them. */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <unistd.h>
 
 #include "common/base/hash.h"

@@ -1,7 +1,6 @@
 /* read.c - reads the view: maps a range to immutable sources, then reads those without the lock. */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <sys/param.h>
 
 #include "fs/file/extent_io.h"

@@ -1,7 +1,6 @@
 /* show.c - brings an open file up to date, and the kernel with it, before its attributes show. */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <sys/param.h>
 
 /* --- the file --- */

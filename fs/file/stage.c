@@ -4,7 +4,6 @@
  */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <stdlib.h>
 
 #define FOLD_EVERY 256u /* stages; each leaves a pinned value whose lease must be renewed */

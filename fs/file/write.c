@@ -2,7 +2,6 @@
 #include "fs/file/internal.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <sys/param.h>
 #include <unistd.h>
 

@@ -4,7 +4,6 @@
  */
 #include "fs/file/internal.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <sys/param.h>
 

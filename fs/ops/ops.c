@@ -2,9 +2,6 @@
  * extended attributes. */
 #include "fs/ops/ops.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/log.h"

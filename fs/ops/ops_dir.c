@@ -1,7 +1,6 @@
 /* ops_dir.c - the handlers of names and directories. */
 #include "fs/ops/ops.h"
 
-#include <errno.h>
 #include <stdlib.h>
 
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)

@@ -1,7 +1,6 @@
 /* ops_file.c - the handlers of open files. */
 #include "fs/ops/ops.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/param.h>

@@ -6,8 +6,6 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "fs/file/file.h"
-
 void on_init(void *userdata, struct fuse_conn_info *conn)
 {
     struct mount *m = userdata;

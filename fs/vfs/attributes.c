@@ -1,13 +1,11 @@
 /* attributes.c - stat, access, chmod, chown, utimens and truncate. */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
 
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
-#include "fs/core/root.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"
 

@@ -1,8 +1,6 @@
 /* change.c - changes the record that holds the attributes of a file or directory, see change.h. */
 #include "fs/vfs/change.h"
 
-#include <errno.h>
-
 #include "common/proto/attrs/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"

@@ -10,9 +10,7 @@
  */
 #include "fs/vfs/control.h"
 
-#include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -20,7 +18,6 @@
 #include "common/base/hash.h"
 #include "common/proto/keypath.h"
 #include "common/ring/config.h"
-#include "fs/cache/inode.h"
 #include "fs/vfs/impl.h"
 
 /*

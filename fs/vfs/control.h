@@ -18,7 +18,6 @@
 #ifndef KVFS_FS_VFS_CONTROL_H
 #define KVFS_FS_VFS_CONTROL_H
 
-#include "fs/cache/inode.h"
 #include "fs/vfs/report.h"
 #include "fs/vfs/snapfs.h"
 

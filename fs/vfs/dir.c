@@ -12,19 +12,16 @@
 #include "fs/vfs/impl.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
-#include "common/base/limits.h"
 #include "common/client/register/reservations.h"
 #include "common/proto/keypath.h"
 #include "fs/core/ahead.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 #include "fs/core/root.h"
-#include "fs/file/file.h"
 #include "fs/vfs/place.h"
 
 #define AHEAD_MAX 32u /* files: few enough to be removed before their reservations expire */

@@ -1,9 +1,7 @@
 /* fs.c - the mounted file system: its lifetime, readlink and statfs. */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <limits.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
 

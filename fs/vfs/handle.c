@@ -1,7 +1,6 @@
 /* handle.c - open file descriptions: create, open, read, write, close. */
-#include "fs/vfs/fs.h"
+#include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +10,6 @@
 #include "common/base/log.h"
 #include "fs/base/inspect.h"
 #include "fs/core/dirtime.h"
-#include "fs/vfs/impl.h"
 #include "fs/vfs/place.h"
 
 #define COPY_MAX (64u << 20) /* bytes of one call, which can thus be interrupted */

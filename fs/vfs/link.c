@@ -7,7 +7,6 @@
  */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <inttypes.h>
 
 #include "fs/core/dirtime.h"

@@ -1,8 +1,6 @@
 /* quota.c - quotas in statfs, and before a directory moves into one. */
 #include "fs/vfs/quota.h"
 
-#include <errno.h>
-
 #include "common/base/minmax.h"
 #include "common/client/round/health.h"
 #include "common/cluster/cluster_usage.h"

@@ -6,14 +6,11 @@
  */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "common/proto/rename_note.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
-#include "fs/file/file.h"
 #include "fs/vfs/place.h"
 
 /* --- the key ---------------------------------------------------------------------------------- */

@@ -4,7 +4,6 @@
  */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <stdio.h>
 
 #include "common/base/log.h"

@@ -1,15 +1,12 @@
 /* report.c - what a mount reports on itself, as text, for the directory .kvfs. */
 #include "fs/vfs/report.h"
 
-#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "common/base/prometheus.h"
 #include "common/cluster/cache_report.h"
 #include "common/cluster/peers.h"
-#include "common/proto/keypath.h"
-#include "fs/core/core.h"
 
 #define SHOWN_MAX 100u /* calls and dirty files listed at most; all are counted */
 

@@ -1,13 +1,11 @@
 /* tree.c - makes and removes names: mknod, mkdir, symlink, unlink, rmdir. */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <string.h>
 
 #include "common/proto/attrs/acl.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
-#include "fs/file/file.h"
 #include "fs/vfs/place.h"
 
 /* --- making ----------------------------------------------------------------------------------- */

@@ -8,7 +8,6 @@
  */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/xattr.h>
@@ -16,7 +15,6 @@
 #include "common/base/date.h"
 #include "common/base/limits.h"
 #include "common/proto/attrs/acl.h"
-#include "fs/file/file.h"
 #include "fs/vfs/change.h"
 #include "fs/vfs/place.h"
 
