@@ -172,6 +172,15 @@ struct found inode_attrs(struct inode_table *t, struct inode *in)
     return found;
 }
 
+struct found inode_attrs_at(struct inode_table *t, struct span key, enum inode_kind kind)
+{
+    struct inode *in = inode_find(t, key, kind);
+    struct found found = in != NULL ? inode_attrs(t, in) : (struct found){0};
+
+    inode_put(t, in);
+    return found;
+}
+
 struct ballot inode_newest(struct inode_table *t, struct inode *in)
 {
     struct ballot newest;

@@ -545,18 +545,6 @@ uint64_t inode_path_ino(struct inode_table *t, struct inode *in)
     return ino;
 }
 
-uint64_t inode_dir_ino(struct inode_table *t, struct span prefix)
-{
-    struct inode *in;
-    uint64_t ino;
-
-    pthread_mutex_lock(&t->lock);
-    in = table_find_locked(t, prefix, INODE_DIR);
-    ino = in != NULL ? in->attrs.found.meta.ino : 0;
-    pthread_mutex_unlock(&t->lock);
-    return ino != 0 ? ino : attr_st_ino(prefix);
-}
-
 int inode_share(struct inode_table *t, struct inode *in, struct span home)
 {
     int err = 0;

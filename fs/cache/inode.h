@@ -155,8 +155,6 @@ int inode_key(struct inode_table *t, struct inode *in, struct buf *out);
 int inode_last_key(struct inode_table *t, struct inode *in, struct buf *out);
 /* Returns attr_st_ino() of that key. */
 uint64_t inode_path_ino(struct inode_table *t, struct inode *in);
-/* Returns the st_ino of a directory, as last seen or that of its path. */
-uint64_t inode_dir_ino(struct inode_table *t, struct span prefix);
 
 /* Moves the inode on to a state, unless it is past that. A name that it loses is revoked. */
 void inode_set_state(struct inode_table *t, struct inode *in, enum inode_state state);

@@ -289,11 +289,9 @@ int fs_has_dir(struct fs *fs, struct caller *who, struct span prefix)
 
 uint64_t core_small_length(struct fs *fs, struct span key)
 {
-    struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
-    bool small = in == NULL || inode_attrs(fs->inodes, in).meta.size <= INLINE_VALUE_MAX;
+    uint64_t size = inode_attrs_at(fs->inodes, key, INODE_FILE).meta.size;
 
-    inode_put(fs->inodes, in);
-    return small ? INLINE_VALUE_MAX : 0;
+    return size <= INLINE_VALUE_MAX ? INLINE_VALUE_MAX : 0;
 }
 
 int name_find(struct fs *fs, struct caller *who, const struct name *n, enum read_from from,

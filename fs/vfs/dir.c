@@ -512,7 +512,9 @@ static void dot_entry(struct fs *fs, struct dir_handle *d, uint64_t off, struct 
         prefix.len = slash != NULL ? (size_t)(slash + 1 - prefix.data) : 0;
     }
     *out = (struct fs_dirent){.name = off == 0 ? "." : "..", .next_off = off + 1, .dots = true};
-    out->st.st_ino = inode_dir_ino(fs->inodes, prefix);
+    out->st.st_ino = inode_attrs_at(fs->inodes, prefix, INODE_DIR).meta.ino;
+    if (out->st.st_ino == 0)
+        out->st.st_ino = attr_st_ino(prefix);
     out->st.st_mode = S_IFDIR;
 }
 
