@@ -4,7 +4,6 @@
 #include <limits.h>
 #include <stdlib.h>
 
-#include "common/cluster/cluster_catalog.h"
 #include "common/proto/attrs/acl.h"
 #include "fs/core/root.h"
 
@@ -83,11 +82,6 @@ int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out)
 
 /* --- the catalog ------------------------------------------------------------------------------ */
 
-int snapfs_read_catalog(struct snapfs *s, struct caller *who, struct catalog *out)
-{
-    return cluster_read_catalog(s->fs->cluster, who->waiter, out, &who->why);
-}
-
 bool snapfs_shows(const struct snapfs *s, const struct snap *snap)
 {
     return snap != NULL && snap->state == SNAP_COMPLETE && snap_overlaps(snap, s->fs->subdir);
@@ -96,7 +90,7 @@ bool snapfs_shows(const struct snapfs *s, const struct snap *snap)
 int snapfs_confirm(struct snapfs *s, struct caller *who, struct span key)
 {
     struct catalog catalog;
-    int err = snapfs_read_catalog(s, who, &catalog);
+    int err = cluster_read_catalog(s->fs->cluster, who->waiter, &catalog, &who->why);
 
     if (err < 0)
         return err;
@@ -145,7 +139,7 @@ static int look_up_tree(struct snapfs *s, struct caller *who, const char *name,
     const struct snap *snap;
     struct found found;
     struct buf prefix = {0};
-    int err = snapfs_read_catalog(s, who, &catalog);
+    int err = cluster_read_catalog(s->fs->cluster, who->waiter, &catalog, &who->why);
 
     if (err < 0)
         return err;
@@ -212,12 +206,9 @@ static int find_name(struct snapfs *s, struct caller *who, struct span prefix, c
         err = key_find_dir_by_listing(s->fs, who, buf_span(key), out);
     else
         err = file_err == -ENAMETOOLONG || dir_err == -ENAMETOOLONG ? -ENAMETOOLONG : -ENOENT;
-    if (err == 0 && out->kind == INODE_FILE) {
-        buf_fini(key);
-        *key = file;
-    } else {
-        buf_fini(&file);
-    }
+    if (err == 0 && out->kind == INODE_FILE)
+        err = buf_set(key, buf_span(&file));
+    buf_fini(&file);
     return err;
 }
 

@@ -48,7 +48,7 @@ static int list_top(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
 {
     struct catalog catalog = {0};
     struct buf prefix = {0};
-    int err = snapfs_read_catalog(s, who, &catalog);
+    int err = cluster_read_catalog(s->fs->cluster, who->waiter, &catalog, &who->why);
 
     for (unsigned i = 0; err == 0 && i < catalog.n; i++) {
         struct row row = {d->names.len, .found = {INODE_DIR, .meta.mode = S_IFDIR}};

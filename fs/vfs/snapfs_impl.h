@@ -2,7 +2,7 @@
 #ifndef KVFS_FS_VFS_SNAPFS_IMPL_H
 #define KVFS_FS_VFS_SNAPFS_IMPL_H
 
-#include "common/proto/snapshot/catalog.h"
+#include "common/cluster/cluster_catalog.h"
 #include "fs/vfs/impl.h"
 #include "fs/vfs/snapfs.h"
 
@@ -27,8 +27,6 @@ int snapfs_key(const struct snapfs *s, struct buf *out, struct span prefix, cons
 int snapfs_find(struct snapfs *s, struct caller *who, struct span key, bool or_dir,
                 struct found *out);
 
-/* The caller finishes *out after a success. */
-int snapfs_read_catalog(struct snapfs *s, struct caller *who, struct catalog *out);
 /* True if the mount shows the snapshot. */
 bool snapfs_shows(const struct snapfs *s, const struct snap *snap);
 /* -ESTALE: the snapshot that this key belongs to was deleted. */
