@@ -85,9 +85,7 @@ struct meta meta_of_entry(const struct attr_defaults *d, const struct entry *e, 
 
 struct meta meta_of_implicit_dir(const struct attr_defaults *d, int64_t when_ns)
 {
-    struct meta m = {.mtime_ns = when_ns};
-
-    return settle(d, m, true);
+    return settle(d, (struct meta){.mtime_ns = when_ns}, true);
 }
 
 /* Returns a random number that is neither 0 (none) nor 1 (the root's). Two files get the same one

@@ -318,11 +318,10 @@ struct inode *inode_rival_dir(struct inode_table *t, struct span prefix, const s
 
     pthread_mutex_lock(&t->lock);
     in = table_find_locked(t, prefix, INODE_DIR);
-    if (in != NULL && in->number != 0) {
+    if (in != NULL && in->number != 0)
         in = in->number != number ? in : NULL;
-    } else {
+    else
         in = next_numbered_locked(t, NULL, number, INODE_DIR);
-    }
     return ref_and_unlock(t, in);
 }
 

@@ -15,10 +15,6 @@
 #include "fs/cache/listings.h"
 #include "fs/cache/walks.h"
 
-struct read_cache;
-struct dirtimes;
-struct writeback;
-
 struct fs {
     struct cluster *cluster;
     struct inode_table *inodes;

@@ -22,9 +22,6 @@
 
 #define FILE_WRITE_MAX (1u << 20) /* the kernel splits a longer write into several requests */
 
-struct file;
-struct fs;
-
 struct open_mode {
     bool read, write, append, truncate, sync;
 };

@@ -162,10 +162,8 @@ static int add_listed(struct fs *fs, struct dir_handle *d, const struct entry *e
     if (err < 0)
         return err;
     marker = e->prefix_len > 0 && e->key.len == e->prefix_len;
-    if (is_dir)
-        found = found_of_dir_entry(&fs->defaults, e, marker);
-    else
-        found = found_of_file_entry(&fs->defaults, e);
+    found = is_dir ? found_of_dir_entry(&fs->defaults, e, marker)
+                   : found_of_file_entry(&fs->defaults, e);
     found.facts |= hides ? FOUND_HIDES_FILE : 0;
     found.source = e->flags & ENTRY_DAMAGED ? SOURCE_QUORUM : SOURCE_FEED; /* d->mark decides */
     err = add_entry(d, start, &found);

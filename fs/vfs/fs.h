@@ -31,7 +31,6 @@
 #include "fs/file/file.h"
 #include "fs/file/writeback.h"
 
-struct fs;
 struct dir_handle; /* an open directory */
 
 struct fs_opts {

@@ -117,9 +117,6 @@ struct file *fs_file_of_key(struct fs *fs, struct span key);
  * must find it held, so it counts as open from now on. *out: NULL if the kernel does not know the
  * key. 0 or -ENOMEM. (tree.c) */
 int fs_file_to_hold(struct fs *fs, struct span key, struct file **out);
-/* Holds the file of a key, see fs_file_to_hold(), so that nobody stores it meanwhile. *out is left
- * alone on failure. (tree.c) */
-int fs_hold_key(struct fs *fs, struct caller *who, struct span key, struct file **out);
 /* Ends file_hold() and drops the reference. Accepts NULL. (tree.c) */
 void fs_unhold(struct fs *fs, struct file *f);
 /* True if a file below the prefix was created here, and is not stored yet. (tree.c) */

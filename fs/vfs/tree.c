@@ -180,7 +180,8 @@ int fs_file_to_hold(struct fs *fs, struct span key, struct file **out)
     return err;
 }
 
-int fs_hold_key(struct fs *fs, struct caller *who, struct span key, struct file **out)
+/* Holds the file of a key, so that nobody stores it meanwhile. *out is left alone on failure. */
+static int hold_key(struct fs *fs, struct caller *who, struct span key, struct file **out)
 {
     struct file *f, *now;
     bool lost;
@@ -286,7 +287,7 @@ static int unlink_entered(struct fs *fs, struct caller *who, const struct name *
     int err = n->file.len > 0 ? dir_keep(fs, who, n->dir) : -ENOENT;
 
     if (err == 0)
-        err = fs_hold_key(fs, who, buf_span(&n->file), &f);
+        err = hold_key(fs, who, buf_span(&n->file), &f);
     if (err == 0) {
         fs_prepare_unlinks(fs, n->dir, text);
         err = f != NULL ? unlink_file(fs, who, n, f) : unlink_key(fs, who, n);
