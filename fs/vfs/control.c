@@ -318,7 +318,7 @@ void control_forget(struct control *c, uint64_t id, uint64_t nlookup)
 {
     if (snapfs_has(id))
         snapfs_forget(c->snapshots, id, nlookup);
-    else if (!(id & FIXED_BIT) && id != REPLICAS_ID)
+    else if (!(id & FIXED_BIT))
         inode_forget(c->keys, id & ~ID_BIT, nlookup);
 }
 

@@ -430,7 +430,6 @@ int fs_opendir(struct fs *fs, struct caller *who, uint64_t id, struct dir_handle
         d->mtime_ns = found.meta.mtime_ns;
         d->ctime_ns = found.meta.ctime_ns;
     }
-    d->piece = d->last = SIZE_MAX;
     pthread_mutex_init(&d->lock, NULL);
     pthread_mutex_lock(&fs->open_lock);
     list_insert(&fs->open_dirs, &d->link);

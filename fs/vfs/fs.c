@@ -133,7 +133,7 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
     return err;
 }
 
-int fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *out)
+void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *out)
 {
     struct inode *in = inode_get(fs->inodes, id); /* NULL within .kvfs */
     struct buf key = {0};
@@ -161,5 +161,4 @@ int fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *ou
         quota_apply_to_statfs(fs, who, buf_span(&key), out);
     inode_put(fs->inodes, in);
     buf_fini(&key);
-    return 0;
 }

@@ -103,7 +103,7 @@ int fs_rmdir(struct fs *fs, struct caller *who, uint64_t parent, const char *nam
 int fs_rename(struct fs *fs, struct caller *who, uint64_t parent, const char *name,
               uint64_t new_parent, const char *new_name, unsigned flags);
 /* The disks of the cluster, or the quota on the inode if there is one. */
-int fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *out);
+void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *out);
 
 /* flags: open(2)'s. name NULL: O_TMPFILE. */
 int fs_create(struct fs *fs, struct caller *who, uint64_t parent, const char *name, uint32_t mode,

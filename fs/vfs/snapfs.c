@@ -65,8 +65,7 @@ int snapfs_remember(struct snapfs *s, struct span key, struct found found, struc
 
 void snapfs_forget(struct snapfs *s, uint64_t id, uint64_t nlookup)
 {
-    if (id != SNAPFS_TOP)
-        inode_forget(s->inodes, id & ~SNAPFS_BITS, nlookup);
+    inode_forget(s->inodes, id & ~SNAPFS_BITS, nlookup);
 }
 
 int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out)
