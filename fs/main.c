@@ -454,7 +454,7 @@ static int make_locks(struct program *p)
 static int make_control(struct program *p)
 {
     struct control_opts opts = {
-        .source = {p->mount.fs, p->cluster, p->mount.callers, p->mount.metrics,
+        .source = {p->mount.fs, p->mount.callers, p->mount.metrics,
                    .mountpoint = p->opts.mountpoint},
         .report_locks = locks_report,
         .locks = p->mount.locks};

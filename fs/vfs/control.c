@@ -142,7 +142,7 @@ void control_metrics(struct control *c, struct buf *out)
 
 static int make_text(struct control *c, const struct item *it, struct buf *out)
 {
-    const struct layout *l = cluster_layout(c->opts.source.cluster);
+    const struct layout *l = cluster_layout(c->opts.source.fs->cluster);
 
     if (!it->fixed_id)
         layout_owners_json(l, buf_span(&it->path), out);
@@ -155,7 +155,7 @@ static int make_text(struct control *c, const struct item *it, struct buf *out)
     else if (it->fixed == FIXED_LOCKS)
         c->opts.report_locks(c->opts.locks, out);
     else
-        config_json(cluster_config(c->opts.source.cluster), l, out);
+        config_json(cluster_config(c->opts.source.fs->cluster), l, out);
     return out->err;
 }
 

@@ -89,7 +89,7 @@ static void add_calls(struct json *j, struct callers *callers)
 
 void report_status(const struct report_source *src, struct buf *out)
 {
-    const struct layout *l = cluster_layout(src->cluster);
+    const struct layout *l = cluster_layout(src->fs->cluster);
     struct json j = {.out = out};
 
     json_begin(&j, '{');
@@ -99,14 +99,14 @@ void report_status(const struct report_source *src, struct buf *out)
             continue;
         json_begin(&j, '{');
         peers_json_member(&j, l, i);
-        peers_json_state(&j, src->cluster, i);
+        peers_json_state(&j, src->fs->cluster, i);
         json_end(&j, '}');
     }
     json_end(&j, ']');
     peers_json_ring(&j, l);
     add_files(&j, src->fs);
     if (src->fs->write_behind)
-        cache_report_json(&j, src->cluster);
+        cache_report_json(&j, src->fs->cluster);
     add_calls(&j, src->callers);
     if (json_is_utf8(span_str(src->mountpoint)))
         field_text(&j, "mountpoint", src->mountpoint);
@@ -142,14 +142,14 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_dirty_bytes", "Their sizes together.", (double)u.dirty_bytes);
     prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
                (double)u.n_queued);
-    cache_report_metrics(out, src->cluster);
+    cache_report_metrics(out, src->fs->cluster);
     prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.",
                cache_is_live(inodes));
     prom_gauge(out, "kvfs_feed_nodes", "Nodes whose change feed is followed.",
-               n_followed(src->cluster));
+               n_followed(src->fs->cluster));
     prom_counter(out, "kvfs_feed_resets_total", "Times that a lost feed invalidated the cache.",
                  cache_n_resets(inodes));
     prom_gauge(out, "kvfs_uptime_seconds", "Since it was mounted.",
                (double)(now_us - src->since_us) / 1e6);
-    peers_metrics(out, src->cluster, MESSAGE_NODE_NONE);
+    peers_metrics(out, src->fs->cluster, MESSAGE_NODE_NONE);
 }

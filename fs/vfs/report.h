@@ -7,7 +7,6 @@
 
 struct report_source { /* all borrowed */
     struct fs *fs;
-    struct cluster *cluster;
     struct callers *callers;
     struct metrics *metrics;
     const char *mountpoint;
