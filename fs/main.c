@@ -566,15 +566,10 @@ static int lock_tree(struct program *p)
     return tree_lock_take(p->tree_lock, &why) < 0 ? fail("option writebehind", why.msg) : 0;
 }
 
-static void write_metrics(void *control, struct buf *out)
-{
-    control_metrics(control, out);
-}
-
 static int start_exporter(struct program *p)
 {
     const struct options *o = &p->opts;
-    struct exporter_source source = {write_metrics, p->mount.control};
+    struct exporter_source source = {control_metrics, p->mount.control};
     struct err err;
 
     if (exporter_open(o->metrics_host, o->metrics_port, source, &p->exporter, &err) < 0)

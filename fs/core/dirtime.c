@@ -225,16 +225,6 @@ static int storing_begin(struct fs *fs, struct inode *in, struct storing *s)
     return err;
 }
 
-static void log_failure_locked(struct dirtimes *d, const struct storing *s, int err,
-                               const struct err *why)
-{
-    if (!d->failing)
-        log_event(LOG_LEVEL_WARN, "dir_time_not_stored", "key=%s error=%s reason=%s",
-                  log_quote(s->key.data, s->key.len), strerrorname_np(-err), log_text(why->msg));
-    d->failing = true;
-    d->n_failed++;
-}
-
 /*
  * True if the directory's record still is where the store looked for it. While the directory moves
  * that is unknown: its record may have been copied before the store. A directory that is gone has
@@ -258,8 +248,14 @@ static void settle_locked(struct dirtimes *d, const struct storing *s,
     struct dirtime *t = &s->in->time;
     int err = res->err;
 
-    if (err < 0 && err != -EALREADY && err != -ENOENT && err != -ESTALE)
-        log_failure_locked(d, s, err, &res->why);
+    if (err < 0 && err != -EALREADY && err != -ENOENT && err != -ESTALE) {
+        if (!d->failing)
+            log_event(LOG_LEVEL_WARN, "dir_time_not_stored", "key=%s error=%s reason=%s",
+                      log_quote(s->key.data, s->key.len), strerrorname_np(-err),
+                      log_text(res->why.msg));
+        d->failing = true;
+        d->n_failed++;
+    }
     if (there && err == 0 && res->rec_is == WRITE_AS_DRAFTED)
         joined_locked(t, &s->joined, res->rec.rec.version);
     else if (there && err == -EALREADY)

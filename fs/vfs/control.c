@@ -135,9 +135,9 @@ static int find_item(struct control *c, uint64_t id, struct item *out)
     return err;
 }
 
-void control_metrics(struct control *c, struct buf *out)
+void control_metrics(void *control, struct buf *out)
 {
-    report_metrics(&c->opts.source, out);
+    report_metrics(&((struct control *)control)->opts.source, out);
 }
 
 static int make_text(struct control *c, const struct item *it, struct buf *out)

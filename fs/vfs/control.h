@@ -32,7 +32,7 @@ int control_new(const struct control_opts *opts, struct control **out);
 void control_free(struct control *c);
 struct snapfs *control_snapshots(struct control *c); /* borrowed */
 /* Appends the text of the file `metrics`. Any thread. */
-void control_metrics(struct control *c, struct buf *out);
+void control_metrics(void *control, struct buf *out);
 
 /* These do what the functions of the same names in fs.h do. */
 int control_lookup(struct control *c, struct caller *who, uint64_t parent, const char *name,
