@@ -123,14 +123,12 @@ int fs_readlink(struct fs *fs, struct caller *who, uint64_t id, struct buf *out)
     }
     if (err == 0 && res.value.len >= PATH_MAX)
         err = -ENAMETOOLONG;
-    if (err == 0) {
+    if (err == 0)
         buf_add_span(out, value_span(res.value));
-        err = out->err;
-    }
     read_result_fini(&res);
     buf_fini(&key);
     inode_put(fs->inodes, in);
-    return err;
+    return err < 0 ? err : out->err;
 }
 
 void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *out)

@@ -159,12 +159,11 @@ static int get_replicas(struct fs *fs, uint64_t id, struct buf *out)
         err = -ENODATA; /* the root */
     if (err == 0) {
         layout_owners_json(cluster_layout(fs->cluster), buf_span(&key), out);
-        err = out->err;
-        out->len -= err == 0; /* without its newline */
+        out->len -= out->err == 0; /* without its newline */
     }
     inode_put(fs->inodes, in);
     buf_fini(&key);
-    return err;
+    return err < 0 ? err : out->err;
 }
 
 enum own_attr { OWN_VERSION, OWN_EXPIRY };
