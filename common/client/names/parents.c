@@ -10,13 +10,14 @@
 #include "common/client/round/delegate.h"
 #include "common/proto/key_class.h"
 
-#define DIRS_PER_TIMEOUT 32U /* a key may have hundreds of parents */
+#define DIRS_AT_ONCE 64U /* a key may have thousands of parents, which then share their syncs */
 
 struct parents_job {
     struct job job;
-    struct span dir; /* the next to have a record, within the job's key; empty: all have */
-    uint64_t term;   /* in which the request about it began */
-    unsigned n_found;
+    struct span next; /* the directory to ask about, within the job's key; empty: none is left */
+    uint64_t term;    /* in which the job began */
+    int err;          /* of the first request that failed */
+    struct window window; /* an item is the end of its directory in the key */
 };
 
 static struct span first_unknown(const struct client *c, struct span dir)
@@ -38,35 +39,39 @@ bool parents_keep_tombstone(const struct client *c, const struct layout *l, stru
     return parents_protect(health_parents(c->opts.health, l), key);
 }
 
-static void dir_has_record(struct parents_job *p)
+static struct span dir_of(const struct window_slot *slot)
 {
-    known_dirs_add(p->job.op.c->opts.known_dirs, p->dir, p->term);
-    p->dir = key_parent(p->dir);
+    const struct parents_job *p = slot->window->owner;
+    const uint8_t *start = p->job.op.key.data, *end = slot->item;
+
+    return span_of(start, (size_t)(end - start));
 }
 
 static void on_delegated(void *arg, int err, const struct err *why)
 {
     struct parents_job *p = arg;
+    struct span key = buf_span(&p->job.op.key);
 
-    while (err == 0 && p->dir.len > 0)
-        dir_has_record(p);
+    for (struct span dir = key_parent(key); err == 0 && dir.len > 0; dir = key_parent(dir))
+        known_dirs_add(p->job.op.c->opts.known_dirs, dir, p->term);
+    p->next.len = 0;
+    p->err = 0;
     job_resume(p, err, why);
 }
 
-static void end_request(struct parents_job *p, int err, struct err *why)
+static void end_request(struct window_slot *slot, int err, struct err *why)
 {
-    if (err == -EACCES && !p->job.ending) {
-        job_await(&p->job, delegate_parents(&p->job.op, on_delegated, p));
-        return;
-    }
+    struct parents_job *p = slot->window->owner;
+
     if (err == 0) {
-        dir_has_record(p);
-        if (++p->n_found % DIRS_PER_TIMEOUT == 0)
+        known_dirs_add(p->job.op.c->opts.known_dirs, dir_of(slot), p->term);
+        if (p->next.len > 0)
             op_progress(&p->job.op, CHUNK_SIZE);
-    } else {
-        (void)err_wrap(why, err, "a directory above the key");
+    } else if (p->err == 0) {
+        p->err = err_wrap(why, err, "a directory above the key");
+        p->job.why = *why;
     }
-    job_resume(p, err, why);
+    job_slot_ended(slot);
 }
 
 static void on_settled(void *arg, struct write_result *res)
@@ -76,13 +81,14 @@ static void on_settled(void *arg, struct write_result *res)
 
 static void on_read(void *arg, struct read_result *res)
 {
-    struct parents_job *p = arg;
-    struct settle_args args = {.key = p->dir, .timeout_ms = op_left_ms(&p->job.op)};
+    struct window_slot *slot = arg;
+    struct job *job = slot->window->owner;
+    struct settle_args args = {.key = dir_of(slot), .timeout_ms = op_left_ms(&job->op)};
 
-    if (res->err == 0 && ballot_is_none(res->rec.rec.version))
-        job_await(&p->job, client_settle(p->job.op.c, &args, on_settled, p));
-    else
-        end_request(p, res->err, &res->why);
+    if (res->err < 0 || !ballot_is_none(res->rec.rec.version))
+        end_request(slot, res->err, &res->why);
+    else if (job->ending || (slot->op = client_settle(job->op.c, &args, on_settled, slot)) == NULL)
+        end_request(slot, job->ending ? -EINTR : -ENOMEM, &res->why);
 }
 
 static void parents_step(struct job *job)
@@ -91,29 +97,35 @@ static void parents_step(struct job *job)
     struct client *c = job->op.c;
     struct read_args args = {.raw = true, .timeout_ms = op_left_ms(&job->op)};
 
-    p->term = known_dirs_term(c->opts.health);
-    args.key = p->dir = first_unknown(c, p->dir);
-    if (p->dir.len == 0)
-        job_finish(job, 0);
-    else
-        job_await(job, client_read(c, &args, on_read, p));
-}
+    while (p->err == 0 && window_has_room(&p->window, 0) &&
+           (p->next = first_unknown(c, p->next)).len > 0) {
+        struct window_slot *slot = window_enter(&p->window, job->op.key.data + p->next.len, 0);
 
-static void parents_finish(struct job *job, int err)
-{
-    (void)job, (void)err;
+        args.key = p->next;
+        p->next = key_parent(p->next);
+        p->err = window_begun(slot, client_read(c, &args, on_read, slot));
+    }
+    if (p->window.n > 0)
+        return;
+    if (p->err == -EACCES)
+        job_await(job, delegate_parents(&job->op, on_delegated, p));
+    else
+        job_finish(job, p->err);
 }
 
 struct op *parents_store(struct client *c, struct span key, uint32_t timeout_ms, op_done_fn *done,
                          void *arg)
 {
     static const struct job_type type = {sizeof(struct parents_job), OP_OF_NODE, parents_step,
-                                         parents_finish};
+                                         NULL};
     struct parents_job *p = job_new(&type, c, key, timeout_ms);
 
     if (p == NULL)
         return NULL;
-    p->dir = key_parent(buf_span(&p->job.op.key));
+    p->next = key_parent(buf_span(&p->job.op.key));
+    p->term = known_dirs_term(c->opts.health);
+    p->job.window = &p->window;
+    window_init(&p->window, p, DIRS_AT_ONCE, UINT64_MAX);
     p->job.done = done;
     p->job.arg = arg;
     return &p->job.op;
