@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <linux/openat2.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -26,17 +27,22 @@ int mountpoint_set_nosymfollow(const char *path)
     return mount_setattr(AT_FDCWD, path, 0, &attr, sizeof(attr)) < 0 ? -errno : 0;
 }
 
-void mountpoint_visit(const char *path, dev_t device, const char *directory)
+/* A link never takes a directory, but looks its new name up even if the kernel has that cached. */
+void mountpoint_visit(const char *path, dev_t device, char *directory)
 {
     struct open_how how = {.flags = O_PATH | O_DIRECTORY | O_CLOEXEC,
                            .resolve = RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
-    int root = mountpoint_device(path) == device ? open(path, O_PATH | O_CLOEXEC) : -1;
-    long fd;
+    int root = mountpoint_device(path) == device ? open(path, O_PATH | O_CLOEXEC) : -1, parent;
+    const char *name = basename(directory);
+    unsigned n_tries = 4;
 
     if (root < 0)
         return;
-    fd = syscall(SYS_openat2, root, directory, &how, sizeof(how));
-    if (fd >= 0)
-        close((int)fd);
+    parent = (int)syscall(SYS_openat2, root, dirname(directory), &how, sizeof(how));
+    if (parent >= 0) {
+        while (linkat(root, ".", parent, name, 0) < 0 && errno == ESTALE && --n_tries > 0)
+            continue; /* a rename between directories was under way */
+        close(parent);
+    }
     close(root);
 }

@@ -8,7 +8,7 @@
 dev_t mountpoint_device(const char *path);
 /* Sets nosymfollow on the mount at path. Needs CAP_SYS_ADMIN and Linux 5.14. 0 or -errno. */
 int mountpoint_set_nosymfollow(const char *path);
-/* Walks to a directory below it, following no symlink, if `device` is mounted there. Blocks. */
-void mountpoint_visit(const char *path, dev_t device, const char *directory);
+/* Looks up a directory below it, by no symlink, if `device` is mounted there. Edits it. Blocks. */
+void mountpoint_visit(const char *path, dev_t device, char *directory);
 
 #endif

@@ -151,10 +151,7 @@ static struct inode *add_locked(struct inode_table *t, struct span key, enum ino
 {
     struct inode *in = calloc(1, sizeof(*in));
 
-    if (in == NULL)
-        return NULL;
-    in->key = (uint8_t *)malloc(key.len + 1); /* never 0 bytes: the root's key is empty */
-    if (in->key == NULL) {
+    if (in == NULL || (in->key = malloc(key.len + 1)) == NULL) { /* the root's key is empty */
         free(in);
         return NULL;
     }
@@ -639,7 +636,8 @@ static int move_below_locked(struct inode_table *t, struct inode *in, struct spa
 /* Call before the keys change. Returns the time, if the directory's name was cached. */
 static uint64_t leave_behind_locked(struct inode_table *t, struct inode *dir)
 {
-    uint64_t misled_us = kernel_has_name_locked(dir) ? clock_now_us() : 0;
+    bool misleads = kernel_has_name_locked(dir) && !kernel_has_withheld_locked(dir);
+    uint64_t misled_us = misleads ? clock_now_us() : 0;
 
     dir->name.left_us = misled_us != 0 ? misled_us : dir->name.walked_us;
     kernel_forget_name_locked(dir);

@@ -29,6 +29,7 @@ struct kernel_ops {
     void (*visit)(void *arg, struct span path); /* from the root */
     /* The others wait for the kernel, which may need the mount to serve requests meanwhile. */
     void (*await_names)(void *arg);
+    void (*await_visits)(void *arg, pid_t thread); /* unless that is the visitor */
     /* Writes back and drops pages, and makes the kernel ignore replies that are on their way. */
     void (*drop_pages)(void *arg, uint64_t id, uint64_t from);
     void (*extend)(void *arg, uint64_t id, uint64_t size, uint8_t last_byte);

@@ -121,6 +121,11 @@ void kernel_withhold_name(struct inode_table *t, struct inode *in)
     pthread_mutex_unlock(&t->lock);
 }
 
+bool kernel_has_withheld_locked(const struct inode *in)
+{
+    return in->name.withheld_us >= in->name.granted_us;
+}
+
 void kernel_lend_name(struct inode_table *t, struct inode *in)
 {
     pthread_mutex_lock(&t->lock);
@@ -281,7 +286,7 @@ bool kernel_may_open_removed(struct inode_table *t, const struct caller *who, st
     uint64_t removed_us, ends_us;
 
     pthread_mutex_lock(&t->lock);
-    removed_us = in->name.granted_us > in->name.withheld_us ? in->name.removed_us : 0;
+    removed_us = kernel_has_withheld_locked(in) ? 0 : in->name.removed_us;
     pthread_mutex_unlock(&t->lock);
     ends_us = removed_us + WALK_US;
     if (removed_us == 0 || who->begun_us >= ends_us)
@@ -337,7 +342,8 @@ bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread)
     bool has;
 
     pthread_mutex_lock(&t->lock);
-    has = in->name.refused == thread && (in->kind == INODE_DIR || in->name.state == NAME_EXPIRED);
+    has = in->kind == INODE_DIR ? in->name.refused == thread || kernel_has_withheld_locked(in)
+                                : in->name.refused == thread && in->name.state == NAME_EXPIRED;
     pthread_mutex_unlock(&t->lock);
     return has;
 }
@@ -422,6 +428,16 @@ void kernel_visit(struct inode_table *t, struct inode *dir)
     key_to_path(&path, subtree_relative(key_of(t->root), key_of(dir)));
     if (path.err == 0 && t->kernel.visit != NULL)
         t->kernel.visit(t->kernel.arg, buf_span(&path));
+    t->visited = dir->id;
     pthread_mutex_unlock(&t->lock);
     buf_fini(&path);
+}
+
+void kernel_await_visits(struct inode_table *t, const struct caller *who, struct span key)
+{
+    struct inode *dir = t->visited != 0 ? inode_find(t, key, INODE_DIR) : NULL;
+
+    if (dir != NULL && dir->id != t->visited && t->kernel.await_visits != NULL)
+        t->kernel.await_visits(t->kernel.arg, who->pid);
+    inode_put(t, dir);
 }

@@ -9,9 +9,10 @@
  * walks that may have used it have ended.
  *
  * The kernel repeats a call that got -ESTALE only once. So a name that has led astray is
- * *contended*: it is not cached, and its second try cannot be refused.
+ * *contended*: it is not cached, and its second try cannot be refused. Nor does that try get any
+ * other name on its path.
  *
- * Any thread may call. Only kernel_await_names(), kernel_expire_name(), kernel_refuse() and
+ * Any thread may call. Only the kernel_await functions, kernel_expire_name(), kernel_refuse() and
  * kernel_may_open_removed() block.
  */
 #ifndef KVFS_FS_CACHE_KERNEL_NAMES_H
@@ -53,7 +54,10 @@ struct kernel_name {
  */
 unsigned kernel_grant_name(struct inode_table *t, struct inode *in, const struct cache_mark *mark,
                            enum found_source source);
-/* Call instead if the name is contended. The reply then ends an earlier grant. */
+/*
+ * Call instead if the name is contended. The reply then ends an earlier grant. A directory must
+ * just have been read: the walks that have used its name were then right, even if it moves next.
+ */
 void kernel_withhold_name(struct inode_table *t, struct inode *in);
 /* Call if a LOOKUP is answered from an earlier listing, which is as good as a cached name. */
 void kernel_lend_name(struct inode_table *t, struct inode *in);
@@ -103,5 +107,10 @@ void kernel_expire_name(struct inode_table *t, struct inode *dir);
 bool kernel_may_use_both_names(struct inode_table *t, const struct caller *who, struct span key);
 /* Has the kernel look up a directory's new name soon, which makes it move its entry there. */
 void kernel_visit(struct inode_table *t, struct inode *dir);
+/*
+ * Call before a LOOKUP of this key. Within a rename between directories the kernel cannot move an
+ * entry, and fails with ESTALE. So its second try waits a moment, on the way, for the visit.
+ */
+void kernel_await_visits(struct inode_table *t, const struct caller *who, struct span key);
 
 #endif

@@ -53,6 +53,7 @@ struct inode_table {
     struct list strays;  /* kernel_names.c, as is the next */
     struct contention contended[CONTENDED_SLOTS];
     _Atomic uint64_t refused_us[REFUSED_SLOTS]; /* by thread: its last kernel_refuse() */
+    _Atomic uint64_t visited;                   /* the id of the last kernel_visit(), or 0 */
     cache_track_fn *track;                      /* see cache_set_tracker() */
     void *track_arg;
 };
@@ -110,6 +111,7 @@ void kernel_revoke_name_locked(struct inode_table *t, struct inode *in, enum nam
 void kernel_leave_name_locked(struct inode_table *t, struct inode *in, enum name_doubt doubt);
 void kernel_forget_name_locked(struct inode *in); /* the kernel has dropped it */
 bool kernel_has_name_locked(struct inode *in);
+bool kernel_has_withheld_locked(const struct inode *in); /* since the last grant */
 void kernel_contend_locked(struct inode_table *t, struct inode *in);
 
 #endif

@@ -33,8 +33,9 @@ struct notice {
 
 struct lane {
     struct notifier *notifier;
-    void (*send)(struct notifier *n, const struct notice *notice);
+    void (*send)(struct notifier *n, struct notice *notice);
     pthread_t thread;
+    _Atomic pid_t tid;
     struct list queue;
     struct list deferred; /* belongs to the thread, as does the next */
     struct timespec retry_at;
@@ -132,7 +133,7 @@ static void expire_name(struct fuse_session *session, const struct notice *notic
         (void)fuse_lowlevel_notify_inval_entry(session, notice->parent, name, notice->name_len);
 }
 
-static void send_name(struct notifier *n, const struct notice *notice)
+static void send_name(struct notifier *n, struct notice *notice)
 {
     struct inode_table *t = fs_inodes(n->mount->fs);
     uint64_t sent_us = clock_now_us();
@@ -142,12 +143,12 @@ static void send_name(struct notifier *n, const struct notice *notice)
     kernel_name_revoked(t, notice->id, sent_us);
 }
 
-static void send_attrs(struct notifier *n, const struct notice *notice)
+static void send_attrs(struct notifier *n, struct notice *notice)
 {
     (void)fuse_lowlevel_notify_inval_inode(n->session, notice->id, -1, 0);
 }
 
-static void send_visit(struct notifier *n, const struct notice *notice)
+static void send_visit(struct notifier *n, struct notice *notice)
 {
     mountpoint_visit(n->mount->path, n->mount->device, notice->name);
 }
@@ -191,6 +192,7 @@ static void *run_lane(void *arg)
     struct lane *lane = arg;
     struct notifier *n = lane->notifier;
 
+    lane->tid = gettid();
     if (lane != &n->lanes[ATTRS])
         keep_only(fuse_session_fd(n->session));
     pthread_mutex_lock(&n->lock);
@@ -224,18 +226,30 @@ static void *run_lane(void *arg)
 
 /* --- for calls --- */
 
-static void await_names(void *arg)
+static void await_lane(struct notifier *n, const struct lane *lane)
 {
-    struct notifier *n = arg;
     struct timespec until = clock_after_us(AWAIT_US);
     uint64_t n_queued;
 
     pthread_mutex_lock(&n->lock);
-    n_queued = n->lanes[NAMES].n_queued;
-    while (n->lanes[NAMES].n_sent < n_queued &&
+    n_queued = lane->n_queued;
+    while (lane->n_sent < n_queued &&
            pthread_cond_clockwait(&n->changed, &n->lock, CLOCK_MONOTONIC, &until) == 0)
         continue;
     pthread_mutex_unlock(&n->lock);
+}
+
+static void await_names(void *arg)
+{
+    await_lane(arg, &((struct notifier *)arg)->lanes[NAMES]);
+}
+
+static void await_visits(void *arg, pid_t thread)
+{
+    const struct lane *lane = &((struct notifier *)arg)->lanes[VISITS];
+
+    if (thread != lane->tid)
+        await_lane(arg, lane);
 }
 
 static void drop_pages(void *arg, uint64_t id, uint64_t from)
@@ -271,6 +285,7 @@ struct kernel_ops notifier_ops(struct notifier *n, const struct fuse_conn_info *
                                .revoke_attrs = revoke_attrs,
                                .visit = visit,
                                .await_names = await_names,
+                               .await_visits = await_visits,
                                .drop_pages = drop_pages,
                                .extend = extend,
                                .arg = n,

@@ -81,6 +81,7 @@ struct entry_terms {
     enum attrs_validity use;       /* by the calling thread, */
     uint64_t until_us;             /* for so long */
     struct span name;              /* the key of the name, if the kernel may cache it; else empty */
+    bool is_fresh;                 /* a quorum has just found it */
 };
 /* Fills *out, the reply for a file or directory that was found under a key, and counts it as a
  * lookup by the kernel. -EAGAIN: as inode_remember(). (lookup.c, like the next) */

@@ -1,8 +1,6 @@
 /* lookup.c - finds what has a name, and gives the kernel its inode. */
 #include "fs/vfs/impl.h"
 
-#include <errno.h>
-
 #include "fs/base/inspect.h"
 #include "fs/core/marker.h"
 #include "fs/core/root.h"
@@ -57,7 +55,7 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
     out->name_s = 0;
     if (terms->name.len > 0 && !kernel_is_contended(fs->inodes, terms->name, in->id))
         out->name_s = kernel_grant_name(fs->inodes, in, terms->mark, found->source);
-    else
+    else if (in->kind == INODE_FILE || terms->is_fresh)
         kernel_withhold_name(fs->inodes, in);
     inode_put(fs->inodes, in);
     return 0;
@@ -98,10 +96,10 @@ static bool find_listed(struct fs *fs, struct caller *who, const struct buf *key
 }
 
 /* True if the file may be gone before it is opened: this is a second try, or a rename's target. */
-static bool is_at_risk(struct fs *fs, struct span key)
+static bool is_at_risk(struct fs *fs, const struct caller *who, struct span key)
 {
     struct inode *in = inode_find(fs->inodes, key, INODE_FILE);
-    bool is = kernel_is_contended(fs->inodes, key, 0) ||
+    bool is = kernel_is_contended(fs->inodes, key, 0) || kernel_may_be_retrying(fs->inodes, who) ||
               (in != NULL && kernel_trusts_name(fs->inodes, in->id));
 
     inode_put(fs->inodes, in);
@@ -117,7 +115,7 @@ static int find_stored(struct fs *fs, struct caller *who, const struct name *n,
     int err;
 
     fs_prepare_rename(fs, who, n);
-    more->wants_contents = key.len > 0 && is_at_risk(fs, key);
+    more->wants_contents = key.len > 0 && is_at_risk(fs, who, key);
     err = name_find(fs, who, n, from, &r->found, more);
     if (err == -EBADMSG && more->wants_contents) { /* a corrupt file can still be replaced */
         more->wants_contents = false;
@@ -201,9 +199,13 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     struct span name, key;
     int err = 0;
 
+    kernel_await_visits(fs->inodes, who, buf_span(&n->subdir));
     if (!find_listed(fs, who, &n->subdir, INODE_DIR, &r.found) &&
-        !find_listed(fs, who, &n->file, INODE_FILE, &r.found) && !fs_find_pending(fs, n, &r.found))
+        !find_listed(fs, who, &n->file, INODE_FILE, &r.found) &&
+        !fs_find_pending(fs, n, &r.found)) {
         err = find_stored(fs, who, n, &r, &more);
+        terms.is_fresh = !more.was_cached && r.found.source != SOURCE_ONE;
+    }
     name = buf_span(r.found.kind == INODE_DIR ? &n->subdir : &n->file);
     key = more.read.home.len > 0 ? buf_span(&more.read.home) : name;
     if ((err == 0 || err == -ENOENT) && rival != NULL && r.found.source != SOURCE_ONE &&
@@ -216,7 +218,8 @@ static int look_up(struct fs *fs, struct caller *who, const struct name *n, stru
     if (more.read.home.len > 0)
         r.mark.epoch = 0; /* it does not cover the home */
     terms.until_us = clock_now_us() + NEXT_CALL_US;
-    if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir))
+    if (name_is_ordinary(buf_span(&n->prefix), &n->file, &n->subdir) &&
+        !kernel_may_be_retrying(fs->inodes, who))
         terms.name = name;
     if (err == 0)
         err = fs_entry_of(fs, who, key, &r.found, &terms, out);

@@ -1,9 +1,6 @@
 /* place.c - finds out where a directory is, and moves its inode there. */
 #include "fs/vfs/place.h"
 
-#include <errno.h>
-#include <string.h>
-
 #include "common/base/hash.h"
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
@@ -38,11 +35,9 @@ static struct span parent_of(struct span key)
 /* True if this mount has given the listed record its name, and nobody has moved it since. */
 static bool is_stray(struct fs *fs, const struct entry *e)
 {
-    struct inode *in =
-        inode_find(fs->inodes, e->key, key_is_marker(e->key) ? INODE_DIR : INODE_FILE);
-    struct found known = in != NULL ? inode_attrs(fs->inodes, in) : (struct found){0};
+    struct found known =
+        inode_attrs_at(fs->inodes, e->key, key_is_marker(e->key) ? INODE_DIR : INODE_FILE);
 
-    inode_put(fs->inodes, in);
     return (known.facts & FOUND_NAMED_HERE) && ballot_cmp(known.version, e->version) == 0;
 }
 
@@ -342,9 +337,7 @@ static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum tel
 
 int place_correct(struct fs *fs, struct caller *who, struct inode *dir)
 {
-    int err = locate(fs, who, dir, TELL_BY_REPLY);
-
-    return err == -ENOENT ? 0 : err;
+    return locate(fs, who, dir, TELL_BY_REPLY);
 }
 
 int place_track(struct fs *fs, struct caller *who, struct inode *dir)

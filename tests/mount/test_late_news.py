@@ -61,6 +61,22 @@ def stale_names(claim, m, n):
         (n / "job").rename(n / "claimed")
         eq(failure((m / "job").rename, m / "claimed"), "ENOENT")
 
+    with claim("a rename between directories finds one that another mount has just moved there"):
+        for name in "todo", "done":
+            (m / name).mkdir()
+        for i in range(5):
+            (m / f"todo/{i}").mkdir()
+            (n / f"todo/{i}").rename(n / f"done/{i}")
+            (m / f"done/{i}").rename(m / f"todo/again{i}")
+        eq((len(os.listdir(n / "todo")), os.listdir(m / "done")), (5, []))
+
+    with claim("so it does if the kernel has a file cached under that name"):
+        for i in range(5):
+            (m / f"done/{i}").write_bytes(b"")
+            (m / "todo/file").write_bytes(b"")
+            renameat2(n / f"todo/again{i}", n / f"done/{i}", EXCHANGE)
+            eq(failure((m / "todo/file").rename, m / f"done/{i}"), "EISDIR")
+
     with claim("a mkdir in a working directory that another mount has just moved finds the name taken"):
         (m / "work").mkdir()
         (n / "work/lock").mkdir()

@@ -501,6 +501,30 @@ static void what_was_kept_under_an_old_key_does_not_count_under_a_new_one(void *
     assert_false(is_kept(w, in));
 }
 
+static bool misleads_by_moving(struct world *w, struct inode *dir, const char *from, const char *to)
+{
+    uint64_t before_us = dir->misled_us;
+
+    assert_int_equal(inode_move_tree(w->inodes, dir, span_str(from), span_str(to), MOVED_ELSEWHERE),
+                     0);
+    return dir->misled_us != before_us;
+}
+
+static void a_directory_that_moves_after_its_name_was_withheld_misleads_no_call(void **state)
+{
+    struct world *w = *state;
+    struct inode *dir;
+
+    cache_on_live(w->inodes, true);
+    dir = keep(w, "a/", 1);
+    assert_false(kernel_has_refused(w->inodes, dir, 0));
+    assert_true(misleads_by_moving(w, dir, "a/", "b/"));
+    dir = keep(w, "c/", 1);
+    kernel_withhold_name(w->inodes, dir);
+    assert_true(kernel_has_refused(w->inodes, dir, 0));
+    assert_false(misleads_by_moving(w, dir, "c/", "d/"));
+}
+
 static void stale_pages_are_dropped_before_the_size_grows(void **state)
 {
     struct world *w = *state;
@@ -705,6 +729,7 @@ int main(void)
         TEST(a_directory_made_here_is_kept_unless_others_changed_it_meanwhile),
         TEST(pieces_of_long_names_are_not_kept),
         TEST(what_was_kept_under_an_old_key_does_not_count_under_a_new_one),
+        TEST(a_directory_that_moves_after_its_name_was_withheld_misleads_no_call),
         TEST(stale_pages_are_dropped_before_the_size_grows),
         TEST(pages_of_a_listing_stay_until_something_in_it_changes),
         TEST(a_page_under_way_during_a_change_is_not_kept),
