@@ -181,6 +181,17 @@ struct found inode_attrs_at(struct inode_table *t, struct span key, enum inode_k
     return found;
 }
 
+bool inode_recall_at(struct inode_table *t, struct span key, enum inode_kind kind,
+                     struct found *out)
+{
+    struct inode *in = inode_find(t, key, kind);
+    bool known = in != NULL && in->state == INODE_LINKED &&
+                 inode_recall(t, in, VALID_CACHED, 0, out) == ATTRS_VALID;
+
+    inode_put(t, in);
+    return known;
+}
+
 struct ballot inode_newest(struct inode_table *t, struct inode *in)
 {
     struct ballot newest;

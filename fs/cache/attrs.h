@@ -60,6 +60,9 @@ int inode_kept_xattrs(struct inode_table *t, struct inode *in, struct buf *out);
 struct found inode_attrs(struct inode_table *t, struct inode *in);
 /* The same for the inode that has this key as its name; {0} if there is none. */
 struct found inode_attrs_at(struct inode_table *t, struct span key, enum inode_kind kind);
+/* Gets that record, and is true, if the feed vouches for it. */
+bool inode_recall_at(struct inode_table *t, struct span key, enum inode_kind kind,
+                     struct found *out);
 /* Returns the newest version of the inode's key that the mount has heard of, or none. */
 struct ballot inode_newest(struct inode_table *t, struct inode *in);
 

@@ -226,17 +226,6 @@ static int find_name(struct fs *fs, struct caller *who, const struct name *n, st
     return fs_find_pending(fs, n, out) ? 0 : name_prepare(fs, who, n, out);
 }
 
-/* True if the feed vouches for a file with this key. */
-static bool recall_file(struct fs *fs, struct span key, struct found *out)
-{
-    struct inode *in = key.len > 0 ? inode_find(fs->inodes, key, INODE_FILE) : NULL;
-    bool known = in != NULL && in->state == INODE_LINKED &&
-                 inode_recall(fs->inodes, in, VALID_CACHED, 0, out) == ATTRS_VALID;
-
-    inode_put(fs->inodes, in);
-    return known;
-}
-
 void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *looked_up)
 {
     uint64_t id = walks_take_next_source(fs->walks, who);
@@ -246,7 +235,7 @@ void fs_prepare_rename(struct fs *fs, struct caller *who, const struct name *loo
 
     if (in != NULL && inode_key(fs->inodes, in, &key) == 0 &&
         !span_eq(buf_span(&key), buf_span(&looked_up->file)) &&
-        recall_file(fs, buf_span(&key), &source))
+        inode_recall_at(fs->inodes, buf_span(&key), INODE_FILE, &source))
         core_prepare_source(fs, buf_span(&key), source.meta.size);
     buf_fini(&key);
     inode_put(fs->inodes, in);
@@ -300,7 +289,8 @@ static int rename_names(struct fs *fs, struct caller *who, const struct name *fr
 {
     int err;
 
-    if (!(flags & RENAME_EXCHANGE) && recall_file(fs, buf_span(&from->file), source)) {
+    if (!(flags & RENAME_EXCHANGE) &&
+        inode_recall_at(fs->inodes, buf_span(&from->file), INODE_FILE, source)) {
         err = rename_found(fs, who, from, to, flags, source, replaces);
         if (err != -ENOENT && err != -EEXIST && err != -EISDIR)
             return err;
