@@ -74,6 +74,14 @@ def file_is_gone(x, f):
     return f.what == "result" and (x.races and f.got == "ESTALE" or not x.races and x.is_gone(x.handle))
 
 
+@limit("locks.md", "An exclusive lock also guards the holder's changes to other files")
+def guarded_file_is_gone(x, f):
+    """The unlock reports the write, made under a lock, that another descriptor could not store."""
+    return not x.races and refused(f, "ESTALE") and x.step.name in ("unlock", "update_under_lock") and any(
+        other.mount == x.handle.mount and other.locks and x.is_gone(other) and x.diverged.get(other.number)
+        for other in x.handles)
+
+
 @limit("mount.md", "`fchmod` and the like get `ESTALE` if a path may have led there, as does an open through")
 def descriptor_passes_for_name(x, f):
     return (platforms.BLIND and refused(f, "ESTALE") and x.step.name in ("fchmod", "reopen")
