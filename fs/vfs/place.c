@@ -21,6 +21,7 @@ struct search {
     uint64_t n_moves_ended;
     struct buf key, moved_to;
     struct found found; /* under the key */
+    uint64_t stray;     /* the last file that was taken along, or 0 */
 };
 
 static bool has_stayed(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
@@ -28,6 +29,11 @@ static bool has_stayed(struct fs *fs, struct caller *who, struct span prefix, ui
 static struct span parent_of(struct span key)
 {
     return span_of(key.data, key.len - 1); /* inode_anchor() goes up from there */
+}
+
+static int is_other_key(void *ctx, const struct entry *e)
+{
+    return !span_eq(e->key, *(const struct span *)ctx);
 }
 
 /* --- keys that were stored under the old name too late ---------------------------------------- */
@@ -119,13 +125,16 @@ static int take_along(const struct search *s, const struct entry *e, uint64_t re
 /* A shared file has no inode under the key, but the call that has named it is still waiting. */
 static int move_stray(void *ctx, const struct entry *e)
 {
-    const struct search *s = ctx;
+    struct search *s = ctx;
     struct inode *dir = last_named_in(s->fs, e);
     bool is_awaited = dir != NULL && dir->last_named.key_hash == hash_xxh3(e->key);
     uint64_t replaces = is_awaited ? dir->last_named.replaces : 0;
 
     inode_put(s->fs->inodes, dir);
-    return is_awaited || is_stray(s->fs, e) ? take_along(s, e, replaces) : 0;
+    if (!is_awaited && !is_stray(s->fs, e))
+        return 0;
+    s->stray = file_of(e);
+    return take_along(s, e, replaces);
 }
 
 /* Also finds a stray that has no inode under its key, or that another client has written since. */
@@ -156,23 +165,6 @@ static int quiesce(struct search *s, bool ends)
     return err;
 }
 
-static int relocate(struct search *s)
-{
-    struct inode_table *t = s->fs->inodes;
-    int err = quiesce(s, false);
-
-    if (err == 0)
-        err = core_each_key(s->fs, s->who, buf_span(&s->key), move_stray, s);
-    if (err < 0)
-        return err;
-    if (s->telling == TELL_BY_NOTICE)
-        kernel_expire_name(t, s->dir);
-    err = inode_move_tree(t, s->dir, buf_span(&s->key), buf_span(&s->moved_to), MOVED_ELSEWHERE);
-    if (err == 0)
-        kernel_visit(t, s->dir);
-    return err;
-}
-
 /* If its ACL is not known, only the owner keeps any rights. -EAGAIN: its parent comes first. */
 static int give_back(struct search *s)
 {
@@ -188,8 +180,31 @@ static int give_back(struct search *s)
     else
         meta.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
     meta_to_record(&meta, &marker);
+    marker.rdev = s->stray != 0 ? record_renumbered(&marker, s->stray) : marker.rdev;
     err = marker_give_back(s->fs, s->who, buf_span(&s->key), &marker);
     buf_fini(&xattrs);
+    return err;
+}
+
+/* Others may have seen a directory in the strays, and made names there. Those stay. */
+static int relocate(struct search *s)
+{
+    struct inode_table *t = s->fs->inodes;
+    struct span key = buf_span(&s->key);
+    int err = quiesce(s, false);
+
+    if (err == 0)
+        err = core_each_key(s->fs, s->who, key, move_stray, s);
+    if (err == 0 && s->stray != 0 &&
+        (err = core_each_key(s->fs, s->who, key, is_other_key, &key)) > 0)
+        err = give_back(s);
+    if (err < 0)
+        return err;
+    if (s->telling == TELL_BY_NOTICE)
+        kernel_expire_name(t, s->dir);
+    err = inode_move_tree(t, s->dir, key, buf_span(&s->moved_to), MOVED_ELSEWHERE);
+    if (err == 0)
+        kernel_visit(t, s->dir);
     return err;
 }
 
@@ -340,11 +355,10 @@ int place_correct(struct fs *fs, struct caller *who, struct inode *dir)
     return locate(fs, who, dir, TELL_BY_REPLY);
 }
 
-int place_track(struct fs *fs, struct caller *who, struct inode *dir)
+void place_track(struct fs *fs, struct caller *who, struct inode *dir)
 {
-    bool settled = dir->id == INODE_ROOT || inode_is_placed(fs->inodes, dir, 0);
-
-    return settled ? 0 : locate(fs, who, dir, TELL_BY_NOTICE);
+    if (dir->id != INODE_ROOT && !inode_is_placed(fs->inodes, dir, 0))
+        (void)locate(fs, who, dir, TELL_BY_NOTICE);
 }
 
 /* --- calls ------------------------------------------------------------------------------------ */
@@ -431,11 +445,6 @@ int place_recheck(struct fs *fs, struct caller *who, struct inode *dir, struct s
     int err = locate_anchor(fs, who, prefix, 0);
 
     return err < 0 ? err : judge(fs, who, dir, prefix, reach, -EAGAIN);
-}
-
-static int is_other_key(void *ctx, const struct entry *e)
-{
-    return !span_eq(e->key, *(const struct span *)ctx);
 }
 
 /* The directory that vouches for a key, and what its marker was found to be. */

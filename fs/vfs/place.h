@@ -51,7 +51,7 @@ void place_follow(struct fs *fs, struct caller *who, struct span key);
 /* Moves or ends the inode that a LOOKUP has contradicted, whose reply corrects the kernel. */
 int place_correct(struct fs *fs, struct caller *who, struct inode *dir);
 /* The same without a call, for a change that the feed has reported. */
-int place_track(struct fs *fs, struct caller *who, struct inode *dir);
+void place_track(struct fs *fs, struct caller *who, struct inode *dir);
 
 /* name_fini(). Returns err, unless that is -ENOENT and place_recheck() fails. */
 int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err);

@@ -41,7 +41,7 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
 
     in->is_tracked = false;
     if (in->kind == INODE_DIR)
-        (void)place_track(fs, who, in);
+        place_track(fs, who, in);
     else if (f != NULL && !file_follow(fs, who, f))
         inode_track(fs->inodes, in);
     file_put(fs, f);

@@ -41,7 +41,8 @@ class Tripwire:
         try:
             yield held
         finally:
-            self.hold = None
+            if self.hold[1] is held:  # or another hold has taken over
+                self.hold = None
             released.set()
 
     def _wait_if_held(self, data):
