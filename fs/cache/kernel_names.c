@@ -337,6 +337,14 @@ void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread)
     sleep_until(ended_us); /* or the second try would pass for a slow call's walk too */
 }
 
+void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread)
+{
+    pthread_mutex_lock(&t->lock);
+    contend_locked(t, key);
+    t->refused_us[(unsigned)thread % REFUSED_SLOTS] = clock_now_us();
+    pthread_mutex_unlock(&t->lock);
+}
+
 bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread)
 {
     bool has;

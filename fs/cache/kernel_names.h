@@ -82,6 +82,7 @@ void kernel_name_moved(struct inode_table *t, struct span from, struct span to, 
 
 /* Call before a request on the inode gets -ESTALE. thread: -1 if it holds the directory. */
 void kernel_refuse(struct inode_table *t, struct inode *in, pid_t thread);
+void kernel_refuse_key(struct inode_table *t, struct span key, pid_t thread); /* for a CREATE */
 /* True if the thread was refused, and no walk that it has begun since can have used the name. */
 bool kernel_has_refused(struct inode_table *t, struct inode *in, pid_t thread);
 bool kernel_may_be_retrying(struct inode_table *t, const struct caller *who);

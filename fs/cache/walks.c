@@ -16,7 +16,7 @@
 
 struct last_lookup {
     struct buf key;
-    bool is_usable, lost_race;
+    bool is_usable;
     struct lookup_result result;
 };
 
@@ -96,7 +96,6 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
 
     l->result = *r;
     l->is_usable = !r->is_recalled;
-    l->lost_race &= r->found.meta.mode == 0;
     pthread_mutex_unlock(&w->lock);
     if (r->found.meta.mode != 0 && r->found.kind == INODE_FILE) {
         struct streak *s = lock_streak(w, who);
@@ -111,19 +110,11 @@ bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *o
     struct last_lookup *l = lock_lookup(w, key);
     bool known = l->is_usable;
 
-    if (known) {
+    if (known)
         *out = l->result;
-        out->lost_race = l->lost_race;
-    }
-    l->is_usable = l->lost_race = false;
+    l->is_usable = false;
     pthread_mutex_unlock(&w->lock);
     return known;
-}
-
-void walks_lost_race(struct walks *w, struct span key)
-{
-    lock_lookup(w, key)->lost_race = true;
-    pthread_mutex_unlock(&w->lock);
 }
 
 static struct prefetch exchange(struct walks *w, const struct caller *who, struct prefetch next)

@@ -29,7 +29,6 @@ struct lookup_result {
     struct found found; /* mode 0: the name is free */
     struct cache_mark mark;
     bool is_recalled; /* nobody was asked, so it cannot be taken */
-    bool lost_race;   /* set by walks_take_lookup(): the name was free and then taken before */
 };
 
 /* Notes a LOOKUP of the name whose file has this key. */
@@ -37,8 +36,6 @@ void walks_looked_up(struct walks *w, const struct caller *who, struct span key,
                      const struct lookup_result *r);
 /* Takes the result of the last one, once. False: it is not known. */
 bool walks_take_lookup(struct walks *w, struct span key, struct lookup_result *out);
-/* Notes that another client has created the name since then. */
-void walks_lost_race(struct walks *w, struct span key);
 
 /* Keeps a reference to the whole contents, unless they are empty or the thread is not opening. */
 void walks_prefetched(struct walks *w, const struct caller *who, const struct found *found,

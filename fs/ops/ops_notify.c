@@ -9,8 +9,6 @@
  */
 #include "fs/ops/ops.h"
 
-#include <errno.h>
-#include <pthread.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -31,23 +31,24 @@ int fs_inherit(struct fs *fs, struct caller *who, struct inode *dir, struct meta
  * True if the first commit may create the file, which saves a write. If another user could create
  * the name too, the open has to decide who owns it.
  */
-static bool may_defer(const struct caller *who, const struct meta *dir)
+static bool may_defer(const struct caller *who, struct meta dir)
 {
-    return dir->uid == who->uid && !(dir->mode & (S_IWGRP | S_IWOTH));
+    return dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
 }
 
 /* A second try cannot be refused. Its commit will check the rights to the winner's file. */
-static int create_or_open(struct fs *fs, struct caller *who, const struct meta *dir,
-                          struct span key, const struct contents *contents, bool is_retry,
-                          struct found *made)
+static int create_or_open(struct fs *fs, struct caller *who, struct inode *dir, struct span key,
+                          const struct contents *contents, struct found *made)
 {
-    int err = may_defer(who, dir) ? 0 : key_create(fs, who, key, contents, made);
+    if (!may_defer(who, inode_attrs(fs->inodes, dir).meta)) {
+        int err = key_create(fs, who, key, contents, made);
 
-    if (may_defer(who, dir) || (err == -EEXIST && is_retry)) {
-        made->source = SOURCE_UNSTORED;
-        return 0;
+        if (err != -EEXIST || !kernel_may_be_retrying(fs->inodes, who) ||
+            !kernel_is_contended(fs->inodes, key, 0))
+            return err;
     }
-    return err;
+    made->source = SOURCE_UNSTORED;
+    return 0;
 }
 
 /* Sets *unconfirmed if the directory may have left. */
@@ -56,7 +57,6 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
                       bool *unconfirmed, struct fs_entry *out)
 {
     struct span key = buf_span(made->kind == INODE_DIR ? &n->subdir : &n->file);
-    struct meta dir = inode_attrs(fs->inodes, n->dir).meta;
     struct lookup_result looked;
     struct entry_terms terms = {.mark = &looked.mark, .use = VALID_NEXT_CALL};
     struct found pending;
@@ -65,11 +65,11 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     if (err == 0 && fs_find_pending(fs, n, &pending))
         err = -EEXIST;
     if (err == 0 && mode == CREATE_OR_OPEN)
-        err = create_or_open(fs, who, &dir, key, contents, looked.lost_race, made);
+        err = create_or_open(fs, who, n->dir, key, contents, made);
     else if (err == 0)
         err = key_create(fs, who, key, contents, made);
     if (err == -EEXIST && mode == CREATE_OR_OPEN) {
-        walks_lost_race(fs->walks, key);
+        kernel_refuse_key(fs->inodes, key, who->pid);
         return -ESTALE;
     }
     if (err == 0 && made->source == SOURCE_WRITE)

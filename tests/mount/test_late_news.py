@@ -37,6 +37,11 @@ def replace(path, data):
     draft.rename(path)
 
 
+def append(path, data):
+    with open(path, "ab") as f:
+        f.write(data)
+
+
 def stored(path):
     return c.http("GET", f"/kv/{path.parent.name}/{path.name}").body
 
@@ -308,6 +313,34 @@ def late_acknowledgements(claim, m, n, wire):
                 wire.acknowledgement_delay_s = 0
                 removal.join()
                 eq(reads.join(), [b"theirs"] * 2)
+
+    with claim("a file that is created beside a late link, in a directory that has moved, gets that one's rights"):
+        (n / "private").mkdir(0o700)
+        (n / "private/a").touch()
+        os.link(m / "private/a", m / "elsewhere")
+        with contextlib.ExitStack() as second:
+            with wire.holding(b"private/b") as held:
+                link = Threads(1, lambda _: os.link(m / "private/a", m / "private/b"))
+                assert held.wait(30)
+                (n / "private").rename(n / "moved")
+                second.enter_context(wire.holding(b"moved/b"))
+            soon(lambda: failure((n / "private/c").touch), None)
+        link.join()
+        eq((os.listdir(n / "private"), sorted(os.listdir(n / "moved"))), (["c"], ["a", "b"]))
+        soon(lambda: mode((n / "private").stat()), 0o700)
+        assert not os.path.samefile(n / "private", n / "moved")
+
+    with claim("an append that loses the race to create a rotated log goes to the winner's file"):
+        (m / "spool").mkdir()
+        (m / "spool").chmod(0o777)
+        (m / "spool/log").write_bytes(b"old")
+        with open(m / "spool/log", "rb"), wire.holding(b"spool/log") as held:
+            (n / "spool/log").rename(n / "spool/rotated")
+            appending = Threads(1, lambda _: append(m / "spool/log", b"m"))
+            assert held.wait(30)
+            append(n / "spool/log", b"n")
+        appending.join()
+        eq((n / "spool/log").read_bytes(), b"nm")
 
 
 with Claims() as t, Cluster(base_port=PORT, fsync="never") as c, Proxy(c, PROXY_PORT) as proxy:

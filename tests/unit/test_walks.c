@@ -43,20 +43,6 @@ static void a_lookup_that_asked_nobody_voids_the_one_before(void **state)
     assert_false(walks_take_lookup(*state, span_str("a"), &r));
 }
 
-static void a_lost_race_counts_until_the_winner_is_found(void **state)
-{
-    struct lookup_result r;
-
-    walks_lost_race(*state, span_str("a"));
-    walks_looked_up(*state, &one, span_str("a"), &free_name);
-    assert_true(walks_take_lookup(*state, span_str("a"), &r) && r.lost_race);
-
-    walks_lost_race(*state, span_str("a"));
-    walks_looked_up(*state, &one, span_str("a"), &a_file);
-    walks_looked_up(*state, &one, span_str("a"), &free_name);
-    assert_true(walks_take_lookup(*state, span_str("a"), &r) && !r.lost_race);
-}
-
 static void a_streak_of_creations_belongs_to_its_thread_and_ends_with_a_pause(void **state)
 {
     for (unsigned i = 0; i < 3; i++) {
@@ -86,7 +72,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_lookup_serves_once_whatever_other_threads_do),
         TEST(a_lookup_that_asked_nobody_voids_the_one_before),
-        TEST(a_lost_race_counts_until_the_winner_is_found),
         TEST(a_streak_of_creations_belongs_to_its_thread_and_ends_with_a_pause),
         TEST(only_renames_in_order_predict_the_next_source),
     };
