@@ -83,7 +83,7 @@ static void end_op(struct actor *a, const char *what, int err, const struct err 
 
     if (err == -ESTALE) {
         l->counts->n_stale++;
-        if (!l->opts.may_expire)
+        if (!l->opts.may_expire && s->n_refused_as_full == 0) /* a full disk ends its leases */
             workload_complain(l->w, "lost lease: %s: %s", what, why->msg);
         hold(a->slot, NULL, NULL);
     } else if (err < 0 && !l->opts.may_fail) {

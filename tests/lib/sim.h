@@ -176,6 +176,7 @@ struct sim {
     struct repair_progress repaired; /* by node processes that have ended */
     unsigned n_superseded;           /* superseded ones among these */
     unsigned n_blocks_dropped;       /* on all disks */
+    unsigned n_refused_as_full;      /* writes, likewise */
 };
 
 /* --- events (sim.c) -------------------------------------------------------------------------- */

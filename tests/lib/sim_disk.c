@@ -54,6 +54,12 @@ struct sim_disk {
     struct store_stats stats;
 };
 
+static int refuse_as_full(struct sim_disk *d)
+{
+    d->sim->n_refused_as_full++;
+    return -ENOSPC;
+}
+
 static struct sim_disk *disk_of(struct store *s)
 {
     return container_of(s, struct sim_disk, store);
@@ -274,7 +280,7 @@ static int disk_put(struct store *s, struct span key, struct span record, struct
         return 0;
     }
     if (fate < opts->fail_put / 2)
-        return -ENOSPC;
+        return refuse_as_full(d);
     if (fate < opts->fail_put) {
         d->broken = true;
         if (file == NULL && rng_chance(&d->sim->rng, 500))
@@ -337,7 +343,7 @@ static int draw_blocks_result(struct sim_disk *d, unsigned *n)
     else
         return 0;
     *n = (unsigned)rng_between(rng, 0, *n);
-    return d->broken || d->dead ? -EIO : -ENOSPC;
+    return d->broken || d->dead ? -EIO : refuse_as_full(d);
 }
 
 static void change_block(struct sim_disk *d, struct block_ref ref, struct span bytes)
