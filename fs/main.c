@@ -137,10 +137,7 @@ static void *stop_on_signal(void *arg)
     sigset_t set;
     int sig;
 
-    sigemptyset(&set);
-    sigaddset(&set, SIGTERM);
-    sigaddset(&set, SIGINT);
-    sigaddset(&set, SIGHUP);
+    process_stop_signals(&set);
     sigwait(&set, &sig);
     pthread_mutex_lock(&p->lock);
     if (!p->loop_ended)
@@ -541,22 +538,13 @@ static int load_root(struct program *p)
     return err < 0 && err != -EHOSTDOWN ? fail("reading the root directory", who.why.msg) : 0;
 }
 
-/* Until the mount is made, no thread waits for these signals. */
-static bool is_told_to_stop(void)
-{
-    sigset_t set;
-
-    return sigpending(&set) == 0 &&
-           (sigismember(&set, SIGTERM) || sigismember(&set, SIGINT) || sigismember(&set, SIGHUP));
-}
-
 static int lock_tree(struct program *p)
 {
     struct tree_lock_opts opts = {.cluster = p->cluster,
                                   .client = p->feeding.client,
                                   .tree = buf_span(&p->opts.subdir),
                                   .lease_ms = p->opts.lock_lease_ms,
-                                  .is_interrupted = is_told_to_stop};
+                                  .is_interrupted = process_is_told_to_stop};
     struct err why = {0};
 
     if (cluster_is_read_only(p->cluster))

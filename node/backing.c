@@ -2,11 +2,11 @@
 #include "node/backing.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/base/process.h"
 #include "common/io/spool.h"
 #include "node/store/data_dir.h"
 #include "node/store/disk/store_open.h"
@@ -29,15 +29,6 @@ bool backing_exists(const struct options *opts)
     struct backing b = {.opts = opts};
 
     return opts->store != STORE_KIND_MEMORY && name_dir(&b, NULL) == 0 && data_dir_is_bound(b.dir);
-}
-
-/* Signals are blocked until the node serves. True if one that ends it is pending. */
-static bool is_stopped(void)
-{
-    sigset_t set;
-
-    return sigpending(&set) == 0 &&
-           (sigismember(&set, SIGTERM) || sigismember(&set, SIGINT) || sigismember(&set, SIGHUP));
 }
 
 /* The caller's backing_waits_fn, and its argument. */
@@ -64,7 +55,7 @@ static int open_redis(struct backing *b, backing_waits_fn *waits, void *arg, boo
                                     .dir = b->dir,
                                     .node_id = b->opts->id,
                                     .mode = b->opts->fsync,
-                                    .stopped = is_stopped,
+                                    .stopped = process_is_told_to_stop,
                                     .may_wait = may_wait,
                                     .may_wait_arg = &waiting};
     int ret = redis_url_parse(b->opts->redis, &b->redis, err);

@@ -44,7 +44,7 @@ rlim_t process_raise_nofile(void)
     return lim.rlim_cur;
 }
 
-void process_block_signals(sigset_t *set)
+void process_stop_signals(sigset_t *set)
 {
     struct sigaction hangup;
 
@@ -54,6 +54,20 @@ void process_block_signals(sigset_t *set)
     /* A blocked signal is delivered even if it is ignored, as nohup(1) wants this one to be. */
     if (sigaction(SIGHUP, NULL, &hangup) != 0 || hangup.sa_handler != SIG_IGN)
         sigaddset(set, SIGHUP);
+}
+
+bool process_is_told_to_stop(void)
+{
+    sigset_t stop, pending;
+
+    process_stop_signals(&stop);
+    return sigpending(&pending) == 0 && sigandset(&pending, &pending, &stop) == 0 &&
+           !sigisemptyset(&pending);
+}
+
+void process_block_signals(sigset_t *set)
+{
+    process_stop_signals(set);
     sigaddset(set, SIGUSR1);
     pthread_sigmask(SIG_BLOCK, set, NULL);
     signal(SIGPIPE, SIG_IGN);

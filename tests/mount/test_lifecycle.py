@@ -208,13 +208,12 @@ with Claims() as t, Cluster(base_port=18370) as c:
                 os.close(fd)
 
     with t.claim("a kvfs that was started with nohup outlives its terminal (SIGHUP)"):
-        m = Mount(c.config_path, c.dir / "nohup", prefix=["nohup"])
-        try:
-            m.proc.send_signal(signal.SIGHUP)
-            eq(m.stop(), 0)
-            assert "stopping signal=SIGTERM" in m.log(), m.log()
-        finally:
-            m.close()
+        # The kernel keeps an ignored signal while it is blocked, as it is whenever a thread is being started.
+        for prefix in (["nohup"], ["env", "--block-signal=HUP", "nohup"]):
+            with Mount(c.config_path, c.dir / f"nohup{len(prefix)}", prefix=prefix) as m:
+                m.proc.send_signal(signal.SIGHUP)
+                eq(m.stop(), 0)
+                assert "stopping signal=SIGTERM" in m.log(), m.log()
 
     with t.claim("without a quorum, SIGTERM ends kvfs with exit code 32, and the log names the file that was not stored"):
         m = Mount(c.config_path, mnt, ["timeout=2", "writeback=3600"])
