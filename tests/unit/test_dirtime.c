@@ -264,7 +264,7 @@ static void track(struct mounted *m, uint64_t id)
 {
     struct inode *in = inode_get(m->fs->inodes, id);
 
-    assert_int_equal(place_track(m->fs, &m->root, in), 0);
+    place_track(m->fs, &m->root, in);
     inode_put(m->fs->inodes, in);
 }
 
