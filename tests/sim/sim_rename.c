@@ -470,7 +470,7 @@ static void each_file_has_exactly_one_name_after_faults(void **state)
 static void each_file_has_exactly_one_name_after_changes(void **state)
 {
     (void)state;
-    run_batch(50, FAULTS_AND_CHANGES);
+    run_batch(300, FAULTS_AND_CHANGES);
 }
 
 /* Freezes a renamer at each moment in turn, for long enough that an appender rolls it back. */
