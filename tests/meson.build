@@ -17,7 +17,7 @@ foreach entry : run_command(discover, 'lib/*.c', check: true).stdout().split()
 endforeach
 
 test_deps = {
-  'node': declare_dependency(dependencies: [node_core, cmocka],
+  'node': declare_dependency(dependencies: [node_core, ctl_core, cmocka],
     link_with: static_library('kvtest', lib_sources['node'], dependencies: [node_core, cmocka])),
   # Linked whole, so that the in-memory cluster replaces common/cluster/.
   'fs': declare_dependency(dependencies: [fs_core, cmocka],

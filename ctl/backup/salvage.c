@@ -51,7 +51,7 @@ static int choose_sources(struct ctl *ctl, const struct survey *survey, struct s
     }
     if (count_sources(s) == 0)
         return err_set(err, -EHOSTDOWN, "no node that responds has usable data");
-    return ctl->cluster != NULL ? 0 : ctl_open_cluster(ctl, err);
+    return ctl_open_cluster(ctl, err);
 }
 
 int salvage_open(struct ctl *ctl, struct salvage **out, struct err *err)

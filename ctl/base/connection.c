@@ -43,7 +43,9 @@ int ctl_open_cluster(struct ctl *ctl, struct err *err)
     struct cluster_opts opts = {.timeout_ms = OPERATION_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
     int rc = ctl_load_config(ctl, err);
 
-    if (rc == 0)
+    if (ctl->cluster != NULL)
+        return 0;
+    if (rc == 0 && ctl->workers == NULL)
         rc = workers_new(N_WORKERS, "kvctl-disk", &ctl->workers);
     if (rc < 0)
         return rc;

@@ -13,7 +13,7 @@ int ctl_load_config(struct ctl *ctl, struct err *err);
 const struct layout *ctl_layout(const struct ctl *ctl);
 /* Returns the HOST:PORT at which this machine reaches a node. */
 const char *ctl_address(const struct ctl *ctl, const struct layout *l, unsigned node);
-/* Sets ctl->cfg and ctl->cluster. */
+/* Sets ctl->cfg and ctl->cluster, unless they are set. */
 int ctl_open_cluster(struct ctl *ctl, struct err *err);
 /* The same, and waits for a quorum. */
 int ctl_connect(struct ctl *ctl, struct err *err);
