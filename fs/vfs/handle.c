@@ -283,8 +283,7 @@ static int store_new(struct fs *fs, struct caller *who, struct file *f)
     if (err == 0 || err == -ENOENT)
         err = file_flush(fs, who, f);
     if (err == 0 && k.entered && in->state == INODE_LINKED)
-        err = place_confirm(fs, who, buf_span(&k.key), inode_attrs(fs->inodes, in).version,
-                            who->begun_us);
+        err = place_confirm(fs, who, buf_span(&k.key), inode_attrs(fs->inodes, in).version);
     else if (err == -EAGAIN)
         err = -EHOSTDOWN;
     if (err == -ENOENT)

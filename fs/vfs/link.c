@@ -91,8 +91,7 @@ static int publish(struct fs *fs, struct caller *who, struct file *f, struct spa
 
     if (err == 0)
         err = file_publish(fs, who, f);
-    if (err == 0 && place_confirm(fs, who, key, inode_attrs(fs->inodes, in).version,
-                                  who->begun_us) == -ENOENT) {
+    if (err == 0 && place_confirm(fs, who, key, inode_attrs(fs->inodes, in).version) == -ENOENT) {
         inode_set_state(fs->inodes, in, INODE_STALE);
         return -ENOENT;
     }

@@ -495,6 +495,15 @@ static bool has_stayed(struct fs *fs, struct caller *who, struct span prefix, ui
     return holds;
 }
 
+/*
+ * The time from which responses show where a directory was when the call's write arrived. The
+ * write's own are among them only if every node has every key.
+ */
+static uint64_t since_write_us(struct fs *fs, const struct caller *who)
+{
+    return ring_is_full(cluster_layout(fs->cluster)->ring) ? who->begun_us : clock_now_us();
+}
+
 /* An anchor that the feed does not vouch for is checked by place_check() in any case. */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us)
 {
@@ -561,11 +570,10 @@ static int withdraw(struct fs *fs, struct caller *who, struct span key, struct b
     return err == 0 ? -EAGAIN : err == -EEXIST ? -ENOENT : err;
 }
 
-int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version,
-                  uint64_t since_us)
+int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version)
 {
     struct anchor a = {.dir = inode_anchor(fs->inodes, parent_of(key))};
-    int err = anchor_holds(fs, who, &a, since_us) ? 0 : -EAGAIN;
+    int err = anchor_holds(fs, who, &a, since_write_us(fs, who)) ? 0 : -EAGAIN;
     struct span to;
 
     if (err < 0 && !record_is_live(&a.marker.rec) && !ballot_is_none(version) &&
@@ -601,7 +609,7 @@ void name_leave_named(struct fs *fs, struct caller *who, struct name *n, uint64_
 {
     struct inode *dir = inode_ref(fs->inodes, n->dir);
     struct buf prefix = n->prefix;
-    bool has_left = !has_stayed(fs, who, buf_span(&prefix), who->begun_us);
+    bool has_left = !has_stayed(fs, who, buf_span(&prefix), since_write_us(fs, who));
 
     dir->last_named.file = file;
     dir->last_named.replaces = replaces;

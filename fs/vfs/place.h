@@ -39,12 +39,11 @@ bool place_may_be_replaced(struct fs *fs, const struct caller *who, struct inode
  */
 int place_prove(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
 /*
- * Call after creating this version of a key by a write that began at since_us, while still in its
- * directory. 0: it is in the right place. -EAGAIN: call place_follow() after leaving. -ENOENT: the
- * directory is removed, and so is the key now.
+ * Call after creating this version of a key, while still in its directory. 0: it is in the right
+ * place. -EAGAIN: call place_follow() after leaving. -ENOENT: the directory is removed, and so is
+ * the key now.
  */
-int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version,
-                  uint64_t since_us);
+int place_confirm(struct fs *fs, struct caller *who, struct span key, struct ballot version);
 /* Takes along what this mount has named in a directory while that left. Ignores errors. */
 void place_follow(struct fs *fs, struct caller *who, struct span key);
 

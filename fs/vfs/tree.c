@@ -73,7 +73,7 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
         return -ESTALE;
     }
     if (err == 0 && made->source == SOURCE_WRITE)
-        err = place_confirm(fs, who, key, made->version, who->begun_us);
+        err = place_confirm(fs, who, key, made->version);
     else if (err == -EAGAIN)
         err = -EHOSTDOWN;
     *unconfirmed = err == -EAGAIN;

@@ -24,6 +24,8 @@ class Tripwire:
         nodes = [{**node, "addr": f"127.0.0.1:{s.getsockname()[1]}"}
                  for node, s in zip(cluster.config["nodes"], self.listeners)]
         self.hold = None
+        self.feed_flows = threading.Event()
+        self.feed_flows.set()
         self.config_path = cluster.dir / "tripwire.json"
         self.config_path.write_text(json.dumps({**cluster.config, "nodes": nodes}))
         for i, listener in enumerate(self.listeners, 1):
@@ -45,6 +47,15 @@ class Tripwire:
                 self.hold = None
             released.set()
 
+    @contextlib.contextmanager
+    def holding_feed(self):
+        """Holds back the change feed until the block ends."""
+        self.feed_flows.clear()
+        try:
+            yield
+        finally:
+            self.feed_flows.set()
+
     def _wait_if_held(self, data):
         if (hold := self.hold) and RECORD_MAGIC in data and hold[0] in data:
             hold[1].set()
@@ -61,13 +72,17 @@ class Tripwire:
                 node = socket.create_connection(("localhost", port))
                 for s in client, node:
                     s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                writing = threading.Event()
-                threading.Thread(target=self._copy, args=(client, node, port, writing), daemon=True).start()
-                threading.Thread(target=self._copy, args=(node, client, None, writing), daemon=True).start()
+                state = threading.Event(), threading.Event()
+                threading.Thread(target=self._copy, args=(client, node, port, *state), daemon=True).start()
+                threading.Thread(target=self._copy, args=(node, client, None, *state), daemon=True).start()
 
-    def _copy(self, source, sink, counted_at, writing):
+    def _copy(self, source, sink, counted_at, writing, watching):
         with contextlib.suppress(OSError), source:
             while data := source.recv(1 << 20):
+                if counted_at and data.startswith(b"GET /watch"):
+                    watching.set()
+                elif not counted_at and watching.is_set():
+                    self.feed_flows.wait()
                 if counted_at and RECORD_MAGIC in data:
                     time.sleep(self.write_delay_s)
                     writing.set()

@@ -133,7 +133,9 @@ def returning(t, b):
 
 
 def racing(t, b, label):
-    """A mount has found the directory in place, but its write arrives after another mount has removed or moved it."""
+    """A mount has found the directory in place, but its write arrives after another mount has removed or moved it.
+
+    Its feed reports that only after the call has returned."""
     def new_file(near, n_links=1):
         file = late.path / "box" / f"for-{near.name}"
         file.write_text("secret")
@@ -143,15 +145,17 @@ def racing(t, b, label):
 
     def outcome(call, path, *inner, instead_of_rmdir=None):
         target = late.path.joinpath("box", path.name, *inner, "late-name")
-        with wire.holding(b"late-name") as held:
-            caller = Threads(1, lambda _: failure(call, target))
-            assert held.wait(30), caller.join()
-            if instead_of_rmdir:
-                instead_of_rmdir(path, path.with_suffix(".moved"))
-            else:
-                for depth in reversed(range(len(inner) + 1)):
-                    path.joinpath(*inner[:depth]).rmdir()
-        return caller.join()[0]
+        with contextlib.ExitStack() as until_returned:
+            with wire.holding(b"late-name") as held:
+                caller = Threads(1, lambda _: failure(call, target))
+                assert held.wait(30), caller.join()
+                until_returned.enter_context(wire.holding_feed())
+                if instead_of_rmdir:
+                    instead_of_rmdir(path, path.with_suffix(".moved"))
+                else:
+                    for depth in reversed(range(len(inner) + 1)):
+                        path.joinpath(*inner[:depth]).rmdir()
+            return caller.join()[0]
 
     def move_and_take_the_name(old, new):
         old.rename(new)
@@ -262,3 +266,5 @@ with Claims() as claims:
         bench = Bench(partial)
         deleting(claims, bench, "4 nodes")
         racing(claims, bench, "4 nodes")
+    with OpenS3(n=6, base_port=25040, store="memory") as wide:  # a key and its directory may share no node
+        racing(claims, Bench(wide), "6 nodes")

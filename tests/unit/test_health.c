@@ -360,6 +360,28 @@ static void progress_counts_only_in_its_epoch(void **state)
     assert_false(health_get(w->h, 0).phase_done);
 }
 
+static void one_unreported_departure_outweighs_a_majority_of_earlier_answers(void **state)
+{
+    struct health *h = ((struct world *)*state)->h;
+    struct span marker = span_str("dir/");
+
+    for (unsigned node = 0; node < N_NODES; node++) {
+        health_follow(h, node, 1);
+        health_note_feed(h, node, change_stamp(7, 10));
+        assert_int_equal(health_feed_has_passed(h, marker, 100), node > N_NODES / 2);
+        health_note_departure(h, node, 100, change_stamp(7, 10));
+    }
+    assert_false(health_feed_has_passed(h, marker, 101));
+
+    health_note_departure(h, 0, 200, change_stamp(7, 11));
+    health_note_departure(h, 0, 150, change_stamp(7, 10)); /* overtaken */
+    assert_false(health_feed_has_passed(h, marker, 100));
+    health_note_feed(h, 0, change_stamp(7, 11));
+    assert_true(health_feed_has_passed(h, marker, 100));
+    health_follow(h, 0, 0);
+    assert_false(health_feed_has_passed(h, marker, 100));
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -385,6 +407,7 @@ int main(void)
                                         setup, teardown),
         T(the_table_grows_and_forgets_a_node_that_moves),
         T(progress_counts_only_in_its_epoch),
+        T(one_unreported_departure_outweighs_a_majority_of_earlier_answers),
     };
 #undef T
 

@@ -292,9 +292,10 @@ void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, ui
 {
     struct health_info *info = &lock_row(h, node)->info;
 
-    if (info->followed_us != 0 && change_stamp_reaches(info->feed_stamp, stamp) &&
-        info->caught_up_us < sent_us)
-        info->caught_up_us = sent_us;
+    if (!change_stamp_reaches(info->departure, stamp))
+        info->departure = stamp;
+    if (info->asked_us < sent_us)
+        info->asked_us = sent_us;
     unlock(h);
 }
 
@@ -311,21 +312,23 @@ uint64_t health_quotas(const struct health *h)
     return h->quotas_serial;
 }
 
-static bool has_caught_up(const struct health *h, const struct ring *ring, struct span key,
-                          uint64_t when_us)
-{
-    const unsigned *replicas = ring_replicas(ring, key);
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
-        n += health_get(h, replicas[i]).caught_up_us >= when_us;
-    return n > ring_n_replicas(ring) / 2;
-}
-
 /* While keys move, a write needs a majority in both rings, so either will do. */
 bool health_feed_has_passed(const struct health *h, struct span marker, uint64_t when_us)
 {
-    return has_caught_up(h, health_layout(h)->ring, marker, when_us);
+    const struct ring *ring = health_layout(h)->ring;
+    const unsigned *replicas = ring_replicas(ring, marker);
+    unsigned n_asked = 0;
+
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++) {
+        struct health_info info = health_get(h, replicas[i]);
+
+        if (info.asked_us < when_us)
+            continue;
+        if (info.followed_us == 0 || !change_stamp_reaches(info.feed_stamp, info.departure))
+            return false;
+        n_asked++;
+    }
+    return n_asked > ring_n_replicas(ring) / 2;
 }
 
 unsigned health_format(struct health *h)

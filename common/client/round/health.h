@@ -39,8 +39,8 @@ struct health_info {
     bool wanted;     /* see health_want_probe() */
     uint64_t followed_us; /* monotonic: the feed has followed it ever since (feed.h); 0: no */
     uint64_t feed_stamp;  /* change_stamp() of the last line that the feed has applied */
-    /* Monotonic: the feed has reported each marker that the node had deleted or moved by then. */
-    uint64_t caught_up_us;
+    uint64_t departure;   /* the newest KNOWN_DEPARTURE in its responses */
+    uint64_t asked_us;    /* monotonic: when the last request that got one was sent */
     uint32_t epoch;       /* of its layout, by its answers */
     bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
     struct phase_progress progress;
@@ -106,7 +106,10 @@ void health_follow(struct health *h, unsigned node, uint64_t since_us);
 void health_note_feed(struct health *h, unsigned node, uint64_t stamp);
 /* Notes the KNOWN_DEPARTURE in the response to a request that was sent at this time. */
 void health_note_departure(struct health *h, unsigned node, uint64_t sent_us, uint64_t stamp);
-/* True if the feed is known to have reported each deletion or move of a marker before that time. */
+/*
+ * True if a majority of the marker's replicas have answered requests sent since that time, and the
+ * feed has reported each deletion or move of a marker that any of them has named since.
+ */
 bool health_feed_has_passed(const struct health *h, struct span marker, uint64_t when_us);
 
 /* The highest KNOWN_QUOTAS that a node has sent; 0: none has. */
