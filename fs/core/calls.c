@@ -223,12 +223,6 @@ int core_move(struct fs *fs, struct caller *who, struct move_args *args)
     return keep_reason(who, err, &why);
 }
 
-int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
-              struct list_result *out)
-{
-    return keep_reason(who, cluster_list(fs->cluster, args, who->waiter, out), &out->why);
-}
-
 int core_each_entry(struct fs *fs, struct caller *who, struct list_args args, visit_fn *visit,
                     void *ctx, bool *followed)
 {
@@ -242,7 +236,7 @@ int core_each_entry(struct fs *fs, struct caller *who, struct list_args args, vi
         struct entry e;
 
         args.start_after = buf_span(&last.next);
-        err = core_list(fs, who, &args, &page);
+        err = keep_reason(who, cluster_list(fs->cluster, &args, who->waiter, &page), &page.why);
         list_result_fini(&last);
         c = cursor_of(buf_span(&page.entries));
         while (err == 0 && (err = entry_next(&c, &e)) > 0)
@@ -298,7 +292,7 @@ int core_list_dir(struct fs *fs, struct caller *who, const struct list_args *arg
     if (listings_get(fs->listings, args, out, mark))
         return 0;
     *mark = cache_mark_dir(fs->inodes, args->prefix);
-    err = core_list(fs, who, args, out);
+    err = keep_reason(who, cluster_list(fs->cluster, args, who->waiter, out), &out->why);
     if (err < 0 || !core_keep_page(fs, args, out, mark))
         mark->epoch = 0;
     return err;

@@ -178,8 +178,6 @@ int core_rename(struct fs *fs, struct caller *who, const struct rename_args *arg
                 struct write_result *out);
 int core_link(struct fs *fs, struct caller *who, const struct link_args *args,
               struct write_result *out);
-int core_list(struct fs *fs, struct caller *who, const struct list_args *args,
-              struct list_result *out);
 /* Sets the callbacks of *args. A long move may be answered early, once it cannot be undone. */
 int core_move(struct fs *fs, struct caller *who, struct move_args *args);
 typedef int visit_fn(void *ctx, const struct entry *e);

@@ -94,6 +94,7 @@ int fs_entry_of(struct fs *fs, struct caller *who, struct span key, const struct
 int fs_check_listed_dir(struct fs *fs, struct caller *who, uint64_t id);
 /* The same after place_prove(), for a call that makes, moves or removes a name in it. */
 int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id);
+int fs_check_dir_for(struct fs *fs, struct caller *who, uint64_t id, const char *new_name);
 /* True if the caller may remove only its own files from dir, which is sticky. (tree.c) */
 bool fs_is_guarded_dir(struct fs *fs, const struct caller *who, struct inode *dir);
 /* Returns the inode of f, unless that is NULL or known to stand for another file. (rename.c) */

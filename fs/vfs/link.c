@@ -128,8 +128,10 @@ int fs_link(struct fs *fs, struct caller *who, uint64_t id, uint64_t parent, con
 {
     struct inode *in = inode_get(fs->inodes, id);
     struct name n;
-    int err = in == NULL ? -ESTALE : in->kind == INODE_DIR ? -EPERM : fs_check_dir(fs, who, parent);
+    int err = in == NULL ? -ESTALE : in->kind == INODE_DIR ? -EPERM : 0;
 
+    if (err == 0)
+        err = fs_check_dir_for(fs, who, parent, text);
     if (err == 0)
         err = name_resolve(fs, who, parent, text, &n);
     if (err != 0) {

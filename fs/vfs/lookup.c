@@ -141,8 +141,6 @@ int fs_take_free_name(struct fs *fs, struct caller *who, const struct name *n,
     if (!fs->nocto)
         return 0;
     err = name_prepare(fs, who, n, &out->found);
-    if (err == 0)
-        walks_looked_up(fs->walks, who, buf_span(&n->file), out);
     return err == 0 ? -EEXIST : err == -ENOENT ? 0 : err;
 }
 
@@ -343,4 +341,18 @@ int fs_check_dir(struct fs *fs, struct caller *who, uint64_t id)
     buf_fini(&xattrs);
     inode_put(fs->inodes, dir);
     return err;
+}
+
+/* Under nocto the name is read first, since those responses spare the read of the marker. */
+int fs_check_dir_for(struct fs *fs, struct caller *who, uint64_t id, const char *new_name)
+{
+    struct lookup_result looked;
+    struct name n;
+
+    if (fs->nocto && !fs->write_behind && name_resolve(fs, who, id, new_name, &n) == 0) {
+        if (fs_take_free_name(fs, who, &n, &looked) == 0)
+            walks_looked_up(fs->walks, who, buf_span(&n.file), &looked);
+        name_fini(fs, &n);
+    }
+    return fs_check_dir(fs, who, id);
 }

@@ -101,7 +101,7 @@ int fs_make(struct fs *fs, struct caller *who, uint64_t parent, const char *text
     struct buf xattrs = {0};
     bool unconfirmed = false;
     struct name n;
-    int err = fs_check_dir(fs, who, parent);
+    int err = fs_check_dir_for(fs, who, parent, text);
 
     if (err == 0 && dir != NULL)
         err = fs_inherit(fs, who, dir, &made->meta, &xattrs);

@@ -138,9 +138,13 @@ def count_nocto(nocto):
         for messages in 2, 0:
             check_costs(each(requests_sent, nocto / "d", read), (40, messages))
 
-    with t.claim("with nocto, reading what the mount has written costs no request"):
+    with t.claim("with nocto, rounds of creating a name that is cached as absent: 2"):
         (nocto / "written").mkdir()
-        each(requests_sent, nocto / "written", write)
+        eq(os.listdir(nocto / "written"), [])
+        eq([(nocto / "written" / name).exists() for name in NAMES], [False] * len(NAMES))
+        check_costs(each(requests_sent, nocto / "written", write), (40, 2))
+
+    with t.claim("with nocto, reading what the mount has written costs no request"):
         check_costs(each(requests_sent, nocto / "written", read), (40, 0))
 
     with t.claim("with nocto, a walk through 200 files takes fewer than 20 rounds"):
