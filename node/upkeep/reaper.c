@@ -120,9 +120,12 @@ static uint64_t *digest_for(struct range *range, const struct reap_item *item)
 /* Twice the same tombstones leave the digests zero. */
 static void add_held(struct range *range, const struct reap_args *asked)
 {
-    for (const struct reap_item *item = asked->items; item < asked->items + asked->n; item++)
+    for (size_t i = 0; i < asked->n; i++) {
+        const struct reap_item *item = &asked->items[i];
+
         if (item->verdict == REAP_HELD)
             *digest_for(range, item) ^= digest_of(item->key, item->version);
+    }
 }
 
 static void range_free(struct range *range)

@@ -451,7 +451,8 @@ static void check_cut(struct run *run, struct actor *a)
     struct cut_page page = {0};
     int err = await(run, cut_list(a->cut, &range, &page, on_done, run));
 
-    for (const struct cut_row *row = page.rows; err == 0 && row < page.rows + page.n; row++) {
+    for (size_t i = 0; err == 0 && i < page.n; i++) {
+        const struct cut_row *row = &page.rows[i];
         struct read_args args = cut_read_args(row, READ_ALL);
         bool is_empty = row->rec.rec.size == 0;
 
@@ -774,6 +775,11 @@ static void a_kill_after_any_message_leaves_a_prefix(void **state)
 
     (void)state;
     run_honestly(plan, &whole);
+    while (whole.n_batches < 2 && plan.n_calls < 200) { /* some seeds draw no barrier for long */
+        plan.n_calls += 25;
+        whole = (struct totals){0};
+        run_honestly(plan, &whole);
+    }
     assert_true(whole.n_batches > 1);
     for (plan.last_message = 1; plan.last_message <= whole.n_messages; plan.last_message += step)
         run_honestly(plan, &sum);
