@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
+#include <time.h>
 #include <unistd.h>
 
 dev_t mountpoint_device(const char *path)
@@ -34,14 +35,13 @@ void mountpoint_visit(const char *path, dev_t device, char *directory)
                            .resolve = RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
     int root = mountpoint_device(path) == device ? open(path, O_PATH | O_CLOEXEC) : -1, parent;
     const char *name = basename(directory);
-    unsigned n_tries = 4;
 
     if (root < 0)
         return;
     parent = (int)syscall(SYS_openat2, root, dirname(directory), &how, sizeof(how));
     if (parent >= 0) {
-        while (linkat(root, ".", parent, name, 0) < 0 && errno == ESTALE && --n_tries > 0)
-            continue; /* a rename between directories was under way */
+        for (int n = 0; n < 250 && linkat(root, ".", parent, name, 0) < 0 && errno == ESTALE; n++)
+            nanosleep(&(struct timespec){.tv_nsec = 2000000}, NULL); /* a rename locks all moves */
         close(parent);
     }
     close(root);
