@@ -220,6 +220,7 @@ static void check_snapshots(struct run *run)
     chronicle_finish(&run->chronicle);
     for (unsigned i = 0; i < 2 && run->sim->opts.seed % 4 == 1; i++) {
         await_recovery(run);
+        sim_run(run->sim, 3 * run->sim->opts.scrub_us); /* a damaged copy would be a second loss */
         sim_node_crash(&run->sim->nodes[i], 1000);
         sim_node_wipe(&run->sim->nodes[i]);
         sim_run(run->sim, 100000);
