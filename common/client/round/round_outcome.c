@@ -104,7 +104,7 @@ static struct set_state set_state_of(const struct round *r, const struct ring *r
             continue;
         if (leg->err == 0 && leg->ans.incarnation >= leg->newest)
             state.n_answered++;
-        else
+        else if (leg->err != -ETIMEDOUT) /* the last try may have had no time left */
             n_failed++;
     }
     state.lost = ring_n_replicas(ring) - n_failed < ring_majority(ring);
