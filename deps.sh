@@ -7,7 +7,7 @@ set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount)
-scripts=(libcmocka-dev python3 python3-hypothesis git iproute2 ed make openssl patch rsync sqlite3 vim-tiny xz-utils acl
+scripts=(libcmocka-dev python3 python3-hypothesis python3-pytest git iproute2 ed make openssl patch rsync sqlite3 vim-tiny xz-utils acl
          libcap2-bin openssh-client)
 test=("${scripts[@]}" clang libclang-rt-dev redis-server clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript
       chromium chromium-driver bash-completion man-db systemd awscli rclone restic python3-boto3)

@@ -3,6 +3,7 @@
 # Prints "PATH,KIND[,SYMBOL...]" for each. The symbols are those that it defines as __wrap_SYMBOL.
 #   preload   interposes on libc with RTLD_NEXT
 #   fs        uses the mount's code, and so the in-memory cluster
+#   pytest    has test functions; any other Python test is a script
 #   node      anything else
 set -eu
 cd "$(dirname "$0")"
@@ -16,6 +17,7 @@ done | xargs -r awk '
     FNR == 1 { flush(); file = FILENAME; kind = "node"; symbols = "" }
     /RTLD_NEXT/ && file ~ /^lib\// { kind = "preload" }
     /^#include "(fs\/|tests\/lib\/(mounts|fake_cluster)\.h)/ { kind = "fs" }
+    /^(def test_|class Test)/ { kind = "pytest" }
     /^[a-z]/ && match($0, /__wrap_[A-Za-z0-9_]+/) {
         symbol = substr($0, RSTART + 7, RLENGTH - 7)
         if (!seen[file, symbol]++) symbols = symbols "," symbol

@@ -68,9 +68,11 @@ alias_target('sim', test_programs['sim'])
 alias_target('programs', kvnode, kvfs, kvctl, preloads, test_programs['tools'])
 
 python = find_program('python3')
-scripts = run_command(discover, 'compat/test_*', 'node/test_*', 'mount/test_*', 'package/test_*',
-  's3/test_*', 'explore/test_*',
-  check: true)
+# Debian's pytest-3 runs with Debian's Python, which sees the packages that deps.sh installs.
+pytest = find_program('pytest-3', 'pytest', required: false)
+pytest_command = (pytest.found() ? [pytest.full_path()] : ['python3', '-m', 'pytest']) + ['-rpsxfE']
+env = find_program('env')
+scripts = run_command(discover, '*/test_*.py', check: true)
 defaults += {'depends': [kvnode, kvfs, kvctl, preloads]}
 foreach entry : scripts.stdout().split()
   script = entry.split(',')[0]
@@ -82,7 +84,8 @@ foreach entry : scripts.stdout().split()
     # These build an earlier release, or the Debian package.
     'timeout': {'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
   }
-  test(script, script.endswith('.py') ? python : bash, args: files(script), kwargs: defaults + how)
+  command = entry.split(',')[1] == 'pytest' ? pytest_command : [python.full_path()]
+  test(script, env, args: [command, files(script)], kwargs: defaults + how)
 endforeach
 
 test('tidy', bash, args: files('tidy.sh'), suite: 'lint', timeout: 300, kwargs: defaults)

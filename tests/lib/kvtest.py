@@ -22,13 +22,16 @@ import tempfile
 import threading
 import time
 import traceback
+import unittest
 
 import platform_marks
 import platforms
+from ports import PortBlock
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-KVNODE = os.environ.get("KVNODE", str(ROOT / "build/node/kvnode"))
-KVFS = os.environ.get("KVFS", str(ROOT / "build/fs/kvfs"))
+BUILD = pathlib.Path(os.environ.get("KVTEST_BUILD", ROOT / "build")).absolute()
+KVNODE = os.environ.get("KVNODE", str(BUILD / "node/kvnode"))
+KVFS = os.environ.get("KVFS", str(BUILD / "fs/kvfs"))
 DEBIAN_PYTHON = "/usr/bin/python3"
 START_LIMIT_S = 30
 STOP_LIMIT_S = 20
@@ -39,8 +42,8 @@ EXIT_SKIPPED = 77  # meson's convention
 # --- claims ---------------------------------------------------------------------------------------
 
 
-class Skip(Exception):
-    """Skips the current test, or outside one the rest of the program. The message says why."""
+class Skip(unittest.SkipTest):
+    """Skips the current test, or outside one the rest of the program. The message says why. pytest obeys it."""
 
 
 def need_root():
@@ -303,10 +306,14 @@ def metric(text, name):
 
 
 class Cluster:
-    """n nodes on base_port+1 .. base_port+n with data in a temporary folder. Nodes are numbered from 1."""
+    """n nodes on base_port+1 .. base_port+n with data in a temporary folder. Nodes are numbered from 1.
 
-    def __init__(self, n=platforms.N_NODES, base_port=18200, rf=3, store="rocksdb", fsync="always", config=None,
+    Without a base_port, the cluster reserves 100 free ports; the test may use those that the nodes do not."""
+
+    def __init__(self, n=platforms.N_NODES, base_port=None, rf=3, store="rocksdb", fsync="always", config=None,
                  args=(), start=True, hosts=None):
+        self.ports = None if base_port else PortBlock()
+        base_port = base_port or self.ports.base
         self.n, self.base_port, self.store, self.fsync, self.args = n, base_port, store, fsync, list(args)
         self.hosts = hosts or {}
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="kvtest-"))
@@ -524,6 +531,8 @@ class Cluster:
         for p in self.procs.values():
             p.wait()
         self.procs.clear()
+        if self.ports:
+            self.ports.release()
         self.remove()
 
     def remove(self):

@@ -10,7 +10,7 @@ from kvtest import Cluster, connect, request
 class SecuredCluster(Cluster):
     """Takes the arguments of Cluster. http() speaks TLS and sends the admin token; so do mounts and kvctl."""
 
-    def __init__(self, n=3, base_port=18200, rf=3, config=None, start=True, **more):
+    def __init__(self, n=3, base_port=None, rf=3, config=None, start=True, **more):
         super().__init__(n, base_port, rf, start=False, **more)
         try:
             self.config_path.unlink()

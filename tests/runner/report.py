@@ -3,10 +3,10 @@ import os
 import re
 import time
 
-# The result lines of a script, and of cmocka, which repeats some in its own summary.
-PASSED = re.compile(r"^(?:ok|\[ +OK \]) (.*)", re.M)
-FAILED = re.compile(r"^(?:not ok|\[ +FAILED +\](?! \d)) (.*)", re.M)
-SKIPPED = re.compile(r"^(?:# skipped:|\[ +SKIPPED \](?! \d)) (.*)", re.M)
+# The result lines of a script, of pytest, and of cmocka, which repeats some in its own summary.
+PASSED = re.compile(r"^(?:ok|PASSED|\[ +OK \]) (.*)", re.M)
+FAILED = re.compile(r"^(?:not ok|(?:FAILED|ERROR)(?= tests/)|\[ +FAILED +\](?! \d)) (.*)", re.M)
+SKIPPED = re.compile(r"^(?:# skipped:|SKIPPED|XFAIL|\[ +SKIPPED \](?! \d)) (.*)", re.M)
 TAIL_LINES = 60
 N_SLOWEST = 10
 LINKER_NOISE = "Cannot export local symbol"  # gold, for each symbol of the sanitizer runtime
