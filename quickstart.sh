@@ -99,7 +99,7 @@ start() {
     cat <<END
 
 Status page: http://$(first_node addr)/
-S3 endpoint: http://$(s3_addr), with any key (see docs/s3.md)
+S3 endpoint: http://$(s3_addr), with any key (see docs/guide/s3.md)
 
 Try:
     echo hello > mnt/greeting; cat mnt/greeting; ls -la mnt

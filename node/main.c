@@ -22,7 +22,7 @@
  *   kv-disk          write and sync large values
  *   kv-s3            hash the sources of S3 copies
  *   kv-watchers      wakes watching clients
- *   kv-NAME          one for each background task (bg_task.h); docs/operating.md lists them
+ *   kv-NAME          one for each background task (bg_task.h); see docs/operations/operating.md
  *   resolver         look up host names
  *
  * Stop order: end the streams of the watchers -> stop accepting and close idle connections -> let
@@ -414,7 +414,7 @@ static void warn_if_exposed(struct service *s, struct span bound)
     s->exposed = true;
     log_event(LOG_LEVEL_WARN, "no-authentication",
               "bound=%s effect=\"anyone who reaches this port can read and write all keys\" "
-              "remedy=\"require tokens: see docs/security.md\"",
+              "remedy=\"require tokens: see docs/operations/security.md\"",
               log_quote(bound.data, bound.len));
 }
 

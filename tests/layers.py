@@ -1,4 +1,4 @@
-"""layers.py [BUILDDIR] - checks the dependency rule of docs/architecture.md, in includes and in linked symbols."""
+"""layers.py [BUILDDIR] - checks the dependency rule of docs/internals/architecture.md in includes and symbols."""
 import json
 import os
 import pathlib

@@ -1,7 +1,7 @@
 #!/bin/bash
 # run.sh [--quick|--both|--soak [MINUTES]|--platform NAME] [FILTER] - installs what is missing, builds and tests.
 # Without options it is the gate, which every change must pass. The last line is "N passed, N failed".
-# See docs/testing.md, or --help.
+# See docs/internals/testing.md, or --help.
 set -u
 cd "$(dirname "$(realpath "$0")")/.." || exit
 case " $* " in

@@ -1,5 +1,6 @@
 /*
- * token_table.h - the cluster's tokens, as the value of one internal key (docs/formats.md).
+ * token_table.h - the cluster's tokens, as the value of one internal key
+ * (docs/internals/formats.md).
  *
  * The first admin token, whose hash is in cluster.json, has a row only once it is revoked. Other
  * tokens are revoked by deleting their rows.

@@ -1,5 +1,5 @@
 /*
- * tree_lock.h - makes a write-behind mount the only one of its tree (docs/writebehind.md).
+ * tree_lock.h - makes a write-behind mount the only one of its tree (docs/guide/writebehind.md).
  *
  * It locks the tree's prefix exclusively, and each prefix above it shared. It has its own lock
  * manager and lease, so it neither needs nor affects the locks of files. A thread notices when the

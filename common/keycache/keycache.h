@@ -1,6 +1,6 @@
 /*
  * keycache.h - the keys as one mount knows them: what the change feed vouches for and, with
- * write-behind, the mount's own changes that are not stored yet (docs/writebehind.md).
+ * write-behind, the mount's own changes that are not stored yet (docs/internals/journal.md).
  *
  * Each call of the client has two forms here. keycache_try_*() answers from memory on any thread,
  * or returns false. The other is an operation (core.h) that loads what is missing, waits for room,

@@ -1,4 +1,7 @@
-/* lease_value.h - what a mount stores under its lease's key (docs/locks.md). Pure. */
+/*
+ * lease_value.h - what a mount stores under its lease's key (docs/internals/lock-protocol.md).
+ * Pure.
+ */
 #ifndef KVFS_COMMON_LOCK_LEASE_VALUE_H
 #define KVFS_COMMON_LOCK_LEASE_VALUE_H
 

@@ -1,5 +1,6 @@
 /*
- * manager.h - one mount's side of the lock protocol (docs/locks.md): a state machine over a client.
+ * manager.h - one mount's side of the lock protocol (docs/internals/lock-protocol.md): a state
+ * machine over a client.
  *
  * Network work runs on the client's loop. Other threads may call the functions marked so, which is
  * how cached locks are granted without a thread switch. Nothing blocks. Callbacks run under the

@@ -1,4 +1,4 @@
-/* table.h - the locks of one file, and their encoding (docs/locks.md). Pure. */
+/* table.h - the locks of one file, and their encoding (docs/internals/lock-protocol.md). Pure. */
 #ifndef KVFS_COMMON_LOCK_TABLE_H
 #define KVFS_COMMON_LOCK_TABLE_H
 

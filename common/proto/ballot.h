@@ -59,7 +59,8 @@ static inline uint64_t ballot_owner(struct ballot b)
 /*
  * The low bits of a counter are a time in microseconds, and those above it are its era. Counters
  * never fall, so a cluster whose counters have run ahead of the clock returns to the present by
- * entering the next era (docs/registers.md, Clocks). The era is 0 unless that has happened.
+ * entering the next era (docs/internals/registers.md, Clocks). The era is 0 unless that has
+ * happened.
  */
 #define BALLOT_ERA_LEN (UINT64_C(1) << 53) /* until the year 2255 */
 #define BALLOT_TIME_MAX_US (BALLOT_ERA_LEN - 1)

@@ -1,5 +1,6 @@
 /*
- * batch_frame.h - several messages, or their responses, in one HTTP body (docs/formats.md).
+ * batch_frame.h - several messages, or their responses, in one HTTP body
+ * (docs/internals/formats.md).
  *
  * Response i belongs to message i. An empty response means that the message was not carried out and
  * must be sent alone. Messages beyond the last response were not reached, and may be batched again.

@@ -1,4 +1,4 @@
-/* effect.c - encodes and applies the effect of an intent (docs/formats.md). */
+/* effect.c - encodes and applies the effect of an intent (docs/internals/formats.md). */
 #include "common/proto/effect.h"
 
 #include "common/base/hash.h"

@@ -1,4 +1,4 @@
-/* links.c - interprets and encodes the link fields of a record (docs/formats.md). */
+/* links.c - interprets and encodes the link fields of a record (docs/internals/formats.md). */
 #include "common/proto/links.h"
 
 #include <errno.h>

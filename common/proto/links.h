@@ -1,5 +1,6 @@
 /*
- * links.h - what a record says about the names of its file (docs/names.md, Hard links). Pure.
+ * links.h - what a record says about the names of its file (docs/internals/names.md, Hard links).
+ * Pure.
  *
  * A file with several names has one *home*, the record that holds its value and a link id for each
  * *alias*. An alias is a name for as long as the home has its id; after that it *dangles*, and

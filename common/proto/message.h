@@ -3,7 +3,7 @@
  * the in-memory network of the tests.
  *
  * A message is a head (all fields, then a checksum), followed by value bytes (which record_verify()
- * checks). Byte tables: docs/formats.md. All spans here are borrowed.
+ * checks). Byte tables: docs/internals/formats.md. All spans here are borrowed.
  *
  * Programs use the newest frame in every format, and an older one only with a node that knows no
  * other. An answer has its request's frame.
@@ -36,14 +36,14 @@ enum message_kind {
     MSG_READ,        /* key, offset, length, pin */
     MSG_LIST,        /* key = prefix, start_after, limit */
     MSG_HELLO,       /* sender's identity; also the health probe */
-    MSG_DIGEST,      /* node, group, digest: do we hold the same? (docs/repair.md) */
+    MSG_DIGEST,      /* node, group, digest: do we hold the same? (docs/internals/repair.md) */
     MSG_KEYS,        /* node, buckets, start_after, limit: list keys, tombstones too */
     MSG_DROP,        /* key, ballot: forget this tombstone, which all replicas hold */
     /* Blocks (block.h). The key is one that they belong to, or will. */
     MSG_STAGE, /* key, length: store and lease the block list that follows the head */
     MSG_FETCH, /* key, refs: return these blocks */
     MSG_HOLD,  /* key, refs: renew the leases of these trees, and tell which are here */
-    /* Cuts (docs/names.md, Cuts). */
+    /* Cuts (docs/internals/names.md, Cuts). */
     MSG_PAUSE,  /* cut: stop storing, and open a view of the store */
     MSG_RESUME, /* cut, view: go on storing, and keep the view for a lease time, or close it */
     MSG_VIEW,   /* cut, key = prefix, start_after, limit: return records of the view */

@@ -3,7 +3,7 @@
  *
  * An answer counts only while no other answer of the round names a newer incarnation of the node
  * that gave it. If one does, the node has lost its disk since it answered, and nothing backs the
- * answer any more (docs/registers.md).
+ * answer any more (docs/internals/registers.md).
  */
 #ifndef KVFS_COMMON_PROTO_QUORUM_H
 #define KVFS_COMMON_PROTO_QUORUM_H

@@ -2,9 +2,9 @@
  * record.c - encodes and decodes what a replica stores of a key besides the value's bytes.
  *
  * The encoding is a fixed part, three lists (recent ids, attributes, chunk checksums) and a
- * checksum; docs/formats.md has the byte table. In every format version the first four bytes are
- * magic and version, and the last eight are the checksum. So a record of a newer version can be
- * told from a damaged one.
+ * checksum; docs/internals/formats.md has the byte table. In every format version the first four
+ * bytes are magic and version, and the last eight are the checksum. So a record of a newer version
+ * can be told from a damaged one.
  *
  * The checksum covers the key, which the record does not contain: a record found under another key
  * (in a mixed-up store, or in the answer to another question) is damaged. It is the hash of two

@@ -1,6 +1,6 @@
 /*
  * record.h - what a replica stores of a key besides the value's bytes, and the one encoding of it,
- * which disk and wire share (byte table in docs/formats.md; a sample of each version in
+ * which disk and wire share (byte table in docs/internals/formats.md; a sample of each version in
  * tests/golden/).
  */
 #ifndef KVFS_COMMON_PROTO_RECORD_H

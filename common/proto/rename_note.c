@@ -1,4 +1,6 @@
-/* rename_note.c - encodes and interprets the rename notes of a record (docs/formats.md). */
+/*
+ * rename_note.c - encodes and interprets the rename notes of a record (docs/internals/formats.md).
+ */
 #include "common/proto/rename_note.h"
 
 #include <errno.h>

@@ -1,5 +1,6 @@
 /*
- * rename_note.h - what a record says about renames from and to its key (docs/names.md, Rename).
+ * rename_note.h - what a record says about renames from and to its key (docs/internals/names.md,
+ * Rename).
  *
  * Notes belong to the key, not to its value: every write carries them along, including a delete.
  * Nothing here blocks, and decoded keys borrow from the encoded list.

@@ -1,6 +1,7 @@
 /*
- * session_tag.h - what a mount's HELLO says about its session (docs/registers.md, Leases). It takes
- * the place of a node's incarnation, which earlier releases ignore in a client's HELLO.
+ * session_tag.h - what a mount's HELLO says about its session (docs/internals/registers.md,
+ * Leases). It takes the place of a node's incarnation, which earlier releases ignore in a client's
+ * HELLO.
  */
 #ifndef KVFS_COMMON_PROTO_SESSION_TAG_H
 #define KVFS_COMMON_PROTO_SESSION_TAG_H

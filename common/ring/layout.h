@@ -1,6 +1,6 @@
 /*
  * layout.h - the nodes of a cluster and the placement of its keys, during one epoch
- * (docs/membership.md). A layout is immutable and does no I/O; any thread may read it.
+ * (docs/internals/membership.md). A layout is immutable and does no I/O; any thread may read it.
  *
  *   STABLE --> JOINING --> MOVING --> CLEANUP --> STABLE      each arrow is a new epoch
  *
@@ -28,7 +28,9 @@ enum layout_phase {
     LAYOUT_CLEANUP, /* nodes erase the keys that are no longer theirs */
 };
 
-/* How far the cluster is with its parent records (docs/names.md). Only format 3 has any. */
+/*
+ * How far the cluster is with its parent records (docs/internals/names.md). Only format 3 has any.
+ */
 enum parents {
     PARENTS_OFF,     /* not needed while every node holds every key */
     PARENTS_KEPT,    /* writers store them, and the next CLEANUP adds those of older keys */

@@ -1,4 +1,4 @@
-/* layout_codec.c - a layout as bytes, on the wire and on disk (docs/formats.md). */
+/* layout_codec.c - a layout as bytes, on the wire and on disk (docs/internals/formats.md). */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,7 @@
 /*
- * member.h - a key as a member of an archive (docs/kvctl.md). A tar header can express only some
- * keys and attributes, so each member of a backup also carries them exactly, in MEMBER_XATTR.
+ * member.h - a key as a member of an archive (docs/operations/kvctl.md). A tar header can express
+ * only some keys and attributes, so each member of a backup also carries them exactly, in
+ * MEMBER_XATTR.
  */
 #ifndef KVFS_CTL_ARCHIVE_MEMBER_H
 #define KVFS_CTL_ARCHIVE_MEMBER_H

@@ -34,10 +34,11 @@ static const struct advice by_state[] = {
 static const struct advice no_quorum = {
     "no_quorum", "Bring back the nodes that are not up. If their data is gone for good, run 'kvctl "
                  "backup --without-quorum', then start empty ones with --accept-data-loss: see "
-                 "docs/disasters.md."};
+                 "docs/operations/disasters.md."};
 static const struct advice displaced = {
-    "displaced", "If the machines have moved, 'kvctl node move' all of them. If they are a copy, "
-                 "start them with a new cluster_id and --separate: see docs/disasters.md."};
+    "displaced",
+    "If the machines have moved, 'kvctl node move' all of them. If they are a copy, "
+    "start them with a new cluster_id and --separate: see docs/operations/disasters.md."};
 static const struct advice partition = {
     "partition", "If this lasts, check the network, certificates and node token of both."};
 static const struct advice damaged = {
@@ -54,7 +55,8 @@ static const struct advice certificate = {
     "certificate", "Renew it with 'kvctl cert', and copy the new files to the node."};
 static const struct advice clock_skew = {
     "clock_skew", "Correct its clock, and keep all clocks synchronized with NTP."};
-static const struct advice exposed = {"exposed", "Turn on TLS and tokens: see docs/security.md."};
+static const struct advice exposed = {"exposed",
+                                      "Turn on TLS and tokens: see docs/operations/security.md."};
 static const struct advice mixed_versions = {"mixed_versions",
                                              "Update the older nodes, one at a time."};
 static const struct advice old_format = {

@@ -1,5 +1,6 @@
 /*
- * kernel_names.h - the names that the kernel may use without asking (docs/caching.md).
+ * kernel_names.h - the names that the kernel may use without asking
+ * (docs/internals/cache-coherence.md).
  *
  * FUSE does not say by which name a request has come, or whether by a descriptor. But the mount
  * knows what it has told the kernel. An inode has at most one cached name. Without one, a request

@@ -1,6 +1,6 @@
 /*
- * locks.h - flock and fcntl locks of a mount (docs/locks.md): joins the lock manager to open files
- * and processes. No FUSE types. Any thread may call; functions that take a caller may block.
+ * locks.h - flock and fcntl locks of a mount (docs/guide/locks.md): joins the lock manager to open
+ * files and processes. No FUSE types. Any thread may call; functions that take a caller may block.
  */
 #ifndef KVFS_FS_LOCK_LOCKS_H
 #define KVFS_FS_LOCK_LOCKS_H

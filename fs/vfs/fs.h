@@ -46,7 +46,7 @@ struct fs_opts {
     bool read_one;
     bool read_only;
     bool nocto; /* opens for reading, and lookups of absent names, trust the change feed */
-    bool write_behind;       /* changes return before they are stored (docs/writebehind.md) */
+    bool write_behind;       /* changes return before they are stored (docs/guide/writebehind.md) */
     bool checks_permissions; /* the kernel does, by default_permissions */
     unsigned max_threads;    /* that serve calls; 0: no limit */
     struct writeback_opts writeback;

@@ -1,6 +1,6 @@
 /*
- * snapfs.h - .kvfs/snapshots: each snapshot as a read-only tree (docs/snapshots.md). No FUSE types;
- * 0 or -errno. Any thread; functions that take a caller may block.
+ * snapfs.h - .kvfs/snapshots: each snapshot as a read-only tree (docs/guide/snapshots.md). No FUSE
+ * types; 0 or -errno. Any thread; functions that take a caller may block.
  *
  *   snapfs.c        names and attributes
  *   snapfs_dir.c    listings

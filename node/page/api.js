@@ -1,4 +1,4 @@
-// api.js - requests to the process that served the page. The types are those of docs/http.md.
+// api.js - requests to the process that served the page. The types are those of docs/guide/http.md.
 
 /**
  * @typedef {object} Peer A node, as another process sees it.

@@ -64,7 +64,7 @@ export function* ownProblems(own) {
   }
   if (exposed) {
     const detail = "Anyone who reaches its port can read and change all data. " +
-      "See docs/security.md.";
+      "See docs/operations/security.md.";
     yield { level: "warn", label: `${node} is open without authentication`, detail };
   }
   if (expires && Date.parse(expires) - Date.now() < CERTIFICATE_WARNING_MS) {

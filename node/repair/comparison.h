@@ -1,6 +1,7 @@
 /*
  * comparison.h - compares this node with one peer: do they hold the same of the keys that they
- * share? Digests come first, then the keys of what differs (docs/repair.md, Anti-entropy).
+ * share? Digests come first, then the keys of what differs (docs/internals/repair.md,
+ * Anti-entropy).
  *
  * Both nodes of a pair compare, and each pulls what it lacks. A comparison belongs to one layout.
  */

@@ -1,7 +1,7 @@
 /*
- * pull.h - copies keys to this node in bulk, within one layout (docs/repair.md, Bulk copying). It
- * merges the key listings of this node and its peers, and keeps many rescues (rescue.h) in flight,
- * so that they share requests and syncs.
+ * pull.h - copies keys to this node in bulk, within one layout (docs/internals/repair.md, Bulk
+ * copying). It merges the key listings of this node and its peers, and keeps many rescues
+ * (rescue.h) in flight, so that they share requests and syncs.
  */
 #ifndef KVFS_NODE_REPAIR_PULL_H
 #define KVFS_NODE_REPAIR_PULL_H

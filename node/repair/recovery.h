@@ -1,6 +1,6 @@
 /*
  * recovery.h - takes a node with a new store to the point where it votes: finds out what the others
- * know of it, and copies what they hold (docs/repair.md).
+ * know of it, and copies what they hold (docs/internals/repair.md).
  */
 #ifndef KVFS_NODE_REPAIR_RECOVERY_H
 #define KVFS_NODE_REPAIR_RECOVERY_H

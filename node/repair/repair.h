@@ -1,7 +1,7 @@
 /*
  * repair.h - what a node does of its own accord so that all replicas come to hold the same: it
  * recovers from a lost disk, compares itself with its peers and copies what is behind, heals what
- * is damaged, drops old tombstones (docs/repair.md), and carries out changes of the ring.
+ * is damaged, drops old tombstones (docs/internals/repair.md), and carries out changes of the ring.
  *
  * Asynchronous, on one event loop, over a client. It changes stores, even its own, only by sending
  * messages, so the simulation runs the same code. Call on the loop's thread, unless a comment

@@ -1,6 +1,6 @@
 /*
  * rescue.h - copies one key of a pull: fetches it from the others and stores it here
- * (docs/repair.md).
+ * (docs/internals/repair.md).
  */
 #ifndef KVFS_NODE_REPAIR_RESCUE_H
 #define KVFS_NODE_REPAIR_RESCUE_H

@@ -1,6 +1,6 @@
 /*
  * tombstones.h - drops, one by one, the old tombstones that reaper.h cannot: each is first seen at
- * all replicas twice, far apart, and then forgotten by each of them (docs/repair.md).
+ * all replicas twice, far apart, and then forgotten by each of them (docs/internals/repair.md).
  */
 #ifndef KVFS_NODE_REPAIR_TOMBSTONES_H
 #define KVFS_NODE_REPAIR_TOMBSTONES_H

@@ -1,6 +1,6 @@
 /*
- * cuts.h - this node's part of a consistent cut (docs/names.md, Cuts): it stops storing for a
- * moment, and keeps a view of its store as it was then. Private to the replica; any thread.
+ * cuts.h - this node's part of a consistent cut (docs/internals/names.md, Cuts): it stops storing
+ * for a moment, and keeps a view of its store as it was then. Private to the replica; any thread.
  */
 #ifndef KVFS_NODE_REPLICA_CUTS_H
 #define KVFS_NODE_REPLICA_CUTS_H

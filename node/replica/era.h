@@ -1,6 +1,6 @@
 /*
  * era.h - brings a replica's counters back to the present after a wrong clock has carried them
- * ahead (docs/registers.md, Clocks). It only raises promises, which is always safe.
+ * ahead (docs/internals/registers.md, Clocks). It only raises promises, which is always safe.
  */
 #ifndef KVFS_NODE_REPLICA_ERA_H
 #define KVFS_NODE_REPLICA_ERA_H

@@ -1,7 +1,7 @@
 /*
- * replica.c - one node's part of docs/registers.md: starting and stopping, how it answers, and what
- * it answers about itself and about all keys. The messages about one key are in replica_key.c,
- * those of repair in replica_repair.c.
+ * replica.c - one node's part of docs/internals/registers.md: starting and stopping, how it
+ * answers, and what it answers about itself and about all keys. The messages about one key are in
+ * replica_key.c, those of repair in replica_repair.c.
  */
 #include "node/replica/replica_impl.h"
 

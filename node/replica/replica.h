@@ -1,6 +1,6 @@
 /*
- * replica.h - one node's part of docs/registers.md: answers PREPARE, ACCEPT, READ, LIST, HELLO and
- * the messages of repair, over a store. No sockets.
+ * replica.h - one node's part of docs/internals/registers.md: answers PREPARE, ACCEPT, READ, LIST,
+ * HELLO and the messages of repair, over a store. No sockets.
  *
  * Any thread may call. Calls block on the store's disk, never on the network. Striped locks make
  * check-then-store atomic per key.

@@ -1,6 +1,6 @@
 /*
  * replica_key.c - what a node answers about one key: PREPARE, READ and DROP. With
- * replica_accept.c, the heart of its part of docs/registers.md.
+ * replica_accept.c, the heart of its part of docs/internals/registers.md.
  *
  * A key whose record or value is damaged is refused to everything except an ACCEPT that may be
  * stored, which makes it whole again, and requests for which a record without its value will do.

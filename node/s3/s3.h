@@ -1,5 +1,5 @@
 /*
- * s3.h - the S3 API (docs/s3.md): a second handler over the same client as routes/.
+ * s3.h - the S3 API (docs/guide/s3.md): a second handler over the same client as routes/.
  *
  * In reading order:
  *   handler.c   the life of a request; addressing.c finds its bucket, auth.c who sends it, and

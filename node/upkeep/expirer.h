@@ -1,6 +1,6 @@
 /*
- * expirer.h - finds the keys that this node should expire (docs/registers.md, Expiry). Its caller
- * deletes them, so the simulation runs the same code.
+ * expirer.h - finds the keys that this node should expire (docs/internals/registers.md, Expiry).
+ * Its caller deletes them, so the simulation runs the same code.
  */
 #ifndef KVFS_NODE_UPKEEP_EXPIRER_H
 #define KVFS_NODE_UPKEEP_EXPIRER_H

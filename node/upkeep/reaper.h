@@ -1,6 +1,6 @@
 /*
  * reaper.h - finds this node's old tombstones, and drops in bulk those that all replicas hold
- * (docs/repair.md, Dropping tombstones).
+ * (docs/internals/repair.md, Dropping tombstones).
  */
 #ifndef KVFS_NODE_UPKEEP_REAPER_H
 #define KVFS_NODE_UPKEEP_REAPER_H

@@ -102,7 +102,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A process listens beyond loopback without authentication. See docs/security.md.
+          summary: A process listens beyond loopback without authentication. See docs/operations/security.md.
 
       - alert: KvfsWriteBackStuck
         expr: kvfs_queued_files > 0

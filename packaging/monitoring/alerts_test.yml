@@ -123,7 +123,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
-              summary: A process listens beyond loopback without authentication. See docs/security.md.
+              summary: A process listens beyond loopback without authentication. See docs/operations/security.md.
 
   - interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-"""behind.py - a sequence in which M is a write-behind mount, judged by the contract in docs/writebehind.md.
+"""behind.py - a sequence in which M is a write-behind mount, judged by the contract in docs/guide/writebehind.md.
 
 M and the other actors take turns as the tree's only writer. M's turn begins once the feed has told it of their changes,
 and ends with a barrier. Until then only M itself must show what it has done."""

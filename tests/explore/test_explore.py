@@ -1,6 +1,6 @@
 """test_explore.py - random steps through all doors have the effects that they have on a local disk.
 
-docs/testing.md describes it, and the variables that it reads."""
+docs/internals/testing.md describes it, and the variables that it reads."""
 import contextlib
 import itertools
 import json

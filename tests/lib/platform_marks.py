@@ -6,7 +6,7 @@ import re
 BLIND = "container", "user"  # kvfs cannot inspect its callers
 EMPTIED_LATE = "a file that is only truncated is stored just after its close"
 
-# What the platform does not allow, as docs/mount.md and docs/configuration.md say.
+# What the platform does not allow, as docs/guide/mount.md and docs/operations/configuration.md say.
 LIMITS = [
     (["container"], "control", "status describe the program|cp and tail work", "kvfs has pid 1 there"),
     (["container"], "faults", "Ctrl-C", "signals do not end a call"),

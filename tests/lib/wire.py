@@ -1,4 +1,4 @@
-"""wire.py - encodes replica messages (docs/formats.md), for requests that no client would send."""
+"""wire.py - encodes replica messages (docs/internals/formats.md), for requests that no client would send."""
 import ctypes
 import re
 import struct

@@ -58,7 +58,7 @@ with Claims() as t, SecuredCluster(base_port=PORT, fsync="never") as c:
 
     with t.claim("every metric that the alerts, the dashboard and the manual name is exported"):
         set_quota(c, "team", "--bytes=1G", "--keys=1M")
-        for file in MONITORING / "alerts.yml", MONITORING / "dashboard.json", ROOT / "docs/monitoring.md":
+        for file in MONITORING / "alerts.yml", MONITORING / "dashboard.json", ROOT / "docs/operations/monitoring.md":
             named = set(re.findall(r"\bkv(?:fs|node)_\w+", file.read_text()))
             assert named, file
             soon(lambda: named - set(re.findall(r"^\w+", scrape_node() + scrape_mount(), re.M)), set())

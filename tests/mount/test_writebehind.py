@@ -1,4 +1,4 @@
-"""test_writebehind.py - the contract of -o writebehind (docs/writebehind.md), with rivals, faults and other features.
+"""test_writebehind.py - the contract of -o writebehind (docs/guide/writebehind.md), with other writers and faults.
 
 The mount has a long `writeback`, so that only barriers store."""
 import fcntl

@@ -1,4 +1,4 @@
-"""test_articles.py - the experiments of the three articles that kvfs comes from, on real processes (docs/articles.md).
+"""test_articles.py - the experiments of the three articles that kvfs comes from, on real processes (docs/guide/replication.md).
 
 Others are elsewhere: agreement of three nodes, 421 and --no-forward in test_replicas.py, one and two nodes down in
 test_quorum.py, gateways and mounts under load in tests/mount/test_gateways.py.

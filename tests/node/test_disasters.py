@@ -1,4 +1,4 @@
-"""test_disasters.py - brings about each disaster of docs/disasters.md, and executes the commands of its section.
+"""test_disasters.py - brings about each disaster of docs/operations/disasters.md, and runs its commands.
 
 A machine is a directory and a loopback address: in the commands, kv1 becomes node-1 and 10.0.0.1 becomes 127.0.0.1.
 """
@@ -21,7 +21,8 @@ from kvtest import KVNODE, ROOT, Claims, Skip, eq, soon, wait_until  # noqa: E40
 from secured import SecuredCluster  # noqa: E402
 
 PORT = 22770
-SECTIONS = dict(section.split("\n", 1) for section in (ROOT / "docs/disasters.md").read_text().split("\n## ")[1:])
+PAGE = (ROOT / "docs/operations/disasters.md").read_text()
+SECTIONS = dict(section.split("\n", 1) for section in PAGE.split("\n## ")[1:])
 UNIT = (ROOT / "packaging/systemd/kvnode@.service.in").read_text()
 STAND_INS = """
 hostname() { echo $MACHINE; }

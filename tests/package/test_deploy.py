@@ -1,6 +1,6 @@
-"""test_deploy.py - builds the Debian package, and runs the commands of docs/deploy.md on three fresh machines.
+"""test_deploy.py - builds the Debian package, and follows docs/operations/deploy.md on three fresh machines.
 
-KVTEST_DEPLOY=1 builds a clone of HEAD; KVTEST_DEPLOY=FILE.deb uses that package. See docs/testing.md.
+KVTEST_DEPLOY=1 builds a clone of HEAD; KVTEST_DEPLOY=FILE.deb uses that package. See docs/internals/testing.md.
 """
 import contextlib
 import json
@@ -19,7 +19,7 @@ from containers import Container, base_image, download, run
 from kvtest import EXIT_SKIPPED, ROOT, Claims, eq, need_root, soon
 from machines import Machines
 
-PAGE = (ROOT / "docs/deploy.md").read_text()
+PAGE = (ROOT / "docs/operations/deploy.md").read_text()
 ADDRESSES = {"kv1": "10.0.0.1", "kv2": "10.0.0.2", "kv3": "10.0.0.3"}
 BACKUP = "var/backups/kvfs.tar"
 # Covers names, contents, owners, modes, modification times and extended attributes.

@@ -61,7 +61,7 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             eq(run(prefix / "bin" / program, "--version").split()[:2], [program, version])
 
     with t.claim("the manual, the alert rules and the dashboard are installed"):
-        for path in ("doc/kvfs/deploy.md", "kvfs/monitoring/alerts.yml", "kvfs/monitoring/dashboard.json"):
+        for path in ("doc/kvfs/operations/deploy.md", "kvfs/monitoring/alerts.yml", "kvfs/monitoring/dashboard.json"):
             assert (prefix / "share" / path).is_file(), path
 
     for program in PROGRAMS:

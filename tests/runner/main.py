@@ -135,7 +135,8 @@ def processes_and_mounts():
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser("tests/run.sh", description="Without options, runs the gate. See docs/testing.md.")
+    parser = argparse.ArgumentParser("tests/run.sh",
+                                     description="Without options, runs the gate. See docs/internals/testing.md.")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="only the plain build")
     mode.add_argument("--both", action="store_true", help="on the plain build and under sanitizers, and fuzzing")

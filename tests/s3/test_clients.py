@@ -34,7 +34,7 @@ def contents(top):
 
 
 class Tools:
-    """The three clients, set up as in docs/s3.md, for node 1 and with nothing of the user's environment."""
+    """The three clients, set up as in docs/guide/s3.md, for node 1 and with nothing of the user's environment."""
 
     def __init__(self, c):
         access_key, secret = c.credentials("tools")

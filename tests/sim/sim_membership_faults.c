@@ -1,6 +1,7 @@
 /*
- * sim_membership_faults.c - one or more planted faults for each rule of docs/membership.md. Each
- * has a script that passes without the fault, and shows the expected symptom with it.
+ * sim_membership_faults.c - one or more planted faults for each rule of
+ * docs/internals/membership.md. Each has a script that passes without the fault, and shows the
+ * expected symptom with it.
  */
 #include <errno.h>
 #include <setjmp.h>

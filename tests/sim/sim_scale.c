@@ -1,6 +1,7 @@
 /*
- * sim_scale.c - counts requests and bytes by cluster size, for docs/membership.md, and checks that
- * lookups, reads, writes and idle probes do not grow with it, and listings and changes linearly.
+ * sim_scale.c - counts requests and bytes by cluster size, for docs/internals/membership.md, and
+ * checks that lookups, reads, writes and idle probes do not grow with it, and listings and changes
+ * linearly.
  *
  * sim_scale [NODES...]; the default is 3, 12, 24 and 100.
  */

@@ -18,7 +18,7 @@
 #define KEY "dir/a b"
 #define N_REQUESTS 15u
 #define N_ANSWERS 15u
-/* Offsets of fields in the frame, as in the tables of docs/formats.md. */
+/* Offsets of fields in the frame, as in the tables of docs/internals/formats.md. */
 #define AT_FORMAT 3u
 #define AT_LEN 4u
 #define AT_KIND 20u

@@ -16,7 +16,7 @@
 #define GOLDEN_V1 "tests/golden/record_v1.bin"
 #define GOLDEN_V2 "tests/golden/record_v2.bin"
 #define SAMPLE_KEY "user:42"
-/* Offsets of fields, from the table in docs/formats.md. */
+/* Offsets of fields, from the table in docs/internals/formats.md. */
 #define AT_FORMAT 3u
 #define AT_FLAGS 4u
 #define AT_SIZE 32u

@@ -182,7 +182,7 @@ static void a_policy_that_throws_data_away_is_found_by_info_or_by_config(void **
     be_user(f, "kv", "kv", "-config");
     assert_int_equal(try_open(f), -EINVAL);
     assert_non_null(strstr(f->why.msg, "noeviction"));
-    be_user(f, "kv", "kv", "-@dangerous"); /* as in docs/redis.md, but without INFO */
+    be_user(f, "kv", "kv", "-@dangerous"); /* as in docs/operations/redis.md, but without INFO */
     redis_do(f, "ACL", "SETUSER", "kv", "+config|get");
     assert_int_equal(try_open(f), -EINVAL);
     assert_non_null(strstr(f->why.msg, "noeviction"));

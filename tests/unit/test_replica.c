@@ -1,6 +1,6 @@
 /*
  * test_replica.c - the answers of one replica over the store in memory: each rule of
- * docs/registers.md, "What a replica answers".
+ * docs/internals/registers.md, "What a replica answers".
  */
 #include <setjmp.h>
 #include <stdarg.h>

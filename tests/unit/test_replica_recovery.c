@@ -1,6 +1,6 @@
 /*
  * test_replica_recovery.c - a replica whose store is new, or not trusted: it does not vote, stores
- * what the others send it, and votes again only as docs/repair.md allows.
+ * what the others send it, and votes again only as docs/internals/repair.md allows.
  */
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /*
  * blocks.h - operations (core.h) on the bytes of values, whatever record names them
- * (docs/registers.md, Blocks).
+ * (docs/internals/registers.md, Blocks).
  */
 #ifndef KVFS_COMMON_CLIENT_BLOCKS_BLOCKS_H
 #define KVFS_COMMON_CLIENT_BLOCKS_BLOCKS_H

@@ -1,5 +1,5 @@
 /*
- * capture.h - creates a snapshot: copies a cut into keys of its own (docs/snapshots.md).
+ * capture.h - creates a snapshot: copies a cut into keys of its own (docs/guide/snapshots.md).
  *
  *   capture.c      enters it in the catalog, and commits it or gives it up
  *   fill.c         goes through the cut, with many copies under way

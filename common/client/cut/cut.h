@@ -1,6 +1,6 @@
 /*
- * cut.h - all keys below a prefix as they were at one instant (docs/names.md, Cuts). The nodes
- * keep views of their stores for as long as the cut is open.
+ * cut.h - all keys below a prefix as they were at one instant (docs/internals/names.md, Cuts). The
+ * nodes keep views of their stores for as long as the cut is open.
  *
  *   cut.c    pauses and resumes the nodes, and renews their views
  *   scan.c   merges the views into the newest record of each key

@@ -1,6 +1,6 @@
 /*
- * codec.h - the value of a journal (docs/formats.md, Journal): the bytes of all extents, a *table*
- * of the changes, and a trailer that says where the table begins. No I/O.
+ * codec.h - the value of a journal (docs/internals/formats.md, Journal): the bytes of all extents,
+ * a *table* of the changes, and a trailer that says where the table begins. No I/O.
  */
 #ifndef KVFS_COMMON_CLIENT_JOURNAL_CODEC_H
 #define KVFS_COMMON_CLIENT_JOURNAL_CODEC_H

@@ -1,6 +1,6 @@
 /*
  * journal.h - stores the changes of many keys as one: all of them or none, whenever their writer
- * dies (docs/writebehind.md). These are operations like those of core.h. Their arguments are
+ * dies (docs/internals/journal.md). These are operations like those of core.h. Their arguments are
  * borrowed until done(). They have no deadline, but each of their steps has the client's timeout.
  *
  * A *batch* is committed by writing it to the *journal* of its tree, an internal key. Its

@@ -1,4 +1,4 @@
-/* expire.h - the write that deletes a key when it is due (docs/registers.md, Expiry). */
+/* expire.h - the write that deletes a key when it is due (docs/internals/registers.md, Expiry). */
 #ifndef KVFS_COMMON_CLIENT_KEYS_EXPIRE_H
 #define KVFS_COMMON_CLIENT_KEYS_EXPIRE_H
 

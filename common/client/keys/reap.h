@@ -1,4 +1,6 @@
-/* reap.h - checks or drops many tombstones at once (docs/repair.md, Dropping tombstones). */
+/*
+ * reap.h - checks or drops many tombstones at once (docs/internals/repair.md, Dropping tombstones).
+ */
 #ifndef KVFS_COMMON_CLIENT_KEYS_REAP_H
 #define KVFS_COMMON_CLIENT_KEYS_REAP_H
 

@@ -1,4 +1,7 @@
-/* link.h - changes the names of files: renames and hard links (docs/names.md); see core.h. */
+/*
+ * link.h - changes the names of files: renames and hard links (docs/internals/names.md); see
+ * core.h.
+ */
 #ifndef KVFS_COMMON_CLIENT_LINK_LINK_H
 #define KVFS_COMMON_CLIENT_LINK_LINK_H
 

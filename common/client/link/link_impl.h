@@ -1,5 +1,5 @@
 /*
- * link_impl.h - the client's side of hard links (docs/names.md, Hard links).
+ * link_impl.h - the client's side of hard links (docs/internals/names.md, Hard links).
  *
  *   read_alias.c    a READ that meets an alias
  *   write_chase.c   a WRITE that meets an alias or a forward, or deletes a name of a linked file

@@ -13,7 +13,7 @@
  *   - Nothing that was fetched while changed() reported its key, or while live() or partial() was
  *     called. To notice, compare a generation that was taken before the fetch began.
  *
- * The proof is in docs/caching.md, "Why cached results are safe".
+ * The proof is in docs/internals/cache-coherence.md, "Why cached results are safe".
  */
 #ifndef KVFS_COMMON_CLIENT_LISTING_FEED_H
 #define KVFS_COMMON_CLIENT_LISTING_FEED_H

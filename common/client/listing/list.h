@@ -1,4 +1,4 @@
-/* list.h - a settled listing of the keys with a prefix (docs/names.md); see core.h. */
+/* list.h - a settled listing of the keys with a prefix (docs/internals/names.md); see core.h. */
 #ifndef KVFS_COMMON_CLIENT_LISTING_LIST_H
 #define KVFS_COMMON_CLIENT_LISTING_LIST_H
 

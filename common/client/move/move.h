@@ -1,5 +1,5 @@
 /*
- * move.h - moves a directory: its marker and all keys below it (docs/names.md, Moving a
+ * move.h - moves a directory: its marker and all keys below it (docs/internals/names.md, Moving a
  * directory). These are operations like those of core.h. Their arguments are borrowed until
  * done(). They have no deadline, but each of their steps has the client's timeout.
  *

@@ -1,6 +1,6 @@
 /*
  * inherit.h - finds the directory from which a new key inherits a default ACL or a group
- * (docs/names.md, "Inheritance"). Mounts do that for themselves.
+ * (docs/internals/names.md, "Inheritance"). Mounts do that for themselves.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_INHERIT_H
 #define KVFS_COMMON_CLIENT_NAMES_INHERIT_H

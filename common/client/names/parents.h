@@ -1,6 +1,6 @@
 /*
- * parents.h - keeps the invariant on which lookups rest (docs/names.md, "Parent records"): if a
- * live key begins with "p/", the key "p/" has a record, be it a tombstone.
+ * parents.h - keeps the invariant on which lookups rest (docs/internals/names.md, "Parent
+ * records"): if a live key begins with "p/", the key "p/" has a record, be it a tombstone.
  */
 #ifndef KVFS_COMMON_CLIENT_NAMES_PARENTS_H
 #define KVFS_COMMON_CLIENT_NAMES_PARENTS_H

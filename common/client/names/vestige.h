@@ -1,5 +1,6 @@
 /*
- * vestige.h - a directory keeps its rights when its key is deleted (docs/names.md, Vestiges).
+ * vestige.h - a directory keeps its rights when its key is deleted (docs/internals/names.md,
+ * Vestiges).
  *
  * A write with `as_keys` that deletes a marker with file attributes stores a vestige (marker.h)
  * instead of a tombstone. Operations with `as_keys` take that for a tombstone. All others see the

@@ -6,7 +6,7 @@
  *   mend    runs client_mend() for a key of which some replica was seen to be stale or damaged.
  *
  * Both are bounded in rate and number, however busy the client is. What exceeds that is dropped:
- * the nodes find it when they compare their stores (docs/repair.md).
+ * the nodes find it when they compare their stores (docs/internals/repair.md).
  */
 #include <errno.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /*
- * client_read.c - READ (docs/registers.md): before the reader gets an answer, a majority has named
- * the newest version, or was brought up to it.
+ * client_read.c - READ (docs/internals/registers.md): before the reader gets an answer, a majority
+ * has named the newest version, or was brought up to it.
  *
  *   ask      a majority of the replicas: the first for the value, the others for the record alone.
  *            One that fails or is slow is replaced by the next. With `peek`, also as many other

@@ -1,6 +1,6 @@
 /*
- * client_write.c - WRITE (docs/registers.md): single-register Paxos with a changing value (Rystsov,
- * CASPaxos 2018) and exact retries.
+ * client_write.c - WRITE (docs/internals/registers.md): single-register Paxos with a changing value
+ * (Rystsov, CASPaxos 2018) and exact retries.
  *
  * One try (struct write_attempt), with a fresh ballot b:
  *

@@ -1,5 +1,5 @@
 /*
- * expiry.h - when a key expires (docs/registers.md, Expiry). No I/O.
+ * expiry.h - when a key expires (docs/internals/registers.md, Expiry). No I/O.
  *
  * An expiry is counted from a time that a majority of the nodes' clocks have not passed, and is due
  * once a majority has reached it. A minority of wrong clocks can thus only delay it. If the

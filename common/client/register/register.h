@@ -1,5 +1,6 @@
 /*
- * register.h - READ, WRITE and repair of one key, by CASPaxos (docs/registers.md); see core.h.
+ * register.h - READ, WRITE and repair of one key, by CASPaxos (docs/internals/registers.md); see
+ * core.h.
  *
  * Programs read and write through names/names.h, which takes the same arguments. Those about files,
  * directories and renames are for the floors above this one, which get them through hooks.h.
@@ -262,7 +263,7 @@ void write_result_fini(struct write_result *r);
 /* Moves a result out of a done() into *to, which is finished first. The reports are dropped. */
 void write_result_take(struct write_result *to, struct write_result *from);
 
-/* --- repair (docs/repair.md) ------------------------------------------------------------------ */
+/* --- repair (docs/internals/repair.md) -------------------------------------------------------- */
 
 /*
  * A WRITE that changes nothing: stores the newest record again under a fresh ballot with a counter

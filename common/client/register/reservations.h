@@ -1,7 +1,7 @@
 /*
  * reservations.h - what this process knows of the keys that it has just written or prepared, so
- * that their next write takes one round (docs/registers.md, One-round writes). Shared by its
- * clients, and bounded: any entry may be evicted at any time. Any thread; times are monotonic.
+ * that their next write takes one round (docs/internals/registers.md, One-round writes). Shared by
+ * its clients, and bounded: any entry may be evicted at any time. Any thread; times are monotonic.
  */
 #ifndef KVFS_COMMON_CLIENT_REGISTER_RESERVATIONS_H
 #define KVFS_COMMON_CLIENT_REGISTER_RESERVATIONS_H

@@ -1,5 +1,5 @@
 /*
- * intent.h - the client's side of the rename protocol (docs/names.md, Rename).
+ * intent.h - the client's side of the rename protocol (docs/internals/names.md, Rename).
  *
  *   transaction.c    claims the sources and writes the target
  *   read_intent.c    a READ that meets an intent or follows a forward

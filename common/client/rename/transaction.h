@@ -1,7 +1,7 @@
 /*
- * transaction.h - changes several keys in one step (docs/names.md, Rename). Each *source* is
- * claimed with an intent that says what will become of it. The write of the *target* commits them
- * all. A plain rename has one source, which is deleted.
+ * transaction.h - changes several keys in one step (docs/internals/names.md, Rename). Each *source*
+ * is claimed with an intent that says what will become of it. The write of the *target* commits
+ * them all. A plain rename has one source, which is deleted.
  */
 #ifndef KVFS_COMMON_CLIENT_RENAME_TRANSACTION_H
 #define KVFS_COMMON_CLIENT_RENAME_TRANSACTION_H

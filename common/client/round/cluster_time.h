@@ -1,7 +1,7 @@
 /*
  * cluster_time.h - the time that a majority of the nodes' wall clocks have reached. Ballots and
  * HTTP dates use it, so one wrong clock misleads nobody, not even its own process. Safety does not
- * depend on it (docs/registers.md, Clocks). Any thread; no call does I/O.
+ * depend on it (docs/internals/registers.md, Clocks). Any thread; no call does I/O.
  */
 #ifndef KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H
 #define KVFS_COMMON_CLIENT_ROUND_CLUSTER_TIME_H

@@ -1,5 +1,6 @@
 /*
- * gather.h - sums usage over the cluster, one copy of each key (docs/quotas.md, Counting).
+ * gather.h - sums usage over the cluster, one copy of each key (docs/internals/quota-accounting.md,
+ * Counting).
  *
  * The voting nodes are put in an order, and each replica set is counted by its first member in it.
  * So the sum is whole while any member of every set responds. If a node fails, all are asked anew.

@@ -1,4 +1,4 @@
-/* marker.c - encodes the claim and the origin of a directory move (docs/formats.md). */
+/* marker.c - encodes the claim and the origin of a directory move (docs/internals/formats.md). */
 #include "common/proto/attrs/marker.h"
 
 #include <errno.h>

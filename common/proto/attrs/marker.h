@@ -1,7 +1,7 @@
 /*
  * marker.h - what the marker of a directory says about a move of it, and whether its key is deleted
- * (docs/names.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the record,
- * and a malformed attribute counts as none.
+ * (docs/internals/names.md, Moving a directory, and Vestiges). Pure; decoded keys borrow from the
+ * record, and a malformed attribute counts as none.
  */
 #ifndef KVFS_COMMON_PROTO_ATTRS_MARKER_H
 #define KVFS_COMMON_PROTO_ATTRS_MARKER_H

@@ -1,4 +1,7 @@
-/* catalog.c - encodes the catalog (docs/formats.md), and finds, adds and removes its entries. */
+/*
+ * catalog.c - encodes the catalog (docs/internals/formats.md), and finds, adds and removes its
+ * entries.
+ */
 #include "common/proto/snapshot/catalog.h"
 
 #include <errno.h>

@@ -1,5 +1,5 @@
 /*
- * catalog.h - the list of a cluster's snapshots, and their schedule (docs/snapshots.md).
+ * catalog.h - the list of a cluster's snapshots, and their schedule (docs/guide/snapshots.md).
  * It is the value of one internal key. Pure; times are the cluster's, in microseconds.
  */
 #ifndef KVFS_COMMON_PROTO_SNAPSHOT_CATALOG_H

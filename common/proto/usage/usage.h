@@ -1,4 +1,4 @@
-/* usage.h - what a record counts for in `kvctl du` and in quotas (docs/quotas.md). Pure. */
+/* usage.h - what a record counts for in `kvctl du` and in quotas (docs/guide/quotas.md). Pure. */
 #ifndef KVFS_COMMON_PROTO_USAGE_USAGE_H
 #define KVFS_COMMON_PROTO_USAGE_USAGE_H
 

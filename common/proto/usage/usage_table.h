@@ -1,6 +1,6 @@
 /*
  * usage_table.h - prefixes with their usage and limits: the cluster's quotas, and what nodes report
- * about quotas and directories (byte table in docs/formats.md). Pure.
+ * about quotas and directories (byte table in docs/internals/formats.md). Pure.
  */
 #ifndef KVFS_COMMON_PROTO_USAGE_USAGE_TABLE_H
 #define KVFS_COMMON_PROTO_USAGE_USAGE_TABLE_H

@@ -1,6 +1,6 @@
 /*
- * marks.h - detects a store that was put back to an earlier state (docs/repair.md, A reverted
- * store).
+ * marks.h - detects a store that was put back to an earlier state (docs/internals/repair.md, A
+ * reverted store).
  *
  * A mark is a counter that a store keeps for one peer. After the store has changed, it durably
  * raises the mark and tells the peer, which remembers it. A peer that remembers a higher mark than

@@ -50,8 +50,8 @@ struct ballot promises_get(const struct promises *p, unsigned slot);
  */
 int promises_raise(struct promises *p, unsigned slot, struct ballot b);
 /*
- * The grace period of a locked slot's promise (docs/registers.md, Contention), in monotonic time.
- * promises_raise() to that ballot or above ends it.
+ * The grace period of a locked slot's promise (docs/internals/registers.md, Contention), in
+ * monotonic time. promises_raise() to that ballot or above ends it.
  */
 uint64_t promises_grace_end_us(const struct promises *p, unsigned slot);
 void promises_grant_grace(struct promises *p, unsigned slot, uint64_t end_us);

@@ -1,7 +1,7 @@
 /*
  * dead_ranges.h - key ranges in which this node has nothing but tombstones that a quorum has
- * stored. Listings skip them (docs/names.md, Listing). The set is a cache in bounded memory:
- * losing a range costs only time. Any thread; no I/O.
+ * stored. Listings skip them (docs/internals/names.md, Listing). The set is a cache in bounded
+ * memory: losing a range costs only time. Any thread; no I/O.
  */
 #ifndef KVFS_NODE_REPLICA_TABLES_DEAD_RANGES_H
 #define KVFS_NODE_REPLICA_TABLES_DEAD_RANGES_H

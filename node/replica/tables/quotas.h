@@ -1,5 +1,6 @@
 /*
- * quotas.h - the quotas as this replica enforces them (docs/quotas.md, Counting).
+ * quotas.h - the quotas as this replica enforces them (docs/internals/quota-accounting.md,
+ * Counting).
  *
  * The use of a quota is the cluster's. It changes at once with each record that this node stores,
  * and node/upkeep/warden.h adds what the other replica sets hold. Any thread; never blocks.

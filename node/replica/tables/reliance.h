@@ -1,6 +1,7 @@
 /*
- * reliance.h - until when readers rely on a directory's handing nothing down (docs/names.md,
- * Inheritance). Keys share slots, which only makes a writer wait. Any thread.
+ * reliance.h - until when readers rely on a directory's handing nothing down
+ * (docs/internals/names.md, Inheritance). Keys share slots, which only makes a writer wait. Any
+ * thread.
  */
 #ifndef KVFS_NODE_REPLICA_TABLES_RELIANCE_H
 #define KVFS_NODE_REPLICA_TABLES_RELIANCE_H

@@ -1,5 +1,6 @@
 /*
- * multipart.h - multipart uploads as internal keys of the class KEY_PART (docs/formats.md).
+ * multipart.h - multipart uploads as internal keys of the class KEY_PART
+ * (docs/internals/formats.md).
  *
  * A part is placed like its object, so completing finds its blocks on the object's replicas. An
  * upload's record has the object's metadata, and all its parts expire when it does.

@@ -1,8 +1,8 @@
 /*
  * parts.h - where the parts of a multipart object lie, and their checksums. Pure.
  *
- * The table is a hidden attribute beside the seal (docs/formats.md). Parts are numbered by their
- * position, from 1 on. An object without a table is its own only part.
+ * The table is a hidden attribute beside the seal (docs/internals/formats.md). Parts are numbered
+ * by their position, from 1 on. An object without a table is its own only part.
  */
 #ifndef KVFS_NODE_S3_PROTOCOL_PARTS_H
 #define KVFS_NODE_S3_PROTOCOL_PARTS_H

@@ -1,8 +1,8 @@
 /*
  * seal.h - what an S3 write knows about its value: the MD5 and a checksum. Pure.
  *
- * A seal is a hidden attribute (docs/formats.md) that names the value that it was made for. Other
- * writers need not know about it: any change of the bytes breaks it.
+ * A seal is a hidden attribute (docs/internals/formats.md) that names the value that it was made
+ * for. Other writers need not know about it: any change of the bytes breaks it.
  */
 #ifndef KVFS_NODE_S3_PROTOCOL_SEAL_H
 #define KVFS_NODE_S3_PROTOCOL_SEAL_H

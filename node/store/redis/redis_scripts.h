@@ -1,6 +1,6 @@
 /*
  * redis_scripts.h - the changes that Redis makes in one step: Lua scripts, run by its server. These
- * are the keys in Redis (docs/redis.md explains them for people):
+ * are the keys in Redis (docs/operations/redis.md explains them for people):
  *
  *   kvfs:owner    hash: whose data it is, and which kvnode uses it         redis_claim.h
  *   kvfs:session  the word that every access must name: TOKEN:NUMBER       redis_pool.h

@@ -1,6 +1,6 @@
 /*
- * store_redis.h - the store in a Redis of this node's own: redis://HOST:PORT/DB. docs/redis.md
- * tells what is kept under which key, and what is promised when.
+ * store_redis.h - the store in a Redis of this node's own: redis://HOST:PORT/DB.
+ * docs/operations/redis.md tells what is kept under which key, and what is promised when.
  */
 #ifndef KVFS_NODE_STORE_REDIS_STORE_REDIS_H
 #define KVFS_NODE_STORE_REDIS_STORE_REDIS_H
