@@ -9,14 +9,14 @@
 
 int census_set_layout(struct census *c, const struct layout *l, unsigned self)
 {
-    struct citizen *citizens = calloc(l->n_nodes, sizeof(*citizens));
+    struct peer_status *peers = calloc(l->n_nodes, sizeof(*peers));
 
-    if (citizens == NULL)
+    if (peers == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < l->n_nodes; i++)
-        citizens[i].shares = i != self && layout_shares(l, self, i);
-    free(c->citizens);
-    c->citizens = citizens;
+        peers[i].shares = i != self && layout_shares(l, self, i);
+    free(c->peers);
+    c->peers = peers;
     c->layout = l;
     c->self = self;
     return 0;
@@ -24,7 +24,7 @@ int census_set_layout(struct census *c, const struct layout *l, unsigned self)
 
 void census_fini(struct census *c)
 {
-    free(c->citizens);
+    free(c->peers);
     *c = (struct census){0};
 }
 
@@ -34,7 +34,7 @@ void census_begin(struct census *c, bool announcing)
 {
     c->announcing = announcing;
     for (unsigned i = 0; i < c->layout->n_nodes; i++)
-        c->citizens[i].heard = false;
+        c->peers[i].heard = false;
 }
 
 uint64_t census_known_as(const struct census *c, const struct answer *a, uint32_t flag)
@@ -47,7 +47,7 @@ uint64_t census_known_as(const struct census *c, const struct answer *a, uint32_
 
 void census_hear(struct census *c, unsigned node, const struct answer *a, uint64_t own)
 {
-    struct citizen *z = &c->citizens[node];
+    struct peer_status *z = &c->peers[node];
 
     z->asked = true;
     z->err = 0;
@@ -62,21 +62,21 @@ void census_hear(struct census *c, unsigned node, const struct answer *a, uint64
 
 void census_failed(struct census *c, unsigned node, int err)
 {
-    c->citizens[node].asked = true;
-    c->citizens[node].err = err;
+    c->peers[node].asked = true;
+    c->peers[node].err = err;
 }
 
 /* --- what follows ----------------------------------------------------------------------------- */
 
 bool census_is_whole(const struct census *c, unsigned node)
 {
-    const struct citizen *z = &c->citizens[node];
+    const struct peer_status *z = &c->peers[node];
 
     return z->err == 0 && z->heard && z->state != NODE_RECOVERING;
 }
 
 /* True if nothing was ever stored there that this node could have had a part in. */
-static bool is_blank(const struct citizen *z)
+static bool is_blank(const struct peer_status *z)
 {
     if (!z->asked || z->err != 0 || !z->heard)
         return false;
@@ -122,14 +122,14 @@ struct verdict census_verdict(const struct census *c)
     struct verdict v = {l->epoch == 0, is_enough(c, l->ring) && is_enough(c, l->next)};
 
     for (unsigned i = 0; i < l->n_nodes; i++)
-        v.all_blank &= !c->citizens[i].shares || is_blank(&c->citizens[i]);
+        v.all_blank &= !c->peers[i].shares || is_blank(&c->peers[i]);
     return v;
 }
 
 bool census_all_heard(const struct census *c)
 {
     for (unsigned i = 0; i < c->layout->n_nodes; i++) {
-        const struct citizen *z = &c->citizens[i];
+        const struct peer_status *z = &c->peers[i];
 
         if (z->shares && (z->err != 0 || !z->heard))
             return false;
@@ -153,7 +153,7 @@ unsigned census_count_whole(const struct census *c, struct span key, unsigned *f
 
 const char *census_explain(const struct census *c, unsigned node)
 {
-    const struct citizen *z = &c->citizens[node];
+    const struct peer_status *z = &c->peers[node];
 
     if (!z->asked)
         return "not asked yet";

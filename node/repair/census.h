@@ -5,7 +5,7 @@
 #include "common/client/client.h"
 
 /* What is known of another node. */
-struct citizen {
+struct peer_status {
     bool shares; /* keys with this node */
     bool asked;  /* a probe has ended, whatever the result */
     int err;     /* 0: the last probe was answered, and says: */
@@ -15,11 +15,11 @@ struct citizen {
     uint64_t incarnation, n_keys;
 };
 
-/* citizens: by node index; the entry of this node itself (self) has no meaning. */
+/* peers: by node index; the entry of this node itself (self) has no meaning. */
 struct census {
     const struct layout *layout; /* borrowed; only answers of its epoch count */
     unsigned self;
-    struct citizen *citizens;
+    struct peer_status *peers;
     bool announcing; /* the others are asked to store that this life will vote */
     uint64_t floor;  /* the highest that others reported */
 };

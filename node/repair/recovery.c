@@ -155,7 +155,7 @@ static void recovery_found(struct recovery *rc)
     int err = others == NULL ? -ENOMEM : 0;
 
     for (unsigned i = 0; i < n_nodes && err == 0; i++) {
-        const struct citizen *z = &rc->census.citizens[i];
+        const struct peer_status *z = &rc->census.peers[i];
 
         if (z->shares)
             others[n++] = (struct founder){i, z->incarnation};
@@ -211,7 +211,7 @@ static bool is_source(void *arg, unsigned node)
 {
     const struct recovery *rc = arg;
 
-    return rc->census.citizens[node].shares && census_is_whole(&rc->census, node);
+    return rc->census.peers[node].shares && census_is_whole(&rc->census, node);
 }
 
 /*
@@ -225,7 +225,7 @@ static uint64_t expect_keys(struct recovery *rc, unsigned *n_sources)
 
     *n_sources = 0;
     for (unsigned i = 0; i < l->n_nodes; i++) {
-        uint64_t n = rc->census.citizens[i].n_keys;
+        uint64_t n = rc->census.peers[i].n_keys;
 
         if (!is_source(rc, i))
             continue;
@@ -316,7 +316,7 @@ static void recovery_accept_loss(struct recovery *rc)
 static bool awaits_format(const struct recovery *rc)
 {
     for (unsigned i = 0; i < rc->census.layout->n_nodes; i++)
-        if (i != opts_of(rc)->self && !rc->census.citizens[i].shares)
+        if (i != opts_of(rc)->self && !rc->census.peers[i].shares)
             return false;
     return replica_undecided(opts_of(rc)->replica);
 }

@@ -81,7 +81,7 @@ static void write_repair(struct upkeep *upkeep, struct buf *out)
                  p.n_failed);
 }
 
-static void write_snapshots(struct curator_report r, struct buf *out)
+static void write_snapshots(struct snapshot_tasks_report r, struct buf *out)
 {
     prom_gauge(out, "kvfs_snapshots", "Complete snapshots that this node knows of.", r.n_complete);
     prom_gauge(out, "kvfs_snapshot_held_bytes",

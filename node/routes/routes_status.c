@@ -86,7 +86,7 @@ static void add_repair(struct json *j, struct service *s, bool hide_keys)
 
 static void add_snapshots(struct json *j, const struct task *t, bool hide_keys)
 {
-    struct curator_report r = upkeep_snapshots(t->service->upkeep);
+    struct snapshot_tasks_report r = upkeep_snapshots(t->service->upkeep);
 
     field_begin(j, "snapshots", '{');
     field_number(j, "count", r.n_complete);
@@ -94,7 +94,8 @@ static void add_snapshots(struct json *j, const struct task *t, bool hide_keys)
     field_number(j, "overdue_s", r.overdue_us / 1000000);
     if (!hide_keys) {
         json_key(j, "sole_bytes");
-        curator_sole_json(upkeep_curator(t->service->upkeep), j, scope_prefix(&t->grant.scope));
+        snapshot_tasks_sole_json(upkeep_snapshot_tasks(t->service->upkeep), j,
+                                 scope_prefix(&t->grant.scope));
     }
     json_end(j, '}');
 }

@@ -53,7 +53,7 @@ struct upkeep {
     struct bg_task tasks[N_TASKS];
     struct waiter *waiters[N_TASKS]; /* of their calls to the cluster */
     struct scrub scrub;
-    struct curator *curator;
+    struct snapshot_tasks *snapshot_tasks;
     struct reaper *reaper;
     struct cleanup cleanup;
     struct watchlist *moves, *journals;
@@ -296,14 +296,14 @@ static int schedule(void *arg, struct bg_step *step)
 {
     struct upkeep *up = arg;
 
-    return curator_schedule(up->curator, up->waiters[SCHEDULE], step);
+    return snapshot_tasks_schedule(up->snapshot_tasks, up->waiters[SCHEDULE], step);
 }
 
 static int follow_catalog(void *arg, struct bg_step *step)
 {
     struct upkeep *up = arg;
 
-    return curator_follow(up->curator, up->waiters[SNAPSHOTS], step);
+    return snapshot_tasks_maintain(up->snapshot_tasks, up->waiters[SNAPSHOTS], step);
 }
 
 static int reap(void *up, struct bg_step *step)
@@ -444,8 +444,8 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out)
 
 int upkeep_start(struct upkeep *up, struct cluster *cluster)
 {
-    struct curator_opts curating = {up->replica, cluster, up->opts.clock, up->opts.self,
-                                    .scheduler = &up->tasks[SCHEDULE]};
+    struct snapshot_tasks_opts snapshot_opts = {up->replica, cluster, up->opts.clock, up->opts.self,
+                                                .scheduler = &up->tasks[SCHEDULE]};
     struct reaper_opts reaping = {
         .replica = up->replica,
         .cluster = cluster,
@@ -470,10 +470,10 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
     up->warden.opts = (struct warden_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
-    up->curator = curator_new(&curating);
+    up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);
     up->reaper = reaper_new(&reaping);
     up->cluster = cluster;
-    err = up->curator == NULL || up->reaper == NULL ? -ENOMEM : 0;
+    err = up->snapshot_tasks == NULL || up->reaper == NULL ? -ENOMEM : 0;
     for (unsigned i = 0; i < N_TASKS && err == 0; i++)
         err = bg_task_start(&up->tasks[i], &types[i], up);
     return err;
@@ -501,7 +501,7 @@ void upkeep_free(struct upkeep *up)
     for (unsigned i = 0; i < N_TASKS; i++)
         waiter_free(up->waiters[i]);
     scrub_fini(&up->scrub);
-    curator_free(up->curator);
+    snapshot_tasks_free(up->snapshot_tasks);
     reaper_free(up->reaper);
     cleanup_fini(&up->cleanup);
     watchlist_free(up->moves);
@@ -529,12 +529,12 @@ const struct expirer *upkeep_expirer(const struct upkeep *up)
     return &up->expirer;
 }
 
-struct curator_report upkeep_snapshots(struct upkeep *up)
+struct snapshot_tasks_report upkeep_snapshots(struct upkeep *up)
 {
-    return curator_report(up->curator);
+    return snapshot_tasks_report(up->snapshot_tasks);
 }
 
-struct curator *upkeep_curator(struct upkeep *up)
+struct snapshot_tasks *upkeep_snapshot_tasks(struct upkeep *up)
 {
-    return up->curator;
+    return up->snapshot_tasks;
 }

@@ -7,7 +7,7 @@
 
 #include "common/cluster/cluster.h"
 #include "node/repair/repair.h"
-#include "node/upkeep/curator.h"
+#include "node/upkeep/snapshot_tasks.h"
 #include "node/upkeep/expirer.h"
 #include "node/upkeep/scrub.h"
 
@@ -39,8 +39,8 @@ void upkeep_free(struct upkeep *up);
 
 /* Any thread, while the cluster is open. */
 void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_progress *scrub);
-struct curator_report upkeep_snapshots(struct upkeep *up);
-struct curator *upkeep_curator(struct upkeep *up); /* NULL before upkeep_start() */
-const struct expirer *upkeep_expirer(const struct upkeep *up); /* for its counters */
+struct snapshot_tasks_report upkeep_snapshots(struct upkeep *up);
+struct snapshot_tasks *upkeep_snapshot_tasks(struct upkeep *up); /* NULL before upkeep_start() */
+const struct expirer *upkeep_expirer(const struct upkeep *up);   /* for its counters */
 
 #endif

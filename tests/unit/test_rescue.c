@@ -32,7 +32,7 @@ static void begin(struct fixture *f, unsigned n_nodes)
     f->part = (struct repair_part){.opts = &f->opts, .work = &f->work};
     assert_int_equal(census_set_layout(&f->census, client_layout(f->h.client), 0), 0);
     for (unsigned i = 1; i < n_nodes; i++)
-        f->census.citizens[i].heard = true;
+        f->census.peers[i].heard = true;
 }
 
 static int setup(void **state)
