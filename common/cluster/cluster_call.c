@@ -239,9 +239,12 @@ void waiter_interrupt(struct waiter *w)
 
 /* --- the kinds of result ---------------------------------------------------------------------- */
 
-/* Defines how a task ends with a struct KIND_result. The rest: further fields of a failure. */
-#define RESULT(kind, ...)                                                                          \
-    static void on_##kind(void *arg, struct kind##_result *res)                                    \
+/*
+ * Defines the two ways in which a task ends with a struct KIND_result: on_result() after its
+ * operation has run, and fail() if none could start. Further arguments set fields of the failure.
+ */
+#define DEFINE_RESULT(on_result, fail, kind, ...)                                                  \
+    static void on_result(void *arg, struct kind##_result *res)                                    \
     {                                                                                              \
         struct task *task = arg;                                                                   \
                                                                                                    \
@@ -249,18 +252,18 @@ void waiter_interrupt(struct waiter *w)
         task->done.kind(task->arg, res);                                                           \
         task_release(task);                                                                        \
     }                                                                                              \
-    static void fail_##kind(struct task *task, int err, const struct err *why)                     \
+    static void fail(struct task *task, int err, const struct err *why)                            \
     {                                                                                              \
         task->done.kind(task->arg, &(struct kind##_result){.err = err, .why = *why, __VA_ARGS__}); \
     }
 
-RESULT(ask, )
-RESULT(get, )
-RESULT(read, )
-RESULT(write, .certain = !task->in_doubt)
-RESULT(fetch, )
-RESULT(stage, )
-RESULT(list, )
+DEFINE_RESULT(on_ask, fail_ask, ask, )
+DEFINE_RESULT(on_get, fail_get, get, )
+DEFINE_RESULT(on_read, fail_read, read, )
+DEFINE_RESULT(on_write, fail_write, write, .certain = !task->in_doubt)
+DEFINE_RESULT(on_fetch, fail_fetch, fetch, )
+DEFINE_RESULT(on_stage, fail_stage, stage, )
+DEFINE_RESULT(on_list, fail_list, list, )
 
 /* The same for an op_done_fn. */
 static void on_op(void *arg, int err, const struct err *why)
@@ -279,17 +282,17 @@ static void fail_op(struct task *task, int err, const struct err *why)
 }
 
 /* These are the done() of blocking calls, and move the result to *out. */
-#define KEEP(kind)                                                                                 \
-    static void keep_##kind(void *out, struct kind##_result *res)                                  \
+#define DEFINE_KEEP(keep, kind)                                                                    \
+    static void keep(void *out, struct kind##_result *res)                                         \
     {                                                                                              \
         *(struct kind##_result *)out = *res;                                                       \
         *res = (struct kind##_result){0};                                                          \
     }
 
-KEEP(read)
-KEEP(fetch)
-KEEP(stage)
-KEEP(list)
+DEFINE_KEEP(keep_read, read)
+DEFINE_KEEP(keep_fetch, fetch)
+DEFINE_KEEP(keep_stage, stage)
+DEFINE_KEEP(keep_list, list)
 
 static void keep_write(void *out, struct write_result *res)
 {
@@ -311,30 +314,124 @@ static void keep_op(void *arg, int err, const struct err *why)
 
 /* --- the calls -------------------------------------------------------------------------------- */
 
-/* Three operations in the shape of the others. */
-static struct op *client_run(struct client *c, const struct run_args *args, op_done_fn *done,
-                             void *arg)
+static struct op *begin_ask(struct task *task)
 {
-    return args->start(c, args->ctx, done, arg);
+    return client_ask(task->io->client, task->args, on_ask, task);
 }
 
-static struct op *client_refresh(struct client *c, const void *args, op_done_fn *done, void *arg)
+static struct op *begin_get(struct task *task)
 {
-    (void)args;
-    return client_refresh_layout(c, done, arg);
+    return client_get(task->io->client, task->args, on_get, task);
 }
 
-static struct op *client_parents(struct client *c, const struct read_args *args, op_done_fn *done,
-                                 void *arg)
+static struct op *begin_read(struct task *task)
 {
-    return parents_store(c, args->key, 0, done, arg);
+    struct io *io = task->io;
+
+    if (io->c->keycache != NULL)
+        return keycache_read(io->c->keycache, io->client, task->args, on_read, task);
+    return client_read(io->client, task->args, on_read, task);
 }
 
-/* Defines NAME_task(), which makes a task of begin_NAME(). The rest: further fields of it. */
-#define MAKE_TASK(name, args_type, kind, ...)                                                      \
-    static struct task name##_task(const args_type *args, kind##_done_fn *done, void *arg)         \
+static struct op *begin_write(struct task *task)
+{
+    struct io *io = task->io;
+
+    if (io->c->keycache != NULL)
+        return keycache_write(io->c->keycache, io->client, task->args, on_write, task);
+    return client_write(io->client, task->args, on_write, task);
+}
+
+static struct op *begin_settle(struct task *task)
+{
+    return client_settle(task->io->client, task->args, on_write, task);
+}
+
+static struct op *begin_rename(struct task *task)
+{
+    struct io *io = task->io;
+
+    if (io->c->keycache != NULL)
+        return keycache_rename(io->c->keycache, io->client, task->args, on_write, task);
+    return client_rename(io->client, task->args, on_write, task);
+}
+
+static struct op *begin_move_key(struct task *task)
+{
+    return client_move_key(task->io->client, task->args, on_write, task);
+}
+
+static struct op *begin_link(struct task *task)
+{
+    struct io *io = task->io;
+
+    if (io->c->keycache != NULL)
+        return keycache_link(io->c->keycache, io->client, task->args, on_write, task);
+    return client_link(io->client, task->args, on_write, task);
+}
+
+static struct op *begin_copy(struct task *task)
+{
+    return client_copy(task->io->client, task->args, on_write, task);
+}
+
+static struct op *begin_fetch(struct task *task)
+{
+    return client_fetch(task->io->client, task->args, on_fetch, task);
+}
+
+static struct op *begin_stage(struct task *task)
+{
+    return client_stage(task->io->client, task->args, on_stage, task);
+}
+
+static struct op *begin_list(struct task *task)
+{
+    struct io *io = task->io;
+
+    if (io->c->keycache != NULL)
+        return keycache_list(io->c->keycache, io->client, task->args, on_list, task);
+    return client_list(io->client, task->args, on_list, task);
+}
+
+static struct op *begin_move(struct task *task)
+{
+    struct io *io = task->io;
+
+    if (io->c->keycache != NULL)
+        return keycache_move(io->c->keycache, io->client, task->args, on_op, task);
+    return client_move(io->client, task->args, on_op, task);
+}
+
+static struct op *begin_parents(struct task *task)
+{
+    const struct read_args *args = task->args;
+
+    return parents_store(task->io->client, args->key, 0, on_op, task);
+}
+
+static struct op *begin_propose(struct task *task)
+{
+    return client_propose(task->io->client, task->args, on_op, task);
+}
+
+static struct op *begin_refresh(struct task *task)
+{
+    return client_refresh_layout(task->io->client, on_op, task);
+}
+
+static struct op *begin_run(struct task *task)
+{
+    const struct run_args *args = task->args;
+
+    return args->start(task->io->client, args->ctx, on_op, task);
+}
+
+/* Defines make(), which returns a task for begin_fn(). Further arguments set its fields. */
+#define DEFINE_TASK(make, begin_fn, args_type, kind, ...)                                          \
+    static struct task make(const args_type *args, kind##_done_fn *done, void *arg)                \
     {                                                                                              \
-        return (struct task){.begin = begin_##name,                                                \
+        return (struct task){.begin = begin_fn,                                                    \
                              .fail = fail_##kind,                                                  \
                              .args = args,                                                         \
                              .done.kind = done,                                                    \
@@ -342,65 +439,101 @@ static struct op *client_parents(struct client *c, const struct read_args *args,
                              __VA_ARGS__};                                                         \
     }
 
-/* A task of client_NAME(). */
-#define TASK(name, args_type, kind, ...)                                                           \
-    static struct op *begin_##name(struct task *task)                                              \
-    {                                                                                              \
-        return client_##name(task->io->client, task->args, on_##kind, task);                       \
-    }                                                                                              \
-    MAKE_TASK(name, args_type, kind, __VA_ARGS__)
-
-/* The same, or of keycache_NAME() if there is a cache. */
-#define CACHED_TASK(name, kind, ...)                                                               \
-    static struct op *begin_##name(struct task *task)                                              \
-    {                                                                                              \
-        struct io *io = task->io;                                                                  \
-                                                                                                   \
-        if (io->c->keycache != NULL)                                                               \
-            return keycache_##name(io->c->keycache, io->client, task->args, on_##kind, task);      \
-        return client_##name(io->client, task->args, on_##kind, task);                             \
-    }                                                                                              \
-    MAKE_TASK(name, struct name##_args, kind, .via_cache = true, __VA_ARGS__)
-
-TASK(ask, struct ask_args, ask, .of_one_node = true)
-TASK(get, struct get_args, get, .of_one_node = true)
-CACHED_TASK(read, read, )
-CACHED_TASK(write, write, .writes = &args->key,
+DEFINE_TASK(ask_task, begin_ask, struct ask_args, ask, .of_one_node = true)
+DEFINE_TASK(get_task, begin_get, struct get_args, get, .of_one_node = true)
+DEFINE_TASK(read_task, begin_read, struct read_args, read, .via_cache = true)
+DEFINE_TASK(write_task, begin_write, struct write_args, write, .via_cache = true,
+            .writes = &args->key,
             .in_doubt = args->resume != NULL && write_resume_has_begun(args->resume))
-TASK(settle, struct settle_args, write, )
-CACHED_TASK(rename, write, .writes = &args->to)
-TASK(move_key, struct move_key_args, write, .writes = &args->rename.to)
-CACHED_TASK(link, write, .writes = &args->to)
-TASK(copy, struct key_copy_args, write, .writes = &args->to)
-TASK(fetch, struct fetch_args, fetch, )
+DEFINE_TASK(settle_task, begin_settle, struct settle_args, write, )
+DEFINE_TASK(rename_task, begin_rename, struct rename_args, write, .via_cache = true,
+            .writes = &args->to)
+DEFINE_TASK(move_key_task, begin_move_key, struct move_key_args, write, .writes = &args->rename.to)
+DEFINE_TASK(link_task, begin_link, struct link_args, write, .via_cache = true, .writes = &args->to)
+DEFINE_TASK(copy_task, begin_copy, struct key_copy_args, write, .writes = &args->to)
+DEFINE_TASK(fetch_task, begin_fetch, struct fetch_args, fetch, )
 /* Its write must not overtake it: see delivery.h. */
-TASK(stage, struct stage_args, stage, .writes = &args->key)
-CACHED_TASK(list, list, )
-CACHED_TASK(move, op, .on_first_io = true)
-TASK(parents, struct read_args, op, )
-TASK(propose, struct layout, op, )
-TASK(refresh, void, op, )
-TASK(run, struct run_args, op, .on_first_io = true)
+DEFINE_TASK(stage_task, begin_stage, struct stage_args, stage, .writes = &args->key)
+DEFINE_TASK(list_task, begin_list, struct list_args, list, .via_cache = true)
+DEFINE_TASK(move_task, begin_move, struct move_args, op, .via_cache = true, .on_first_io = true)
+DEFINE_TASK(parents_task, begin_parents, struct read_args, op, )
+DEFINE_TASK(propose_task, begin_propose, struct layout, op, )
+DEFINE_TASK(refresh_task, begin_refresh, void, op, )
+DEFINE_TASK(run_task, begin_run, struct run_args, op, .on_first_io = true)
 
-#define ASYNC(function, name, args_type, kind)                                                     \
-    int function(struct cluster *c, const args_type *args, kind##_done_fn *done, void *arg)        \
-    {                                                                                              \
-        return task_submit_copy(c, name##_task(args, done, arg));                                  \
-    }
+int cluster_ask_async(struct cluster *c, const struct ask_args *args, ask_done_fn *done, void *arg)
+{
+    return task_submit_copy(c, ask_task(args, done, arg));
+}
 
-ASYNC(cluster_ask_async, ask, struct ask_args, ask)
-ASYNC(cluster_get_async, get, struct get_args, get)
-ASYNC(cluster_read_async, read, struct read_args, read)
-ASYNC(cluster_write_async, write, struct write_args, write)
-ASYNC(cluster_move_key_async, move_key, struct move_key_args, write)
-ASYNC(cluster_link_async, link, struct link_args, write)
-ASYNC(cluster_copy_async, copy, struct key_copy_args, write)
-ASYNC(cluster_fetch_async, fetch, struct fetch_args, fetch)
-ASYNC(cluster_stage_async, stage, struct stage_args, stage)
-ASYNC(cluster_list_async, list, struct list_args, list)
-ASYNC(cluster_store_parents_async, parents, struct read_args, op)
-ASYNC(cluster_propose_async, propose, struct layout, op)
-ASYNC(cluster_run_async, run, struct run_args, op)
+int cluster_get_async(struct cluster *c, const struct get_args *args, get_done_fn *done, void *arg)
+{
+    return task_submit_copy(c, get_task(args, done, arg));
+}
+
+int cluster_read_async(struct cluster *c, const struct read_args *args, read_done_fn *done,
+                       void *arg)
+{
+    return task_submit_copy(c, read_task(args, done, arg));
+}
+
+int cluster_write_async(struct cluster *c, const struct write_args *args, write_done_fn *done,
+                        void *arg)
+{
+    return task_submit_copy(c, write_task(args, done, arg));
+}
+
+int cluster_move_key_async(struct cluster *c, const struct move_key_args *args, write_done_fn *done,
+                           void *arg)
+{
+    return task_submit_copy(c, move_key_task(args, done, arg));
+}
+
+int cluster_link_async(struct cluster *c, const struct link_args *args, write_done_fn *done,
+                       void *arg)
+{
+    return task_submit_copy(c, link_task(args, done, arg));
+}
+
+int cluster_copy_async(struct cluster *c, const struct key_copy_args *args, write_done_fn *done,
+                       void *arg)
+{
+    return task_submit_copy(c, copy_task(args, done, arg));
+}
+
+int cluster_fetch_async(struct cluster *c, const struct fetch_args *args, fetch_done_fn *done,
+                        void *arg)
+{
+    return task_submit_copy(c, fetch_task(args, done, arg));
+}
+
+int cluster_stage_async(struct cluster *c, const struct stage_args *args, stage_done_fn *done,
+                        void *arg)
+{
+    return task_submit_copy(c, stage_task(args, done, arg));
+}
+
+int cluster_list_async(struct cluster *c, const struct list_args *args, list_done_fn *done,
+                       void *arg)
+{
+    return task_submit_copy(c, list_task(args, done, arg));
+}
+
+int cluster_store_parents_async(struct cluster *c, const struct read_args *args, op_done_fn *done,
+                                void *arg)
+{
+    return task_submit_copy(c, parents_task(args, done, arg));
+}
+
+int cluster_propose_async(struct cluster *c, const struct layout *args, op_done_fn *done, void *arg)
+{
+    return task_submit_copy(c, propose_task(args, done, arg));
+}
+
+int cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done, void *arg)
+{
+    return task_submit_copy(c, run_task(args, done, arg));
+}
 
 int cluster_read_along(struct cluster *c, const struct read_args *args, read_done_fn *done,
                        void *arg)
@@ -411,31 +544,59 @@ int cluster_read_along(struct cluster *c, const struct read_args *args, read_don
     return task_submit_copy(c, task);
 }
 
-#define BLOCKING(function, name, kind)                                                             \
-    int function(struct cluster *c, const struct name##_args *args, struct waiter *w,              \
-                 struct kind##_result *out)                                                        \
-    {                                                                                              \
-        task_await(c, name##_task(args, keep_##kind, out), w);                                     \
-        return out->err;                                                                           \
-    }
+/* The next four calls avoid a switch of threads if the key cache can answer. */
+int cluster_read(struct cluster *c, const struct read_args *args, struct waiter *w,
+                 struct read_result *out)
+{
+    if (c->keycache == NULL || !keycache_try_read(c->keycache, args, out))
+        task_await(c, read_task(args, keep_read, out), w);
+    return out->err;
+}
 
-/* The same, but without a switch of threads if the cache can answer. */
-#define CACHED(function, name, kind)                                                               \
-    int function(struct cluster *c, const struct name##_args *args, struct waiter *w,              \
-                 struct kind##_result *out)                                                        \
-    {                                                                                              \
-        if (c->keycache == NULL || !keycache_try_##name(c->keycache, args, out))                   \
-            task_await(c, name##_task(args, keep_##kind, out), w);                                 \
-        return out->err;                                                                           \
-    }
+int cluster_write(struct cluster *c, const struct write_args *args, struct waiter *w,
+                  struct write_result *out)
+{
+    if (c->keycache == NULL || !keycache_try_write(c->keycache, args, out))
+        task_await(c, write_task(args, keep_write, out), w);
+    return out->err;
+}
 
-CACHED(cluster_read, read, read)
-CACHED(cluster_write, write, write)
-CACHED(cluster_rename, rename, write)
-CACHED(cluster_list, list, list)
-BLOCKING(cluster_settle, settle, write)
-BLOCKING(cluster_fetch, fetch, fetch)
-BLOCKING(cluster_stage, stage, stage)
+int cluster_rename(struct cluster *c, const struct rename_args *args, struct waiter *w,
+                   struct write_result *out)
+{
+    if (c->keycache == NULL || !keycache_try_rename(c->keycache, args, out))
+        task_await(c, rename_task(args, keep_write, out), w);
+    return out->err;
+}
+
+int cluster_list(struct cluster *c, const struct list_args *args, struct waiter *w,
+                 struct list_result *out)
+{
+    if (c->keycache == NULL || !keycache_try_list(c->keycache, args, out))
+        task_await(c, list_task(args, keep_list, out), w);
+    return out->err;
+}
+
+int cluster_settle(struct cluster *c, const struct settle_args *args, struct waiter *w,
+                   struct write_result *out)
+{
+    task_await(c, settle_task(args, keep_write, out), w);
+    return out->err;
+}
+
+int cluster_fetch(struct cluster *c, const struct fetch_args *args, struct waiter *w,
+                  struct fetch_result *out)
+{
+    task_await(c, fetch_task(args, keep_fetch, out), w);
+    return out->err;
+}
+
+int cluster_stage(struct cluster *c, const struct stage_args *args, struct waiter *w,
+                  struct stage_result *out)
+{
+    task_await(c, stage_task(args, keep_stage, out), w);
+    return out->err;
+}
 
 static int await_op(struct cluster *c, struct task task, struct waiter *w, struct err *why)
 {
