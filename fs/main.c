@@ -739,7 +739,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "kvfs: %s\nTry 'kvfs --help'.\n", err.msg);
         code = EXIT_USAGE;
     } else if (p.opts.help) {
-        fputs(options_usage, stdout);
+        options_print_usage();
     } else if (p.opts.version) {
         puts("kvfs " KVFS_VERSION);
     } else if (p.opts.remount) {

@@ -19,47 +19,86 @@
 #define TIMEOUT_LIMIT_MS 600000u
 #define OPTION_NAME_MAX 64u
 
-const char options_usage[] =
+/* In sections, since C11 guarantees only 4,095 bytes for a string. Lines fit 80 columns. */
+static const char *const usage[] = {
     "usage: kvfs CONFIG MOUNTPOINT [-o OPTION,...] [-f] [-d]\n"
     "\n"
-    "Mounts the key-value store of the cluster that CONFIG (cluster.json) describes: a file's path "
-    "is its key.\n"
+    "Mounts a kvfs cluster as a directory. CONFIG is the cluster's cluster.json.\n"
+    "A file's path is its key, and its contents are the value.\n"
     "\n"
-    "  -f                    stay in the foreground, log to stderr\n"
-    "  -d                    the same, and log calls that fail with EHOSTDOWN, EIO or ENOMEM\n"
-    "  -o ro                 read only\n"
-    "  -o remount            change ro, rw, suid, dev or exec of the mount that is there\n"
-    "  -o subdir=PATH        mount only this directory, which must exist\n"
-    "  -o token_file=FILE    the access token (the token_file of CONFIG)\n"
-    "  -o allow_other        for all users; file modes decide (as with default_permissions)\n"
-    "  -o allow_root         for root as well as the user who mounts\n"
-    "  -o fsname=NAME        the source shown by mount and df (the path of CONFIG)\n"
-    "  -o default_permissions  let file modes decide who may do what\n"
-    "  -o noacl              a file without an ACL or security label says that they are not\n"
-    "                        supported, so that ls stops asking\n"
-    "  -o uid=N,gid=N,umask=N  owner and mask of keys that carry none (stored over HTTP)\n"
-    "  -o attr_timeout=S     seconds for which the kernel may believe attributes of directories, "
-    "while the nodes\n"
-    "                        tell of changes (1); 0: nothing is kept, neither by the mount\n"
-    "  -o timeout=S          seconds after which a call without a quorum of nodes fails (5)\n"
-    "  -o writeback=S        seconds within which written data is stored in the background (1)\n"
-    "  -o overwrite=atomic|inplace  a truncating overwrite is published by its first fsync or\n"
-    "                        close; or it is written back like any other change\n"
-    "  -o nocto              opening a cached file for reading trusts the change feed\n"
-    "  -o writebehind        for the only writer of a tree: changes return at once and are stored\n"
-    "                        in order within about a second; fsync waits for all of them\n"
-    "  -o local_lock         flock and fcntl locks hold only within this mount\n"
-    "  -o lock_lease=S       seconds after which a silent mount can lose its locks\n"
-    "                        (3 x timeout, at least 15)\n"
-    "  -o read=quorum|one    who answers reads: a majority of the replicas; or the first live one, "
-    "cheaper:\n"
-    "                        it may be old\n"
-    "  -o max_threads=N      calls that may wait for nodes at a time (1024)\n"
-    "  -o metrics=HOST:PORT  serve /metrics for Prometheus, without TLS or authentication\n"
-    "  -h, --help            this text\n"
-    "  -V, --version         the version\n"
-    "Exit codes are mount(8)'s: 1 for a wrong command line, 32 where mounting failed\n"
-    "or changes to open files could not be stored at shutdown.\n";
+    "Example:\n"
+    "  kvfs /etc/kvfs/cluster.json /mnt/kv -o allow_other\n"
+    "\n"
+    "General:\n"
+    "  -f                      Stay in the foreground and log to stderr.\n"
+    "  -d                      Like -f, and also log every call that fails with\n"
+    "                          EHOSTDOWN, EIO or ENOMEM.\n"
+    "  -o subdir=PATH          Mount only this directory, which must exist.\n"
+    "  -o ro                   Mount read-only.\n"
+    "  -o remount              Change ro, rw, suid, dev or exec on an existing mount.\n"
+    "  -o fsname=NAME          Source name that mount and df show (default: CONFIG).\n"
+    "  -o metrics=HOST:PORT    Serve Prometheus metrics at this address, without TLS\n"
+    "                          or authentication.\n"
+    "  -h, --help              Print this help.\n"
+    "  -V, --version           Print the version.\n",
+
+    "\n"
+    "Access:\n"
+    "  -o token_file=FILE      Read the access token from FILE\n"
+    "                          (default: auth.token_file in CONFIG).\n"
+    "  -o allow_other          Let all users use the mount, and enforce permissions.\n"
+    "  -o allow_root           Let root use the mount as well as the mounting user.\n"
+    "  -o default_permissions  Enforce file modes and ACLs.\n"
+    "  -o uid=N,gid=N,umask=N  Owner, group and umask of keys stored without them, as\n"
+    "                          over HTTP (default: the mounting user, mode 0644).\n"
+    "  -o noacl                Report ACLs and security labels as unsupported on\n"
+    "                          files that have none, which speeds up ls.\n",
+
+    "\n"
+    "Writing:\n"
+    "  -o writeback=SECONDS    Flush written data within this time (default: 1).\n"
+    "  -o overwrite=atomic|inplace\n"
+    "                          When other clients see a file that is truncated and\n"
+    "                          rewritten (default: atomic).\n"
+    "                          atomic: all at once, at the first fsync or close.\n"
+    "                          inplace: while it is being written.\n"
+    "  -o writebehind          Return from changes at once and flush them in order,\n"
+    "                          in the background. Use it only if this mount is the\n"
+    "                          only writer of its directory tree.\n",
+
+    "\n"
+    "Caching:\n"
+    "  -o nocto                Open cached files without asking the nodes. Changes by\n"
+    "                          other clients may appear up to a second late.\n"
+    "  -o attr_timeout=SECONDS\n"
+    "                          Kernel cache timeout for directory attributes\n"
+    "                          (default: 1). 0 also disables the mount's metadata\n"
+    "                          cache.\n"
+    "  -o read=quorum|one      Read from a majority of replicas, or from one, which\n"
+    "                          is cheaper but may return old data (default: quorum).\n",
+
+    "\n"
+    "Outages and locks:\n"
+    "  -o timeout=SECONDS      Fail a call if a majority of replicas does not respond\n"
+    "                          within this time (default: 5).\n"
+    "  -o max_threads=N        Number of calls that can wait for the cluster at the\n"
+    "                          same time (default: 1024).\n"
+    "  -o lock_lease=SECONDS   Let other mounts take over this mount's locks once it\n"
+    "                          has been unreachable for this long (default: 3 x\n"
+    "                          timeout, at least 15).\n"
+    "  -o local_lock           Apply flock and fcntl locks within this mount only.\n",
+
+    "\n"
+    "Exit codes:\n"
+    "  1   The command line is invalid.\n"
+    "  32  Mounting failed, or some changes could not be flushed at shutdown.\n",
+};
+
+void options_print_usage(void)
+{
+    for (size_t i = 0; i < sizeof(usage) / sizeof(usage[0]); i++)
+        fputs(usage[i], stdout);
+}
 
 /* --- values ----------------------------------------------------------------------------------- */
 

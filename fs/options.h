@@ -34,6 +34,6 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err);
 void options_fini(struct options *o);
 /* Appends "name=value," to a list of options for libfuse. */
 void options_add_escaped(struct buf *list, const char *name, const char *value);
-extern const char options_usage[];
+void options_print_usage(void); /* to stdout */
 
 #endif
