@@ -21,7 +21,7 @@ def store(method, target, body):
     assert response.status < 300, response
 
 
-with Claims() as t, Cluster(1, 28970, rf=1, store="memory", args=["--format", "1"], start=False) as c:
+with Claims() as t, Cluster(1, rf=1, store="memory", args=["--format", "1"], start=False) as c:
     value, spool = os.urandom(12 * MIB), c.dir / "spool"
     spool.mkdir()
     os.environ["TMPDIR"] = str(spool)

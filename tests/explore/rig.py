@@ -9,10 +9,11 @@ from urllib.parse import quote
 
 from kvctl import kvctl
 from kvtest import Mount, eq, wait_feed
+from ports import free_ports
 from s3 import Client, ServesS3
 from tokens import TokenCluster
 
-PORT = 32100
+PORT = free_ports()
 PROXY_PORT = PORT + 20
 FEED_DELAY_S = 0.1
 TEAM = "team/"  # the prefix of the token "team"

@@ -71,12 +71,12 @@ def use_debian_python(module):
 class Claims:
     """Counts failed claims. Leaving the `with` block ends the program, with exit code 1 if there are any."""
 
-    def __init__(self, take_turns=True):
+    def __init__(self):
         self.failed = 0
-        self.turns = take_turns
 
     def __enter__(self):
-        if pathlib.Path(sys.argv[0]).resolve().parent.name in ("mount", "explore"):
+        suite = pathlib.Path(sys.argv[0]).resolve().parent.name
+        if suite in ("mount", "explore"):
             try:
                 need_fuse()
                 if platforms.NEEDS_ROOT:
@@ -86,12 +86,12 @@ class Claims:
                 sys.exit(EXIT_SKIPPED)
         platforms.prepare()
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that `with` blocks clean up
-        if self.turns:
+        if suite == "compat":
             self.take_turns()
         return self
 
     def take_turns(self):
-        """Waits while another run of the same test file is under way, since both use the same ports."""
+        """Waits while another run of the same test file is under way, since stored layouts fix its ports."""
         name = pathlib.Path(sys.argv[0]).stem
         self.lock = open(pathlib.Path(tempfile.gettempdir()) / f"kvfs-{os.geteuid()}-{name}.lock", "w")
         wait_until(self._locked, LOCK_LIMIT_S, f"another run of {name} ends")
@@ -143,7 +143,7 @@ def shorten(v):
     return text if len(text) <= 200 else f"{text[:150]}... ({len(text)})"
 
 
-def wait_until(condition, limit_s, what):
+def wait_until(condition, limit_s, what, interval_s=0.02):
     """Polls condition() until it returns something true, and returns that."""
     end = time.monotonic() + limit_s
     pause = threading.Event()
@@ -153,7 +153,7 @@ def wait_until(condition, limit_s, what):
             return got
         if time.monotonic() > end:
             raise AssertionError(f"not within {limit_s} s: {what}")
-        pause.wait(0.02)
+        pause.wait(interval_s)
 
 
 def soon(call, want, limit_s=30):

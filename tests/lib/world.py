@@ -18,11 +18,11 @@ REPAIRS = "--scrub-period" in subprocess.run([KVNODE, "--help"], capture_output=
 class World(Cluster):
     """Nodes 1..n, each on its own machine, and on the machines of clients a mount each and the gateway GATE."""
 
-    def __init__(self, machines, n, n_clients, base_port):
+    def __init__(self, machines, n, n_clients):
         self.machines, self.clocks = machines, None
         self.running = set(range(1, n + 1))  # the nodes, but for faults
         hosts = {i: machines[self.machine_of(i)].address for i in [GATE, *range(1, n + N_SPARES + 1)]}
-        super().__init__(n=n, base_port=base_port, start=False, hosts=hosts, args=REPAIR_OPTIONS if REPAIRS else ())
+        super().__init__(n=n, start=False, hosts=hosts, args=REPAIR_OPTIONS if REPAIRS else ())
         self.keep_always, self.keep = self.keep, True  # until the run has succeeded
         self.clocks = WallClocks(self.dir)
         try:

@@ -123,7 +123,7 @@ def remount(t):
         eq((to("rw"), failure(put, "allowed"), (n / "allowed").read_bytes()), (0, None, b"data"))
 
 
-with Claims() as t, Cluster(base_port=23760, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     need_root()
     os.chmod(c.dir, 0o755)
     m = c.mount("m", ["allow_other", "default_permissions", "suid", "timeout=30"]).path

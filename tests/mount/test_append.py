@@ -29,7 +29,7 @@ def code_of(call, *args):
     return 0
 
 
-with Claims() as t, Cluster(base_port=21610, config={"max_value_size": 8 << 20}) as c:
+with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
     a, b = c.mount("a").path, c.mount("b").path
 
     with t.claim(f"{SHELLS} shells on two mounts append to one file with >>: the lines of each arrive once, whole and in order"):

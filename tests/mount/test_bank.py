@@ -72,7 +72,7 @@ class Run:
         return len(faults)
 
 
-with Claims() as t, Cluster(base_port=28540) as c, contextlib.closing((run := Run(c)).tellers):
+with Claims() as t, Cluster() as c, contextlib.closing((run := Run(c)).tellers):
     print(f"# seed {SEED}", flush=True)
     with t.claim("transfers go on through all faults, and each sees the same total"):
         end = time.monotonic() + SECONDS

@@ -38,7 +38,7 @@ def make_tree(path):
                 (d / f"file{n}.h").write_bytes(os.urandom(100 + 997 * n))
 
 
-with Claims() as t, Cluster(base_port=18300) as c:
+with Claims() as t, Cluster() as c:
     mnt = c.mount().path
 
     with t.claim("echo, cat and ls work"):

@@ -64,7 +64,7 @@ def objects(text):
     return sorted({w.rsplit("/", 1)[-1].removesuffix(".c") for w in text.replace("_u", "/u").split() if w.endswith(".c")})
 
 
-with Claims() as t, Cluster(base_port=21830) as c:
+with Claims() as t, Cluster() as c:
     mnt = c.mount().path
 
     with t.claim("make builds a program that runs, and a second make, also through another mount, has nothing to do"):

@@ -17,7 +17,7 @@ HOUR, YEAR = 3600, 365 * 86400
 
 class ClockCluster(TokenCluster):
     def __init__(self):
-        super().__init__(base_port=31200, fsync="never", args=["--tombstone-age", "2"])
+        super().__init__(fsync="never", args=["--tombstone-age", "2"])
         self.clocks = WallClocks(self.dir)
 
     def command(self, i, extra=()):

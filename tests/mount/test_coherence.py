@@ -67,7 +67,7 @@ def follow_log(name, writer, reader):
     eq([g == first + b"".join(lines) for g in got], [True] * len(files))
 
 
-with Claims() as t, Cluster(base_port=23720, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     mounts = [c.mount(name, [f"timeout={LIMIT_S}"]) for name in "mn"]
     m, n = (mount.path for mount in mounts)
     for mount in m, n:

@@ -29,7 +29,7 @@ def cat(path):
     return Threads(1, lambda _: path.read_text()).join(LIMIT_S)[0]
 
 
-with Claims() as t, Cluster(base_port=21720, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     m = c.mount(options=["writeback=3600"])  # files stay dirty until they are closed
     patient = c.mount("patient", ["timeout=600"])  # a call that waits for frozen nodes hangs
     k = m.path / ".kvfs"

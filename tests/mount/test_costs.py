@@ -157,7 +157,7 @@ def count_nocto(nocto):
             check_costs(each(requests_sent, nocto / "rmdir", pathlib.Path.exists), (40, messages))
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=29900, fsync="never") as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     a, nocto = mounted("a"), mounted("nocto", "nocto")
     for directory in DIRECTORIES:
         (a / directory).mkdir(0o755)

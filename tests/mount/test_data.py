@@ -76,7 +76,7 @@ def attempt(call, *args):
     return None
 
 
-with Claims() as t, Cluster(base_port=21300, fsync="never", config={"max_value_size": MAX}) as c:
+with Claims() as t, Cluster(fsync="never", config={"max_value_size": MAX}) as c:
     m = c.mount()
     mnt = m.path
     text = pattern(LARGE)

@@ -256,15 +256,15 @@ def restoring(t, b):
 
 with Claims() as claims:
     need_root()
-    with OpenS3(base_port=25000, store="memory") as full:
+    with OpenS3(store="memory") as full:
         bench = Bench(full)
         deleting(claims, bench, "3 nodes")
         returning(claims, bench)
         racing(claims, bench, "3 nodes")
         restoring(claims, bench)
-    with OpenS3(n=4, base_port=25020, store="memory") as partial:
+    with OpenS3(n=4, store="memory") as partial:
         bench = Bench(partial)
         deleting(claims, bench, "4 nodes")
         racing(claims, bench, "4 nodes")
-    with OpenS3(n=6, base_port=25040, store="memory") as wide:  # a key and its directory may share no node
+    with OpenS3(n=6, store="memory") as wide:  # a key and its directory may share no node
         racing(claims, Bench(wide), "6 nodes")

@@ -83,7 +83,7 @@ def lines(command, cwd):
     return len(r.stdout.splitlines())
 
 
-with Claims() as t, Cluster(base_port=21620, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     mount = c.mount("a")
     a, b = mount.path, c.mount("b", ["attr_timeout=0"]).path
     fill(c, "many/", N)

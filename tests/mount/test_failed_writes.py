@@ -18,7 +18,7 @@ def write_error(fd, data):
     return 0
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=29930, fsync="never", config={"max_value_size": LIMIT}) as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never", config={"max_value_size": LIMIT}) as c:
     top = c.mount().path
 
     with t.claim("a later open reads what is stored"):

@@ -43,7 +43,7 @@ def down(command):
         raise AssertionError(f"{command}: {r.returncode} {r.stderr!r} {r.stdout[:100]!r}")
 
 
-with Claims() as t, Cluster(base_port=18350) as c:
+with Claims() as t, Cluster() as c:
     mount = c.mount()
     mnt = mount.path
     patient = c.mount("patient", ["timeout=600"]).path  # a call that waits for a frozen node hangs

@@ -147,7 +147,7 @@ class Tail:
         self.p.stdout.close()
 
 
-with Claims() as t, Cluster(base_port=21200) as c:
+with Claims() as t, Cluster() as c:
     ma, mb = c.mount("a"), c.mount("b")
     a, b = ma.path, mb.path
     os.mkdir(a / "d")

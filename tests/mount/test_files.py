@@ -71,7 +71,7 @@ def put(name, data=b""):
     return mnt / name
 
 
-with Claims() as t, Cluster(base_port=18310, config={"max_value_size": 64 << 20}) as c:
+with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
     mnt = c.mount().path
 
     # --- size ---------------------------------------------------------------------------------------------------

@@ -11,8 +11,9 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvredis import RedisCluster
 from kvtest import KVFS, Claims, Gateway, connect, eq, wait_until
+from ports import free_ports
 
-BASE = 22250
+BASE = free_ports()
 SEEN_LIMIT_S = 30
 PAUSE_S = 0.01  # between operations, so that the clients do not use up the whole machine
 OF_REDIS = 3  # this node keeps its data in a Redis

@@ -62,7 +62,7 @@ def append_to(path, text):
     path.write_text(path.read_text() + text)
 
 
-with Claims() as t, Cluster(base_port=21810) as c:
+with Claims() as t, Cluster() as c:
     mnt = c.mount().path
     local = c.dir / "local"
     local.mkdir()

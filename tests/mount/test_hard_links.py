@@ -181,7 +181,7 @@ def exchange(t):
                [(stat.S_IFCHR, 0)] * 2)
 
 
-with Claims() as t, Cluster(base_port=23740, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     need_root()
     os.umask(0o022)
     m, n = (c.mount(name, ["timeout=30"]).path for name in "mn")

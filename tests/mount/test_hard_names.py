@@ -79,7 +79,7 @@ SHOWN = {
     b"p/" + b"q" * 255: b"p/" + b"q" * 255,
 }
 
-with Claims() as t, Cluster(base_port=18340, config={"max_value_size": 64 << 20}) as c:
+with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
     mnt = c.mount().path
 
     with t.claim("each unusual key stored over HTTP appears once in the mount, under a name of its own"):

@@ -33,7 +33,7 @@ def old_file(path, value):
     return path
 
 
-with Claims() as t, Cluster(1, base_port=24730, rf=1, store="memory") as c:
+with Claims() as t, Cluster(1, rf=1, store="memory") as c:
     mnt = c.mount().path
     with t.claim("each of several writes within a second is a change"):
         c.http("PUT", "/kv/f", b"first")

@@ -43,7 +43,7 @@ def fallocate(fd, mode):
     eq(libc.fallocate(fd, mode, ctypes.c_long(0), ctypes.c_long(1)), 0)
 
 
-with Claims() as t, Cluster(base_port=23710, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     need_root()
     os.umask(0o022)
     os.chmod(c.dir, 0o755)

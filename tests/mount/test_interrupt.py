@@ -161,7 +161,7 @@ def interrupt_each(m, folder, prelude, sig, calls):
     return ended
 
 
-with Claims() as t, Cluster(base_port=21700, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     need_root()  # for /proc/PID/stack
     not_on("container", "signals do not end a call")
     m = c.mount(options=[f"timeout={STUCK_S}", "attr_timeout=60", f"writeback={STUCK_S}"])

@@ -14,9 +14,10 @@ import elastic
 from costs import TimelessMount, check_costs, costs_of
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
+from ports import free_ports
 from tokens import TokenCluster
 
-PORT = 30400
+PORT = free_ports()
 MIXED = {"hash": "fnv1a-mix"}
 NAMES = [f"f{i:02}" for i in range(40)]
 DEAD = {1, 2}

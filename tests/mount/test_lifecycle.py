@@ -59,7 +59,7 @@ def the_server(mnt):
     return servers(mnt)[0]
 
 
-with Claims() as t, Cluster(base_port=18370) as c:
+with Claims() as t, Cluster() as c:
     mnt = c.dir / "mnt"
     mnt.mkdir()
 
@@ -97,11 +97,11 @@ with Claims() as t, Cluster(base_port=18370) as c:
         refused(32, 'node-down node="node one" ', unknown, mnt, "-o", "timeout=2")
 
     with t.claim("an address at which something else than a node answers is named with that reason"), \
-            Gateway(c.config_path, 18379, c.dir / "gateway.log") as g:
+            Gateway(c.config_path, c.port(9), c.dir / "gateway.log") as g:
         g.wait_ready()
         wrong = c.dir / "wrong.json"
-        wrong.write_text(json.dumps({"nodes": [{"id": "node-1", "addr": "localhost:18379"}], "replication_factor": 1}))
-        refused(32, "node-1 at localhost:18379: what answers there is not ready, or no node of this version", wrong, mnt, "-o",
+        wrong.write_text(json.dumps({"nodes": [{"id": "node-1", "addr": f"localhost:{c.port(9)}"}], "replication_factor": 1}))
+        refused(32, f"node-1 at localhost:{c.port(9)}: what answers there is not ready, or no node of this version", wrong, mnt, "-o",
                 "timeout=2")
 
     with t.claim("a mount that fails is not reported as one that has ended"):

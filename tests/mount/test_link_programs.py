@@ -72,7 +72,7 @@ def files_of(top):
     return {tuple(names[number]): file for number, file in files.items()}
 
 
-with Claims() as t, Cluster(base_port=23750, fsync="never") as c, tempfile.TemporaryDirectory(dir="/var/tmp") as disk:
+with Claims() as t, Cluster(fsync="never") as c, tempfile.TemporaryDirectory(dir="/var/tmp") as disk:
     need_root()
     m, n = (c.mount(name, ["timeout=30", "default_permissions"]).path for name in "mn")
     for i, (what, script) in enumerate(SCRIPTS.items()):

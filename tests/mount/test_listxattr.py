@@ -9,7 +9,7 @@ from kvtest import Claims, Cluster, eq, requests_sent, wait_until, with_steady_f
 LIMIT_S = 30
 EACH = 60
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=27340, fsync="never") as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     writer = c.mount("writer").path
     for i in range(EACH):
         c.http("PUT", f"/kv/value{i}", b"x", {"Content-Type": "text/plain"})

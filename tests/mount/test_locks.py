@@ -43,7 +43,7 @@ for i in range(40):
         db.execute("insert into t values (?, ?)", (sys.argv[2], i))
 """
 
-with Claims() as t, Cluster(base_port=21730, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     m, other = c.mount("mnt"), c.mount("other")
     f = m.path / "f"
     f.write_text("0123456789")

@@ -624,7 +624,7 @@ print(found[b"."], found[b".."])
 """
 
 
-with Claims() as t, Cluster(base_port=21500) as c:
+with Claims() as t, Cluster() as c:
     need_root()
     os.chmod(c.dir, 0o755)
     options = ("default_permissions", "allow_other", "dev", "suid", "writeback=600")

@@ -34,7 +34,7 @@ def mode(path):
     return path.stat().st_mode & 0o7777
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=27330, fsync="never") as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     top = c.mount("top").path
 
     for option in ("atime", "lazytime", "nostrictatime", 'context="system_u:object_r:fusefs_t:s0:c1,c2"'):

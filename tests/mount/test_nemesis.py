@@ -340,17 +340,15 @@ def served_with_one_away(run):
     return served
 
 
-with Claims(take_turns=False) as t, contextlib.ExitStack() as stack:
+with Claims() as t, contextlib.ExitStack() as stack:
     rng = random.Random(SEED)
     n = int(os.environ.get("NEMESIS_NODES", rng.choice((3, 3, 4, 5))))
     net, why_not = machines(World.machine_names(n, N_CLIENTS), {f"node-{n}": DISTANCE_S} if DISTANCE_S else {})
-    if not net.apart:
-        t.take_turns()
     kinds = wanted_faults(net.apart)
     print(f"# seed {SEED}: {n} nodes; {' '.join(kinds)}" + (f"; on one machine: {why_not}" if why_not else ""), flush=True)
     judge = Judge()
     stack.callback(judge.close)
-    world = stack.enter_context(World(net, n, N_CLIENTS, base_port=20000))
+    world = stack.enter_context(World(net, n, N_CLIENTS))
     set_quota(world, "/", moving_files.FOLDER, linked_files.FOLDER, "--bytes=1T")
     clients = Clients(world, judge)
     stack.callback(clients.close)

@@ -16,7 +16,7 @@ def opened(path, flags):
     return open(os.open(path, os.O_CREAT | os.O_WRONLY | flags), "wb", buffering=0)
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=27310, fsync="never") as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     plain, sync = c.mount("plain", ["writeback=600"]).path, c.mount("sync", ["sync", "writeback=600"]).path
     (plain / "source").write_bytes(b"copy")
 

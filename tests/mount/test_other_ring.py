@@ -9,8 +9,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVFS, KVNODE, Claims, Cluster, Threads, eq, request, soon, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 20510
+BASE = free_ports()
 GATEWAY = BASE + 9
 
 NODES = [{"id": f"node-{i}", "addr": f"localhost:{BASE + i}"} for i in (1, 2, 3)]

@@ -87,7 +87,7 @@ def missed(key):
     c.wait_alive()
 
 
-with Claims() as t, Cluster(base_port=28430) as c:
+with Claims() as t, Cluster() as c:
     m, n = (c.mount(name, [f"timeout={LIMIT_S}"]).path for name in "mn")
     want = bytearray(os.urandom(SIZE))
     for name in "large", "first":

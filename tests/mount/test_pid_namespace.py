@@ -16,7 +16,7 @@ def stored(key):
     return c.http("GET", f"/kv/{key}").body
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=27320, fsync="never") as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     need_root()
     m = Mount(c.config_path, c.dir / "mnt", prefix=["unshare", "--pid", "--kill-child"])
     c.mounts.append(m)

@@ -219,7 +219,7 @@ def make_source(at):
     os.utime(at, ns=(10**18, 10**18))
 
 
-with Claims() as t, Cluster(base_port=21800) as c:
+with Claims() as t, Cluster() as c:
     src = c.dir / "src"
     src.mkdir()
     make_source(src)

@@ -189,7 +189,7 @@ class Model:
         self.done[-1] = (op.__name__, op())
 
 
-with Claims() as t, Cluster(base_port=18380) as c:
+with Claims() as t, Cluster() as c:
     a, b = c.mount("a").path, c.mount("b").path
     with t.claim(f"after random operations, the file has the contents that the model has (SEED={SEED})"):
         m = Model(random.Random(SEED), a, b)

@@ -54,7 +54,7 @@ def kill_in_the_middle(c, mount, left_max):
     mv.wait(30)
 
 
-with Claims() as t, Cluster(base_port=21600) as c:
+with Claims() as t, Cluster() as c:
     mount = c.mount()
     m = mount.path
     want = contents()

@@ -77,7 +77,7 @@ def append_during(path, steps, n_lines):
     return "".join(lines)
 
 
-with Claims() as t, Cluster(base_port=21660) as c:
+with Claims() as t, Cluster() as c:
     mounts = [c.mount("m"), c.mount("n")]
 
     with t.claim("of two renames of a file to the same name, one wins"):

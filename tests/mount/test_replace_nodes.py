@@ -14,9 +14,10 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from elastic import CHANGE_LIMIT_S, fill, join, names, numbers, refusal, run, throttled, wait_phase
 from kvctl import kvctl
 from kvtest import Claims, Gateway, cost, eq, meanwhile, soon, wait_until
+from ports import free_ports
 from secured import SecuredCluster
 
-BASE_PORT = 29600
+BASE_PORT = free_ports()
 GATEWAY = 9
 LARGE = random.Random(1).randbytes(24 << 20)
 HEAD = 20 << 20  # more than a gateway or a mount holds back

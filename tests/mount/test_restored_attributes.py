@@ -93,7 +93,7 @@ def acls(t, c, root):
         eq(os.stat(root / "lacks0").st_mode & 0o777, 0o640)
 
 
-with Claims() as claims, OpenS3(n=1, rf=1, base_port=25060, store="memory") as cluster:
+with Claims() as claims, OpenS3(n=1, rf=1, store="memory") as cluster:
     need_root()
     mount = cluster.mount()
     for part in digests, acls:

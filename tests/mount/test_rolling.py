@@ -10,8 +10,9 @@ import threading
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, Claims, Cluster, connect, eq, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 20540
+BASE = free_ports()
 GATEWAY = BASE + 9
 ROUNDS = int(os.environ.get("KVTEST_ROLLING_ROUNDS", "2"))
 

@@ -38,7 +38,7 @@ def refusal(options):
     return done.stderr.decode()
 
 
-with Claims() as t, TokenCluster(base_port=26420, store="memory") as c:
+with Claims() as t, TokenCluster(store="memory") as c:
     c.start()
     everything = c.mount().path
     (everything / "team").mkdir()

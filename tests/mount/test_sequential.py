@@ -25,7 +25,7 @@ def read_shares(nodes):
         return sorted(round((n - was) / MIB) for n, was in zip(served(nodes), before))
 
 
-with Claims() as t, Cluster(base_port=28450, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     m = c.mount("m").path
     (m / "large").write_bytes(WANT)
     wait_until(lambda: all(c.http("HEAD", "/replica/large", node=i).headers["Content-Length"] == str(len(WANT))

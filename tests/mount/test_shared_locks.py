@@ -17,9 +17,10 @@ from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN,
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
 from lockers import Lockers
+from ports import free_ports
 from tokens import TokenCluster
 
-PORT = 28500
+PORT = free_ports()
 LIMIT_S = 60
 FLOCK = struct.Struct("hhqqi4x")
 stack = contextlib.ExitStack()  # of the current test

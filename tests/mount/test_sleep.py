@@ -6,8 +6,9 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from large_files import version_bytes
+from ports import free_ports
 
-PORT = 28580
+PORT = free_ports()
 LIMIT_S = 60
 MIB = 1 << 20
 STAGED = version_bytes("staged", 24 * MIB)  # a mount stages all but the last few MiB

@@ -207,7 +207,7 @@ def deleting(t, c, live, saved):
         eq((saved / "one/project/tiny").read_bytes(), b"newer")
 
 
-with Claims() as claims, TokenCluster(n=4, base_port=32640, store="memory") as cluster:
+with Claims() as claims, TokenCluster(n=4, store="memory") as cluster:
     need_root()
     cluster.start()
     cluster.dir.chmod(0o755)

@@ -96,7 +96,7 @@ class Writer:
                 self.acknowledged = int(line)
 
 
-with Claims() as t, Cluster(base_port=21820) as c:
+with Claims() as t, Cluster() as c:
     m = c.mount()
     mnt = m.path
 

@@ -8,8 +8,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import elastic  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, connect, eq, soon  # noqa: E402
+from ports import free_ports
 
-PORT = 29000
+PORT = free_ports()
 UNUSED = [f"localhost:{PORT + 30}", f"localhost:{PORT + 31}"]
 
 

@@ -32,7 +32,7 @@ def refused_mount(c, **fields):
     return done.stderr
 
 
-with Claims() as t, SecuredCluster(3, 23440, fsync="never", start=False) as c:
+with Claims() as t, SecuredCluster(3, fsync="never", start=False) as c:
     auth = c.config["auth"]
     c.configure(tls=None, auth=None)
     c.start()

@@ -75,7 +75,7 @@ def remove_like_rm(tree):
     return costs
 
 
-with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
+with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     cold_trees(c, "moved", "removed", "rm")
     c.http("PUT", "/kv/old/", b"")
     top = TimelessMount(c, "counted").path
@@ -109,7 +109,7 @@ with Claims() as t, Cluster(n=1, rf=1, base_port=29920, fsync="never") as c:
             eq(rmdir_error(path), errno.ENOTEMPTY)
             eq(c.http("GET", f"/kv/raced{i}/").headers["ETag"], etag)
 
-    with t.claim("with three replicas a move takes 12 messages a key"), Cluster(3, 29922, fsync="never") as c:
+    with t.claim("with three replicas a move takes 12 messages a key"), Cluster(3, fsync="never") as c:
         cold_trees(c, "moved")
         top = TimelessMount(c, "counted").path
         # Not exact: an ACCEPT to the slowest replica is dropped if the next one overtakes it.

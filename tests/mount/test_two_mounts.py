@@ -177,7 +177,7 @@ def directory_times():
 
 def more_nodes():
     """With five nodes and three replicas, no node has all keys of a directory."""
-    with Cluster(5, 18334, rf=3, fsync="never") as c:
+    with Cluster(5, rf=3, fsync="never") as c:
         mounts = [c.mount("a").path, c.mount("b").path]
         with t.claim("with more nodes than replicas, a directory shows its own attributes, and deep trees can be removed"):
             for i in range(12):
@@ -193,7 +193,7 @@ def more_nodes():
             soon(lambda: os.path.exists(mounts[0] / "deep"), False)
 
 
-with Claims() as t, Cluster(base_port=18330) as c:
+with Claims() as t, Cluster() as c:
     a, b = c.mount("a").path, c.mount("b").path
     strict = c.mount("c", ["attr_timeout=0"]).path, c.mount("d", ["attr_timeout=0"]).path
 

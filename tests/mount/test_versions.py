@@ -10,10 +10,11 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvredis import RedisCluster
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, wait_until
 from large_files import version_bytes, version_of
+from ports import free_ports
 
 LIMIT_S = 60
 MIB = 1 << 20
-PORT = 28400
+PORT = free_ports()
 
 
 def rename_over(path, data):

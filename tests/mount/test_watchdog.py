@@ -38,7 +38,7 @@ def child_names(pid):
 
 with Claims() as t, t.claim("SIGKILL aborts the connection while its descriptor is still open"):
     need_fusectl()
-    with Cluster(n=1, rf=1, base_port=29910, fsync="never") as c:
+    with Cluster(n=1, rf=1, fsync="never") as c:
         m = c.mount()
         wait_until(lambda: "fuse-watchdog" in child_names(m.proc.pid), 30, "the watchdog runs")
         with hold_connection(m.proc.pid) as device:

@@ -46,7 +46,7 @@ def tail(path):
 
 
 # A child process closes its copies of open files, which stores them: none is started while a file has unstored data.
-with Claims() as t, Cluster(base_port=28420) as c:
+with Claims() as t, Cluster() as c:
     mount = c.mount("m")
     m, n = mount.path, c.mount("n").path
 

@@ -323,7 +323,7 @@ def faults():
         eq([c.call("admin", "GET", f"/kv/outage/{name}").body for name in "ab"], [b"v", b"v"])
 
 
-with Claims() as t, TokenCluster(n=3, base_port=27530, fsync="never") as c:
+with Claims() as t, TokenCluster(n=3, fsync="never") as c:
     c.start()
     other = c.mount("other", ["attr_timeout=0"]).path
     for tree in "team", "timed", "limited", "outage":

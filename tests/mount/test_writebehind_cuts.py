@@ -20,7 +20,7 @@ def assert_whole(names):
 
 
 need_fuse()
-with Claims() as t, TokenCluster(n=3, base_port=28770) as c:
+with Claims() as t, TokenCluster(n=3) as c:
     c.start()
     eq(c.call("admin", "PUT", "/kv/team/", b"").status, 201)
     c.create("team", "--prefix=team/")

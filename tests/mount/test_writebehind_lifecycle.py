@@ -13,6 +13,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from crashes import Git, Rsync, Tar
 from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_until
+from ports import free_ports
 from quotas import set_quota
 from users import failure
 from writebehind import barrier, fill_quota, unstored
@@ -20,7 +21,7 @@ from writebehind import barrier, fill_quota, unstored
 N_KILLS = int(os.environ.get("WRITEBEHIND_KILLS", 3))
 SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
 LIMIT_S = 60
-PORT = 27520
+PORT = free_ports()
 
 
 def mount(name, *options):

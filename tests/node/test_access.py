@@ -9,9 +9,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import ROOT, Claims, Gateway, connect, eq, soon  # noqa: E402
+from ports import free_ports
 from tokens import TokenCluster, bearer, new_token  # noqa: E402
 
-BASE = 26400
+BASE = free_ports()
 CREATED = {
     "second-admin": ["--role", "admin"],
     "writer": [],

@@ -14,8 +14,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, connect, eq, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 22200
+BASE = free_ports()
 N_KEYS = 100_000
 SAMPLE = 300
 

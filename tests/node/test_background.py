@@ -11,8 +11,9 @@ from disks import SmallDiskCluster  # noqa: E402
 from elastic import owners, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Skip, eq, soon, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 25040
+BASE = free_ports()
 N_KEYS = 3000
 
 

@@ -8,9 +8,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 import wire  # noqa: E402
 from disks import ShimCluster  # noqa: E402
 from kvtest import Claims, eq  # noqa: E402
+from ports import free_ports
 from tokens import TokenCluster  # noqa: E402
 
-BASE = 29800
+BASE = free_ports()
 MAGIC = b"BKV\1"
 
 

@@ -78,7 +78,7 @@ def round_trip(t, c):
 def once(t):
     """Uses a single replica, so that no hedged request adds to the count."""
     sent = 'kvfs_http_sent_bytes_total{route="replica"}'
-    with Cluster(n=1, rf=1, base_port=21404, fsync="never") as c, Gateway(c.config_path, c.port(2), c.dir / "gw.log") as gw:
+    with Cluster(n=1, rf=1, fsync="never") as c, Gateway(c.config_path, c.port(2), c.dir / "gw.log") as gw:
         gw.wait_ready()
         eq(put(c, 1, "big", 24 * MIB), 201)
         for first, last in ((0, 5 * MIB - 1), (5, 2 * MIB), (MIB // 2, 10 * MIB)):
@@ -162,7 +162,7 @@ def away(t, c):
         eq(get(c, 3, "/replica/missed"), (200, digest(0, SIZE // MIB)))
 
 
-with Claims() as t, Cluster(base_port=21400, fsync="never") as c:
+with Claims() as t, Cluster(fsync="never") as c:
     round_trip(t, c)
     once(t)
     unread(t, c)

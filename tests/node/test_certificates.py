@@ -66,7 +66,7 @@ def served(c):
         return s.getpeercert()
 
 
-with Claims() as t, SecuredCluster(1, 23430, store="memory", start=False) as c:
+with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
     new = c.dir / "new"
 
     with t.claim("init refuses bad operands and writes nothing"):

@@ -13,8 +13,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 18240
+BASE = free_ports()
 
 
 def run(*args, cwd=None, timeout=20):

@@ -5,8 +5,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, need_root  # noqa: E402
+from ports import free_ports
 
-BASE = 23660
+BASE = free_ports()
 
 
 class OneSmallDisk(Cluster):

@@ -18,9 +18,10 @@ from clocks import WallClocks  # noqa: E402
 from elastic import run  # noqa: E402
 from kvctl import KVCTL, kvctl  # noqa: E402
 from kvtest import KVNODE, ROOT, Claims, Skip, eq, soon, wait_until  # noqa: E402
+from ports import free_ports
 from secured import SecuredCluster  # noqa: E402
 
-PORT = 22770
+PORT = free_ports()
 PAGE = (ROOT / "docs/operations/disasters.md").read_text()
 SECTIONS = dict(section.split("\n", 1) for section in PAGE.split("\n## ")[1:])
 UNIT = (ROOT / "packaging/systemd/kvnode@.service.in").read_text()

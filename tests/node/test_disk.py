@@ -56,7 +56,7 @@ def flip_tables(c, node):
 
 
 def damage_under_a_running_node(t):
-    with Cluster(base_port=20200) as c:
+    with Cluster() as c:
         keys = [f"key-{i}" for i in range(200)]
         for i, key in enumerate(keys):
             assert c.http("PUT", f"/kv/{key}", value_of(i)).status == 201
@@ -114,7 +114,7 @@ def damage_under_a_running_node(t):
 
 
 def senseless_store(t):
-    with Cluster(base_port=20290) as c, t.claim("a store with impossible internal data is set aside at start"):
+    with Cluster() as c, t.claim("a store with impossible internal data is set aside at start"):
         c.stop(1)
         subprocess.run([BUILD / "tests/test_store_damage", "--spoil", c.dir, c.data_dir(1), "0"], check=True)
         c.start(1)
@@ -126,7 +126,7 @@ def senseless_store(t):
 
 def damage_at_start(t):
     """Each start makes a table of the log. The fourth begins a compaction, whose failure stops all writes."""
-    with Cluster(base_port=20290) as c, t.claim("a store whose damage keeps the node from starting is set aside"):
+    with Cluster() as c, t.claim("a store whose damage keeps the node from starting is set aside"):
         run(c, "ring", "set", "copy_rate=100M")  # from then on every start stores the layout
         for n_tables in range(4):
             for i in range(100):
@@ -142,7 +142,7 @@ def damage_at_start(t):
 
 def spent_option(t):
     """A node that was started with --accept-data-loss finds its store damaged later, while another node is down."""
-    with Cluster(base_port=20295) as c:
+    with Cluster() as c:
         for i in range(200):
             eq(c.http("PUT", f"/kv/k{i}", value_of(i)).status, 201)
         c.stop(2)
@@ -200,7 +200,7 @@ def one_fault(c, fault, size, ends):
 
 
 def failing_calls(t):
-    with ShimCluster(n=1, rf=1, base_port=20230) as c:
+    with ShimCluster(n=1, rf=1) as c:
         c.start()
         for name, fault, size, ends in FAULTS:
             with t.claim(f"if {name} fails, the client gets an error, and the old value stays"):
@@ -216,7 +216,7 @@ def failing_calls(t):
             eq(list(c.data_dir(1).glob("damaged*")), [])
             c.start(1)
             eq(c.http("GET", f"/kv/{FAULTS[0][1].replace(' ', '-')}").status, 200)
-    with ShimCluster(n=3, base_port=20240) as c:
+    with ShimCluster(n=3) as c:
         c.start()
         with t.claim("a node whose disk fails drops out of the quorum, and no request fails"):
             c.fault(3, f"sync .log {errno.EIO}\n")
@@ -259,7 +259,7 @@ def check_writes(c, acks, us):
 
 def power(t):
     rng, acks = random.Random(SEED), [[] for _ in range(3)]
-    with ShimCluster(trace=True, n=3, base_port=20260) as c:
+    with ShimCluster(trace=True, n=3) as c:
         def write(w, n):
             if c.http("PUT", f"/kv/w{w}-{n % 5}", numbered(n), node=1 + n % 3).status in (200, 201):
                 acks[w].append((time.monotonic_ns() // 1000, n))
@@ -283,7 +283,7 @@ def power(t):
 
 def the_only_copy(t):
     """Other nodes cannot help, so an empty store would turn all that is still there into "not found"."""
-    with Cluster(n=1, rf=1, base_port=20330) as c:
+    with Cluster(n=1, rf=1) as c:
         for i in range(300):
             eq(c.http("PUT", f"/kv/k{i}", value_of(i, 300)).status, 201)
         eq(c.stop(), [0])
@@ -314,7 +314,7 @@ def the_only_copy(t):
 
 def database_away(t):
     """The database of a node is missing at a start: it was moved away for a repair, or its disk is not mounted."""
-    with Cluster(base_port=20330) as c:
+    with Cluster() as c:
         eq(c.http("PUT", "/kv/large", value_of(1, LARGE)).status, 201)
         c.wait_same(["large"], 30, "all replicas have it")
         c.stop()
@@ -338,7 +338,7 @@ def database_away(t):
 
 def directory_gone(t):
     """Somebody deletes or replaces the data directory of a running node, which goes on with the files that it has open."""
-    with Cluster(base_port=20350) as c:
+    with Cluster() as c:
         eq(c.http("PUT", "/kv/a", b"1").status, 201)
         c.wait_same(["a"], 30, "all replicas have it")
         (c.data_dir(1) / "kvnode.lock").unlink()  # left over from a crash, somebody thought
@@ -363,7 +363,7 @@ def directory_gone(t):
 
 def all_damaged(t):
     """Nodes that replace their stores at the same time must not take themselves for a new cluster."""
-    with Cluster(base_port=20340) as c:
+    with Cluster() as c:
         eq(c.http("PUT", "/kv/k", b"v").status, 201)
         eq(c.stop(), [0, 0, 0])
         for i in c.nodes():
@@ -383,7 +383,7 @@ def all_damaged(t):
 
 
 def another_boot(t):
-    with Cluster(n=3, base_port=20310, fsync="everysec") as c:
+    with Cluster(n=3, fsync="everysec") as c:
         mark = c.data_dir(2) / "in-use"
         for i in range(50):
             eq(c.http("PUT", f"/kv/k{i}", value_of(i)).status, 201)

@@ -13,8 +13,9 @@ from elastic import join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, connect, eq, soon, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 31220
+BASE = free_ports()
 MIB = 1 << 20
 SMALL = os.urandom(30 << 10)
 LONG_PREFIX = "p" * 254 + "/"

@@ -15,7 +15,7 @@ with Claims() as t, t.claim("a burst of 128 requests per thread is answered"), c
     if most < 8 * N_CONNECTIONS:
         raise Skip("needs more descriptors")
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    c = stack.enter_context(Cluster(1, rf=1, base_port=31290, store="memory"))
+    c = stack.enter_context(Cluster(1, rf=1, store="memory"))
     connections = [stack.enter_context(contextlib.closing(connect(c.port(1)))) for _ in range(N_CONNECTIONS)]
     for conn in connections:
         eq(request(None, "GET", "/health", conn=conn).status, 200)

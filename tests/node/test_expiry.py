@@ -14,8 +14,9 @@ from clocks import WallClocks  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 27400
+BASE = free_ports()
 LONG = 100000
 DAY = 86400
 

@@ -58,7 +58,7 @@ def delete(c, i, limit):
 
 
 def full_disk(t):
-    with SmallDiskCluster(320, n=1, rf=1, base_port=20250) as c:
+    with SmallDiskCluster(320, n=1, rf=1) as c:
         n, slowest = 0, 0
         with t.claim("a node whose disk is full refuses values with 507, but still reads and deletes"):
             with contextlib.closing(connect(c.port(1))) as conn:
@@ -98,7 +98,7 @@ def full_disk(t):
 def full_of_blocks(t):
     for size, where in ((3 << 20, "packs"), (200_000, "the database")):
         with t.claim(f"deleting values frees a disk that is full of blocks in {where}"), \
-                SmallDiskCluster(128, n=1, rf=1, base_port=20250) as c:
+                SmallDiskCluster(128, n=1, rf=1) as c:
             value, n = os.urandom(size), 0
             while (a := c.http("PUT", name_of(n), value)).status == 201:
                 n += 1
@@ -122,7 +122,7 @@ def tables(c):
 
 def full_during_compaction(t):
     """RocksDB by itself would then refuse all writes until there is room for all that it was compacting."""
-    with SmallDiskCluster(832, n=1, rf=1, base_port=20280) as c:
+    with SmallDiskCluster(832, n=1, rf=1) as c:
         filler, pid, over, n = c.inside(1, "filler"), c.pid(1), threading.Event(), [0]
 
         def put(_):

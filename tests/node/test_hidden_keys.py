@@ -37,7 +37,7 @@ def check_hidden(stuck, field):
     assert obstacle("guest", path, field).startswith("a key: ")
 
 
-with Claims() as t, TokenCluster(rf=2, base_port=31280, fsync="never") as c:
+with Claims() as t, TokenCluster(rf=2, fsync="never") as c:
     c.start()
     c.create("guest", "--prefix", "guest/")
     c.create("reader", "--role", "read-only")

@@ -7,8 +7,9 @@ from urllib.parse import quote, urlencode
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Gateway, eq, raw, wait_until
+from ports import free_ports
 
-BASE = 24710
+BASE = free_ports()
 KEYS = ["My Documents/" + name for name in ("a b", "a c", "a!", "a+b", "x??????>>>>>>", "é")]
 
 

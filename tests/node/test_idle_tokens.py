@@ -13,7 +13,7 @@ def statuses(c):
     return {c.call("team", "GET", "/kv/absent", node=i).status for i in c.nodes()}
 
 
-with Claims() as t, TokenCluster(n=12, base_port=29040, store="memory") as cluster:
+with Claims() as t, TokenCluster(n=12, store="memory") as cluster:
     cluster.start()
     with t.claim("every node accepts a new token at once"):
         cluster.create("team")

@@ -8,8 +8,9 @@ import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, eq, soon, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 28750
+BASE = free_ports()
 
 
 def main():

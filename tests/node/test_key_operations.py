@@ -10,9 +10,10 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, metric, together, wait_until  # noqa: E402
+from ports import free_ports
 from tokens import TokenCluster, bearer  # noqa: E402
 
-BASE = 27470
+BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)
 STALE = '"0000000000000001-0000000000000001"'
 

@@ -406,7 +406,7 @@ def listings(t, c):
 
 
 def main():
-    with Claims() as t, Cluster(base_port=18200, config={"max_value_size": 4 << 20}) as c:
+    with Claims() as t, Cluster(config={"max_value_size": 4 << 20}) as c:
         values(t, c)
         conditions(t, c)
         ranges(t, c)

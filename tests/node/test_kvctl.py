@@ -11,8 +11,9 @@ import threading
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import KVCTL, kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon  # noqa: E402
+from ports import free_ports
 
-BASE_PORT = 25600
+BASE_PORT = free_ports()
 
 
 def diagnosis(cluster):

@@ -16,9 +16,10 @@ import wire  # noqa: E402
 from backups import files_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from ports import free_ports
 from tokens import TokenCluster, bearer  # noqa: E402
 
-BASE = 26460
+BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)
 
 

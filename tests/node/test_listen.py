@@ -6,8 +6,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, need_root, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 24350
+BASE = free_ports()
 
 
 def logged(c, event):

@@ -245,7 +245,7 @@ def long_keys(t, m):
             assert n_pages >= len(keys) // limit, n_pages
 
 
-with Claims() as t, Cluster(n=4, rf=3, base_port=20550, fsync="never") as c:
+with Claims() as t, Cluster(n=4, rf=3, fsync="never") as c:
     print(f"# seed {SEED}", flush=True)
     m = Model(c, random.Random(SEED))
     m.fill()

@@ -8,9 +8,10 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq  # noqa: E402
+from ports import free_ports
 from tokens import TokenCluster, bearer  # noqa: E402
 
-BASE = 27490
+BASE = free_ports()
 ROUTES = pathlib.Path(__file__).resolve().parents[2] / "node/routes"
 METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH"]
 EXAMPLES = {"key": "k", "id": "node-1", "file": "style.css"}

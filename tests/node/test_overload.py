@@ -13,8 +13,9 @@ import threading
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Threads, connect, eq, read_all, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 20520
+BASE = free_ports()
 HEAVY = 16 << 20
 HEAD = b"PUT /kv/slow HTTP/1.1\r\nHost: x\r\n"
 CROWDS = (

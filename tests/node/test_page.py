@@ -12,9 +12,10 @@ from browser import ENTER, LIMIT_S, TAB, chromium  # noqa: E402
 from elastic import fill, join, run, throttled  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, eq, wait_until  # noqa: E402
+from ports import free_ports
 from secured import SecuredCluster  # noqa: E402
 
-BASE = 26620
+BASE = free_ports()
 NAMES, STATES = "#keys th", "#nodes .state"
 MARKUP = ['"><img src=x onerror=alert(1)>', "<script>"]
 

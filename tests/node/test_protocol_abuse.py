@@ -259,7 +259,7 @@ def crowd(t, c):
         s.close()
 
 
-with Claims() as t, Cluster(base_port=18220, config={"max_value_size": 64 << 20}) as c:
+with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
     too_many_bodies(t, c)  # first: a truncated upload may hold memory until it times out
     c.http("PUT", "/kv/victim", b"old value")
     framing(t, c)

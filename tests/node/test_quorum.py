@@ -193,7 +193,7 @@ def frozen_is_skipped(t, c):
             c.wait_alive()
 
 
-with Claims() as t, Cluster(base_port=18230) as c:
+with Claims() as t, Cluster() as c:
     one_missing(t, c)
     two_missing(t, c)
     returning(t, c)

@@ -12,8 +12,9 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 from backups import check_one_instant  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import STOP_LIMIT_S, Claims, Threads, eq, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 22000
+BASE = free_ports()
 VALUE_MAX = 4 << 20
 
 

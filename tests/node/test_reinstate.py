@@ -26,7 +26,7 @@ def wait_logged(c, i, text):
 with Claims() as t:
     for order in ([[1], [2], [3]], [[1, 2, 3]]):
         with t.claim(f"a superseded cluster has all its data after --reinstate of {order}"), \
-                Cluster(3, 24320, args=["--format", "1"]) as c:  # in format 2 the cluster ids differ
+                Cluster(3, args=["--format", "1"]) as c:  # in format 2 the cluster ids differ
             eq(c.http("PUT", "/kv/deleted", b"v").status, 201)
             c.stop(1)
             eq(c.http("PUT", "/kv/late", b"v", node=2).status, 201)
@@ -49,7 +49,7 @@ with Claims() as t:
                 eq(c.http("GET", "/kv/late", node=i).body, b"v")
                 eq(c.http("GET", "/kv/deleted", node=i).status, 404)
 
-    with Cluster(3, 24320) as c:
+    with Cluster(3) as c:
         with t.claim("--reinstate on a directory that is out of date loses no acknowledged write"):
             eq(c.http("PUT", "/kv/k", b"old").status, 201)
             c.wait_same(["k"], 60, "all nodes have it")

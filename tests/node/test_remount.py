@@ -57,7 +57,7 @@ class OneOnDisk(Cluster):
 
 with Claims() as t, t.claim("with --fsync never, a node recovers after a remount, but not after a mere kill -9"):
     need_root()
-    with OneOnDisk(3, 22760, fsync="never", start=False) as c:
+    with OneOnDisk(3, fsync="never", start=False) as c:
         disk = Disk(c.dir)
         with disk.mounted():
             c.start()

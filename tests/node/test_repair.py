@@ -5,8 +5,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 19000
+BASE = free_ports()
 LARGE = os.urandom(3 << 20)
 PACKED = LARGE[:3 << 19]  # its blocks are stored in a single file
 

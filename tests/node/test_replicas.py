@@ -10,8 +10,9 @@ import threading
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, Claims, Cluster, Gateway, eq, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 18250
+BASE = free_ports()
 ORDERS = {
     "user:42": (1, 3, 2),
     "order:1": (3, 1, 2),

@@ -8,9 +8,10 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from elastic import CHANGE_LIMIT_S, address, join, run, status, wait_phase
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, wait_until
+from ports import free_ports
 from secured import SecuredCluster
 
-BASE_PORT = 31000
+BASE_PORT = free_ports()
 
 with Claims() as t:
     with t.claim("the only node moves with a certificate that names only its new host"), \

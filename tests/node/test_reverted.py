@@ -10,8 +10,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import wire  # noqa: E402
 from elastic import check_placement, fill, join, run, status, wait_phase  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 22680
+BASE = free_ports()
 KNOWN_MARK = 1 << 28
 KEYS = [f"k{i}" for i in range(10)]
 

@@ -15,8 +15,9 @@ from elastic import (CHANGE_LIMIT_S, address, check_placement, fill, join, numbe
 from kvctl import KVCTL, kvctl
 from kvredis import RedisCluster
 from kvtest import Claims, Cluster, eq, soon, wait_until
+from ports import free_ports
 
-BASE_PORT = 29500
+BASE_PORT = free_ports()
 MIB = 1 << 20
 MIXED = {"hash": "fnv1a-mix"}
 

@@ -10,8 +10,9 @@ import tempfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 24310
+BASE = free_ports()
 BLOCK = 32768  # of a RocksDB log or MANIFEST
 
 

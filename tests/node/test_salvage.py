@@ -10,8 +10,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from elastic import fill, owners  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, eq, together  # noqa: E402
+from ports import free_ports
 
-BASE = 22750
+BASE = free_ports()
 
 
 def salvage(c, code=0):

@@ -13,8 +13,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Cluster, Skip, Threads, eq, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 24330
+BASE = free_ports()
 LARGE = b"v" * 300_000
 SUSPENDED = ["unshare", "--time", "--boottime", "1000000"]  # clocks as after a long suspend
 

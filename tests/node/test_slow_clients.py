@@ -101,7 +101,7 @@ def run(t, c, pool):
 
 
 with Claims() as t, concurrent.futures.ThreadPoolExecutor(3) as pool:
-    with Cluster(2, base_port=24720, rf=1, store="memory") as c:
+    with Cluster(2, rf=1, store="memory") as c:
         try:
             run(t, c, pool)
         finally:

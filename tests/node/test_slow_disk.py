@@ -162,7 +162,7 @@ def stop(t, c):
         wait_until(lambda: n_values(c) == 24, 60, "one file each")
 
 
-with Claims() as t, ShimCluster(n=1, rf=1, base_port=22600) as c:
+with Claims() as t, ShimCluster(n=1, rf=1) as c:
     c.start(extra=["--block-lease", "600"])  # no file is collected while files are counted
     syncs(t, c)
     writes(t, c)

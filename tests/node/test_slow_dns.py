@@ -7,8 +7,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import KVNODE, Claims, Cluster, Mount, eq  # noqa: E402
+from ports import free_ports
 
-BASE = 23640
+BASE = free_ports()
 MOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libslow_dns.so"
 
 

@@ -17,9 +17,10 @@ from elastic import join, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from ports import free_ports
 from tokens import TokenCluster  # noqa: E402
 
-BASE = 32600
+BASE = free_ports()
 rng = random.Random(1)
 FILES = {"a/empty": b"", "a/tiny": b"x", "a/small": rng.randbytes(3000), "a/two-blocks": rng.randbytes(50_000),
          "a/zeros": bytes(1000), "a/large": rng.randbytes(3 * MIB + 1), "b/" + "k" * 200: b"long",

@@ -9,8 +9,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvredis import RedisCluster
 from kvtest import Claims, Cluster, connect, eq, wait_until
+from ports import free_ports
 
-BASE = 24840
+BASE = free_ports()
 MIB = 1 << 20
 VALUE = random.Random(1).randbytes(24 * MIB + 12345)  # more than read-ahead and socket buffers hold
 LINE = b"one more line\n"

@@ -7,8 +7,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import ROOT, Claims, Cluster, Gateway, eq, soon  # noqa: E402
+from ports import free_ports
 
-BASE = 26610
+BASE = free_ports()
 
 
 def key_counts(i):

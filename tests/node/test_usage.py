@@ -71,7 +71,7 @@ def commands(t, c):
         eq(du(c, "nothing"), {"nothing/": (0, 0)})
 
 
-with Claims() as t, RedisCluster(n=4, base_port=32400, on=[1], fsync="never", config={"hash": "fnv1a-mix"}) as c:
+with Claims() as t, RedisCluster(n=4, on=[1], fsync="never", config={"hash": "fnv1a-mix"}) as c:
     write(c, 60)
     commands(t, c)
     with t.claim("quotas count the keys that were there before them, and those that come later"):

@@ -14,8 +14,9 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, raw, request, wait_until  # noqa: E402
+from ports import free_ports
 
-BASE = 21100
+BASE = free_ports()
 LIMIT_S = 20
 MANY = 300
 WATCHERS_MAX = 512

@@ -9,8 +9,9 @@ import tempfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, ROOT, Claims, Cluster, eq, need_root
+from ports import free_ports
 
-BASE = 26740
+BASE = free_ports()
 PROGRAMS = ["kvctl", "kvfs", "kvnode"]
 COMPLETE = """
 . /usr/share/bash-completion/bash_completion

@@ -131,10 +131,10 @@ def use_restic(c, tools, tree, mnt):
 
 
 enter_own_network()
-with Claims(take_turns=False) as t:
+with Claims() as t:
     need_fuse()
     for kind, adjective in (OpenS3, "an open"), (SecuredS3, "a secured"):
-        with kind(base_port=31480, fsync="never") as cluster:
+        with kind(fsync="never") as cluster:
             shared = cluster, Tools(cluster), make_tree(cluster.dir / "tree"), cluster.mount().path
             with t.claim(f"the aws CLI syncs, moves and removes a tree on {adjective} cluster"):
                 use_aws(*shared)

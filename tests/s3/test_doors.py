@@ -211,7 +211,7 @@ def write_behind(t, c, s3, _):
             eq(s3.get(f"box/{path.name}.linked").headers["ETag"], etag, f"{size} bytes")
 
 
-with Claims() as claims, OpenS3(base_port=31500, fsync="never") as cluster:
+with Claims() as claims, OpenS3(fsync="never") as cluster:
     need_fuse()
     client = cluster.s3()
     client.store("box")

@@ -160,14 +160,14 @@ def races(t, c, s3):
 
 
 with Claims() as claims:
-    with OpenS3(5, base_port=31420, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
+    with OpenS3(5, fsync="never", config={"hash": "fnv1a-mix"}) as cluster:
         uploads(claims, cluster, cluster.s3())
         races(claims, cluster, cluster.s3())
         with claims.claim("the nodes stop cleanly"):
             eq(cluster.stop(), [0] * 5)
     for old in "1", "2":
         with claims.claim(f"format {old} has objects, and asks for the upgrade before multipart and credentials"), \
-                OpenS3(1, base_port=31440, rf=1, fsync="never", args=["--format", old]) as cluster:
+                OpenS3(1, rf=1, fsync="never", args=["--format", old]) as cluster:
             client = cluster.s3()
             client.store("old")
             client.store("old/o", PARTS[1])

@@ -376,7 +376,7 @@ def beside_a_mount(t, c, s3):
         eq((mnt / "made/link").read_bytes(), b"data")
 
 
-with Claims() as claims, OpenS3(base_port=31400, fsync="never") as cluster:
+with Claims() as claims, OpenS3(fsync="never") as cluster:
     for group in buckets, objects, listings, questions, hosts, refusals, beside_a_mount:
         group(claims, cluster, cluster.s3())
     with claims.claim("without a quorum S3 gets 503, never 'not found'; the node then stops cleanly"):

@@ -198,7 +198,7 @@ def freed_mib():
     return {s["name"]: round(s.get("frees_bytes_estimate", 0) / MIB) for s in listed if s["prefix"] == "kept/"}
 
 
-with Claims() as claims, Nodes(n=4, base_port=32500, fsync="never") as c:
+with Claims() as claims, Nodes(n=4, fsync="never") as c:
     need_fuse()
     c.start()
     c.create("inner", "--prefix", "team/dir/")

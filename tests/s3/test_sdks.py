@@ -38,7 +38,7 @@ def use(c, bucket, *command):
 
 
 enter_own_network()
-with Claims() as claims, SecuredS3(1, base_port=31580, rf=1, fsync="never", hosts={1: "127.0.0.1"}) as cluster:
+with Claims() as claims, SecuredS3(1, rf=1, fsync="never", hosts={1: "127.0.0.1"}) as cluster:
     with claims.claim("boto3 transfers, copies, presigns, posts forms and empties a bucket"):
         if not succeeds(PYTHON, "-c", "import boto3"):
             raise Skip("needs python3-boto3")

@@ -151,7 +151,7 @@ def gateway(c):
     eq(process.returncode, 0, c.log(9))
 
 
-with Claims() as claims, SecuredS3(base_port=31460, fsync="never") as cluster:
+with Claims() as claims, SecuredS3(fsync="never") as cluster:
     keys = cluster.credentials("all")
     signatures(claims, cluster, cluster.s3(keys))
     scopes(claims, cluster, cluster.s3(keys))

@@ -90,7 +90,7 @@ def blanks(t, c, s3):
         fails(raced.finish(), 200, "PreconditionFailed")
 
 
-with Claims() as claims, SlowS3(n=1, rf=1, base_port=31520, fsync="never") as cluster:
+with Claims() as claims, SlowS3(n=1, rf=1, fsync="never") as cluster:
     cluster.start(1)
     cluster.s3().store("box")
     continues(claims, cluster.s3())
