@@ -47,19 +47,21 @@ def old_rights_refuse(x, f):
     return refused(f, *DENIALS) and x.has_old("rights", with_parents(f.keys))
 
 
-@limit("guide/caching.md", "| attributes of directories | the kernel | a change is reported, at most `attr_timeout` |")
+@limit("guide/caching.md",
+       "| attributes of directories | the kernel | a node reports a change, or after `attr_timeout`")
 def old_rights_admit(x, f):
     """Never an open by the old rights of the file itself: that asks a quorum."""
     return f.what == "result" and f.want in DENIALS and x.has_old(
         "rights", [name for key in f.keys for name in parents(key)] if x.step.opens else with_parents(f.keys))
 
 
-@limit("guide/caching.md", "| attributes of directories | the kernel | a change is reported, at most `attr_timeout` |")
+@limit("guide/caching.md",
+       "| attributes of directories | the kernel | a node reports a change, or after `attr_timeout`")
 def old_rights_are_inherited(x, f):
     return f.what == "rights" and f.keys[0] not in x.before and x.has_old("rights", parents(f.keys[0])[:1])
 
 
-@limit("guide/caching.md", "| existing names | the kernel | the name is reported to lead elsewhere")
+@limit("guide/caching.md", "| existing names | the kernel | a node reports that the name was removed or replaced")
 def old_type_refuses(x, f):
     """The kernel refuses a call by a name's type before it asks the mount, and follows a symlink that it has."""
     keys = with_parents(f.keys)
@@ -82,13 +84,15 @@ def guarded_file_is_gone(x, f):
         for other in x.handles)
 
 
-@limit("guide/mount.md", "`fchmod` and the like get `ESTALE` if a path may have led there, as does an open through")
+@limit("internals/mount-heuristics.md",
+       "`fchmod` and the like get `ESTALE` if a path may have led there, as does an open through")
 def descriptor_passes_for_name(x, f):
     return (platforms.BLIND and refused(f, "ESTALE") and x.step.name in ("fchmod", "reopen")
             and x.handle.number in x.have_lost_names)
 
 
-@limit("guide/mount.md", "`mkdir` and `link` of that name then get `ESTALE`, not `EEXIST`")
+@limit("internals/mount-heuristics.md",
+       "`mkdir` and `link` of that name then get `ESTALE`, not `EEXIST`")
 def making_passes_for_rename(x, f):
     return platforms.BLIND and x.races and refused(f, "ESTALE") and x.step.name in ("mkdir", "link", "symlink")
 
