@@ -11,6 +11,11 @@ struct op *cluster_query_quotas(struct client *c, void *ctx, op_done_fn *done, v
     return client_query_quotas(c, ctx, done, arg);
 }
 
+struct op *cluster_query_disks(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    return client_query_disks(c, ctx, done, arg);
+}
+
 int cluster_read_quotas(struct cluster *c, struct waiter *w, struct usage_table *out)
 {
     struct read_args args = {.key = QUOTAS_KEY, .want_value = true, .length = READ_ALL};

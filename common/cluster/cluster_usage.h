@@ -3,12 +3,13 @@
 #define KVFS_COMMON_CLUSTER_CLUSTER_USAGE_H
 
 #include "common/base/json.h"
+#include "common/client/usage/disk_query.h"
 #include "common/client/usage/gather.h"
 #include "common/client/usage/quota_query.h"
 #include "common/cluster/cluster.h"
 
-/* For cluster_run() and cluster_run_async(), with a usage_gather and a quota_query as ctx. */
-cluster_start_fn cluster_gather_usage, cluster_query_quotas;
+/* For cluster_run() and cluster_run_async(); ctx is a usage_gather, quota_query or disk_query. */
+cluster_start_fn cluster_gather_usage, cluster_query_quotas, cluster_query_disks;
 
 /* Reads the table of quotas, which has no usage, from a quorum. Blocks. 0 or -errno. */
 int cluster_read_quotas(struct cluster *c, struct waiter *w, struct usage_table *out);

@@ -80,8 +80,10 @@ enum message_flags {
     MSG_ROSTER = 32768, /* any kind, in frame 3: name no members if `roster` is their digest */
     MSG_UNSETTLED = 1 << 16, /* VIEW: only homes, and records in a rename or directory move */
     MSG_DROPS = 1 << 17,     /* REAP */
-    /* ACCEPT, STAGE: it adds nothing to the cluster. Only to a node that has named a quota. */
+    /* ACCEPT, STAGE: no quota may refuse it. Only to a node that has named a quota. */
     MSG_EXEMPT = 1 << 18,
+    /* HELLO: the sender lacks disk space, so collect garbage first. Only after KNOWN_DISK_ROOM. */
+    MSG_RECLAIM = 1 << 19,
 };
 
 enum usage_question {
@@ -151,6 +153,8 @@ enum node_state {
 #define KNOWN_QUOTAS (KNOWN_WHOLE - 8)
 /* HELLO, in frame 3: the node replays journals, and keeps their batches whole in cuts. */
 #define KNOWN_JOURNALS (KNOWN_WHOLE - 9)
+/* HELLO, in frame 3: how much of disk_free new data may still take, in KiB. */
+#define KNOWN_DISK_ROOM (KNOWN_WHOLE - 10)
 #define CHANGE_STAMP_BITS 44U
 
 /* A position in a node's change feed, shortened to fit a pair. */
@@ -324,6 +328,7 @@ struct answer {
     uint64_t wall_us; /* HELLO: the node's wall clock; 0: it does not report one */
     uint64_t floor;   /* HELLO: after a restart, counters below this count as promised */
     uint64_t disk_free, disk_total, n_keys, n_bytes;
+    uint64_t disk_room;  /* HELLO: in bytes, for KNOWN_DISK_ROOM; only the sender sets it */
     uint8_t recovering;  /* HELLO: enum node_state */
     bool undecided;      /* HELLO: its store is new, and has not learned the cluster's format */
     bool read_only;      /* HELLO: the sender's token may not write */

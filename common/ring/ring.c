@@ -59,6 +59,7 @@ struct ring {
     /* The sets of node i are sets_of[starts[i]] up to sets_of[starts[i + 1]], exclusive. */
     uint32_t *starts, *sets_of;
     double *shares;       /* of each node */
+    double *loads;        /* likewise */
     uint64_t fingerprint;
 };
 
@@ -370,6 +371,15 @@ out:
     return err;
 }
 
+static void add_share(struct ring *r, const struct point *p, double share)
+{
+    const unsigned *replicas = ring_replicas_at(r, p->hash);
+
+    r->shares[p->node] += share;
+    for (unsigned i = 0; i < r->n_replicas; i++)
+        r->loads[replicas[i]] += share;
+}
+
 /*
  * A point owns the hashes after the point before it, up to its own. The first point's range wraps
  * round.
@@ -380,13 +390,13 @@ static void build_shares(struct ring *r)
     uint64_t before = r->points[r->n_points - 1].hash;
 
     if (r->points[0].hash == before) { /* a single point, which owns all */
-        r->shares[r->points[0].node] = 1;
+        add_share(r, &r->points[0], 1);
         return;
     }
     for (uint32_t i = 0; i < r->n_points; i++) {
         const struct point *p = &r->points[i];
 
-        r->shares[p->node] += (double)(p->hash - before) / circle;
+        add_share(r, p, (double)(p->hash - before) / circle);
         before = p->hash;
     }
 }
@@ -450,7 +460,8 @@ int ring_build(const struct ring_spec *spec, struct ring **out)
     r->n_points = (uint32_t)ring_spec_points(spec);
     r->points = calloc(r->n_points, sizeof(*r->points));
     r->shares = calloc(r->spec.n_nodes, sizeof(*r->shares));
-    if (r->points == NULL || r->shares == NULL)
+    r->loads = calloc(r->spec.n_nodes, sizeof(*r->loads));
+    if (r->points == NULL || r->shares == NULL || r->loads == NULL)
         goto out;
     if (rows_init(&r->lists, r->n_replicas, r->n_points) != 0 ||
         rows_init(&r->sets, r->n_replicas, r->n_points) != 0)
@@ -485,6 +496,7 @@ void ring_free(struct ring *r)
     free(r->sets_of);
     free(r->points);
     free(r->shares);
+    free(r->loads);
     free(r);
 }
 
@@ -658,4 +670,9 @@ uint64_t ring_fingerprint(const struct ring *r)
 double ring_share(const struct ring *r, unsigned node)
 {
     return ring_has(r, node) ? r->shares[node] : 0;
+}
+
+double ring_load(const struct ring *r, unsigned node)
+{
+    return ring_has(r, node) ? r->loads[node] : 0;
 }

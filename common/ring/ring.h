@@ -100,5 +100,7 @@ uint64_t ring_fingerprint(const struct ring *r);
 
 /* Returns the part of the hash space, 0..1, whose first replica is this node. */
 double ring_share(const struct ring *r, unsigned node);
+/* Returns the part of which the node holds any replica. */
+double ring_load(const struct ring *r, unsigned node);
 
 #endif

@@ -9,6 +9,7 @@
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/message.h"
 #include "common/proto/record.h"
+#include "common/proto/usage/usage.h"
 
 /*
  * st_ino. A new file gets a random number, which it keeps through renames and shows on
@@ -37,6 +38,20 @@ struct meta {
     uint64_t generation; /* record_generation(); 0: not known */
     int64_t mtime_ns, ctime_ns, atime_ns;
 };
+
+/* Returns the size without holes. */
+static inline uint64_t meta_data_len(const struct meta *m)
+{
+    return m->hole_len <= m->size ? m->size - m->hole_len : m->size;
+}
+
+/* Returns what comes and goes with one name of the file, for quotas. Mode 0 stands for no file. */
+static inline struct usage meta_usage(const struct meta *m)
+{
+    bool owns_data = m->mode != 0 && m->n_links <= 1;
+
+    return (struct usage){owns_data ? (int64_t)meta_data_len(m) : 0, m->mode != 0};
+}
 
 /* A change of attributes: by chmod, chown or utimens, or as the effect of a write. Only fields
  * whose bit is set count, and ctime. Sizes are changed elsewhere. */

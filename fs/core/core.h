@@ -7,13 +7,13 @@
 #include <pthread.h>
 
 #include "common/lock/fence.h"
-#include "common/proto/usage/usage_table.h"
 #include "fs/base/caller.h"
 #include "fs/base/dir_moves.h"
 #include "fs/base/subtree.h"
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
 #include "fs/cache/walks.h"
+#include "fs/space/space.h"
 
 struct fs {
     struct cluster *cluster;
@@ -31,14 +31,13 @@ struct fs {
     uint64_t max_value_size;
     struct read_cache *read_cache;
     struct writeback *writeback;
+    struct space *space;
     struct fence fence;
     struct dir_moves moves;   /* directories that this mount is moving */
     struct span subdir;           /* see fs_opts */
     pthread_mutex_t root_lock;    /* guards the next two, see root.h */
     struct cache_mark root_mark;  /* the root's attributes are current while this holds */
     uint64_t root_retry_us;       /* no refresh before then; monotonic */
-    pthread_mutex_t quotas_lock;  /* guards the next; innermost */
-    struct usage_table quotas;    /* as last heard, see quota.h */
     pthread_mutex_t open_lock; /* guards the lists of open files and directories */
     struct list open_files, open_dirs; /* struct handle, struct dir_handle */
 };

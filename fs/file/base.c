@@ -284,6 +284,9 @@ void file_removed(struct fs *fs, struct file *f, const struct found *last, uint3
         inode_set_state(fs->inodes, f->entry.inode, INODE_DISPLACED);
     pthread_mutex_unlock(&f->lock);
     inode_set_state(fs->inodes, f->entry.inode, n_left > 0 ? INODE_SHARED : INODE_UNLINKED);
+    pthread_mutex_lock(&f->lock);
+    room_update_locked(f);
+    pthread_mutex_unlock(&f->lock);
 }
 
 void file_moved(struct fs *fs, struct file *f, struct span key, const struct file_move *move)

@@ -88,8 +88,8 @@ int batch_put(struct batch *b, struct extent e)
 
     if (err == 0)
         b->size = MAX(b->size, extent_end(&e));
-    if (err == 0 && e.source != NULL)
-        b->filled += e.length;
+    if (err == 0)
+        b->filled += MIN(e.length, pinned_data_len(e.source));
     return err;
 }
 

@@ -52,7 +52,8 @@ struct batch {
     uint64_t term;         /* of the locks under which it was written; 0: none */
     struct lineage writer; /* whose unlock stores it */
 
-    int write_err;              /* the latest write was refused, so the contents are incomplete */
+    int write_err;              /* a write was refused, so the contents are incomplete ... */
+    uint64_t refused_end;       /* ... until a later one reaches this offset */
     struct write_resume resume; /* of its commits */
     struct meta drafted;        /* the attributes that the latest attempt wrote */
 };

@@ -32,7 +32,8 @@ struct commit {
     struct patch patch;
     struct extent *extents;
     struct buf xattrs;
-    bool merges; /* the last try has patched other bytes than the base's */
+    bool merges;               /* the last try has patched other bytes than the base's */
+    struct usage usage_before; /* of the record that it has found */
 };
 
 bool commit_has_sealed_locked(const struct file *f, const struct batch *b)
@@ -98,6 +99,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (live && !found_is_same_file(&c->write.file, &found) && !may_join(c, &found, cur->attrs))
         return NAME_IS_TAKEN;
+    c->usage_before = (struct usage){live ? (int64_t)meta_data_len(&found.meta) : 0, live};
     b->drafted = live ? found.meta : c->write.file.meta;
     if (live && !changes)
         return NOTHING_TO_DO;
@@ -123,6 +125,15 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
 
 /* --- the outcome --- */
 
+static void count_usage_locked(const struct commit *c, const struct meta *now)
+{
+    struct usage after = {(int64_t)meta_data_len(now), 1};
+    struct usage_change change = {.key = c->write.args.key,
+                                  .amount = usage_minus(after, c->usage_before)};
+
+    space_hold_commit(c->file->fs->space, &c->file->room, &change);
+}
+
 /* Replaces the oldest batch and the base by the version that includes both, if that is known. */
 static void succeed_locked(struct commit *c, const struct write_result *res, struct found *now)
 {
@@ -142,6 +153,7 @@ static void succeed_locked(struct commit *c, const struct write_result *res, str
     f->fresh = false;
     f->failure.err = 0;
     f->failure.reported = false;
+    count_usage_locked(c, &now->meta);
     file_drop_batches_locked(f->fs, f, 0, 1);
     base_set_locked(f, now, known ? res->pinned : NULL, exact && !c->merges);
     if (!exact || c->merges)
@@ -267,6 +279,7 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
     err = bound_write_init(&c->write, fs, f->entry.inode, b->term,
                            &(struct write_args){.edit = edit,
                                                 .ctx = c,
+                                                .exempt = true, /* see file_check_room() */
                                                 .resume = &b->resume,
                                                 .appends = b->kind == BATCH_APPEND,
                                                 .patches = b->kind != BATCH_REPLACE,
@@ -281,6 +294,7 @@ void commit_start_locked(struct fs *fs, struct file *f, enum commit_cause cause,
         err = b->write_err; /* a failed overwrite leaves the old value */
     f->commit = c;
     f->state = FILE_DRAINING;
+    room_update_locked(f);
     if (f->n_batches == 1)
         f->wb.due_tick = 0; /* the next change starts a new period */
     commit_resume_locked(f, err, &no_reason);

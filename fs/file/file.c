@@ -138,8 +138,7 @@ uint64_t file_size_locked(const struct file *f)
 /* An upper bound while the file is dirty: tar does not read a file that has no blocks. */
 static uint64_t data_len_locked(const struct file *f)
 {
-    const struct meta *base = &f->base.found.meta;
-    uint64_t len = base->hole_len <= base->size ? base->size - base->hole_len : base->size;
+    uint64_t len = meta_data_len(&f->base.found.meta);
 
     for (unsigned i = 0; i < f->n_batches; i++)
         len = MIN(len, f->batches[i]->keep) + f->batches[i]->filled;

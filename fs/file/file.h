@@ -178,6 +178,20 @@ int file_map(struct caller *who, struct file *f, uint64_t off, uint64_t len, str
 int file_seek(struct fs *fs, struct caller *who, struct file *f, uint64_t off, bool hole,
               uint64_t *out);
 
+/* --- quotas and free space (room.c) --- */
+
+struct room_request {
+    enum { ROOM_TO_WRITE, ROOM_TO_APPEND, ROOM_TO_ALLOCATE } use;
+    uint64_t offset, length; /* an append ignores the offset */
+    uint64_t data_len;       /* of `length`, at most this much is data rather than holes */
+    uint64_t disk_len;       /* and this much needs new blocks */
+};
+/*
+ * Call before a program's write, but not before the kernel's write-back of a page. Returns 0,
+ * -EDQUOT or -ENOSPC. After a refused write, an atomic overwrite is not committed.
+ */
+int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct room_request r);
+
 /* --- changing (write.c); -EFBIG beyond max_value_size --- */
 
 /* append: ignore `off`, and write at the end of the file as of the commit. */

@@ -62,6 +62,7 @@ struct file {
     struct list stages;
     struct commit *commit; /* while DRAINING or COMMITTING */
     struct failure failure;
+    struct space_hold room; /* room.c */
 
     struct {                    /* writeback.c */
         size_t memory;          /* as charged to the mount */
@@ -148,6 +149,12 @@ void tail_end_moved_locked(struct file *f);
 struct batch *file_push_batch_locked(struct file *f, enum batch_kind kind);
 /* Truncates the view to zero. 0 or -ENOMEM. */
 int file_empty_locked(struct fs *fs, const struct caller *who, struct file *f);
+
+/* room.c */
+/* Holds room for the dirty data. Call when the batches, the base or the inode's state change. */
+void room_update_locked(struct file *f);
+/* Notes the result of a write that ends at this offset, for batch.write_err. */
+void room_note_write_locked(struct file *f, uint64_t end, int err);
 
 /* stage.c */
 /* Prepares a stage of the batch's unstaged data, for stages_send_locked(). 0 or -ENOMEM. */

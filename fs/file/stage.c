@@ -66,6 +66,7 @@ int stage_add_locked(struct fs *fs, struct file *f, struct batch *b)
         fold(s);
     map = &s->data.extents;
     s->args.key = buf_span(&s->key);
+    s->args.exempt = true; /* file_check_room() has admitted it */
     s->args.patch = (struct patch){.size = map->n > 0 ? extent_end(&map->at[map->n - 1]) : 0,
                                    .extents = map->at,
                                    .n_extents = map->n};

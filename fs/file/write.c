@@ -217,13 +217,11 @@ int file_write(struct fs *fs, struct caller *who, struct file *f, uint64_t off, 
     if (err == 0 && too_large(fs, append ? file_size_locked(f) : off, data.len))
         err = -EFBIG;
     if (err == 0) {
-        struct batch *top;
+        uint64_t end = (append ? file_size_locked(f) : off) + data.len;
 
         writeback_begin_write_locked(who, f);
         err = write_locked(fs, who, f, off, data, append);
-        top = top_locked(f);
-        if (top != NULL && err != -EINTR)
-            top->write_err = err;
+        room_note_write_locked(f, end, err);
         stages_send_locked(f, false);
         writeback_end_write_locked(who, f, err == 0 && append && fills_request(data.len));
     }
@@ -242,6 +240,7 @@ int file_splice(struct fs *fs, struct caller *who, struct file *f, struct extent
     err = batch_for_locked(fs, who, f, BATCH_PATCH, &b);
     if (err == 0) {
         err = batch_put(b, e);
+        room_note_write_locked(f, extent_end(&e), err);
         changed_locked(fs, who, f);
     }
     pthread_mutex_unlock(&f->lock);

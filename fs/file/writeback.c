@@ -183,6 +183,7 @@ void writeback_update_locked(struct fs *fs, struct file *f)
         memory += f->batches[i]->memory;
     wb->memory += memory - f->wb.memory;
     f->wb.memory = memory;
+    room_update_locked(f);
     list_if_dirty_locked(wb, f);
     if (f->n_batches == 0)
         f->wb.due_tick = 0;

@@ -6,12 +6,8 @@
 #include <unistd.h>
 
 #include "common/base/limits.h"
-#include "common/client/round/health.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
-#include "fs/vfs/quota.h"
-
-#define BLOCK_SIZE 4096u
 
 int fs_new(const struct fs_opts *opts, struct fs **out)
 {
@@ -32,7 +28,6 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .max_threads = opts->max_threads != 0 ? opts->max_threads : UINT_MAX,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
     pthread_mutex_init(&fs->root_lock, NULL);
-    pthread_mutex_init(&fs->quotas_lock, NULL);
     dir_moves_init(&fs->moves);
     pthread_mutex_init(&fs->open_lock, NULL);
     list_init(&fs->open_files);
@@ -45,7 +40,8 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->walks = walks_new();
     fs->read_cache = read_cache_new(opts->cluster);
     fs->writeback = writeback_new(fs, &opts->writeback);
-    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL)
+    fs->space = space_new(opts->cluster, fs->subdir, fs->write_behind);
+    if (fs->walks == NULL || fs->read_cache == NULL || fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -84,10 +80,9 @@ void fs_free(struct fs *fs)
     listings_free(fs->listings);
     walks_free(fs->walks);
     inode_table_free(fs->inodes);
+    space_free(fs->space);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);
-    pthread_mutex_destroy(&fs->quotas_lock);
-    usage_table_fini(&fs->quotas);
     dir_moves_fini(&fs->moves);
     free(fs);
 }
@@ -135,28 +130,10 @@ void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *o
 {
     struct inode *in = inode_get(fs->inodes, id); /* NULL within .kvfs */
     struct buf key = {0};
-    const struct layout *l = cluster_layout(fs->cluster);
-    uint64_t free_bytes = 0, total_bytes = 0;
-    unsigned copies = ring_n_replicas(l->ring);
+    bool has_key = in != NULL && inode_last_key(fs->inodes, in, &key) == 0;
 
-    for (unsigned i = 0; i < l->n_nodes; i++) {
-        struct health_info info = health_get(cluster_health(fs->cluster), i);
-
-        if (!ring_has(l->ring, i))
-            continue;
-        free_bytes += info.disk_free;
-        total_bytes += info.disk_total;
-    }
-    *out = (struct statvfs){
-        .f_bsize = BLOCK_SIZE,
-        .f_frsize = BLOCK_SIZE,
-        .f_blocks = total_bytes / copies / BLOCK_SIZE,
-        .f_bfree = free_bytes / copies / BLOCK_SIZE,
-        .f_bavail = free_bytes / copies / BLOCK_SIZE,
-        .f_namemax = FILE_NAME_LEN_MAX,
-    };
-    if (in != NULL && inode_last_key(fs->inodes, in, &key) == 0)
-        quota_apply_to_statfs(fs, who, buf_span(&key), out);
+    space_statfs(fs->space, who, has_key ? buf_span(&key) : fs->subdir, out);
+    out->f_namemax = FILE_NAME_LEN_MAX;
     inode_put(fs->inodes, in);
     buf_fini(&key);
 }

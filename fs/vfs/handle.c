@@ -122,6 +122,44 @@ int fs_read(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, s
     return file_read(fs, who, h, off, len, out);
 }
 
+static int write_if_room(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                         struct span data, bool append)
+{
+    struct room_request room = {.use = append ? ROOM_TO_APPEND : ROOM_TO_WRITE,
+                                .offset = off,
+                                .length = data.len,
+                                .data_len = data.len,
+                                .disk_len = data.len};
+    int err = file_check_room(fs, who, f, room);
+
+    return err < 0 ? err : file_write(fs, who, f, off, data, append);
+}
+
+static int share_if_room(struct fs *fs, struct caller *who, struct file *f, struct extent e)
+{
+    struct room_request room = {.use = ROOM_TO_WRITE,
+                                .offset = e.offset,
+                                .length = e.length,
+                                .data_len = MIN(e.length, pinned_data_len(e.source))};
+    int err = file_check_room(fs, who, f, room);
+
+    return err < 0 ? err : file_splice(fs, who, f, e);
+}
+
+/* The cluster cannot reserve space, but a program that asks learns whether the range fits now. */
+static int check_allocation(struct fs *fs, struct caller *who, struct file *f, uint64_t off,
+                            uint64_t len)
+{
+    struct meta m = file_status(f).meta;
+    struct room_request room = {.use = ROOM_TO_ALLOCATE,
+                                .offset = off,
+                                .length = len,
+                                .data_len = len,
+                                .disk_len = MIN(len, MAX(m.size, off + len) - meta_data_len(&m))};
+
+    return room.disk_len > 0 ? file_check_room(fs, who, f, room) : 0;
+}
+
 int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, struct span data,
              bool writeback)
 {
@@ -132,7 +170,8 @@ int fs_write(struct fs *fs, struct caller *who, struct handle *h, uint64_t off, 
 
     if (!direct)
         kernel_fills_pages(fs->inodes, in);
-    err = file_write(fs, who, h->file, off, data, h->append_now && !writeback);
+    err = writeback ? file_write(fs, who, h->file, off, data, false)
+                    : write_if_room(fs, who, h->file, off, data, h->append_now);
     if (err == 0)
         kernel_extended(fs->inodes, in, off + data.len);
     if (direct || err < 0) /* the kernel keeps the page of a failed write as if it were stored */
@@ -153,7 +192,6 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
     uint64_t size = file_status(h->file).meta.size;
     int err = 0;
 
-    /* The cluster cannot reserve space, so plain fallocate() only sets the size. */
     if (what != 0 && what != FALLOC_FL_ZERO_RANGE && !(what == FALLOC_FL_PUNCH_HOLE && keep_size))
         return -EOPNOTSUPP;
     if (what == FALLOC_FL_PUNCH_HOLE && off >= fs->max_value_size)
@@ -162,7 +200,9 @@ int fs_fallocate(struct fs *fs, struct caller *who, struct handle *h, int mode, 
         len = fs->max_value_size - off; /* no file is longer */
     if (off > fs->max_value_size || len > fs->max_value_size - off)
         return -EFBIG;
-    if (what != 0 && off < size && len > 0)
+    if (what == 0)
+        err = check_allocation(fs, who, h->file, off, len);
+    else if (off < size && len > 0)
         err = file_splice(fs, who, h->file,
                           (struct extent){.offset = off, .length = MIN(len, size - off)});
     if (err == 0)
@@ -203,11 +243,11 @@ static int copy_some(struct fs *fs, struct caller *who, struct handle *from, uin
         return err;
     if (is_shareable(&e, to_off)) {
         e.offset = to_off;
-        err = file_splice(fs, who, to->file, e);
+        err = share_if_room(fs, who, to->file, e);
     } else {
         err = file_read(fs, who, from, from_off, MIN(e.length, CHUNK_SIZE), &v);
         if (err == 0)
-            err = file_write(fs, who, to->file, to_off, value_span(v), false);
+            err = write_if_room(fs, who, to->file, to_off, value_span(v), false);
         e.length = v.len;
     }
     value_fini(&v);
@@ -231,7 +271,7 @@ int fs_share_range(struct fs *fs, struct caller *who, struct extent range, struc
 
     range.offset = to_off;
     range.length = MIN(range.length, SHARE_MAX);
-    err = is_shareable(&range, to_off) ? file_splice(fs, who, to->file, range) : -EXDEV;
+    err = is_shareable(&range, to_off) ? share_if_room(fs, who, to->file, range) : -EXDEV;
     return err < 0 ? err : end_copy(fs, who, to, to_off, range.length, done);
 }
 

@@ -49,6 +49,20 @@ static uint64_t number_for(struct fs *fs, struct caller *who, struct inode *in)
     return number;
 }
 
+static int link_if_room(struct fs *fs, struct caller *who, const struct link_args *args,
+                        struct write_result *out)
+{
+    struct usage_change change = {.key = args->to, .amount.keys = 1};
+    int err = space_reserve(fs->space, who, &change);
+
+    if (err < 0)
+        return err;
+    err = core_link(fs, who, args, out);
+    if (err < 0)
+        space_release(fs->space, &change);
+    return err;
+}
+
 /* Stores the file, and gives it another key as a name. -EEXIST, -ENOENT. */
 static int link_file(struct fs *fs, struct caller *who, struct file *f, struct span to)
 {
@@ -72,7 +86,7 @@ static int link_file(struct fs *fs, struct caller *who, struct file *f, struct s
     if (err == 0)
         err = bound_check(fs, who, in, REACH_OPEN);
     if (err == 0)
-        err = core_link(fs, who, &args, &res);
+        err = link_if_room(fs, who, &args, &res);
     if (err == 0)
         err = take_result(fs, f, to, &res, &mark);
     if (err == -ENOENT && args.by_name)
@@ -83,12 +97,29 @@ static int link_file(struct fs *fs, struct caller *who, struct file *f, struct s
     return err;
 }
 
+/* The data of a nameless file already counts in the directory where it was made. */
+static int check_room_to_publish(struct fs *fs, struct caller *who, struct file *f, struct span key)
+{
+    struct meta m = file_status(f).meta;
+    struct buf from = {0};
+    int err = inode_last_key(fs->inodes, file_inode(f), &from);
+    struct usage_change name = {.key = key, .amount.keys = 1};
+    struct usage_change data = {.key = key, .from = buf_span(&from), .amount = meta_usage(&m)};
+
+    if (err == 0)
+        err = space_check_quotas(fs->space, who, &data);
+    buf_fini(&from);
+    return err < 0 ? err : space_check_name(fs->space, who, &name);
+}
+
 /* Stores a file from O_TMPFILE under its first name. */
 static int publish(struct fs *fs, struct caller *who, struct file *f, struct span key)
 {
     struct inode *in = file_inode(f);
-    int err = inode_name(fs->inodes, in, key);
+    int err = check_room_to_publish(fs, who, f, key);
 
+    if (err == 0)
+        err = inode_name(fs->inodes, in, key);
     if (err == 0)
         err = file_publish(fs, who, f);
     if (err == 0 && place_confirm(fs, who, key, inode_attrs(fs->inodes, in).version) == -ENOENT) {

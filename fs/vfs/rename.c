@@ -21,6 +21,7 @@ struct renaming {
     struct span from, to;
     unsigned flags;
     bool guards_source, guards_target; /* only the caller's own file may lose that name */
+    struct usage expected_growth;      /* of a quota that the file enters */
 
     /* Of the last try: */
     struct found moved, replaced; /* mode 0: nothing was */
@@ -87,6 +88,23 @@ static int rename_key(struct fs *fs, struct caller *who, struct renaming *r)
         err = -EALREADY;
     write_result_fini(&res);
     return err == -EAGAIN ? -EHOSTDOWN : err;
+}
+
+/* An exchange is never deferred, so it is left to the replicas' own check. */
+static int rename_if_room(struct fs *fs, struct caller *who, struct renaming *r)
+{
+    struct usage_change arrival = {r->to, r->from, r->expected_growth};
+    int err = space_reserve(fs->space, who, &arrival);
+
+    if (err < 0)
+        return err;
+    err = rename_key(fs, who, r);
+    if (err < 0)
+        space_release(fs->space, &arrival);
+    else
+        space_count_rename(fs->space, &arrival, meta_usage(&r->moved.meta),
+                           meta_usage(&r->replaced.meta));
+    return err;
 }
 
 /* --- a file ----------------------------------------------------------------------------------- */
@@ -159,7 +177,7 @@ static int rename_held(struct fs *fs, struct caller *who, struct renaming *r, st
     if (replaced != NULL) /* its handles and bind mounts keep the old contents */
         err = file_retain(fs, who, replaced, !(r->flags & RENAME_EXCHANGE));
     if (err == 0)
-        err = rename_key(fs, who, r);
+        err = r->flags & RENAME_EXCHANGE ? rename_key(fs, who, r) : rename_if_room(fs, who, r);
     if (err == 0) {
         update_replaced(fs, replaced, r);
         err = update_moved(fs, moved, r);
@@ -179,8 +197,17 @@ int fs_store_for_rename(struct fs *fs, struct caller *who, struct file *f)
     return err == -ESTALE ? 0 : err;
 }
 
+/* An open file may have grown since its name was looked up. */
+static struct usage usage_as_seen(struct file *f, const struct meta *looked_up)
+{
+    struct file_status status = file_status(f);
+
+    return meta_usage(status.in_use ? &status.meta : looked_up);
+}
+
 static int rename_file(struct fs *fs, struct caller *who, const struct name *from,
-                       const struct name *to, unsigned flags, struct found *source)
+                       const struct name *to, unsigned flags, struct found *source,
+                       const struct meta *target)
 {
     struct renaming r = {.fs = fs,
                          .who = who,
@@ -210,6 +237,7 @@ static int rename_file(struct fs *fs, struct caller *who, const struct name *fro
         file_put(fs, replaced);
         return err;
     }
+    r.expected_growth = usage_minus(usage_as_seen(moved, &source->meta), meta_usage(target));
     err = rename_held(fs, who, &r, moved, replaced);
     *source = r.moved;
     if (err == 0)
@@ -261,7 +289,7 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
                         const struct name *to, unsigned flags, struct found *source,
                         uint64_t *replaces)
 {
-    struct found target;
+    struct found target = {0};
     int there = find_target(fs, who, to, flags, &target);
 
     *replaces = there == 0 && flags == 0 ? found_file_id(&target) : 0;
@@ -275,7 +303,7 @@ static int rename_found(struct fs *fs, struct caller *who, const struct name *fr
         return fs_exchange_dir(fs, who, to, from, &target, source);
     if (there == 0 && source->kind != target.kind)
         return source->kind == INODE_DIR ? -ENOTDIR : -EISDIR;
-    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags, source)
+    return source->kind == INODE_FILE ? rename_file(fs, who, from, to, flags, source, &target.meta)
                                       : fs_rename_dir(fs, who, from, to, source, flags);
 }
 

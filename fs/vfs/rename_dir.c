@@ -8,7 +8,6 @@
 
 #include "common/base/log.h"
 #include "fs/core/marker.h"
-#include "fs/vfs/quota.h"
 
 /* Stores all open files below prefix, so that the records that move have what is seen here. */
 static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
@@ -45,16 +44,48 @@ static int move_inodes(struct fs *fs, struct inode *dir, const struct move_args 
     return err;
 }
 
+struct measurement {
+    struct space *space;
+    struct caller *who;
+    struct usage_change change;
+};
+
+/* The bytes of a linked file stay charged where they are. */
+static int add_entry(void *ctx, const struct entry *e)
+{
+    struct measurement *m = ctx;
+
+    m->change.amount.bytes += e->group == 0 ? (int64_t)(e->size - e->hole_len) : 0;
+    m->change.amount.keys++;
+    return space_check_quotas(m->space, m->who, &m->change);
+}
+
+/* Nothing stops a move once it is committed, so a directory that enters a quota is listed first. */
+static int move_if_room(struct fs *fs, struct caller *who, struct move_args *args)
+{
+    struct measurement m = {fs->space, who, {.key = args->to, .from = args->from}};
+    int err = 0;
+
+    if (space_enters_quota(fs->space, who, args->from, args->to))
+        err = core_each_key(fs, who, args->from, add_entry, &m);
+    if (err == 0)
+        err = space_reserve(fs->space, who, &m.change);
+    if (err < 0)
+        return err;
+    err = core_move(fs, who, args);
+    if (err < 0)
+        space_release(fs->space, &m.change);
+    return err;
+}
+
 static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, struct move_args *args)
 {
     int err = fs_has_pending(fs, args->to) ? -ENOTEMPTY : store_tree(fs, who, args->from);
 
     if (err == 0)
-        err = quota_check_move(fs, who, args->from, args->to);
-    if (err == 0)
         err = dir_keep(fs, who, dir);
     if (err == 0)
-        err = core_move(fs, who, args);
+        err = move_if_room(fs, who, args);
     if (err == 0)
         return move_inodes(fs, dir, args);
     if (who->call == CALL_RENAME && who->answer_early == NULL) {

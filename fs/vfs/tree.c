@@ -36,19 +36,33 @@ static bool may_defer(const struct caller *who, struct meta dir)
     return dir.uid == who->uid && !(dir.mode & (S_IWGRP | S_IWOTH));
 }
 
+static int create_if_room(struct fs *fs, struct caller *who, struct span key,
+                          const struct contents *contents, struct found *made)
+{
+    struct usage_change change = {.key = key, .amount = {(int64_t)contents->value.len, 1}};
+    int err = space_reserve(fs->space, who, &change);
+
+    if (err < 0)
+        return err;
+    err = key_create(fs, who, key, contents, made);
+    if (err < 0)
+        space_release(fs->space, &change);
+    return err;
+}
+
 /* A second try cannot be refused. Its commit will check the rights to the winner's file. */
 static int create_or_open(struct fs *fs, struct caller *who, struct inode *dir, struct span key,
                           const struct contents *contents, struct found *made)
 {
     if (!may_defer(who, inode_attrs(fs->inodes, dir).meta)) {
-        int err = key_create(fs, who, key, contents, made);
+        int err = create_if_room(fs, who, key, contents, made);
 
         if (err != -EEXIST || !kernel_may_be_retrying(fs->inodes, who) ||
             !kernel_is_contended(fs->inodes, key, 0))
             return err;
     }
-    made->source = SOURCE_UNSTORED;
-    return 0;
+    made->source = SOURCE_UNSTORED; /* the open file will hold the room */
+    return space_check_name(fs->space, who, &(struct usage_change){.key = key, .amount.keys = 1});
 }
 
 /* Sets *unconfirmed if the directory may have left. */
@@ -67,7 +81,7 @@ static int make_named(struct fs *fs, struct caller *who, const struct name *n,
     if (err == 0 && mode == CREATE_OR_OPEN)
         err = create_or_open(fs, who, n->dir, key, contents, made);
     else if (err == 0)
-        err = key_create(fs, who, key, contents, made);
+        err = create_if_room(fs, who, key, contents, made);
     if (err == -EEXIST && mode == CREATE_OR_OPEN) {
         kernel_refuse_key(fs->inodes, key, who->pid);
         return -ESTALE;
@@ -237,6 +251,12 @@ static int unlink_edit(void *ctx, const struct record *cur, struct value cur_val
     return deletion_edit(NULL, cur, cur_value, next);
 }
 
+static void note_unlinked(struct fs *fs, struct span key, const struct found *file)
+{
+    kernel_name_removed(fs->inodes, key, file);
+    space_release(fs->space, &(struct usage_change){.key = key, .amount = meta_usage(&file->meta)});
+}
+
 /* Deletes a name, whichever file has it, and tells the inode of a shared one. */
 static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
 {
@@ -246,7 +266,7 @@ static int unlink_key(struct fs *fs, struct caller *who, const struct name *n)
     int err = core_write(fs, who, &args, &res);
 
     if (err == 0) {
-        kernel_name_removed(fs->inodes, args.key, &u.file);
+        note_unlinked(fs, args.key, &u.file);
         inode_relinked(fs->inodes, &u.file, res.n_links_left);
     }
     write_result_fini(&res);
@@ -276,7 +296,7 @@ static int unlink_file(struct fs *fs, struct caller *who, const struct name *n, 
         err = 0; /* it never was stored */
     if (err == 0) { /* another mount may just have linked it */
         file_removed(fs, f, &u.file, u.file.meta.n_links > 1);
-        kernel_name_removed(fs->inodes, key, &u.file);
+        note_unlinked(fs, key, &u.file);
     }
     return err;
 }
@@ -332,6 +352,7 @@ static int remove_dir(struct fs *fs, struct caller *who, struct span prefix, uin
         err = core_each_key(fs, who, prefix, judge_first_key,
                             &(struct entry){.key = prefix, .rdev = marker.rec.rdev});
         if (err == 0 || err == HAS_NEW_MARKER) {
+            space_release(fs->space, &(struct usage_change){.key = prefix, .amount.keys = 1});
             err = 0;
         } else { /* also if it cannot be known */
             int given = marker_give_back(fs, who, prefix, &marker.rec);

@@ -20,10 +20,10 @@
 
 #define OWN_PREFIX "user.kvfs."
 
-enum space { SPACE_NONE, SPACE_USER, SPACE_TRUSTED, SPACE_SECURITY, SPACE_ACL };
+enum xattr_space { SPACE_NONE, SPACE_USER, SPACE_TRUSTED, SPACE_SECURITY, SPACE_ACL };
 
 /* The mount's own attributes, such as kvfs.lock, are in no namespace. */
-static enum space space_of(struct span name)
+static enum xattr_space space_of(struct span name)
 {
     if (span_has_prefix(name, span_str("user.")))
         return SPACE_USER;
@@ -242,7 +242,7 @@ int xattr_show_names(struct span list, const struct caller *who, struct buf *out
     int err;
 
     while ((err = attr_next(list, &pos, &kind, &name, &value)) > 0) {
-        enum space space = kind == ATTR_XATTR ? space_of(name) : SPACE_NONE;
+        enum xattr_space space = kind == ATTR_XATTR ? space_of(name) : SPACE_NONE;
 
         if (space != SPACE_NONE && (space != SPACE_TRUSTED || who->uid == 0)) {
             buf_add_span(out, name);
@@ -351,7 +351,7 @@ int fs_setxattr(struct fs *fs, struct caller *who, uint64_t id, const char *name
                 int flags)
 {
     struct xattr_edit e = {.name = name, .value = value, .flags = flags};
-    enum space space = space_of(span_str(name));
+    enum xattr_space space = space_of(span_str(name));
     int err = xattr_check_name(name);
 
     if (err < 0)

@@ -330,6 +330,14 @@ void collector_reclaim(struct collector *c)
     pthread_mutex_unlock(&c->lock);
 }
 
+void collector_reclaim_if_low(struct collector *c)
+{
+    struct store_stats stats = {0};
+
+    if (c->store->ops->stats(c->store, &stats) == 0 && stats.disk_room < LOW_SPACE)
+        collector_reclaim(c);
+}
+
 int collector_new(struct replica *r, struct collector **out)
 {
     struct collector *c = calloc(1, sizeof(*c));

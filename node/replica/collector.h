@@ -20,5 +20,7 @@ bool collector_disk_is_full(const struct collector *c);
  * caller then repeats its write. Takes no key's lock.
  */
 void collector_reclaim(struct collector *c);
+/* The same for a mount that is about to refuse a write, unless plenty of room is left here. */
+void collector_reclaim_if_low(struct collector *c);
 
 #endif

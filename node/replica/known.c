@@ -146,8 +146,10 @@ int known_fill(const struct replica_request *rq, struct span key, struct answer 
         add_departure(&n, a->kind);
     if (a->frame == FRAME_3 && a->kind == ANS_ACCEPTED)
         add_reliance(&n, key);
-    if (a->frame == FRAME_3 && is_hello)
+    if (a->frame == FRAME_3 && is_hello) {
         add_pair(&n, KNOWN_JOURNALS, 1);
+        add_pair(&n, KNOWN_DISK_ROOM, a->disk_room >> 10);
+    }
     if (a->frame == FRAME_3 && (is_hello || a->kind == ANS_STATE || a->kind == ANS_PROMISE) &&
         quotas_exist(rq->r->quotas))
         add_pair(&n, KNOWN_QUOTAS, quotas_serial(rq->r->quotas));

@@ -453,6 +453,7 @@ static int hello_stats(struct replica *r, struct answer *a)
     if (err == 0 && replica_recovering(r))
         err = store_is_empty(s, &empty);
     a->disk_free = stats.disk_free;
+    a->disk_room = stats.disk_room;
     a->disk_total = stats.disk_total;
     a->n_bytes = stats.n_bytes;
     a->n_keys = stats.n_keys;
@@ -522,6 +523,9 @@ static int hello(struct replica_request *rq, struct reply *out)
         err = freshness_on_hello(r, rq->layout, m);
     if (err < 0)
         return request_fail(rq, err, "this node's store fails: %s", strerror(-err));
+    a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;
+    if ((m->flags & MSG_RECLAIM) && !a.read_only)
+        collector_reclaim_if_low(r->collector);
     /* HELLO reports a store that fails, and does not fail because of it. */
     a.ailment = hello_ailment(r, hello_stats(r, &a), &ailment);
     /*
@@ -532,7 +536,6 @@ static int hello(struct replica_request *rq, struct reply *out)
     a.wall_us = r->opts.clock->wall_us(r->opts.clock);
     a.busy = replica_is_busy(r);
     a.phase_done = replica_reported(r, m->epoch, &a.progress) && replica_votes(r);
-    a.read_only = rq->scope != NULL && rq->scope->role == ROLE_READ_ONLY;
     if (!replica_votes(r)) {
         a.recovering = NODE_RECOVERING;
         if (replica_superseded(r) && a.n_keys == 0)

@@ -962,6 +962,17 @@ struct op *cluster_query_quotas(struct client *c, void *ctx, op_done_fn *done, v
     return NULL;
 }
 
+struct op *cluster_query_disks(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    return cluster_query_quotas(c, ctx, done, arg);
+}
+
+int cluster_run_async(struct cluster *c, const struct run_args *args, op_done_fn *done, void *arg)
+{
+    (void)c, (void)args, (void)done, (void)arg;
+    return -EOPNOTSUPP;
+}
+
 int cluster_run(struct cluster *c, cluster_start_fn *start, void *ctx, struct waiter *w,
                 struct err *why)
 {

@@ -52,6 +52,11 @@ uint64_t pinned_size(const struct pinned *s)
     return s != NULL ? s->bytes.len : 0;
 }
 
+uint64_t pinned_data_len(const struct pinned *s)
+{
+    return pinned_size(s);
+}
+
 bool pinned_bytes(const struct pinned *s, struct value *out)
 {
     if (s != NULL && s->remote)

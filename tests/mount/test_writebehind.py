@@ -297,11 +297,12 @@ def conflicts():
 
 
 def faults():
-    fill_quota(c, "limited", bearer(c.tokens["admin"]))
+    set_quota(c, "limited", "--bytes=1G")
     with t.claim("a full quota fails barriers and changes, and nothing is lost once it is raised"), \
             mount("limited", "writeback=600") as limited:
         for name in "ab":
             (limited.path / name).write_bytes(b"x" * 5000)
+        fill_quota(c, "limited", bearer(c.tokens["admin"]))
         eq((failure(barrier, limited.path), failure((limited.path / "d").mkdir)), ("EDQUOT", "EDQUOT"))
         assert "quota" in unstored(limited)["last_error"], unstored(limited)
         set_quota(c, "limited", "--bytes=1G")

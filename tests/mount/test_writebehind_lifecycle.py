@@ -111,10 +111,11 @@ def endings():
         eq((code, stored("signalled"), stored("open")), (0, b"v", b"open"))
 
     (other / "full").mkdir()
-    fill_quota(c, "full")
+    set_quota(c, "full", "--bytes=1G")
     with t.claim("a shutdown outlasts a failed try to store"), mount("patient", "timeout=30") as m:
         for name in "ab":
             (m.path / "full" / name).write_bytes(b"value")
+        fill_quota(c, "full")
         m.proc.terminate()
         soon(lambda: "write-behind-stalled" in m.log(), True)
         set_quota(c, "full", "--bytes=1G")

@@ -103,6 +103,13 @@ uint64_t pinned_size(const struct pinned *s)
     return s != NULL ? s->size : 0;
 }
 
+uint64_t pinned_data_len(const struct pinned *s)
+{
+    bool is_tree = s != NULL && s->kind == PINNED_TREE;
+
+    return pinned_size(s) - (is_tree ? block_hole_len(s->root, s->size) : 0);
+}
+
 bool pinned_bytes(const struct pinned *s, struct value *out)
 {
     if (s != NULL && s->kind != PINNED_LOCAL)

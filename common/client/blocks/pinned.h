@@ -18,6 +18,7 @@ struct pinned *pinned_of_value(struct value bytes);
 struct pinned *pinned_ref(struct pinned *s);
 void pinned_unref(struct pinned *s);
 uint64_t pinned_size(const struct pinned *s);
+uint64_t pinned_data_len(const struct pinned *s); /* its size without holes */
 /* True if all bytes are in this process, as those of a small value are. *out borrows from s. */
 bool pinned_bytes(const struct pinned *s, struct value *out);
 /*

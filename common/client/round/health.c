@@ -231,6 +231,25 @@ void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t 
     unlock(h);
 }
 
+void health_note_room(struct health *h, unsigned node, uint64_t now_us, const struct answer *a,
+                      uint64_t n_sent)
+{
+    struct health_info *n;
+    uint64_t kib = 0;
+
+    if (a->kind != ANS_HELLO && n_sent == 0)
+        return;
+    n = &lock_row(h, node)->info;
+    if (a->kind == ANS_HELLO) { /* older nodes do not report their reserve */
+        n->reclaims = answer_find_known(a, KNOWN_DISK_ROOM, &kib);
+        n->disk_room = n->reclaims ? kib << 10 : a->disk_free;
+        n->disk_room_us = now_us;
+    } else {
+        n->disk_room = n->disk_room > n_sent ? n->disk_room - n_sent : 0;
+    }
+    unlock(h);
+}
+
 /* The text came from another process, and goes into logs, terminals and JSON. */
 static void keep_text(char *out, size_t cap, struct span text)
 {

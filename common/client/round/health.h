@@ -44,6 +44,9 @@ struct health_info {
     uint32_t epoch;       /* of its layout, by its answers */
     bool phase_done;      /* in that epoch, by its last ANS_HELLO, like the next */
     struct phase_progress progress;
+    uint64_t disk_room;    /* for new data: as last reported, less what it has taken from us since */
+    uint64_t disk_room_us; /* monotonic: when it was reported */
+    bool reclaims;         /* it supports MSG_RECLAIM */
 };
 
 /*
@@ -99,6 +102,10 @@ void health_hello(struct health *h, unsigned node, uint64_t disk_free, uint64_t 
 /* Notes what the node says about its store. Unprintable bytes are replaced, long texts are cut. */
 void health_store(struct health *h, unsigned node, uint64_t now_us, uint64_t n_bytes,
                   struct span kind, struct span ailment);
+
+/* Updates disk_room from a successful response to a request that carried so many bytes of data. */
+void health_note_room(struct health *h, unsigned node, uint64_t now_us, const struct answer *a,
+                      uint64_t n_sent);
 
 void health_sent(struct health *h, unsigned node); /* counts a request */
 /* Notes since when the feed follows the node; 0: no longer. */

@@ -576,6 +576,9 @@ static void leg_tell_health(struct leg *leg, size_t answer_len)
         health_note_departure(c->opts.health, leg->node, leg->sent_us, departure);
     if (leg->err == 0 && answer_find_known(&leg->ans, KNOWN_QUOTAS, &serial))
         health_note_quotas(c->opts.health, serial);
+    if (leg->err == 0)
+        health_note_room(c->opts.health, leg->node, now, &leg->ans,
+                         leg->call.body.len + leg->call.blocks.len);
     if (leg->body != NULL) {
         /* First what it says of itself: a node that recovers must not seem well for a moment. */
         if (leg->err == 0 && leg->ans.kind == ANS_HELLO) {

@@ -19,6 +19,22 @@ static inline struct usage usage_minus(struct usage a, struct usage b)
     return (struct usage){a.bytes - b.bytes, a.keys - b.keys};
 }
 
+static inline struct usage usage_negated(struct usage u)
+{
+    return (struct usage){-u.bytes, -u.keys};
+}
+
+/* These two compare bytes and keys separately. */
+static inline struct usage usage_max(struct usage a, struct usage b)
+{
+    return (struct usage){a.bytes > b.bytes ? a.bytes : b.bytes, a.keys > b.keys ? a.keys : b.keys};
+}
+
+static inline struct usage usage_min(struct usage a, struct usage b)
+{
+    return usage_negated(usage_max(usage_negated(a), usage_negated(b)));
+}
+
 static inline bool usage_is_zero(struct usage u)
 {
     return u.bytes == 0 && u.keys == 0;

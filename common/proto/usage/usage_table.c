@@ -6,9 +6,12 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/base/minmax.h"
 
 #define VERSION 1U
 #define USED_MAX (INT64_C(1) << 60) /* sums of a few cannot overflow */
+#define SYNC_US 500000U
+#define SYNC_US_PER_NODE UINT64_C(15000) /* each node may ask nearly all others */
 
 static void row_fini(struct usage_row *row)
 {
@@ -209,4 +212,9 @@ double quota_percent(const struct usage_row *quota)
     double of_keys = percent_of(quota->used.keys, quota->limit.keys);
 
     return of_bytes > of_keys ? of_bytes : of_keys;
+}
+
+uint64_t quota_sync_period_us(unsigned n_nodes)
+{
+    return max_u64(SYNC_US, SYNC_US_PER_NODE * n_nodes);
 }

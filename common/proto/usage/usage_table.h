@@ -44,5 +44,7 @@ int usage_table_decode(struct span bytes, struct usage_table *out);
 
 /* Returns how much of the nearer limit is used. A limit of 0 is reached from the start. */
 double quota_percent(const struct usage_row *quota);
+/* Returns how often each node of a cluster gathers the usage of the other replica sets. */
+uint64_t quota_sync_period_us(unsigned n_nodes);
 
 #endif

@@ -205,11 +205,6 @@ bool quotas_get_share(struct quotas *q, uint64_t serial, const struct ring *ring
     return has;
 }
 
-static struct usage higher_of(struct usage a, struct usage b)
-{
-    return (struct usage){a.bytes > b.bytes ? a.bytes : b.bytes, a.keys > b.keys ? a.keys : b.keys};
-}
-
 void quotas_set_use(struct quotas *q, struct quota_census census)
 {
     struct usage_table own = {0};
@@ -224,7 +219,7 @@ void quotas_set_use(struct quotas *q, struct quota_census census)
 
         if (others != NULL)
             sum = usage_plus(sum, others->used);
-        quota->used = census.is_whole ? sum : higher_of(sum, quota->used);
+        quota->used = census.is_whole ? sum : usage_max(sum, quota->used);
     }
     q->is_counted |= census.is_whole;
     pthread_mutex_unlock(&q->lock);

@@ -1,0 +1,53 @@
+/* disk_query.c - HELLO, to one replica after the other. */
+#include "common/client/usage/disk_query.h"
+
+#include "common/client/round/ask.h"
+#include "common/client/round/job.h"
+
+struct disk_job {
+    struct job job;
+    const struct disk_query *q;
+    unsigned next; /* among the replicas */
+};
+
+static void on_hello(void *arg, struct ask_result *res)
+{
+    (void)res; /* the round has updated the health table */
+    job_resume(arg, 0, NULL);
+}
+
+static void disk_job_step(struct job *job)
+{
+    struct disk_job *d = (struct disk_job *)job;
+    struct client *c = job->op.c;
+    const struct ring *ring = client_layout(c)->ring;
+    uint64_t now_us = transport_now_us(c->opts.transport);
+
+    while (d->next < ring_n_replicas(ring)) {
+        unsigned node = ring_replicas(ring, d->q->key)[d->next++];
+        struct health_info info = health_get(client_health(c), node);
+        bool is_short = info.disk_room < d->q->needed;
+        struct message hello = {.kind = MSG_HELLO,
+                                .node = MESSAGE_NODE_NONE,
+                                .flags = is_short && info.reclaims ? MSG_RECLAIM : 0};
+        struct ask_args args = {.node = node, .m = &hello, .timeout_ms = d->q->timeout_ms};
+
+        if (health_alive(&info) && (is_short || now_us > info.disk_room_us + d->q->max_age_us)) {
+            job_await(job, client_ask(c, &args, on_hello, d));
+            return;
+        }
+    }
+    job_finish(job, 0);
+}
+
+struct op *client_query_disks(struct client *c, const struct disk_query *q, op_done_fn *done,
+                              void *arg)
+{
+    static const struct job_type type = {sizeof(struct disk_job), OP_OF_NODE, disk_job_step, NULL};
+    struct disk_job *d = job_new_untimed(&type, c, (struct span){0}, done, arg);
+
+    if (d == NULL)
+        return NULL;
+    d->q = q;
+    return &d->job.op;
+}

@@ -1,0 +1,128 @@
+/*
+ * room.c - the room that an open file needs (fs/space/space.h).
+ *
+ * A quota is charged for what the view has beyond the base, so an atomic overwrite is credited the
+ * old value. The disks need room for every written byte, since blocks are never changed in place.
+ */
+#include "fs/file/internal.h"
+
+#include "common/base/minmax.h"
+
+/* Returns the most that the oldest n batches and then a write add to the base's data. */
+static int64_t growth_locked(const struct file *f, unsigned n, struct room_request write)
+{
+    uint64_t size = f->base.found.meta.size, before = meta_data_len(&f->base.found.meta);
+    uint64_t len = before;
+
+    for (unsigned i = 0; i < n; i++) {
+        size = batch_size(f->batches[i], size);
+        len = min_u64(size, min_u64(len, f->batches[i]->keep) + f->batches[i]->filled);
+    }
+    len = min_u64(max_u64(size, write.offset + write.length), len + write.data_len);
+    return len > before ? (int64_t)(len - before) : 0;
+}
+
+/* A deleted file is free. One from O_TMPFILE counts in its directory, where it may get a name. */
+static bool is_charged_locked(const struct file *f)
+{
+    return !inode_is_gone(f->entry.inode) || (f->fresh && f->creator.tmpfile);
+}
+
+void room_update_locked(struct file *f)
+{
+    struct pending_usage usage = {0};
+    struct buf key = {0};
+
+    if (f->n_batches > 0 && is_charged_locked(f)) {
+        usage.dirty = (struct usage){growth_locked(f, f->n_batches, (struct room_request){0}),
+                                     f->entry.inode->state == INODE_NEW};
+        if (f->commit != NULL)
+            usage.committing = usage_min(
+                usage.dirty, (struct usage){growth_locked(f, 1, (struct room_request){0}), 1});
+        (void)inode_last_key(f->fs->inodes, f->entry.inode, &key);
+    }
+    space_hold_set(f->fs->space, &f->room, buf_span(&key), usage, f->wb.memory);
+    buf_fini(&key);
+}
+
+void room_note_write_locked(struct file *f, uint64_t end, int err)
+{
+    struct batch *top = f->n_batches > 0 ? f->batches[f->n_batches - 1] : NULL;
+
+    if (top == NULL || commit_has_sealed_locked(f, top) || err == -EINTR)
+        return;
+    if (err < 0) {
+        top->write_err = err;
+        top->refused_end = max_u64(top->refused_end, end);
+    } else if (end >= top->refused_end) {
+        top->write_err = 0;
+        top->refused_end = 0;
+    }
+}
+
+static int check_growth(struct caller *who, struct file *f, struct span key, struct room_request r)
+{
+    struct usage_change change = {.key = key};
+
+    pthread_mutex_lock(&f->lock);
+    if (is_charged_locked(f))
+        change.amount.bytes = growth_locked(f, f->n_batches, r) -
+                              growth_locked(f, f->n_batches, (struct room_request){0});
+    pthread_mutex_unlock(&f->lock);
+    return space_check_quotas(f->fs->space, who, &change);
+}
+
+/*
+ * In a sparse file, growth_locked() assumes that each write fills a hole. Before that refuses a
+ * write, this looks up the holes, and commits the earlier writes to learn what they have added.
+ */
+static int recheck_sparse(struct caller *who, struct file *f, struct span key,
+                          struct room_request r)
+{
+    uint64_t hole;
+    int err = file_seek(f->fs, who, f, r.offset, true, &hole);
+
+    if (err == 0 && hole >= r.offset + r.length)
+        return 0;
+    if (err < 0 && err != -ENXIO)
+        return err;
+    pthread_mutex_lock(&f->lock);
+    err = file_is_local_locked(f) ? -EDQUOT : file_flush_locked(f->fs, who, f);
+    pthread_mutex_unlock(&f->lock);
+    return err < 0 ? err : check_growth(who, f, key, r);
+}
+
+static bool is_sparse(struct file *f)
+{
+    bool has_holes;
+
+    pthread_mutex_lock(&f->lock);
+    has_holes = f->base.found.meta.hole_len > 0 || file_meta_locked(f).hole_len > 0;
+    pthread_mutex_unlock(&f->lock);
+    return has_holes;
+}
+
+int file_check_room(struct fs *fs, struct caller *who, struct file *f, struct room_request r)
+{
+    struct buf key = {0};
+    int err;
+
+    if (r.use == ROOM_TO_APPEND)
+        r.offset = file_status(f).meta.size;
+    if (r.data_len == 0 || r.offset + r.length > fs->max_value_size) /* -EFBIG comes first */
+        return 0;
+    err = inode_last_key(fs->inodes, f->entry.inode, &key);
+    if (err == 0)
+        err = check_growth(who, f, buf_span(&key), r);
+    if (err == -EDQUOT && is_sparse(f))
+        err = recheck_sparse(who, f, buf_span(&key), r);
+    if (err == 0)
+        err = space_check_disks(fs->space, who, buf_span(&key), r.disk_len);
+    buf_fini(&key);
+    if (err < 0 && r.use != ROOM_TO_ALLOCATE) {
+        pthread_mutex_lock(&f->lock);
+        room_note_write_locked(f, r.offset + r.length, err);
+        pthread_mutex_unlock(&f->lock);
+    }
+    return err;
+}

@@ -1,0 +1,21 @@
+/*
+ * disks.h - how much more the nodes' disks take, by the health table. A write needs room on a
+ * majority of its replicas, so one large disk adds nothing. Any thread; never blocks.
+ */
+#ifndef KVFS_FS_SPACE_DISKS_H
+#define KVFS_FS_SPACE_DISKS_H
+
+#include "common/client/round/health.h"
+
+/* Returns the bytes that can be written to this key; UINT64_MAX if its replicas have not said. */
+uint64_t disks_room_for(const struct health *h, struct span key);
+
+/* In bytes of one copy, for data that spreads over the ring, until a replica set is full. */
+struct capacity {
+    uint64_t total;
+    uint64_t free; /* including the nodes' reserves */
+    uint64_t room; /* what new data may take */
+};
+struct capacity disks_capacity(const struct health *h); /* all zero if it is not known */
+
+#endif
