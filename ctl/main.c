@@ -32,35 +32,19 @@ extern const struct command snapshot_create_command, snapshot_list_command, snap
 extern const struct command snapshot_restore_command, snapshot_schedule_command;
 extern const struct command du_command, quota_set_command, quota_list_command, quota_remove_command;
 
-static const struct command *const commands[] = {
-    &init_command,
-    &cert_command,
-    &status_command,
-    &upgrade_command,
-    &node_add_command,
-    &node_remove_command,
-    &node_move_command,
-    &node_set_command,
-    &ring_set_command,
-    &ring_status_command,
-    &ring_abort_command,
-    &config_command,
-    &token_create_command,
-    &token_list_command,
-    &token_revoke_command,
-    &snapshot_create_command,
-    &snapshot_list_command,
-    &snapshot_delete_command,
-    &snapshot_restore_command,
-    &snapshot_schedule_command,
-    &du_command,
-    &quota_set_command,
-    &quota_list_command,
-    &quota_remove_command,
-    &backup_command,
-    &restore_command,
-    &verify_command,
-    NULL,
+static const struct command_group groups[] = {
+    {"Cluster", {&init_command, &status_command, &config_command, &upgrade_command}},
+    {"Nodes and key placement",
+     {&node_add_command, &node_remove_command, &node_move_command, &node_set_command,
+      &ring_set_command, &ring_status_command, &ring_abort_command}},
+    {"Security",
+     {&cert_command, &token_create_command, &token_list_command, &token_revoke_command}},
+    {"Space", {&du_command, &quota_set_command, &quota_list_command, &quota_remove_command}},
+    {"Snapshots",
+     {&snapshot_create_command, &snapshot_list_command, &snapshot_delete_command,
+      &snapshot_restore_command, &snapshot_schedule_command}},
+    {"Backups", {&backup_command, &restore_command, &verify_command}},
+    {0},
 };
 
 static int exit_code_of(int result)
@@ -85,7 +69,7 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN);
 
-    result = command_parse(commands, argc, argv, &ctl, &err);
+    result = command_parse(groups, argc, argv, &ctl, &err);
     if (result == EXIT_OK && ctl.command != NULL)
         result = ctl.command->run(&ctl, &err);
     ctl_close(&ctl);

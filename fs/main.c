@@ -254,7 +254,7 @@ static int check_mountpoint(const char *path)
 
     if (stat(path, &st) < 0)
         return fail(path, errno == ENOTCONN
-                              ? "what is mounted here does not answer any more (umount it)"
+                              ? "the file system mounted here no longer responds (umount it)"
                               : strerror(errno));
     if (!S_ISDIR(st.st_mode) && !(S_ISCHR(st.st_mode) && is_descriptor(path)))
         return fail(path, strerror(ENOTDIR));

@@ -105,7 +105,7 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
         log_event(LOG_LEVEL_INFO, "new-data-directory", "dir=%s", log_text(backing_name(b)));
     if (ret == 0 && b->distrusted)
         log_event(LOG_LEVEL_WARN, "power-loss",
-                  "dir=%s effect=\"what it acknowledged last may be lost here: it recovers\"",
+                  "dir=%s effect=\"recent writes may be lost; recovering from peers\"",
                   log_text(backing_name(b)));
     return ret == 0 && opts->reinstate ? check_reinstate(b, err) : ret;
 }

@@ -349,7 +349,7 @@ static void warn_about_loss(const struct node *n)
     if (n->opts.accept_data_loss && replica_votes(n->service.replica))
         log_event(LOG_LEVEL_WARN, "needless-option",
                   "option=--accept-data-loss reason=\"this node has its data\" effect=\"a later "
-                  "start may give up what only others have\" remedy=\"start it without\"");
+                  "start may lose data that only other nodes have\" remedy=\"remove the option\"");
 }
 
 static int serve_self(void *replica, struct span batch, struct buf *response)

@@ -67,7 +67,7 @@ _kvctl() {
     esac
 
     # One command a line. Each word typed selects among them, and is cut off.
-    rest=$("$1" --help 2>/dev/null | sed -nE '/^Commands:/,/^$/s/^  (([a-z][a-z-]* )+).*/\1/p')
+    rest=$("$1" --help 2>/dev/null | sed -nE 's/^  (([a-z][a-z-]* )+).*/\1/p')
     for ((i = 1; i < cword; i++)); do
         [[ -n $rest && ${words[i]} != -* && ! ${words[i - 1]} =~ ^--(config|token-file)$ ]] || continue
         command+=("${words[i]}")

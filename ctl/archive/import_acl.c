@@ -88,7 +88,7 @@ static int convert(struct archive_entry *entry, int wanted, struct buf *out, str
         struct acl_entry e = {linux_tag(tag), perms & ALL_PERMS, NO_ID};
 
         if ((e.tag & (ACL_USER | ACL_GROUP)) && (e.id = find_id(e.tag, id, name)) == NO_ID) {
-            err_set(lost, 0, "the ACL entry of %s, whom this machine does not know",
+            err_set(lost, 0, "the ACL entry of %s, who is not a user or group on this machine",
                     name != NULL ? name : "somebody");
             dropped_perms &= e.perms;
         } else {

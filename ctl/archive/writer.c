@@ -228,7 +228,7 @@ static int note_first_name(struct writer *w, const struct writer_key *k)
     rc = w->text.err != 0
              ? w->text.err
              : link_table_add(&w->first_names, k->rec->links.group, buf_span(&w->text));
-    return rc < 0 ? err_set(w->err, rc, "cannot note a hard link: %s", strerror(-rc)) : 0;
+    return rc < 0 ? err_set(w->err, rc, "cannot record a hard link: %s", strerror(-rc)) : 0;
 }
 
 int writer_link_key(struct writer *w, const struct writer_key *k)

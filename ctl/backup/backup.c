@@ -88,7 +88,7 @@ static int read_present(struct backup *b, struct key_read *r)
         rc = retain_value(b->to.cluster, r);
     }
     if (rc == -ESTALE)
-        return err_set(&r->res.why, rc, "it changes faster than format 1 lets it be read");
+        return err_set(&r->res.why, rc, "the key changes too often to be read in format 1");
     return rc;
 }
 
@@ -104,7 +104,8 @@ static int save_key(struct backup *b, struct key_read *r)
                            .head = value_span(r->res.value)};
 
     if (rc == -ESTALE && in_cut)
-        return err_set(b->to.err, rc, "the nodes have lost the value that it had at the start");
+        return err_set(b->to.err, rc,
+                       "the nodes no longer have the key's value from the start of the backup");
     if (rc < 0)
         *b->to.err = r->res.why;
     if (rc < 0 || !record_is_live(k.rec))
@@ -348,13 +349,14 @@ static int run(struct ctl *ctl, struct err *err)
 const struct command backup_command = {
     .name = "backup",
     .operands = "FILE|-",
-    .summary = "save the keys in a tar archive",
-    .details = "The archive shows all keys at one instant, while the cluster stays in use.\n"
-               "FILE is replaced only by a complete archive.",
+    .summary = "Save the keys to a tar archive.",
+    .details = "The archive contains all keys as they were at one instant, and the cluster stays "
+               "in use. An existing FILE is replaced only by a complete archive.",
+    .example = "--prefix team/ team.tar",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
-                {"snapshot", "NAME", "save this snapshot instead of the present"},
-                {"without-quorum", NULL, "save what the remaining nodes have; it may be stale"}},
+    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."},
+                {"snapshot", "NAME", "Save this snapshot instead of the current keys."},
+                {"without-quorum", NULL, "Save the surviving nodes' data, even if stale."}},
     .run = run,
 };

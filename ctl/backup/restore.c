@@ -543,7 +543,7 @@ static int run_restore(struct ctl *ctl, struct err *err)
                        "existing keys skipped: %" PRIu64 "; --overwrite replaces them",
                        r.n_existing);
     if (rc == 0 && r.n_incomplete > 0)
-        return err_set(err, EXIT_ATTENTION, "keys that lack some attribute: %" PRIu64,
+        return err_set(err, EXIT_ATTENTION, "keys restored with missing attributes: %" PRIu64,
                        r.n_incomplete);
     return rc == 0 && r.n_broken_links > 0 ? EXIT_ATTENTION : rc;
 }
@@ -563,20 +563,22 @@ static int run_verify(struct ctl *ctl, struct err *err)
 const struct command restore_command = {
     .name = "restore",
     .operands = "FILE|-",
-    .summary = "store the keys of a backup or other tar archive",
-    .details = "FILE is verified before anything is stored; standard input, as it is read.\n"
-               "Each key is stored whole or not at all. No key is deleted.",
+    .summary = "Load a backup or another tar archive.",
+    .details = "FILE is verified before anything is written; standard input is verified as it is "
+               "read. Each key is restored completely or not at all, and no key is deleted.",
+    .example = "--overwrite team.tar",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
-                {"overwrite", NULL, "replace existing keys instead of skipping them"}},
+    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."},
+                {"overwrite", NULL, "Replace existing keys instead of skipping them."}},
     .run = run_restore,
 };
 
 const struct command verify_command = {
     .name = "verify",
     .operands = "FILE|-",
-    .summary = "check that a backup is intact; needs no cluster",
+    .summary = "Check a backup, without contacting the cluster.",
+    .example = "team.tar",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .run = run_verify,

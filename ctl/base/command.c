@@ -14,16 +14,22 @@
 #include "common/base/nearest.h"
 #include "common/base/text.h"
 
+#define HELP_WIDTH 80
+#define HELP_INDENT 29  /* the column of the descriptions */
 #define OPTION_BASE 256 /* getopt_long() returns this plus the option's index */
 
 enum { OPT_CONFIG, OPT_TOKEN_FILE, OPT_JSON, OPT_HELP, OPT_VERSION, N_GLOBALS };
 
 static const struct command_option globals[N_GLOBALS] = {
-    [OPT_CONFIG] = {"config", "FILE", "default: ./cluster.json, else /etc/kvfs/cluster.json"},
-    [OPT_TOKEN_FILE] = {"token-file", "FILE", "default: the one that cluster.json names"},
-    [OPT_JSON] = {"json", NULL, "print JSON instead of text"},
-    [OPT_HELP] = {"help", NULL, "show this help, or that of a command"},
-    [OPT_VERSION] = {"version", NULL, "show the version"},
+    [OPT_CONFIG] = {"config", "FILE",
+                    "The cluster's configuration (default: cluster.json in this directory, or else "
+                    "in /etc/kvfs)."},
+    [OPT_TOKEN_FILE] =
+        {"token-file", "FILE",
+         "Read the access token from this file (default: auth.token_file in the configuration)."},
+    [OPT_JSON] = {"json", NULL, "Print JSON instead of text."},
+    [OPT_HELP] = {"help", NULL, "Print this help, or the help of COMMAND."},
+    [OPT_VERSION] = {"version", NULL, "Print the version."},
 };
 
 static unsigned n_options(const struct command *command)
@@ -84,11 +90,29 @@ int ctl_confirm(const struct ctl *ctl, struct err *err)
     return err_set(err, -ECANCELED, "nothing was changed");
 }
 
+/* Prints a paragraph whose lines begin at this column, where the cursor must already be. */
+static void print_wrapped(const char *text, int column)
+{
+    size_t width = (size_t)(HELP_WIDTH - column);
+    const char *space;
+
+    while (strlen(text) > width && (space = memrchr(text, ' ', width + 1)) != NULL) {
+        printf("%.*s\n%*s", (int)(space - text), text, column, "");
+        text = space + 1;
+    }
+    puts(text);
+}
+
 static void print_item(const char *dashes, const char *name, const char *value, const char *help)
 {
     int width = printf("  %s%s %s", dashes, name, value != NULL ? value : "");
 
-    printf("%*s %s\n", width < 27 ? 27 - width : 0, "", help);
+    if (width + 2 > HELP_INDENT) {
+        putchar('\n');
+        width = 0;
+    }
+    printf("%*s", HELP_INDENT - width, "");
+    print_wrapped(help, HELP_INDENT);
 }
 
 static void print_options(const struct command_option *options, unsigned n)
@@ -97,23 +121,31 @@ static void print_options(const struct command_option *options, unsigned n)
         print_item("--", options[i].name, options[i].value, options[i].help);
 }
 
-static void print_help(const struct command *const *commands)
+static void print_help(const struct command_group *groups)
 {
-    puts("Usage: kvctl [OPTION...] COMMAND\nAdministers a kvfs cluster.\n\nCommands:");
-    for (; *commands != NULL; commands++)
-        print_item("", (*commands)->name, (*commands)->operands, (*commands)->summary);
+    puts("Usage: kvctl [OPTION...] COMMAND\n\nAdministers a kvfs cluster.\n\n"
+         "Examples:\n  $ kvctl status\n  $ kvctl quota set --help");
+    for (; groups->title != NULL; groups++) {
+        printf("\n%s:\n", groups->title);
+        for (const struct command *const *at = groups->commands; *at != NULL; at++)
+            print_item("", (*at)->name, (*at)->operands, (*at)->summary);
+    }
     puts("\nOptions:");
     print_options(globals, N_GLOBALS);
-    puts("\nExit status: 0 success, 1 failure, 2 wrong usage, 3 cluster unavailable,\n"
+    puts("\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 cluster unavailable,\n"
          "4 access denied, 5 finished with problems.");
 }
 
 static void print_command_help(const struct command *command)
 {
-    printf("kvctl %s - %s\n\nUsage: kvctl %s [OPTION...] %s\n", command->name, command->summary,
-           command->name, command->operands != NULL ? command->operands : "");
-    if (command->details != NULL)
-        printf("\n%s\n", command->details);
+    printf("Usage: kvctl %s [OPTION...] %s\n\n%s\n", command->name,
+           command->operands != NULL ? command->operands : "", command->summary);
+    if (command->details != NULL) {
+        putchar('\n');
+        print_wrapped(command->details, 0);
+    }
+    if (command->example != NULL)
+        printf("\nExample:\n  $ kvctl %s %s\n", command->name, command->example);
     puts("\nOptions:");
     print_options(command->options, n_options(command));
     print_options(globals, OPT_HELP);
@@ -153,26 +185,28 @@ static int parse_options(int argc, char **argv, struct ctl *ctl, const char *giv
 }
 
 /* Sets ctl->command by the first one or two words, and returns how many. 0: there is none. */
-static int find_command(const struct command *const *commands, char **words, struct ctl *ctl,
+static int find_command(const struct command_group *groups, char **words, struct ctl *ctl,
                         struct err *err)
 {
     size_t len = strlen(words[0]);
 
     err_set(err, 0, "unknown command '%s'", words[0]);
-    for (; *commands != NULL; commands++) {
-        const char *name = (*commands)->name;
-        bool in_group = strncmp(name, words[0], len) == 0 && name[len] == ' ';
-        const char *word = in_group ? words[1] : words[0];
+    for (; groups->title != NULL; groups++) {
+        for (const struct command *const *at = groups->commands; *at != NULL; at++) {
+            const char *name = (*at)->name;
+            bool has_subcommand = strncmp(name, words[0], len) == 0 && name[len] == ' ';
+            const char *word = has_subcommand ? words[1] : words[0];
 
-        if (word != NULL && strcmp(in_group ? name + len + 1 : name, word) == 0) {
-            ctl->command = *commands;
-            *err = (struct err){0};
-            return in_group ? 2 : 1;
+            if (word != NULL && strcmp(has_subcommand ? name + len + 1 : name, word) == 0) {
+                ctl->command = *at;
+                *err = (struct err){0};
+                return has_subcommand ? 2 : 1;
+            }
+            if (has_subcommand)
+                err_set(err, 0, "'%s' needs a subcommand, as in '%s'", words[0], name);
+            else if (nearest_distance(name, words[0]) <= 2)
+                err_set(err, 0, "unknown command '%s'; did you mean '%s'?", words[0], name);
         }
-        if (in_group)
-            err_set(err, 0, "'%s' needs a subcommand, as in '%s'", words[0], name);
-        else if (nearest_distance(name, words[0]) <= 2)
-            err_set(err, 0, "unknown command '%s'; did you mean '%s'?", words[0], name);
     }
     return 0;
 }
@@ -194,7 +228,7 @@ static const char *default_config(void)
     return access("cluster.json", F_OK) == 0 ? "cluster.json" : "/etc/kvfs/cluster.json";
 }
 
-int command_parse(const struct command *const *commands, int argc, char **argv, struct ctl *ctl,
+int command_parse(const struct command_group *groups, int argc, char **argv, struct ctl *ctl,
                   struct err *err)
 {
     const char *given[N_GLOBALS] = {0};
@@ -202,7 +236,7 @@ int command_parse(const struct command *const *commands, int argc, char **argv, 
     if (parse_options(argc, argv, ctl, given, err) != EXIT_OK)
         return EXIT_USAGE;
     if (optind < argc) {
-        int n_words = find_command(commands, argv + optind, ctl, err);
+        int n_words = find_command(groups, argv + optind, ctl, err);
         int last_word = optind + (n_words == 2);
 
         argc -= last_word;
@@ -217,7 +251,7 @@ int command_parse(const struct command *const *commands, int argc, char **argv, 
         else if (ctl->command != NULL)
             print_command_help(ctl->command);
         else
-            print_help(commands);
+            print_help(groups);
         ctl->command = NULL;
         return EXIT_OK;
     }

@@ -27,9 +27,10 @@ struct command_option {
 struct ctl;
 
 struct command {
-    const char *name;     /* one word or two: "token create" */
-    const char *operands; /* for the help; may be NULL, as may details */
-    const char *summary, *details;
+    const char *name; /* one word or two: "token create" */
+    /* For the help, which wraps the text. All but the summary may be NULL. */
+    const char *operands, *summary, *details;
+    const char *example; /* the arguments that follow the name */
     unsigned n_operands_min, n_operands_max;
     struct command_option options[COMMAND_OPTIONS_MAX];
     /*
@@ -37,6 +38,14 @@ struct command {
      * empty. -EHOSTDOWN becomes EXIT_UNAVAILABLE, and -EACCES EXIT_DENIED.
      */
     int (*run)(struct ctl *ctl, struct err *err);
+};
+
+#define COMMAND_GROUP_MAX 8u
+
+/* Commands that the help lists under one heading. An array of groups ends with a NULL title. */
+struct command_group {
+    const char *title;
+    const struct command *commands[COMMAND_GROUP_MAX + 1]; /* ends with NULL */
 };
 
 /* One invocation. The strings are those of argv. */
@@ -61,10 +70,10 @@ struct ctl {
 };
 
 /*
- * Fills in *ctl from the command line; `commands` ends with NULL. Returns EXIT_OK or EXIT_USAGE.
+ * Fills in *ctl from the command line. Returns EXIT_OK or EXIT_USAGE.
  * After --help and --version, which it answers itself, ctl->command is NULL.
  */
-int command_parse(const struct command *const *commands, int argc, char **argv, struct ctl *ctl,
+int command_parse(const struct command_group *groups, int argc, char **argv, struct ctl *ctl,
                   struct err *err);
 /* Returns the value of one of the command's options: "" for a flag, NULL if it was not given. */
 const char *ctl_option(const struct ctl *ctl, const char *name);

@@ -342,7 +342,7 @@ static void print_result(const struct change *c)
                         c->next->nodes[i].id, c->next->nodes[i].addr);
     }
     if (outdates_file)
-        output_line("Run 'kvctl config --write' on each machine, while a node of its file is up.");
+        output_line("Run 'kvctl config --write' on each machine to update its cluster.json.");
 }
 
 static int print_json(const struct change *c)

@@ -7,10 +7,10 @@
 
 /* clang-format off */
 #define CHANGE_OPTIONS \
-    {"dry-run", NULL, "show the plan, and change nothing"}, \
-    {"yes", NULL, "do not ask, even on a terminal"}, \
-    {"no-wait", NULL, "return once the cluster has accepted the change"}, \
-    {"force", NULL, "skip the checks of space and of the quorum afterwards"}
+    {"dry-run", NULL, "Show the plan, and change nothing."}, \
+    {"yes", NULL, "Do not ask for confirmation."}, \
+    {"no-wait", NULL, "Do not wait for the change to finish."}, \
+    {"force", NULL, "Proceed even if the data would not fit or no quorum would remain."}
 /* clang-format on */
 
 /*

@@ -33,8 +33,10 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command config_command = {
     .name = "config",
-    .summary = "print cluster.json with the cluster's current nodes and ring",
-    .details = "It needs one running node of the present file. All other settings are kept.",
-    .options = {{"write", NULL, "replace the file instead"}},
+    .summary = "Print an up-to-date cluster.json.",
+    .details = "The nodes and ring settings come from the cluster, and all other settings are "
+               "kept. At least one node in the existing file must be running.",
+    .example = "--write",
+    .options = {{"write", NULL, "Replace the file instead of printing it."}},
     .run = run,
 };

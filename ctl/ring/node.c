@@ -6,7 +6,7 @@
 #include "ctl/base/operand.h"
 #include "ctl/ring/change.h"
 
-#define FACTOR_HELP "change the number of copies in the same move"
+#define FACTOR_HELP "Also change the number of copies of each key."
 
 static int change_nodes(struct ctl *ctl, enum node_action action, bool has_addr, struct err *err)
 {
@@ -54,9 +54,10 @@ static int run_set(struct ctl *ctl, struct err *err)
 const struct command node_add_command = {
     .name = "node add",
     .operands = "ID=HOST:PORT...",
-    .summary = "add nodes, and move their share of the keys to them",
-    .details =
-        "Each must be running, empty and waiting to join: see kvnode(1).\n" OPERAND_NODE_HELP,
+    .summary = "Add nodes, and move a share of the keys to them.",
+    .details = "Each new node must be running, empty and waiting to join; see "
+               "kvnode(1). " OPERAND_NODE_HELP,
+    .example = "kv4=10.0.0.4:8081",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS, {"replication-factor", "N", FACTOR_HELP}},
@@ -66,8 +67,10 @@ const struct command node_add_command = {
 const struct command node_remove_command = {
     .name = "node remove",
     .operands = "ID...",
-    .summary = "remove nodes, alive or dead, and move their keys to the others",
-    .details = "Says when they may be switched off.",
+    .summary = "Remove running or dead nodes.",
+    .details = "Their keys are copied to the remaining nodes. Keep a running node on until this "
+               "command says that it may be switched off.",
+    .example = "kv4",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS, {"replication-factor", "N", FACTOR_HELP}},
@@ -77,9 +80,11 @@ const struct command node_remove_command = {
 const struct command node_move_command = {
     .name = "node move",
     .operands = "ID=HOST:PORT...",
-    .summary = "give nodes a new address; no data moves",
-    .details = "A node counts as down until it is started at its new address. If most have\n"
-               "moved already, start them with an edited cluster.json, and name them all.",
+    .summary = "Change the addresses of nodes.",
+    .details = "No data moves. A node counts as down until you start it at its new address. If "
+               "most nodes have already moved, start them with an edited cluster.json, and name "
+               "them all in one command.",
+    .example = "kv2=10.0.1.2:8081",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},
@@ -89,8 +94,9 @@ const struct command node_move_command = {
 const struct command node_set_command = {
     .name = "node set",
     .operands = "ID,NAME=VALUE...",
-    .summary = "change the zone or weight of nodes",
-    .details = "Example: node-1,zone=east,weight=2 node-2,zone=west. An empty zone is none.",
+    .summary = "Change the zone or weight of nodes.",
+    .details = "An empty value, as in 'zone=', removes the node's zone.",
+    .example = "kv1,zone=east,weight=2 kv2,zone=west",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},

@@ -113,10 +113,11 @@ static int run_abort(struct ctl *ctl, struct err *err)
 const struct command ring_set_command = {
     .name = "ring set",
     .operands = "NAME=VALUE...",
-    .summary = "change replication_factor, virtual_nodes, hash or copy_rate",
-    .details =
-        "copy_rate limits the bytes a second that each node copies in a move or a recovery:\n"
-        "a number with K, M or G, or 'default'. It can be changed during a move.",
+    .summary = "Change how keys are placed and copied.",
+    .details = "NAME is replication_factor, virtual_nodes, hash or copy_rate. copy_rate limits "
+               "the bytes per second that each node copies in a ring change or a recovery. It "
+               "takes a number with K, M or G, or 'default', and can be set while keys move.",
+    .example = "copy_rate=50M",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .options = {CHANGE_OPTIONS},
@@ -125,15 +126,16 @@ const struct command ring_set_command = {
 
 const struct command ring_status_command = {
     .name = "ring status",
-    .summary = "show the ring, and the progress of a change",
-    .options = {{"wait", NULL, "first wait for the change to end"}},
+    .summary = "Show the ring and the progress of a change.",
+    .options = {{"wait", NULL, "Wait until the current change has finished."}},
     .run = run_status,
 };
 
 const struct command ring_abort_command = {
     .name = "ring abort",
-    .summary = "stop a change, and return to the old ring",
-    .details = "Possible until all keys are copied. It needs only a quorum of the old ring.",
+    .summary = "Cancel a change and return to the old ring.",
+    .details = "You can cancel a change until all keys are copied. This needs only a quorum of "
+               "the old ring.",
     .options = {CHANGE_OPTIONS},
     .run = run_abort,
 };

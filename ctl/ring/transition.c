@@ -107,7 +107,7 @@ static struct err describe(const struct survey *s, const char *estimate)
         buf_addf(&text, "Moving: %" PRIu64 " keys, %s copied%s.", p.keys_done,
                  quantity_size(p.bytes_done).text, estimate);
     else if (phase == LAYOUT_CLEANUP)
-        buf_addf(&text, "The %s ring is in use; nodes erase keys that are not theirs.",
+        buf_addf(&text, "The %s ring is in use; nodes are erasing the keys that have moved away.",
                  s->layout->aborted ? "old" : "new");
     else
         buf_add_str(&text, phase == LAYOUT_JOINING ? "Preparing the move." : "The ring is stable.");
@@ -246,7 +246,8 @@ int transition_wait(struct ctl *ctl, const struct layout *begun, struct amount e
     if (output_is_interactive())
         output_redraw("");
     if (rc < 0)
-        return err_set(err, rc, "the change goes on, but cannot be followed: %s", why.msg);
+        return err_set(err, rc, "the change continues, but its progress is unavailable: %s",
+                       why.msg);
     if (ring_fingerprint(s->layout->ring) != destination(begun))
         return err_set(err, -ECANCELED, "the change was %s",
                        s->layout->aborted ? "aborted" : "superseded by another");

@@ -56,8 +56,8 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command upgrade_command = {
     .name = "upgrade",
-    .summary = "move the cluster to the newest data format",
-    .details = "Update every node, gateway and mount first: older programs stop working.\n"
-               "The upgrade rewrites no data, is safe to repeat, and cannot be undone.",
+    .summary = "Switch the cluster to the newest storage format.",
+    .details = "Update every node, gateway and mount first, because older programs will stop "
+               "working. The upgrade rewrites no data, is safe to repeat, and cannot be undone.",
     .run = run,
 };

@@ -163,14 +163,16 @@ static int run(struct ctl *ctl, struct err *err)
 const struct command cert_command = {
     .name = "cert",
     .operands = "[NAME [HOST...]]",
-    .summary = "issue or renew a certificate, or rotate the CA",
-    .details = "Writes NAME.pem and NAME.key beside cluster.json, signed with the ca.key there.\n"
-               "NAME is a node's id, or 'gateway'. The certificate is valid for the node's host\n"
-               "and for each HOST, a name or an IP address. A node not yet added needs a HOST.",
+    .summary = "Issue or renew a certificate, or replace the CA.",
+    .details = "Writes NAME.pem and NAME.key beside cluster.json, signed with the ca.key there. "
+               "NAME is a node's id, or 'gateway'. The certificate is valid for the node's host "
+               "and for each HOST, which is a name or an IP address. A node that has not been "
+               "added yet needs a HOST.",
+    .example = "kv4 10.0.0.4",
     .n_operands_max = HOSTS_MAX,
-    .options = {{"days", "N", "how long the certificate is valid (825)"},
-                {"new-ca", NULL, "add a new CA to ca.pem, and replace ca.key"},
-                {"retire-ca", NULL, "remove the older CAs from ca.pem once no node needs them"},
-                {"force", NULL, "retire them without checking the nodes"}},
+    .options = {{"days", "N", "Days until the certificate expires (default: 825)."},
+                {"new-ca", NULL, "Add a new CA to ca.pem, and replace ca.key."},
+                {"retire-ca", NULL, "Remove old CAs from ca.pem if no node needs them."},
+                {"force", NULL, "With --retire-ca, do not check the nodes."}},
     .run = run,
 };

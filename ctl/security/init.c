@@ -201,10 +201,14 @@ static int run(struct ctl *ctl, struct err *err)
 const struct command init_command = {
     .name = "init",
     .operands = "DIR ID=HOST:PORT...",
-    .summary = "create the configuration, certificates and tokens of a new cluster",
-    .details = "Says which files go to which machine. It overwrites nothing.\n" OPERAND_NODE_HELP,
+    .summary = "Create the files for a new, secured cluster.",
+    .details = "Writes cluster.json, certificates and tokens to DIR, and prints which files each "
+               "machine needs. Existing files are never overwritten. " OPERAND_NODE_HELP,
+    .example = "cluster kv1=10.0.0.1:8081 kv2=10.0.0.2:8081 kv3=10.0.0.3:8081",
     .n_operands_min = 2,
     .n_operands_max = UINT_MAX,
-    .options = {{"replication-factor", "N", "copies of each key (3, or one per node if fewer)"}},
+    .options =
+        {{"replication-factor", "N",
+          "Number of copies of each key (default: 3, or the number of nodes if that is lower)."}},
     .run = run,
 };

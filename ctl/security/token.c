@@ -232,13 +232,15 @@ static int run_create(struct ctl *ctl, struct err *err)
 const struct command token_create_command = {
     .name = "token create",
     .operands = "NAME",
-    .summary = "create a token and print it",
-    .details = "It cannot be shown again. The cluster stores its hash, or with --s3 its secret.",
+    .summary = "Create an access token and print it.",
+    .details = "Save the token, because it cannot be shown again. The cluster stores only its "
+               "hash, except that with --s3 it stores the secret itself.",
+    .example = "team --prefix team/ > team.token",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"role", "ROLE", "admin, read-write (default) or read-only"},
-                {"prefix", "PREFIX", "allow only keys that begin with PREFIX"},
-                {"s3", NULL, "print an access key and a secret for S3 instead"}},
+    .options = {{"role", "ROLE", "One of admin, read-write and read-only (default: read-write)."},
+                {"prefix", "PREFIX", "Allow access only to keys that begin with PREFIX."},
+                {"s3", NULL, "Create an S3 access key and secret instead."}},
     .run = run_create,
 };
 
@@ -262,8 +264,10 @@ static int run_revoke(struct ctl *ctl, struct err *err)
 const struct command token_revoke_command = {
     .name = "token revoke",
     .operands = "NAME",
-    .summary = "revoke a token",
-    .details = "Afterwards every node and gateway that can reach a quorum refuses it.",
+    .summary = "Revoke a token.",
+    .details = "When this command returns, every node and gateway that can reach a quorum refuses "
+               "the token.",
+    .example = "team",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .run = run_revoke,
@@ -359,6 +363,6 @@ static int run_list(struct ctl *ctl, struct err *err)
 
 const struct command token_list_command = {
     .name = "token list",
-    .summary = "list the tokens' names and scopes",
+    .summary = "List the names, roles and prefixes of tokens.",
     .run = run_list,
 };

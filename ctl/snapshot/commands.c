@@ -66,7 +66,8 @@ static int run_create(struct ctl *ctl, struct err *err)
         ctl_option_prefix(ctl, &args.snap.prefix, err) != EXIT_OK)
         return EXIT_USAGE;
     if (tier != TIER_MANUAL)
-        return err_set(err, EXIT_USAGE, "names that begin with '%s-' are those of the schedule",
+        return err_set(err, EXIT_USAGE,
+                       "names that begin with '%s-' are reserved for scheduled snapshots",
                        tier_word(tier));
     rc = ctl_connect(ctl, err);
     if (rc < 0)
@@ -86,11 +87,12 @@ static int run_create(struct ctl *ctl, struct err *err)
 const struct command snapshot_create_command = {
     .name = "snapshot create",
     .operands = "NAME",
-    .summary = "keep all keys as they are at this instant",
-    .details = "The cluster stays in use.",
+    .summary = "Take a snapshot of the keys.",
+    .details = "The cluster stays in use. Mounts show the snapshot in .kvfs/snapshots/NAME.",
+    .example = "before-cleanup",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "only the keys that begin with it"}},
+    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."}},
     .run = run_create,
 };
 
@@ -133,8 +135,9 @@ static int run_delete(struct ctl *ctl, struct err *err)
 const struct command snapshot_delete_command = {
     .name = "snapshot delete",
     .operands = "NAME",
-    .summary = "delete a snapshot",
+    .summary = "Delete a snapshot.",
     .details = "The nodes free its space in the background.",
+    .example = "before-cleanup",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .run = run_delete,
@@ -204,9 +207,11 @@ static int run_schedule(struct ctl *ctl, struct err *err)
 const struct command snapshot_schedule_command = {
     .name = "snapshot schedule",
     .operands = "[TIER=N...|off]",
-    .summary = "have the cluster take snapshots, or show when it does",
-    .details = "TIER is hourly, daily or weekly, in UTC. The nodes keep the last N of each, and\n"
-               "delete older ones. The snapshots of a tier that is left out stay as they are.",
+    .summary = "Set or show the snapshot schedule.",
+    .details = "TIER is hourly, daily or weekly, in UTC. The nodes keep the latest N snapshots of "
+               "each tier, and delete older ones. If you omit a tier, its existing snapshots are "
+               "kept.",
+    .example = "hourly=24 daily=7",
     .n_operands_max = N_TIERS - 1,
     .run = run_schedule,
 };

@@ -178,9 +178,9 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command snapshot_list_command = {
     .name = "snapshot list",
-    .summary = "list the snapshots, oldest first",
-    .details = "SIZE is that of the files. FREES estimates what deleting that snapshot alone\n"
-               "would free, for one copy; the nodes measure it in the background.\n"
-               "'kvctl status' shows the space that all snapshots hold.",
+    .summary = "List the snapshots, oldest first.",
+    .details = "SIZE is the total size of the snapshot's files. FREES estimates the space that "
+               "deleting only this snapshot would free, without replication; the nodes measure it "
+               "in the background. 'kvctl status' shows the space used by all snapshots.",
     .run = run,
 };

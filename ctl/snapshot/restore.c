@@ -176,13 +176,15 @@ static int run(struct ctl *ctl, struct err *err)
 const struct command snapshot_restore_command = {
     .name = "snapshot restore",
     .operands = "NAME",
-    .summary = "make the keys what they are in a snapshot",
-    .details = "It shows what it will bring back, replace and delete, and asks on a terminal.\n"
-               "Keys change one by one, so stop the programs that use them first.",
+    .summary = "Roll keys back to a snapshot.",
+    .details = "The command shows what it will bring back, replace and delete, and on a terminal "
+               "asks for confirmation. Keys change one by one, so first stop the programs that "
+               "use them.",
+    .example = "before-cleanup --prefix team/",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {{"prefix", "PREFIX", "only the keys that begin with it"},
-                {"dry-run", NULL, "only show the plan"},
-                {"yes", NULL, "do not ask"}},
+    .options = {{"prefix", "PREFIX", "Include only keys that begin with PREFIX."},
+                {"dry-run", NULL, "Show the plan, and change nothing."},
+                {"yes", NULL, "Do not ask for confirmation."}},
     .run = run,
 };

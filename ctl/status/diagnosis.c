@@ -23,7 +23,8 @@ struct advice {
 };
 
 static const struct advice by_state[] = {
-    [STATE_DOWN] = {"down", "Start it. If it runs, check its log, certificate and network."},
+    [STATE_DOWN] = {"down",
+                    "Start the node. If it is running, check its log, certificate and network."},
     [STATE_DENIED] = {"denied", "Pass a valid token with --token-file."},
     [STATE_MISCONFIGURED] = {"misconfigured",
                              "Use the same cluster.json everywhere, and check the node's --id."},
@@ -212,7 +213,7 @@ static int check_balance(struct buf *problems, const struct layout *l)
 
     if (ret <= 0)
         return ret;
-    snprintf(step, sizeof(step), "Run '%s', which moves keys while the cluster serves.",
+    snprintf(step, sizeof(step), "Run '%s', which moves keys while the cluster stays in use.",
              found.command);
     add(problems, (struct advice){"uneven_ring", step}, NULL, "the ring is uneven: %s",
         found.cause);

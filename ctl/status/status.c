@@ -192,8 +192,9 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command status_command = {
     .name = "status",
-    .summary = "show the nodes, their problems, and whether one may be stopped",
-    .details = "Exits with 0 if all is well, 5 if there are problems, and 3 without a quorum.",
-    .options = {{"tasks", NULL, "list the idle background tasks too"}},
+    .summary = "Show the nodes and any problems.",
+    .details = "The output also says whether a node can safely be stopped. The exit code is 0 if "
+               "all is well, 5 if there are problems, and 3 if there is no quorum.",
+    .options = {{"tasks", NULL, "Also list idle background tasks."}},
     .run = run,
 };

@@ -116,7 +116,7 @@ static enum health_state read_state(const json_t *node, struct err *why)
     if (!flag(node, "ring_agrees"))
         return err_set(why, STATE_MISCONFIGURED, "its data belongs to another ring");
     if (flag(node, "recovering"))
-        return err_set(why, STATE_RECOVERING, "it does not vote yet");
+        return err_set(why, STATE_RECOVERING, "it does not count towards quorums yet");
     return STATE_UP;
 }
 
@@ -145,7 +145,7 @@ static enum health_state read_waiting(const json_t *status, const char *addr, st
         return err_set(&r->why, STATE_MISCONFIGURED, "it has --join %s", text(status, "addr"));
     r->waiting = true;
     read_details(status, status, r);
-    return err_set(&r->why, STATE_RECOVERING, "it has not heard that it was added");
+    return err_set(&r->why, STATE_RECOVERING, "it has not yet received the ring that includes it");
 }
 
 static enum health_state read_status(const struct query *q, const json_t *status)
@@ -159,7 +159,7 @@ static enum health_state read_status(const struct query *q, const json_t *status
     enum health_state state;
 
     if (json_object_get(status, "node") == NULL)
-        return err_set(&r->why, STATE_MISCONFIGURED, "what responds there is no kvnode");
+        return err_set(&r->why, STATE_MISCONFIGURED, "the server at this address is not a kvnode");
     r->cluster = strtoull(text(status, "cluster_id"), NULL, 16);
     r->epoch = number(status, "epoch");
     r->installed_epoch = number(status, "installed_epoch");
@@ -172,7 +172,7 @@ static enum health_state read_status(const struct query *q, const json_t *status
         return err_set(&r->why, STATE_MISCONFIGURED,
                        "displaced: its data has other addresses than its cluster.json");
     if (self == NULL || strcmp(text(status, "state"), "removed") == 0)
-        return err_set(&r->why, STATE_MISCONFIGURED, "its data is that of a removed node");
+        return err_set(&r->why, STATE_MISCONFIGURED, "its data belongs to a removed node");
     if (r->epoch == l->epoch && strtoull(ring, NULL, 16) != ring_fingerprint(l->ring))
         return err_set(&r->why, STATE_MISCONFIGURED, "its ring is not that of %s",
                        q->ctl->cfg->path);

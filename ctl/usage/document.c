@@ -20,7 +20,9 @@ static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct e
     for (unsigned i = 0; i < l->n_nodes && (rc == -EHOSTDOWN || rc == -ENOENT); i++)
         if (layout_is_member(l, i) && health_fit(cluster_health(ctl->cluster), i))
             rc = ctl_request_node(ctl, ctl_address(ctl, l, i), &request, body, err);
-    return rc == -ENOENT ? err_set(err, rc, "the nodes are too old for this: update them") : rc;
+    return rc == -ENOENT
+               ? err_set(err, rc, "the nodes are too old for this command; upgrade them first")
+               : rc;
 }
 
 int document_show(struct ctl *ctl, const char *target, document_print_fn *print, struct err *err)

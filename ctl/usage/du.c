@@ -57,11 +57,12 @@ static int run(struct ctl *ctl, struct err *err)
 const struct command du_command = {
     .name = "du",
     .operands = "[PREFIX]",
-    .summary = "show bytes and keys by directory, largest first",
-    .details = "It counts one copy. Holes are free, and the data of a linked file counts once.\n"
-               "What only snapshots hold is left out: see 'kvctl snapshot list'.",
+    .summary = "Show the space used by each directory.",
+    .details = "Sizes exclude replication and holes, and a file with hard links counts once. For "
+               "the space used by snapshots, see 'kvctl snapshot list'.",
+    .example = "team/ --depth 2",
     .n_operands_max = 1,
-    .options = {{"depth", "N", "show N levels of directories (default: 1)"},
-                {"limit", "N", "show the N largest (default: 1000)"}},
+    .options = {{"depth", "N", "Show N levels of directories (default: 1)."},
+                {"limit", "N", "Show the N largest directories (default: 1000)."}},
     .run = run,
 };

@@ -50,12 +50,12 @@ static int check_nodes(struct ctl *ctl, struct err *err)
         if (rc == -EOPNOTSUPP)
             err_set(&old, 0, "%s%s%s", old.msg, old.msg[0] != '\0' ? ", " : "", l->nodes[i].id);
         else if (rc == -EHOSTDOWN)
-            output_warn("%s is unavailable; it will enforce quotas if its version knows them",
+            output_warn("%s is unavailable; it will enforce quotas if its version supports them",
                         l->nodes[i].id);
     }
     if (old.msg[0] != '\0')
-        return err_set(err, -EOPNOTSUPP, "update these nodes first, which know no quotas: %s",
-                       old.msg);
+        return err_set(err, -EOPNOTSUPP,
+                       "these nodes do not support quotas; upgrade them first: %s", old.msg);
     if (health_format(cluster_health(ctl->cluster)) < 2)
         return err_set(err, -EOPNOTSUPP, "quotas need a newer format: run 'kvctl upgrade' first");
     return 0;
@@ -201,14 +201,16 @@ static int run_set(struct ctl *ctl, struct err *err)
 const struct command quota_set_command = {
     .name = "quota set",
     .operands = "PREFIX...",
-    .summary = "limit the bytes or keys below directories; / is the whole cluster",
-    .details = "20G and 20GiB are 20 * 2^30 bytes, 20GB is 20 * 10^9, and 1M keys are a million.\n"
-               "A limit that is left out stays as it is, and 'none' lifts one. A quota may be\n"
-               "overrun by what is written in about two seconds, or by a directory move.",
+    .summary = "Limit the bytes or files below directories.",
+    .details = "PREFIX is a directory such as team/, or / for the whole cluster. 20G and 20GiB "
+               "mean 20 * 2^30 bytes, 20GB means 20 * 10^9, and 1M keys are a million. 'none' "
+               "removes a limit, and a limit that you omit stays unchanged. About two seconds of "
+               "writes, or the rename of a directory, can exceed a quota.",
+    .example = "team/ --bytes 20G --keys 1M",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
-    .options = {{"bytes", "SIZE", "the most data"},
-                {"keys", "N", "the most files and directories"}},
+    .options = {{"bytes", "SIZE", "Maximum size of the data."},
+                {"keys", "N", "Maximum number of files and directories."}},
     .run = run_set,
 };
 
@@ -221,7 +223,7 @@ static int apply_removal(void *ctx, struct usage_table *quotas)
         struct span name = shown(r->named.rows[i].prefix);
 
         if (row == NULL)
-            return err_set(&r->refusal, -ENOENT, "there is no quota of %.*s", (int)name.len,
+            return err_set(&r->refusal, -ENOENT, "there is no quota for %.*s", (int)name.len,
                            name.data);
         usage_table_remove(quotas, row);
     }
@@ -251,7 +253,8 @@ static int run_remove(struct ctl *ctl, struct err *err)
 const struct command quota_remove_command = {
     .name = "quota remove",
     .operands = "PREFIX...",
-    .summary = "remove quotas",
+    .summary = "Remove quotas.",
+    .example = "team/",
     .n_operands_min = 1,
     .n_operands_max = UINT_MAX,
     .run = run_remove,
@@ -280,7 +283,7 @@ static int print_quotas(const json_t *document)
     struct table t;
 
     if (json_is_false(json_object_get(document, "counted")))
-        output_warn("the nodes are still counting, so the use may be too low");
+        output_warn("the nodes are still counting, so the usage shown may be too low");
     table_init(&t, headings);
     for (size_t i = 0; i < json_array_size(quotas); i++)
         add_row(&t, json_array_get(quotas, i));
@@ -294,6 +297,6 @@ static int run_list(struct ctl *ctl, struct err *err)
 
 const struct command quota_list_command = {
     .name = "quota list",
-    .summary = "show each quota's limits and use",
+    .summary = "Show each quota's limits and usage.",
     .run = run_list,
 };

@@ -143,7 +143,7 @@ void report_metrics(const struct report_source *src, struct buf *out)
     prom_gauge(out, "kvfs_queued_files", "Closed files that wait to be stored.",
                (double)u.n_queued);
     cache_report_metrics(out, src->fs->cluster);
-    prom_gauge(out, "kvfs_feed_live", "Whether the nodes tell this mount of changes.",
+    prom_gauge(out, "kvfs_feed_live", "Whether this mount receives change notifications.",
                cache_is_live(inodes));
     prom_gauge(out, "kvfs_feed_nodes", "Nodes whose change feed is followed.",
                n_followed(src->fs->cluster));

@@ -402,7 +402,7 @@ static void recovery_renew(struct recovery *rc, uint64_t than)
         return;
     }
     log_event(LOG_LEVEL_WARN, "incarnation-renewed",
-              "reason=\"an earlier life's clock was ahead\"");
+              "reason=\"the clock was ahead during an earlier run\"");
     census_begin(&rc->census, false);
     TRANSITION(transitions, rc->phase, ASKING);
     rc->waits = false;

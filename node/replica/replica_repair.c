@@ -39,7 +39,7 @@ int replica_digest(struct replica_request *rq, struct reply *out)
     if (err < 0)
         return err;
     if (!atomic_load(&r->indexed))
-        return request_fail(rq, -EAGAIN, "this node still counts what it has");
+        return request_fail(rq, -EAGAIN, "this node is still counting its usage");
     own = m->group == MESSAGE_GROUP_NONE ? digests_root(r->digests, m->node)
                                          : digests_group(r->digests, m->node, m->group);
     a.same = own == m->digest;

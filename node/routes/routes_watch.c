@@ -158,7 +158,7 @@ static void greet(struct watch_task *w)
     w->number = same_life && w->after.proposer <= latest ? w->after.proposer : latest;
     add_greeting(w, l, latest);
     if (w->resumes && !same_life)
-        add_gap(w, l->epoch, "the position is of another life of the node");
+        add_gap(w, l->epoch, "the position is from an earlier run of the node");
     else if (w->resumes && w->after.proposer > latest)
         add_gap(w, l->epoch, "the position has not been reached yet");
 }

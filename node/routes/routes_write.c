@@ -124,7 +124,7 @@ static void report_error(struct service *s, const struct report *rep, struct err
     else if (rep->err == -EHOSTDOWN && health.doubtful) /* until its next HELLO tells why */
         text = "it cannot serve requests";
     else if (rep->err == -ECANCELED)
-        text = "refused: it knows of a newer ballot";
+        text = "refused: the replica has seen a newer write";
     else if (rep->err == -EBADE)
         text = "it holds another ring";
     else if (rep->err == -EBADMSG)
@@ -353,7 +353,7 @@ static bool take_type(struct exchange *x, struct kv_write *w)
         return false;
     }
     if (exchange_header(x, "Content-Range") != NULL) {
-        reply_problem(x, 400, "a value is stored whole: no Content-Range");
+        reply_problem(x, 400, "Content-Range is not supported for writes");
         return false;
     }
     if (type == NULL || strcasecmp(type, "application/octet-stream") == 0 ||

@@ -97,20 +97,21 @@ static int check_limits(const char *dir, const char *why, time_t now, struct err
 
     if (mark != 0 ? mark != 'n' : atomic_load(&forbidden))
         return err_set(err, -EBADMSG,
-                       "%s is damaged (%s), and no other node has what is in it: bring it back "
-                       "from a backup, or move db and values in %s away to begin without it",
+                       "%s is damaged (%s), and no other node has its data: restore it from a "
+                       "backup, or move db and values in %s away to begin without it",
                        dir, why, dir);
     ret = look_back(dir, &n, &last, err);
     if (ret < 0)
         return ret;
     if (n >= SET_ASIDE_MAX)
-        return err_set(err, -EBADMSG,
-                       "%s is damaged (%s), and %u damaged stores stand in it already: check this "
-                       "machine's memory and disk, move %s/damaged-* away, and start again",
-                       dir, why, n, dir);
+        return err_set(
+            err, -EBADMSG,
+            "%s is damaged (%s), and %u damaged stores are already quarantined there: check this "
+            "machine's memory and disk, move %s/damaged-* away, and start again",
+            dir, why, n, dir);
     if (n > 0 && now >= last && now - last < SET_ASIDE_EVERY_S)
         return err_set(err, -EBADMSG,
-                       "%s is damaged (%s), and so it was %ld s ago: check this machine's memory "
+                       "%s is damaged (%s), as it also was %ld s ago: check this machine's memory "
                        "and disk; a start more than %d s after that, or once %s/damaged-* is moved "
                        "away, begins anew",
                        dir, why, (long)(now - last), SET_ASIDE_EVERY_S, dir);
@@ -208,7 +209,7 @@ int set_aside_noted(const char *dir, struct err *err)
         ret = 0;
     }
     close(fd);
-    return ret < 0 ? err_set(err, ret, "%s: cannot set aside what is damaged in it: %s", dir,
+    return ret < 0 ? err_set(err, ret, "%s: cannot quarantine the corrupt files: %s", dir,
                              strerror(-ret))
                    : 0;
 }

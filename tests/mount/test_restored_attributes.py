@@ -79,7 +79,7 @@ def acls(t, c, root):
             soon((root / f"acl{n}/d/f").exists, True)
             eq(*(run("getfacl", "-Rn", "d", cwd=top) for top in (root / f"acl{n}", local)))
             eq(*((top / "d/f").stat().st_mode for top in (root / f"acl{n}", local)))
-    losses = {"whom this machine": {"acl_access": "user::rw-,user:no-such-user:---,group::r--,mask::r--,other::r--"},
+    losses = {"on this machine": {"acl_access": "user::rw-,user:no-such-user:---,group::r--,mask::r--,other::r--"},
               "NFSv4": {"acl_ace": "owner@:rw-p--aARWcCos:-------:allow"},
               "file flags": {"fflags": "nodump"},
               "com.apple.x": {"xattr_com_apple_x": "y"}}

@@ -308,7 +308,7 @@ def the_only_copy(t):
         with t.claim("and a store that does not open is left where it is, with the reason"):
             eq(c.procs[1].wait(10), 1)
             del c.procs[1]
-            assert "no other node has what is in it" in c.log(1), c.log(1)[-500:]
+            assert "no other node has its data" in c.log(1), c.log(1)[-500:]
             assert not list(c.data_dir(1).glob("damaged*"))
 
 

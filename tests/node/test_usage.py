@@ -59,7 +59,7 @@ def commands(t, c):
         many = [f"many/{n}" for n in range(999)]
         set_quota(c, *many, "--keys", "1")
         assert "at most 1000" in refusal(c, "quota", "set", "more", "--keys", "1")
-        assert "no quota of more/" in refusal(c, "quota", "remove", "a", "more")
+        assert "no quota for more/" in refusal(c, "quota", "remove", "a", "more")
         eq(len(use(c)), 1000)
         kvctl(c, "quota", "remove", *many)
         eq(list(use(c)), ["a/"])

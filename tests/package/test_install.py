@@ -90,6 +90,10 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
             before, last = f"kvctl {command}".rsplit(" ", 1)
             assert last in complete(before + " "), command
 
+    with t.claim("every help text fits 80 columns"):
+        for command in PROGRAMS + [f"kvctl {command}" for command in commands]:
+            eq([line for line in usage(command).splitlines() if len(line) > 80], [], command)
+
     with t.claim("completion offers values and files, and follows lists of options"):
         for line, want in {"kvnode --fsync e": "everysec", "kvnode --store=m": "memory",
                            "kvfs -o ro,subd": "ro,subdir=", "kvfs -o uid=1,gi": "1,gid=", "kvfs -o ro,read=o": "one",

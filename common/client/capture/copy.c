@@ -166,7 +166,8 @@ static void on_read(void *arg, struct read_result *res)
     else
         cp->flat = value_ref(res->value);
     if (err == -ESTALE)
-        err_set(&res->why, err, "the nodes have lost the value that it had at the start");
+        err_set(&res->why, err,
+                "the nodes no longer have the key's value from the start of the backup");
     job_resume(&cp->job, err, &res->why);
 }
 

@@ -381,7 +381,8 @@ static int open_locked(struct disk *s, bool *fresh, bool *distrusted, struct err
     if (ret == 0 && !*distrusted)
         ret = set_mark(s);
     if (ret < 0)
-        return err_set(err, ret, "%s: cannot tell how it was stopped: %s", s->dir, strerror(-ret));
+        return err_set(err, ret, "%s: cannot check for an unclean shutdown: %s", s->dir,
+                       strerror(-ret));
     rocks_on_damage(s->rocks, on_damage, s);
     rocks_on_stall(s->rocks, may_wait, s);
     reserve_tend(s->reserve); /* only now: under a quota, opening may have needed its space */
