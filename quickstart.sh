@@ -101,7 +101,7 @@ start() {
 Status page: http://$(first_node addr)/
 S3 endpoint: http://$(s3_addr), with any key (see docs/guide/s3.md)
 
-Try:
+Try these, or follow docs/guide/tutorial.md:
     echo hello > mnt/greeting; cat mnt/greeting; ls -la mnt
     curl localhost:8082/kv/greeting
     curl -T README.md localhost:8083/kv/readme; ls -l mnt

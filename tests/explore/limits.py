@@ -112,13 +112,13 @@ def lock_of_dead_mount(x, f):
     return refused(f, "EAGAIN") and x.handle is not None and x.handle.number in x.locked_by_the_dead
 
 
-@limit("operations/security.md", "A token that lacks that prefix can list its own names of the file")
+@limit("internals/scopes.md", "A token that lacks that prefix can list its own names of the file")
 def link_into_prefix(x, f):
     """The token's side gets no file that was linked while it had no name there."""
     by_token = f.what == "status for the token" or f.invariant != Invariant.ACCESS and x.by_token
     return by_token and f.got in ("EACCES", 403) and any(x.is_foreign(key) for key in f.keys)
 
 
-@limit("operations/security.md", "A move out of the prefix also ends the token's access by open descriptors")
+@limit("internals/scopes.md", "A move out of the prefix also ends the token's access by open descriptors")
 def moved_out_of_prefix(x, f):
     return refused(f, "EACCES") and x.handle is not None and x.handle.revoked

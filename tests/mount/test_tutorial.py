@@ -1,0 +1,71 @@
+"""test_tutorial.py - runs the console examples of the tutorial and the README, and compares their output."""
+import os
+import pathlib
+import re
+import subprocess
+
+import pytest
+
+from kvtest import KVNODE, ROOT, need_fuse
+from ports import free_ports
+
+S3_PORT_OFFSET = 50  # instead of the quick start's 1000, to stay within the reserved ports
+SEPARATOR = "--- end of command ---"
+
+
+class Checkout:
+    """The real quickstart.sh on free ports, with the programs under test and nothing to install or compile."""
+
+    def __init__(self, path):
+        self.path, self.base = path, free_ports()
+        (path / "build").mkdir()
+        for folder in "ctl", "fs", "node":
+            (path / "build" / folder).symlink_to(pathlib.Path(KVNODE).resolve().parents[1] / folder)
+        (path / "build/build.ninja").touch()
+        (path / "deps.sh").touch()
+        (path / "cluster.json").write_text(self.read("cluster.json"))
+        (path / "quickstart.sh").write_text(self.read("quickstart.sh").replace("+ 1000", f"+ {S3_PORT_OFFSET}"))
+        (path / "quickstart.sh").chmod(0o755)
+
+    def read(self, name):
+        """Returns a file of the repository, with the ports 808N and 908N replaced."""
+        return re.sub(r":([89])08(\d)", lambda m: f":{self.base + int(m[2]) + S3_PORT_OFFSET * (m[1] == '9')}",
+                      (ROOT / name).read_text())
+
+    def shell(self, script):
+        done = subprocess.run(["bash", "-c", script], cwd=self.path, env={**os.environ, "LC_ALL": "C"}, text=True,
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=180)
+        assert done.returncode == 0, done.stdout
+        return done.stdout
+
+    def follow(self, page):
+        """Runs a page's commands in one shell, and returns the output of the last."""
+        blocks = "".join(re.findall(r"^```console\n(.*?)^```", self.read(page), re.M | re.S))
+        steps = [step.split("\n", 1) for step in re.split(r"^\$ ", blocks, flags=re.M)[1:]]
+        outputs = self.shell("".join(f"{command}\necho {SEPARATOR}\n" for command, _ in steps)).split(SEPARATOR)[:-1]
+        for (command, shown), output in zip(steps, outputs, strict=True):
+            assert matches(shown, output), f"$ {command}\nprinted:\n{output}\nbut {page} shows:\n{shown}"
+        return outputs[-1]
+
+
+def matches(shown, output):
+    """Compares two texts regardless of spacing. In the first, ... stands for anything."""
+    pattern = ".*".join(re.escape(" ".join(part.split())) for part in shown.split("..."))
+    return re.fullmatch(pattern, " ".join(output.split())) is not None
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    need_fuse()
+    made = Checkout(tmp_path)
+    yield made
+    made.shell("fusermount3 -quz data/mnt2; ./quickstart.sh stop")
+
+
+def test_the_tutorial_works_and_ends_with_a_healthy_cluster(checkout):
+    assert "No problems found." in checkout.follow("docs/guide/tutorial.md")
+
+
+def test_the_quick_start_prints_what_the_readme_shows(checkout):
+    checkout.shell("./quickstart.sh")
+    assert checkout.follow("README.md").split() == ["hello"]
