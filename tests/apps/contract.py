@@ -1,0 +1,47 @@
+"""contract.py - what each mode of the mount promises an application during each kind of event.
+
+In every case the application's integrity check passes, and what it reported as done is stored. With write-behind that
+holds from the next barrier on, so each scenario ends with one."""
+import enum
+
+MODES = {
+    "default": (),
+    "hard": ("hard",),
+    "follow": ("hard", "overwrite=follow"),
+    "behind": ("writebehind",),
+    "behind_hard": ("writebehind", "hard"),
+}
+
+
+class Kind(enum.Enum):
+    HARMLESS = enum.auto()  # the cluster is healthy
+    OUTAGE = enum.auto()  # the mount reaches no majority
+    LOCKS_TAKEN = enum.auto()  # the same, and another mount takes its locks
+    NO_SPACE = enum.auto()
+
+
+class Discard(enum.Enum):
+    """The reasons for which the mount may drop accepted data in these scenarios, as its log names them."""
+
+    LOCK_REVOKED = "lock-revoked"
+    FAILED_OVERWRITE = "overwrite-failed"
+
+
+def may_see_errors(application, mode, kind):
+    if kind is Kind.HARMLESS:
+        return False
+    if kind is Kind.NO_SPACE or "hard" not in MODES[mode]:
+        return True
+    return kind is Kind.LOCKS_TAKEN and application.lock_file is not None
+
+
+def allowed_discards(application, mode, kind):
+    possible = {
+        Discard.LOCK_REVOKED: kind is Kind.LOCKS_TAKEN,
+        Discard.FAILED_OVERWRITE: mode == "default" and kind in (Kind.OUTAGE, Kind.LOCKS_TAKEN),
+    }
+    return [reason for reason in application.discards if possible[reason]]
+
+
+def is_logged(reason, key, log):
+    return any({f"key={key}", f"cause={reason.value}"} <= set(line.split()) for line in log.splitlines())

@@ -1,0 +1,128 @@
+"""events.py - what happens to the applications. An event is a context manager and a row in EVENTS."""
+import contextlib
+import dataclasses
+import fcntl
+import itertools
+import os
+import shutil
+import time
+
+from contract import Kind
+from kvctl import kvctl
+from kvtest import Threads, meanwhile, wait_until
+from testbed import CLIENT, NODES
+
+# The mounts have the default timeout of 5 s and the default lock lease of 15 s.
+SHORT_S = 7
+LONG_S = float(os.environ.get("APPS_OUTAGE_SECONDS", 20))
+MAJORITY = 1, 2
+SIGNAL_INTERVAL_S = 0.02
+FREE_WHEN_FULL = 24 << 20  # less than a node's reserve
+
+
+@contextlib.contextmanager
+def frozen_nodes(scenario):
+    for i in MAJORITY:
+        scenario.cluster.sigstop(i)
+    yield
+    for i in MAJORITY:
+        scenario.cluster.sigcont(i)
+
+
+@contextlib.contextmanager
+def killed_nodes(scenario):
+    scenario.cluster.kill9()
+    yield
+    scenario.cluster.start()
+
+
+@contextlib.contextmanager
+def isolated(scenario, names):
+    pairs = [pair for pair in itertools.permutations([*NODES, CLIENT], 2) if set(pair) & set(names)]
+    scenario.cluster.machines.lose(pairs)
+    yield
+    scenario.cluster.machines.restore(pairs)
+
+
+def dropped_packets(scenario):
+    return isolated(scenario, [f"node-{i}" for i in MAJORITY])
+
+
+def partitioned_mount(scenario):
+    return isolated(scenario, [CLIENT])
+
+
+@contextlib.contextmanager
+def locks_taken(scenario):
+    def take(i):
+        with open(paths[i], "r+b") as file:
+            fcntl.lockf(file, fcntl.LOCK_EX)
+            fcntl.flock(file, fcntl.LOCK_EX)
+
+    other = scenario.cluster.mount("other")
+    paths = [other.path / scenario.key_of(worker.application.directory / worker.application.lock_file)
+             for worker in scenario.workers.values() if worker.application.lock_file]
+    with partitioned_mount(scenario):
+        if paths:
+            Threads(len(paths), take).join()  # waits for the lease to end
+        yield
+
+
+def wait_refused(scenario):
+    path = f"/kv/{scenario.key_of(scenario.root)}/probe-"
+    wait_until(lambda: scenario.cluster.http("PUT", f"{path}{time.time_ns()}", os.urandom(4096)).status == 507, 30,
+               "the cluster refuses new data", interval_s=0.2)
+
+
+@contextlib.contextmanager
+def full_quota(scenario):
+    prefix = f"{scenario.key_of(scenario.root)}/"
+    kvctl(scenario.cluster, "quota", "set", prefix, "--bytes=1")
+    wait_refused(scenario)
+    yield
+    kvctl(scenario.cluster, "quota", "set", prefix, "--bytes=1T")
+
+
+@contextlib.contextmanager
+def full_disks(scenario):
+    cluster = scenario.cluster
+    for i in cluster.nodes():
+        cluster.resize_disk(i, shutil.disk_usage(cluster.data_dir(i)).used + FREE_WHEN_FULL)
+    wait_refused(scenario)
+    yield
+    for i in cluster.nodes():
+        cluster.resize_disk(i)
+
+
+def handled_signals(scenario):
+    def reload_all(*_):
+        for worker in scenario.workers.values():
+            worker.reload()
+        time.sleep(SIGNAL_INTERVAL_S)
+
+    return meanwhile(1, reload_all)
+
+
+@contextlib.contextmanager
+def signals_in_outage(scenario):
+    with frozen_nodes(scenario), handled_signals(scenario):
+        yield
+
+
+@dataclasses.dataclass(frozen=True)
+class Event:
+    happen: object  # takes the scenario, and returns the context manager
+    kind: Kind
+    seconds: float = SHORT_S
+
+
+OUTAGES = {"frozen": frozen_nodes, "killed": killed_nodes, "dropped": dropped_packets, "partition": partitioned_mount}
+EVENTS = {
+    **{f"{name}_short": Event(outage, Kind.OUTAGE) for name, outage in OUTAGES.items()},
+    **{f"{name}_long": Event(outage, Kind.OUTAGE, LONG_S) for name, outage in OUTAGES.items()},
+    "locks_taken": Event(locks_taken, Kind.LOCKS_TAKEN),
+    "full_quota": Event(full_quota, Kind.NO_SPACE),
+    "full_disks": Event(full_disks, Kind.NO_SPACE),
+    "signals": Event(handled_signals, Kind.HARMLESS),
+    "reload_in_outage": Event(signals_in_outage, Kind.OUTAGE),
+}

@@ -1,0 +1,121 @@
+"""scenario.py - takes applications side by side through one event, on one mount.
+
+They write before, during and after the event. Then they stop, the mount ends, and each one checks its data through a
+new mount, which can show only what the cluster has."""
+import contextlib
+import os
+import time
+
+import contract
+from kvtest import Threads, wait_until
+from platforms import libc
+from users import failure
+from worker import Worker
+from writebehind import barrier
+
+OPTIONS = os.environ.get("APPS_OPTIONS")  # replace those of the mode, whose contract still applies
+LIMIT_S = 120  # for each phase; it only catches hangs
+N_RECORDS = 3  # that each application writes in each phase before and after the event
+WRITE_BACK_BEFORE_END_S = 4
+
+
+class Scenario:
+    def __init__(self, cluster, mode, event):
+        self.cluster, self.mode, self.event = cluster, mode, event
+        self.mount = cluster.mount_on_client([OPTIONS] if OPTIONS else contract.MODES[mode])
+        self.root = self.mount.path / "apps"
+        self.workers = {}  # by the application's class
+        self.stuck = {}  # by worker: what it failed to do in time
+        self.barrier_error = self.exit_code = None
+
+    def close(self):
+        for worker in self.workers.values():
+            worker.kill()
+
+    def key_of(self, path):
+        return str(path.relative_to(self.mount.path))
+
+    def may_see_errors(self, worker):
+        return contract.may_see_errors(worker.application, self.mode, self.event.kind)
+
+    def run(self, templates):
+        """templates: by the application's class, the directory that its prepare() has filled."""
+        self._start(templates)
+        root_fd = os.open(self.root, os.O_RDONLY)
+        try:
+            # Mapped files get one version in the cluster and a later one in memory.
+            self._warm_up()
+            libc.syncfs(root_fd)
+            self._warm_up()
+            self._go_through_event(root_fd)
+        finally:
+            os.close(root_fd)
+        self._wait_for_recovery()
+        self._stop()
+        self._check()
+
+    def _wait_for_each(self, what, condition):
+        """Waits until the condition holds for every worker, and notes those for which it does not."""
+        def pending():
+            return [worker for worker in self.workers.values() if worker not in self.stuck and not condition(worker)]
+
+        with contextlib.suppress(AssertionError):
+            wait_until(lambda: not any(map(Worker.is_running, pending())), LIMIT_S, what, interval_s=0.2)
+        self.stuck.update(dict.fromkeys(pending(), what))
+
+    def _start(self, templates):
+        self.root.mkdir()
+        for kind, template in templates.items():
+            scratch = self.cluster.dir / kind.name
+            scratch.mkdir()
+            os.chown(scratch, template.stat().st_uid, -1)
+            self.workers[kind] = Worker(kind(self.root / kind.name, scratch), self.cluster.dir)
+            self.workers[kind].start_writing(template)
+
+    def _warm_up(self):
+        goals = {worker: worker.n_attempts() + N_RECORDS for worker in self.workers.values()}
+        self._wait_for_each("write before the event", lambda worker: worker.n_attempts() >= goals[worker])
+        self.stuck.update({worker: "write without errors before the event" for worker in goals
+                           if worker.reported("error")})
+
+    def _go_through_event(self, root_fd):
+        for worker in self.workers.values():
+            worker.pausing.value = worker.application.idles
+        self._wait_for_each("become idle", lambda worker: worker.paused.value == worker.pausing.value)
+        with self.event.happen(self):
+            time.sleep(max(0, self.event.seconds - WRITE_BACK_BEFORE_END_S))
+            # The kernel would write dirty pages back by itself, but at a time that depends on its settings.
+            write_back = Threads(1, lambda _: libc.syncfs(root_fd))
+            time.sleep(WRITE_BACK_BEFORE_END_S)
+            if self.event.kind in (contract.Kind.OUTAGE, contract.Kind.LOCKS_TAKEN):
+                nodes = self.mount.status()["nodes"]
+                assert sum(node["alive"] for node in nodes) < 2, f"the mount has a majority in the outage: {nodes}"
+        write_back.join(LIMIT_S)
+        self.mount.wait_alive(*self.cluster.nodes())
+
+    def _wait_for_recovery(self):
+        def has_recovered(worker):
+            n_done, n_attempts = before[worker]
+            may_fail = self.may_see_errors(worker) or worker.reported("error")  # the test judges the errors
+            if may_fail and not worker.application.survives_errors:
+                return worker.n_attempts() >= n_attempts + N_RECORDS or not worker.is_running()
+            return len(worker.reported("done")) >= n_done + N_RECORDS
+
+        before = {worker: (len(worker.reported("done")), worker.n_attempts()) for worker in self.workers.values()}
+        for worker in self.workers.values():
+            worker.pausing.value = False
+        self._wait_for_each("continue after the event", has_recovered)
+
+    def _stop(self):
+        for worker in self.workers.values():
+            worker.stopping.value = True
+        self._wait_for_each("stop", lambda worker: not worker.is_running())
+        self.close()
+        self.barrier_error = failure(barrier, self.root)
+        self.exit_code = self.mount.stop(LIMIT_S)
+
+    def _check(self):
+        self.cluster.mount_on_client(())
+        for worker in self.workers.values():
+            worker.start_checking()
+        self._wait_for_each("finish its check", lambda worker: not worker.is_running())
